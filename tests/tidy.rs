@@ -202,6 +202,7 @@ const SLEEPERS: &[&str] = &[
     "src/net/reordering.rs",
     "src/cli/stdin.rs",
     "src/cli/lazy_upload.rs",
+    "src/cli/calls/function_logs.rs",
     "src/cli/node/listen.rs",
 ];
 

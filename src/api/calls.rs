@@ -12,7 +12,7 @@ use crate::errno::Errno;
 use crate::id::{Attempt, FunctionKey, Incarnation, NodeId};
 use crate::net::PeerTable;
 use crate::wire::calls::{CallPhase, CallRecord, CallSummary};
-use crate::wire::endpoint::HttpSummary;
+use crate::wire::endpoint::{HttpSummary, OnDisconnect};
 use crate::wire::function::{FunctionEntry, FunctionLimits, FunctionSettings, VersionOrigin};
 use crate::wire::records::{CallRow, RowPhase};
 
@@ -269,6 +269,11 @@ pub struct CallsView {
 /// The prefix of [`CallsView::next`] in a listing of queued and running calls.
 pub const LIVE_CURSOR: &str = "live-";
 
+/// One of [`FunctionView::warnings`], for an endpoint that is not public.
+pub const OPEN_MODE_WARNING: &str = "the cluster is in open mode, so local requests reach this \
+    private endpoint without a token; run `faasm user add NAME` before you put a proxy or a tunnel \
+    in front of it";
+
 /// A registered function.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FunctionView {
@@ -302,6 +307,10 @@ pub struct FunctionView {
     /// Its other settings. The values of secrets are omitted.
     #[serde(default, skip_serializing_if = "is_default")]
     pub settings: FunctionSettings,
+    /// What happens to an endpoint's call when its client disconnects. If absent, it is cancelled.
+    // Not in `settings`, where the previous release's client rejects unknown fields.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub on_disconnect: Option<OnDisconnect>,
     /// The URL of the endpoint on the node that responds. Absent if the function is not an endpoint,
     /// or if the node has no web listener.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -361,6 +370,7 @@ impl FunctionView {
             VersionOrigin::Rollback(number) => ("rollback", Some(number)),
         };
         Self {
+            on_disconnect: settings.on_disconnect.take(),
             settings,
             version_number: entry.meta.number,
             origin: origin.to_owned(),

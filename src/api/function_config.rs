@@ -12,7 +12,7 @@ use crate::wire::function::{
 };
 
 /// The options that have one value.
-const SINGLE: [&str; 17] = [
+const SINGLE: [&str; 18] = [
     "memory",
     "run-time",
     "log",
@@ -29,6 +29,7 @@ const SINGLE: [&str; 17] = [
     "net-ca",
     "http",
     "public",
+    "on-disconnect",
     "snapshot",
 ];
 /// The options that have several items.
@@ -194,6 +195,9 @@ impl FunctionConfig {
         add("net-ca", certificates > 0, crate::plural::counted(certificates, "certificate"));
         add("http", settings.http, String::new());
         add("public", settings.public, String::new());
+        if let Some(action) = settings.on_disconnect {
+            add("on-disconnect", true, action.name().to_owned());
+        }
         add("snapshot", settings.snapshot.is_some(), (settings.snapshot == Some(true)).to_string());
         let mut add = |option, item: &str, value: &str| {
             list.push(Setting { name: SettingName::item(option, item), value: value.to_owned() });
@@ -252,6 +256,7 @@ impl FunctionConfig {
             "net-ca" => settings.ca_certificates.clear(),
             "http" => settings.http = false,
             "public" => settings.public = false,
+            "on-disconnect" => settings.on_disconnect = None,
             "snapshot" => settings.snapshot = None,
             "output" => {
                 settings.stdout_is_output &= stays("stdout");
@@ -281,7 +286,7 @@ mod tests {
             "directory":"run","network":["a.org:443"],"clock_resolution_ns":1000,"keep_s":60,
             "retry_on":["failure"],"backoff_ms":5,"stdout_is_output":true,"threads":2,"http":true,
             "public":true,"domains":["a.org"],"ca_certificates":"BEGIN CERTIFICATE",
-            "snapshot":false,"secret_refs":{"TOKEN":"stored"}}"#;
+            "snapshot":false,"on_disconnect":"finish","secret_refs":{"TOKEN":"stored"}}"#;
         let policy = PlacementPolicy::Spread;
         FunctionConfig {
             limits: FunctionLimits { memory: 1 << 20, run_ms: 1, output: 1, log: 1, instances: 1 },

@@ -107,6 +107,32 @@ pub struct NodeUsageView {
     pub usage: Option<NodeUsage>,
 }
 
+/// The calls that completed in about the last five minutes, by function.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct ActivityView {
+    /// The length of the period, in seconds.
+    pub window_s: f64,
+    /// The functions that had calls. Each node reports its 200 busiest.
+    pub functions: Vec<FunctionActivityView>,
+    /// The nodes that did not respond, whose calls are missing.
+    pub silent: Vec<String>,
+}
+
+/// The recent calls of one function.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct FunctionActivityView {
+    /// The function, as `user/name`.
+    pub function: String,
+    /// The number of attempts that completed.
+    pub calls: u64,
+    /// Those with an error other than a cancellation, a non-zero result or a 5xx response.
+    pub failed: u64,
+    /// The median latency from admission to completion, in microseconds.
+    pub p50_us: u64,
+    /// The 99th percentile of that latency, in microseconds.
+    pub p99_us: u64,
+}
+
 impl SpansView {
     pub fn new(found: SpanSet, silent: &[NodeId], now_us: u64) -> Self {
         Self {

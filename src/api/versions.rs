@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::calls::FunctionView;
 use super::function_config::FunctionConfig;
-use crate::wire::function::UploadOptions;
+use crate::wire::function::{FunctionSettings, UploadOptions};
 
 /// The retained versions of a function.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -25,6 +25,8 @@ impl FunctionView {
         let pin = self.pin.iter().map(|node| node.parse()).collect::<Result<_, _>>();
         let pin = pin.map_err(|error: crate::id::IdError| error.to_string())?;
         let options = UploadOptions { policy: self.policy.parse()?, retries: self.retries, pin };
-        Ok(FunctionConfig { limits: self.limits.clone(), options, settings: self.settings.clone() })
+        let settings =
+            FunctionSettings { on_disconnect: self.on_disconnect, ..self.settings.clone() };
+        Ok(FunctionConfig { limits: self.limits.clone(), options, settings })
     }
 }

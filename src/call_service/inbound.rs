@@ -142,6 +142,7 @@ impl CallService {
                 calls.take_over_pinned(from.node, &user, (key, len), reader)
             }
             CallRequest::Completed(parents) => CallReply::Completed(calls.completed_among(parents)),
+            CallRequest::CloseRelay => done_or(CallReply::Pending, records.close_relay_here()),
             CallRequest::Leaving(load) => {
                 calls.node.scheduler.record_load(from, NodeLoad { accepting: false, ..load })?;
                 let all_confirmed = calls.read(|tree| {

@@ -20,6 +20,7 @@ use crate::wire::MalformedMessage;
 use crate::wire::calls::{
     CallDone, CallMessage, CallTimes, FunctionWork, INLINE_MAX, OutputReader,
 };
+use crate::wire::endpoint::is_server_error;
 
 /// More than the number of calls that a node can hold.
 const MAX_DEFERRED_REPORTS: usize = 100_000;
@@ -47,8 +48,12 @@ impl Calls {
         self.latency.record(latency_us as f64 / 1e6);
         // A job counts as one call of its function.
         if !matches!(live.spec.role, CallRole::Rank(..)) {
-            let code =
-                task.result.as_ref().map_or_else(|error| error.code.code(), |it| (*it).into());
+            let status = live.endpoint.get().and_then(|endpoint| endpoint.status());
+            let code = match &task.result {
+                Ok(0) if status.is_some_and(is_server_error) => Errno::Failed.code(),
+                Ok(code) => i32::from(*code),
+                Err(error) => error.code.code(),
+            };
             live.spec.usage.completed.record(code, latency_us);
         }
         let rank = live.rank.get().map(|rank| rank.clone().finish());

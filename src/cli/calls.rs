@@ -1,11 +1,14 @@
 //! `faasm status`, `output`, `logs`, `cancel`, `retry`, `ps`.
 
+mod function_logs;
+
 use std::collections::HashSet;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::Args;
 
+use self::function_logs::FunctionLogs;
 use super::client::{CallQuery, ClusterClient, TIMEOUT_MARGIN};
 use super::exit::{CliError, CliResult, ExitCodes, file_error};
 use super::follow::{self, MAX_POLL_WAIT, PrintOutcome};
@@ -98,11 +101,24 @@ pub struct OutputArgs {
 #[command(after_help = "\
 Examples:
   faasm logs 0123456789abcdef0123456789abcdef
-  faasm logs 0123456789abcdef0123456789abcdef --follow")]
+  faasm logs 0123456789abcdef0123456789abcdef --follow
+  faasm logs alice/shop --all --follow
+  faasm logs alice/shop --failed")]
+#[command(group = clap::ArgGroup::new("several").multiple(true))]
 pub struct LogsArgs {
-    /// Stream the log until the call completes.
+    /// Stream the log until the call completes. With --all or --failed, also wait for new calls.
     #[arg(short, long)]
     follow: bool,
+    /// Print the logs of all root calls of the function, oldest first, each with its outcome.
+    #[arg(short, long, group = "several")]
+    all: bool,
+    /// Like --all, but only for calls with an error, a non-zero result or a 5xx response.
+    #[arg(long, group = "several")]
+    failed: bool,
+    /// Number of earlier calls to start with [default: 1000, or 10 with --follow].
+    #[arg(long, value_name = "N", requires = "several",
+          value_parser = clap::value_parser!(u32).range(0..=10_000))]
+    last: Option<u32>,
     /// Call id, or [USER/]NAME for the function's most recent call.
     #[arg(value_name = "CALL")]
     call: CallSelector,
@@ -138,7 +154,7 @@ pub struct PsArgs {
     /// Include completed calls, newest first.
     #[arg(short, long)]
     all: bool,
-    /// List only calls that completed with an error or a non-zero result.
+    /// List only calls that completed with an error, a non-zero result or a 5xx response.
     #[arg(long)]
     failed: bool,
     /// List only calls of this function.
@@ -185,6 +201,17 @@ pub fn output(globals: &GlobalArgs, args: &OutputArgs) -> CliResult<()> {
 
 pub fn logs(globals: &GlobalArgs, args: &LogsArgs) -> CliResult<()> {
     let client = ClusterClient::find(globals)?;
+    if args.all || args.failed {
+        let CallSelector::Newest(name) = &args.call else {
+            return Err(CliError::usage("--all and --failed take a function, not a call id"));
+        };
+        let function = name.key(&client)?;
+        let logs = FunctionLogs { client, function, only_failed: args.failed, json: globals.json };
+        return match args.follow {
+            true => logs.follow(args.last.unwrap_or(10) as usize),
+            false => logs.print_last(args.last.unwrap_or(1000) as usize),
+        };
+    }
     let call = args.call.id(&client)?;
     if args.follow {
         let log = client.follow_log(&call, MAX_DEADLINE + TIMEOUT_MARGIN)?;

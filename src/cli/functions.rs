@@ -139,6 +139,7 @@ mod tests {
             retries: 2,
             pin: vec!["n1".into(), "n2".into()],
             settings: FunctionSettings::default(),
+            on_disconnect: None,
             url: None,
             layers: vec![LayerView { name: "app".into(), hash: "cd".repeat(32), size: 1024 }],
             snapshot_size: Some(3072),

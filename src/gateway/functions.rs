@@ -16,7 +16,7 @@ use super::upload::commit::{self, Committed, function_not_found};
 use super::upload::deploy::{self, Deployed};
 use super::upload::package::{self, CheckedPackage};
 use super::{body, request, upload};
-use crate::api::calls::{FunctionView, FunctionsView};
+use crate::api::calls::{FunctionView, FunctionsView, OPEN_MODE_WARNING};
 use crate::id::FunctionKey;
 use crate::wire::consensus::{CommandResponse, ConsensusCommand};
 use crate::wire::function::FunctionEntry;
@@ -81,7 +81,13 @@ pub fn changed_view(
     key: &FunctionKey,
     committed: Committed,
 ) -> FunctionView {
-    let Committed { entry, is_new, dropped, warnings } = committed;
+    let Committed { entry, is_new, dropped, mut warnings } = committed;
+    let is_open = gateway.directory.has_open_mode()
+        && gateway.web.is_none_or(|web| web.address.ip().is_loopback())
+        && !gateway.handles.consensus.users().requires_tokens();
+    if is_open && entry.settings.http && !entry.settings.public {
+        warnings.push(OPEN_MODE_WARNING.to_owned());
+    }
     FunctionView { unchanged: !is_new, dropped, warnings, ..view(gateway, headers, key, &entry) }
 }
 

@@ -24,6 +24,7 @@ use crate::id::NodeId;
 use crate::net::{CertificateAuthority, SigningRequest, ca_hash};
 use crate::wire::consensus::{CommandResponse, ConsensusCommand};
 use crate::wire::members::{ClusterCa, ClusterMember, JoinToken, MemberCommand, TokenHash};
+use crate::wire::protocol::PROTOCOL_0_4;
 
 const MAX_BODY_BYTES: usize = 64 << 10;
 /// Much longer than a leader election.
@@ -169,10 +170,23 @@ pub async fn remove(gateway: Gateway, NodePath(node): NodePath, uri: Uri) -> Han
         let alternative = "or force its removal, which terminates the calls running on it";
         require_quorum(&gateway).await?;
         check_removable(&gateway, node, alternative)?;
+        close_relay(&gateway, node).await;
     }
     commit_change(&gateway, MemberCommand::Remove { node }).await?;
     tracing::info!(%node, "node removed");
     state::json_ok(&ChangedView { node: node.to_string(), state: "removed".to_owned() })
+}
+
+/// Lets a drained node complete the requests to endpoints that it relays. Earlier releases relay
+/// none.
+async fn close_relay(gateway: &GatewayState, node: NodeId) {
+    let handles = &gateway.handles;
+    let is_up = |member: &MemberView| member.node == node && member.session.is_some();
+    let relays = handles.consensus.members().iter().any(is_up)
+        && (node == handles.node || handles.net.protocol_version(node) >= Some(PROTOCOL_0_4));
+    if relays && !handles.records.close_relay(node).await {
+        tracing::warn!(%node, "removing a node whose calls have not all completed");
+    }
 }
 
 /// Fails if there is no quorum. Sessions expire through Raft, so without a quorum
@@ -223,7 +237,7 @@ pub async fn show_self(gateway: Gateway, _: EmptyQuery) -> HandlerResult {
         node: handles.node.to_string(),
         draining,
         voter: me.is_some_and(|member| member.voter),
-        calls: handles.records.active_call_count(),
+        calls: handles.records.undrained_call_count(),
         blobs: under_replicated,
         results: 0,
         shards: if draining { handles.consensus.shards().in_sync_count(handles.node) } else { 0 },

@@ -10,11 +10,13 @@ use super::error::ApiError;
 use super::extract::EmptyQuery;
 use super::state::{self, Gateway, GatewayState, HandlerResult};
 use super::{extract, nodes, query};
-use crate::api::monitor::{ClusterUsageView, NodeUsageView, SpansView};
+use crate::api::monitor::{
+    ActivityView, ClusterUsageView, FunctionActivityView, NodeUsageView, SpansView,
+};
 use crate::clock::now_us;
 use crate::errno::Errno;
-use crate::id::Name;
-use crate::wire::monitor::{SpanQuery, SpanSubject};
+use crate::id::{FunctionKey, Name, NodeId};
+use crate::wire::monitor::{ActivityQuery, SpanQuery, SpanSubject};
 
 const DEFAULT_SPAN_LIMIT: u32 = 1000;
 /// Roughly the number of spans that fit in one message between nodes.
@@ -53,6 +55,33 @@ pub async fn usage(gateway: Gateway, _: EmptyQuery) -> HandlerResult {
         answered_by: members.answered_by,
         now_us: now_us(),
         nodes: nodes.collect(),
+    })
+}
+
+/// `GET /v1/function-activity`: the number, the failures and the latency of recent calls.
+pub async fn activity(gateway: Gateway, principal: RequestPrincipal, uri: Uri) -> HandlerResult {
+    let key = query::parse_single(uri.query(), "function", |value| {
+        value.parse::<FunctionKey>().map_err(|reason| query::invalid_parameter("function", reason))
+    })?;
+    key.as_ref().map_or(Ok(()), |key| principal.authorize_function(key))?;
+    let user = key.as_ref().map(|key| &key.user).or(principal.user_filter()).map(Name::to_string);
+    let query = ActivityQuery { user, name: key.map(|key| key.name.to_string()) };
+    let activity = gateway.handles.monitor.activity(query).await;
+    let exists = |name: &str| {
+        name.parse().is_ok_and(|key| gateway.handles.consensus.function(&key).is_some())
+    };
+    let functions = activity.functions.into_iter().filter(|(function, _)| exists(function));
+    let functions = functions.map(|(function, histogram)| FunctionActivityView {
+        function,
+        calls: histogram.calls,
+        failed: histogram.failed,
+        p50_us: histogram.percentile_us(50),
+        p99_us: histogram.percentile_us(99),
+    });
+    state::json_ok(&ActivityView {
+        window_s: activity.window_us as f64 / 1e6,
+        functions: functions.collect(),
+        silent: activity.unresponsive.iter().map(NodeId::to_string).collect(),
     })
 }
 

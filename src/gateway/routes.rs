@@ -40,6 +40,7 @@ fn table() -> Vec<RouteRow<Arc<GatewayState>>> {
         row("POST", "/v1/functions/{user}/{name}/rollback", User, versions::rollback),
         row("GET", "/v1/functions/{user}/{name}/module", User, versions::download),
         row("GET", "/v1/functions", User, functions::list),
+        row("GET", "/v1/function-activity", User, monitor::activity),
         row("GET", "/v1/schedules", User, schedules::list),
         row("PUT", "/v1/schedules/{user}/{name}", User, schedules::put),
         row("DELETE", "/v1/schedules/{user}/{name}", User, schedules::delete),

@@ -11,6 +11,7 @@ pub async fn render(gateway: &GatewayState) -> String {
     let mut out = Exposition(gateway.recorder.render());
     render_membership(&handles.consensus, &mut out);
     handles.calls.render_function_metrics(&mut gateway.function_series.lock(), &mut out);
+    handles.monitor.responses().render(|key| handles.consensus.function(key).is_some(), &mut out);
     let is_leader = handles.consensus.status().leader == Some(handles.node);
     handles.records.render_schedule_metrics(is_leader, &mut out).await;
     out.0

@@ -152,6 +152,8 @@ pub trait EndpointStreams: Send + Sync {
     fn request(&self) -> &EndpointRequest;
     /// Whether anything was written to the response.
     fn has_written(&self) -> bool;
+    /// Whether the client has left, so that the rest of the response is discarded.
+    fn is_disconnected(&self) -> bool;
     /// Writes as many bytes as the response has capacity for, which may be none. Fails if they are
     /// not a valid response.
     fn try_write(&self, bytes: &[u8]) -> Result<usize, CallError>;

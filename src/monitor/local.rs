@@ -80,6 +80,9 @@ impl Inbound for LocalMonitor {
     ) -> Result<(), MalformedMessage> {
         match decode("monitor request", head)? {
             MonitorRequest::Usage => reply.send(&self.usage(), Bytes::new()),
+            MonitorRequest::Activity(query) => {
+                reply.send(&self.finished.activity(&query), Bytes::new())
+            }
             MonitorRequest::Spans(query) => {
                 let this = self.clone();
                 self.runtime.spawn(async move {

@@ -9,9 +9,13 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use super::activity::ActivityWindow;
 use super::otlp::OtlpExporter;
 use super::span::{CallSpan, SpanRole};
+use crate::clock::now_us;
 use crate::id::Name;
+use crate::wire::calls::{CallEntry, CallTimes};
+use crate::wire::monitor::{ActivityQuery, NodeActivity};
 
 /// Small enough that dropping a block takes only a few microseconds.
 const SPANS_PER_BLOCK: usize = 64;
@@ -66,6 +70,7 @@ struct SpanQueues {
     users: BTreeMap<Name, [SpanQueue; 2]>,
     bytes: usize,
     counts: FinishedCallCounts,
+    activity: ActivityWindow,
 }
 
 impl SpanQueues {
@@ -99,11 +104,22 @@ impl SpanLog {
         if let Some(exporter) = &self.exporter {
             exporter.offer(&span);
         }
-        let bytes = span.bytes();
+        let (bytes, now_us) = (span.bytes(), now_us());
         let kind = usize::from(matches!(span.role, SpanRole::Job(_) | SpanRole::Rank(_)));
         let mut queues = self.queues.lock();
         queues.counts.all += 1;
-        queues.counts.failed += u64::from(!matches!(span.result, Some(Ok(0))));
+        queues.counts.failed += u64::from(!span.has_succeeded());
+        // A job counts as one call of its function.
+        if span.rank().is_none() && span.entry != CallEntry::Initialize {
+            let CallTimes { accepted_us, ended_us, .. } = span.times;
+            let has_failed = !span.has_succeeded() && !span.is_cancelled();
+            queues.activity.record(
+                &span.key,
+                has_failed,
+                ended_us.saturating_sub(accepted_us),
+                now_us,
+            );
+        }
         queues.bytes += bytes;
         queues.users.entry(span.key.user.clone()).or_default()[kind].push(span, bytes);
         queues.shrink_to(self.limit);
@@ -120,6 +136,10 @@ impl SpanLog {
             blocks.push(queue.open.clone());
         }
         blocks
+    }
+
+    pub(super) fn activity(&self, query: &ActivityQuery) -> NodeActivity {
+        self.queues.lock().activity.report(query, now_us())
     }
 
     pub(super) fn counts(&self) -> FinishedCallCounts {

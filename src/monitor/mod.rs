@@ -7,20 +7,24 @@
 //! |---|---|
 //! | `span`, `log` | what is recorded about a call, and eviction |
 //! | `select` | filters spans and merges the results of nodes |
+//! | [`activity`], `responses` | counts calls and HTTP responses by function |
 //! | `usage` | samples a node's resource usage |
 //! | `local` | serves queries on this node |
 //! | [`otlp`] | exports spans to an OpenTelemetry collector |
 
+pub mod activity;
 mod local;
 mod log;
 pub mod metrics;
 pub mod otlp;
+mod responses;
 mod select;
 mod span;
 #[cfg(test)]
 mod tests;
 mod usage;
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -29,8 +33,10 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use tokio::task::AbortHandle;
 
+use self::activity::CallHistogram;
 use self::local::LocalMonitor;
 pub use self::log::SpanLog;
+pub use self::responses::ResponseCounts;
 pub use self::span::{ActiveSpanSource, CallSpan, SpanRole, span_id};
 pub use self::usage::DiskMeter;
 use self::usage::UsageSampler;
@@ -38,7 +44,10 @@ use crate::id::NodeId;
 use crate::net::{Net, ServiceId};
 use crate::scheduler::Scheduler;
 use crate::wire::decode;
-use crate::wire::monitor::{MonitorRequest, NodeUsage, SpanQuery, SpanSet, SpanSubject};
+use crate::wire::monitor::{
+    ActivityQuery, MonitorRequest, NodeActivity, NodeUsage, SpanQuery, SpanSet, SpanSubject,
+};
+use crate::wire::protocol::PROTOCOL_0_4;
 
 /// How long to wait for a peer. A partial result is more useful than a late one.
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -65,6 +74,16 @@ pub struct ClusterSpans {
     pub unresponsive: Vec<NodeId>,
 }
 
+/// The recent calls of functions on all nodes.
+#[derive(Debug, Default)]
+pub struct ClusterActivity {
+    pub window_us: u64,
+    /// By `user/name`.
+    pub functions: BTreeMap<String, CallHistogram>,
+    /// The nodes that did not respond, or that run a release which does not count.
+    pub unresponsive: Vec<NodeId>,
+}
+
 /// A handle to the monitor. Cheap to clone.
 #[derive(Clone)]
 pub struct Monitor {
@@ -73,6 +92,7 @@ pub struct Monitor {
     local: LocalMonitor,
     finished: Arc<SpanLog>,
     sampler: AbortHandle,
+    responses: Arc<ResponseCounts>,
 }
 
 impl Monitor {
@@ -85,7 +105,7 @@ impl Monitor {
             LocalMonitor::new(me, finished.clone(), active, sampler.watch(), runtime.clone());
         net.register(ServiceId::Monitor, Arc::new(local.clone()));
         let sampler = runtime.spawn(sampler.run(runtime.clone())).abort_handle();
-        Ok(Self { me, net, local, finished, sampler })
+        Ok(Self { me, net, local, finished, sampler, responses: Arc::default() })
     }
 
     /// Stops sampling, and waits up to `grace` for queued spans to be exported.
@@ -116,6 +136,27 @@ impl Monitor {
         others.chain([(self.me, self.local.usage())]).collect()
     }
 
+    /// The responses of this node's web listener.
+    pub fn responses(&self) -> &ResponseCounts {
+        &self.responses
+    }
+
+    pub async fn activity(&self, query: ActivityQuery) -> ClusterActivity {
+        let mut parts = self.finished.activity(&query).functions;
+        let window_us = activity::window_us(crate::clock::now_us());
+        let mut all = ClusterActivity { window_us, ..ClusterActivity::default() };
+        for (node, head) in self.query_peers(&MonitorRequest::Activity(Box::new(query))).await {
+            match head.and_then(|head| decode::<NodeActivity>("activity", &head).ok()) {
+                Some(activity) => parts.extend(activity.functions),
+                None => all.unresponsive.push(node),
+            }
+        }
+        for part in parts {
+            all.functions.entry(part.function).or_default().add(part.failed, part.latencies);
+        }
+        all
+    }
+
     async fn collect(&self, query: &SpanQuery) -> ClusterSpans {
         let request = MonitorRequest::Spans(query.clone());
         let (own, responses) =
@@ -137,6 +178,11 @@ impl Monitor {
         let deadline = Instant::now() + PEER_TIMEOUT;
         let peers: Vec<NodeId> = self.net.peers().borrow().keys().copied().collect();
         let query_peer = |node: NodeId| async move {
+            if matches!(request, MonitorRequest::Activity(_))
+                && self.net.protocol_version(node) < Some(PROTOCOL_0_4)
+            {
+                return (node, None);
+            }
             let reply = self.net.request(node, ServiceId::Monitor, request, Bytes::new(), deadline);
             (node, reply.await.ok().map(|reply| reply.head))
         };

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::errno::CallError;
+use crate::errno::{CallError, Errno};
 use crate::id::{Attempt, CallId, FunctionKey, NodeId};
 use crate::wire::calls::{CallEntry, CallTimes};
 use crate::wire::endpoint::HttpSummary;
@@ -117,6 +117,14 @@ impl CallSpan {
             SpanRole::Endpoint(http) => Some(http),
             _ => None,
         }
+    }
+
+    pub(super) fn has_succeeded(&self) -> bool {
+        matches!(self.result, Some(Ok(0))) && !self.http().is_some_and(HttpSummary::is_server_error)
+    }
+
+    pub(super) fn is_cancelled(&self) -> bool {
+        matches!(&self.result, Some(Err(error)) if error.code == Errno::Cancelled)
     }
 
     pub(super) fn job_ranks(&self) -> Option<u32> {

@@ -10,7 +10,7 @@ use super::request::InvokeRequest;
 use crate::calls::Calls;
 use crate::calls::endpoint::{EndpointFailure, HttpExchange, RequestBody, ResponseHead};
 use crate::calls::role::CallRole;
-use crate::errno::CallError;
+use crate::errno::{CallError, Errno};
 use crate::id::CallId;
 use crate::wire::endpoint::{EndpointMessage, EndpointRequest};
 
@@ -33,7 +33,16 @@ impl Invoker {
         body: Option<Box<dyn RequestBody>>,
     ) -> Result<EndpointCall, CallError> {
         debug_assert!(http.has_more_body == body.is_some(), "the request must announce its body");
-        let exchange = Arc::new(HttpExchange::new(body));
+        // Taken first, so that a node that closes its relay either rejects the call or waits for it.
+        let _admission = self.records.calls.accounts.begin_admission()?;
+        if self.records.is_relay_closed() {
+            return Err(CallError::new(
+                Errno::Unavailable,
+                "this node is being removed; use another node",
+            ));
+        }
+        let is_relayed = !self.records.calls.node.scheduler.accepts_remote_calls();
+        let exchange = Arc::new(HttpExchange::new(body, is_relayed));
         let role = CallRole::Endpoint(Arc::new(http), Some(exchange.clone()));
         let mut awaited = self.start_non_durable(request, role).await?;
         awaited.cancel_on_drop = false;
@@ -64,6 +73,13 @@ impl EndpointCall {
     /// Whether the function has written the whole response, so that the next piece is the last.
     pub fn is_complete(&self) -> bool {
         self.exchange.is_complete()
+    }
+
+    /// Tells a function that is still writing its body that the client has left.
+    pub fn report_disconnect(&self) {
+        if let Some(host) = self.exchange.host().filter(|_| !self.is_complete()) {
+            self.calls.send_to_host(host, EndpointMessage::Disconnected, Bytes::new());
+        }
     }
 
     /// Waits for more of the response body, and lets the function write as much again. Returns no

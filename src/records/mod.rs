@@ -28,6 +28,7 @@
 //! |---|---|
 //! | `request`, `invoker`, `call_ids` | [`Invoker`] creates root calls for clients |
 //! | `endpoint`, `initialization` | Root calls that serve an HTTP request, or take a snapshot |
+//! | `relay` | Requests to endpoints on a draining node |
 //! | `logged` | Synchronous calls whose client also receives the log |
 //! | `root`, `durable`, `retries`, `attempt_log` | A root call on its coordinator, and a durable call's writes |
 //! | `adoption`, [`schedules`], `schedule_runs`, `cron` | Calls that have lost their coordinator, or are due |
@@ -35,7 +36,7 @@
 //! | `removed_users` | Deletion of a removed user's calls |
 //! | `lookup`, `inspection`, `listing`, [`follow`] | [`Records`] answers queries about any call, on any node |
 //! | [`transfer`] | Export and import, for backups |
-//! | `stored`, `table`, `in_memory` | Records, and their storage in memory |
+//! | `stored`, `table`, `failures`, `in_memory` | Records, and their storage in memory |
 //! | `call_store`, `encoding` | The call store's client and encoding; [`crate::state::values::row_rules`] defines each request |
 
 mod adoption;
@@ -46,6 +47,7 @@ mod cron;
 mod durable;
 mod encoding;
 mod endpoint;
+mod failures;
 pub mod follow;
 mod in_memory;
 mod initialization;
@@ -55,6 +57,7 @@ mod listing;
 mod logged;
 mod lookup;
 pub mod metrics;
+mod relay;
 mod removed_users;
 mod request;
 mod retries;
@@ -67,9 +70,11 @@ pub mod transfer;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
 
 use bytes::Bytes;
 use dashmap::DashMap;
+use parking_lot::Mutex;
 
 pub use adoption::Adopter;
 pub use call_store::{CallStore, CallStoreError};
@@ -106,6 +111,7 @@ pub struct Records {
     /// The timestamp of the last request. It is strictly increasing, because together with this
     /// node's id it identifies a request.
     requested_us: AtomicU64,
+    relay_closed_until: Mutex<Option<Instant>>,
 }
 
 impl Records {
@@ -113,7 +119,16 @@ impl Records {
         let in_memory = InMemoryRecords::new(calls.node.clone());
         let (rows, roots, requested_us) = (RowClient(store), DashMap::new(), AtomicU64::new(0));
         let schedule_metrics = metrics::ScheduleMetrics::default();
-        Arc::new(Self { in_memory, calls, jobs, rows, schedule_metrics, roots, requested_us })
+        Arc::new(Self {
+            in_memory,
+            calls,
+            jobs,
+            rows,
+            schedule_metrics,
+            roots,
+            requested_us,
+            relay_closed_until: Mutex::default(),
+        })
     }
 
     /// Cancels a call and its descendants. If the call had already completed, returns its record,
@@ -182,7 +197,12 @@ impl Records {
 
     /// The number of calls that are queued or running on this node, or that it coordinates.
     pub fn active_call_count(&self) -> usize {
-        let roots: Vec<CallId> = self.roots.iter().map(|root| *root.key()).collect();
+        self.count_active_calls(|_| true)
+    }
+
+    fn count_active_calls(&self, includes: impl Fn(&RootCall) -> bool) -> usize {
+        let roots: Vec<CallId> =
+            self.roots.iter().filter(|root| includes(root)).map(|root| *root.key()).collect();
         self.calls.read(|tree| {
             tree.hosted().len() + roots.iter().filter(|root| tree.live(**root).is_none()).count()
         })

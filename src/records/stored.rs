@@ -170,11 +170,18 @@ impl StoredRecord {
         }
     }
 
+    /// Whether the call has completed without success, and was not cancelled.
+    pub(super) fn is_failure(&self) -> bool {
+        self.row_phase() == RowPhase::Failed
+            && !matches!(&self.record.result, Some(Err(error)) if error.code == Errno::Cancelled)
+    }
+
     fn row_phase(&self) -> RowPhase {
+        let is_server_error = self.record.http.as_ref().is_some_and(|http| http.is_server_error());
         match (self.record.phase, &self.record.result) {
             (CallPhase::Queued, _) => RowPhase::Waiting,
             (CallPhase::Running, _) => RowPhase::Running,
-            (CallPhase::Done, Some(Ok(0))) => RowPhase::Succeeded,
+            (CallPhase::Done, Some(Ok(0))) if !is_server_error => RowPhase::Succeeded,
             (CallPhase::Done, _) => RowPhase::Failed,
         }
     }

@@ -4,6 +4,7 @@
 use std::collections::{HashMap, VecDeque};
 use std::time::{Duration, Instant};
 
+use super::failures::RecentFailures;
 use super::stored::StoredRecord;
 use crate::id::CallId;
 
@@ -33,17 +34,24 @@ pub struct RecordTable {
     entries: HashMap<CallId, Box<RecordEntry>>,
     order: VecDeque<(Instant, CallId)>,
     bytes: usize,
+    failures: RecentFailures,
 }
 
 impl RecordTable {
     pub fn new(limits: RecordLimits) -> Self {
-        Self { limits, entries: HashMap::new(), order: VecDeque::new(), bytes: 0 }
+        Self {
+            limits,
+            entries: HashMap::new(),
+            order: VecDeque::new(),
+            bytes: 0,
+            failures: RecentFailures::new(limits.bytes),
+        }
     }
 
     /// Inserts or updates a record, unless the existing one is complete.
     pub fn insert(&mut self, stored: StoredRecord, now: Instant) {
-        let known = self.entries.get(&stored.record.call);
-        if known.is_none_or(|entry| !entry.stored.is_complete()) {
+        if self.get(stored.record.call).is_none_or(|known| !known.is_complete()) {
+            self.failures.offer(&stored, now);
             self.put(RecordEntry { at: now, stored });
         }
     }
@@ -73,20 +81,26 @@ impl RecordTable {
     }
 
     pub fn get(&self, call: CallId) -> Option<&StoredRecord> {
-        self.entries.get(&call).map(|entry| &entry.stored)
+        self.entries.get(&call).map(|entry| &entry.stored).or_else(|| self.failures.get(call))
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &StoredRecord> {
-        self.entries.values().map(|entry| &entry.stored)
+        let is_evicted = |stored: &&StoredRecord| !self.entries.contains_key(&stored.record.call);
+        self.entries
+            .values()
+            .map(|entry| &entry.stored)
+            .chain(self.failures.iter().filter(is_evicted))
     }
 
     pub fn remove_user(&mut self, user: &str) {
+        self.failures.remove_user(user);
         let removed = self.entries.extract_if(|_, entry| entry.stored.record.user == user);
         self.bytes -= removed.map(|(_, entry)| entry.stored.heap_size()).sum::<usize>();
     }
 
     /// Evicts records that exceed a limit, oldest first.
     pub fn trim(&mut self, now: Instant) {
+        self.failures.expire(now);
         if self.order.capacity() > 8 * self.order.len() + MAX_STALE_ENTRIES {
             // Free the memory after a burst of calls.
             self.order.shrink_to_fit();

@@ -309,6 +309,9 @@ pub enum CallRequest {
     TakeOverPinned(String, PayloadKey, u64, OutputReader),
     /// Summarises the children of a call that runs on the receiver.
     Children(CallId),
+    /// The receiver is about to be removed, and should reject requests to endpoints. The reply is
+    /// `Done` once it has no calls. Since protocol version 13.
+    CloseRelay,
 }
 
 /// The parent that may read the output of a chained call.

@@ -36,7 +36,16 @@ pub struct HttpSummary {
     pub status: Option<u16>,
 }
 
+/// Whether a response makes its call count as failed, whatever the function returns.
+pub fn is_server_error(status: u16) -> bool {
+    status >= 500
+}
+
 impl HttpSummary {
+    pub fn is_server_error(&self) -> bool {
+        self.status.is_some_and(is_server_error)
+    }
+
     /// Its size in memory.
     pub fn bytes(&self) -> usize {
         size_of::<Self>() + self.method.len() + self.path.len()
@@ -56,4 +65,41 @@ pub enum EndpointMessage {
     ReadBody(u32),
     /// To the host: the message's body continues the request body, or ends it if it is empty.
     Body,
+    /// To the host: the client has left, and further output is discarded. Sent only for
+    /// [`OnDisconnect::Finish`], which requires protocol version 13.
+    Disconnected,
+}
+
+/// What happens to a call whose HTTP client disconnects before the response is complete.
+#[derive(
+    serde::Serialize, serde::Deserialize, schemars::JsonSchema, Clone, Copy, PartialEq, Eq, Debug,
+)]
+#[serde(rename_all = "lowercase")]
+pub enum OnDisconnect {
+    /// The call continues within its limits, and the rest of its response is discarded.
+    Finish,
+    /// The call is cancelled.
+    Cancel,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("expected finish or cancel")]
+pub struct InvalidOnDisconnect;
+
+impl OnDisconnect {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Finish => "finish",
+            Self::Cancel => "cancel",
+        }
+    }
+}
+
+impl std::str::FromStr for OnDisconnect {
+    type Err = InvalidOnDisconnect;
+
+    fn from_str(text: &str) -> Result<Self, InvalidOnDisconnect> {
+        let is_named = |value: &Self| value.name().eq_ignore_ascii_case(text.trim());
+        [Self::Finish, Self::Cancel].into_iter().find(is_named).ok_or(InvalidOnDisconnect)
+    }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::domain;
+use super::endpoint::OnDisconnect;
 use super::package::PackageDefaults;
 use crate::id::{BlobHash, NodeId};
 
@@ -183,6 +184,10 @@ pub struct FunctionSettings {
     /// The domain names whose requests the endpoint serves. Requires `http`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub domains: Vec<String>,
+    /// What happens to a call whose client disconnects. Requires `http`. The default is `finish`
+    /// for Python, and otherwise `cancel`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub on_disconnect: Option<OnDisconnect>,
     /// CA certificates in PEM format that the function's HTTPS requests trust, in addition to the
     /// system's.
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -287,7 +292,7 @@ impl FunctionSettings {
 
     /// Whether settings that apply only to endpoints are set for another function.
     pub fn lacks_http(&self) -> bool {
-        !self.http && (self.public || !self.domains.is_empty())
+        !self.http && (self.public || !self.domains.is_empty() || self.on_disconnect.is_some())
     }
 
     /// Adds the defaults of the function's package.

@@ -13,6 +13,30 @@ pub enum MonitorRequest {
     Spans(SpanQuery),
     /// The response is a [`NodeUsage`].
     Usage,
+    /// The response is a [`NodeActivity`]. Since protocol version 13.
+    Activity(Box<ActivityQuery>),
+}
+
+/// Selects functions. An absent field matches all.
+#[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+pub struct ActivityQuery {
+    pub user: Option<String>,
+    pub name: Option<String>,
+}
+
+/// The calls that recently completed on a node, by function.
+#[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub struct NodeActivity {
+    pub functions: Vec<FunctionActivity>,
+}
+
+#[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub struct FunctionActivity {
+    /// As `user/name`.
+    pub function: String,
+    pub failed: u64,
+    /// A histogram of all calls, as pairs of a rounded latency in microseconds and a count.
+    pub latencies: Vec<(u64, u64)>,
 }
 
 /// The calls that a [`SpanQuery`] selects.

@@ -60,6 +60,7 @@ const CODECS: &[(&str, Codec)] = &codecs![
     wire::gc::UseReport,
     wire::load::LoadReport,
     wire::monitor::MonitorRequest,
+    wire::monitor::NodeActivity,
     wire::monitor::NodeUsage,
     wire::monitor::SpanSet,
     wire::mpi::MpiMessage,

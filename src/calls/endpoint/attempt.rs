@@ -48,6 +48,7 @@ struct OutputState {
     /// algorithm, it is still batched while earlier output is in flight.
     is_eager: bool,
     is_closed: bool,
+    is_disconnected: bool,
     /// Whether a message was lost, after which nothing more may be sent.
     is_broken: bool,
     /// Bytes written after the end of the response.
@@ -98,6 +99,10 @@ impl EndpointAttempt {
         self.flush(&mut output);
         drop(output);
         self.progress.notify_waiters();
+    }
+
+    pub(super) fn on_disconnected(&self) {
+        self.output.lock().is_disconnected = true;
     }
 
     pub(super) fn on_body(&self, piece: Bytes) {
@@ -199,6 +204,10 @@ impl EndpointStreams for EndpointAttempt {
 
     fn has_written(&self) -> bool {
         self.output.lock().has_written
+    }
+
+    fn is_disconnected(&self) -> bool {
+        self.output.lock().is_disconnected
     }
 
     fn try_write(&self, bytes: &[u8]) -> Result<usize, CallError> {

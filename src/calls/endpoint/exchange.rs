@@ -52,6 +52,8 @@ pub trait RequestBody: Send {
 }
 
 pub struct HttpExchange {
+    /// Whether the origin was draining when the request arrived.
+    pub is_relayed: bool,
     /// Absent while it is being read.
     body: Mutex<Option<Box<dyn RequestBody>>>,
     /// The attempt that has read the request body or written a part of the response.
@@ -109,8 +111,13 @@ impl ResponseState {
 }
 
 impl HttpExchange {
-    pub fn new(body: Option<Box<dyn RequestBody>>) -> Self {
-        Self { body: Mutex::new(body), host: OnceLock::new(), response: Mutex::default() }
+    pub fn new(body: Option<Box<dyn RequestBody>>, is_relayed: bool) -> Self {
+        Self {
+            is_relayed,
+            body: Mutex::new(body),
+            host: OnceLock::new(),
+            response: Mutex::default(),
+        }
     }
 
     /// The node and the attempt that have used the request or the response. Once there is one, the

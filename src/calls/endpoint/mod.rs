@@ -113,6 +113,9 @@ impl Calls {
             EndpointMessage::OutputConsumed(len) => {
                 self.with_attempt(from, id, |attempt| attempt.on_consumed(len as usize));
             }
+            EndpointMessage::Disconnected => {
+                self.with_attempt(from, id, EndpointAttempt::on_disconnected)
+            }
             EndpointMessage::Body => self.with_attempt(from, id, |attempt| attempt.on_body(body)),
         }
     }

@@ -4,6 +4,7 @@ use clap::Args;
 
 use crate::api::function_config::SettingName;
 use crate::wire::domain;
+use crate::wire::endpoint::OnDisconnect;
 use crate::wire::function::FunctionSettings;
 
 /// The switches take an optional value, so that `faasm.toml` can set them and the command line can
@@ -24,6 +25,10 @@ pub struct EndpointFlags {
     #[arg(long = "domain", value_name = "NAME", value_delimiter = ',',
           value_parser = domain::normalize)]
     domains: Vec<String>,
+    /// Whether a call continues or is cancelled when the endpoint's client disconnects [default:
+    /// finish for Python, otherwise cancel].
+    #[arg(long, value_name = "finish|cancel")]
+    on_disconnect: Option<OnDisconnect>,
 }
 
 impl EndpointFlags {
@@ -35,9 +40,11 @@ impl EndpointFlags {
         if self.http == Some(false) {
             settings.public = false;
             settings.domains.clear();
+            settings.on_disconnect = None;
         }
         settings.http = self.http.unwrap_or(settings.http);
         settings.public = self.public.unwrap_or(settings.public);
         settings.domains.extend_from_slice(&self.domains);
+        settings.on_disconnect = self.on_disconnect.or(settings.on_disconnect);
     }
 }

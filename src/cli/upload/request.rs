@@ -5,10 +5,11 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 use std::str::FromStr;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 
-use crate::api::calls::{ErrorView, FunctionView};
+use crate::api::calls::{ErrorView, FunctionView, OPEN_MODE_WARNING};
 use crate::api::function_config::{FunctionConfig, SettingName};
 use crate::cli::client::ClusterClient;
 use crate::cli::exit::{CliError, CliResult};
@@ -90,11 +91,15 @@ pub fn has_code(error: &CliError, code: &str) -> bool {
 /// Prints what a node reported about a new version: the log of its initialisation, warnings, and the
 /// settings that it dropped or kept.
 pub fn print_notes(view: &FunctionView) {
+    /// `faasm dev` uploads after every edit.
+    static WARNED_OF_OPEN_MODE: AtomicBool = AtomicBool::new(false);
     if !view.initialization_log.is_empty() {
         out::stderr(format!("{}\n", view.initialization_log.trim_end_matches('\n')).as_bytes());
     }
     for warning in &view.warnings {
-        out::note(format_args!("faasm: warning: {warning}"));
+        if warning != OPEN_MODE_WARNING || !WARNED_OF_OPEN_MODE.swap(true, Ordering::Relaxed) {
+            out::note(format_args!("faasm: warning: {warning}"));
+        }
     }
     let previous = view.version_number.saturating_sub(u64::from(!view.unchanged));
     if !view.kept.is_empty() {
@@ -259,7 +264,7 @@ impl UploadRequest {
             return Err(CliError::usage(message));
         }
         if self.settings.lacks_http() && !keeps("http")? {
-            return Err(CliError::usage("--public and --domain require --http"));
+            return Err(CliError::usage("--on-disconnect, --public and --domain require --http"));
         }
         let max = FunctionSettings::MAX_JSON_BYTES;
         if self.settings.to_json().len() <= max {

@@ -8,6 +8,7 @@ use crate::api::calls::{
     CALL_HEADER, DeletedView, FunctionView, FunctionsView, NODE_HEADER, RESULT_HEADER,
     SETTINGS_HEADER, ScheduleView, SchedulesView, SubmittedView,
 };
+use crate::api::monitor::ActivityView;
 use crate::api::schedules::DeletedFunctionView;
 use crate::api::versions::VersionsView;
 use crate::wire::function::FunctionSettings;
@@ -26,6 +27,9 @@ fn registry(api: &mut OperationSet) {
     api.add("GET /v1/functions", "listFunctions", "List functions")
         .query("user", Text, "List only this user's functions.")
         .returns::<FunctionsView>();
+    api.add("GET /v1/function-activity", "listActivity", "Show recent calls by function")
+        .query("function", Text, "Show only `USER/NAME`.")
+        .returns::<ActivityView>();
     api.add("GET /v1/functions/{user}/{name}", "getFunction", "Show a function")
         .returns::<FunctionView>();
     api.add("PUT /v1/functions/{user}/{name}", "uploadFunction", "Upload a function")
@@ -79,6 +83,11 @@ fn settings_parameters(operation: &mut OperationBuilder<'_>) {
         .query("http", Switch, "Serve the function as a web endpoint.")
         .query("public", Switch, "Let the endpoint accept requests without a token.")
         .query("domain", RepeatedText, "A host name whose requests the endpoint serves.")
+        .query(
+            "on_disconnect",
+            OneOf(&["finish", "cancel"]),
+            "The effect of a client's disconnect.",
+        )
         .query("snapshot", Switch, "Initialize the function once, and start calls from a snapshot.")
         .json_header::<FunctionSettings>(
             SETTINGS_HEADER,

@@ -1,10 +1,11 @@
 // The list of functions, and the upload of one.
 
+import { activityColumns } from './activity.js';
 import { UPLOAD_MS, functionPath, json, query } from './api.js';
 import { h } from './dom.js';
 import { count, moment, size } from './format.js';
 import { changeReport } from './versions.js';
-import { card, empty, endpointLink, field, form, input, select, table } from './widgets.js';
+import { card, empty, endpointLink, field, form, input, select, silentNodes, table } from './widgets.js';
 
 /** Rows that are drawn; the search finds the others. */
 const ROWS = 200;
@@ -32,8 +33,8 @@ export function functionsView(page) {
   });
   return {
     title: 'Functions',
-    load: () => json('functions'),
-    render({ functions }) {
+    load: () => Promise.all([json('functions'), json('function-activity')]),
+    render([{ functions }, activity]) {
       const found = functions.filter((one) => one.function.toLowerCase().includes(search));
       const none = functions.length
         ? empty('No matching functions.')
@@ -42,9 +43,10 @@ export function functionsView(page) {
         found.length > ROWS && h('div.foot', `${ROWS} of ${count(found.length, 'function')}`);
       return [
         h('h1', 'Functions'),
+        silentNodes(activity),
         h(
           'div.columns.aside',
-          card('Uploaded', h('div.search', box), found.length ? list(found) : none, more),
+          card('Uploaded', h('div.search', box), found.length ? list(found, activity) : none, more),
           card('Upload', null, uploadForm(page)),
         ),
       ];
@@ -52,7 +54,7 @@ export function functionsView(page) {
   };
 }
 
-function list(functions) {
+function list(functions, activity) {
   return table(functions.slice(0, ROWS), (one) => one.function, [
     [
       'Function',
@@ -60,6 +62,7 @@ function list(functions) {
       'name',
     ],
     ['Endpoint', (one) => one.url && endpointLink(one.url, 'Open')],
+    ...(activity.functions.length ? activityColumns(activity) : []),
     ['Placement', (one) => one.policy, 'wide'],
     ['Version', (one) => one.version_number, 'right wide'],
     ['Size', (one) => size(one.size), 'right'],

@@ -1,5 +1,6 @@
 // One function: its limits, versions and latest calls, and a form that invokes it.
 
+import { activityCard } from './activity.js';
 import { functionPath, json, query } from './api.js';
 import { callsTable, latestCalls } from './calls.js';
 import { h } from './dom.js';
@@ -28,12 +29,19 @@ export function functionView(page, user, name) {
   return {
     title: key,
     load: () =>
-      Promise.all([json(`${target}/versions`), latestCalls({ function: key, limit: LATEST_CALLS })]),
-    render: ([history, calls]) => [
+      Promise.all([
+        json(`${target}/versions`),
+        latestCalls({ function: key, limit: LATEST_CALLS }),
+        json(`calls${query({ function: key, phase: 'failed', limit: LATEST_CALLS })}`),
+        json(`function-activity${query({ function: key })}`),
+      ]),
+    render: ([history, calls, failed, activity]) => [
       h('div.title', h('h1', key), h('div.tools', button('Remove', remove, { class: 'danger' }))),
       h('section.card', about(history.versions[0])),
+      activityCard(activity),
       card('Invoke', null, invokeForm(page, target)),
       card('Recent calls', null, calls.length ? callsTable(calls) : empty('No recent calls.')),
+      failed.calls.length > 0 && card('Recent failures', null, callsTable(failed.calls)),
       versionsCard(page, history),
     ],
   };
@@ -71,6 +79,7 @@ function about({ limits, settings = {}, ...found }) {
     Endpoint:
       settings.http && (found.url ? endpointLink(found.url) : 'This node has no web listener'),
     Access: settings.http && (settings.public ? 'public' : 'with a token'),
+    'On disconnect': settings.http && (found.on_disconnect ?? 'cancel'),
     Domains: settings.domains?.join(', '),
     Version: found.version_number,
     Uploaded: moment(found.uploaded_ms * 1000),

@@ -43,6 +43,7 @@ const FILES: &[(&str, &str)] = embedded![
     "matrix.js",
     "log.js",
     "functions.js",
+    "activity.js",
     "invoke.js",
     "versions.js",
     "schedules.js",

@@ -20,7 +20,7 @@ const MPI_LIMITS: FunctionLimits = FunctionLimits {
 
 /// The parameters of a `PATCH`. The others of an upload concern its module or its project.
 const PATCH_PARAMETERS: &str = "memory, run_time, output, log, instances, threads, policy, \
-                                retries, pin, http, public, domain, snapshot, unset";
+                                retries, pin, http, public, domain, snapshot, unset, on_disconnect";
 
 /// A validated change, which can be applied to any version.
 pub struct ConfigChange {
@@ -117,6 +117,7 @@ impl ConfigChange {
         upload::parse_endpoint(query, &mut settings)?;
         if was_endpoint && !settings.http {
             settings.public = self.alone.settings.public;
+            settings.on_disconnect = self.alone.settings.on_disconnect;
             settings.domains.clone_from(&self.alone.settings.domains);
         }
         Ok(FunctionConfig { limits, options, settings })

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use super::change::ConfigChange;
 use super::commit::{self, Committed, MAX_ATTEMPTS};
+use super::on_disconnect;
 use super::package::CheckedPackage;
 use super::pins::UploadPins;
 use crate::api::function_config::FunctionConfig;
@@ -49,6 +50,7 @@ pub async fn configure(
         None => change.alone.clone(),
     };
     super::check_settings(&mut config.settings)?;
+    on_disconnect::check(&mut config.settings, gateway.handles.consensus.cluster_version())?;
     commit::check_permitted(gateway, key, &config)?;
     Ok(config)
 }
@@ -90,6 +92,9 @@ pub async fn upload(
         let kept = config.differing_from(&change.alone);
         let FunctionConfig { limits, options, mut settings } = config;
         package.apply_to(&mut settings);
+        let (layers, version) =
+            (settings.layers.clone(), gateway.handles.consensus.cluster_version());
+        let warning = on_disconnect::apply_default(&mut settings, &layers, version);
         let declared = declared(change, base.as_deref());
         let defaults = package.defaults.clone();
         let mut entry = FunctionEntry {
@@ -119,7 +124,9 @@ pub async fn upload(
             true => PutCondition::IfCurrent(base.map(|base| base.version)),
             false => PutCondition::Always,
         };
-        if let Some(committed) = register(gateway, key, entry, condition, &package.pins).await? {
+        if let Some(mut committed) = register(gateway, key, entry, condition, &package.pins).await?
+        {
+            committed.warnings.extend(warning);
             return Ok(Deployed { kept, ..Deployed::new(committed, snapshot) });
         }
     }
@@ -138,12 +145,18 @@ pub async fn reconfigure(
         let base = base.ok_or_else(|| commit::function_not_found(key))?;
         let plain = decrypted(gateway, key, &base).await?;
         let old = FunctionConfig::of(&plain);
-        let new = configure(gateway, key, change, Some(&base)).await?;
+        let mut new = configure(gateway, key, change, Some(&base)).await?;
         let listed = old.list();
         let missing = change.unset.iter().filter(|name| {
             name.item.is_some() && listed.iter().all(|setting| setting.name != **name)
         });
-        let warnings: Vec<_> = missing.map(|name| format!("{name} was not set")).collect();
+        let mut warnings: Vec<_> = missing.map(|name| format!("{name} was not set")).collect();
+        // An endpoint from before this setting existed keeps its behaviour until the next upload.
+        if !old.settings.http || old.settings.on_disconnect.is_some() {
+            let (layers, version) =
+                (&base.settings.layers, gateway.handles.consensus.cluster_version());
+            warnings.extend(on_disconnect::apply_default(&mut new.settings, layers, version));
+        }
         let is_snapshot_requested = change.alone.settings.snapshot == Some(true);
         if new == old && !is_snapshot_requested {
             let committed = Committed { warnings, ..Committed::unchanged(&base) };
@@ -195,6 +208,7 @@ fn seen_by_initialization(config: &FunctionConfig) -> (u64, FunctionSettings) {
         backoff_ms: 0,
         stdout_is_output: false,
         public: false,
+        on_disconnect: None,
         domains: Vec::new(),
         ..config.settings.clone()
     };

@@ -5,6 +5,7 @@
 pub(super) mod change;
 pub(super) mod commit;
 pub(super) mod deploy;
+mod on_disconnect;
 pub(super) mod package;
 pub(super) mod pins;
 
@@ -44,7 +45,7 @@ const MAX_PINNED_NODES: usize = 64;
 
 const ALLOWED_PARAMETERS: &str = "memory, run_time, output, log, instances, threads, policy, \
                                   retries, pin, http, public, domain, snapshot, keep_settings, \
-                                  if_changed, unset, declared, preset";
+                                  if_changed, unset, declared, preset, on_disconnect";
 
 /// Parses the limits and placement of an upload. Omitted parameters take their defaults.
 pub fn parse(query: Option<&str>) -> Result<(FunctionLimits, UploadOptions), ApiError> {
@@ -69,7 +70,7 @@ pub fn parse_over(
             "run_time" => limits.run_ms = parse_run_time(&value)?,
             "instances" => limits.instances = count_in_range(&name, &value, &INSTANCES_RANGE)?,
             // Part of the function's settings, and parsed separately.
-            "threads" | "http" | "public" | "domain" | "snapshot" => {}
+            "threads" | "http" | "public" | "domain" | "on_disconnect" | "snapshot" => {}
             "keep_settings" | "if_changed" | "unset" | "declared" | "preset" => {}
             "retries" => options.retries = count_in_range(&name, &value, &RETRIES_RANGE)?,
             "policy" => options.policy = parse_policy(&value)?,
@@ -90,7 +91,7 @@ pub fn parse_settings(headers: &HeaderMap) -> Result<FunctionSettings, ApiError>
         .map_err(|reason| ApiError::invalid(format!("invalid {SETTINGS_HEADER} header: {reason}")))
 }
 
-/// Applies the parameters `http`, `public` and `domain` to the settings.
+/// Applies the parameters `http`, `public`, `domain` and `on_disconnect` to the settings.
 pub fn parse_endpoint(
     query: Option<&str>,
     settings: &mut FunctionSettings,
@@ -99,6 +100,10 @@ pub fn parse_endpoint(
         match name.as_str() {
             "http" => settings.http = query::parse_bool(&name, &value)?,
             "public" => settings.public = query::parse_bool(&name, &value)?,
+            "on_disconnect" => {
+                let action = value.parse().map_err(|why| query::invalid_parameter(&name, why))?;
+                settings.on_disconnect = Some(action);
+            }
             "domain" => settings.domains.extend(value.split(',').map(str::to_owned)),
             _ => {}
         }
@@ -109,7 +114,9 @@ pub fn parse_endpoint(
 /// Checks the combined settings of the header and the query, and normalizes the CA certificates.
 pub fn check_settings(settings: &mut FunctionSettings) -> Result<(), ApiError> {
     if settings.lacks_http() {
-        return Err(ApiError::invalid("public and domain apply only to endpoints; add http"));
+        return Err(ApiError::invalid(
+            "on_disconnect, public and domain apply only to endpoints; add http",
+        ));
     }
     if !settings.ca_certificates.is_empty() {
         settings.ca_certificates = ca_bundle::normalize(&settings.ca_certificates)

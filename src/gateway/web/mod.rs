@@ -4,9 +4,13 @@
 //! A request is matched to a function by its [`target`], passes [`admission`], and becomes a call
 //! with CGI [`variables`] and its [`body`] as stdin. [`response`] turns the call's output into the
 //! HTTP response. [`crate::calls::endpoint`] carries both bodies to the node that runs the call.
+//! [`call`] handles a client that disconnects. [`proxy`] and [`health`] serve reverse proxies.
 
 mod admission;
 mod body;
+mod call;
+mod health;
+mod proxy;
 mod response;
 mod target;
 mod variables;
@@ -14,18 +18,18 @@ mod variables;
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use http::request::Parts;
-use http::{Method, Request};
+use http::{HeaderMap, Method, Request, StatusCode};
 
 use self::admission::{EndpointAdmission, EndpointPermits};
 use self::body::BodyReader;
-use self::response::EndpointResponse;
+use self::call::{FinishOnDrop, ServedCall};
+use self::proxy::RequestOrigin;
 use self::target::RequestTarget;
 use self::variables::CgiRequest;
 use super::access::{RequestPrincipal, UserDirectory, unauthorized};
 use super::error::ApiError;
-use super::invoke::check_not_draining;
 use super::metrics::{HttpMetrics, RouteKind};
 use super::middleware::check_head_size;
 use super::request::parse_trace_context;
@@ -33,6 +37,8 @@ use super::service::{ClientConnection, HttpService};
 use super::state::{GatewayState, WebListener};
 use crate::config::WebOptions;
 use crate::records::InvokeRequest;
+use crate::wire::endpoint::OnDisconnect;
+use crate::wire::function::{FunctionEntry, FunctionSettings};
 
 /// Serves the requests of the web listener.
 pub struct EndpointService {
@@ -56,8 +62,10 @@ impl HttpService for EndpointService {
     ) -> Response {
         let timed = self.metrics.begin(RouteKind::Endpoint);
         let (mut head, body) = request.into_parts();
-        let response = self.serve(connection, &mut head, body).await;
-        let mut response = response.unwrap_or_else(IntoResponse::into_response);
+        let mut response = match health::probe(&self.gateway, &head) {
+            Some(response) => response,
+            None => self.route(connection, &mut head, body).await,
+        };
         if head.method == Method::HEAD {
             *response.body_mut() = Body::empty();
         }
@@ -77,43 +85,89 @@ impl EndpointService {
         Arc::new(Self { gateway, listener, options, directory, admission, metrics })
     }
 
+    /// Passes a request to its endpoint, and counts the response.
+    async fn route(&self, connection: &ClientConnection, head: &mut Parts, body: Body) -> Response {
+        let proxy_retries = proxy::take_retry_offer(&mut head.headers);
+        let (target, entry) = match self.find_endpoint(head) {
+            Ok(found) => found,
+            Err(error) => return response::from_error(error, proxy_retries),
+        };
+        let served = self.serve(connection, (head, body), &target, &entry.settings).await;
+        let response = served.unwrap_or_else(|error| response::from_error(error, proxy_retries));
+        if !(proxy_retries && response.status() == StatusCode::MISDIRECTED_REQUEST) {
+            self.gateway
+                .handles
+                .monitor
+                .responses()
+                .record(&target.key, response.status().as_u16());
+        }
+        response
+    }
+
+    fn find_endpoint(
+        &self,
+        head: &mut Parts,
+    ) -> Result<(RequestTarget, Arc<FunctionEntry>), ApiError> {
+        check_head_size(&head.uri, &head.headers)?;
+        let consensus = &self.gateway.handles.consensus;
+        let not_found = || target::not_found(consensus.session_is_live());
+        let target = RequestTarget::parse(head, |host| consensus.function_for_host(host));
+        // A node that is out of date may also lack the request's domain.
+        let target = target.map_err(|error| {
+            if error.status() == StatusCode::NOT_FOUND { not_found() } else { error }
+        })?;
+        let entry = consensus.function(&target.key).filter(|entry| entry.settings.http);
+        Ok((target, entry.ok_or_else(not_found)?))
+    }
+
+    /// Open mode trusts the users of this machine, but not those of a proxy that runs on it.
+    fn authenticate(&self, headers: &HeaderMap) -> Result<RequestPrincipal, ApiError> {
+        let caller = self.directory.authenticate(headers)?;
+        if caller.bearer_token_hash.is_none() && proxy::is_forwarded(headers) {
+            return Err(unauthorized("a request through a proxy needs a token"));
+        }
+        Ok(caller)
+    }
+
     async fn serve(
         &self,
         connection: &ClientConnection,
-        head: &mut Parts,
-        body: Body,
+        (head, body): (&mut Parts, Body),
+        target: &RequestTarget,
+        settings: &FunctionSettings,
     ) -> Result<Response, ApiError> {
-        check_head_size(&head.uri, &head.headers)?;
-        let consensus = &self.gateway.handles.consensus;
-        let target = RequestTarget::parse(head, |host| consensus.function_for_host(host))?;
-        let entry = consensus.function(&target.key).filter(|entry| entry.settings.http);
-        let entry = entry.ok_or_else(|| target::not_found(consensus.session_is_live()))?;
-        let caller = match entry.settings.public {
+        let caller = match settings.public {
             true => None,
             false if admission::is_preflight(head) => return Ok(admission::allow_preflight(head)),
-            false => Some(self.directory.authenticate(&head.headers)?),
+            false => Some(self.authenticate(&head.headers)?),
         };
         caller.as_ref().map_or(Ok(()), |caller| caller.authorize_endpoint(&target.key))?;
-        check_not_draining(&self.gateway)?;
-        let users = consensus.users();
+        let users = self.gateway.handles.consensus.users();
         admission::remove_tokens(&mut head.headers, &users, caller.is_some());
         let admitted = self.admission.admit(&target.key.user, &users, &connection.user).await;
+        let mut origin = RequestOrigin {
+            client: connection.peer,
+            is_tls: self.listener.is_tls,
+            authority: target.authority.clone(),
+        };
+        origin.apply_forwarded(&mut head.headers, |ip| self.options.trusted_proxies.contains(ip));
+        let on_disconnect = settings.on_disconnect.unwrap_or(OnDisconnect::Cancel);
         let request = CgiRequest {
             head: &*head,
-            target: &target,
+            target,
             caller: caller.as_ref().map(|caller| &caller.name),
-            peer: connection.peer,
+            origin,
             listener: self.listener,
         };
         let served = match (admitted, &caller) {
             (Err(error), _) => Err(error),
-            (Ok(permits), None) => self.call(&request, body, permits, None).await,
+            (Ok(permits), None) => self.call((&request, body), permits, None, on_disconnect).await,
             (Ok(permits), Some(caller)) => tokio::select! {
                 biased;
                 () = self.directory.wait_for_revocation(caller) => {
                     Err(unauthorized("the token was revoked or expired during the request"))
                 }
-                served = self.call(&request, body, permits, Some(caller)) => served,
+                served = self.call((&request, body), permits, Some(caller), on_disconnect) => served,
             },
         };
         served.map_err(|error| if caller.is_some() { error } else { response::redact(error) })
@@ -122,10 +176,10 @@ impl EndpointService {
     /// Runs the function until the head of its response.
     async fn call(
         &self,
-        request: &CgiRequest<'_>,
-        body: Body,
+        (request, body): (&CgiRequest<'_>, Body),
         permits: EndpointPermits,
         caller: Option<&RequestPrincipal>,
+        on_disconnect: OnDisconnect,
     ) -> Result<Response, ApiError> {
         let (handles, key) = (&self.gateway.handles, &request.target.key);
         let runtime = handles.net.runtime();
@@ -145,12 +199,21 @@ impl EndpointService {
             caller_span,
             job: None,
         };
-        let started = handles.invoker.start_endpoint(invoke, http, spooled.rest).await;
-        let mut call = started.map_err(|error| response::api_error(error.into()))?;
-        let head = call.head().await;
-        let head = head.map_err(|failure| response::api_error(failure).with_call(call.id()))?;
         let token = caller.map(|caller| (self.directory.clone(), caller.clone()));
-        let response = EndpointResponse { call, token, _permits: permits };
-        Ok(response.into_http(head, &request.head.method, runtime).await)
+        let (invoker, rest) = (handles.invoker.clone(), spooled.rest);
+        let start = Box::pin(async move {
+            let started = invoker.start_endpoint(invoke, http, rest).await;
+            let call = started.map_err(|error| response::api_error(error.into()))?;
+            let mut served = ServedCall { call, token, _permits: permits };
+            match served.head().await {
+                Ok(head) => Ok((served, head)),
+                Err(failure) => Err(response::api_error(failure).with_call(served.call.id())),
+            }
+        });
+        let (served, head) = match on_disconnect {
+            OnDisconnect::Finish => FinishOnDrop::new(start, runtime.clone()).await?,
+            OnDisconnect::Cancel => start.await?,
+        };
+        Ok(response::from_call(served, head, &request.head.method, on_disconnect, runtime).await)
     }
 }

@@ -1,101 +1,90 @@
 //! Turns the output or the failure of an endpoint call into an HTTP response.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use http::header::{CONTENT_LENGTH, HeaderName, HeaderValue};
+use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue};
 use http::{Method, StatusCode};
 use tokio::runtime::Handle;
 
-use super::admission::EndpointPermits;
+use super::call::{ServedCall, StreamedBody};
 use crate::api::calls::CALL_HEADER;
 use crate::calls::endpoint::{EndpointFailure, ResponseHead};
-use crate::errno::{CallError, Errno};
-use crate::gateway::access::{RequestPrincipal, UserDirectory};
+use crate::errno::Errno;
 use crate::gateway::error::ApiError;
 use crate::gateway::metrics::RESPONSES_ABORTED;
 use crate::gateway::state::id_header;
-use crate::records::EndpointCall;
+use crate::wire::endpoint::OnDisconnect;
 
 /// hyper discards what it has buffered when a body fails. This pause lets it send the head and the
 /// last piece first, so that the client sees how far the function got.
 const ABORT_DELAY: Duration = Duration::from_millis(10);
 /// How long a function may continue with the body of a response to HEAD, which may be endless.
 const HEAD_BODY_TIMEOUT: Duration = Duration::from_secs(5);
+/// With the value `no`, nginx passes each piece of a response on as it arrives.
+const PROXY_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 
-/// A call whose head has arrived, and what its request holds until the end of the body.
-pub struct EndpointResponse {
-    pub call: EndpointCall,
-    /// The caller, if the endpoint is not public.
-    pub token: Option<(Arc<UserDirectory>, RequestPrincipal)>,
-    pub _permits: EndpointPermits,
+/// Builds the response without waiting for the function.
+pub async fn from_call(
+    served: ServedCall,
+    head: ResponseHead,
+    method: &Method,
+    on_disconnect: OnDisconnect,
+    runtime: &Handle,
+) -> Response {
+    let has_body = head.allows_body();
+    let ResponseHead { status, mut headers, content_length } = head;
+    headers.insert(HeaderName::from_static(CALL_HEADER), id_header(served.call.id()));
+    // A function that omits the body for HEAD has not revealed its length.
+    let is_known = |len: &u64| has_body && (*len > 0 || *method != Method::HEAD);
+    if let Some(len) = content_length.filter(is_known) {
+        headers.insert(CONTENT_LENGTH, HeaderValue::from(len));
+    }
+    let is_events = |value: &HeaderValue| value.as_bytes().starts_with(b"text/event-stream");
+    if content_length.is_none() || headers.get(CONTENT_TYPE).is_some_and(is_events) {
+        headers.entry(PROXY_BUFFERING).or_insert(HeaderValue::from_static("no"));
+    }
+    let body = if served.call.is_complete() {
+        // With its length known, hyper sends the body in one write with the head.
+        Body::from(served.call.next_piece().await.expect("a complete response cannot fail"))
+    } else if *method == Method::HEAD && on_disconnect == OnDisconnect::Cancel {
+        runtime
+            .spawn(async { tokio::time::timeout(HEAD_BODY_TIMEOUT, served.discard_body()).await });
+        Body::empty()
+    } else {
+        let finish_on = (on_disconnect == OnDisconnect::Finish).then(|| runtime.clone());
+        let body = StreamedBody::new(served, finish_on);
+        Body::from_stream(futures_util::stream::try_unfold(body, next_piece))
+    };
+    let mut response = Response::new(body);
+    *response.status_mut() = status;
+    *response.headers_mut() = headers;
+    response
 }
 
-impl EndpointResponse {
-    /// Builds the response without waiting for the function.
-    pub async fn into_http(
-        self,
-        head: ResponseHead,
-        method: &Method,
-        runtime: &Handle,
-    ) -> Response {
-        let has_body = head.allows_body();
-        let ResponseHead { status, mut headers, content_length } = head;
-        headers.insert(HeaderName::from_static(CALL_HEADER), id_header(self.call.id()));
-        // A function that omits the body for HEAD has not revealed its length.
-        let is_known = |len: &u64| has_body && (*len > 0 || *method != Method::HEAD);
-        if let Some(len) = content_length.filter(is_known) {
-            headers.insert(CONTENT_LENGTH, HeaderValue::from(len));
-        }
-        let body = if self.call.is_complete() {
-            // With its length known, hyper sends the body in one write with the head.
-            Body::from(self.call.next_piece().await.expect("a complete response cannot fail"))
-        } else if *method == Method::HEAD {
-            runtime.spawn(self.discard());
-            Body::empty()
-        } else {
-            Body::from_stream(futures_util::stream::try_unfold(self, Self::next))
-        };
-        let mut response = Response::new(body);
-        *response.status_mut() = status;
-        *response.headers_mut() = headers;
-        response
-    }
+/// An error makes hyper abort the connection or the stream.
+async fn next_piece(
+    mut body: StreamedBody,
+) -> Result<Option<(Bytes, StreamedBody)>, ResponseAborted> {
+    let Ok(piece) = body.next_piece().await else {
+        metrics::counter!(RESPONSES_ABORTED).increment(1);
+        tokio::time::sleep(ABORT_DELAY).await;
+        return Err(ResponseAborted);
+    };
+    Ok((!piece.is_empty()).then_some((piece, body)))
+}
 
-    /// Returns the next piece of the body. An error makes hyper abort the connection or the stream.
-    async fn next(self) -> Result<Option<(Bytes, Self)>, ResponseAborted> {
-        let piece = match &self.token {
-            None => self.call.next_piece().await,
-            Some((directory, caller)) => tokio::select! {
-                biased;
-                () = directory.wait_for_revocation(caller) => {
-                    Err(CallError::new(Errno::Perm, "the token was revoked or expired").into())
-                }
-                piece = self.call.next_piece() => piece,
-            },
-        };
-        match piece {
-            Ok(piece) if piece.is_empty() => Ok(None),
-            Ok(piece) => Ok(Some((piece, self))),
-            Err(EndpointFailure { error, .. }) => {
-                tracing::debug!(call = %self.call.id(), %error, "aborting a response");
-                metrics::counter!(RESPONSES_ABORTED).increment(1);
-                drop(self);
-                tokio::time::sleep(ABORT_DELAY).await;
-                Err(ResponseAborted)
-            }
-        }
+/// Builds the response for an error. If the proxy has offered to retry, a request for which this
+/// node could not start a call gets 421, after which any method may be retried (RFC 9110, 15.5.20).
+pub fn from_error(error: ApiError, proxy_retries: bool) -> Response {
+    let is_unavailable = error.error().code == Errno::Unavailable;
+    let mut response = error.into_response();
+    if proxy_retries && is_unavailable && !response.headers().contains_key(CALL_HEADER) {
+        *response.status_mut() = StatusCode::MISDIRECTED_REQUEST;
     }
-
-    async fn discard(self) {
-        let read_all =
-            async { while self.call.next_piece().await.is_ok_and(|piece| !piece.is_empty()) {} };
-        // Dropping the call afterwards cancels it if it is still writing.
-        let _finished = tokio::time::timeout(HEAD_BODY_TIMEOUT, read_all).await;
-    }
+    response
 }
 
 #[derive(Debug, thiserror::Error)]

@@ -1,7 +1,6 @@
 //! The CGI variables of a request (RFC 3875, section 4.1).
 
 use std::io::Write;
-use std::net::SocketAddr;
 
 use http::header::{self, HeaderMap};
 use http::request::Parts;
@@ -9,6 +8,7 @@ use http::{Uri, Version};
 use percent_encoding::{CONTROLS, utf8_percent_encode};
 
 use super::body::BodyLength;
+use super::proxy::RequestOrigin;
 use super::target::RequestTarget;
 use crate::calls::endpoint::HOP_BY_HOP_HEADERS;
 use crate::gateway::state::WebListener;
@@ -27,7 +27,7 @@ pub struct CgiRequest<'a> {
     pub target: &'a RequestTarget,
     /// The authenticated user, unless the endpoint is public.
     pub caller: Option<&'a Name>,
-    pub peer: SocketAddr,
+    pub origin: RequestOrigin,
     pub listener: WebListener,
 }
 
@@ -125,15 +125,15 @@ impl CgiRequest<'_> {
     }
 
     fn set_connection(&self, variables: &mut VariableBlock) {
-        let WebListener { address, is_tls } = self.listener;
+        let (address, is_tls) = (self.listener.address, self.origin.is_tls);
         variables.set("REQUEST_SCHEME", if is_tls { "https" } else { "http" });
         if is_tls {
             variables.set("HTTPS", "on");
         }
-        let port = match &self.target.authority {
+        let port = match &self.origin.authority {
             Some(authority) => {
                 variables.set("SERVER_NAME", authority.host());
-                authority.port_u16().unwrap_or(if is_tls { 443 } else { 80 })
+                authority.port_u16().unwrap_or(self.origin.default_port())
             }
             None => {
                 variables.set_formatted("SERVER_NAME", address.ip());
@@ -141,10 +141,10 @@ impl CgiRequest<'_> {
             }
         };
         variables.set_formatted("SERVER_PORT", port);
-        let client = self.peer.ip().to_canonical().to_string();
+        let client = self.origin.client.ip().to_canonical().to_string();
         variables.set("REMOTE_ADDR", &client);
         variables.set("REMOTE_HOST", &client);
-        variables.set_formatted("REMOTE_PORT", self.peer.port());
+        variables.set_formatted("REMOTE_PORT", self.origin.client.port());
     }
 }
 

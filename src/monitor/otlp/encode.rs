@@ -58,6 +58,7 @@ fn write_span(out: &mut CodedOutputStream<'_>, span: &CallSpan) -> ProtobufResul
     out.write_fixed64(8, span.times.ended_us.saturating_mul(1000))?;
     write_attributes(out, 9, &attributes(span))?;
     let failure = match &span.result {
+        Some(Ok(0)) if !span.has_succeeded() => "the response is a server error".to_owned(),
         None | Some(Ok(0)) => return Ok(()),
         Some(Ok(result)) => format!("the function returned {result}"),
         Some(Err(error)) => error.detail.clone(),

@@ -160,7 +160,11 @@ fn current_events(
         OpenFileKind::Device(DeviceFile::Stdin) => {
             when(!streams::would_stdin_block(state), PollFlags::IN)
         }
-        OpenFileKind::Device(DeviceFile::Stdout | DeviceFile::Stderr) => PollFlags::OUT,
+        OpenFileKind::Device(DeviceFile::Stdout) => {
+            let has_left = state.host.endpoint().is_some_and(|it| it.is_disconnected());
+            PollFlags::OUT | when(has_left, PollFlags::HUP)
+        }
+        OpenFileKind::Device(DeviceFile::Stderr) => PollFlags::OUT,
         _ => PollFlags::IN | PollFlags::OUT,
     })
 }

@@ -214,6 +214,12 @@ fn readiness(caller: &mut Guest<'_>, fd: u32, write: bool) -> WasiResult<Readine
         OpenFileKind::Device(DeviceFile::Stdout | DeviceFile::Stderr) if !write => {
             return Err(errno::BADF.into());
         }
+        // libc reports this as POLLHUP.
+        OpenFileKind::Device(DeviceFile::Stdout)
+            if caller.data().host.endpoint().is_some_and(|it| it.is_disconnected()) =>
+        {
+            return Err(errno::PIPE.into());
+        }
         OpenFileKind::Device(DeviceFile::Stdin) => {
             let state = caller.data();
             match streams::would_stdin_block(state) {
