@@ -95,6 +95,22 @@ install_promtool() {
     rm -rf "$dir/download"
 }
 
+# Only unpacks nginx, because installing its package would also start a server on port 80.
+install_nginx() {
+    local dir=$faasm_cache/nginx
+    if has nginx || "$dir/nginx" -v 2>/dev/null; then
+        return
+    fi
+    say "Installing nginx"
+    update_lists
+    rm -rf "$dir"
+    mkdir -p "$dir/download"
+    (cd "$dir/download" && timeout --foreground "$most_seconds" apt-get -q -o Acquire::Retries=3 download nginx &&
+        dpkg-deb --extract ./*.deb . && mv usr/sbin/nginx .. && ../nginx -v) ||
+        fail "failed to extract nginx from its package; check the network connection, or install nginx in PATH"
+    rm -rf "$dir/download"
+}
+
 # The tests start their own sshd, so the system's service is neither started nor enabled.
 install_sshd() {
     local unit=/etc/systemd/system/ssh.service masked=no status=0
@@ -117,4 +133,5 @@ install_sshd() {
 install_test_packages() {
     install_packages "${test_packages[@]}"
     install_sshd
+    install_nginx
 }

@@ -4,6 +4,14 @@
 mod access;
 #[path = "endpoints/cgi.rs"]
 mod cgi;
+#[path = "endpoints/disconnects.rs"]
+mod disconnects;
+#[path = "endpoints/monitoring.rs"]
+mod monitoring;
+#[path = "endpoints/nginx.rs"]
+mod nginx;
+#[path = "endpoints/proxies.rs"]
+mod proxies;
 #[path = "endpoints/streaming.rs"]
 mod streaming;
 
@@ -67,6 +75,18 @@ impl Site {
         let module = guest("cgi");
         let command = ["upload", function, module.to_str().unwrap(), "--http"];
         self.cluster.done(&[&command[..], flags].concat());
+    }
+
+    /// Uploads `tests/guests/webhook.c` as a public endpoint.
+    fn upload_webhook(&self, function: &str, flags: &[&str]) {
+        let module = guest("webhook");
+        let command = ["upload", function, module.to_str().unwrap(), "--http", "--public"];
+        self.cluster.done(&[&command[..], flags].concat());
+    }
+
+    /// The URL of a node's web listener.
+    fn url_of(&self, node: usize) -> String {
+        self.cluster.ready(node).expect("the node should respond").1.web.unwrap()
     }
 
     fn curl(&self, path: &str, options: &[&str]) -> Received {

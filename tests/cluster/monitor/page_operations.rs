@@ -18,6 +18,7 @@ fn the_page_manages_versions_schedules_and_files() {
     roll_back_an_upload(&browser, &cluster);
     repeat_calls(&browser, &cluster);
     find_a_failed_child(&browser, &cluster);
+    see_a_failing_function(&browser, &cluster);
     control_a_schedule(&browser, &cluster);
     manage_files(&browser, &cluster);
     assert_eq!(browser.errors(), Vec::<Value>::new());
@@ -66,6 +67,18 @@ fn repeat_calls(browser: &Browser, cluster: &Processes) {
         assert_eq!(get(second, "output").body, input);
         assert_eq!(get(second, "request").text(), get(&first, "request").text());
     }
+}
+
+fn see_a_failing_function(browser: &Browser, cluster: &Processes) {
+    let traps = wat::parse_str(r#"(module (func (export "_start") unreachable))"#).unwrap();
+    assert_eq!(cluster.ask(1, "PUT /v1/functions/alice/traps", &traps).status, 200);
+    cluster.invoke(1, "traps", "", b"");
+    open(browser, cluster, "functions");
+    browser.expect(1, "td .badge", "1 (100%)");
+    fits_a_phone(browser);
+    open(browser, cluster, "functions/alice/traps");
+    browser.expect(1, ".facts div", "Errors1 (100%)");
+    browser.expect(1, "h2", "Recent failures");
 }
 
 fn find_a_failed_child(browser: &Browser, cluster: &Processes) {
