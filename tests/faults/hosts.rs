@@ -3,6 +3,7 @@
 
 mod cuts;
 mod ssh;
+mod vagrant_box;
 
 use std::fs;
 use std::net::UdpSocket;
