@@ -105,3 +105,30 @@ fn a_secret_is_encrypted_reaches_every_node_and_goes_with_its_user() {
     cluster.done(&["user", "rm", "alice"]);
     assert_eq!(cluster.admin().ask(2, "GET /v1/secrets", b"").json::<SecretsView>().secrets, []);
 }
+
+#[test]
+fn whitespace_around_a_single_line_causes_a_warning() {
+    let (cluster, file) = (Processes::up(1), tempfile::NamedTempFile::new().unwrap());
+    let messages = |text: &str, options: &[&str]| {
+        std::fs::write(&file, text).unwrap();
+        let set = ["secret", "set", "alice/db", "--from-file", file.path().to_str().unwrap()];
+        let output = cluster.faasm(&[&set[..], options].concat());
+        let stderr = String::from_utf8(output.stderr).unwrap();
+        assert!(output.status.success() && !stderr.contains("sesame"), "{stderr}");
+        stderr
+    };
+    for (text, warning) in [
+        ("sesame\n\n", "ends with a blank line"),
+        ("sesame\r\n\r\n", "ends with a blank line"),
+        ("sesame \n", "ends with whitespace"),
+        ("sesame\u{a0}", "ends with whitespace"),
+        ("sesame\r", "ends with a carriage return"),
+        ("\nsesame\n", "starts with whitespace"),
+    ] {
+        assert!(messages(text, &[]).contains(warning), "{text:?}");
+    }
+    for text in ["open sesame\r\n", "open\nsesame\n"] {
+        assert!(!messages(text, &[]).contains("warning"), "{text:?}");
+    }
+    assert!(!messages("sesame \n", &["--raw"]).contains("warning"));
+}

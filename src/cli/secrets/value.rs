@@ -28,7 +28,29 @@ pub fn read(secret: &FunctionKey, file: Option<&Path>, is_raw: bool) -> CliResul
         None => read_bounded(io::stdin()).map_err(input::stdin_error)?,
     };
     let value = if is_raw { &bytes } else { trim(&bytes) };
-    check_value(value).map(str::to_owned).map_err(CliError::local)
+    let value = check_value(value).map_err(CliError::local)?;
+    if !is_raw && let Some(padding) = describe_padding(value) {
+        out::note(format!(
+            "warning: the value of {secret} {padding}, which is stored as part of the secret; \
+             remove that whitespace and set the secret again, or pass --raw if it is intended"
+        ));
+    }
+    Ok(value.to_owned())
+}
+
+/// Describes the whitespace around a single line of text, which is rarely part of a password.
+fn describe_padding(value: &str) -> Option<&'static str> {
+    if value.trim().contains('\n') {
+        return None;
+    }
+    match value.chars().next_back()? {
+        '\n' if value[value.trim_end().len()..].matches('\n').count() > 1 => {
+            Some("ends with a blank line")
+        }
+        _ if value.starts_with(char::is_whitespace) => Some("starts with whitespace"),
+        '\r' => Some("ends with a carriage return"),
+        last => last.is_whitespace().then_some("ends with whitespace"),
+    }
 }
 
 fn read_bounded(from: impl Read) -> io::Result<Vec<u8>> {
