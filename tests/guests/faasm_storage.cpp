@@ -57,7 +57,7 @@ static int objects()
 {
     CHECK(__faasm_s3_get_num_buckets() == 0 && __faasm_s3_get_num_keys("photos") == 0);
     CHECK(put("b", "one") == 0 && put("a/2/y", "") == 0 && put("a/1", "x") == 0 && put("ab", "z") == 0);
-    CHECK(put("b", "two") == FAASM_EEXIST && get("b") == "one");
+    CHECK(put("b", "two") == 0 && get("b") == "two");
     CHECK(put("b", "three", true) == 0 && get("b") == "three");
     CHECK(get("a/2/y").empty() && get("c", true) == "(missing)" && get("a", true) == "(missing)");
     CHECK(listed(__faasm_s3_get_num_buckets(), __faasm_s3_list_buckets) == "photos;");
@@ -108,6 +108,8 @@ int main(int argc, char* argv[])
     if (!failure.empty())
         return 0;
     __faasm_host_interface_test(NoTest);
+    char text[16];
+    CHECK(siprintf(text, "%s=%03d", "x", 7) == 5 && std::string(text) == "x=007");
     const int line = objects();
     return line != 0 ? line : paths();
 }

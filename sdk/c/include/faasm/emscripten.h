@@ -6,4 +6,15 @@
 #include "../posix/emscripten.h"
 #include "faasm/core.h"
 
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+// The name of sprintf for formats without floating-point conversions.
+int siprintf(char* buffer, const char* format, ...) __attribute__((format(printf, 2, 3)));
+
+#ifdef __cplusplus
+}
+#endif
+
 #endif

@@ -93,8 +93,8 @@ void FAASM_ENV(__faasm_s3_list_keys)(const char* bucketName, void* keysBuffer,
                                      int* keysBufferLens);
 void FAASM_ENV(__faasm_s3_list_keys_with_prefix)(const char* bucketName, const char* prefix,
                                                  void* keysBuffer, int* keysBufferLens);
-// Stores the bytes atomically and returns 0. Without `overwrite`, an existing key is left unchanged,
-// and the result is FAASM_EEXIST.
+// Stores the bytes atomically and returns 0. As in Faasm, an existing key is replaced even without
+// `overwrite`.
 int FAASM_ENV(__faasm_s3_add_key_bytes)(const char* bucketName, const char* keyName,
                                         void* keyBuffer, int keyBufferLen,
                                         bool overwrite FAASM_DEFAULT(false));

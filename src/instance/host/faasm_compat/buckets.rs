@@ -136,11 +136,7 @@ impl BucketTree {
     }
 
     /// Creates the directories above an object, and returns where to put it.
-    pub async fn destination(
-        &self,
-        object: &ObjectPath,
-        condition: PutCondition,
-    ) -> Result<PutDestination, FileError> {
+    pub async fn destination(&self, object: &ObjectPath) -> Result<PutDestination, FileError> {
         // An in-memory tree has no log to hold the data of a put.
         if self.mount.is_private() {
             return Err(FileError::Unavailable);
@@ -158,7 +154,7 @@ impl BucketTree {
             name: name.to_owned(),
             mode: None,
             modified: None,
-            condition,
+            condition: PutCondition::Any,
         })
     }
 

@@ -11,7 +11,6 @@ use super::reading::{abort_on_file, current_namespace};
 use crate::coop::yield_now;
 use crate::errno::{CallError, Errno};
 use crate::files::FileError;
-use crate::files::change::PutCondition;
 use crate::files::put::{FileUpload, MAX_INLINE_FILE, PIECE_SIZE};
 use crate::instance::host::wasi::files::wait_io;
 use crate::instance::host::wasi::wasi_state;
@@ -49,11 +48,12 @@ pub fn add(linker: &mut Linker<InstanceState>) -> Result<()> {
             let query = S3Query::keys(&mut caller, bucket, Some(prefix))?;
             list(&mut caller, query, (names, lens)).await
         };
+        // Faasm replaces an existing key whatever the last argument says.
         async "__faasm_s3_add_key_bytes"(
-            bucket: u32, key: u32, at: u32, len: u32, overwrite: u32,
+            bucket: u32, key: u32, at: u32, len: u32, _overwrite: u32,
         ) -> i32 => {
             let object = (read_name(&mut caller, bucket)?, read_name(&mut caller, key)?);
-            put(&mut caller, object, (at, len), overwrite != 0).await
+            put(&mut caller, object, (at, len)).await
         };
         async "__faasm_s3_get_key_bytes"(
             bucket: u32, key: u32, buffer: u32, len: u32, tolerate_missing: u32,
@@ -183,12 +183,11 @@ async fn get(
     Ok(0)
 }
 
-/// Stores an object atomically. Returns `FAASM_EEXIST` if it exists and may not be overwritten.
+/// Creates or replaces an object atomically.
 async fn put(
     caller: &mut Guest<'_>,
     (bucket, key): (String, String),
     (ptr, len): (u32, u32),
-    overwrite: bool,
 ) -> Result<i32> {
     guest::check(caller, ptr, len)?;
     let failed =
@@ -196,8 +195,7 @@ async fn put(
     let object = ObjectPath::new(&bucket, &key).map_err(failed)?;
     let tree = bucket_tree(caller).await?.map_err(failed)?;
     wasi_state(caller).locks.check().map_err(failed)?;
-    let condition = if overwrite { PutCondition::Any } else { PutCondition::Absent };
-    let to = wait_io(caller, tree.destination(&object, condition)).await.map_err(failed)?;
+    let to = wait_io(caller, tree.destination(&object)).await.map_err(failed)?;
     let stored = if len as usize <= MAX_INLINE_FILE {
         let bytes = guest::read(caller, ptr, len)?;
         wait_io(caller, tree.mount.put_small(to, bytes.into())).await
@@ -210,9 +208,5 @@ async fn put(
         }
         wait_io(caller, upload.finish(to)).await
     };
-    match stored {
-        Ok(_) => Ok(0),
-        Err(FileError::Exists) => Ok(Errno::Exist.code()),
-        Err(error) => Err(failed(error)),
-    }
+    stored.map(|_| 0).map_err(failed)
 }
