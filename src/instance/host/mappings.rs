@@ -7,7 +7,7 @@ use super::heap::map;
 use super::imports;
 use crate::coop::yield_now;
 use crate::errno::Errno;
-use crate::instance::memory::regions::{InstanceRegions, RegionKind};
+use crate::instance::memory::regions::{GUEST_PAGE, InstanceRegions, RegionKind};
 use crate::instance::{Guest, InstanceState};
 
 /// The bytes discarded between yields to the worker's other tasks.
@@ -121,8 +121,8 @@ async fn move_break(caller: &mut Guest<'_>, to: u64) -> wasmtime::Result<Result<
     if to < current.current {
         // Memory above the new break must read as zeros when it is reused. Whole pages are
         // discarded, and the rest of the break's own page is cleared.
-        let page = to.next_multiple_of(HOST_PAGE);
-        let end = current.current.next_multiple_of(HOST_PAGE);
+        let page = to.next_multiple_of(GUEST_PAGE);
+        let end = current.current.next_multiple_of(GUEST_PAGE);
         if page < end {
             discard(caller, page, end - page).await;
         }
@@ -135,6 +135,3 @@ async fn move_break(caller: &mut Guest<'_>, to: u64) -> wasmtime::Result<Result<
     caller.data_mut().program_break = Some(ProgramBreak { current: to, ..current });
     Ok(Ok(to))
 }
-
-/// The host's page size, in bytes.
-const HOST_PAGE: u64 = 4096;

@@ -1,6 +1,7 @@
 //! Wrappers for the `mmap` and `madvise` calls on an instance's memory.
 
 use std::io;
+use std::ops::Range;
 use std::os::fd::AsFd;
 
 use rustix::mm::{Advice, MapFlags, ProtFlags, madvise, mmap, mmap_anonymous};
@@ -54,8 +55,62 @@ pub unsafe fn map_zeros(address: *mut u8, len: usize) -> io::Result<()> {
 /// # Safety
 /// As for [`map_shared`]. The range must be mapped privately.
 pub unsafe fn discard(address: *mut u8, len: usize) -> io::Result<()> {
+    // The kernel would round the length up, and so discard memory beyond the range.
+    if !len.is_multiple_of(rustix::param::page_size()) {
+        return Err(io::ErrorKind::InvalidInput.into());
+    }
     // SAFETY: the caller guarantees that the range is valid, and it stays mapped. Test:
     // `discarded_memory_is_returned_to_the_kernel`.
     unsafe { madvise(address.cast(), len, Advice::LinuxDontNeed)? };
     Ok(())
+}
+
+/// Zeroes a range of any alignment, and frees the host pages that lie entirely within it.
+///
+/// # Safety
+/// The range must be accessible, private and anonymous memory, and no reference to it may exist.
+pub unsafe fn zero(address: *mut u8, len: usize) -> io::Result<()> {
+    let pages = whole_pages(address.addr(), len, rustix::param::page_size());
+    // SAFETY: the three parts make up the caller's range. Test: `zeroing_spares_the_neighbours`.
+    unsafe {
+        address.write_bytes(0, pages.start);
+        address.add(pages.end).write_bytes(0, len - pages.end);
+        if pages.is_empty() { Ok(()) } else { discard(address.add(pages.start), pages.len()) }
+    }
+}
+
+/// The whole pages among the `len` bytes at `address`, as offsets from that address.
+fn whole_pages(address: usize, len: usize, page_size: usize) -> Range<usize> {
+    let start = (address.next_multiple_of(page_size) - address).min(len);
+    start..start + (len - start) / page_size * page_size
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_partly_covered_host_page_is_never_discarded() {
+        const KIB: usize = 1 << 10;
+        assert_eq!(whole_pages(64 * KIB, 4 * KIB, 4 * KIB), 0..4 * KIB);
+        assert!(whole_pages(64 * KIB, 4 * KIB, 16 * KIB).is_empty());
+        assert_eq!(whole_pages(68 * KIB, 48 * KIB, 16 * KIB), 12 * KIB..44 * KIB);
+        assert_eq!(whole_pages(68 * KIB, 48 * KIB, 64 * KIB), 48 * KIB..48 * KIB);
+        assert_eq!(whole_pages(60 * KIB, 72 * KIB, 64 * KIB), 4 * KIB..68 * KIB);
+    }
+
+    /// A quarter of a page is to this host what a guest's page is to a host with 16 KiB pages.
+    #[test]
+    fn zeroing_spares_the_neighbours() {
+        let quarter = rustix::param::page_size() / 4;
+        for (first, count) in (0..8).flat_map(|first| (1..12).map(move |count| (first, count))) {
+            let mut memory = vec![1u8; 24 * quarter];
+            let start = memory.as_ptr().align_offset(4 * quarter) + first * quarter;
+            let mut expected = memory.clone();
+            expected[start..][..count * quarter].fill(0);
+            // SAFETY: the range lies in the vector, which is private anonymous memory.
+            unsafe { zero(memory.as_mut_ptr().add(start), count * quarter) }.unwrap();
+            assert!(memory == expected, "{count} quarters from {first}");
+        }
+    }
 }

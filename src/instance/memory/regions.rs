@@ -6,11 +6,11 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::mapping::{discard, map_shared, map_zeros};
+use super::mapping::{map_shared, map_zeros, zero};
 use crate::memfd::{Memfd, PAGE};
 
-/// The host's page size, in bytes.
-const HOST_PAGE: u64 = 4096;
+/// The page size of the guest's `mmap` and `brk`, in bytes. The host's pages may be larger.
+pub const GUEST_PAGE: u64 = 4096;
 
 #[derive(Debug, Clone)]
 pub enum RegionKind {
@@ -214,13 +214,14 @@ impl InstanceRegions {
         let contains = |it: &MemoryRegion| {
             it.range.start <= part.start && part.end <= it.range.end && it.kind.file().is_none()
         };
-        let is_aligned = part.start.is_multiple_of(HOST_PAGE) && part.end.is_multiple_of(HOST_PAGE);
+        let is_aligned =
+            part.start.is_multiple_of(GUEST_PAGE) && part.end.is_multiple_of(GUEST_PAGE);
         if !is_aligned || part.is_empty() || !self.table.used.iter().any(contains) {
             return false;
         }
         // SAFETY: the range lies in an anonymous region of the memory at `base`, whose instance
         // outlives these regions.
-        let discarded = unsafe { discard(self.address_of(&part), length(&part)) };
+        let discarded = unsafe { zero(self.address_of(&part), length(&part)) };
         discarded
             .inspect_err(|error| tracing::warn!(%error, "failed to discard guest memory"))
             .is_ok()
