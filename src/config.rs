@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 mod address;
 pub mod ca_bundle;
 mod load;
+mod memory;
 mod monitor;
 pub mod pem;
 mod quantity;
@@ -25,12 +26,13 @@ mod web;
 
 pub use address::{AddressError, Host, HostPort, LocalAddresses};
 pub use load::{ConfigError, ConfigProblem, MAX_NODES, read_toml};
+pub use memory::MemoryOptions;
 pub use monitor::{MonitorOptions, OtlpEndpoint};
 pub use state::StateOptions;
 pub use tls::CertificateFiles;
 pub use web::WebOptions;
 
-use self::quantity::{SizeSetting, TimeSetting};
+use self::quantity::{OptionalSizeSetting, SizeSetting, TimeSetting};
 use crate::id::{ClusterId, NodeId};
 
 /// The complete startup configuration of one node.
@@ -118,6 +120,8 @@ impl ClusterConfig {
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema, PartialEq)]
 #[serde(default, deny_unknown_fields)]
 pub struct NodeOptions {
+    /// The memory limit.
+    pub memory: MemoryOptions,
     /// Connections between nodes.
     pub net: NetOptions,
     /// Raft and node sessions.
@@ -222,12 +226,15 @@ pub struct FunctionOptions {
     /// The maximum number of concurrent instances on the node. It is reduced automatically if
     /// `vm.max_map_count` allows fewer.
     pub instances: usize,
-    /// The maximum private memory of all instances, as a percentage of the machine's memory.
-    pub memory_percent: u8,
+    /// The maximum private memory of all instances, as a percentage of `memory.limit`. By default
+    /// they may use what the other budgets leave, up to 70%.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub memory_percent: Option<u8>,
     /// The size of each of the in-memory caches of compiled modules, layers and snapshots. Larger
     /// caches avoid reloading them.
-    #[serde(with = "SizeSetting")]
-    pub module_cache: usize,
+    /// Defaults to 4%, 3% and 7% of `memory.limit`, up to 512 MiB each.
+    #[serde(with = "OptionalSizeSetting", skip_serializing_if = "Option::is_none")]
+    pub module_cache: Option<u64>,
     /// The destinations that functions may connect to if no admin has set network rules for their
     /// user, for example `["*:443"]`. If unset, the functions of users are limited to `*:*`, which
     /// excludes the cluster's nodes and the local machine, and the functions of admins are not
@@ -258,8 +265,8 @@ impl Default for FunctionOptions {
         Self {
             workers: 0,
             instances: 12_000,
-            memory_percent: 70,
-            module_cache: 512 << 20,
+            memory_percent: None,
+            module_cache: None,
             network: None,
             sockets: 4096,
             network_rate: 1 << 30,
@@ -310,11 +317,13 @@ pub struct CallOptions {
     pub records: usize,
     /// The maximum memory on a node for inputs and outputs of calls outside of instances, including
     /// outputs that clients have not read yet. One user may use half of it.
-    #[serde(with = "SizeSetting")]
-    pub held_bytes: usize,
+    /// Defaults to half of `memory.limit`, up to 4 GiB.
+    #[serde(with = "OptionalSizeSetting", skip_serializing_if = "Option::is_none")]
+    pub held_bytes: Option<u64>,
     /// The maximum total size of the outputs and logs that are retained with call records.
-    #[serde(with = "SizeSetting")]
-    pub record_bytes: usize,
+    /// Defaults to 8% of `memory.limit`, up to 2 GiB.
+    #[serde(with = "OptionalSizeSetting", skip_serializing_if = "Option::is_none")]
+    pub record_bytes: Option<u64>,
     /// The maximum disk space for outputs of chained calls that do not fit in memory while their
     /// parents are running. One user may use half of it.
     #[serde(with = "SizeSetting")]
@@ -329,8 +338,8 @@ impl Default for CallOptions {
             live_per_user: 0,
             record_age: Duration::from_secs(600),
             records: 100_000,
-            held_bytes: 4 << 30,
-            record_bytes: 2 << 30,
+            held_bytes: None,
+            record_bytes: None,
             spill_bytes: 64 << 30,
         }
     }
@@ -368,6 +377,10 @@ pub struct BlobOptions {
     /// setting: the command line sets it for a temporary node.
     #[serde(skip)]
     pub is_temporary: bool,
+    /// The memory for blobs in flight, in bytes. Not a setting: the node derives it from its
+    /// memory limit.
+    #[serde(skip)]
+    pub transfer_bytes: u64,
 }
 
 impl Default for BlobOptions {
@@ -380,6 +393,7 @@ impl Default for BlobOptions {
             scrub_period: Duration::from_secs(24 * 3600),
             s3: None,
             is_temporary: false,
+            transfer_bytes: u64::MAX,
         }
     }
 }
@@ -430,8 +444,9 @@ pub struct GatewayOptions {
     pub body_bytes: usize,
     /// The maximum total size of the request bodies held in memory; further requests receive 503
     /// with Retry-After.
-    #[serde(with = "SizeSetting")]
-    pub bodies_bytes: usize,
+    /// Defaults to half of `memory.limit`, up to 1 GiB.
+    #[serde(with = "OptionalSizeSetting", skip_serializing_if = "Option::is_none")]
+    pub bodies_bytes: Option<u64>,
     /// The maximum number of requests in flight; further requests receive 503 with Retry-After.
     pub requests: usize,
     /// The maximum number of open connections; further connections receive 503 and are closed.
@@ -489,7 +504,7 @@ impl Default for GatewayOptions {
     fn default() -> Self {
         Self {
             body_bytes: 256 << 20,
-            bodies_bytes: 1 << 30,
+            bodies_bytes: None,
             requests: 10_000,
             connections: 10_000,
             requests_per_user: 0,

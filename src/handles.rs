@@ -10,6 +10,7 @@ use crate::gc::Collector;
 use crate::id::{Incarnation, NodeId};
 use crate::instance::Functions;
 use crate::jobs::Jobs;
+use crate::memory::NodeMemory;
 use crate::monitor::Monitor;
 use crate::net::Net;
 use crate::records::{Invoker, Records};
@@ -33,6 +34,7 @@ pub struct NodeHandles {
     pub state: State,
     pub files: Arc<StateTrees>,
     pub monitor: Monitor,
+    pub memory: Arc<NodeMemory>,
     /// Tracks whether this node's shard replicas have caught up.
     pub catch_up: Arc<CatchUpWatch>,
     /// The calls that are queued or running on this node.

@@ -32,6 +32,7 @@ pub mod id;
 pub mod instance;
 pub mod jobs;
 pub mod memfd;
+pub mod memory;
 pub mod monitor;
 pub mod mpi;
 pub mod net;

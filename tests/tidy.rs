@@ -1,6 +1,8 @@
 //! The code's rules, as tests: sizes, which module may know which, banned calls, and that what the
 //! documents name exists.
 
+#[path = "tidy/budgets.rs"]
+mod budgets;
 #[path = "tidy/circles.rs"]
 mod circles;
 #[path = "tidy/docs.rs"]
@@ -34,6 +36,7 @@ const BASE: &[&str] = &[
     "errno",
     "id",
     "memfd",
+    "memory",
     "plural",
     "quota",
     "ranges",
@@ -57,6 +60,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("ranges", &[]),
     ("rendezvous", &["id"]),
     ("config", &["id", "errno"]),
+    ("memory", &["budget", "config"]),
     ("actor", &["id", "errno"]),
     ("telemetry", &["id", "errno", "config"]),
     ("wire", &["id", "errno"]),
@@ -165,6 +169,7 @@ const BELOW_BASE: &[&str] = &[
     "ranges",
     "rendezvous",
     "config",
+    "memory",
     "actor",
     "telemetry",
     "wire",

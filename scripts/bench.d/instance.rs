@@ -14,6 +14,7 @@ use faasm::instance::{
     CallControl, CallDescription, CallHost, CallTask, ChainTarget, FunctionSetup, Functions,
     ModuleSource, TaskOutcome, TerminationReason,
 };
+use faasm::memory::NodeMemory;
 use faasm::wire::calls::CallEntry;
 use faasm::wire::function::{FunctionEntry, FunctionLimits};
 use futures_util::FutureExt;
@@ -213,6 +214,7 @@ fn main() {
     let blocked = setting("BLOCKED", 10_000);
     let options = FunctionOptions { workers: setting("WORKERS", 0), ..Default::default() };
     let functions = Functions::start(FunctionSetup {
+        memory: NodeMemory::with_limit(16 << 30),
         options,
         dir: dir.path().into(),
         source: Arc::new(NoSource),

@@ -108,7 +108,7 @@ pub struct CallAccounts {
 impl CallAccounts {
     pub(super) fn new(node: Arc<CallPorts>) -> Self {
         let (functions, users, admitting) = Default::default();
-        let budget = OutputBudget::new(node.options.held_bytes);
+        let budget = OutputBudget::of(node.memory.budgets.calls.clone());
         Self { budget, node, functions, users, admitting }
     }
 

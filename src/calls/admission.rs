@@ -159,7 +159,7 @@ impl Calls {
                 let (spec, current, _) = tree.originated(call)?;
                 (current == attempt).then(|| StoredPayload::Memory(spec.input.clone()))
             }),
-            CallBulk::Payload(key) => self.payloads.get_local(key),
+            CallBulk::Payload(key) => self.payloads.serve(key),
         }
     }
 }

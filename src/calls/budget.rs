@@ -30,25 +30,27 @@ pub struct OutputShare {
 }
 
 impl OutputBudget {
-    /// Creates a budget of `total` bytes.
-    pub fn new(total: usize) -> Arc<Self> {
-        Arc::new(Self { all: ByteBudget::new(total as u64) })
+    pub fn of(all: Arc<ByteBudget>) -> Arc<Self> {
+        Arc::new(Self { all })
     }
 
     /// Reserves bytes for a user's call. Fails with `FAASM_ENOMEM` at the user's or the node's
     /// limit.
     pub fn reserve(&self, user: &UserAccount, bytes: usize) -> Result<OutputShare, CallError> {
-        let (bytes, total) = (bytes as u64, self.all.limit());
+        let (bytes, total) = (bytes as u64, self.all.capacity());
         let limit = total / USER_LIMIT_DIVISOR;
         let own = user.memory.share_within(bytes, limit);
-        let own = own.ok_or_else(|| limit_error("the user's calls", limit))?;
+        let own = own.ok_or_else(|| {
+            self.all.note_rejection();
+            limit_error("the user's calls", limit)
+        })?;
         let all = self.all.share(bytes).ok_or_else(|| limit_error("all calls", total))?;
         Ok(OutputShare { _node: all, _user: own })
     }
 
     /// Whether `bytes` more would exceed the spill threshold of the user or the node.
     pub fn is_under_pressure(&self, user: &UserAccount, bytes: usize) -> bool {
-        let (bytes, threshold) = (bytes as u64, self.all.limit() / SPILL_THRESHOLD_DIVISOR);
+        let (bytes, threshold) = (bytes as u64, self.all.capacity() / SPILL_THRESHOLD_DIVISOR);
         user.memory.used() + bytes > threshold / USER_LIMIT_DIVISOR
             || self.all.used() + bytes > threshold
     }
@@ -89,6 +91,13 @@ fn limit_error(whose: &str, limit: u64) -> CallError {
 mod tests {
     use super::*;
     use crate::id::Name;
+
+    impl OutputBudget {
+        /// Creates a budget of `total` bytes that is independent of any node.
+        pub fn new(total: usize) -> Arc<Self> {
+            Self::of(ByteBudget::new(total as u64))
+        }
+    }
 
     fn user(name: &str) -> Arc<UserAccount> {
         UserAccount::new(Name::new(name).unwrap(), 1, 0)

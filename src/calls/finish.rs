@@ -127,6 +127,7 @@ impl Calls {
             }
             _ => outcome,
         };
+        self.payloads.expect_fetch(live.spec.call, &outcome);
         let [(output, output_bytes), (log, log_bytes)] =
             self.payloads.to_wire(&live.spec, &outcome);
         let done = CallDone {

@@ -16,6 +16,7 @@
 //! | [`accounts`], [`budget`] | Per-user and per-function limits on calls and bytes |
 //! | [`payloads`], `output_store`, [`recent_outcomes`], `spans` | Data retained for later readers |
 //! | `child_outputs`, [`pinned_outputs`], [`spill`] | Outputs retained for running parents |
+//! | `unfetched_outputs` | Outputs retained for the coordinator of a root call |
 //! | [`function_metrics`] | Metrics by function |
 //! | [`session_watch`] | Events from timers, connections and sessions |
 //! | [`ports`] | Interfaces to the rest of the node |
@@ -46,6 +47,7 @@ mod spans;
 pub mod spec;
 pub mod spill;
 pub mod tree;
+mod unfetched_outputs;
 
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;

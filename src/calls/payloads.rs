@@ -14,6 +14,7 @@ use super::output_store::OutputStore;
 use super::pinned_outputs::{PinnedOutput, PinnedOutputs, StoredPayload};
 use super::ports::CallPorts;
 use super::spec::CallSpec;
+use super::unfetched_outputs::UnfetchedOutputs;
 use crate::errno::{CallError, Errno};
 use crate::id::{CallId, NodeId};
 use crate::wire::calls::{
@@ -37,20 +38,23 @@ pub struct PayloadStore {
     store: Mutex<OutputStore<PayloadKey>>,
     /// Outputs that running parents may still request.
     pinned: Mutex<PinnedOutputs>,
+    unfetched: Mutex<UnfetchedOutputs>,
     /// Payloads that are being fetched from a node that is shutting down.
     arriving: Mutex<HashSet<PayloadKey>>,
 }
 
 impl PayloadStore {
     pub(super) fn new(node: Arc<CallPorts>) -> Arc<Self> {
-        let store = OutputStore::new(node.options.record_age, node.options.record_bytes / 2);
+        let budgets = &node.memory.budgets;
+        let store = OutputStore::new(node.options.record_age, budgets.records.limit() as usize / 2);
+        let unfetched = Mutex::new(UnfetchedOutputs::new(budgets.unfetched_outputs.clone()));
         let (pinned, arriving) = Default::default();
-        Arc::new(Self { node, store: Mutex::new(store), pinned, arriving })
+        Arc::new(Self { node, store: Mutex::new(store), pinned, unfetched, arriving })
     }
 
     /// The size limit of the evictable payloads, in bytes.
     pub fn capacity(&self) -> u64 {
-        self.node.options.record_bytes as u64 / 2
+        self.node.memory.budgets.records.limit() / 2
     }
 
     /// Returns the reference and the inline bytes of a call's output and log.
@@ -59,6 +63,22 @@ impl PayloadStore {
             let key = PayloadKey { call: spec.call, attempt: outcome.attempt, kind };
             self.store_if_large(spec.key.user.as_str(), key, outcome.payload(kind)).to_wire()
         })
+    }
+
+    /// Keeps a large output until its first fetch, even if the cache evicts it.
+    pub(super) fn expect_fetch(&self, call: CallId, outcome: &CallOutcome) {
+        if let CallPayload::InMemory(bytes) = &outcome.output
+            && bytes.len() > INLINE_MAX
+        {
+            let key = PayloadKey { call, attempt: outcome.attempt, kind: PayloadKind::Output };
+            self.unfetched.lock().insert(key, bytes.clone(), clock::now());
+        }
+    }
+
+    /// Returns a payload for another node.
+    pub(super) fn serve(&self, key: PayloadKey) -> Option<StoredPayload> {
+        let unfetched = self.unfetched.lock().take(key);
+        unfetched.map(StoredPayload::Memory).or_else(|| self.get_local(key))
     }
 
     /// Stores a payload here if it is too large for a message, and returns its location instead.
@@ -214,13 +234,14 @@ impl PayloadStore {
         CallReply::Pending
     }
 
-    pub(super) fn get_local(&self, key: PayloadKey) -> Option<StoredPayload> {
+    fn get_local(&self, key: PayloadKey) -> Option<StoredPayload> {
         let pinned = self.pinned.lock().get(key);
         pinned.or_else(|| self.store.lock().get(key).map(StoredPayload::Memory))
     }
 
     pub(super) fn trim(&self) {
         self.store.lock().trim(clock::now());
+        self.unfetched.lock().trim(clock::now());
     }
 
     fn successors(&self, call: CallId) -> Vec<NodeId> {

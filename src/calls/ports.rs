@@ -18,6 +18,7 @@ use crate::files::FileTrees;
 use crate::id::{CallId, FunctionKey, Incarnation, Name, NodeId};
 use crate::instance::CallTask;
 use crate::instance::network::NetworkPolicy;
+use crate::memory::NodeMemory;
 use crate::monitor::SpanLog;
 use crate::net::{Peer, PeerTable, RequestError, SendError};
 use crate::scheduler::Scheduler;
@@ -107,6 +108,7 @@ pub struct CallPorts {
     pub me: NodeId,
     pub incarnation: Incarnation,
     pub options: CallOptions,
+    pub memory: Arc<NodeMemory>,
     pub scheduler: Scheduler,
     pub net: Arc<dyn CallTransport>,
     pub consensus: Arc<dyn ConsensusView>,

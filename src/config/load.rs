@@ -151,8 +151,12 @@ impl NodeOptions {
                 "must be at least ten times consensus.tick, because sessions are renewed on ticks";
             return Err(ConfigProblem::new("consensus.session", reason));
         }
-        let percent = self.function.memory_percent;
-        if !(1..=100).contains(&percent) {
+        if self.memory.limit.is_some_and(|limit| limit < super::memory::MIN_MEMORY_LIMIT) {
+            return Err(ConfigProblem::new("memory.limit", "must be at least 256 MiB"));
+        }
+        if let Some(percent) = self.function.memory_percent
+            && !(1..=100).contains(&percent)
+        {
             let reason = format!("must be between 1 and 100, but is {percent}");
             return Err(ConfigProblem::new("function.memory_percent", reason));
         }
@@ -198,7 +202,7 @@ impl NodeOptions {
             ("state.threads", self.state.threads as u64),
             ("state.patience_ms", self.state.patience_ms),
             ("gateway.body_bytes", self.gateway.body_bytes as u64),
-            ("gateway.bodies_bytes", self.gateway.bodies_bytes as u64),
+            ("gateway.bodies_bytes", u64::from(self.gateway.bodies_bytes != Some(0))),
             ("gateway.requests", self.gateway.requests as u64),
             ("gateway.connections", self.gateway.connections as u64),
             ("web.body_bytes", self.web.body_bytes as u64),
@@ -324,7 +328,7 @@ mod tests {
         let mut good = NodeOptions::default();
         good.blobs.s3 = s3(|_| {});
         assert_eq!(good.validate(), Ok(()));
-        let cases: [(&str, Spoil); 13] = [
+        let cases: [(&str, Spoil); 14] = [
             ("blobs.scrub_rate", |o| o.blobs.scrub_rate = 0),
             ("blobs.s3.bucket", |o| o.blobs.s3 = Some(S3Options::default())),
             ("blobs.s3.prefix", |o| o.blobs.s3 = s3(|s3| s3.prefix = "a/../b".to_owned())),
@@ -341,7 +345,8 @@ mod tests {
             ("net.keep_alive", |o| o.net.keep_alive = o.net.silence / 3),
             ("consensus.tick", |o| o.consensus.tick = Duration::ZERO),
             ("consensus.session", |o| o.consensus.session = o.consensus.tick * 9),
-            ("function.memory_percent", |o| o.function.memory_percent = 101),
+            ("function.memory_percent", |o| o.function.memory_percent = Some(101)),
+            ("memory.limit", |o| o.memory.limit = Some(2048)),
             ("function.busy_poll_percent", |o| o.function.busy_poll_percent = 1_001),
             ("gateway.requests", |o| o.gateway.requests = 0),
         ];

@@ -6,16 +6,16 @@ use reqwest::Url;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::quantity::SizeSetting;
+use super::quantity::OptionalSizeSetting;
 
 /// Settings of tracing.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema, PartialEq)]
 #[serde(default, deny_unknown_fields)]
 pub struct MonitorOptions {
-    /// The memory for the spans of calls that completed on a node. The default holds about 80,000
-    /// spans.
-    #[serde(with = "SizeSetting")]
-    pub span_bytes: usize,
+    /// The memory for the spans of calls that completed on a node. A span takes about 200 bytes.
+    /// Defaults to 1% of `memory.limit`, up to 16 MiB.
+    #[serde(with = "OptionalSizeSetting", skip_serializing_if = "Option::is_none")]
+    pub span_bytes: Option<u64>,
     /// The OpenTelemetry collector to which spans are exported, using OTLP over HTTP.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<String>")]
@@ -26,7 +26,7 @@ pub struct MonitorOptions {
 
 impl Default for MonitorOptions {
     fn default() -> Self {
-        Self { span_bytes: 16 << 20, otlp: None, otlp_percent: 100 }
+        Self { span_bytes: None, otlp: None, otlp_percent: 100 }
     }
 }
 

@@ -34,6 +34,25 @@ impl SizeSetting {
     }
 }
 
+/// A number of bytes that may be omitted.
+#[derive(JsonSchema)]
+pub struct OptionalSizeSetting;
+
+impl OptionalSizeSetting {
+    pub fn serialize<S: Serializer>(bytes: &Option<u64>, serializer: S) -> Result<S::Ok, S::Error> {
+        match bytes {
+            Some(bytes) => SizeSetting::serialize(bytes, serializer),
+            None => serializer.serialize_none(),
+        }
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<Option<u64>, D::Error> {
+        SizeSetting::deserialize(deserializer).map(Some)
+    }
+}
+
 /// A number of milliseconds.
 #[derive(JsonSchema)]
 pub struct MillisSetting;

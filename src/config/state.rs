@@ -9,7 +9,7 @@ use super::quantity::{MillisSetting, SizeSetting};
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema, PartialEq)]
 #[serde(default, deny_unknown_fields)]
 pub struct StateOptions {
-    /// The maximum memory for cached values on the node; 0 means a quarter of the machine's memory.
+    /// The maximum memory for cached values on the node; 0 means a quarter of `memory.limit`.
     #[serde(with = "SizeSetting")]
     pub memory_bytes: u64,
     /// The maximum memory for one user's cached values; 0 means half of `memory_bytes`.

@@ -34,7 +34,7 @@ const MAX_FILES_PER_HOLD: usize = 50_000;
 
 impl TreeMount {
     fn is_memory_scarce(&self) -> bool {
-        self.budget.used() > self.budget.limit() / SCARCITY_DIVISOR
+        self.budget.used() > self.budget.capacity() / SCARCITY_DIVISOR
     }
 
     /// Whether a file should drop its clean data before it caches more.

@@ -80,7 +80,7 @@ impl TreeMount {
             let mut plan = None;
             if cache.gaps(at..end).next().is_some() {
                 let stored = state.replay.tree.extents(file.inode)?;
-                let can_cache = self.budget.used() + READ_AHEAD_SIZE <= self.budget.limit();
+                let can_cache = READ_AHEAD_SIZE <= self.budget.available();
                 let fetch_end = if can_cache { at + READ_AHEAD_SIZE } else { end };
                 let (log, generation) = (state.replay.log(), cache.generation());
                 let (gaps, extents) = (Vec::new(), Vec::new());

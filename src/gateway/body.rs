@@ -34,8 +34,13 @@ pub struct BodyBudget {
 }
 
 impl BodyBudget {
+    /// A budget that is independent of any node, for tests and fuzzing.
     pub fn new(bytes: usize) -> Self {
-        Self { total: ByteBudget::new(bytes as u64), users: Arc::default(), user_usage: None }
+        Self::of(ByteBudget::new(bytes as u64))
+    }
+
+    pub fn of(total: Arc<ByteBudget>) -> Self {
+        Self { total, users: Arc::default(), user_usage: None }
     }
 
     /// Scopes the budget to a user. A user may hold at most as much as remains free, so the first
@@ -52,7 +57,7 @@ impl BodyBudget {
     }
 
     pub fn available(&self) -> usize {
-        (self.total.limit() - self.total.used()) as usize
+        self.total.available() as usize
     }
 
     /// Reserves `bytes` until the reservation is dropped.
@@ -65,6 +70,7 @@ impl BodyBudget {
     fn charge(&self, bytes: usize) -> Result<(), ApiError> {
         let user_usage = self.user_usage.as_ref().map_or(0, |usage| usage.used() as usize + bytes);
         if bytes > 0 && user_usage > self.available().saturating_sub(bytes) {
+            self.total.note_rejection();
             let detail = "this user has reached the per-user memory limit for bodies in flight; \
                  read the pending responses, or retry when some requests have completed";
             return Err(ApiError::new(Errno::Quota, detail));

@@ -62,7 +62,7 @@ impl GatewayState {
         directory: Arc<UserDirectory>,
         web: Option<WebListener>,
     ) -> Arc<Self> {
-        let budget = BodyBudget::new(options.bodies_bytes);
+        let budget = BodyBudget::of(handles.memory.budgets.bodies.clone());
         Arc::new(Self {
             handles,
             options,

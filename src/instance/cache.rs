@@ -56,14 +56,27 @@ impl<T: CacheValue> SizedCache<T> {
     /// total size.
     pub fn put(&self, key: BlobHash, entry: Arc<T>) -> usize {
         entry.touch(self.now());
-        let mut entries = self.entries.write();
-        entries.insert(key, entry);
+        self.entries.write().insert(key, entry);
+        self.shrink(self.limit, 1)
+    }
+
+    /// Evicts the least recently used entries until `bytes` more fit, or none is left.
+    pub fn evict_for(&self, bytes: usize) {
+        self.shrink(self.limit.saturating_sub(bytes), 0);
+    }
+
+    fn shrink(&self, limit: usize, min_entries: usize) -> usize {
+        let (mut entries, mut evicted) = (self.entries.write(), Vec::new());
         let mut total: usize = entries.values().map(|e| e.size()).sum();
-        while total > self.limit && entries.len() > 1 {
+        while total > limit && entries.len() > min_entries {
             let oldest = entries.iter().min_by_key(|(_, e)| e.last_used()).map(|(key, _)| *key);
-            let Some(dropped) = oldest.and_then(|key| entries.remove(&key)) else { break };
-            total -= dropped.size();
+            let Some(entry) = oldest.and_then(|key| entries.remove(&key)) else { break };
+            total -= entry.size();
+            evicted.push(entry);
         }
+        // Unmapping takes long, and every call needs the lock.
+        drop(entries);
+        drop(evicted);
         total
     }
 

@@ -41,7 +41,7 @@ const LARGE_MEMORY_BYTES: u64 = 12 << 20;
 pub struct InstanceRunner {
     pub modules: Arc<ModuleLoader>,
     pub snapshots: SnapshotLoader,
-    pub idle: IdleInstances,
+    pub idle: Arc<IdleInstances>,
     pub layers: Arc<LayerCache>,
     /// The control runtime, which provides the timers for guests.
     pub control: Handle,
@@ -259,11 +259,11 @@ impl InstanceRunner {
             Some((hash, None)) => {
                 let module = self.load_module(entry.wasm).await?;
                 let image = (*hash, entry.settings.image_key.as_str());
-                let snapshot = Box::pin(self.snapshots.load(image, (entry.wasm, &module))).await?;
-                host.clock().observe_monotonic(snapshot.monotonic_ns);
-                snapshot
+                Box::pin(self.snapshots.load(image, (entry.wasm, &module))).await?
             }
         };
+        // The call that loaded the snapshot may have been cancelled before it got here.
+        snapshot.clock_observed.call_once(|| host.clock().observe_monotonic(snapshot.monotonic_ns));
         Ok((snapshot.module.clone(), Some(snapshot)))
     }
 

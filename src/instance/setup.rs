@@ -17,7 +17,7 @@ use super::memory::native_stack;
 use super::metrics::FunctionMetrics;
 use super::network::NodeNetwork;
 use super::runner::InstanceRunner;
-use super::snapshots::{IdleInstances, SnapshotLoader};
+use super::snapshots::{IdleInstances, SnapshotCache, SnapshotLoader};
 use super::state::InstanceState;
 use super::time_slicing::{LongCallGate, TickClock};
 use super::{Functions, ModuleSource, threads};
@@ -25,7 +25,7 @@ use crate::budget::ByteBudget;
 use crate::busy_poll::BusyPoll;
 use crate::config::FunctionOptions;
 use crate::instance::host;
-use crate::telemetry::memory;
+use crate::memory::NodeMemory;
 
 /// Guests run at a lower priority than the rest of the node, so that a CPU-bound guest never delays
 /// a heartbeat.
@@ -40,6 +40,7 @@ const COMPILER_STACK: usize = 8 << 20;
 
 pub struct FunctionSetup {
     pub options: FunctionOptions,
+    pub memory: Arc<NodeMemory>,
     /// The directory for compiled modules, which is created if it is missing.
     pub dir: PathBuf,
     pub source: Arc<dyn ModuleSource>,
@@ -63,8 +64,6 @@ pub enum FunctionStartError {
     Directory { dir: PathBuf, error: std::io::Error },
     #[error("invalid setting function.network: {0}")]
     Network(String),
-    #[error("failed to determine the machine's memory size: {0}")]
-    Memory(String),
     #[error("failed to start the instance supervisor: {0}")]
     Supervisor(#[from] ractor::SpawnErr),
 }
@@ -103,7 +102,8 @@ impl Functions {
         setup: FunctionSetup,
         extend: impl Fn(&mut Linker<InstanceState>) -> wasmtime::Result<()>,
     ) -> Result<Self, FunctionStartError> {
-        let FunctionSetup { options, dir, source, control, imports } = setup;
+        let FunctionSetup { options, memory, dir, source, control, imports } = setup;
+        let budgets = &memory.budgets;
         BusyPoll::configure(options.busy_poll_percent);
         let workers = worker_count(&options);
         let instances = instance_count(&options);
@@ -149,7 +149,7 @@ impl Functions {
             threaded,
             warm,
             dir: dir.clone(),
-            cache: options.module_cache,
+            cache: budgets.modules.limit() as usize,
             compilers: Box::new(move || compiler_pool(workers)),
             source: source.clone(),
             control: control.clone(),
@@ -162,17 +162,24 @@ impl Functions {
         let guests = guest_runtime(workers).map_err(FunctionStartError::Thread)?;
         crate::telemetry::allocator::release_periodically(guests.handle(), &control);
         let actors = InstanceActors::start(guests.handle().clone())?;
+        let idle_budget = budgets.idle_instances.clone();
+        let idle = IdleInstances::new(workers, options.warm_pool, idle_budget, control.clone());
+        let images = SnapshotCache::new(budgets.snapshots.clone(), idle.clone());
         let runner = Arc::new(InstanceRunner {
-            layers: LayerCache::new(source.clone(), options.module_cache, control.clone()),
+            layers: LayerCache::new(
+                source.clone(),
+                budgets.layers.limit() as usize,
+                control.clone(),
+            ),
             executor: actors.executor.clone(),
-            snapshots: SnapshotLoader::new(modules.clone(), options.module_cache, control.clone()),
-            idle: IdleInstances::new(workers, options.warm_pool, control.clone()),
+            snapshots: SnapshotLoader::new(modules.clone(), images, control.clone()),
+            idle,
             modules,
             control,
             workers: guests.handle().clone(),
             ticks,
             gate: LongCallGate::new(workers),
-            budget: ByteBudget::new(memory_budget(&options)?),
+            budget: budgets.instances.clone(),
             libraries: ByteBudget::new(MAX_NODE_LIBRARIES.into()),
             count,
             metrics,
@@ -223,12 +230,6 @@ fn instance_count(options: &FunctionOptions) -> usize {
         );
     }
     instances
-}
-
-/// The share of the node's memory that guests may take, in bytes.
-fn memory_budget(options: &FunctionOptions) -> Result<u64, FunctionStartError> {
-    let total = memory::total().map_err(FunctionStartError::Memory)?;
-    Ok(total / 100 * u64::from(options.memory_percent.min(100)))
 }
 
 fn guest_runtime(workers: usize) -> std::io::Result<Runtime> {

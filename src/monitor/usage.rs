@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use super::log::{FinishedCallCounts, SpanLog};
 use super::metrics as names;
 use crate::scheduler::Scheduler;
+use crate::telemetry::memory::MemoryUsage;
 use crate::wire::monitor::{DiskUsage, NodeUsage};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
@@ -84,8 +85,12 @@ impl UsageSampler {
         self.system.refresh_memory();
         let cpu = self.system.global_cpu_usage().clamp(0.0, 100.0);
         push(&mut usage.cpu_percent, cpu.round() as u8);
-        usage.memory_used = self.system.used_memory();
-        usage.memory_total = self.system.total_memory();
+        match MemoryUsage::read() {
+            Ok(memory) => (usage.memory_used, usage.memory_total) = (memory.used, memory.total),
+            Err(error) => tracing::warn!(%error, "failed to measure the memory usage"),
+        }
+        metrics::gauge!(names::MEMORY_USED).set(usage.memory_used as f64);
+        metrics::gauge!(names::MEMORY_SIZE).set(usage.memory_total as f64);
         if let Ok(disk) = rustix::fs::statvfs(&self.dir) {
             // As `df` counts: blocks that are reserved for root are neither used nor free.
             let used = disk.f_blocks.saturating_sub(disk.f_bfree);
@@ -93,7 +98,7 @@ impl UsageSampler {
             usage.disk_total = used.saturating_add(disk.f_bavail).saturating_mul(disk.f_frsize);
         }
         metrics::gauge!(names::CPU).set(cpu / 100.0);
-        let memory = usage.memory_used as f64 / usage.memory_total.max(1) as f64;
+        let memory = self.system.used_memory() as f64 / self.system.total_memory().max(1) as f64;
         metrics::gauge!(names::MEMORY).set(memory);
     }
 

@@ -25,6 +25,7 @@ mod bootstrap;
 mod data_dir;
 mod disk_usage;
 mod draining;
+mod memory;
 mod modules;
 mod peers;
 mod precompile;
@@ -41,12 +42,11 @@ use tokio::task::AbortHandle;
 
 use crate::actor::Supervised;
 use crate::blobs::{BlobSetup, Blobs};
-use crate::budget::ByteBudget;
 use crate::call_service::CallService;
 use crate::calls::ports::CallPorts;
 use crate::calls::spill::SpillDirectory;
 use crate::certs;
-use crate::config::{HostPort, NodeConfig};
+use crate::config::{BlobOptions, HostPort, NodeConfig};
 use crate::consensus::protocol::marker;
 use crate::consensus::{Consensus, ConsensusSetup, FirstStart};
 use crate::errno::Errno;
@@ -55,6 +55,7 @@ use crate::gc::{Collector, CollectorSetup};
 use crate::handles::NodeHandles;
 use crate::id::Incarnation;
 use crate::instance::{FunctionSetup, Functions};
+use crate::memory::NodeMemory;
 use crate::monitor::otlp::OtlpExporter;
 use crate::monitor::{Monitor, MonitorSetup, SpanLog};
 use crate::mpi::engine::Worlds;
@@ -62,7 +63,6 @@ use crate::net::{Net, NetSetup, NodeIdentity};
 use crate::scheduler::{Scheduler, SchedulerSetup};
 use crate::state::tree_sweep::TreeSweep;
 use crate::state::{State, StateSetup, StateTrees};
-use crate::telemetry::memory;
 
 pub use self::data_dir::{ExposedDirectory, make_private};
 use self::draining::DrainMode;
@@ -80,8 +80,6 @@ const BLOBS_DIR: &str = "blobs";
 const COMPILED_DIR: &str = "compiled";
 const STATE_DIR: &str = "state";
 const SPILL_DIR: &str = "spill";
-/// The file cache may use the machine's memory divided by this number.
-const FILE_CACHE_DIVISOR: u64 = 8;
 
 /// How often the node checks whether it was removed or a component has failed permanently.
 const HEALTH_CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -190,6 +188,7 @@ impl Node {
             control.spawn(gateway_identity).abort_handle(),
             control.spawn(sweep_trees(&handles)).abort_handle(),
             control.spawn(recovery::finish(dir.clone(), handles.state.clone())).abort_handle(),
+            control.spawn(memory::maintain(handles.clone())).abort_handle(),
             control.spawn(precompiler).abort_handle(),
             control.spawn(handles.collector.clone().run()).abort_handle(),
         ];
@@ -328,12 +327,18 @@ fn consensus_setup(
     }
 }
 
-async fn start_blobs(config: &NodeConfig, net: &Net, members: Consensus) -> anyhow::Result<Blobs> {
+async fn start_blobs(
+    config: &NodeConfig,
+    net: &Net,
+    members: Consensus,
+    memory: &NodeMemory,
+) -> anyhow::Result<Blobs> {
+    let transfer_bytes = memory.budgets.blob_transfers.limit();
     let setup = BlobSetup {
         me: config.node,
         cluster: config.cluster.cluster_id().context("the cluster has no valid `id`")?,
         dir: config.data_dir.join(BLOBS_DIR),
-        options: config.options.blobs.clone(),
+        options: BlobOptions { transfer_bytes, ..config.options.blobs.clone() },
         net: net.clone(),
         nodes: Arc::new(move || {
             members.members().into_iter().filter(|m| !m.draining).map(|m| m.node).collect()
@@ -369,15 +374,17 @@ async fn start_components(
     key: KeyHash,
 ) -> anyhow::Result<(NodeHandles, Worlds)> {
     let (me, dir, options) = (config.node, &config.data_dir, &config.options);
+    let memory = memory::budgets(options)?;
     let consensus = Consensus::start(consensus_setup(config, incarnation, http, key), &net).await?;
     let keys = dir.join(KEYS_DIR);
     consensus.open_keyring(&keys).with_context(|| format!("failed to read {}", keys.display()))?;
     let control = net.runtime().clone();
-    let blobs = start_blobs(config, &net, consensus.clone()).await?;
+    let blobs = start_blobs(config, &net, consensus.clone(), &memory).await?;
     let source = modules::RegistryModules::new(consensus.clone(), blobs.clone(), control.clone())
         .with_cache(options.artifact_cache.clone());
     let functions = Functions::start(FunctionSetup {
         options: options.function.clone(),
+        memory: memory.clone(),
         dir: dir.join(COMPILED_DIR),
         source: Arc::new(source),
         control: control.clone(),
@@ -391,21 +398,22 @@ async fn start_components(
         incarnation,
         dir: dir.join(STATE_DIR),
         options: options.state.clone(),
+        memory: memory.clone(),
         net: net.clone(),
         consensus: consensus.clone(),
     })
     .await?;
-    let file_cache = ByteBudget::new(memory::total_or_default() / FILE_CACHE_DIVISOR);
-    let files = StateTrees::new(state.clone(), file_cache)?;
+    let files = StateTrees::new(state.clone(), memory.budgets.files.clone())?;
     let worlds = Worlds::start(me, &net, functions.workers());
     let exporter = OtlpExporter::start(&options.monitor, &config.cluster.name, me, &control)?;
-    let spans = SpanLog::new(options.monitor.span_bytes, exporter);
+    let spans = SpanLog::new(memory.budgets.spans.limit() as usize, exporter);
     let spill_bytes = options.calls.spill_bytes as u64;
     let spill = SpillDirectory::open(dir.join(SPILL_DIR), spill_bytes, control.clone())?;
     let ports = CallPorts {
         me,
         incarnation,
         options: options.calls.clone(),
+        memory: memory.clone(),
         scheduler: scheduler.clone(),
         net: Arc::new(net.clone()),
         consensus: Arc::new(consensus.clone()),
@@ -450,6 +458,7 @@ async fn start_components(
         state,
         files,
         monitor,
+        memory,
         catch_up: Arc::default(),
         calls,
         jobs,

@@ -30,7 +30,7 @@ pub struct InMemoryRecords {
 impl InMemoryRecords {
     pub(super) fn new(node: Arc<CallPorts>) -> Self {
         let options = &node.options;
-        let bytes = options.record_bytes / 2;
+        let bytes = node.memory.budgets.records.limit() as usize / 2;
         let limits = RecordLimits { age: options.record_age, count: options.records, bytes };
         Self { node, table: Mutex::new(RecordTable::new(limits)) }
     }

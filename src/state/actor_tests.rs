@@ -9,6 +9,7 @@ use crate::config::{ClusterConfig, ConsensusOptions, NetOptions, NodeAddress, St
 use crate::consensus::membership::members::configured_members;
 use crate::consensus::{ConsensusSetup, FirstStart};
 use crate::id::ClusterId;
+use crate::memory::NodeMemory;
 use crate::net::{CertificateAuthority, NetSetup, PeerSpec};
 use crate::state::global::{Destination, StateError};
 use crate::state::{State, StateSetup};
@@ -112,6 +113,7 @@ impl TestNode {
             incarnation: Incarnation(1),
             dir: dir.join("state"),
             options: StateOptions { reserve_bytes: 0, ..StateOptions::default() },
+            memory: NodeMemory::with_limit(4 << 30),
             net: net.clone(),
             consensus: consensus.clone(),
         });

@@ -3,7 +3,7 @@
 //! the events of each shard are totally ordered.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
@@ -24,6 +24,7 @@ use super::quota::UserUsage;
 use super::read_leases::ReadLeases;
 use super::rebuild::{RebuildResult, ReplicaRebuild};
 use super::store::{LogWrite, ShardStore, StoreError};
+use crate::budget::ByteBudget;
 use crate::consensus::Consensus;
 use crate::consensus::shards::table::ShardTable;
 use crate::id::{Incarnation, NodeId};
@@ -36,8 +37,6 @@ use crate::wire::state::{ListValues, OpRejection, OwnerRequest, OwnerResponse};
 
 /// Inputs beyond this capacity are rejected.
 pub const INBOX_CAPACITY: usize = 16_384;
-/// The maximum total payload of the queued inputs.
-const MAX_QUEUED_BYTES: usize = 256 << 20;
 /// The maximum number of inputs that are handled before their effects are performed.
 const MAX_BATCH_INPUTS: usize = 1_024;
 /// A batch also ends once its payloads reach this size, because they are synced together.
@@ -103,7 +102,8 @@ impl ShardInput {
 /// The state that the driver shares with its handles. It survives restarts of the driver.
 pub struct DriverShared {
     inbox: SyncSender<ShardInput>,
-    queued_bytes: AtomicUsize,
+    /// The total payload of the queued inputs.
+    queued_bytes: Arc<ByteBudget>,
     /// The epoch in which this node serves each shard; 0 where it does not.
     serving: Vec<AtomicU64>,
     stopped: AtomicBool,
@@ -116,9 +116,9 @@ pub struct DriverShared {
 }
 
 impl DriverShared {
-    pub fn new(inbox: SyncSender<ShardInput>) -> Arc<Self> {
+    pub fn new(inbox: SyncSender<ShardInput>, queued_bytes: Arc<ByteBudget>) -> Arc<Self> {
         let serving = (0..SHARDS).map(|_| AtomicU64::new(0)).collect();
-        let (queued_bytes, stopped) = (AtomicUsize::new(0), AtomicBool::new(false));
+        let stopped = AtomicBool::new(false);
         let (failure, history) = (OnceLock::new(), PrimaryHistory::default());
         Arc::new(Self {
             inbox,
@@ -134,13 +134,12 @@ impl DriverShared {
 
     /// Queues an input, or returns it if the inbox is full.
     pub fn try_enqueue(&self, input: ShardInput) -> Result<(), ShardInput> {
-        let bytes = input.bytes();
-        if self.queued_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > MAX_QUEUED_BYTES {
-            self.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
+        let bytes = input.bytes() as u64;
+        if !self.queued_bytes.try_acquire(bytes) {
             return Err(input);
         }
         self.inbox.try_send(input).map_err(|error| {
-            self.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
+            self.queued_bytes.release(bytes);
             match error {
                 TrySendError::Full(input) | TrySendError::Disconnected(input) => input,
             }
@@ -413,7 +412,7 @@ impl ShardDriver {
         for count in 1.. {
             let Some(input) = next.take() else { return };
             bytes += input.bytes();
-            self.shared.queued_bytes.fetch_sub(input.bytes(), Ordering::Relaxed);
+            self.shared.queued_bytes.release(input.bytes() as u64);
             self.handle_input(input, now);
             if count >= MAX_BATCH_INPUTS || bytes >= MAX_BATCH_BYTES {
                 return;

@@ -27,8 +27,8 @@ use super::tree_log::NodeSessions;
 use crate::config::StateOptions;
 use crate::consensus::Consensus;
 use crate::id::{Incarnation, NodeId};
+use crate::memory::NodeMemory;
 use crate::net::{Net, ServiceId};
-use crate::telemetry;
 use crate::wire::decode;
 use crate::wire::shards::{ShardSet, StateKey};
 use crate::wire::state::{ListValues, ListedValue, StateNodeRequest, StateNodeResponse};
@@ -39,6 +39,7 @@ pub struct StateSetup {
     /// The directory of this node's replicas.
     pub dir: PathBuf,
     pub options: StateOptions,
+    pub memory: Arc<NodeMemory>,
     pub net: Net,
     pub consensus: Consensus,
 }
@@ -78,7 +79,7 @@ struct StateInner {
 impl State {
     /// Opens this node's replicas, starts the driver and registers the network services.
     pub async fn start(setup: StateSetup) -> Result<Self, StateStartError> {
-        let StateSetup { me, incarnation, dir, options, net, consensus } = setup;
+        let StateSetup { me, incarnation, dir, options, memory, net, consensus } = setup;
         let runtime = net.runtime().clone();
         let store_options = StoreOptions {
             reserve: options.reserve_bytes,
@@ -90,7 +91,7 @@ impl State {
         let opened = runtime.spawn_blocking(move || ShardStore::open(open_options, 0)).await;
         let store = opened.map_err(std::io::Error::other)??;
         let (inbox, inputs) = sync_channel(INBOX_CAPACITY);
-        let shared = DriverShared::new(inbox);
+        let shared = DriverShared::new(inbox, memory.budgets.shard_queue.clone());
         let driver_handle = ShardDriverHandle::new(shared.clone());
         let writers = QuotaUsers::default();
         let driver_setup = ShardDriverSetup {
@@ -111,7 +112,11 @@ impl State {
             .map_err(std::io::Error::other)?;
         let client =
             Arc::new(StateClient::new(me, net.clone(), consensus.clone(), driver_handle.clone()));
-        let ((memory, user_memory), user_bytes) = (memory_limits(&options), options.user_bytes);
+        let (memory, user_bytes) = (memory.budgets.values.clone(), options.user_bytes);
+        let user_memory = match options.user_memory_bytes {
+            0 => memory.limit() / 2,
+            bytes => bytes.min(memory.limit()),
+        };
         let local = LocalTier::new(LocalTierSetup {
             global: client.clone(),
             locks: Arc::new(LockGrants::new(consensus.clone())),
@@ -264,18 +269,6 @@ pub(super) async fn query_node(
 ) -> Option<StateNodeResponse> {
     let reply = net.request(node, ServiceId::State, request, Bytes::new(), deadline).await;
     decode("state reply", &reply.ok()?.head).ok()
-}
-
-/// The memory limits for cached values, in bytes: in total and per user.
-fn memory_limits(options: &StateOptions) -> (u64, u64) {
-    let memory = match options.memory_bytes {
-        0 => telemetry::memory::total_or_default() / 4,
-        bytes => bytes,
-    };
-    match options.user_memory_bytes {
-        0 => (memory, memory / 2),
-        bytes => (memory, bytes.min(memory)),
-    }
 }
 
 /// Notifies the driver of every change in the shard table.

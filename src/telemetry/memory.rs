@@ -1,48 +1,116 @@
 //! The memory available to this process: the machine's total, or a lower cgroup limit set by a
 //! service manager or batch system.
 
+use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
-/// The number of bytes of memory that this process may use.
-pub fn total() -> Result<u64, String> {
-    let read = |path: &str| {
-        std::fs::read_to_string(path).map_err(|error| format!("failed to read {path}: {error}"))
-    };
-    let machine =
-        parse_mem_total(&read("/proc/meminfo")?).ok_or("/proc/meminfo has no MemTotal")?;
+/// The names under which a version of cgroups reports memory.
+#[derive(PartialEq)]
+struct CgroupFiles {
+    limits: &'static [&'static str],
+    usage: &'static str,
+    /// The key in `memory.stat` of the page cache that the kernel reclaims first.
+    inactive_cache: &'static str,
+}
+
+const V1: CgroupFiles = CgroupFiles {
+    limits: &["memory.limit_in_bytes"],
+    usage: "memory.usage_in_bytes",
+    inactive_cache: "total_inactive_file",
+};
+/// Above `memory.high`, the kernel throttles a node so much that it would lose its session.
+const V2: CgroupFiles = CgroupFiles {
+    limits: &["memory.max", "memory.high"],
+    usage: "memory.current",
+    inactive_cache: "inactive_file",
+};
+
+static OWN_CGROUPS: LazyLock<Vec<Cgroup>> = LazyLock::new(|| {
     // A system without control groups has no limits either.
-    let (groups, mounts) = (read("/proc/self/cgroup"), read("/proc/self/mountinfo"));
-    let limit = cgroup_limit(&groups.unwrap_or_default(), &mounts.unwrap_or_default());
-    Ok(limit.map_or(machine, |limit| limit.min(machine)))
+    let read = |path| std::fs::read_to_string(path).unwrap_or_default();
+    cgroups(&read("/proc/self/cgroup"), &read("/proc/self/mountinfo"))
+});
+
+/// The memory of the machine or of a cgroup, in bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct MemoryUsage {
+    pub total: u64,
+    /// For a cgroup, its working set: all that it is charged for, except inactive page cache.
+    pub used: u64,
 }
 
-/// Like [`total`], but assumes 4 GiB if the amount is unknown.
-pub fn total_or_default() -> u64 {
-    total().unwrap_or(4 << 30)
+impl MemoryUsage {
+    /// Measures whichever limits this process most: the machine, its cgroup or an ancestor of that.
+    pub fn read() -> io::Result<Self> {
+        let meminfo = std::fs::read_to_string("/proc/meminfo")?;
+        let bytes = |key| field(&meminfo, key).map(|kib| kib.saturating_mul(1024));
+        let (total, available) = bytes("MemTotal:")
+            .zip(bytes("MemAvailable:"))
+            .ok_or_else(|| io::Error::other("/proc/meminfo lacks MemTotal or MemAvailable"))?;
+        Ok(Self { total, used: total.saturating_sub(available) }.within(&OWN_CGROUPS))
+    }
+
+    fn within(self, cgroups: &[Cgroup]) -> Self {
+        let limited = cgroups.iter().filter_map(|cgroup| Some((cgroup.limit()?, cgroup)));
+        match limited.min_by_key(|(limit, _)| *limit) {
+            // Some sandboxes report a limit, but no usage.
+            Some((total, cgroup)) if total < self.total => {
+                Self { total, used: cgroup.working_set().unwrap_or(self.used.min(total)) }
+            }
+            _ => self,
+        }
+    }
 }
 
-fn parse_mem_total(meminfo: &str) -> Option<u64> {
-    let line = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
-    line.split_whitespace().next()?.parse::<u64>().ok()?.checked_mul(1024)
+/// The number after `key` at the start of a line.
+fn field(text: &str, key: &str) -> Option<u64> {
+    let mut lines = text.lines().map(str::split_whitespace);
+    lines.find_map(|mut words| words.next().filter(|it| *it == key).and(words.next()))?.parse().ok()
 }
 
-/// The lowest limit of the process's cgroups and their ancestors, given the contents of its
-/// `cgroup` and `mountinfo` files.
-fn cgroup_limit(groups: &str, mounts: &str) -> Option<u64> {
+struct Cgroup {
+    directory: PathBuf,
+    files: &'static CgroupFiles,
+}
+
+impl Cgroup {
+    fn read(&self, file: &str) -> Option<String> {
+        std::fs::read_to_string(self.directory.join(file)).ok()
+    }
+
+    fn number(&self, file: &str) -> Option<u64> {
+        self.read(file)?.trim().parse().ok()
+    }
+
+    /// A cgroup without the memory controller has no limit.
+    fn limit(&self) -> Option<u64> {
+        self.files.limits.iter().filter_map(|file| self.number(file)).min()
+    }
+
+    fn working_set(&self) -> Option<u64> {
+        let cache = self.read("memory.stat").and_then(|it| field(&it, self.files.inactive_cache));
+        Some(self.number(self.files.usage)?.saturating_sub(cache.unwrap_or(0)))
+    }
+}
+
+/// A process's cgroups and their ancestors, given the contents of its `cgroup` and `mountinfo`
+/// files.
+fn cgroups(groups: &str, mounts: &str) -> Vec<Cgroup> {
     let mounts: Vec<CgroupMount> = mounts.lines().filter_map(CgroupMount::parse).collect();
-    let limits = groups.lines().flat_map(|line| {
+    let all = groups.lines().flat_map(|line| {
         let mut parts = line.splitn(3, ':').skip(1);
         let (controllers, group) = (parts.next().unwrap_or_default(), parts.next());
         // cgroup v2 has a single hierarchy, which is listed without controllers.
-        let file = match controllers {
-            "" => "memory.max",
-            _ if controllers.split(',').any(|one| one == "memory") => "memory.limit_in_bytes",
+        let files = match controllers {
+            "" => &V2,
+            _ if controllers.split(',').any(|one| one == "memory") => &V1,
             _ => return Vec::new(),
         };
-        let of = mounts.iter().filter(|mount| mount.file == file);
-        of.flat_map(|mount| mount.limits(Path::new(group.unwrap_or("/")))).collect()
+        let of = mounts.iter().filter(|mount| mount.files == files);
+        of.flat_map(|mount| mount.with_ancestors(Path::new(group.unwrap_or("/")))).collect()
     });
-    limits.min()
+    all.collect()
 }
 
 /// A mounted cgroup hierarchy.
@@ -50,39 +118,38 @@ struct CgroupMount {
     /// The cgroup at the mount point.
     root: PathBuf,
     point: PathBuf,
-    /// The name of the file that holds a cgroup's memory limit.
-    file: &'static str,
+    files: &'static CgroupFiles,
 }
 
 impl CgroupMount {
     fn parse(line: &str) -> Option<Self> {
         let (mount, system) = line.split_once(" - ")?;
         let mut system = system.split(' ');
-        let file = match (system.next()?, system.nth(1)?) {
-            ("cgroup2", _) => "memory.max",
-            ("cgroup", options) if options.split(',').any(|one| one == "memory") => {
-                "memory.limit_in_bytes"
-            }
+        let files = match (system.next()?, system.nth(1)?) {
+            ("cgroup2", _) => &V2,
+            ("cgroup", options) if options.split(',').any(|one| one == "memory") => &V1,
             _ => return None,
         };
         let mut mount = mount.split(' ').skip(3);
-        Some(Self { root: mount.next()?.into(), point: mount.next()?.into(), file })
+        Some(Self { root: mount.next()?.into(), point: mount.next()?.into(), files })
     }
 
-    /// The limits of a cgroup and its ancestors. A cgroup without the memory controller has none.
-    fn limits(&self, group: &Path) -> Vec<u64> {
+    fn with_ancestors(&self, group: &Path) -> Vec<Cgroup> {
         // If the cgroup is outside the mounted subtree, as in a container, only the top is visible.
         let below = group.strip_prefix(&self.root).unwrap_or(Path::new(""));
         let group = self.point.join(below);
         let levels = group.ancestors().take_while(|level| level.starts_with(&self.point));
-        let read = |level: &Path| std::fs::read_to_string(level.join(self.file)).ok();
-        levels.filter_map(|level| read(level)?.trim().parse().ok()).collect()
+        levels.map(|level| Cgroup { directory: level.to_owned(), files: self.files }).collect()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn cgroup_limit(groups: &str, mounts: &str) -> Option<u64> {
+        cgroups(groups, mounts).iter().filter_map(Cgroup::limit).min()
+    }
 
     /// Creates a directory that imitates a cgroup hierarchy with these limits.
     fn groups(file: &str, limits: &[(&str, &str)]) -> tempfile::TempDir {
@@ -129,9 +196,27 @@ mod tests {
     }
 
     #[test]
+    fn the_usage_is_the_working_set_of_the_cgroup_with_the_lowest_max_or_high() {
+        let dir = groups("memory.max", &[("pod", "4000"), ("pod/node", "3000")]);
+        for (file, text) in [
+            ("pod/memory.high", "2000\n"),
+            ("pod/memory.current", "1500\n"),
+            ("pod/memory.stat", "active_file 100\ninactive_file 300\n"),
+            ("pod/node/memory.high", "max\n"),
+            ("pod/node/memory.current", "700\n"),
+        ] {
+            std::fs::write(dir.path().join(file), text).unwrap();
+        }
+        let mounts = format!("30 23 0:26 / {} rw - cgroup2 cgroup2 rw\n", dir.path().display());
+        let own = cgroups("0::/pod/node\n", &mounts);
+        let [large, small] = [9000, 1000].map(|total| MemoryUsage { total, used: 5 });
+        assert_eq!(large.within(&own), MemoryUsage { total: 2000, used: 1200 });
+        assert_eq!(small.within(&own), small);
+    }
+
+    #[test]
     fn this_machine_has_memory() {
-        let text = std::fs::read_to_string("/proc/meminfo").unwrap();
-        assert!((1 << 20..=parse_mem_total(&text).unwrap()).contains(&total().unwrap()));
-        assert_eq!(parse_mem_total("MemFree: 1 kB\nMemTotal:       2048 kB\n"), Some(2 << 20));
+        let usage = MemoryUsage::read().unwrap();
+        assert!(usage.total > 1 << 20 && usage.used > 0);
     }
 }

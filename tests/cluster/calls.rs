@@ -268,8 +268,8 @@ async fn without_a_majority_calls_are_refused_and_all_works_when_it_returns() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_calls_hold_is_bounded_and_given_back() {
-    let limits =
-        Cluster::builder().options(|o| (o.calls.held_bytes, o.calls.spill_bytes) = (2_000, 0));
+    let limits = Cluster::builder()
+        .options(|o| (o.calls.held_bytes, o.calls.spill_bytes) = (Some(2_000), 0));
     let cluster = limits.start().await;
     upload(&cluster, &["echo", "fan"]).await;
     for _ in 0..100 {

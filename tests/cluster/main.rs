@@ -38,6 +38,7 @@ mod jobs;
 mod large_listing;
 mod layers;
 mod listings;
+mod memory;
 mod monitor;
 mod network;
 mod own_certificate;

@@ -10,6 +10,7 @@ use faasm::instance::{
     CallControl, CallDescription, CallTask, FunctionSetup, Functions, TaskOutcome,
     TerminationReason,
 };
+use faasm::memory::NodeMemory;
 use faasm::mpi::context;
 use faasm::mpi::engine::{RankEndpoint, RankTraffic, RankWorld};
 use faasm::wire::calls::CallEntry;
@@ -92,14 +93,9 @@ impl Ranks {
         let control = Runtime::new().expect("a runtime");
         let dir = tempfile::tempdir().expect("a folder");
         let source = Arc::new(Source::default());
-        let options = FunctionOptions {
-            workers: 2,
-            instances: 64,
-            memory_percent: 50,
-            module_cache: 64 << 20,
-            ..FunctionOptions::default()
-        };
+        let options = FunctionOptions { workers: 2, instances: 64, ..FunctionOptions::default() };
         let setup = FunctionSetup {
+            memory: NodeMemory::with_limit(16 << 30),
             options,
             dir: dir.path().to_owned(),
             source: source.clone(),

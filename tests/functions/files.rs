@@ -15,6 +15,7 @@ use faasm::id::{BlobHash, CallId, FunctionKey, Name};
 use faasm::instance::{
     CallControl, CallDescription, CallTask, FunctionSetup, Functions, TaskOutcome,
 };
+use faasm::memory::NodeMemory;
 use faasm::wire::calls::CallEntry;
 use faasm::wire::function::{FunctionEntry, FunctionLimits, FunctionSettings};
 use parking_lot::Mutex;
@@ -52,14 +53,9 @@ impl World {
         let control = Runtime::new().expect("a runtime");
         let dir = tempfile::tempdir().expect("a folder");
         let source = Arc::new(Source::default());
-        let options = FunctionOptions {
-            workers: 2,
-            instances: 16,
-            memory_percent: 50,
-            module_cache: 64 << 20,
-            ..FunctionOptions::default()
-        };
+        let options = FunctionOptions { workers: 2, instances: 16, ..FunctionOptions::default() };
         let setup = FunctionSetup {
+            memory: NodeMemory::with_limit(16 << 30),
             options,
             dir: dir.path().to_owned(),
             source: source.clone(),

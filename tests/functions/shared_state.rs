@@ -7,6 +7,7 @@ use crate::alone::{Alone, Source};
 use crate::guests::guest;
 use crate::memory::{Locks, Memory};
 use bytes::Bytes;
+use faasm::budget::ByteBudget;
 use faasm::config::FunctionOptions;
 use faasm::errno::Errno;
 use faasm::id::{BlobHash, CallId, FunctionKey, Name};
@@ -14,6 +15,7 @@ use faasm::instance::{
     CallControl, CallDescription, CallTask, FunctionSetup, Functions, TaskOutcome,
     TerminationReason,
 };
+use faasm::memory::NodeMemory;
 use faasm::state::access::{
     MissingValue, PullScope, PushContent, StateHost, StateProvider, ValuePart, ValueWriteScope,
 };
@@ -40,14 +42,9 @@ impl World {
         let control = Runtime::new().expect("a runtime");
         let dir = tempfile::tempdir().expect("a folder");
         let source = Arc::new(Source::default());
-        let options = FunctionOptions {
-            workers: 2,
-            instances,
-            memory_percent: 50,
-            module_cache: 64 << 20,
-            ..FunctionOptions::default()
-        };
+        let options = FunctionOptions { workers: 2, instances, ..FunctionOptions::default() };
         let setup = FunctionSetup {
+            memory: NodeMemory::with_limit(16 << 30),
             options,
             dir: dir.path().to_owned(),
             source: source.clone(),
@@ -59,7 +56,7 @@ impl World {
         let local = LocalTier::new(LocalTierSetup {
             global: memory.clone(),
             locks: Arc::new(Locks::default()),
-            memory: 1 << 30,
+            memory: ByteBudget::new(1 << 30),
             user_memory: 1 << 30,
             max_values: 1 << 16,
             threads: 2,

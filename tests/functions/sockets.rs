@@ -13,6 +13,7 @@ use faasm::instance::{
     CallControl, CallDescription, CallTask, FunctionSetup, Functions, TaskOutcome,
     TerminationReason,
 };
+use faasm::memory::NodeMemory;
 use faasm::wire::calls::CallEntry;
 use faasm::wire::function::{FunctionEntry, FunctionLimits, FunctionSettings};
 use tokio::runtime::Runtime;
@@ -42,14 +43,13 @@ impl NetworkWorld {
         let options = FunctionOptions {
             workers: 1,
             instances: 16,
-            memory_percent: 50,
-            module_cache: 64 << 20,
             network: Some(vec!["127.0.0.1:*".to_owned()]),
             sockets: 32,
             ..FunctionOptions::default()
         };
         let source = Arc::new(Source::default());
         let setup = FunctionSetup {
+            memory: NodeMemory::with_limit(16 << 30),
             options,
             dir: dir.path().to_owned(),
             source: source.clone(),

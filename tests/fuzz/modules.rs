@@ -13,6 +13,7 @@ use faasm::instance::{
     CallControl, CallDescription, CallHost, CallTask, ChainTarget, FunctionSetup, Functions,
     ModuleSource, TerminationReason,
 };
+use faasm::memory::NodeMemory;
 use faasm::wire::calls::CallEntry;
 use faasm::wire::function::{FunctionEntry, FunctionLimits};
 use futures_util::future::BoxFuture;
@@ -87,14 +88,8 @@ static WORLD: LazyLock<World> = LazyLock::new(|| {
         .expect("a runtime");
     let dir = tempfile::tempdir().expect("a folder");
     let setup = FunctionSetup {
-        options: FunctionOptions {
-            workers: 1,
-            instances: 8,
-            memory_percent: 20,
-            // Hardly any: each module is another one.
-            module_cache: 1 << 20,
-            ..FunctionOptions::default()
-        },
+        memory: NodeMemory::with_limit(1 << 30),
+        options: FunctionOptions { workers: 1, instances: 8, ..FunctionOptions::default() },
         dir: dir.path().to_owned(),
         source: Arc::new(Nothing),
         imports: faasm::mpi::dispatch::link,

@@ -21,6 +21,7 @@ use crate::errno::CallError;
 use crate::id::{CallId, FunctionKey, Incarnation, Name, NodeId};
 use crate::instance::CallTask;
 use crate::instance::network::NetworkPolicy;
+use crate::memory::NodeMemory;
 use crate::net::{PeerTable, RequestError, SendError};
 use crate::scheduler::Scheduler;
 use crate::wire::calls::{CallBulk, CallMessage, CallReply, CallRequest};
@@ -47,6 +48,7 @@ pub fn create(
         me: process.node,
         incarnation: process.incarnation,
         options: CallOptions { record_age: Duration::from_secs(90), ..CallOptions::default() },
+        memory: NodeMemory::with_limit(32 << 30),
         scheduler,
         net: node.clone(),
         consensus: node.clone(),

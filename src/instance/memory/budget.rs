@@ -99,7 +99,7 @@ impl MemoryAccount {
     pub fn exempt_thread_stack(&mut self, bytes: u64) -> bool {
         let stacks = self.thread_stacks + bytes;
         let has_capacity = self.limit.saturating_add(stacks) <= FunctionLimits::MAX_MEMORY
-            && self.budget.used() + bytes <= self.budget.limit() / 2;
+            && self.budget.used() + bytes <= self.budget.capacity() / 2;
         let is_exempt = stacks <= self.limit.saturating_mul(2)
             && (has_capacity || stacks <= ASSURED_THREAD_STACKS);
         if is_exempt {
@@ -160,7 +160,7 @@ impl MemoryAccount {
         let before = self.private.max(self.uncharged);
         let chargeable = private.saturating_sub(before);
         if !self.charge(chargeable) {
-            return Err(MemoryDenial::Node(self.budget.limit()));
+            return Err(MemoryDenial::Node(self.budget.capacity()));
         }
         self.private = private;
         Ok(())

@@ -1,13 +1,13 @@
 //! The memory of a snapshot, which instances map copy-on-write and are reset to.
 
 use std::io;
-use std::ops::Range;
 use std::os::fd::AsFd;
 
 use rustix::mm::{MapFlags, ProtFlags, mmap, munmap};
 use wasmtime::{Store, ensure, format_err};
 
-use super::mapping::{map_private, map_zeros};
+use super::image_layout::{ImageExtent, ImageLayout};
+use super::mapping::{avoid_huge_pages, map_private, map_zeros};
 use super::reset::discard_pages;
 use super::touched::{TouchedPages, scan_touched};
 use crate::instance::engine::{WARM_PAGE_SIZE, supports_warm_pool};
@@ -30,8 +30,7 @@ const RANGES_PER_SCAN: usize = 192;
 pub struct MemoryImage {
     /// The size of the memory, in bytes.
     size: usize,
-    /// The part of the memory that `file` holds, in whole WebAssembly pages. The rest is zeros.
-    extent: Range<usize>,
+    layout: ImageLayout,
     file: Memfd,
     /// The address of a read-only mapping of `file`.
     view: usize,
@@ -40,26 +39,27 @@ pub struct MemoryImage {
 }
 
 impl MemoryImage {
-    /// `pages` are the indices and contents of the non-zero pages, in ascending order.
-    pub fn new(size: usize, pages: &[(usize, &ImagePage)]) -> io::Result<Self> {
-        let wasm_page = PAGE as usize;
-        let start =
-            pages.first().map_or(0, |(index, _)| index * IMAGE_PAGE / wasm_page * wasm_page);
-        let end = pages.last().map_or(0, |(index, _)| (index + 1) * IMAGE_PAGE);
-        let extent = start..end.next_multiple_of(wasm_page);
-        if extent.end > size || !size.is_multiple_of(wasm_page) {
+    /// `pages` are the indices and contents of the non-zero pages, which `layout` must cover.
+    pub fn new(
+        size: usize,
+        layout: ImageLayout,
+        pages: &[(usize, &ImagePage)],
+    ) -> io::Result<Self> {
+        let fits = layout.extents.iter().all(|extent| extent.memory.end <= size);
+        if !fits || !size.is_multiple_of(PAGE as usize) {
             return Err(io::ErrorKind::InvalidInput.into());
         }
-        let file = Memfd::new(extent.len() as u64)?;
+        let file = Memfd::new(layout.file_size() as u64)?;
         for (index, page) in pages {
-            file.write_at((index * IMAGE_PAGE - start) as u64, *page)?;
+            let offset = layout.file_offset(index * IMAGE_PAGE).expect("the layout covers it");
+            file.write_at(offset as u64, *page)?;
         }
         let (len, address) = (file.len() as usize, std::ptr::null_mut());
         // SAFETY: the kernel chooses the address, so nothing is replaced.
         let view =
             unsafe { mmap(address, len, ProtFlags::READ, MapFlags::SHARED, file.as_fd(), 0)? };
         let view = view.expose_provenance();
-        Ok(Self { size, extent, file, view, can_scan: supports_warm_pool() })
+        Ok(Self { size, layout, file, view, can_scan: supports_warm_pool() })
     }
 
     /// The size of the memory, in bytes.
@@ -77,33 +77,37 @@ impl MemoryImage {
         if memory.len() != self.size {
             return Err(io::ErrorKind::InvalidInput.into());
         }
-        let (before, rest) = memory.split_at_mut(self.extent.start);
-        let (extent, after) = rest.split_at_mut(self.extent.len());
-        for zeros in [before, after].into_iter().filter(|part| !part.is_empty()) {
-            // SAFETY: the borrow is exclusive, and covers whole pages of a memory.
-            unsafe { map_zeros(zeros.as_mut_ptr(), zeros.len())? };
-        }
-        if extent.is_empty() {
+        if memory.is_empty() {
             return Ok(());
         }
-        // SAFETY: as above, and the file is as long as the extent. Test:
-        // `a_reset_undoes_every_write`.
-        unsafe { map_private(extent.as_mut_ptr(), extent.len(), &self.file) }
+        // SAFETY: the borrow is exclusive, and covers whole pages of a memory.
+        unsafe { map_zeros(memory.as_mut_ptr(), memory.len())? };
+        if let [first, .., last] = &self.layout.extents[..] {
+            // A reset would have to compare all of a huge page after a call wrote one byte of it.
+            avoid_huge_pages(&mut memory[first.memory.end..last.memory.start])?;
+        }
+        for ImageExtent { memory: range, file_offset } in &self.layout.extents {
+            let part = &mut memory[range.clone()];
+            // SAFETY: as above, and the file holds every extent. Test:
+            // `a_reset_undoes_every_write`.
+            unsafe { map_private(part.as_mut_ptr(), part.len(), &self.file, *file_offset as u64)? };
+        }
+        Ok(())
     }
 
     /// Restores a memory that [`Self::map_over`] has replaced. The pages that were written to stay
-    /// resident, so that the next call does not fault on them. If there are too many, it returns
-    /// `false`, and the contents are unspecified.
-    pub fn reset(&self, memory: &mut [u8], may_trim: bool) -> io::Result<bool> {
+    /// resident, so that the next call does not fault on them. Returns their size in bytes. If
+    /// there are too many, it returns `None`, and the contents are unspecified.
+    pub fn reset(&self, memory: &mut [u8], may_trim: bool) -> io::Result<Option<usize>> {
         if !self.can_scan {
-            return discard_pages(memory).map(|()| true);
+            return discard_pages(memory).map(|()| Some(0));
         }
         let base = memory.as_ptr().addr();
         let (mut offset, mut changed, mut unchanged) = (0, 0, Vec::new());
         while offset < memory.len() {
             let budget = MAX_RESIDENT_PAGES - changed - unchanged.len();
             if budget == 0 {
-                return Ok(false);
+                return Ok(None);
             }
             let mut ranges = [TouchedPages::default(); RANGES_PER_SCAN];
             let scanned_to = scan_touched(base + offset..base + memory.len(), budget, &mut ranges)?;
@@ -118,7 +122,7 @@ impl MemoryImage {
                 }
             }
             if scanned_to <= base + offset {
-                return Ok(false);
+                return Ok(None);
             }
             offset = scanned_to - base;
         }
@@ -126,20 +130,19 @@ impl MemoryImage {
             for run in unchanged.chunk_by(|left, right| left + IMAGE_PAGE == *right) {
                 discard_pages(&mut memory[run[0]..][..run.len() * IMAGE_PAGE])?;
             }
+            unchanged.clear();
         }
-        Ok(true)
+        Ok(Some((changed + unchanged.len()) * IMAGE_PAGE))
     }
 
     /// The contents of the page at a byte offset.
     fn page(&self, start: usize) -> &[u8] {
-        if !self.extent.contains(&start) {
-            return &ZERO_PAGE;
-        }
+        let Some(offset) = self.layout.file_offset(start) else { return &ZERO_PAGE };
         let view = std::ptr::with_exposed_provenance(self.view);
         // SAFETY: the view is mapped until `self` is dropped. Nothing writes to the file after
         // `new`, because all other mappings of it are private.
         let contents = unsafe { std::slice::from_raw_parts(view, self.file_size()) };
-        &contents[start - self.extent.start..][..IMAGE_PAGE]
+        &contents[offset..][..IMAGE_PAGE]
     }
 }
 
@@ -179,6 +182,11 @@ mod tests {
 
     const SIZE: usize = 16 << 20;
 
+    fn new_image(pages: &[(usize, &ImagePage)]) -> MemoryImage {
+        let layout = ImageLayout::new(pages.iter().map(|(index, _)| index * IMAGE_PAGE));
+        MemoryImage::new(SIZE, layout, pages).unwrap()
+    }
+
     fn new_memory() -> &'static mut [u8] {
         let (protection, flags) = (ProtFlags::READ | ProtFlags::WRITE, MapFlags::PRIVATE);
         // SAFETY: the kernel chooses the address, and the range is never unmapped.
@@ -189,12 +197,17 @@ mod tests {
 
     #[test]
     fn a_reset_undoes_every_write() {
-        let pages = [(20, &[1; IMAGE_PAGE]), (21, &[2; IMAGE_PAGE]), (900, &[3; IMAGE_PAGE])];
+        let pages = [
+            (20, &[1; IMAGE_PAGE]),
+            (21, &[2; IMAGE_PAGE]),
+            (900, &[3; IMAGE_PAGE]),
+            (3500, &[4; IMAGE_PAGE]),
+        ];
         let mut expected = vec![0; SIZE];
         for (index, page) in pages {
             expected[index * IMAGE_PAGE..][..IMAGE_PAGE].copy_from_slice(page);
         }
-        let (mut image, memory) = (MemoryImage::new(SIZE, &pages).unwrap(), new_memory());
+        let (mut image, memory) = (new_image(&pages), new_memory());
         let mut random = rand::rngs::StdRng::seed_from_u64(1);
         for round in 0..24 {
             // Start again, because the comparison below makes every page resident.
@@ -209,7 +222,7 @@ mod tests {
                     let _ =
                         unsafe { madvise(memory.as_mut_ptr().cast(), SIZE, Advice::LinuxPageOut) };
                 }
-                assert!(image.reset(memory, round % 3 == 0).unwrap());
+                assert!(image.reset(memory, round % 3 == 0).unwrap().is_some());
             }
             assert!(*memory == *expected, "round {round}");
         }
@@ -217,9 +230,9 @@ mod tests {
 
     #[test]
     fn a_memory_with_too_many_written_pages_is_not_reset() {
-        let (image, memory) = (MemoryImage::new(SIZE, &[]).unwrap(), new_memory());
+        let (image, memory) = (new_image(&[]), new_memory());
         image.map_over(memory).unwrap();
         memory.fill(1);
-        assert_eq!(image.reset(memory, false).unwrap(), !image.can_scan);
+        assert_eq!(image.reset(memory, false).unwrap().is_none(), image.can_scan);
     }
 }

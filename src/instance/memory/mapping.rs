@@ -24,15 +24,15 @@ pub unsafe fn map_shared(address: *mut u8, len: usize, file: &Memfd, off: u64) -
     Ok(())
 }
 
-/// Maps the first `len` bytes of `file` copy-on-write at `address`.
+/// Maps `len` bytes of `file`, starting at `off`, copy-on-write at `address`.
 ///
 /// # Safety
 /// As for [`map_shared`].
-pub unsafe fn map_private(address: *mut u8, len: usize, file: &Memfd) -> io::Result<()> {
+pub unsafe fn map_private(address: *mut u8, len: usize, file: &Memfd, off: u64) -> io::Result<()> {
     let protection = ProtFlags::READ | ProtFlags::WRITE;
     let flags = MapFlags::PRIVATE | MapFlags::FIXED | MapFlags::NORESERVE;
     // SAFETY: as in `map_shared`. Test: `a_reset_undoes_every_write`.
-    unsafe { mmap(address.cast(), len, protection, flags, file.as_fd(), 0)? };
+    unsafe { mmap(address.cast(), len, protection, flags, file.as_fd(), off)? };
     Ok(())
 }
 
@@ -47,6 +47,16 @@ pub unsafe fn map_zeros(address: *mut u8, len: usize) -> io::Result<()> {
     // are unaffected. Test: `a_shared_region_never_reaches_the_next_instance`.
     unsafe { mmap_anonymous(address.cast(), len, protection, flags)? };
     Ok(())
+}
+
+/// Keeps the kernel from backing whole pages with transparent huge pages.
+pub fn avoid_huge_pages(pages: &mut [u8]) -> io::Result<()> {
+    // SAFETY: this advice changes neither the contents nor the protection of any mapping.
+    match unsafe { madvise(pages.as_mut_ptr().cast(), pages.len(), Advice::LinuxNoHugepage) } {
+        // The kernel was built without huge pages.
+        Err(rustix::io::Errno::INVAL) => Ok(()),
+        result => Ok(result?),
+    }
 }
 
 /// Frees the physical pages of a range. The next access finds the contents of a fresh mapping,

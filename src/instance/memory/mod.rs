@@ -7,7 +7,7 @@
 //! | `copying` | Large copies between two memories |
 //! | `budget` | Limits on growth |
 //! | `reset`, `touched` | Resetting the memory for the next instance |
-//! | `image` | The memory of a snapshot |
+//! | `image`, `image_layout` | The memory of a snapshot |
 //! | `stack_checks` | Overflow checks for the C stack |
 //! | `native_stack` | Accounting for the pages of fiber stacks |
 
@@ -15,6 +15,7 @@ pub(super) mod budget;
 mod copying;
 pub mod handle;
 pub(super) mod image;
+pub(super) mod image_layout;
 pub(super) mod mapping;
 pub(super) mod native_stack;
 pub(super) mod pins;

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,6 +12,7 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
 use super::Snapshot;
+use crate::budget::{ByteBudget, ByteShare};
 use crate::errno::{CallError, Errno};
 use crate::id::Name;
 use crate::instance::task::{CallDescription, CallHost, ChainTarget};
@@ -25,21 +27,29 @@ struct IdleInstance {
     /// Two users may have the same snapshot, but never the same instance.
     user: Name,
     instance: WasmInstance,
+    _memory: ByteShare,
 }
 
 pub struct IdleInstances {
     /// The most recently used instance is last.
     instances: Mutex<VecDeque<IdleInstance>>,
     limit: usize,
+    /// The budget for the private pages of the instances.
+    budget: Arc<ByteBudget>,
     /// Instances are dropped on its blocking threads.
     control: Handle,
 }
 
 impl IdleInstances {
     /// Unless `is_enabled`, no instance is kept.
-    pub fn new(workers: usize, is_enabled: bool, control: Handle) -> Self {
+    pub fn new(
+        workers: usize,
+        is_enabled: bool,
+        budget: Arc<ByteBudget>,
+        control: Handle,
+    ) -> Arc<Self> {
         let limit = if is_enabled { workers * IDLE_PER_WORKER } else { 0 };
-        Self { instances: Mutex::default(), limit, control }
+        Arc::new(Self { instances: Mutex::default(), limit, budget, control })
     }
 
     pub fn take(&self, snapshot: &Arc<Snapshot>, user: &Name) -> Option<WasmInstance> {
@@ -51,28 +61,50 @@ impl IdleInstances {
 
     /// Drops the instances whose last call does not satisfy `keep`, outside the lock.
     pub fn retain(&self, keep: impl Fn(&CallDescription) -> bool) {
+        self.retain_where(|idle| keep(&idle.instance.store.data().call));
+    }
+
+    /// Drops the instances whose snapshot has left the cache.
+    pub(super) fn drop_evicted(&self) {
+        self.retain_where(|idle| !idle.snapshot.is_evicted.load(Ordering::Relaxed));
+    }
+
+    fn retain_where(&self, keep: impl Fn(&IdleInstance) -> bool) {
         let mut instances = self.instances.lock();
-        let (kept, dropped): (VecDeque<_>, VecDeque<_>) =
-            instances.drain(..).partition(|idle| keep(&idle.instance.store.data().call));
+        let (kept, dropped): (VecDeque<_>, VecDeque<_>) = instances.drain(..).partition(keep);
         *instances = kept;
         drop(instances);
         drop(dropped);
     }
 
-    /// Resets a detached instance and keeps it, in place of the least recently used one if
+    /// Resets a detached instance and keeps it, in place of the least recently used ones if
     /// necessary.
     pub fn recycle(&self, mut instance: WasmInstance) {
-        let surplus = match (self.limit > 0).then(|| instance.reset()).flatten() {
-            Some((snapshot, user)) => {
-                let mut instances = self.instances.lock();
-                instances.push_back(IdleInstance { snapshot, user, instance });
-                let is_over_limit = instances.len() > self.limit;
-                is_over_limit.then(|| instances.pop_front()).flatten().map(|idle| idle.instance)
-            }
-            None => Some(instance),
+        let discard = |instance| drop(self.control.spawn_blocking(move || drop(instance)));
+        let Some((snapshot, user, bytes)) = (self.limit > 0).then(|| instance.reset()).flatten()
+        else {
+            return discard(vec![instance]);
         };
-        if let Some(instance) = surplus {
-            self.control.spawn_blocking(move || drop(instance));
+        let (mut instances, mut surplus) = (self.instances.lock(), Vec::new());
+        let mut memory = None;
+        // Checked under the lock, so that a concurrent eviction finds the instance.
+        while !snapshot.is_evicted.load(Ordering::Relaxed) {
+            memory = (instances.len() < self.limit).then(|| self.budget.share(bytes)).flatten();
+            if memory.is_some() {
+                break;
+            }
+            let Some(oldest) = instances.pop_front() else { break };
+            surplus.push(oldest.instance);
+        }
+        match memory {
+            Some(_memory) => {
+                instances.push_back(IdleInstance { snapshot, user, instance, _memory })
+            }
+            None => surplus.push(instance),
+        }
+        drop(instances);
+        if !surplus.is_empty() {
+            discard(surplus);
         }
     }
 }

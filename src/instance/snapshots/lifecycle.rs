@@ -129,15 +129,15 @@ impl WasmInstance {
         is_reusable
     }
 
-    /// Returns a detached instance to its snapshot. Returns that, and the instance's user, unless
-    /// the instance must be dropped.
-    pub(super) fn reset(&mut self) -> Option<(Arc<Snapshot>, Name)> {
+    /// Returns a detached instance to its snapshot. Returns that, the instance's user and its
+    /// resident bytes, unless the instance must be dropped.
+    pub(super) fn reset(&mut self) -> Option<(Arc<Snapshot>, Name, u64)> {
         let restored = self.restored.as_mut()?;
-        let is_reset = restored.reset(&mut self.store).unwrap_or_else(|error| {
+        let resident = restored.reset(&mut self.store).unwrap_or_else(|error| {
             tracing::warn!(%error, "failed to reset an instance to its snapshot; dropping it");
-            false
-        });
-        is_reset.then(|| (restored.snapshot.clone(), self.store.data().call.key.user.clone()))
+            None
+        })?;
+        Some((restored.snapshot.clone(), self.store.data().call.key.user.clone(), resident as u64))
     }
 
     /// Gives an idle instance to a new call.

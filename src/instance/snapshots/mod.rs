@@ -15,8 +15,10 @@
 //! | `lifecycle` | which exports an instance calls, and when |
 //! | `capture`, `obstacles` | taking a snapshot, and what prevents it |
 //! | `restore` | starting an instance from a snapshot, and resetting it |
+//! | `cache` | which images stay in memory |
 //! | `idle` | instances between two calls |
 
+mod cache;
 mod capture;
 mod exports;
 mod format;
@@ -27,21 +29,24 @@ mod restore;
 
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Once, Weak};
 
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
+pub use cache::SnapshotCache;
 pub use exports::{SnapshotExports, export_globals};
 pub use idle::IdleInstances;
 pub use obstacles::unrestorable_reason;
 pub use restore::RestoredState;
 
-use super::cache::{CacheValue, SizedCache};
+use super::cache::CacheValue;
 use super::loader::ModuleLoader;
-use super::memory::image::MemoryImage;
+use super::memory::image::{IMAGE_PAGE, MemoryImage};
+use super::memory::image_layout::ImageLayout;
 use super::module::ReadyModule;
+use crate::budget::ByteShare;
 use crate::errno::{CallError, Errno};
 use crate::id::BlobHash;
 use crate::wire::cipher::{CipherKey, IMAGE_CONTEXT};
@@ -57,12 +62,17 @@ pub struct Snapshot {
     pub module: Arc<ReadyModule>,
     /// The user's monotonic clock when the snapshot was taken.
     pub monotonic_ns: u64,
+    /// Completes when the node's clock has advanced to `monotonic_ns`.
+    pub clock_observed: Once,
     image: MemoryImage,
     /// The index and the bits of each mutable global.
     globals: Vec<(u32, u128)>,
     /// The address ranges that are free for the host's regions.
     free_ranges: Vec<Range<u64>>,
     last_used: AtomicU64,
+    /// Whether it has left the cache, so that idle instances must not keep it.
+    is_evicted: AtomicBool,
+    _memory: ByteShare,
 }
 
 impl CacheValue for Snapshot {
@@ -80,16 +90,15 @@ impl CacheValue for Snapshot {
 /// Loads and caches snapshots.
 pub struct SnapshotLoader {
     modules: Arc<ModuleLoader>,
-    cache: SizedCache<Snapshot>,
+    cache: Arc<SnapshotCache>,
     /// Makes concurrent calls wait for one download.
     loading: Mutex<HashMap<BlobHash, Weak<tokio::sync::Mutex<()>>>>,
     control: Handle,
 }
 
 impl SnapshotLoader {
-    /// `cache` is the size of the cache, in bytes.
-    pub fn new(modules: Arc<ModuleLoader>, cache: usize, control: Handle) -> Self {
-        Self { modules, cache: SizedCache::new(cache), loading: Mutex::default(), control }
+    pub fn new(modules: Arc<ModuleLoader>, cache: Arc<SnapshotCache>, control: Handle) -> Self {
+        Self { modules, cache, loading: Mutex::default(), control }
     }
 
     pub fn cached(&self, hash: &BlobHash) -> Option<Arc<Snapshot>> {
@@ -98,7 +107,7 @@ impl SnapshotLoader {
 
     /// Evicts all other snapshots.
     pub fn retain(&self, needed: &HashSet<BlobHash>) {
-        self.cache.retain(|hash| needed.contains(hash));
+        self.cache.retain(needed);
     }
 
     /// Loads a snapshot of `module`, whose hash is `wasm`.
@@ -107,34 +116,49 @@ impl SnapshotLoader {
         (hash, image_key): (BlobHash, &str),
         (wasm, module): (BlobHash, &Arc<ReadyModule>),
     ) -> Result<Arc<Snapshot>, CallError> {
-        let lock = self.loading_lock(hash);
-        let _loading = lock.lock().await;
+        let loading = self.loading_lock(hash).lock_owned().await;
         if let Some(snapshot) = self.cached(&hash) {
+            return Ok(snapshot);
+        }
+        let cache = self.cache.clone();
+        let in_use = self.control.spawn_blocking(move || cache.readmit(hash)).await;
+        if let Some(snapshot) = in_use.map_err(load_error(Errno::Failed))? {
             return Ok(snapshot);
         }
         let bytes = self.modules.fetch_blob(hash).await.map_err(load_error(Errno::Unavailable))?;
         let module = self.modules.without_pool(module).await.map_err(load_error(Errno::Failed))?;
         let key = (!image_key.is_empty()).then(|| image_key.parse::<CipherKey>());
+        let key = key.transpose().map_err(load_error(Errno::Failed))?;
+        let cache = self.cache.clone();
         let prepare = move || {
-            let bytes = match key {
-                Some(key) => key?.decrypt(IMAGE_CONTEXT, &bytes)?.into(),
-                None => bytes,
-            };
-            let decoded = DecodedSnapshot::decode(&bytes, wasm)?;
-            Ok(Arc::new(Snapshot {
+            // This continues if the call is cancelled, and no other call may build the same image.
+            let _loading = loading;
+            let mut bytes = bytes;
+            if let Some(key) = key {
+                let plain = key.decrypt(IMAGE_CONTEXT, &bytes);
+                bytes = plain.map_err(load_error(Errno::Failed))?.into();
+            }
+            let decoded =
+                DecodedSnapshot::decode(&bytes, wasm).map_err(load_error(Errno::Failed))?;
+            let layout =
+                ImageLayout::new(decoded.pages.iter().map(|(index, _)| index * IMAGE_PAGE));
+            let memory = cache.reserve(layout.file_size().max(MIN_CACHE_WEIGHT))?;
+            let image = MemoryImage::new(decoded.memory_size, layout, &decoded.pages);
+            let snapshot = Arc::new(Snapshot {
                 module,
                 monotonic_ns: decoded.monotonic_ns,
-                image: MemoryImage::new(decoded.memory_size, &decoded.pages)?,
+                clock_observed: Once::new(),
+                image: image.map_err(load_error(Errno::Failed))?,
                 globals: decoded.globals,
                 free_ranges: decoded.free_ranges,
                 last_used: AtomicU64::new(0),
-            }))
+                is_evicted: AtomicBool::new(false),
+                _memory: memory,
+            });
+            cache.insert(hash, &snapshot);
+            Ok(snapshot)
         };
-        let prepared: wasmtime::Result<_> =
-            self.control.spawn_blocking(prepare).await.map_err(load_error(Errno::Failed))?;
-        let snapshot = prepared.map_err(load_error(Errno::Failed))?;
-        self.cache.put(hash, snapshot.clone());
-        Ok(snapshot)
+        self.control.spawn_blocking(prepare).await.map_err(load_error(Errno::Failed))?
     }
 
     fn loading_lock(&self, hash: BlobHash) -> Arc<tokio::sync::Mutex<()>> {

@@ -87,14 +87,14 @@ impl RestoredState {
             && store.gc_heap_capacity() <= MAX_REUSED_GC_HEAP
     }
 
-    /// Undoes everything that a call wrote, after its regions are unmapped. If this returns `false`
-    /// or fails, the instance must be dropped.
-    pub fn reset(&mut self, store: &mut Store<InstanceState>) -> Result<bool> {
+    /// Undoes everything that a call wrote, after its regions are unmapped. Returns the bytes that
+    /// stay resident. If it returns `None` or fails, the instance must be dropped.
+    pub fn reset(&mut self, store: &mut Store<InstanceState>) -> Result<Option<usize>> {
         for (global, value) in &self.globals {
             global.set(&mut *store, *value)?;
         }
         self.resets = self.resets.wrapping_add(1);
-        let Some(memory) = self.memory else { return Ok(false) };
+        let Some(memory) = self.memory else { return Ok(None) };
         let may_trim = self.resets.is_multiple_of(TRIM_INTERVAL);
         Ok(self.snapshot.image.reset(memory.data_mut(store), may_trim)?)
     }

@@ -45,7 +45,7 @@ fn an_initial_memory_over_the_limit_does_not_start() {
 #[test]
 fn the_node_budget_denies_growth_and_is_restored() {
     let mut options = options(2);
-    options.memory_percent = 0;
+    options.memory_percent = Some(0);
     let world = FunctionFixture::with(options, |_| Ok(()));
     let failed = error(world.main(
         r#"(module (memory (export "memory") 1) (func (export "_start")
@@ -179,7 +179,7 @@ fn a_deep_stack_is_charged_until_its_call_is_aborted() {
 #[test]
 fn a_deep_stack_fails_its_call_if_the_node_budget_is_exhausted() {
     let mut options = options(2);
-    options.memory_percent = 0;
+    options.memory_percent = Some(0);
     let world = FunctionFixture::with(options, |linker| {
         linker.func_wrap("test", "note_address", || ())?;
         Ok(())

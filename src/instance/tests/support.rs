@@ -13,7 +13,7 @@ use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 use wasmtime::Linker;
 
-use crate::config::FunctionOptions;
+use crate::config::{FunctionOptions, NodeOptions};
 use crate::errno::{CallError, Errno};
 use crate::id::{BlobHash, CallId, FunctionKey};
 use crate::instance::setup::FunctionSetup;
@@ -21,6 +21,7 @@ use crate::instance::{
     CallControl, CallDescription, CallHost, CallTask, ChainTarget, Functions, InstanceState,
     ModuleSource, TaskOutcome,
 };
+use crate::memory::NodeMemory;
 use crate::state::access::StateProvider;
 use crate::wire::calls::CallEntry;
 use crate::wire::function::{FunctionEntry, FunctionLimits};
@@ -74,8 +75,7 @@ pub fn options(instances: usize) -> FunctionOptions {
     FunctionOptions {
         workers: 2,
         instances,
-        memory_percent: 50,
-        module_cache: 64 << 20,
+        module_cache: Some(64 << 20),
         ..FunctionOptions::default()
     }
 }
@@ -141,7 +141,9 @@ pub fn start(
     extend: impl Fn(&mut Linker<InstanceState>) -> wasmtime::Result<()>,
 ) -> Functions {
     let dir = dir.to_path_buf();
+    let node = NodeOptions { function: options.clone(), ..NodeOptions::default() };
     let setup = FunctionSetup {
+        memory: NodeMemory::new(16 << 30, &node),
         options,
         dir,
         source,

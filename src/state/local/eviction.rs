@@ -45,7 +45,7 @@ impl LocalTierShared {
                 charged = cached.charge(range.clone());
             }
             // Free some headroom too, because choosing what to evict scans all cached values.
-            let limit = self.budget.limit();
+            let limit = self.budget.total.capacity();
             if charged.is_ok() && self.budget.used() <= limit - limit / HEADROOM_DIVISOR {
                 break;
             }
@@ -130,6 +130,18 @@ impl LocalTierShared {
             }
         }
         self.evict_deleted(dirty_slots).await;
+        Ok(())
+    }
+
+    /// Evicts the clean parts of unused values until the cache borrows no memory from the pool.
+    pub async fn shrink(&self) -> Result<(), Errno> {
+        for slot in self.table.unused_by_age() {
+            if self.budget.used() <= self.budget.total.guaranteed() {
+                break;
+            }
+            self.reclaim(slot).await?;
+            tokio::task::yield_now().await;
+        }
         Ok(())
     }
 

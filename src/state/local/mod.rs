@@ -50,6 +50,8 @@ use tokio::runtime::Handle;
 use waits::WaitGraph;
 
 use super::global::{GlobalLocks, GlobalTier};
+use crate::budget::ByteBudget;
+use crate::errno::Errno;
 use crate::id::{CallId, Name};
 use crate::quota::MappingQuota;
 use crate::state::access::{StateHost, StateProvider};
@@ -61,8 +63,8 @@ const IDLE_PERIOD: Duration = Duration::from_secs(300);
 pub struct LocalTierSetup {
     pub global: Arc<dyn GlobalTier>,
     pub locks: Arc<dyn GlobalLocks>,
-    /// The memory limit for all cached values, in bytes.
-    pub memory: u64,
+    /// The memory budget for all cached values.
+    pub memory: Arc<ByteBudget>,
     /// The memory limit for each user's cached values, in bytes.
     pub user_memory: u64,
     /// The maximum number of cached values, each of which needs a file descriptor.
@@ -121,6 +123,11 @@ impl LocalTier {
                 tracing::warn!(%error, "failed to evict idle cached values");
             }
         }
+    }
+
+    /// Returns the memory of unused cached values to the node's pool.
+    pub async fn shrink(&self) -> Result<(), Errno> {
+        self.shared.shrink().await
     }
 
     pub fn value_count(&self) -> usize {

@@ -36,7 +36,10 @@ fn sizes_and_times_mean_the_same_in_flags_queries_and_files() {
         let file =
             from_windows(&format!("[calls]\nheld_bytes = '{size}'\nrecord_age = '{time}'\n"));
         let calls = NodeOptions::load(file.path()).unwrap().calls;
-        assert_eq!((calls.held_bytes, calls.record_age), (64 << 20, Duration::from_millis(millis)));
+        assert_eq!(
+            (calls.held_bytes, calls.record_age),
+            (Some(64 << 20), Duration::from_millis(millis))
+        );
     }
 }
 

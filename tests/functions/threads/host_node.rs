@@ -5,6 +5,7 @@ use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm::budget::ByteBudget;
 use faasm::config::FunctionOptions;
 use faasm::errno::{CallError, Errno};
 use faasm::id::{BlobHash, CallId, FunctionKey};
@@ -12,6 +13,7 @@ use faasm::instance::{
     CallControl, CallDescription, CallHost, CallTask, ChainTarget, FunctionSetup, Functions,
     TaskOutcome, TerminationReason,
 };
+use faasm::memory::NodeMemory;
 use faasm::state::local::{LocalTier, LocalTierSetup};
 use faasm::wire::calls::CallEntry;
 use faasm::wire::function::{FunctionEntry, FunctionLimits, FunctionSettings};
@@ -54,6 +56,7 @@ impl ThreadNode {
         let (control, dir) = (Runtime::new().unwrap(), tempfile::tempdir().unwrap());
         let source = Arc::new(Source::default());
         let functions = Functions::start(FunctionSetup {
+            memory: NodeMemory::with_limit(16 << 30),
             options: FunctionOptions { workers: 2, instances: 16, ..FunctionOptions::default() },
             dir: dir.path().to_owned(),
             source: source.clone(),
@@ -63,7 +66,7 @@ impl ThreadNode {
         let state = LocalTier::new(LocalTierSetup {
             global: Memory::new(),
             locks: Arc::new(Locks::default()),
-            memory: 1 << 30,
+            memory: ByteBudget::new(1 << 30),
             user_memory: 1 << 30,
             max_values: 1 << 16,
             threads: 2,

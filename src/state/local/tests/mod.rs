@@ -16,6 +16,7 @@ use std::time::Duration;
 use memory::{Locks, Memory};
 
 use super::{LocalTier, LocalTierSetup};
+use crate::budget::ByteBudget;
 use crate::errno::Errno;
 use crate::id::{CallId, Name};
 use crate::memfd::PAGE;
@@ -57,7 +58,7 @@ impl TierFixture {
         LocalTier::new(LocalTierSetup {
             global,
             locks: self.locks.clone(),
-            memory,
+            memory: ByteBudget::new(memory),
             user_memory,
             max_values: copies,
             threads: 2,

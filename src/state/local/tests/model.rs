@@ -12,6 +12,7 @@ use super::super::chunks::LocalChunks;
 use super::super::metrics::LocalTierMetrics;
 use super::super::scan::for_each_modified;
 use super::{MappedValue, TierFixture, call, key, set, set_part};
+use crate::budget::ByteBudget;
 use crate::memfd::Memfd;
 use crate::quota::MappingQuota;
 use crate::state::access::{PullScope, PushContent, ValuePart};
@@ -152,8 +153,10 @@ fn scribble(file: Arc<Memfd>, stop: Arc<AtomicBool>) -> std::thread::JoinHandle<
 
 #[tokio::test]
 async fn the_hash_matches_the_sent_bytes_under_concurrent_writes() {
-    let (budget, metrics) =
-        (Arc::new(ValueCacheBudget::new(1 << 30, 1 << 30)), Arc::new(LocalTierMetrics::register()));
+    let (budget, metrics) = (
+        Arc::new(ValueCacheBudget::new(ByteBudget::new(1 << 30), 1 << 30)),
+        Arc::new(LocalTierMetrics::register()),
+    );
     let chunks = LocalChunks::zeros(None, CHUNK);
     let permit = MappingQuota::new(2).try_acquire("tester").unwrap();
     let file = Memfd::new(crate::wire::state::MAX_VALUE).unwrap();

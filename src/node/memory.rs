@@ -1,0 +1,57 @@
+//! Creates the node's memory budgets, reports them, and reclaims idle memory for them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context;
+
+use crate::config::NodeOptions;
+use crate::handles::NodeHandles;
+use crate::memory::{MemoryUses, NodeMemory};
+use crate::monitor::metrics as names;
+use crate::telemetry::memory::MemoryUsage;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+pub(super) fn budgets(options: &NodeOptions) -> anyhow::Result<Arc<NodeMemory>> {
+    let usage = MemoryUsage::read().context("failed to determine the machine's memory size")?;
+    let memory = NodeMemory::new(usage.total, options);
+    if memory.committed() > memory.limit {
+        tracing::warn!(
+            limit_mib = memory.limit >> 20,
+            budgets_mib = memory.committed() >> 20,
+            "the configured memory budgets exceed the node's memory limit, so the kernel may kill \
+             it under load; lower these settings, or remove them to derive them from the limit"
+        );
+    }
+    update_gauges(&memory);
+    Ok(memory)
+}
+
+/// Updates the gauges, and returns unused caches to the pool after it was too small for a request.
+/// The file cache shrinks by itself. Never returns.
+pub(super) async fn maintain(handles: NodeHandles) {
+    let MemoryUses { instances, calls, bodies, snapshots, .. } = &handles.memory.budgets;
+    loop {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        update_gauges(&handles.memory);
+        if ![instances, calls, bodies, snapshots].map(|it| it.take_starved()).contains(&true) {
+            continue;
+        }
+        let functions = handles.functions.clone();
+        handles.net.runtime().spawn_blocking(move || functions.retain_idle_instances(|_| false));
+        if let Err(error) = handles.state.local().shrink().await {
+            tracing::warn!(%error, "failed to evict cached values");
+        }
+    }
+}
+
+fn update_gauges(memory: &NodeMemory) {
+    metrics::gauge!(names::MEMORY_LIMIT).set(memory.limit as f64);
+    memory.budgets.for_each(|name, budget| {
+        metrics::gauge!(names::BUDGET_CAPACITY, "budget" => name).set(budget.capacity() as f64);
+    });
+    for (name, budget) in memory.budgets.pooled() {
+        metrics::gauge!(names::BUDGET_USED, "budget" => name).set(budget.used() as f64);
+    }
+}

@@ -1,0 +1,36 @@
+//! Every memory budget of a node is derived from its limit, in `src/memory`.
+
+use super::{assert_none, files};
+
+/// What creates a budget or sizes one without the plan.
+const INDEPENDENT: &[&str] = &["ByteBudget::new(", "MemoryUsage::read("];
+
+/// The files that may do that, and why.
+const EXEMPT: &[(&str, &str)] = &[
+    ("src/memory/mod.rs", "creates the pool"),
+    ("src/node/memory.rs", "reads the limit"),
+    ("src/monitor/usage.rs", "reports the usage"),
+    ("src/calls/accounts.rs", "counts a user's part of other budgets"),
+    ("src/calls/spill.rs", "limits disk space"),
+    ("src/gateway/body.rs", "counts a user's part of another budget"),
+    ("src/gateway/web/admission.rs", "counts requests"),
+    ("src/instance/files/source.rs", "creates an empty budget"),
+    ("src/instance/setup.rs", "counts libraries"),
+    ("src/mpi/rma/table.rs", "limits what a rank has in flight"),
+    ("src/mpi/types/mod.rs", "counts the arguments of datatypes"),
+    ("src/state/tree_sim.rs", "is a simulation"),
+];
+
+#[test]
+fn memory_budgets_come_from_the_plan() {
+    let mut broken = Vec::new();
+    for source in files("src", &["rs"]) {
+        let is_exempt = EXEMPT.iter().any(|(name, _)| *name == source.name);
+        for (at, line) in source.product() {
+            if !is_exempt && INDEPENDENT.iter().any(|call| line.contains(call)) {
+                broken.push(format!("{}:{at}", source.name));
+            }
+        }
+    }
+    assert_none("a budget outside the node's memory limit; add a field to `MemoryUses`", &broken);
+}
