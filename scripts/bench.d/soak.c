@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <unistd.h>
 
 #define MIB (1 << 20)
@@ -73,6 +74,21 @@ static int use_file(const char *number)
     return 0;
 }
 
+// Touches all the memory that the node grants, and holds it. It leaves a little, because the other
+// calls would otherwise be denied theirs.
+static int fill(void)
+{
+    enum { BLOCK = 32 * MIB };
+    char *last = NULL, *block;
+    // Probes for two blocks, so that one always remains.
+    while ((block = mmap(NULL, 2 * BLOCK, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0)) != MAP_FAILED) {
+        munmap(block + BLOCK, BLOCK);
+        last = memset(block, 1, BLOCK);
+    }
+    sleep(5);
+    return last == NULL;
+}
+
 int main(int argc, char **argv)
 {
     const char *what = argc > 1 ? argv[1] : "", *number = argc > 2 ? argv[2] : "0";
@@ -84,5 +100,7 @@ int main(int argc, char **argv)
         return update_value(number);
     if (strcmp(what, "file") == 0)
         return use_file(number);
+    if (strcmp(what, "fill") == 0)
+        return fill();
     return 2;
 }
