@@ -4,12 +4,15 @@ package faasm
 
 import (
 	"bufio"
+	"context"
 	"fmt"
 	"io"
 	"net/http"
 	"net/http/cgi"
 	"os"
 	"strings"
+	"syscall"
+	"unsafe"
 )
 
 const (
@@ -24,6 +27,8 @@ const (
 //
 // It differs from cgi.Serve in three ways. The function's variables and secrets are never headers. URL.Path is the path
 // below the endpoint's URL, as after http.StripPrefix. ContentLength is -1 for a body of unknown length.
+//
+// With --on-disconnect finish, a Flush after the client has left cancels the request's context.
 func Serve(handler http.Handler) error {
 	request, err := readRequest(requestVariables())
 	if err != nil {
@@ -32,9 +37,23 @@ func Serve(handler http.Handler) error {
 	if handler == nil {
 		handler = http.DefaultServeMux
 	}
-	response := &responseWriter{header: http.Header{}, out: bufio.NewWriter(os.Stdout)}
-	handler.ServeHTTP(response, request)
-	return response.FlushError()
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	response := &responseWriter{header: http.Header{}, cancel: cancel, out: bufio.NewWriter(os.Stdout)}
+	handler.ServeHTTP(response, request.WithContext(ctx))
+	response.start(nil)
+	return response.out.Flush()
+}
+
+//go:wasmimport wasi_snapshot_preview1 poll_oneoff
+func pollOneoff(subscriptions, events unsafe.Pointer, length uint32, count unsafe.Pointer) uint32
+
+// hasClientLeft does not block, because stdout is always reported as writable or as broken.
+func hasClientLeft() bool {
+	const fdWrite, stdout = 2, 1
+	subscription, event, count := [6]uint64{0, fdWrite, stdout}, [4]uint64{}, uint32(0)
+	errno := pollOneoff(unsafe.Pointer(&subscription), unsafe.Pointer(&event), 1, unsafe.Pointer(&count))
+	return errno == 0 && syscall.Errno(uint16(event[1])) == syscall.EPIPE
 }
 
 // requestVariables asks the host, because os.Environ also has what the program has set.
@@ -79,6 +98,7 @@ type responseWriter struct {
 	header    http.Header
 	status    int
 	isStarted bool
+	cancel    context.CancelFunc
 	// It retains its first error, which every later Write and Flush returns.
 	out *bufio.Writer
 }
@@ -103,6 +123,10 @@ func (w *responseWriter) Flush() { _ = w.FlushError() }
 // FlushError is the Flush of an http.ResponseController.
 func (w *responseWriter) FlushError() error {
 	w.start(nil)
+	if hasClientLeft() {
+		w.cancel()
+		return syscall.EPIPE
+	}
 	return w.out.Flush()
 }
 

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
+#include <wasi/api.h>
 
 #include "snapshot.h"
 
@@ -105,6 +106,15 @@ int faasm_response_send(int status, const char *content_type, const void *body, 
     return faasm_response_flush();
 }
 
+// Does not block, because stdout is always reported as writable or as broken.
+static int has_client_left(void)
+{
+    const __wasi_subscription_t output = {.u = {.tag = __WASI_EVENTTYPE_FD_WRITE, .u.fd_write = {fileno(stdout)}}};
+    __wasi_event_t event;
+    __wasi_size_t count;
+    return __wasi_poll_oneoff(&output, &event, 1, &count) == 0 && event.error == __WASI_ERRNO_PIPE;
+}
+
 int faasm_response_flush(void)
 {
     fflush(stdout);
@@ -133,7 +143,8 @@ int faasm_response_event(const char *name, const char *id, const char *data)
         data += data[0] == '\r' && data[1] == '\n' ? 2 : 1;
     }
     fputc('\n', stdout);
-    return faasm_response_flush();
+    const int flushed = faasm_response_flush();
+    return has_client_left() ? FAASM_EIO : flushed;
 }
 
 // The output of the initialization goes to its log, so no client would receive it.

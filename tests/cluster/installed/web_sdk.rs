@@ -3,6 +3,7 @@
 use std::io::{BufRead, BufReader};
 use std::process::Command;
 
+use faasm::api::calls::CALL_HEADER;
 use serde_json::json;
 
 use super::{Home, source, succeeds};
@@ -73,9 +74,18 @@ impl Site {
         assert_eq!(response.unwrap().body_mut().read_to_string().unwrap(), "a b c id=d secret");
     }
 
+    fn check_that_events_end_after_a_disconnect(&self, function: &str, url: &str) {
+        succeeds(&mut self.faasm(&format!("config {function} --on-disconnect finish")));
+        let response = agent().get(format!("{url}ticks")).call().unwrap();
+        let call = response.headers()[CALL_HEADER].to_str().unwrap().to_owned();
+        drop(response);
+        let record = self.cluster.record(1, &call, "30s");
+        assert_eq!(record.result, Some(0), "{record:?}");
+    }
+
     fn rust_endpoint(&self) -> String {
         self.rust_project("endpoint");
-        Self::deploy(&mut self.faasm("upload --public alice/rust endpoint"))
+        Self::deploy(&mut self.faasm("upload --public --on-disconnect cancel alice/rust endpoint"))
     }
 }
 
@@ -138,6 +148,7 @@ fn c_helpers_read_requests_and_write_responses() {
     let expected = succeeds(Command::new("python3").args(["-c", oracle]));
     assert_eq!(get(&format!("{url}macs")).1.to_lowercase(), expected);
     site.check_that_variables_are_not_headers("alice/c", &url);
+    site.check_that_events_end_after_a_disconnect("alice/c", &url);
 }
 
 #[test]
@@ -147,6 +158,7 @@ fn rust_reads_requests_and_writes_responses() {
     check_shared_routes(&url);
     assert!(get(&format!("{url}a%2Fb%20c")).1.starts_with("GET /a%2Fb%20c\n"));
     site.check_that_variables_are_not_headers("alice/rust", &url);
+    site.check_that_events_end_after_a_disconnect("alice/rust", &url);
 }
 
 #[test]
@@ -163,6 +175,7 @@ fn go_package_reads_requests_and_writes_responses() {
     let mut response = agent().post(&url).send(body).unwrap();
     assert_eq!(response.body_mut().read_to_string().unwrap(), "/ -1 9000000\n");
     site.check_that_variables_are_not_headers("alice/go", &url);
+    site.check_that_events_end_after_a_disconnect("alice/go", &url);
 }
 
 #[test]

@@ -64,6 +64,13 @@ static int send_events(void)
     return (int)sleep(600);
 }
 
+static int tick_until_disconnected(void)
+{
+    while (faasm_response_event(NULL, NULL, "tick") == 0)
+        usleep(10 * 1000);
+    return 0;
+}
+
 static int echo(void)
 {
     faasm_response_header("X-Length", or_none(faasm_request_header("Content-Length")));
@@ -143,6 +150,7 @@ int main(void)
         {"/truncated", truncate_response}, {"/invalid", check_invalid_arguments},
         {"/macs", print_macs},  {"/store", store_body},
         {"/hang", hang},        {"/variables", compare_variables},
+        {"/ticks", tick_until_disconnected},
     };
     for (size_t i = 0; i < sizeof routes / sizeof *routes; ++i) {
         if (strcmp(faasm_request_path(), routes[i].path) == 0)

@@ -1,4 +1,4 @@
-// The route /variables of endpoint.c. Any other route responds with its path, the body's declared length and its size.
+// The routes /variables and /ticks of endpoint.c. Any other prints its path, the body's declared length and its size.
 package main
 
 import (
@@ -7,6 +7,7 @@ import (
 	"log"
 	"net/http"
 	"os"
+	"time"
 
 	"faasm"
 )
@@ -18,6 +19,13 @@ func main() {
 			fmt.Fprint(w, append(r.Header.Values(name), "none")[0], " ")
 		}
 		fmt.Fprint(w, os.Getenv("HTTP_PASSWORD"))
+	})
+	http.HandleFunc("/ticks", func(w http.ResponseWriter, r *http.Request) {
+		for r.Context().Err() == nil {
+			fmt.Fprint(w, "data: tick\n\n")
+			w.(http.Flusher).Flush()
+			time.Sleep(10 * time.Millisecond)
+		}
 	})
 	http.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		size, err := io.Copy(io.Discard, r.Body)

@@ -29,6 +29,12 @@ fn handle(request: Request<Body>) -> Result<Response<Body>, BoxError> {
             .header("content-type", "text/html")
             .body(format!("<h1>{} {}</h1>", cookie("id"), cookie("theme")).into())?,
         "/events" => send_events(header("last-event-id").to_owned()),
+        "/ticks" => http::event_stream(|events| {
+            loop {
+                events.send("tick")?;
+                sleep(Duration::from_millis(10));
+            }
+        }),
         "/echo" => response.body(request.into_body().bytes()?.into())?,
         "/truncated" => response.body(Body::from_fn(|out| {
             out.write_all(b"part")?;

@@ -77,6 +77,7 @@ int faasm_response_flush(void);
 
 // Sends a server-sent event immediately. `data` may have several lines. `name` and `id` are single
 // lines, or NULL. If the response has not begun, it begins as an uncached text/event-stream.
+// With --on-disconnect finish, it returns FAASM_EIO once the client has left.
 int faasm_response_event(const char *name, const char *id, const char *data);
 
 #ifdef __cplusplus

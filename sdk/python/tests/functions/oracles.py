@@ -35,6 +35,7 @@ class Comparison(unittest.TestCase):
     @classmethod
     def setUpClass(cls) -> None:
         project = cls.upload(cls.framework)
+        cls.messages = project.upload.stderr
         cls.function = endpoint(project.name)
         cls.oracle = reference(cls, cls.program, project.directory, "main:app", VARIABLES)
         cls.servers = (cls.oracle, cls.function)
@@ -98,6 +99,9 @@ class Comparison(unittest.TestCase):
 @needs_reference_servers
 class LikeGunicorn(Comparison):
     framework, program = "flask", "gunicorn"
+
+    def test_the_upload_warns_that_cgi_libraries_would_expose_a_secret(self) -> None:
+        self.assertIn("HTTP_PASSWORD for a request header", self.messages)
 
     def test_an_import_without_a_snapshot_sees_no_headers(self) -> None:
         self.assert_separation(endpoint(self.upload("flask-cold", "--snapshot=false").name))

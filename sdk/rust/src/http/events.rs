@@ -7,9 +7,10 @@ use http::header::{HeaderValue, CACHE_CONTROL, CONTENT_TYPE};
 use http::Response;
 
 use super::body::{Body, BoxError};
+use super::disconnect::has_client_left;
 
-/// A response that streams the events that a closure sends. The call is cancelled when the client
-/// disconnects.
+/// A response that streams the events that a closure sends. When the client disconnects, the call is
+/// cancelled, or with `--on-disconnect finish`, sending fails.
 ///
 /// ```
 /// faasm::http::serve(|_request| {
@@ -70,7 +71,7 @@ pub struct EventWriter<'a>(&'a mut dyn Write);
 
 impl EventWriter<'_> {
     /// Sends an event immediately. Fails with `InvalidInput` if its name or id has a control
-    /// character, such as a line break.
+    /// character, such as a line break, and with `BrokenPipe` if the client has disconnected.
     pub fn send(&mut self, event: impl Into<Event>) -> io::Result<()> {
         let Event { data, name, id, retry } = event.into();
         if name.iter().chain(&id).any(|text| text.contains(char::is_control)) {
@@ -87,12 +88,20 @@ impl EventWriter<'_> {
             writeln!(self.0, "data: {line}")?;
         }
         writeln!(self.0)?;
-        self.0.flush()
+        self.flush()
     }
 
     /// Sends a comment, which clients ignore, so that proxies do not close an idle connection.
     pub fn keep_alive(&mut self) -> io::Result<()> {
         self.0.write_all(b":\n\n")?;
-        self.0.flush()
+        self.flush()
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()?;
+        match has_client_left() {
+            true => Err(io::Error::new(io::ErrorKind::BrokenPipe, "the client has disconnected")),
+            false => Ok(()),
+        }
     }
 }

@@ -16,6 +16,7 @@
 
 mod body;
 mod client;
+mod disconnect;
 mod events;
 mod exchange;
 mod server;

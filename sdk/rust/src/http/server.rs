@@ -7,6 +7,7 @@ use http::header::{CONTENT_LENGTH, CONTENT_TYPE, COOKIE};
 use http::{Request, Response, StatusCode, Version};
 
 use super::body::{Body, BoxError};
+use super::disconnect::has_client_left;
 use super::variables;
 
 /// Handles this call's HTTP request. The function must have been uploaded with `--http`.
@@ -35,7 +36,9 @@ pub fn serve<B: Into<Body>>(handler: impl FnOnce(Request<Body>) -> Result<Respon
     });
     if let Err(error) = write_response(response) {
         log(&*error);
-        process::abort();
+        if !has_client_left() {
+            process::abort();
+        }
     }
     if has_failed {
         process::exit(1);
