@@ -82,6 +82,13 @@ impl EndpointCall {
         }
     }
 
+    /// Returns a function that does the same while [`Self::head`] is awaited. A call that is queued
+    /// or is retried later misses such a report.
+    pub fn disconnect_reporter(&self) -> impl Fn() + Send + use<> {
+        let (calls, call) = (self.calls.clone(), self.call);
+        move || calls.report_disconnect(call)
+    }
+
     /// Waits for more of the response body, and lets the function write as much again. Returns no
     /// bytes at the end of the body.
     pub async fn next_piece(&self) -> Result<Bytes, EndpointFailure> {

@@ -148,8 +148,9 @@ impl EndpointAttempt {
             let detail = "failed to send the response to the node with the HTTP client";
             task.result = Err(CallError::new(Errno::Io, detail));
         }
-        // The response to HEAD needs no body, whatever its Content-Length.
-        let needs_body = !self.request.is_head() || output.framing.status().is_none();
+        // The response to HEAD needs no body, whatever its Content-Length, nor does one without a client.
+        let is_read = !self.request.is_head() && !output.is_disconnected;
+        let needs_body = is_read || output.framing.status().is_none();
         let error = match task.result.clone() {
             Ok(code) if needs_body => {
                 let code = if output.is_closed { 0 } else { code };

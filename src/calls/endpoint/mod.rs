@@ -38,7 +38,7 @@ pub use head::{HOP_BY_HOP_HEADERS, ResponseHead};
 use super::Calls;
 use super::live::{AttemptId, LiveCall};
 use super::role::CallRole;
-use crate::id::NodeId;
+use crate::id::{CallId, NodeId};
 use crate::instance::TerminationReason;
 use crate::net::SendError;
 use crate::wire::calls::CallMessage;
@@ -74,6 +74,17 @@ impl Calls {
         if let Err(error) = self.send_to_endpoint(host, id, message, body) {
             tracing::debug!(call = %id.0, %error, "failed to reach the host of an endpoint call");
             self.cancel_tree(id.0);
+        }
+    }
+
+    /// Tells the current attempt of a call, if it is running, that the client has left.
+    pub fn report_disconnect(self: &Arc<Self>, call: CallId) {
+        let current =
+            self.read(|tree| tree.originated(call).map(|(_, attempt, host)| (attempt, host)));
+        let Some((attempt, Some(host))) = current else { return };
+        let message = EndpointMessage::Disconnected;
+        if let Err(error) = self.send_to_endpoint(host, (call, attempt), message, Bytes::new()) {
+            tracing::debug!(%call, %error, "failed to report a disconnect");
         }
     }
 

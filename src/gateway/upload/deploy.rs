@@ -31,6 +31,7 @@ pub struct Deployed {
 impl Deployed {
     fn new(mut committed: Committed, snapshot: TakenSnapshot) -> Self {
         committed.warnings.extend(snapshot.warning);
+        committed.warnings.extend(header_like_variable(&committed.entry.settings));
         Self { committed, log: snapshot.log, kept: Vec::new() }
     }
 }
@@ -200,8 +201,19 @@ fn with_config(base: &FunctionEntry, config: FunctionConfig) -> FunctionEntry {
     FunctionEntry { limits, options, settings: Arc::new(settings), meta, ..base.clone() }
 }
 
+/// Warns about a variable that a CGI library, such as Go's, would take for a request header.
+fn header_like_variable(settings: &FunctionSettings) -> Option<String> {
+    let secrets = settings.secrets.keys().chain(settings.secret_refs.keys());
+    let mut names = secrets.chain(settings.environment.keys());
+    let name = names.find(|name| settings.http && name.starts_with("HTTP_"))?;
+    Some(format!(
+        "CGI libraries and SDKs before version 0.4 take {name} for a request header; rename it if \
+         the function uses one"
+    ))
+}
+
 /// The part of a configuration on which a snapshot can depend.
-fn seen_by_initialization(config: &FunctionConfig) -> (u64, FunctionSettings) {
+fn seen_by_initialization(config: &FunctionConfig) -> (u64, bool, FunctionSettings) {
     let settings = FunctionSettings {
         keep_s: 0,
         retry_on: Vec::new(),
@@ -212,7 +224,8 @@ fn seen_by_initialization(config: &FunctionConfig) -> (u64, FunctionSettings) {
         domains: Vec::new(),
         ..config.settings.clone()
     };
-    (config.limits.memory, settings)
+    // Any domain makes SCRIPT_NAME empty.
+    (config.limits.memory, config.settings.domains.is_empty(), settings)
 }
 
 fn declared(change: &ConfigChange, base: Option<&FunctionEntry>) -> Vec<String> {

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::StatusCode;
 use tokio::runtime::Handle;
+use tokio::sync::oneshot;
 
 use super::admission::EndpointPermits;
 use crate::calls::endpoint::{EndpointFailure, ResponseHead};
@@ -20,6 +21,9 @@ use crate::records::EndpointCall;
 
 /// The pause after each discarded piece, so that an endless response cannot saturate the network.
 const DISCARD_INTERVAL: Duration = Duration::from_millis(5);
+/// Before the head of the response, a disconnect is reported repeatedly, because the call may not
+/// have started yet.
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A call, and what its request holds until the end of the response. Dropping it before then
 /// cancels the call.
@@ -31,8 +35,24 @@ pub struct ServedCall {
 }
 
 impl ServedCall {
-    pub async fn head(&mut self) -> Result<ResponseHead, EndpointFailure> {
-        unless_revoked(self.token.as_ref(), self.call.head()).await
+    /// The sender of `client` is dropped when the client disconnects.
+    pub async fn head(
+        &mut self,
+        client: oneshot::Receiver<()>,
+    ) -> Result<ResponseHead, EndpointFailure> {
+        let report = self.call.disconnect_reporter();
+        let report_disconnect = async move {
+            let _closed = client.await;
+            loop {
+                report();
+                tokio::time::sleep(REPORT_INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            head = unless_revoked(self.token.as_ref(), self.call.head()) => head,
+            never = report_disconnect => never,
+        }
     }
 
     /// Returns no bytes at the end of the body.

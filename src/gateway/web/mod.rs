@@ -201,11 +201,12 @@ impl EndpointService {
         };
         let token = caller.map(|caller| (self.directory.clone(), caller.clone()));
         let (invoker, rest) = (handles.invoker.clone(), spooled.rest);
+        let (_connected, client) = tokio::sync::oneshot::channel();
         let start = Box::pin(async move {
             let started = invoker.start_endpoint(invoke, http, rest).await;
             let call = started.map_err(|error| response::api_error(error.into()))?;
             let mut served = ServedCall { call, token, _permits: permits };
-            match served.head().await {
+            match served.head(client).await {
                 Ok(head) => Ok((served, head)),
                 Err(failure) => Err(response::api_error(failure).with_call(served.call.id())),
             }
