@@ -68,12 +68,20 @@ groups:
           runbook: docs/runbooks.md#faasmdiskfull
 
       - alert: FaasmUnderReplicated
-        expr: sum by (job) (faasm_state_shards_lacking_copies) > 0
+        expr: max by (job) (faasm_cluster_in_sync) == 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "Shards of {{ $labels.job }} lack an in-sync replica."
+          summary: "Data of {{ $labels.job }} lacks replicas, so no node should be stopped."
           runbook: docs/runbooks.md#faasmunderreplicated
+
+      - alert: FaasmDataLost
+        expr: max by (job, store) (faasm_cluster_lost_items) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} needs {{ $labels.store }} that no node has."
+          runbook: docs/runbooks.md#faasmdatalost
 
       - alert: FaasmReplicaFailed
         expr: faasm_state_copies_failed > 0

@@ -361,6 +361,10 @@ pub struct BlobOptions {
     /// cached blobs are evicted first, then uploads are rejected.
     #[serde(with = "SizeSetting")]
     pub reserve_bytes: u64,
+    /// The rate at which a node sends blobs to the nodes that lack them, in bytes per second. A
+    /// higher value restores redundancy sooner, but leaves less bandwidth for calls.
+    #[serde(with = "SizeSetting")]
+    pub repair_rate: u64,
     /// The rate at which blobs are read to detect corruption, in bytes per second. A higher value
     /// detects it sooner, but uses more disk bandwidth. The default scrubs a terabyte in a day and
     /// a half, using 0.5% of a core.
@@ -389,6 +393,7 @@ impl Default for BlobOptions {
             copies: 3,
             cache_bytes: 4 << 30,
             reserve_bytes: 512 << 20,
+            repair_rate: 64 << 20,
             scrub_rate: 8 << 20,
             scrub_period: Duration::from_secs(24 * 3600),
             s3: None,

@@ -14,8 +14,8 @@ use crate::memory::NodeMemory;
 use crate::monitor::Monitor;
 use crate::net::Net;
 use crate::records::{Invoker, Records};
+use crate::redundancy::Redundancy;
 use crate::scheduler::Scheduler;
-use crate::state::catch_up::CatchUpWatch;
 use crate::state::{State, StateTrees};
 
 /// The handles of a running node. Cheap to clone.
@@ -35,8 +35,7 @@ pub struct NodeHandles {
     pub files: Arc<StateTrees>,
     pub monitor: Monitor,
     pub memory: Arc<NodeMemory>,
-    /// Tracks whether this node's shard replicas have caught up.
-    pub catch_up: Arc<CatchUpWatch>,
+    pub redundancy: Redundancy,
     /// The calls that are queued or running on this node.
     pub calls: Arc<Calls>,
     pub jobs: Arc<Jobs>,

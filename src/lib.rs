@@ -41,6 +41,7 @@ pub mod plural;
 pub mod quota;
 pub mod ranges;
 pub mod records;
+pub mod redundancy;
 pub mod rendezvous;
 pub mod scheduler;
 pub mod state;

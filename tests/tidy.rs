@@ -87,8 +87,10 @@ const EDGES: &[(&str, &[&str])] = &[
         "call_service",
         &["wire", "net", "consensus", "scheduler", "instance", "state", "calls", "jobs", "records"],
     ),
+    // Decides whether the cluster can lose a node.
+    ("redundancy", &["net", "consensus", "blobs"]),
     // What the gateway writes and the command line reads: data, and how it is made of what is shown.
-    ("api", &["wire", "net", "consensus", "scheduler", "instance", "state", "calls"]),
+    ("api", &["redundancy", "wire", "net", "consensus", "scheduler", "instance", "state", "calls"]),
     // Deletes the blobs and the compiled code that no function or call needs.
     ("gc", &["wire", "net", "consensus", "blobs", "instance", "calls"]),
     // Keys and certificates of nodes, and how they are replaced.
@@ -97,6 +99,7 @@ const EDGES: &[(&str, &[&str])] = &[
         "handles",
         &[
             "gc",
+            "redundancy",
             "net",
             "consensus",
             "blobs",
@@ -146,6 +149,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "state",
             "certs",
             "gc",
+            "redundancy",
             "handles",
             "gateway",
         ],

@@ -513,8 +513,17 @@ pub struct ReadyView {
     pub node: String,
     /// Incremented every time the node starts.
     pub incarnation: String,
-    /// Whether the node accepts calls.
+    /// Whether the node accepts calls, has received its replicas, and no restore is incomplete.
     pub ready: bool,
+    /// Whether the node accepts calls, which it does before it is ready.
+    #[serde(default)]
+    pub accepting: bool,
+    /// Whether the cluster has an incomplete restore.
+    #[serde(default)]
+    pub restoring: bool,
+    /// Why the node is not ready.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub reasons: Vec<String>,
     /// Whether the node is draining, and so rejects new invocations.
     #[serde(default)]
     pub draining: bool,

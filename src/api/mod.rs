@@ -14,6 +14,7 @@ pub mod jobs;
 pub mod monitor;
 pub mod nodes;
 pub mod query;
+pub mod redundancy;
 pub mod schedules;
 pub mod secrets;
 pub mod times;

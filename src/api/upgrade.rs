@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::redundancy::RedundancyView;
 use crate::wire::protocol::ProtocolRange;
 
 /// The cluster version, and the protocol versions that the members support.
@@ -18,6 +19,9 @@ pub struct UpgradeView {
     pub obstacles: Vec<String>,
     /// The reasons why no node should be stopped now; empty if one can be restarted.
     pub unsettled: Vec<String>,
+    /// The state of the replicas. Nodes before release 0.4 omit it.
+    #[serde(default)]
+    pub redundancy: Option<RedundancyView>,
     /// The members.
     pub nodes: Vec<NodeBuildView>,
 }

@@ -177,6 +177,17 @@ impl BlobBucket {
         }
     }
 
+    /// Whether the cluster's own directory has a blob.
+    pub async fn contains(&self, hash: &BlobHash) -> Result<bool, BlobError> {
+        let object = self.object_path(hash);
+        // The response to a HEAD request has no body, which is what distinguishes the errors.
+        match self.with_timeout(REQUEST_TIMEOUT, self.store.get_range(&object, 0..1)).await {
+            Ok(_) => Ok(true),
+            Err(BucketFailure::NoObject | BucketFailure::Denied(_)) => Ok(false),
+            Err(BucketFailure::Other(error)) => Err(error),
+        }
+    }
+
     /// Lists the cluster's directory. Objects with other names are skipped.
     pub async fn list(&self) -> Result<BucketListing, BlobError> {
         let mut objects = self.store.list(Some(&self.prefix));

@@ -1,12 +1,14 @@
 //! Puts and gets on a bucket that all nodes share, with the local disk as a cache. The bucket
 //! provides durability, so there is no repair between nodes.
 
+use std::collections::HashSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
@@ -22,6 +24,8 @@ use crate::id::BlobHash;
 pub struct BucketStore {
     local: LocalBlobs,
     pub(super) bucket: BlobBucket,
+    /// The needed blobs that a census has found in the bucket.
+    pub(super) seen_in_bucket: Mutex<HashSet<BlobHash>>,
     /// Coalesces concurrent fetches of a blob: the waiters then find it in the cache.
     fetch_locks: BlobLocks,
     fetches: Semaphore,
@@ -36,8 +40,10 @@ impl BucketStore {
         runtime: Handle,
     ) -> Result<Self, BlobError> {
         Ok(Self {
-            local: LocalBlobs::open(dir, Arc::new(|_| BlobRole::Cached), options, runtime).await?,
+            // A blob is retained until the migration has seen it in the bucket.
+            local: LocalBlobs::open(dir, Arc::new(|_| BlobRole::Surplus), options, runtime).await?,
             bucket,
+            seen_in_bucket: Mutex::default(),
             fetch_locks: BlobLocks::default(),
             fetches: Semaphore::new(MAX_CONCURRENT_FETCHES),
             puts: Arc::new(Semaphore::new(MAX_CONCURRENT_PUTS)),
@@ -81,6 +87,18 @@ impl BucketStore {
         };
         ::metrics::counter!(metrics::READS, "from" => from).increment(1);
         result
+    }
+
+    /// Like [`get`](Self::get), but a missing blob is not an error.
+    pub async fn find(
+        &self,
+        hash: BlobHash,
+        deadline: Instant,
+    ) -> Result<Option<Bytes>, BlobError> {
+        match self.get(hash, deadline).await {
+            Err(BlobError::NotFound(..)) => Ok(None),
+            result => result.map(Some),
+        }
     }
 
     async fn read_or_download(&self, hash: BlobHash) -> Result<(&'static str, Bytes), BlobError> {

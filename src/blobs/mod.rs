@@ -24,6 +24,8 @@
 //! | `transfer`, `serve`, `remote` | Transfers between nodes |
 //! | `members`, `rendezvous` | Replica placement |
 //! | `actor`, `repair`, `round` | Anti-entropy repair |
+//! | `census`, `search` | Whether the needed blobs are where they belong |
+//! | `migration` | The move from the disks to a bucket |
 //! | `scrub` | Detection of corruption |
 //! | `pins`, `sweep`, `marker` | Support for [garbage collection](crate::gc) |
 
@@ -31,6 +33,7 @@ mod actor;
 mod blocking;
 mod bucket;
 mod bucket_store;
+mod census;
 mod credentials;
 mod disk;
 mod format;
@@ -42,6 +45,7 @@ mod locks;
 mod marker;
 mod members;
 pub mod metrics;
+mod migration;
 pub mod offline;
 mod pins;
 mod plan;
@@ -50,6 +54,7 @@ mod rendezvous;
 mod repair;
 mod round;
 mod scrub;
+mod search;
 mod serve;
 mod space;
 mod store;
@@ -68,6 +73,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 pub use bucket::BucketListing;
+pub use census::{BlobCensus, CensusNodes};
 pub use marker::BucketMarker;
 pub use members::BlobNodes;
 pub use pins::BlobPins;
@@ -78,12 +84,14 @@ use crate::config::BlobOptions;
 use crate::id::{BlobHash, ClusterId, NodeId};
 use crate::net::{Net, ServiceId};
 use crate::plural::counted;
+use crate::wire::protocol::PROTOCOL_0_4;
 use bucket::BlobBucket;
 use bucket_store::BucketStore;
 use credentials::S3Credentials;
 use members::BlobMembers;
 use pins::PinTable;
 use scrub::ScrubHandle;
+use search::BlobSearch;
 use serve::BlobServer;
 use store::BlobStore;
 
@@ -145,6 +153,7 @@ const LEAVE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 pub struct Blobs {
     backend: BlobBackend,
     scrub: ScrubHandle,
+    search: Arc<BlobSearch>,
     pins: Arc<Mutex<PinTable>>,
 }
 
@@ -169,7 +178,19 @@ impl Blobs {
             bucket.probe().await?;
             let shared = Arc::new(BucketStore::start(bucket, dir, &options, runtime).await?);
             let scrub = ScrubHandle::start(shared.clone(), &options).await?;
-            return Ok(Self { backend: BlobBackend::Bucket(shared), scrub, pins: Arc::default() });
+            net.register(ServiceId::Blobs, Arc::new(BlobServer::for_bucket(shared.clone())));
+            let remote = Arc::new(net.clone());
+            // An older node with a bucket has no blob service, and would close the connection.
+            let can_ask = move |node| {
+                node != me && net.protocol_version(node).is_none_or(|it| it >= PROTOCOL_0_4)
+            };
+            let search = BlobSearch::new(remote, Box::new(can_ask));
+            return Ok(Self {
+                backend: BlobBackend::Bucket(shared),
+                scrub,
+                search,
+                pins: Arc::default(),
+            });
         }
         let members = BlobMembers::new(me, options.copies, nodes);
         let store =
@@ -185,7 +206,14 @@ impl Blobs {
         options: &BlobOptions,
     ) -> Result<Self, BlobError> {
         let scrub = ScrubHandle::start(store.clone(), options).await?;
-        Ok(Self { backend: BlobBackend::Nodes(store, server), scrub, pins: Arc::default() })
+        let me = store.members.me;
+        let search = BlobSearch::new(store.rounds.remote.clone(), Box::new(move |node| node != me));
+        Ok(Self { backend: BlobBackend::Nodes(store, server), scrub, search, pins: Arc::default() })
+    }
+
+    /// Copies misplaced blobs to where they belong, until the future is dropped.
+    pub async fn run(self) {
+        tokio::join!(self.run_migration(), self.run_searches());
     }
 
     /// Stores a blob of at most [`MAX_BLOB`] bytes, and returns when a majority of its replicas are
@@ -203,14 +231,23 @@ impl Blobs {
     pub async fn get(&self, hash: BlobHash, deadline: Instant) -> Result<Bytes, BlobError> {
         match &self.backend {
             BlobBackend::Nodes(store, _) => store.get(hash, deadline).await,
-            BlobBackend::Bucket(shared) => shared.get(hash, deadline).await,
+            BlobBackend::Bucket(shared) => match shared.get(hash, deadline).await {
+                // It may still be on the disk of a peer, from before the cluster had a bucket.
+                Err(absent @ BlobError::NotFound(..)) => {
+                    self.search.fetch(hash, deadline).await?.ok_or(absent)
+                }
+                result => result,
+            },
         }
     }
 
     /// Queries the targets of all local blobs, and counts the blobs that lack a replica.
     pub async fn under_replicated(&self, deadline: Instant) -> Result<MissingReplicas, BlobError> {
         let BlobBackend::Nodes(store, _) = &self.backend else {
-            return Ok(MissingReplicas::default());
+            return Ok(MissingReplicas {
+                blobs: self.local().surplus_count(),
+                reasons: Vec::new(),
+            });
         };
         let query = tokio::time::timeout_at(deadline.into(), store.rounds.count_missing());
         query.await.map_err(|_| BlobError::TimedOut("other nodes did not respond".to_owned()))

@@ -14,9 +14,6 @@ use super::transfer_error::TransferError;
 use crate::id::{BlobHash, NodeId};
 use crate::wire::blobs::MAX_HAVE_HASHES;
 
-/// The throughput of repair in bytes per second: a tenth of what a stream can carry, so that calls
-/// are not slowed down.
-const REPAIR_RATE: u64 = 64 << 20;
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// A task skips a peer after it has rejected this many blobs. One rejection is not enough, because
 /// the peer may still accept smaller blobs.
@@ -28,6 +25,8 @@ pub struct RepairRounds {
     pub local: LocalBlobs,
     pub members: BlobMembers,
     pub remote: Arc<dyn RemoteBlobs>,
+    /// The throughput, in bytes per second.
+    pub rate: u64,
 }
 
 /// The local blobs that are not known to be on all their targets.
@@ -176,7 +175,7 @@ impl RepairRounds {
         transfer::upload(&*self.remote, peer, hash, &bytes, deadline).await?;
         ::metrics::counter!(metrics::REPAIRED).increment(1);
         tracing::info!(blob = %hash, to = %peer, len, "created a missing blob replica");
-        let pause = Duration::from_micros(len.saturating_mul(1_000_000) / REPAIR_RATE);
+        let pause = Duration::from_micros(len.saturating_mul(1_000_000) / self.rate);
         tokio::time::sleep(pause).await;
         Ok(())
     }

@@ -7,8 +7,10 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use tokio::sync::Semaphore;
 
+use super::bucket_store::BucketStore;
 use super::local::LocalBlobs;
 use super::remote::RemoteStream;
+use super::store::BlobSource;
 use super::transfer::{
     self, TransferBudget, receive_reply, send_reply, transfer_time, unexpected_reply, with_deadline,
 };
@@ -31,6 +33,8 @@ pub struct BlobServer {
 
 struct BlobServerInner {
     local: LocalBlobs,
+    /// Where blobs that are not on the disk come from.
+    bucket: Option<Arc<BucketStore>>,
     closed: AtomicBool,
     /// The number of blobs that are being received.
     incoming: AtomicUsize,
@@ -45,8 +49,22 @@ struct BlobServerInner {
 impl BlobServer {
     /// A transfer is aborted after `timeout`, plus an allowance for the size of the blob.
     pub fn new(local: LocalBlobs, timeout: Duration) -> Self {
+        Self::with_sources(local, None, timeout)
+    }
+
+    /// Also serves the blobs in a bucket, for the peers that have not been configured with it yet.
+    pub fn for_bucket(store: Arc<BucketStore>) -> Self {
+        Self::with_sources(store.local().clone(), Some(store), transfer::REPLY_TIMEOUT)
+    }
+
+    fn with_sources(
+        local: LocalBlobs,
+        bucket: Option<Arc<BucketStore>>,
+        timeout: Duration,
+    ) -> Self {
         let inner = BlobServerInner {
             local,
+            bucket,
             closed: AtomicBool::new(false),
             incoming: AtomicUsize::new(0),
             admission: Arc::new(Semaphore::new(MAX_INBOUND_TRANSFERS)),
@@ -114,13 +132,18 @@ impl BlobServer {
 
 impl BlobServerInner {
     async fn send(&self, hash: BlobHash, mut stream: RemoteStream) -> Result<(), TransferError> {
-        let Some(len) = self.local.len_of(&hash) else {
+        // The size of a blob in the bucket is not known before its download.
+        let Some(len) = self.local.len_of(&hash).or(self.bucket.as_ref().map(|_| MAX_BLOB)) else {
             let reply = send_reply(&mut stream.send, &BulkReply::NotFound);
             return with_deadline(self.deadline_for(0), "sending the reply", reply).await;
         };
         let work = async {
             let _memory = self.send_budget.acquire(len).await?;
-            match self.local.read(&hash).await {
+            let found = match &self.bucket {
+                Some(bucket) => bucket.find(hash, self.deadline_for(len)).await,
+                None => self.local.read(&hash).await,
+            };
+            match found {
                 Ok(Some(bytes)) => {
                     let found = BulkReply::Found(bytes.len() as u64);
                     send_reply(&mut stream.send, &found).await?;

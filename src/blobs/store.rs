@@ -65,8 +65,12 @@ impl BlobStore {
         let roles = members.clone();
         let local =
             LocalBlobs::open(dir, Arc::new(move |hash| roles.role(hash)), options, runtime).await?;
-        let rounds =
-            RepairRounds { local: local.clone(), members: members.clone(), remote: remote.clone() };
+        let rounds = RepairRounds {
+            local: local.clone(),
+            members: members.clone(),
+            remote: remote.clone(),
+            rate: options.repair_rate,
+        };
         Ok(Arc::new(Self {
             members,
             local,

@@ -119,7 +119,7 @@ impl Blobs {
         store.bucket.delete(hashes, deadline).await
     }
 
-    fn local(&self) -> &LocalBlobs {
+    pub(super) fn local(&self) -> &LocalBlobs {
         match &self.backend {
             BlobBackend::Nodes(store, _) => store.local(),
             BlobBackend::Bucket(store) => store.local(),

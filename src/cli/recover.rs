@@ -183,7 +183,8 @@ fn check_others_stopped(dir: &Path, recovery: &Recovery) -> CliResult<()> {
             .filter_map(|probe| probe.join().expect("a probe does not panic"))
             .collect()
     });
-    let message = match (running.iter().find(|view| view.ready), running.first()) {
+    let message = match (running.iter().find(|view| view.ready || view.accepting), running.first())
+    {
         (Some(ReadyView { node, .. }), _) => format!(
             "node {node} is ready, so the cluster has a quorum and needs no recovery; start this \
              node again, or replace lost nodes with --join and --replace"

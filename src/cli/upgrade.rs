@@ -71,6 +71,7 @@ fn wait(globals: &GlobalArgs, client: &ClusterClient, timeout: Duration) -> CliR
     loop {
         let reason = match client.upgrade_status() {
             Ok(view) if view.unsettled.is_empty() => {
+                warn_about_redundancy(&view);
                 return out::report(
                     globals,
                     &view,
@@ -87,6 +88,23 @@ fn wait(globals: &GlobalArgs, client: &ClusterClient, timeout: Duration) -> CliR
             return Err(CliError::new(ExitCodes::TimedOut, message));
         }
         std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+fn warn_about_redundancy(view: &UpgradeView) {
+    let Some(redundancy) = &view.redundancy else {
+        return out::note(format!(
+            "faasm: warning: {} runs a release that does not check the replicas of modules; nodes \
+             can be restarted, but must keep their disks",
+            view.answered_by
+        ));
+    };
+    redundancy.lost.iter().for_each(|lost| out::note(format!("faasm: warning: {lost}")));
+    if !redundancy.can_lose_node {
+        out::note(
+            "faasm: warning: to survive the loss of a node, a cluster needs three active nodes, \
+             and `blobs.copies` of at least 2",
+        );
     }
 }
 

@@ -186,7 +186,7 @@ impl NodeOptions {
     }
 
     /// The settings that must not be zero.
-    fn nonzero_settings(&self) -> [(&'static str, u64); 19] {
+    fn nonzero_settings(&self) -> [(&'static str, u64); 20] {
         [
             ("net.queue_bytes", self.net.queue_bytes as u64),
             ("consensus.snapshot_after", self.consensus.snapshot_after),
@@ -196,6 +196,7 @@ impl NodeOptions {
             ("calls.depth", u64::from(self.calls.depth)),
             ("calls.records", self.calls.records as u64),
             ("blobs.copies", self.blobs.copies as u64),
+            ("blobs.repair_rate", self.blobs.repair_rate),
             ("blobs.scrub_rate", self.blobs.scrub_rate),
             ("blobs.scrub_period", u64::from(!self.blobs.scrub_period.is_zero())),
             ("state.log_bytes", self.state.log_bytes),

@@ -158,6 +158,14 @@ impl Consensus {
         Ok(())
     }
 
+    /// Whether a node confirms before the deadline that it has applied `index`.
+    pub async fn has_applied(&self, node: NodeId, index: u64, deadline: Instant) -> bool {
+        match node == self.inner.me {
+            true => self.wait_applied(index, deadline).await,
+            false => self.poll_applied(node, index, deadline).await.is_ok(),
+        }
+    }
+
     async fn wait_applied_or_expired(
         &self,
         session: SessionId,
@@ -221,6 +229,13 @@ impl Consensus {
     /// The retained versions of all functions at one instant, sorted by key.
     pub fn all_function_versions(&self) -> Vec<(FunctionKey, Vec<Arc<FunctionEntry>>)> {
         self.inner.shared.all_function_versions()
+    }
+
+    /// The modules, layers and snapshots of all retained versions.
+    pub fn retained_blobs<Set: FromIterator<BlobHash>>(&self) -> Set {
+        let functions = self.all_function_versions();
+        let versions = functions.iter().flat_map(|(_, versions)| versions);
+        versions.flat_map(|entry| entry.blobs()).map(|blob| blob.hash).collect()
     }
 
     /// Subscribes to changes of functions and of their retained versions.

@@ -34,6 +34,8 @@ const SESSION_EXPIRY_TIMEOUT: Duration = Duration::from_secs(8);
 const SESSION_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Timeout for other nodes to report which blobs they hold.
 const BLOB_COUNT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Long enough for the last replica of a concurrent upload.
+const EVACUATION_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_TOKEN_LIFETIME: Duration = Duration::from_secs(365 * 24 * 3600);
 const RECOVERY_HINT: &str = "If a majority is lost for good, stop the remaining nodes and rebuild \
      the cluster from one of them with `faasm recover --data-dir DIR`";
@@ -56,6 +58,7 @@ pub async fn join(gateway: Gateway, request: Request) -> HandlerResult {
             tokio::time::sleep(SESSION_POLL_INTERVAL).await;
         }
         check_removable(&gateway, node, alternative)?;
+        check_evacuated(&gateway, node).await?;
     }
     let membership = gateway.handles.consensus.membership();
     let authority = require_ca(&membership)?;
@@ -170,6 +173,7 @@ pub async fn remove(gateway: Gateway, NodePath(node): NodePath, uri: Uri) -> Han
         let alternative = "or force its removal, which terminates the calls running on it";
         require_quorum(&gateway).await?;
         check_removable(&gateway, node, alternative)?;
+        check_evacuated(&gateway, node).await?;
         close_relay(&gateway, node).await;
     }
     commit_change(&gateway, MemberCommand::Remove { node }).await?;
@@ -220,6 +224,23 @@ fn check_removable(
     }
     let detail =
         format!("node {node} is up; drain it first (`faasm nodes drain {node}`), {alternative}");
+    Err(ApiError::new(Errno::Again, detail).with_status(StatusCode::CONFLICT))
+}
+
+/// Fails if the node is up, and the others may still be copying data from it.
+async fn check_evacuated(gateway: &GatewayState, node: NodeId) -> Result<(), ApiError> {
+    let handles = &gateway.handles;
+    if handles.consensus.session_of(node).is_none() {
+        return Ok(());
+    }
+    let pending = handles.redundancy.wait_for_copies(Instant::now() + EVACUATION_TIMEOUT).await;
+    if pending.is_empty() {
+        return Ok(());
+    }
+    let detail = format!(
+        "node {node} is still draining ({}); wait for `faasm nodes drain {node}`",
+        pending.join(", ")
+    );
     Err(ApiError::new(Errno::Again, detail).with_status(StatusCode::CONFLICT))
 }
 

@@ -93,7 +93,7 @@ impl RouteKind {
             Some(rest) if rest.starts_with("calls") => Self::Calls,
             Some(rest) if rest.starts_with("state/") || rest.starts_with("value-") => Self::State,
             Some("locks" | "shards") => Self::State,
-            Some("nodes" | "nodes/usage") => Self::Nodes,
+            Some("nodes" | "nodes/usage" | "nodes/redundancy") => Self::Nodes,
             None if matches!(path, "/healthz" | "/readyz" | "/metrics") => Self::Monitoring,
             _ => Self::Other,
         }

@@ -104,6 +104,7 @@ fn table() -> Vec<RouteRow<Arc<GatewayState>>> {
         row("PUT", "/v1/restore", Admin, super::backup::restore),
         row("DELETE", "/v1/restore", Admin, super::backup::abandon_restore),
         row("GET", "/v1/nodes", User, nodes::list),
+        row("GET", "/v1/nodes/redundancy", User, nodes::redundancy),
         row("GET", "/v1/nodes/usage", User, monitor::usage),
         row("POST", "/v1/nodes/join", Open, join::join),
         row("GET", "/v1/nodes/self", Admin, join::show_self),

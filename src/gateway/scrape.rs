@@ -14,6 +14,7 @@ pub async fn render(gateway: &GatewayState) -> String {
     handles.monitor.responses().render(|key| handles.consensus.function(key).is_some(), &mut out);
     let is_leader = handles.consensus.status().leader == Some(handles.node);
     handles.records.render_schedule_metrics(is_leader, &mut out).await;
+    handles.redundancy.render_metrics(&mut out).await;
     out.0
 }
 

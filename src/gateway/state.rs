@@ -13,6 +13,7 @@ use metrics_exporter_prometheus::PrometheusHandle;
 use serde::Serialize;
 
 use super::access::UserDirectory;
+use super::backup::restore_watch::RestoreWatch;
 use super::body::BodyBudget;
 use super::error::ApiError;
 use crate::calls::function_metrics::FunctionSeries;
@@ -33,6 +34,7 @@ pub struct GatewayState {
     /// Renders `/metrics`.
     pub recorder: PrometheusHandle,
     pub function_series: parking_lot::Mutex<FunctionSeries>,
+    pub restore: RestoreWatch,
     /// Memory for request bodies.
     pub budget: BodyBudget,
     pub directory: Arc<UserDirectory>,
@@ -68,6 +70,7 @@ impl GatewayState {
             options,
             recorder,
             function_series: Default::default(),
+            restore: RestoreWatch::default(),
             budget,
             directory,
             web,

@@ -10,23 +10,19 @@ use super::state::{self, Gateway, GatewayState, HandlerResult};
 use crate::api::upgrade::{NodeBuildView, UpgradeView};
 use crate::consensus::MemberView;
 use crate::errno::Errno;
-use crate::plural::counted;
 use crate::wire::consensus::{CommandResponse, ConsensusCommand};
 use crate::wire::protocol::{BASELINE, ProtocolCommand, ProtocolRange};
-use crate::wire::shards::SHARD_REPLICAS;
 
 /// Much longer than a leader election.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to wait for a node that has just started to announce its build.
 const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(3);
 const ANNOUNCEMENT_POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// With fewer voters, stopping one of them loses the quorum.
-const MIN_REDUNDANT_VOTERS: usize = 3;
 
 /// `GET /v1/upgrade`
 pub async fn status(gateway: Gateway, _: EmptyQuery) -> HandlerResult {
     await_announcements(&gateway).await;
-    state::json_ok(&view(&gateway))
+    state::json_ok(&view(&gateway).await)
 }
 
 /// `POST /v1/upgrade/finalize`: raises the cluster version to the newest that a member supports.
@@ -34,13 +30,13 @@ pub async fn finalize(gateway: Gateway, _: EmptyQuery) -> HandlerResult {
     let (consensus, deadline) = (&gateway.handles.consensus, Instant::now() + PROPOSAL_TIMEOUT);
     consensus.read_barrier(deadline).await?;
     await_announcements(&gateway).await;
-    let raise = ProtocolCommand::Raise { version: view(&gateway).newest_version };
+    let raise = ProtocolCommand::Raise { version: newest_version(&gateway) };
     let applied = consensus.propose(ConsensusCommand::Protocol(Box::new(raise)), deadline).await?;
     if let CommandResponse::Rejected(reason) = applied.response {
         return Err(ApiError::new(Errno::Again, reason).with_status(StatusCode::CONFLICT));
     }
     gateway.wait_for_propagation(applied.index, "the new cluster version").await?;
-    state::json_ok(&view(&gateway))
+    state::json_ok(&view(&gateway).await)
 }
 
 /// Fails unless a node that supports `range` can join. Builds before the baseline send no range.
@@ -69,51 +65,18 @@ async fn await_announcements(gateway: &GatewayState) {
     }
 }
 
-/// What the cluster has yet to recover from before it can spare another node.
-fn unsettled(gateway: &GatewayState, members: &[MemberView]) -> Vec<String> {
-    let (handles, shards) = (&gateway.handles, gateway.handles.consensus.shards());
-    if !handles.consensus.session_is_live() || shards.is_empty() {
-        return vec![format!("{} is starting or has no quorum", handles.node)];
-    }
-    let peers = handles.net.peers().borrow().clone();
-    let reason = |member: &MemberView| {
-        let node = member.node;
-        // A node that has crashed keeps its session for a few seconds.
-        let running = match node == handles.node {
-            true => Some(handles.incarnation),
-            false => peers.get(&node).and_then(|status| Some(status.up?.incarnation)),
-        };
-        if running.is_none() || running != member.session {
-            return Some(format!("{node} is down"));
-        }
-        if member.draining {
-            return None;
-        }
-        let targeted = shards.iter().filter(|(_, shard)| shard.targets.contains(&node));
-        let in_sync: Vec<bool> = targeted.map(|(_, shard)| shard.in_sync.contains(&node)).collect();
-        match in_sync.iter().filter(|is_in_sync| !**is_in_sync).count() {
-            0 if in_sync.is_empty() && members.len() <= SHARD_REPLICAS => {
-                Some(format!("{node} has no shards yet"))
-            }
-            0 => None,
-            behind => Some(format!("{node} is catching up on {}", counted(behind, "shard"))),
-        }
-    };
-    let mut reasons: Vec<String> = members.iter().filter_map(reason).collect();
-    let active = members.iter().filter(|member| !member.draining).count();
-    if active >= MIN_REDUNDANT_VOTERS
-        && handles.consensus.status().voters.len() < MIN_REDUNDANT_VOTERS
-    {
-        reasons.push("the voters are changing".to_owned());
-    }
-    reasons
+fn newest_version(gateway: &GatewayState) -> u16 {
+    let consensus = &gateway.handles.consensus;
+    let newest = consensus.protocol_table().newest(&consensus.membership());
+    newest.unwrap_or_else(|| cluster_version(gateway))
 }
 
-fn view(gateway: &GatewayState) -> UpgradeView {
+async fn view(gateway: &GatewayState) -> UpgradeView {
     let handles = &gateway.handles;
+    let report = handles.redundancy.report().await;
     let (table, members) = (handles.consensus.protocol_table(), handles.consensus.members());
     let cluster_version = cluster_version(gateway);
-    let newest_version = table.newest(&handles.consensus.membership()).unwrap_or(cluster_version);
+    let newest_version = newest_version(gateway);
     let obstacle = |member: &MemberView| {
         table
             .obstacle(member.node, member.session, newest_version)
@@ -131,7 +94,8 @@ fn view(gateway: &GatewayState) -> UpgradeView {
         cluster_version,
         newest_version,
         obstacles: members.iter().filter_map(obstacle).collect(),
-        unsettled: unsettled(gateway, &members),
+        unsettled: report.deficits.iter().map(ToString::to_string).collect(),
+        redundancy: Some((&report).into()),
         nodes: members.iter().map(node_view).collect(),
     }
 }

@@ -93,7 +93,7 @@ impl Collector {
 
     /// Returns whether nothing is left to do until the registry changes.
     async fn sweep_objects(&self, freed: &mut FreedSpace) -> Result<bool, CollectError> {
-        let mut missing = self.blocking(|node| node.retained_blobs()).await?;
+        let mut missing: HashSet<_> = self.blocking(|node| node.consensus.retained_blobs()).await?;
         let listing = self.node.blobs.list_bucket().await?;
         self.check_markers(&listing.markers).await?;
         let objects = listing.blobs;

@@ -23,12 +23,6 @@ fn recent_versions(versions: &[Arc<FunctionEntry>]) -> impl Iterator<Item = &Arc
 }
 
 impl CollectorSetup {
-    /// The blobs of all retained versions.
-    pub(super) fn retained_blobs(&self) -> HashSet<BlobHash> {
-        let functions = self.consensus.all_function_versions();
-        functions.iter().flat_map(|(_, all)| all).flat_map(|entry| blobs_of(entry)).collect()
-    }
-
     /// The blobs of the versions whose compiled code is kept.
     pub(super) fn recent_blobs(&self) -> HashSet<BlobHash> {
         let functions = self.consensus.all_function_versions();
@@ -47,7 +41,7 @@ impl CollectorSetup {
     /// The blobs that calls need, without those that are merely registered.
     pub(super) fn blobs_of_calls(&self) -> HashSet<BlobHash> {
         self.release_outdated_versions();
-        let retained = self.retained_blobs();
+        let retained: HashSet<_> = self.consensus.retained_blobs();
         let mut blobs = self.consensus.published_versions().held_blobs();
         blobs.retain(|hash| !retained.contains(hash));
         // A call from another node, or a spawned rank, may have an entry that is not the registry's.

@@ -21,6 +21,7 @@
 
 mod addresses;
 mod artifact_cache;
+mod blob_location;
 mod bootstrap;
 mod data_dir;
 mod disk_usage;
@@ -60,6 +61,7 @@ use crate::monitor::otlp::OtlpExporter;
 use crate::monitor::{Monitor, MonitorSetup, SpanLog};
 use crate::mpi::engine::Worlds;
 use crate::net::{Net, NetSetup, NodeIdentity};
+use crate::redundancy::{Redundancy, RedundancySetup, Store};
 use crate::scheduler::{Scheduler, SchedulerSetup};
 use crate::state::tree_sweep::TreeSweep;
 use crate::state::{State, StateSetup, StateTrees};
@@ -73,12 +75,11 @@ use crate::wire::protocol::ProtocolRange;
 /// The subdirectory of the data directory that holds the node's certificate.
 pub const TLS_DIR: &str = "certs";
 
-const RAFT_DIR: &str = "raft";
-/// Holds the key that encrypts secrets, which must not be in the Raft log.
-const KEYS_DIR: &str = "keys";
-const BLOBS_DIR: &str = "blobs";
+const RAFT_DIR: &str = Store::Raft.name();
+const KEYS_DIR: &str = Store::Keys.name();
+const BLOBS_DIR: &str = Store::Blobs.name();
 const COMPILED_DIR: &str = "compiled";
-const STATE_DIR: &str = "state";
+const STATE_DIR: &str = Store::Shards.name();
 const SPILL_DIR: &str = "spill";
 
 /// How often the node checks whether it was removed or a component has failed permanently.
@@ -189,6 +190,8 @@ impl Node {
             control.spawn(sweep_trees(&handles)).abort_handle(),
             control.spawn(recovery::finish(dir.clone(), handles.state.clone())).abort_handle(),
             control.spawn(memory::maintain(handles.clone())).abort_handle(),
+            control.spawn(handles.blobs.clone().run()).abort_handle(),
+            control.spawn(handles.redundancy.clone().track_catch_up()).abort_handle(),
             control.spawn(precompiler).abort_handle(),
             control.spawn(handles.collector.clone().run()).abort_handle(),
         ];
@@ -330,10 +333,11 @@ fn consensus_setup(
 async fn start_blobs(
     config: &NodeConfig,
     net: &Net,
-    members: Consensus,
+    consensus: Consensus,
     memory: &NodeMemory,
 ) -> anyhow::Result<Blobs> {
     let transfer_bytes = memory.budgets.blob_transfers.limit();
+    let members = consensus.clone();
     let setup = BlobSetup {
         me: config.node,
         cluster: config.cluster.cluster_id().context("the cluster has no valid `id`")?,
@@ -344,7 +348,9 @@ async fn start_blobs(
             members.members().into_iter().filter(|m| !m.draining).map(|m| m.node).collect()
         }),
     };
-    Ok(Blobs::start(setup).await?)
+    let blobs = Blobs::start(setup).await?;
+    blob_location::check_and_record(config, &consensus, &blobs).await?;
+    Ok(blobs)
 }
 
 async fn start_scheduler(
@@ -380,6 +386,13 @@ async fn start_components(
     consensus.open_keyring(&keys).with_context(|| format!("failed to read {}", keys.display()))?;
     let control = net.runtime().clone();
     let blobs = start_blobs(config, &net, consensus.clone(), &memory).await?;
+    let redundancy = Redundancy::new(RedundancySetup {
+        me,
+        incarnation,
+        net: net.clone(),
+        consensus: consensus.clone(),
+        blobs: blobs.clone(),
+    });
     let source = modules::RegistryModules::new(consensus.clone(), blobs.clone(), control.clone())
         .with_cache(options.artifact_cache.clone());
     let functions = Functions::start(FunctionSetup {
@@ -446,6 +459,7 @@ async fn start_components(
     });
     let cluster = Arc::from(config.cluster.name.as_str());
     let handles = NodeHandles {
+        redundancy,
         cluster,
         node: me,
         incarnation,
@@ -459,7 +473,6 @@ async fn start_components(
         files,
         monitor,
         memory,
-        catch_up: Arc::default(),
         calls,
         jobs,
         records,

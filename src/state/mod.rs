@@ -31,7 +31,6 @@
 pub mod access;
 mod actor;
 mod apply;
-pub mod catch_up;
 mod client;
 mod content_cache;
 mod disk_full;

@@ -100,11 +100,11 @@ tests:
           - {value: 1, labels: '{alertname="FaasmDiskLow", severity="warning", instance="1", job="a"}'}
           - {value: 1, labels: '{alertname="FaasmDiskFull", severity="critical", instance="1", job="a"}'}
 
-  - name: Shards lack replicas for longer than a restart
+  - name: Data lacks replicas for longer than a restart
     interval: 1m
     input_series:
-      - series: faasm_state_shards_lacking_copies{job="a", instance="1"}
-        values: 40x5 0x5 3x20
+      - series: faasm_cluster_in_sync{job="a", instance="1"}
+        values: 0x5 1x5 0x20
     promql_expr_test:
       - eval_time: 16m
         expr: sum without (alertstate) (ALERTS{alertstate="firing"})
@@ -113,6 +113,17 @@ tests:
         expr: sum without (alertstate) (ALERTS{alertstate="firing"})
         exp_samples:
           - {value: 1, labels: '{alertname="FaasmUnderReplicated", severity="warning", job="a"}'}
+
+  - name: No node has a module
+    interval: 1m
+    input_series:
+      - series: faasm_cluster_lost_items{job="a", instance="1", store="blobs"}
+        values: 0x5 2x10
+    promql_expr_test:
+      - eval_time: 15m
+        expr: sum without (alertstate) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {value: 1, labels: '{alertname="FaasmDataLost", severity="critical", job="a", store="blobs"}'}
 
   - name: A damaged disk
     interval: 1m

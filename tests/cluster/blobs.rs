@@ -1,5 +1,8 @@
 //! The blob store of real nodes: in a bucket of an S3 service, and on a disk that is full.
 
+mod migration;
+mod redundancy;
+
 use std::fs;
 use std::io::{BufRead, BufReader};
 use std::path::PathBuf;

@@ -11,11 +11,16 @@ use std::time::{Duration, Instant};
 use faasm::api::calls::{NodeView, NodesView, ReadyView};
 use faasm::config::ClusterConfig;
 use faasm::id::NodeId;
+use rustix::process::{Pid, Signal, kill_process};
 
 use super::processes::{Answer, PATIENCE, agent, binary, keeper, wait_for};
 
 /// Free ports.
 const FREE: [&str; 4] = ["--http", "127.0.0.1:0", "--quic", "127.0.0.1:0"];
+/// The file with the settings of all nodes, if there are any.
+const OPTIONS: &str = "shared-options.toml";
+/// Includes the time to copy the replicas of a new node.
+const READY_TIMEOUT: Duration = Duration::from_secs(90);
 /// Lines of each log that are shown when a test fails.
 const SHOWN: usize = 15;
 
@@ -36,7 +41,15 @@ struct Up {
 impl Growing {
     /// The first node, n1, which bootstraps.
     pub fn begin() -> Self {
+        Self::with_options("")
+    }
+
+    /// Like [`begin`](Self::begin), with settings for all nodes, in TOML.
+    pub fn with_options(options: &str) -> Self {
         let dir = tempfile::tempdir().expect("a folder");
+        if !options.is_empty() {
+            std::fs::write(dir.path().join(OPTIONS), options).expect("the options should be saved");
+        }
         let keeper = keeper(dir.path());
         let (up, admin) = (Mutex::default(), String::new());
         let mut cluster = Self { up, agent: agent(), admin, keeper, dir };
@@ -54,21 +67,30 @@ impl Growing {
 
     /// Starts a node in this data directory, and waits until it is ready; its name.
     pub fn start(&self, folder: &str, args: &[&str]) -> String {
+        self.start_until(folder, args, |view| view.ready)
+    }
+
+    /// Like [`start`](Self::start), but waits for another response of the readiness probe.
+    pub fn start_until(
+        &self,
+        folder: &str,
+        args: &[&str],
+        is_done: impl Fn(&ReadyView) -> bool,
+    ) -> String {
         let mut process = self.spawn(folder, args);
-        let began = |process: &mut Child| {
-            let ended = process.try_wait().expect("the process is a child");
-            assert!(ended.is_none(), "{folder} ended: {ended:?}\n{}", self.log(folder));
+        let deadline = Instant::now() + READY_TIMEOUT;
+        let (node, base) = loop {
+            let exit = process.try_wait().expect("the process should be a child");
+            assert!(exit.is_none(), "{folder} has exited: {exit:?}\n{}", self.log(folder));
+            // Read every time, because a node that moves saves its new address when it starts.
+            let place = self.place(folder);
+            let view = place.as_ref().and_then(|(_, base)| self.readiness(base));
+            if let Some(place) = place.filter(|_| view.as_ref().is_some_and(&is_done)) {
+                break place;
+            }
+            assert!(Instant::now() < deadline, "{folder} is not ready: {view:?}");
+            std::thread::sleep(Duration::from_millis(20));
         };
-        let (node, base) = wait_for(&format!("{folder} has a place"), PATIENCE, || {
-            began(&mut process);
-            self.place(folder)
-        });
-        let until = Instant::now() + PATIENCE;
-        while !self.is_ready(&base) {
-            began(&mut process);
-            assert!(Instant::now() < until, "{folder} is not ready\n{}", self.log(folder));
-            std::thread::sleep(Duration::from_millis(10));
-        }
         let up = Up { base, process };
         self.up.lock().expect("the nodes").insert(node.clone(), up);
         node
@@ -101,6 +123,13 @@ impl Growing {
         status
     }
 
+    /// Stops a node with SIGTERM, and waits until it has exited.
+    pub fn stop(&self, node: &str) {
+        let pid = Pid::from_child(&self.up.lock().expect("the nodes")[node].process);
+        kill_process(pid, Signal::TERM).expect("the node should be running");
+        assert!(self.ended(node).success(), "{node} did not stop cleanly");
+    }
+
     /// Ends a node with SIGKILL.
     pub fn kill(&self, node: &str) {
         let mut up = self.up.lock().expect("the nodes").remove(node).expect("it is up");
@@ -121,9 +150,14 @@ impl Growing {
 
     /// `faasm nodes token` and the like, as the admin, at a node that is up.
     pub fn faasm(&self, at: &str, args: &[&str]) -> Output {
+        self.admin_command(at, args).output().expect("faasm starts")
+    }
+
+    /// The command of [`faasm`](Self::faasm), not yet started.
+    pub fn admin_command(&self, at: &str, args: &[&str]) -> Command {
         let mut command = self.command(args);
         command.args(["--cluster", &self.base(at), "--token", &self.admin]);
-        command.output().expect("faasm starts")
+        command
     }
 
     /// The same; it must succeed. Its stdout.
@@ -136,9 +170,21 @@ impl Growing {
 
     /// Sends a request of the admin to this address. An error is one of the connection.
     pub fn try_ask(&self, base: &str, line: &str, body: &[u8]) -> Result<Answer, ureq::Error> {
+        self.try_ask_with(base, line, body, &[])
+    }
+
+    /// Like [`try_ask`](Self::try_ask), with headers.
+    pub fn try_ask_with(
+        &self,
+        base: &str,
+        line: &str,
+        body: &[u8],
+        headers: &[(&str, &str)],
+    ) -> Result<Answer, ureq::Error> {
         let (method, path) = line.split_once(' ').expect("a method and a path");
         let request = http::Request::builder().method(method).uri(format!("{base}{path}"));
         let request = request.header("Authorization", format!("Bearer {}", self.admin));
+        let request = headers.iter().fold(request, |it, (name, value)| it.header(*name, *value));
         let request = request.body(body).map_err(ureq::Error::Http)?;
         let request = self.agent.configure_request(request).allow_non_standard_methods(true);
         let (head, mut body) = self.agent.run(request.build())?.into_parts();
@@ -177,12 +223,16 @@ impl Growing {
         let log = File::options().create(true).append(true).open(path.join("node.log"));
         let mut command = self.command(&["node", "--data-dir"]);
         command.arg(&path).args(args).stdin(Stdio::null()).stdout(Stdio::null());
+        if self.folder(OPTIONS).exists() {
+            command.arg("--options").arg(self.folder(OPTIONS));
+        }
         let process = command.stderr(log.expect("the log")).spawn().expect("faasm starts");
         std::fs::write(path.join("node.pid"), format!("{}\n", process.id())).expect("a pid file");
         process
     }
 
-    fn command(&self, args: &[&str]) -> Command {
+    /// `faasm` without any cluster, not yet started.
+    pub fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(binary());
         command.args(args).env("FAASM_LOG", "info");
         for name in ["FAASM_CLUSTER", "FAASM_TOKEN", "FAASM_CA", "FAASM_DATA_DIR"] {
@@ -200,9 +250,8 @@ impl Growing {
         Some((NodeId(id).to_string(), format!("http://{http}")))
     }
 
-    fn is_ready(&self, base: &str) -> bool {
-        let answer = self.try_ask(base, "GET /readyz", b"");
-        answer.is_ok_and(|answer| answer.status == 200 && answer.json::<ReadyView>().ready)
+    fn readiness(&self, base: &str) -> Option<ReadyView> {
+        serde_json::from_slice(&self.try_ask(base, "GET /readyz", b"").ok()?.body).ok()
     }
 
     fn log(&self, folder: &str) -> String {

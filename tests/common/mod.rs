@@ -6,6 +6,7 @@ pub mod guests;
 pub mod harness;
 pub mod intruder;
 pub mod members;
+pub mod modules;
 pub mod netns;
 pub mod people;
 pub mod processes;

@@ -85,7 +85,7 @@ impl ClusterClient {
             return NodeHealth::Unreachable;
         }
         match serde_json::from_slice::<ReadyView>(reply.body()) {
-            Ok(view) if view.ready && !view.draining => NodeHealth::Ready,
+            Ok(view) if (view.ready || view.accepting) && !view.draining => NodeHealth::Ready,
             _ => NodeHealth::Degraded,
         }
     }

@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 
 use super::ClusterClient;
 use super::request::request;
-use crate::api::calls::NodesView;
+use crate::api::calls::{NodesView, ReadyView};
 use crate::api::certs::{CaProofView, CertsView, RotatedView};
 use crate::api::gc::CollectionView;
 use crate::api::nodes::{
@@ -27,9 +27,10 @@ impl ClusterClient {
         self.execute(request("GET", "/healthz")).map(drop)
     }
 
-    /// Succeeds if any node accepts calls.
-    pub fn check_ready(&self) -> CliResult<()> {
-        self.execute(request("GET", "/readyz")).map(drop)
+    /// Succeeds if the node accepts calls.
+    pub fn check_accepting(&self) -> CliResult<()> {
+        let view: ReadyView = self.json(request("GET", "/healthz"))?;
+        if view.accepting { Ok(()) } else { Err(CliError::local(view.reasons.join(", "))) }
     }
 
     pub fn nodes(&self) -> CliResult<NodesView> {

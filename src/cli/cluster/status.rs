@@ -23,8 +23,14 @@ pub struct LocalNodeStatus {
     pid: Option<i32>,
     /// Whether its process is running, or it responds at its address.
     pub up: bool,
-    /// Whether it accepts calls.
+    /// Whether its readiness probe succeeds.
     pub ready: bool,
+    /// Whether it accepts calls, which it does before it is ready.
+    accepting: bool,
+    /// Whether the cluster has an incomplete restore.
+    restoring: bool,
+    /// Why it is not ready, if it is running.
+    reasons: Vec<String>,
     /// Whether it has been permanently removed from the cluster.
     removed: bool,
     /// Whether it is the Raft leader.
@@ -50,6 +56,16 @@ impl LocalNodeStatus {
     pub fn is_settled(&self) -> bool {
         self.ready || self.removed
     }
+
+    /// Whether the node has started, even if it is not ready.
+    pub fn is_usable(&self) -> bool {
+        self.is_settled() || self.accepting
+    }
+
+    /// Whether waiting cannot make the node ready.
+    pub fn needs_operator(&self) -> bool {
+        self.accepting && self.restoring
+    }
 }
 
 /// Prints the status of each node, and fails unless all are ready.
@@ -60,6 +76,9 @@ pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory) -> CliResult<()> {
     if nodes.iter().all(LocalNodeStatus::is_settled) {
         return Ok(());
     }
+    if nodes.iter().all(LocalNodeStatus::is_usable) {
+        return Err(CliError::new(ExitCodes::Unreachable, why_not_ready(&nodes)));
+    }
     let ready = nodes.iter().filter(|node| node.ready).count();
     let dir = layout.root().display();
     let message = format!(
@@ -69,6 +88,15 @@ pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory) -> CliResult<()> {
         hint::quote(layout.root())
     );
     Err(CliError::new(ExitCodes::Unreachable, message))
+}
+
+/// Explains why running nodes are not ready.
+pub fn why_not_ready(nodes: &[LocalNodeStatus]) -> String {
+    let mut reasons: Vec<&str> =
+        nodes.iter().flat_map(|node| &node.reasons).map(String::as_str).collect();
+    reasons.sort_unstable();
+    reasons.dedup();
+    format!("the cluster is running, but not ready: {}", reasons.join(", "))
 }
 
 pub fn inspect_all(layout: &ClusterDirectory, config: &ClusterConfig) -> Vec<LocalNodeStatus> {
@@ -104,6 +132,9 @@ pub fn inspect_node(
         pid,
         up: pid.is_some() || readiness.is_some(),
         ready: readiness.as_ref().is_some_and(|readiness| readiness.ready),
+        accepting: readiness.as_ref().is_some_and(|readiness| readiness.accepting),
+        restoring: readiness.as_ref().is_some_and(|readiness| readiness.restoring),
+        reasons: readiness.iter().flat_map(|readiness| readiness.reasons.clone()).collect(),
         removed: layout.is_removed(id),
         web: readiness.as_ref().and_then(|readiness| readiness.web.clone()),
         leader: readiness.is_some_and(|readiness| readiness.leader == Some(id.to_string())),

@@ -245,6 +245,14 @@ fn wait_ready(
         if nodes.iter().all(status::LocalNodeStatus::is_settled) {
             return Ok(nodes);
         }
+        // Stopping such nodes again would only keep them from becoming ready.
+        if nodes.iter().all(status::LocalNodeStatus::is_usable)
+            && (Instant::now() > deadline || nodes.iter().any(|node| node.needs_operator()))
+        {
+            drop(progress);
+            out::note(format!("faasm: warning: {}", status::why_not_ready(&nodes)));
+            return Ok(nodes);
+        }
         progress.set_text(progress_message(&nodes));
         if Instant::now() > deadline {
             return Err(not_ready_error(layout, config, &nodes));

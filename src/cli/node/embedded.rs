@@ -56,7 +56,7 @@ impl EmbeddedNode {
 
         let client = ClusterClient::find(&globals(directory.path())?)?;
         let deadline = Instant::now() + READY_TIMEOUT;
-        while let Err(error) = client.check_ready() {
+        while let Err(error) = client.check_accepting() {
             if Instant::now() > deadline {
                 let message = format!("the temporary node did not become ready: {error}");
                 return Err(CliError::local(message));

@@ -45,25 +45,27 @@ fn drain_and_wait(client: &ClusterClient, node: NodeId, timeout: Duration) -> Cl
     loop {
         let nodes = client.nodes()?;
         let view = nodes.nodes.iter().find(|view| view.node == node.to_string());
-        let Some(view) = view.filter(|view| view.session.is_some()) else { return Ok(()) };
-        let state = client.drain_status(&view.http)?;
-        progress.set_text(format!("draining {node}: waiting for {}", remaining_work(&state)));
+        let Some(view) = view else { return Ok(()) };
+        let remaining = match view.session {
+            Some(_) => work_of_running_node(client, node, &view.http)?,
+            None => work_of_cluster(client, node, false)?,
+        };
         // Require two idle polls: a request that arrived before the node started draining may not
         // have become a call yet.
-        let was_idle = std::mem::replace(&mut idle, is_idle(&state));
+        let was_idle = std::mem::replace(&mut idle, remaining.is_none());
         if was_idle && idle {
             return Ok(());
         }
-        if Instant::now() > deadline {
-            let message = format!(
-                "node {node} is still draining after {} s, waiting for {}{}; repeat the command to \
-                 keep waiting; {}",
-                timeout.as_secs(),
-                remaining_work(&state),
-                if state.voter { ", and it is still a voter" } else { "" },
-                timeout_hint(node, &state)
-            );
-            return Err(CliError::new(ExitCodes::TimedOut, message));
+        if let Some(RemainingWork { what, hint }) = remaining {
+            progress.set_text(format!("draining {node}: waiting for {what}"));
+            if Instant::now() > deadline {
+                let message = format!(
+                    "node {node} is still draining after {} s, waiting for {what}; repeat the \
+                     command to keep waiting; {hint}",
+                    timeout.as_secs(),
+                );
+                return Err(CliError::new(ExitCodes::TimedOut, message));
+            }
         }
         if interrupt.wait(POLL_INTERVAL) {
             return Err(CliError::local(format!(
@@ -71,6 +73,44 @@ fn drain_and_wait(client: &ClusterClient, node: NodeId, timeout: Duration) -> Cl
             )));
         }
     }
+}
+
+/// What a drain is waiting for, and the alternative to waiting.
+struct RemainingWork {
+    what: String,
+    hint: String,
+}
+
+fn work_of_running_node(
+    client: &ClusterClient,
+    node: NodeId,
+    address: &str,
+) -> CliResult<Option<RemainingWork>> {
+    let state = client.drain_status(address)?;
+    if is_idle(&state) {
+        return work_of_cluster(client, node, true);
+    }
+    let voter = if state.voter { ", and it is still a voter" } else { "" };
+    let what = format!("{}{voter}", remaining_work(&state));
+    Ok(Some(RemainingWork { what, hint: timeout_hint(node, &state) }))
+}
+
+/// What the other nodes have yet to receive. Data that cannot be reached may be on a draining node
+/// that is down.
+fn work_of_cluster(
+    client: &ClusterClient,
+    node: NodeId,
+    is_up: bool,
+) -> CliResult<Option<RemainingWork>> {
+    let Some(redundancy) = client.upgrade_status()?.redundancy else { return Ok(None) };
+    let mut reasons = redundancy.pending;
+    let mut hint = "check the free disk space and the logs of the other nodes".to_owned();
+    if !is_up && !redundancy.unavailable.is_empty() {
+        reasons.extend(redundancy.unavailable);
+        hint = format!("start {node}, or give up its data with `faasm nodes remove {node}`");
+    }
+    let what = format!("the other nodes ({})", reasons.join(", "));
+    Ok((!reasons.is_empty()).then_some(RemainingWork { what, hint }))
 }
 
 fn remaining_work(state: &SelfView) -> String {

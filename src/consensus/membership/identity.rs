@@ -122,11 +122,7 @@ fn check(
     Ok(found.incarnation)
 }
 
-pub(in crate::consensus) fn replace_atomically(
-    dir: &Path,
-    path: &Path,
-    bytes: &[u8],
-) -> std::io::Result<()> {
+pub(crate) fn replace_atomically(dir: &Path, path: &Path, bytes: &[u8]) -> std::io::Result<()> {
     let temporary = path.with_extension("new");
     let mut file = File::create(&temporary)?;
     file.write_all(bytes)?;

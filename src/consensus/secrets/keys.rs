@@ -56,6 +56,17 @@ impl Consensus {
         }
     }
 
+    /// Whether a node has a key on its disk, or `None` if it does not respond.
+    pub async fn has_key(&self, node: NodeId, id: KeyId) -> Option<bool> {
+        if node == self.inner.me {
+            return Some(self.local_secrets().keyring.get(id).is_some());
+        }
+        match self.request_peer(node, ConsensusRequest::FetchKey(id)).await {
+            Ok(ConsensusResponse::Key(key)) => Some(key.is_some()),
+            _ => None,
+        }
+    }
+
     /// Returns a key, after fetching and storing it if this node lacks it.
     pub(super) async fn fetch_key(&self, id: KeyId) -> Result<CipherKey, SecretError> {
         if let Some(key) = self.local_secrets().keyring.get(id) {

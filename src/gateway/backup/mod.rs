@@ -20,6 +20,7 @@ mod marker;
 mod restore;
 mod restore_files;
 mod restore_values;
+pub mod restore_watch;
 mod shared;
 mod sink;
 mod source;

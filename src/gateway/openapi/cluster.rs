@@ -8,6 +8,7 @@ use crate::api::certs::{CaProofView, CertsView, RotatedView};
 use crate::api::gc::CollectionView;
 use crate::api::monitor::ClusterUsageView;
 use crate::api::nodes::{self, ChangedView};
+use crate::api::redundancy::RedundancyView;
 use crate::api::upgrade::UpgradeView;
 use crate::api::users::{NewTokenView, UserView, UsersView, WhoamiView};
 
@@ -121,10 +122,16 @@ fn backups(api: &mut OperationSet) {
 fn monitoring(api: &mut OperationSet) {
     api.add("GET /v1/nodes/usage", "getUsage", "List nodes with load, memory and disk")
         .returns::<ClusterUsageView>();
+    api.add(
+        "GET /v1/nodes/redundancy",
+        "getRedundancy",
+        "Check whether the cluster can lose a node",
+    )
+    .returns::<RedundancyView>();
     api.add("POST /v1/gc", "collectGarbage", "Collect garbage on all nodes now")
         .returns::<CollectionView>();
     api.add("GET /healthz", "getHealth", "Check that the node is running").returns::<ReadyView>();
-    api.add("GET /readyz", "getReadiness", "Check whether the node accepts calls")
+    api.add("GET /readyz", "getReadiness", "Check whether the node is ready")
         .returns::<ReadyView>()
         .response(503, "The node is not ready.")
         .json::<ReadyView>();

@@ -29,20 +29,41 @@ export function nodesView(page) {
     listing = null;
     page.redraw();
   };
+  let replicas = null;
+  let checking = null;
+  const check = async () => {
+    replicas = await json('nodes/redundancy').then(redundancyNotes, (e) => notice(e.message));
+    checking = null;
+    page.redraw();
+  };
   return {
     title: 'Overview',
     load() {
       listing ??= list();
+      checking ??= check();
       return json('nodes/usage');
     },
     render: ({ cluster, answered_by: answeredBy, nodes }) => [
       h('div.title', h('h1', `Cluster ${cluster}`), h('span.muted', `as seen by ${answeredBy}`)),
       !nodes.some((node) => node.leader) && notice('No leader: a majority of voters must be up.'),
+      h('div', replicas),
       totals(nodes),
       h('div.nodes', nodes.map(nodeCard)),
       card('Recent calls', h('a', { href: '#/calls' }, 'All calls'), calls),
     ],
   };
+}
+
+function redundancyNotes(view) {
+  const reasons = [...view.down.map((node) => `${node} is down`), ...view.pending, ...view.unavailable];
+  const verdict = view.can_lose_node ? 'The cluster can lose a node.' : 'The cluster has too few replicas to lose a node.';
+  return h(
+    'div',
+    view.in_sync
+      ? h('p.muted', badge('good', 'all replicas in sync'), ` ${verdict}`)
+      : notice(`Do not stop a node now: ${reasons.join(', ')}.`),
+    view.lost.map((lost) => notice(`Warning: ${lost}.`)),
+  );
 }
 
 function totals(nodes) {

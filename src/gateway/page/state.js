@@ -82,7 +82,7 @@ function shardsCard(shards, values, change) {
   const chosen = shards[filter.shard];
   return card(
     'Shards',
-    lacking ? badge('bad', `${lacking} degraded`) : badge('good', 'all replicas in sync'),
+    lacking ? badge('bad', `${lacking} degraded`) : badge('good', 'all shards in sync'),
     h('div.shards', { onkeydown: arrowKeys(COLUMNS) }, shards.map(cell)),
     h(
       'div.foot',

@@ -1,0 +1,163 @@
+//! Finds out which of the blobs that the cluster needs are not where they belong.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Instant;
+
+use futures_util::future::join_all;
+use futures_util::{StreamExt, stream};
+use tokio::time::timeout_at;
+
+use super::blocking::blocking;
+use super::bucket_store::BucketStore;
+use super::store::BlobStore;
+use super::{BlobBackend, BlobError, Blobs, rendezvous};
+use crate::id::{BlobHash, NodeId};
+use crate::wire::blobs::MAX_HAVE_HASHES;
+
+/// The number of objects whose existence is checked at once.
+const CONCURRENT_LOOKUPS: usize = 16;
+
+/// The nodes that a census covers.
+#[derive(Debug, Clone, Default)]
+pub struct CensusNodes {
+    /// The members that should store data: all that are not draining.
+    pub storing: Vec<NodeId>,
+    /// The members with a session, from which a missing replica can be copied.
+    pub live: Vec<NodeId>,
+    /// The live members whose replicas are counted.
+    pub subjects: Vec<NodeId>,
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct BlobCensus {
+    /// The number of blobs that each subject has yet to receive. A subject that does not respond
+    /// counts as having none.
+    pub lacking: BTreeMap<NodeId, usize>,
+    /// The number of blobs that have yet to be copied to the bucket.
+    pub not_in_bucket: usize,
+    /// The blobs that neither the bucket nor a live member has. The counts exclude them.
+    pub not_found: BTreeSet<BlobHash>,
+}
+
+impl Blobs {
+    /// Counts the missing replicas of `needed`, and makes sure that they are created soon.
+    pub async fn census(
+        &self,
+        needed: BTreeSet<BlobHash>,
+        nodes: &CensusNodes,
+        deadline: Instant,
+    ) -> Result<BlobCensus, BlobError> {
+        match &self.backend {
+            BlobBackend::Nodes(store, _) => {
+                let lacking = lacking_on_subjects(store, needed, nodes, deadline).await?;
+                let wanted: BTreeSet<_> = lacking.values().flatten().copied().collect();
+                let strays = without_replica(store, wanted, &nodes.live, deadline).await;
+                let not_found = self.search.request(strays, &nodes.live);
+                let mut census = BlobCensus { not_found, ..BlobCensus::default() };
+                for (node, hashes) in lacking {
+                    let count = hashes.difference(&census.not_found).count();
+                    if count > 0 {
+                        store.repairs.report_missed_replica(node);
+                        census.lacking.insert(node, count);
+                    }
+                }
+                Ok(census)
+            }
+            BlobBackend::Bucket(store) => {
+                let absent = timeout_at(deadline.into(), absent_from_bucket(store, needed)).await;
+                let timed_out = |_| BlobError::TimedOut("the bucket is still being checked".into());
+                let absent = absent.map_err(timed_out)??;
+                let count = absent.len();
+                let not_found = self.search.request(absent, &nodes.live);
+                let not_in_bucket = count - not_found.len();
+                Ok(BlobCensus { not_in_bucket, not_found, lacking: BTreeMap::new() })
+            }
+        }
+    }
+
+    /// Whether the settings provide for a copy of each blob that survives the loss of any node.
+    pub fn is_replicated(&self) -> bool {
+        match &self.backend {
+            BlobBackend::Nodes(store, _) => store.members.replication_factor > 1,
+            BlobBackend::Bucket(_) => true,
+        }
+    }
+}
+
+async fn lacking_on_subjects(
+    store: &BlobStore,
+    needed: BTreeSet<BlobHash>,
+    nodes: &CensusNodes,
+    deadline: Instant,
+) -> Result<BTreeMap<NodeId, BTreeSet<BlobHash>>, BlobError> {
+    let (nodes, copies) = (nodes.clone(), store.members.replication_factor);
+    let assigned = blocking(store.local.runtime(), move || {
+        let mut assigned = BTreeMap::<NodeId, Vec<BlobHash>>::new();
+        for hash in needed {
+            let targets = rendezvous::targets(&hash, &nodes.storing, copies);
+            for node in targets.into_iter().filter(|node| nodes.subjects.contains(node)) {
+                assigned.entry(node).or_default().push(hash);
+            }
+        }
+        Ok(assigned)
+    });
+    let queries = assigned.await?.into_iter().map(|(node, hashes)| async move {
+        (node, lacking_on(store, node, &hashes, deadline).await)
+    });
+    Ok(join_all(queries).await.into_iter().collect())
+}
+
+/// Returns those of `hashes` of which no live node confirms a durable replica.
+async fn without_replica(
+    store: &BlobStore,
+    mut hashes: BTreeSet<BlobHash>,
+    live: &[NodeId],
+    deadline: Instant,
+) -> BTreeSet<BlobHash> {
+    let list: Vec<_> = hashes.iter().copied().collect();
+    let queries: Vec<_> =
+        live.iter().map(|node| lacking_on(store, *node, &list, deadline)).collect();
+    for lacking in join_all(queries).await {
+        hashes.retain(|hash| lacking.contains(hash));
+    }
+    hashes
+}
+
+/// Returns those of `hashes` of which a node does not confirm a durable replica.
+async fn lacking_on(
+    store: &BlobStore,
+    node: NodeId,
+    hashes: &[BlobHash],
+    deadline: Instant,
+) -> BTreeSet<BlobHash> {
+    let mut lacking = BTreeSet::new();
+    for page in hashes.chunks(MAX_HAVE_HASHES) {
+        if node == store.members.me {
+            lacking.extend(store.local.lacking(page));
+            continue;
+        }
+        let reply = store.rounds.remote.lacking(node, page.to_vec(), deadline).await;
+        lacking.extend(reply.unwrap_or_else(|_| page.to_vec()));
+    }
+    lacking
+}
+
+/// Requests cost money, so an object that was seen is not checked again while it is needed. A
+/// cancelled call keeps its progress.
+async fn absent_from_bucket(
+    store: &BucketStore,
+    mut needed: BTreeSet<BlobHash>,
+) -> Result<BTreeSet<BlobHash>, BlobError> {
+    store.seen_in_bucket.lock().retain(|hash| needed.remove(hash));
+    let lookup = |hash: BlobHash| async move { (hash, store.bucket.contains(&hash).await) };
+    let mut lookups = stream::iter(needed).map(lookup).buffer_unordered(CONCURRENT_LOOKUPS);
+    let mut absent = BTreeSet::new();
+    while let Some((hash, exists)) = lookups.next().await {
+        if exists? {
+            store.seen_in_bucket.lock().insert(hash);
+        } else {
+            absent.insert(hash);
+        }
+    }
+    Ok(absent)
+}
