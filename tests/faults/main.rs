@@ -24,6 +24,7 @@ mod idle_memory;
 mod membership;
 mod nodes_die;
 mod overload;
+mod procedures;
 mod rolling;
 mod rotation;
 mod schedules;

@@ -1,0 +1,92 @@
+//! One writer for each kind of data, and the ledger of what was acknowledged to them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+use super::data::{Acknowledged, Client, Kind};
+use crate::common::members::Growing;
+
+/// The pause between two writes to the shards, and to the registry.
+const PAUSE: (Duration, Duration) = (Duration::from_millis(400), Duration::from_millis(1500));
+const MAX_WRITES: usize = 900;
+/// How long a healthy cluster may take to accept a write of every kind.
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// No number is used twice, even after a restore.
+static NEXT_NUMBER: AtomicU64 = AtomicU64::new(1);
+
+pub type Ledger = BTreeMap<Kind, Vec<Acknowledged>>;
+
+/// Running writers. Dropping this stops them.
+pub struct Writers {
+    shared: Arc<Shared>,
+    threads: Vec<JoinHandle<()>>,
+}
+
+#[derive(Default)]
+struct Shared {
+    ledger: Mutex<Ledger>,
+    last_errors: Mutex<BTreeMap<Kind, String>>,
+    stopping: AtomicBool,
+}
+
+impl Writers {
+    pub fn start(cluster: &Arc<Growing>, ledger: Ledger) -> Self {
+        let shared = Arc::new(Shared { ledger: Mutex::new(ledger), ..Shared::default() });
+        let spawn = |kind| {
+            let (cluster, shared) = (cluster.clone(), shared.clone());
+            std::thread::spawn(move || write_until_stopped(kind, &cluster, &shared))
+        };
+        Self { threads: Kind::ALL.map(spawn).into(), shared }
+    }
+
+    pub fn ledger(&self) -> Ledger {
+        self.shared.ledger.lock().clone()
+    }
+
+    /// Waits until one more write of every kind has been acknowledged.
+    pub fn wait_for_progress(&self) {
+        let (before, deadline) = (self.ledger(), Instant::now() + PROGRESS_TIMEOUT);
+        for kind in Kind::ALL {
+            while self.shared.ledger.lock().get(&kind) == before.get(&kind) {
+                let error = self.shared.last_errors.lock().get(&kind).cloned();
+                assert!(Instant::now() < deadline, "{kind:?} cannot be written: {error:?}");
+                std::thread::sleep(Duration::from_millis(50));
+            }
+        }
+    }
+
+    /// Waits for the writes in flight, and returns the final ledger.
+    pub fn stop(&mut self) -> Ledger {
+        self.shared.stopping.store(true, Ordering::Relaxed);
+        for thread in self.threads.drain(..) {
+            thread.thread().unpark();
+            assert!(thread.join().is_ok() || std::thread::panicking(), "a writer has panicked");
+        }
+        self.ledger()
+    }
+}
+
+impl Drop for Writers {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
+fn write_until_stopped(kind: Kind, cluster: &Growing, shared: &Shared) {
+    for turn in (0..MAX_WRITES).take_while(|_| !shared.stopping.load(Ordering::Relaxed)) {
+        if let Some((_, base)) = cluster.up().into_iter().cycle().nth(turn) {
+            let number = NEXT_NUMBER.fetch_add(1, Ordering::Relaxed);
+            match kind.write(&Client { cluster, base }, number) {
+                Ok(write) => shared.ledger.lock().entry(kind).or_default().push(write),
+                Err(error) => drop(shared.last_errors.lock().insert(kind, error)),
+            }
+        }
+        std::thread::park_timeout(if kind.is_in_registry() { PAUSE.1 } else { PAUSE.0 });
+    }
+}
