@@ -20,7 +20,8 @@ const MAX_NAMED_CHANGES: usize = 4;
 /// Arguments of `faasm versions`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The last ten versions are retained. Every upload, change of settings and rollback adds one.
+Every upload, change of settings and rollback adds a version. The last ten are retained, and the
+newest version of each of the last ten modules.
 
 Example:
   faasm versions alice/hello")]

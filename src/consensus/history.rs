@@ -5,10 +5,18 @@ use std::sync::Arc;
 
 use crate::id::{BlobHash, FunctionKey, Name};
 use crate::wire::function::FunctionEntry;
-use crate::wire::versions::{MAX_VERSIONS, StoredVersion};
+use crate::wire::versions::{MAX_MODULES, MAX_VERSIONS, StoredVersion};
 
 /// A function and the number of one of its versions.
 pub type VersionId = (FunctionKey, u64);
+
+/// What the rules of retention depend on, besides the history.
+#[derive(Clone, Copy)]
+pub struct RetentionContext<'a> {
+    pub current: &'a BTreeMap<FunctionKey, Arc<FunctionEntry>>,
+    /// Whether changes of settings leave earlier modules in place, as from protocol version 13.
+    pub keeps_modules: bool,
+}
 
 /// All retained versions except the current ones.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -30,8 +38,8 @@ impl VersionHistory {
         self.functions.get(key).map_or(&[], |versions| &versions.entries)
     }
 
-    /// Adds a version that has just been replaced. Returns the version that this displaces, if any.
-    pub fn push(&mut self, key: &FunctionKey, entry: Arc<FunctionEntry>) -> Option<VersionId> {
+    /// Adds a version that has just been replaced.
+    pub fn push(&mut self, key: &FunctionKey, entry: Arc<FunctionEntry>) {
         let (versions, bytes) = (self.functions.entry(key.clone()).or_default(), size(&entry));
         debug_assert!(
             versions.entries.last().is_none_or(|last| last.meta.number < entry.meta.number),
@@ -40,11 +48,35 @@ impl VersionHistory {
         versions.entries.push(entry);
         versions.bytes += bytes;
         self.bytes += bytes;
+    }
+
+    /// The number of the last version of each recent module other than the current one, newest
+    /// first. Layers count as part of a module, since they have the code of a Python function.
+    fn earlier_modules(&self, key: &FunctionKey, context: RetentionContext<'_>) -> Vec<u64> {
+        if !context.keeps_modules {
+            return Vec::new();
+        }
+        let code = |entry: &FunctionEntry| {
+            (entry.wasm, Vec::from_iter(entry.settings.layers.iter().map(|it| it.archive.hash)))
+        };
+        let mut seen = HashSet::from([code(&context.current[key])]);
+        let last = self.of(key).iter().rev().filter(|entry| seen.insert(code(entry)));
+        last.map(|entry| entry.meta.number).take(MAX_MODULES - 1).collect()
+    }
+
+    /// Drops the versions that are neither recent nor the last of a recent module, and returns them.
+    pub fn trim_to_count(
+        &mut self,
+        key: &FunctionKey,
+        context: RetentionContext<'_>,
+    ) -> Vec<VersionId> {
+        let modules = self.earlier_modules(key, context);
         // The current version counts too.
-        let oldest = (versions.entries.len() >= MAX_VERSIONS).then(|| &versions.entries[0])?;
-        let id = (key.clone(), oldest.meta.number);
-        self.remove(&id);
-        Some(id)
+        let old = self.of(key).iter().rev().skip(MAX_VERSIONS - 1).map(|entry| entry.meta.number);
+        let dropped = old.filter(|number| !modules.contains(number));
+        let dropped: Vec<_> = dropped.map(|number| (key.clone(), number)).collect();
+        dropped.iter().for_each(|id| self.remove(id));
+        dropped
     }
 
     /// Replaces the retained version that has the same number as `new`.
@@ -76,12 +108,18 @@ impl VersionHistory {
 
     /// Drops versions until the rest fit in `max` bytes of the registry, and returns them. The
     /// largest history yields first, so that functions with large settings do not displace others.
-    pub fn trim_to_registry(&mut self, max: usize) -> Vec<VersionId> {
+    pub fn trim_to_registry(
+        &mut self,
+        max: usize,
+        context: RetentionContext<'_>,
+    ) -> Vec<VersionId> {
         let mut dropped = Vec::new();
         while self.bytes > max {
             let largest = self.functions.iter().max_by_key(|(_, versions)| versions.bytes);
             let (key, versions) = largest.expect("only versions take up bytes");
-            let id = (key.clone(), versions.entries[0].meta.number);
+            let modules = self.earlier_modules(key, context);
+            let redundant = versions.entries.iter().find(|it| !modules.contains(&it.meta.number));
+            let id = (key.clone(), redundant.unwrap_or(&versions.entries[0]).meta.number);
             self.remove(&id);
             dropped.push(id);
         }
@@ -90,29 +128,38 @@ impl VersionHistory {
 
     /// Drops a user's oldest versions until the distinct blobs of the rest and of the `current`
     /// versions fit in `quota` bytes, and returns them. The newest earlier version of each function
-    /// is exempt, so that a bad upload can always be rolled back. So is a version that has no blob
-    /// beyond those of the exempt ones, because dropping it would free nothing.
-    pub fn trim_to_quota<'a>(
+    /// is exempt, and so is its previous module, so that a bad upload can always be rolled back. So
+    /// is a version that has no blob beyond those of the exempt ones, because dropping it would free
+    /// nothing. Earlier modules take precedence over the snapshots of earlier settings.
+    pub fn trim_to_quota(
         &mut self,
         user: &Name,
-        current: impl Iterator<Item = &'a Arc<FunctionEntry>>,
         quota: u64,
+        context: RetentionContext<'_>,
     ) -> Vec<VersionId> {
-        let mut exempt: Vec<Arc<FunctionEntry>> = current.cloned().collect();
+        let current = context.current.iter().filter(|(key, _)| key.user == *user);
+        let mut exempt: Vec<Arc<FunctionEntry>> = current.map(|(_, entry)| entry.clone()).collect();
         let mut candidates = Vec::new();
         for (key, versions) in self.functions.iter().filter(|(key, _)| key.user == *user) {
             let (newest, older) = versions.entries.split_last().expect("a history is never empty");
             exempt.push(newest.clone());
-            candidates.extend(older.iter().map(|entry| (key.clone(), entry.clone())));
+            let modules = self.earlier_modules(key, context);
+            for entry in older {
+                match modules.iter().position(|number| *number == entry.meta.number) {
+                    Some(0) => exempt.push(entry.clone()),
+                    rank => candidates.push((key.clone(), entry.clone(), rank.is_some())),
+                }
+            }
         }
         let mut needed = HashSet::new();
         let blobs = exempt.iter().flat_map(|entry| entry.blobs());
         let mut total: u128 =
             blobs.filter(|blob| needed.insert(blob.hash)).map(|blob| u128::from(blob.size)).sum();
-        candidates.sort_by_key(|(_, entry)| std::cmp::Reverse(entry.version));
+        candidates
+            .sort_by_key(|(_, entry, is_module)| std::cmp::Reverse((*is_module, entry.version)));
         let mut dropped = Vec::new();
         let mut retained = HashSet::new();
-        for (key, entry) in candidates {
+        for (key, entry, _) in candidates {
             let own = entry.blobs().filter(|blob| !needed.contains(&blob.hash));
             let own: HashMap<BlobHash, u64> = own.map(|blob| (blob.hash, blob.size)).collect();
             let new = own.iter().filter(|(hash, _)| !retained.contains(*hash));

@@ -9,12 +9,14 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::history::RetentionContext;
 use super::machine::{MAX_REGISTRY_BYTES, MachineChange, StateMachine, registry_bytes};
 use crate::id::FunctionKey;
 use crate::wire::consensus::CommandResponse;
 use crate::wire::function::{
     FunctionEntry, FunctionSettings, VersionMeta, VersionOrigin, VersionPut,
 };
+use crate::wire::protocol::PROTOCOL_0_4;
 use crate::wire::versions::{NewVersion, PutCondition, StoredVersion};
 
 /// What a snapshot has of a function in addition to its current entry.
@@ -70,15 +72,18 @@ impl StateMachine {
         if response != CommandResponse::Done {
             return response;
         }
-        let mut dropped = Vec::from_iter(replaced.and_then(|old| self.history.push(&key, old)));
+        if let Some(old) = replaced {
+            self.history.push(&key, old);
+        }
+        let keeps_modules = self.protocol.version() >= Some(PROTOCOL_0_4);
+        let context = RetentionContext { current: &self.functions, keeps_modules };
+        let mut dropped = self.history.trim_to_count(&key, context);
         let quota = self.users.get(key.user.as_str()).map_or(0, |user| user.quotas.bytes);
         if quota > 0 && condition != PutCondition::Import {
-            let own = self.functions.iter().filter(|(other, _)| other.user == key.user);
-            let own = own.map(|(_, entry)| entry);
-            dropped.extend(self.history.trim_to_quota(&key.user, own, quota));
+            dropped.extend(self.history.trim_to_quota(&key.user, quota, context));
         }
         let capacity = MAX_REGISTRY_BYTES.saturating_sub(self.registry_bytes);
-        dropped.extend(self.history.trim_to_registry(capacity));
+        dropped.extend(self.history.trim_to_registry(capacity, context));
         let dropped = dropped.into_iter();
         changes.extend(dropped.map(|(key, number)| MachineChange::VersionDropped(key, number)));
         match condition {

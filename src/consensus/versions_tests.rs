@@ -17,6 +17,13 @@ impl Registry {
         Self { machine: StateMachine::default(), replica: LocalReplica::new() }
     }
 
+    fn at_version(version: u16) -> Self {
+        let mut registry = Self::new();
+        let table = serde_json::json!({ "version": version, "nodes": {} });
+        registry.machine.protocol = Arc::new(serde_json::from_value(table).unwrap());
+        registry
+    }
+
     fn apply(&mut self, command: ConsensusCommand) -> CommandResponse {
         let index = self.machine.applied() + 1;
         let id = RequestId { node: NodeId(1), incarnation: Incarnation(1), number: index };
@@ -132,11 +139,33 @@ fn a_quota_drops_the_oldest_modules_but_never_the_previous_version() {
         let mut registry = Registry::new();
         modules.iter().for_each(|module| registry.upload("f", &entry(*module)));
         let StateMachine { history, functions, .. } = &mut registry.machine;
-        history.trim_to_quota(&key("f").user, functions.values(), quota);
+        let context = RetentionContext { current: functions, keeps_modules: false };
+        history.trim_to_quota(&key("f").user, quota, context);
         Vec::from_iter(history.of(&key("f")).iter().map(|entry| entry.meta.number))
     };
     assert_eq!(trim(&[1, 2, 3, 4, 5], 500), [1, 2, 3, 4]);
     assert_eq!(trim(&[1, 2, 3, 4, 5], 399), [3, 4]);
     assert_eq!(trim(&[1, 2, 3, 4, 5], 100), [4]);
     assert_eq!(trim(&[5, 2, 2, 4, 5], 200), [1, 4], "version 1 shares the current module");
+}
+
+#[test]
+fn changes_of_settings_displace_modules_only_before_version_13() {
+    let retained = |version| {
+        let mut registry = Registry::at_version(version);
+        (1..=11).chain([11; 19]).for_each(|module| registry.upload("f", &entry(module)));
+        registry.numbers("f")
+    };
+    assert_eq!(retained(12), Vec::from_iter(21..=30));
+    assert_eq!(retained(13), Vec::from_iter((2..=10).chain(21..=30)));
+}
+
+#[test]
+fn the_previous_module_outlasts_changes_of_settings_when_space_is_scarce() {
+    let mut registry = Registry::at_version(13);
+    [1, 2, 3, 3, 3].into_iter().for_each(|module| registry.upload("f", &entry(module)));
+    let StateMachine { history, functions, .. } = &mut registry.machine;
+    let context = RetentionContext { current: functions, keeps_modules: true };
+    assert_eq!(history.trim_to_quota(&key("f").user, 100, context), [(key("f"), 1)]);
+    assert_eq!(history.trim_to_registry(0, context), [3, 4, 2].map(|number| (key("f"), number)));
 }

@@ -13,6 +13,8 @@ use crate::id::{FunctionKey, NodeId};
 
 /// The number of versions that are retained of each function, including the current one.
 pub const MAX_VERSIONS: usize = 10;
+/// The newest version of each of this many distinct modules is retained too.
+pub const MAX_MODULES: usize = 10;
 
 /// A whole version, in the JSON form that log entries, snapshots and backups contain.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
