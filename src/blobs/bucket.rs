@@ -43,6 +43,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Error messages from the service are truncated to this many characters.
 const MAX_ERROR_CHARS: usize = 600;
+const CORRUPT_OBJECT_REMEDY: &str = "upload the same content again";
 
 /// The subdirectory for [`BucketMarker`]s.
 const MARKER_DIR: &str = "nodes";
@@ -60,6 +61,8 @@ pub struct BlobBucket {
     store: Arc<dyn ObjectStore>,
     /// The same bucket without a read timeout, for uploads.
     upload_store: Arc<dyn ObjectStore>,
+    /// The same bucket with one request for each deletion, for services without `DeleteObjects`.
+    single_delete_store: Arc<dyn ObjectStore>,
     /// The bucket's name and endpoint, for error messages.
     name: String,
     /// Where the credentials come from, for error messages.
@@ -92,15 +95,24 @@ impl BlobBucket {
             .with_allow_http(options.allow_http)
             .with_connect_timeout(CONNECT_TIMEOUT)
             .with_timeout(upload_timeout(MAX_BLOB));
-        let build = |client: ClientOptions| {
-            let built = builder(options, keys).with_client_options(client).build();
+        let build = |builder: AmazonS3Builder, client: ClientOptions| {
+            let built = builder.with_client_options(client).build();
             built.map_err(|error| BlobError::Bucket(format!("{name}: {error}")))
         };
-        let store = Arc::new(build(client.clone().with_read_timeout(read_timeout))?);
+        let (builder, timed) =
+            (builder(options, keys), client.clone().with_read_timeout(read_timeout));
+        let store = Arc::new(build(builder.clone(), timed.clone())?);
+        let single_delete_store =
+            Arc::new(build(builder.clone().with_disable_bulk_delete(true), timed)?);
         // The read timeout would start at the first byte of an upload.
-        let upload_store = Arc::new(build(client)?);
+        let upload_store = Arc::new(build(builder, client)?);
         let bucket = Self::from_store(store, name, &options.prefix);
-        Ok(Self { upload_store, credential_source: keys.from.as_str().into(), ..bucket })
+        Ok(Self {
+            upload_store,
+            single_delete_store,
+            credential_source: keys.from.as_str().into(),
+            ..bucket
+        })
     }
 
     pub fn from_store(store: Arc<dyn ObjectStore>, name: String, prefix: &str) -> Self {
@@ -108,6 +120,7 @@ impl BlobBucket {
         let prefix = Path::from(prefix);
         let (credential_source, shared_prefix) = ("".into(), None);
         Self {
+            single_delete_store: store.clone(),
             store,
             upload_store,
             name,
@@ -221,10 +234,34 @@ impl BlobBucket {
         let Some(timeout) = deadline.checked_duration_since(Instant::now()) else {
             return Err(BlobError::TimedOut("the deletion lease has expired".to_owned()));
         };
+        let deletion = async {
+            match self.delete_through(&*self.store, hashes).await {
+                Err(error) if is_rejection(&error) => {
+                    tracing::debug!(%error, "DeleteObjects was rejected; deleting one at a time");
+                    self.delete_through(&*self.single_delete_store, hashes).await
+                }
+                deleted => deleted,
+            }
+        };
+        let deleted = self.with_timeout(timeout, deletion).await;
+        deleted.map_err(|failure| self.collection_error("s3:DeleteObject", failure))
+    }
+
+    async fn delete_through(
+        &self,
+        store: &dyn ObjectStore,
+        hashes: &[BlobHash],
+    ) -> Result<(), Error> {
         let objects: Vec<_> = hashes.iter().map(|hash| Ok(self.object_path(hash))).collect();
-        let deletions = self.store.delete_stream(stream::iter(objects).boxed());
-        let deleted = self.with_timeout(timeout, deletions.try_collect::<Vec<_>>()).await;
-        deleted.map(drop).map_err(|failure| self.collection_error("s3:DeleteObject", failure))
+        let mut deletions = store.delete_stream(stream::iter(objects).boxed());
+        while let Some(deleted) = deletions.next().await {
+            match deleted {
+                // Unlike S3, some services report the deletion of a missing object as an error.
+                Ok(_) | Err(Error::NotFound { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
     }
 
     fn collection_error(&self, permission: &str, failure: BucketFailure) -> BlobError {
@@ -264,9 +301,7 @@ impl BlobBucket {
             Err(BucketFailure::Other(error)) => return Err(error),
         };
         let corrupt = |reason: &str| {
-            self.error(&format!(
-                "object {object} is corrupt: {reason}; upload the same content again"
-            ))
+            self.error(&format!("object {object} is corrupt: {reason}; {CORRUPT_OBJECT_REMEDY}"))
         };
         let size = found.meta.size;
         let Some(len) = format::blob_len(size) else {
@@ -339,6 +374,21 @@ impl BlobBucket {
     fn error(&self, reason: &str) -> BlobError {
         BlobError::Bucket(format!("{}: {reason}", self.name))
     }
+}
+
+impl BlobError {
+    /// Whether a read found no intact copy of the blob.
+    pub fn is_missing_or_corrupt(&self) -> bool {
+        matches!(self, Self::NotFound(..))
+            || matches!(self, Self::Bucket(text) if text.ends_with(CORRUPT_OBJECT_REMEDY))
+    }
+}
+
+/// Whether the service has certainly not executed a request, and never will. The client exposes the
+/// status only in its message.
+fn is_rejection(error: &Error) -> bool {
+    let text = error.to_string();
+    text.contains("status code: 4") || text.contains("status code: 501")
 }
 
 fn object_path(prefix: &Path, hash: &BlobHash) -> Path {

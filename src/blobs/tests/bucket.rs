@@ -136,6 +136,8 @@ struct MockS3Service {
     rejection: Option<(StatusCode, &'static str)>,
     /// Whether the keys may write.
     can_write: bool,
+    /// The status of the response to `DeleteObjects`.
+    bulk_delete_status: StatusCode,
     /// The delay after each chunk of an upload.
     pause: Duration,
 }
@@ -164,6 +166,15 @@ impl MockS3Service {
             return error(status, code);
         }
         let name = head.uri.path().to_owned();
+        if head.method == Method::POST {
+            return error(self.bulk_delete_status, "NotImplemented");
+        }
+        if head.method == Method::DELETE {
+            return match self.objects.lock().remove(&name) {
+                Some(_) => StatusCode::NO_CONTENT.into_response(),
+                None => error(StatusCode::NOT_FOUND, "NoSuchKey"),
+            };
+        }
         if head.method == Method::PUT {
             let mut bytes = Vec::new();
             let mut body = body.into_data_stream();
@@ -246,4 +257,22 @@ async fn an_upload_may_take_longer_than_the_read_timeout() {
     let started = Instant::now();
     bucket.put(&BlobHash::of(&bytes), bytes).await.unwrap();
     assert!(started.elapsed() > read_timeout, "it was sent in {:?}", started.elapsed());
+}
+
+#[tokio::test]
+async fn blobs_are_deleted_one_at_a_time_if_the_service_rejects_batches() {
+    // After status 500, the batch may still be executed, so the deletion must not count as done.
+    for (status, falls_back) in [(400, true), (404, true), (405, true), (501, true), (500, false)] {
+        let bulk_delete_status = StatusCode::from_u16(status).unwrap();
+        let service = MockS3Service { can_write: true, bulk_delete_status, ..Default::default() };
+        let keys = S3Credentials::from_static("id", "secret");
+        let bucket = BlobBucket::open(&service.start().await, &keys).unwrap();
+        let bytes = blob(1, 1000);
+        let hash = BlobHash::of(&bytes);
+        bucket.put(&hash, bytes).await.unwrap();
+        let deadline = Instant::now() + Duration::from_secs(60);
+        let deleted = bucket.delete(&[BlobHash::of(b"missing"), hash], deadline).await;
+        assert_eq!(deleted.is_ok(), falls_back, "{status}: {deleted:?}");
+        assert_eq!(bucket.get(&hash, &Handle::current()).await.is_err(), falls_back, "{status}");
+    }
 }
