@@ -162,6 +162,9 @@ pub enum WriteOp {
     /// Like `Append`, but allowed when the quota is exhausted. Only for the log of a file tree,
     /// whose records may be the removals that free the quota.
     AppendUnmetered,
+    /// Atomically appends 1 to [`MAX_EXTENTS`] elements of these lengths. Requires protocol version
+    /// 13.
+    AppendBatch { lengths: Vec<u32> },
 }
 
 /// See [`WriteOp::Push`].

@@ -323,6 +323,7 @@ impl Memory {
                 kept.write(ByteExtent { off: at, len: body.len() as u64 }, &body);
                 kept.elements.push(len as usize);
             }
+            WriteOp::AppendBatch { .. } => unreachable!("only a restore appends in batches"),
             WriteOp::ClearAppended => {
                 kept.resize(0);
                 kept.elements.clear();

@@ -15,8 +15,9 @@ use crate::handles::NodeHandles;
 use crate::id::Name;
 use crate::state::global::{Destination, GlobalTier};
 use crate::state::stream::FRAGMENT_TIMEOUT;
+use crate::wire::protocol::PROTOCOL_0_4;
 use crate::wire::shards::StateKey;
-use crate::wire::state::{ByteExtent, PushOp, WriteCondition, WriteOp};
+use crate::wire::state::{ByteExtent, MAX_EXTENTS, PushOp, WriteCondition, WriteOp};
 
 /// A value with more records than this is not buffered.
 const MAX_BUFFERED_PARTS: usize = 8;
@@ -26,6 +27,8 @@ const CONCURRENT_APPENDS: usize = 64;
 pub struct RestoredValue {
     global: Arc<dyn GlobalTier>,
     key: Arc<StateKey>,
+    /// Whether the cluster version allows [`WriteOp::AppendBatch`].
+    can_batch: bool,
 }
 
 impl RestoredValue {
@@ -33,7 +36,8 @@ impl RestoredValue {
         Name::new(&user)?;
         let key = Some(StateKey { user, key }).filter(StateKey::is_valid);
         let key = key.ok_or_else(|| ApiError::invalid("the backup has an invalid key"))?;
-        Ok(Self { global: handles.state.global(), key: Arc::new(key) })
+        let can_batch = handles.consensus.cluster_version().allows(PROTOCOL_0_4);
+        Ok(Self { global: handles.state.global(), key: Arc::new(key), can_batch })
     }
 
     /// Replaces the value with `bytes`, followed by zeros up to `size`.
@@ -110,12 +114,28 @@ impl RestoredValue {
         }
     }
 
-    /// Each element takes a write, and concurrent writes have no order. Neighbours of equal length
-    /// have the same bounds in any order, so they are appended concurrently and then overwritten.
-    async fn append(&self, offset: u64, lengths: &[u32], bytes: Bytes) -> Result<(), ApiError> {
+    async fn append(&self, offset: u64, lengths: &[u32], mut bytes: Bytes) -> Result<(), ApiError> {
         if lengths.iter().map(|len| u64::from(*len)).sum::<u64>() != bytes.len() as u64 {
             return Err(misplaced_record());
         }
+        if !self.can_batch {
+            return self.append_singly(offset, lengths, bytes).await;
+        }
+        for batch in lengths.chunks(MAX_EXTENTS) {
+            let elements = bytes.split_to(batch.iter().sum::<u32>() as usize);
+            self.clone().write(WriteOp::AppendBatch { lengths: batch.to_vec() }, elements).await?;
+        }
+        Ok(())
+    }
+
+    /// Each element takes a write, and concurrent writes have no order. Neighbours of equal length
+    /// have the same bounds in any order, so they are appended concurrently and then overwritten.
+    async fn append_singly(
+        &self,
+        offset: u64,
+        lengths: &[u32],
+        bytes: Bytes,
+    ) -> Result<(), ApiError> {
         let (mut rest, mut appends) = (bytes.clone(), Vec::new());
         for (index, len) in lengths.iter().enumerate() {
             appends.push(self.clone().write(WriteOp::Append, rest.split_to(*len as usize)));

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
-use super::change::{ShardChangeRecord, WriteEffect};
+use super::change::{ShardChangeRecord, WriteEffect, batch_len};
 use super::chunks::StoredChunks;
 use super::decide::write_outcome;
 use super::snapshots::SNAPSHOT_PIN_MS;
@@ -247,6 +247,9 @@ impl ShardValues {
                 write_outcome(version, self.value(key).map_or(0, |value| value.len), 0)
             }
             WriteEffect::Append { at, len, .. } => write_outcome(version, at + len, *at),
+            WriteEffect::AppendBatch { at, lengths, .. } => {
+                write_outcome(version, at + batch_len(lengths), *at)
+            }
             WriteEffect::Clear | WriteEffect::Delete => write_outcome(version, 0, 0),
         }
     }
@@ -329,7 +332,9 @@ impl ShardValues {
             matches!(effect, WriteEffect::Create { .. } | WriteEffect::Clear | WriteEffect::Delete)
                 || matches!(
                     effect,
-                    WriteEffect::Push { fresh: true, .. } | WriteEffect::Append { fresh: true, .. }
+                    WriteEffect::Push { fresh: true, .. }
+                        | WriteEffect::Append { fresh: true, .. }
+                        | WriteEffect::AppendBatch { fresh: true, .. }
                 );
         let previous = entry.value.as_ref().map(super::unapplied::summarize);
         let Some(summary) = value_after_write(previous, seq, version, effect) else {
@@ -446,6 +451,19 @@ impl ShardValues {
                 let file = if *index == 0 { record.seq } else { value.elements.file };
                 let bound = ElementBound { off: *at, end: preceding_bytes + len, seq: record.seq };
                 files.write(FileId::Bounds(file), index * BOUND_BYTES, &bound.encode())?;
+            }
+            WriteEffect::AppendBatch { at, index, preceding_bytes, lengths, .. } => {
+                let extents = [ByteExtent { off: *at, len: batch_len(lengths) }];
+                self.write_extents(record, value, (&extents, bytes), files)?;
+                let file = if *index == 0 { record.seq } else { value.elements.file };
+                let (mut bounds, mut done) = (Vec::new(), 0);
+                for len in lengths {
+                    let off = at + done;
+                    done += u64::from(*len);
+                    let bound = ElementBound { off, end: preceding_bytes + done, seq: record.seq };
+                    bounds.extend(bound.encode());
+                }
+                files.write(FileId::Bounds(file), index * BOUND_BYTES, &bounds)?;
             }
             _ => {}
         }

@@ -74,6 +74,22 @@ pub enum WriteEffect {
     Unstage {
         push: u64,
     },
+    /// Like [`Self::Append`], for consecutive elements of these lengths.
+    AppendBatch {
+        at: u64,
+        index: u64,
+        preceding_bytes: u64,
+        lengths: Vec<u32>,
+        fresh: bool,
+    },
+}
+
+// Released logs stay readable only while new variants leave this size unchanged.
+const _: () = assert!(size_of::<ArchivedWriteEffect>() == 48);
+
+/// The total length of a batch of elements.
+pub fn batch_len(lengths: &[u32]) -> u64 {
+    lengths.iter().copied().map(u64::from).sum()
 }
 
 /// A body starts with the length of the encoded change.

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::change::{ShardChangeRecord, WriteEffect};
+use super::change::{ShardChangeRecord, WriteEffect, batch_len};
 use super::read::ReadPlan;
 use super::row_rules::{self, RowDecision};
 use super::rows::RowFragment;
@@ -250,7 +250,11 @@ impl ShardValues {
         let changed = |was: ValueVersion| ValueVersion { seq: context.seq, ..was };
         let has_payload = matches!(
             write,
-            WriteOp::Stage { .. } | WriteOp::Push(_) | WriteOp::Append | WriteOp::AppendUnmetered
+            WriteOp::Stage { .. }
+                | WriteOp::Push(_)
+                | WriteOp::Append
+                | WriteOp::AppendUnmetered
+                | WriteOp::AppendBatch { .. }
         );
         if bytes > MAX_FRAGMENT as u64 || (!has_payload && bytes > 0) {
             let reason = "the write's payload is too large or unexpected";
@@ -272,17 +276,24 @@ impl ShardValues {
                 Ok((current_version(projected), WriteEffect::Unstage { push: *push }))
             }
             WriteOp::Push(push) => self.resolve_push(candidate, push),
-            WriteOp::Append | WriteOp::AppendUnmetered => {
+            WriteOp::Append | WriteOp::AppendUnmetered | WriteOp::AppendBatch { .. } => {
                 let value = projected.value;
                 let at = value.map_or(0, |value| value.len);
                 let elements = value.map(|value| value.elements).unwrap_or_default();
                 check_len(at + bytes)?;
-                if *write == WriteOp::Append || !candidate.key.is_file_key() {
+                if *write != WriteOp::AppendUnmetered || !candidate.key.is_file_key() {
                     candidate.check_quota(bytes, 0)?;
                 }
                 let (index, preceding_bytes) = (elements.count, elements.bytes);
                 let fresh = value.is_none();
-                let effect = WriteEffect::Append { at, index, preceding_bytes, len: bytes, fresh };
+                let effect = match write {
+                    WriteOp::AppendBatch { lengths } => {
+                        check_batch(lengths, bytes)?;
+                        let lengths = lengths.clone();
+                        WriteEffect::AppendBatch { at, index, preceding_bytes, lengths, fresh }
+                    }
+                    _ => WriteEffect::Append { at, index, preceding_bytes, len: bytes, fresh },
+                };
                 Ok((value.map_or(created, |value| changed(value.version)), effect))
             }
             WriteOp::ClearAppended => {
@@ -481,6 +492,13 @@ fn check_extents(extents: &[ByteExtent], bytes: u64) -> Result<u64, OpRejection>
         return Err(invalid("the extents do not add up to the payload length"));
     }
     Ok(end)
+}
+
+fn check_batch(lengths: &[u32], bytes: u64) -> Result<(), OpRejection> {
+    if (1..=MAX_EXTENTS).contains(&lengths.len()) && batch_len(lengths) == bytes {
+        return Ok(());
+    }
+    Err(OpRejection::Invalid("invalid number or lengths of elements".into()))
 }
 
 fn check_condition(

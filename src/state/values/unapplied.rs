@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 
-use super::change::{ShardChangeRecord, WriteEffect};
+use super::change::{ShardChangeRecord, WriteEffect, batch_len};
 use super::staged::{StageId, StagedBytes};
 use super::table::{AppendedElements, KEY_COST, KeyEntry, ShardValues, StoredValue};
 use crate::wire::consensus::SessionId;
@@ -210,6 +210,7 @@ fn charge(change: &ShardChangeRecord) -> Option<(&str, (u64, u64))> {
         WriteEffect::Create { .. } => 0,
         WriteEffect::Stage { extents, .. } | WriteEffect::Push { extents, .. } => sum(extents),
         WriteEffect::Append { len, .. } => *len,
+        WriteEffect::AppendBatch { lengths, .. } => batch_len(lengths),
         WriteEffect::Clear | WriteEffect::Delete | WriteEffect::Unstage { .. } => return None,
     };
     let bytes = bytes.saturating_add(KEY_COST);
@@ -243,6 +244,13 @@ pub(super) fn value_after_write(
             let (bytes, end) = (preceding_bytes + len, at + len);
             let elements = AppendedElements { file, count: index + 1, bytes, end };
             Some(ValueSummary { version, len: end, elements })
+        }
+        WriteEffect::AppendBatch { at, index, preceding_bytes, lengths, .. } => {
+            let file = if *index == 0 { seq } else { elements.file };
+            let (count, len) = (index + lengths.len() as u64, batch_len(lengths));
+            let elements =
+                AppendedElements { file, count, bytes: preceding_bytes + len, end: at + len };
+            Some(ValueSummary { version, len: at + len, elements })
         }
         WriteEffect::Clear => {
             Some(ValueSummary { version, len: 0, elements: AppendedElements::default() })

@@ -153,11 +153,19 @@ impl StoreModelWorld {
 
     fn append(&mut self) {
         let (name, bytes) = (self.name(), self.blob(300));
-        self.write(&name, WriteWithPayload(WriteOp::Append, bytes.clone()), |model| {
-            let start = model.bytes.len();
-            model.bytes.extend(&bytes);
+        let len = bytes.len() as u32;
+        let (lengths, op) = match vec![len / 3, 0, len - len / 3] {
+            lengths if len % 2 == 1 => (lengths.clone(), WriteOp::AppendBatch { lengths }),
+            _ => (vec![len], WriteOp::Append),
+        };
+        self.write(&name, WriteWithPayload(op, bytes.clone()), |model| {
             model.end = model.bytes.len();
-            model.elements.push(start..model.end);
+            model.bytes.extend(&bytes);
+            for len in &lengths {
+                let start = model.end;
+                model.end += *len as usize;
+                model.elements.push(start..model.end);
+            }
             Ok(())
         });
     }
