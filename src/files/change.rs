@@ -124,6 +124,9 @@ pub enum TreeChange {
     Grow { file: Inode, len: u64 },
     /// Frees the unlinked files that were not held after this position of the log.
     Reclaim { before: u64 },
+    /// Gives a name to an unlinked file, as `linkat` does for one that was opened with `O_TMPFILE`.
+    /// Requires protocol version 13.
+    LinkOrphan { directory: Inode, name: String, file: Inode },
 }
 
 // Released logs stay readable only while new variants leave these sizes unchanged.
@@ -215,7 +218,9 @@ impl TreeChange {
         let variable_cost = match self {
             Self::Create { name, kind: NewEntry::Link(target), .. } => name.len() + target.len(),
             Self::Create { name, .. } => name.len(),
-            Self::Link { name, .. } | Self::Remove { name, .. } => name.len(),
+            Self::Link { name, .. } | Self::LinkOrphan { name, .. } | Self::Remove { name, .. } => {
+                name.len()
+            }
             Self::Rename { from, to } => from.1.len() + to.1.len(),
             Self::Hold { files } => files.len() * size_of::<Inode>(),
             Self::Patch(patch) => patch.parts.len() * 32,

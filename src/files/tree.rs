@@ -182,6 +182,9 @@ impl FileTree {
                 self.create_entry(*directory, name, kind, *mode)
             }
             TreeChange::Link { directory, name, file } => self.link(*directory, name, *file),
+            TreeChange::LinkOrphan { directory, name, file } => {
+                self.link_orphan(*directory, name, *file)
+            }
             TreeChange::Remove { directory, name, is_directory } => {
                 self.remove(*directory, name, *is_directory, ctx)
             }

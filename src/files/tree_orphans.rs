@@ -1,8 +1,9 @@
 //! Unlinked files. Any node may still have one open, so it stays in the tree until a `Reclaim`
 //! finds that no `Hold` has named it for some time. Pure.
 
-use super::{EntryKind, FileTree, TreeEntry, TreeRecordContext};
+use super::{ApplyResult, EntryKind, FileTree, TreeEntry, TreeRecordContext, check_name};
 use crate::files::change::Inode;
+use crate::files::error::FileError;
 
 impl FileTree {
     /// Whether any unlinked file is waiting to be reclaimed.
@@ -34,6 +35,22 @@ impl FileTree {
             EntryKind::File(_) => drop(self.orphans.insert(inode, ctx.version)),
             _ => drop(self.entries.remove(&inode)),
         }
+    }
+
+    pub(super) fn link_orphan(&mut self, directory: Inode, name: &str, file: Inode) -> ApplyResult {
+        check_name(name)?;
+        if !self.orphans.contains_key(&file) {
+            return Err(FileError::NotFound);
+        }
+        if self.directory(directory)?.get(name).is_some() {
+            return Err(FileError::Exists);
+        }
+        self.directory_mut(directory)?.add(name, file);
+        self.orphans.remove(&file);
+        let now = self.now;
+        let attributes = &mut self.entry_mut(file)?.attributes;
+        (attributes.links, attributes.changed) = (1, now);
+        Ok(file)
     }
 
     pub(super) fn hold(&mut self, files: &[Inode], ctx: &TreeRecordContext) {

@@ -1,8 +1,9 @@
 //! Restores the file tree of one user, with many changes in each record of its log. Every step
-//! replaces what an interrupted restore has left.
+//! replaces what an interrupted restore has left, and a file gets its name only when it is whole.
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
@@ -16,11 +17,15 @@ use crate::files::{FileError, FileTrees, TreeMount};
 use crate::gateway::error::ApiError;
 use crate::handles::NodeHandles;
 use crate::id::Name;
+use crate::wire::protocol::PROTOCOL_0_4;
 
 /// A batch is committed at this size, which leaves capacity in its record for one more change.
 const BATCH_BYTES: usize = 512 << 10;
 /// The most ranges of a sparse file in one piece, because their changes must share a record.
 const MAX_PIECE_RANGES: usize = 2_000;
+/// How long the files that a repeated restore replaces may still count towards the quota.
+const RECLAIM_TIMEOUT: Duration = Duration::from_secs(60);
+const QUOTA_RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// What to do with the result of a change.
 enum AfterChange {
@@ -43,6 +48,10 @@ pub struct TreeRestore {
     batch: Vec<(TreeChange, AfterChange)>,
     inline_data: Vec<Bytes>,
     batch_bytes: usize,
+    /// Whether an interrupted restore has written to the tree.
+    is_repeated: bool,
+    /// Whether the cluster version allows [`TreeChange::LinkOrphan`].
+    can_link_orphans: bool,
 }
 
 impl TreeRestore {
@@ -55,7 +64,19 @@ impl TreeRestore {
         mount.refresh().await.map_err(|error| file_error(&user, error))?;
         let (inodes, directories) = (HashMap::from([(root.0, ROOT)]), vec![root]);
         let (batch, inline_data) = (Vec::new(), Vec::new());
-        Ok(Self { user, mount, inodes, directories, batch, inline_data, batch_bytes: 0 })
+        let is_repeated = !mount.with_tree(|tree| tree.is_empty());
+        let can_link_orphans = handles.consensus.cluster_version().allows(PROTOCOL_0_4);
+        Ok(Self {
+            user,
+            mount,
+            inodes,
+            directories,
+            batch,
+            inline_data,
+            batch_bytes: 0,
+            is_repeated,
+            can_link_orphans,
+        })
     }
 
     /// Restores an entry. The rest of a large file is read from `source`.
@@ -114,6 +135,17 @@ impl TreeRestore {
         content: Bytes,
     ) -> Result<(), ApiError> {
         let directory = self.inode(entry.parent).await?;
+        let (mode, modified) = attributes.map(|it| (it.mode, it.modified_ns)).unzip();
+        // A file that is already restored is kept, because a second copy may exceed the quota.
+        let existing = self.mount.with_tree(|tree| tree.child_metadata(directory, &entry.name));
+        if let (Ok(Some(file)), Some(attributes)) = (existing, attributes)
+            && (file.size, file.attributes.modified)
+                == (content.len() as u64, attributes.modified_ns)
+        {
+            self.inodes.insert(entry.id, file.inode);
+            self.set_attributes(file.inode, attributes);
+            return Ok(());
+        }
         let parts: PutParts = match content.len() {
             0 => Vec::new(),
             len if len <= MAX_INLINE_FILE => {
@@ -124,7 +156,7 @@ impl TreeRestore {
             _ => self.store_piece(content).await?.parts(),
         };
         let (name, condition) = (entry.name.clone(), PutCondition::Any);
-        let put = PutFile { directory, name, mode: None, modified: None, condition, parts };
+        let put = PutFile { directory, name, mode, modified, condition, parts };
         self.add(TreeChange::Put(Box::new(put)), AfterChange::Created(entry.id, attributes));
         Ok(())
     }
@@ -135,8 +167,18 @@ impl TreeRestore {
         entry: &BackupName,
         source: &mut RecordSource,
     ) -> Result<(), ApiError> {
-        self.put(entry, None, Bytes::new()).await?;
+        let directory = self.unlink(entry).await?;
+        // The file has no name while it is written, or else one that says what it is.
+        let name = format!(".faasm-incomplete-restore-{}", entry.id);
+        let temporary = BackupName { name, ..entry.clone() };
+        self.put(&temporary, None, Bytes::new()).await?;
+        if self.can_link_orphans {
+            self.unlink(&temporary).await?;
+        }
+        self.commit().await?;
         let file = self.inode(entry.id).await?;
+        // An unlinked file is reclaimed unless it is open.
+        let _open = self.mount.open_file(file).map_err(|error| file_error(&self.user, error))?;
         let (mut data, mut ranges) = (Vec::new(), Vec::new());
         loop {
             let BackupEntry { record, payload, .. } = source.next().await?;
@@ -156,9 +198,18 @@ impl TreeRestore {
                 BackupRecord::CloseFile { size, attributes } => {
                     self.add(TreeChange::Resize { file, len: size }, AfterChange::Check);
                     self.set_attributes(file, attributes);
-                    return Ok(());
+                    let (from, name) = ((directory, temporary.name), entry.name.clone());
+                    let publish = match self.can_link_orphans {
+                        true => TreeChange::LinkOrphan { directory, name, file },
+                        false => TreeChange::Rename { from, to: (directory, name) },
+                    };
+                    self.add(publish, AfterChange::Check);
+                    return self.commit().await;
                 }
-                BackupRecord::Discard => return self.unlink(entry).await.map(drop),
+                BackupRecord::Discard => {
+                    self.inodes.remove(&entry.id);
+                    return self.unlink(&temporary).await.map(drop);
+                }
                 _ => return Err(misplaced_record()),
             }
         }
@@ -188,10 +239,26 @@ impl TreeRestore {
 
     /// If the restore fails before a file refers to the piece, the sweep deletes it.
     async fn store_piece(&self, bytes: Bytes) -> Result<FileUpload, ApiError> {
-        let mut upload = FileUpload::new(self.mount.clone());
-        upload.add_piece(bytes).await.map_err(|error| file_error(&self.user, error))?;
-        upload.set_referenced(true);
-        Ok(upload)
+        let started = Instant::now();
+        loop {
+            let mut upload = FileUpload::new(self.mount.clone());
+            match upload.add_piece(bytes.clone()).await {
+                Ok(()) => {
+                    upload.set_referenced(true);
+                    return Ok(upload);
+                }
+                Err(error) => self.wait_for_quota(error, started).await?,
+            }
+        }
+    }
+
+    /// Pauses if a write that began at `started` may succeed later, and otherwise returns its error.
+    async fn wait_for_quota(&self, error: FileError, started: Instant) -> Result<(), ApiError> {
+        if error != FileError::Quota || !self.is_repeated || started.elapsed() > RECLAIM_TIMEOUT {
+            return Err(file_error(&self.user, error));
+        }
+        tokio::time::sleep(QUOTA_RETRY_DELAY).await;
+        Ok(())
     }
 
     /// Removes a name if it exists, and returns its directory.
@@ -235,8 +302,13 @@ impl TreeRestore {
             std::mem::take(&mut self.batch).into_iter().unzip();
         let inline_data = std::mem::take(&mut self.inline_data);
         self.batch_bytes = 0;
-        let results = self.mount.commit_changes(changes, inline_data, None).await;
-        let results = results.map_err(|error| file_error(&self.user, error))?;
+        let started = Instant::now();
+        let results = loop {
+            match self.mount.commit_changes(changes.clone(), inline_data.clone(), None).await {
+                Ok(results) => break results,
+                Err(error) => self.wait_for_quota(error, started).await?,
+            }
+        };
         debug_assert_eq!(results.len(), afters.len(), "each change has a result");
         let applied = afters
             .into_iter()
