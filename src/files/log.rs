@@ -1,10 +1,12 @@
 //! The storage that a tree needs: a log that orders records for all nodes, and pieces that hold
 //! large file data. Compaction replaces a log with a smaller one that begins with a snapshot.
 
-use std::time::Instant;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use serde::{Deserialize, Serialize};
 
 use super::change::PieceId;
 use super::error::FileError;
@@ -14,6 +16,27 @@ use crate::wire::consensus::SessionId;
 /// The length of a log and, if a read lease was granted, the time at which the lease expires. No
 /// append is acknowledged before then.
 pub type LeasedLogLength = (u64, Option<Instant>);
+
+/// The storage that a pin keeps. It excludes what is written later, so a pin retains about as much
+/// as the tree had, however often its files are overwritten.
+#[derive(Serialize, Deserialize, Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PinnedStorage {
+    pub log: u64,
+    /// The pieces whose ids have at most this time. It comes from the ids, not from a clock.
+    pub pieces_until_ms: u64,
+}
+
+/// A change to a pin; see [`super::pin`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TreePinChange {
+    /// Creates the pin, which keeps all storage until its first renewal.
+    Acquire {
+        lease: Duration,
+    },
+    /// Restarts the lease, or fails with [`FileError::NotFound`] if it has expired.
+    Renew(PinnedStorage),
+    Release,
+}
 
 /// Stores the logs and pieces of one tree. Positions continue from one log to the next, and a log
 /// is identified by its starting position. Every operation has a timeout.
@@ -60,8 +83,23 @@ pub trait TreeLog: Send + Sync + 'static {
         max: u64,
     ) -> BoxFuture<'_, Result<Bytes, FileError>>;
 
-    /// Deletes pieces in the background. A reader that misses one refreshes its tree.
+    /// Deletes pieces in the background, once no pin keeps them. A reader that misses one refreshes
+    /// its tree.
     fn delete_pieces(&self, pieces: Vec<PieceId>);
+
+    /// Durably changes a pin. Any node that knows its id may do so, and the quota does not apply.
+    fn change_pin(&self, id: u64, change: TreePinChange) -> BoxFuture<'_, Result<(), FileError>>;
+
+    /// Expires pins, and deletes the unused storage that no pin keeps any more. At least `elapsed`
+    /// must have passed since the previous call.
+    fn collect_unpinned(&self, elapsed: Duration) -> BoxFuture<'_, Result<(), FileError>>;
+
+    /// Whether [`collect_unpinned`](Self::collect_unpinned) may have anything to do.
+    fn may_have_pins(&self) -> bool;
+
+    /// A handle whose [`read`](Self::read) serves the logs that this one has read so far, for as
+    /// long as they exist.
+    fn fork_reader(&self) -> Arc<dyn TreeLog>;
 
     /// This node's current session, in which it acquires locks.
     fn session(&self) -> Option<SessionId>;

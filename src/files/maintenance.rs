@@ -162,3 +162,17 @@ pub(super) async fn reclaim_storage(mount: Weak<TreeMount>) {
         mount.compact_if_wasteful().await;
     }
 }
+
+/// Frees the storage that pins have kept. It is separate from [`reclaim_storage`], whose holds must
+/// not wait for the shard of the pins.
+pub(super) async fn collect_unpinned(mount: Weak<TreeMount>) {
+    loop {
+        tokio::time::sleep(RECLAIM_INTERVAL).await;
+        let Some(log) = mount.upgrade().and_then(|mount| mount.log.clone()) else { return };
+        if log.may_have_pins()
+            && let Err(error) = log.collect_unpinned(RECLAIM_INTERVAL).await
+        {
+            tracing::debug!(%error, "failed to check the pins of a file tree; will retry");
+        }
+    }
+}

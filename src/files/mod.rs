@@ -20,8 +20,8 @@
 //! - A record is retried until it is applied, and the tree ignores duplicates of its id, so it
 //!   takes effect at most once.
 //! - A piece is stored before any record refers to it (except in a lazy upload, where readers wait
-//!   for it), and is deleted only when no file does. A reader that finds data missing catches up
-//!   with the log and retries.
+//!   for it), and is deleted only when no file does and no pin keeps it. A reader that finds data
+//!   missing catches up with the log and retries.
 //! - Data stays dirty until the record that stores it is applied, so a failed or cancelled flush
 //!   loses nothing.
 //! - Locks are records of the log too. A write under a lock carries the node's session as a fencing
@@ -51,7 +51,7 @@
 //! | `patch` | Atomic multi-range writes, for databases |
 //! | `put`, `stage` | Atomic uploads of one file, and of many |
 //! | `stream` | Reading one version of a file without caching it |
-//! | `export` | Reading a whole tree for a backup |
+//! | `pin`, `export` | Keeping one instant of a tree, and reading all of it |
 //! | `log`, `trees` | The traits that the state implements |
 //! | `job`, `client_paths` | The working directory of an MPI job, and its results |
 //! | `lazy`, `content_cache` | Lazy upload of a job's input files |
@@ -85,6 +85,7 @@ mod notice;
 pub mod pages;
 mod patch;
 mod paths;
+pub mod pin;
 pub mod put;
 mod read;
 mod read_ahead;

@@ -89,7 +89,13 @@ impl TreeMount {
         mount.supervise(runtime, refresh::run_refresher(weak(), wakeup_rx));
         mount.supervise(runtime, maintenance::flush_and_evict(weak()));
         mount.supervise(runtime, maintenance::reclaim_storage(weak()));
+        mount.supervise(runtime, maintenance::collect_unpinned(weak()));
         mount
+    }
+
+    /// A mount without a tree or tasks, which only fetches the data of extents.
+    pub(super) fn for_fetching(log: Arc<dyn TreeLog>, budget: Arc<ByteBudget>) -> Self {
+        Self { log: Some(log), ..Self::new(budget) }
     }
 
     fn new(budget: Arc<ByteBudget>) -> Self {
@@ -151,6 +157,7 @@ impl TreeMount {
         let state = self.state.lock();
         state.replay.tree.has_orphans()
             || state.may_have_garbage
+            || self.log.as_ref().is_some_and(|log| log.may_have_pins())
             || state.cached_files.values().any(|cached| cached.is_dirty())
     }
 

@@ -26,7 +26,8 @@
 //! | `driver`, `effects`, `apply`, `rebuild` | The driver thread |
 //! | `outbound`, `own_writes` | Replication messages |
 //! | `rows`, `row_ops` | Storage of durable calls |
-//! | `trees`, `tree_log`, `tree_sweep`, `tree_repair`, `content_cache` | Storage of file trees |
+//! | `trees`, `tree_log`, `tree_values`, `content_cache` | Storage of file trees |
+//! | `tree_pins`, `tree_sweep`, `tree_repair` | Their garbage collection and repair |
 
 pub mod access;
 mod actor;
@@ -65,10 +66,12 @@ mod sim;
 pub mod store;
 pub mod stream;
 mod tree_log;
+mod tree_pins;
 pub mod tree_repair;
 #[cfg(test)]
 mod tree_sim;
 pub mod tree_sweep;
+mod tree_values;
 mod trees;
 pub mod values;
 mod write_ids;

@@ -15,7 +15,11 @@ use crate::files::stream::FileSnapshot;
 use crate::files::{CachedFile, FileWriter, LockRequest, TreeMount};
 use crate::id::Name;
 use crate::state::fake::{MemoryPrimary, tree_log};
+use crate::wire::shards::{FILE_KEY_PREFIX, StateKey};
 use crate::wire::state::{OwnerResponse, ValueOp, WriteOutcome};
+
+#[path = "tree_pin_tests.rs"]
+mod pins;
 
 const MINUTE: Duration = Duration::from_secs(60);
 

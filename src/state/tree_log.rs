@@ -8,17 +8,18 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
 
 use super::global::{Destination, GlobalTier, StateError};
 use super::stream::{FRAGMENT_TIMEOUT, GlobalValue, ValueCommit, ValueWriter};
+use super::tree_pins::StoredTreePins;
+use super::tree_values::{TreeValue, TreeValues};
+use super::trees::HOME;
 use crate::consensus::Consensus;
 use crate::files::FileError;
 use crate::files::change::PieceId;
-use crate::files::log::{LeasedLogLength, TreeLog};
+use crate::files::log::{LeasedLogLength, TreeLog, TreePinChange};
 use crate::wire::consensus::SessionId;
-use crate::wire::shards::{FILE_KEY_PREFIX, StateKey};
 use crate::wire::state::{
     ByteExtent, MAX_FRAGMENT, OpRejection, ValueVersion, WriteCondition, WriteOp,
 };
@@ -31,7 +32,6 @@ const PIECE_RETENTION: Duration = Duration::from_secs(1);
 /// Values that remain after all attempts are left to the sweep.
 const DELETE_RETRY_DELAY: Duration = Duration::from_secs(10);
 const DELETE_ATTEMPTS: u32 = 30;
-const MAX_CONCURRENT_DELETES: usize = 8;
 /// The number of logs whose generation is remembered: the current one and those before it.
 const MAX_KNOWN_LOGS: usize = 4;
 
@@ -57,10 +57,9 @@ impl NodeSessions for Consensus {
 
 /// The log of one file tree.
 pub struct StoredTreeLog {
-    global: Arc<dyn GlobalTier>,
+    values: TreeValues,
     sessions: Arc<dyn NodeSessions>,
-    user: String,
-    tree: String,
+    pins: Arc<StoredTreePins>,
     /// The generations of the logs that [`is_genuine`](Self::is_genuine) has accepted.
     genuine: Mutex<BTreeMap<u64, u64>>,
 }
@@ -72,25 +71,26 @@ impl StoredTreeLog {
         sessions: Arc<dyn NodeSessions>,
         (user, tree): (String, String),
     ) -> Self {
-        Self { global, sessions, user, tree, genuine: Mutex::default() }
+        let values = TreeValues::new(global, &user, &tree);
+        let pins = Arc::new(StoredTreePins::new(values.clone()));
+        // A node may have failed while it held a pin. The tree of a job is deleted as a whole.
+        if tree == HOME {
+            pins.request_collection();
+        }
+        Self { values, sessions, pins, genuine: Mutex::default() }
     }
 
-    fn value(&self, name: &str) -> GlobalValue {
-        let key = format!("{FILE_KEY_PREFIX}{}/{name}", self.tree);
-        GlobalValue::new(self.global.clone(), StateKey { user: self.user.clone(), key })
+    fn value(&self, value: TreeValue) -> GlobalValue {
+        self.values.named(&value.name())
     }
 
     fn log(&self, at: u64) -> GlobalValue {
-        self.value(&format!("log-{at:016x}"))
-    }
-
-    fn piece_value(&self, piece: PieceId) -> GlobalValue {
-        self.value(&piece_name(piece))
+        self.value(TreeValue::Log(at))
     }
 
     /// Reads the pointer to the newest log. Also returns the condition for updating it atomically.
     async fn read_newest(&self) -> Result<(u64, WriteCondition), FileError> {
-        let pointer = self.value("newest");
+        let pointer = self.value(TreeValue::Pointer);
         match pointer.read_first(ByteExtent { off: 0, len: 8 }).await {
             Ok(found) => {
                 let number = found.bytes.first_chunk::<8>().map(|bytes| u64::from_le_bytes(*bytes));
@@ -129,15 +129,16 @@ impl StoredTreeLog {
         Ok(true)
     }
 
-    /// Deletes values in the background, after a delay.
-    fn delete_later(&self, delay: Duration, mut values: Vec<GlobalValue>) {
+    /// Deletes values in the background, after a delay and once no pin keeps them.
+    fn delete_later(&self, delay: Duration, mut values: Vec<TreeValue>) {
         if values.is_empty() {
             return;
         }
-        self.global.runtime().spawn(async move {
+        let pins = self.pins.clone();
+        self.values.global().runtime().spawn(async move {
             tokio::time::sleep(delay).await;
             for _ in 0..DELETE_ATTEMPTS {
-                values = delete_all(values).await;
+                values = pins.delete_or_defer(values).await;
                 if values.is_empty() {
                     return;
                 }
@@ -164,25 +165,6 @@ impl StoredTreeLog {
         }
         writer.commit(ValueCommit { replace: true, condition }).await.map(drop)
     }
-}
-
-/// Deletes values, and returns those that may still exist.
-pub(super) async fn delete_all(values: Vec<GlobalValue>) -> Vec<GlobalValue> {
-    let delete = |value: GlobalValue| async move {
-        match value.delete(WriteCondition::Any).await {
-            Ok(_) | Err(StateError::Rejected(OpRejection::Missing)) => None,
-            Err(_) => Some(value),
-        }
-    };
-    let remaining: Vec<_> =
-        stream::iter(values).map(delete).buffer_unordered(MAX_CONCURRENT_DELETES).collect().await;
-    remaining.into_iter().flatten().collect()
-}
-
-/// The name of a piece's value within its tree.
-pub(super) fn piece_name(piece: PieceId) -> String {
-    let PieceId { created_ms, random, pack_len } = piece;
-    format!("piece-{created_ms:012x}-{random:016x}-{pack_len:x}")
 }
 
 pub(super) fn to_file_error(error: &StateError) -> FileError {
@@ -255,7 +237,7 @@ impl TreeLog for StoredTreeLog {
             let deadline = Instant::now() + FRAGMENT_TIMEOUT;
             let to = Destination { key: value.key().clone(), proof: None, deadline };
             let append = if is_metered { WriteOp::Append } else { WriteOp::AppendUnmetered };
-            let appended = self.global.write(to, append, record).await;
+            let appended = self.values.global().write(to, append, record).await;
             let (_, written) = appended.map_err(|error| to_file_error(&error))?;
             // The append created the value, so the log had been deleted, unless the tree is new.
             if written.version.is_first() && (log > 0 || self.read_newest().await?.0 > 0) {
@@ -291,28 +273,31 @@ impl TreeLog for StoredTreeLog {
                 if newest > new {
                     // This node lags. It may have recreated the log or really have been the first,
                     // so the sweep decides about both its packs and the old ones.
-                    self.delete_later(LOG_RETENTION, vec![self.log(old), self.log(new)]);
+                    self.delete_later(
+                        LOG_RETENTION,
+                        vec![TreeValue::Log(old), TreeValue::Log(new)],
+                    );
                     return if is_first { Err(FileError::Unavailable) } else { Ok(false) };
                 }
                 if newest == new {
                     break;
                 }
                 let pointer = vec![Bytes::copy_from_slice(&new.to_le_bytes())];
-                match Self::write_value(self.value("newest"), pointer, condition).await {
+                match Self::write_value(self.value(TreeValue::Pointer), pointer, condition).await {
                     Ok(()) => break,
                     // Another node has updated the pointer in the meantime.
                     Err(StateError::Rejected(OpRejection::Mismatch(_) | OpRejection::Exists)) => {}
                     Err(error) => return Err(to_file_error(&error)),
                 }
             }
-            self.delete_later(LOG_RETENTION, vec![self.log(old)]);
+            self.delete_later(LOG_RETENTION, vec![TreeValue::Log(old)]);
             Ok(is_first)
         })
     }
 
     fn put_piece(&self, piece: PieceId, bytes: Vec<Bytes>) -> BoxFuture<'_, Result<(), FileError>> {
         Box::pin(async move {
-            let value = self.piece_value(piece);
+            let value = self.value(TreeValue::Piece(piece));
             let put = Self::write_value(value, concatenate(bytes), WriteCondition::Missing).await;
             put.map_err(|error| to_file_error(&error))
         })
@@ -325,7 +310,8 @@ impl TreeLog for StoredTreeLog {
         max: u64,
     ) -> BoxFuture<'_, Result<Bytes, FileError>> {
         Box::pin(async move {
-            let read = self.piece_value(piece).read_first(ByteExtent { off, len: max }).await;
+            let read =
+                self.value(TreeValue::Piece(piece)).read_first(ByteExtent { off, len: max }).await;
             read.map(|piece| piece.bytes).map_err(|error| to_file_error(&error))
         })
     }
@@ -339,8 +325,26 @@ impl TreeLog for StoredTreeLog {
     }
 
     fn delete_pieces(&self, pieces: Vec<PieceId>) {
-        let values = pieces.into_iter().map(|piece| self.piece_value(piece)).collect();
+        let values = pieces.into_iter().map(TreeValue::Piece).collect();
         self.delete_later(PIECE_RETENTION, values);
+    }
+
+    fn change_pin(&self, id: u64, change: TreePinChange) -> BoxFuture<'_, Result<(), FileError>> {
+        Box::pin(async move { self.pins.change(id, change).await.map_err(|it| to_file_error(&it)) })
+    }
+
+    fn collect_unpinned(&self, elapsed: Duration) -> BoxFuture<'_, Result<(), FileError>> {
+        Box::pin(async move { self.pins.collect(elapsed).await.map_err(|it| to_file_error(&it)) })
+    }
+
+    fn may_have_pins(&self) -> bool {
+        self.pins.needs_collection()
+    }
+
+    fn fork_reader(&self) -> Arc<dyn TreeLog> {
+        let (values, sessions) = (self.values.clone(), self.sessions.clone());
+        let genuine = Mutex::new(self.genuine.lock().clone());
+        Arc::new(Self { values, sessions, pins: self.pins.clone(), genuine })
     }
 }
 

@@ -10,6 +10,7 @@ use crate::files::locks::LockOwner;
 use crate::files::{LockRequest, TreeMount};
 use crate::id::Name;
 use crate::state::fake::{MemoryPrimary, tree_log};
+use crate::wire::shards::{FILE_KEY_PREFIX, StateKey};
 
 fn mount(owner: &Arc<MemoryPrimary>) -> Arc<TreeMount> {
     mount_at(owner, 2)
@@ -229,10 +230,12 @@ fn only_what_compaction_writes_is_exempt_from_the_quota() {
             .is_compaction_output()
     };
     assert!(is_exempt("newest") && is_exempt("log-0000000000000fff"));
-    assert!(is_exempt(&piece_name(PieceId::compacted(16))));
-    assert!(!is_exempt(&piece_name(PieceId::random(16))));
+    assert!(is_exempt(&TreeValue::Piece(PieceId::compacted(16)).name()));
+    assert!(!is_exempt(&TreeValue::Piece(PieceId::random(16)).name()));
     assert!(
-        !is_exempt(&piece_name(PieceId { created_ms: 0, random: u64::MAX, pack_len: 1 })),
+        !is_exempt(
+            &TreeValue::Piece(PieceId { created_ms: 0, random: u64::MAX, pack_len: 1 }).name()
+        ),
         "a lazy upload"
     );
     assert!(!StateKey { user: "u".into(), key: "home/newest".into() }.is_compaction_output());

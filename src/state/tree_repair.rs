@@ -15,6 +15,7 @@ use super::State;
 use super::global::{GlobalTier, StateError};
 use super::stream::GlobalValue;
 use super::tree_log::StoredTreeLog;
+use super::tree_pins::DEFERRED;
 use super::trees::{HOME, PAGE_SIZE};
 use crate::wire::shards::{FILE_KEY_PREFIX, SHARDS, StateKey};
 use crate::wire::state::{ByteExtent, ListValues, OpRejection, WriteCondition};
@@ -91,6 +92,11 @@ async fn repair_tree(
         Err(StateError::Rejected(OpRejection::Missing)) => WriteCondition::Missing,
         Err(error) => return Err(error),
     };
+    // The tree goes back to an earlier log, so what was garbage may be in use again.
+    match value(DEFERRED).delete(WriteCondition::Any).await {
+        Ok(_) | Err(StateError::Rejected(OpRejection::Missing)) => {}
+        Err(error) => return Err(error),
+    }
     let Some(position) = newest else {
         pointer.delete(unchanged).await?;
         tracing::warn!(user, "the user's files were lost with their shard; starting empty");

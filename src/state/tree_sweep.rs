@@ -10,6 +10,8 @@ use futures_util::future::BoxFuture;
 
 use super::content_cache;
 use super::stream::GlobalValue;
+use super::tree_pins::TreePinTable;
+use super::tree_values::{TreeValue, TreeValues};
 use super::trees::{HOME, PAGE_SIZE, StateTrees};
 use crate::files::FileTrees;
 use crate::files::change::PieceId;
@@ -20,41 +22,17 @@ use crate::wire::state::{ListValues, WriteCondition};
 /// Returns whether a job is still known. If it is not, its files can no longer be requested.
 pub type JobExistsCheck = Box<dyn Fn(CallId) -> BoxFuture<'static, bool> + Send + Sync>;
 
-/// The role of a value in its tree.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum TreeValue {
-    /// Points to the newest log.
-    Pointer,
-    /// The log that starts at this position.
-    Log(u64),
-    Piece(PieceId),
-}
-
-impl TreeValue {
-    /// Parses a value's name within its tree; see [`super::tree_log`].
-    fn parse(name: &str) -> Option<Self> {
-        if name == "newest" {
-            return Some(Self::Pointer);
-        }
-        if let Some(at) = name.strip_prefix("log-") {
-            return u64::from_str_radix(at, 16).ok().map(Self::Log);
-        }
-        let mut numbers = name.strip_prefix("piece-")?.split('-');
-        let mut next = || u64::from_str_radix(numbers.next()?, 16).ok();
-        let (created_ms, random, pack_len) = (next()?, next()?, u32::try_from(next()?).ok()?);
-        Some(Self::Piece(PieceId { created_ms, random, pack_len }))
-    }
-}
-
 /// The values that a user's tree references.
 struct NeededValues {
     log: u64,
     pieces: BTreeSet<PieceId>,
+    pins: TreePinTable,
 }
 
 impl NeededValues {
     fn contains(&self, value: TreeValue) -> bool {
         match value {
+            _ if self.pins.keeps(value) => true,
             TreeValue::Pointer => true,
             TreeValue::Log(at) => at >= self.log,
             TreeValue::Piece(piece) => self.pieces.contains(&piece),
@@ -138,7 +116,9 @@ impl TreeSweep {
     async fn needed_values(&self, user: &str) -> Option<NeededValues> {
         let mount = self.trees.user_tree(&Name::new(user).ok()?);
         let (log, pieces) = mount.live_storage().await.ok()?;
-        Some(NeededValues { log, pieces })
+        let values = TreeValues::new(self.trees.global(), user, HOME);
+        let (pins, _) = TreePinTable::load(&values).await.ok()?;
+        Some(NeededValues { log, pieces, pins })
     }
 }
 
@@ -151,7 +131,7 @@ mod tests {
         let piece = PieceId { created_ms: 17, random: u64::MAX, pack_len: 255 };
         assert_eq!(TreeValue::parse("newest"), Some(TreeValue::Pointer));
         assert_eq!(TreeValue::parse("log-0000000000000fff"), Some(TreeValue::Log(4095)));
-        let name = super::super::tree_log::piece_name(piece);
+        let name = TreeValue::Piece(piece).name();
         assert_eq!(TreeValue::parse(&name), Some(TreeValue::Piece(piece)));
         for name in ["", "log-", "piece-1-2", "piece-1-2-fffffffff", "other"] {
             assert_eq!(TreeValue::parse(name), None, "{name}");
@@ -161,7 +141,8 @@ mod tests {
     #[test]
     fn a_tree_needs_its_newest_log_and_the_pieces_of_its_files() {
         let piece = |random| PieceId { created_ms: 1, random, pack_len: 0 };
-        let needed = NeededValues { log: 10, pieces: [piece(1)].into() };
+        let needed =
+            NeededValues { log: 10, pieces: [piece(1)].into(), pins: TreePinTable::default() };
         assert!(needed.contains(TreeValue::Log(10)) && needed.contains(TreeValue::Log(11)));
         assert!(!needed.contains(TreeValue::Log(9)));
         assert!(

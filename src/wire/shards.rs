@@ -72,12 +72,13 @@ impl StateKey {
 
     /// Whether the value is one that compaction of a file tree writes: a new log, the pointer to
     /// it, or a pack. These replace bytes that the user already has, so the quota never stops them.
+    /// The same goes for the records of pins, so that a user at the quota can be backed up.
     pub fn is_compaction_output(&self) -> bool {
         let Some((_, name)) = self.key.rsplit_once('/').filter(|_| self.is_file_key()) else {
             return false;
         };
         match name.split('-').collect::<Vec<_>>()[..] {
-            ["newest"] | ["log", _] => true,
+            ["newest" | "pins" | "deferred"] | ["log", _] => true,
             // Lazily uploaded pieces have no creation time, and their number is not random.
             ["piece", created, random, _] => {
                 let number = |hex| u64::from_str_radix(hex, 16).unwrap_or(0);

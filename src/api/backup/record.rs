@@ -47,6 +47,9 @@ pub enum BackupRecord {
         message: String,
     },
 
+    /// Something that the cluster has lost, and that the backup therefore lacks.
+    Missing(MissingItem),
+
     /// Followed by its input, output and log, as one sequence of `CallData` payloads.
     Call(Box<BackupCall>),
     CallData,
@@ -159,6 +162,22 @@ pub struct BackupHeader {
     /// The release of the node that wrote it.
     pub release: String,
     pub key_id: String,
+}
+
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+pub struct MissingItem {
+    /// For example, `version 2 of alice/f`.
+    pub what: String,
+    pub reason: String,
+    /// The blob that is lost, if that is the reason.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub blob: Option<BlobHash>,
+}
+
+impl std::fmt::Display for MissingItem {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "the backup lacks {}: {}", self.what, self.reason)
+    }
 }
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq)]

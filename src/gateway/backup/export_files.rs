@@ -1,6 +1,7 @@
-//! Writes the file tree of each user to a backup.
+//! Writes one instant of the file tree of each user to a backup.
 
 use std::collections::HashSet;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesOrdered;
@@ -9,17 +10,19 @@ use futures_util::{FutureExt, StreamExt};
 use super::shared::{file_error, tree_owners};
 use super::sink::RecordSink;
 use crate::api::backup::MAX_PAYLOAD;
-use crate::api::backup::record::{BackupAttributes, BackupName, BackupRecord};
+use crate::api::backup::record::{BackupAttributes, BackupName, BackupRecord, MissingItem};
 use crate::errno::Errno;
 use crate::files::change::Inode;
-use crate::files::export::{
-    CopyBatch, ExportedEntry, FileCopy, FileCopyError, MAX_COPY_CHUNK, TreeExport,
-};
+use crate::files::export::{CopyBatch, ExportedEntry, FileCopy, MAX_COPY_CHUNK, TreeExport};
+use crate::files::pin::PinnedReadError;
 use crate::files::{FileKind, FileMetadata, FileTrees};
 use crate::gateway::error::ApiError;
 use crate::handles::NodeHandles;
 use crate::id::Name;
+use crate::wire::protocol::PROTOCOL_0_4;
 
+/// How long a tree stays pinned after the node that backs it up has failed. It outlasts a failover.
+const PIN_LEASE: Duration = Duration::from_secs(60);
 /// The number of entries that are prepared concurrently, since each may need a request.
 const CONCURRENT_READS: usize = 32;
 /// Files up to this size are read ahead.
@@ -27,19 +30,21 @@ const MAX_PREFETCH_BYTES: u64 = 256 << 10;
 
 const _: () = assert!(MAX_COPY_CHUNK <= MAX_PAYLOAD as u64);
 
-type BatchResult = Result<Option<CopyBatch>, FileCopyError>;
+type BatchResult = Result<CopyBatch, PinnedReadError>;
 /// An entry and, for a regular file, its copy with the first batch if that was read ahead.
 type PreparedEntry = (ExportedEntry, Option<(FileCopy, Option<BatchResult>)>);
 
 pub async fn export(handles: &NodeHandles, sink: &mut RecordSink) -> Result<(), ApiError> {
     for user in tree_owners(handles).await? {
-        let tree = TreeExport::open(handles.files.user_tree(&user)).await;
-        export_tree(&user, tree.map_err(|error| file_error(&user, error))?, sink).await?;
+        let pinned = handles.files.user_tree(&user).pin(PIN_LEASE).await;
+        let tree = TreeExport::new(pinned.map_err(|error| file_error(&user, error))?);
+        export_tree(handles, &user, tree, sink).await?;
     }
     Ok(())
 }
 
 async fn export_tree(
+    handles: &NodeHandles,
     user: &Name,
     mut tree: TreeExport,
     sink: &mut RecordSink,
@@ -61,18 +66,22 @@ async fn export_tree(
         {
             let is_file = entry.metadata.kind == FileKind::File;
             let copy = is_file.then(|| tree.copy(&entry)).transpose().map_err(failed)?;
-            prepared.push_back(prepare(entry, copy));
+            // A task, so that no read stays in flight while the client is stalled.
+            prepared.push_back(handles.net.runtime().spawn(prepare(entry, copy)));
         }
-        let Some((found, copy)) = prepared.next().await else { return Ok(()) };
-        let ExportedEntry { parent, name, metadata, target } = found;
+        let Some(next) = prepared.next().await else { return Ok(()) };
+        let (found, copy) = next.map_err(ApiError::internal)?;
+        let ExportedEntry { parent, name, metadata, target } = found.clone();
         let entry = BackupName { id: metadata.inode, parent, name: name.to_string() };
         let attributes = attributes(&metadata);
         match (copy, target) {
             _ if linked.contains(&entry.id) => {
                 sink.push(BackupRecord::HardLink { entry }, &[]).await?
             }
-            (Some((copy, first)), _) => {
-                if !export_file(user, entry, (copy, first), sink).await? {
+            (Some(copy), _) => {
+                if let Err(error) = export_file(entry, &metadata, copy, sink).await? {
+                    let path = format!("{user}{}", tree.path(&found).map_err(failed)?);
+                    sink.push_missing(missing_file(handles, &path, error)?).await?;
                     continue;
                 }
             }
@@ -100,59 +109,71 @@ fn prepare(entry: ExportedEntry, copy: Option<FileCopy>) -> BoxFuture<'static, P
     prepared.boxed()
 }
 
-/// Returns `false` if the file was deleted before it could be read.
+/// A backup continues without a file only if the cluster has lost it.
+fn missing_file(
+    handles: &NodeHandles,
+    path: &str,
+    error: PinnedReadError,
+) -> Result<MissingItem, ApiError> {
+    let what = format!("file {path:?}");
+    let remedy = match error {
+        PinnedReadError::Lost => {
+            return Ok(MissingItem { what, reason: error.to_string(), blob: None });
+        }
+        PinnedReadError::File(_) => "try again",
+        PinnedReadError::NotRetained
+            if handles.consensus.cluster_version().allows(PROTOCOL_0_4) =>
+        {
+            "this node was cut off, the disks are full, or the user was removed; try again"
+        }
+        PinnedReadError::NotRetained => {
+            "older nodes retain nothing for a backup, so pause the writers, or upgrade all nodes \
+             and run `faasm upgrade finalize`"
+        }
+    };
+    Err(ApiError::new(Errno::Unavailable, format!("{what}: {error}; {remedy}")))
+}
+
+/// The inner error means that the file could not be read, and that the backup has none of it.
 async fn export_file(
-    user: &Name,
     entry: BackupName,
+    metadata: &FileMetadata,
     (mut copy, mut first): (FileCopy, Option<BatchResult>),
     sink: &mut RecordSink,
-) -> Result<bool, ApiError> {
-    let mut is_open = false;
+) -> Result<Result<(), PinnedReadError>, ApiError> {
+    let (size, attributes, mut is_open) = (metadata.size, attributes(metadata), false);
     loop {
         let batch = match first.take() {
             Some(batch) => batch,
             None => copy.next_batch().await,
         };
-        let batch = batch.map_err(|error| {
-            ApiError::new(Errno::Unavailable, format!("file {:?} of {user}: {error}", entry.name))
-        })?;
-        let Some(batch) = batch else {
-            if is_open {
-                sink.push(BackupRecord::Discard, &[]).await?;
-            }
-            return Ok(false);
-        };
+        if batch.is_err() && is_open {
+            sink.push(BackupRecord::Discard, &[]).await?;
+        }
+        let Ok(batch) = batch else { return Ok(batch.map(drop)) };
         if !std::mem::replace(&mut is_open, true) {
-            if let Some((metadata, content)) = whole_content(&batch) {
-                let attributes = attributes(metadata);
-                sink.push(BackupRecord::File { entry, attributes }, content).await?;
-                return Ok(true);
+            if let Some(content) = whole_content(&batch, size) {
+                return sink.push(BackupRecord::File { entry, attributes }, content).await.map(Ok);
             }
             sink.push(BackupRecord::OpenFile { entry: entry.clone() }, &[]).await?;
-        }
-        if let Some(size) = batch.truncate {
-            sink.push(BackupRecord::Truncate { size }, &[]).await?;
         }
         for (offset, bytes) in batch.chunks {
             sink.push(BackupRecord::Data { offset }, &bytes).await?;
         }
-        if let Some(metadata) = batch.complete {
-            let (size, attributes) = (metadata.size, attributes(&metadata));
-            sink.push(BackupRecord::CloseFile { size, attributes }, &[]).await?;
-            return Ok(true);
+        if batch.is_last {
+            return sink.push(BackupRecord::CloseFile { size, attributes }, &[]).await.map(Ok);
         }
     }
 }
 
 /// The content of a file, if its first batch has all of it in one chunk.
-fn whole_content(batch: &CopyBatch) -> Option<(&FileMetadata, &[u8])> {
-    let metadata = batch.complete.as_ref()?;
+fn whole_content(batch: &CopyBatch, size: u64) -> Option<&[u8]> {
     let content = match &batch.chunks[..] {
         [] => &[][..],
         [(0, bytes)] => bytes,
         _ => return None,
     };
-    (content.len() as u64 == metadata.size).then_some((metadata, content))
+    (content.len() as u64 == size).then_some(content)
 }
 
 fn attributes(metadata: &FileMetadata) -> BackupAttributes {

@@ -95,7 +95,7 @@ async fn restore_sections(
         }
         let mut warnings = match section {
             BackupSection::Users => users::restore(handles, source).await?,
-            BackupSection::Data => restore_data(handles, source).await.map(|()| Vec::new())?,
+            BackupSection::Data => restore_data(handles, source).await?,
             BackupSection::Functions => functions::restore(handles, source).await?,
             BackupSection::Calls => calls::restore(handles, source).await?,
         };
@@ -112,7 +112,12 @@ async fn restore_sections(
     stored.store(&RestoreMarker { complete: true, ..marker.clone() }).await
 }
 
-async fn restore_data(handles: &NodeHandles, source: &mut RecordSource) -> Result<(), ApiError> {
+/// Returns warnings.
+async fn restore_data(
+    handles: &NodeHandles,
+    source: &mut RecordSource,
+) -> Result<Vec<String>, ApiError> {
+    let mut warnings = Vec::new();
     let (mut pool, mut tree) = (WritePool::new(handles), None::<TreeRestore>);
     while let Some(entry) = source.next_in_section().await? {
         match entry.record {
@@ -129,6 +134,7 @@ async fn restore_data(handles: &NodeHandles, source: &mut RecordSource) -> Resul
                     previous.finish().await?;
                 }
             }
+            BackupRecord::Missing(item) => warnings.push(item.to_string()),
             record => {
                 let tree = tree.as_mut().ok_or_else(misplaced_record)?;
                 tree.restore(BackupEntry { record, ..entry }, source).await?;
@@ -138,5 +144,5 @@ async fn restore_data(handles: &NodeHandles, source: &mut RecordSource) -> Resul
     if let Some(last) = tree {
         last.finish().await?;
     }
-    pool.drain().await
+    pool.drain().await.map(|()| warnings)
 }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 
 use crate::api::backup::BackupEncoder;
-use crate::api::backup::record::BackupRecord;
+use crate::api::backup::record::{BackupRecord, MissingItem};
 use crate::gateway::error::ApiError;
 
 /// Small records are sent together, in chunks of about this size.
@@ -19,6 +19,11 @@ impl RecordSink {
     pub async fn push(&mut self, record: BackupRecord, payload: &[u8]) -> Result<(), ApiError> {
         self.encoder.push(&record, payload).map_err(ApiError::internal)?;
         if self.encoder.buffered() >= CHUNK_BYTES { self.flush().await } else { Ok(()) }
+    }
+
+    pub async fn push_missing(&mut self, item: MissingItem) -> Result<(), ApiError> {
+        tracing::warn!(what = item.what, reason = item.reason, "a backup lacks lost data");
+        self.push(BackupRecord::Missing(item), &[]).await
     }
 
     pub async fn flush(&mut self) -> Result<(), ApiError> {

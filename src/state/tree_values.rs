@@ -1,0 +1,93 @@
+//! The names of the values that store a file tree.
+
+use std::sync::Arc;
+
+use futures_util::{StreamExt, stream};
+
+use super::global::{GlobalTier, StateError};
+use super::stream::GlobalValue;
+use crate::files::change::PieceId;
+use crate::wire::shards::{FILE_KEY_PREFIX, StateKey};
+use crate::wire::state::{OpRejection, WriteCondition};
+
+const MAX_CONCURRENT_DELETES: usize = 8;
+
+/// The role of a value in its tree.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TreeValue {
+    /// Points to the newest log.
+    Pointer,
+    /// The log that starts at this position.
+    Log(u64),
+    Piece(PieceId),
+}
+
+impl TreeValue {
+    /// Parses a value's name within its tree.
+    pub fn parse(name: &str) -> Option<Self> {
+        if name == "newest" {
+            return Some(Self::Pointer);
+        }
+        if let Some(at) = name.strip_prefix("log-") {
+            return u64::from_str_radix(at, 16).ok().map(Self::Log);
+        }
+        let mut numbers = name.strip_prefix("piece-")?.split('-');
+        let mut next = || u64::from_str_radix(numbers.next()?, 16).ok();
+        let (created_ms, random, pack_len) = (next()?, next()?, u32::try_from(next()?).ok()?);
+        Some(Self::Piece(PieceId { created_ms, random, pack_len }))
+    }
+
+    pub fn name(self) -> String {
+        match self {
+            Self::Pointer => "newest".to_owned(),
+            Self::Log(at) => format!("log-{at:016x}"),
+            Self::Piece(PieceId { created_ms, random, pack_len }) => {
+                format!("piece-{created_ms:012x}-{random:016x}-{pack_len:x}")
+            }
+        }
+    }
+}
+
+/// The values of one tree.
+#[derive(Clone)]
+pub struct TreeValues {
+    global: Arc<dyn GlobalTier>,
+    user: String,
+    prefix: String,
+}
+
+impl TreeValues {
+    pub fn new(global: Arc<dyn GlobalTier>, user: &str, tree: &str) -> Self {
+        Self { global, user: user.to_owned(), prefix: format!("{FILE_KEY_PREFIX}{tree}/") }
+    }
+
+    pub fn global(&self) -> &Arc<dyn GlobalTier> {
+        &self.global
+    }
+
+    pub fn named(&self, name: &str) -> GlobalValue {
+        let key = StateKey { user: self.user.clone(), key: format!("{}{name}", self.prefix) };
+        GlobalValue::new(self.global.clone(), key)
+    }
+
+    /// Deletes values, and returns those that may still exist.
+    pub async fn delete(&self, values: Vec<TreeValue>) -> Vec<TreeValue> {
+        let values = values.into_iter().map(|value| self.named(&value.name())).collect();
+        let remaining = delete_all(values).await;
+        let parse = |value: &GlobalValue| TreeValue::parse(&value.key().key[self.prefix.len()..]);
+        remaining.iter().filter_map(parse).collect()
+    }
+}
+
+/// Deletes values, and returns those that may still exist.
+pub async fn delete_all(values: Vec<GlobalValue>) -> Vec<GlobalValue> {
+    let delete = |value: GlobalValue| async move {
+        match value.delete(WriteCondition::Any).await {
+            Ok(_) | Err(StateError::Rejected(OpRejection::Missing)) => None,
+            Err(_) => Some(value),
+        }
+    };
+    let remaining: Vec<_> =
+        stream::iter(values).map(delete).buffer_unordered(MAX_CONCURRENT_DELETES).collect().await;
+    remaining.into_iter().flatten().collect()
+}
