@@ -2,24 +2,46 @@
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
 
+/// As an extension of an HTTP/1 response, lets its client stall for this much longer than usual.
+#[derive(Debug, Clone, Copy)]
+pub struct ExtraWriteTime(pub Duration);
+
+/// The [`ExtraWriteTime`] of a connection's current response, in seconds. Clones share it.
+#[derive(Debug, Clone, Default)]
+pub struct WriteAllowance(Arc<AtomicU64>);
+
+impl WriteAllowance {
+    pub fn observe<B>(&self, response: &http::Response<B>) {
+        let extra = response.extensions().get::<ExtraWriteTime>();
+        self.0.store(extra.map_or(0, |extra| extra.0.as_secs()), Ordering::Relaxed);
+    }
+}
+
 /// A stream whose writes fail with [`io::ErrorKind::TimedOut`] after making no progress for
 /// `limit`. Otherwise an unread response would hold its memory forever.
 pub struct WriteDeadline<S> {
     stream: S,
     limit: Duration,
+    allowance: WriteAllowance,
     /// Armed while a write waits.
     blocked: Option<Pin<Box<Sleep>>>,
 }
 
 impl<S> WriteDeadline<S> {
     pub fn new(stream: S, limit: Duration) -> Self {
-        Self { stream, limit, blocked: None }
+        Self { stream, limit, allowance: WriteAllowance::default(), blocked: None }
+    }
+
+    pub fn allowance(&self) -> WriteAllowance {
+        self.allowance.clone()
     }
 
     pub fn into_inner(self) -> S {
@@ -35,7 +57,7 @@ impl<S> WriteDeadline<S> {
             self.blocked = None;
             return result;
         }
-        let limit = self.limit;
+        let limit = self.limit + Duration::from_secs(self.allowance.0.load(Ordering::Relaxed));
         let sleep = self.blocked.get_or_insert_with(|| Box::pin(tokio::time::sleep(limit)));
         let reason = "the client stopped reading the response";
         sleep.as_mut().poll(cx).map(|()| Err(io::Error::new(io::ErrorKind::TimedOut, reason)))

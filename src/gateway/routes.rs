@@ -165,7 +165,8 @@ pub fn paths() -> Vec<(&'static str, &'static str)> {
 
 pub fn router(gateway: Arc<GatewayState>) -> Router {
     let directory = gateway.directory.clone();
-    build(table(), directory).with_state(gateway)
+    let restore_notice = from_fn_with_state(gateway.clone(), super::backup::notice::add_header);
+    build(table(), directory).layer(restore_notice).with_state(gateway)
 }
 
 /// Builds a router that enforces each route's access level. Unknown paths also require a user, so

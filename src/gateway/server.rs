@@ -352,17 +352,20 @@ impl<S: HttpService> ServerShared<S> {
         let (had_request, shared) = (request_seen.clone(), self.clone());
         let close_delimited = CloseDelimited::default();
         let stream = Http1Stream::new(stream, close_delimited.clone());
+        let stream = WriteDeadline::new(stream, self.timeouts.write);
+        let allowance = stream.allowance();
         let service = service_fn(move |request: Request<Incoming>| {
             request_seen.store(true, Ordering::Relaxed);
-            let (shared, client) = (shared.clone(), client.clone());
+            let (shared, client, allowance) = (shared.clone(), client.clone(), allowance.clone());
             let (version, close_delimited) = (request.version(), close_delimited.clone());
             Box::pin(async move {
                 let response = shared.respond(&client, request).await;
                 close_delimited.observe(version, &response);
+                allowance.observe(&response);
                 Ok::<_, Infallible>(response)
             })
         });
-        let io = TokioIo::new(WriteDeadline::new(stream, self.timeouts.write));
+        let io = TokioIo::new(stream);
         let mut connection = http1::Builder::new()
             .timer(TokioTimer::new())
             .header_read_timeout(self.timeouts.head)

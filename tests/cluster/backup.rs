@@ -1,6 +1,10 @@
 //! `faasm backup` and `faasm restore`, between clusters of real processes.
 
 mod failures;
+mod instant;
+mod losses;
+mod resumption;
+mod s3;
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -37,6 +41,11 @@ fn fails(cluster: &Processes, args: &[&str], code: i32) -> String {
     let error = String::from_utf8_lossy(&output.stderr).into_owned();
     assert_eq!(output.status.code(), Some(code), "faasm {args:?}: {error}");
     error
+}
+
+/// A cluster whose commands keep their backup key in `dir`.
+fn cluster_with_key_in(dir: &Path, nodes: usize, options: &str) -> Processes {
+    Processes::with_environment(nodes, options, vec![("XDG_CONFIG_HOME", dir.to_owned())])
 }
 
 fn pattern(len: usize) -> Vec<u8> {

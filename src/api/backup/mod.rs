@@ -18,4 +18,7 @@ mod views;
 
 pub use codec::{BackupDecoder, BackupEncoder, BackupEntry, BackupFormatError, MAX_PAYLOAD};
 pub use key::{BackupKey, InvalidBackupKey, KEY_HEADER};
-pub use views::{BackupStoredView, BackupTotals, RestoreStatusView, RestoredView};
+pub use views::{
+    BackupStoredView, BackupTotals, RESTORE_HEADER, RESTORE_INCOMPLETE, RestoreStatusView,
+    RestoredView,
+};

@@ -6,6 +6,11 @@ use serde::{Deserialize, Serialize};
 use super::record::{BackupCallState, BackupRecord};
 use crate::plural::counted;
 
+/// A request with this header gets the same header in its response, with [`RESTORE_INCOMPLETE`] if
+/// a restore into the cluster has begun and not completed.
+pub const RESTORE_HEADER: &str = "faasm-restore";
+pub const RESTORE_INCOMPLETE: &str = "incomplete";
+
 /// What a backup contains.
 #[derive(Serialize, Deserialize, JsonSchema, Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[serde(default)]

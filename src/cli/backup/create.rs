@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::key_file;
 use super::location::BackupLocation;
 use super::output_file::OutputFile;
 use super::s3::S3Upload;
 use super::verify::{BackupProgress, BackupVerifier, VerifiedBackup};
+use super::{key_file, s3_parts};
 use crate::api::backup::{BackupFormatError, BackupKey};
 use crate::cli::client::ClusterClient;
 use crate::cli::exit::{CliError, CliResult, ExitCodes, file_error};
@@ -26,8 +26,10 @@ const QUEUED_CHUNKS: usize = 64;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 A backup has the users, secrets, functions with their versions, values, files, schedules and durable
-calls. The cluster keeps running, and no file or value is torn. FILE is replaced only by a complete,
-verified backup. Requires the admin role.
+calls. The cluster keeps running, and each value and each user's file tree is of one instant. FILE is
+replaced only by a verified backup. Requires the admin role.
+
+If the cluster has lost data, the command writes the rest, names what is missing, and exits with 119.
 
 Secrets are encrypted with the backup key, which the first backup creates. Keep a copy of it.
 
@@ -41,9 +43,13 @@ pub struct BackupArgs {
     /// Where to write the backup: a file, s3://BUCKET/KEY, or - for stdout.
     file: PathBuf,
     /// File with the key that encrypts secrets; created if it does not exist [default:
-    /// ~/.config/faasm/backup.key].
+    /// FAASM_BACKUP_KEY_FILE, or ~/.config/faasm/backup.key].
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
+    /// Size of the parts of an upload to S3, of which there can be 10,000 [default: 8MiB, or more
+    /// for a large cluster].
+    #[arg(long, value_name = "SIZE", value_parser = s3_parts::parse)]
+    part_size: Option<u64>,
 }
 
 enum BackupOutput {
@@ -53,7 +59,7 @@ enum BackupOutput {
 }
 
 impl BackupOutput {
-    fn create(location: &BackupLocation) -> CliResult<Self> {
+    fn create(location: &BackupLocation, part_size: impl FnOnce() -> u64) -> CliResult<Self> {
         Ok(match location {
             BackupLocation::File(path) => {
                 Self::File(OutputFile::create(path).map_err(file_error(path))?, path.clone())
@@ -62,7 +68,9 @@ impl BackupOutput {
                 return Err(CliError::usage("a backup is binary; redirect stdout, or name a file"));
             }
             BackupLocation::Pipe => Self::Stdout,
-            BackupLocation::S3 { bucket, key } => Self::S3(Box::new(S3Upload::begin(bucket, key)?)),
+            BackupLocation::S3 { bucket, key } => {
+                Self::S3(Box::new(S3Upload::begin(bucket, key, part_size())?))
+            }
         })
     }
 
@@ -92,7 +100,8 @@ pub fn run(globals: &GlobalArgs, args: &BackupArgs) -> CliResult<()> {
     let location =
         if is_stdout { BackupLocation::Pipe } else { BackupLocation::parse(&args.file)? };
     let client = ClusterClient::find(globals)?;
-    let mut output = BackupOutput::create(&location)?;
+    let part_size = || args.part_size.unwrap_or_else(|| s3_parts::size_for_cluster(&client));
+    let mut output = BackupOutput::create(&location, part_size)?;
     let key_path = key_file::path(args.key_file.as_deref());
     let key = key_file::read_or_create(&key_path)?;
     if args
@@ -102,9 +111,13 @@ pub fn run(globals: &GlobalArgs, args: &BackupArgs) -> CliResult<()> {
     {
         return Err(CliError::usage("the backup would replace its own key; name another file"));
     }
+    key_file::warn_if_stored_with_node(&key_path, globals);
     let backup = download(&client, key, &mut output)?;
     output.commit()?;
-    if let Err(error) = client.report_backup_stored() {
+    backup.warn_of_missing();
+    if backup.missing.is_empty()
+        && let Err(error) = client.report_backup_stored()
+    {
         out::note(format_args!(
             "faasm: warning: the backup is complete, but its metric was not updated: {error}"
         ));
@@ -115,6 +128,11 @@ pub fn run(globals: &GlobalArgs, args: &BackupArgs) -> CliResult<()> {
         BackupLocation::Pipe if globals.json => out::note(serde_json::json!(backup)),
         BackupLocation::Pipe => out::note(format_args!("Backed up to stdout\n{text}")),
         _ => out::report(globals, &backup, format!("Backed up to {location}\n{text}"))?,
+    }
+    if !backup.missing.is_empty() {
+        let message = "the backup can be restored, but lacks what is listed above; start the nodes \
+                       that are down, or replace or delete what is lost";
+        return Err(CliError::new(ExitCodes::Incomplete, message));
     }
     Ok(())
 }

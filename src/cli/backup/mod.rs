@@ -7,6 +7,8 @@ mod location;
 mod output_file;
 mod restore;
 mod s3;
+mod s3_parts;
+mod s3_retry;
 mod verify;
 
 pub use create::{BackupArgs, run as create};

@@ -42,7 +42,8 @@ pub struct RestoreArgs {
     /// Only check the backup and the key, and show the contents; needs no cluster.
     #[arg(long)]
     verify: bool,
-    /// File with the key that the backup was made with [default: ~/.config/faasm/backup.key].
+    /// File with the key that the backup was made with [default: FAASM_BACKUP_KEY_FILE, or
+    /// ~/.config/faasm/backup.key].
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
     /// Omit secrets and function snapshots, if the key is lost.
@@ -78,6 +79,7 @@ pub fn run(globals: &GlobalArgs, args: &RestoreArgs) -> CliResult<()> {
         return Err(missing_key(&backup, &key_path, key.as_ref()));
     }
     let Some((client, file)) = client.zip(file) else {
+        backup.warn_of_missing();
         return out::report(
             globals,
             &backup,

@@ -1,31 +1,37 @@
 //! A backup as an object in S3, with the settings of the AWS tools from the environment.
 
+use std::cell::RefCell;
 use std::io::{self, Read};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use object_store::aws::{AmazonS3, AmazonS3Builder, AwsCredential};
 use object_store::client::StaticCredentialProvider;
+use object_store::multipart::{MultipartStore, PartId};
 use object_store::path::Path;
-use object_store::{ClientOptions, MultipartUpload, ObjectStoreExt, RetryConfig};
+use object_store::{
+    ClientOptions, GetOptions, GetRange, MultipartId, ObjectStore, ObjectStoreExt, PutPayload,
+    RetryConfig,
+};
 use tokio::runtime::Runtime;
 
+use super::s3_parts::MAX_PARTS;
+use super::s3_retry::S3Retries;
 use crate::cli::exit::{CliError, CliResult};
-use crate::cli::out;
+use crate::cli::{out, table};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for one part of an upload.
 const PART_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long the service may be silent during a download.
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
-const MAX_RETRIES: usize = 5;
-/// The size of the first parts. An upload can have only 10,000 parts, so they grow by this size
-/// after every [`PARTS_PER_STEP`], which allows for 800 GiB.
-const PART_BYTES: usize = 8 << 20;
-const PARTS_PER_STEP: usize = 500;
+/// A large part has the time that it takes at this many bytes per second.
+const MIN_UPLOAD_RATE: u64 = 1 << 20;
+/// How long a command that has failed tries to delete its incomplete upload.
+const ABORT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Error messages from the service are truncated to this many characters.
 const MAX_ERROR_CHARS: usize = 600;
 
@@ -34,6 +40,7 @@ pub struct S3Object {
     store: AmazonS3,
     path: Path,
     url: String,
+    retries: RefCell<S3Retries>,
 }
 
 impl S3Object {
@@ -61,7 +68,7 @@ impl S3Object {
             .with_region(region.as_deref().unwrap_or("us-east-1"))
             // Without explicit credentials, the client would query the instance metadata service.
             .with_credentials(Arc::new(StaticCredentialProvider::new(credentials)))
-            .with_retry(RetryConfig { max_retries: MAX_RETRIES, ..RetryConfig::default() })
+            .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
             .with_client_options(
                 client.with_allow_http(true).with_connect_timeout(CONNECT_TIMEOUT),
             );
@@ -81,7 +88,48 @@ impl S3Object {
         let path = Path::parse(key).map_err(|error| CliError::usage(format!("{url}: {error}")))?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let store = builder.build().map_err(|error| failed(&url, &error))?;
-        Ok(Self { runtime: runtime.map_err(CliError::local)?, store, path, url })
+        Ok(Self {
+            runtime: runtime.map_err(CliError::local)?,
+            store,
+            path,
+            url,
+            retries: RefCell::default(),
+        })
+    }
+
+    /// Pauses if the operation that failed should be repeated, and otherwise returns its error.
+    async fn back_off(&self, error: object_store::Error) -> object_store::Result<()> {
+        let is_first = !self.retries.borrow().is_failing();
+        let delay = self.retries.borrow_mut().record_failure(&error, Instant::now());
+        let Some(delay) = delay else { return Err(error) };
+        if is_first {
+            out::note(format_args!("faasm: warning: {}; retrying", failed(&self.url, &error)));
+        }
+        tokio::time::sleep(delay).await;
+        Ok(())
+    }
+
+    async fn retry<T, F>(&self, request: impl Fn() -> F) -> object_store::Result<T>
+    where
+        F: Future<Output = object_store::Result<T>>,
+    {
+        loop {
+            match request().await {
+                Ok(response) => return Ok(response),
+                Err(error) => self.back_off(error).await?,
+            }
+        }
+    }
+
+    /// Performs a request with retries. Its success ends an outage.
+    fn request<T, F>(&self, request: impl Fn() -> F) -> CliResult<T>
+    where
+        F: Future<Output = object_store::Result<T>>,
+    {
+        let response = self.runtime.block_on(self.retry(request));
+        let response = response.map_err(|error| failed(&self.url, &error))?;
+        self.retries.borrow_mut().record_progress();
+        Ok(response)
     }
 }
 
@@ -93,26 +141,27 @@ fn failed(url: &str, error: &object_store::Error) -> CliError {
 /// A multipart upload. The object appears, or replaces an earlier one, only at the commit.
 pub struct S3Upload {
     object: S3Object,
-    upload: Box<dyn MultipartUpload>,
+    id: MultipartId,
     buffer: Vec<u8>,
-    parts: usize,
+    /// The size of all parts but the last.
+    part_size: usize,
+    parts: Vec<PartId>,
     is_committed: bool,
 }
 
 impl S3Upload {
-    pub fn begin(bucket: &str, key: &str) -> CliResult<Self> {
-        let object = S3Object::open(bucket, key, ClientOptions::new().with_timeout(PART_TIMEOUT))?;
-        let upload = object.runtime.block_on(object.store.put_multipart(&object.path));
-        let upload = upload.map_err(|error| failed(&object.url, &error))?;
-        Ok(Self { object, upload, buffer: Vec::new(), parts: 0, is_committed: false })
+    pub fn begin(bucket: &str, key: &str, part_size: u64) -> CliResult<Self> {
+        let timeout = PART_TIMEOUT.max(Duration::from_secs(part_size / MIN_UPLOAD_RATE));
+        let object = S3Object::open(bucket, key, ClientOptions::new().with_timeout(timeout))?;
+        let id = object.request(|| object.store.create_multipart(&object.path))?;
+        let (buffer, parts, part_size) = (Vec::new(), Vec::new(), part_size as usize);
+        Ok(Self { object, id, buffer, part_size, parts, is_committed: false })
     }
 
     pub fn write(&mut self, bytes: &[u8]) -> CliResult<()> {
         self.buffer.extend_from_slice(bytes);
-        // Some services require all parts but the last to have exactly the same size.
-        let size = PART_BYTES * (1 + self.parts / PARTS_PER_STEP);
-        while self.buffer.len() >= size {
-            let rest = self.buffer.split_off(size);
+        while self.buffer.len() >= self.part_size {
+            let rest = self.buffer.split_off(self.part_size);
             self.put_part(rest)?;
         }
         Ok(())
@@ -122,36 +171,53 @@ impl S3Upload {
         if !self.buffer.is_empty() {
             self.put_part(Vec::new())?;
         }
-        let completed = self.object.runtime.block_on(self.upload.complete());
-        self.is_committed = completed.is_ok();
-        completed.map(drop).map_err(|error| failed(&self.object.url, &error))
+        let S3Object { store, path, .. } = &self.object;
+        self.object.request(|| store.complete_multipart(path, &self.id, self.parts.clone()))?;
+        self.is_committed = true;
+        Ok(())
     }
 
     /// Uploads the buffer, and replaces it with `rest`.
     fn put_part(&mut self, rest: Vec<u8>) -> CliResult<()> {
-        let part = std::mem::replace(&mut self.buffer, rest);
-        self.parts += 1;
-        let put = self.object.runtime.block_on(async { self.upload.put_part(part.into()).await });
-        put.map_err(|error| failed(&self.object.url, &error))
+        let (S3Object { store, path, url, .. }, index) = (&self.object, self.parts.len());
+        if index as u64 == MAX_PARTS {
+            return Err(CliError::local(format!(
+                "{url}: the backup exceeds {MAX_PARTS} parts of {}; use a larger --part-size",
+                table::size(self.part_size as u64)
+            )));
+        }
+        let part = PutPayload::from(std::mem::replace(&mut self.buffer, rest));
+        self.parts
+            .push(self.object.request(|| store.put_part(path, &self.id, index, part.clone()))?);
+        Ok(())
     }
 }
 
 impl Drop for S3Upload {
     fn drop(&mut self) {
-        if !self.is_committed
-            && let Err(error) = self.object.runtime.block_on(self.upload.abort())
-        {
-            let error = failed(&self.object.url, &error);
-            out::note(format_args!(
-                "faasm: warning: failed to delete the incomplete upload of {error}"
-            ));
+        if self.is_committed {
+            return;
         }
+        let S3Object { runtime, store, path, url, .. } = &self.object;
+        let abort = self.object.retry(|| store.abort_multipart(path, &self.id));
+        let error =
+            match runtime.block_on(async { tokio::time::timeout(ABORT_TIMEOUT, abort).await }) {
+                Ok(Ok(())) => return,
+                Ok(Err(error)) => failed(url, &error).message,
+                Err(_) => format!("{url}: timed out"),
+            };
+        out::note(format_args!(
+            "faasm: warning: failed to delete the incomplete upload of {error}"
+        ));
     }
 }
 
+/// A download that continues where it stopped if its connection fails.
 pub struct S3Download {
     chunks: BoxStream<'static, object_store::Result<Bytes>>,
     rest: Bytes,
+    received: u64,
+    etag: Option<String>,
     object: S3Object,
     pub size: u64,
 }
@@ -160,19 +226,45 @@ impl S3Download {
     pub fn begin(bucket: &str, key: &str) -> CliResult<Self> {
         let client = ClientOptions::new().with_timeout_disabled().with_read_timeout(READ_TIMEOUT);
         let object = S3Object::open(bucket, key, client)?;
-        let found = object.runtime.block_on(object.store.get(&object.path));
-        let found = found.map_err(|error| failed(&object.url, &error))?;
-        Ok(Self { size: found.meta.size, chunks: found.into_stream(), rest: Bytes::new(), object })
+        let found = object.request(|| object.store.get(&object.path))?;
+        let (size, etag) = (found.meta.size, found.meta.e_tag.clone());
+        Ok(Self {
+            chunks: found.into_stream(),
+            rest: Bytes::new(),
+            received: 0,
+            etag,
+            object,
+            size,
+        })
+    }
+
+    /// Requests the rest of the object. Only data ends an outage, not the head of a response.
+    fn resume(&mut self, error: object_store::Error) -> io::Result<()> {
+        let S3Object { runtime, store, path, .. } = &self.object;
+        runtime.block_on(self.object.back_off(error))?;
+        let rest =
+            GetOptions { range: Some(GetRange::Offset(self.received)), ..Default::default() };
+        let found = runtime.block_on(self.object.retry(|| store.get_opts(path, rest.clone())))?;
+        if found.meta.e_tag != self.etag {
+            return Err(io::Error::other("the object was replaced during the download; try again"));
+        }
+        self.chunks = found.into_stream();
+        Ok(())
     }
 }
 
 impl Read for S3Download {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        while self.rest.is_empty() {
-            let Some(chunk) = self.object.runtime.block_on(self.chunks.next()) else {
-                return Ok(0);
-            };
-            self.rest = chunk.map_err(io::Error::other)?;
+        while self.rest.is_empty() && self.received < self.size {
+            match self.object.runtime.block_on(self.chunks.next()) {
+                None => return Ok(0),
+                Some(Err(error)) => self.resume(error)?,
+                Some(Ok(chunk)) => {
+                    self.object.retries.get_mut().record_progress();
+                    self.received += chunk.len() as u64;
+                    self.rest = chunk;
+                }
+            }
         }
         let count = self.rest.len().min(into.len());
         self.rest.copy_to_slice(&mut into[..count]);

@@ -6,11 +6,12 @@ use std::time::{Duration, Instant};
 
 use serde::Serialize;
 
-use crate::api::backup::record::{BackupHeader, BackupRecord, BackupSection};
+use crate::api::backup::record::{BackupHeader, BackupRecord, BackupSection, MissingItem};
 use crate::api::backup::{BackupDecoder, BackupFormatError, BackupKey, BackupTotals};
 use crate::api::times::format_timestamp;
 use crate::cli::progress::Progress;
 use crate::cli::{out, table};
+use crate::plural::counted;
 
 /// How often the progress is logged if stderr is not a terminal.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
@@ -48,6 +49,8 @@ pub struct VerifiedBackup {
     pub header: BackupHeader,
     pub bytes: u64,
     pub contents: BackupTotals,
+    /// What the cluster had lost.
+    pub missing: Vec<MissingItem>,
     /// Whether it has secrets or snapshots that the given key cannot decrypt.
     #[serde(skip)]
     pub lacks_key: bool,
@@ -64,7 +67,16 @@ impl VerifiedBackup {
             table::size(self.bytes),
         );
         let cluster = cluster.escape_debug();
-        format!("  backup {id} of cluster {cluster}, {time}, {size}\n  {}", self.contents)
+        let text =
+            format!("  backup {id} of cluster {cluster}, {time}, {size}\n  {}", self.contents);
+        match self.missing.len() {
+            0 => text,
+            count => format!("{text}\n  incomplete: {} missing", counted(count, "item")),
+        }
+    }
+
+    pub fn warn_of_missing(&self) {
+        self.missing.iter().for_each(|item| out::note(format_args!("faasm: warning: {item}")));
     }
 
     /// The ranges of the backup in the order in which a node restores them.
@@ -86,6 +98,7 @@ pub struct BackupVerifier {
     progress: BackupProgress,
     header: Option<BackupHeader>,
     contents: BackupTotals,
+    missing: Vec<MissingItem>,
     lacks_key: bool,
     sections: Vec<(BackupSection, Range<u64>)>,
 }
@@ -94,7 +107,15 @@ impl BackupVerifier {
     pub fn new(key: Option<BackupKey>, progress: BackupProgress) -> Self {
         let decoder = BackupDecoder::new(BackupSection::BACKUP_ORDER, key);
         let (contents, sections) = (BackupTotals::default(), Vec::new());
-        Self { decoder, progress, header: None, contents, lacks_key: false, sections }
+        Self {
+            decoder,
+            progress,
+            header: None,
+            contents,
+            missing: Vec::new(),
+            lacks_key: false,
+            sections,
+        }
     }
 
     pub fn push(&mut self, bytes: &[u8]) -> Result<(), BackupFormatError> {
@@ -112,6 +133,7 @@ impl BackupVerifier {
                     let (_, range) = self.sections.last_mut().expect("the decoder is in a section");
                     range.end = self.decoder.offset();
                 }
+                BackupRecord::Missing(item) => self.missing.push(item),
                 _ => {}
             }
         }
@@ -119,8 +141,15 @@ impl BackupVerifier {
 
     pub fn finish(self) -> Result<VerifiedBackup, BackupFormatError> {
         self.decoder.finish()?;
-        let Self { header, contents, lacks_key, sections, decoder, .. } = self;
+        let Self { header, contents, missing, lacks_key, sections, decoder, .. } = self;
         let header = header.expect("a complete backup has a header");
-        Ok(VerifiedBackup { header, bytes: decoder.offset(), contents, lacks_key, sections })
+        Ok(VerifiedBackup {
+            header,
+            bytes: decoder.offset(),
+            contents,
+            missing,
+            lacks_key,
+            sections,
+        })
     }
 }

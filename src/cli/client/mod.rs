@@ -18,6 +18,7 @@ mod invoke;
 mod jobs;
 mod nodes;
 mod request;
+mod restore_notice;
 mod schedules;
 mod secrets;
 mod state;

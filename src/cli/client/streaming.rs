@@ -8,11 +8,11 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use ureq::SendBody;
 
-use super::ClusterClient;
 use super::request::ClientRequest;
 use super::transport::{
     IncomingReply, LARGE_BODY, header, is_unsent, parse_error, parse_error_body, transport_error,
 };
+use super::{ClusterClient, restore_notice};
 use crate::cli::exit::{CliError, CliResult, ExitCodes};
 use crate::cli::progress::Progress;
 
@@ -136,7 +136,7 @@ impl ClusterClient {
             .allow_non_standard_methods(true)
             .build();
         let _waiting = repeatable.then(|| self.show_waiting(base));
-        match self.agent.run(request) {
+        match self.agent.run(request).inspect(restore_notice::report) {
             Ok(response) if response.status().is_success() => Ok(Ok(response)),
             // A range that starts at 0 of an empty value is empty, not an error.
             Ok(response)

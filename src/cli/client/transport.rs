@@ -8,9 +8,9 @@ use rustls::CertificateError;
 use serde::de::DeserializeOwned;
 use ureq::{Agent, SendBody};
 
-use super::ClusterClient;
 use super::connector::{NodeConnector, NodeResolver, connect_error};
 use super::request::{ClientRequest, RESPONSE_TIMEOUT, Repetition, request};
+use super::{ClusterClient, restore_notice};
 use crate::api::MAX_URI;
 use crate::api::calls::{ErrorBody, ErrorView, ReadyView};
 use crate::cli::exit::{CliError, CliResult, ExitCodes};
@@ -255,6 +255,9 @@ impl ClusterClient {
         if let Some(token) = self.token.as_ref().filter(|_| !is_public) {
             head = head.header("authorization", format!("Bearer {token}"));
         }
+        if !is_public {
+            head = restore_notice::ask(head, &req.path);
+        }
         req.headers.iter().fold(head, |head, (name, value)| head.header(*name, value.as_bytes()))
     }
 
@@ -310,7 +313,7 @@ impl ClusterClient {
             .timeout_recv_body(Some(body_timeout))
             .allow_non_standard_methods(true)
             .build();
-        self.agent.run(request)
+        self.agent.run(request).inspect(restore_notice::report)
     }
 }
 

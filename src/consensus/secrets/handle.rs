@@ -80,6 +80,20 @@ impl Consensus {
         self.with_keys(decrypt_all).await
     }
 
+    /// Like [`Consensus::export_secrets`], but with `USER/NAME` and a result for each secret.
+    pub async fn export_each_secret(&self) -> Vec<(String, Result<PlainSecret, SecretError>)> {
+        let (table, keyring) = (self.secrets(), &self.local_secrets().keyring);
+        let (secrets, mut results): (Vec<_>, _) = (table.iter().collect(), Vec::new());
+        for (user, name, secret) in secrets {
+            let context = settings::secret_context(user, name);
+            let value = self.with_keys(|| keyring.decrypt(&context, &secret.ciphertext)).await;
+            let (user, name, updated_ms) = (user.to_owned(), name.to_owned(), secret.updated_ms);
+            let id = format!("{user}/{name}");
+            results.push((id, value.map(|value| PlainSecret { user, name, value, updated_ms })));
+        }
+        results
+    }
+
     /// Converts settings to the stored form. Settings that are already in it do not change.
     pub async fn encrypt_settings(
         &self,

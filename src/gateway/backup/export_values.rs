@@ -41,10 +41,11 @@ pub async fn export(handles: &NodeHandles, sink: &mut RecordSink) -> Result<(), 
         let page = list_values(handles, "", after).await?;
         let Some(last) = page.last() else { return Ok(()) };
         after = Some(last.key.clone());
-        let global = handles.state.global();
+        let (global, runtime) = (handles.state.global(), handles.net.runtime().clone());
         let reads = stream::iter(page).map(move |ListedValue { key, stat }| {
             let value = ValueExport::new(global.clone(), key);
-            async move {
+            // A task, so that no read stays in flight while the client is stalled.
+            runtime.spawn(async move {
                 // The listing shows that a value has no elements only for the version it lists.
                 // After an error, the general path reads the value again and reports it.
                 let first = match stat.appended {
@@ -52,10 +53,11 @@ pub async fn export(handles: &NodeHandles, sink: &mut RecordSink) -> Result<(), 
                     _ => None,
                 };
                 (value, first.filter(|first| first.version == stat.version))
-            }
+            })
         });
         let mut reads = reads.buffered(CONCURRENT_READS).boxed();
-        while let Some((value, first)) = reads.next().await {
+        while let Some(read) = reads.next().await {
+            let (value, first) = read.map_err(ApiError::internal)?;
             export_value(&value, first, sink).await?;
         }
     }

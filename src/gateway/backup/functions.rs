@@ -1,17 +1,18 @@
 //! Backs up and restores the retained versions of functions. Compiled code is not included: the
 //! nodes compile a module when it is registered.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 
-use super::shared::{about, commit, misplaced_record, retain_members};
+use super::shared::{STEP_TIMEOUT, about, catch_up, commit, misplaced_record, retain_members};
 use super::sink::RecordSink;
 use super::source::RecordSource;
-use crate::api::backup::record::{BackupRecord, VersionSecrets};
+use crate::api::backup::record::{BackupRecord, MissingItem, VersionSecrets};
 use crate::api::backup::{BackupEntry, MAX_PAYLOAD};
-use crate::blobs::MAX_BLOB;
+use crate::blobs::{BlobError, MAX_BLOB};
+use crate::consensus::secrets::SecretError;
 use crate::gateway::error::ApiError;
 use crate::gateway::upload::pins::UploadPins;
 use crate::handles::NodeHandles;
@@ -21,6 +22,9 @@ use crate::wire::versions::{StoredVersion, import_command};
 
 /// The timeout for reading one blob.
 const BLOB_TIMEOUT: Duration = Duration::from_secs(300);
+/// A blob counts as lost after this many searches, since one also fails if a transfer breaks.
+const BLOB_SEARCHES: u32 = 3;
+const BLOB_RETRY_DELAY: Duration = Duration::from_millis(250);
 
 pub async fn export(handles: &NodeHandles, sink: &mut RecordSink) -> Result<(), ApiError> {
     let functions = handles.consensus.all_function_versions();
@@ -28,38 +32,71 @@ pub async fn export(handles: &NodeHandles, sink: &mut RecordSink) -> Result<(), 
     let hashes: Vec<BlobHash> =
         entries.flat_map(|entry| entry.blobs()).map(|blob| blob.hash).collect();
     let _pins = handles.blobs.pin(hashes);
-    let mut written = HashSet::new();
+    // The blobs that were exported, each with the reason if it is lost.
+    let mut exported: HashMap<(BlobHash, bool), Option<String>> = HashMap::new();
     for (key, versions) in &functions {
         for (index, entry) in versions.iter().enumerate() {
-            let failed = |error| about(format!("version {} of {key}", entry.meta.number), error);
+            let version = format!("version {} of {key}", entry.meta.number);
+            let failed = |error| about(&version, error);
+            let (is_current, mut has_code) = (index + 1 == versions.len(), true);
             let blobs: Vec<StoredBlob> = entry.blobs().collect();
             for blob in blobs {
-                // A snapshot is the memory of a function that has seen its secrets.
-                let encrypted = entry.settings.image == Some(blob);
-                if written.insert((blob.hash, encrypted)) {
-                    export_blob(handles, blob.hash, encrypted, sink).await.map_err(failed)?;
-                }
+                // A snapshot is encrypted, because it is the memory of a function with secrets.
+                let is_snapshot = entry.settings.image == Some(blob);
+                let loss = match exported.get(&(blob.hash, is_snapshot)) {
+                    Some(loss) => loss.clone(),
+                    None => {
+                        export_blob(handles, blob.hash, is_snapshot, sink).await.map_err(failed)?
+                    }
+                };
+                exported.insert((blob.hash, is_snapshot), loss.clone());
+                let Some(reason) = loss else { continue };
+                has_code &= is_snapshot;
+                let what = match (is_snapshot, is_current) {
+                    (true, _) => format!("the snapshot of {version}"),
+                    (false, true) => format!("the code of the current {version}"),
+                    (false, false) => version.clone(),
+                };
+                sink.push_missing(MissingItem { what, reason, blob: Some(blob.hash) }).await?;
             }
-            let is_current = index + 1 == versions.len();
-            export_version(handles, (key, entry), is_current, sink).await.map_err(failed)?;
+            // Without the current version, a restored cluster would run an earlier one.
+            if has_code || is_current {
+                export_version(handles, (key, entry), is_current, sink).await.map_err(failed)?;
+            }
         }
     }
     Ok(())
 }
 
+async fn read_blob(handles: &NodeHandles, hash: BlobHash) -> Result<Bytes, BlobError> {
+    let (started, mut searches) = (Instant::now(), 1);
+    loop {
+        match handles.blobs.get(hash, started + BLOB_TIMEOUT).await {
+            Err(BlobError::NotFound(..)) if searches < BLOB_SEARCHES => searches += 1,
+            Err(BlobError::Unavailable(_)) if started.elapsed() < STEP_TIMEOUT => {}
+            result => return result,
+        }
+        tokio::time::sleep(BLOB_RETRY_DELAY).await;
+    }
+}
+
+/// Returns the reason if the blob is lost.
 async fn export_blob(
     handles: &NodeHandles,
     hash: BlobHash,
     encrypted: bool,
     sink: &mut RecordSink,
-) -> Result<(), ApiError> {
-    let bytes = handles.blobs.get(hash, Instant::now() + BLOB_TIMEOUT).await?;
+) -> Result<Option<String>, ApiError> {
+    let bytes = match read_blob(handles, hash).await {
+        Err(error) if error.is_missing_or_corrupt() => return Ok(Some(error.to_string())),
+        bytes => bytes?,
+    };
     let record = BackupRecord::Blob { hash, size: bytes.len() as u64, encrypted };
     // An empty blob needs a record too.
     for start in (0..bytes.len().max(1)).step_by(MAX_PAYLOAD) {
         sink.push(record.clone(), &bytes[start..bytes.len().min(start + MAX_PAYLOAD)]).await?;
     }
-    Ok(())
+    Ok(None)
 }
 
 async fn export_version(
@@ -70,7 +107,15 @@ async fn export_version(
 ) -> Result<(), ApiError> {
     let mut version = Box::new(StoredVersion::from(entry));
     let settings = &mut version.settings;
-    handles.consensus.decrypt_settings(&key.user, settings).await?;
+    match handles.consensus.decrypt_settings(&key.user, settings).await {
+        Err(error @ SecretError::KeyLost(_)) => {
+            let what = format!("the secrets of version {} of {key}", entry.meta.number);
+            sink.push_missing(MissingItem { what, reason: error.to_string(), blob: None }).await?;
+            (settings.secrets, settings.encrypted_secrets) = Default::default();
+            (settings.image, settings.image_key) = Default::default();
+        }
+        decrypted => decrypted?,
+    }
     let secrets = VersionSecrets {
         secrets: std::mem::take(&mut settings.secrets),
         image_key: std::mem::take(&mut settings.image_key),
@@ -89,9 +134,14 @@ pub async fn restore(
     source: &mut RecordSource,
 ) -> Result<Vec<String>, ApiError> {
     let (pins, mut stored) = (UploadPins::new(handles), HashSet::new());
-    let (mut parts, mut warnings) = (BytesMut::new(), Vec::new());
+    let (mut parts, mut warnings, mut lost) = (BytesMut::new(), Vec::new(), HashSet::new());
+    catch_up(handles).await?;
     while let Some(BackupEntry { record, payload, lacks_key }) = source.next_in_section().await? {
         match record {
+            BackupRecord::Missing(item) => {
+                lost.extend(item.blob);
+                warnings.push(item.to_string());
+            }
             BackupRecord::Blob { .. } if lacks_key => {}
             BackupRecord::Blob { hash, size, .. } if size <= MAX_BLOB => {
                 parts.extend_from_slice(&payload);
@@ -104,7 +154,7 @@ pub async fn restore(
                 let key = FunctionKey::new(&user, &name)?;
                 let what = format!("version {} of {key}", version.meta.number);
                 let secrets = (!lacks_key).then_some(payload);
-                let changes = adapt(handles, &mut version, secrets, &stored);
+                let changes = adapt(handles, &mut version, secrets, &stored, &lost);
                 let changes = changes.map_err(|error| about(&what, error))?;
                 if current {
                     warnings
@@ -127,6 +177,7 @@ fn adapt(
     version: &mut StoredVersion,
     secrets: Option<Bytes>,
     stored: &HashSet<BlobHash>,
+    lost: &HashSet<BlobHash>,
 ) -> Result<Vec<&'static str>, ApiError> {
     let (settings, mut changes) = (&mut version.settings, Vec::new());
     match &secrets {
@@ -139,11 +190,15 @@ fn adapt(
         None => changes.push("lacks its secrets; set them with `faasm config`"),
     }
     if settings.image.take_if(|image| !stored.contains(&image.hash)).is_some() {
+        settings.image_key.clear();
         changes.push("lacks its snapshot, and starts more slowly until it is uploaded again");
     }
     let mut blobs = settings.layers.iter().map(|layer| layer.archive).chain([version.module]);
     if let Some(blob) = blobs.find(|blob| !stored.contains(&blob.hash)) {
-        return Err(ApiError::invalid(format!("the backup lacks blob {}", blob.hash)));
+        if !lost.contains(&blob.hash) {
+            return Err(ApiError::invalid(format!("the backup lacks blob {}", blob.hash)));
+        }
+        changes.push("lacks its code, and its calls fail until it is uploaded again");
     }
     if retain_members(handles, &mut version.pin) {
         changes.push(match version.pin.is_empty() {
@@ -160,7 +215,21 @@ async fn import(
     key: &FunctionKey,
     mut version: StoredVersion,
 ) -> Result<(), ApiError> {
+    if is_imported(handles, key, &version) {
+        return Ok(());
+    }
     handles.consensus.encrypt_settings(&key.user, &mut version.settings).await?;
     let entry = version.into_entry();
     pins.register(&entry, commit(handles, import_command(key, &entry))).await
+}
+
+/// Whether an interrupted restore has imported this version. The settings cannot be compared: each
+/// encryption of a secret differs, and the pins depend on the members.
+fn is_imported(handles: &NodeHandles, key: &FunctionKey, version: &StoredVersion) -> bool {
+    let versions = handles.consensus.function_versions(key);
+    versions.iter().find(|known| known.meta.number >= version.meta.number).is_some_and(|known| {
+        // With a higher number, the version was imported and has been displaced.
+        known.meta.number > version.meta.number
+            || (known.module(), known.uploaded_ms) == (version.module, version.uploaded_ms)
+    })
 }

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `export`, `sink` | Writing a backup |
 //! | `restore`, `source`, `marker` | Restoring one, and resuming after an interruption |
+//! | `notice` | Tells clients that a restore is incomplete |
 //! | `users`, `functions`, `calls` | Both directions, for each kind of object |
 //! | `call_format` | Converts calls to and from their records. Pure |
 //! | `export_values`, `export_files`, `restore_values`, `restore_files` | The data |
@@ -17,6 +18,7 @@ mod export_files;
 mod export_values;
 mod functions;
 mod marker;
+pub mod notice;
 mod restore;
 mod restore_files;
 mod restore_values;
@@ -26,6 +28,8 @@ mod sink;
 mod source;
 mod users;
 
+use std::time::Duration;
+
 use axum::extract::Request;
 use http::HeaderMap;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
@@ -33,15 +37,18 @@ use http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
 use super::access::AdminCaller;
 use super::error::ApiError;
 use super::extract::EmptyQuery;
+use super::io::ExtraWriteTime;
 use super::metrics::LAST_BACKUP;
 use super::state::{self, Gateway, HandlerResult};
-use super::values::outgoing::paced_body;
+use super::values::outgoing::unpaced_body;
 use crate::api::backup::{BackupKey, BackupStoredView, KEY_HEADER};
 use crate::api::calls::DeletedView;
 use crate::clock::now_ms;
 
 /// What a backup or a restore reserves of the memory for bodies, for the data that it has in flight.
 const RESERVED_BYTES: usize = 16 << 20;
+/// How long the destination of a backup may stall. It exceeds the retries of an upload to S3.
+const MAX_STALL: Duration = Duration::from_secs(20 * 60);
 
 /// `GET /v1/backup`: streams a backup of the cluster.
 pub async fn download(
@@ -58,8 +65,9 @@ pub async fn download(
     })?;
     let reservation = gateway.budget.reserve(RESERVED_BYTES)?;
     shared::catch_up(&gateway.handles).await?;
-    let body = paced_body(export::stream(gateway.handles.clone(), &key)?, reservation);
+    let body = unpaced_body(export::stream(gateway.handles.clone(), &key)?, reservation);
     let mut response = axum::response::Response::new(body);
+    response.extensions_mut().insert(ExtraWriteTime(MAX_STALL));
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));

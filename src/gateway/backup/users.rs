@@ -3,9 +3,9 @@
 use super::shared::{about, commit, misplaced_record};
 use super::sink::RecordSink;
 use super::source::RecordSource;
-use crate::api::backup::record::{BackupRecord, BackupToken, BackupUser};
+use crate::api::backup::record::{BackupRecord, BackupToken, BackupUser, MissingItem};
 use crate::consensus::membership::users::{FIRST_ADMIN, MAX_TOKENS};
-use crate::consensus::secrets::PlainSecret;
+use crate::consensus::secrets::{PlainSecret, SecretError};
 use crate::gateway::error::ApiError;
 use crate::handles::NodeHandles;
 use crate::plural::counted;
@@ -14,7 +14,7 @@ use crate::wire::members::TokenHash;
 use crate::wire::users::{UserCommand, UserRestore, UserRole, UserSettings, UserToken};
 
 pub async fn export(handles: &NodeHandles, sink: &mut RecordSink) -> Result<(), ApiError> {
-    let secrets = handles.consensus.export_secrets().await?;
+    let secrets = handles.consensus.export_each_secret().await;
     let table = handles.consensus.users();
     let mut users: Vec<_> = table.all().iter().collect();
     // Admins come first, so that one of them can authenticate wherever a restore is interrupted.
@@ -37,7 +37,13 @@ pub async fn export(handles: &NodeHandles, sink: &mut RecordSink) -> Result<(), 
         };
         sink.push(BackupRecord::User(Box::new(user)), &[]).await?;
     }
-    for PlainSecret { user, name, value, updated_ms } in secrets {
+    for (id, secret) in secrets {
+        if let Err(error @ SecretError::KeyLost(_)) = &secret {
+            let (what, reason) = (format!("secret {id}"), error.to_string());
+            sink.push_missing(MissingItem { what, reason, blob: None }).await?;
+            continue;
+        }
+        let PlainSecret { user, name, value, updated_ms } = secret?;
         sink.push(BackupRecord::Secret { user, name, updated_ms }, value.as_bytes()).await?;
     }
     Ok(())
@@ -69,6 +75,7 @@ pub async fn restore(
                 let secret = PlainSecret { user, name, value, updated_ms };
                 handles.consensus.put_secret(&secret).await.map_err(|error| about(what, error))?;
             }
+            BackupRecord::Missing(item) => warnings.push(item.to_string()),
             _ => return Err(misplaced_record()),
         }
     }

@@ -57,6 +57,15 @@ fn charged(bytes: Bytes, reservation: Arc<BodyReservation>) -> Bytes {
     Bytes::from_owner(ChargedBytes { bytes, _reservation: reservation })
 }
 
+/// Builds a body for a client that may read at any rate. Only the connection's write timeout applies.
+pub fn unpaced_body(
+    fragments: BoxStream<'static, io::Result<Bytes>>,
+    reservation: BodyReservation,
+) -> Body {
+    let reservation = Arc::new(reservation);
+    Body::from_stream(fragments.map(move |next| next.map(|it| charged(it, reservation.clone()))))
+}
+
 struct PacedBody {
     fragments: BoxStream<'static, io::Result<Bytes>>,
     /// Held until the body has been sent.

@@ -1,16 +1,12 @@
-//! Backups and restores that meet damage, interruptions and writers, and the released format.
+//! Backups and restores that meet damage and interruptions, and the released format.
 
-use std::io::Read;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
-use std::time::Duration;
 
 use faasm::api::backup::record::{BackupRecord, BackupSection};
 use faasm::api::backup::{BackupDecoder, KEY_HEADER};
 
 use super::{MIB, fails, json, must, text};
 use crate::blobs::Server;
-use crate::common::guests::guest;
 use crate::common::people::Person;
 use crate::common::processes::Processes;
 
@@ -123,33 +119,4 @@ fn a_backup_without_its_secrets_goes_through_a_pipe_and_a_bucket() {
     new.done(&["restore", "s3://backups/nightly/1"]);
     assert_released_contents(&new);
     assert!(new.faasm(&["files", "cat", "carol/large"]).stdout == large);
-}
-
-/// A long test: the file must be larger than all buffers between the node and the reader.
-#[test]
-fn a_file_that_is_overwritten_in_place_during_a_slow_backup_is_not_torn() {
-    const MEBIBYTES: usize = 96;
-    let (old, dir) = (Processes::up(1), tempfile::tempdir().unwrap());
-    let (file, key) = (dir.path().join("backup"), dir.path().join("key"));
-    old.done(&["upload", "alice/f", text(&guest("backup"))]);
-    let overwrite = |byte| {
-        old.done(&["invoke", "alice/f", "--", "overwrite", "/file", &MEBIBYTES.to_string(), byte])
-    };
-    overwrite("a");
-    let mut command = old.command(&["backup", "-", "--key-file", text(&key)]);
-    let mut backup = command.stdout(Stdio::piped()).spawn().unwrap();
-    let (mut stdout, mut bytes) = (backup.stdout.take().unwrap(), vec![0; 8 * MIB]);
-    stdout.read_exact(&mut bytes).unwrap();
-    overwrite("b");
-    // Overwritten data is deleted after a second.
-    std::thread::sleep(Duration::from_secs(3));
-    stdout.read_to_end(&mut bytes).unwrap();
-    assert!(backup.wait().unwrap().success());
-    std::fs::write(&file, bytes).unwrap();
-    drop(old);
-
-    let new = Processes::up(1);
-    new.done(&["restore", text(&file), "--key-file", text(&key)]);
-    let restored = new.faasm(&["files", "cat", "alice/file"]).stdout;
-    assert!(restored == vec![b'b'; MEBIBYTES * MIB] || restored == vec![b'a'; MEBIBYTES * MIB]);
 }

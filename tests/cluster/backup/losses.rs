@@ -1,0 +1,69 @@
+//! Backups of clusters that have lost data, and the retention of modules.
+
+use faasm::id::BlobHash;
+
+use super::{cluster_with_key_in, fails, json, must, text};
+use crate::common::guests::guest;
+use crate::common::processes::Processes;
+
+fn version_numbers(cluster: &Processes, function: &str) -> Vec<u64> {
+    let list = json(&cluster.admin(), &format!("GET /v1/functions/{function}/versions"));
+    let versions = list["versions"].as_array().expect("a list of versions").iter().rev();
+    versions.map(|version| version["version_number"].as_u64().expect("a number")).collect()
+}
+
+#[test]
+fn a_backup_names_what_is_lost_and_has_the_rest() {
+    let dir = tempfile::tempdir().unwrap();
+    let (old, file) = (cluster_with_key_in(dir.path(), 1, ""), dir.path().join("backup"));
+    let (lost, intact) = (guest("args"), guest("echo"));
+    for (function, modules) in [("alice/f", [&lost, &intact]), ("alice/g", [&intact, &lost])] {
+        for module in modules {
+            old.done(&["upload", function, text(module)]);
+        }
+    }
+    old.done(&["upload", "alice/h", text(&intact), "--secret", "KEY=inline"]);
+    must(&old.admin(), "PUT /v1/secrets/admin/named", b"named");
+    must(&old.admin(), "PUT /v1/state/alice/value", b"kept");
+    old.done(&["cluster", "down"]);
+    let hash = BlobHash::of(&std::fs::read(&lost).unwrap()).to_string();
+    std::fs::remove_file(old.dir().join("n1/blobs").join(&hash[..1]).join(&hash)).unwrap();
+    std::fs::remove_dir_all(old.dir().join("n1/keys")).unwrap();
+    old.restart();
+    let error = fails(&old, &["backup", text(&file)], 119);
+    assert!(old.metric(1, "faasm_backup_last_success_timestamp_seconds", "") <= Some(0.0));
+    drop(old);
+
+    let new = cluster_with_key_in(dir.path(), 1, "");
+    let verified = fails(&new, &["restore", text(&file), "--verify"], 0);
+    for report in [error, verified, fails(&new, &["restore", text(&file)], 0)] {
+        let secrets = ["secret admin/named", "secrets of version 1 of alice/h"];
+        for item in ["version 1 of alice/f", "version 2 of alice/g", &hash].iter().chain(&secrets) {
+            assert!(report.contains(item), "{item} is not named in: {report}");
+        }
+    }
+    assert_eq!(must(&new.admin(), "GET /v1/state/alice/value", b""), b"kept");
+    assert_eq!(must(&new.admin(), "POST /v1/functions/alice/f/invoke", b"runs"), b"runs");
+    assert_eq!(version_numbers(&new, "alice/f"), [2]);
+    assert_eq!(version_numbers(&new, "alice/g"), [1, 2], "version 1 must not become current");
+    new.done(&["upload", "alice/g", text(&lost)]);
+    new.done(&["backup", text(&file)]);
+}
+
+#[test]
+fn the_previous_module_survives_changes_of_settings_and_a_restore() {
+    let dir = tempfile::tempdir().unwrap();
+    let (old, file) = (cluster_with_key_in(dir.path(), 1, ""), dir.path().join("backup"));
+    for module in ["echo", "args"] {
+        old.done(&["upload", "alice/f", text(&guest(module))]);
+    }
+    for number in 3..=14 {
+        old.done(&["config", "alice/f", "--env", &format!("VERSION={number}")]);
+    }
+    old.done(&["backup", text(&file)]);
+    let new = cluster_with_key_in(dir.path(), 1, "");
+    new.done(&["restore", text(&file)]);
+    assert_eq!(version_numbers(&new, "alice/f"), Vec::from_iter([1].into_iter().chain(5..=14)));
+    new.done(&["rollback", "alice/f", "1"]);
+    assert_eq!(must(&new.admin(), "POST /v1/functions/alice/f/invoke", b"good"), b"good");
+}

@@ -1,0 +1,75 @@
+//! Backups in an S3 service that fails.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::{MIB, must, pattern};
+use crate::common::processes::Processes;
+
+/// Stores one object. It rejects the second part several times, and cuts every download short.
+#[derive(Default)]
+struct UnreliableService {
+    parts: Vec<Vec<u8>>,
+    failures: usize,
+}
+
+impl UnreliableService {
+    fn serve(&mut self, mut stream: TcpStream) {
+        let mut reader = BufReader::new(&stream);
+        let lines = reader.by_ref().lines().map(Result::unwrap);
+        let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+        let number = |prefix: &str| {
+            let value = head.iter().find_map(|line| line.strip_prefix(prefix))?;
+            value.split('-').next()?.parse::<usize>().ok()
+        };
+        let mut body = vec![0; number("content-length: ").unwrap_or(0)];
+        reader.read_exact(&mut body).unwrap();
+        let mut headers = "etag: \"1\"\r\nconnection: close\r\n".to_owned();
+        let (status, response) = match head[0].split(' ').next().unwrap() {
+            "PUT" if self.parts.len() == 1 && self.failures < 7 => {
+                self.failures += 1;
+                if self.failures == 1 {
+                    return;
+                }
+                (503, Vec::new())
+            }
+            "PUT" => {
+                self.parts.push(body);
+                (200, Vec::new())
+            }
+            "GET" => {
+                let (mut object, range) = (self.parts.concat(), number("range: bytes="));
+                let (start, len) = (range.unwrap_or(0), object.len());
+                headers += &format!("content-range: bytes {start}-{}/{len}\r\n", len - 1);
+                (if range.is_some() { 206 } else { 200 }, object.split_off(start))
+            }
+            _ => (200, b"<Result><UploadId>1</UploadId><ETag>1</ETag></Result>".to_vec()),
+        };
+        let len = response.len();
+        write!(stream, "HTTP/1.1 {status} -\r\n{headers}content-length: {len}\r\n\r\n").unwrap();
+        stream.write_all(&response[..len.min(2 * MIB)]).unwrap();
+    }
+}
+
+#[test]
+fn an_upload_and_a_download_continue_after_repeated_failures() {
+    let (listener, dir) = (TcpListener::bind("127.0.0.1:0").unwrap(), tempfile::tempdir().unwrap());
+    let environment = vec![
+        ("AWS_ACCESS_KEY_ID", "id".into()),
+        ("AWS_SECRET_ACCESS_KEY", "secret".into()),
+        ("AWS_ENDPOINT_URL_S3", format!("http://{}", listener.local_addr().unwrap()).into()),
+        ("XDG_CONFIG_HOME", dir.path().to_owned()),
+    ];
+    let service = Arc::new(Mutex::new(UnreliableService::default()));
+    let server = service.clone();
+    std::thread::spawn(move || listener.incoming().for_each(|it| server.lock().serve(it.unwrap())));
+    let cluster = Processes::with_environment(1, "", environment);
+    must(&cluster.admin(), "PUT /v1/files/admin/large", &pattern(MIB).repeat(17));
+    cluster.done(&["backup", "s3://bucket/key", "--part-size", "5MiB"]);
+    let sizes: Vec<usize> = service.lock().parts.iter().map(Vec::len).collect();
+    assert_eq!(sizes[..sizes.len() - 1], [5 * MIB; 3]);
+    assert!(cluster.done(&["restore", "s3://bucket/key", "--verify"]).contains("is intact"));
+}
