@@ -26,17 +26,17 @@ services:
     <<: *node
     command: [node, --data-dir=/data/node, "--initial-nodes=node1,node2,node3", --advertise=node1]
     ports: ["127.0.0.1:7001:7001"]
-    volumes: ["node1:/data"]
+    volumes: ["node1:/data", /tmp]
   node2:
     <<: *node
     command: [node, --data-dir=/data/node, "--initial-nodes=node1,node2,node3", --advertise=node2]
     ports: ["127.0.0.1:7002:7001"]
-    volumes: ["node2:/data"]
+    volumes: ["node2:/data", /tmp]
   node3:
     <<: *node
     command: [node, --data-dir=/data/node, "--initial-nodes=node1,node2,node3", --advertise=node3]
     ports: ["127.0.0.1:7003:7001"]
-    volumes: ["node3:/data"]
+    volumes: ["node3:/data", /tmp]
 
 volumes:
   node1:

@@ -110,6 +110,9 @@ spec:
               value: faasm-nodes.$(NAMESPACE).svc
             - name: FAASM_TOKEN
               valueFrom: {secretKeyRef: {name: faasm, key: admin-token}}
+            # The default is on the data volume, where the key would be lost with the data.
+            - name: FAASM_BACKUP_KEY_FILE
+              value: /etc/faasm-backup/backup.key
           ports:
             - {name: https, containerPort: 7001, protocol: TCP}
             - {name: quic, containerPort: 7101, protocol: UDP}
@@ -140,7 +143,14 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: options, mountPath: /etc/faasm, readOnly: true}
+            - {name: backup-key, mountPath: /etc/faasm-backup, readOnly: true}
+            - {name: tmp, mountPath: /tmp}
       volumes:
+        - name: backup-key
+          secret: {secretName: faasm-backup, optional: true}
+        # A restore from S3 or from stdin copies the backup here.
+        - name: tmp
+          emptyDir: {}
         - name: options
           configMap: {name: faasm}
   volumeClaimTemplates:

@@ -37,6 +37,8 @@ class Spec:
     env: dict[str, str]
     # The contents of read-only files, by path.
     files: dict[str, str] = dataclasses.field(default_factory=dict)
+    # Writable directories that are empty at every start.
+    scratch: list[str] = dataclasses.field(default_factory=list)
 
 
 @dataclasses.dataclass
@@ -105,6 +107,11 @@ class Engine:
         if not self.volume(spec.name).exists():
             run("cp", "-a", f"{self.root}{mount_point}", self.volume(spec.name))
         mounts = [str(self.volume(spec.name)), mount_point]
+        for index, path in enumerate(spec.scratch):
+            source = self.work / f"{namespace}.scratch{index}"
+            source.mkdir()
+            source.chmod(0o777)
+            mounts += [str(source), path]
         for path, text in spec.files.items():
             source, target = self.work / Path(path).name, Path(f"{self.root}{path}")
             source.write_text(text)
@@ -115,22 +122,26 @@ class Engine:
         command += ["sh", "-ec", MOUNTS, "sh", str(self.root), str(self.hosts), *mounts, "--"]
         command += self.as_user(spec, self.config["Entrypoint"] + (spec.args or self.config["Cmd"]))
         with (self.work / f"{spec.name}.log").open("w") as log:
-            process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stderr=log, env={"PATH": PATH})
+            process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env={"PATH": PATH})
         self.running[spec.name] = Container(spec, address, namespace, process)
         self.publish_names()
 
     def stop(self, name: str, how: signal.Signals = signal.SIGTERM) -> int:
         """Signals a container's first process, and returns its exit status."""
+        os.kill(self.running[name].pid(), how)
+        return self.wait(name)
+
+    def wait(self, name: str) -> int:
+        """Waits until a container exits, and returns its exit status."""
         container = self.running.pop(name)
-        os.kill(container.pid(), how)
         status = container.process.wait(timeout=45)
         run("ip", "netns", "delete", container.namespace)
         self.publish_names()
         return status
 
-    def exec(self, name: str, command: list[str], stdin: str = "") -> subprocess.CompletedProcess[str]:
+    def exec(self, name: str, command: list[str], stdin: bytes = b"") -> subprocess.CompletedProcess[bytes]:
         """Like `docker exec`."""
         container = self.running[name]
         enter = ["nsenter", "--target", str(container.pid()), "--net", "--mount", "--pid"]
         command = enter + self.as_user(container.spec, command)
-        return subprocess.run(command, check=False, input=stdin, capture_output=True, text=True, timeout=120)
+        return subprocess.run(command, check=False, input=stdin, capture_output=True, timeout=120)

@@ -4,6 +4,7 @@ usage: unshare --net --mount-proc --pid --kill-child python3 run.py ARCHIVE WORK
 
 from __future__ import annotations
 
+import dataclasses
 import http.client
 import json
 import os
@@ -35,9 +36,9 @@ def wait_until(what: str, condition: Callable[[], bool]) -> None:
 
 def faasm(engine: Engine, name: str, line: str, stdin: str = "") -> str | None:
     """Runs a command in a container, and returns its output if it succeeds."""
-    done = engine.exec(name, ["faasm", *line.split()], stdin)
-    (engine.work / "last-command.log").write_text(f"{name}: faasm {line}\n{done.stdout}{done.stderr}")
-    return done.stdout if done.returncode == 0 else None
+    done = engine.exec(name, ["faasm", *line.split()], stdin.encode())
+    (engine.work / "last-command.log").write_text(f"{name}: faasm {line}\n{(done.stdout + done.stderr).decode()}")
+    return done.stdout.decode() if done.returncode == 0 else None
 
 
 def wait_for_cluster(engine: Engine, is_healthy: Callable[[str], bool], ids: set[str]) -> None:
@@ -90,12 +91,47 @@ def exercise(engine: Engine, specs: list[Spec], is_healthy: Callable[[str], bool
     wait_until("localhost is verified", lambda: faasm(engine, first.name, local) is not None)
 
 
+def survive_disasters(engine: Engine, specs: list[Spec], is_healthy: Callable[[str], bool], recover: Spec) -> None:
+    """Takes a backup, loses all volumes and restores it, and then recovers from the loss of two volumes."""
+    name = specs[0].name
+
+    def lose_volumes(lost: list[Spec]) -> None:
+        for spec in specs:
+            engine.stop(spec.name, signal.SIGKILL)
+        for spec in lost:
+            shutil.rmtree(engine.volume(spec.name))
+
+    def start(ids: set[str]) -> None:
+        for spec in specs:
+            engine.start(spec)
+        wait_for_cluster(engine, is_healthy, ids)
+
+    wait_until("a secret is set", lambda: faasm(engine, name, "secret set admin/password", "secret") is not None)
+    backup = engine.exec(name, ["faasm", "backup", "-"])
+    assert backup.returncode == 0, backup.stderr
+    lose_volumes(specs)
+    start({"n1", "n2", "n3"})
+    restored = engine.exec(name, ["faasm", "restore", "-"], backup.stdout)
+    assert restored.returncode == 0, restored.stderr
+    assert faasm(engine, name, "upgrade wait") is not None
+
+    lose_volumes([spec for spec in specs if spec.name != recover.name])
+    for option in ("--dry-run", "--yes"):
+        engine.start(dataclasses.replace(recover, args=[arg.replace("--dry-run", option) for arg in recover.args]))
+        assert engine.wait(recover.name) == 0
+    (survivor,) = re.findall(r"Recovered: (n\d+)", engine.log(recover.name))
+    start({survivor, "n4", "n5"})
+    wait_until("the value is read", lambda: faasm(engine, name, "state get admin/value") == "kept")
+    assert "password" in (faasm(engine, name, "secret ls") or "")
+
+
 def default(engine: Engine) -> None:
     """The image's own command runs a one-node cluster."""
     for _ in range(2):
         engine.start(Spec("single", "single", [], {}))
         wait_until("the node has started", lambda: "node started" in engine.log("single"))
         wait_until("the node serves commands", lambda: faasm(engine, "single", "functions") is not None)
+        assert b"same volume" in engine.exec("single", ["faasm", "backup", "-"]).stderr
         assert engine.stop("single") == 0
 
 
@@ -122,6 +158,8 @@ def kubernetes(engine: Engine) -> None:
     mounts = {mount["name"]: mount["mountPath"] for mount in container["volumeMounts"]}
     assert [mounts["data"]] == list(engine.config["Volumes"])
     files = {f"{mounts['options']}/{name}": text for name, text in objects["ConfigMap"]["data"].items()}
+    files[f"{mounts['backup-key']}/backup.key"] = f"faasm-backup-key-{secrets.token_hex(32)}\n"
+    scratch = [mounts[volume["name"]] for volume in pod["volumes"] if "emptyDir" in volume]
 
     def spec(index: int) -> Spec:
         name = f"{stateful_set['metadata']['name']}-{index}"
@@ -139,7 +177,7 @@ def kubernetes(engine: Engine) -> None:
             else:
                 env[variable["name"]] = TOKEN
         host = f"{name}.{stateful_set['spec']['serviceName']}.team.svc"
-        return Spec(name, host, [expand(arg) for arg in container["args"]], env, files)
+        return Spec(name, host, [expand(arg) for arg in container["args"]], env, files, scratch)
 
     def probe(name: str, kind: str) -> bool:
         request = container[kind]["httpGet"]
@@ -160,7 +198,13 @@ def kubernetes(engine: Engine) -> None:
     def is_healthy(name: str) -> bool:
         return all(probe(name, kind) for kind in ("startupProbe", "livenessProbe", "readinessProbe"))
 
-    exercise(engine, [spec(index) for index in range(stateful_set["spec"]["replicas"])], is_healthy)
+    specs = [spec(index) for index in range(stateful_set["spec"]["replicas"])]
+    exercise(engine, specs, is_healthy)
+    recovery = yaml.safe_load((ROOT / "cluster/kubernetes-recover.yaml").read_text())["spec"]
+    (recover,) = recovery["containers"]
+    assert (recover["image"], recovery["securityContext"]) == (engine.image, pod["securityContext"])
+    # The survivor is not the first initial node, which must then join instead of creating a cluster.
+    survive_disasters(engine, specs, is_healthy, Spec(specs[1].name, "recover", recover["args"], {}, {}, scratch))
 
 
 def main() -> None:
