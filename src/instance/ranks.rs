@@ -48,7 +48,7 @@ pub trait RankProvider: Send + Sync {
     /// Adds ranks to a job before they start on any node.
     fn expand(&self, job: CallId, expansion: &JobExpansion) -> Result<(), CallError>;
 
-    /// Removes added ranks that will not start.
+    /// Removes added ranks that will not start. A range from 0 means that no further rank will.
     fn withdraw(&self, world: WorldId, ranks: Range<u32>);
 
     /// Why this attempt was aborted, if it was. It is queried when a local rank has exited.

@@ -29,7 +29,7 @@ use crate::instance::TerminationReason::{self, TimedOut};
 use crate::instance::{CallControl, TaskOutcome};
 use crate::plural::counted;
 use crate::wire::calls::{CallTimes, PayloadKind};
-use crate::wire::jobs::RankRequestId;
+use crate::wire::jobs::{JobMessage, RankRequestId};
 
 /// How long ranks may take to terminate by themselves after a failure or the deadline.
 const RANK_EXIT_GRACE: Duration = Duration::from_millis(500);
@@ -110,6 +110,13 @@ impl JobLauncher {
             let mut errors = RankErrors::new();
             let abort_reason = self.watch_ranks(&current, &ranks, spawns, &mut errors).await;
             drop(reservation);
+            if abort_reason.is_some() || !errors.is_empty() {
+                // Some ranks may never have started, and their nodes would keep waiting for them.
+                for node in run.with_tally(|tally| tally.ranks_by_node()).into_keys() {
+                    let message = JobMessage::Withdraw(attempt, 0, run.spec.ranks);
+                    run.jobs.notify(node, live.spec.call, message, &[]);
+                }
+            }
             let timed_out = || run.with_tally(|tally| tally.is_timed_out()).then_some(TimedOut);
             if let Some(reason) = abort_reason.or_else(timed_out) {
                 let error = Err(abort_error(reason, errors));

@@ -24,6 +24,7 @@ pub enum JobMessage {
     Expire(RankRequestId),
     Reply(RankRequestId, Box<ProcessResult>),
     /// Announced ranks will not start. The fields are the attempt, the first rank and their number.
+    /// Withdrawing the initial ranks ends the attempt; protocol version 12 ignores that.
     Withdraw(u32, u32, u32),
 }
 

@@ -279,6 +279,9 @@ impl RankProvider for Worlds {
     }
 
     fn withdraw(&self, world: WorldId, ranks: Range<u32>) {
+        if ranks.start == 0 {
+            return self.0.end_attempt(world);
+        }
         let live = self.0.table.lock().live.get(&world).map(|live| live.world.clone());
         if let Some(world) = live {
             world.withdraw(ranks);
@@ -326,17 +329,33 @@ impl WorldRegistry for WorldsInner {
 }
 
 impl WorldsInner {
+    /// Stops waiting for the ranks of an attempt that have not started.
+    fn end_attempt(&self, id: WorldId) {
+        let mut table = self.table.lock();
+        let Some(world) = table.live.get(&id).map(|live| live.world.clone()) else {
+            table.early_bytes -= table.early.remove(&id).map_or(0, |early| early.bytes);
+            if !table.is_finished(id) {
+                table.remember(FinishedWorld { id, traffic: Vec::new(), aborted: None });
+            }
+            return;
+        };
+        drop(table);
+        for (rank, local) in world.local_ranks() {
+            if !local.has_started.swap(true, Ordering::AcqRel) {
+                world.on_rank_exit(rank, true, "");
+            }
+        }
+        world.remove_if_finished();
+    }
+
     fn remove_world_if(&self, id: WorldId, condition: impl Fn(&LiveWorld) -> bool) {
         let mut table = self.table.lock();
         if !table.live.get(&id).is_some_and(condition) {
             return;
         }
         let Some(live) = table.live.remove(&id) else { return };
-        if table.finished.len() >= MAX_FINISHED_WORLDS {
-            table.finished.pop_front();
-        }
         let aborted = live.world.failures.lock().aborted.clone();
-        table.finished.push_back(FinishedWorld {
+        table.remember(FinishedWorld {
             id,
             traffic: live.world.traffic(0..live.world.size()),
             aborted,
@@ -357,6 +376,13 @@ impl WorldTable {
             }
         }
         self.live.insert(world.id, LiveWorld { world, created_at: Instant::now() });
+    }
+
+    fn remember(&mut self, world: FinishedWorld) {
+        if self.finished.len() >= MAX_FINISHED_WORLDS {
+            self.finished.pop_front();
+        }
+        self.finished.push_back(world);
     }
 
     /// Whether this attempt at a job has finished or been superseded.

@@ -6,10 +6,11 @@ use std::task::{Wake, Waker};
 use bytes::Bytes;
 use faasm::id::CallId;
 use faasm::instance::CallControl;
+use faasm::instance::ranks::RankProvider;
 use faasm::mpi::engine::{
     Envelope, MatchPattern, RankEndpoint, RankRequest, ReceiveTarget, SendCompletion, SendPayload,
 };
-use faasm::wire::mpi::RankAssignment;
+use faasm::wire::mpi::{RankAssignment, WorldId};
 use tokio::time::{Duration, timeout};
 
 use crate::linked::{Linked, linked};
@@ -106,4 +107,20 @@ async fn a_payload_arrives_although_the_node_stops_after_its_sender_has_finalize
     sender.exit(true);
     nodes[0].net.close(TIMEOUT).await;
     assert_eq!(error_class(&received).await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_forget_an_attempt_that_ends_before_all_its_ranks_have_started() {
+    let nodes = linked(2, reordering::settings(100)).await;
+    let (job, placement) = (CallId::random(), [&nodes[0], &nodes[0], &nodes[1]]);
+    let start = |rank: u32| {
+        let assignment = RankAssignment::new(job, 1, rank, placement.map(|node| node.id).into());
+        placement[rank as usize].worlds.endpoint(&assignment, &CallControl::new())
+    };
+    start(0).unwrap().exit(false);
+    for node in &nodes {
+        node.worlds.withdraw(WorldId { world: job, attempt: 1 }, 0..3);
+        assert_eq!(node.worlds.running_ranks(), []);
+    }
+    assert!(start(1).is_err() && start(2).is_err());
 }
