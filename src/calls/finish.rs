@@ -55,6 +55,10 @@ impl Calls {
                 Err(error) => error.code.code(),
             };
             live.spec.usage.completed.record(code, latency_us);
+            let has_failed = code != 0 && code != Errno::Cancelled.code();
+            if has_failed && live.spec.tree.depth == 0 && live.spec.role.job().is_none() {
+                self.payloads.retain_failure_log(&live.spec, live.attempt, &task.log);
+            }
         }
         let rank = live.rank.get().map(|rank| rank.clone().finish());
         let outcome = CallOutcome {

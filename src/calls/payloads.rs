@@ -15,8 +15,9 @@ use super::pinned_outputs::{PinnedOutput, PinnedOutputs, StoredPayload};
 use super::ports::CallPorts;
 use super::spec::CallSpec;
 use super::unfetched_outputs::UnfetchedOutputs;
+use super::{FAILURE_RETENTION, failure_budget};
 use crate::errno::{CallError, Errno};
-use crate::id::{CallId, NodeId};
+use crate::id::{Attempt, CallId, NodeId};
 use crate::wire::calls::{
     CallBulk, CallReply, CallRequest, INLINE_MAX, OutputReader, PayloadKey, PayloadKind,
     PayloadLocation, PayloadRef,
@@ -36,6 +37,8 @@ pub struct PayloadStore {
     node: Arc<CallPorts>,
     /// Payloads that are evicted by age and size.
     store: Mutex<OutputStore<PayloadKey>>,
+    /// The logs of failed root calls, whose records outlive others.
+    failure_logs: Mutex<OutputStore<PayloadKey>>,
     /// Outputs that running parents may still request.
     pinned: Mutex<PinnedOutputs>,
     unfetched: Mutex<UnfetchedOutputs>,
@@ -48,8 +51,10 @@ impl PayloadStore {
         let budgets = &node.memory.budgets;
         let store = OutputStore::new(node.options.record_age, budgets.records.limit() as usize / 2);
         let unfetched = Mutex::new(UnfetchedOutputs::new(budgets.unfetched_outputs.clone()));
+        let failure_bytes = failure_budget(budgets.records.limit() as usize / 2);
+        let failure_logs = Mutex::new(OutputStore::new(FAILURE_RETENTION, failure_bytes));
         let (pinned, arriving) = Default::default();
-        Arc::new(Self { node, store: Mutex::new(store), pinned, unfetched, arriving })
+        Arc::new(Self { node, store: Mutex::new(store), failure_logs, pinned, unfetched, arriving })
     }
 
     /// The size limit of the evictable payloads, in bytes.
@@ -72,6 +77,14 @@ impl PayloadStore {
         {
             let key = PayloadKey { call, attempt: outcome.attempt, kind: PayloadKind::Output };
             self.unfetched.lock().insert(key, bytes.clone(), clock::now());
+        }
+    }
+
+    /// Retains the log of a failed root call, unless it is small enough to be part of its record.
+    pub(super) fn retain_failure_log(&self, spec: &CallSpec, attempt: Attempt, log: &Bytes) {
+        if log.len() > INLINE_MAX && log.len() <= failure_budget(self.capacity() as usize) {
+            let key = PayloadKey { call: spec.call, attempt, kind: PayloadKind::Log };
+            self.failure_logs.lock().insert(spec.key.user.as_str(), key, log.clone(), clock::now());
         }
     }
 
@@ -236,11 +249,13 @@ impl PayloadStore {
 
     fn get_local(&self, key: PayloadKey) -> Option<StoredPayload> {
         let pinned = self.pinned.lock().get(key);
-        pinned.or_else(|| self.store.lock().get(key).map(StoredPayload::Memory))
+        let found = pinned.or_else(|| self.store.lock().get(key).map(StoredPayload::Memory));
+        found.or_else(|| self.failure_logs.lock().get(key).map(StoredPayload::Memory))
     }
 
     pub(super) fn trim(&self) {
         self.store.lock().trim(clock::now());
+        self.failure_logs.lock().trim(clock::now());
         self.unfetched.lock().trim(clock::now());
     }
 
