@@ -116,7 +116,8 @@ impl BlobBucket {
     }
 
     pub fn from_store(store: Arc<dyn ObjectStore>, name: String, prefix: &str) -> Self {
-        let (download_budget, upload_store) = (Arc::new(TransferBudget::new()), store.clone());
+        let (download_budget, upload_store) =
+            (Arc::new(TransferBudget::new(u64::MAX)), store.clone());
         let prefix = Path::from(prefix);
         let (credential_source, shared_prefix) = ("".into(), None);
         Self {
@@ -129,6 +130,11 @@ impl BlobBucket {
             shared_prefix,
             download_budget,
         }
+    }
+
+    /// Limits concurrent downloads to their part of the node's memory for transfers.
+    pub fn with_transfer_bytes(self, bytes: u64) -> Self {
+        Self { download_budget: Arc::new(TransferBudget::new(bytes)), ..self }
     }
 
     /// Uses the cluster's own directory below the prefix.

@@ -30,6 +30,8 @@ pub type BlobRoleFn = Arc<dyn Fn(&BlobHash) -> BlobRole + Send + Sync>;
 #[derive(Clone)]
 pub struct LocalBlobs {
     inner: Arc<LocalBlobsInner>,
+    /// The node's memory for blobs in flight.
+    pub transfer_bytes: u64,
 }
 
 struct LocalBlobsInner {
@@ -63,7 +65,7 @@ impl LocalBlobs {
         let index = Mutex::new(index);
         let inner = Arc::new(LocalBlobsInner { disk, index, lost, locks, role_of });
         inner.evict(evicted).await;
-        Ok(Self { inner })
+        Ok(Self { inner, transfer_bytes: options.transfer_bytes })
     }
 
     /// The runtime on which the blob store spawns its tasks.

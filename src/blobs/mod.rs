@@ -174,7 +174,7 @@ impl Blobs {
         let runtime = net.runtime().clone();
         if let Some(s3) = &options.s3 {
             let bucket = BlobBucket::open(s3, &S3Credentials::load(s3, &runtime)?)?;
-            let bucket = bucket.for_cluster(cluster);
+            let bucket = bucket.for_cluster(cluster).with_transfer_bytes(options.transfer_bytes);
             bucket.probe().await?;
             let shared = Arc::new(BucketStore::start(bucket, dir, &options, runtime).await?);
             let scrub = ScrubHandle::start(shared.clone(), &options).await?;
@@ -184,7 +184,7 @@ impl Blobs {
             let can_ask = move |node| {
                 node != me && net.protocol_version(node).is_none_or(|it| it >= PROTOCOL_0_4)
             };
-            let search = BlobSearch::new(remote, Box::new(can_ask));
+            let search = BlobSearch::new(remote, Box::new(can_ask), options.transfer_bytes);
             return Ok(Self {
                 backend: BlobBackend::Bucket(shared),
                 scrub,
@@ -207,7 +207,11 @@ impl Blobs {
     ) -> Result<Self, BlobError> {
         let scrub = ScrubHandle::start(store.clone(), options).await?;
         let me = store.members.me;
-        let search = BlobSearch::new(store.rounds.remote.clone(), Box::new(move |node| node != me));
+        let search = BlobSearch::new(
+            store.rounds.remote.clone(),
+            Box::new(move |node| node != me),
+            options.transfer_bytes,
+        );
         Ok(Self { backend: BlobBackend::Nodes(store, server), scrub, search, pins: Arc::default() })
     }
 

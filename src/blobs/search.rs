@@ -44,8 +44,13 @@ struct SearchState {
 }
 
 impl BlobSearch {
-    pub fn new(remote: Arc<dyn RemoteBlobs>, can_ask: PeerFilter) -> Arc<Self> {
-        let (budget, state, requested) = (TransferBudget::new(), Mutex::default(), Notify::new());
+    pub fn new(
+        remote: Arc<dyn RemoteBlobs>,
+        can_ask: PeerFilter,
+        transfer_bytes: u64,
+    ) -> Arc<Self> {
+        let budget = TransferBudget::new(transfer_bytes);
+        let (state, requested) = (Mutex::default(), Notify::new());
         Arc::new(Self { remote, can_ask, budget, state, requested })
     }
 

@@ -62,14 +62,15 @@ impl BlobServer {
         bucket: Option<Arc<BucketStore>>,
         timeout: Duration,
     ) -> Self {
+        let transfer_bytes = local.transfer_bytes;
         let inner = BlobServerInner {
             local,
             bucket,
             closed: AtomicBool::new(false),
             incoming: AtomicUsize::new(0),
             admission: Arc::new(Semaphore::new(MAX_INBOUND_TRANSFERS)),
-            send_budget: TransferBudget::new(),
-            receive_budget: TransferBudget::new(),
+            send_budget: TransferBudget::new(transfer_bytes),
+            receive_budget: TransferBudget::new(transfer_bytes),
             timeout,
         };
         Self { inner: Arc::new(inner) }

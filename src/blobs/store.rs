@@ -79,7 +79,7 @@ impl BlobStore {
             remote,
             fetch_locks: BlobLocks::default(),
             fetches: Semaphore::new(MAX_CONCURRENT_FETCHES),
-            receive_budget: TransferBudget::new(),
+            receive_budget: TransferBudget::new(options.transfer_bytes),
             puts: Arc::new(Semaphore::new(MAX_CONCURRENT_PUTS)),
         }))
     }

@@ -24,21 +24,31 @@ pub const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Limits the total size and the number of the blobs in flight.
 pub struct TransferBudget {
     units: Semaphore,
+    capacity: u64,
 }
 
 impl TransferBudget {
     /// A blob takes at least one unit.
     const UNIT: u64 = 1 << 20;
     /// Enough for two blobs of the maximum size, or for 512 small ones.
-    const UNITS: usize = 2 * (MAX_BLOB / Self::UNIT) as usize;
+    const MAX_UNITS: u64 = 2 * MAX_BLOB / Self::UNIT;
+    /// On a small node, one stalled transfer must not hold up all other small blobs.
+    const MIN_UNITS: u64 = 8;
+    /// A node has separate budgets for sending, receiving, fetching and searching, so that two
+    /// nodes never wait for each other.
+    const PER_NODE: u64 = 4;
 
-    pub fn new() -> Self {
-        Self { units: Semaphore::new(Self::UNITS) }
+    /// Takes one part of `node_bytes`, the node's memory for all transfers. A blob that is larger
+    /// than that part is transferred alone.
+    pub fn new(node_bytes: u64) -> Self {
+        let units = node_bytes / Self::PER_NODE / Self::UNIT;
+        let capacity = units.clamp(Self::MIN_UNITS, Self::MAX_UNITS);
+        Self { units: Semaphore::new(capacity as usize), capacity }
     }
 
     /// Waits until `len` bytes are available. Dropping the permit releases them.
     pub async fn acquire(&self, len: u64) -> Result<SemaphorePermit<'_>, TransferError> {
-        let units = len.div_ceil(Self::UNIT).clamp(1, Self::UNITS as u64);
+        let units = len.div_ceil(Self::UNIT).clamp(1, self.capacity);
         // There are at most 512 units, so the cast is lossless.
         let permit = self.units.acquire_many(units as u32).await;
         permit.map_err(|e| TransferError::Stream(e.to_string()))

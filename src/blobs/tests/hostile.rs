@@ -150,13 +150,21 @@ async fn go_is_withheld_until_memory_is_available() {
 
 #[tokio::test]
 async fn the_bytes_in_flight_are_bounded() {
-    let budget = TransferBudget::new();
+    let budget = TransferBudget::new(u64::MAX);
     let (first, second) = (budget.acquire(MAX_BLOB).await, budget.acquire(MAX_BLOB).await);
     let mut third = Box::pin(budget.acquire(1));
     assert!(futures_util::poll!(&mut third).is_pending(), "the budget admitted a third transfer");
     drop(first);
     assert!(futures_util::poll!(&mut third).is_ready());
     drop(second);
+}
+
+#[tokio::test]
+async fn a_blob_that_exceeds_the_budget_is_transferred_alone() {
+    let budget = TransferBudget::new(64 << 20);
+    let _large = budget.acquire(MAX_BLOB).await;
+    let mut small = Box::pin(budget.acquire(1));
+    assert!(futures_util::poll!(&mut small).is_pending());
 }
 
 /// A get through n1 of a blob that only a scripted n2 could have.
