@@ -4,6 +4,7 @@
 //!
 //! `FAASM_MOVES` sets the number of rounds.
 
+mod idle;
 mod load;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,6 +16,7 @@ use crate::common::harness::setting;
 use crate::common::members::Growing;
 use crate::common::processes::{PATIENCE, wait_for};
 use faasm::api::values::{ShardView, ShardsView};
+use idle::IdleValues;
 use load::{Load, PROBES};
 
 /// No value waits longer while shards move as planned. An idle machine stays far below.
@@ -103,6 +105,7 @@ fn nothing_is_lost_or_doubled_and_no_value_waits_for_long_while_shards_move() {
     upload(&cluster);
     wait_spread(&cluster, &names(&nodes));
     let load = Load::new(&cluster);
+    let idle = IdleValues::write(&load);
     std::thread::scope(|scope| {
         let load = &load;
         let stopping = load::Stop(&load.stop);
@@ -117,7 +120,9 @@ fn nothing_is_lost_or_doubled_and_no_value_waits_for_long_while_shards_move() {
         step(load, "nothing moves", PATIENCE, || std::thread::sleep(Duration::from_secs(1)));
         for round in 0..rounds {
             come_and_go(load, &token, &mut nodes, round);
+            idle.check(load);
             die(load, &nodes);
+            idle.check(load);
         }
         drop(stopping);
     });

@@ -137,7 +137,7 @@ impl<'a> Load<'a> {
     }
 
     /// Asks one node after the other until it is done, and notes how long that took.
-    fn until_done(&self, turn: usize, line: &str, body: &[u8]) -> Answer {
+    pub fn until_done(&self, turn: usize, line: &str, body: &[u8]) -> Answer {
         let began = Instant::now();
         let mut turns = turn..;
         let answer = wait_for(line, PATIENCE, || self.ask(turns.next()?, line, body));
