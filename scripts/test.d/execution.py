@@ -34,6 +34,7 @@ SKIP = re.compile(r"skipped\b:?\s*(.*)", re.IGNORECASE)
 SEED = re.compile(r"seed: (\d+)")
 # Written by tests/common/report-panics, possibly after the test has exited.
 NODE_PANIC = "a node panicked"
+PRODUCT_PANIC = re.compile(r"thread '.* panicked at src/")
 SUMMARY = re.compile(r"test result: \w+\. (\d+) passed; (\d+) failed; (\d+) ignored")
 
 
@@ -141,7 +142,8 @@ def read_log(outcome: Outcome) -> bool:
                 outcome.skips[reason or "no reason was given"] = note
             elif seed := SEED.match(line):
                 outcome.seeds.append(seed[1])
-            elif line.startswith(NODE_PANIC):
+            # Unit tests inject panics. In the other binaries, a panic in src/ is that of an in-process node.
+            elif line.startswith(NODE_PANIC) or (PRODUCT_PANIC.match(line) and outcome.test.binary != "lib"):
                 outcome.failure = NODE_PANIC
             elif summary := SUMMARY.search(line):
                 counts = tuple(map(int, summary.groups()))

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
+use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::sync::Mutex;
@@ -134,7 +135,8 @@ impl Growing {
     pub fn kill(&self, node: &str) {
         let mut up = self.up.lock().expect("the nodes").remove(node).expect("it is up");
         up.process.kill().expect("it runs");
-        up.process.wait().expect("it ends");
+        let status = up.process.wait().expect("it ends");
+        assert!(!is_crash(status), "{node} has crashed: {status}");
     }
 
     /// The nodes whose processes run, with where they are.
@@ -266,9 +268,10 @@ impl Drop for Growing {
     fn drop(&mut self) {
         // A test that failed may have poisoned it.
         let up = self.up.get_mut().unwrap_or_else(|poisoned| poisoned.into_inner());
+        let mut crashes = Vec::new();
         for node in up.values_mut() {
             let _ended = node.process.kill();
-            let _status = node.process.wait();
+            crashes.extend(node.process.wait().ok().filter(|status| is_crash(*status)));
         }
         if std::thread::panicking() {
             let entries = std::fs::read_dir(self.dir.path()).into_iter().flatten().flatten();
@@ -279,5 +282,10 @@ impl Drop for Growing {
         // The keeper ends what is left, and removes the folder.
         drop(self.keeper.stdin.take());
         let _status = self.keeper.wait();
+        assert!(crashes.is_empty() || std::thread::panicking(), "nodes have crashed: {crashes:?}");
     }
+}
+
+fn is_crash(status: ExitStatus) -> bool {
+    status.signal().is_some_and(|signal| signal != rustix::process::Signal::KILL.as_raw())
 }

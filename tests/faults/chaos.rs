@@ -222,6 +222,9 @@ fn one_run(
         let chaos = scope.spawn(|| {
             let faults = perform(&run, faults, log);
             std::thread::sleep(time.saturating_sub(run.now()));
+            // Every fault has been undone, and healing would restart a node that has crashed.
+            let status = hosts.must(&["status"]);
+            assert!(!status.contains(" dead "), "a node has crashed:\n{status}");
             let healing = Instant::now();
             hosts.must(&["heal"]);
             let again = wait_until_works(hosts).map(|_| healing.elapsed());

@@ -68,6 +68,11 @@ fn node_panics() {
 }
 
 #[test]
+fn survives_a_panic() {
+    eprintln!("thread 'control' (7) panicked at src/node/mod.rs:1:1:");
+}
+
+#[test]
 fn skips() {
     eprintln!("skipped: the tool is missing\t(one part)");
 }

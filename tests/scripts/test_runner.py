@@ -71,6 +71,9 @@ class RunnerTest(unittest.TestCase):
     def test_a_panic_in_the_log_of_a_node_is_a_failure(self):
         self.assertIn("panic: overflow", self.assert_fails("node_panics", "a node panicked"))
 
+    def test_a_panic_of_a_node_in_the_process_of_the_test_is_a_failure(self):
+        self.assert_fails("survives_a_panic", "a node panicked")
+
     def test_a_process_that_outlives_its_test_is_killed(self):
         with mock.patch("execution.CLEANUP_SECONDS", 0.5):
             self.run_tests("leaks", code=0)

@@ -93,6 +93,12 @@ impl Place for Loopback {
     }
 
     fn end(&self, fault: &Fault) {
+        // A restart would also revive a node that has crashed.
+        if !matches!(fault.kind, Kind::KillAll | Kind::PowerCut) {
+            for node in (1..=NODES).filter(|node| *node != fault.node) {
+                assert!(!gone(self.cluster.pid(node)), "n{node} has crashed");
+            }
+        }
         match fault.kind {
             Kind::Pause | Kind::Usurp => self.cluster.signal(fault.node, Signal::CONT),
             _ => self.cluster.restart(),
