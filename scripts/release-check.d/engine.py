@@ -5,6 +5,7 @@ import fcntl
 import json
 import os
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
@@ -26,12 +27,15 @@ class Step:
 
     RELEASE_TREE names the git tree under test. RELEASE_STEP_DIR is a directory that persists between attempts for that
     tree. The directories of the steps in `needs`, which must have passed, are next to it.
+
+    A failure stands until it is discarded, unless the step is a preparation, which tests nothing.
     """
 
     name: str
     command: str
     timeout_seconds: float
     needs: tuple[str, ...] = ()
+    is_preparation: bool = False
 
 
 @dataclass(frozen=True)
@@ -93,6 +97,8 @@ class ReleaseCheck:
                 break
             if results[step.name].status == "passed":
                 print(f"{step.name}: already passed", flush=True)
+            elif results[step.name].status in ("failed", "timed out") and not step.is_preparation:
+                print(f"{step.name}: already {results[step.name].status}; --restart runs it again", flush=True)
             elif missing := [name for name in step.needs if self.recorded(name).status != "passed"]:
                 results[step.name] = Result("blocked", detail=f"needs {', '.join(missing)}")
             else:
@@ -155,6 +161,7 @@ def main(steps: list[Step], repository: Path, state: Path) -> int:
     except subprocess.CalledProcessError:
         sys.exit(f"release-check: failed to hash {repository}, which must be a git checkout")
     if arguments.list:
+        signal.signal(signal.SIGPIPE, signal.SIG_DFL)
         print_table({step.name: check.recorded(step.name) for step in selected})
         return 0
 

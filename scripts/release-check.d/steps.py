@@ -14,7 +14,7 @@ BUILD = ("release-build",)
 
 # The deadlines only detect hangs. They allow for a busy machine with two cores and empty caches.
 STEPS = [
-    Step("setup", "scripts/setup --all", 3 * HOUR),
+    Step("setup", "scripts/setup --all", 3 * HOUR, is_preparation=True),
     Step("check", "scripts/check", 90 * MINUTE),
     Step("tests", 'scripts/test --all --strict --resume "$RELEASE_STEP_DIR/results"', 8 * HOUR),
     Step("demo", "scripts/demo", HOUR),
@@ -22,12 +22,12 @@ STEPS = [
     Step("demo-mpi", "scripts/demo mpi", HOUR),
     Step("demo-files", "scripts/demo files", HOUR),
     Step("demo-python", "scripts/demo python --with numpy", 2 * HOUR),
-    Step("release-build", f"{HERE}/release-build", 2 * HOUR),
+    Step("release-build", f"{HERE}/release-build", 2 * HOUR, is_preparation=True),
     Step("cargo-install", f"{HERE}/cargo-install", 20 * MINUTE, BUILD),
     Step("debian-package", f"{HERE}/debian-package", 20 * MINUTE, BUILD),
     Step("container-image", f"{HERE}/container-image", 30 * MINUTE, BUILD),
     Step("python-package", f"{HERE}/python-package", HOUR, BUILD),
-    Step("previous-build", f"{HERE}/previous-build", 90 * MINUTE),
+    Step("previous-build", f"{HERE}/previous-build", 90 * MINUTE, is_preparation=True),
     Step("upgrade", f"{HERE}/upgrade", 30 * MINUTE, (*BUILD, "previous-build")),
     Step("previous-client", f"{HERE}/previous-client", HOUR, BUILD),
     Step("cpython", f"{HERE}/cpython", 3 * HOUR, BUILD),

@@ -35,8 +35,8 @@ class ReleaseCheck(unittest.TestCase):
     def shell(self, command):
         subprocess.run(command, shell=True, cwd=self.repository, env=self.environment, check=True)
 
-    def add_step(self, name, command="true", timeout=TIMEOUT_SECONDS, needs=()):
-        self.steps.append((name, f"echo {name} >>../ran; {command}", timeout, needs))
+    def add_step(self, name, command="true", timeout=TIMEOUT_SECONDS, needs=(), is_preparation=False):
+        self.steps.append((name, f"echo {name} >>../ran; {command}", timeout, needs, is_preparation))
 
     def start(self, *arguments):
         command = [sys.executable, "-B", "-c", DRIVER.format(steps=self.steps), *arguments]
@@ -71,12 +71,14 @@ class ReleaseCheck(unittest.TestCase):
         self.assertEqual(self.check(code=1), {"build": "failed", "package": "blocked", "lint": "passed"})
         self.assertIn("exit code 3: disk full", self.output)
 
-    def test_a_second_run_resumes_the_failed_step_with_its_files(self):
+    def test_a_second_run_resumes_a_failed_preparation_but_keeps_other_failures(self):
+        fails_once = 'cd "$RELEASE_STEP_DIR"; [ -e progress ] || { touch progress; false; }'
         self.add_step("lint")
-        self.add_step("tests", 'cd "$RELEASE_STEP_DIR"; [ -e progress ] || { touch progress; false; }')
+        self.add_step("build", fails_once, is_preparation=True)
+        self.add_step("tests", fails_once)
         self.check(code=1)
-        self.assertEqual(self.check(), {"lint": "passed", "tests": "passed"})
-        self.assertEqual(self.executed(), ["lint", "tests", "tests"])
+        self.assertEqual(self.check(code=1), {"lint": "passed", "build": "passed", "tests": "failed"})
+        self.assertEqual(self.executed(), ["lint", "build", "tests", "build"])
 
     def test_restart_discards_the_result_and_files_of_selected_steps(self):
         self.add_step("lint")

@@ -104,7 +104,7 @@ def main() -> int:
                 print(f"FAILED {test}\n{traceback}")
             print(summarize(name, [outcome]), flush=True)
     print(summarize("total", outcomes))
-    return int(any(outcome.unexpected for outcome in outcomes))
+    return int(any(outcome.unexpected for outcome in outcomes) or not any(it.passed for it in outcomes))
 
 
 def summarize(name: str, outcomes: list[Outcome]) -> str:
