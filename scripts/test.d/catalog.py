@@ -15,6 +15,7 @@ ROOT = Path(__file__).resolve().parents[2]
 LIST_SECONDS = 120
 # Compiling the SDK's library takes less than a minute on an idle machine.
 SDK_SECONDS = 900
+PYTHON_SECONDS = 2 * 3600
 
 
 @dataclass(frozen=True)
@@ -57,6 +58,15 @@ def build_sdk_library() -> None:
     for options in ([], ["-pthread"]):
         command = [str(ROOT / "sdk/c/faasm-cc"), *options, "-x", "c", "-", "-o", os.devnull]
         output_of(command, SDK_SECONDS, "int main(void) { return 0; }")
+
+
+def update_python_runtime() -> None:
+    """Rebuilds the outdated parts of the Python runtime, if it is installed, so that the tests see every edit."""
+    caches = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
+    runtime = Path(os.environ.get("FAASM_CACHE") or caches / "faasm") / "python"
+    if (runtime / "python.wasm").exists():
+        options = ["--with", "numpy"] if (runtime / "numpy/python.wasm").exists() else []
+        output_of([str(ROOT / "scripts/setup.d/python"), *options], PYTHON_SECONDS)
 
 
 def list_tests(binaries: dict[str, Path]) -> list[Test]:

@@ -23,7 +23,7 @@ numpy_is_cached() {
 }
 
 fortran_is_cached() {
-    compgen -G "$faasm_cache/fortran/*/bin/flang" >/dev/null
+    [ -e "$faasm_cache/fortran-required" ] || compgen -G "$faasm_cache/fortran/*/bin/flang" >/dev/null
 }
 
 # install_venv NAME REQUIREMENT... creates a virtual environment in the cache.

@@ -11,7 +11,15 @@ import sys
 import zlib
 from pathlib import Path
 
-from catalog import ROOT, Test, build, build_sdk_library, list_tests, listed_in
+from catalog import (
+    ROOT,
+    Test,
+    build,
+    build_sdk_library,
+    list_tests,
+    listed_in,
+    update_python_runtime,
+)
 from execution import Plan, network_wrapper
 from report import Console, Report
 from scheduling import run_all
@@ -115,6 +123,8 @@ def run(options: argparse.Namespace, plans: list[Plan], console: Console) -> int
     finally:
         if options.times:
             report.write_durations(options.times)
+    if not report.failed and not report.passed:
+        console.print("The run fails, because no test has passed")
     report.print_summary()
     return 1 if report.failed or not report.passed else 0
 
@@ -133,6 +143,9 @@ def main() -> int:
             return 0
         console.progress("Building the SDK's library")
         build_sdk_library()
+        if any(it.test.binary == "cluster" and "python" in it.test.name for it in plans):
+            console.progress("Updating the Python runtime")
+            update_python_runtime()
         # The build's dirty pages would delay every fsync that the tests wait for.
         os.sync()
         logs.mkdir(parents=True, exist_ok=True)
