@@ -153,7 +153,7 @@ fn padded(wasm: &[u8], seed: u8, len: usize) -> Vec<u8> {
 #[test]
 fn a_cluster_whose_disk_is_full_refuses_uploads_and_goes_on() {
     let setup = r#"mount -t tmpfs -o size=160m none "$DIR" && export TMPDIR="$DIR""#;
-    if isolated(&["--mount"], setup).is_none() {
+    if isolated(&["--map-root-user", "--mount"], setup).is_none() {
         return;
     }
     let reserve = 48 * MIB;
