@@ -420,6 +420,7 @@ impl<D: RaftDisk> ConsensusCore<D> {
         now: Instant,
         sink: EffectSink<'_>,
     ) -> Result<(), FatalError> {
+        self.check_own_log_id()?;
         if step.restored {
             self.on_snapshot_installed(now, sink)?;
         }

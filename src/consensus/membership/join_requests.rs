@@ -78,6 +78,19 @@ impl<D: RaftDisk> ConsensusCore<D> {
         }
     }
 
+    /// Fails if the cluster has recorded another log for this node. The leader admits a joining node
+    /// that lost its disk while its first session was being opened. That node has the incarnation
+    /// and the proposal numbers of its predecessor, and must take neither its session nor its results.
+    pub(in crate::consensus) fn check_own_log_id(&self) -> Result<(), FatalError> {
+        match self.machine().log_id(self.me) {
+            Some(recorded) if recorded != self.admission.log_id() => {
+                let by = self.raft.leader().unwrap_or(self.me);
+                Err(FatalError::LogReplaced { node: self.me, by })
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Handles the response to the proposal that opens this node's session. A rejection is fatal
     /// unless the node was removed, in which case it participates for as long as it is a voter.
     pub(in crate::consensus) fn on_open_session_response(

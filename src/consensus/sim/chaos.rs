@@ -129,7 +129,12 @@ pub fn run_on_slow_disks(world: &mut ConsensusSimWorld) -> Result<(), String> {
 fn remove_wiped_nodes(world: &mut ConsensusSimWorld) -> Result<(), String> {
     for id in world.ids() {
         if world.nodes[&id].wiped {
-            if world.nodes[&id].fatal_error.is_none() {
+            // The cluster has never relied on the log of a learner that had no session yet.
+            let is_first_log = world.nodes[&id].core.as_ref().is_some_and(|core| {
+                let is_initial = core.machine().members().initial_members().contains(&id);
+                !is_initial && core.machine().log_id(id) == Some(core.status().log_id)
+            });
+            if world.nodes[&id].fatal_error.is_none() && !is_first_log {
                 return Err(format!("{id} is still running after it lost its disk"));
             }
             operator::force_remove(world, id)?;

@@ -91,6 +91,12 @@ fn no_schedule_of_failures_violates_an_invariant() {
     panic!("{all}replay it: FAASM_SEED={seed} cargo test --lib consensus::sim::no_schedule");
 }
 
+#[test]
+fn a_node_that_loses_its_disk_while_it_joins_does_not_replace_its_predecessor() {
+    let outcomes = [621, 638].map(|seed| run(seed, ConsensusSimSetup::for_seed(seed)));
+    assert!(outcomes.iter().all(Result::is_ok), "{outcomes:#?}");
+}
+
 /// After the leader is killed, a survivor's proposal is applied and the dead node's session ends
 /// within 8 s of virtual time.
 #[test]
