@@ -11,8 +11,8 @@ use crate::gateway::invoke::check_not_draining;
 use crate::gateway::state::GatewayState;
 
 /// Responds if the request is a probe. All paths of a function's domain belong to that function.
-pub fn probe(gateway: &GatewayState, head: &Parts) -> Option<Response> {
-    let status_while_draining = match head.uri.path() {
+pub async fn probe(gateway: &GatewayState, head: &Parts) -> Option<Response> {
+    let status_if_unready = match head.uri.path() {
         "/healthz" => StatusCode::OK,
         "/readyz" => StatusCode::SERVICE_UNAVAILABLE,
         _ => return None,
@@ -28,9 +28,17 @@ pub fn probe(gateway: &GatewayState, head: &Parts) -> Option<Response> {
     let (status, text) = if !handles.scheduler.is_accepting() || handles.records.is_relay_closed() {
         (StatusCode::SERVICE_UNAVAILABLE, "unavailable\n")
     } else if check_not_draining(gateway).is_err() {
-        (status_while_draining, "draining\n")
+        (status_if_unready, "draining\n")
+    } else if is_restoring(gateway).await {
+        (status_if_unready, "a restore is incomplete\n")
     } else {
         (StatusCode::OK, "ok\n")
     };
     Some((status, [(CACHE_CONTROL, "no-store")], text).into_response())
+}
+
+async fn is_restoring(gateway: &GatewayState) -> bool {
+    // Boxed, so that the future of every other request stays small.
+    Box::pin(gateway.restore.refresh(&gateway.handles)).await;
+    gateway.restore.is_incomplete()
 }

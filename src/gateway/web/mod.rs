@@ -62,7 +62,7 @@ impl HttpService for EndpointService {
     ) -> Response {
         let timed = self.metrics.begin(RouteKind::Endpoint);
         let (mut head, body) = request.into_parts();
-        let mut response = match health::probe(&self.gateway, &head) {
+        let mut response = match health::probe(&self.gateway, &head).await {
             Some(response) => response,
             None => self.route(connection, &mut head, body).await,
         };

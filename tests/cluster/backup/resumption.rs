@@ -79,11 +79,16 @@ fn a_half_restored_cluster_says_so_and_shows_no_partial_file() {
     {
         interrupt(&new, dir.path(), &frames[..=data.unwrap()]);
         assert_eq!(new.admin().ask(1, "GET /v1/files/admin/large", b"").status, 404);
+        let (status, probe) = wait_for("the probe reports the restore", PATIENCE, || {
+            new.ready(1).filter(|(_, probe)| probe.restoring)
+        });
+        assert!(status == 503 && probe.reasons[0].contains("restore is incomplete"), "{probe:?}");
         let warns = |command: &[&str]| fails(&new, command, 0).contains("is incomplete");
         for command in [&["files", "ls", "admin"][..], &["functions"], &["nodes"]] {
             wait_for("the command warns", PATIENCE, || warns(command).then_some(()));
         }
         assert!(!warns(&["restore", text(&file)]) && !warns(&["functions"]));
+        wait_for("the node is ready", PATIENCE, || new.ready(1).filter(|it| it.0 == 200));
         let all = "GET /v1/files/admin?pack";
         assert!(must(&new.admin(), all, b"") == must(&old.admin(), all, b""));
         new.done(&["backup", text(&dir.path().join("second"))]);
