@@ -36,6 +36,8 @@ const SESSION_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const BLOB_COUNT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Long enough for the last replica of a concurrent upload.
 const EVACUATION_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a removed node waits for its peers to disconnect it. It exits soon afterwards.
+const DISCONNECT_TIMEOUT: Duration = Duration::from_millis(800);
 const MAX_TOKEN_LIFETIME: Duration = Duration::from_secs(365 * 24 * 3600);
 const RECOVERY_HINT: &str = "If a majority is lost for good, stop the remaining nodes and rebuild \
      the cluster from one of them with `faasm recover --data-dir DIR`";
@@ -176,7 +178,7 @@ pub async fn remove(gateway: Gateway, NodePath(node): NodePath, uri: Uri) -> Han
         check_evacuated(&gateway, node).await?;
         close_relay(&gateway, node).await;
     }
-    commit_change(&gateway, MemberCommand::Remove { node }).await?;
+    commit_removal(&gateway, node).await?;
     tracing::info!(%node, "node removed");
     state::json_ok(&ChangedView { node: node.to_string(), state: "removed".to_owned() })
 }
@@ -190,6 +192,30 @@ async fn close_relay(gateway: &GatewayState, node: NodeId) {
         && (node == handles.node || handles.net.protocol_version(node) >= Some(PROTOCOL_0_4));
     if relays && !handles.records.close_relay(node).await {
         tracing::warn!(%node, "removing a node whose calls have not all completed");
+    }
+}
+
+/// A node that removes itself may be disconnected before it learns of the commit. The reason that
+/// its peers give for that confirms the removal.
+async fn commit_removal(gateway: &GatewayState, node: NodeId) -> Result<(), ApiError> {
+    let (handles, commit) =
+        (&gateway.handles, commit_change(gateway, MemberCommand::Remove { node }));
+    if node != handles.node {
+        return commit.await.map(drop);
+    }
+    let disconnected = || async {
+        while !handles.net.was_removed() {
+            tokio::time::sleep(SESSION_POLL_INTERVAL).await;
+        }
+    };
+    tokio::select! {
+        () = disconnected() => Ok(()),
+        result = commit => match result {
+            Err(error) if !handles.consensus.membership().was_removed(node) => {
+                tokio::time::timeout(DISCONNECT_TIMEOUT, disconnected()).await.map_err(|_| error)
+            }
+            _ => Ok(()),
+        },
     }
 }
 
