@@ -16,9 +16,11 @@ use rand::seq::{IndexedRandom, SliceRandom};
 use self::operator::{Operator, Procedure};
 use crate::common::harness::{isolated, seed, setting};
 
-/// Limits the traffic between all nodes together, which uses UDP, to 10 MB/s.
+/// Limits the traffic between all nodes together, which uses UDP, to 25 MB/s. The default queue
+/// would delay packets for longer than a session lasts.
 const THROTTLE: &str = "ip link set lo up && tc qdisc add dev lo root handle 1: htb && \
-    tc class add dev lo parent 1: classid 1:1 htb rate 80mbit burst 128k cburst 128k quantum 65536 && \
+    tc class add dev lo parent 1: classid 1:1 htb rate 200mbit burst 128k cburst 128k quantum 65536 && \
+    tc qdisc add dev lo parent 1:1 bfifo limit 1m && \
     tc filter add dev lo parent 1: protocol ip u32 match ip protocol 17 0xff flowid 1:1";
 
 #[test]

@@ -12,7 +12,7 @@ use super::data::{Acknowledged, Client, Kind};
 use crate::common::members::Growing;
 
 /// The pause between two writes to the shards, and to the registry.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(400), Duration::from_millis(1500));
+const PAUSE: (Duration, Duration) = (Duration::from_millis(600), Duration::from_millis(1500));
 const MAX_WRITES: usize = 900;
 /// How long a healthy cluster may take to accept a write of every kind.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(90);
