@@ -241,10 +241,10 @@ impl BlobBucket {
             return Err(BlobError::TimedOut("the deletion lease has expired".to_owned()));
         };
         let deletion = async {
-            match self.delete_through(&*self.store, hashes).await {
+            match self.delete_through(&*self.store, hashes, false).await {
                 Err(error) if is_rejection(&error) => {
                     tracing::debug!(%error, "DeleteObjects was rejected; deleting one at a time");
-                    self.delete_through(&*self.single_delete_store, hashes).await
+                    self.delete_through(&*self.single_delete_store, hashes, true).await
                 }
                 deleted => deleted,
             }
@@ -257,13 +257,16 @@ impl BlobBucket {
         &self,
         store: &dyn ObjectStore,
         hashes: &[BlobHash],
+        is_single: bool,
     ) -> Result<(), Error> {
         let objects: Vec<_> = hashes.iter().map(|hash| Ok(self.object_path(hash))).collect();
         let mut deletions = store.delete_stream(stream::iter(objects).boxed());
         while let Some(deleted) = deletions.next().await {
             match deleted {
+                Ok(_) => {}
                 // Unlike S3, some services report the deletion of a missing object as an error.
-                Ok(_) | Err(Error::NotFound { .. }) => {}
+                // For a batch, that status means that the service lacks the operation.
+                Err(Error::NotFound { .. }) if is_single => {}
                 Err(error) => return Err(error),
             }
         }
