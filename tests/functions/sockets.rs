@@ -188,8 +188,7 @@ fn only_own_addresses_are_local_with_ip_nonlocal_bind() {
         for (address, is_local) in cases {
             // The function's wildcard matches only remote addresses, which the user's rule denies.
             let log = WORLD.succeeds(&["*:*"], &["refused", "9", address]);
-            let is_protected =
-                log.contains(&format!(" --net {address}:9`")) && log.contains("`faasm config ");
+            let is_protected = log.contains(&format!("`faasm config alice/f --net {address}:9`"));
             assert_eq!(is_protected, is_local, "{log}");
         }
     }
