@@ -11,7 +11,14 @@ int main(int argc, char **argv) {
     MPI_Comm_rank(MPI_COMM_WORLD, &rank);
     MPI_Comm_size(MPI_COMM_WORLD, &size);
     MPI_Comm_set_errhandler(MPI_COMM_WORLD, MPI_ERRORS_RETURN);
-    MPI_Comm_split(MPI_COMM_WORLD, rank == size - 1, 0, &few);
+    CHECK(MPI_Comm_split(MPI_COMM_WORLD, rank == size - 1, 0, &few) == MPI_SUCCESS);
+    /* The failure could otherwise reach a rank that is still in the split, and fail that. */
+    if (rank < size - 1) {
+        MPI_Send(NULL, 0, MPI_INT, size - 1, 0, MPI_COMM_WORLD);
+    }
+    for (int from = 0; rank == size - 1 && from < rank; from++) {
+        MPI_Recv(NULL, 0, MPI_INT, from, 0, MPI_COMM_WORLD, MPI_STATUS_IGNORE);
+    }
     MPI_Request request;
     if (rank < size - 1) {
         MPI_Iallreduce(big, sums, 100000, MPI_INT, MPI_SUM, MPI_COMM_WORLD, &request);
