@@ -148,8 +148,11 @@ impl CallTree {
     }
 
     fn abort_where(&mut self, reason_for: impl Fn(&LiveCall) -> Option<TerminationReason>) {
-        let picked = self.hosted().filter_map(|live| Some((live.id(), reason_for(live)?)));
-        for (id, reason) in picked.collect::<Vec<_>>() {
+        let pick = |live: &LiveCall| Some((live.id(), reason_for(live)?, live.is_queued()));
+        let mut picked: Vec<_> = self.hosted().filter_map(|live| pick(live)).collect();
+        // Queued calls go first, because they would start with the permits of aborted ones.
+        picked.sort_by_key(|(_, _, is_queued)| !is_queued);
+        for (id, reason, _) in picked {
             self.abort(id, reason);
         }
     }
