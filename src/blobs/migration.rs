@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::bucket_store::BucketStore;
-use super::index::BlobRole;
 use super::store::BlobSource;
 use super::{BlobBackend, BlobError, Blobs};
 use crate::backoff::Backoff;
@@ -32,13 +31,13 @@ impl Blobs {
         }
     }
 
-    /// Counts those of `needed` that this node is responsible for, but can read neither from its
-    /// disk nor from its bucket. With a bucket, every node is responsible for all blobs.
+    /// Counts those of `needed` that this node can read neither from its disk nor from its bucket.
+    /// It cannot rely on its peers, which may have left the bucket before a blob was uploaded.
     pub async fn count_unreadable(&self, needed: BTreeSet<BlobHash>) -> Result<usize, BlobError> {
         let mut count = 0;
         for hash in needed {
             let is_covered = match &self.backend {
-                BlobBackend::Nodes(store, _) => store.members.role(&hash) != BlobRole::Target,
+                BlobBackend::Nodes(..) => false,
                 BlobBackend::Bucket(store) => store.bucket.contains(&hash).await?,
             };
             count += usize::from(!is_covered && self.local().read(&hash).await?.is_none());
