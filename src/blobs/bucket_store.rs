@@ -1,7 +1,7 @@
 //! Puts and gets on a bucket that all nodes share, with the local disk as a cache. The bucket
 //! provides durability, so there is no repair between nodes.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
@@ -24,8 +24,8 @@ use crate::id::BlobHash;
 pub struct BucketStore {
     local: LocalBlobs,
     pub(super) bucket: BlobBucket,
-    /// The needed blobs that a census has found in the bucket.
-    pub(super) seen_in_bucket: Mutex<HashSet<BlobHash>>,
+    /// The needed blobs that a census has found in the bucket, and when.
+    pub(super) seen_in_bucket: Mutex<HashMap<BlobHash, Instant>>,
     /// Coalesces concurrent fetches of a blob: the waiters then find it in the cache.
     fetch_locks: BlobLocks,
     fetches: Semaphore,

@@ -1,7 +1,7 @@
 //! Finds out which of the blobs that the cluster needs are not where they belong.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
@@ -16,6 +16,8 @@ use crate::wire::blobs::MAX_HAVE_HASHES;
 
 /// The number of objects whose existence is checked at once.
 const CONCURRENT_LOOKUPS: usize = 16;
+/// How long an object is assumed to exist after it was seen, because requests cost money.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// The nodes that a census covers.
 #[derive(Debug, Clone, Default)]
@@ -35,7 +37,8 @@ pub struct BlobCensus {
     pub lacking: BTreeMap<NodeId, usize>,
     /// The number of blobs that have yet to be copied to the bucket.
     pub not_in_bucket: usize,
-    /// The blobs that neither the bucket nor a live member has. The counts exclude them.
+    /// The blobs that neither the bucket nor a live member has, and those that a draining member
+    /// cannot hand over because all their targets are down. The counts exclude them.
     pub not_found: BTreeSet<BlobHash>,
 }
 
@@ -49,10 +52,17 @@ impl Blobs {
     ) -> Result<BlobCensus, BlobError> {
         match &self.backend {
             BlobBackend::Nodes(store, _) => {
-                let lacking = lacking_on_subjects(store, needed, nodes, deadline).await?;
+                let Assignment { by_subject, offline } = assign(store, needed, nodes).await?;
+                let queries = by_subject.into_iter().map(|(node, hashes)| async move {
+                    (node, lacking_on(store, node, &hashes, deadline).await)
+                });
+                let lacking: BTreeMap<_, _> = join_all(queries).await.into_iter().collect();
                 let wanted: BTreeSet<_> = lacking.values().flatten().copied().collect();
                 let strays = without_replica(store, wanted, &nodes.live, deadline).await;
-                let not_found = self.search.request(strays, &nodes.live);
+                let mut not_found = self.search.request(strays, &nodes.live);
+                let mut active = nodes.live.clone();
+                active.retain(|node| nodes.storing.contains(node));
+                not_found.extend(without_replica(store, offline, &active, deadline).await);
                 let mut census = BlobCensus { not_found, ..BlobCensus::default() };
                 for (node, hashes) in lacking {
                     let count = hashes.difference(&census.not_found).count();
@@ -84,27 +94,34 @@ impl Blobs {
     }
 }
 
-async fn lacking_on_subjects(
+/// Where the needed blobs belong.
+#[derive(Default)]
+struct Assignment {
+    by_subject: BTreeMap<NodeId, Vec<BlobHash>>,
+    /// The blobs whose targets are all down.
+    offline: BTreeSet<BlobHash>,
+}
+
+async fn assign(
     store: &BlobStore,
     needed: BTreeSet<BlobHash>,
     nodes: &CensusNodes,
-    deadline: Instant,
-) -> Result<BTreeMap<NodeId, BTreeSet<BlobHash>>, BlobError> {
+) -> Result<Assignment, BlobError> {
     let (nodes, copies) = (nodes.clone(), store.members.replication_factor);
-    let assigned = blocking(store.local.runtime(), move || {
-        let mut assigned = BTreeMap::<NodeId, Vec<BlobHash>>::new();
+    blocking(store.local.runtime(), move || {
+        let mut assignment = Assignment::default();
         for hash in needed {
             let targets = rendezvous::targets(&hash, &nodes.storing, copies);
+            if !targets.is_empty() && !targets.iter().any(|node| nodes.live.contains(node)) {
+                assignment.offline.insert(hash);
+            }
             for node in targets.into_iter().filter(|node| nodes.subjects.contains(node)) {
-                assigned.entry(node).or_default().push(hash);
+                assignment.by_subject.entry(node).or_default().push(hash);
             }
         }
-        Ok(assigned)
-    });
-    let queries = assigned.await?.into_iter().map(|(node, hashes)| async move {
-        (node, lacking_on(store, node, &hashes, deadline).await)
-    });
-    Ok(join_all(queries).await.into_iter().collect())
+        Ok(assignment)
+    })
+    .await
 }
 
 /// Returns those of `hashes` of which no live node confirms a durable replica.
@@ -142,19 +159,24 @@ async fn lacking_on(
     lacking
 }
 
-/// Requests cost money, so an object that was seen is not checked again while it is needed. A
-/// cancelled call keeps its progress.
+/// Checks the objects that were never seen, and a few of those that are due again. A cancelled call
+/// keeps its progress.
 async fn absent_from_bucket(
     store: &BucketStore,
     mut needed: BTreeSet<BlobHash>,
 ) -> Result<BTreeSet<BlobHash>, BlobError> {
-    store.seen_in_bucket.lock().retain(|hash| needed.remove(hash));
+    let mut rechecks = 0;
+    store.seen_in_bucket.lock().retain(|hash, seen| {
+        let is_due = rechecks < CONCURRENT_LOOKUPS && seen.elapsed() >= RECHECK_INTERVAL;
+        rechecks += usize::from(is_due);
+        !is_due && needed.remove(hash)
+    });
     let lookup = |hash: BlobHash| async move { (hash, store.bucket.contains(&hash).await) };
     let mut lookups = stream::iter(needed).map(lookup).buffer_unordered(CONCURRENT_LOOKUPS);
     let mut absent = BTreeSet::new();
     while let Some((hash, exists)) = lookups.next().await {
         if exists? {
-            store.seen_in_bucket.lock().insert(hash);
+            store.seen_in_bucket.lock().insert(hash, Instant::now());
         } else {
             absent.insert(hash);
         }

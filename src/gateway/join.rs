@@ -60,7 +60,10 @@ pub async fn join(gateway: Gateway, request: Request) -> HandlerResult {
             tokio::time::sleep(SESSION_POLL_INTERVAL).await;
         }
         check_removable(&gateway, node, alternative)?;
-        check_evacuated(&gateway, node).await?;
+        // If the node is down, the request declares its disk lost.
+        if gateway.handles.consensus.session_of(node).is_some() {
+            check_evacuated(&gateway, node).await?;
+        }
     }
     let membership = gateway.handles.consensus.membership();
     let authority = require_ca(&membership)?;
@@ -168,8 +171,8 @@ async fn set_draining(gateway: &GatewayState, node: NodeId, draining: bool) -> H
     state::json_ok(&ChangedView { node: node.to_string(), state: state.to_owned() })
 }
 
-/// `DELETE /v1/nodes/{id}`: removes a node permanently. A live node must be drained first, unless
-/// `?force` is given, which terminates its running calls.
+/// `DELETE /v1/nodes/{id}`: removes a node permanently. It must be drained or down, and have no
+/// data that the others lack. `?force` waives that, and terminates its running calls.
 pub async fn remove(gateway: Gateway, NodePath(node): NodePath, uri: Uri) -> HandlerResult {
     if !request::parse_flag(uri.query(), "force")? {
         let alternative = "or force its removal, which terminates the calls running on it";
@@ -253,20 +256,26 @@ fn check_removable(
     Err(ApiError::new(Errno::Again, detail).with_status(StatusCode::CONFLICT))
 }
 
-/// Fails if the node is up, and the others may still be copying data from it.
+/// Fails if the node may have data that the others lack.
 async fn check_evacuated(gateway: &GatewayState, node: NodeId) -> Result<(), ApiError> {
-    let handles = &gateway.handles;
-    if handles.consensus.session_of(node).is_none() {
+    let (handles, deadline) = (&gateway.handles, Instant::now() + EVACUATION_TIMEOUT);
+    if handles.consensus.membership().get(node).is_none() {
         return Ok(());
     }
-    let pending = handles.redundancy.wait_for_copies(Instant::now() + EVACUATION_TIMEOUT).await;
-    if pending.is_empty() {
+    let obstacles = handles.redundancy.wait_until_removable(node, deadline).await.join(", ");
+    if obstacles.is_empty() {
         return Ok(());
     }
-    let detail = format!(
-        "node {node} is still draining ({}); wait for `faasm nodes drain {node}`",
-        pending.join(", ")
-    );
+    let detail = match handles.consensus.session_of(node) {
+        Some(_) => format!(
+            "node {node} is still draining ({obstacles}); start any nodes that are down, and wait \
+             for `faasm nodes drain {node}`"
+        ),
+        None => format!(
+            "node {node} may have the only replica of some data ({obstacles}); start it, or give \
+             up its data with `faasm nodes remove {node} --force`"
+        ),
+    };
     Err(ApiError::new(Errno::Again, detail).with_status(StatusCode::CONFLICT))
 }
 

@@ -389,10 +389,11 @@ async fn start_components(
     let redundancy = Redundancy::new(RedundancySetup {
         me,
         incarnation,
+        data_dir: dir.clone(),
         net: net.clone(),
         consensus: consensus.clone(),
         blobs: blobs.clone(),
-    });
+    })?;
     let source = modules::RegistryModules::new(consensus.clone(), blobs.clone(), control.clone())
         .with_cache(options.artifact_cache.clone());
     let functions = Functions::start(FunctionSetup {

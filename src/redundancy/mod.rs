@@ -32,9 +32,13 @@ pub use self::report::{Deficit, RedundancyReport};
 pub use self::store::Store;
 pub use self::survey::RedundancySetup;
 use self::survey::SurveyScope;
+use crate::id::NodeId;
+use crate::plural::counted;
 
 /// How long a report is reused for monitoring, which bounds the load that clients can cause.
 const REUSE_TIME: Duration = Duration::from_secs(1);
+/// The age up to which a report stands in for a slow survey. Longer than the usual scrape interval.
+const MAX_REPORT_AGE: Duration = Duration::from_secs(90);
 const SETTLE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The handle. Cheap to clone.
@@ -49,13 +53,14 @@ pub struct Redundancy {
 
 impl Redundancy {
     /// The node does not become ready until [`Self::track_catch_up`] is polled.
-    pub fn new(setup: RedundancySetup) -> Self {
-        Self {
+    pub fn new(setup: RedundancySetup) -> anyhow::Result<Self> {
+        readiness::record_first_start(&setup)?;
+        Ok(Self {
             node: Arc::new(setup),
             catch_up: Arc::default(),
             recent: watch::Sender::new(None),
             refreshing: Arc::new(Semaphore::new(1)),
-        }
+        })
     }
 
     /// Surveys all nodes now. This takes a few seconds if one of them does not respond.
@@ -64,7 +69,7 @@ impl Redundancy {
     }
 
     /// Returns a report for monitoring. If a survey takes longer than `timeout`, it continues in
-    /// the background, and the previous report is returned, if there is one.
+    /// the background, and the previous report is returned, unless it is too old.
     pub async fn recent_report(&self, timeout: Duration) -> Option<Arc<RedundancyReport>> {
         let mut recent = self.recent.subscribe();
         let is_stale =
@@ -80,16 +85,26 @@ impl Redundancy {
             }
             let _refreshed = tokio::time::timeout(timeout, recent.changed()).await;
         }
-        recent.borrow().as_ref().map(|(_, report)| report.clone())
+        let (at, report) = recent.borrow().clone()?;
+        (at.elapsed() < MAX_REPORT_AGE).then_some(report)
     }
 
-    /// Waits until the live nodes have everything that they can get, and returns what is still
-    /// pending at the deadline.
-    pub async fn wait_for_copies(&self, deadline: Instant) -> Vec<String> {
+    /// Waits until the other nodes have everything that they can get, and returns why `node` may
+    /// still have the only replica of some data at the deadline.
+    pub async fn wait_until_removable(&self, node: NodeId, deadline: Instant) -> Vec<String> {
+        let consensus = &self.node.consensus;
         loop {
-            let pending = self.report().await.pending();
-            if pending.is_empty() || Instant::now() >= deadline {
-                return pending;
+            let report = self.report().await;
+            let is_up = consensus.session_of(node).is_some();
+            let mut obstacles = report.obstacles_to_removal(is_up);
+            let shards = consensus.shards().in_sync_count(node);
+            if is_up && shards > 0 {
+                obstacles.push(format!("{node} is handing over {}", counted(shards, "shard")));
+            }
+            // A blob counts as pending until the search for it has failed.
+            let is_settled = obstacles.is_empty() && report.pending().is_empty();
+            if is_settled || Instant::now() >= deadline {
+                return obstacles;
             }
             tokio::time::sleep(SETTLE_POLL_INTERVAL).await;
         }

@@ -6,16 +6,30 @@
 
 use std::time::Duration;
 
+use anyhow::Context;
+
 use super::Redundancy;
 use super::report::{Deficit, RedundancyReport};
-use super::survey::SurveyScope;
+use super::survey::{RedundancySetup, SurveyScope};
 use crate::backoff::Backoff;
+use crate::consensus::membership::identity::replace_atomically;
 
 /// The shortest and the longest pause between two surveys.
 const SURVEY_INTERVAL: (Duration, Duration) =
     (Duration::from_millis(10), Duration::from_millis(250));
 /// The pause while the node is ready, but a part of its data cannot be reached.
 const OUTAGE_INTERVAL: Duration = Duration::from_secs(1);
+/// Exists from a node's first start until it has seen the whole cluster in sync.
+const NEW_MEMBER_FILE: &str = "new-member";
+
+pub(super) fn record_first_start(node: &RedundancySetup) -> anyhow::Result<()> {
+    if node.incarnation.0 > 1 {
+        return Ok(());
+    }
+    let path = node.data_dir.join(NEW_MEMBER_FILE);
+    replace_atomically(&node.data_dir, &path, b"")
+        .with_context(|| format!("failed to create {}", path.display()))
+}
 
 /// The result of the last survey of this node.
 #[derive(Default)]
@@ -43,8 +57,8 @@ impl Redundancy {
         let mut backoff = Backoff::new(SURVEY_INTERVAL.0, SURVEY_INTERVAL.1);
         let mut completed_in = None;
         // A new member may replace one whose replicas are now assigned to other nodes too.
-        let is_new = self.node.incarnation.0 <= 1;
-        let mut scope = if is_new { SurveyScope::Cluster } else { SurveyScope::ThisNode };
+        let marker = self.node.data_dir.join(NEW_MEMBER_FILE);
+        let mut is_new = marker.exists();
         loop {
             let session = self.live_session();
             let pause = if self.is_draining() {
@@ -56,10 +70,17 @@ impl Redundancy {
             } else if session == completed_in {
                 SURVEY_INTERVAL.1
             } else {
+                let scope = if is_new { SurveyScope::Cluster } else { SurveyScope::ThisNode };
                 let report = RedundancyReport::assess(self.node.survey(scope).await);
-                let pending = report.pending();
+                // An outage of the bucket must not keep a restarted node out of service.
+                let pending = if is_new { report.unconfirmed() } else { report.pending() };
                 if report.deficits.iter().all(|deficit| matches!(deficit, Deficit::Down(_))) {
-                    (completed_in, scope) = (session, SurveyScope::ThisNode);
+                    completed_in = session;
+                    if std::mem::take(&mut is_new)
+                        && let Err(error) = std::fs::remove_file(&marker)
+                    {
+                        tracing::warn!(%error, "failed to remove {}", marker.display());
+                    }
                 }
                 let is_outage = pending.is_empty() && completed_in != session;
                 *self.catch_up.lock() = CatchUp { session, pending };

@@ -50,7 +50,7 @@ pub enum Deficit {
         store: Store,
         what: String,
     },
-    /// Only nodes that are down can have these units.
+    /// Only nodes that are down or draining can have these units.
     Unavailable {
         store: Store,
         count: usize,
@@ -84,7 +84,7 @@ impl fmt::Display for Deficit {
             }
             Self::Changing { what, .. } => f.write_str(what),
             Self::Unavailable { store, count } => {
-                write!(f, "no running node has {}", counted(count, store.unit()))
+                write!(f, "no active node has {}", counted(count, store.unit()))
             }
             Self::Unchecked { store, reason } => {
                 write!(f, "failed to check the {}s: {reason}", store.unit())
@@ -165,7 +165,26 @@ impl RedundancyReport {
 
     /// Describes the deficits that the live nodes can resolve by themselves.
     pub fn pending(&self) -> Vec<String> {
-        self.deficits.iter().filter(|it| it.is_pending()).map(Deficit::to_string).collect()
+        self.describe(Deficit::is_pending)
+    }
+
+    /// Like [`Self::pending`], but includes the stores that could not be checked.
+    pub(super) fn unconfirmed(&self) -> Vec<String> {
+        self.describe(|it| it.is_pending() || matches!(it, Deficit::Unchecked { .. }))
+    }
+
+    /// Describes why the removal of a node could lose data. Copies that are in progress do not
+    /// depend on a node that is down.
+    pub(super) fn obstacles_to_removal(&self, is_up: bool) -> Vec<String> {
+        self.describe(|deficit| match deficit {
+            Deficit::Down(_) => false,
+            Deficit::NoQuorum(_) | Deficit::Unavailable { .. } | Deficit::Unchecked { .. } => true,
+            Deficit::Lacking { .. } | Deficit::Changing { .. } => is_up,
+        })
+    }
+
+    fn describe(&self, select: impl Fn(&Deficit) -> bool) -> Vec<String> {
+        self.deficits.iter().filter(|it| select(it)).map(Deficit::to_string).collect()
     }
 
     /// The number of replicas of a store that live nodes have yet to receive.
@@ -211,6 +230,14 @@ mod tests {
             }
         }
         assert!(!RedundancyReport::assess(Survey::NoQuorum(N2)).is_in_sync());
+    }
+
+    #[test]
+    fn a_store_that_cannot_be_checked_blocks_new_nodes_and_removals() {
+        let report = assess(&[], Store::Blobs, |census| census.failure = Some("503".into()));
+        assert_eq!(report.unconfirmed(), ["failed to check the blobs: 503"]);
+        assert_eq!(report.obstacles_to_removal(true), report.unconfirmed());
+        assert!(report.pending().is_empty());
     }
 
     #[test]

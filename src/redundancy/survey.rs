@@ -2,6 +2,7 @@
 //! covers the nodes that a rolling upgrade has not reached yet.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
@@ -23,6 +24,7 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(3);
 pub struct RedundancySetup {
     pub me: NodeId,
     pub incarnation: Incarnation,
+    pub data_dir: PathBuf,
     pub net: Net,
     pub consensus: Consensus,
     pub blobs: Blobs,

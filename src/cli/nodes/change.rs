@@ -107,7 +107,8 @@ fn work_of_cluster(
     let mut hint = "check the free disk space and the logs of the other nodes".to_owned();
     if !is_up && !redundancy.unavailable.is_empty() {
         reasons.extend(redundancy.unavailable);
-        hint = format!("start {node}, or give up its data with `faasm nodes remove {node}`");
+        hint =
+            format!("start {node}, or give up its data with `faasm nodes remove {node} --force`");
     }
     let what = format!("the other nodes ({})", reasons.join(", "));
     Ok((!reasons.is_empty()).then_some(RemainingWork { what, hint }))

@@ -88,7 +88,7 @@ join with an empty data directory.")]
         /// Maximum time to wait for the node to drain.
         #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
         timeout: Duration,
-        /// Skip draining, and abort the calls that are running on the node.
+        /// Skip draining, abort the node's calls, and give up data that no other node has.
         #[arg(long)]
         force: bool,
     },

@@ -71,6 +71,19 @@ fn a_missing_module_is_reported_everywhere_and_blocks_the_removal_of_its_holder(
     assert!(metrics.contains("faasm_cluster_in_sync 0\n"));
     assert!(metrics.contains("faasm_cluster_missing_replicas{store=\"blobs\"} 1\n"));
 
+    // Another new node waits for n2 too, also after a restart.
+    let token = cluster.done("n1", &["nodes", "token"]);
+    let args = [&join[..2], &["--token", &token], &ports].concat();
+    let waits = |view: &ReadyView| {
+        assert!(!view.ready, "n3 is ready although n2 lacks a blob");
+        view.reasons == [reason]
+    };
+    cluster.start_until("n3", &args, waits);
+    cluster.stop("n3");
+    cluster.start_until("n3", &[], waits);
+    cluster.done("n1", &["nodes", "remove", "n3", "--force"]);
+    cluster.kill("n3");
+
     cluster.ask("n2", "PUT /v1/nodes/n1/drain", b"");
     let removed = cluster.try_ask(&cluster.base("n2"), "DELETE /v1/nodes/n1", b"").unwrap();
     assert_eq!(removed.status, 409, "{}", removed.text());
@@ -80,6 +93,28 @@ fn a_missing_module_is_reported_everywhere_and_blocks_the_removal_of_its_holder(
     cluster.stop("n1");
     let drained = cluster.faasm("n2", &["nodes", "drain", "n1", "--timeout", "2s"]);
     assert!(!drained.status.success(), "a stopped node with the only replica is not drained");
+    check_removal_needs_force(&cluster, "n2", "n1");
+}
+
+fn check_removal_needs_force(cluster: &Growing, through: &str, stopped: &str) {
+    wait_for("the removal is rejected for the data's sake", PATIENCE, || {
+        let request = format!("DELETE /v1/nodes/{stopped}");
+        let response = cluster.try_ask(&cluster.base(through), &request, b"").unwrap();
+        assert_eq!(response.status, 409, "{}", response.text());
+        response.text().contains("may have the only replica").then_some(())
+    });
+    cluster.done(through, &["nodes", "remove", stopped, "--force"]);
+}
+
+#[test]
+fn a_stopped_node_that_is_the_only_target_of_a_module_is_removed_only_by_force() {
+    let cluster = Growing::with_options("[blobs]\ncopies = 1\ncache_bytes = 0");
+    cluster.join("n2", "n1", &cluster.done("n1", &["nodes", "token"]), &[]);
+    for number in 1..=VERSIONS {
+        cluster.ask("n2", "PUT /v1/functions/alice/f", &padded_module(number, SIZE));
+    }
+    cluster.stop("n2");
+    check_removal_needs_force(&cluster, "n1", "n2");
 }
 
 #[test]
