@@ -196,6 +196,10 @@ impl TreeMount {
         self.log.is_none()
     }
 
+    pub fn is_job_tree(&self) -> bool {
+        self.content_cache.is_some()
+    }
+
     /// Fails if the tree is private or the mount is broken.
     pub(super) fn shared_log(&self) -> Result<&Arc<dyn TreeLog>, FileError> {
         self.log.as_ref().filter(|_| !self.is_broken()).ok_or(FileError::Unavailable)

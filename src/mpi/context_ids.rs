@@ -16,6 +16,9 @@ pub const STRING_TAGGED: u64 = 1 << KIND_SHIFT;
 pub const PARTITIONED_SETUP: u64 = 6 << KIND_SHIFT;
 /// Partitions, combined with the sender's channel number. Their source is a world rank.
 pub const PARTITIONS: u64 = 7 << KIND_SHIFT;
+/// Contexts without messages, whose revocation announces a failed flush of a file. They lie above
+/// all channel numbers, which have 32 bits.
+pub const FAILED_FLUSHES: u64 = PARTITIONS | (1 << (KIND_SHIFT - 1));
 
 #[cfg(test)]
 mod tests {

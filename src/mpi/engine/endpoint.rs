@@ -1,6 +1,7 @@
 //! A rank's interface to the engine: sends, receives, probes and failure handling.
 
 use std::collections::HashSet;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
@@ -516,6 +517,11 @@ impl RankEndpoint {
 
     pub fn is_revoked(&self, context: u64) -> bool {
         self.world.is_revoked(context)
+    }
+
+    /// Returns the revoked contexts in a range, in ascending order.
+    pub fn revoked_contexts(&self, range: RangeInclusive<u64>) -> Vec<u64> {
+        self.world.revoked_contexts(range)
     }
 
     /// Registers the world ranks of a communicator, so that failures of other ranks do not affect

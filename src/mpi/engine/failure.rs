@@ -15,7 +15,7 @@
 //! can see them. The exits that they cause therefore never reach a node before their cause.
 
 use std::collections::{BTreeSet, HashMap};
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -354,6 +354,11 @@ impl RankWorld {
 
     pub(super) fn is_revoked(&self, context: u64) -> bool {
         self.failures.lock().revoked.contains(&(context & !1))
+    }
+
+    pub(super) fn revoked_contexts(&self, range: RangeInclusive<u64>) -> Vec<u64> {
+        let Some(failures) = self.lock_failures() else { return Vec::new() };
+        failures.revoked.range(range).copied().collect()
     }
 
     /// Records the members of a communicator, so that failures of other ranks do not affect it.

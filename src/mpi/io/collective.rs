@@ -61,10 +61,13 @@ impl CollectiveAccess {
             return file.access(&access).await;
         }
         if decision.needs_flush {
-            agree(&self.group, file.storage.flush().await).await?;
+            agree(&self.group, file.flush().await).await?;
             file.state.lock().unflushed.clear();
         }
         file.state.lock().unflushed.record(&notices);
+        if access.len > 0 {
+            file.check_other_nodes()?;
+        }
         let transferred = file.transfer(&access).await;
         if file.syncs_implicitly() {
             file.activity.deferrable_writes.fetch_add(1, Ordering::Release);
@@ -159,17 +162,18 @@ impl CollectiveAccess {
     ) -> Result<u64> {
         let is_write = access.direction == AccessDirection::Write;
         if file.spans_nodes() {
-            agree(&self.group, file.storage.flush().await).await?;
+            agree(&self.group, file.flush().await).await?;
         }
+        let checked = file.check_other_nodes();
         let needs_refresh = !is_write && (file.spans_nodes() || file.syncs_implicitly());
         let refreshed = if needs_refresh { file.storage.refresh().await } else { Ok(()) };
         let exchange = TwoPhaseExchange::new(file, access, plan, self.tags);
         let (transferred, outcome) = exchange.run().await;
         let stored = match is_write && file.spans_nodes() {
-            true => file.storage.flush().await,
+            true => file.flush().await,
             false => file.end_access(access.direction, None).await,
         };
-        agree(&self.group, refreshed.and(outcome).and(stored)).await?;
+        agree(&self.group, checked.and(refreshed).and(outcome).and(stored)).await?;
         if is_write && file.spans_nodes() {
             file.storage.refresh().await?;
         }

@@ -8,6 +8,7 @@ use tokio::sync::Semaphore;
 
 use super::buffer::BufferStream;
 use super::conflicts::UnflushedRanges;
+use super::failed_flushes::{FailedFlushes, SharedFileId};
 use super::hints::FileHints;
 use super::mode::{AccessDirection, AccessMode};
 use super::representation::DataRepresentation;
@@ -17,9 +18,10 @@ use super::view::FileView;
 use crate::coop::yield_now;
 use crate::id::NodeId;
 use crate::mpi::comm::Communicator;
+use crate::mpi::constants as c;
 use crate::mpi::engine::{MemorySpan, RankEndpoint, RankRequest};
 use crate::mpi::error::Result;
-use crate::mpi::exchange::ExchangeGroup;
+use crate::mpi::exchange::{ExchangeGroup, class_of};
 use crate::mpi::rma::{CounterLock, SharedCounter};
 
 /// The number of accesses of one rank that may use collective buffering at the same time, which
@@ -35,6 +37,7 @@ pub struct RankFileActivity {
     /// Counts the collective calls that a rank may have entered without flushing such writes.
     pub deferrals: AtomicU64,
     pub buffering_permits: Semaphore,
+    failed_flushes: FailedFlushes,
 }
 
 impl Default for RankFileActivity {
@@ -44,6 +47,7 @@ impl Default for RankFileActivity {
             deferrable_writes: AtomicU64::new(0),
             deferrals: AtomicU64::new(0),
             buffering_permits: Semaphore::new(MAX_BUFFERED_ACCESSES),
+            failed_flushes: FailedFlushes::default(),
         }
     }
 }
@@ -130,10 +134,44 @@ impl MpiFile {
         self.endpoint.node_of(self.comm.group.world_rank(rank)?)
     }
 
+    /// Stores this node's writes. After a failure, accesses on other nodes fail until a later flush
+    /// of this rank succeeds.
+    pub async fn flush(&self) -> Result<()> {
+        let regular = self.storage.regular().filter(|_| !self.mode.has(c::MPI_MODE_RDONLY));
+        let Some(id) = regular.map(SharedFileId::of) else { return Ok(()) };
+        let failures = &self.activity.failed_flushes;
+        let earlier = failures.unresolved(id);
+        let flushed = self.storage.flush().await;
+        match (&flushed, earlier) {
+            (Ok(()), Some(earlier)) => failures.resolve(&self.endpoint, id, earlier),
+            (Err(error), _) if self.syncs_implicitly() => {
+                failures.announce(&self.endpoint, id, class_of(error));
+                // This makes the rank try again before its next signal.
+                self.activity.writes.fetch_add(1, Ordering::Release);
+            }
+            _ => {}
+        }
+        flushed
+    }
+
+    /// Whether other nodes still assume that this rank cannot flush the file.
+    pub fn has_failed_flush(&self) -> bool {
+        let id = self.storage.regular().map(SharedFileId::of);
+        id.is_some_and(|id| self.activity.failed_flushes.unresolved(id).is_some())
+    }
+
+    /// Fails if writes that should be visible are missing, because their node could not flush them.
+    pub fn check_other_nodes(&self) -> Result<()> {
+        match self.storage.regular().filter(|_| self.syncs_implicitly()) {
+            Some(regular) => SharedFileId::of(regular).check_other_nodes(&self.endpoint),
+            None => Ok(()),
+        }
+    }
+
     /// Flushes on behalf of a call that has nothing to do with this node's writes. After a failure
     /// the data stays dirty, and the next write, sync or close of the file reports the error.
     pub async fn publish(&self) {
-        drop(self.storage.flush().await);
+        drop(self.flush().await);
     }
 
     /// Whether writes are flushed before the rank signals others, and reads refresh the cache.
@@ -154,6 +192,7 @@ impl MpiFile {
 
     /// Returns the size, including what other nodes have stored.
     pub async fn size(&self) -> Result<u64> {
+        self.check_other_nodes()?;
         self.storage.refresh().await?;
         Ok(self.storage.size())
     }
@@ -171,6 +210,7 @@ impl MpiFile {
 
     /// Takes the lock of atomic mode, and refreshes the cache if a read needs that.
     pub async fn begin_access(&self, direction: AccessDirection) -> Result<Option<CounterLock>> {
+        self.check_other_nodes()?;
         let is_atomic = self.state.lock().is_atomic;
         let lock = if is_atomic { Some(self.shared.lock().await?) } else { None };
         let may_be_stale = (is_atomic && self.spans_nodes()) || self.syncs_implicitly();
@@ -190,7 +230,7 @@ impl MpiFile {
             return Ok(());
         }
         if lock.is_some() && self.spans_nodes() {
-            return self.storage.flush().await;
+            return self.flush().await;
         }
         if self.syncs_implicitly() {
             self.activity.writes.fetch_add(1, Ordering::Release);

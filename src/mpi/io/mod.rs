@@ -17,11 +17,13 @@
 //! | `plan`, `window` | Whether and how to use collective buffering, and its messages. Pure |
 //! | `collective`, `two_phase` | Collective data access |
 //! | `conflicts`, `recall` | When collective writes must be flushed, and asking nodes to do so |
+//! | `failed_flushes` | Telling other nodes that their view of a file is stale |
 
 pub mod agreement;
 pub mod buffer;
 pub mod collective;
 pub mod conflicts;
+mod failed_flushes;
 pub mod file;
 pub mod hints;
 pub mod mode;

@@ -48,6 +48,16 @@ fn a_series_of_collective_writes_is_consistent_without_a_flush_for_each() {
 }
 
 #[test]
+fn a_failed_implicit_flush_fails_the_accesses_of_other_nodes() {
+    let cluster = Processes::reordering(3, "[state]\nuser_bytes = 1048576\n");
+    let directory = tempfile::tempdir().unwrap();
+    for signal in ["recall", "message"] {
+        let output = run_in(&cluster, directory.path(), THREE_NODES, &["io_unflushed", signal]);
+        assert!(output.status.success(), "{signal}: {output:?}");
+    }
+}
+
+#[test]
 fn one_node_gives_the_same_results() {
     let cluster = Processes::up(1);
     assert_pass(&cluster, &["-n", "1"]);

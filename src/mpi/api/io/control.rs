@@ -32,6 +32,9 @@ pub async fn set_size(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<
         agree_then(&group, size_arg(&file, size), std::future::ready(Ok(Bytes::new()))).await?;
         let resized =
             if resizes { file.storage.resize(size.cast_unsigned()).await } else { Ok(()) };
+        if file.has_failed_flush() {
+            file.publish().await;
+        }
         agree(&group, resized).await?;
         file.storage.refresh().await
     })
@@ -63,7 +66,7 @@ pub async fn sync(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> 
     let group = file.exchange();
     cx.wait(async {
         file.wait_for_pending().await;
-        agree(&group, file.storage.flush().await).await?;
+        agree(&group, file.flush().await).await?;
         file.storage.refresh().await
     })
     .await
@@ -77,7 +80,7 @@ pub async fn set_atomicity(cx: &mut CallContext<'_>, args: &CallArguments) -> Re
     cx.wait(async {
         file.wait_for_pending().await;
         let flushes = is_atomic && file.spans_nodes();
-        let flushed = if flushes { file.storage.flush().await } else { Ok(()) };
+        let flushed = if flushes { file.flush().await } else { Ok(()) };
         let flag = flushed.map(|()| encode_words(&[u64::from(is_atomic)]));
         agree_then(&group, flag, std::future::ready(Ok(Bytes::new()))).await
     })

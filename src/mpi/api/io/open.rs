@@ -235,7 +235,7 @@ pub async fn close(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()>
     let deletes = file.mode.has(c::MPI_MODE_DELETE_ON_CLOSE);
     let close = async {
         file.wait_for_pending().await;
-        let flushed = if deletes { Ok(()) } else { file.storage.flush().await };
+        let flushed = if deletes { Ok(()) } else { file.flush().await };
         let is_stored = flushed.is_ok();
         let delete = async {
             let deleted =

@@ -127,8 +127,10 @@ pub async fn publish(cx: &mut CallContext<'_>, point: ConsistencyPoint) {
     let is_recalled =
         |file: &MpiFile| counts.deferrals != io.published.deferrals && has_deferrable_writes(file);
     let replies: Vec<_> = io.files_where(is_recalled).iter().flat_map(|it| recall(it)).collect();
-    let dirty =
-        io.files_where(|it| (it.syncs_implicitly() || is_recalled(it)) && it.storage.is_dirty());
+    let dirty = io.files_where(|it| {
+        ((it.syncs_implicitly() || is_recalled(it)) && it.storage.is_dirty())
+            || it.has_failed_flush()
+    });
     cx.wait(async {
         for file in dirty {
             file.publish().await;
