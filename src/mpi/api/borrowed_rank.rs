@@ -3,17 +3,21 @@
 use wasmtime::Caller;
 
 use crate::instance::InstanceState;
+use crate::mpi::api::io::ConsistencyPoint;
 use crate::mpi::rank::{InitPhase, MpiRank};
 
 /// Runs `call` on the rank, provided that MPI is initialised and the program has neither threads
-/// nor user-defined operations.
+/// nor user-defined operations. File writes that must precede a signal also need the regular path.
 pub fn with_rank<T>(
     caller: &mut Caller<'_, InstanceState>,
     call: impl FnOnce(&mut MpiRank, &tokio::runtime::Handle) -> Option<T>,
 ) -> Option<T> {
     let (rank, workers) = caller.data_mut().single_threaded_rank()?;
     let rank = rank.downcast_mut::<MpiRank>()?;
-    if rank.phase != InitPhase::Active || rank.coll.queue.is_used() {
+    if rank.phase != InitPhase::Active
+        || rank.coll.queue.is_used()
+        || rank.io.must_publish(ConsistencyPoint::Release)
+    {
         return None;
     }
     rank.handoff.on_call_start();

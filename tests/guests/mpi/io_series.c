@@ -62,8 +62,8 @@ static void later_writes_replace_earlier_ones(MPI_File file, MPI_File other) {
         CHECK(read_cell(file, row, rank) == last);
 }
 
-/* Ranks 0 and 1 write, and rank 2 learns from rank 0 that rank 1 has written. */
-static void a_signal_passes_on_the_writes_of_others(MPI_File file, MPI_File other) {
+/* Ranks 0 and 1 write, and the reader learns from rank 0 that rank 1 has written. */
+static void pass_on_writes(MPI_File file, int reader) {
     MPI_Comm pair;
     MPI_File shared;
     MPI_Comm_split(WORLD, rank < 2, 0, &pair);
@@ -71,10 +71,10 @@ static void a_signal_passes_on_the_writes_of_others(MPI_File file, MPI_File othe
     for (int row = 0; rank < 2 && row < 2; row++)
         write_all(shared, row, rank, 5);
     if (rank == 0)
-        MPI_Send(NULL, 0, MPI_INT, 2, 0, WORLD);
+        MPI_Send(NULL, 0, MPI_INT, reader, 0, WORLD);
     if (rank == 1)
-        MPI_Recv(NULL, 0, MPI_INT, 2, 0, WORLD, IGNORE);
-    if (rank == 2) {
+        MPI_Recv(NULL, 0, MPI_INT, reader, 0, WORLD, IGNORE);
+    if (rank == reader) {
         MPI_Recv(NULL, 0, MPI_INT, 0, 0, WORLD, IGNORE);
         CHECK(read_cell(file, 0, 1) == 5);
         MPI_Send(NULL, 0, MPI_INT, 1, 0, WORLD);
@@ -82,6 +82,11 @@ static void a_signal_passes_on_the_writes_of_others(MPI_File file, MPI_File othe
     close_file(&shared);
     MPI_Comm_free(&pair);
 }
+
+static void a_signal_passes_on_the_writes_of_others(MPI_File file, MPI_File other) { pass_on_writes(file, 2); }
+
+/* Ranks 0 and 3 share a node, so their message is eligible for the fast path. */
+static void a_local_signal_passes_them_on_too(MPI_File file, MPI_File other) { pass_on_writes(file, 3); }
 
 static void long_series(MPI_File file, MPI_File other) {
     enum { ROWS = 150 };
@@ -116,6 +121,9 @@ int main(int argc, char **argv) {
         run(the_size_includes_earlier_writes, info);
         run(later_writes_replace_earlier_ones, info);
         run(a_signal_passes_on_the_writes_of_others, info);
+        /* Whether the fast path is taken depends on the timing. */
+        for (int round = 0; round < 6; round++)
+            run(a_local_signal_passes_them_on_too, info);
     }
     MPI_Info_free(&info);
     MPI_Finalize();
