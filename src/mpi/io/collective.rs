@@ -70,6 +70,7 @@ impl CollectiveAccess {
         }
         let transferred = file.transfer(&access).await;
         if file.syncs_implicitly() {
+            file.state.lock().has_recent_writes = true;
             file.activity.deferrable_writes.fetch_add(1, Ordering::Release);
         }
         transferred.and_then(|bytes| file.storage.check_writeback().map(|()| bytes))

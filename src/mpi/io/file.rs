@@ -20,7 +20,7 @@ use crate::id::NodeId;
 use crate::mpi::comm::Communicator;
 use crate::mpi::constants as c;
 use crate::mpi::engine::{MemorySpan, RankEndpoint, RankRequest};
-use crate::mpi::error::Result;
+use crate::mpi::error::{MpiError, Result};
 use crate::mpi::exchange::{ExchangeGroup, class_of};
 use crate::mpi::rma::{CounterLock, SharedCounter};
 
@@ -82,6 +82,10 @@ pub struct MpiFileState {
     pub has_deferrable_writes: bool,
     /// Whether there has been one since the view was set.
     pub is_view_written: bool,
+    /// Whether one has completed since this rank last synchronised the file or published its writes.
+    pub has_recent_writes: bool,
+    /// Whether the failure of a rank has prevented the recall of such writes.
+    pub is_recall_lost: bool,
     /// Used only on the first rank.
     pub unflushed: UnflushedRanges,
     /// The latest non-blocking independent access. Each waits for its predecessor.
@@ -162,6 +166,10 @@ impl MpiFile {
 
     /// Fails if writes that should be visible are missing, because their node could not flush them.
     pub fn check_other_nodes(&self) -> Result<()> {
+        if self.state.lock().is_recall_lost {
+            let reason = "a rank has failed, so recent collective writes to the file may be lost";
+            return Err(MpiError::new(c::MPIX_ERR_PROC_FAILED, reason));
+        }
         match self.storage.regular().filter(|_| self.syncs_implicitly()) {
             Some(regular) => SharedFileId::of(regular).check_other_nodes(&self.endpoint),
             None => Ok(()),

@@ -51,6 +51,18 @@ pub fn recall(file: &MpiFile) -> Vec<Arc<RankRequest>> {
     others.map(request).collect()
 }
 
+/// Returns `false` if a reply is missing because a rank of the file's group has failed. A rank that
+/// has finalized has flushed instead of replying.
+pub async fn wait_for_replies(file: &MpiFile, replies: Vec<Arc<RankRequest>>) -> bool {
+    let mut has_all = true;
+    for reply in replies {
+        let status = reply.done().await;
+        has_all &= status.error == c::MPI_SUCCESS && !status.cancelled;
+    }
+    let members = file.comm.group.members();
+    has_all || !file.endpoint.failed_ranks().iter().any(|rank| members.contains(rank))
+}
+
 /// The receive of the next request, which is cancelled with its task.
 struct PostedRecall(Arc<RankEndpoint>, Arc<RankRequest>);
 

@@ -74,10 +74,12 @@ fn unusual_endings_never_lose_data_silently() {
     assert!(output.status.success(), "{output:?}");
     assert_eq!(fs::read_to_string(directory.path().join("open")).unwrap(), "abcd");
 
-    let output = run("lost");
-    let log = String::from_utf8_lossy(&output.stdout);
-    assert_eq!(log.lines().filter(|line| *line == "survived").count(), 3, "{output:?}");
-    assert!(!output.status.success(), "{output:?}");
+    for case in ["lost", "deferred"] {
+        let output = run(case);
+        let log = String::from_utf8_lossy(&output.stdout);
+        assert_eq!(log.lines().filter(|line| *line == "survived").count(), 3, "{output:?}");
+        assert!(!output.status.success(), "{output:?}");
+    }
 
     let output = run("truncated");
     assert!(output.status.success(), "{output:?}");

@@ -41,6 +41,21 @@ static void lose_rank(MPI_File file) {
     puts("survived");
 }
 
+/* Rank 1 traps while the flush of its first write is deferred. The others cannot know if it was stored. */
+static void lose_deferred_write(MPI_File file) {
+    char byte = 0;
+    MPI_Comm_set_errhandler(WORLD, MPI_ERRORS_RETURN);
+    MPI_Barrier(WORLD);
+    OK(MPI_File_write_at_all(file, rank, "x", 1, MPI_CHAR, IGNORE));
+    MPI_File_write_at_all(file, size + rank, "y", 1, MPI_CHAR, IGNORE);
+    if (rank == 1)
+        __builtin_trap();
+    CHECK(MPI_Recv(NULL, 0, MPI_INT, 1, 0, WORLD, IGNORE) != MPI_SUCCESS);
+    for (int writer = 0; writer < size; writer++)
+        CHECK(MPI_File_read_at(file, writer, &byte, 1, MPI_CHAR, IGNORE) != MPI_SUCCESS);
+    puts("survived");
+}
+
 int main(int argc, char **argv) {
     MPI_File file;
     MPI_Request request;
@@ -52,6 +67,8 @@ int main(int argc, char **argv) {
         MPI_Request_free(&request);
     } else if (strcmp(argv[1], "lost") == 0) {
         lose_rank(file);
+    } else if (strcmp(argv[1], "deferred") == 0) {
+        lose_deferred_write(file);
     } else {
         exhaust_quota(file, strcmp(argv[1], "truncated") == 0);
     }

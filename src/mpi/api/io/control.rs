@@ -67,6 +67,7 @@ pub async fn sync(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> 
     cx.wait(async {
         file.wait_for_pending().await;
         agree(&group, file.flush().await).await?;
+        file.state.lock().has_recent_writes = false;
         file.storage.refresh().await
     })
     .await

@@ -81,6 +81,8 @@ pub async fn open(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> 
         hints,
         has_deferrable_writes: false,
         is_view_written: false,
+        has_recent_writes: false,
+        is_recall_lost: false,
         unflushed: Default::default(),
         last_independent: None,
         last_collective: None,

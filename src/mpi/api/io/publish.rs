@@ -17,7 +17,7 @@ use std::sync::atomic::Ordering;
 use super::FileApiState;
 use crate::mpi::context::CallContext;
 use crate::mpi::io::file::MpiFile;
-use crate::mpi::io::recall::recall;
+use crate::mpi::io::recall::{recall, wait_for_replies};
 
 /// Parts of the names, in lower case, of the file functions whose handlers decide what to flush.
 const SELF_PUBLISHING: &[&str] = &["set_view", "write_all", "write_at_all"];
@@ -126,7 +126,13 @@ pub async fn publish(cx: &mut CallContext<'_>, point: ConsistencyPoint) {
     let counts = io.counts();
     let is_recalled =
         |file: &MpiFile| counts.deferrals != io.published.deferrals && has_deferrable_writes(file);
-    let replies: Vec<_> = io.files_where(is_recalled).iter().flat_map(|it| recall(it)).collect();
+    let mut recalls = Vec::new();
+    for file in io.files_where(has_deferrable_writes) {
+        let has_recent_writes = std::mem::take(&mut file.state.lock().has_recent_writes);
+        if is_recalled(&file) {
+            recalls.push((recall(&file), file, has_recent_writes));
+        }
+    }
     let dirty = io.files_where(|it| {
         ((it.syncs_implicitly() || is_recalled(it)) && it.storage.is_dirty())
             || it.has_failed_flush()
@@ -135,10 +141,10 @@ pub async fn publish(cx: &mut CallContext<'_>, point: ConsistencyPoint) {
         for file in dirty {
             file.publish().await;
         }
-        // A rank that has finalized has flushed instead of replying. If one has failed, the next
-        // collective call on the file reports that.
-        for reply in replies {
-            reply.done().await;
+        for (replies, file, has_recent_writes) in recalls {
+            if !wait_for_replies(&file, replies).await && has_recent_writes {
+                file.state.lock().is_recall_lost = true;
+            }
         }
     })
     .await;
