@@ -66,7 +66,8 @@ static void later_writes_replace_earlier_ones(MPI_File file, MPI_File other) {
 static void pass_on_writes(MPI_File file, int reader) {
     MPI_Comm pair;
     MPI_File shared;
-    MPI_Comm_split(WORLD, rank < 2, 0, &pair);
+    /* The other ranks stay alone, because serving recalls takes a posted receive. */
+    MPI_Comm_split(WORLD, rank < 2 ? 0 : rank, 0, &pair);
     OK(MPI_File_open(pair, "first", MPI_MODE_RDWR, MPI_INFO_NULL, &shared));
     for (int row = 0; rank < 2 && row < 2; row++)
         write_all(shared, row, rank, 5);
@@ -75,6 +76,9 @@ static void pass_on_writes(MPI_File file, int reader) {
     if (rank == 1)
         MPI_Recv(NULL, 0, MPI_INT, reader, 0, WORLD, IGNORE);
     if (rank == reader) {
+        /* A posted receive would keep the sender off the fast path. */
+        for (int has_arrived = 0; !has_arrived;)
+            MPI_Iprobe(0, 0, WORLD, &has_arrived, IGNORE);
         MPI_Recv(NULL, 0, MPI_INT, 0, 0, WORLD, IGNORE);
         CHECK(read_cell(file, 0, 1) == 5);
         MPI_Send(NULL, 0, MPI_INT, 1, 0, WORLD);
@@ -121,9 +125,7 @@ int main(int argc, char **argv) {
         run(the_size_includes_earlier_writes, info);
         run(later_writes_replace_earlier_ones, info);
         run(a_signal_passes_on_the_writes_of_others, info);
-        /* Whether the fast path is taken depends on the timing. */
-        for (int round = 0; round < 6; round++)
-            run(a_local_signal_passes_them_on_too, info);
+        run(a_local_signal_passes_them_on_too, info);
     }
     MPI_Info_free(&info);
     MPI_Finalize();
