@@ -75,12 +75,6 @@ use tree::{CallTree, CancelScope, TreeEffect, TreeEvent};
 /// How long the records and logs of a function's latest failures are retained.
 pub const FAILURE_RETENTION: Duration = Duration::from_secs(24 * 3600);
 
-/// The bytes for retained failures, next to a store with the size limit `store_bytes`. The cap
-/// holds a few thousand tracebacks.
-pub fn failure_budget(store_bytes: usize) -> usize {
-    (store_bytes / 16).min(16 << 20)
-}
-
 /// The minimum of [`default_deadline`].
 pub const DEFAULT_DEADLINE: Duration = Duration::from_secs(300);
 /// The longest deadline that a request may specify.

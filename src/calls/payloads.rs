@@ -9,13 +9,13 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use parking_lot::Mutex;
 
+use super::FAILURE_RETENTION;
 use super::completion::{CallOutcome, CallPayload};
 use super::output_store::OutputStore;
 use super::pinned_outputs::{PinnedOutput, PinnedOutputs, StoredPayload};
 use super::ports::CallPorts;
 use super::spec::CallSpec;
 use super::unfetched_outputs::UnfetchedOutputs;
-use super::{FAILURE_RETENTION, failure_budget};
 use crate::errno::{CallError, Errno};
 use crate::id::{Attempt, CallId, NodeId};
 use crate::wire::calls::{
@@ -51,7 +51,7 @@ impl PayloadStore {
         let budgets = &node.memory.budgets;
         let store = OutputStore::new(node.options.record_age, budgets.records.limit() as usize / 2);
         let unfetched = Mutex::new(UnfetchedOutputs::new(budgets.unfetched_outputs.clone()));
-        let failure_bytes = failure_budget(budgets.records.limit() as usize / 2);
+        let failure_bytes = budgets.failures.limit() as usize / 2;
         let failure_logs = Mutex::new(OutputStore::new(FAILURE_RETENTION, failure_bytes));
         let (pinned, arriving) = Default::default();
         Arc::new(Self { node, store: Mutex::new(store), failure_logs, pinned, unfetched, arriving })
@@ -82,7 +82,8 @@ impl PayloadStore {
 
     /// Retains the log of a failed root call, unless it is small enough to be part of its record.
     pub(super) fn retain_failure_log(&self, spec: &CallSpec, attempt: Attempt, log: &Bytes) {
-        if log.len() > INLINE_MAX && log.len() <= failure_budget(self.capacity() as usize) {
+        let capacity = self.node.memory.budgets.failures.limit() as usize / 2;
+        if log.len() > INLINE_MAX && log.len() <= capacity {
             let key = PayloadKey { call: spec.call, attempt, kind: PayloadKind::Log };
             self.failure_logs.lock().insert(spec.key.user.as_str(), key, log.clone(), clock::now());
         }

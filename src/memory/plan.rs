@@ -62,6 +62,7 @@ fn allowances(limit: u64, options: &NodeOptions) -> MemoryUses<Allowance> {
     let instances = function.memory_percent.map(|share| percent(share.into()));
     let values = Some(state.memory_bytes).filter(|bytes| *bytes > 0);
     let images = cache(7).limit;
+    let records = Allowance::fixed(percent(8).min(2 * GIB), calls.record_bytes);
     MemoryUses {
         instances: Allowance::pooled(percent(10), percent(70), instances),
         idle_instances: Allowance::pooled(0, percent(5), None),
@@ -74,7 +75,9 @@ fn allowances(limit: u64, options: &NodeOptions) -> MemoryUses<Allowance> {
         snapshots: Allowance::pooled(images, images.max(percent(50)), None),
         modules: cache(4),
         layers: cache(3),
-        records: Allowance::fixed(percent(8).min(2 * GIB), calls.record_bytes),
+        records,
+        // The cap holds a few thousand tracebacks.
+        failures: Allowance::fixed((records.limit / 16).min(32 * MIB), None),
         spans: Allowance::fixed(percent(1).min(16 * MIB), monitor.span_bytes),
         blob_transfers: Allowance::fixed(percent(3).min(1536 * MIB), None),
         overhead: Allowance::fixed(percent(12).min(2 * GIB), None),

@@ -51,6 +51,13 @@ fn a_larger_cache_is_taken_from_the_pool() {
 }
 
 #[test]
+fn retained_failures_are_taken_from_the_pool() {
+    let pool = |size| configured(4 * GIB, &format!("calls.record_bytes = {size}")).pool.limit();
+    assert_eq!(pool(0) - pool(160 * MIB), 170 * MIB);
+    assert_eq!(pool(0) - pool(640 * MIB), 672 * MIB);
+}
+
+#[test]
 fn the_setting_only_lowers_the_limit() {
     assert_eq!(configured(4 * GIB, "memory.limit = '2GiB'").limit, 2 * GIB);
     assert_eq!(configured(GIB, "memory.limit = '2GiB'").limit, GIB);

@@ -27,6 +27,8 @@ pub struct MemoryUses<T> {
     pub layers: T,
     /// The outputs and logs of recent calls.
     pub records: T,
+    /// The records and logs of each function's latest failures.
+    pub failures: T,
     /// The spans of recent calls.
     pub spans: T,
     /// Blobs that are being sent or received.
@@ -51,6 +53,7 @@ impl<T> MemoryUses<T> {
             modules: convert("modules", &self.modules),
             layers: convert("layers", &self.layers),
             records: convert("records", &self.records),
+            failures: convert("failures", &self.failures),
             spans: convert("spans", &self.spans),
             blob_transfers: convert("blob_transfers", &self.blob_transfers),
             overhead: convert("overhead", &self.overhead),
@@ -72,6 +75,7 @@ impl<T> MemoryUses<T> {
             modules: _,
             layers: _,
             records: _,
+            failures: _,
             spans: _,
             blob_transfers: _,
             overhead: _,

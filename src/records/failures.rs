@@ -7,7 +7,7 @@ use std::time::Instant;
 use bytes::Bytes;
 
 use super::stored::StoredRecord;
-use crate::calls::{FAILURE_RETENTION, failure_budget};
+use crate::calls::FAILURE_RETENTION;
 use crate::id::CallId;
 
 /// Enough to see a pattern, and few enough that one function does not displace the others.
@@ -46,16 +46,9 @@ impl FunctionFailures {
 }
 
 impl RecentFailures {
-    /// `record_bytes` is the size limit of the ordinary records.
-    pub fn new(record_bytes: usize) -> Self {
+    pub fn new(max_bytes: usize) -> Self {
         let (records, users) = Default::default();
-        Self {
-            max_bytes: failure_budget(record_bytes),
-            bytes: 0,
-            records,
-            users,
-            next_expiry: None,
-        }
+        Self { max_bytes, bytes: 0, records, users, next_expiry: None }
     }
 
     /// Retains a record if it is a failure. A job is left out, because its files are kept for as
@@ -152,7 +145,7 @@ mod tests {
 
     #[test]
     fn a_user_with_many_functions_does_not_displace_another() {
-        let (mut failures, now) = (RecentFailures::new(1 << 20), Instant::now());
+        let (mut failures, now) = (RecentFailures::new(64 << 10), Instant::now());
         failures.offer(&failure(0, "alice", "f"), now);
         (1..=500).for_each(|call| failures.offer(&failure(call, "bob", &call.to_string()), now));
         assert!(failures.bytes <= failures.max_bytes && failures.records.len() < 500);

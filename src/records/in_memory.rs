@@ -31,7 +31,9 @@ impl InMemoryRecords {
     pub(super) fn new(node: Arc<CallPorts>) -> Self {
         let options = &node.options;
         let bytes = node.memory.budgets.records.limit() as usize / 2;
-        let limits = RecordLimits { age: options.record_age, count: options.records, bytes };
+        let failure_bytes = node.memory.budgets.failures.limit() as usize / 2;
+        let limits =
+            RecordLimits { age: options.record_age, count: options.records, bytes, failure_bytes };
         Self { node, table: Mutex::new(RecordTable::new(limits)) }
     }
 

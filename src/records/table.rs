@@ -18,6 +18,8 @@ pub struct RecordLimits {
     pub count: usize,
     /// The total size of the records' payloads and strings.
     pub bytes: usize,
+    /// The total size of the failures that are retained beyond the other limits.
+    pub failure_bytes: usize,
 }
 
 /// A record, with the time of its last change.
@@ -44,7 +46,7 @@ impl RecordTable {
             entries: HashMap::new(),
             order: VecDeque::new(),
             bytes: 0,
-            failures: RecentFailures::new(limits.bytes),
+            failures: RecentFailures::new(limits.failure_bytes),
         }
     }
 

@@ -33,7 +33,12 @@ fn stored(call: u128, phase: CallPhase, output: &'static [u8]) -> StoredRecord {
 }
 
 fn records(count: usize, bytes: usize) -> RecordTable {
-    RecordTable::new(RecordLimits { age: Duration::from_secs(10), count, bytes })
+    RecordTable::new(RecordLimits {
+        age: Duration::from_secs(10),
+        count,
+        bytes,
+        failure_bytes: bytes / 16,
+    })
 }
 
 #[test]
