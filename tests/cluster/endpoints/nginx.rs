@@ -146,9 +146,10 @@ fn responses_pass_unchanged(proxied: &ProxiedSite) {
     let response = format!("Status: 503\nX-Large: {}\n\nbusy", "x".repeat(30_000));
     let busy = proxied.post("/alice/cgi/raw", &[], response.as_bytes());
     assert_eq!((busy.status, busy.text().as_str()), (503, "busy"));
+    assert_eq!(proxied.post("/alice/cgi/raw", &[], b"Status: 421\n\n").status, 421);
     let listed: CallsView = proxied.site.cluster.ask(1, "GET /v1/calls?phase=all", b"").json();
     let requests = listed.calls.into_iter().filter_map(|call| call.http);
-    assert_eq!(requests.filter(|http| http.path.ends_with("/raw")).count(), 1, "it was repeated");
+    assert_eq!(requests.filter(|http| http.path.ends_with("/raw")).count(), 2, "one was repeated");
 }
 
 /// The open streams keep a node in its grace period.
