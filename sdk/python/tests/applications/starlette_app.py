@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import contextvars
 import os
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -59,7 +60,7 @@ async def work(request: Request) -> Response:
 async def spawn(request: Request) -> Response:
     async def spawn_another() -> None:
         await asyncio.sleep(0.02)
-        asyncio.create_task(work(request))
+        asyncio.create_task(work(request), context=contextvars.Context())
 
     asyncio.create_task(spawn_another())
     if "raise" in request.query_params:
@@ -98,7 +99,7 @@ async def listen(request: Request) -> Response:
 
 @contextlib.asynccontextmanager
 async def lifespan(_: Starlette) -> AsyncIterator[dict[str, object]]:
-    worker = asyncio.create_task(asyncio.sleep(3600))
+    worker = asyncio.create_task(asyncio.sleep(3600), context=contextvars.Context())
     yield {"worker": worker}
     worker.cancel()
 

@@ -14,6 +14,7 @@ from typing import Any
 from . import cgi, shutdown
 
 Message = dict[str, Any]
+Tasks = set[asyncio.Task[Any]]
 
 _READ_BYTES = 256 << 10
 # How long a read may block the event loop. The loop polls stdin less often, which would limit a fast upload.
@@ -24,7 +25,7 @@ _ABORT_DELAY_SECONDS = 5
 _DISCONNECT_POLL_SECONDS = 0.25
 
 # Tasks inherit this, which distinguishes the request's tasks from those of the lifespan.
-_is_in_request = contextvars.ContextVar("faasm_is_in_request", default=False)
+_is_in_lifespan = contextvars.ContextVar("faasm_is_in_lifespan", default=False)
 
 
 def _scope(variables: dict[str, str], state: dict[str, Any]) -> Message:
@@ -126,6 +127,7 @@ async def _lifespan(application: Any) -> AsyncIterator[dict[str, Any]]:
     replies: asyncio.Queue[Message | None] = asyncio.Queue()
 
     async def run() -> None:
+        _is_in_lifespan.set(True)
         # An application without a lifespan raises. One whose lifespan fails sends the traceback in its reply.
         with contextlib.suppress(Exception):
             await application({"type": "lifespan", "asgi": {"version": "3.0"}, "state": state}, events.get, replies.put)
@@ -148,18 +150,17 @@ async def _lifespan(application: Any) -> AsyncIterator[dict[str, Any]]:
         task.cancel()
 
 
-async def _remaining_tasks() -> set[asyncio.Task[Any]]:
+async def _remaining_tasks(earlier: Tasks) -> Tasks:
     # A callback that is already scheduled may start another task.
     await asyncio.sleep(0)
-    tasks = asyncio.all_tasks() - {asyncio.current_task()}
-    return {task for task in tasks if task.get_context().get(_is_in_request)}
+    return {task for task in asyncio.all_tasks() - earlier if not task.get_context().get(_is_in_lifespan)}
 
 
-async def _finish_tasks(timeout: float | None) -> None:
+async def _finish_tasks(earlier: Tasks, timeout: float | None) -> None:
     """Waits for the tasks that the request has started. The call's run-time limit always applies."""
     try:
         async with asyncio.timeout(timeout):
-            while tasks := await _remaining_tasks():
+            while tasks := await _remaining_tasks(earlier):
                 await asyncio.wait(tasks)
     except TimeoutError:
         print("faasm: cancelling the request's remaining tasks to abort its partial response", file=sys.stderr)
@@ -167,13 +168,14 @@ async def _finish_tasks(timeout: float | None) -> None:
 
 async def _serve(application: Any, variables: dict[str, str]) -> int:
     async with _lifespan(application) as state:
-        _is_in_request.set(True)
+        # These include the current task, and any that the lifespan has started in a context of their own.
+        earlier = asyncio.all_tasks()
         exchange, code, timeout = _Exchange(variables), 0, None
         try:
             await application(_scope(variables, state), exchange.receive, exchange.send)
             exchange.check_end()
         except (Exception, asyncio.CancelledError) as error:
-            if not await _remaining_tasks():
+            if not await _remaining_tasks(earlier):
                 raise
             code = shutdown.report(error)
             if not exchange.is_started:
@@ -181,7 +183,7 @@ async def _serve(application: Any, variables: dict[str, str]) -> int:
             elif not exchange.completed.is_set() and not cgi.is_disconnected():
                 timeout = _ABORT_DELAY_SECONDS
             exchange.completed.set()
-        await _finish_tasks(timeout)
+        await _finish_tasks(earlier, timeout)
         return code
 
 
