@@ -28,7 +28,8 @@ const (
 // It differs from cgi.Serve in three ways. The function's variables and secrets are never headers. URL.Path is the path
 // below the endpoint's URL, as after http.StripPrefix. ContentLength is -1 for a body of unknown length.
 //
-// With --on-disconnect finish, a Flush after the client has left cancels the request's context.
+// With --on-disconnect finish, once the client has left, a Flush or a Write that fills the buffer fails and cancels the
+// request's context.
 func Serve(handler http.Handler) error {
 	request, err := readRequest(requestVariables())
 	if err != nil {
@@ -114,7 +115,12 @@ func (w *responseWriter) WriteHeader(status int) {
 
 func (w *responseWriter) Write(data []byte) (int, error) {
 	w.start(data)
-	return w.out.Write(data)
+	isBuffered := len(data) <= w.out.Available()
+	written, err := w.out.Write(data)
+	if err != nil || isBuffered {
+		return written, err
+	}
+	return written, w.checkClient()
 }
 
 // Flush implements http.Flusher.
@@ -123,11 +129,18 @@ func (w *responseWriter) Flush() { _ = w.FlushError() }
 // FlushError is the Flush of an http.ResponseController.
 func (w *responseWriter) FlushError() error {
 	w.start(nil)
+	if err := w.checkClient(); err != nil {
+		return err
+	}
+	return w.out.Flush()
+}
+
+func (w *responseWriter) checkClient() error {
 	if hasClientLeft() {
 		w.cancel()
 		return syscall.EPIPE
 	}
-	return w.out.Flush()
+	return nil
 }
 
 func (w *responseWriter) start(body []byte) {

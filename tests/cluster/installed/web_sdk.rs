@@ -76,11 +76,14 @@ impl Site {
 
     fn check_that_events_end_after_a_disconnect(&self, function: &str, url: &str) {
         succeeds(&mut self.faasm(&format!("config {function} --on-disconnect finish")));
-        let response = agent().get(format!("{url}ticks")).call().unwrap();
+        assert_eq!(self.result_after_a_disconnect(&format!("{url}ticks")), Some(0));
+    }
+
+    fn result_after_a_disconnect(&self, url: &str) -> Option<u8> {
+        let response = agent().get(url).call().unwrap();
         let call = response.headers()[CALL_HEADER].to_str().unwrap().to_owned();
         drop(response);
-        let record = self.cluster.record(1, &call, "30s");
-        assert_eq!(record.result, Some(0), "{record:?}");
+        self.cluster.record(1, &call, "30s").result
     }
 
     fn rust_endpoint(&self) -> String {
@@ -159,6 +162,8 @@ fn rust_reads_requests_and_writes_responses() {
     assert!(get(&format!("{url}a%2Fb%20c")).1.starts_with("GET /a%2Fb%20c\n"));
     site.check_that_variables_are_not_headers("alice/rust", &url);
     site.check_that_events_end_after_a_disconnect("alice/rust", &url);
+    assert_eq!(site.result_after_a_disconnect(&format!("{url}truncated")), None);
+    assert_eq!(site.result_after_a_disconnect(&format!("{url}download")), Some(0));
 }
 
 #[test]
@@ -176,6 +181,7 @@ fn go_package_reads_requests_and_writes_responses() {
     assert_eq!(response.body_mut().read_to_string().unwrap(), "/ -1 9000000\n");
     site.check_that_variables_are_not_headers("alice/go", &url);
     site.check_that_events_end_after_a_disconnect("alice/go", &url);
+    assert_eq!(site.result_after_a_disconnect(&format!("{url}download")), Some(0));
 }
 
 #[test]

@@ -1,7 +1,9 @@
-// The routes /variables and /ticks of endpoint.c. Any other prints its path, the body's declared length and its size.
+// The routes /variables, /ticks and /download of endpoint.rs. Any other prints its path, the body's declared length
+// and its size.
 package main
 
 import (
+	"crypto/rand"
 	"fmt"
 	"io"
 	"log"
@@ -26,6 +28,9 @@ func main() {
 			w.(http.Flusher).Flush()
 			time.Sleep(10 * time.Millisecond)
 		}
+	})
+	http.HandleFunc("/download", func(w http.ResponseWriter, r *http.Request) {
+		io.Copy(w, rand.Reader)
 	})
 	http.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		size, err := io.Copy(io.Discard, r.Body)

@@ -35,6 +35,7 @@ fn handle(request: Request<Body>) -> Result<Response<Body>, BoxError> {
                 sleep(Duration::from_millis(10));
             }
         }),
+        "/download" => response.body(Body::from_reader(std::io::repeat(0), None))?,
         "/echo" => response.body(request.into_body().bytes()?.into())?,
         "/truncated" => response.body(Body::from_fn(|out| {
             out.write_all(b"part")?;

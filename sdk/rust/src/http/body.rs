@@ -3,6 +3,8 @@
 use std::io::{self, Cursor, Read, Write};
 use std::{fmt, mem};
 
+use super::disconnect::UntilDisconnect;
+
 /// Any error, so that `?` works on everything in a handler.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
@@ -66,6 +68,16 @@ impl Body {
         match &self.0 {
             Source::Bytes(bytes) => Some(&bytes.get_ref()[bytes.position() as usize..]),
             _ => None,
+        }
+    }
+
+    /// Stops a reader, which may be endless, when the client of this call has left.
+    pub(super) fn until_disconnect(self) -> Self {
+        match self.0 {
+            Source::Reader { reader, remaining } => {
+                Self::from_reader(UntilDisconnect(reader), remaining)
+            }
+            other => Self(other),
         }
     }
 

@@ -7,7 +7,7 @@ use http::header::{HeaderValue, CACHE_CONTROL, CONTENT_TYPE};
 use http::Response;
 
 use super::body::{Body, BoxError};
-use super::disconnect::has_client_left;
+use super::disconnect::check_client;
 
 /// A response that streams the events that a closure sends. When the client disconnects, the call is
 /// cancelled, or with `--on-disconnect finish`, sending fails.
@@ -99,9 +99,6 @@ impl EventWriter<'_> {
 
     fn flush(&mut self) -> io::Result<()> {
         self.0.flush()?;
-        match has_client_left() {
-            true => Err(io::Error::new(io::ErrorKind::BrokenPipe, "the client has disconnected")),
-            false => Ok(()),
-        }
+        check_client()
     }
 }

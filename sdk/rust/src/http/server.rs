@@ -7,8 +7,7 @@ use http::header::{CONTENT_LENGTH, CONTENT_TYPE, COOKIE};
 use http::{Request, Response, StatusCode, Version};
 
 use super::body::{Body, BoxError};
-use super::disconnect::has_client_left;
-use super::variables;
+use super::{disconnect, variables};
 
 /// Handles this call's HTTP request. The function must have been uploaded with `--http`.
 ///
@@ -36,7 +35,7 @@ pub fn serve<B: Into<Body>>(handler: impl FnOnce(Request<Body>) -> Result<Respon
     });
     if let Err(error) = write_response(response) {
         log(&*error);
-        if !has_client_left() {
+        if !disconnect::is_reported() {
             process::abort();
         }
     }
@@ -107,7 +106,7 @@ fn write_response(response: Response<Body>) -> Result<(), BoxError> {
         }
     }
     out.write_all(b"\r\n")?;
-    body.write_to(&mut out)
+    body.until_disconnect().write_to(&mut out)
 }
 
 /// stdout without the line buffering of `std`, which would split writes at their last line break.
