@@ -9,7 +9,7 @@ use crate::api::calls::ErrorView;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum ExitCodes {
-    /// A backup was written, but lacks data that the cluster has lost.
+    /// A backup was written, but lacks data that is on no reachable node.
     Incomplete = 119,
     /// The command line is invalid.
     Usage = 120,
@@ -30,7 +30,7 @@ pub const HELP: &str = "\
 Exit codes:
   0        success; for `invoke`, the function returned 0
   1..255   for `invoke`, the function's result
-  119      for `backup`, the backup was written, but lacks data that the cluster has lost
+  119      for `backup`, the backup was written, but lacks data that is on no reachable node
   120      invalid command line
   121      no node of the cluster responds, or not all nodes are ready
   122      the cluster rejected the request; nothing was changed

@@ -6,6 +6,7 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::Duration;
 
 use clap::Args;
+use serde::Serialize;
 
 use super::location::BackupLocation;
 use super::output_file::OutputFile;
@@ -27,9 +28,10 @@ const QUEUED_CHUNKS: usize = 64;
 #[command(after_help = "\
 A backup has the users, secrets, functions with their versions, values, files, schedules and durable
 calls. The cluster keeps running, and each value and each user's file tree is of one instant. FILE is
-replaced only by a verified backup. Requires the admin role.
+replaced only by a complete, verified backup. Requires the admin role.
 
-If the cluster has lost data, the command writes the rest, names what is missing, and exits with 119.
+If some data is on no reachable node, the command writes the rest, names what is missing, and exits
+with 119. If FILE exists, it is kept, and such a backup is named FILE.incomplete-ID.
 
 Secrets are encrypted with the backup key, which the first backup creates. Keep a copy of it.
 
@@ -50,6 +52,14 @@ pub struct BackupArgs {
     /// for a large cluster].
     #[arg(long, value_name = "SIZE", value_parser = s3_parts::parse)]
     part_size: Option<u64>,
+}
+
+#[derive(Serialize)]
+struct BackupReport<'a> {
+    #[serde(flatten)]
+    backup: &'a VerifiedBackup,
+    /// Where the backup was written.
+    location: String,
 }
 
 enum BackupOutput {
@@ -112,10 +122,35 @@ pub fn run(globals: &GlobalArgs, args: &BackupArgs) -> CliResult<()> {
         return Err(CliError::usage("the backup would replace its own key; name another file"));
     }
     key_file::warn_if_stored_with_node(&key_path, globals);
-    let backup = download(&client, key, &mut output)?;
-    output.commit()?;
+    let backup = download(&client, key.clone(), &mut output)?;
+    let (backup, sibling) = match (output, &location) {
+        (BackupOutput::File(output, path), _) if !backup.missing.is_empty() => {
+            let sibling = output.commit_without_replacing(&incomplete_suffix());
+            (backup, sibling.map_err(file_error(&path))?.map(BackupLocation::File))
+        }
+        (BackupOutput::S3(upload), BackupLocation::S3 { bucket, key: name })
+            if !backup.missing.is_empty() && upload.may_replace_object() =>
+        {
+            // An upload cannot change its key, and its parts cannot be read.
+            drop(upload);
+            let name = format!("{name}{}", incomplete_suffix());
+            let sibling = BackupLocation::S3 { bucket: bucket.clone(), key: name };
+            out::note(format_args!(
+                "faasm: warning: an incomplete backup must not replace {location}; starting again"
+            ));
+            let mut output = BackupOutput::create(&sibling, part_size)?;
+            let backup = download(&client, key, &mut output)?;
+            output.commit()?;
+            (backup, Some(sibling))
+        }
+        (output, _) => {
+            output.commit()?;
+            (backup, None)
+        }
+    };
     backup.warn_of_missing();
     if backup.missing.is_empty()
+        && sibling.is_none()
         && let Err(error) = client.report_backup_stored()
     {
         out::note(format_args!(
@@ -124,17 +159,34 @@ pub fn run(globals: &GlobalArgs, args: &BackupArgs) -> CliResult<()> {
     }
     let (description, id) = (backup.describe(), &backup.header.key_id);
     let text = format!("{description}\n  key {id} in {}", key_path.display());
-    match location {
-        BackupLocation::Pipe if globals.json => out::note(serde_json::json!(backup)),
+    let written = sibling.as_ref().unwrap_or(&location);
+    let report = BackupReport { backup: &backup, location: written.to_string() };
+    match written {
+        BackupLocation::Pipe if globals.json => out::note(serde_json::json!(report)),
         BackupLocation::Pipe => out::note(format_args!("Backed up to stdout\n{text}")),
-        _ => out::report(globals, &backup, format!("Backed up to {location}\n{text}"))?,
+        _ => out::report(globals, &report, format!("Backed up to {written}\n{text}"))?,
     }
-    if !backup.missing.is_empty() {
-        let message = "the backup can be restored, but lacks what is listed above; start the nodes \
-                       that are down, or replace or delete what is lost";
-        return Err(CliError::new(ExitCodes::Incomplete, message));
-    }
-    Ok(())
+    let problem = match backup.missing.is_empty() {
+        true if sibling.is_none() => return Ok(()),
+        true => "some data was unavailable at first, but the second attempt has all of it",
+        false => {
+            "the backup can be restored, but lacks what is listed above; if nodes are down or \
+             unreachable, they may have it, so start them and back up again; otherwise replace or \
+             delete those items"
+        }
+    };
+    let message = match &sibling {
+        Some(sibling) => {
+            format!("{problem}\nfaasm: {location} is unchanged; this backup is {sibling}")
+        }
+        None => problem.to_owned(),
+    };
+    Err(CliError::new(ExitCodes::Incomplete, message))
+}
+
+/// Unique, because an earlier incomplete backup may have what this one lacks.
+fn incomplete_suffix() -> String {
+    format!(".incomplete-{:016x}", rand::random::<u64>())
 }
 
 fn download(

@@ -12,6 +12,8 @@ use crate::cli::transfer::TempSiblingFile;
 
 /// Backups contain all data of all users.
 const MODE: u32 = 0o600;
+/// The limit of Linux on a file name.
+const MAX_NAME_BYTES: usize = 255;
 
 pub struct OutputFile {
     pub file: File,
@@ -48,15 +50,44 @@ impl OutputFile {
 
     /// Atomically replaces any earlier file.
     pub fn commit(self) -> io::Result<()> {
-        let Some(temporary) = &self.temporary else { return Ok(()) };
+        let Some(temporary) = self.sync()? else { return Ok(()) };
+        rename_durably(temporary, &self.path)
+    }
+
+    /// Keeps an earlier file that is not empty. In that case, appends `suffix` to the name of the
+    /// new file, and returns its path.
+    pub fn commit_without_replacing(self, suffix: &str) -> io::Result<Option<PathBuf>> {
+        let Some(temporary) = self.sync()? else { return Ok(None) };
+        // A link cannot replace a concurrent backup, but not every file system has links.
+        if std::fs::hard_link(temporary, &self.path).is_ok() {
+            return File::open(directory(&self.path))?.sync_all().map(|()| None);
+        }
+        let is_taken = match self.path.metadata() {
+            Ok(existing) => existing.len() > 0,
+            Err(error) => error.kind() != io::ErrorKind::NotFound,
+        };
+        let name = self.path.file_name().unwrap_or_default().to_string_lossy();
+        let name = &name[..name.floor_char_boundary(MAX_NAME_BYTES - suffix.len())];
+        let sibling = is_taken.then(|| self.path.with_file_name(format!("{name}{suffix}")));
+        rename_durably(temporary, sibling.as_ref().unwrap_or(&self.path))?;
+        Ok(sibling)
+    }
+
+    /// Writes the data to disk, and returns its temporary name, unless it was written directly.
+    fn sync(&self) -> io::Result<Option<&Path>> {
+        let Some(temporary) = &self.temporary else { return Ok(None) };
         self.file.sync_all()?;
         if self.is_unnamed {
             let source = descriptor_path(&self.file);
             rustix::fs::linkat(CWD, &source, CWD, &temporary.0, AtFlags::SYMLINK_FOLLOW)?;
         }
-        std::fs::rename(&temporary.0, &self.path)?;
-        File::open(directory(&self.path))?.sync_all()
+        Ok(Some(temporary.0.as_path()))
     }
+}
+
+fn rename_durably(from: &Path, to: &Path) -> io::Result<()> {
+    std::fs::rename(from, to)?;
+    File::open(directory(to))?.sync_all()
 }
 
 fn directory(path: &Path) -> &Path {

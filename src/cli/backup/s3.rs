@@ -167,6 +167,14 @@ impl S3Upload {
         Ok(())
     }
 
+    /// False only if the service confirms that the key is free. Credentials may lack read access.
+    pub fn may_replace_object(&self) -> bool {
+        let S3Object { runtime, store, path, retries, .. } = &self.object;
+        let found = runtime.block_on(self.object.retry(|| store.head(path)));
+        retries.borrow_mut().record_progress();
+        !matches!(found, Err(object_store::Error::NotFound { .. }))
+    }
+
     pub fn commit(mut self) -> CliResult<()> {
         if !self.buffer.is_empty() {
             self.put_part(Vec::new())?;

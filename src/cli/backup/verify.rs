@@ -49,7 +49,7 @@ pub struct VerifiedBackup {
     pub header: BackupHeader,
     pub bytes: u64,
     pub contents: BackupTotals,
-    /// What the cluster had lost.
+    /// What was on no reachable node.
     pub missing: Vec<MissingItem>,
     /// Whether it has secrets or snapshots that the given key cannot decrypt.
     #[serde(skip)]

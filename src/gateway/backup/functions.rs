@@ -22,7 +22,7 @@ use crate::wire::versions::{StoredVersion, import_command};
 
 /// The timeout for reading one blob.
 const BLOB_TIMEOUT: Duration = Duration::from_secs(300);
-/// A blob counts as lost after this many searches, since one also fails if a transfer breaks.
+/// A blob counts as missing after this many searches, since one also fails if a transfer breaks.
 const BLOB_SEARCHES: u32 = 3;
 const BLOB_RETRY_DELAY: Duration = Duration::from_millis(250);
 
@@ -32,7 +32,7 @@ pub async fn export(handles: &NodeHandles, sink: &mut RecordSink) -> Result<(), 
     let hashes: Vec<BlobHash> =
         entries.flat_map(|entry| entry.blobs()).map(|blob| blob.hash).collect();
     let _pins = handles.blobs.pin(hashes);
-    // The blobs that were exported, each with the reason if it is lost.
+    // The blobs that were exported, each with the reason if it is missing.
     let mut exported: HashMap<(BlobHash, bool), Option<String>> = HashMap::new();
     for (key, versions) in &functions {
         for (index, entry) in versions.iter().enumerate() {
@@ -80,7 +80,7 @@ async fn read_blob(handles: &NodeHandles, hash: BlobHash) -> Result<Bytes, BlobE
     }
 }
 
-/// Returns the reason if the blob is lost.
+/// Returns the reason if no reachable node has the blob.
 async fn export_blob(
     handles: &NodeHandles,
     hash: BlobHash,

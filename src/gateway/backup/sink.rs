@@ -22,7 +22,7 @@ impl RecordSink {
     }
 
     pub async fn push_missing(&mut self, item: MissingItem) -> Result<(), ApiError> {
-        tracing::warn!(what = item.what, reason = item.reason, "a backup lacks lost data");
+        tracing::warn!(what = item.what, reason = item.reason, "a backup is incomplete");
         self.push(BackupRecord::Missing(item), &[]).await
     }
 

@@ -12,6 +12,46 @@ fn version_numbers(cluster: &Processes, function: &str) -> Vec<u64> {
     versions.map(|version| version["version_number"].as_u64().expect("a number")).collect()
 }
 
+/// Gives a cluster of one node a function whose module it lacks.
+pub fn lose_a_module(cluster: &Processes) {
+    let module = guest("echo");
+    cluster.done(&["upload", "alice/f", text(&module)]);
+    cluster.done(&["cluster", "down"]);
+    let hash = BlobHash::of(&std::fs::read(&module).unwrap()).to_string();
+    std::fs::remove_file(cluster.dir().join("n1/blobs").join(&hash[..1]).join(&hash)).unwrap();
+    cluster.restart();
+}
+
+/// Takes a backup that must be incomplete, and returns where it was written.
+pub fn incomplete_backup(cluster: &Processes, destination: &str) -> String {
+    let output = cluster.faasm(&["backup", destination, "--json"]);
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(119), "{error}");
+    let report: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+    let location = report["location"].as_str().expect("the report has a location");
+    assert_eq!(error.contains("is unchanged"), location != destination, "{error}");
+    assert!(!error.contains("is lost"), "{error}");
+    assert!(cluster.done(&["restore", location, "--verify"]).contains("1 item missing"));
+    location.to_owned()
+}
+
+#[test]
+fn an_incomplete_backup_replaces_no_earlier_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = cluster_with_key_in(dir.path(), 1, "");
+    let [file, absent, empty] = ["backup", "absent", "empty"].map(|name| dir.path().join(name));
+    cluster.done(&["backup", text(&file)]);
+    let complete = std::fs::read(&file).unwrap();
+    lose_a_module(&cluster);
+    let first = incomplete_backup(&cluster, text(&file));
+    assert_ne!(incomplete_backup(&cluster, text(&file)), first);
+    assert_eq!(std::fs::read(&file).unwrap(), complete);
+    std::fs::write(&empty, "").unwrap();
+    for path in [&absent, &empty] {
+        assert_eq!(incomplete_backup(&cluster, text(path)), text(path));
+    }
+}
+
 #[test]
 fn a_backup_names_what_is_lost_and_has_the_rest() {
     let dir = tempfile::tempdir().unwrap();

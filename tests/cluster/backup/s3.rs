@@ -2,11 +2,14 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
+use std::path::Path;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use super::losses::{incomplete_backup, lose_a_module};
 use super::{MIB, must, pattern};
+use crate::blobs::Server;
 use crate::common::processes::Processes;
 
 /// Stores one object. It rejects the second part several times, and cuts every download short.
@@ -54,19 +57,39 @@ impl UnreliableService {
     }
 }
 
-#[test]
-fn an_upload_and_a_download_continue_after_repeated_failures() {
-    let (listener, dir) = (TcpListener::bind("127.0.0.1:0").unwrap(), tempfile::tempdir().unwrap());
+fn cluster_with_s3(endpoint: &str, config: &Path) -> Processes {
     let environment = vec![
         ("AWS_ACCESS_KEY_ID", "id".into()),
         ("AWS_SECRET_ACCESS_KEY", "secret".into()),
-        ("AWS_ENDPOINT_URL_S3", format!("http://{}", listener.local_addr().unwrap()).into()),
-        ("XDG_CONFIG_HOME", dir.path().to_owned()),
+        ("AWS_ENDPOINT_URL_S3", endpoint.into()),
+        ("XDG_CONFIG_HOME", config.to_owned()),
     ];
+    Processes::with_environment(1, "", environment)
+}
+
+#[test]
+fn an_incomplete_backup_replaces_no_object_in_a_bucket() {
+    let Some(server) = Server::start() else { return };
+    server.make_bucket("backups");
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = cluster_with_s3(&server.endpoint, dir.path());
+    let (taken, free) = ("s3://backups/taken", "s3://backups/free");
+    cluster.done(&["backup", taken]);
+    let complete = cluster.done(&["restore", taken, "--verify"]);
+    lose_a_module(&cluster);
+    assert!(incomplete_backup(&cluster, taken).starts_with("s3://backups/taken.incomplete-"));
+    assert_eq!(cluster.done(&["restore", taken, "--verify"]), complete);
+    assert_eq!(incomplete_backup(&cluster, free), free);
+}
+
+#[test]
+fn an_upload_and_a_download_continue_after_repeated_failures() {
+    let (listener, dir) = (TcpListener::bind("127.0.0.1:0").unwrap(), tempfile::tempdir().unwrap());
+    let endpoint = format!("http://{}", listener.local_addr().unwrap());
     let service = Arc::new(Mutex::new(UnreliableService::default()));
     let server = service.clone();
     std::thread::spawn(move || listener.incoming().for_each(|it| server.lock().serve(it.unwrap())));
-    let cluster = Processes::with_environment(1, "", environment);
+    let cluster = cluster_with_s3(&endpoint, dir.path());
     must(&cluster.admin(), "PUT /v1/files/admin/large", &pattern(MIB).repeat(17));
     cluster.done(&["backup", "s3://bucket/key", "--part-size", "5MiB"]);
     let sizes: Vec<usize> = service.lock().parts.iter().map(Vec::len).collect();
