@@ -34,6 +34,8 @@ const MIN_UPLOAD_RATE: u64 = 1 << 20;
 const ABORT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Error messages from the service are truncated to this many characters.
 const MAX_ERROR_CHARS: usize = 600;
+/// Covers the header of a backup, with its random id.
+const PREFIX_BYTES: usize = 4 << 10;
 
 pub struct S3Object {
     runtime: Runtime,
@@ -146,6 +148,8 @@ pub struct S3Upload {
     /// The size of all parts but the last.
     part_size: usize,
     parts: Vec<PartId>,
+    /// The first bytes, which identify the backup.
+    prefix: Vec<u8>,
     is_committed: bool,
 }
 
@@ -155,10 +159,11 @@ impl S3Upload {
         let object = S3Object::open(bucket, key, ClientOptions::new().with_timeout(timeout))?;
         let id = object.request(|| object.store.create_multipart(&object.path))?;
         let (buffer, parts, part_size) = (Vec::new(), Vec::new(), part_size as usize);
-        Ok(Self { object, id, buffer, part_size, parts, is_committed: false })
+        Ok(Self { object, id, buffer, part_size, parts, prefix: Vec::new(), is_committed: false })
     }
 
     pub fn write(&mut self, bytes: &[u8]) -> CliResult<()> {
+        self.prefix.extend(bytes.iter().take(PREFIX_BYTES - self.prefix.len()));
         self.buffer.extend_from_slice(bytes);
         while self.buffer.len() >= self.part_size {
             let rest = self.buffer.split_off(self.part_size);
@@ -180,9 +185,23 @@ impl S3Upload {
             self.put_part(Vec::new())?;
         }
         let S3Object { store, path, .. } = &self.object;
-        self.object.request(|| store.complete_multipart(path, &self.id, self.parts.clone()))?;
+        let completed =
+            self.object.request(|| store.complete_multipart(path, &self.id, self.parts.clone()));
+        // If only the response was lost, a service may reject the repeated request.
+        if let Err(error) = completed
+            && !self.is_stored()
+        {
+            return Err(error);
+        }
         self.is_committed = true;
         Ok(())
+    }
+
+    /// Whether the object is known to be this backup. An object appears only when it is whole.
+    fn is_stored(&self) -> bool {
+        let S3Object { store, path, .. } = &self.object;
+        let found = self.object.request(|| store.get_range(path, 0..self.prefix.len() as u64));
+        found.is_ok_and(|found| found == self.prefix)
     }
 
     /// Uploads the buffer, and replaces it with `rest`.

@@ -12,11 +12,13 @@ use super::{MIB, must, pattern};
 use crate::blobs::Server;
 use crate::common::processes::Processes;
 
-/// Stores one object. It rejects the second part several times, and cuts every download short.
+/// Stores one object. It rejects the second part several times, does not respond to the completion,
+/// and cuts every download short.
 #[derive(Default)]
 struct UnreliableService {
     parts: Vec<Vec<u8>>,
     failures: usize,
+    is_completed: bool,
 }
 
 impl UnreliableService {
@@ -43,10 +45,19 @@ impl UnreliableService {
                 self.parts.push(body);
                 (200, Vec::new())
             }
+            "POST" if self.is_completed => {
+                (404, b"<Error><Code>NoSuchUpload</Code></Error>".to_vec())
+            }
+            "POST" if !self.parts.is_empty() => {
+                self.is_completed = true;
+                return;
+            }
             "GET" => {
                 let (mut object, range) = (self.parts.concat(), number("range: bytes="));
                 let (start, len) = (range.unwrap_or(0), object.len());
-                headers += &format!("content-range: bytes {start}-{}/{len}\r\n", len - 1);
+                let last = number(&format!("range: bytes={start}-")).unwrap_or(len - 1);
+                object.truncate(last + 1);
+                headers += &format!("content-range: bytes {start}-{last}/{len}\r\n");
                 (if range.is_some() { 206 } else { 200 }, object.split_off(start))
             }
             _ => (200, b"<Result><UploadId>1</UploadId><ETag>1</ETag></Result>".to_vec()),
