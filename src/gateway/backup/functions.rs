@@ -17,7 +17,10 @@ use crate::gateway::error::ApiError;
 use crate::gateway::upload::pins::UploadPins;
 use crate::handles::NodeHandles;
 use crate::id::{BlobHash, FunctionKey};
+use crate::plural::counted;
+use crate::wire::endpoint::OnDisconnect;
 use crate::wire::function::{FunctionEntry, StoredBlob};
+use crate::wire::protocol::PROTOCOL_0_4;
 use crate::wire::versions::{StoredVersion, import_command};
 
 /// The timeout for reading one blob.
@@ -135,6 +138,8 @@ pub async fn restore(
 ) -> Result<Vec<String>, ApiError> {
     let (pins, mut stored) = (UploadPins::new(handles), HashSet::new());
     let (mut parts, mut warnings, mut lost) = (BytesMut::new(), Vec::new(), HashSet::new());
+    // The number of versions of the function that is being restored. The current one is its last.
+    let mut versions = 0;
     catch_up(handles).await?;
     while let Some(BackupEntry { record, payload, lacks_key }) = source.next_in_section().await? {
         match record {
@@ -163,11 +168,36 @@ pub async fn restore(
                 import(handles, &pins, &key, *version)
                     .await
                     .map_err(|error| about(&what, error))?;
+                versions += 1;
+                if current {
+                    warnings.extend(check_retention(handles, &key, versions).await?);
+                    versions = 0;
+                }
             }
             _ => return Err(misplaced_record()),
         }
     }
     Ok(warnings)
+}
+
+/// Returns a warning if the cluster version has made the registry drop imported versions.
+async fn check_retention(
+    handles: &NodeHandles,
+    key: &FunctionKey,
+    imported: usize,
+) -> Result<Option<String>, ApiError> {
+    if handles.consensus.cluster_version().allows(PROTOCOL_0_4) {
+        return Ok(None);
+    }
+    catch_up(handles).await?;
+    let dropped = imported.saturating_sub(handles.consensus.function_versions(key).len());
+    Ok((dropped > 0).then(|| {
+        format!(
+            "function {key} lacks {}, which a cluster retains only if the restore follows \
+             `faasm upgrade finalize`",
+            counted(dropped, "earlier version")
+        )
+    }))
 }
 
 /// Puts a version's secrets back, and removes what this cluster cannot provide. Returns a
@@ -199,6 +229,15 @@ fn adapt(
             return Err(ApiError::invalid(format!("the backup lacks blob {}", blob.hash)));
         }
         changes.push("lacks its code, and its calls fail until it is uploaded again");
+    }
+    // Some members may be unable to parse the setting.
+    if !handles.consensus.cluster_version().allows(PROTOCOL_0_4)
+        && settings.on_disconnect.take() == Some(OnDisconnect::Finish)
+    {
+        changes.push(
+            "now cancels the call of a client that disconnects; run `faasm upgrade finalize`, then \
+             `faasm config` with --on-disconnect finish",
+        );
     }
     if retain_members(handles, &mut version.pin) {
         changes.push(match version.pin.is_empty() {

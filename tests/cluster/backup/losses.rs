@@ -107,3 +107,25 @@ fn the_previous_module_survives_changes_of_settings_and_a_restore() {
     new.done(&["rollback", "alice/f", "1"]);
     assert_eq!(must(&new.admin(), "POST /v1/functions/alice/f/invoke", b"good"), b"good");
 }
+
+#[test]
+fn a_restore_names_what_an_unfinalized_cluster_cannot_store() {
+    let dir = tempfile::tempdir().unwrap();
+    let (old, file) = (cluster_with_key_in(dir.path(), 1, ""), dir.path().join("backup"));
+    old.done(&["upload", "alice/f", text(&guest("echo"))]);
+    old.done(&["upload", "alice/f", text(&guest("args")), "--http", "--on-disconnect", "finish"]);
+    for number in 3..=11 {
+        old.done(&["config", "alice/f", "--env", &format!("VERSION={number}")]);
+    }
+    old.done(&["backup", text(&file)]);
+    let environment =
+        vec![("XDG_CONFIG_HOME", dir.path().into()), ("FAASM_TEST_PROTOCOL", "12-12".into())];
+    let new = Processes::with_environment(1, "", environment);
+    let warnings = fails(&new, &["restore", text(&file)], 0);
+    for expected in ["--on-disconnect finish", "lacks 1 earlier version", "upgrade finalize"] {
+        assert!(warnings.contains(expected), "{expected} is not in: {warnings}");
+    }
+    let function = "GET /v1/functions/alice/f";
+    assert_eq!(json(&old.admin(), function)["on_disconnect"], "finish");
+    assert!(json(&new.admin(), function)["on_disconnect"].is_null());
+}
