@@ -3,6 +3,7 @@
 mod failures;
 mod instant;
 mod losses;
+mod outages;
 mod resumption;
 mod s3;
 

@@ -87,6 +87,8 @@ pub struct RestoreStatusView {
     pub complete: bool,
     /// Why that restore failed, if the node could record it.
     pub error: Option<String>,
+    /// The warnings of that restore so far.
+    pub warnings: Vec<String>,
 }
 
 impl RestoreStatusView {

@@ -6,6 +6,7 @@ use std::io::{self, IsTerminal, Read, Write};
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use clap::Args;
 use serde::Serialize;
@@ -20,6 +21,11 @@ use crate::cli::exit::{CliError, CliResult, ExitCodes, file_error};
 use crate::cli::{GlobalArgs, out};
 
 const READ_BYTES: usize = 256 << 10;
+/// The pauses between the attempts of a restore, in seconds. With the node's own timeouts, they
+/// outlast an outage of several minutes.
+const RETRY_DELAYS: [u64; 8] = [1, 1, 2, 5, 10, 30, 30, 30];
+/// The errors of a cluster that is temporarily unavailable or slow.
+const TRANSIENT_CODES: [&str; 3] = ["FAASM_EUNAVAILABLE", "FAASM_ETIMEDOUT", "FAASM_EAGAIN"];
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -87,14 +93,7 @@ pub fn run(globals: &GlobalArgs, args: &RestoreArgs) -> CliResult<()> {
         );
     };
     let key = key.filter(|key| key.id() == backup.header.key_id);
-    if let Some(obstacle) = client.restore_status()?.obstacle(&backup.header.id, key.is_some()) {
-        return Err(CliError::new(ExitCodes::Rejected, obstacle));
-    }
-    let progress = BackupProgress::new("restoring", backup.bytes);
-    let mut body = FileRanges { file, ranges: backup.restore_ranges().into(), progress };
-    let restored = client.restore(&mut body, key.as_ref());
-    drop(body);
-    let restored = restored.map_err(|error| explain_failure(&client, &backup, error))?;
+    let restored = send_with_retries(&client, &backup, &file, key.as_ref())?;
     for warning in &restored.warnings {
         out::note(format_args!("faasm: warning: {warning}"));
     }
@@ -106,6 +105,46 @@ pub fn run(globals: &GlobalArgs, args: &RestoreArgs) -> CliResult<()> {
         );
     }
     out::report(globals, &RestoreReport { backup: &backup, restored: &restored }, text)
+}
+
+/// A broken connection is not retried: another restore may have taken over, or an operator may have
+/// abandoned this one.
+fn send_with_retries(
+    client: &ClusterClient,
+    backup: &VerifiedBackup,
+    file: &File,
+    key: Option<&BackupKey>,
+) -> CliResult<RestoredView> {
+    let (id, mut delays, mut has_sent) = (&backup.header.id, RETRY_DELAYS.into_iter(), false);
+    loop {
+        let error = match client.restore_status() {
+            // The last write of the previous attempt timed out, but took effect.
+            Ok(status) if has_sent && status.complete && status.backup.as_ref() == Some(id) => {
+                return Ok(RestoredView { resumed: true, warnings: status.warnings });
+            }
+            Ok(status) => {
+                if let Some(obstacle) = status.obstacle(id, key.is_some()) {
+                    return Err(CliError::new(ExitCodes::Rejected, obstacle));
+                }
+                has_sent = true;
+                let progress = BackupProgress::new("restoring", backup.bytes);
+                let mut body =
+                    FileRanges { file, ranges: backup.restore_ranges().into(), progress };
+                match client.restore(&mut body, key) {
+                    Ok(restored) => return Ok(restored),
+                    Err(error) => error,
+                }
+            }
+            Err(error) => error,
+        };
+        let is_transient =
+            error.response.as_ref().is_some_and(|it| TRANSIENT_CODES.contains(&it.code.as_str()));
+        let Some(delay) = delays.next().filter(|_| is_transient) else {
+            return Err(if has_sent { explain_failure(client, backup, error) } else { error });
+        };
+        out::note(format_args!("faasm: warning: {error}; retrying"));
+        std::thread::sleep(Duration::from_secs(delay));
+    }
 }
 
 /// Reads the whole backup. With `keep`, also returns a file from which it can be read again.
@@ -185,13 +224,13 @@ fn explain_failure(client: &ClusterClient, backup: &VerifiedBackup, error: CliEr
 }
 
 /// Reads ranges of a file, one after the other.
-struct FileRanges {
-    file: File,
+struct FileRanges<'a> {
+    file: &'a File,
     ranges: VecDeque<Range<u64>>,
     progress: BackupProgress,
 }
 
-impl Read for FileRanges {
+impl Read for FileRanges<'_> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         while self.ranges.pop_front_if(|range| range.is_empty()).is_some() {}
         let Some(range) = self.ranges.front_mut() else { return Ok(0) };

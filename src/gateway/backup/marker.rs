@@ -36,6 +36,9 @@ pub struct RestoreMarker {
     pub sections: usize,
     pub complete: bool,
     pub error: Option<String>,
+    /// Whether the error was an outage, after which writes may still be in flight.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub indeterminate: bool,
     /// Those of the complete sections.
     pub warnings: Vec<String>,
 }
@@ -107,8 +110,15 @@ impl StoredMarker {
         let status =
             RestoreStatusView { content: find_content(handles).await?, ..Default::default() };
         let Some(marker) = self.marker.clone() else { return Ok(status) };
-        let RestoreMarker { backup, with_secrets, complete, error, .. } = marker;
-        Ok(RestoreStatusView { backup: Some(backup), with_secrets, complete, error, ..status })
+        let RestoreMarker { backup, with_secrets, complete, error, warnings, .. } = marker;
+        Ok(RestoreStatusView {
+            backup: Some(backup),
+            with_secrets,
+            complete,
+            error,
+            warnings,
+            ..status
+        })
     }
 }
 

@@ -1,6 +1,7 @@
 //! Restores a backup into an empty cluster, section by section.
 
 use axum::body::Body;
+use http::StatusCode;
 
 use super::marker::{RestoreMarker, StoredMarker, TAKEOVER_DELAY, wait_for_takeover};
 use super::restore_files::TreeRestore;
@@ -24,8 +25,27 @@ pub async fn run(
     body: Body,
     key: Option<BackupKey>,
 ) -> Result<RestoredView, ApiError> {
-    let (handles, key_id) = (&gateway.handles, key.as_ref().map(BackupKey::id));
+    let key_id = key.as_ref().map(BackupKey::id);
     let mut source = RecordSource::new(body, &gateway.budget, key);
+    let result = restore(gateway, &mut source, key_id).await;
+    if result.as_ref().is_err_and(is_outage) {
+        // The marker may be unavailable too, so only the response can tell the client to retry.
+        // The client reads it once it has sent everything.
+        source.discard_rest().await;
+    }
+    result
+}
+
+fn is_outage(error: &ApiError) -> bool {
+    [StatusCode::SERVICE_UNAVAILABLE, StatusCode::GATEWAY_TIMEOUT].contains(&error.status())
+}
+
+async fn restore(
+    gateway: &GatewayState,
+    source: &mut RecordSource,
+    key_id: Option<String>,
+) -> Result<RestoredView, ApiError> {
+    let handles = &gateway.handles;
     let BackupRecord::Header(header) = source.next().await?.record else {
         return Err(misplaced_record());
     };
@@ -41,8 +61,10 @@ pub async fn run(
     if let Some(obstacle) = status.obstacle(&backup, with_secrets) {
         return Err(ApiError::new(Errno::Exist, obstacle));
     }
-    let may_be_running =
-        stored.marker.as_ref().is_some_and(|it| !it.complete && it.error.is_none());
+    let may_be_running = stored
+        .marker
+        .as_ref()
+        .is_some_and(|it| !it.complete && (it.error.is_none() || it.indeterminate));
     // Whatever the marker says, nothing has been restored into a cluster that is empty.
     let earlier = stored.marker.take().filter(|_| status.content.is_some());
     let resumed = earlier.is_some();
@@ -56,6 +78,7 @@ pub async fn run(
         sections,
         complete: false,
         error: None,
+        indeterminate: false,
         warnings,
     };
     stored.store(&marker).await?;
@@ -66,11 +89,12 @@ pub async fn run(
     let result = tokio::select! {
         biased;
         error = wait_for_takeover(handles, owner) => Err(error),
-        result = restore_sections(gateway, &mut source, &mut stored, &mut marker) => result,
+        result = restore_sections(gateway, source, &mut stored, &mut marker) => result,
     };
     if let Err(error) = result {
         // A client that is still sending does not receive the response, and reads this instead.
         marker.error = Some(error.error().detail.clone());
+        marker.indeterminate = is_outage(&error);
         let is_recorded = stored.store(&marker).await.is_ok();
         tracing::warn!(backup = marker.backup, error = marker.error, is_recorded, "restore failed");
         return Err(error);

@@ -36,6 +36,11 @@ impl RecordSource {
         }
     }
 
+    /// Reads the rest of the body, or as much of it as arrives in time.
+    pub async fn discard_rest(&mut self) {
+        while let Ok(Some(_)) = self.body.next(MAX_PAYLOAD).await {}
+    }
+
     /// The next record of the current section, or `None` at its end.
     pub async fn next_in_section(&mut self) -> Result<Option<BackupEntry>, ApiError> {
         Ok(Some(self.next().await?).filter(|entry| entry.record != BackupRecord::SectionEnd))
