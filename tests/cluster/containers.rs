@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::common::harness::skip;
-use crate::common::processes::binary;
+use crate::common::processes::{REPORT_PANICS, binary};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 const UNSHARE: [&str; 4] = ["--net", "--mount-proc", "--pid", "--kill-child"];
@@ -39,5 +39,6 @@ fn the_image_forms_a_cluster_with_each_manifest_and_survives_new_addresses() {
         let mut run = Command::new("unshare");
         run.args(UNSHARE).args([python, "-B"]).arg(Path::new(ROOT).join("tests/containers/run.py"));
         last_line(run.arg(&archive).arg(work.path()).arg(scenario));
+        last_line(Command::new(REPORT_PANICS).arg(work.path()));
     }
 }

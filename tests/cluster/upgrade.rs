@@ -31,6 +31,26 @@ fn get(person: &Person<'_>, node: usize, line: &str) -> Vec<u8> {
     answer.body
 }
 
+/// Runs `assert_retained` until the day on which a call's record expires. After that day, the record
+/// must be deleted. During it, the record may be in either state.
+fn assert_retention(
+    (person, node): (&Person<'_>, usize),
+    call: &str,
+    expiry_day: &str,
+    assert_retained: impl FnOnce(),
+) {
+    let expiry_day: jiff::Timestamp = expiry_day.parse().expect("the day should be a timestamp");
+    let now = jiff::Timestamp::now();
+    if now < expiry_day {
+        return assert_retained();
+    }
+    let may_remain = now < expiry_day + jiff::SignedDuration::from_hours(24);
+    wait_for("the expired call is deleted", PATIENCE, || {
+        let status = person.ask(node, &format!("GET /v1/calls/{call}/output"), b"").status;
+        (status == 404 || (status == 200 && may_remain)).then_some(())
+    });
+}
+
 fn users_are_there(cluster: &Processes, node: usize) {
     let users = cluster.admin().ask(node, "GET /v1/users", b"").json::<UsersView>().users;
     let alice = UserQuotas { functions: 20, bytes: 100 * MIB, running: 100, requests: 50 };

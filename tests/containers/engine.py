@@ -121,7 +121,11 @@ class Engine:
         command = ["nsenter", f"--net=/run/netns/{namespace}", "unshare", "--mount", "--pid", "--kill-child"]
         command += ["sh", "-ec", MOUNTS, "sh", str(self.root), str(self.hosts), *mounts, "--"]
         command += self.as_user(spec, self.config["Entrypoint"] + (spec.args or self.config["Cmd"]))
-        with (self.work / f"{spec.name}.log").open("w") as log:
+        log_path = self.work / f"{spec.name}.log"
+        if log_path.exists():
+            # The logs of all starts are searched for panics.
+            log_path.rename(self.work / f"{spec.name}.before-{namespace}.log")
+        with log_path.open("w") as log:
             process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env={"PATH": PATH})
         self.running[spec.name] = Container(spec, address, namespace, process)
         self.publish_names()

@@ -16,7 +16,7 @@ const N3: NodeId = NodeId(3);
 
 /// Mounts a private 8 MiB disk. See [`isolated`].
 fn small_disk() -> Option<PathBuf> {
-    isolated(&["--mount"], r#"mount -t tmpfs -o size=8m none "$DIR""#)
+    isolated(&["--map-root-user", "--mount"], r#"mount -t tmpfs -o size=8m none "$DIR""#)
 }
 
 /// A cluster in which the nodes in `small` use the small disk.

@@ -4,10 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
-use rand::Rng;
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
 use wasmtime::{Caller, Linker};
 
 use super::support::{FunctionFixture, TestCall, options};
+use crate::harness::seed;
 use crate::instance::host::heap;
 use crate::instance::memory::handle::{MAX_PIN, MemoryHandle, PinError};
 use crate::instance::{InstanceState, TerminationReason};
@@ -52,14 +54,14 @@ fn extend(linker: &mut Linker<InstanceState>, fixtures: &Arc<PinFixtures>) -> wa
     Ok(())
 }
 
-fn copy(fixtures: &PinFixtures) {
+fn copy(fixtures: &PinFixtures, mut random: StdRng) {
     let mut buffer = vec![0xab; MAX_PIN];
     while !fixtures.over.load(Ordering::SeqCst) {
         let Some(handle) = fixtures.open.lock().clone() else {
             std::thread::yield_now();
             continue;
         };
-        let len = rand::rng().random_range(1..=MAX_PIN);
+        let len = random.random_range(1..=MAX_PIN);
         match handle.pin(AT, len) {
             Ok(pin) => {
                 buffer.fill(0xab);
@@ -77,14 +79,16 @@ fn copies_never_meet_an_unmapped_memory() {
     let fixtures = Arc::new(PinFixtures::default());
     let world = FunctionFixture::with(options(1), |linker| extend(linker, &fixtures));
     let entry = world.module(MODULE);
+    let mut random = StdRng::seed_from_u64(seed("FAASM_SEED"));
     let copiers: Vec<_> = (0..2)
         .map(|_| {
             let fixtures = fixtures.clone();
-            std::thread::spawn(move || copy(&fixtures))
+            let lengths = StdRng::seed_from_u64(random.random());
+            std::thread::spawn(move || copy(&fixtures, lengths))
         })
         .collect();
     for round in 1..=ROUNDS {
-        let trap = rand::rng().random_bool(0.5);
+        let trap = random.random_bool(0.5);
         let call = TestCall::main(entry.clone()).input(if trap { &[1] } else { &[0] });
         let call = world.start(call);
         while fixtures.opened.load(Ordering::SeqCst) < round && call.pending() {

@@ -9,7 +9,7 @@ use faasm::api::users::UsersView;
 use jiff::{SignedDuration, Timestamp};
 
 use super::archive::UpgradedCluster;
-use super::{NODES, get, person};
+use super::{NODES, assert_retention, get, person};
 use crate::common::people::Person;
 use crate::common::processes::{PATIENCE, Processes, wait_for};
 
@@ -99,9 +99,7 @@ fn stored_data_is_there_and_survives_a_restart() {
         sampler_runs(&carol, node);
         files_are_there(&carol, node);
         schedule_is_there(&carol, node);
-        if Timestamp::now() < CALLS_EXPIRE.parse().unwrap() {
-            calls_are_there(&carol, node);
-        }
+        assert_retention((&carol, node), SUCCEEDED, CALLS_EXPIRE, || calls_are_there(&carol, node));
     };
     NODES.for_each(all_is_there);
     secret_is_erased(&cluster);

@@ -2,10 +2,9 @@
 //! snapshots and a stored secret, an MPI program, a durable call and a paused schedule.
 
 use faasm::api::calls::SchedulesView;
-use jiff::Timestamp;
 
 use super::archive::{UpgradedCluster, unpack};
-use super::{NODES, get, person};
+use super::{NODES, assert_retention, get, person};
 use crate::common::processes::{Processes, agent};
 
 const ARCHIVE: &str = "v3.tar.xz";
@@ -39,10 +38,10 @@ fn assert_public_endpoint_responds(cluster: &Processes, node: usize, mode: &str)
 }
 
 fn assert_call_output_is_retained(cluster: &Processes, node: usize) {
-    if Timestamp::now() < CALL_EXPIRES.parse::<Timestamp>().unwrap() {
+    assert_retention((&cluster.admin(), node), COMPLETED_CALL, CALL_EXPIRES, || {
         let request = format!("GET /v1/calls/{COMPLETED_CALL}/output");
         assert_eq!(get(&cluster.admin(), node, &request), b"kept output", "n{node}");
-    }
+    });
 }
 
 fn assert_schedule_is_paused(cluster: &Processes, node: usize) {

@@ -97,7 +97,7 @@ fn fill_and_go_on(cluster: &Processes, disk: &Path, kept: &mut Vec<usize>) {
 
 #[test]
 fn a_full_disk_of_one_node_is_told_to_writers_loses_nothing_and_heals() {
-    if isolated(&["--mount"], r#"mount -t tmpfs none "$DIR""#).is_none() {
+    if isolated(&["--map-root-user", "--mount"], r#"mount -t tmpfs none "$DIR""#).is_none() {
         return;
     }
     let options = format!("[state]\nreserve_bytes = {RESERVE}\nlog_bytes = {}\n", 8 * MIB);
