@@ -52,6 +52,8 @@ pub struct InstanceRunner {
     pub gate: Arc<LongCallGate>,
     /// The node's budget for guest memory.
     pub budget: Arc<ByteBudget>,
+    /// The node's allowance for uncounted memory, in bytes.
+    pub overhead: u64,
     /// The node's budget for the number of loaded libraries.
     pub libraries: Arc<ByteBudget>,
     pub count: Arc<InstanceCount>,

@@ -180,6 +180,7 @@ impl Functions {
             ticks,
             gate: LongCallGate::new(workers),
             budget: budgets.instances.clone(),
+            overhead: budgets.overhead.limit(),
             libraries: ByteBudget::new(MAX_NODE_LIBRARIES.into()),
             count,
             metrics,

@@ -16,6 +16,7 @@ use super::libraries::LoadedLibraries;
 use super::log::GuestLog;
 use super::memory::budget::MemoryAccount;
 use super::memory::regions::InstanceRegions;
+use super::memory::resident;
 use super::network::guest::GuestNetwork;
 use super::ranks::AttachedRank;
 use super::resources::CallResources;
@@ -27,6 +28,7 @@ use super::time_slicing::{
     LongCallGate, LongCallPermit, SliceAction, SliceCounter, TickClock, WorkerClaim,
 };
 use super::views::ValueViews;
+use crate::budget::ByteBudget;
 use crate::coop::yield_now;
 use crate::errno::{CallError, Errno};
 use crate::instance::host::wasi::WasiState;
@@ -59,6 +61,9 @@ pub struct InstanceState {
     pub thread: Option<GuestThread>,
     /// When the guest's next timer expires. From then on, its interruptible waits fail.
     pub interrupt_deadline: Option<tokio::time::Instant>,
+    /// If this instance's resident pages are measured, the bytes that are exempt and the budget for
+    /// the rest.
+    pub(super) resident_budget: Option<(u64, Arc<ByteBudget>)>,
     resources: Option<Box<CallResources>>,
     /// The number of the job's ranks on this node; 1 for an ordinary function.
     local_ranks: u32,
@@ -136,6 +141,8 @@ impl InstanceState {
             control_runtime: runner.control.clone(),
             thread: None,
             interrupt_deadline: None,
+            resident_budget: resident::exempt_bytes(runner.count.live(), runner.overhead)
+                .map(|exempt| (exempt, runner.budget.clone())),
             resources: Some(Box::new(resources)),
             local_ranks: local_ranks.unwrap_or(1),
             slices: SliceCounter::default(),
@@ -162,6 +169,7 @@ impl InstanceState {
             control_runtime: self.control_runtime.clone(),
             thread: None,
             interrupt_deadline: None,
+            resident_budget: None,
             resources: None,
             local_ranks: self.local_ranks,
             slices: SliceCounter::default(),

@@ -2,6 +2,7 @@
 //! call, unless it can be reset to a [snapshot](super::snapshots).
 
 use std::sync::Arc;
+use std::task::Poll;
 
 use tokio::sync::OwnedSemaphorePermit;
 use wasmtime::{
@@ -9,8 +10,10 @@ use wasmtime::{
     WasmResults,
 };
 
+use super::memory::budget::{UNCHARGED_BYTES, UNCHARGED_WITH_STACK_BOUNDS};
 use super::memory::native_stack::NativeStacks;
 use super::memory::reset;
+use super::memory::resident::ResidentCharge;
 use super::module::{ModuleImports, ReadyModule};
 use super::outputs::InstanceOutputs;
 use super::snapshots::RestoredState;
@@ -141,6 +144,43 @@ impl WasmInstance {
 
     /// Runs the call's main thread and returns its exit code.
     pub async fn run_entry(
+        &mut self,
+        module: &ReadyModule,
+        instance: Instance,
+        start: CallEntry,
+    ) -> Result<i32> {
+        let mut charge = self.resident_charge();
+        let mut guest = std::pin::pin!(self.enter(module, instance, start));
+        std::future::poll_fn(|context| {
+            let polled = guest.as_mut().poll(context);
+            if polled.is_pending()
+                && let Some(charge) = &mut charge
+                && let Err(error) = charge.update()
+            {
+                // The guest is dropped where it is suspended, as in a cancellation.
+                return Poll::Ready(Err(wasmtime::Error::new(GuestStop::Fail(error))));
+            }
+            polled
+        })
+        .await
+    }
+
+    /// Returns `None` if this instance is not measured.
+    fn resident_charge(&mut self) -> Option<ResidentCharge> {
+        let (exempt, budget) = self.store.data_mut().resident_budget.take()?;
+        let state = self.store.data();
+        let unshared = state.memory.map(|memory| memory.data_ptr(&self.store).addr());
+        let shared = || Some(state.thread.as_ref()?.group.memory.data().as_ptr().addr());
+        let len = match self.module.exports.has_stack_bounds {
+            true => UNCHARGED_WITH_STACK_BOUNDS,
+            false => UNCHARGED_BYTES,
+        };
+        // A memory never moves, and the addresses into which it can grow are reserved.
+        let range = unshared.or_else(shared).map_or(0..0, |start| start..start + len as usize);
+        Some(ResidentCharge::new(range, exempt, budget))
+    }
+
+    async fn enter(
         &mut self,
         module: &ReadyModule,
         instance: Instance,

@@ -9,11 +9,12 @@ use crate::errno::{CallError, Errno};
 use crate::instance::engine::MAX_TABLE_ELEMENTS;
 use crate::wire::function::FunctionLimits;
 
-/// The private memory of each instance that is not charged to the node's budget. An idle instance
+/// The private memory of each instance that is not charged by its size. An idle instance
 /// touches little of its 4 MiB stack and its data, and ten thousand instances must fit.
-const UNCHARGED_BYTES: u64 = 5 << 20;
+/// `resident` accounts for the pages that it does touch.
+pub const UNCHARGED_BYTES: u64 = 5 << 20;
 /// The same for a program that declares the bounds of its stack, which has 8 MiB by default.
-const UNCHARGED_WITH_STACK_BOUNDS: u64 = 9 << 20;
+pub const UNCHARGED_WITH_STACK_BOUNDS: u64 = 9 << 20;
 /// The part of the main thread's C stack that does not count towards the function's limit.
 const EXEMPT_MAIN_STACK: u64 = 8 << 20;
 /// The most bytes of threads' stacks that are exempt however little address space the function's

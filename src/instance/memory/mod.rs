@@ -6,6 +6,7 @@
 //! | `handle`, `pins` | Access from other threads, which is safe while the instance terminates |
 //! | `copying` | Large copies between two memories |
 //! | `budget` | Limits on growth |
+//! | `resident` | Accounting for the touched pages at the start of the memory |
 //! | `reset`, `touched` | Resetting the memory for the next instance |
 //! | `image`, `image_layout` | The memory of a snapshot |
 //! | `stack_checks` | Overflow checks for the C stack |
@@ -21,6 +22,7 @@ pub(super) mod native_stack;
 pub(super) mod pins;
 pub mod regions;
 pub(super) mod reset;
+pub(super) mod resident;
 pub(super) mod stack_checks;
 pub(super) mod sync;
 mod touched;

@@ -19,6 +19,8 @@ const PAGE_IS_PRESENT: u64 = 1 << 3;
 const PAGE_IS_SWAPPED: u64 = 1 << 4;
 /// The kernel's shared zero page.
 const PAGE_IS_PFNZERO: u64 = 1 << 5;
+/// As `max_pages`, lets a scan report any number of pages.
+const NO_PAGE_LIMIT: usize = 0;
 
 /// `struct pm_scan_arg`.
 #[repr(C)]
@@ -90,6 +92,51 @@ pub fn scan_touched(
     Ok(args.walk_end as usize)
 }
 
+/// The bytes of the pages in `range` that this process has written to. Before Linux 6.7, it also
+/// counts those that were only read, and the cached pages of mapped files.
+pub fn resident_bytes(range: Range<usize>) -> io::Result<usize> {
+    scan_written_bytes(range.clone()).or_else(|_| mincore_bytes(range))
+}
+
+fn scan_written_bytes(mut range: Range<usize>) -> io::Result<usize> {
+    let (mut found, mut bytes) = ([TouchedPages::default(); 32], 0);
+    while !range.is_empty() {
+        let scanned_to = scan_touched(range.clone(), NO_PAGE_LIMIT, &mut found)?;
+        if scanned_to <= range.start {
+            return Err(io::Error::other("the scan made no progress"));
+        }
+        bytes +=
+            found.iter().filter(|it| !it.are_zeros()).map(|it| it.range().len()).sum::<usize>();
+        range.start = scanned_to;
+    }
+    Ok(bytes)
+}
+
+fn mincore_bytes(range: Range<usize>) -> io::Result<usize> {
+    let page_size = rustix::param::page_size();
+    let mut pages = vec![0u8; range.len().div_ceil(page_size)];
+    let start = std::ptr::without_provenance_mut(range.start);
+    // SAFETY: the kernel reads only page tables, and writes one byte per page of the range, for
+    // which `pages` is large enough. Test: `written_pages_are_counted_with_and_without_the_scan`.
+    if unsafe { libc::mincore(start, range.len(), pages.as_mut_ptr()) } != 0 {
+        return Err(io::Error::last_os_error());
+    }
+    Ok(pages.iter().filter(|page| **page & 1 != 0).count() * page_size)
+}
+
+/// The number of page faults that the calling thread has caused.
+pub fn thread_page_faults() -> u64 {
+    // SAFETY: the struct consists of integers, and the kernel writes to nothing else. Test:
+    // `written_pages_are_counted_with_and_without_the_scan`.
+    let (result, usage) = unsafe {
+        let mut usage: libc::rusage = std::mem::zeroed();
+        let result = libc::getrusage(libc::RUSAGE_THREAD, &raw mut usage);
+        (result, usage)
+    };
+    debug_assert_eq!(result, 0, "getrusage fails only for invalid arguments");
+    (usage.ru_minflt + usage.ru_majflt) as u64
+}
+
 #[cfg(test)]
 mod tests {
     use std::ptr::null_mut;
@@ -97,6 +144,25 @@ mod tests {
     use rustix::mm::{MapFlags, ProtFlags, mmap_anonymous};
 
     use super::*;
+    use crate::instance::memory::mapping::avoid_huge_pages;
+
+    #[test]
+    fn written_pages_are_counted_with_and_without_the_scan() {
+        let page = rustix::param::page_size();
+        let (protection, flags) = (ProtFlags::READ | ProtFlags::WRITE, MapFlags::PRIVATE);
+        // SAFETY: the kernel chooses the address, and the range is never unmapped.
+        let fresh = unsafe { mmap_anonymous(null_mut(), 200 * page, protection, flags) }.unwrap();
+        // SAFETY: the whole range is mapped, and there is no other reference to it.
+        let memory = unsafe { std::slice::from_raw_parts_mut(fresh.cast::<u8>(), 200 * page) };
+        avoid_huge_pages(memory).unwrap();
+        let faults = thread_page_faults();
+        memory.iter_mut().step_by(2 * page).for_each(|byte| *byte = 1);
+        std::hint::black_box(&memory);
+        assert!(thread_page_faults() > faults);
+        let range = fresh.addr()..fresh.addr() + 200 * page;
+        assert_eq!(resident_bytes(range.clone()).unwrap(), 100 * page);
+        assert_eq!(mincore_bytes(range).unwrap(), 100 * page);
+    }
 
     #[test]
     fn the_scan_finds_written_pages_and_zero_pages() {

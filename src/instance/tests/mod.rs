@@ -11,6 +11,7 @@ mod leftovers;
 mod limits;
 mod loading;
 mod pinning;
+mod resident;
 mod settings;
 mod sharing;
 mod table;
