@@ -60,9 +60,9 @@ needs_numpy = unittest.skipUnless(
 )
 
 
-def eventually(condition: Callable[[], T], what: str) -> T:
+def eventually(condition: Callable[[], T], what: str, seconds: float = PATIENCE) -> T:
     """Polls until the condition is true, and returns its value."""
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + seconds
     while not (value := condition()):
         if time.monotonic() > deadline:
             raise AssertionError(f"timed out waiting until {what}")

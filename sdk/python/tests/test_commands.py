@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from packages import ProjectTest
-from support import BINARY, PATIENCE, Cluster, eventually, needs_numpy, needs_runtime
+from support import BINARY, COMMAND_TIMEOUT, PATIENCE, Cluster, eventually, needs_numpy, needs_runtime
 
 
 class TemporaryNode(unittest.TestCase):
@@ -61,7 +61,8 @@ class Commands(ProjectTest):
         self.succeed("new", ".", "--lang", "python", "--template", "http")
         self.upload(".")
         log = self.start("run", "--temporary", "--public")
-        url = eventually(lambda: [word for word in log.read_text().split() if "://" in word], "the URL is printed")[0]
+        eventually(lambda: "://" in log.read_text(), "the URL is printed", COMMAND_TIMEOUT)
+        url = next(word for word in log.read_text().split() if "://" in word)
         with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"{url}?name=Ada") as response:
             self.assertEqual(response.read(), b"Hello, Ada!\n")
 
