@@ -8,6 +8,7 @@ use serde_json::json;
 
 use super::{Home, source, succeeds};
 use crate::common::guests::guest;
+use crate::common::harness::cache_directory;
 use crate::common::harness::skip;
 use crate::common::processes::{PATIENCE, Processes, agent, wait_for};
 use crate::monitor::browser::Browser;
@@ -27,7 +28,9 @@ impl Site {
         let mut command = self.home.faasm(line);
         command.env("FAASM_DATA_DIR", self.cluster.dir());
         // Go's cache is otherwise in the temporary home, and each test would compile its library.
-        command.env("GOCACHE", concat!(env!("CARGO_TARGET_TMPDIR"), "/go-build"));
+        command.env("GOCACHE", cache_directory().join("go-build"));
+        // Without the temporary path, a module is reproducible, and so its native code is cached.
+        command.env("GOFLAGS", "-trimpath -buildvcs=false");
         command
     }
 
