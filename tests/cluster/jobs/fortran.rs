@@ -15,7 +15,7 @@ const INTERFACES: [&str; 3] = ["-DMPIF", "-DMPI", "-DF08"];
 const PLACEMENTS: [&str; 2] = ["--hosts n1", "--map-by node"];
 const OPEN_MPI_FORTRAN: &str = "mpifort.openmpi";
 const OPEN_MPI_FLAGS: &str = "-w -fallow-argument-mismatch -fcray-pointer -ffree-line-length-none";
-const OPEN_MPI_RUN: &str = "timeout 120 mpirun.openmpi --allow-run-as-root --oversubscribe \
+const OPEN_MPI_RUN: &str = "timeout 60 mpirun.openmpi --allow-run-as-root --oversubscribe \
     --mca mpi_yield_when_idle 1 --mca btl_tcp_if_include lo -n 3";
 
 /// Whether `program --version` succeeds. Otherwise reports a skip.
@@ -79,10 +79,15 @@ impl Workspace {
     fn run_and_compare(&self, sources: &str) -> String {
         let output = self.run(sources);
         if is_installed(OPEN_MPI_FORTRAN, "Open MPI for Fortran is not installed") {
-            // The two compilers cannot read each other's module files.
+            // The two compilers cannot read each other's module files. Open MPI 4.1 sometimes hangs
+            // in a spawn, which says nothing about faasm.
             let expected = self.shell(&format!(
                 "rm -f *.mod; {OPEN_MPI_FORTRAN} {OPEN_MPI_FLAGS} {sources} -o native; rm -f *.mod
-                 {OPEN_MPI_RUN} ./native"
+                 for attempt in 1 2 3; do
+                     status=0; {OPEN_MPI_RUN} ./native >expected || status=$?
+                     [ $status = 124 ] || break
+                 done
+                 cat expected; exit $status"
             ));
             assert_eq!(output, expected, "{sources}");
         }
