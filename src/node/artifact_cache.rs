@@ -19,7 +19,7 @@ use rustix::fs::{Mode, OFlags};
 use crate::id::BlobHash;
 
 /// Smaller artifacts compile within a few seconds, and usually change with every edit.
-pub(super) const MIN_ARTIFACT_BYTES: usize = 8 << 20;
+pub(super) const MIN_ARTIFACT_BYTES: usize = 4 << 20;
 /// The least recently used entries are evicted above this size. It holds all variants of the Python
 /// interpreter for several versions of faasm.
 const MAX_CACHE_BYTES: u64 = 1 << 30;

@@ -14,6 +14,7 @@ use faasm::config::ClusterConfig;
 use faasm::id::NodeId;
 use rustix::process::{Pid, Signal, kill_process};
 
+use super::harness::cache_directory;
 use super::processes::{Answer, PATIENCE, agent, binary, keeper, wait_for};
 
 /// Free ports.
@@ -225,6 +226,7 @@ impl Growing {
         let log = File::options().create(true).append(true).open(path.join("node.log"));
         let mut command = self.command(&["node", "--data-dir"]);
         command.arg(&path).args(args).stdin(Stdio::null()).stdout(Stdio::null());
+        command.arg("--artifact-cache").arg(cache_directory().join("compiled"));
         if self.folder(OPTIONS).exists() {
             command.arg("--options").arg(self.folder(OPTIONS));
         }

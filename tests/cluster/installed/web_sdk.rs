@@ -8,8 +8,7 @@ use serde_json::json;
 
 use super::{Home, source, succeeds};
 use crate::common::guests::guest;
-use crate::common::harness::cache_directory;
-use crate::common::harness::skip;
+use crate::common::harness::{cache_directory, skip};
 use crate::common::processes::{PATIENCE, Processes, agent, wait_for};
 use crate::monitor::browser::Browser;
 
