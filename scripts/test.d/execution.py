@@ -28,6 +28,9 @@ POLL_SECONDS = 0.2
 MAX_LOG_BYTES = 256 << 20
 # The exit code of a test binary in which a test has panicked.
 PANICKED = 101
+MEMORY_DIRECTORY = "/dev/shm"
+# Enough for the data directories of the tests that run on one core.
+TEMPORARY_BYTES_PER_CORE = 3 << 30
 
 # These two are written by tests/common/harness.rs.
 SKIP = re.compile(r"skipped\b:?\s*(.*)", re.IGNORECASE)
@@ -78,6 +81,15 @@ def network_wrapper() -> list[str]:
         return wrapper
     print("Network namespaces are unavailable. If tests fail because a port is in use, pass --jobs 1.", file=sys.stderr)
     return []
+
+
+def prefer_temporary_files_in_memory() -> None:
+    """Uses a tmpfs if it is large enough, unless TMPDIR is set. Tests otherwise wait for the disk to sync and delete."""
+    if "TMPDIR" in os.environ or not os.access(MEMORY_DIRECTORY, os.W_OK):
+        return
+    space, needed = os.statvfs(MEMORY_DIRECTORY), TEMPORARY_BYTES_PER_CORE * len(os.sched_getaffinity(0))
+    if space.f_bavail * space.f_frsize >= needed and not space.f_flag & os.ST_NOEXEC:
+        tempfile.tempdir = MEMORY_DIRECTORY
 
 
 def execute(plan: Plan, interrupted: threading.Event) -> Outcome:

@@ -20,7 +20,7 @@ from catalog import (
     listed_in,
     update_python_runtime,
 )
-from execution import Plan, network_wrapper
+from execution import Plan, network_wrapper, prefer_temporary_files_in_memory
 from report import Console, Report
 from scheduling import run_all
 
@@ -132,7 +132,7 @@ def run(options: argparse.Namespace, plans: list[Plan], console: Console) -> int
 def main() -> int:
     options, console = parse(sys.argv[1:]), Console()
     # A background job starts with some of these ignored, which the tests would inherit.
-    for number in (signal.SIGINT, signal.SIGQUIT, signal.SIGHUP, signal.SIGTERM):
+    for number in (signal.SIGINT, signal.SIGQUIT, signal.SIGHUP, signal.SIGTERM, signal.SIGUSR1, signal.SIGUSR2):
         signal.signal(number, signal.default_int_handler)
     logs = ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "test-logs" / str(os.getpid())
     try:
@@ -148,6 +148,8 @@ def main() -> int:
             update_python_runtime()
         # The build's dirty pages would delay every fsync that the tests wait for.
         os.sync()
+        if options.ci:
+            prefer_temporary_files_in_memory()
         logs.mkdir(parents=True, exist_ok=True)
         return run(options, plans, console)
     except KeyboardInterrupt:
