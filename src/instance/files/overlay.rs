@@ -36,8 +36,9 @@ impl FileNamespace {
         name: &str,
     ) -> Result<Option<InodeRef>, FileError> {
         let is_tmp = name == "tmp" && directory == self.visible_root() && self.tmp.is_some();
-        let is_reserved = directory == ROOT && (is_tmp || matches!(name, "dev" | "proc"));
         self.workdir.mount.with_tree(|tree| {
+            let is_dev = name == "dev" && !self.mirrors_dev_shm(tree);
+            let is_reserved = directory == ROOT && (is_tmp || is_dev || name == "proc");
             if let Some(root) = self.find_listed(LayerListing::MountPoints, name)
                 && self.has_mount_points(tree, directory)
             {
@@ -58,6 +59,12 @@ impl FileNamespace {
                 _ => in_layer().or_else(synthetic),
             })
         })
+    }
+
+    /// Whether this is a job with files from `/dev/shm` on the user's machine.
+    fn mirrors_dev_shm(&self, tree: &FileTree) -> bool {
+        self.workdir.client_paths.is_some()
+            && tree.child(ROOT, "dev").and_then(|dev| tree.child(dev, "shm")).is_ok()
     }
 
     /// Returns the synthetic directory with the same path as a directory of the tree.
