@@ -205,6 +205,7 @@ const UNSAFE: &[&str] = &[
 /// what brings files to a job when no node answers, and a node before it runs.
 const SLEEPERS: &[&str] = &[
     "src/cli/upgrade.rs",
+    "src/cli/backup/restore.rs",
     "src/instance/count.rs",
     "src/state/driver.rs",
     // Simulates the preemption of a sender in tests.
