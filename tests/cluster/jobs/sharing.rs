@@ -60,7 +60,8 @@ fn ranks_on_all_nodes_use_the_same_files() {
 #[test]
 fn the_folder_is_left_as_a_program_would_leave_it() {
     let cluster = Processes::reordering(2, "");
-    let folder = tempfile::tempdir().expect("a folder");
+    // The synthetic /dev must not hide this directory.
+    let folder = tempfile::tempdir_in("/dev/shm").expect("a directory should be created");
     let at = folder.path();
     fs::write(at.join("step0"), "0").expect("it is written");
     fs::write(at.join("old.sh"), "#!/bin/sh\n").expect("it is written");
