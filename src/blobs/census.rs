@@ -37,6 +37,8 @@ pub struct BlobCensus {
     pub lacking: BTreeMap<NodeId, usize>,
     /// The number of blobs that have yet to be copied to the bucket.
     pub not_in_bucket: usize,
+    /// The number of blobs without a confirmed replica, for which the search is not complete.
+    pub searching: usize,
     /// The blobs that neither the bucket nor a live member has, and those that a draining member
     /// cannot hand over because all their targets are down. The counts exclude them.
     pub not_found: BTreeSet<BlobHash>,
@@ -59,11 +61,13 @@ impl Blobs {
                 let lacking: BTreeMap<_, _> = join_all(queries).await.into_iter().collect();
                 let wanted: BTreeSet<_> = lacking.values().flatten().copied().collect();
                 let strays = without_replica(store, wanted, &nodes.live, deadline).await;
+                let count = strays.len();
                 let mut not_found = self.search.request(strays, &nodes.live);
+                let searching = count - not_found.len();
                 let mut active = nodes.live.clone();
                 active.retain(|node| nodes.storing.contains(node));
                 not_found.extend(without_replica(store, offline, &active, deadline).await);
-                let mut census = BlobCensus { not_found, ..BlobCensus::default() };
+                let mut census = BlobCensus { not_found, searching, ..BlobCensus::default() };
                 for (node, hashes) in lacking {
                     let count = hashes.difference(&census.not_found).count();
                     if count > 0 {
@@ -80,7 +84,7 @@ impl Blobs {
                 let count = absent.len();
                 let not_found = self.search.request(absent, &nodes.live);
                 let not_in_bucket = count - not_found.len();
-                Ok(BlobCensus { not_in_bucket, not_found, lacking: BTreeMap::new() })
+                Ok(BlobCensus { not_in_bucket, not_found, ..BlobCensus::default() })
             }
         }
     }

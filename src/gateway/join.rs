@@ -272,8 +272,8 @@ async fn check_evacuated(gateway: &GatewayState, node: NodeId) -> Result<(), Api
              for `faasm nodes drain {node}`"
         ),
         None => format!(
-            "node {node} may have the only replica of some data ({obstacles}); start it, or give \
-             up its data with `faasm nodes remove {node} --force`"
+            "node {node} may have the only replica of some data ({obstacles}); start the nodes \
+             that are down, or give up its data with `faasm nodes remove {node} --force`"
         ),
     };
     Err(ApiError::new(Errno::Again, detail).with_status(StatusCode::CONFLICT))

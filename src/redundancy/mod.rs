@@ -101,9 +101,11 @@ impl Redundancy {
             if is_up && shards > 0 {
                 obstacles.push(format!("{node} is handing over {}", counted(shards, "shard")));
             }
-            // A blob counts as pending until the search for it has failed.
-            let is_settled = obstacles.is_empty() && report.pending().is_empty();
-            if is_settled || Instant::now() >= deadline {
+            if obstacles.is_empty() {
+                return obstacles;
+            }
+            if Instant::now() >= deadline {
+                obstacles.extend(report.describe(|deficit| matches!(deficit, Deficit::Down(_))));
                 return obstacles;
             }
             tokio::time::sleep(SETTLE_POLL_INTERVAL).await;

@@ -179,11 +179,13 @@ impl RedundancyReport {
         self.describe(|deficit| match deficit {
             Deficit::Down(_) => false,
             Deficit::NoQuorum(_) | Deficit::Unavailable { .. } | Deficit::Unchecked { .. } => true,
+            // These blobs may have no replica on a live node.
+            Deficit::Changing { store: Store::Blobs, .. } => true,
             Deficit::Lacking { .. } | Deficit::Changing { .. } => is_up,
         })
     }
 
-    fn describe(&self, select: impl Fn(&Deficit) -> bool) -> Vec<String> {
+    pub(super) fn describe(&self, select: impl Fn(&Deficit) -> bool) -> Vec<String> {
         self.deficits.iter().filter(|it| select(it)).map(Deficit::to_string).collect()
     }
 
@@ -238,6 +240,14 @@ mod tests {
         assert_eq!(report.unconfirmed(), ["failed to check the blobs: 503"]);
         assert_eq!(report.obstacles_to_removal(true), report.unconfirmed());
         assert!(report.pending().is_empty());
+    }
+
+    #[test]
+    fn a_search_but_not_a_copy_blocks_the_removal_of_a_stopped_node() {
+        let report = assess(&[N2], Store::Blobs, |census| {
+            (census.lacking, census.changing) = ([(NodeId(1), 1)].into(), Some("searching".into()));
+        });
+        assert_eq!(report.obstacles_to_removal(false), ["searching"]);
     }
 
     #[test]

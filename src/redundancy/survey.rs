@@ -141,14 +141,15 @@ impl RedundancySetup {
     async fn blob_census(&self, nodes: &CensusNodes) -> anyhow::Result<StoreCensus> {
         let (consensus, runtime) = (self.consensus.clone(), self.net.runtime());
         let needed = runtime.spawn_blocking(move || consensus.retained_blobs()).await?;
-        let BlobCensus { lacking, not_in_bucket, not_found } =
+        let BlobCensus { lacking, not_in_bucket, searching, not_found } =
             self.blobs.census(needed, nodes, Instant::now() + STEP_TIMEOUT).await?;
         let migrating = || format!("the bucket lacks {}", counted(not_in_bucket, "blob"));
+        let unlocated = || format!("the nodes are searching for {}", counted(searching, "blob"));
         Ok(StoreCensus {
             lacking,
             not_found: not_found.len(),
             affected: self.versions_that_need(&not_found),
-            changing: (not_in_bucket > 0).then(migrating),
+            changing: (not_in_bucket > 0).then(migrating).or((searching > 0).then(unlocated)),
             failure: None,
             is_replicated: self.blobs.is_replicated(),
         })

@@ -56,7 +56,10 @@ fn drain_and_wait(client: &ClusterClient, node: NodeId, timeout: Duration) -> Cl
         if was_idle && idle {
             return Ok(());
         }
-        if let Some(RemainingWork { what, hint }) = remaining {
+        if let Some(RemainingWork { mut what, hint }) = remaining {
+            for other in nodes.nodes.iter().filter(|it| it.session.is_none()) {
+                what += &format!("; {} is down", other.node);
+            }
             progress.set_text(format!("draining {node}: waiting for {what}"));
             if Instant::now() > deadline {
                 let message = format!(
@@ -106,10 +109,10 @@ fn work_of_cluster(
     let mut reasons = redundancy.pending;
     let mut hint = "check the free disk space and the logs of the other nodes".to_owned();
     if !is_up && !redundancy.unavailable.is_empty() {
-        reasons.extend(redundancy.unavailable);
         hint =
             format!("start {node}, or give up its data with `faasm nodes remove {node} --force`");
     }
+    reasons.extend(redundancy.unavailable);
     let what = format!("the other nodes ({})", reasons.join(", "));
     Ok((!reasons.is_empty()).then_some(RemainingWork { what, hint }))
 }
