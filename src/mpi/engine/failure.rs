@@ -42,6 +42,8 @@ const MAX_CONTEXTS: usize = 1 << 16;
 pub struct FailureState {
     pub exited: ExitedRanks,
     revoked: BTreeSet<u64>,
+    /// The revoked contexts whose pending requests are still being failed.
+    revoking: BTreeSet<u64>,
     /// The exit code and the reason, if the job was aborted.
     pub aborted: Option<(i32, String)>,
     /// The world ranks of each communicator, and how many local ranks hold it. A communicator
@@ -187,6 +189,9 @@ impl RankWorld {
     /// Records that a rank on any node has exited, and fails the requests that depend on it.
     /// Messages from it whose payloads have already arrived can still be received.
     pub(super) fn on_rank_exit(self: &Arc<Self>, rank: u32, finalized: bool, reason: &str) {
+        // The exit may be the effect of a revocation, which the other ranks must see first.
+        let revoking = self.failures.lock().revoking.clone();
+        revoking.into_iter().for_each(|context| self.fail_revoked(context));
         {
             let mut failures = self.failures.lock();
             if failures.exited.contains(rank) {
@@ -208,7 +213,8 @@ impl RankWorld {
         for (receiver, local) in self.local_ranks() {
             let mut inbox = local.mailbox.lock();
             let failures = self.failures.lock();
-            let lost = |posted: &PostedReceive| failures.receive_error(&posted.pattern).is_some();
+            let lost =
+                |posted: &PostedReceive| failures.receive_error(&posted.pattern) == Some(class);
             let has_payload =
                 |message: &UnexpectedMessage| matches!(message.body, MessageBody::Host(_));
             let posted = inbox.drain_posted(lost);
@@ -321,11 +327,17 @@ impl RankWorld {
             }
             self.broadcast(&MpiMessageKind::Revoke(context));
             failures.revoked.insert(context & !1);
+            failures.revoking.insert(context);
             self.has_failures.store(true, Ordering::Release);
         }
+        self.fail_revoked(context);
+        self.failures.lock().revoking.remove(&context);
+        true
+    }
+
+    fn fail_revoked(self: &Arc<Self>, context: u64) {
         self.fail_requests_in(|other| other & !1 == context & !1, c::MPIX_ERR_REVOKED);
         self.collectives.fail_context(context | 1, c::MPIX_ERR_REVOKED);
-        true
     }
 
     /// Fails all pending sends and receives in the contexts that `is_affected` selects.

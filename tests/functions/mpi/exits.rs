@@ -98,6 +98,20 @@ async fn an_abort_reaches_every_node_before_the_exits_that_it_causes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_revocation_reaches_every_local_rank_before_the_exits_that_it_causes() {
+    let nodes = linked(1, reordering::settings(100)).await;
+    let job = CallId::random();
+    let [endpoint, observer] = [0, 1].map(|rank| {
+        let assignment = RankAssignment::new(job, 1, rank, vec![nodes[0].id; 2]);
+        nodes[0].worlds.endpoint(&assignment, &CallControl::new()).unwrap()
+    });
+    let (interrupted, observed) = (receive(&endpoint, 1, 0), receive(&observer, 0, 0));
+    ExitOnWake { endpoint, is_finalized: true }.after(&interrupted);
+    assert!(observer.revoke(0));
+    assert_eq!(error_class(&observed).await, faasm::mpi::constants::MPIX_ERR_REVOKED);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_payload_arrives_although_the_node_stops_after_its_sender_has_finalized() {
     let nodes = linked(2, reordering::settings(100)).await;
     let [sender, receiver] = start_job(&nodes);
