@@ -38,6 +38,9 @@ pub struct OutcomeTally {
     /// A surviving rank handled the failures of others.
     handled: bool,
     aborted: Option<JobAbort>,
+    /// The error of a rank that reached its node after the job had ended there. That is the effect
+    /// of another failure, so it counts only if no other is reported.
+    late_start: Option<CallError>,
     is_aborting: bool,
     sent: BTreeMap<(u64, u64), (u64, u64)>,
 }
@@ -98,6 +101,10 @@ impl OutcomeTally {
         report: Option<&RankExitReport>,
         tolerant: bool,
     ) -> JobAction {
+        if let (Err(CallError { code: Errno::Stale, detail }), None) = (result, report) {
+            self.late_start = Some(CallError::new(Errno::Stale, format!("rank {rank}: {detail}")));
+            return if tolerant { JobAction::Continue } else { JobAction::Terminate };
+        }
         let none = RankExitReport::default();
         let report = report.unwrap_or(&none);
         report.sent.iter().for_each(|sent| self.add_traffic(rank, sent));
@@ -188,7 +195,7 @@ impl OutcomeTally {
             return Ok(code.to_le_bytes()[0]);
         }
         match (self.fault(), &self.aborted) {
-            (None, None) => Ok(0),
+            (None, None) => self.late_start.clone().filter(|_| !self.handled).map_or(Ok(0), Err),
             (None, Some(aborted)) => Err(CallError::new(Errno::HostLost, &aborted.reason)),
             (Some((_, RankFault::ExitCode(code))), _) => Ok(*code),
             (Some((rank, RankFault::NotFinalized(0))), _) => {
@@ -358,6 +365,18 @@ mod tests {
         let mut tally = OutcomeTally::new(&NODES);
         tally.add_outcome(1, &lost(), Some(&rank_report(false, Some(Some(258)))), false);
         assert_eq!(tally.result(), Ok(2));
+    }
+
+    #[test]
+    fn a_rank_that_starts_after_an_abort_is_not_its_cause() {
+        for tolerant in [false, true] {
+            let mut tally = OutcomeTally::new(&NODES);
+            let rejected = Err(CallError::new(Errno::Stale, "the attempt has finished"));
+            tally.add_outcome(0, &rejected, None, tolerant);
+            assert!(tally.result().is_err() && !tally.is_cause_known());
+            tally.add_outcome(1, &Ok(9), Some(&rank_report(false, Some(None))), tolerant);
+            assert_eq!(tally.result(), Ok(9));
+        }
     }
 
     #[test]
