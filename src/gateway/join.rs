@@ -186,15 +186,15 @@ pub async fn remove(gateway: Gateway, NodePath(node): NodePath, uri: Uri) -> Han
     state::json_ok(&ChangedView { node: node.to_string(), state: "removed".to_owned() })
 }
 
-/// Lets a drained node complete the requests to endpoints that it relays. Earlier releases relay
-/// none.
+/// Lets a drained node complete its writes and the requests to endpoints that it relays. Release
+/// 0.3 cannot be asked to.
 async fn close_relay(gateway: &GatewayState, node: NodeId) {
     let handles = &gateway.handles;
     let is_up = |member: &MemberView| member.node == node && member.session.is_some();
     let relays = handles.consensus.members().iter().any(is_up)
         && (node == handles.node || handles.net.protocol_version(node) >= Some(PROTOCOL_0_4));
     if relays && !handles.records.close_relay(node).await {
-        tracing::warn!(%node, "removing a node whose calls have not all completed");
+        tracing::warn!(%node, "removing a node whose requests have not all completed");
     }
 }
 

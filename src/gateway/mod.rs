@@ -46,6 +46,7 @@ pub mod operator_certificate;
 mod page;
 mod query;
 mod rate;
+mod removal;
 pub mod request;
 mod routes;
 mod schedules;

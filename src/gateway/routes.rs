@@ -13,8 +13,8 @@ use super::access::{RouteAccess, UserDirectory, guard};
 use super::error::ApiError;
 use super::state::{self, GatewayState, HandlerResult};
 use super::{
-    calls, certs, files, functions, invoke, join, monitor, nodes, openapi, page, schedules,
-    secrets, users, values, versions,
+    calls, certs, files, functions, invoke, join, monitor, nodes, openapi, page, removal,
+    schedules, secrets, users, values, versions,
 };
 use crate::errno::Errno;
 
@@ -166,7 +166,12 @@ pub fn paths() -> Vec<(&'static str, &'static str)> {
 pub fn router(gateway: Arc<GatewayState>) -> Router {
     let directory = gateway.directory.clone();
     let restore_notice = from_fn_with_state(gateway.clone(), super::backup::notice::add_header);
-    build(table(), directory).layer(restore_notice).with_state(gateway)
+    let mut rows = table();
+    for row in rows.iter_mut().filter(|row| removal::is_guarded(row.method, row.path)) {
+        let guard = from_fn_with_state(gateway.clone(), removal::guard_write);
+        row.handler = std::mem::take(&mut row.handler).route_layer(guard);
+    }
+    build(rows, directory).layer(restore_notice).with_state(gateway)
 }
 
 /// Builds a router that enforces each route's access level. Unknown paths also require a user, so

@@ -10,7 +10,7 @@ use super::request::InvokeRequest;
 use crate::calls::Calls;
 use crate::calls::endpoint::{EndpointFailure, HttpExchange, RequestBody, ResponseHead};
 use crate::calls::role::CallRole;
-use crate::errno::{CallError, Errno};
+use crate::errno::CallError;
 use crate::id::CallId;
 use crate::wire::endpoint::{EndpointMessage, EndpointRequest};
 
@@ -35,12 +35,7 @@ impl Invoker {
         debug_assert!(http.has_more_body == body.is_some(), "the request must announce its body");
         // Taken first, so that a node that closes its relay either rejects the call or waits for it.
         let _admission = self.records.calls.accounts.begin_admission()?;
-        if self.records.is_relay_closed() {
-            return Err(CallError::new(
-                Errno::Unavailable,
-                "this node is being removed; use another node",
-            ));
-        }
+        self.records.check_relay_open()?;
         let is_relayed = !self.records.calls.node.scheduler.accepts_remote_calls();
         let exchange = Arc::new(HttpExchange::new(body, is_relayed));
         let role = CallRole::Endpoint(Arc::new(http), Some(exchange.clone()));

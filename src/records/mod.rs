@@ -28,7 +28,7 @@
 //! |---|---|
 //! | `request`, `invoker`, `call_ids` | [`Invoker`] creates root calls for clients |
 //! | `endpoint`, `initialization` | Root calls that serve an HTTP request, or take a snapshot |
-//! | `relay` | Requests to endpoints on a draining node |
+//! | `relay` | Requests to endpoints and writes on a draining node |
 //! | `logged` | Synchronous calls whose client also receives the log |
 //! | `root`, `durable`, `retries`, `attempt_log` | A root call on its coordinator, and a durable call's writes |
 //! | `adoption`, [`schedules`], `schedule_runs`, `cron` | Calls that have lost their coordinator, or are due |
@@ -112,6 +112,8 @@ pub struct Records {
     /// node's id it identifies a request.
     requested_us: AtomicU64,
     relay_closed_until: Mutex<Option<Instant>>,
+    /// Each write that the gateway is handling holds a clone.
+    pending_writes: Arc<()>,
 }
 
 impl Records {
@@ -128,6 +130,7 @@ impl Records {
             roots,
             requested_us,
             relay_closed_until: Mutex::default(),
+            pending_writes: Arc::default(),
         })
     }
 

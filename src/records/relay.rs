@@ -1,12 +1,15 @@
 //! A draining node *relays* requests to endpoints: it coordinates their calls, which run elsewhere.
 //! A proxy may never stop sending them, so they do not delay the drain. Instead, the relay is closed
-//! just before the node is removed, and the calls in flight get a grace period.
+//! just before the node is removed, and the calls in flight get a grace period. The same holds for
+//! writes through the API, such as uploads.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::Records;
 use crate::calls::role::CallRole;
 use crate::clock;
+use crate::errno::{CallError, Errno};
 use crate::id::NodeId;
 use crate::wire::calls::CallRequest;
 
@@ -29,10 +32,27 @@ impl Records {
             && self.relay_closed_until.lock().is_some_and(|until| clock::now() < until)
     }
 
-    /// Rejects further requests while this node is draining. Returns whether it has no calls left.
+    pub(super) fn check_relay_open(&self) -> Result<(), CallError> {
+        if self.is_relay_closed() {
+            let detail = "this node is being removed; use another node";
+            return Err(CallError::new(Errno::Unavailable, detail));
+        }
+        Ok(())
+    }
+
+    /// Admits a write. A removal of this node waits until the returned guard is dropped.
+    pub fn begin_write(&self) -> Result<impl Send + use<>, CallError> {
+        // Taken first, so that a node that closes its relay either rejects the write or waits for it.
+        let pending = self.pending_writes.clone();
+        self.check_relay_open().map(|()| pending)
+    }
+
+    /// Rejects further requests while this node is draining. Returns whether it has none left.
     pub fn close_relay_here(&self) -> bool {
         *self.relay_closed_until.lock() = Some(clock::now() + CLOSED_LEASE);
-        self.calls.accounts.admitting() == 0 && self.active_call_count() == 0
+        self.calls.accounts.admitting() == 0
+            && self.active_call_count() == 0
+            && Arc::strong_count(&self.pending_writes) == 1
     }
 
     /// Closes the relay of a node that supports protocol version 13. Returns whether its calls

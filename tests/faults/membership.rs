@@ -2,6 +2,8 @@
 //! load and loses nothing; who has no right to come in, or to come back, is refused.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
@@ -260,6 +262,36 @@ fn module(version: u64) -> Vec<u8> {
     let digits = at + mark.len();
     wasm[digits..digits + 8].copy_from_slice(format!("{version:08}").as_bytes());
     wasm
+}
+
+#[test]
+fn a_removal_waits_for_a_write_in_progress_and_rejects_new_ones() {
+    let cluster = Growing::begin();
+    cluster.join("n2", "n1", &cluster.done("n1", &["nodes", "token"]), &[]);
+    cluster.done("n1", &["nodes", "drain", "n2"]);
+    let base = cluster.base("n2");
+    let address = base.trim_start_matches("http://");
+    let token = std::fs::read_to_string(cluster.folder("n1").join("admin.token")).unwrap();
+    let mut stream = &TcpStream::connect(address).unwrap();
+    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    let head = format!(
+        "PUT /v1/state/alice/slow HTTP/1.1\r\nHost: {address}\r\nAuthorization: Bearer {}\r\n\
+         Expect: 100-continue\r\nContent-Length: 4\r\n\r\n",
+        token.trim()
+    );
+    stream.write_all(head.as_bytes()).unwrap();
+    let mut lines = BufReader::new(stream).lines().map(Result::unwrap).filter(|it| !it.is_empty());
+    assert_eq!(lines.next().unwrap(), "HTTP/1.1 100 Continue");
+    std::thread::scope(|scope| {
+        scope.spawn(|| cluster.ask("n1", "DELETE /v1/nodes/n2", b""));
+        wait_for("n2 rejects writes", PATIENCE, || {
+            let response = cluster.try_ask(&base, "PUT /v1/state/alice/late", b"x").unwrap();
+            (response.status == 503 && response.text().contains("being removed")).then_some(())
+        });
+        stream.write_all(b"kept").unwrap();
+        assert_eq!(lines.next().unwrap(), "HTTP/1.1 201 Created");
+    });
+    assert_eq!(cluster.ask("n1", "GET /v1/state/alice/slow", b"").text(), "kept");
 }
 
 #[test]

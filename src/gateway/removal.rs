@@ -1,0 +1,19 @@
+//! Keeps the removal of this node from interrupting a write, whose outcome would then be unknown.
+
+use axum::extract::Request;
+use axum::middleware::Next;
+
+use super::state::{Gateway, HandlerResult};
+
+/// Whether a route needs [`guard_write`]. A draining node already rejects calls, and the removal
+/// must not wait for its own request.
+pub fn is_guarded(method: &str, path: &str) -> bool {
+    let is_call = path.ends_with("/invoke") || path.ends_with("/call");
+    method != "GET" && !is_call && !path.starts_with("/v1/nodes/{id}")
+}
+
+/// Rejects the request if the removal has begun, and otherwise makes the removal wait for it.
+pub async fn guard_write(gateway: Gateway, request: Request, next: Next) -> HandlerResult {
+    let _pending = gateway.handles.records.begin_write()?;
+    Ok(next.run(request).await)
+}
