@@ -105,6 +105,7 @@ impl ShardDriver {
         self.rebuild.is_syncing = true;
         self.rebuild.syncing = std::mem::take(&mut self.rebuild.complete);
         let shards: Vec<ShardId> = self.rebuild.syncing.iter().map(|(shard, _)| *shard).collect();
+        tracing::info!(shards = shards.len(), "copied shard replicas from their owners");
         let (store, shared, generation) =
             (self.store.clone(), self.shared.clone(), self.generation);
         let result = self.runtime.spawn_blocking(move || store.import_finish(&shards));

@@ -129,6 +129,24 @@ fn nothing_is_lost_or_doubled_and_no_value_waits_for_long_while_shards_move() {
     load.verify();
 }
 
+/// The moves above mostly replay a shard's log. Once that is compacted, a move copies the values.
+#[test]
+fn values_survive_a_move_after_their_log_is_compacted() {
+    let cluster = Growing::with_options("[state]\nlog_bytes = \"1MiB\"");
+    let load = Load::new(&cluster);
+    let idle = IdleValues::write(&load);
+    // Each write causes a checkpoint, which removes what the owners have released meanwhile.
+    for round in 1..=10 {
+        load.until_done(0, "PUT /v1/state/alice/filler", &vec![round; 1 << 20]);
+        std::thread::sleep(Duration::from_millis(200));
+    }
+    cluster.join("n2", "n1", &cluster.done("n1", &["nodes", "token"]), &[]);
+    cluster.done("n2", &["nodes", "remove", "n1"]);
+    assert!(cluster.ended("n1").success());
+    assert!(cluster.log("n2").contains("copied shard replicas"), "no log was compacted");
+    idle.check(&load);
+}
+
 fn names(nodes: &[String]) -> Vec<&str> {
     nodes.iter().map(String::as_str).collect()
 }
