@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import random
+import time
 import unittest
 
 from support import needs_runtime
@@ -101,6 +102,14 @@ class Restoring(unittest.TestCase):
                 self.assertEqual(
                     json.loads(project.output()), [["import", "hook upload False", "yes"], [], "", "UTC", 0]
                 )
+
+    def test_the_logging_clock_starts_with_the_call(self) -> None:
+        source = "import logging\nfaasm_main = lambda: str(logging.makeLogRecord({}).relativeCreated)"
+        project = Project("clock", source)
+        project.output()
+        started = time.time()
+        milliseconds = float(project.output())
+        self.assertLess(milliseconds, (time.time() - started) * 1000)
 
     def test_the_module_is_imported_only_at_upload(self) -> None:
         project = Project("once", "import os\ntoken = os.urandom(8).hex()\nfaasm_main = lambda: token")
