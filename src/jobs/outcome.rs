@@ -109,6 +109,9 @@ impl OutcomeTally {
         let report = report.unwrap_or(&none);
         report.sent.iter().for_each(|sent| self.add_traffic(rank, sent));
         if self.is_aborting {
+            if self.late_start.is_some() && self.aborted.is_none() {
+                self.aborted.clone_from(&report.aborted);
+            }
             self.record_late_cause(rank, result, report);
             return JobAction::Terminate;
         }
@@ -221,7 +224,7 @@ impl OutcomeTally {
         match (self.abort_code(), self.fault(), &self.aborted) {
             (None, Some((rank, fault)), _) => self.describe(*rank, fault),
             (_, _, Some(aborted)) => aborted.reason.clone(),
-            _ => String::new(),
+            _ => self.result().err().map(|error| error.detail).unwrap_or_default(),
         }
     }
 
@@ -369,11 +372,15 @@ mod tests {
 
     #[test]
     fn a_rank_that_starts_after_an_abort_is_not_its_cause() {
-        for tolerant in [false, true] {
+        for (tolerant, is_cause_late) in [(false, false), (true, false), (false, true)] {
             let mut tally = OutcomeTally::new(&NODES);
             let rejected = Err(CallError::new(Errno::Stale, "the attempt has finished"));
             tally.add_outcome(0, &rejected, None, tolerant);
             assert!(tally.result().is_err() && !tally.is_cause_known());
+            assert_eq!(tally.failure_message(), "rank 0: the attempt has finished");
+            if is_cause_late {
+                tally.begin_abort();
+            }
             tally.add_outcome(1, &Ok(9), Some(&rank_report(false, Some(None))), tolerant);
             assert_eq!(tally.result(), Ok(9));
         }
