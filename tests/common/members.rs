@@ -258,7 +258,7 @@ impl Growing {
         serde_json::from_slice(&self.try_ask(base, "GET /readyz", b"").ok()?.body).ok()
     }
 
-    pub fn log(&self, folder: &str) -> String {
+    fn log(&self, folder: &str) -> String {
         let text = std::fs::read(self.folder(folder).join("node.log")).unwrap_or_default();
         let text = String::from_utf8_lossy(&text).into_owned();
         let lines: Vec<&str> = text.lines().collect();

@@ -143,7 +143,8 @@ fn values_survive_a_move_after_their_log_is_compacted() {
     cluster.join("n2", "n1", &cluster.done("n1", &["nodes", "token"]), &[]);
     cluster.done("n2", &["nodes", "remove", "n1"]);
     assert!(cluster.ended("n1").success());
-    assert!(cluster.log("n2").contains("copied shard replicas"), "no log was compacted");
+    let log = std::fs::read_to_string(cluster.folder("n2").join("node.log")).unwrap();
+    assert!(log.contains("copied shard replicas"), "no log was compacted");
     idle.check(&load);
 }
 
