@@ -29,6 +29,7 @@ pub async fn invoke(
     let InvocationRequest { mut invoke, detached, stream, logs, fail_status, due_ms } =
         InvocationRequest::parse(key, head.uri.query(), &head.headers)?;
     check_not_draining(&gateway)?;
+    let _pending = gateway.handles.records.begin_write()?;
     check_pins(&invoke.pin, || gateway.handles.consensus.members())?;
     if let Some(job) = &invoke.job {
         let hosts: Vec<_> = job.hosts.iter().map(|host| host.node).collect();
@@ -36,6 +37,8 @@ pub async fn invoke(
     }
     let budget = gateway.budget.for_user(&principal.name);
     let mut buffered = body::read(body, gateway.options.body_bytes, &budget).await?;
+    // A drain does not wait for a call whose input is still arriving.
+    check_not_draining(&gateway)?;
     principal.authorize_input(&buffered.bytes)?;
     invoke.input = std::mem::take(&mut buffered.bytes);
     if invoke.trace == 0 {

@@ -180,6 +180,8 @@ pub async fn remove(gateway: Gateway, NodePath(node): NodePath, uri: Uri) -> Han
         check_removable(&gateway, node, alternative)?;
         check_evacuated(&gateway, node).await?;
         close_relay(&gateway, node).await;
+        // The drain may have been cancelled meanwhile.
+        check_removable(&gateway, node, alternative)?;
     }
     commit_removal(&gateway, node).await?;
     tracing::info!(%node, "node removed");

@@ -5,11 +5,12 @@ use axum::middleware::Next;
 
 use super::state::{Gateway, HandlerResult};
 
-/// Whether a route needs [`guard_write`]. A draining node already rejects calls, and the removal
-/// must not wait for its own request.
+/// Whether a route needs [`guard_write`]. Calls guard themselves, which is cheaper than a layer.
+/// The removal must neither wait for its own request nor keep running calls from ending.
 pub fn is_guarded(method: &str, path: &str) -> bool {
     let is_call = path.ends_with("/invoke") || path.ends_with("/call");
-    method != "GET" && !is_call && !path.starts_with("/v1/nodes/{id}")
+    let may_end_call = path.starts_with("/v1/calls/") && !path.ends_with("/retry");
+    method != "GET" && !is_call && !may_end_call && !path.starts_with("/v1/nodes/{id}")
 }
 
 /// Rejects the request if the removal has begun, and otherwise makes the removal wait for it.

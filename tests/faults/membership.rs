@@ -264,32 +264,45 @@ fn module(version: u64) -> Vec<u8> {
     wasm
 }
 
-#[test]
-fn a_removal_waits_for_a_write_in_progress_and_rejects_new_ones() {
-    let cluster = Growing::begin();
-    cluster.join("n2", "n1", &cluster.done("n1", &["nodes", "token"]), &[]);
-    cluster.done("n1", &["nodes", "drain", "n2"]);
-    let base = cluster.base("n2");
-    let address = base.trim_start_matches("http://");
+/// Sends the head of a request, and waits until the node asks for the body. The returned function
+/// sends that, and returns the status line.
+fn begin_request(cluster: &Growing, node: &str, line: &str) -> impl FnOnce(&[u8; 4]) -> String {
+    let address = cluster.base(node).replace("http://", "");
     let token = std::fs::read_to_string(cluster.folder("n1").join("admin.token")).unwrap();
-    let mut stream = &TcpStream::connect(address).unwrap();
+    let mut stream = TcpStream::connect(&address).unwrap();
     stream.set_read_timeout(Some(PATIENCE)).unwrap();
     let head = format!(
-        "PUT /v1/state/alice/slow HTTP/1.1\r\nHost: {address}\r\nAuthorization: Bearer {}\r\n\
+        "{line} HTTP/1.1\r\nHost: {address}\r\nAuthorization: Bearer {}\r\n\
          Expect: 100-continue\r\nContent-Length: 4\r\n\r\n",
         token.trim()
     );
     stream.write_all(head.as_bytes()).unwrap();
-    let mut lines = BufReader::new(stream).lines().map(Result::unwrap).filter(|it| !it.is_empty());
+    let lines = BufReader::new(stream.try_clone().unwrap()).lines();
+    let mut lines = lines.map(Result::unwrap).filter(|line| !line.is_empty());
     assert_eq!(lines.next().unwrap(), "HTTP/1.1 100 Continue");
+    move |body| {
+        stream.write_all(body).unwrap();
+        lines.next().unwrap()
+    }
+}
+
+#[test]
+fn a_removal_waits_for_requests_in_progress_and_rejects_new_writes() {
+    let cluster = Growing::begin();
+    cluster.join("n2", "n1", &cluster.done("n1", &["nodes", "token"]), &[]);
+    let finish_call = begin_request(&cluster, "n2", "POST /v1/functions/alice/echo/invoke");
+    cluster.ask("n1", "PUT /v1/nodes/n2/drain", b"");
+    assert_eq!(finish_call(b"late"), "HTTP/1.1 503 Service Unavailable");
+    cluster.done("n1", &["nodes", "drain", "n2"]);
+    let finish_write = begin_request(&cluster, "n2", "PUT /v1/state/alice/slow");
+    let base = cluster.base("n2");
     std::thread::scope(|scope| {
         scope.spawn(|| cluster.ask("n1", "DELETE /v1/nodes/n2", b""));
         wait_for("n2 rejects writes", PATIENCE, || {
             let response = cluster.try_ask(&base, "PUT /v1/state/alice/late", b"x").unwrap();
             (response.status == 503 && response.text().contains("being removed")).then_some(())
         });
-        stream.write_all(b"kept").unwrap();
-        assert_eq!(lines.next().unwrap(), "HTTP/1.1 201 Created");
+        assert_eq!(finish_write(b"kept"), "HTTP/1.1 201 Created");
     });
     assert_eq!(cluster.ask("n1", "GET /v1/state/alice/slow", b"").text(), "kept");
 }
