@@ -132,14 +132,13 @@ fn nothing_is_lost_or_doubled_and_no_value_waits_for_long_while_shards_move() {
 /// The moves above mostly replay a shard's log. Once that is compacted, a move copies the values.
 #[test]
 fn values_survive_a_move_after_their_log_is_compacted() {
-    let cluster = Growing::with_options("[state]\nlog_bytes = \"1MiB\"");
+    let cluster = Growing::begin();
     let load = Load::new(&cluster);
     let idle = IdleValues::write(&load);
-    // Each write causes a checkpoint, which removes what the owners have released meanwhile.
-    for round in 1..=10 {
-        load.until_done(0, "PUT /v1/state/alice/filler", &vec![round; 1 << 20]);
-        std::thread::sleep(Duration::from_millis(200));
-    }
+    // An owner releases its log at its next tick, and a stopping node compacts what was released.
+    std::thread::sleep(Duration::from_millis(500));
+    cluster.stop("n1");
+    cluster.start("n1", &[]);
     cluster.join("n2", "n1", &cluster.done("n1", &["nodes", "token"]), &[]);
     cluster.done("n2", &["nodes", "remove", "n1"]);
     assert!(cluster.ended("n1").success());
