@@ -87,7 +87,10 @@ pub(super) async fn track_membership(
         net.set_peers(peers.clone());
         let members = membership.clone();
         net.set_former_members(move |node| members.was_removed(node));
-        drain_mode.set(membership.get(me).is_some_and(|member| member.draining));
+        // A removed node stays drained, or it would accept requests again until it has stopped.
+        if !membership.was_removed(me) {
+            drain_mode.set(membership.get(me).is_some_and(|member| member.draining));
+        }
         if *current {
             let members: Vec<CachedMember> = membership.all().values().map(to_cached).collect();
             let path = dir.join(MEMBERS_FILE);
