@@ -17,7 +17,7 @@ const CARRIED: &[&str] = &[
     "sdk/go",
     "sdk/templates",
     "scripts/lib.sh",
-    "scripts/setup.d",
+    "sdk/toolchains",
 ];
 
 /// Cargo watches the files of this directory one by one, because running Python code creates

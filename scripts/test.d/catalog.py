@@ -66,7 +66,7 @@ def update_python_runtime() -> None:
     runtime = Path(os.environ.get("FAASM_CACHE") or caches / "faasm") / "python"
     if (runtime / "python.wasm").exists():
         options = ["--with", "numpy"] if (runtime / "numpy/python.wasm").exists() else []
-        output_of([str(ROOT / "scripts/setup.d/python"), *options], PYTHON_SECONDS)
+        output_of([str(ROOT / "sdk/toolchains/python/build"), *options], PYTHON_SECONDS)
 
 
 def list_tests(binaries: dict[str, Path]) -> list[Test]:

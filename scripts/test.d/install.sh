@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installers for the tools that the checks and the tests use. Sourced after lib.sh and setup.d/packages.sh, never run.
+# Installers for the tools that the checks and the tests use. Sourced after lib.sh and sdk/toolchains/packages.sh, never run.
 #
 # An installer prints nothing if its tool is already installed, and exits if it fails. It checks each command itself,
 # because `set -e` has no effect when scripts/setup treats the tool as optional.

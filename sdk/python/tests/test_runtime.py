@@ -52,7 +52,7 @@ class BuildScripts(unittest.TestCase):
             (self.root / name).mkdir()
 
     def bash(self, script: str, check: str = "no") -> subprocess.CompletedProcess[str]:
-        prelude = 'source "$1/lib.sh"; source "$1/setup.d/python.d/steps.sh"; root=$2 check=$3\n'
+        prelude = 'source "$1/lib.sh"; source "$1/../sdk/toolchains/python/steps.sh"; root=$2 check=$3\n'
         command = ["bash", "-c", prelude + script, "python", str(REPOSITORY / "scripts"), str(self.root), check]
         return subprocess.run(command, capture_output=True, text=True, check=False, timeout=COMMAND_TIMEOUT)
 
@@ -91,7 +91,7 @@ class BuildScripts(unittest.TestCase):
         pinned = hashlib.sha256(b"genuine").hexdigest()
         return self.bash(
             f"""
-            source <(sed 's/^declare -rA/declare -A/' "$1/setup.d/python.d/sources.sh")
+            source <(sed 's/^declare -rA/declare -A/' "$1/../sdk/toolchains/python/sources.sh")
             sources[zlib]="{pinned} SHA1 pool/main/z/zlib/zlib.tar.gz"
             curl() {{ [[ ${{!#}} == */file/SHA1 ]] && printf {snapshot} >"${{@: -2:1}}"; }}
             cat "$(fetch_source zlib)"

@@ -157,7 +157,7 @@ pub fn setup(args: &SetupArgs) -> CliResult<u8> {
         _ => "c",
     });
     let others: Vec<&str> = others.collect();
-    let mut toolchains = script("scripts/setup.d/toolchains")?;
+    let mut toolchains = script("sdk/toolchains/setup")?;
     toolchains.args(["--toolchain", &args.toolchain]).args(args.check.then_some("--check"));
     toolchains.args(others.iter().flat_map(|language| ["--lang", *language]));
     if !args.lang.contains(&Language::Python) && args.with.is_empty() {

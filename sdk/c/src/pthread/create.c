@@ -8,7 +8,7 @@
 // A stream's lock has room for ids below this.
 #define ID_LIMIT 0x3ffffff0
 
-// Of the libc: scripts/setup.d/libraries.d/thread.c.
+// Of the libc: sdk/toolchains/c/thread.c.
 void __faasm_libc_share(void);
 void __faasm_libc_begin_thread(int id);
 // Each is there only if the program uses what it is for.

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use super::error::{CcError, CcResult};
 use super::process::{Invocation, find_program, joined};
 
-/// The directory of the libraries for threads, which `scripts/setup.d/libraries` builds.
+/// The directory of the libraries for threads, which `sdk/toolchains/c/libraries` builds.
 const THREADED_DIRECTORY: &str = "threads-1";
 const DEBIAN_LIBRARIES: &str = "/usr/lib/wasm32-wasi";
 const DEBIAN_HEADERS: &str = "/usr/include/wasm32-wasi";

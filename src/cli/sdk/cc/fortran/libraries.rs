@@ -1,4 +1,4 @@
-//! Finds the compiler that `scripts/setup.d/fortran` installs, and builds the libraries in
+//! Finds the compiler that `sdk/toolchains/fortran/build` installs, and builds the libraries in
 //! `sdk/fortran` on first use. Each has a script `build`, which fills a directory with modules in
 //! `include` and archives in `lib`. That directory is cached under a hash of the sources.
 
@@ -21,7 +21,7 @@ use super::ir::RuntimeSignatures;
 use crate::cli::out;
 use crate::cli::sdk::files::this_program;
 
-/// The compiler's directory in the cache. `scripts/setup.d/fortran` has the same name.
+/// The compiler's directory in the cache. `sdk/toolchains/fortran/build` has the same name.
 const COMPILER_DIRECTORY: &str = "fortran/flang-19-1";
 /// The libraries, each of which may use those before it, with what they read from `sdk/c`.
 const LIBRARIES: [(&str, &[&str]); 2] = [("support", &[]), ("mpi", &["mpi", "include/mpi.h"])];
