@@ -52,3 +52,9 @@ install_packages() {
     apt_get install --no-install-recommends --no-remove "${missing[@]}" ||
         fail "failed to install ${missing[*]}; check the network connection"
 }
+
+# require_tools TOOL... makes build tools available in PATH.
+require_tools() {
+    local tool
+    for tool in "$@"; do has "$tool" || install_packages "$tool"; done
+}
