@@ -42,23 +42,22 @@ FAASM_EACH(_mm_cmplt_pd, __m128d, __m128d, <)
 FAASM_EACH(_mm_cmple_pd, __m128d, __m128d, <=)
 FAASM_EACH(_mm_cmpgt_pd, __m128d, __m128d, >)
 FAASM_EACH(_mm_cmpge_pd, __m128d, __m128d, >=)
-FAASM_MAP(_mm_min_pd, __m128d, 2, a[i] < b[i] ? a[i] : b[i])
-FAASM_MAP(_mm_max_pd, __m128d, 2, a[i] > b[i] ? a[i] : b[i])
+FAASM_EXTREME(_mm_min_pd, __m128d, <, pmin_f64x2)
+FAASM_EXTREME(_mm_max_pd, __m128d, >, pmax_f64x2)
 FAASM_MAP(_mm_add_sd, __m128d, 1, a[i] + b[i])
 FAASM_MAP(_mm_sub_sd, __m128d, 1, a[i] - b[i])
 FAASM_MAP(_mm_mul_sd, __m128d, 1, a[i] * b[i])
 FAASM_MAP(_mm_div_sd, __m128d, 1, a[i] / b[i])
 FAASM_VECTOR __m128d _mm_andnot_pd(__m128d a, __m128d b) { return (__m128d)(~(__faasm_i64)a & (__faasm_i64)b); }
-FAASM_VECTOR __m128d _mm_sqrt_pd(__m128d a) { return (__m128d){sqrt(a[0]), sqrt(a[1])}; }
+FAASM_VECTOR __m128d _mm_sqrt_pd(__m128d a)
+{
+    FAASM_INSTRUCTION(sqrt_f64x2(a), return (__m128d){sqrt(a[0]), sqrt(a[1])});
+}
 FAASM_VECTOR __m128d _mm_unpacklo_pd(__m128d a, __m128d b) { return (__m128d){a[0], b[0]}; }
 FAASM_VECTOR __m128d _mm_unpackhi_pd(__m128d a, __m128d b) { return (__m128d){a[1], b[1]}; }
 #define _mm_shuffle_pd(a, b, how)                                                                 \
     ((__m128d)__builtin_shufflevector((__m128d)(a), (__m128d)(b), (how)&1, ((how) >> 1 & 1) + 2))
-FAASM_VECTOR int _mm_movemask_pd(__m128d a)
-{
-    __faasm_i64 bits = (__faasm_i64)a < 0;
-    return (int)-(bits[0] + 2 * bits[1]);
-}
+FAASM_SIGNS(_mm_movemask_pd, __m128d, __faasm_i64, 2, i64x2)
 
 FAASM_VECTOR __m128i _mm_setzero_si128(void) { return (__m128i){0}; }
 FAASM_VECTOR __m128i _mm_set1_epi8(char a) { return (__m128i)((__faasm_i8){0} + (int8_t)a); }
@@ -101,22 +100,29 @@ FAASM_VECTOR __m128i _mm_mul_epu32(__m128i a, __m128i b)
 }
 
 // By as many bits as a part has, or more, nothing is left but the sign.
-#define FAASM_SHIFT(name, as, bits, operator, over)                                               \
+#define FAASM_SHIFT(name, bits, operator)                                                         \
     FAASM_VECTOR __m128i name(__m128i a, int by)                                                  \
     {                                                                                             \
-        return (unsigned)by < (bits) ? (__m128i)((as)a operator by) : (__m128i)(over);            \
+        const __m128i shifted = (__m128i)((__faasm_u##bits)a operator(uint##bits##_t)(by & (bits - 1))); \
+        return (unsigned)by < bits ? shifted : (__m128i){0};                                      \
     }
-FAASM_SHIFT(_mm_slli_epi16, __faasm_u16, 16, <<, (__m128i){0})
-FAASM_SHIFT(_mm_slli_epi32, __faasm_u32, 32, <<, (__m128i){0})
-FAASM_SHIFT(_mm_slli_epi64, __faasm_u64, 64, <<, (__m128i){0})
-FAASM_SHIFT(_mm_srli_epi16, __faasm_u16, 16, >>, (__m128i){0})
-FAASM_SHIFT(_mm_srli_epi32, __faasm_u32, 32, >>, (__m128i){0})
-FAASM_SHIFT(_mm_srli_epi64, __faasm_u64, 64, >>, (__m128i){0})
-FAASM_SHIFT(_mm_srai_epi16, __faasm_i16, 16, >>, (__faasm_i16)a >> 15)
-FAASM_SHIFT(_mm_srai_epi32, __faasm_i32, 32, >>, (__faasm_i32)a >> 31)
+FAASM_SHIFT(_mm_slli_epi16, 16, <<)
+FAASM_SHIFT(_mm_slli_epi32, 32, <<)
+FAASM_SHIFT(_mm_slli_epi64, 64, <<)
+FAASM_SHIFT(_mm_srli_epi16, 16, >>)
+FAASM_SHIFT(_mm_srli_epi32, 32, >>)
+FAASM_SHIFT(_mm_srli_epi64, 64, >>)
+FAASM_VECTOR __m128i _mm_srai_epi16(__m128i a, int by)
+{
+    return (__m128i)((__faasm_i16)a >> (int16_t)((unsigned)by < 16 ? by : 15));
+}
+FAASM_VECTOR __m128i _mm_srai_epi32(__m128i a, int by)
+{
+    return (__m128i)((__faasm_i32)a >> (int32_t)((unsigned)by < 32 ? by : 31));
+}
 
 #define _mm_shuffle_epi32(a, how)                                                                 \
-    ((__m128i)__builtin_shufflevector((__faasm_i32)(a), (__faasm_i32)(a), (how)&3, (how) >> 2 & 3, \
+    ((__m128i)__builtin_shufflevector((__faasm_i32)(a), (__faasm_i32){0}, (how)&3, (how) >> 2 & 3, \
                                       (how) >> 4 & 3, (how) >> 6 & 3))
 #define FAASM_MIX(name, as, ...)                                                                  \
     FAASM_VECTOR __m128i name(__m128i a, __m128i b)                                               \
@@ -132,26 +138,33 @@ FAASM_MIX(_mm_unpackhi_epi32, __faasm_i32, 2, 6, 3, 7)
 FAASM_MIX(_mm_unpacklo_epi64, __m128i, 0, 2)
 FAASM_MIX(_mm_unpackhi_epi64, __m128i, 1, 3)
 
-FAASM_VECTOR int _mm_movemask_epi8(__m128i a)
-{
-    int mask = 0;
-    for (int i = 0; i < 16; i++)
-        mask |= (((__faasm_i8)a)[i] < 0) << i;
-    return mask;
-}
+FAASM_SIGNS(_mm_movemask_epi8, __m128i, __faasm_i8, 16, i8x16)
 
 FAASM_VECTOR __m128 _mm_cvtepi32_ps(__m128i a) { return __builtin_convertvector((__faasm_i32)a, __m128); }
+// On x86, NaN and all values that are out of range become INT_MIN.
 FAASM_VECTOR __m128i _mm_cvttps_epi32(__m128 a)
 {
-    return (__m128i)(__faasm_i32){(int)a[0], (int)a[1], (int)a[2], (int)a[3]};
+    const __m128 limit = _mm_set1_ps(2147483648.0f), fits = _mm_cmplt_ps(a, limit);
+    a = _mm_max_ps(_mm_or_ps(_mm_and_ps(fits, a), _mm_andnot_ps(fits, -limit)), -limit);
+    return (__m128i)__builtin_convertvector(a, __faasm_i32);
 }
-FAASM_VECTOR __m128i _mm_cvtps_epi32(__m128 a)
+FAASM_VECTOR __m128 __faasm_nearest_ps(__m128 a)
 {
-    return (__m128i)(__faasm_i32){(int)rintf(a[0]), (int)rintf(a[1]), (int)rintf(a[2]), (int)rintf(a[3])};
+    FAASM_INSTRUCTION(nearest_f32x4(a), return (__m128){rintf(a[0]), rintf(a[1]), rintf(a[2]), rintf(a[3])});
 }
-FAASM_VECTOR __m128d _mm_cvtps_pd(__m128 a) { return (__m128d){a[0], a[1]}; }
-FAASM_VECTOR __m128 _mm_cvtpd_ps(__m128d a) { return (__m128){(float)a[0], (float)a[1]}; }
-FAASM_VECTOR __m128d _mm_cvtepi32_pd(__m128i a) { return (__m128d){((__faasm_i32)a)[0], ((__faasm_i32)a)[1]}; }
+FAASM_VECTOR __m128i _mm_cvtps_epi32(__m128 a) { return _mm_cvttps_epi32(__faasm_nearest_ps(a)); }
+FAASM_VECTOR __m128d _mm_cvtps_pd(__m128 a)
+{
+    return __builtin_convertvector(__builtin_shufflevector(a, a, 0, 1), __m128d);
+}
+FAASM_VECTOR __m128 _mm_cvtpd_ps(__m128d a)
+{
+    return __builtin_convertvector(__builtin_shufflevector(a, _mm_setzero_pd(), 0, 1, 2, 3), __m128);
+}
+FAASM_VECTOR __m128d _mm_cvtepi32_pd(__m128i a)
+{
+    return __builtin_convertvector(__builtin_shufflevector((__faasm_i32)a, (__faasm_i32)a, 0, 1), __m128d);
+}
 FAASM_VECTOR __m128i _mm_castps_si128(__m128 a) { return (__m128i)a; }
 FAASM_VECTOR __m128 _mm_castsi128_ps(__m128i a) { return (__m128)a; }
 FAASM_VECTOR __m128i _mm_castpd_si128(__m128d a) { return (__m128i)a; }

@@ -24,6 +24,28 @@ typedef int32_t __faasm_i32 __attribute__((vector_size(16)));
         return a;                                                                                 \
     }
 
+// The body of a function that is one SIMD instruction, and the statements that replace it with -mno-simd128.
+#ifdef __wasm_simd128__
+#define FAASM_INSTRUCTION(instruction, ...) return __builtin_wasm_##instruction
+#else
+#define FAASM_INSTRUCTION(instruction, ...) __VA_ARGS__
+#endif
+// Collects the sign bits of all lanes.
+#define FAASM_SIGNS(name, type, as, count, shape)                                                 \
+    FAASM_VECTOR int name(type a)                                                                 \
+    {                                                                                             \
+        FAASM_INSTRUCTION(bitmask_##shape((as)a), int mask = 0;                                   \
+                          for (int i = 0; i < count; i++) mask |= (((as)a)[i] < 0) << i;          \
+                          return mask);                                                           \
+    }
+// A minimum or maximum, which is the second operand if the two are equal or unordered.
+#define FAASM_EXTREME(name, type, operator, instruction)                                          \
+    FAASM_VECTOR type name(type a, type b)                                                        \
+    {                                                                                             \
+        FAASM_INSTRUCTION(instruction(b, a), __faasm_i32 first = (__faasm_i32)(a operator b);     \
+                          return (type)((first & (__faasm_i32)a) | (~first & (__faasm_i32)b)));   \
+    }
+
 #define _MM_SHUFFLE(d, c, b, a) ((d) << 6 | (c) << 4 | (b) << 2 | (a))
 #define _MM_HINT_NTA 0
 #define _MM_HINT_T2 1
@@ -71,9 +93,8 @@ FAASM_EACH(_mm_cmplt_ps, __m128, __m128, <)
 FAASM_EACH(_mm_cmple_ps, __m128, __m128, <=)
 FAASM_EACH(_mm_cmpgt_ps, __m128, __m128, >)
 FAASM_EACH(_mm_cmpge_ps, __m128, __m128, >=)
-// Of two that do not compare, the second.
-FAASM_MAP(_mm_min_ps, __m128, 4, a[i] < b[i] ? a[i] : b[i])
-FAASM_MAP(_mm_max_ps, __m128, 4, a[i] > b[i] ? a[i] : b[i])
+FAASM_EXTREME(_mm_min_ps, __m128, <, pmin_f32x4)
+FAASM_EXTREME(_mm_max_ps, __m128, >, pmax_f32x4)
 FAASM_MAP(_mm_add_ss, __m128, 1, a[i] + b[i])
 FAASM_MAP(_mm_sub_ss, __m128, 1, a[i] - b[i])
 FAASM_MAP(_mm_mul_ss, __m128, 1, a[i] * b[i])
@@ -84,18 +105,14 @@ FAASM_MAP(_mm_move_ss, __m128, 1, b[i])
 FAASM_VECTOR __m128 _mm_andnot_ps(__m128 a, __m128 b) { return (__m128)(~(__faasm_i32)a & (__faasm_i32)b); }
 FAASM_VECTOR __m128 _mm_sqrt_ps(__m128 a)
 {
-    return (__m128){sqrtf(a[0]), sqrtf(a[1]), sqrtf(a[2]), sqrtf(a[3])};
+    FAASM_INSTRUCTION(sqrt_f32x4(a), return (__m128){sqrtf(a[0]), sqrtf(a[1]), sqrtf(a[2]), sqrtf(a[3])});
 }
 FAASM_VECTOR __m128 _mm_sqrt_ss(__m128 a) { return (__m128){sqrtf(a[0]), a[1], a[2], a[3]}; }
 // Exact, where x86's are near.
 FAASM_VECTOR __m128 _mm_rcp_ps(__m128 a) { return 1 / a; }
 FAASM_VECTOR __m128 _mm_rsqrt_ps(__m128 a) { return 1 / _mm_sqrt_ps(a); }
 
-FAASM_VECTOR int _mm_movemask_ps(__m128 a)
-{
-    __faasm_i32 bits = (__faasm_i32)a < 0;
-    return -(bits[0] + 2 * bits[1] + 4 * bits[2] + 8 * bits[3]);
-}
+FAASM_SIGNS(_mm_movemask_ps, __m128, __faasm_i32, 4, i32x4)
 #define _mm_shuffle_ps(a, b, how)                                                                 \
     ((__m128)__builtin_shufflevector((__m128)(a), (__m128)(b), (how)&3, (how) >> 2 & 3,           \
                                      ((how) >> 4 & 3) + 4, ((how) >> 6 & 3) + 4))
