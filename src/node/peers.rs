@@ -87,10 +87,7 @@ pub(super) async fn track_membership(
         net.set_peers(peers.clone());
         let members = membership.clone();
         net.set_former_members(move |node| members.was_removed(node));
-        // A removed node stays drained, or it would accept requests again until it has stopped.
-        if !membership.was_removed(me) {
-            drain_mode.set(membership.get(me).is_some_and(|member| member.draining));
-        }
+        drain_mode.set(membership.is_leaving(me));
         if *current {
             let members: Vec<CachedMember> = membership.all().values().map(to_cached).collect();
             let path = dir.join(MEMBERS_FILE);

@@ -55,6 +55,11 @@ impl MemberTable {
         self.is_bootstrapped() && node.0 <= self.highest_id && !self.members.contains_key(&node)
     }
 
+    /// Whether a node must not accept new work. A removed node keeps running for a moment.
+    pub fn is_leaving(&self, node: NodeId) -> bool {
+        self.was_removed(node) || self.get(node).is_some_and(|member| member.draining)
+    }
+
     /// The certificate authority, if the cluster has its key.
     pub fn ca(&self) -> Option<&ClusterCa> {
         self.ca.as_ref()

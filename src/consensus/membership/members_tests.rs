@@ -84,6 +84,16 @@ fn an_unknown_revoked_or_expired_token_is_rejected() {
 }
 
 #[test]
+fn the_removal_of_a_node_does_not_end_its_drain() {
+    let (mut members, node) = (bootstrapped(3), NodeId(3));
+    assert!(!members.is_leaving(node) && !members.is_leaving(NodeId(4)));
+    members.apply(MemberCommand::SetDraining { node, draining: true });
+    assert!(members.is_leaving(node));
+    assert_eq!(members.apply(MemberCommand::Remove { node }), CommandResponse::Done);
+    assert!(members.is_leaving(node) && !members.is_leaving(NodeId(2)));
+}
+
+#[test]
 fn node_ids_are_never_reused() {
     let mut members = bootstrapped(2);
     let token = token(&mut members, 5);
