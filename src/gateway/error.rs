@@ -30,6 +30,7 @@ use http::status::StatusCode;
 use crate::api::calls::{CALL_HEADER, ErrorBody, ErrorView};
 use crate::blobs::BlobError;
 use crate::consensus::ProposeError;
+use crate::consensus::protocol::VersionNotAdopted;
 use crate::errno::{CallError, Errno};
 use crate::id::{CallId, IdError};
 use crate::instance::ModuleError;
@@ -144,6 +145,12 @@ pub fn status_of(code: Errno) -> StatusCode {
 
 fn is_retryable(code: Errno) -> bool {
     matches!(code, Errno::Full | Errno::Again | Errno::Unavailable | Errno::Quota)
+}
+
+impl From<VersionNotAdopted> for ApiError {
+    fn from(error: VersionNotAdopted) -> Self {
+        ProposeError::NoQuorum(error.to_string()).into()
+    }
 }
 
 impl From<CallError> for ApiError {

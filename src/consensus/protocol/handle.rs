@@ -18,12 +18,25 @@ const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(10);
 const SESSION_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The delay before a failed write of the marker is repeated, for example on a full disk.
 const WRITE_RETRY_DELAY: Duration = Duration::from_secs(5);
+/// How long a request waits for this node to adopt the cluster version, and how often it checks.
+const ADOPTION_TIMEOUT: Duration = Duration::from_secs(10);
+const ADOPTION_POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+#[derive(Debug, thiserror::Error)]
+#[error("this node has not recorded the cluster version yet; check its quorum and disk, and retry")]
+pub struct VersionNotAdopted;
 
 impl Consensus {
     /// The gate for new messages, commands and formats. The state machine must consult its own
     /// table instead, because this value lags the log.
     pub fn cluster_version(&self) -> &ClusterVersion {
         &self.inner.shared.cluster_version
+    }
+
+    /// Waits until [`Consensus::cluster_version`] has reached the version in the log. Until then, a
+    /// cluster that has just been formed or finalized looks like one of the previous release.
+    pub async fn await_cluster_version(&self) -> Result<(), VersionNotAdopted> {
+        await_adoption(self.cluster_version(), || self.protocol_table().version()).await
     }
 
     /// The local replica of the table of protocol versions.
@@ -85,6 +98,38 @@ impl Consensus {
             };
             tracing::warn!(error, version, "failed to record the cluster version; retrying");
             tokio::time::sleep(WRITE_RETRY_DELAY).await;
+        }
+    }
+}
+
+async fn await_adoption(
+    adopted: &ClusterVersion,
+    logged: impl Fn() -> Option<u16>,
+) -> Result<(), VersionNotAdopted> {
+    let adoption = async {
+        while !adopted.allows(logged().unwrap_or(ProtocolRange::supported().max)) {
+            tokio::time::sleep(ADOPTION_POLL_INTERVAL).await;
+        }
+    };
+    tokio::time::timeout(ADOPTION_TIMEOUT, adoption).await.map_err(|_| VersionNotAdopted)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_waits_for_the_version_of_a_new_or_finalized_cluster() {
+        let ProtocolRange { min, max } = ProtocolRange::supported();
+        for logged in [None, Some(max)] {
+            let adopted = ClusterVersion::default();
+            assert!(await_adoption(&adopted, || Some(min)).await.is_ok());
+            assert!(await_adoption(&adopted, || logged).await.is_err());
+            let adoption = async {
+                tokio::time::sleep(ADOPTION_TIMEOUT / 2).await;
+                adopted.raise(max);
+            };
+            assert!(tokio::join!(await_adoption(&adopted, || logged), adoption).0.is_ok());
         }
     }
 }

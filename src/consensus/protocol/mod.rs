@@ -23,3 +23,5 @@ mod apply;
 mod handle;
 pub mod marker;
 pub mod table;
+
+pub use handle::VersionNotAdopted;

@@ -65,6 +65,7 @@ pub async fn download(
     })?;
     let reservation = gateway.budget.reserve(RESERVED_BYTES)?;
     shared::catch_up(&gateway.handles).await?;
+    gateway.handles.consensus.await_cluster_version().await?;
     let body = unpaced_body(export::stream(gateway.handles.clone(), &key)?, reservation);
     let mut response = axum::response::Response::new(body);
     response.extensions_mut().insert(ExtraWriteTime(MAX_STALL));
@@ -97,6 +98,7 @@ pub async fn restore(
 ) -> HandlerResult {
     let key = parse_key(request.headers())?;
     let _reservation = gateway.budget.reserve(RESERVED_BYTES)?;
+    gateway.handles.consensus.await_cluster_version().await?;
     state::json_ok(&restore::run(&gateway, request.into_body(), key).await?)
 }
 

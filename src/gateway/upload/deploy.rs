@@ -51,6 +51,7 @@ pub async fn configure(
         None => change.alone.clone(),
     };
     super::check_settings(&mut config.settings)?;
+    gateway.handles.consensus.await_cluster_version().await?;
     on_disconnect::check(&mut config.settings, gateway.handles.consensus.cluster_version())?;
     commit::check_permitted(gateway, key, &config)?;
     Ok(config)
