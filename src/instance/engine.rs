@@ -20,8 +20,8 @@ pub const MAX_RESIDENT_PAGES: usize = 32;
 pub const WARM_SLOTS: usize = 1_024;
 /// Bytes of its table that a free slot of the cold pool keeps resident.
 const RESIDENT_TABLE_BYTES: usize = 16 << 10;
-/// The maximum size of a function table. A large C++ program has about 20,000 elements.
-pub const MAX_TABLE_ELEMENTS: usize = 1 << 16;
+/// The maximum size of a table in a pool. A large C++ program has about 20,000 elements.
+pub const MAX_POOLED_TABLE_ELEMENTS: usize = 1 << 16;
 /// The maximum table size in the warm pool: one page, which is cleared by overwriting it. For a
 /// larger table, wasmtime would scan for dirty pages and miss those that the kernel is swapping out
 /// or migrating.
@@ -99,7 +99,7 @@ pub fn build(kind: PoolKind, instances: usize) -> wasmtime::Result<Engine> {
         .total_tables(count)
         .total_stacks(count.saturating_add(SPARE_STACKS))
         .max_memory_size(usize::try_from(FunctionLimits::MAX_MEMORY).unwrap_or(usize::MAX))
-        .table_elements(MAX_TABLE_ELEMENTS);
+        .table_elements(MAX_POOLED_TABLE_ELEMENTS);
     // Tables are cleared by overwriting them.
     match kind {
         PoolKind::Warm => pool
@@ -116,7 +116,7 @@ pub fn build(kind: PoolKind, instances: usize) -> wasmtime::Result<Engine> {
 
 /// Builds the engine for modules with threads and for snapshots. It has no pool, because a shared
 /// memory cannot be pooled, threads must not use up the slots of instances, and a snapshot replaces
-/// the mappings of its memory.
+/// the mappings of its memory. It also runs the modules that do not fit a slot.
 pub fn build_without_pool() -> wasmtime::Result<Engine> {
     Engine::new(config().shared_memory(true))
 }

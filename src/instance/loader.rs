@@ -26,7 +26,9 @@ use super::snapshots::export_globals;
 use super::state::InstanceState;
 use super::threads::rewrite;
 use super::validation::validate;
-use super::{ModuleError, ModuleSource, bridges, engine, pool_selection, preemption, pruning};
+use super::{
+    ModuleError, ModuleSource, bridges, engine, pool_selection, preemption, pruning, storage_limits,
+};
 use crate::id::BlobHash;
 use crate::wire::gc::FreedSpace;
 use crate::wire::module::{InvalidModule, MAX_MODULE};
@@ -141,7 +143,7 @@ impl ModuleLoader {
         linker.get(store, module, name).ok()
     }
 
-    /// Whether an instance of this engine has a pool slot, and so did not start from a snapshot.
+    /// Whether an instance of this engine has a pool slot.
     pub fn has_pool(&self, engine: &Engine) -> bool {
         !Engine::same(engine, self.without_pool.engine())
     }
@@ -308,20 +310,34 @@ impl ModuleLoader {
     }
 
     fn load_artifact(&self, wasm: BlobHash, trusted: &TrustedArtifact) -> Option<Arc<ReadyModule>> {
-        let module = trusted.load(&self.engine);
-        let module = module.inspect_err(
+        let module = self.link(trusted).inspect_err(
             |error| tracing::warn!(%wasm, %error, "failed to load the recorded compiled module"),
         );
-        self.link(&module.ok()?, trusted).ok()
+        module.ok()
     }
 
     /// Links the module for each pool in which it may run.
-    fn link(&self, module: &Module, artifact: &TrustedArtifact) -> LoadedModule {
+    fn link(&self, artifact: &TrustedArtifact) -> LoadedModule {
         let invalid = |error: wasmtime::Error| ModuleError::Invalid(format!("{error:#}"));
-        if shared_memory(module).is_some() {
+        let module = artifact.load(&self.engine).or_else(|error| {
+            let module = artifact.load(self.without_pool.engine())?;
+            if storage_limits::fits_pool(&module.resources_required()) {
+                Err(error)
+            } else {
+                Ok(module)
+            }
+        });
+        let module = &module.map_err(invalid)?;
+        let has_threads = shared_memory(module).is_some();
+        storage_limits::check(&module.resources_required(), has_threads)
+            .map_err(|error| invalid(error.into()))?;
+        if has_threads {
             let threaded = self.threaded.as_ref().ok_or_else(threads_disabled)?;
             let module = artifact.load(threaded.engine()).map_err(invalid)?;
             return ReadyModule::new(threaded, &module).map(Arc::new);
+        }
+        if !self.has_pool(module.engine()) {
+            return ReadyModule::new(&self.without_pool, module).map(Arc::new);
         }
         let mut ready = ReadyModule::new(&self.linker, module)?;
         if let Some(pool) = self.warm.as_ref().filter(|_| artifact.allows_warm_pool()) {
@@ -366,9 +382,10 @@ impl ModuleLoader {
         let bytes = bridged.as_deref().unwrap_or(bytes);
         // This must be last, so that it covers the code that the other steps generate.
         let bytes = preemption::add_safepoints(bytes).map_err(invalid)?;
-        let module = Module::from_binary(&self.engine, &bytes).map_err(invalid)?;
+        let module = Module::from_binary(self.without_pool.engine(), &bytes).map_err(invalid)?;
         let trusted = TrustedArtifact::from_module(&module, allows_warm_pool).map_err(invalid)?;
-        let ready = self.link(&module, &trusted)?;
+        drop(module);
+        let ready = self.link(&trusted)?;
         let artifact = trusted.bytes().clone();
         self.metrics.record_compilation(start.elapsed());
         self.trust(wasm, OwnArtifact { hash: BlobHash::of(&artifact), is_library });

@@ -14,6 +14,7 @@
 //! | `pruning`, `exports` | dead code elimination before compilation |
 //! | `patch`, `appending`, `renumbering`, `validation` | what the transformations of modules share |
 //! | `pool_selection` | which programs may use the warm pool, whose free slots keep pages resident |
+//! | `storage_limits` | the limits on memories and tables, and which modules need the engine without a pool |
 //! | `loader`, `cache`, `artifact`, `eviction` | loading and caching compiled modules |
 //! | `module_file` | modules that MPI ranks spawn from their job's files |
 //! | `snapshots` | starting calls from an initialized image |
@@ -65,6 +66,7 @@ mod runner;
 mod setup;
 mod snapshots;
 mod state;
+mod storage_limits;
 pub mod task;
 mod termination;
 #[cfg(test)]

@@ -61,6 +61,8 @@ pub struct ReadyModule {
     pub imports: ModuleImports,
     pub module: Module,
     pub exports: ModuleExports,
+    /// The number of memories after the first.
+    pub extra_memories: u32,
     /// The initial memory contents, in the warm pool, where instances must clean their memory.
     pub initial_pages: Option<InitialPages>,
     /// The same module in the warm pool, if it is eligible.
@@ -88,7 +90,18 @@ impl ReadyModule {
         };
         let (initial_pages, warm, without_pool, last_used) = Default::default();
         let module = module.clone();
-        Ok(Self { imports, module, exports, initial_pages, warm, without_pool, size, last_used })
+        let extra_memories = module.resources_required().num_memories.saturating_sub(1);
+        Ok(Self {
+            imports,
+            module,
+            exports,
+            extra_memories,
+            initial_pages,
+            warm,
+            without_pool,
+            size,
+            last_used,
+        })
     }
 
     /// Makes instances clean their memory, as the warm pool requires.

@@ -24,6 +24,7 @@ use super::termination::{
 use super::threads::GuestThread;
 use super::{bridges, exports, preemption};
 use crate::errno::{CallError, Errno};
+use crate::quota::MappingPermit;
 use crate::wire::calls::CallEntry;
 
 /// A store and its instance. Dropping it keeps the pool slot clean by working in this order: finish
@@ -35,6 +36,8 @@ pub struct WasmInstance {
     pub(super) restored: Option<Box<RestoredState>>,
     /// The permit for a slot of the warm pool. It is released after the store is dropped.
     _warm: Option<OwnedSemaphorePermit>,
+    /// The permits for the mappings of the memories after the first.
+    mappings: Vec<MappingPermit>,
     /// A thread does not own the memory or the call's resources.
     is_thread: bool,
 }
@@ -48,14 +51,14 @@ impl WasmInstance {
     ) -> Self {
         let mut store = new_store(&module, state);
         store.limiter(|state| &mut state.memory_account);
-        Self { module, store, restored: None, _warm: warm, is_thread: false }
+        Self { module, store, restored: None, _warm: warm, mappings: Vec::new(), is_thread: false }
     }
 
     /// Creates the store for one thread. Its lane decides what runs after each time slice.
     pub fn for_thread(module: Arc<ReadyModule>, state: InstanceState) -> Self {
         let mut store = new_store(&module, state);
         store.limiter_async(|state| state);
-        Self { module, store, restored: None, _warm: None, is_thread: true }
+        Self { module, store, restored: None, _warm: None, mappings: Vec::new(), is_thread: true }
     }
 
     pub fn assign_thread(&mut self, thread: GuestThread) {
@@ -119,6 +122,13 @@ impl WasmInstance {
                 return Err(CallError::new(Errno::Failed, detail));
             }
         };
+        // A memory needs four mappings, and a permit covers two.
+        for _ in 0..2 * self.module.extra_memories {
+            let detail = "failed to create the module's memories: the user has reached the limit \
+                          on memory mappings on this node";
+            let permit = self.store.data().views.reserve_mapping();
+            self.mappings.push(permit.ok_or_else(|| CallError::new(Errno::Limit, detail))?);
+        }
         let result = pre.instantiate_async(&mut self.store).await;
         let instance = result.map_err(|error| self.instantiation_error(&error))?;
         self.store.data_mut().libraries.program = Some(instance);

@@ -6,7 +6,8 @@ use wasmtime::ResourceLimiter;
 
 use crate::budget::ByteBudget;
 use crate::errno::{CallError, Errno};
-use crate::instance::engine::MAX_TABLE_ELEMENTS;
+use crate::instance::engine::MAX_POOLED_TABLE_ELEMENTS;
+use crate::instance::storage_limits::MAX_TABLE_ELEMENTS;
 use crate::wire::function::FunctionLimits;
 
 /// The private memory of each instance that is not charged by its size. An idle instance
@@ -59,6 +60,8 @@ pub struct MemoryAccount {
     /// The part of `private` that is not charged to `budget`.
     uncharged: u64,
     charged: u64,
+    /// The total size of the tables. What exceeds a slot of the pool counts as private memory.
+    table_elements: usize,
     budget: Arc<ByteBudget>,
     last_denial: Option<MemoryDenial>,
     is_growing_for_region: bool,
@@ -74,6 +77,7 @@ impl MemoryAccount {
             private: 0,
             uncharged: UNCHARGED_BYTES,
             charged: 0,
+            table_elements: 0,
             budget,
             last_denial: None,
             is_growing_for_region: false,
@@ -189,11 +193,20 @@ impl ResourceLimiter for MemoryAccount {
 
     fn table_growing(
         &mut self,
-        _current: usize,
+        current: usize,
         desired: usize,
-        _maximum: Option<usize>,
+        maximum: Option<usize>,
     ) -> wasmtime::Result<bool> {
-        Ok(desired <= MAX_TABLE_ELEMENTS)
+        if maximum.is_some_and(|max| desired > max) || desired as u64 > MAX_TABLE_ELEMENTS {
+            return Ok(false);
+        }
+        let total = self.table_elements + desired.saturating_sub(current);
+        let excess = total.saturating_sub(self.table_elements.max(MAX_POOLED_TABLE_ELEMENTS));
+        let grows = excess == 0 || self.add_private((excess * size_of::<usize>()) as u64);
+        if grows {
+            self.table_elements = total;
+        }
+        Ok(grows)
     }
 }
 

@@ -14,5 +14,6 @@ mod pinning;
 mod resident;
 mod settings;
 mod sharing;
+mod storage_limits;
 mod table;
 mod wasi;
