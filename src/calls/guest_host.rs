@@ -15,7 +15,7 @@ use super::completion::{CallOutcome, Completion, PendingCall};
 use super::live::LiveCall;
 use super::{Calls, locks};
 use crate::errno::{CallError, Errno};
-use crate::id::{Attempt, CallId, FunctionKey, Name};
+use crate::id::{Attempt, CallId, FunctionKey, Name, NodeId};
 use crate::instance::guest_clock::UserClock;
 use crate::instance::network::NetworkPolicy;
 use crate::instance::task::EndpointStreams;
@@ -238,6 +238,10 @@ impl CallHost for GuestHost {
 
     fn trace_context(&self) -> Option<(u128, u64)> {
         Some((self.live.spec.tree.trace, span_id(self.live.spec.call, self.live.attempt)))
+    }
+
+    fn node(&self) -> NodeId {
+        self.calls.node.me
     }
 
     fn clock(&self) -> UserClock {

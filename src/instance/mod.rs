@@ -24,7 +24,7 @@
 //! | `threads` | guest threads |
 //! | `termination`, `outputs` | the call's result, and the data that it leaves behind |
 //! | `files`, `layers` | the guest's file system, and the read-only trees in it |
-//! | `guest_clock` | the guest's clocks |
+//! | `guest_clock`, `process_ids` | the guest's clocks and its process id |
 //! | `libraries` | dynamic linking |
 //! | `memory` | mappings in guest memory, and access to it from other threads |
 //! | `network` | network rules and sockets |
@@ -57,6 +57,7 @@ mod outputs;
 mod patch;
 mod pool_selection;
 mod preemption;
+mod process_ids;
 mod pruning;
 pub mod ranks;
 mod renumbering;

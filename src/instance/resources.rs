@@ -15,6 +15,7 @@ use super::memory::handle::MemoryHandle;
 use super::memory::regions::InstanceRegions;
 use super::network::guest::GuestNetwork;
 use super::outputs::InstanceOutputs;
+use super::process_ids::ProcessId;
 use super::views::ValueViews;
 
 pub struct CallResources {
@@ -46,6 +47,8 @@ pub struct CallResources {
     pub network: GuestNetwork,
     /// The handle and output of the child whose output is being read in chunks.
     pub child_output: Option<(u32, Bytes)>,
+    /// Allocated on first use.
+    pub(super) process_id: Option<ProcessId>,
     /// Children whose failure has already been logged.
     pub(super) logged_failures: BTreeSet<u32>,
 }

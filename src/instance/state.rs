@@ -18,6 +18,7 @@ use super::memory::budget::MemoryAccount;
 use super::memory::regions::InstanceRegions;
 use super::memory::resident;
 use super::network::guest::GuestNetwork;
+use super::process_ids::ProcessId;
 use super::ranks::AttachedRank;
 use super::resources::CallResources;
 use super::runner::InstanceRunner;
@@ -125,6 +126,7 @@ impl InstanceState {
                 call.key.clone(),
             ),
             child_output: None,
+            process_id: None,
             logged_failures: BTreeSet::new(),
         };
         Self {
@@ -237,6 +239,11 @@ impl InstanceState {
     pub fn single_threaded_rank(&mut self) -> Option<(&mut (dyn Any + Send + Sync), &Handle)> {
         let resources = self.resources.as_mut().filter(|_| self.thread.is_none())?;
         Some((resources.mpi.as_deref_mut()?, &self.workers))
+    }
+
+    pub(super) fn process_id(&mut self) -> u32 {
+        let node = self.host.node();
+        self.process_id.get_or_insert_with(|| ProcessId::allocate(node)).get()
     }
 
     /// The arguments of `main`, after the function's name.

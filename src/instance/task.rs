@@ -16,7 +16,7 @@ use super::network::NetworkPolicy;
 use super::ranks::RankEvent;
 use crate::errno::{CallError, Errno};
 use crate::files::{FileTrees, TreeMount};
-use crate::id::{CallId, FunctionKey};
+use crate::id::{CallId, FunctionKey, NodeId};
 use crate::state::access::StateProvider;
 use crate::wire::calls::{CallEntry, CallTimes};
 use crate::wire::endpoint::EndpointRequest;
@@ -138,6 +138,10 @@ pub trait CallHost: Send + Sync {
     /// The W3C trace id and the id of the call's span, which its HTTP requests propagate.
     fn trace_context(&self) -> Option<(u128, u64)> {
         None
+    }
+    /// The node that runs the call, or 0 outside a cluster.
+    fn node(&self) -> NodeId {
+        NodeId(0)
     }
     /// The clocks that this user's functions read.
     fn clock(&self) -> UserClock {

@@ -8,6 +8,7 @@
 
 #define FAASM_IMPORT(name) __attribute__((import_module("faasm"), import_name(name)))
 
+FAASM_IMPORT("process_id") int32_t host_process_id(void);
 FAASM_IMPORT("input_size") int32_t host_input_size(void);
 FAASM_IMPORT("input_read") int32_t host_input_read(void *into, size_t len);
 FAASM_IMPORT("output_write") int32_t host_output_write(const void *data, size_t len);

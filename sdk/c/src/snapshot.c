@@ -12,6 +12,7 @@
 
 #pragma weak faasm_prepare_arc4random
 #pragma weak faasm_prepare_directory
+#pragma weak faasm_prepare_fork
 #pragma weak faasm_prepare_openmp
 #pragma weak faasm_prepare_request
 #pragma weak faasm_prepare_response
@@ -20,6 +21,7 @@
 #pragma weak faasm_prepare_timers
 #pragma weak faasm_prepare_waits
 #pragma weak faasm_restore_directory
+#pragma weak faasm_restore_fork
 #pragma weak faasm_restore_limits
 #pragma weak faasm_restore_openmp
 #pragma weak faasm_restore_program_name
@@ -88,8 +90,9 @@ void _faasm_initialize(void)
     CALL_IF_LINKED(__wasi_init_tp);
     __wasm_call_ctors();
 
-    // These may run the program's code, in signal handlers and in the destructors of thread-local variables.
+    // These may run the program's code, in fork and signal handlers and in the destructors of thread-local variables.
     CALL_IF_LINKED(faasm_prepare_openmp);
+    CALL_IF_LINKED(faasm_prepare_fork);
     CALL_IF_LINKED(faasm_prepare_signals);
     flush(&__stdout_used);
     flush(&__stderr_used);
@@ -118,6 +121,7 @@ void _faasm_restore(void)
     CALL_IF_LINKED(faasm_restore_program_name);
     CALL_IF_LINKED(faasm_restore_zone);
     CALL_IF_LINKED(faasm_restore_openmp);
+    CALL_IF_LINKED(faasm_restore_fork);
     CALL_IF_LINKED(faasm_run_restore_hooks);
 }
 

@@ -14,6 +14,7 @@ _Noreturn void faasm_reject_snapshot(const char *what);
 void faasm_prepare_arc4random(void);
 void faasm_prepare_directory(void);
 void faasm_prepare_environment(void);
+void faasm_prepare_fork(void);
 void faasm_prepare_openmp(void);
 void faasm_prepare_request(void);
 void faasm_prepare_response(void);
@@ -25,6 +26,7 @@ void faasm_prepare_waits(void);
 // These run at the start of each call from a snapshot.
 void faasm_restore_directory(void);
 void faasm_restore_environment(void);
+void faasm_restore_fork(void);
 void faasm_restore_limits(void);
 void faasm_restore_openmp(void);
 void faasm_restore_program_name(void);

@@ -15,6 +15,12 @@ pub fn input() -> Vec<u8> {
     }
 }
 
+/// An id that no other running call or rank has. `std::process::id` panics on WASI.
+pub fn process_id() -> u32 {
+    // SAFETY: the import does not access memory.
+    unsafe { host::process_id() }
+}
+
 /// Sets this call's output, replacing any earlier output. Exceeding the function's output limit
 /// (64 MiB unless set at upload) aborts the call.
 pub fn set_output(output: impl AsRef<[u8]>) -> Result<()> {

@@ -9,6 +9,7 @@ pub const LOCK_CLUSTER: u32 = 2;
 
 #[link(wasm_import_module = "faasm")]
 extern "C" {
+    pub fn process_id() -> u32;
     pub fn input_size() -> i32;
     pub fn input_read(into: *mut u8, len: usize) -> i32;
     pub fn output_write(data: *const u8, len: usize) -> i32;

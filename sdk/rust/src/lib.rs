@@ -24,7 +24,7 @@ pub mod net;
 mod snapshot;
 mod state;
 
-pub use call::{chain, chain_mpi, input, set_output, wait_any, Call};
+pub use call::{chain, chain_mpi, input, process_id, set_output, wait_any, Call};
 pub use error::{Error, Result};
 pub use lock::{Lock, LockGuard};
 pub use mapping::Mapping;

@@ -131,6 +131,12 @@ fn build_with_shell(project: &Project, line: &str) -> CliResult<Bytes> {
     command.env("CXX", sdk.join(format!("faasm-{mpi}c++")));
     let fortran = sdk.join(if project.ranks.is_some() { "faasm-mpifort" } else { "faasm-fc" });
     command.env("FC", &fortran).env("F77", &fortran);
+    if let Some(inherited) = std::env::var_os("PATH") {
+        let mut path = sdk.with_file_name("toolchains/go").into_os_string();
+        path.push(":");
+        path.push(inherited);
+        command.env("PATH", path);
+    }
     run_tool(project, &mut command)?;
     if !project.module.exists() {
         return Err(CliError::local(format!(

@@ -20,6 +20,7 @@ type CallCode = wasmtime::Result<i32>;
 
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     imports!(linker, "faasm", |caller| {
+        sync "process_id"() -> u32 => Ok(caller.data_mut().process_id());
         async "input_size"() -> i32 => input_size(&mut caller).await;
         async "input_read"(at: u32, len: u32) -> i32 => input_read(&mut caller, at, len).await;
         async "output_write"(at: u32, len: u32) -> i32 =>

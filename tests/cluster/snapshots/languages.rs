@@ -87,6 +87,7 @@ fn a_rust_initializer_runs_once() {
 
     assert!(guest.register(&alice, RESTORED).to_string().contains("snapshot: true"));
     assert_eq!(call(&alice, RESTORED, "", "exit").0, 7);
+    assert_ne!(call(&alice, RESTORED, "", "pid"), call(&alice, RESTORED, "", "pid"));
     assert_eq!(value(&alice, "initializations"), "+");
     guest.register(&alice, PLAIN);
     let events = r#"["initialiser", "hook", "main"]"#;
@@ -109,16 +110,18 @@ fn a_go_reactor_is_initialized_once() {
     let module = "module probe\ngo 1.24\nrequire faasm v0.0.0\nreplace faasm =>";
     std::fs::write(file("go.mod"), format!("{module} \"{root}/sdk/go\"\n")).unwrap();
     std::fs::copy(format!("{root}/tests/guests/snapshots/probe.go"), file("main.go")).unwrap();
-    let mut go = Command::new("go");
-    go.args(["build", "-buildmode=c-shared", "-o", "probe.wasm"]).current_dir(&project);
-    let output = go.env("GOOS", "wasip1").env("GOARCH", "wasm").output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let command = "GOOS=wasip1 GOARCH=wasm go build -buildmode=c-shared -o probe.wasm";
+    let manifest = format!("name = 'probe'\n[build]\ncommand = '{command}'\nmodule = 'probe.wasm'");
+    std::fs::write(file("faasm.toml"), manifest).unwrap();
 
     let cluster = Processes::up(1);
+    let output = cluster.command(&["build", project.path().to_str().unwrap()]).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let alice = cluster.add_user("alice", &[]);
     let guest = compiled(&cluster, &file("probe.wasm")).option("output=stdout");
     guest.register(&alice, RESTORED);
     assert_ne!(call(&alice, RESTORED, "", "random"), call(&alice, RESTORED, "", "random"));
+    assert_ne!(call(&alice, RESTORED, "", "pid"), call(&alice, RESTORED, "", "pid"));
     assert_eq!(value(&alice, "initializations"), "+");
     guest.register(&alice, PLAIN);
     assert_eq!(call_both(&alice, "arg=a&env=OWN=call", "in"), (2, "81 in [a] init call".into()));

@@ -1,6 +1,7 @@
 //! What belongs to a call is its own, and everything else is as the initialization left it.
 
 use std::collections::HashSet;
+use std::process::Command;
 
 use super::{PLAIN, RESTORED, Upload, call, call_both, value};
 use crate::common::people::Person;
@@ -29,6 +30,28 @@ fn a_call_sees_what_it_would_without_a_snapshot() {
 
     let description = probe.option("http&public").register(&alice, RESTORED);
     each_request_is_parsed_anew(description["url"].as_str().expect("the endpoint's URL"));
+}
+
+#[test]
+fn a_call_is_like_a_forked_child_with_its_own_process_id() {
+    let cluster = Processes::up(2);
+    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/guests/snapshots/fork.c");
+    let native = cluster.dir().join("fork");
+    let mut gcc = Command::new("gcc");
+    assert!(gcc.args(["-pthread", source, "-o"]).arg(&native).status().unwrap().success());
+    let forked = String::from_utf8(Command::new(native).output().unwrap().stdout).unwrap();
+
+    let alice = cluster.add_user("alice", &[]);
+    Upload::of("snapshots/fork").option("output=stdout").register_both(&alice);
+    let mut ids = HashSet::new();
+    for (name, expected) in [(RESTORED, forked.lines().next().unwrap()), (PLAIN, "")] {
+        for node in [1, 2].repeat(10) {
+            let output = alice.invoke(node, name, "", b"").text();
+            let (events, id) = output.split_once('\n').expect("two lines");
+            assert_eq!(events, expected);
+            assert!(ids.insert(id.parse::<u32>().unwrap()), "{id} is in {ids:?}");
+        }
+    }
 }
 
 fn randomness_and_the_time_are_fresh(user: &Person<'_>) {

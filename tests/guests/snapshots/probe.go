@@ -35,6 +35,10 @@ func call() int32 {
 		fmt.Print(rand.Text())
 		return 0
 	}
+	if string(input) == "pid" {
+		fmt.Print(os.Getpid())
+		return 0
+	}
 	done := make(chan int)
 	go func() {
 		time.Sleep(time.Millisecond)

@@ -32,6 +32,9 @@ fn main() -> faasm::Result<()> {
     let arguments: Vec<_> = env::args().skip(1).collect();
     let (events, square) = (EVENTS.lock().unwrap(), SQUARES.get().unwrap()[&9]);
     faasm::set_output(format!("{events:?} {variables:?} {arguments:?} {square}"))?;
+    if faasm::input() == b"pid" {
+        faasm::set_output(faasm::process_id().to_string())?;
+    }
     if faasm::input() == b"exit" {
         process::exit(7);
     }

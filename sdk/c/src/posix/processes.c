@@ -6,6 +6,9 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "../imports.h"
+#include "../snapshot.h"
+
 static int refuse(int error)
 {
     errno = error;
@@ -98,11 +101,16 @@ int waitid(idtype_t type, id_t id, siginfo_t *info, int options)
     return refuse(options & (WEXITED | WSTOPPED | WCONTINUED) ? ECHILD : EINVAL);
 }
 
-// Each rank has a number of its own.
 pid_t getpid(void)
 {
-    const char *rank = getenv("PMI_RANK");
-    return 42 + (rank != NULL ? atoi(rank) : 0);
+    // Libraries detect a copy of a process by its id. A snapshot outlives the reservation of its id, so it uses a
+    // range that no call has.
+    if (faasm_is_taking_snapshot())
+        return host_process_id() + (1 << 30);
+    static _Atomic pid_t id;
+    if (id == 0)
+        id = host_process_id();
+    return id;
 }
 
 #ifdef FAASM_OWN_THREADS

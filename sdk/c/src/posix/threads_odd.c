@@ -7,8 +7,6 @@
 // Some libcs have these.
 #define WEAK __attribute__((weak))
 
-WEAK int pthread_atfork(void (*prepare)(void), void (*parent)(void), void (*child)(void)) { return 0; }
-
 static int concurrency;
 
 WEAK int pthread_setconcurrency(int level)

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import json
 import random
+import subprocess
+import sys
+import textwrap
 import time
 import unittest
 
@@ -102,6 +105,29 @@ class Restoring(unittest.TestCase):
                 self.assertEqual(
                     json.loads(project.output()), [["import", "hook upload False", "yes"], [], "", "UTC", 0]
                 )
+
+    def test_a_call_is_like_a_forked_child(self) -> None:
+        source = """
+            import json, os, random
+            random.seed(7)
+            parent, events = os.getpid(), []
+            for name in "ab":
+                os.register_at_fork(
+                    before=lambda name=name: events.append(f"before {name}"),
+                    after_in_parent=lambda: events.append("parent"),
+                    after_in_child=lambda name=name: events.append(f"child {name} {os.getpid() != parent}"),
+                )
+                os.register_at_fork(after_in_child=lambda: 1 / 0)
+            def faasm_main():
+                return json.dumps([events, os.getpid(), random.random()])
+        """
+        script = textwrap.dedent(source) + "\nos.wait() if os.fork() else print(faasm_main())"
+        forked = subprocess.run([sys.executable, "-c", script], capture_output=True, check=True, timeout=60)
+        project = Project("forked", source, "--snapshot")
+        events, ids, numbers = zip(*(json.loads(project.output()) for _ in range(3)))
+        self.assertEqual(list(events), [json.loads(forked.stdout)[0]] * 3)
+        self.assertEqual(len(set(ids)), 3)
+        self.assertEqual(set(numbers), {random.Random(7).random()})
 
     def test_the_logging_clock_starts_with_the_call(self) -> None:
         source = "import logging\nfaasm_main = lambda: str(logging.makeLogRecord({}).relativeCreated)"

@@ -3,6 +3,7 @@
 - `program` reads the entry and decides how to run it, with the help of `syntax`.
 - `preload` imports the libraries of a script ahead of its calls.
 - `restore` and `randomness` give a call from a snapshot its own environment and random numbers.
+- `fork_hooks` tells libraries that the call is a copy of a process.
 - `shutdown` replaces the interpreter's finalisation.
 - `patches` adapts libraries to this platform.
 - `wsgi` and `asgi` serve the HTTP requests that `cgi` reads, and `frameworks` prepares Django and Flask for them.
@@ -21,7 +22,7 @@ import sys
 import _faasm
 
 from .. import _snapshot
-from . import patches, program, randomness, restore, shutdown
+from . import fork_hooks, patches, program, randomness, restore, shutdown
 
 # An instance is reused only if its memory has not grown, so the snapshot includes a free heap of this size.
 FREE_HEAP_BYTES = 8 << 20
@@ -47,8 +48,10 @@ def prepare_snapshot() -> int:
     global _program
     try:
         randomness.start_tracking()
+        fork_hooks.start_tracking()
         _program = _select_program()
         _program.prepare()
+        fork_hooks.run_before_snapshot()
         for hook in _faasm.snapshot_hooks:
             hook()
     except BaseException as error:  # noqa: BLE001
@@ -79,6 +82,7 @@ def run_call(arguments: list[str] | None) -> int:
             current = _select_program()
         else:
             restore.apply()
+            fork_hooks.run_in_call()
         if arguments is None:
             from . import chained
 
