@@ -56,8 +56,8 @@ static range_t static_share(int32_t schedule, uint64_t count, int64_t asked, uin
     }
     const uint64_t chunk = asked > 0 ? (uint64_t)asked : 1, last_chunk = (count - 1) / chunk;
     const range_t range = nth_chunk(count, chunk, part);
-    // Where nobody has a second chunk, a step just past the end cannot overflow.
-    *stride = last_chunk >= parts ? chunk * parts : count - range.begin;
+    // Where nobody has a second chunk, a step just past the end cannot overflow. Flang divides by it.
+    *stride = last_chunk >= parts ? chunk * parts : range.begin < count ? count - range.begin : 1;
     *last = last_chunk % parts == part;
     return range;
 }
@@ -190,7 +190,9 @@ static void end_iteration(CALLER)
     loop->iteration++;
 }
 
-#define COUNT(lower, upper) ((upper) < (lower) ? 0 : (uint64_t)(upper) - (uint64_t)(lower) + 1)
+// For an empty loop, flang passes the unsigned bounds 0 and -1.
+#define IS_EMPTY(lower, upper) ((upper) < (lower) || ((lower) == 0 && ~(upper) == 0))
+#define COUNT(lower, upper) (IS_EMPTY(lower, upper) ? 0 : (uint64_t)(upper) - (uint64_t)(lower) + 1)
 
 // The calls for one type of the loop's variable.
 #define LOOPS_OF(suffix, type, signed_type)                                                        \

@@ -25,6 +25,8 @@ enum { MAX_LEVELS = 255 };
 enum { MAX_LISTED = 16 };
 // By so many loops with `nowait` a thread may be ahead of the slowest. A power of two.
 enum { LOOP_SLOTS = 8 };
+// The default number of tasks of a `taskloop` for each thread, which evens out uneven ones.
+enum { TASKS_PER_THREAD = 8 };
 
 // FAASM_ONE_THREAD builds the runtime for programs without threads, in which every team has one member.
 #ifdef FAASM_ONE_THREAD
@@ -102,6 +104,8 @@ struct task {
     size_t size;
     int priority;
     bool final, destroys, detached;
+    // Its descendants run at once, like those of a final task.
+    bool includes_descendants;
     // Its parent and its group count it. They need not count one that ends before its parent goes on.
     bool counted;
     // An untied task has come to the end of a part, and has another.
@@ -275,6 +279,7 @@ void __omp_free_dependences(task_t *parent);
 void __omp_finish_reductions(taskgroup_t *group, int threads);
 
 // loops.c
+void __kmpc_ordered(CALLER);
 loop_slot_t *__omp_enter_slot(member_t *self);
 void __omp_leave_slot(member_t *self, loop_slot_t **slot);
 void __omp_reset_slots(team_t *team);

@@ -4,8 +4,6 @@
 #include <string.h>
 
 enum { BY_DEFAULT, BY_GRAINSIZE, BY_NUM_TASKS };
-// Without a clause each thread gets so many tasks, so that uneven ones even out.
-enum { TASKS_PER_THREAD = 8 };
 
 // Constructs the copy's private variables, and tells it whether it has the last iteration.
 typedef void (*duplicate_t)(task_data_t *copy, task_data_t *original, int32_t last);

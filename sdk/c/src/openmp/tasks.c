@@ -4,7 +4,7 @@
 #include <sched.h>
 
 // clang's flags of a task.
-enum { FINAL = 0x2, DESTRUCTORS = 0x8, DETACHED = 0x40 };
+enum { FINAL = 0x2, DESTRUCTORS = 0x8 };
 
 // A member with so many queued tasks runs the next one at once, which bounds their memory.
 enum { QUEUE_LENGTH = 256 };
@@ -38,7 +38,8 @@ task_t *__omp_new_task(task_t *parent, size_t size)
                      .controls = parent->controls,
                      .references = 1,
                      .size = size,
-                     .final = parent->final};
+                     .final = parent->final,
+                     .includes_descendants = parent->includes_descendants};
     return task;
 }
 
@@ -174,7 +175,7 @@ static bool is_worth_queueing(const member_t *self, const task_t *task)
 {
     const team_t *team = self->team;
     // Outside all regions no barrier would run it.
-    if (task->parent->final || !team->encountering)
+    if (task->parent->final || task->parent->includes_descendants || !team->encountering)
         return false;
     const int length = (int)self->queue.length;
     if (self->nesting >= MAX_NESTING)
@@ -207,11 +208,6 @@ task_data_t *__kmpc_omp_task_alloc(CALLER, int32_t flags, size_t size, size_t sh
     task_t *task = __omp_new_task(this_task(), shared_at + shared_size);
     task->final |= (flags & FINAL) != 0;
     task->destroys = flags & DESTRUCTORS;
-    task->detached = flags & DETACHED;
-    if (task->detached) {
-        task->member->team->detaches = true;
-        __omp_count_task(task);
-    }
     task_data_t *data = data_of(task);
     // The program sets the priority, if the task has one.
     *data = (task_data_t){.shared = (char *)data + shared_at, .run = run};
@@ -250,7 +246,15 @@ void __kmpc_omp_task_complete_if0(CALLER, task_data_t *data)
 // The node places threads.
 int32_t __kmpc_omp_reg_task_with_affinity(CALLER, task_data_t *data, int32_t count, void *places) { return 0; }
 
-void *__kmpc_task_allow_completion_event(CALLER, task_data_t *data) { return task_of(data); }
+// Called for `detach` before the task starts. Unlike clang, flang sets no flag for that clause.
+void *__kmpc_task_allow_completion_event(CALLER, task_data_t *data)
+{
+    task_t *task = task_of(data);
+    task->detached = true;
+    task->member->team->detaches = true;
+    __omp_count_task(task);
+    return task;
+}
 
 void omp_fulfill_event(omp_event_handle_t event)
 {
