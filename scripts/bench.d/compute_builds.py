@@ -194,7 +194,7 @@ def compiler_version(target: Target, is_rust: bool) -> str:
     if is_rust:
         return run_tool(["rustc", "--version"]) + run_tool(["rustc", "-Ctarget-cpu=native", "--print", "cfg"])
     if target is Target.FAASM:
-        files = [Path(shutil.which(FAASM) or FAASM), *SDK.rglob("*"), *(CACHE / "toolchain").rglob("*")]
+        files = [Path(shutil.which(FAASM) or FAASM), *SDK.rglob("*"), *(CACHE / "c").rglob("*")]
         return run_tool([str(SDK / "faasm-cc"), "--print-toolchain"]) + file_versions(files)
     return run_tool(["gcc", "--version"]) + run_tool(["gcc", "-march=native", "-dM", "-E", "-x", "c", "-"])
 

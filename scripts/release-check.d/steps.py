@@ -27,6 +27,7 @@ STEPS = [
     Step("debian-package", f"{HERE}/debian-package", 20 * MINUTE, BUILD),
     Step("container-image", f"{HERE}/container-image", 30 * MINUTE, BUILD),
     Step("python-package", f"{HERE}/python-package", HOUR, BUILD),
+    Step("unprivileged", f"{HERE}/unprivileged", 2 * HOUR, BUILD),
     Step("previous-build", f"{HERE}/previous-build", 90 * MINUTE, is_preparation=True),
     Step("upgrade", f"{HERE}/upgrade", 30 * MINUTE, (*BUILD, "previous-build")),
     Step("previous-client", f"{HERE}/previous-client", HOUR, BUILD),

@@ -44,7 +44,7 @@ install_venv() {
 # cache. The pinned packages are for x86-64 Linux. On other platforms, the program must be in PATH.
 install_conda_package() {
     local program=$1 package=$2 sha256=$3 dir=$faasm_cache/$1
-    local archive=$dir/download/package.zip
+    local archive=$dir/download/$package.conda
     if [ "$(uname -sm)" != "Linux x86_64" ]; then
         has "$program" || fail "there is no pinned build of $program for $(uname -sm); install it in PATH"
         return
@@ -53,15 +53,12 @@ install_conda_package() {
         return
     fi
     say "Installing $package"
-    has zstd || install_packages zstd
     rm -rf "$dir"
     curl --proto '=https' -fsSL --retry 2 --max-time "$most_seconds" --create-dirs -o "$archive" \
         "https://conda.anaconda.org/conda-forge/linux-64/$package.conda" ||
         fail "failed to download $package from conda-forge; check the network connection"
     echo "$sha256  $archive" | sha256sum --check --quiet - || fail "checksum mismatch for $package"
-    # A conda package is a zip file that contains a zstd-compressed tar archive.
-    python3 -m zipfile --extract "$archive" "$dir/download" || fail "failed to unpack $archive"
-    tar --zstd --no-same-owner -xf "$dir/download/pkg-$package.tar.zst" -C "$dir" || fail "failed to unpack $archive"
+    unpack_conda_package "$archive" "$dir" || fail "failed to unpack $archive"
     rm -rf "$dir/download"
     echo "$package" >"$dir/installed"
 }

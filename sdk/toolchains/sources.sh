@@ -112,3 +112,15 @@ apply_patches() {
             fail "failed to apply $file"
     done
 }
+
+# recipe_key NAME prints a hash of the recipe in the directory NAME, and of the sources that it names after
+# `fetch_source` or `unpack`.
+recipe_key() (
+    cd "$repo/sdk/toolchains" || exit
+    {
+        find "$1" -type f -not -name '*.pyc' -print0 | LC_ALL=C sort -z | xargs -0 sha256sum
+        grep -rhoE '\b(fetch_source|unpack) [a-z0-9-]+' "$1" | cut -d ' ' -f 2 | LC_ALL=C sort -u | while read -r name; do
+            if grep -qxF "[$name]" "$source_manifest"; then source_field "$name" sha256; fi
+        done
+    } | sha256sum | cut -c -32
+)

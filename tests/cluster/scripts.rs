@@ -1,4 +1,5 @@
-//! Runs the tests of the scripts that decide whether a test run or a release has passed.
+//! Runs the tests of the scripts that install toolchains, and that decide whether a test run or a
+//! release has passed.
 
 use crate::python::unittest;
 
@@ -12,4 +13,9 @@ fn test_runner() {
 #[test]
 fn release_check() {
     unittest(DIRECTORY, "test_release_check");
+}
+
+#[test]
+fn toolchain_setup() {
+    unittest(DIRECTORY, "test_toolchains");
 }

@@ -4,7 +4,6 @@
 #include "pthread_impl.h"
 #include "stdio_impl.h"
 
-_Thread_local int errno;
 // Each thread begins with a copy of this, so the first one needs no call.
 _Thread_local struct pthread __wasilibc_pthread_self = {.tid = 1, .locale = &libc.global_locale};
 

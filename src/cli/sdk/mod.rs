@@ -60,11 +60,11 @@ pub struct CompilerArgs {
 /// Arguments of `faasm setup`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Packages are installed with apt-get, using sudo unless you are root. On systems without apt-get, unpack
-a wasi-sdk to /opt/wasi-sdk or set WASI_SDK_PATH. The exit code is 1 if anything is still missing
-afterwards.
+Packages are installed with apt-get, using sudo unless you are root. Where that is not possible, the
+tools for C, C++ and Python are downloaded from conda-forge into the cache. The exit code is 1 if
+anything is still missing afterwards.
 
-The runtimes for Python and Fortran are built once from source, which takes several minutes.
+The libraries for each language are built once from source, which takes several minutes.
 
 Examples:
   faasm setup
@@ -83,8 +83,8 @@ pub struct SetupArgs {
     /// --lang python.
     #[arg(long, value_name = "PACKAGE", value_delimiter = ',', value_parser = ["numpy", "mpi4py"])]
     with: Vec<String>,
-    /// Toolchain for C and C++: debian uses only system packages; clang-22 also downloads a newer
-    /// libc and C++ library (180 MB); auto does so if npm is installed.
+    /// Toolchain for C and C++: clang-22 builds current libraries from source (downloads 200 MB);
+    /// debian uses only system packages, and lacks threads; auto tries them in this order.
     #[arg(long, default_value = "auto", value_parser = ["auto", "clang-22", "debian"])]
     toolchain: String,
 }

@@ -49,6 +49,8 @@ pub enum CcError {
          set WASI_SDK_PATH to the directory of a wasi-sdk"
     )]
     NoToolchain,
+    #[error("Debian's toolchain is not installed; run `faasm setup --toolchain debian`")]
+    NoDebianToolchain,
     #[error("WASI_SDK_PATH is {0}, but {0}/bin/clang does not exist")]
     InvalidWasiSdk(String),
     #[error("{0} is required but is not installed; run `faasm setup`")]

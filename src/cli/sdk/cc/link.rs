@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 
 use super::args::{Stage, response_file};
 use super::common_symbols;
-use super::cxx_library;
 use super::dynamic::{self, LinkInputs};
 use super::error::{CcError, CcResult};
 use super::flags::BuildContext;
@@ -88,6 +87,12 @@ impl<'a> LinkStep<'a> {
         exceptions: bool,
     ) -> CcResult<Self> {
         let (request, toolchain) = (&context.request, &context.toolchain);
+        if toolchain.is_outdated {
+            context.warn(
+                "these C and C++ libraries are from an earlier version of faasm; they are slower, \
+                 and compute `long double` functions in `double`. Run `faasm setup`",
+            );
+        }
         let has_fortran = fortran::link::add_libraries(context, &mut inputs)?;
         let objects = inputs.resolve(request);
         let has_libraries = !inputs.shared_libraries().is_empty();
@@ -214,9 +219,6 @@ impl<'a> LinkStep<'a> {
         // Bitcode cannot be patched, and the linker handles its thread-local variables correctly
         // only if no other object has been patched either.
         let keeps = threaded || self.inputs.any(|object| object.is_bitcode);
-        if request.has_cxx() && !keeps && !self.mode.exceptions {
-            self.add(cxx_library::linker_arguments(self.context)?);
-        }
         self.add(self.user_arguments(if keeps {
             ThreadLocals::Keep
         } else {
@@ -232,7 +234,6 @@ impl<'a> LinkStep<'a> {
         } else if self.mode.loads_libraries && toolchain.has_cxx() {
             self.add([CXX_LANGUAGE_SUPPORT, "-lc++abi"]);
         }
-        self.add(&toolchain.optimized_builtins);
         // Without this, printing a `long double` aborts the program.
         self.add(
             (!(threaded && toolchain.uses_sdk_pthreads())).then_some("-lc-printscan-long-double"),

@@ -17,7 +17,6 @@
 //! | `objects` | Reading, resolving and patching the linker's inputs |
 //! | `link`, `dynamic` | Linking programs and shared libraries |
 //! | `library` | Building and caching the SDK library |
-//! | `cxx_library` | The C++ library for programs without threads and exceptions |
 //! | `process`, `error` | Running tools, and errors |
 //!
 //! There is one kind of object file. It always has atomic instructions and thread-local storage if
@@ -26,7 +25,6 @@
 mod args;
 mod common_symbols;
 mod compile;
-mod cxx_library;
 mod diagnostics;
 mod dynamic;
 mod error;

@@ -6,7 +6,11 @@ use std::path::{Path, PathBuf};
 use super::error::{CcError, CcResult};
 use super::process::{Invocation, find_program, joined};
 
-/// The directory of the libraries for threads, which `sdk/toolchains/c/libraries` builds.
+/// Where `sdk/toolchains/c/build` installs the toolchain in the cache.
+const CACHED_TOOLCHAIN: &str = "c/llvm-22-1";
+/// Where faasm 0.3 and earlier installed theirs.
+const OUTDATED_TOOLCHAIN: &str = "toolchain";
+/// The directory of the libraries for threads in both.
 const THREADED_DIRECTORY: &str = "threads-1";
 const DEBIAN_LIBRARIES: &str = "/usr/lib/wasm32-wasi";
 const DEBIAN_HEADERS: &str = "/usr/include/wasm32-wasi";
@@ -30,8 +34,8 @@ pub struct Toolchain {
     /// Linkers before LLVM 19 need an archive with an index, which this program writes.
     pub archiver: Option<PathBuf>,
     pub debian: Option<DebianLibraries>,
-    /// A runtime library of the compiler to search before the toolchain's, which is not optimized.
-    pub optimized_builtins: Option<PathBuf>,
+    /// Whether an earlier version of faasm installed it.
+    pub is_outdated: bool,
 }
 
 /// The libc and C++ library for programs with threads.
@@ -59,15 +63,20 @@ impl Toolchain {
         if let Some(root) = variable("WASI_SDK_PATH") {
             return Self::wasi_sdk(Path::new(&root));
         }
-        if variable("FAASM_TOOLCHAIN").is_none_or(|name| name != "debian") {
-            if cache.join("toolchain/ready").exists() {
-                return Self::cached(&cache.join("toolchain"), sdk);
-            }
-            if Path::new("/opt/wasi-sdk/bin/clang").exists() {
-                return Self::wasi_sdk(Path::new("/opt/wasi-sdk"));
-            }
+        if variable("FAASM_TOOLCHAIN").is_some_and(|name| name == "debian") {
+            return Self::debian(sdk, newest_debian_clang().ok_or(CcError::NoDebianToolchain)?);
         }
-        Self::debian(sdk)
+        if cache.join(CACHED_TOOLCHAIN).is_dir() {
+            return Self::cached(&cache.join(CACHED_TOOLCHAIN), sdk);
+        }
+        let outdated = cache.join(OUTDATED_TOOLCHAIN);
+        if outdated.join("ready").exists() {
+            return Ok(Self { is_outdated: true, ..Self::cached(&outdated, sdk)? });
+        }
+        if Path::new("/opt/wasi-sdk/bin/clang").exists() {
+            return Self::wasi_sdk(Path::new("/opt/wasi-sdk"));
+        }
+        Self::debian(sdk, newest_debian_clang().ok_or(CcError::NoToolchain)?)
     }
 
     fn wasi_sdk(root: &Path) -> CcResult<Self> {
@@ -94,16 +103,17 @@ impl Toolchain {
         })
     }
 
-    /// The toolchain that `faasm setup` assembles.
+    /// The toolchain that `faasm setup` builds. It has its own clang only if the system had none.
     fn cached(root: &Path, sdk: &Path) -> CcResult<Self> {
-        let clang = find_program("clang-22").ok_or(CcError::MissingPackage("clang-22".into()))?;
+        let clang = Some(root.join("bin/clang-22"))
+            .filter(|clang| clang.exists())
+            .or_else(|| find_program("clang-22"))
+            .ok_or(CcError::MissingPackage("clang-22".into()))?;
         let mut toolchain = Self {
             description: format!("clang-22 with the libc in {}", root.display()),
             clang,
             llvm: 22,
             target: "wasm32-wasip1",
-            // `faasm setup` installs Debian's libraries too.
-            optimized_builtins: LLVM_VERSIONS.rev().find_map(debian_builtins),
             ..Self::with_sysroot(&root.join("sysroot"))
         };
         toolchain.search_options.extend([
@@ -133,8 +143,7 @@ impl Toolchain {
         }
     }
 
-    fn debian(sdk: &Path) -> CcResult<Self> {
-        let (llvm, clang) = newest_debian_clang().ok_or(CcError::NoToolchain)?;
+    fn debian(sdk: &Path, (llvm, clang): (u32, PathBuf)) -> CcResult<Self> {
         let missing = |package: String| CcError::MissingPackage(package);
         let archiver = match llvm {
             19.. => None,

@@ -260,16 +260,6 @@ impl ObjectFile {
     }
 }
 
-/// Copies an object or an archive into `directory`, for a program without threads.
-pub fn copy_without_thread_locals(path: &Path, directory: &Path) -> CcResult<()> {
-    let file = ObjectFile::parse(path, read_file(path)?, true)?;
-    let is_unchanged = file.patched(ThreadLocals::Absolute, directory)? == path;
-    match path.file_name() {
-        Some(name) if is_unchanged => write_file(&directory.join(name), file.bytes),
-        _ => Ok(()),
-    }
-}
-
 /// Searches the user's directories for the library that `-l` names.
 fn find_library(name: &OsStr, directories: &[PathBuf]) -> Option<PathBuf> {
     let with_extension = |directory: &Path, extension: &str| {
