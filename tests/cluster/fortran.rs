@@ -134,6 +134,38 @@ fn openmp_constructs() {
 }
 
 #[test]
+fn undeclared_gnu_intrinsics_long_rows_and_shared_files() {
+    assert_prints_as_with_gfortran("extensions.f90 extensions_implicit.f");
+}
+
+#[test]
+fn file_commands_run_without_a_shell() {
+    assert_prints_as_with_gfortran("commands.f90");
+}
+
+#[test]
+fn exceeded_limits_are_errors_and_random_streams_are_independent() {
+    let Some(workspace) = Workspace::new() else { return };
+    workspace.shell("faasm fc -w limits.F90 -o program.wasm");
+    assert_eq!(workspace.shell("run program.wasm"), "done\n");
+    for (statement, expected) in [
+        ("allocate", "Memory allocation failed"),
+        ("spread", "SPREAD"),
+        ("repeat", "REPEAT"),
+        ("transfer", "TRANSFER"),
+        ("program", "`gnuplot` is not supported"),
+        ("pipe", "`| cat` is not supported"),
+        ("option", "`-l` is not supported"),
+        ("variable", "`$OUT\"` is not supported"),
+    ] {
+        let output = workspace.output(&format!("run program.wasm {statement}"));
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(2), "{statement}\n{stderr}");
+        assert!(output.stdout.is_empty() && stderr.contains(expected), "{statement}\n{stderr}");
+    }
+}
+
+#[test]
 fn arguments_stdin_extensions_and_exit_codes() {
     let Some(workspace) = Workspace::new() else { return };
     workspace.build_natively("environment.F90");
@@ -181,7 +213,7 @@ fn what_cannot_be_translated_is_a_compile_error() {
         print *, wrap()";
     for (code, options, expected) in [
         ("real(10) x; read *, x", "", "in `solve`: `real(10)` is not supported"),
-        ("real(16) x; read *, x; print *, erf(x)", "", "`erf` in quadruple precision"),
+        ("real(16) x; read *, x; print *, bessel_j0(x)", "", "`j0` in quadruple precision"),
         (
             "use ieee_exceptions; logical l; call ieee_get_flag(ieee_invalid, l)",
             "",

@@ -1,7 +1,8 @@
-// The extensions of GNU Fortran that flang 19 does not treat as intrinsics. The build compiles each function separately.
+// The extensions of GNU Fortran as external procedures. The build compiles each function separately.
 // The node passes zero for an argument that a call omits, so optional arguments are null pointers.
 #include <errno.h>
 #include <stdint.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/resource.h>
@@ -16,10 +17,10 @@ void _FortranAExtension_fdate(char *text, int64_t length);
 int _FortranAExtension_iargc(void);
 void _FortranAExtension_getarg(const int *number, char *text, int64_t length);
 void _FortranAExtension_getlog(char *text, int64_t length);
-
-// The state of rand and irand.
-extern uint32_t _FortranFaasmRandomState;
-int _FortranFaasmRandom(const int *flag);
+int _FortranAExtension_fnum(const int *unit);
+void _FortranAExtension_srand(const int *seed);
+int _FortranAIrand(const int *flag);
+float _FortranARand(const int *flag, const char *file, int line);
 
 static inline size_t trimmed_length(const char *text, size_t length)
 {
@@ -49,6 +50,8 @@ static inline struct tm local_time(void)
     struct tm fields;
     return *localtime_r(&(time_t){time(NULL)}, &fields);
 }
+
+static inline int64_t cpu_microseconds(void) { return (int64_t)(clock() * (1e6 / CLOCKS_PER_SEC)); }
 
 #ifdef DEFINE_flush
 void flush_(const int *unit)
@@ -169,26 +172,43 @@ int access_(const char *name, const char *mode, size_t name_length, size_t mode_
 }
 #endif
 
-#ifdef DEFINE_random
-uint32_t _FortranFaasmRandomState = 1;
-
-// The minimal standard generator of Park and Miller, as in gfortran. A flag of 1 restarts it, and others are seeds.
-int _FortranFaasmRandom(const int *flag)
-{
-    if (flag != NULL && *flag != 0)
-        _FortranFaasmRandomState = *flag == 1 ? 123459876 : (uint32_t)*flag;
-    return (int)(_FortranFaasmRandomState = (uint32_t)(_FortranFaasmRandomState * UINT64_C(16807) % INT32_MAX));
-}
-#endif
-
 #ifdef DEFINE_srand
-void srand_(const int *seed) { _FortranFaasmRandomState = *seed != 0 ? (uint32_t)*seed : 123459876; }
+void srand_(const int *seed) { _FortranAExtension_srand(seed); }
 #endif
 
 #ifdef DEFINE_irand
-int irand_(const int *flag) { return _FortranFaasmRandom(flag); }
+int irand_(const int *flag) { return _FortranAIrand(flag); }
 #endif
 
 #ifdef DEFINE_rand
-float rand_(const int *flag) { return (float)((_FortranFaasmRandom(flag) - 1) >> 8) / (1 << 23); }
+float rand_(const int *flag) { return _FortranARand(flag, NULL, 0); }
+#endif
+
+#ifdef DEFINE_fnum
+int fnum_(const int *unit) { return _FortranAExtension_fnum(unit); }
+#endif
+
+#ifdef DEFINE_isatty
+int isatty_(const int *unit) { return isatty(_FortranAExtension_fnum(unit)); }
+#endif
+
+#ifdef DEFINE_mclock
+int mclock_(void) { return (int)cpu_microseconds(); }
+#endif
+
+#ifdef DEFINE_mclock8
+int64_t mclock8_(void) { return cpu_microseconds(); }
+#endif
+
+#ifdef DEFINE_backtrace
+void backtrace_(void) { fputs("backtrace: a WebAssembly program cannot read its call stack\n", stderr); }
+#endif
+
+#ifdef DEFINE_gerror
+void gerror_(char *text, size_t length)
+{
+    const char *message = strerror(errno);
+    memset(text, ' ', length);
+    memcpy(text, message, strnlen(message, length));
+}
 #endif

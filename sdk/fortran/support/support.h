@@ -2,6 +2,8 @@
 #ifndef FAASM_FORTRAN_SUPPORT_H
 #define FAASM_FORTRAN_SUPPORT_H
 
+#define UNUSED __attribute__((unused))
+
 // Reports a runtime error and exits. The message is a format without arguments.
 _Noreturn void _FortranAReportFatalUserError(const char *message, const char *file, int line);
 // Flushes all units.

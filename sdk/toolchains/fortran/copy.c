@@ -78,7 +78,7 @@ bool faasm_fortran_copy(const void *to_descriptor, const void *from_descriptor)
 {
     const CFI_cdesc_t *to = to_descriptor, *from = from_descriptor;
     if (to->rank == 0 || (from->rank != 0 && from->rank != to->rank) || to->base_addr == NULL ||
-        from->base_addr == NULL || to->f18Addendum || to->type != from->type || to->type == CFI_type_struct ||
+        from->base_addr == NULL || to->extra != 0 || to->type != from->type || to->type == CFI_type_struct ||
         to->type == CFI_type_other || to->elem_len != from->elem_len || to->elem_len == 0)
         return false;
     struct view target = {.start = to->base_addr}, source = {.start = from->base_addr}, packed;
