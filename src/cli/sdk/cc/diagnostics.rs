@@ -123,7 +123,7 @@ pub fn remove_warnings(output: &[u8], flag: &str, keep: &[bool]) -> Vec<u8> {
     let (mut kept, mut include_stack, mut is_kept) = (Vec::new(), Vec::new(), true);
     for line in output.split_inclusive(|byte| *byte == b'\n') {
         let text = String::from_utf8_lossy(line);
-        let text = without_colours(text.trim_end());
+        let text = console::strip_ansi_codes(text.trim_end());
         if text.starts_with("In file included from ") {
             include_stack.extend(line);
             continue;
@@ -142,13 +142,6 @@ pub fn remove_warnings(output: &[u8], flag: &str, keep: &[bool]) -> Vec<u8> {
         }
     }
     kept
-}
-
-/// Removes clang's escape sequences, all of which end with `m`.
-fn without_colours(text: &str) -> String {
-    let mut parts = text.split("\x1b[");
-    let first = parts.next();
-    first.into_iter().chain(parts.map(|it| it.split_once('m').map_or(it, |it| it.1))).collect()
 }
 
 #[cfg(test)]
