@@ -124,6 +124,32 @@ fn calls_between_fortran_and_c() {
 }
 
 #[test]
+fn kinds_wide_indices_and_complex_values_in_indirect_calls() {
+    assert_prints_as_with_gfortran("target.f90");
+}
+
+#[test]
+fn a_variable_that_exceeds_the_address_space_stops_the_program() {
+    let Some(workspace) = Workspace::new() else { return };
+    workspace.shell("faasm fc -w oversized.f90 -o heap.wasm");
+    workspace.shell("faasm fc -w -fstack-arrays oversized.f90 -o stack.wasm");
+    for (command, expected) in [
+        ("heap.wasm allocatable", "memory"),
+        ("heap.wasm automatic", "out of memory"),
+        ("heap.wasm product", "out of memory"),
+        ("heap.wasm temporary", "out of memory"),
+        ("heap.wasm text", "out of memory"),
+        ("heap.wasm structure", "too large for the stack"),
+        ("stack.wasm automatic", "too large for the stack"),
+        ("stack.wasm product", "too large for the stack"),
+    ] {
+        let output = workspace.output(&format!("run {command} 2>&1"));
+        let messages = String::from_utf8_lossy(&output.stdout).to_lowercase();
+        assert!(!output.status.success() && messages.contains(expected), "{command}\n{messages}");
+    }
+}
+
+#[test]
 fn ieee_modules() {
     assert_prints_as_with_gfortran("ieee.f90");
 }
@@ -212,8 +238,9 @@ fn what_cannot_be_translated_is_a_compile_error() {
         interface; type(t) function wrap() bind(c); import; end; end interface
         print *, wrap()";
     for (code, options, expected) in [
-        ("real(10) x; read *, x", "", "in `solve`: `real(10)` is not supported"),
         ("real(16) x; read *, x; print *, bessel_j0(x)", "", "`j0` in quadruple precision"),
+        ("real(10) x; read *, x", "", "REAL(KIND=10) is not an enabled type"),
+        ("real, save :: x(32768, 32768); read *, x", "", "in `x`: static data of 4 GiB"),
         (
             "use ieee_exceptions; logical l; call ieee_get_flag(ieee_invalid, l)",
             "",

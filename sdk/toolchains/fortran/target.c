@@ -5,6 +5,9 @@
 // setUpTargetCharacteristics (flang/Tools/TargetSetup.h) ends with two calls into shared libraries, which are interposed
 // here: it assigns the compiler's version to a member of the object, and then asks for the width of a pointer.
 //
+// For a 32-bit target, flang also narrows its index type to 32 bits, which silently truncates the trip counts of
+// integer(8) loops and the extents of arrays. Two more interposed calls prevent that.
+//
 // The library includes no header of the C library, so that clang and lld suffice to build it.
 #include <stdbool.h>
 #include <stddef.h>
@@ -13,8 +16,16 @@
 #define RTLD_NEXT ((void *)-1)
 #define STRING_ASSIGN "_ZNSt7__cxx1112basic_stringIcSt11char_traitsIcESaIcEE9_M_assignERKS4_"
 #define POINTER_WIDTH "_ZN4llvm6Triple22getArchPointerBitWidthENS0_8ArchTypeE"
+#define LOWERING_OPTIONS "_ZN4mlir18LowerToLLVMOptionsC1EPNS_11MLIRContextE"
+#define POINTER_SPEC "_ZNK4llvm10DataLayout14getPointerSpecEj"
+
+// Dl_info.
+struct symbol_info {
+    const void *file, *base, *name, *address;
+};
 
 void *dlsym(void *library, const char *name);
+int dladdr(const void *address, struct symbol_info *info);
 char *strstr(const char *text, const char *part);
 _Noreturn void errx(int status, const char *format, ...);
 
@@ -84,4 +95,39 @@ unsigned pointer_width(int architecture)
     if (original == NULL)
         original = dlsym(RTLD_NEXT, POINTER_WIDTH);
     return original(architecture);
+}
+
+// MakeLowerOptions (flang/lib/Optimizer/CodeGen/TypeConverter.cpp) constructs these options, and then reads the width
+// of a pointer only to choose the index type.
+static _Thread_local bool is_choosing_index_type;
+
+void lowering_options(void *options, void *context) __asm__(LOWERING_OPTIONS);
+void lowering_options(void *options, void *context)
+{
+    __typeof__(lowering_options) *original = dlsym(RTLD_NEXT, LOWERING_OPTIONS);
+    original(options, context);
+    // MLIR's own calls come here too.
+    struct symbol_info caller, mlir;
+    if (!dladdr(__builtin_return_address(0), &caller) || !dladdr(original, &mlir))
+        errx(1, "cannot describe WebAssembly to flang: dladdr failed");
+    is_choosing_index_type = caller.base != mlir.base;
+}
+
+// The first members of llvm::DataLayout::PointerSpec.
+struct pointer_spec {
+    uint32_t address_space, width;
+};
+
+const struct pointer_spec *pointer_spec(const void *layout, unsigned address_space) __asm__(POINTER_SPEC);
+const struct pointer_spec *pointer_spec(const void *layout, unsigned address_space)
+{
+    static const struct pointer_spec wide = {.width = 64};
+    static __typeof__(pointer_spec) *_Atomic original;
+    if (is_choosing_index_type) {
+        is_choosing_index_type = false;
+        return &wide;
+    }
+    if (original == NULL)
+        original = dlsym(RTLD_NEXT, POINTER_SPEC);
+    return original(layout, address_space);
 }

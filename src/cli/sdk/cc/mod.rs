@@ -97,7 +97,7 @@ fn build(request: Request, sdk: PathBuf, cache: PathBuf) -> CcResult<()> {
     let temporary = temporary.map_err(CcError::file(&std::env::temp_dir()))?;
     let fortran = match request.sources.iter().any(SourceFile::is_fortran) {
         true if !toolchain.reads_flang_ir() => {
-            return Err(CcError::MissingPackage("clang-19".into()));
+            return Err(CcError::MissingPackage("clang-22".into()));
         }
         true => Some(FortranToolchain::get(&sdk, &cache)?),
         false => None,

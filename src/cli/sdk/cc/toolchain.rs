@@ -221,12 +221,7 @@ impl Toolchain {
 
     /// Whether clang is at least as new as flang, whose IR it must read.
     pub fn reads_flang_ir(&self) -> bool {
-        self.llvm >= 19
-    }
-
-    /// Whether 128-bit integers in LLVM's structures are aligned to 16 bytes.
-    pub fn aligns_wide_integers(&self) -> bool {
-        self.llvm >= 20
+        self.llvm >= 22
     }
 
     /// Whether clang can use the instructions for 128-bit sums and products.

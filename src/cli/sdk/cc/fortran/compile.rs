@@ -9,17 +9,23 @@ use super::super::error::{CcError, CcResult};
 use super::super::flags::BuildContext;
 use super::super::process::{Invocation, ToolOutput, joined, read_file, write_file};
 use super::dependencies::{self, DependencyRule};
-use super::ir::{self, TranslationTarget};
 use super::libraries::FortranToolchain;
-use super::{fir, options};
+use super::{fir, ir, options};
 use crate::cli::out;
 
-/// The only target of flang 19 whose types have the sizes and alignments of wasm32's.
+/// A target of flang whose types have the sizes and alignments of wasm32's.
 const STAND_IN: &str = "i686-w64-windows-gnu";
 /// Flang's own optimizations run, but LLVM's are left to clang, which knows the real target.
-const WITHOUT_LLVM_PASSES: [&str; 2] = ["-mllvm", "-opt-bisect-limit=0"];
-/// The start of the line that the above prints for every pass.
-const SKIPPED_PASS: &[u8] = b"BISECT: ";
+const WITHOUT_LLVM_PASSES: [&str; 4] =
+    ["-mllvm", "-opt-bisect-limit=0", "-mllvm", "-opt-bisect-verbose=false"];
+/// The inline code for `allocate` checks neither the size nor whether the variable is allocated.
+const CHECKED_ALLOCATE: [&str; 2] = ["-mmlir", "-use-alloc-runtime"];
+/// With `noalias`, LLVM would keep a dummy argument in a register across a barrier of OpenMP or MPI.
+/// Flang's alias tags suffice to vectorize loops. A Cray pointer may point to any variable.
+const SAFE_ALIASING: [&str; 4] =
+    ["-mmlir", "-force-no-alias=false", "-mmlir", "-unsafe-cray-pointers"];
+/// Keeps the source positions, for messages and debug information.
+const EMIT_HLFIR: [&str; 4] = ["-mmlir", "-mlir-print-debuginfo", "-emit-hlfir", "-o"];
 /// Programs that were written for gfortran expect that automatic arrays and large local arrays are
 /// not on the stack. The number counts elements.
 const HEAP_ARRAYS: [&str; 4] =
@@ -80,13 +86,15 @@ impl<'a> FortranStep<'a> {
             _ => "-O2",
         };
         Invocation::new(&self.toolchain.flang())
-            .args(["-fc1", "-triple", STAND_IN, level, "-mmlir", "-allow-assumed-rank"])
+            .args(["-fc1", "-triple", STAND_IN, level])
             .args_if(level == "-O2", &["-fversion-loops-for-stride"])
             .args_if(request.optimization.as_deref() == Some("fast"), &["-ffast-math"])
             .args_if(request.debug_info, &["-debug-info-kind=line-tables-only"])
             .args_if(request.openmp, &["-fopenmp"])
             .args_if(std::io::stderr().is_terminal(), &["-fcolor-diagnostics"])
             .args(HEAP_ARRAYS)
+            .args(CHECKED_ALLOCATE)
+            .args(SAFE_ALIASING)
             .args(MACROS)
             .args(options::front_end_args(request))
     }
@@ -140,17 +148,13 @@ impl<'a> FortranStep<'a> {
     fn compile(&self, output: &Path) -> CcResult<ToolOutput> {
         let mut messages = run_flang(&self.emitting_ir(self.front_end()))?;
         if messages.code != 0 && fir::can_work_around(&messages.stderr) {
-            messages = self.compile_through_fir()?;
+            messages = self.compile_through_hlfir()?;
         }
         if messages.code != 0 {
             return Ok(messages);
         }
         let text = read_file(&self.directory.join("flang.ll"))?;
-        let target = TranslationTarget {
-            runtime: &self.toolchain.signatures()?,
-            aligns_wide_integers: self.context.toolchain.aligns_wide_integers(),
-        };
-        let text = ir::translate(&String::from_utf8_lossy(&text), &target)
+        let text = ir::translate(&String::from_utf8_lossy(&text), &self.toolchain.signatures()?)
             .map_err(|error| CcError::Untranslatable { path: self.source.path.clone(), error })?;
         write_file(&self.directory.join("wasm.ll"), text)?;
         let clang = self.clang(output).capture_stderr()?;
@@ -158,9 +162,9 @@ impl<'a> FortranStep<'a> {
         Ok(ToolOutput { code: clang.code, ..messages })
     }
 
-    fn compile_through_fir(&self) -> CcResult<ToolOutput> {
+    fn compile_through_hlfir(&self) -> CcResult<ToolOutput> {
         let path = self.directory.join("edited.fir");
-        let mut messages = run_flang(&self.front_end().args(["-emit-fir", "-o"]).arg(&path))?;
+        let mut messages = run_flang(&self.front_end().args(EMIT_HLFIR).arg(&path))?;
         if messages.code != 0 {
             return Ok(messages);
         }
@@ -211,6 +215,6 @@ fn run_flang(flang: &Invocation) -> CcResult<ToolOutput> {
     let mut output = flang.capture_stderr_of_crash()?;
     let lines = output.stderr.split_inclusive(|byte| *byte == b'\n');
     let lines = lines.take_while(|line| !line.starts_with(b"LLVM ERROR: aborting"));
-    output.stderr = lines.filter(|it| !it.starts_with(SKIPPED_PASS)).flatten().copied().collect();
+    output.stderr = lines.flatten().copied().collect();
     Ok(output)
 }

@@ -22,7 +22,7 @@ use crate::cli::out;
 use crate::cli::sdk::files::this_program;
 
 /// The compiler's directory in the cache. `sdk/toolchains/fortran/build` has the same name.
-const COMPILER_DIRECTORY: &str = "fortran/flang-19-1";
+const COMPILER_DIRECTORY: &str = "fortran/flang-22-1";
 /// The libraries, each of which may use those before it, with what they read from `sdk/c`.
 const LIBRARIES: [(&str, &[&str]); 2] = [("support", &[]), ("mpi", &["mpi", "include/mpi.h"])];
 /// Names the library that a `build` script is building, so that its compilations do not wait for it.

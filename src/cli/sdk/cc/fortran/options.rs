@@ -18,7 +18,9 @@ const FORWARDED: &str = "\
     -fdefault-real-8 -fdefault-double-8 -fdefault-integer-8 -fimplicit-none -fno-implicit-none \
     -fbackslash -fno-backslash -fno-automatic -fconvert=* -fno-underscoring -funderscoring \
     -ffixed-line-length=* -flarge-sizes -flogical-abbreviations -fxor-operator \
-    -falternative-parameter-statement -fhermetic-module-files -fopenmp-version=* -fstack-arrays";
+    -falternative-parameter-statement -fhermetic-module-files -fopenmp-version=* -fstack-arrays \
+    -fd-lines-as-code -fdefault-real-4 -fdefault-integer-4 -fimplicit-none-ext -funsigned \
+    -fsave-main-program -fno-save-main-program";
 
 /// Checks, diagnostics, optimizations, and extensions that flang always accepts. The patterns also
 /// cover the `-fno-` forms.
@@ -32,16 +34,17 @@ const IGNORED: &str = "\
     -fexternal-blas -fblas-matmul-limit=* -finline-matmul-limit=* -finline-arg-packing \
     -ffrontend-* -faggressive-function-elimination -fprotect-parens -frealloc-lhs -fwhole-file \
     -ftail-call-workaround* -fopenmp-simd -frecord-marker=4 -fcoarray=none -fcoarray=single \
-    -finit-real=*nan -finit-real=*inf -finit-derived -fversion-loops-for-stride";
+    -finit-real=*nan -finit-real=*inf -finit-derived -fversion-loops-for-stride \
+    -finit-global-zero -funsafe-cray-pointers -ffast-real-mod -fstack-repack-arrays";
 
 /// Options whose negation is the only behaviour that flang has.
 const UNSUPPORTED: &str = "\
     -finit-* -ff2c -fsecond-underscore -freal-*-real-* -finteger-4-integer-8 -fdefault-real-1* \
-    -fcoarray=* -fd-lines-as-code -fpack-derived -fshort-enums -fmodule-private -fdec-* \
+    -fcoarray -fcoarray=* -fpack-derived -fshort-enums -fmodule-private -fdec-* \
     -frecord-marker=* -fmax-subrecord-length=* -fno-sign-zero -fno-align-commons -fintrinsic-*";
 
 /// Options for both compilers that flang must see too.
-const SHARED: [&str; 5] = ["-w", "-P", "-dM", "-ffast-math", "-fcolor-diagnostics"];
+const SHARED: [&str; 6] = ["-w", "-fwrapv", "-P", "-dM", "-ffast-math", "-fcolor-diagnostics"];
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FortranOptions {

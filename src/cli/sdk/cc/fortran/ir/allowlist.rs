@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use std::sync::LazyLock;
 
 use super::Untranslatable;
-use super::syntax::{Call, Module, symbol, tokens};
+use super::syntax::{Module, symbol, tokens};
 
 const KEYWORDS: &str = "\
     source_filename target datalayout triple define declare attributes type opaque comdat any \
@@ -21,9 +21,11 @@ const KEYWORDS: &str = "\
     contract fast nnan ninf nsz arcp afn reassoc \
     atomic atomicrmw cmpxchg fence xchg nand max min umax umin fmax fmin monotonic acquire \
     release acq_rel seq_cst \
-    byval sret nest signext zeroext noalias nocapture noundef nonnull readonly writeonly readnone \
+    byval sret nest signext zeroext noalias captures address provenance noundef nonnull readonly writeonly readnone \
     immarg returned nounwind nocallback nofree nosync norecurse noreturn noinline alwaysinline \
-    willreturn speculatable convergent mustprogress cold memory none read write readwrite";
+    willreturn speculatable convergent mustprogress cold memory none read write readwrite \
+    nocreateundeforpoison inlinehint optnone nusw nneg samesign splat tail \
+    extractelement insertelement shufflevector";
 
 /// The attributes in quotes. Those that describe the processor are removed later.
 const NAMED_ATTRIBUTES: &str = "target-cpu target-features tune-cpu frame-pointer";
@@ -36,7 +38,9 @@ const INTRINSICS: &str = "\
     init.trampoline adjust.trampoline get.rounding set.rounding is.fpclass \
     abs smax smin umax umin ctlz cttz ctpop bitreverse bswap fshl fshr \
     fabs copysign sqrt floor ceil trunc round roundeven rint nearbyint lround llround fma fmuladd \
-    maxnum minnum maximum minimum powi pow exp exp2 log log2 log10 sin cos tan";
+    maxnum minnum maximum minimum powi pow exp exp2 log log2 log10 sin cos tan \
+    asin acos atan atan2 sinh cosh tanh sincos exp10 ldexp frexp maximumnum minimumnum \
+    fptosi.sat fptoui.sat lrint llrint expect prefetch";
 
 static KEYWORD_SET: LazyLock<HashSet<&str>> = LazyLock::new(|| KEYWORDS.split(' ').collect());
 
@@ -65,6 +69,8 @@ fn check_line(tokens: &[&str]) -> Result<(), String> {
             tokens[0] == "attributes" && token.starts_with('"') && tokens[index - 1] != "=";
         if is_keyword && !KEYWORD_SET.contains(token) {
             return Err(describe(token));
+        } else if *token == "@_FortranAfetestexcept" {
+            return Err("reading the floating-point exception flags (`ieee_get_flag`)".into());
         } else if is_attribute
             && !token.ends_with(FAST_MATH_SUFFIX)
             && !is_in(NAMED_ATTRIBUTES, token.trim_matches('"'))
@@ -76,14 +82,7 @@ fn check_line(tokens: &[&str]) -> Result<(), String> {
             return Err(format!("the LLVM intrinsic `llvm.{name}`"));
         }
     }
-    // To save and restore the flags, flang asks for all of them with a constant.
-    let is_variable = |argument: &&[&str]| argument.iter().any(|token| token.starts_with('%'));
-    match Call::parse(tokens) {
-        Some(call) if call.callee == "@fetestexcept" && call.arguments.iter().any(is_variable) => {
-            Err("reading the floating-point exception flags (`ieee_get_flag`)".into())
-        }
-        _ => Ok(()),
-    }
+    Ok(())
 }
 
 fn without_types(mut name: &str) -> &str {
@@ -97,8 +96,6 @@ fn without_types(mut name: &str) -> &str {
 
 fn describe(keyword: &str) -> String {
     match keyword {
-        "half" => "`real(2)`".into(),
-        "bfloat" => "`real(3)`".into(),
         "x86_fp80" => "`real(10)`".into(),
         "asm" => "inline assembly".into(),
         _ => format!("the LLVM construct `{keyword}`"),

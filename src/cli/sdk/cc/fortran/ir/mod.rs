@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `syntax` | Tokens, and the structure of modules and calls |
 //! | `allowlist` | Rejecting all that the translation does not know |
-//! | `layout` | Sizes of types, and procedure pointer components |
+//! | `sizes` | Variables that exceed the address space |
 //! | `complex` | Functions that return `complex(4)` |
 //! | `implicit` | Calls that differ in their number of arguments |
 //! | `closures` | Internal procedures as arguments |
@@ -16,9 +16,9 @@ mod allowlist;
 mod closures;
 mod complex;
 mod implicit;
-mod layout;
 mod runtime;
-mod syntax;
+mod sizes;
+pub mod syntax;
 mod target;
 #[cfg(test)]
 mod tests;
@@ -37,24 +37,18 @@ pub struct Untranslatable {
 
 impl Untranslatable {
     /// Attributes a construct to the procedure or variable with this symbol.
-    fn new(symbol: &str, construct: impl Into<String>) -> Self {
+    pub fn new(symbol: &str, construct: impl Into<String>) -> Self {
         Self { place: source_name(symbol), construct: construct.into() }
     }
 }
 
-pub struct TranslationTarget<'a> {
-    pub runtime: &'a RuntimeSignatures,
-    /// Whether clang aligns 128-bit integers to 16 bytes, as flang does.
-    pub aligns_wide_integers: bool,
-}
-
-pub fn translate(text: &str, target: &TranslationTarget<'_>) -> Result<String, Untranslatable> {
+pub fn translate(text: &str, runtime: &RuntimeSignatures) -> Result<String, Untranslatable> {
     let mut module = Module::parse(text);
     allowlist::check(&module)?;
-    layout::adapt(&mut module, target.aligns_wide_integers)?;
+    sizes::check(&mut module)?;
     implicit::extend_calls(&mut module);
     complex::unpack_results(&mut module)?;
-    runtime::adapt_calls(&mut module, target.runtime)?;
+    runtime::adapt_calls(&mut module, runtime)?;
     closures::replace_trampolines(&mut module)?;
     target::retarget(&mut module);
     Ok(module.to_string())

@@ -6,6 +6,30 @@ define internal ptr @wasm.malloc(i64 %size) alwaysinline {
   ret ptr %memory
 }
 
+; declare i64 @size.multiply(i64, i64)
+; Saturates at 2**62. A check with integers would need a call for the 128-bit product.
+define internal i64 @wasm.size.multiply(i64 %size, i64 %extent) alwaysinline {
+  %a = sitofp i64 %size to double
+  %b = sitofp i64 %extent to double
+  %estimate = fmul double %a, %b
+  %fits = fcmp olt double %estimate, 0x43D0000000000000
+  %product = mul i64 %size, %extent
+  %result = select i1 %fits, i64 %product, i64 4611686018427387904
+  ret i64 %result
+}
+
+; declare void @size.check_stack(i64, i64)
+declare void @_FortranFaasmStackOverflow() nounwind noreturn cold
+define internal void @wasm.size.check_stack(i64 %count, i64 %limit) alwaysinline {
+  %fits = icmp sle i64 %count, %limit
+  br i1 %fits, label %done, label %fail
+fail:
+  call void @_FortranFaasmStackOverflow()
+  unreachable
+done:
+  ret void
+}
+
 ; declare i32 @llvm.get.rounding()
 ; Rounding is always to the nearest number.
 define internal i32 @wasm.llvm.get.rounding() alwaysinline {
@@ -66,30 +90,6 @@ define internal double @wasm.llvm.round.f64(double %x) alwaysinline {
   %sum = fadd double %x, %half
   %result = call double @llvm.trunc.f64(double %sum)
   ret double %result
-}
-
-; declare i32 @__kmpc_reduce(ptr, i32, i32, i64,
-declare i32 @__kmpc_reduce(ptr, i32, i32, i32, ptr, ptr, ptr)
-define internal i32 @wasm.__kmpc_reduce(ptr %place, i32 %thread, i32 %count, i64 %size, ptr %data, ptr %combine, ptr %lock) alwaysinline {
-  %narrow = trunc i64 %size to i32
-  %method = call i32 @__kmpc_reduce(ptr %place, i32 %thread, i32 %count, i32 %narrow, ptr %data, ptr %combine, ptr %lock)
-  ret i32 %method
-}
-
-; declare i32 @__kmpc_reduce_nowait(ptr, i32, i32, i64,
-declare i32 @__kmpc_reduce_nowait(ptr, i32, i32, i32, ptr, ptr, ptr)
-define internal i32 @wasm.__kmpc_reduce_nowait(ptr %place, i32 %thread, i32 %count, i64 %size, ptr %data, ptr %combine, ptr %lock) alwaysinline {
-  %narrow = trunc i64 %size to i32
-  %method = call i32 @__kmpc_reduce_nowait(ptr %place, i32 %thread, i32 %count, i32 %narrow, ptr %data, ptr %combine, ptr %lock)
-  ret i32 %method
-}
-
-; declare void @__kmpc_copyprivate(ptr, i32, i64,
-declare void @__kmpc_copyprivate(ptr, i32, i32, ptr, ptr, i32)
-define internal void @wasm.__kmpc_copyprivate(ptr %place, i32 %thread, i64 %size, ptr %data, ptr %copy, i32 %ran) alwaysinline {
-  %narrow = trunc i64 %size to i32
-  call void @__kmpc_copyprivate(ptr %place, i32 %thread, i32 %narrow, ptr %data, ptr %copy, i32 %ran)
-  ret void
 }
 
 ; declare float @_hypotf(float, float)

@@ -2,15 +2,12 @@
 //! on the machine that runs the compiler, where `size_t` and `long` have 64 bits. WebAssembly
 //! requires the exact types, so every call is checked against the library that will be linked.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 
 use super::Untranslatable;
-use super::syntax::{Call, Module, derived_symbol, group_length, tokens};
+use super::syntax::{Call, Module, tokens};
 
 const RUNTIME_PREFIX: &str = "@_Fortran";
-/// Returns the calling thread's copy of a variable. The edits of FIR leave calls that have only the
-/// variable as their argument.
-const THREADPRIVATE: &str = "@_FortranFaasmThreadprivate";
 
 /// The WebAssembly types of the runtime library's functions.
 #[derive(Default)]
@@ -30,7 +27,6 @@ impl RuntimeSignatures {
 }
 
 pub fn adapt_calls(module: &mut Module, runtime: &RuntimeSignatures) -> Result<(), Untranslatable> {
-    complete_threadprivate_calls(module)?;
     // Flang names its specializations of runtime functions after them.
     let defined: HashSet<_> = module.functions.iter().map(|it| it.name.clone()).collect();
     for function in &mut module.functions {
@@ -80,7 +76,7 @@ fn adapt(call: &Call<'_, '_>, runtime: &RuntimeSignatures, line: Option<usize>) 
     let mut parameters = parameters.as_str();
     let (mut prefix, mut before, mut after) = (call.prefix.join(" "), Vec::new(), None);
     match (&call.prefix[call.result_type()], result.as_str()) {
-        (["void"] | ["{", "}"], "") => {}
+        (["void"], "") => {}
         // These are returned through a pointer, which is the first parameter.
         (["{", ..] | ["i128" | "fp128"], "") => parameters = parameters.strip_prefix('i')?,
         ([declared @ ("i64" | "i32")], "i" | "I") if lowered(declared) != Some(result.as_str()) => {
@@ -120,39 +116,4 @@ fn adapt(call: &Call<'_, '_>, runtime: &RuntimeSignatures, line: Option<usize>) 
     before.push(call.rewritten(&prefix, &arguments));
     before.extend(after);
     parameters.is_empty().then(|| before.join("\n"))
-}
-
-/// Adds the variable's size, a pointer to its initial value, and one to the thread's copy.
-fn complete_threadprivate_calls(module: &mut Module) -> Result<(), Untranslatable> {
-    let mut additions = BTreeSet::new();
-    for function in &mut module.functions {
-        for line in function.body.iter_mut().filter(|line| line.contains(THREADPRIVATE)) {
-            let tokens = tokens(line);
-            let Some(call) = Call::parse(&tokens) else { continue };
-            let variable = call.arguments.first().and_then(|it| it.get(1)).unwrap_or(&"");
-            let (value_type, linkage) = find_variable(&module.globals, variable)
-                .ok_or_else(|| Untranslatable::new(&function.name, "this use of threadprivate"))?;
-            let [initial, copy] = ["initial", "copy"].map(|it| derived_symbol(variable, it));
-            additions.insert(format!("{initial} = {linkage} global ptr null"));
-            additions.insert(format!("{copy} = {linkage} thread_local global ptr null"));
-            let end = format!("getelementptr ({value_type}, ptr null, i32 1)");
-            let arguments = format!("ptr {variable}, i32 ptrtoint (ptr {end} to i32)");
-            let arguments = format!("{arguments}, ptr {initial}, ptr {copy}");
-            *line = call.rewritten(&call.prefix.join(" "), &[arguments]);
-        }
-    }
-    for line in module.declarations_mut().filter(|line| line.contains(THREADPRIVATE)) {
-        *line = format!("declare ptr {THREADPRIVATE}(ptr, i32, ptr, ptr)");
-    }
-    module.globals.extend(additions);
-    Ok(())
-}
-
-/// The type of a global variable, and the linkage for symbols that belong to it.
-fn find_variable(globals: &[String], name: &str) -> Option<(String, &'static str)> {
-    let lines = globals.iter().filter(|line| line.starts_with(name));
-    let tokens = lines.map(|line| tokens(line)).find(|tokens| tokens.first() == Some(&name))?;
-    let rest = &tokens[tokens.iter().position(|token| *token == "global")? + 1..];
-    let linkage = if tokens.contains(&"internal") { "internal" } else { "weak" };
-    Some((rest[..group_length(rest)].join(" "), linkage))
 }

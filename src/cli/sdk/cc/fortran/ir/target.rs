@@ -38,6 +38,10 @@ pub fn retarget(module: &mut Module) {
         // Every frame must move the stack pointer, which the node checks for overflows.
         function.header = format!("{} nounwind noredzone {}", before.join(" "), after.join(" "));
     }
+    // Programs pass buffers without `asynchronous` to procedures that start MPI operations.
+    for line in module.lines_mut().filter(|line| line.starts_with("de")) {
+        *line = line.replace(" captures(none)", "").replace(" captures ( none )", "");
+    }
     for paragraph in REPLACEMENTS.split("\n\n") {
         replace_function(module, paragraph);
     }

@@ -3,8 +3,7 @@ use super::*;
 
 fn translated(text: &str) -> Result<String, String> {
     let runtime = RuntimeSignatures::parse("_FortranAIndex1:iiI:i\n_FortranASqrtF128:iII:\n");
-    let target = TranslationTarget { runtime: &runtime, aligns_wide_integers: true };
-    translate(text, &target).map_err(|error| error.to_string())
+    translate(text, &runtime).map_err(|error| error.to_string())
 }
 
 #[track_caller]
@@ -65,29 +64,27 @@ fn calls_to_the_runtime_get_its_types() {
 }
 
 #[test]
-fn procedure_pointer_components_are_padded_wherever_they_occur() {
-    let module = "%_QTa = type { i32, ptr }\n%ident = type { ptr }\n\
-        @v = global %_QTa { i32 1, ptr @f }\n\
-        define void @f() {\n%1 = extractvalue [2 x %_QTa] %0, 1, 1, !dbg !2\n\
-        %2 = insertvalue %_QTa %0, i32 5, 0\n}\n";
-    assert_has_lines(
-        module,
-        &[
-            "%_QTa = type { i32, { ptr, [0 x i64] } }",
-            "%ident = type { ptr }",
-            "@v = global %_QTa { i32 1, { ptr, [0 x i64] } { ptr @f, [0 x i64] poison } }",
-            "%1 = extractvalue [2 x %_QTa] %0, 1, 1, 0, !dbg !2",
-            "%2 = insertvalue %_QTa %0, i32 5, 0",
-        ],
-    );
+fn static_variables_must_fit_the_address_space_together() {
+    let first = "%t = type { i8, double }\n@_QMgridEa = global [134217728 x %t] zeroinitializer\n";
+    assert_has_lines(first, &["@_QMgridEa = global [134217728 x %t] zeroinitializer"]);
+    let both = format!("{first}@_QMgridEb = global [2 x [268435456 x float]] zeroinitializer\n");
+    let expected = "in `b`: static data of 4 GiB or more is not supported on WebAssembly";
+    assert_eq!(translated(&both), Err(expected.into()));
 }
 
 #[test]
-fn products_of_sizes_become_offsets() {
-    let size =
-        |count| format!("ptrtoint (ptr getelementptr ({{ i8, i8 }}, ptr null, {count}) to i64)");
-    let module = format!("@v = global i64 mul (i64 mul (i64 {}, i64 3), i64 5)", size("i32 1"));
-    assert_has_lines(&module, &[&format!("@v = global i64 {}", size("i64 15"))]);
+fn only_the_products_for_an_allocation_saturate() {
+    let module = "define void @f(i64 %0) {\n%1 = mul i64 %0, 3\n%2 = mul i64 8, %0\n\
+        %3 = mul i64 %2, %1, !dbg !1\n%4 = icmp sgt i64 %3, 0\n%5 = select i1 %4, i64 %3, i64 1\n\
+        %6 = call ptr @malloc(i64 %5)\n}\n";
+    assert_has_lines(
+        module,
+        &[
+            "%1 = mul i64 %0, 3",
+            "%2 = call i64 @wasm.size.multiply(i64 8, i64 %0)",
+            "%3 = call i64 @wasm.size.multiply(i64 %2, i64 %1), !dbg !1",
+        ],
+    );
 }
 
 #[test]
