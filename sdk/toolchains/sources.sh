@@ -6,6 +6,7 @@
 set -euo pipefail
 
 source_manifest=$repo/sdk/toolchains/sources.ini
+source_downloads=$(realpath -m "$faasm_cache/downloads")
 # The largest download has 200 MB.
 source_download_seconds=1800
 
@@ -87,7 +88,7 @@ fetch_source() (
     local sha256 locations file url
     sha256=$(source_field "$1" sha256) || exit
     read -ra locations <<<"$(source_field "$1" upstream) $(source_field "$1" fallback)"
-    file=$(realpath -m "$faasm_cache/downloads")/${locations[0]##*/}
+    file=$source_downloads/${locations[0]##*/}
     if has_sha256 "$file" "$sha256"; then echo "$file" && exit; fi
     has curl || fail "curl is required to download ${file##*/}; install it, or save the file as $file"
     mkdir -p "${file%/*}" && partial=$(mktemp "$file.XXXXXX") || exit

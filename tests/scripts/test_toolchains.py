@@ -64,8 +64,8 @@ class Installers(unittest.TestCase):
         self.addCleanup(shutil.rmtree, self.root)
         self.addCleanup(os.umask, os.umask(0o022))
         shutil.copytree(TOOLCHAINS, self.root / "sdk/toolchains")
-        for directory in ("scripts", "bin", "conda-forge"):
-            (self.root / directory).mkdir()
+        for directory in ("scripts", "bin", "conda-forge/noarch"):
+            (self.root / directory).mkdir(parents=True)
         shutil.copy(REPO / "scripts/lib.sh", self.root / "scripts")
         for command in COMMANDS.split():
             (self.root / "bin" / command).symlink_to(shutil.which(command, path=os.defpath))
@@ -74,10 +74,10 @@ class Installers(unittest.TestCase):
             shutil.chown(self.root, self.user)
         self.manifest = read_manifest()
         for name in self.manifest.sections():
-            self.manifest[name].update(upstream=f"conda:{name}.conda", fallback="")
+            self.manifest[name].update(upstream=f"conda:noarch/{name}.conda", fallback="")
 
     def publish(self, name: str, content: bytes) -> Path:
-        path = self.root / f"conda-forge/{name}.conda"
+        path = self.root / f"conda-forge/noarch/{name}.conda"
         path.write_bytes(content)
         self.manifest[name]["sha256"] = hashlib.sha256(content).hexdigest()
         return path
