@@ -39,13 +39,16 @@ integer_at() {
 
 # stored_zip_member FILE NAME prints an uncompressed member of a zip file. Many systems lack unzip.
 stored_zip_member() {
-    local entry header start
+    local entry header start size
     # The last occurrence of the name follows the member's entry in the central directory.
     entry=$(LC_ALL=C grep -aboF "$2" "$1" | tail -n 1) || return
     entry=$((${entry%%:*} - 46))
     header=$(integer_at "$1" $((entry + 42)) 4)
     start=$((header + 30 + ${#2} + $(integer_at "$1" $((header + 28)) 2)))
-    dd if="$1" bs=1M iflag=skip_bytes,count_bytes skip=$start count="$(integer_at "$1" $((entry + 20)) 4)" status=none
+    size=$(integer_at "$1" $((entry + 20)) 4)
+    # In the Zip64 format, the size is in an extra field after the name.
+    if [ "$size" = $((0xffffffff)) ]; then size=$(integer_at "$1" $((entry + 46 + ${#2} + 4)) 8); fi
+    dd if="$1" bs=1M iflag=skip_bytes,count_bytes skip=$start count="$size" status=none
 }
 
 # unpack_conda_package FILE DIRECTORY extracts a package, which is a zip file around a zstd-compressed tar archive.

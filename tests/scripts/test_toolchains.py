@@ -12,6 +12,7 @@ import tempfile
 import unittest
 import zipfile
 from pathlib import Path
+from unittest import mock
 
 REPO = Path(__file__).resolve().parents[2]
 TOOLCHAINS = REPO / "sdk/toolchains"
@@ -37,7 +38,9 @@ def conda_package(name: str, programs: dict[str, str]) -> bytes:
             archive.addfile(member, io.BytesIO(script))
     # A zstd frame with a single uncompressed block.
     frame = b"\x28\xb5\x2f\xfd\x00\x38" + (files.tell() << 3 | 1).to_bytes(3, "little") + files.getvalue()
-    with zipfile.ZipFile(package, "w") as outer:
+    # conda-forge has packages with and without Zip64 sizes.
+    limit = 1000 if programs else zipfile.ZIP64_LIMIT
+    with mock.patch("zipfile.ZIP64_LIMIT", limit), zipfile.ZipFile(package, "w") as outer:
         outer.writestr("metadata.json", "{}")
         outer.writestr(f"pkg-{name}.tar.zst", frame)
     return package.getvalue()
