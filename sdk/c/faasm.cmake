@@ -20,11 +20,43 @@ set(CMAKE_CROSSCOMPILING_EMULATOR "${CMAKE_CURRENT_LIST_DIR}/bin/mpiexec")
 set(CMAKE_HAVE_LIBC_PTHREAD FALSE CACHE INTERNAL "")
 set(THREADS_PREFER_PTHREAD_FLAG TRUE)
 
-# Libraries are looked for among those for WebAssembly alone, as m for find_library(M m).
-execute_process(COMMAND "${CMAKE_C_COMPILER}" -print-file-name=libm.a OUTPUT_VARIABLE libm)
-get_filename_component(libraries "${libm}" DIRECTORY)
-list(APPEND CMAKE_FIND_ROOT_PATH "${libraries}")
-set(CMAKE_LIBRARY_PATH /)
-set(CMAKE_FIND_ROOT_PATH_MODE_LIBRARY ONLY)
-set(CMAKE_FIND_ROOT_PATH_MODE_INCLUDE ONLY)
-set(CMAKE_FIND_ROOT_PATH_MODE_PACKAGE ONLY)
+# The find commands search wherever the user or the project directs them, except in the host's system directories.
+# CMAKE_FIND_ROOT_PATH cannot express that, because it would also hide the directories that a project names later.
+function(faasm_set_search_paths)
+  # This directory has the libraries of the libc, for commands such as find_library(M m).
+  execute_process(COMMAND "${CMAKE_C_COMPILER}" -print-file-name=libm.a OUTPUT_VARIABLE libm)
+  get_filename_component(libraries "${libm}" DIRECTORY)
+  # Programs are still found in PATH, but the packages that are installed beside them are not.
+  file(TO_CMAKE_PATH "$ENV{PATH}" programs)
+  set(CMAKE_FIND_USE_SYSTEM_ENVIRONMENT_PATH FALSE PARENT_SCOPE)
+  set(CMAKE_FIND_USE_PACKAGE_REGISTRY FALSE PARENT_SCOPE)
+  set(CMAKE_SYSTEM_PREFIX_PATH ${programs} ${CMAKE_FIND_ROOT_PATH} ${libraries} ${CMAKE_INSTALL_PREFIX} PARENT_SCOPE)
+
+  # /usr/local is the default destination of an installation, so the user may ask for it.
+  set(prefixes /usr /opt/local)
+  file(TO_CMAKE_PATH "$ENV{CMAKE_PREFIX_PATH}" requested)
+  if(NOT ";${CMAKE_PREFIX_PATH};${CMAKE_FIND_ROOT_PATH};${requested};" MATCHES ";/usr/local/?;")
+    list(APPEND prefixes /usr/local)
+  endif()
+  set(trees)
+  foreach(prefix "" ${prefixes})
+    list(APPEND trees ${prefix}/include ${prefix}/lib ${prefix}/lib64)
+  endforeach()
+  # Ignoring a directory does not ignore those in it. Programs stay visible, and so does an explicit <Package>_DIR.
+  execute_process(
+    COMMAND find -L ${trees} -maxdepth 3 ( -name bin -o -name cmake -o -name "*wasm32*" ) -prune -o -type d -print
+    OUTPUT_VARIABLE ignored OUTPUT_STRIP_TRAILING_WHITESPACE ERROR_QUIET)
+  string(REPLACE "\n" ";" ignored "${ignored}")
+  list(REMOVE_ITEM ignored ${programs})
+  set(CMAKE_SYSTEM_IGNORE_PATH / ${prefixes} ${ignored} PARENT_SCOPE)
+
+  # pkg-config still searches PKG_CONFIG_PATH, to which CMake adds CMAKE_PREFIX_PATH.
+  if(NOT DEFINED ENV{PKG_CONFIG_LIBDIR})
+    set(ENV{PKG_CONFIG_LIBDIR} /nonexistent)
+  endif()
+endfunction()
+
+# CMake reads this file again for each test program, which searches for nothing.
+if(NOT PROJECT_NAME STREQUAL "CMAKE_TRY_COMPILE")
+  faasm_set_search_paths()
+endif()
