@@ -220,8 +220,10 @@ fn a_makefile_compiles_with_gfortrans_options_and_links_with_the_c_compiler() {
             -fallow-argument-mismatch -ffree-line-length-none -ffixed-line-length-132 -cpp -MMD
             -fdefault-real-8 -fdefault-integer-8 -DFACTOR=2'
         mkdir modules
-        faasm fc -c $options -J modules grid.F90
-        faasm fc -c $options -Imodules main.f
+        faasm fc -c $options -J modules grid.F90 2>warnings
+        faasm fc -c $options -Imodules main.f 2>>warnings
+        grep -q -e '-fcheck=all is ignored' warnings
+        sed '/-fcheck=all is ignored/d' warnings >&2
         faasm cc main.o grid.o -lgfortran -lquadmath -lm -o program.wasm
         cat grid.d main.d
         run program.wasm",

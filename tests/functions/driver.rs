@@ -75,6 +75,16 @@ fn a_dry_run_prints_the_commands_and_creates_nothing() {
 }
 
 #[test]
+fn an_ignored_option_is_named_if_its_effect_would_be_missed() {
+    let build = Build::with(&[("main.c", "int main(void) { return 0; }")]);
+    for option in ["-pg", "-fopenacc", "-fanalyzer", "-fprofile-use", "--coverage"] {
+        let messages = build.shell(&format!("cc -Werror -fPIC -c main.c {option}"));
+        assert!(messages.contains(&format!("warning: {option} is ignored: ")), "{messages}");
+    }
+    assert_eq!(build.shell("cc -c main.c -fno-openacc -fipa-pta; cc -c main.c -w -pg"), "");
+}
+
+#[test]
 fn thread_local_variables_and_errno_work_without_threads() {
     let part = "#include <errno.h>\n#include <unistd.h>\n_Thread_local int five = 5, zeros[3];\n\
                 int fails(void) { zeros[2] += five++; return close(-1) && errno == EBADF; }\n";

@@ -231,6 +231,8 @@ impl<'a> CompileStep<'a> {
         }
         if has_commons {
             common_symbols::weaken(&mut object).map_err(objects::invalid(path.display()))?;
+            let clang = self.with_source(self.compiler.clone());
+            common_symbols::record_tentative_definitions(clang, &mut object)?;
         }
         // With this, `-pthread` takes effect even if the link step does not get it.
         if records_threads {

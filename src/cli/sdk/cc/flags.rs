@@ -43,6 +43,9 @@ const GCC_COMPATIBILITY: &[&str] = &[
 /// Every node supports these instructions.
 const FEATURES: &[&str] = &["-msimd128", "-mbulk-memory", "-mnontrapping-fptoint"];
 
+/// An iteration costs more than in native code, so vectorized loops are interleaved.
+pub const INTERLEAVE: &str = "-force-vector-interleave=4";
+
 /// OpenMP without threads: the pragmas are ignored, except for those that vectorize loops.
 const SERIAL_OPENMP: &[&str] = &["-fopenmp-simd", "-D_OPENMP=201811"];
 
@@ -97,8 +100,7 @@ impl BuildContext {
             // that needs a libc with threads.
             .args_if(!has_threads && request.wrapper.mpi, &["-matomics", "-U__wasm_atomics__"])
             .args_if(has_threads && request.asks_for_threads, &["-D_REENTRANT"])
-            // An iteration costs more than in native code, so vectorized loops are interleaved.
-            .args_if(!request.optimizes_size(), &["-mllvm", "-force-vector-interleave=4"])
+            .args_if(!request.optimizes_size(), &["-mllvm", INTERLEAVE])
             .args_if(is_pic, &["-fPIC"])
             .args_if(is_pic && request.interposition, &["-Xclang", "-fsemantic-interposition"])
             .args(&request.options)

@@ -12,6 +12,7 @@ use super::error::{CcError, CcResult};
 use super::flags::BuildContext;
 use super::fortran;
 use super::library::{LibraryVariant, ObjectGroup, SdkLibrary};
+use super::lto;
 use super::objects::symbols::{self, ObjectSymbols};
 use super::objects::{self, LinkerInputs, ThreadLocals, archive};
 use super::process::{Invocation, joined, read_file, write_file};
@@ -94,6 +95,7 @@ impl<'a> LinkStep<'a> {
             );
         }
         let has_fortran = fortran::link::add_libraries(context, &mut inputs)?;
+        inputs.extract_initializers(request, &context.temporary.join("initializers"))?;
         let objects = inputs.resolve(request);
         let has_libraries = !inputs.shared_libraries().is_empty();
         let decision =
@@ -168,6 +170,7 @@ impl<'a> LinkStep<'a> {
 
     fn shared_library(mut self) -> CcResult<Self> {
         self.add(["-shared", "-nostdlib", SHARED_LIBRARY_OPTIONS]);
+        self.add(lto::shared_library_options(self.context, &self.inputs));
         let mut args = self.user_arguments(ThreadLocals::GlobalOffsetTable)?;
         args.retain(|arg| !SYSTEM_LIBRARIES.iter().any(|library| arg == library));
         self.add(args);
@@ -311,7 +314,7 @@ impl<'a> LinkStep<'a> {
         });
         let mut names = BTreeSet::new();
         for path in &system {
-            let object = ObjectSymbols::read(&read_file(path)?, &[]);
+            let object = ObjectSymbols::read(&read_file(path)?);
             let definitions = object.map_err(objects::invalid(path.display()))?.definitions;
             names.extend(definitions.into_iter().map(|definition| definition.name));
         }

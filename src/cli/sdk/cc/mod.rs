@@ -13,7 +13,8 @@
 //! | `diagnostics`, `longs` | Clang's serialized diagnostics, and the corrections for a 32-bit `long` |
 //! | `wide_arithmetic` | Detecting that clang has miscompiled 128-bit arithmetic |
 //! | `exceptions`, `threading` | Whether a program gets exceptions and threads |
-//! | `common_symbols` | `-fcommon` |
+//! | `common_symbols` | `-fcommon` and common blocks |
+//! | `lto`, `profiling` | Link-time optimization, and the options for profiles and coverage |
 //! | `objects` | Reading, resolving and patching the linker's inputs |
 //! | `link`, `dynamic` | Linking programs and shared libraries |
 //! | `library` | Building and caching the SDK library |
@@ -34,9 +35,11 @@ mod fortran;
 mod library;
 mod link;
 mod longs;
+mod lto;
 mod objects;
 mod plan;
 mod process;
+mod profiling;
 mod threading;
 mod toolchain;
 mod wide_arithmetic;
@@ -45,7 +48,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 pub use args::Wrapper;
-use args::{Command, Request, SourceFile};
+use args::{Command, IgnoredOption, Request, SourceFile, Stage};
 use error::{CcError, CcResult};
 use flags::BuildContext;
 use fortran::libraries::FortranToolchain;
@@ -102,7 +105,7 @@ fn build(request: Request, sdk: PathBuf, cache: PathBuf) -> CcResult<()> {
         true => Some(FortranToolchain::get(&sdk, &cache)?),
         false => None,
     };
-    let context = BuildContext {
+    let mut context = BuildContext {
         request,
         toolchain,
         fortran,
@@ -110,6 +113,12 @@ fn build(request: Request, sdk: PathBuf, cache: PathBuf) -> CcResult<()> {
         cache,
         temporary: temporary.path().to_owned(),
     };
+    profiling::select_options(&mut context)?;
+    if context.request.stage != Stage::Preprocess && !context.request.has_option(&["-w"]) {
+        for IgnoredOption { option, reason } in &context.request.ignored_options {
+            context.warn(format_args!("{option} is ignored: {reason}"));
+        }
+    }
     let plan = Plan::new(&context)?;
     if context.request.dry_run { plan.print() } else { plan.execute() }
 }

@@ -14,7 +14,7 @@ use super::link::LinkStep;
 use super::objects::LinkerInputs;
 use super::process::{Invocation, ToolOutput};
 use super::threading::ThreadWarning;
-use super::{args, exceptions};
+use super::{args, common_symbols, exceptions, lto};
 use crate::cli::out;
 
 pub enum Plan<'a> {
@@ -120,7 +120,13 @@ impl<'a> BuildPlan<'a> {
         }
         let run = |step: &Compilation<'_>| match step {
             Compilation::Clang(step) => step.run(),
-            Compilation::Fortran(step) => step.run(),
+            Compilation::Fortran(step) => {
+                let output = step.run()?;
+                if let Some(object) = step.output.as_ref().filter(|_| output.code == 0) {
+                    common_symbols::record_common_blocks(object)?;
+                }
+                Ok(output)
+            }
         };
         let outputs: Vec<CcResult<ToolOutput>> = match &self.compilations[..] {
             // A Fortran source may use the modules of those before it.
@@ -144,6 +150,7 @@ impl<'a> BuildPlan<'a> {
         };
         let objects: Vec<_> = self.compilations.into_iter().filter_map(object).collect();
         self.inputs.add_compiled(request, &objects)?;
+        lto::optimize(self.context, &mut self.inputs)?;
         LinkStep::new(self.context, self.inputs, self.exceptions).map(Some)
     }
 }
@@ -167,7 +174,9 @@ fn forwarded(context: &BuildContext) -> Invocation {
         clang = match arg {
             args::LinkArg::Source(index) => clang.args(request.sources[*index].args()),
             args::LinkArg::File(path) => clang.args(["-x", "none"]).arg(path),
-            args::LinkArg::Library(_) | args::LinkArg::Linker(_) => clang,
+            args::LinkArg::Library(_)
+            | args::LinkArg::Linker(_)
+            | args::LinkArg::PreferStatic(_) => clang,
         };
     }
     clang.args(request.output.iter().flat_map(|path| ["-o".as_ref(), path.as_os_str()]))

@@ -8,10 +8,6 @@ const THREAD_STARTERS: [&str; 2] = ["pthread_create", "thrd_create"];
 /// Functions that work in the background if there are threads, but also work without.
 const THREAD_USERS: [&str; 4] = ["timer_create", "aio_read", "aio_write", "lio_listio"];
 pub const OPENMP_PREFIX: &str = "__kmpc_";
-/// The undefined symbols on which the way of linking depends.
-pub fn deciding_symbols() -> Vec<&'static str> {
-    [&THREAD_STARTERS[..], &THREAD_USERS, &["dlopen", "dlsym"]].concat()
-}
 
 #[derive(Debug, Clone, Copy, Default)]
 pub struct ThreadFacts<'a> {

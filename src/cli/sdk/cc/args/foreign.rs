@@ -1,13 +1,14 @@
 //! Options of gcc and of native targets that clang for WebAssembly does not know.
 //!
-//! An option is ignored if it changes only how a program is generated. One that would change the
-//! program's meaning is passed to clang, whose error names it. Each list holds patterns separated
-//! by spaces, in which `*` matches any text. They also cover the `-fno-` and `-mno-` forms.
+//! An option is ignored if it changes only how a program is generated, and with a warning if it
+//! asks for a report or a check. One that would change the program's meaning is passed to clang,
+//! whose error names it. Each list holds patterns separated by spaces, in which `*` matches any
+//! text. The lists of ignored options also cover the `-fno-` and `-mno-` forms.
 
 /// Options that match one of the lists below, but that clang supports.
 const SUPPORTED: &str = "\
-    -flto=thin -flto=full -flto=auto \
-    -fprofile-instr-* -fprofile-use=*.profdata -fprofile-sample-use* -ftree-vectorize \
+    -fprofile-instr-* -fprofile-update=* -fprofile-dir=* -fprofile-list=* \
+    -fprofile-filter-files=* -fprofile-exclude-files=* -fprofile-sample-use* -ftree-vectorize \
     -ftree-slp-vectorize -floop-interchange -fdiagnostics-format=clang -fdiagnostics-format=msvc \
     -fdiagnostics-format=sarif -mcpu=generic -mcpu=mvp -mcpu=bleeding-edge -mcpu=lime1";
 
@@ -28,7 +29,7 @@ const OPTIMIZATIONS: &str = "\
     -flifetime-dse* -flimit-function-alignment -flive-* -fmove-loop-* -fdelete-dead-exceptions \
     -fbit-tests -fcheck-data-deps -fstack-reuse=* -fkeep-static-functions -fprintf-return-value \
     -ftoplevel-reorder -funconstrained-commons -ffp-int-builtin-inexact \
-    -fstrict-volatile-bitfields -fsync-libcalls -ftrampolines -ffat-lto-objects -flto=* -flto-* \
+    -fstrict-volatile-bitfields -fsync-libcalls -ftrampolines -ffat-lto-objects -flto-* \
     -fuse-linker-plugin -funroll-completely-grow-size";
 
 /// Reports, dumps and profiles.
@@ -43,7 +44,7 @@ const REPORTS: &str = "\
     -fgnat-encodings=* -ftrack-macro-expansion* -fcanonical-system-headers -fworking-directory \
     -ftime-report-details -fpretty-templates -fconcepts-diagnostics-depth=* \
     -fconstexpr-*-limit=* -fconstexpr-cache-depth=* -fmax-include-depth=* -fdebug-cpp \
-    -frandom-seed -fprofile-* -fauto-profile* -ftest-coverage --coverage -coverage -p -pg";
+    -frandom-seed -fprofile-* -fauto-profile* -p -pg";
 
 /// Hardening, and details of the native ABI.
 const HARDENING: &str = "\
@@ -55,7 +56,7 @@ const HARDENING: &str = "\
 /// Behaviour that clang has by default, or that a program can do without.
 const DEFAULTS: &str = "\
     -fext-numeric-literals -fconcepts -fcoroutines -fpermitted-flt-eval-methods=* -fopenacc* \
-    -fuse-ld=* -specs=* -ftree-parallelize-loops=* -static -static-libgcc -static-libstdc++ -pie \
+    -fuse-ld=* -specs=* -ftree-parallelize-loops=* -static-libgcc -static-libstdc++ -pie \
     -no-pie -fPIE -fpie -s";
 
 /// The selection of x86 processors and their features.
@@ -89,6 +90,56 @@ const OTHER_PROCESSORS: &str = "\
 const UNSUPPORTED: &[&str] =
     &["-fsingle-precision-constant", "-funsigned-bitfields", "-fno-signed-bitfields"];
 
+const PROFILES: &str = "\
+    -fprofile-generate -fprofile-generate=* -fprofile-use -fprofile-use=* -fprofile-arcs \
+    -ftest-coverage --coverage -coverage";
+
+/// Ignored options whose effect a user would miss, with the reason.
+const MISSING_FEATURES: &[(&str, &str)] = &[
+    ("-p -pg -fprofile", "gprof is not supported; -fprofile-generate counts calls"),
+    ("-fauto-profile* -fbranch-probabilities", "clang cannot read the profiles of gcc"),
+    ("-fopenacc", "OpenACC is not supported, so its regions run on one thread"),
+    (
+        "-ftree-parallelize-loops=* -floop-parallelize-all",
+        "clang does not parallelize loops; use OpenMP",
+    ),
+    ("-fopt-info*", "clang reports optimizations with -Rpass=REGEX"),
+    (
+        "-fanalyzer -fdump-*-* -fcallgraph-info* -f*mem-report* -fdiagnostics-format=json* \
+         -fdiagnostics-format=sarif-* -fdiagnostics-generate-patch",
+        "only gcc writes this report",
+    ),
+    (
+        "-fhardened -fharden-* -fvtable-verify=std -fvtable-verify=preinit",
+        "only gcc has these checks",
+    ),
+    ("-specs=*", "clang does not read spec files"),
+    (
+        "-mdaz-ftz -mfpmath=387",
+        "WebAssembly always computes in IEEE 754 single and double precision",
+    ),
+    ("-fnon-call-exceptions", "a trap cannot be caught"),
+    ("-ffpe-trap=*", "WebAssembly has no floating-point traps"),
+    (
+        "-fcheck=* -fbounds-check -fcheck-array-temporaries",
+        "the compiler has no such run-time checks",
+    ),
+    ("-finit-real=*nan -finit-real=*inf", "flang does not initialize local variables"),
+];
+
+fn is_listed(list: &str, option: &str) -> bool {
+    list.split(' ').any(|pattern| matches(pattern, option))
+}
+
+pub fn is_for_profiles(option: &str) -> bool {
+    is_listed(PROFILES, option)
+}
+
+/// Why an option has no effect, if that deserves a warning.
+pub fn missing_feature(option: &str) -> Option<&'static str> {
+    MISSING_FEATURES.iter().find(|(list, _)| is_listed(list, option)).map(|(_, reason)| *reason)
+}
+
 pub fn is_unsupported(option: &str) -> bool {
     UNSUPPORTED.contains(&option)
 }
@@ -102,7 +153,7 @@ pub fn is_ignored(option: &str) -> bool {
         Some((prefix @ ("-fno-" | "-mno-"), name)) => format!("{}{name}", &prefix[..2]),
         _ => option.to_owned(),
     };
-    let is_in = |list: &str| list.split(' ').any(|pattern| matches(pattern, &positive));
+    let is_in = |list: &str| is_listed(list, &positive);
     !is_in(SUPPORTED)
         && [OPTIMIZATIONS, REPORTS, HARDENING, DEFAULTS, X86, OTHER_PROCESSORS]
             .into_iter()

@@ -16,7 +16,7 @@ const ELF_WITH_VALUE: &str = "\
 /// needs the names of functions.
 const ELF: &str = "\
     -R* -z* --as-needed --no-as-needed --enable-new-dtags --disable-new-dtags --hash-style=* \
-    --start-group --end-group -( -) -Bsymbolic* -Bdynamic -Bstatic --sort-common --export-dynamic \
+    --start-group --end-group -( -) -Bsymbolic* --sort-common --export-dynamic \
     -export-dynamic -E --no-undefined --warn-common -x --relax --copy-dt-needed-entries \
     --add-needed --no-copy-dt-needed-entries --no-relax -plugin-opt=* --eh-frame-hdr \
     --compress-debug-sections=* --no-keep-memory --reduce-memory-overheads --stats -s --strip-all \
@@ -60,6 +60,9 @@ pub fn parse(request: &mut Request, pending: PendingValue, arg: &OsStr) -> Pendi
         (PendingValue::Library, _) => add_library(request, arg),
         (PendingValue::LibraryDirectory, _) => request.library_directories.push(arg.into()),
         (PendingValue::Linker, _) => request.link_args.push(linker(arg)),
+        (_, "-Bstatic" | "-Bdynamic") => {
+            request.link_args.push(LinkArg::PreferStatic(text == "-Bstatic"))
+        }
         (_, "-z") => return PendingValue::Keyword,
         (_, "-l") => return PendingValue::Library,
         (_, "-L") => return PendingValue::LibraryDirectory,
@@ -76,6 +79,9 @@ pub fn parse(request: &mut Request, pending: PendingValue, arg: &OsStr) -> Pendi
         _ if is_in(WITH_VALUE, &text) => {
             request.link_args.push(linker(arg));
             return PendingValue::Linker;
+        }
+        _ if text.starts_with("-u") && !text[1..].contains(['-', '=']) => {
+            request.link_args.extend([linker("-u".as_ref()), linker(value())])
         }
         _ if text.starts_with("-l") => add_library(request, value()),
         _ if text.starts_with("-L") => request.library_directories.push(value().into()),
@@ -97,6 +103,10 @@ pub fn add_library(request: &mut Request, name: &OsStr) {
         }
         Some(name) if FORTRAN_LIBRARIES.split(' ').any(|pattern| matches(pattern, name)) => {
             request.names_fortran_library = true;
+            return;
+        }
+        Some("gcov") => {
+            request.profile_options.push("-fprofile-arcs".into());
             return;
         }
         Some("pthread") => request.names_thread_library = true,

@@ -14,7 +14,7 @@ use std::path::Path;
 
 use linker::PendingValue;
 use mpi::MpiCommand;
-pub use request::{LinkArg, Request, SourceFile, SourceLanguage, Stage, Wrapper};
+pub use request::{IgnoredOption, LinkArg, Request, SourceFile, SourceLanguage, Stage, Wrapper};
 
 use super::error::{CcError, CcResult};
 use super::fortran;
@@ -115,6 +115,9 @@ impl ArgumentParser {
     fn argument(&mut self, arg: OsString) -> CcResult<()> {
         let text = arg.to_string_lossy().into_owned();
         let is_in = |list: &str| list.split(' ').any(|option| option == text);
+        if let Some(reason) = foreign::missing_feature(&text) {
+            self.request.ignored_options.push(IgnoredOption { option: text.clone(), reason });
+        }
         if text == "-" || !text.starts_with('-') {
             self.input(Path::new(&arg));
         } else if self.request.wrapper.fortran
@@ -239,6 +242,14 @@ impl ArgumentParser {
             "-fsemantic-interposition" => request.interposition = true,
             "-fno-semantic-interposition" => request.interposition = false,
             "-rdynamic" => request.elf_options.push("--export-dynamic".into()),
+            "-static" => request.is_static = true,
+            _ if foreign::is_for_profiles(text) => request.profile_options.push(text.to_owned()),
+            _ if text.starts_with("-fno-")
+                && foreign::is_for_profiles(&text.replacen("no-", "", 1)) =>
+            {
+                let positive = text.replacen("no-", "", 1);
+                request.profile_options.retain(|option| !option.starts_with(&positive));
+            }
             _ => return foreign::is_ignored(text),
         }
         true
@@ -267,6 +278,8 @@ fn translate(text: &str, arg: OsString) -> OsString {
         ["-gstabs", "-gcoff", "-gxcoff", "-gvms"].iter().any(|f| text.starts_with(f));
     match level {
         Some(4..) => "-O3".into(),
+        // The value is the number of jobs.
+        _ if text.starts_with("-flto=") && text != "-flto=thin" => "-flto".into(),
         _ if is_old_format => "-g".into(),
         _ => arg,
     }

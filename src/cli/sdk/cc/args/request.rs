@@ -78,6 +78,15 @@ pub enum LinkArg {
     Library(OsString),
     /// An option for wasm-ld, or the value of one.
     Linker(OsString),
+    /// `-Bstatic` or `-Bdynamic`.
+    PreferStatic(bool),
+}
+
+/// An option that has no effect, although the user expects one.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct IgnoredOption {
+    pub option: String,
+    pub reason: &'static str,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -96,6 +105,9 @@ pub struct Request {
     pub options: Vec<OsString>,
     /// Options that select or add outputs, such as `-c` and `-MD`. Analyses run without them.
     pub output_options: Vec<OsString>,
+    /// Options that generate or use a profile, until the driver has checked that they can.
+    pub profile_options: Vec<String>,
+    pub ignored_options: Vec<IgnoredOption>,
     pub fortran: FortranOptions,
     /// The level of the last `-O` option.
     pub optimization: Option<String>,
@@ -118,6 +130,8 @@ pub struct Request {
     pub thread_setting: Option<bool>,
 
     pub link_args: Vec<LinkArg>,
+    /// `-static`.
+    pub is_static: bool,
     pub library_directories: Vec<PathBuf>,
     /// Options of ELF linkers that wasm-ld lacks, with their values.
     pub elf_options: Vec<String>,
@@ -154,6 +168,19 @@ impl Request {
     pub fn has_option(&self, names: &[&str]) -> bool {
         let mut given = self.options.iter().chain(&self.output_options);
         given.any(|option| names.iter().any(|name| option == name))
+    }
+
+    /// The values of some options of wasm-ld, whether they follow `=` or are separate arguments.
+    pub fn linker_values(&self, names: &[&str]) -> Vec<&str> {
+        let (mut options, mut values) = (self.linker_options(), Vec::new());
+        while let Some(option) = options.next() {
+            match option.split_once('=') {
+                Some((name, value)) if names.contains(&name) => values.push(value),
+                None if names.contains(&option) => values.extend(options.next()),
+                _ => {}
+            }
+        }
+        values
     }
 
     /// The arguments for wasm-ld that are valid UTF-8.

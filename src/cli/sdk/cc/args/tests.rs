@@ -61,7 +61,7 @@ fn linker_options_are_separated_into_those_of_wasm_ld_and_of_elf_linkers() {
 fn options_of_gcc_are_ignored_or_translated() {
     let request =
         request("a.c -fno-tree-pre -mno-avx2 -flto=4 -flto=thin -O6 -gstabs -mno-simd128");
-    assert_eq!(request.options, ["-flto=thin", "-O3", "-g", "-mno-simd128"]);
+    assert_eq!(request.options, ["-flto", "-flto=thin", "-O3", "-g", "-mno-simd128"]);
 }
 
 #[test]

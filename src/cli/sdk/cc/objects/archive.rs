@@ -74,6 +74,19 @@ pub fn parse(bytes: &[u8]) -> Result<ArchiveContents, DamagedArchive> {
     Ok(contents)
 }
 
+/// Writes an archive in the BSD format. It has no symbol index, which LLVM 19 and later ignore.
+pub fn write<'a>(members: impl Iterator<Item = (&'a str, &'a [u8])>) -> Vec<u8> {
+    let mut bytes = MAGIC.to_vec();
+    for (name, data) in members {
+        bytes.extend(
+            format!("#1/{:<45}{:<10}`\n{name}", name.len(), name.len() + data.len()).bytes(),
+        );
+        bytes.extend(data);
+        bytes.resize(bytes.len().next_multiple_of(2), b'\n');
+    }
+    bytes
+}
+
 /// The names in an archive's symbol index, grouped by member. The index has a count, the offset of
 /// a member for each name, and then the names.
 pub fn indexed_symbols(bytes: &[u8]) -> Result<Vec<Vec<&str>>, DamagedArchive> {

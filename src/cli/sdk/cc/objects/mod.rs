@@ -3,11 +3,14 @@
 //! | file | responsibility |
 //! |---|---|
 //! | `archive` | The members of static libraries |
-//! | `symbols` | What an object defines and needs |
+//! | `symbols`, `bitcode` | What an object defines and needs |
 //! | `resolve` | Which objects the linker will include |
+//! | `extract` | Taking members out of archives, and replacing bitcode |
 //! | `patch` | Thread-local variables in modules without threads, and OpenMP's locks |
 
 pub mod archive;
+pub mod bitcode;
+mod extract;
 mod patch;
 mod resolve;
 pub mod symbols;
@@ -17,6 +20,7 @@ use std::ops::Range;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
+pub use extract::LooseObject;
 use patch::PatchError;
 pub use patch::ThreadLocals;
 use resolve::LinkCandidate;
@@ -27,7 +31,6 @@ use super::args::{LinkArg, Request};
 use super::dynamic::{self, SharedLibrary};
 use super::error::{CcError, CcResult};
 use super::process::{joined, read_file, write_file};
-use super::threading::deciding_symbols;
 
 /// The symbols that the startup code needs, one of which the program defines.
 const MAIN_SYMBOLS: [&str; 4] = ["main", "__main_argc_argv", "__main_void", "__original_main"];
@@ -63,11 +66,17 @@ impl LinkerInputs {
     /// Reads the files that a request names.
     pub fn read(request: &Request) -> CcResult<Self> {
         let (mut inputs, mut is_whole_archive) = (Self::default(), false);
+        let mut prefers_static = false;
         for arg in &request.link_args {
             match arg {
                 LinkArg::Source(index) => inputs.0.push(LinkerInput::Pending(*index)),
                 LinkArg::File(path) => inputs.add_file(path, true, is_whole_archive)?,
-                LinkArg::Library(name) => match find_library(name, &request.library_directories) {
+                LinkArg::PreferStatic(value) => prefers_static = *value,
+                LinkArg::Library(name) => match find_library(
+                    name,
+                    &request.library_directories,
+                    prefers_static || request.is_static,
+                ) {
                     Some(path) => inputs.add_file(&path, false, is_whole_archive)?,
                     None => inputs.add_opaque(joined("-l", name)),
                 },
@@ -103,15 +112,11 @@ impl LinkerInputs {
         let bytes = if path.is_file() { read_file(path)? } else { Vec::new() };
         if archive::is_thin(&bytes) {
             let directory = path.parent().unwrap_or(path);
-            let marker =
-                |option: &str| (!is_whole_archive).then(|| LinkerInput::Opaque(option.into()));
-            self.0.extend(marker("-Wl,--start-lib"));
             for member in archive::parse(&bytes).map_err(invalid(path.display()))?.members {
                 let path = directory.join(member.name);
                 let file = ObjectFile::parse(&path, read_file(&path)?, !is_whole_archive)?;
                 self.0.push(LinkerInput::Objects(file));
             }
-            self.0.extend(marker("-Wl,--end-lib"));
         } else if archive::is_archive(&bytes) || symbols::is_object(&bytes) {
             let is_lazy = archive::is_archive(&bytes) && !is_whole_archive;
             self.0.push(LinkerInput::Objects(ObjectFile::parse(path, bytes, is_lazy)?));
@@ -146,6 +151,15 @@ impl LinkerInputs {
         })
     }
 
+    /// All objects, each with the index of its input and its file.
+    fn objects(&self) -> impl Iterator<Item = (usize, &ObjectFile, &InputObject)> {
+        let files = self.0.iter().enumerate().filter_map(|(position, input)| match input {
+            LinkerInput::Objects(file) => Some((position, file)),
+            _ => None,
+        });
+        files.flat_map(|(position, file)| file.objects.iter().map(move |it| (position, file, it)))
+    }
+
     /// The paths of the objects and archives.
     pub fn object_paths(&self) -> Vec<PathBuf> {
         self.files().map(|file| file.path.clone()).collect()
@@ -165,21 +179,16 @@ impl LinkerInputs {
     }
 
     pub fn resolve<'a>(&'a self, request: &'a Request) -> SymbolResolution<'a> {
-        let mut candidates = Vec::new();
-        for file in self.files() {
-            candidates.extend(file.objects.iter().map(|object| LinkCandidate {
-                name: &object.name,
-                symbols: &object.symbols,
-                is_lazy: file.is_lazy,
-            }));
-        }
-        let options: Vec<_> = request.linker_options().collect();
-        let separate = options.windows(2).filter(|pair| ["-u", "--undefined"].contains(&pair[0]));
-        let attached = options.iter().filter_map(|option| {
-            ["--undefined=", "--export="].iter().find_map(|prefix| option.strip_prefix(prefix))
+        let candidates = self.objects().map(|(_, file, object)| LinkCandidate {
+            name: &object.name,
+            symbols: &object.symbols,
+            is_lazy: file.is_lazy,
         });
-        let roots = separate.map(|pair| pair[1]).chain(attached).chain(MAIN_SYMBOLS);
-        SymbolResolution::new(&candidates, roots)
+        let roots = request.linker_values(&["-u", "--undefined", "--export", "-e", "--entry"]);
+        SymbolResolution::new(
+            &candidates.collect::<Vec<_>>(),
+            roots.into_iter().chain(MAIN_SYMBOLS),
+        )
     }
 
     /// The arguments for clang. Files that need patches are copied into `directory`. Shared
@@ -200,7 +209,12 @@ impl LinkerInputs {
                 }
                 LinkerInput::Objects(file) => {
                     let directory = directory.join(format!("patched-{index}"));
-                    args.push(file.patched(thread_locals, &directory)?.into());
+                    let path = file.patched(thread_locals, &directory)?.into();
+                    if file.is_lazy && !archive::is_archive(&file.bytes) {
+                        args.extend(["-Wl,--start-lib".into(), path, "-Wl,--end-lib".into()]);
+                    } else {
+                        args.push(path);
+                    }
                 }
             }
         }
@@ -219,7 +233,7 @@ impl ObjectFile {
         let mut objects = Vec::new();
         for (name, range) in members {
             if symbols::is_object(&bytes[range.clone()]) {
-                let symbols = ObjectSymbols::read(&bytes[range.clone()], &deciding_symbols());
+                let symbols = ObjectSymbols::read(&bytes[range.clone()]);
                 objects.push(InputObject {
                     symbols: symbols.map_err(invalid(&name))?,
                     name,
@@ -261,12 +275,16 @@ impl ObjectFile {
 }
 
 /// Searches the user's directories for the library that `-l` names.
-fn find_library(name: &OsStr, directories: &[PathBuf]) -> Option<PathBuf> {
+fn find_library(name: &OsStr, directories: &[PathBuf], prefers_static: bool) -> Option<PathBuf> {
     let with_extension = |directory: &Path, extension: &str| {
         let mut file = joined("lib", name);
         file.push(extension);
         directory.join(file)
     };
+    let mut archives = directories.iter().map(|directory| with_extension(directory, ".a"));
+    if prefers_static && let Some(archive) = archives.find(|path| path.is_file()) {
+        return Some(archive);
+    }
     directories.iter().find_map(|directory| match name.as_bytes().strip_prefix(b":") {
         Some(file) => Some(directory.join(OsStr::from_bytes(file))).filter(|path| path.is_file()),
         None => Some(with_extension(directory, ".so"))

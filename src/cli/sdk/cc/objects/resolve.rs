@@ -1,5 +1,6 @@
 //! Predicts which objects the linker will include. Like wasm-ld, it takes an archive member when
-//! any input needs it, whether that input comes earlier or later.
+//! any input needs it, whether that input comes earlier or later. Like GNU ld, it also takes a
+//! member that initializes a common symbol.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -19,6 +20,12 @@ pub struct LinkCandidate<'a> {
 #[derive(Default)]
 pub struct SymbolResolution<'a> {
     pub included: Vec<LinkCandidate<'a>>,
+    /// The indices of the same objects among the candidates.
+    pub included_indices: HashSet<usize>,
+    /// The indices of those that are included only because they initialize a common symbol.
+    pub initializers: HashSet<usize>,
+    /// The first candidate that defines each symbol.
+    providers: HashMap<&'a str, usize>,
     defined: HashMap<&'a str, SymbolBinding>,
     undefined: HashSet<&'a str>,
     /// Whether two objects have strong definitions of one symbol.
@@ -29,30 +36,58 @@ impl<'a> SymbolResolution<'a> {
     /// Resolves the candidates, given the symbols that are needed from the start.
     pub fn new(candidates: &[LinkCandidate<'a>], roots: impl IntoIterator<Item = &'a str>) -> Self {
         let mut resolution = Self { undefined: roots.into_iter().collect(), ..Self::default() };
-        let mut providers: HashMap<&str, usize> = HashMap::new();
-        let mut is_included = vec![false; candidates.len()];
+        let mut variables: HashMap<&str, usize> = HashMap::new();
         for (index, candidate) in candidates.iter().enumerate() {
-            // The contents of bitcode are unknown, so it is assumed to be needed.
-            let mut is_needed = !candidate.is_lazy || candidate.symbols.is_bitcode;
-            for definition in &candidate.symbols.definitions {
+            let symbols = candidate.symbols;
+            // Bitcode without a symbol table is assumed to be needed.
+            let is_unknown = symbols.is_bitcode
+                && symbols.definitions.is_empty()
+                && symbols.references.is_empty();
+            let mut is_needed = !candidate.is_lazy || is_unknown;
+            for definition in &symbols.definitions {
                 is_needed |= resolution.undefined.contains(&*definition.name);
-                providers.entry(&definition.name).or_insert(index);
-            }
-            let mut queue = Vec::from_iter(is_needed.then_some(index));
-            while let Some(next) = queue.pop() {
-                if std::mem::replace(&mut is_included[next], true) {
-                    continue;
+                resolution.providers.entry(&definition.name).or_insert(index);
+                if definition.is_variable && definition.binding == SymbolBinding::Strong {
+                    variables.entry(&definition.name).or_insert(index);
                 }
-                resolution.include(candidates[next]);
-                for name in &candidates[next].symbols.references {
-                    if !resolution.defined.contains_key(&**name) {
-                        resolution.undefined.insert(name);
-                        queue.extend(providers.get(&**name));
-                    }
+            }
+            if is_needed {
+                resolution.include_with_dependencies(candidates, index);
+            }
+        }
+        // An initializer may add further objects with common symbols.
+        let mut visited = 0;
+        while let Some(&object) = resolution.included.get(visited) {
+            visited += 1;
+            for name in &object.symbols.common_symbols {
+                if resolution.defined.get(&**name) != Some(&SymbolBinding::Strong)
+                    && let Some(&index) = variables.get(&**name)
+                {
+                    resolution.initializers.insert(index);
+                    resolution.include_with_dependencies(candidates, index);
                 }
             }
         }
         resolution
+    }
+
+    fn include_with_dependencies(&mut self, candidates: &[LinkCandidate<'a>], index: usize) {
+        let mut queue = vec![(index, None)];
+        while let Some((next, needed)) = queue.pop() {
+            // Another member may have defined the symbol in the meantime.
+            if needed.is_some_and(|name| self.defined.contains_key(name))
+                || !self.included_indices.insert(next)
+            {
+                continue;
+            }
+            self.include(candidates[next]);
+            for name in candidates[next].symbols.references.iter().rev().map(String::as_str) {
+                if !self.defined.contains_key(name) {
+                    self.undefined.insert(name);
+                    queue.extend(self.providers.get(name).map(|index| (*index, Some(name))));
+                }
+            }
+        }
     }
 
     fn include(&mut self, candidate: LinkCandidate<'a>) {
@@ -107,8 +142,11 @@ mod tests {
     use super::*;
 
     fn object(defines: &[&str], references: &[&str]) -> ObjectSymbols {
-        let strong =
-            |name: &&str| SymbolDefinition { name: (*name).into(), binding: SymbolBinding::Strong };
+        let strong = |name: &&str| SymbolDefinition {
+            name: (*name).into(),
+            binding: SymbolBinding::Strong,
+            is_variable: false,
+        };
         ObjectSymbols {
             definitions: defines.iter().map(strong).collect(),
             references: references.iter().map(|&name| name.into()).collect(),

@@ -8,18 +8,23 @@ use wasmparser::{
     Segment, SymbolFlags, SymbolInfo, TypeRef,
 };
 
+use super::bitcode;
+
+/// A custom section with the names of an object's common symbols, one per line.
+pub const COMMON_SECTION: &str = "faasm.common";
 /// A custom section that the driver appends to objects that were compiled with `-pthread`.
 pub const PTHREAD_SECTION: &str = "faasm.pthread";
 /// The prefix of the lock of an `omp critical` section. On other targets it is a common symbol.
 /// Here each file defines its own, so they are made weak, and the linker keeps one of each name.
 pub const CRITICAL_LOCK_PREFIX: &str = ".gomp_critical_user_";
-const BITCODE_MAGIC: &[u8] = b"BC\xc0\xde";
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ObjectSymbols {
     pub definitions: Vec<SymbolDefinition>,
     /// Undefined symbols, except for weak ones.
     pub references: Vec<String>,
+    /// The variables whose initializers are searched for in archives.
+    pub common_symbols: Vec<String>,
     /// The imports whose names the source code gives explicitly.
     pub explicit_imports: Vec<String>,
     /// Whether the code throws or catches C++ exceptions.
@@ -33,7 +38,7 @@ pub struct ObjectSymbols {
     /// Whether the compiler replaced thread-local variables, atomics or the guards of static
     /// variables with plain ones.
     pub is_single_threaded: bool,
-    /// Whether this is LLVM bitcode, of which nothing else is known.
+    /// Whether this is LLVM bitcode, of which only the symbols are known.
     pub is_bitcode: bool,
 }
 
@@ -41,6 +46,7 @@ pub struct ObjectSymbols {
 pub struct SymbolDefinition {
     pub name: String,
     pub binding: SymbolBinding,
+    pub is_variable: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,7 +62,7 @@ pub enum SymbolBinding {
 
 /// Whether these bytes are a WebAssembly module or LLVM bitcode.
 pub fn is_object(bytes: &[u8]) -> bool {
-    Parser::is_core_wasm(bytes) || bytes.starts_with(BITCODE_MAGIC)
+    Parser::is_core_wasm(bytes) || bytes.starts_with(bitcode::MAGIC)
 }
 
 /// The names of an object's imports, by kind and index.
@@ -67,16 +73,11 @@ struct ImportNames<'a> {
 }
 
 impl ObjectSymbols {
-    /// Reads an object. In bitcode, only the names in `bitcode_names` are looked for.
-    pub fn read(bytes: &[u8], bitcode_names: &[&str]) -> wasmparser::Result<Self> {
-        let mut object = Self::default();
-        if bytes.starts_with(BITCODE_MAGIC) {
-            let is_named = |name: &&&str| memchr::memmem::find(bytes, name.as_bytes()).is_some();
-            object.references = bitcode_names.iter().filter(is_named).map(|&n| n.into()).collect();
-            object.has_exceptions = is_named(&&"__gxx_wasm_personality_v0");
-            object.is_bitcode = true;
-            return Ok(object);
+    pub fn read(bytes: &[u8]) -> wasmparser::Result<Self> {
+        if bytes.starts_with(bitcode::MAGIC) {
+            return Ok(Self::read_bitcode(bytes));
         }
+        let mut object = Self::default();
         let (mut imports, mut has_atomics) = (ImportNames::default(), false);
         for payload in sections(bytes) {
             match payload? {
@@ -93,6 +94,10 @@ impl ObjectSymbols {
                 Payload::CustomSection(section) => match (section.as_known(), section.name()) {
                     (KnownCustom::Linking(linking), _) => object.read_linking(linking, &imports)?,
                     (_, PTHREAD_SECTION) => object.was_compiled_with_pthread = true,
+                    (_, COMMON_SECTION) => {
+                        let names = String::from_utf8_lossy(section.data());
+                        object.common_symbols.extend(names.lines().map(str::to_owned));
+                    }
                     (_, "target_features") => {
                         let mut reader = BinaryReader::new(section.data(), 0);
                         for _ in 0..reader.read_var_u32()? {
@@ -108,6 +113,19 @@ impl ObjectSymbols {
         }
         object.is_single_threaded &= !has_atomics;
         Ok(object)
+    }
+
+    /// The linker rebuilds a missing symbol table, and reports a damaged file.
+    fn read_bitcode(bytes: &[u8]) -> Self {
+        let has_exceptions = memchr::memmem::find(bytes, b"__gxx_wasm_personality_v0").is_some();
+        let mut object = Self { is_bitcode: true, has_exceptions, ..Self::default() };
+        for symbol in bitcode::global_symbols(bytes).into_iter().flatten() {
+            let mut flags = SymbolFlags::empty();
+            flags.set(SymbolFlags::UNDEFINED, !symbol.is_defined);
+            flags.set(SymbolFlags::BINDING_WEAK, symbol.is_weak);
+            object.add(&symbol.name, flags, binding(flags, false), !symbol.is_function);
+        }
+        object
     }
 
     fn read_linking(
@@ -150,7 +168,7 @@ impl ObjectSymbols {
                     self.has_invalid_calls |=
                         name.is_some_and(|it| it.contains("_bitcast_invalid"));
                     let binding = binding(flags, comdat_functions.contains(&index));
-                    self.add(name.or(import).unwrap_or(""), flags, binding);
+                    self.add(name.or(import).unwrap_or(""), flags, binding, false);
                 }
                 SymbolInfo::Data { flags, name, symbol } => {
                     let is_comdat = symbol.is_some_and(|it| comdat_segments.contains(&it.index));
@@ -169,7 +187,7 @@ impl ObjectSymbols {
                     self.has_critical_sections |= name.starts_with(CRITICAL_LOCK_PREFIX);
                     // This is the guard of a static variable, which is atomic only with atomics.
                     self.is_single_threaded |= name.starts_with("_ZGV");
-                    self.add(name, flags, binding);
+                    self.add(name, flags, binding, true);
                 }
                 SymbolInfo::Event { index, name, .. } => {
                     let name = name.or(imports.tags.get(index as usize).copied());
@@ -181,11 +199,11 @@ impl ObjectSymbols {
         Ok(())
     }
 
-    fn add(&mut self, name: &str, flags: SymbolFlags, binding: SymbolBinding) {
+    fn add(&mut self, name: &str, flags: SymbolFlags, binding: SymbolBinding, is_variable: bool) {
         if flags.contains(SymbolFlags::UNDEFINED) {
             self.references.extend((binding == SymbolBinding::Strong).then(|| name.to_owned()));
         } else if !flags.contains(SymbolFlags::BINDING_LOCAL) {
-            self.definitions.push(SymbolDefinition { name: name.to_owned(), binding });
+            self.definitions.push(SymbolDefinition { name: name.to_owned(), binding, is_variable });
         }
     }
 }
