@@ -14,7 +14,7 @@ readonly test_packages=(
     # Reference implementations.
     gfortran libopenmpi-dev openmpi-bin
     # Build systems that drive the SDK's compilers.
-    autoconf automake libtool m4 cmake ninja-build
+    autoconf automake libtool m4 cmake ninja-build pkg-config
 )
 
 # These also hold for an outdated build, but not for a first build that was interrupted.

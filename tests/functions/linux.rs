@@ -1,6 +1,6 @@
 //! Runs each program in `tests/guests/linux` on Linux and as a function, and compares its stdout and
 //! exit code. In a program's source, a line `// cc: OPTIONS` adds compiler options, and a line
-//! `// run: OPTIONS` adds options of `faasm run`.
+//! `// run: OPTIONS` adds options of `faasm run`. Each function is built with and without `-flto`.
 
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
@@ -16,8 +16,9 @@ fn options(source: &Path, prefix: &str) -> Vec<String> {
     lines.flat_map(|line| shlex::split(line).expect("options should be quoted correctly")).collect()
 }
 
-fn compile(compiler: &Path, source: &Path, output: &Path) {
+fn compile(compiler: &Path, source: &Path, lto: &str, output: &Path) {
     let mut command = Command::new(compiler);
+    command.arg(lto);
     command.arg("-O2").arg(source).args(options(source, "// cc: ")).args(["-lm", "-o"]).arg(output);
     let result = command.output().unwrap();
     assert!(result.status.success(), "{command:?}: {}", String::from_utf8_lossy(&result.stderr));
@@ -31,29 +32,38 @@ fn observed(output: &Output) -> Vec<String> {
     stdout.lines().map(str::to_owned).chain([format!("exit code {code:?}")]).collect()
 }
 
+fn is_cxx(source: &Path) -> bool {
+    source.extension().is_some_and(|extension| extension == "cpp")
+}
+
 /// Returns a description of the first difference, if there is one.
 fn compare(source: &Path) -> Option<String> {
     let directory = tempfile::tempdir().unwrap();
     let path = |name: &str| directory.path().join(name);
-    let is_cxx = source.extension().is_some_and(|extension| extension == "cpp");
-    let (native, ours) = if is_cxx { ("g++", "faasm-c++") } else { ("gcc", "faasm-cc") };
-    compile(Path::new(native), source, &path("native"));
-    compile(&Path::new(ROOT).join("sdk/c").join(ours), source, &path("test.wasm"));
-
+    let compiler = if is_cxx(source) { "g++" } else { "gcc" };
+    compile(Path::new(compiler), source, "-fno-lto", &path("native"));
     std::fs::create_dir(path("work")).unwrap();
     let mut linux = Command::new("timeout");
     linux.args([TIMEOUT, "../native"]).current_dir(path("work"));
     let expected = observed(&linux.stdin(Stdio::null()).output().unwrap());
+    assert!(expected.len() > 1, "{} prints nothing on Linux", source.display());
+    ["-fno-lto", "-flto"].into_iter().find_map(|lto| compare_function(source, lto, &expected))
+}
+
+fn compare_function(source: &Path, lto: &str, expected: &[String]) -> Option<String> {
+    let directory = tempfile::tempdir().unwrap();
+    let compiler = if is_cxx(source) { "sdk/c/faasm-c++" } else { "sdk/c/faasm-cc" };
+    compile(&Path::new(ROOT).join(compiler), source, lto, &directory.path().join("test.wasm"));
+    std::fs::create_dir(directory.path().join("work")).unwrap();
     let mut function = Command::new(env!("CARGO_BIN_EXE_faasm"));
     function.args(["run", "--temporary", "test.wasm", "--output", "stdout", "--dir", "work"]);
     function.args(["--timeout", TIMEOUT]).args(options(source, "// run: "));
     let output = function.current_dir(directory.path()).stdin(Stdio::null()).output().unwrap();
     let actual = observed(&output);
 
-    assert!(expected.len() > 1, "{} prints nothing on Linux", source.display());
     let (linux, faasm) = expected.iter().zip(&actual).find(|(linux, faasm)| linux != faasm)?;
     let log = String::from_utf8_lossy(&output.stderr);
-    Some(format!("{}:\nLinux: {linux}\nfaasm: {faasm}\n{log}", source.display()))
+    Some(format!("{} with {lto}:\nLinux: {linux}\nfaasm: {faasm}\n{log}", source.display()))
 }
 
 fn compare_all(area: &str) {

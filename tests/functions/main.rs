@@ -16,6 +16,7 @@ mod ranks;
 #[path = "../common/reordering.rs"]
 mod reordering;
 
+mod builds;
 mod driver;
 mod files;
 mod libraries;

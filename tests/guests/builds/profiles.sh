@@ -1,0 +1,31 @@
+# shellcheck shell=bash
+# Instrumented programs write their counts, which the coverage tool and the compiler can read.
+cat >main.c <<'END'
+#include <stdio.h>
+int main(void)
+{
+    for (int i = 0; i < 7; i++)
+        puts("counted");
+}
+END
+run_here() { ${SDK:+"$SDK/bin/mpirun"} ${SDK:+--temporary} ./a.out; }
+llvm() { "$("$CC" -print-prog-name="llvm-$1")" "${@:2}"; }
+
+"$CC" -O0 --coverage -c main.c
+"$CC" main.o -lgcov
+run_here
+run_here
+if [ -n "$SDK" ]; then llvm cov gcov main.c; else gcov main.c; fi >&2
+grep counted main.c.gcov
+rm main.gcda
+
+"$CC" -O2 -fprofile-generate -c main.c
+"$CC" -fprofile-generate -pthread main.o
+run_here
+run_here
+if [ -n "$SDK" ]; then
+    llvm profdata merge -o default.profdata ./*.profraw
+    "$CC" -O2 -fprofile-use -S -emit-llvm main.c
+    grep -q '"function_entry_count", i64 2' main.ll
+fi
+"$CC" -O2 -fprofile-use -c main.c 2>&1
