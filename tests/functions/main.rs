@@ -21,6 +21,7 @@ mod driver;
 mod files;
 mod libraries;
 mod linux;
+mod math;
 mod mpi;
 mod sdk;
 mod shared_state;

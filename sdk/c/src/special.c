@@ -6,6 +6,8 @@
 #define PI 3.14159265358979323846
 #define EULER 0.57721566490153286061
 
+long double faasm_widen_special(double x) { return x; }
+
 double faasm_beta(double x, double y)
 {
     if (fabs(x) + fabs(y) < 100)

@@ -8,7 +8,7 @@ readonly libc_options=(-fno-trapping-math -DBULK_MEMORY_THRESHOLD=32 "-I$bottom/
 readonly musl_options=("${libc_options[@]}" "-I$musl"/{src/include,src/internal,arch/wasm32,arch/generic}
     "-I$top/headers/private")
 # These sources are the same with and without threads.
-readonly math_pattern='/src/(math|complex)/'
+readonly math_pattern='/(src|sources)/(math|complex)/'
 # With threads, the SDK has the pthreads functions, malloc and signals, and thread.c connects the libc to them.
 readonly replaced_pattern='/src/thread/common/|/(__init_tls|reallocarray)\.c$'
 
@@ -90,7 +90,7 @@ build_threaded_libc() {
 
 build_libc() {
     install_libc_headers
-    top_half_sources | grep -E "$math_pattern" | compile math "${musl_options[@]}"
+    { top_half_sources && bottom_half_sources; } | grep -E "$math_pattern" | build_math
     build_plain_libc
     build_threaded_libc
 }

@@ -4,6 +4,14 @@
 
 #include_next <math.h>
 
+// WebAssembly has no floating-point exception flags.
+#undef math_errhandling
+#ifdef __NO_MATH_ERRNO__
+#define math_errhandling 0
+#else
+#define math_errhandling MATH_ERRNO
+#endif
+
 #if defined(_GNU_SOURCE) && !defined(M_PIl)
 #define M_El 2.718281828459045235360287471352662498L
 #define M_LOG2El 1.442695040888963407359924681001892137L

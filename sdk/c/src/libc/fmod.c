@@ -1,4 +1,5 @@
 // Exact remainders through integer division. The libc takes one step for each bit of the quotient.
+#include <errno.h>
 #include <math.h>
 
 #include "wide.h"
@@ -14,8 +15,11 @@ INLINE uint64_t significand_of(uint64_t bits) { return bits - ((uint64_t)(expone
 
 INLINE double truncated_remainder(double x, double y)
 {
-    if (UNLIKELY(!(fabs(x) < INFINITY && fabs(y) > 0)))
+    if (UNLIKELY(!(fabs(x) < INFINITY && fabs(y) > 0))) {
+        if (!isunordered(x, y))
+            errno = EDOM;
         return x * y / (x * y);
+    }
     if (fabs(x) < fabs(y))
         return x;
     const uint64_t x_bits = bits_of_double(fabs(x)), y_bits = bits_of_double(fabs(y));

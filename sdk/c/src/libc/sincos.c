@@ -1,6 +1,7 @@
 // Sines and cosines, with an error below one unit in the last place. The two lanes of a vector evaluate both Taylor
 // series at once, so no branch depends on the quadrant.
 #define _GNU_SOURCE
+#include <errno.h>
 #include <math.h>
 
 #include "wide.h"
@@ -36,6 +37,8 @@ static const uint64_t two_over_pi[] = {
 // and the leading bits of the fraction.
 NOINLINE Angle reduce_exactly(double x)
 {
+    if (isinf(x))
+        errno = EDOM;
     if (!isfinite(x))
         return (Angle){x - x, 0, 0};
     const uint64_t bits = bits_of_double(fabs(x)), significand = bits % (1ull << 52) | 1ull << 52;

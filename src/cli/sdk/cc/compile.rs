@@ -12,6 +12,7 @@ use super::diagnostics::{self, Diagnostic};
 use super::error::{CcError, CcResult};
 use super::flags::BuildContext;
 use super::longs::{self, LongHints};
+use super::math;
 use super::objects::symbols::PTHREAD_SECTION;
 use super::process::{Invocation, ToolOutput, read_file, write_file};
 use super::{common_symbols, objects, process, wide_arithmetic};
@@ -75,6 +76,7 @@ impl<'a> CompileStep<'a> {
         };
         // In C, exceptions only implement `setjmp`, and cost nothing without it.
         let compiler = context.compiler(exceptions || source.language != SourceLanguage::Cxx);
+        let compiler = compiler.args(math::errno_option(context, &source.path));
         Self { context, source, compiler, output_options, object, directory }
     }
 

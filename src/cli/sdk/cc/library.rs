@@ -172,7 +172,9 @@ fn objects(context: &BuildContext, variant: LibraryVariant) -> CcResult<Vec<Libr
         _ if uses_sdk_pthreads => &["openmp/*.c", "pthread/*.c", "pthread/*.s"],
         _ => &["openmp/*.c", "wasi_threads/*.c"],
     };
-    for pattern in ["*.c", "conversions/*.c", "libc/*.c", "posix/*.c"].iter().chain(patterns) {
+    for pattern in
+        ["*.c", "complex/*.c", "conversions/*.c", "libc/*.c", "posix/*.c"].iter().chain(patterns)
+    {
         add(pattern, ObjectGroup::All, &c)?;
     }
 

@@ -13,6 +13,7 @@ use super::flags::BuildContext;
 use super::fortran;
 use super::library::{LibraryVariant, ObjectGroup, SdkLibrary};
 use super::lto;
+use super::math;
 use super::objects::symbols::{self, ObjectSymbols};
 use super::objects::{self, LinkerInputs, ThreadLocals, archive};
 use super::process::{Invocation, joined, read_file, write_file};
@@ -102,6 +103,7 @@ impl<'a> LinkStep<'a> {
             ThreadFacts::new(request, &objects, toolchain.threads.is_some(), has_libraries)
                 .decide()?;
         decision.warning.inspect(|warning| context.warn(warning));
+        math::warn_about_symbols(context, &objects, has_fortran);
         let threaded = decision.threaded;
         let mode = LinkMode {
             threaded,

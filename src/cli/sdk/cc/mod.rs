@@ -11,6 +11,7 @@
 //! | `compile` | Compiling one source |
 //! | `fortran` | Compiling Fortran, and its libraries |
 //! | `diagnostics`, `longs` | Clang's serialized diagnostics, and the corrections for a 32-bit `long` |
+//! | `math` | `errno` for mathematical functions, and warnings about their limitations |
 //! | `wide_arithmetic` | Detecting that clang has miscompiled 128-bit arithmetic |
 //! | `exceptions`, `threading` | Whether a program gets exceptions and threads |
 //! | `common_symbols` | `-fcommon` and common blocks |
@@ -36,6 +37,7 @@ mod library;
 mod link;
 mod longs;
 mod lto;
+mod math;
 mod objects;
 mod plan;
 mod process;

@@ -36,6 +36,8 @@ pub struct Toolchain {
     pub debian: Option<DebianLibraries>,
     /// Whether an earlier version of faasm installed it.
     pub is_outdated: bool,
+    /// Whether the libc has the corrections of `sdk/toolchains/c/math.sh`.
+    pub has_accurate_math: bool,
 }
 
 /// The libc and C++ library for programs with threads.
@@ -67,7 +69,8 @@ impl Toolchain {
             return Self::debian(sdk, newest_debian_clang().ok_or(CcError::NoDebianToolchain)?);
         }
         if cache.join(CACHED_TOOLCHAIN).is_dir() {
-            return Self::cached(&cache.join(CACHED_TOOLCHAIN), sdk);
+            let toolchain = Self::cached(&cache.join(CACHED_TOOLCHAIN), sdk)?;
+            return Ok(Self { has_accurate_math: true, ..toolchain });
         }
         let outdated = cache.join(OUTDATED_TOOLCHAIN);
         if outdated.join("ready").exists() {

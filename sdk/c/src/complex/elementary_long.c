@@ -1,0 +1,3 @@
+// The elementary functions of `long double complex` numbers.
+#define LONG_DOUBLE
+#include "elementary.h"
