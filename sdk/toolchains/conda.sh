@@ -11,7 +11,10 @@ conda_root=$(realpath -m "$faasm_cache/tools")
 # Prints the packages that a tool needs at run time. Each has a section conda-NAME in sources.ini.
 conda_packages() {
     case $1 in
-    llvm) echo clang-22 lld llvm-tools-22 libclang-cpp22.1 libllvm22 libxml2-16 icu libiconv liblzma libzlib zstd libstdcxx libgcc ;;
+    llvm)
+        echo clang-22 lld llvm-tools-22 libclang-cpp22.1 libllvm22
+        echo libxml2-16 icu libiconv liblzma libzlib zstd libstdcxx libgcc
+        ;;
     cc) echo {gcc_impl,libgcc-devel,sysroot,kernel-headers}_linux-64 libstdcxx libgcc "$(conda_packages ar)" ;;
     ar) echo {binutils,ld}_impl_linux-64 libzlib zstd ;;
     perl) echo perl libxcrypt ;;
@@ -71,6 +74,8 @@ install_conda_tool() (
         file=$(fetch_source "conda-$package") || exit
         unpack_conda_package "$file" "$partial" || fail "failed to unpack $file"
     done
+    # With this file, gcc's programs would load libraries from the directory in which the package was built.
+    rm -f "$partial"/lib/gcc/*/*/specs
     for command in $(conda_commands "$1"); do
         ln -s "../bin/${command#*:}" "$partial/commands/${command%:*}" || exit
         "$partial/commands/${command%:*}" --version >/dev/null ||

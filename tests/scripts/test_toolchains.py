@@ -152,6 +152,23 @@ class Installers(unittest.TestCase):
         self.shell("mkdir -p cache/toolchain; : >cache/toolchain/ready")
         self.assertIn("for this version of faasm", self.shell("sdk/toolchains/setup --check --lang c", status=1))
 
+    def test_the_driver_warns_about_an_outdated_toolchain_until_the_current_one_is_built(self) -> None:
+        def link() -> str:
+            environment = {"FAASM_CACHE": f"{self.root}/cache", "FAASM_SDK_DIR": f"{REPO}/sdk/c"}
+            return subprocess.check_output(
+                [os.environ["FAASM"], "cc", "-###", "main.c"],
+                cwd=self.root,
+                env={**environment, "PATH": f"{self.root}/bin"},
+                stderr=subprocess.STDOUT,
+                text=True,
+            )
+
+        self.add_command("clang-22", "")
+        self.shell("mkdir -p cache/toolchain; : >cache/toolchain/ready; : >main.c")
+        self.assertRegex(link(), "(?s)from an earlier version of faasm.*cache/toolchain/sysroot")
+        self.shell('mkdir -p "$(sdk/toolchains/c/build --directory)"')
+        self.assertNotRegex(link(), "earlier version|cache/toolchain")
+
     def test_a_key_changes_only_with_its_recipe_and_sources(self) -> None:
         def keys() -> dict[str, str]:
             return {recipe: self.shell(f"recipe_key {recipe}") for recipe in ("c", "fortran")}
