@@ -2,7 +2,9 @@
 # Installs packages of Debian and Ubuntu, and build tools. Sourced after lib.sh, never run.
 set -euo pipefail
 
+# shellcheck source=sdk/toolchains/sources.sh
 source "$(dirname "${BASH_SOURCE[0]}")/sources.sh"
+# shellcheck source=sdk/toolchains/conda.sh
 source "$(dirname "${BASH_SOURCE[0]}")/conda.sh"
 
 # No download or installation takes longer than this; a mirror that hangs must not.
