@@ -131,3 +131,17 @@ const struct pointer_spec *pointer_spec(const void *layout, unsigned address_spa
         original = dlsym(RTLD_NEXT, POINTER_SPEC);
     return original(layout, address_space);
 }
+
+// For the private variables of an OpenMP task, flang declares malloc with 32 bits but passes a size of 64, and then
+// rejects its own IR. This declares it with the type of the size, as for all other calls.
+#define CREATE_MALLOC "_ZN4llvm13IRBuilderBase12CreateMallocEPNS_4TypeES2_PNS_5ValueES4_PNS_8FunctionERKNS_5TwineE"
+
+void *create_malloc(void *builder, void *size_type, void *type, void *size, void *count, void *function, void *name)
+    __asm__(CREATE_MALLOC);
+void *create_malloc(void *builder, void *size_type, void *type, void *size, void *count, void *function, void *name)
+{
+    __typeof__(create_malloc) *original = dlsym(RTLD_NEXT, CREATE_MALLOC);
+    void *(*type_of)(void *value) = dlsym(RTLD_NEXT, "LLVMTypeOf");
+    size_type = type_of(size);
+    return original(builder, size_type, type, size, count, function, name);
+}
