@@ -1,5 +1,6 @@
 ! OpenMP's constants and routines. This is valid in fixed and free form.
-      integer(4), parameter :: openmp_version = 201107
+! A scalar input may have a wider kind, since its low bytes come first.
+      integer(4), parameter :: openmp_version = 201511
       integer(4), parameter :: omp_integer_kind = 4
       integer(4), parameter :: omp_logical_kind = 4
       integer(4), parameter :: omp_lock_kind = 4
@@ -12,6 +13,7 @@
       integer(4), parameter :: omp_sched_dynamic = 2
       integer(4), parameter :: omp_sched_guided = 3
       integer(4), parameter :: omp_sched_auto = 4
+      integer(4), parameter :: omp_sched_monotonic = ibset(0_4, 31)
       integer(4), parameter :: omp_proc_bind_false = 0
       integer(4), parameter :: omp_proc_bind_true = 1
       integer(4), parameter :: omp_proc_bind_primary = 2
@@ -122,36 +124,46 @@
         end function
         function omp_get_ancestor_thread_num(n)
           integer(4), intent(in) :: n
+!dir$ ignore_tkr(k) n
           integer(4) omp_get_ancestor_thread_num
         end function
         function omp_get_team_size(n)
           integer(4), intent(in) :: n
+!dir$ ignore_tkr(k) n
           integer(4) omp_get_team_size
         end function
         function omp_get_place_num_procs(n)
           integer(4), intent(in) :: n
+!dir$ ignore_tkr(k) n
           integer(4) omp_get_place_num_procs
         end function
         subroutine omp_set_num_threads(value)
           integer(4), intent(in) :: value
+!dir$ ignore_tkr(k) value
         end subroutine
         subroutine omp_set_max_active_levels(value)
           integer(4), intent(in) :: value
+!dir$ ignore_tkr(k) value
         end subroutine
         subroutine omp_set_num_teams(value)
           integer(4), intent(in) :: value
+!dir$ ignore_tkr(k) value
         end subroutine
         subroutine omp_set_teams_thread_limit(value)
           integer(4), intent(in) :: value
+!dir$ ignore_tkr(k) value
         end subroutine
         subroutine omp_set_default_device(value)
           integer(4), intent(in) :: value
+!dir$ ignore_tkr(k) value
         end subroutine
         subroutine omp_set_dynamic(value)
           logical(4), intent(in) :: value
+!dir$ ignore_tkr(k) value
         end subroutine
         subroutine omp_set_nested(value)
           logical(4), intent(in) :: value
+!dir$ ignore_tkr(k) value
         end subroutine
         subroutine omp_set_schedule(kind, chunk)
           integer(4), intent(in) :: kind, chunk

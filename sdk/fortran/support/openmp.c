@@ -231,6 +231,18 @@ int omp_test_lock_(omp_lock_t *lock) { return omp_test_lock(lock) != 0; }
 int omp_test_nest_lock_(nest_lock *lock) { return omp_test_nest_lock(lock->lock); }
 #endif
 
+#ifdef DEFINE_omp_fulfill_event
+void omp_fulfill_event_(const int64_t *event) { omp_fulfill_event((omp_event_handle_t)*event); }
+#endif
+
+#ifdef DEFINE_omp_display_env
+void omp_display_env_(const int *verbose) { omp_display_env(*verbose); }
+#endif
+
+#ifdef DEFINE_omp_in_explicit_task
+int omp_in_explicit_task_(void) { return omp_in_explicit_task() != 0; }
+#endif
+
 // The rest are entry points that flang uses and clang does not.
 #ifdef DEFINE_fork_call_if
 typedef void (*region)(int32_t *thread, int32_t *number, ...);

@@ -10,7 +10,7 @@ use super::super::flags::BuildContext;
 use super::super::process::{Invocation, ToolOutput, joined, read_file, write_file};
 use super::dependencies::{self, DependencyRule};
 use super::libraries::FortranToolchain;
-use super::{fir, ir, options};
+use super::{Untranslatable, fir, ir, openmp, options};
 use crate::cli::out;
 
 /// A target of flang whose types have the sizes and alignments of wasm32's.
@@ -30,6 +30,8 @@ const EMIT_HLFIR: [&str; 4] = ["-mmlir", "-mlir-print-debuginfo", "-emit-hlfir",
 /// not on the stack. The number counts elements.
 const HEAP_ARRAYS: [&str; 4] =
     ["-mmlir", "-fdynamic-heap-array", "-mmlir", "-fstack-array-size=65536"];
+/// For reading the output of `-E`.
+const PREPROCESSED: [&str; 2] = ["-nocpp", "-ffixed-line-length=72"];
 const MACROS: [&str; 5] =
     ["-D__SIZEOF_POINTER__=4", "-D__wasm__=1", "-D__wasm32__=1", "-D__wasi__=1", "-D__unix__=1"];
 
@@ -90,7 +92,8 @@ impl<'a> FortranStep<'a> {
             .args_if(level == "-O2", &["-fversion-loops-for-stride"])
             .args_if(request.optimization.as_deref() == Some("fast"), &["-ffast-math"])
             .args_if(request.debug_info, &["-debug-info-kind=line-tables-only"])
-            .args_if(request.openmp, &["-fopenmp"])
+            .args_if(request.openmp, &openmp::OPTIONS)
+            .args_if(self.has_default_openmp(), &openmp::ANNOUNCED_VERSION)
             .args_if(std::io::stderr().is_terminal(), &["-fcolor-diagnostics"])
             .args(HEAP_ARRAYS)
             .args(CHECKED_ALLOCATE)
@@ -99,8 +102,18 @@ impl<'a> FortranStep<'a> {
             .args(options::front_end_args(request))
     }
 
+    fn has_default_openmp(&self) -> bool {
+        let request = &self.context.request;
+        let mut args = options::front_end_args(request).into_iter();
+        request.openmp && !args.any(|it| it.to_string_lossy().starts_with("-fopenmp-version="))
+    }
+
     /// Flang with the source, and all options except those for outputs.
     fn front_end(&self) -> Invocation {
+        self.front_end_for(&self.source.path)
+    }
+
+    fn front_end_for(&self, path: &Path) -> Invocation {
         let options = &self.context.request.fortran;
         let directories =
             self.search_path().into_iter().chain(self.toolchain.include_directories());
@@ -109,7 +122,28 @@ impl<'a> FortranStep<'a> {
             flang = flang.arg("-module-dir").arg(directory);
         }
         let stdin = self.source.is_stdin().then(|| stdin_path(self.context));
-        flang.args(options.source_args(self.source)).arg(&self.source.path).stdin(stdin)
+        flang.args(options.source_args(self.source)).arg(path).stdin(stdin)
+    }
+
+    /// The front end for the source with its OpenMP directives rewritten, and whether it has any.
+    fn prepared_front_end(&self) -> CcResult<(Invocation, bool)> {
+        let mut flang = self.front_end();
+        if !self.context.request.openmp {
+            return Ok((flang, false));
+        }
+        // If this fails, so does the compilation, which reports the cause.
+        let source = flang.clone().without("-P").args(["-E", "-w"]).capture()?.stdout;
+        if let Some(text) = openmp::rewrite_directives(&source).map_err(|it| self.rejection(it))? {
+            let path = self.directory.join("rewritten");
+            write_file(&path, text)?;
+            flang = self.front_end_for(&path).args(PREPROCESSED);
+        }
+        let flang = flang.args_if(self.has_default_openmp(), &openmp::ACCEPTED_VERSION);
+        Ok((flang, openmp::has_directives(&source)))
+    }
+
+    fn rejection(&self, error: Untranslatable) -> CcError {
+        CcError::Untranslatable { path: self.source.path.clone(), error }
     }
 
     fn emitting_ir(&self, flang: Invocation) -> Invocation {
@@ -137,7 +171,7 @@ impl<'a> FortranStep<'a> {
         }
         let messages = match &self.output {
             Some(output) => self.compile(output)?,
-            None => self.front_end().arg("-fsyntax-only").capture_stderr()?,
+            None => run_flang(&self.prepared_front_end()?.0.arg("-fsyntax-only"))?,
         };
         if messages.code == 0 {
             self.write_dependencies()?;
@@ -146,29 +180,48 @@ impl<'a> FortranStep<'a> {
     }
 
     fn compile(&self, output: &Path) -> CcResult<ToolOutput> {
-        let mut messages = run_flang(&self.emitting_ir(self.front_end()))?;
-        if messages.code != 0 && fir::can_work_around(&messages.stderr) {
-            messages = self.compile_through_hlfir()?;
-        }
+        let mut messages = self.generate_ir()?;
         if messages.code != 0 {
             return Ok(messages);
         }
         let text = read_file(&self.directory.join("flang.ll"))?;
-        let text = ir::translate(&String::from_utf8_lossy(&text), &self.toolchain.signatures()?)
-            .map_err(|error| CcError::Untranslatable { path: self.source.path.clone(), error })?;
+        let mut text = String::from_utf8_lossy(&text);
+        if self.context.request.openmp {
+            text = openmp::repair_ir(&text).into();
+        }
+        let text =
+            ir::translate(&text, &self.toolchain.signatures()?).map_err(|it| self.rejection(it))?;
         write_file(&self.directory.join("wasm.ll"), text)?;
         let clang = self.clang(output).capture_stderr()?;
         messages.stderr.extend(clang.stderr);
         Ok(ToolOutput { code: clang.code, ..messages })
     }
 
-    fn compile_through_hlfir(&self) -> CcResult<ToolOutput> {
+    fn generate_ir(&self) -> CcResult<ToolOutput> {
+        let (front_end, has_directives) = self.prepared_front_end()?;
+        if !has_directives {
+            let messages = run_flang(&self.emitting_ir(front_end.clone()))?;
+            let stderr = &messages.stderr;
+            if messages.code == 0
+                || !(fir::can_work_around(stderr) || openmp::can_work_around(stderr))
+            {
+                return Ok(messages);
+            }
+        }
+        self.compile_through_hlfir(front_end)
+    }
+
+    fn compile_through_hlfir(&self, front_end: Invocation) -> CcResult<ToolOutput> {
         let path = self.directory.join("edited.fir");
-        let mut messages = run_flang(&self.front_end().args(EMIT_HLFIR).arg(&path))?;
+        let mut messages = run_flang(&front_end.args(EMIT_HLFIR).arg(&path))?;
         if messages.code != 0 {
             return Ok(messages);
         }
-        write_file(&path, fir::edit(&String::from_utf8_lossy(&read_file(&path)?)))?;
+        let mut text = fir::edit(&String::from_utf8_lossy(&read_file(&path)?));
+        if self.context.request.openmp {
+            text = openmp::repair_hlfir(&text).map_err(|it| self.rejection(it))?;
+        }
+        write_file(&path, text)?;
         let rest = run_flang(&self.emitting_ir(self.flang().arg(&path)))?;
         messages.stderr.extend(rest.stderr);
         Ok(ToolOutput { code: rest.code, ..messages })
@@ -213,7 +266,8 @@ fn default_name(source: &SourceFile, extension: &str) -> PathBuf {
 /// Flang aborts when it meets a construct that it does not implement, after a message that names it.
 fn run_flang(flang: &Invocation) -> CcResult<ToolOutput> {
     let mut output = flang.capture_stderr_of_crash()?;
-    let lines = output.stderr.split_inclusive(|byte| *byte == b'\n');
+    let messages = openmp::without_version_warnings(&output.stderr);
+    let lines = messages.split_inclusive(|byte| *byte == b'\n');
     let lines = lines.take_while(|line| !line.starts_with(b"LLVM ERROR: aborting"));
     output.stderr = lines.flatten().copied().collect();
     Ok(output)

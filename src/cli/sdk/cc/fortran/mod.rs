@@ -7,6 +7,7 @@
 //! | `compile` | Compiling one source |
 //! | `fir` | Working around what flang cannot generate for the stand-in |
 //! | `ir` | The translation |
+//! | `openmp` | Repairing flang's OpenMP |
 //! | `units` | The modules that a source defines and uses |
 //! | `dependencies` | `-M` and `-MD` |
 //! | `libraries` | Finding the compiler, and building the libraries in `sdk/fortran` |
@@ -18,6 +19,7 @@ mod fir;
 mod ir;
 pub mod libraries;
 pub mod link;
+mod openmp;
 pub mod options;
 pub mod units;
 
