@@ -160,6 +160,37 @@ fn openmp_constructs() {
 }
 
 #[test]
+fn openmp_constructs_that_the_driver_repairs() {
+    assert_prints_as_with_gfortran("-fopenmp openmp_repairs.F90 openmp_fixed.f");
+}
+
+#[test]
+fn openmp_generated_cases() {
+    let Some(workspace) = Workspace::new() else { return };
+    workspace.shell(
+        r#"python3 -B "$ROOT/tests/guests/fortran_openmp/compare.py" \
+            --count "${FAASM_OPENMP_CASES:-60}""#,
+    );
+}
+
+#[test]
+fn openmp_without_a_repair_is_a_compile_error() {
+    let Some(workspace) = Workspace::new() else { return };
+    let reduction = "!$omp declare reduction(join: real: omp_out = omp_in) initializer(omp_priv =";
+    let reductions = format!("{reduction} 0)\nend\nsubroutine other\n{reduction} 1)");
+    for (code, expected) in [
+        ("real a(0:)\n!$omp teams private(a)\na = 1\n!$omp end teams", "which has lower bounds"),
+        ("type t\nend type\nclass(t) a\n!$omp task private(a)\n!$omp end task", "polymorphic"),
+        (reductions.as_str(), "a second `declare reduction`"),
+    ] {
+        workspace.write("bad.f90", &format!("subroutine solve(a)\n{code}\nend\n"));
+        let output = workspace.output("faasm fc -fopenmp -c bad.f90");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success() && stderr.contains(expected), "{code}\n{stderr}");
+    }
+}
+
+#[test]
 fn undeclared_gnu_intrinsics_long_rows_and_shared_files() {
     assert_prints_as_with_gfortran("extensions.f90 extensions_implicit.f");
 }

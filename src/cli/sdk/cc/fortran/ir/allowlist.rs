@@ -10,7 +10,7 @@ use super::syntax::{Module, symbol, tokens};
 const KEYWORDS: &str = "\
     source_filename target datalayout triple define declare attributes type opaque comdat any \
     global constant external internal private common weak weak_odr linkonce linkonce_odr \
-    dso_local unnamed_addr align \
+    dso_local thread_local unnamed_addr align \
     void ptr i1 i8 i16 i32 i64 i128 float double fp128 label x \
     true false null undef poison zeroinitializer \
     ret br switch unreachable call phi select freeze alloca load store getelementptr inbounds \
