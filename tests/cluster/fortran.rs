@@ -267,6 +267,9 @@ fn a_makefile_compiles_with_gfortrans_options_and_links_with_the_c_compiler() {
 fn what_cannot_be_translated_is_a_compile_error() {
     let Some(workspace) = Workspace::new() else { return };
     workspace.write("wrap.c", "struct t { double x; } wrap(void) { return (struct t){1}; }");
+    // Like an object from flang 19, this one calls the runtime library and names no compiler.
+    workspace.write("old.c", "void _FortranAAbort(void); void old_(void) { _FortranAAbort(); }");
+    workspace.shell("faasm cc -c -fno-ident old.c");
     let wrap = "type, bind(c) :: t; real(8) x; end type
         interface; type(t) function wrap() bind(c); import; end; end interface
         print *, wrap()";
@@ -280,6 +283,7 @@ fn what_cannot_be_translated_is_a_compile_error() {
             "ieee_get_flag",
         ),
         (wrap, "wrap.c", "the result of wrap in different ways"),
+        ("call old", "old.o", "old.o was compiled with flang 19"),
         ("call missing", "", "undefined symbol: missing_"),
         ("", "-finit-local-zero", "-finit-local-zero is not supported"),
     ] {

@@ -29,6 +29,10 @@ pub enum CcError {
     UnsupportedFortranOption(String),
     #[error("the Fortran compiler is not installed; run `faasm setup --lang fortran`")]
     NoFortran,
+    #[error("{0} was compiled with flang 19, whose runtime library differs; recompile it")]
+    OutdatedFortranObject(String),
+    #[error("the static variables need {0} MiB, but a WebAssembly program has less than 4 GiB")]
+    TooMuchStaticData(u64),
     #[error("failed to build Fortran's {0} library")]
     FortranLibrary(String),
     #[error("{}: {error}", path.display())]

@@ -1,10 +1,13 @@
 //! Adds Fortran's libraries to a link, and interprets the linker's warnings about calls whose type
 //! differs from that of the function.
 
+use std::collections::HashMap;
+
 use super::super::args::Stage;
 use super::super::error::{CcError, CcResult};
 use super::super::flags::BuildContext;
-use super::super::objects::LinkerInputs;
+use super::super::objects::symbols::{ObjectSymbols, SymbolBinding};
+use super::super::objects::{LinkerInputs, SymbolResolution};
 use super::libraries::{FortranToolchain, installed_compiler};
 
 /// Fortran keeps arrays of a fixed size on the stack, and programs are run with `ulimit -s` raised.
@@ -23,6 +26,13 @@ pub fn add_libraries(context: &BuildContext, inputs: &mut LinkerInputs) -> CcRes
     let has_fortran = request.has_fortran()
         || request.names_fortran_library
         || installed_compiler(&context.cache).is_some() && needs_libraries();
+    if has_fortran {
+        let objects = inputs.resolve(request);
+        if let Some(name) = objects.find(needs_flang_19) {
+            return Err(CcError::OutdatedFortranObject(name.to_owned()));
+        }
+        check_static_size(&objects)?;
+    }
     // A shared library takes the runtime from the program that loads it.
     if has_fortran && request.stage == Stage::Program {
         for archive in FortranToolchain::get(&context.sdk, &context.cache)?.archives()? {
@@ -30,6 +40,33 @@ pub fn add_libraries(context: &BuildContext, inputs: &mut LinkerInputs) -> CcRes
         }
     }
     Ok(has_fortran)
+}
+
+/// Whether an object from flang 19, which did not record its name, calls the runtime library or has
+/// tables for derived types.
+fn needs_flang_19(object: &ObjectSymbols) -> bool {
+    let is_type_table =
+        |name: &str| name.starts_with("_Q") && (name.contains(".dt.") || name.contains("XdtX"));
+    !object.names_compiler
+        && !object.is_bitcode
+        && (object.references.iter().any(|name| name.starts_with("_Fortran"))
+            || object.definitions.iter().any(|symbol| is_type_table(&symbol.name)))
+}
+
+/// Each source has been checked on its own, but the total must fit into 32 bits too.
+fn check_static_size(objects: &SymbolResolution<'_>) -> CcResult<()> {
+    let (mut bytes, mut common_blocks) = (0, HashMap::new());
+    for object in &objects.included {
+        bytes += object.symbols.variable_bytes;
+        for symbol in &object.symbols.definitions {
+            if let SymbolBinding::Common { size, .. } = symbol.binding {
+                let largest = common_blocks.entry(&symbol.name).or_insert(0);
+                *largest = u64::from(size).max(*largest);
+            }
+        }
+    }
+    bytes += common_blocks.values().sum::<u64>();
+    if bytes > u64::from(u32::MAX) { Err(CcError::TooMuchStaticData(bytes >> 20)) } else { Ok(()) }
 }
 
 /// Removes the warnings about calls through implicit interfaces that the node repairs. Fails if C

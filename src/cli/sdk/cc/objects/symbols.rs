@@ -38,6 +38,10 @@ pub struct ObjectSymbols {
     /// Whether the compiler replaced thread-local variables, atomics or the guards of static
     /// variables with plain ones.
     pub is_single_threaded: bool,
+    /// Whether the `producers` section names a compiler.
+    pub names_compiler: bool,
+    /// The total size of the variables that are not weak.
+    pub variable_bytes: u64,
     /// Whether this is LLVM bitcode, of which only the symbols are known.
     pub is_bitcode: bool,
 }
@@ -97,6 +101,11 @@ impl ObjectSymbols {
                     (_, COMMON_SECTION) => {
                         let names = String::from_utf8_lossy(section.data());
                         object.common_symbols.extend(names.lines().map(str::to_owned));
+                    }
+                    (KnownCustom::Producers(fields), _) => {
+                        for field in fields {
+                            object.names_compiler |= field?.name == "processed-by";
+                        }
                     }
                     (_, "target_features") => {
                         let mut reader = BinaryReader::new(section.data(), 0);
@@ -183,6 +192,9 @@ impl ObjectSymbols {
                         }
                         (binding, _) => binding,
                     };
+                    if binding == SymbolBinding::Strong {
+                        self.variable_bytes += symbol.map_or(0, |it| u64::from(it.size));
+                    }
                     self.has_thread_locals |= flags.contains(SymbolFlags::TLS);
                     self.has_critical_sections |= name.starts_with(CRITICAL_LOCK_PREFIX);
                     // This is the guard of a static variable, which is atomic only with atomics.
