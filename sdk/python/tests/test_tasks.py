@@ -1,9 +1,11 @@
 """Tasks on a cluster, from drivers in their own processes."""
 
+import importlib.metadata
 import importlib.util
 import json
 import os
 import pty
+import shutil
 import signal
 import subprocess
 import sys
@@ -61,6 +63,30 @@ class Drivers(unittest.TestCase):
 
     def test_the_api(self):
         self.run_driver(SDK / "tests/drivers/tasks.py")
+
+    def test_the_executor_behaves_as_a_process_pool(self):
+        for pool in ("processes", "faasm"):
+            with self.subTest(pool):
+                self.run_driver(
+                    "main.py", pool, cwd=shutil.copytree(SDK / "tests/drivers/pool", cluster.directory / pool)
+                )
+
+    def test_each_driver_imports_the_modules_afresh_without_affecting_another(self):
+        cluster.write("reader.py", "import faasm\nVALUE = faasm.state.get('input')")
+        source = """
+            import sys, faasm
+            faasm.state.set("input", "{}")
+            import reader
+            for _ in sys.stdin:
+                print(faasm.function(lambda: reader.VALUE.decode()).remote().result(), flush=True)
+        """
+        self.assertEqual(cluster.python(source.format(1), input="\n").stdout, "1\n")
+        running = self.start(source.format(2))
+        print(file=running.stdin, flush=True)
+        self.assertEqual(running.stdout.readline(), "2\n")
+        self.assertEqual(cluster.python(source.format(3), input="\n").stdout, "3\n")
+        print(file=running.stdin, flush=True)
+        self.assertEqual(running.stdout.readline(), "2\n")
 
     def test_serialization(self):
         self.run_driver(SDK / "tests/drivers/serialization.py")
@@ -196,6 +222,10 @@ class Drivers(unittest.TestCase):
             run("scale = 3; importlib.reload(notebook_helper); print(*box.map([1]))"), "in\nBox(value=300)\n"
         )
         self.assertIn("return Box(scale", run("box.remote(0).result()"))
+        for factor in (2, 3):
+            run(f"%%time\n@faasm.function\ndef times{factor}(x):\n    return {factor} * x")
+        self.assertRegex(run("%%time\nprint(*times2.map([1]), *times3.map([1]))"), "^2 3\n")
+        self.assertRegex(run("%time print(faasm.function(lambda: 4).remote().result())"), "^4\n")
 
 
 @needs_runtime
@@ -222,6 +252,21 @@ class Modules(unittest.TestCase):
         self.assertEqual(task_functions(), deployed)
         cluster.write("constants.py", "FACTOR = 10")
         self.assertEqual(cluster.python(driver.format(0)).stdout, "(30, False)\n")
+
+    def test_a_change_that_tasks_cannot_get_is_an_error(self):
+        cluster.write("early.py", "GUARD = 0\ndef value(): return 1")
+        done = cluster.python("""
+            import importlib, pathlib, threading, early
+            pathlib.Path("early.py").write_text("GUARD = 0\\ndef value(): return 2")
+            import faasm
+            for _ in range(2):
+                try:
+                    faasm.function(lambda: (early.value(), early.GUARD)).remote()
+                except faasm.FaasmError as error:
+                    print(error)
+                importlib.reload(early).GUARD = threading.Lock()
+        """)
+        self.assertRegex(done.stdout, "early.py has changed since .*\nthe driver has changed early.GUARD")
 
     def test_data_files(self):
         cluster.write("data/a.txt", "included")
@@ -250,10 +295,40 @@ class Modules(unittest.TestCase):
             with tempfile.TemporaryDirectory(dir="/tmp") as directory:
                 Path(directory, "b.txt").write_text("two")
                 print(faasm.function(lambda name: read.remote(f"{name}/b.txt").result()).remote(directory).result())
-            faasm.function(lambda: Path("result.txt").write_text("")).remote().result()
+            faasm.function(lambda: Path("/result.txt").write_text("")).remote().result()
+            faasm.function(lambda: Path(directory).write_text("")).remote().result()
         """)
         self.assertEqual(done.stdout, "one!\nchanged!\ntwo!\n")
         self.assertIn("deleted with it: '/result.txt'.", done.stderr)
+        self.assertIn("deleted with its private /tmp", done.stderr)
+
+    def test_a_temporary_node_keeps_uploaded_files_apart_from_the_drivers(self):
+        original = cluster.write("both/a.txt", "local")
+        done = cluster.python("""
+            import faasm, os, socket
+            from pathlib import Path
+            from faasm._tasks.current import runner
+            faasm.init(temporary=True)
+            faasm.files.write("both/a.txt", "uploaded")
+            @faasm.function
+            def move():
+                Path("moved.txt").write_text(Path("both/a.txt").read_text() + faasm.files.read("both/a.txt").decode())
+                os.remove("both/a.txt")
+            move.remote().result()
+            print(Path("moved.txt").read_text(), faasm.files.read("moved.txt").decode())
+            with socket.create_connection(("127.0.0.1", runner().file_server.port)) as connection:
+                connection.sendall(b"wrong token\\n")
+                print(connection.recv(1))
+        """)
+        self.assertEqual((done.stdout, done.stderr), ("uploadeduploaded uploadeduploaded\nb''\n", ""))
+        self.assertEqual(original.read_text(), "local")
+
+    @unittest.skipUnless(importlib.util.find_spec("joblib"), "joblib is not installed")
+    def test_joblib_gives_the_native_results(self):
+        source = (SDK / "tests/guests/joblib_jobs.py").read_text()
+        cluster.write("jobs/requirements.txt", f"joblib=={importlib.metadata.version('joblib')}")
+        done = cluster.run("run", cluster.write("jobs/main.py", source))
+        self.assertEqual(done.stdout, cluster.python(source).stdout)
 
     def test_a_task_can_start_threads(self):
         done = cluster.python("""

@@ -14,7 +14,7 @@
 Importing this package is cheap: tasks, futures and the HTTP client are loaded on first use.
 """
 
-from . import errors, files, state
+from . import _session, errors, files, state
 from ._call import CallResult
 from ._cluster import Session, available_resources, cluster_resources, init, is_initialized, nodes, shutdown
 from ._invoke import in_function, invoke, invoke_async, read_input, write_output
@@ -81,6 +81,11 @@ __all__ = [
     "wait",
     "write_output",
 ]
+
+if not _session.INSIDE:
+    from . import _imports
+
+    _imports.install()
 
 # Hidden from type checkers, which would otherwise accept any attribute.
 if not TYPE_CHECKING:

@@ -37,6 +37,8 @@ class _Driver:
         self.backend: HttpBackend | None = None
         self.settings = Settings()
         self.node: LocalNode | None = None
+        # Whether the cluster is the temporary node of this process, or of one from which it was forked.
+        self.is_temporary = False
         # In a forked child, the parent's cluster.
         self.inherited: config.Target | None = None
 
@@ -62,6 +64,7 @@ def connect(settings: Settings | None = None, keep_existing: bool = False) -> Ht
             backend = _open(_driver.inherited, settings)
         else:
             settings = settings or Settings()
+            _driver.is_temporary = False
             backend = _find_or_start(settings)
         _driver.settings, _driver.backend = settings, backend
         _session.current = backend
@@ -82,6 +85,7 @@ def disconnect() -> None:
         finally:
             node, _driver.node = _driver.node, None
             _session.current = _driver.backend = _driver.inherited = None
+            _driver.is_temporary = False
             if node:
                 node.stop()
 
@@ -102,7 +106,7 @@ def _find_or_start(settings: Settings) -> HttpBackend:
     except BaseException:
         node.stop()
         raise
-    _driver.node = node
+    _driver.node, _driver.is_temporary = node, True
     if not settings.temporary:
         print("faasm: no cluster is running; started a temporary node, whose data is deleted at exit", file=sys.stderr)
     return backend

@@ -30,6 +30,9 @@ __all__ = [
     "FileInfo", "download", "exists", "list", "mkdir", "open", "read", "remove", "rename", "stat", "upload", "write",
 ]  # fmt: skip
 
+# In a task that also sees its driver's files: the prefix that selects the cluster's.
+_root = ""
+
 
 def read(path: StrPath) -> bytes:
     """Returns the content of a file."""
@@ -91,7 +94,7 @@ def mkdir(path: StrPath) -> None:
 def remove(path: StrPath, *, recursive: bool = False) -> None:
     """Deletes a file or an empty directory, or with `recursive` a directory with its contents."""
     path = _absolute(path)
-    if path == "/":
+    if path == _absolute("/"):
         raise InvalidArgumentError("the root directory cannot be removed")
     _files().remove(path, recursive)
 
@@ -102,7 +105,7 @@ def rename(source: StrPath, target: StrPath) -> None:
 
 
 def _absolute(path: StrPath) -> str:
-    return os.path.normpath("/" + os.fspath(path).lstrip("/"))
+    return _root + os.path.normpath("/" + os.fspath(path).lstrip("/"))
 
 
 def _files() -> LocalFiles | HttpFiles:

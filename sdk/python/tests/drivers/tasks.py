@@ -8,6 +8,7 @@ import concurrent.futures
 import gc
 import itertools
 import os
+import sys
 import time
 import unittest
 import uuid
@@ -136,6 +137,12 @@ class Futures(unittest.TestCase):
         self.assertEqual(faasm.get(add.remote(quotient, remainder)), 4)
         self.assertRaisesRegex(ValueError, "num_returns=2", faasm.get, identity.options(num_returns=2).remote("abc"))
 
+    def test_a_result_is_immutable(self):
+        pair = faasm.remote(lambda: [[1, 2]] * 2).options(num_returns=2).remote()
+        for future in (identity.remote([1, 2]), faasm.put([1, 2]), *pair):
+            faasm.get(future).pop()
+            self.assertEqual(faasm.get([future, identity.remote(future)]), [[1, 2], [1, 2]])
+
     def test_futures_can_be_awaited(self):
         async def gather():
             return await asyncio.gather(add.remote(1, 2), faasm.put(4))
@@ -166,6 +173,17 @@ class Options(unittest.TestCase):
         self.assertEqual(faasm.get(task.remote(new_key())), "done")
         for options in ({"max_retries": 1}, {"retry_exceptions": [KeyError]}, {"retry_exceptions": False}):
             self.assertRaises(ConnectionError, faasm.get, task.options(**options).remote(new_key()))
+
+    def test_an_exit_or_a_crash_is_retried(self):
+        def flaky(key, stop):
+            faasm.state.append(key, b"x")
+            return "done" if faasm.state.size(key) == 3 else stop()
+
+        task = faasm.remote(max_retries=2)(flaky)
+        for stop in (lambda: os._exit(0), lambda: sys.exit(1), os.abort):
+            self.assertEqual(faasm.get(task.remote(new_key(), stop)), "done")
+            with self.assertRaises(faasm.exceptions.WorkerCrashedError):
+                faasm.get(task.options(max_retries=1).remote(new_key(), stop))
 
     def test_limits(self):
         limited = faasm.function(timeout=0.1)
@@ -242,8 +260,22 @@ class Objects(unittest.TestCase):
         table[1] = -1
         self.assertEqual(list(lookup.map([1, 2])), [-1, 2])
 
+    def test_a_large_captured_value_is_read_at_each_submission(self):
+        key, table = new_key(), list(range(LARGE // 32))
+        lookup, gate, futures = faasm.function(lambda _: repr(table[1])), held.remote(key), []
+        for table[1] in (1, 1.0, 2):
+            futures.append(lookup.remote(gate))
+        release(key)
+        self.assertEqual(faasm.get(futures), ["1", "1.0", "2"])
+
 
 class Maps(unittest.TestCase):
+    def test_all_tasks_get_the_variables_as_they_were_at_the_call(self):
+        settings = {"rate": 1}
+        results = faasm.function(lambda _: settings["rate"]).map(range(3), max_in_flight=1)
+        settings["rate"] = 2
+        self.assertEqual(list(results), [1, 1, 1])
+
     def test_results_are_ordered(self):
         self.assertEqual(list(add.map(range(100), itertools.repeat(1))), list(range(1, 101)))
         self.assertEqual(list(add.starmap([(1,), (2,)], kwargs={"b": 10})), [11, 12])

@@ -5,7 +5,7 @@
 - `restore` and `randomness` give a call from a snapshot its own environment and random numbers.
 - `fork_hooks` tells libraries that the call is a copy of a process.
 - `shutdown` replaces the interpreter's finalisation.
-- `patches` adapts libraries to this platform.
+- `patches` and `joblib_backends` adapt libraries to this platform.
 - `wsgi` and `asgi` serve the HTTP requests that `cgi` reads, and `frameworks` prepares Django and Flask for them.
 - `chained` runs single functions of the program.
 

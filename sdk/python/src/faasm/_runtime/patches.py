@@ -8,7 +8,7 @@ from _frozen_importlib_external import PathFinder
 
 import _faasm
 
-from . import frameworks
+from . import frameworks, joblib_backends
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -46,6 +46,7 @@ def install() -> None:
     _patches["ssl"] = _trust_net_ca
     _patches["flask.testing"] = frameworks.patch_flask_testing
     _patches["django.test.client"] = frameworks.patch_django_testing
+    _patches["joblib.parallel"] = joblib_backends.patch
     if not _faasm.HAS_THREADS:
         for name in ("start_new", "start_new_thread", "start_joinable_thread"):
             setattr(_thread, name, _reject_thread)

@@ -5,7 +5,8 @@
 - `encoder`, `parcels`, `reducers` and `store` serialize values.
 - `functions`, `classes`, `source` and `captures` send functions and classes by value.
 - `deployer`, `project`, `modules` and `distributions` deploy what tasks import, and `sessions` deletes it.
-- `mirror` copies local files to a temporary node.
+- `loaded_code` finds the source that the driver loaded.
+- `overrides` and `module_syntax` send the module variables that the driver has changed.
 """
 
 from .actors import kill

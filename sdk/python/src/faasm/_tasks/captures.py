@@ -10,10 +10,9 @@ import types
 from collections.abc import Iterable, Mapping
 from typing import Any
 
+from .._fingerprint import ATOMS, Fingerprint
 from .reducers import LRU_CACHE_TYPE, REDUCERS
 from .refs import ObjectRef
-
-ATOMS = frozenset({type(None), bool, int, float, complex, str, bytes})
 
 _MISSING = object()
 # These are immutable or sent by name, or else their own variables are watched.
@@ -62,6 +61,10 @@ class Captures:
         self._bindings: list[tuple[Mapping[str, Any], str, object]] = []
         self._cells: list[tuple[types.CellType, object]] = []
         self._mutable: dict[int, object] = {}
+        self._classes: list[tuple[type, set[str]]] = []
+        self._fingerprint = Fingerprint(())
+        # The objects that only pickling can compare, and their pickle.
+        self._objects: list[object] = []
         self._contents: bytes | None = None
 
     def watch(self, owner: str, name: str, value: object) -> None:
@@ -69,6 +72,10 @@ class Captures:
         self.variables.append((owner, name, value))
         if not _is_constant(value):
             self._mutable[id(value)] = value
+
+    def watch_class(self, cls: type) -> None:
+        """Watches a class for new attributes. Pickling may add two of its own."""
+        self._classes.append((cls, {*vars(cls), "__slotnames__", "__annotations__"}))
 
     def read(self, owner: str, namespace: Mapping[str, Any], names: Iterable[str]) -> dict[str, Any]:
         """Returns those of the variables that exist, and watches all of them."""
@@ -94,7 +101,9 @@ class Captures:
 
     def seal(self) -> None:
         """Records the contents of the mutable values."""
-        if self._mutable:
+        self._fingerprint = Fingerprint(self._mutable.values())
+        self._objects = [leaf for leaf in self._fingerprint.leaves if not _is_constant(leaf)]
+        if self._objects:
             self._contents = self._probe()
 
     def is_rebound(self) -> bool:
@@ -102,16 +111,20 @@ class Captures:
         for namespace, name, value in self._bindings:
             if namespace.get(name, _MISSING) is not value:
                 return True
+        if self._classes and not all(names.issuperset(vars(cls)) for cls, names in self._classes):
+            return True
         return bool(self._cells) and any(_contents(cell) is not value for cell, value in self._cells)
 
     def is_mutated(self) -> bool:
         """Tells whether a value may have changed in place. The cost is proportional to the size of the values."""
-        return bool(self._mutable) and (self._contents is None or self._contents != self._probe())
+        if self._fingerprint.is_changed():
+            return True
+        return bool(self._objects) and (self._contents is None or self._contents != self._probe())
 
     def _probe(self) -> bytes | None:
         buffer = io.BytesIO()
         try:
-            _Probe(buffer, 5).dump(list(self._mutable.values()))
+            _Probe(buffer, 5).dump(self._objects)
         except Exception:  # noqa: BLE001 - This counts as changed, so the real pickler runs and reports the cause.
             return None
         return buffer.getvalue()

@@ -43,6 +43,10 @@ _FIELD_OPTIONS = ("default", "default_factory", "init", "repr", "hash", "compare
 origin = ""
 # The copies that are complete. A snapshot forgets them, because a call may bring a newer definition.
 filled: weakref.WeakSet[type] = weakref.WeakSet()
+# While a snapshot loads a definition: the classes that it has filled, with their contents.
+recorded_fills: dict[type, Any] | None = None
+# A result is loaded again for each reader, so its classes must outlive a redefinition.
+_returned: set[type] = set()
 _numbers = itertools.count()
 _classes: weakref.WeakValueDictionary[str, type] = weakref.WeakValueDictionary()
 _tokens: weakref.WeakKeyDictionary[type, str] = weakref.WeakKeyDictionary()
@@ -61,6 +65,7 @@ def token_of(cls: type) -> str:
 
 def known_class(token: str) -> type:
     """Returns a class of this process."""
+    _returned.add(_classes[token])
     return _classes[token]
 
 
@@ -206,10 +211,18 @@ def _apply_dataclass(cls: Any, parameters: dict[str, bool], fields: list[Any], h
             type.__delattr__(cls, name)
 
 
+def refill(fills: dict[type, Any]) -> None:
+    """Gives classes the contents that were recorded for one definition."""
+    for cls, state in fills.items():
+        _fill_class(cls, state)
+
+
 def _fill_class(cls: Any, state: tuple[dict[str, Any], Any, dict[str, Any]]) -> None:
     if cls in filled or (origin and _tokens[cls].startswith(origin)):
         return
     filled.add(cls)
+    if recorded_fills is not None:
+        recorded_fills[cls] = state
     attributes, dataclass, members = state
     if dataclass is not None and "__dataclass_fields__" not in vars(cls):
         _apply_dataclass(cls, *dataclass)

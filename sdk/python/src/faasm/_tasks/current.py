@@ -15,8 +15,8 @@ from .target import NestedTarget
 
 T = TypeVar("T")
 
-# In a task: the fields of its context.
-context: tuple[Any, ...] | None = None
+# In a task: its context.
+context: Context | None = None
 existing: Runner | None = None
 _lock = threading.Lock()
 
@@ -31,8 +31,8 @@ def runner() -> Runner:
     with _lock:
         if existing is None or existing.backend is not backend:
             if _session.INSIDE:
-                existing = Runner(backend, NestedTarget(backend, Context(*context) if context else None))
-                existing.links = context[5] if context else ()
+                existing = Runner(backend, NestedTarget(backend, context))
+                existing.parent = context
                 atexit.register(_finish, existing)
             else:
                 existing = _driver_runner(backend)
@@ -41,14 +41,15 @@ def runner() -> Runner:
 
 def _driver_runner(backend: Any) -> Runner:
     from .._driver import _driver
+    from .._driver_files.server import FileServer
     from .deployer import Deployer
-    from .mirror import Mirror
 
-    deployer = Deployer(backend)
+    file_server = FileServer(backend) if _driver.is_temporary else None
+    deployer = Deployer(backend, file_server)
     created = Runner(backend, deployer)
     deployer.running, deployer.recent = created.running, created.definitions.recent
-    if _driver.node is not None:
-        created.mirror = Mirror(backend)
+    created.module_variables = deployer.module_variables
+    created.file_server, created.definitions.has_driver_files = file_server, file_server is not None
     return created
 
 
@@ -66,4 +67,4 @@ def put(value: T) -> ObjectRef[T]:
     """
     encoder = runner().encoder()
     item = encoder.encode_stored(value)
-    return ValueRef(item, encoder.needs)
+    return ValueRef(item, encoder.needs, encoder.names)

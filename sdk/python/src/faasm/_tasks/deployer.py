@@ -4,6 +4,9 @@ An *environment* is the set of modules that the driver's tasks have needed so fa
 function for each variant in use, named by the hashes of both. Task definitions travel with the
 calls, so editing a script usually deploys nothing. The snapshot caches those that were in use at
 the upload, and others once the tasks have spent as long on loading them as a deployment takes.
+
+A snapshot holds whatever the user's modules read during their import, so a driver never uses another
+driver's snapshot of them. It uploads the function again, which compiles nothing.
 """
 
 from __future__ import annotations
@@ -23,11 +26,13 @@ from .errors import DeploymentError
 from .modules import Modules, standard_modules_of_main
 from .needs import COMMON_MODULES, THREADS, Needs, declared_variants
 from .options import Options, Variant, parse_variant, variant_id
+from .overrides import ModuleVariables
 from .project import Project
 from .sessions import Session
 
 if TYPE_CHECKING:
     from .._backend import RunningCall
+    from .._driver_files.server import FileServer
     from .parcels import Definition
     from .store import Store
     from .target import Place
@@ -46,10 +51,12 @@ class _Environment:
         self.needs = needs
         self.definitions = definitions
         self.places: dict[Variant, Place] = {}
-        self._specs = [(name, _spec(name)) for name in project.modules.project if name in sys.modules]
+        self._specs = [(name, _spec(name)) for name in project.modules.project]
+        records = project.modules.loaded()
+        self.variables = ModuleVariables(records) if records else None
 
     def is_reloaded(self) -> bool:
-        """Tells whether one of the user's modules was reloaded, as is common in notebooks."""
+        """Tells whether one of the user's modules has since been imported, or reloaded as is common in notebooks."""
         return bool(self._specs) and any(_spec(name) is not spec for name, spec in self._specs)
 
 
@@ -60,7 +67,7 @@ def _spec(name: str) -> object:
 class Deployer:
     """The `Target` of a driver."""
 
-    def __init__(self, backend: Any) -> None:
+    def __init__(self, backend: Any, file_server: FileServer | None) -> None:
         # Returns the tasks in flight, whose functions must not be collected.
         self.running: Callable[[], Iterable[Any]] = list
         self.recent: Callable[[Needs], list[Definition]] = lambda needs: []
@@ -70,6 +77,13 @@ class Deployer:
         self._lock = threading.RLock()
         self._current: _Environment | None = None
         self._variants: set[Variant] = set()
+        self._file_server = file_server
+        # For each project: whether this driver needs a name of its own.
+        self._is_private: dict[str, bool] = {}
+
+    def module_variables(self) -> ModuleVariables | None:
+        """Returns the variables of the user's deployed modules, if there are any."""
+        return self._current.variables if self._current else None
 
     def store(self) -> Store:
         return self._session.store
@@ -132,10 +146,10 @@ class Deployer:
         project = Project(modules, THREADS in names, definitions, self._defaults, all_variants)
         project.extra_definitions = self.recent(all_needs)
         environment = _Environment(project, set(names), definitions)
-        if current is not None and current.project.name == project.name:
-            environment.places = dict(current.places)
         in_use = {task.place[1] for task in self.running()} | ({current.project.name} if current else set())
-        self._session.hold({project.name, *in_use})
+        self._claim(project, in_use)
+        if current is not None and current.project.name == project.name and not current.is_reloaded():
+            environment.places = dict(current.places)
         is_changed = False
         for variant in variants - environment.places.keys():
             is_changed |= self._deploy(project, variant, is_quiet)
@@ -149,14 +163,28 @@ class Deployer:
                 warnings.warn(f"could not delete unused task functions and objects: {error}", stacklevel=1)
         return environment
 
+    def _claim(self, project: Project, in_use: set[str]) -> None:
+        """Leases the project's name, or another one if replacing its functions would affect a running driver."""
+        session = self._session
+        if project.name not in self._is_private:
+            # Of two drivers that start together, at least one sees the other's lease.
+            session.hold({project.name, *in_use})
+            self._is_private[project.name] = self._is_specific(project) and session.is_held_by_another(project.name)
+        if self._is_private[project.name]:
+            project.make_private(session.store.prefix)
+        session.hold({project.name, *in_use})
+
+    def _is_specific(self, project: Project) -> bool:
+        """Tells whether a snapshot is valid only for the driver that took it."""
+        return bool(project.modules.project) or self._file_server is not None
+
     def _deploy(self, project: Project, variant: Variant, is_quiet: bool) -> bool:
-        """Uploads a function unless it exists. Returns whether it did."""
+        """Uploads a function unless a usable one exists. Returns whether it did."""
         name = f"{self._backend.user}/{project.name}-{variant_id(variant)}"
-        try:
-            self._backend.request("GET", f"/v1/functions/{name}")
-            return False
-        except NotFoundError:
-            pass
+        if not self._is_specific(project):
+            with contextlib.suppress(NotFoundError):
+                self._backend.request("GET", f"/v1/functions/{name}")
+                return False
         if not is_quiet:
             progress.show("Deploying the tasks' modules...")
         try:
@@ -175,7 +203,7 @@ class Deployer:
     def _upload(self, name: str, project: Project, variant: Variant, with_optional: bool) -> str | None:
         """Returns the command's error, if it failed."""
         with tempfile.TemporaryDirectory(prefix="faasm-tasks-") as directory:
-            project.write(Path(directory), variant, with_optional)
+            project.write(Path(directory), variant, with_optional, self._file_server)
             done = self._backend.command(["--json", "upload", name, directory])
         messages: str = done.stderr.decode("utf-8", "replace")
         if done.returncode:

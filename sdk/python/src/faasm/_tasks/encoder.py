@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import collections
 import concurrent.futures
+import dataclasses
 import hashlib
 import io
 import pickle
@@ -11,18 +12,22 @@ import sys
 import threading
 import time
 import traceback
+import warnings
 from collections.abc import Callable
 from types import FunctionType, ModuleType
 from typing import Any
 
+from .._fingerprint import ATOMS
 from .._future import Future
+from .._imports import is_replaced
 from . import classes, reducers
-from .captures import ATOMS, Captures
+from .captures import Captures
 from .errors import SerializationError
 from .functions import Call, FunctionReducer
 from .needs import Needs
 from .parcels import Definition, Failure, Item, ValueRef, definition_at, part_at, reference_at
-from .source import CodeTable, walk
+from .refs import ObjectRef, SerializedResult
+from .source import CodeTable
 from .store import LARGE, Store, Stored
 
 # Large values beyond this total go through the state, to keep a call well below the limit on its input.
@@ -33,6 +38,8 @@ _RECENT_DEFINITIONS = 16
 _CACHED_BYTES = 256 << 20
 # Roughly how much longer unpickling in a task takes than pickling on the driver.
 _LOAD_TO_DUMP_RATIO = 4
+# A warning suggests `faasm.put` once comparing a function's large variables has taken this long.
+_SLOW_COMPARISON_SECONDS = 5.0
 # Tuples and dictionaries up to this length often just group the arguments of a task.
 _MAX_GROUP = 16
 _SCALARS = ATOMS - {str, bytes}
@@ -50,7 +57,7 @@ def is_importable(value: Any) -> bool:
     found: Any = module
     for part in value.__qualname__.split("."):
         found = getattr(found, part, None)
-    return found is value
+    return found is value and not is_replaced(str(name), value.__qualname__)
 
 
 def _looks_large(value: Any, may_be_container: bool) -> bool:
@@ -88,6 +95,7 @@ class _Pickler(pickle.Pickler):
         if is_class or kind is FunctionType or kind is reducers.LRU_CACHE_TYPE:
             if is_importable(value):
                 needs.add(value.__module__)
+                self.encoder.names.update(value.__qualname__.split("."))
                 return NotImplemented
             return (is_class and reducers.reduce_builtin_type(value)) or self.by_value(value)
         if isinstance(value, ModuleType):
@@ -120,10 +128,11 @@ class _DefinitionPickler(_Pickler):
     def __init__(self, encoder: Encoder) -> None:
         super().__init__(encoder)
         self.captures = Captures()
-        self.functions = FunctionReducer(encoder.needs, self.captures)
+        self.functions = FunctionReducer(encoder.needs, self.captures, encoder.definitions.has_driver_files)
 
     def by_value(self, value: Any) -> Any:
         if isinstance(value, type):
+            self.captures.watch_class(value)
             attributes = self.captures.read(value.__qualname__, vars(value), classes.attributes_of(value))
             return classes.reduce_class(value, attributes)
         if isinstance(value, FunctionType):
@@ -134,30 +143,35 @@ class _DefinitionPickler(_Pickler):
 class _Entry:
     """A cached definition."""
 
-    __slots__ = ("captures", "constants", "definition", "last_use", "load_estimate", "needs", "paths", "size")
+    __slots__ = ("_comparison_seconds", "captures", "definition", "load_estimate", "names", "needs", "size")
 
-    def __init__(self, definition: Definition, pickler: _DefinitionPickler, size: int) -> None:
+    def __init__(self, definition: Definition, pickler: _DefinitionPickler, size: int, dump_seconds: float) -> None:
         self.definition = definition
         self.captures = pickler.captures
         self.needs = pickler.encoder.needs
+        self.names = pickler.encoder.names.union(*(source.names for _, source in pickler.functions.codes))
         self.size = size
-        self.constants = [item for code, _ in pickler.functions.codes for part in walk(code) for item in part.co_consts]
-        # The local files that the definition names, once a `Mirror` has looked for them.
-        self.paths: set[str] | None = None
-        start = time.thread_time()
+        self.load_estimate = dump_seconds * _LOAD_TO_DUMP_RATIO
+        self._comparison_seconds = 0.0
         self.captures.seal()
-        self.load_estimate = (time.thread_time() - start) * _LOAD_TO_DUMP_RATIO
-        self.last_use: Callable[[], Future[Any] | None] = lambda: None
 
     def is_current(self) -> bool:
         if self.captures.is_rebound():
             return False
-        if self.size >= LARGE:
-            # Comparing large values for each of many tasks would cost more than the tasks.
-            future = self.last_use()
-            if future is not None and not future.done():
-                return True
-        return not self.captures.is_mutated()
+        if self.size < LARGE:
+            return not self.captures.is_mutated()
+        start = time.thread_time()
+        is_mutated = self.captures.is_mutated()
+        self._comparison_seconds += time.thread_time() - start
+        if self._comparison_seconds > _SLOW_COMPARISON_SECONDS:
+            self._comparison_seconds = float("-inf")
+            warnings.warn(
+                f"every submission of {self.definition.value.__qualname__} checks its {self.size >> 10} KiB of "
+                "variables for changes; to avoid that, use map, or pass the data through faasm.put",
+                RuntimeWarning,
+                stacklevel=1,
+            )
+        return not is_mutated
 
 
 class Definitions:
@@ -165,6 +179,8 @@ class Definitions:
 
     def __init__(self, store: Callable[[], Store]) -> None:
         self.store = store
+        # Whether tasks see the driver's files, so that `__file__` stays valid.
+        self.has_driver_files = False
         self._entries: collections.OrderedDict[int, _Entry] = collections.OrderedDict()
         self._size = 0
         self._lock = threading.Lock()
@@ -192,6 +208,7 @@ class Definitions:
 
     def _define(self, value: Any) -> _Entry:
         pickler = _DefinitionPickler(Encoder(self))
+        start = time.thread_time()
         try:
             pickler.dump(value)
         except SerializationError:
@@ -199,6 +216,7 @@ class Definitions:
         except _PICKLING_ERRORS as error:
             raise self._explain(value, pickler.captures, error) from error
         data = pickler.buffer.getvalue()
+        dump_seconds = time.thread_time() - start
         code = CodeTable.of(pickler.functions.codes)
         digest = hashlib.sha256(code.sources)
         digest.update(data)
@@ -209,7 +227,7 @@ class Definitions:
         payload = data if len(data) < LARGE else self.store().share(data, may_inline=False)
         definition = Definition(digest.digest()[:16], (code.sources, code.bytecode), payload, pickler.refs)
         definition.value = value
-        return _Entry(definition, pickler, len(data))
+        return _Entry(definition, pickler, len(data), dump_seconds)
 
     def _explain(self, value: Any, captures: Captures, error: Exception) -> SerializationError:
         """Names the variable that cannot be pickled. The innermost one was captured last."""
@@ -226,15 +244,25 @@ class Definitions:
         return SerializationError(f"cannot send {value.__qualname__}: {error}")
 
 
+@dataclasses.dataclass
+class Encoded:
+    """A value that was encoded once for many messages."""
+
+    item: Item
+    encoder: Encoder
+
+
 class Encoder:
     """Encodes the values of one message, and collects what its receiver needs."""
 
-    __slots__ = ("_definitions", "_inline_bytes", "entries", "needs", "origin", "pending", "shares")
+    __slots__ = ("_inline_bytes", "definitions", "entries", "names", "needs", "origin", "pending", "shares")
 
     def __init__(self, definitions: Definitions) -> None:
-        self._definitions = definitions
+        self.definitions = definitions
         self._inline_bytes = 0
         self.needs: Needs = set()
+        # The global and attribute names through which the receiver may reach the variables of modules.
+        self.names: set[str] = set()
         self.entries: list[_Entry] = []
         # The receiver has the classes whose tokens start with this, so they are sent as tokens.
         self.origin = ""
@@ -245,10 +273,18 @@ class Encoder:
 
     def define(self, value: Any) -> Definition:
         """Returns the definition of a function or class."""
-        entry = self._definitions.entry(value)
+        entry = self.definitions.entry(value)
         self.needs |= entry.needs
+        self.names |= entry.names
         self.entries.append(entry)
         return entry.definition
+
+    def include(self, encoded: Encoded) -> Item:
+        """Returns the item of a value that another encoder has encoded."""
+        self.needs |= encoded.encoder.needs
+        self.names |= encoded.encoder.names
+        self.entries += encoded.encoder.entries
+        return encoded.item
 
     def encode(self, value: Any) -> Item:
         """Returns the item for a value."""
@@ -292,14 +328,14 @@ class Encoder:
         data = item[0] if type(item) is tuple else item
         if type(data) is not bytes or len(data) < LARGE:
             return item
-        stored = self._definitions.store().add(data)
+        stored = self.definitions.store().add(data)
         return (stored, *item[1:]) if type(item) is tuple else stored
 
     def _payload(self, data: bytes) -> bytes | Stored:
         if len(data) < LARGE or not self.shares:
             return data
         self._inline_bytes += len(data)
-        return self._definitions.store().share(data, may_inline=self._inline_bytes <= _MAX_INLINE_BYTES)
+        return self.definitions.store().share(data, may_inline=self._inline_bytes <= _MAX_INLINE_BYTES)
 
     def append_outcome(self, items: list[Item], future: Future[Any]) -> None:
         """Appends the item of a future's outcome, or reserves its place."""
@@ -313,13 +349,20 @@ class Encoder:
         """Waits for a future, and returns the item of its result or its exception."""
         if isinstance(future, ValueRef):
             self.needs |= future.needs
+            self.names.update(future.names)
             return future.item
         future._backend.wait(future.done)
         try:
             error = future.exception()
         except concurrent.futures.CancelledError as cancelled:
             error = cancelled
-        return self.encode(future.result()) if error is None else self.failure(error)
+        if error is not None:
+            return self.failure(error)
+        result = future._stored() if isinstance(future, ObjectRef) else future.result()
+        if type(result) is not SerializedResult:
+            return self.encode(result)
+        with result.borrow() as value:
+            return self.encode(value)
 
     def failure(self, error: BaseException) -> Failure:
         """Returns the item for an exception."""

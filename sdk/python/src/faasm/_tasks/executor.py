@@ -7,13 +7,14 @@ import concurrent.futures
 import functools
 import itertools
 import threading
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sized
 from typing import Any, TypeVar
 
 from .current import runner
 from .options import Options
 from .refs import ObjectRef, interrupt
 from .remote_function import RemoteFunction
+from .runner import Batch
 
 T = TypeVar("T")
 Gate = concurrent.futures.Future[None]
@@ -70,16 +71,20 @@ class Executor(concurrent.futures.Executor):
             return function.__wrapped__, Options({**function._options.given, **self._options.given})
         return function, self._options
 
+    def _initialize_first(self, function: Any) -> Any:
+        if self._initializer is None or type(function) is Batch:
+            return function
+        pair = self._initialized
+        if pair[0] is not function:
+            pair = self._initialized = function, _with_initializer(self._initializer, self._initargs, function)
+        return pair[1]
+
     def _submit(self, function: Any, args: tuple[Any, ...], kwargs: dict[str, Any], options: Options) -> ObjectRef[Any]:
         if self._is_shut_down:
             raise RuntimeError("cannot schedule new futures after shutdown")
-        if self._initializer is not None:
-            pair = self._initialized
-            if pair[0] is not function:
-                pair = self._initialized = function, _with_initializer(self._initializer, self._initargs, function)
-            function = pair[1]
         gate = None if self._max_workers is None else Gate()
-        future = runner().submit(function, args, kwargs, options, gate)
+        future = runner().submit(self._initialize_first(function), args, kwargs, options, gate)
+        future._kept = []
         with self._lock:
             self._futures[future] = None
             if gate is not None:
@@ -113,12 +118,17 @@ class Executor(concurrent.futures.Executor):
         """Like `map(fn, *iterables)`. Each task processes `chunksize` items, and all are submitted at once."""
         if chunksize < 1:
             raise ValueError("chunksize must be at least 1")
-        if chunksize == 1:
-            return super().map(fn, *iterables, timeout=timeout, **more)
         function, options = self._unwrap(fn)
+        if chunksize > 1:
+            function = functools.partial(_run_chunk, function)
+        # A generator may change the function's variables between its items.
+        if all(isinstance(iterable, Sized) for iterable in iterables):
+            function = Batch(self._initialize_first(function))
+        task: Any = function if options is self._options else RemoteFunction(function, options.given)
+        if chunksize == 1:
+            return super().map(task, *iterables, timeout=timeout, **more)
         items = zip(*iterables, strict=False)
         chunks = iter(lambda: list(itertools.islice(items, chunksize)), [])
-        task: Any = RemoteFunction(functools.partial(_run_chunk, function), options.given)
         return itertools.chain.from_iterable(super().map(task, chunks, timeout=timeout, **more))
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:

@@ -70,7 +70,8 @@ def _path_in_cluster(namespace: dict[str, Any]) -> str:
 class FunctionReducer:
     """Reduces the functions of one definition, which share globals and cells as the originals do."""
 
-    def __init__(self, needs: Needs, captures: Captures) -> None:
+    def __init__(self, needs: Needs, captures: Captures, has_driver_files: bool) -> None:
+        self._keeps_paths = INSIDE or has_driver_files
         self.codes: list[tuple[CodeType, Source]] = []
         self._needs = needs
         self._captures = captures
@@ -88,7 +89,7 @@ class FunctionReducer:
 
         owner = function.__qualname__
         global_values = self._captures.read(owner, namespace, source.globals)
-        if global_values.get("__file__") and not INSIDE:
+        if global_values.get("__file__") and not self._keeps_paths:
             global_values["__file__"] = _path_in_cluster(namespace)
         closure = dict(zip(code.co_freevars, function.__closure__ or (), strict=True))
         closure_values = self._captures.read_cells(owner, closure)

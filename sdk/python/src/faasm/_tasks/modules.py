@@ -8,13 +8,14 @@ import importlib.machinery
 import importlib.util
 import os
 import sys
-import warnings
 from collections.abc import Iterable, Iterator
 from importlib.machinery import ModuleSpec
 from pathlib import Path
 
+from .._imports import ModuleRecord, records, source_of, sources
 from .distributions import Distribution, find_distribution
 from .errors import DeploymentError
+from .loaded_code import edited_function, parse
 from .needs import COMMON_MODULES
 
 _PROVIDED = {"faasm", "pyfaasm", "__main__", "__mp_main__", "__future__"}
@@ -97,6 +98,23 @@ class Modules:
         modules.preloaded -= COMMON_MODULES
         return modules
 
+    def loaded(self) -> list[ModuleRecord]:
+        """Returns the records of the user's modules that the driver has imported."""
+        found = []
+        for name in self.project:
+            module, record = sys.modules.get(name), records.get(name)
+            if module is None or getattr(module, "__spec__", None) is None:
+                continue
+            if record is None or record.spec is not module.__spec__:
+                record = records[name] = ModuleRecord(module, is_late=True)
+            if function := edited_function(record):
+                raise DeploymentError(
+                    f"{record.spec.origin} has changed since the driver loaded {function} from it; "
+                    "reload the module, or import faasm before it"
+                )
+            found.append(record)
+        return found
+
     def _add(self, name: str, is_certain: bool) -> Iterable[tuple[str, bool]]:
         top = name.partition(".")[0]
         if top in _PROVIDED or self.project.get(name) in (True, is_certain):
@@ -116,6 +134,8 @@ class Modules:
             self._preload(name)
             return ()
         origin = Path(spec.origin) if spec.has_location and spec.origin else None
+        if spec.origin in sources:
+            sources[str(origin)] = sources[spec.origin]  # `Path` normalizes its argument.
         if top in sys.stdlib_module_names and (origin is None or _is_standard(origin)):
             self._preload(name)
         elif origin is not None and (distribution := find_distribution(origin)) is not None:
@@ -130,7 +150,7 @@ class Modules:
         self.preloaded.update([name.split("._")[0]] if not name.startswith("_") else [])
 
     def _add_own(self, name: str, spec: ModuleSpec, origin: Path, is_certain: bool) -> list[tuple[str, bool]]:
-        if origin.suffix != ".py" or not origin.is_file():
+        if origin.suffix != ".py" or not (str(origin) in sources or origin.is_file()):
             if is_certain:
                 raise DeploymentError(f"a task needs the module {name}, but {origin} is not a Python source file")
             return []
@@ -144,10 +164,9 @@ class Modules:
             self._add_package(path, origin.parent)
         parent = name.rpartition(".")[0]
         try:
-            with warnings.catch_warnings():
-                warnings.simplefilter("ignore")
-                tree = ast.parse(origin.read_bytes(), str(origin))
+            tree = parse(source_of(str(origin)), str(origin))
         except (SyntaxError, ValueError, OSError) as error:
+            sources.pop(str(origin), None)  # The user may correct it.
             if is_certain:
                 raise DeploymentError(f"a task needs the module {name}, which cannot be read: {error}") from None
             return []

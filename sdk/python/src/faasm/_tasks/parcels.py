@@ -2,7 +2,8 @@
 
 An *item* is a small atom, which stands for itself, a `Failure`, or a *parcel*. A parcel is a tuple
 of a pickle, the definitions that it uses, and the items of the futures and detached members inside it. A *definition* is
-a function or class by value. It is separate so that it is pickled once for many tasks.
+a function or class by value. It is separate so that it is pickled once for many tasks. A task with
+several results returns a list of items.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from types import CodeType
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from .. import _session
+from . import classes
 from .errors import RemoteError, RemoteTraceback, SerializationError
 from .refs import ObjectRef
 from .source import CodeTable
@@ -34,6 +36,8 @@ _CACHED_TABLES = 1024
 
 # The definitions in this function's snapshot, by digest.
 preloaded: dict[bytes, Any] = {}
+# The contents that each of them gives to the classes that it shares with another.
+shared_classes: dict[bytes, dict[type, Any]] = {}
 # The cluster's bytecode for code tables, by their sources.
 bytecode_cache: dict[bytes, bytes] = {}
 # In a function: the digest and duration of each load, and the tables that had to be compiled.
@@ -46,6 +50,13 @@ def cache_bytecode(tables: dict[bytes, bytes]) -> None:
     if len(bytecode_cache) > _CACHED_TABLES:
         bytecode_cache.clear()
     bytecode_cache.update(tables)
+
+
+def find_preloaded(digest: bytes) -> Any:
+    """Returns a function or class from the snapshot, or None."""
+    if digest in shared_classes:
+        classes.refill(shared_classes[digest])
+    return preloaded.get(digest)
 
 
 class Definition:
@@ -70,7 +81,7 @@ class Definition:
     def load(self) -> Any:
         """Returns the function or class."""
         if self.value is None:
-            self.value = preloaded.get(self.digest)
+            self.value = find_preloaded(self.digest)
         if self.value is None:
             start = time.perf_counter()
             had_bytecode = self.code.bytecode is not None
@@ -110,10 +121,11 @@ class Failure:
 class ValueRef(ObjectRef[T]):
     """A completed future that holds its value in serialized form. Each `result()` returns a new copy."""
 
-    def __init__(self, item: Item, needs: Needs | None = None) -> None:
+    def __init__(self, item: Item, needs: Needs | None = None, names: set[str] | None = None) -> None:
         super().__init__(_session.backend())
         self.item = item
         self.needs = needs or set()
+        self.names = names or set()
         if type(item) is Failure:
             self.set_exception(item.exception())
         else:
@@ -183,6 +195,8 @@ def load(item: Item) -> Any:
     if type(item) is not tuple:
         if type(item) is Failure:
             raise item.exception()
+        if type(item) is list:
+            return [load(part) for part in item]
         return item.read() if type(item) is Stored else item
     data, definitions, refs = item
     return definitions[0].load() if data is None else _Unpickler(data, definitions, refs, []).load()
@@ -204,6 +218,8 @@ def stored_in(item: Item) -> Iterator[Stored]:
         parts = [item.error]
     elif type(item) is Definition:
         parts = [item.data, *item.refs]
+    elif type(item) is list:
+        parts = item
     elif type(item) is tuple:
         parts = [item[0], *item[1], *item[2]]
     for part in parts:

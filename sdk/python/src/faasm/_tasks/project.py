@@ -8,18 +8,22 @@ import json
 import math
 import os
 import pickle
-import shutil
 import sys
 from collections.abc import Iterable
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
+from .._driver_files.protocol import HOST
 from .._http.local_node import find_binary
+from .._imports import source_of
 from .distributions import choose_requirements, read_requirements
 from .errors import DeploymentError
 from .modules import Modules, directory_files
 from .options import MAX_SECONDS, Variant
 from .parcels import Definition
+
+if TYPE_CHECKING:
+    from .._driver_files.server import FileServer
 
 NAME_PREFIX = "faasm-task-"
 _ENTRY = "_faasm_tasks.py"
@@ -27,10 +31,15 @@ _DEFINITIONS = "_faasm_tasks.pickle"
 # Data beyond this belongs in the user's files, where it is uploaded once.
 _MAX_INCLUDED_BYTES = 100 << 20
 _ENTRY_TEXT = """\
+{files}
 from pathlib import Path
 from faasm._tasks.worker import main as faasm_main, prepare_snapshot
 {imports}
-prepare_snapshot({modules!a}, Path(__file__).with_name({definitions!a}).read_bytes(), {directory!a})
+prepare_snapshot({modules!a}, Path(__file__).with_name({definitions!a}).read_bytes(), {directory!a}, files)
+"""
+_FILES_TEXT = """\
+from faasm._driver_files.redirect import install
+files = install({server.port}, {server.token!a}, {directory!a}, {origins!a})
 """
 
 
@@ -48,9 +57,9 @@ def _package_digest() -> str:
     return hashlib.sha256(b"".join([b"%d" % command.st_size, *sources])).hexdigest()
 
 
-def _file_digest(path: Path) -> str:
+def _contents(path: Path) -> bytes:
     try:
-        return hashlib.sha256(path.read_bytes()).hexdigest()
+        return source_of(str(path)) if path.suffix == ".py" else path.read_bytes()
     except OSError as error:
         raise DeploymentError(f"cannot read a file that a task needs: {error}") from None
 
@@ -118,12 +127,22 @@ class Project:
         files = {(name, path) for files, _ in inputs for name, path in files.items()}
         contents = [
             _package_digest(),
-            sorted((name, _file_digest(path)) for name, path in files),
+            sorted((name, hashlib.sha256(_contents(path)).hexdigest()) for name, path in files),
             sorted({requirement for _, requirements in inputs for requirement in requirements}),
             sorted(modules.preloaded),
             [threads, modules.uses_numpy, [item.digest.hex() for item in definitions], defaults],
         ]
         self.name = NAME_PREFIX + hashlib.sha256(json.dumps(contents).encode()).hexdigest()[:20]
+
+    def make_private(self, session: str) -> None:
+        """Changes the name to one that no other session uses."""
+        self.name = NAME_PREFIX + hashlib.sha256(f"{self.name} {session}".encode()).hexdigest()[:20]
+
+    def _files_text(self, server: FileServer | None) -> str:
+        if server is None:
+            return "files = None"
+        origins = {name: os.path.abspath(path) for name, path in self.modules.files.items() if path.suffix == ".py"}
+        return _FILES_TEXT.format(server=server, directory=os.getcwd(), origins=origins)
 
     def _inputs(self, variant: Variant, with_optional: bool = True) -> tuple[dict[str, Path], list[str]]:
         modules = self.modules
@@ -139,14 +158,15 @@ class Project:
         """Tells whether some requirements serve only imports that may never run."""
         return self._inputs(variant)[1] != self._inputs(variant, with_optional=False)[1]
 
-    def write(self, directory: Path, variant: Variant, with_optional: bool) -> None:
+    def write(self, directory: Path, variant: Variant, with_optional: bool, server: FileServer | None) -> None:
         """Writes the project of a variant."""
         files, requirements = self._inputs(variant, with_optional)
         for name, path in files.items():
             (directory / name).parent.mkdir(parents=True, exist_ok=True)
-            shutil.copyfile(path, directory / name)
+            (directory / name).write_bytes(_contents(path))
         has_working_dir = variant.working_dir is not None or self._defaults.working_dir is not None
         entry = _ENTRY_TEXT.format(
+            files=self._files_text(server),
             imports="import numpy" if self.modules.uses_numpy else "",
             modules=sorted(self.modules.preloaded),
             definitions=_DEFINITIONS,
@@ -162,7 +182,7 @@ class Project:
             "log": "64MiB",
             "dir": "/",
             "policy": variant.policy,
-            "net": list(variant.net),
+            "net": [*variant.net, *([f"{HOST}:{server.port}/tcp"] if server else [])],
             "env": dict(self._defaults.env + variant.env),
         }
         sections = {"build": {**build, "threads": self._threads or variant.threads}, "upload": upload}

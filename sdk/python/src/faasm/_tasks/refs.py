@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import collections
 import concurrent.futures
+import contextlib
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar, overload
@@ -22,6 +23,34 @@ class GetTimeoutError(TimedOutError, *{concurrent.futures.TimeoutError} - {Timeo
     """A result was not ready in time. The task keeps running."""
 
 
+class SerializedResult:
+    """A task's result, of which every reader gets its own copy."""
+
+    def __init__(self, item: Any, load: Callable[[Any], Any], value: Any) -> None:
+        """`value` is a copy that is already loaded, and goes to the first reader."""
+        self._item = item
+        self._load = load
+        self._unused = [value]
+
+    def copy(self) -> Any:
+        """Returns a copy that nothing else refers to."""
+        try:
+            return self._unused.pop()
+        except IndexError:
+            return self._load(self._item)
+
+    @contextlib.contextmanager
+    def borrow(self) -> Iterator[Any]:
+        """Provides a copy to a reader that neither changes nor keeps it."""
+        value = self.copy()
+        yield value
+        self._unused = [value]
+
+    def split(self) -> list[SerializedResult]:
+        """Returns the results of a task that has several."""
+        return [SerializedResult(item, self._load, value) for item, value in zip(self._item, self.copy(), strict=True)]
+
+
 class ObjectRef(Future[T]):
     """The result of a task, or a value from `faasm.put`. It is a `concurrent.futures.Future`.
 
@@ -31,9 +60,24 @@ class ObjectRef(Future[T]):
     # The futures that the task is still waiting for.
     _upstream: Sequence[concurrent.futures.Future[Any]] = ()
     _is_started = False
+    # The names in the code that produces the value, as in `Encoder.names`.
+    names: Iterable[str] = ()
+    # For an executor's future, whose `result` always returns the same object: that object, once it is loaded.
+    _kept: list[T] | None = None
 
     def result(self, timeout: float | None = None) -> T:
         """Waits for the task, and returns its result or raises its exception. Ctrl-C cancels the task."""
+        value = self._stored(timeout)
+        if type(value) is not SerializedResult:
+            return value
+        if self._kept is None:
+            return value.copy()
+        if not self._kept:
+            self._kept.append(value.copy())
+        return self._kept[0]
+
+    def _stored(self, timeout: float | None = None) -> Any:
+        """Like `result`, but returns a mutable value as a `SerializedResult`."""
         try:
             return super().result(timeout)
         except KeyboardInterrupt:
@@ -69,18 +113,20 @@ def split(whole: ObjectRef[Any], count: int) -> list[ObjectRef[Any]]:
     parts: list[ObjectRef[Any]] = [ObjectRef(whole._backend) for _ in range(count)]
     incomplete = list(parts)
 
-    def distribute(future: concurrent.futures.Future[Any]) -> None:
+    def distribute(future: Any) -> None:
         error = None if future.cancelled() else future.exception()
+        results = future._stored().split() if error is None and not future.cancelled() else []
         for index, part in enumerate(incomplete):
             if future.cancelled():
                 part.cancel()
             elif error is not None:
                 part._reject(error)
             else:
-                part._resolve(future.result()[index])
+                part._resolve(results[index])
         incomplete.clear()
 
     for part in parts:
+        part.names = whole.names
         part._call = whole  # type: ignore[assignment]
     whole.add_done_callback(distribute)
     return parts

@@ -16,6 +16,7 @@ from .mapping import MapOptions, start_map
 from .needs import declared_variants
 from .options import RAY_DEFAULTS, Options, Variant
 from .refs import ObjectRef, split
+from .runner import Batch
 from .source import lines_of
 
 P = ParamSpec("P")
@@ -68,12 +69,12 @@ class RemoteFunction(Generic[P, R]):
 
     spawn = remote
 
-    def _submit(self, args: Sequence[Any], kwargs: Mapping[str, Any]) -> ObjectRef[R]:
+    def _submit(self, args: Sequence[Any], kwargs: Mapping[str, Any], batch: Batch | None = None) -> ObjectRef[R]:
         shape = (len(args), *kwargs)
         if shape != self._checked_shape and not INSIDE:
             self._check_arguments(args, kwargs)
             self._checked_shape = shape
-        return runner().submit(self.__wrapped__, args, kwargs, self._options)
+        return runner().submit(batch or self.__wrapped__, args, kwargs, self._options)
 
     def _check_arguments(self, args: Sequence[Any], kwargs: Mapping[str, Any]) -> None:
         if isinstance(self.__wrapped__, types.FunctionType):
@@ -122,7 +123,9 @@ class RemoteFunction(Generic[P, R]):
         has_bar = not INSIDE and bars.is_terminal() if progress is None else progress
         bar = bars.Bar(vars(self)["__name__"], total) if has_bar else None
         options = MapOptions(order_outputs, return_exceptions, max_in_flight, bar)
-        return start_map(lambda args: self._submit(tuple(args), kwargs or {}), arguments, options)
+        # A generator may change the function's variables between its items.
+        batch = None if total is None or inspect.isgenerator(arguments) else Batch(self.__wrapped__)
+        return start_map(lambda args: self._submit(tuple(args), kwargs or {}, batch), arguments, options)
 
     def for_each(self, *iterables: Iterable[Any], **options: Any) -> None:
         """Like `map`, but waits for all tasks and discards their results."""
@@ -161,7 +164,7 @@ def function(target: Any = None, /, **options: Any) -> Any:
         **options: Any of the following.
             memory: The memory limit, such as `"256MiB"`.
             timeout: The run time limit in seconds, or as text such as `"5m"`.
-            retries: How often to run the task again after its node was lost; -1 for no limit.
+            retries: How often to run the task again after it exited, crashed or lost its node; -1 for no limit.
             retry_exceptions: True, or a list of exception types, to retry these too.
             net: The destinations that it may connect to, such as `["example.org:443"]`.
             env: Environment variables.

@@ -4,28 +4,32 @@ from __future__ import annotations
 
 import collections
 import concurrent.futures
+import dataclasses
+import itertools
 import os
 import pickle
 import threading
-import weakref
-from collections.abc import Mapping, Sequence
+import warnings
+from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
+from .._fingerprint import ATOMS
 from .._future import Future
 from .._session import INSIDE
 from ..errors import CallFailedError, LimitExceededError, NodeLostError, NotFoundError, TimedOutError
 from . import classes, parcels, protocol
-from .encoder import Definitions, Encoder
+from .encoder import Definitions, Encoded, Encoder
 from .errors import SerializationError
 from .output import LogPrinter
-from .refs import ObjectRef
+from .refs import ObjectRef, SerializedResult
 from .store import LARGE, handle
 
 if TYPE_CHECKING:
     from .._backend import Backend, RunningCall
     from .._call import CallResult
-    from .mirror import Mirror
+    from .._driver_files.server import FileServer
     from .options import Options
+    from .overrides import ModuleVariables
     from .target import Target
 
 # Each call in flight takes a connection or an instance. Further tasks wait here.
@@ -35,6 +39,16 @@ _IN_FLIGHT_PER_CORE = 8
 _MAX_REDEPLOYMENTS = 2
 
 
+@dataclasses.dataclass
+class Batch:
+    """A function whose variables are read once for many tasks, which count as submitted together."""
+
+    function: Any
+    encoded: Encoded | None = None
+    # By the names in a task's code.
+    overrides: dict[frozenset[str], Encoded | None] = dataclasses.field(default_factory=dict)
+
+
 class Task:
     """One submission, through all of its attempts."""
 
@@ -42,6 +56,11 @@ class Task:
     _printer: LogPrinter | None = None
     _attempts = 0
     _redeployments = 0
+    _has_exited = False
+    # These are as in `protocol.Context`.
+    number = 0
+    directory: str | None = None
+    overrides: parcels.Item = None
     place = ("", "", "")
     call: RunningCall | None = None
 
@@ -58,6 +77,8 @@ class Task:
         call, self.call = self.call, None
         if call is not None:
             call.cancel()
+            if self._runner.file_server is not None:
+                self._runner.file_server.cancel(self.number)
         if self._printer is not None:
             self._printer.finish()
         self._runner.release(self)
@@ -69,7 +90,7 @@ class Task:
             if encoder.pending:
                 self._fill_arguments()
             self.place = target.prepare(self.options.variant, encoder.needs)
-            context = (*self.place, classes.origin, INSIDE, self._runner.links)
+            context = (*self.place, classes.origin, INSIDE, self.number, self.directory, self.overrides)
             count, function, args, kwargs = self.request
             data = pickle.dumps((protocol.VERSION, context, count, *parcels.pack_function(function), args, kwargs), 5)
             self.future._is_started = True
@@ -95,7 +116,7 @@ class Task:
         self.future._upstream = ()
         _, _, args, kwargs = self.request
         for items, index, future in pending:
-            if items is args or items is kwargs:
+            if (items is args or items is kwargs) and future.exception() is not None:
                 future.result()  # A failed argument fails the task.
             items[index] = encoder.outcome(future)
 
@@ -109,13 +130,19 @@ class Task:
         """Receives the outcome of an attempt."""
         value, error, is_retried = None, None, False
         try:
+            if self._runner.file_server is not None:
+                self._runner.file_server.write_back(self.number)
+            if not isinstance(outcome, Exception) and (outcome.result or not outcome.output):
+                message = f"the task exited with status {outcome.result} before it returned"
+                outcome = CallFailedError(message, outcome.call_id)
             if isinstance(outcome, Exception):
                 error, is_retried = self._call_error(outcome)
             else:
                 item = self._read_reply(outcome)
                 if type(item) is parcels.Failure:
                     error = self._task_error(item)
-                    is_retried = isinstance(error, self.options.retry_exceptions) and self._count_retry()
+                    is_retryable = self._has_exited or isinstance(error, self.options.retry_exceptions)
+                    is_retried = is_retryable and self._count_retry()
                 else:
                     value = _load_result(item)
         except Exception as cause:  # noqa: BLE001 - The future reports it.
@@ -149,8 +176,9 @@ class Task:
         if isinstance(error, LimitExceededError) and "run-time limit" in error.detail:
             limit = self.options.given.get("timeout")
             error = TimedOutError(f"the task exceeded timeout={limit!r}" if limit else error.detail, error.call_id)
-        # Outside a function, the backend has already retried.
-        return error, INSIDE and isinstance(error, NodeLostError) and self._count_retry()
+        # Outside a function, the backend has already retried after the loss of a node.
+        is_retryable = isinstance(error, CallFailedError) or (INSIDE and isinstance(error, NodeLostError))
+        return error, is_retryable and self._count_retry()
 
     def _task_error(self, failure: parcels.Failure) -> BaseException:
         error = failure.exception()
@@ -162,13 +190,14 @@ class Task:
         return error
 
     def _read_reply(self, outcome: CallResult) -> parcels.Item:
-        if outcome.result or not outcome.output:
-            raise CallFailedError(f"the task exited with status {outcome.result} before it returned", outcome.call_id)
         item, extras = pickle.loads(outcome.output)
+        self._has_exited = extras is not None and "exited" in extras
         if extras is not None:
             target = self._runner.target
             if "log" in extras:
                 self.on_log(extras["log"])
+            if extras.get("scratch"):
+                self._runner.warn_about_scratch(extras["scratch"][0])
             for key in extras.get("objects", ()):
                 handle(key).owner = target.store()
             parcels.cache_bytecode(extras.get("bytecode", {}))
@@ -181,7 +210,7 @@ class Task:
 
 def _load_result(item: parcels.Item) -> Any:
     try:
-        return parcels.load(item)
+        return item if type(item) in ATOMS else SerializedResult(item, parcels.load, parcels.load(item))
     except ImportError as error:
         raise SerializationError(
             f"cannot load the task's result, which needs a module on the driver: {error}"
@@ -195,8 +224,12 @@ class Runner:
         self.backend = backend
         self.target = target
         self.definitions = Definitions(target.store)
-        self.mirror: Mirror | None = None
-        self.links: tuple[str, ...] = ()
+        self.file_server: FileServer | None = None
+        self.module_variables: Callable[[], ModuleVariables | None] = lambda: None
+        # In a task: its context, which nested tasks inherit.
+        self.parent: protocol.Context | None = None
+        self._numbers = itertools.count(1)
+        self._has_warned_about_scratch = False
         self._max_in_flight = max(_MIN_IN_FLIGHT, _IN_FLIGHT_PER_CORE * target.cores())
         # Reentrant, because the garbage collector may close a map, which cancels its tasks.
         self._lock = threading.RLock()
@@ -230,15 +263,18 @@ class Runner:
                     pending.append((container, index, value))
                 else:
                     container[index] = encoder.encode(value)  # type: ignore[index]
-        task = Task(self, options, encoder, (options.num_returns, encoder.encode(function), items, named))
+        task = Task(
+            self, options, encoder, (options.num_returns, self._encode_function(function, encoder), items, named)
+        )
         future = task.future
-        if self.mirror is not None:
-            self.links = self.mirror.prepare([*args, *kwargs.values()], encoder.entries)
         # Deploying here reports errors to the submitter, and keeps it off the thread that delivers results.
+        for _, _, upstream in pending:
+            if isinstance(upstream, parcels.ValueRef):
+                encoder.needs |= upstream.needs
         self.target.prepare(options.variant, encoder.needs)
+        self._set_context(task, function if type(function) is Batch else None)
         for entry in encoder.entries:
             if entry.size >= LARGE:
-                entry.last_use = weakref.ref(future)
                 # Hundreds of tasks could start before the first one reports its load time.
                 self.target.observe(entry.definition, entry.load_estimate, options.variant, may_block=True)
         if pending or after is not None:
@@ -247,6 +283,58 @@ class Runner:
             self._queue.append(task)
             self._start_queued()
         return future
+
+    def _encode_function(self, function: Any, encoder: Encoder) -> parcels.Item:
+        if type(function) is not Batch:
+            return encoder.encode(function)
+        if function.encoded is None:
+            own = self.encoder()
+            own.pending = []
+            item = own.encode_stored(function.function)
+            if own.pending:  # Each task has to wait for these futures.
+                return encoder.encode(function.function)
+            function.encoded = Encoded(item, own)
+        return encoder.include(function.encoded)
+
+    def _set_context(self, task: Task, batch: Batch | None) -> None:
+        """Gives a task the driver's working directory and module variables, as they are now."""
+        if self.parent is not None:
+            task.number, task.directory, task.overrides = self.parent.task, self.parent.directory, self.parent.overrides
+        elif self.file_server is not None:
+            task.number, task.directory = next(self._numbers), os.getcwd()
+        if self.module_variables() is None:
+            return
+        encoder = task.encoder
+        for _, _, upstream in encoder.pending or ():
+            # Its result may be an object whose methods read variables.
+            encoder.names.update(getattr(upstream, "names", ()))
+        names = task.future.names = frozenset(encoder.names)
+        known = {} if batch is None else batch.overrides
+        if names not in known:
+            starts_batch = batch is not None or all(other.future.done() for other in self.running())
+            known[names] = self._overrides(names, task.options, starts_batch)
+        if (overrides := known[names]) is not None:
+            task.overrides = encoder.include(overrides)
+
+    def _overrides(self, names: frozenset[str], options: Options, starts_batch: bool) -> Encoded | None:
+        overrides = previous = None
+        # An override may need further modules, which have variables of their own.
+        while (variables := self.module_variables()) is not None and variables is not previous:
+            overrides, previous = variables.overrides(names, self.encoder, starts_batch), variables
+            if overrides is not None:
+                self.target.prepare(options.variant, overrides.encoder.needs)
+        return overrides
+
+    def warn_about_scratch(self, name: str) -> None:
+        """Reports the first file that a task left in its private /tmp."""
+        if not self._has_warned_about_scratch:
+            self._has_warned_about_scratch = True
+            warnings.warn(
+                f"a task created {'/tmp/' + name!r}, which was deleted with its private /tmp; "
+                "to keep a file, write it to a directory that the driver has created",
+                RuntimeWarning,
+                stacklevel=1,
+            )
 
     def _block(self, task: Task, upstream: list[Any], after: concurrent.futures.Future[Any] | None) -> None:
         task.future._upstream = upstream

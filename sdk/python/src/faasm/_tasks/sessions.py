@@ -70,6 +70,12 @@ class Session:
             self._environments = environments
             self._renew()
 
+    def is_held_by_another(self, environment: str) -> bool:
+        """Tells whether another running driver uses an environment."""
+        keys = [key for key in self._backend.state_keys(PREFIX) if not key.startswith(self.store.prefix)]
+        leases = [self._read_lease(key.split("/")[1]) for key in keys if key.endswith(f"/{_LEASE}")]
+        return any(environment in lease.get("environments", ()) for lease in leases if lease)
+
     def _renew(self) -> None:
         with self._lock:
             lease = {"machine": _machine(), "pid": os.getpid(), "renewed": time.time()}

@@ -11,6 +11,7 @@ import __future__
 import ast
 import dis
 import functools
+import hashlib
 import io
 import linecache
 import marshal
@@ -19,12 +20,13 @@ import pickle
 import sys
 import tokenize
 import warnings
-from collections.abc import Iterator
 from types import CodeType
 from typing import NamedTuple
 
 from .._session import INSIDE
+from . import loaded_code
 from .errors import SerializationError
+from .loaded_code import parse, walk
 
 CLUSTER_VERSION = (3, 13)
 SHARES_BYTECODE = sys.version_info[:2] == CLUSTER_VERSION and sys.implementation.name == "cpython"
@@ -54,14 +56,6 @@ class Source(NamedTuple):
 _sources: dict[tuple[str, CodeType], Source] = {}
 
 
-def walk(code: CodeType) -> Iterator[CodeType]:
-    """Yields a code object and those inside it."""
-    yield code
-    for constant in code.co_consts:
-        if isinstance(constant, CodeType):
-            yield from walk(constant)
-
-
 def _unshift(code: CodeType) -> CodeType:
     constants = tuple(_unshift(item) if isinstance(item, CodeType) else item for item in code.co_consts)
     return code.replace(co_firstlineno=code.co_firstlineno - _LINE_SHIFT, co_consts=constants)
@@ -72,18 +66,12 @@ def _lambdas(tree: ast.AST, line: int) -> list[ast.Lambda]:
     return sorted(nodes, key=lambda node: node.col_offset)
 
 
-def _parse(text: str, filename: str) -> ast.Module:
-    with warnings.catch_warnings():
-        warnings.simplefilter("ignore")  # They were shown when the file was first compiled.
-        return ast.parse(text, filename)
-
-
 def _compile(source: Source) -> CodeType | None:
     text = "\n" * (source.first_line - 1) + source.text
     program: str | ast.Module = text
     line = source.line
     if source.position is not None:
-        program = _parse(text, source.filename)
+        program = parse(text, source.filename)
         node = _lambdas(program, line)[source.position]
         # Defaults are evaluated outside the lambda, and may be lambdas themselves.
         node.args.defaults, node.args.kw_defaults = [], [None] * len(node.args.kwonlyargs)
@@ -116,7 +104,7 @@ def lines_of(filename: str) -> list[str]:
 def _statements(text: str) -> list[tuple[int, int]]:
     """Returns the first and last line of each top-level statement. Statements that share a line are merged."""
     try:
-        tree = _parse(text, "<source>")
+        tree = parse(text, "<source>")
     except (SyntaxError, ValueError):
         return []
     spans: list[tuple[int, int]] = []
@@ -143,16 +131,30 @@ def _fingerprint(code: CodeType) -> object:
     return _signature(code), code.co_names, constants, strings, nested, code.co_code
 
 
+def _loaded_lines(code: CodeType) -> tuple[str, list[str]]:
+    """Returns a name for the text that a code object was compiled from, and its lines."""
+    filename = code.co_filename
+    if filename in loaded_code.MAGIC_FILENAMES:
+        text = loaded_code.text_of_magic(code)
+        # All cells have the same name, but tracebacks look up lines by name.
+        filename = f"{filename[:-1]} {hashlib.sha256(text.encode()).hexdigest()[:8]}>"
+    elif not INSIDE and loaded_code.may_be_edited(filename):
+        text = loaded_code.text_of_edited_file(code)
+    else:
+        return filename, lines_of(filename)
+    return filename, io.StringIO(text).readlines()
+
+
 def _locate(code: CodeType) -> tuple[Source, CodeType] | None:
     """Finds the source of a code object, and compiles it to check that it is the right one."""
-    lines, line = lines_of(code.co_filename), code.co_firstlineno
+    (filename, lines), line = _loaded_lines(code), code.co_firstlineno
     span = next((span for span in _statements("".join(lines)) if span[0] <= line <= span[1]), None)
     if span is None:
         return None
     text = "".join(lines[span[0] - 1 : span[1]])
     flags = code.co_flags & __future__.annotations.compiler_flag
-    source = Source(code.co_filename, span[0], text, flags, code.co_name, line, None, (), (), ())
-    count = len(_lambdas(_parse(text, code.co_filename), line - span[0] + 1)) if code.co_name == "<lambda>" else 0
+    source = Source(filename, span[0], text, flags, code.co_name, line, None, (), (), ())
+    count = len(_lambdas(parse(text, code.co_filename), line - span[0] + 1)) if code.co_name == "<lambda>" else 0
     candidates = [source._replace(position=position) for position in range(count)] if count > 1 else [source]
     identity = _fingerprint if count > 1 else _signature
     for candidate in candidates:
@@ -251,8 +253,7 @@ class CodeTable:
         for code, source in zip(codes, sources, strict=True):
             if source.text:
                 _add_to_linecache(source)
-            if INSIDE:
-                _sources[source.filename, code] = source
+            _sources[code.co_filename, code] = source
         return codes
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import atexit
+import collections
 import contextlib
 import importlib
 import logging
@@ -10,14 +11,17 @@ import os
 import pickle
 import sys
 import types
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from .. import _session
+from .._fingerprint import ATOMS
 from . import classes, current, output, parcels, protocol
-from .captures import ATOMS
 from .encoder import Definitions, Encoder
 from .errors import DeploymentError
 from .needs import COMMON_MODULES
+
+if TYPE_CHECKING:
+    from .._driver_files.client import FileClient
 
 # Faster loads of definitions are not reported, since a new snapshot could hardly pay for itself.
 _SLOW_LOAD_SECONDS = 0.0002
@@ -26,15 +30,18 @@ _WARM_UP_RUNS = 16
 
 _definitions = Definitions(lambda: current.runner().target.store())
 _directory: str | None = None
+_driver_files: FileClient | None = None
 _is_prepared = False
 
 
-def prepare_snapshot(modules: list[str], definitions: bytes, directory: str | None) -> None:
+def prepare_snapshot(
+    modules: list[str], definitions: bytes, directory: str | None, files: FileClient | None = None
+) -> None:
     """Imports modules and loads definitions, so that tasks need not."""
     from .._runtime import shutdown
 
-    global _directory, _is_prepared
-    _directory, _is_prepared = directory, True
+    global _directory, _driver_files, _is_prepared
+    _directory, _driver_files, _is_prepared = directory, files, True
     output.install()
     shutdown.install()  # Registers the new streams, which would otherwise be finalized in every call.
     if directory is not None:
@@ -47,15 +54,27 @@ def prepare_snapshot(modules: list[str], definitions: bytes, directory: str | No
     for name in [*sorted(COMMON_MODULES), *modules]:
         with contextlib.suppress(Exception):
             importlib.import_module(name)
-    for definition in pickle.loads(definitions):
-        with contextlib.suppress(Exception):
-            parcels.preloaded[definition.digest] = definition.load()
-        classes.filled.clear()
+    _preload(pickle.loads(definitions))
     _warm_up()
     atexit.unregister(logging.shutdown)  # `main` registers it again if there is something to flush.
     parcels.load_times.clear()
     parcels.compiled.clear()
     current.existing = current.context = None
+
+
+def _preload(definitions: list[parcels.Definition]) -> None:
+    fills: dict[bytes, dict[type, Any]] = {}
+    for definition in definitions:
+        classes.recorded_fills = fills.setdefault(definition.digest, {})
+        with contextlib.suppress(Exception):
+            parcels.preloaded[definition.digest] = definition.load()
+        classes.filled.clear()
+    classes.recorded_fills = None
+    # The driver may have changed a class between two definitions that use it.
+    counts = collections.Counter(cls for filled in fills.values() for cls in filled)
+    for digest, filled in fills.items():
+        if shared := {cls: state for cls, state in filled.items() if counts[cls] > 1}:
+            parcels.shared_classes[digest] = shared
 
 
 def _warm_up() -> None:
@@ -76,12 +95,24 @@ class _Sample:
     """An argument for `_warm_up`."""
 
 
-def _run(request: tuple[Any, ...]) -> Any:
+def _enter(context: protocol.Context) -> None:
+    """Adopts the driver's working directory and module variables."""
+    if _driver_files is not None and context.directory is not None:
+        _driver_files.start_task(context.task, context.directory)
+    if _directory is not None:
+        os.chdir(_directory)
+    if context.overrides is not None:
+        for override in parcels.load(context.overrides):
+            override.apply()
+
+
+def _run(request: tuple[Any, ...], context: protocol.Context) -> Any:
     if request[0] != protocol.VERSION:
         raise DeploymentError("the faasm package and the faasm command are from different releases; update the older")
     _, _, num_returns, digest, packed, args, kwargs = request
+    _enter(context)
     load = parcels.load
-    function = parcels.preloaded.get(digest)
+    function = parcels.find_preloaded(digest)
     if function is None:
         function = load(packed if digest is None else pickle.loads(packed))
     if kwargs:
@@ -95,11 +126,15 @@ def _run(request: tuple[Any, ...]) -> Any:
         result = list(result)
         if num_returns not in (1, len(result)):
             raise ValueError(f"the task returned {len(result)} values, but num_returns={num_returns}")
-    return result
+    if num_returns > 1:
+        return [_encoder(context.origin).encode(value) for value in result]
+    return result if type(result) in ATOMS else _encoder(context.origin).encode(result)
 
 
-def _extras(item: parcels.Item) -> dict[str, Any] | None:
-    extras: dict[str, Any] = {}
+def _extras(item: parcels.Item, has_exited: bool) -> dict[str, Any] | None:
+    extras: dict[str, Any] = {"exited": True} if has_exited else {}
+    if _driver_files is not None and _driver_files.uses_tmp:
+        extras["scratch"] = _driver_files.scratch_entries()
     if output.captured is not None:
         sys.stdout.flush()
         sys.stderr.flush()
@@ -124,30 +159,26 @@ def _encoder(origin: str) -> Encoder:
 def _serve(data: bytes) -> bytes:
     request = pickle.loads(data)
     del data
-    context = current.context = request[1]
-    if context[4]:
+    context = current.context = protocol.Context(*request[1])
+    has_exited = False
+    if context.is_nested:
         output.captured = bytearray()
     try:
-        for name in context[5]:
-            os.symlink(f"{protocol.MIRRORED_TMP}/{name}", f"/tmp/{name}")
-        item = _run(request)
-        if type(item) not in ATOMS:
-            item = _encoder(context[3]).encode(item)
+        item = _run(request, context)
     except BaseException as error:  # noqa: BLE001 - The caller re-raises it.
+        has_exited = isinstance(error, SystemExit)
         # The traceback starts at the task's function.
         frames = error.__traceback__
         while frames is not None and frames.tb_next is not None and frames.tb_frame.f_globals is globals():
             frames = frames.tb_next
-        item = _encoder(context[3]).failure(error.with_traceback(frames))
-    return pickle.dumps((item, _extras(item)), 5)
+        item = _encoder(context.origin).failure(error.with_traceback(frames))
+    return pickle.dumps((item, _extras(item, has_exited)), 5)
 
 
 def main() -> bytes:
     """The entry point of a task. Returns its reply."""
     if not _is_prepared:
         output.install()
-    elif _directory is not None:
-        os.chdir(_directory)
     reply = _serve(_session.backend().read_input())
     if _is_prepared and len(logging._handlerList) > 1:  # type: ignore[attr-defined]
         atexit.register(logging.shutdown)

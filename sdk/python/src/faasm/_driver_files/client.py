@@ -1,0 +1,106 @@
+"""Decides which paths of a task are the driver's, and sends the requests for them."""
+
+from __future__ import annotations
+
+import _socket
+import errno
+import json
+import os
+from collections.abc import Sequence
+from typing import Any
+
+from .._snapshot import is_taking_snapshot
+from ..errors import UnavailableError
+from .protocol import HOST, IMPORTS, Request, Response, encode
+
+# A path with this prefix always means the node's file.
+NODE_ROOT = "/."
+_NODE_PATHS = tuple(
+    f"{path}/"
+    for path in (
+        *(NODE_ROOT, "/dev", "/proc", "/sys", "/usr/share/zoneinfo", "/etc/localtime", "/etc/net-ca.pem"),
+        *("/opt/app", "/opt/faasm", "/opt/numpy", "/opt/packages", "/opt/python"),
+    )
+)
+_RECEIVE_BYTES = 1 << 16
+
+
+class FileClient:
+    """A task's view of the driver's file system."""
+
+    def __init__(self, port: int, token: str, directory: str) -> None:
+        self._port, self._token = port, token
+        # Threads and finalizers may send requests at any time, so each request takes a connection for itself.
+        self._idle: list[_socket.socket] = []
+        # The driver's path of each open directory.
+        self.directories: dict[int, str] = {}
+        # Whether the task has used its private /tmp.
+        self.uses_tmp = False
+        self.start_task(IMPORTS, directory)
+
+    def start_task(self, task: int, directory: str) -> None:
+        """Adopts the working directory that the driver had when it submitted the task."""
+        self._task = task
+        self._base = directory.rstrip("/") + "/"
+        # None while the working directory is one of the node's.
+        self.directory: str | None = directory
+
+    def scratch_entries(self) -> list[str]:
+        """Returns the names in the task's private /tmp."""
+        return sorted(os.listdir(f"{NODE_ROOT}/tmp"))
+
+    def resolve(self, path: Any, dir_fd: int | None = None) -> str | None:
+        """Returns the absolute path on the driver, or None if the path cannot be the driver's."""
+        if isinstance(path, int):
+            return self.directories.get(path)
+        text = os.fsdecode(path)
+        if not text or "\0" in text:
+            return None
+        if text.startswith("/"):
+            is_special = f"{text}/".startswith(_NODE_PATHS) and not text.startswith("/dev/shm/")
+            return None if is_special else text
+        directory = self.directory if dir_fd is None else self.directories.get(dir_fd)
+        return None if directory is None else os.path.join(directory, text)
+
+    def node_path(self, path: str) -> str:
+        """The root of the node's files corresponds to the driver's working directory."""
+        path = os.path.normpath(path)
+        return "/" + path[len(self._base) :] if f"{path}/".startswith(self._base) else path
+
+    def request(self, operation: str, paths: Sequence[str], given: Sequence[Any], **arguments: Any) -> Response:
+        """Sends a request, and raises its error with the paths as the task has `given` them."""
+        request = Request(operation, list(paths), [self.node_path(path) for path in paths], arguments, self._task)
+        try:
+            response = Response(**json.loads(self._exchange(encode(request))))
+        except OSError as error:
+            # `glob` and `exists` would take an `OSError` for a missing file.
+            raise UnavailableError(f"cannot reach the driver for its file {paths[0]}: {error}") from None
+        if response.error is not None:
+            first, *others = (path if isinstance(path, int) else os.fspath(path) for path in given)
+            raise OSError(getattr(errno, response.error, errno.EIO), response.message, first, None, *others or [None])
+        self.uses_tmp |= response.is_on_node and paths[-1].startswith("/tmp/")
+        return response
+
+    def _exchange(self, data: bytes) -> bytearray:
+        try:
+            connection, is_new = self._idle.pop(), False
+        except IndexError:
+            connection, is_new = _socket.socket(), True
+        reply = bytearray()
+        try:
+            if is_new:
+                connection.settimeout(None)  # A copy may take long. The task's own deadline applies.
+                connection.connect((HOST, self._port))
+                data = f"{self._token}\n".encode() + data
+            connection.sendall(data)
+            while not reply.endswith(b"\n"):
+                part = connection.recv(_RECEIVE_BYTES)
+                if not part:
+                    raise ConnectionResetError("the connection was closed")
+                reply += part
+        finally:
+            if reply.endswith(b"\n") and not is_taking_snapshot():
+                self._idle.append(connection)
+            else:
+                connection.close()
+        return reply

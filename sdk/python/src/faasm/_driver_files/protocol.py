@@ -1,0 +1,39 @@
+"""The messages between a task and its driver's file server. After a line with the token, each is a line of JSON."""
+
+from __future__ import annotations
+
+import dataclasses
+import json
+from typing import Any
+
+HOST = "127.0.0.1"
+# Stands for the task while the modules are imported, which precedes its request.
+IMPORTS = 0
+# The numbers of these flags differ between WASI and the driver's system, so they are sent by name.
+OPEN_FLAGS = ("O_CREAT", "O_EXCL", "O_TRUNC", "O_APPEND", "O_DIRECTORY", "O_NOFOLLOW")
+
+
+@dataclasses.dataclass
+class Request:
+    """An operation on one path, or on two for `rename` and `link`."""
+
+    operation: str
+    paths: list[str]  # Absolute paths on the driver.
+    node_paths: list[str]  # What the same paths mean among the files that the user has uploaded.
+    arguments: dict[str, Any]
+    task: int  # The driver's task that this one descends from, or `IMPORTS`.
+
+
+@dataclasses.dataclass
+class Response:
+    """The outcome of a request."""
+
+    value: Any = None
+    error: str | None = None  # The name of an error number.
+    message: str = ""
+    is_on_node: bool = False  # The paths belong to the node, so the task performs the operation itself.
+
+
+def encode(message: Request | Response) -> bytes:
+    """Returns the line for a message."""
+    return json.dumps(vars(message)).encode() + b"\n"
