@@ -5,6 +5,7 @@ C$OMP THREADPRIVATE(/GRID/, /PHYS/)
       CHARACTER*8 TEXT(50)
       NSTEPS = 10
       NFACT = 7
+      J = -1
       NTOTAL = 0
 C$   &  + 1
 C$OMP PARALLELDO NUM_THREADS(3), COPYIN(/GRID/, /PHYS/) SCHEDULE(STATIC)
@@ -22,7 +23,7 @@ C$OMP SECTION
       DO 30 M = 1, 4
    30 LAST = M
 C$OMP END PARALLEL SECTIONS
-      WRITE (*, 40) NTOTAL, LAST, TEXT(20)
-   40 FORMAT (5Hfixed, 2I6, 1X, A, ' and a string that is continued in t
+      WRITE (*, 40) NTOTAL, LAST, J, TEXT(20)
+   40 FORMAT (5Hfixed, 3I6, 1X, A, ' and a string that is continued in t
      &he next line')
       END

@@ -177,7 +177,7 @@ contains
       !$omp atomic seq_cst
       small = small + 1
       !$omp atomic hint(omp_sync_hint_contended)
-      x = x + 0.5d0
+      x = x + 0.25d0 + 0.25d0
       !$omp atomic
       z = z + (1, 2)
       !$omp atomic write

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use super::super::ir::Untranslatable;
-use super::source::{Directive, Statement, is_in_name, statements};
+use super::source::{Directive, Statement, is_in_name, statements, wrapped};
 
 /// These only permit or suggest optimizations.
 const HINT_DIRECTIVES: [&str; 7] =
@@ -23,6 +23,11 @@ pub fn rewrite_directives(source: &[u8]) -> Result<Option<Vec<u8>>, Untranslatab
         simplify_clauses(&mut directive);
         simplify_loop(&mut directive, statements.get(at + 1));
         limit_collapse(&mut directive, &statements[at + 1..]);
+        if directive.starts_with("atomic") {
+            let count = if directive.has("capture") { 2 } else { 1 };
+            let updates = statements.iter().enumerate().skip(at + 1).take(count);
+            replacements.extend(updates.filter_map(|(at, it)| Some((at, group_terms(&it.code)?))));
+        }
         if let Some(texts) = replace_construct(&mut directive, &statements[at..]) {
             replacements.extend(texts.into_iter().map(|(offset, text)| (at + offset, text)));
         } else if directive != *original {
@@ -142,6 +147,19 @@ fn loop_control(statement: &str) -> Option<(String, String)> {
     let is_label = |c: char| c.is_ascii_digit() || c == ',';
     let start = start.rsplit(':').next()?.trim_start_matches(is_label);
     Some((start.strip_prefix("do")?.trim_start_matches(is_label).into(), bounds.into()))
+}
+
+/// Turns the atomic update `x = x + a - b`, which flang rejects, into `x = x + (+ a - b)`.
+fn group_terms(statement: &str) -> Option<String> {
+    let statement = statement.replace(' ', "").to_ascii_lowercase();
+    let (variable, value) =
+        statement.split_once('=').filter(|it| !it.1.contains([';', '\'', '"']))?;
+    let (terms, mut depth) = (value.strip_prefix(variable)?, 0);
+    let has_several = terms.strip_prefix(['+', '-'])?.contains(|c| {
+        depth += i32::from(c == '(') - i32::from(c == ')');
+        depth == 0 && "+-".contains(c)
+    });
+    has_several.then(|| wrapped("", &format!("{variable}={variable}+({terms})")))
 }
 
 /// The new texts of statements by their index. The first statement is the directive's.

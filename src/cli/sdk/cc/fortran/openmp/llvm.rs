@@ -25,6 +25,10 @@ pub fn repair_ir(text: &str) -> String {
             *line = adapted;
         }
     }
+    // Tasks add this attribute, which would hide `malloc` from the translation.
+    for line in module.declarations_mut() {
+        *line = line.replace("noalias ptr @malloc(", "ptr @malloc(");
+    }
     // Flang declares all accesses in a `simd` loop independent, even those to private and reduction
     // variables. Without that, LLVM vectorizes the loop only where it can prove or test that.
     for line in module.globals.iter_mut().filter(|line| line.starts_with('!')) {

@@ -1,5 +1,7 @@
 //! Repairs the clauses of worksharing and `simd` loops.
 
+use std::collections::BTreeSet;
+
 use super::mlir::{self, Operation, enclosed};
 use super::nest::{LoopNest, NestedLoop, wrapped_nest};
 use super::pass::RewriteContext;
@@ -76,7 +78,7 @@ pub fn lower_linear(construct: &mut Operation, context: &mut RewriteContext) -> 
         let ((step, reference), it) = (rest.split_once(" : ")?, context.fresh());
         let step_definition = context.definition(step)?;
         let (integer, step_type) = (last_integer(reference)?, last_integer(&step_definition.line)?);
-        before += &linear_copy(&it, original, reference, &context.definition(original)?)?;
+        before += &integer_copy(&it, original, reference, &context.definition(original)?)?;
         before += &format!("{it}.step = fir.convert {step} : ({step_type}) -> {integer}\n");
         nest.rename(mlir::values(original).next()?, &it);
         start += &format!(
@@ -100,6 +102,43 @@ pub fn lower_linear(construct: &mut Operation, context: &mut RewriteContext) -> 
     Some(before + if construct.name() == "omp.wsloop" { "omp.barrier" } else { "" })
 }
 
+/// Flang leaves the variable of an implied `do` in an input or output statement shared.
+pub fn privatize_implied_do(
+    region: &mut Operation,
+    context: &mut RewriteContext,
+) -> Option<String> {
+    let mut variables = BTreeSet::new();
+    find_implied_do(region, &mut variables);
+    for (original, reference) in variables {
+        // Only a shared variable is declared outside the region.
+        let Some(declare) = context.definition(&original) else { continue };
+        let (new, integer) = (context.fresh(), last_integer(&reference)?);
+        let copy = integer_copy(&new, &original, &reference, &declare)?;
+        region.rename(declare.result()?, &new);
+        region.prepend(&format!("{copy}fir.store {new}.first to {new}.copy : !fir.ref<{integer}>"));
+    }
+    Some(String::new())
+}
+
+/// Collects the variables with their types, except in nested regions. Unlike a `do` statement, such
+/// a loop begins by converting its counter.
+fn find_implied_do(parent: &Operation, variables: &mut BTreeSet<(String, String)>) {
+    if matches!(parent.name(), "fir.do_loop" | "fir.iterate_while")
+        && let [convert, store, ..] = parent.body()
+        && convert.name() == "fir.convert"
+        && let ["fir.store", _, "to", variable, ":", reference, ..] =
+            store.line.split(' ').collect::<Vec<_>>()[..]
+        && variable.contains('#')
+        && parent.any(&|it| it.line.contains("@_FortranAio"))
+    {
+        variables.insert((variable.into(), reference.into()));
+    }
+    let constructs = parent.children().filter(|it| !it.regions.is_empty());
+    for child in constructs.filter(|it| !matches!(it.name(), "omp.parallel" | "omp.task")) {
+        find_implied_do(child, variables);
+    }
+}
+
 /// The integer type with which a type or an operation ends.
 fn last_integer(text: &str) -> Option<&str> {
     let mut words = text.rsplit(|c: char| !c.is_ascii_alphanumeric());
@@ -108,7 +147,7 @@ fn last_integer(text: &str) -> Option<&str> {
 
 /// Declares `new` like the original. Also defines the addresses `.original` and `.copy` of the two
 /// integers, and the initial value `.first`.
-fn linear_copy(new: &str, original: &str, reference: &str, declare: &Operation) -> Option<String> {
+fn integer_copy(new: &str, original: &str, reference: &str, declare: &Operation) -> Option<String> {
     let (integer, attributes) = (last_integer(reference)?, enclosed(&declare.line, "{")?);
     let plain = format!("!fir.ref<{integer}>");
     let addresses = match enclosed(reference, "!fir.box<") {

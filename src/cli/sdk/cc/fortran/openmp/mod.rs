@@ -61,7 +61,7 @@ func.func private @_FortranFaasmAllocatePrivate(!fir.ref<!fir.box<none>>, !fir.b
 func.func private @_FortranFaasmDestroyPrivate(!fir.box<none>)";
 
 /// Each rewrite and the operations that it applies to. Later ones see the results of earlier ones.
-const REWRITES: [(&[&str], Rewrite); 14] = [
+const REWRITES: [(&[&str], Rewrite); 15] = [
     (&["omp.private"], copies::repair_privatizer),
     (&["omp.workshare"], workshare_as_single),
     (&["omp.target"], map_host_values),
@@ -71,6 +71,7 @@ const REWRITES: [(&[&str], Rewrite); 14] = [
     (&["omp.parallel"], loops::lower_distribute),
     (&["func.func", "omp.parallel", "omp.task", "omp.target"], taskloop::sink_temporaries),
     (&["omp.taskloop"], taskloop::lower),
+    (&["omp.parallel", "omp.task"], loops::privatize_implied_do),
     (&["omp.taskgroup"], tasks::remove_task_reduction),
     (&["omp.task"], tasks::lower_in_reduction),
     (&["omp.task"], tasks::repair_captures),
