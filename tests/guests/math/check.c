@@ -1,4 +1,4 @@
-// Repeats the calls in the file `samples`. Prints "swept NAME ULPS" for each function, and the first wrong results.
+// Repeats the calls that it reads from stdin. Prints "swept NAME ULPS" for each function, and the first wrong results.
 #define _GNU_SOURCE
 #include <errno.h>
 #include <stdio.h>
@@ -64,15 +64,12 @@ static void check(const Sample *sample)
 int main(void)
 {
     static Sample samples[4096];
-    FILE *file = fopen("samples", "rb");
-    if (file == NULL)
-        return 1;
-    for (size_t count; (count = fread(samples, sizeof *samples, sizeof samples / sizeof *samples, file)) > 0;)
+    for (size_t count; (count = fread(samples, sizeof *samples, sizeof samples / sizeof *samples, stdin)) > 0;)
         for (size_t index = 0; index < count; index++)
             check(&samples[index]);
     for (size_t index = 0; index < sizeof functions / sizeof *functions; index++)
         for (int precision = FLOAT; precision < PRECISIONS; precision++)
             if (totals[index][precision].samples > 0)
                 printf("swept %s %.3g\n", functions[index].names[precision], totals[index][precision].max_ulps);
-    return ferror(file);
+    return ferror(stdin);
 }

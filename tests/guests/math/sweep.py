@@ -21,13 +21,12 @@ def declared_functions() -> set[str]:
 
 
 def sweep(faasm: str, random_samples: str, directory: Path) -> list[str]:
-    reference, module, data = directory / "reference", directory / "check.wasm", directory / "data"
+    reference, module, data = directory / "reference", directory / "check.wasm", directory / "samples"
     subprocess.check_call(["gcc", *OPTIONS, HERE / "reference.c", "-lm", "-o", reference])
     subprocess.check_call([COMPILER, *OPTIONS, HERE / "check.c", "-o", module])
-    data.mkdir()
-    with (data / "samples").open("wb") as samples:
+    with data.open("wb") as samples:
         subprocess.check_call([reference, random_samples], stdout=samples)
-    command = [faasm, "run", "--temporary", module, "--output", "stdout", "--dir", data, "--timeout", "280s"]
+    command = [faasm, "run", "--temporary", module, "--output", "stdout", "--input-file", data, "--timeout", "280s"]
     return subprocess.check_output(command, stdin=subprocess.DEVNULL, text=True).splitlines()
 
 
