@@ -27,7 +27,8 @@ program commands
   call run('cp -r out out/c 2>/dev/null')
   call run('sleep 0.01; exit 3; echo never')
   call system('false', status)
-  print '(2i4)', status, system('rm -r out')
+  print '(i4)', status
+  call system('rm -r out')
 contains
   subroutine run(command)
     character(*) :: command

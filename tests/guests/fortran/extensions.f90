@@ -11,6 +11,11 @@ contains
     exists = access(path, ' ') == 0
   end function
 
+  integer function enter(path)
+    character(*) :: path
+    enter = chdir(path)
+  end function
+
   subroutine own_names()
     real :: access(2) = [1.5, 2.5]
     print '(f4.1)', access(2)
@@ -77,7 +82,7 @@ program extensions; use checks
   call chdir(text(:5))
   print '(2l2)', exists('rows.txt'), exists('../rows.txt')
   text = '..'
-  print '(i2)', chdir(text)
+  print '(i2)', enter(text)
   call chdir('missing', status)
   print '(l2)', status /= 0
   call implicit_types()

@@ -19,7 +19,7 @@ const FORWARDED: &str = "\
     -fbackslash -fno-backslash -fno-automatic -fconvert=* -fno-underscoring -funderscoring \
     -ffixed-line-length=* -flarge-sizes -flogical-abbreviations -fxor-operator \
     -falternative-parameter-statement -fhermetic-module-files -fopenmp-version=* -fstack-arrays \
-    -fd-lines-as-code -fdefault-real-4 -fdefault-integer-4 -fimplicit-none-ext -funsigned \
+    -fd-lines-as-code -fdefault-real-4 -fdefault-integer-4 -fimplicit-none-ext \
     -fsave-main-program -fno-save-main-program";
 
 /// Checks, diagnostics, optimizations, and extensions that flang always accepts. The patterns also
