@@ -9,6 +9,7 @@ use super::super::error::{CcError, CcResult};
 use super::super::flags::BuildContext;
 use super::super::process::{Invocation, ToolOutput, joined, read_file, write_file};
 use super::dependencies::{self, DependencyRule};
+use super::extensions::{MissingExtensions, PreprocessedSource};
 use super::libraries::FortranToolchain;
 use super::{Untranslatable, fir, ir, openmp, options};
 use crate::cli::out;
@@ -32,15 +33,20 @@ const HEAP_ARRAYS: [&str; 4] =
     ["-mmlir", "-fdynamic-heap-array", "-mmlir", "-fstack-array-size=65536"];
 /// For reading the output of `-E`.
 const PREPROCESSED: [&str; 2] = ["-nocpp", "-ffixed-line-length=72"];
+/// For reading a [`PreprocessedSource`].
+const JOINED_LINES: [&str; 2] = ["-nocpp", "-ffixed-line-length=none"];
 const MACROS: [&str; 5] =
     ["-D__SIZEOF_POINTER__=4", "-D__wasm__=1", "-D__wasm32__=1", "-D__wasi__=1", "-D__unix__=1"];
 
+#[derive(Clone)]
 pub struct FortranStep<'a> {
     context: &'a BuildContext,
     toolchain: &'a FortranToolchain,
     source: &'a SourceFile,
     /// A directory for this step's temporary files.
     directory: PathBuf,
+    /// A copy with edits for GNU extensions, which replaces the source.
+    edited: Option<PathBuf>,
     /// The object or assembly file, if the step produces one.
     pub output: Option<PathBuf>,
 }
@@ -57,7 +63,7 @@ impl<'a> FortranStep<'a> {
             Stage::Compile => Some(request.output.clone().unwrap_or(name)),
             Stage::SharedLibrary | Stage::Program => Some(directory.join(name)),
         };
-        Self { context, toolchain, source, directory, output }
+        Self { context, toolchain, source, directory, edited: None, output }
     }
 
     /// The commands, between which the driver translates the IR.
@@ -110,7 +116,10 @@ impl<'a> FortranStep<'a> {
 
     /// Flang with the source, and all options except those for outputs.
     fn front_end(&self) -> Invocation {
-        self.front_end_for(&self.source.path)
+        match &self.edited {
+            Some(path) => self.front_end_for(path).args(JOINED_LINES),
+            None => self.front_end_for(&self.source.path),
+        }
     }
 
     fn front_end_for(&self, path: &Path) -> Invocation {
@@ -171,7 +180,9 @@ impl<'a> FortranStep<'a> {
         }
         let messages = match &self.output {
             Some(output) => self.compile(output)?,
-            None => run_flang(&self.prepared_front_end()?.0.arg("-fsyntax-only"))?,
+            None => self.with_extensions(|step| {
+                run_flang(&step.prepared_front_end()?.0.arg("-fsyntax-only"))
+            })?,
         };
         if messages.code == 0 {
             self.write_dependencies()?;
@@ -180,7 +191,7 @@ impl<'a> FortranStep<'a> {
     }
 
     fn compile(&self, output: &Path) -> CcResult<ToolOutput> {
-        let mut messages = self.generate_ir()?;
+        let mut messages = self.with_extensions(Self::generate_ir)?;
         if messages.code != 0 {
             return Ok(messages);
         }
@@ -195,6 +206,38 @@ impl<'a> FortranStep<'a> {
         let clang = self.clang(output).capture_stderr()?;
         messages.stderr.extend(clang.stderr);
         Ok(ToolOutput { code: clang.code, ..messages })
+    }
+
+    /// Runs flang, and repeats that on an edited source if it needs GNU extensions.
+    fn with_extensions(
+        &self,
+        attempt: impl Fn(&Self) -> CcResult<ToolOutput>,
+    ) -> CcResult<ToolOutput> {
+        let mut step = self.clone();
+        let mut messages = attempt(&step)?;
+        // Errors about undeclared functions hide what only the IR reveals, so there may be two edits.
+        for name in ["edited-1", "edited-2"] {
+            let has_ir = messages.code == 0 && self.output.is_some();
+            let ir = if has_ir { read_file(&self.directory.join("flang.ll"))? } else { Vec::new() };
+            let [stderr, ir] = [&messages.stderr, &ir].map(|it| String::from_utf8_lossy(it));
+            let Some(missing) = MissingExtensions::find(&stderr, &ir) else { break };
+            let preprocessed = step.front_end().without("-P").args(["-E", "-w"]).capture()?;
+            preprocessed.report()?;
+            let mut source = PreprocessedSource::parse(&preprocessed.stdout);
+            let path = self.directory.join(name);
+            step.edited = Some(path.clone());
+            write_file(&path, source.probe())?;
+            let probe = step.front_end().without("-fcolor-diagnostics");
+            let probe = run_flang(&probe.args(["-fsyntax-only", "-fimplicit-none", "-w"]))?;
+            source.edit(&missing, &String::from_utf8_lossy(&probe.stderr));
+            write_file(&path, source.text())?;
+            messages = attempt(&step)?;
+            messages.stderr = missing.without_debug_output(&messages.stderr);
+            if has_ir {
+                break;
+            }
+        }
+        Ok(messages)
     }
 
     fn generate_ir(&self) -> CcResult<ToolOutput> {

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `options` | Suffixes, and the options of gfortran and flang |
 //! | `compile` | Compiling one source |
+//! | `extensions` | Editing a source for the GNU intrinsics that flang lacks |
 //! | `fir` | Working around what flang cannot generate for the stand-in |
 //! | `ir` | The translation |
 //! | `openmp` | Repairing flang's OpenMP |
@@ -15,6 +16,7 @@
 
 pub mod compile;
 mod dependencies;
+mod extensions;
 mod fir;
 mod ir;
 pub mod libraries;
