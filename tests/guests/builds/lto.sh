@@ -41,7 +41,10 @@ echo 'int puts(const char *); __attribute__((constructor)) void unused(void) { p
 echo 'int __real_protect(void *); int __wrap_protect(void *body) { return 100 + __real_protect(body); }' >wrap.c
 "$CC" -c plain.c
 
-for lto in -flto "-flto${SDK:+=thin}"; do
+# The reference is built without the option, with which gcc would ignore --wrap.
+modes=(-fno-lto -fno-lto)
+[ -z "$SDK" ] || modes=(-flto -flto=thin)
+for lto in "${modes[@]}"; do
     "$CC" -O2 "$lto" -c jump.c throw.cpp unused.c wrap.c
     "$CXX" -O2 "$lto" -DCATCH -c main.cpp
     "$AR" rcs libmixed.a jump.o plain.o throw.o unused.o
@@ -58,6 +61,6 @@ for lto in -flto "-flto${SDK:+=thin}"; do
     # This links without a message only if `zero` is inlined into the other file.
     echo 'int zero(void) { return 0; }' >zero.c
     echo 'int zero(void), absent(void); int main(void) { return zero() && absent(); }' >inlined.c
-    "$CC" -O2 "$lto" inlined.c zero.c 2>&1
+    "$CC" -O2 "${lto/no-/}" inlined.c zero.c 2>&1
 done
 "$CC" -flto inlined.c zero.c zero.c 2>messages || grep -om1 zero messages | uniq

@@ -8,7 +8,11 @@ int main(void)
         puts("counted");
 }
 END
-run_here() { ${SDK:+"$SDK/bin/mpirun"} ${SDK:+--temporary} ./a.out; }
+# In a project's directory, a job reads and writes the local files.
+touch faasm.toml
+run_here() {
+    if [ -z "$SDK" ]; then ./a.out; else cp a.out run.wasm && "$FAASM" run --temporary -n 1 run.wasm; fi
+}
 llvm() { "$("$CC" -print-prog-name="llvm-$1")" "${@:2}"; }
 
 "$CC" -O0 --coverage -c main.c
