@@ -190,6 +190,9 @@ contains
     z = 2*copy
     !$omp atomic
     tickets = 7 - tickets
+    !$omp target
+    tickets = 0
+    !$omp end target
     print row, 'atomics', total, tickets, small, int(x), int(z%re), int(z%im), merge(1, 0, flag)
   end subroutine
 

@@ -125,15 +125,25 @@ class Case:
             return self.variable.attribute == "pointer"
         return "lastprivate" in self.clause and self.variable.storage == "whole common"
 
+    @property
+    def is_unsupported(self) -> bool:
+        """Whether docs/fortran-openmp.md lists the combination as a compile error."""
+        v = self.variable
+        if "reduction" in self.clause and v.storage == "equivalence" and v.shape == "from1":
+            return True
+        return {
+            "firstprivate lastprivate": v.storage == "whole common",
+            "in_reduction": self.operator.isalpha(),
+            "linear": v.storage == "common",
+            "atomic": v.attribute == "allocatable" and v.shape == "scalar",
+        }.get(self.clause, False)
+
     def is_valid(self) -> bool:
         """Whether OpenMP allows the combination and defines its result."""
         v = self.variable
         if self.nested and (self.is_threadprivate or self.construct.startswith(("distribute", "orphaned"))):
             return False
         if "lastprivate" in self.clause and self.size == 0:
-            return False
-        # Both compilers reject this.
-        if self.clause == "firstprivate lastprivate" and v.storage == "whole common":
             return False
         # OpenMP leaves copies of polymorphic allocatable variables unspecified, except for `private`.
         if v.type == "class" and v.attribute == "allocatable":
@@ -241,7 +251,7 @@ def generate(number: int) -> Case:
             nested=choose((False, False, False, True)),
             level=choose(LEVELS),
         )
-        if variable.is_valid() and case.is_valid():
+        if variable.is_valid() and case.is_valid() and not case.is_unsupported:
             return case
 
 

@@ -20,17 +20,18 @@ pub fn check(module: &Operation) -> Result<(), Untranslatable> {
             return Err(Untranslatable::new(procedure, "a private polymorphic dummy argument"));
         }
         if let Some(name) = loses_bounds(global, &mut HashSet::new()) {
-            let construct = format!(
-                "a private copy of `{name}`, which has lower bounds, in `teams` or beside `copyprivate`"
-            );
+            let construct =
+                format!("a private copy of `{name}`, which has lower bounds, in this construct");
             return Err(Untranslatable::new(symbol, construct));
         }
     }
     Ok(())
 }
 
-/// Finds an array that `teams` or `single` declares again without its lower bounds.
+/// Finds an array that `teams`, `single` or `sections` declares again without its lower bounds.
 fn loses_bounds<'a>(parent: &'a Operation, shifted: &mut HashSet<&'a str>) -> Option<&'a str> {
+    let is_copy = matches!(parent.name(), "omp.teams" | "omp.single")
+        || parent.children().any(|it| it.is_construct("omp.sections"));
     parent.children().find_map(|child| {
         if child.name() != "hlfir.declare" {
             return loses_bounds(child, shifted);
@@ -39,7 +40,6 @@ fn loses_bounds<'a>(parent: &'a Operation, shifted: &mut HashSet<&'a str>) -> Op
         if child.line.contains("shift<") {
             shifted.insert(name);
         }
-        let is_copy = matches!(parent.name(), "omp.teams" | "omp.single");
         (is_copy && shifted.contains(name) && child.line.contains("!fir.shape<"))
             .then(|| name.rsplit('E').next())?
     })

@@ -219,7 +219,13 @@ fn as_loop(
     members: &[(usize, &Directive)],
 ) -> Option<Vec<(usize, String)>> {
     let ((last, end), members) = members.split_last()?;
-    if start.has("copyprivate") || end.has("copyprivate") {
+    // Flang finds no common block from within a `block`.
+    let names_common_block = start
+        .0
+        .iter()
+        .flat_map(|it| &it.1)
+        .any(|list| list.split(',').any(|it| it.trim().starts_with('/')));
+    if names_common_block || start.has("copyprivate") || end.has("copyprivate") {
         return None;
     }
     let for_loop = |directive: &Directive| {

@@ -11,6 +11,7 @@
 //! | `loops` | HLFIR | `lastprivate`, `linear`, `do simd` and `distribute parallel do` |
 //! | `taskloop` | HLFIR | `taskloop` as a loop that creates tasks |
 //! | `tasks` | HLFIR | Task reductions, and the variables that a task captures |
+//! | `target` | HLFIR | The scalars of a `target` region |
 //! | `copies` | HLFIR | Creating and destroying private copies |
 //! | `llvm` | LLVM IR | Calls to the runtime, stack slots and `simd` metadata |
 
@@ -22,6 +23,7 @@ mod mlir;
 mod nest;
 mod pass;
 mod source;
+mod target;
 mod taskloop;
 mod tasks;
 
@@ -61,10 +63,11 @@ func.func private @_FortranFaasmAllocatePrivate(!fir.ref<!fir.box<none>>, !fir.b
 func.func private @_FortranFaasmDestroyPrivate(!fir.box<none>)";
 
 /// Each rewrite and the operations that it applies to. Later ones see the results of earlier ones.
-const REWRITES: [(&[&str], Rewrite); 15] = [
+const REWRITES: [(&[&str], Rewrite); 16] = [
     (&["omp.private"], copies::repair_privatizer),
     (&["omp.workshare"], workshare_as_single),
-    (&["omp.target"], map_host_values),
+    (&["omp.target"], target::copy_scalars),
+    (&["omp.target"], target::map_host_values),
     (&["omp.loop_nest"], loops::test_original_bounds),
     (&["omp.wsloop"], loops::share_copies_with_simd),
     (&["omp.distribute", "omp.wsloop", "omp.simd"], loops::lower_linear),
@@ -116,31 +119,6 @@ pub fn repair_hlfir(text: &str) -> Result<String, Untranslatable> {
 fn workshare_as_single(operation: &mut Operation, _: &mut RewriteContext) -> Option<String> {
     operation.line = operation.line.replacen("omp.workshare", "omp.single", 1);
     Some(String::new())
-}
-
-/// Passes the bounds of a loop into `target` as variables, since `host_eval` allows no arithmetic.
-fn map_host_values(target: &mut Operation, context: &mut RewriteContext) -> Option<String> {
-    let mut before = String::new();
-    let Some(argument) = target.take_clause("host_eval") else { return Some(before) };
-    let (list, types) = argument.split_once(" : ")?;
-    for (item, integer) in list.split(", ").zip(types.split(", ")) {
-        let ((outer, inner), new) = (item.split_once(" -> ")?, context.fresh());
-        let reference = format!("!fir.ref<{integer}>");
-        before += &format!(
-            "{new}.slot = fir.alloca {integer} {{pinned}}
-             fir.store {outer} to {new}.slot : {reference}
-             {new}.map = omp.map.info var_ptr({new}.slot : {reference}, {integer}) map_clauses(to) \
-             capture(ByRef) -> {reference}\n"
-        );
-        // `private` must come last, and refers to the entries by their index.
-        let private = target.take_clause("private");
-        target.add_item("map_entries", &format!("{new}.map -> {new}"), &reference);
-        if let Some(private) = private {
-            target.add_clause("private", &private);
-        }
-        target.prepend(&format!("{inner} = fir.load {new} : {reference}"));
-    }
-    Some(before)
 }
 
 /// Flang passes the arguments of these clauses to the runtime without converting their kind.
