@@ -19,7 +19,7 @@ build_compiler_runtime() {
     local directory=$resource/lib/wasm32-unknown-wasip1
     { cmake_list compiler-rt/lib/builtins 'set(GENERIC_SOURCES' &&
         cmake_list compiler-rt/lib/builtins 'set(GENERIC_TF_SOURCES' &&
-        printf '%s\n' compiler-rt/lib/builtins/{clear_cache.c,wasm/*.S}; } |
+        echo compiler-rt/lib/builtins/clear_cache.c; } |
         compile builtins -fno-builtin -DVISIBILITY_HIDDEN
     archive "$directory/libclang_rt.builtins.a" builtins
     # Calling a function for errno keeps thread-local data out of the objects, so that they suit both libcs.
