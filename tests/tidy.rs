@@ -427,7 +427,9 @@ fn product_code_neither_prints_nor_sleeps_and_unsafe_is_where_it_is_known() {
             let has = |wanted: &str| words.contains(&wanted);
             let prints = ["println!", "eprintln!", "print!", "eprint!"].into_iter().any(has);
             let sleeps = line.contains("thread::sleep") && !SLEEPERS.contains(&name);
-            let is_unsafe = has("unsafe") && !UNSAFE.contains(&name);
+            // Options of compilers contain the word too.
+            let is_unsafe =
+                has("unsafe") && !line.contains("\"-unsafe-") && !UNSAFE.contains(&name);
             if (prints && !may_print) || sleeps || is_unsafe {
                 broken.push(format!("{name}:{at}: {}", line.trim()));
             }
