@@ -11,7 +11,12 @@ END
 # In a project's directory, a job reads and writes the local files.
 touch faasm.toml
 run_here() {
-    if [ -z "$SDK" ]; then ./a.out; else cp a.out run.wasm && "$FAASM" run --temporary -n 1 run.wasm; fi
+    if [ -z "$SDK" ]; then
+        ./a.out
+    else
+        cp a.out run.wasm
+        "$FAASM" run --temporary -n 1 run.wasm | grep -v 'lack file locking'
+    fi
 }
 llvm() { "$("$CC" -print-prog-name="llvm-$1")" "${@:2}"; }
 
@@ -29,7 +34,7 @@ run_here
 run_here
 if [ -n "$SDK" ]; then
     llvm profdata merge -o default.profdata ./*.profraw
-    "$CC" -O2 -fprofile-use -S -emit-llvm main.c
+    "$CC" -O2 -fprofile-use -S -emit-llvm main.c -o main.ll
     grep -q '"function_entry_count", i64 2' main.ll
 fi
 "$CC" -O2 -fprofile-use -c main.c 2>&1
