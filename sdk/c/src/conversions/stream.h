@@ -8,7 +8,7 @@
 #include <sys/types.h>
 
 // The start of the libc's FILE. The fields up to `read_end` are the same in every version of musl and wasi-libc; the
-// others are those of the libc that sdk/toolchains/c/libraries builds.
+// others are those of the libc that sdk/toolchains/c/libc.sh builds.
 struct Stream {
     unsigned flags;
     unsigned char *read_position, *read_end;
