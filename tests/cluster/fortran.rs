@@ -181,6 +181,7 @@ fn openmp_without_a_repair_is_a_compile_error() {
     for (code, expected) in [
         ("real a(0:)\n!$omp teams private(a)\na = 1\n!$omp end teams", "which has lower bounds"),
         ("type t\nend type\nclass(t) a\n!$omp task private(a)\n!$omp end task", "polymorphic"),
+        ("real a(*)\n!$omp parallel reduction(+:a(1:3))\n!$omp end parallel", "assumed-size"),
         (reductions.as_str(), "a second `declare reduction`"),
     ] {
         workspace.write("bad.f90", &format!("subroutine solve(a)\n{code}\nend\n"));

@@ -19,6 +19,15 @@ pub fn check(module: &Operation) -> Result<(), Untranslatable> {
             let procedure = symbol.split('E').next().unwrap_or(symbol);
             return Err(Untranslatable::new(procedure, "a private polymorphic dummy argument"));
         }
+        if global.any(&applies_declared_reduction_to_array) {
+            return Err(Untranslatable::new(
+                symbol,
+                "`declare reduction` on an array or an allocatable variable",
+            ));
+        }
+        if reduces_assumed_size(global) {
+            return Err(Untranslatable::new(symbol, "a reduction on an assumed-size array"));
+        }
         if let Some(name) = loses_bounds(global, &mut HashSet::new()) {
             let construct =
                 format!("a private copy of `{name}`, which has lower bounds, in this construct");
@@ -26,6 +35,35 @@ pub fn check(module: &Operation) -> Result<(), Untranslatable> {
         }
     }
     Ok(())
+}
+
+/// Only flang's own reductions have variants for descriptors, with `_byref` in their names.
+fn applies_declared_reduction_to_array(construct: &Operation) -> bool {
+    let clauses =
+        ["reduction", "in_reduction"].into_iter().filter(|_| !construct.regions.is_empty());
+    let mut bindings = clauses.filter_map(|clause| construct.bindings(clause)).flatten();
+    bindings
+        .any(|it| it.value_type.starts_with("!fir.ref<!fir.box<") && !it.recipe.contains("_byref"))
+}
+
+/// For a section in a reduction, flang copies the whole array, even if its size is unknown.
+fn reduces_assumed_size(function: &Operation) -> bool {
+    let mut unknown = Vec::new();
+    function.body().iter().any(|operation| {
+        let uses_unknown =
+            !unknown.is_empty() && mlir::values(&operation.line).any(|it| unknown.contains(&it));
+        match operation.name() {
+            "fir.assumed_size_extent" => unknown.extend(operation.result()),
+            "fir.shape" | "fir.shape_shift" if uses_unknown => unknown.extend(operation.result()),
+            "hlfir.declare" if uses_unknown => {
+                let name = operation.line.split('"').nth(1).unwrap_or_default();
+                let copy = format!("\"{name}\"}} : (!fir.ref<!fir.box<!fir.array<");
+                return function.any(&|it| it.line.contains(&copy));
+            }
+            _ => {}
+        }
+        false
+    })
 }
 
 /// Finds an array that `teams`, `single` or `sections` declares again without its lower bounds.

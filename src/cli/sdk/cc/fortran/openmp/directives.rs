@@ -57,12 +57,16 @@ fn with_replacements(statements: &[Statement], replacements: &HashMap<usize, Str
 }
 
 /// Flang knows a declared reduction by its name alone, and would use the first declaration for all.
+/// It crashes if the name is an operator.
 fn check_declared_reductions(statements: &[Statement]) -> Result<(), Untranslatable> {
     let mut declared = HashMap::new();
     let directives = statements.iter().filter_map(|it| it.directive.as_ref());
     for directive in directives.filter(|it| it.starts_with("declare reduction")) {
         let argument = directive.argument("reduction").unwrap_or_default().to_ascii_lowercase();
         let name = argument.split(':').next().unwrap_or_default().trim();
+        if !name.chars().all(is_in_name) {
+            return Err(Untranslatable::new(name, "`declare reduction` for an operator"));
+        }
         if *declared.entry(name.to_owned()).or_insert(directive) != directive {
             return Err(Untranslatable::new(name, "a second `declare reduction` with this name"));
         }

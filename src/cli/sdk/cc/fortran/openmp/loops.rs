@@ -47,8 +47,10 @@ pub fn share_copies_with_simd(outer: &mut Operation, _: &mut RewriteContext) -> 
     let copies = outer.bindings("private")?;
     let inner = outer.body_mut().first_mut()?;
     for binding in inner.bindings("private")? {
-        if copies.iter().any(|outer| outer.copy == binding.original) {
-            inner.rename(&binding.copy, &binding.original);
+        // The name of a recipe consists of the variable, the clause and the type.
+        let name = |recipe: &str| recipe.replace("_firstprivate_", "_private_");
+        if let Some(first) = copies.iter().find(|it| name(&it.recipe) == name(&binding.recipe)) {
+            inner.rename(&binding.copy, &first.copy);
         }
     }
     Some(String::new())
