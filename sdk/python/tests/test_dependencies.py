@@ -22,15 +22,6 @@ BUILD_SYSTEM = '[build-system]\nrequires = []\nbuild-backend = "backend"\nbacken
 
 @needs_runtime
 class Dependencies(ProjectTest):
-    @classmethod
-    def setUpClass(cls) -> None:
-        """Makes the builder download its pip, which the tests' own index lacks."""
-        test = ProjectTest()
-        test.setUp()
-        test.write({"main.py": "", "requirements.txt": "faasm"})
-        test.build(FAASM_PYTHON_REFRESH="yes")
-        test.doCleanups()
-
     def setUp(self) -> None:
         super().setUp()
         self.index = self.parent / "index"

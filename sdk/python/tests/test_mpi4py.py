@@ -56,6 +56,16 @@ class Jobs(unittest.TestCase):
         self.assertEqual(done.returncode, 1)
         self.assertIn("KeyError: 'lost'", done.stdout)
 
+    def test_pairs_with_a_64_bit_integer_are_rejected(self) -> None:
+        script = cluster.write("pairs.py", """
+            import numpy as np
+            from mpi4py import MPI
+            pair = np.zeros(1, np.dtype("l,i", align=True))
+            MPI.COMM_WORLD.Allreduce(MPI.IN_PLACE, [pair, MPI.LONG_INT], MPI.MAXLOC)
+        """)
+        done = cluster.run("mpirun", "-n", "1", "--hosts", "n1", script, check=False)
+        self.assertIn("MPI.LONG_INT cannot hold 64-bit integers", done.stdout)
+
     def test_ranks_have_arguments_input_files_and_their_own_random_numbers(self) -> None:
         cluster.write("ranks.py", """
             import sys

@@ -35,6 +35,24 @@ class Results(unittest.TestCase):
         results = cluster.run("run", cluster.write("arrays/main.py", ARRAYS.read_text())).stdout
         native.output([native.PYTHON, ARRAYS, "--compare"], native.environment(native.NUMPY), results)
 
+    def test_indices_and_counts_beyond_32_bits_are_not_truncated(self) -> None:
+        script = cluster.write("truncation/main.py", """
+            import numpy as np
+            from numpy.testing import assert_raises_regex
+            a = np.arange(4)
+            uses = (
+                a.__getitem__, a.flat.__getitem__, a.take, a.repeat, a.partition, np.bincount, lambda i: a.put(i, 0),
+                lambda i: np.add.at(a, i, 1), lambda i: np.add.reduceat(a, i), lambda i: np.choose(i, a),
+            )
+            for use in uses:
+                for index in ([2**32], np.array([1 - 2**32]), np.array([2**32 - 1], np.uint32)):
+                    assert_raises_regex(IndexError, "out of bounds", use, index)
+            assert_raises_regex(ValueError, "too big", a.repeat, 2**30)
+            assert_raises_regex(ValueError, "too big", a.repeat, [2**30] * 4)
+            assert_raises_regex(ValueError, "too big", np.bincount, [2**31 - 1])
+        """)
+        cluster.run("run", script)
+
     def test_threads_compute_at_the_same_time(self) -> None:
         script = cluster.write("threads/main.py", """
             from concurrent.futures import ThreadPoolExecutor

@@ -31,6 +31,11 @@ class Interpreter(unittest.TestCase):
     def test_the_standard_library_is_complete(self) -> None:
         self.run_guest("stdlib.py")
 
+    def test_lengths_and_type_codes_have_64_bits(self) -> None:
+        command = [RUNTIME / "native/bin/python3.13", "-I", GUESTS / "word_size.py"]
+        native = subprocess.check_output(command, text=True, timeout=COMMAND_TIMEOUT)
+        self.assertEqual(self.run_guest("word_size.py"), native)
+
     def test_recursion_raises_no_earlier_than_natively(self) -> None:
         command = [RUNTIME / "native/bin/python3.13", "-I", GUESTS / "recursion.py"]
         # CPython's own limit is too high for sorted() on the usual 8 MiB stack.
@@ -52,7 +57,7 @@ class BuildScripts(unittest.TestCase):
             (self.root / name).mkdir()
 
     def bash(self, script: str, check: str = "no") -> subprocess.CompletedProcess[str]:
-        prelude = 'source "$1/lib.sh"; source "$1/../sdk/toolchains/python/steps.sh"; root=$2 check=$3\n'
+        prelude = 'FAASM_CACHE=$2 root=$2 check=$3; source "$1/lib.sh"; source "$1/../sdk/toolchains/python/steps.sh"\n'
         command = ["bash", "-c", prelude + script, "python", str(REPOSITORY / "scripts"), str(self.root), check]
         return subprocess.run(command, capture_output=True, text=True, check=False, timeout=COMMAND_TIMEOUT)
 
@@ -89,10 +94,14 @@ class BuildScripts(unittest.TestCase):
     def fetch(self, snapshot: str) -> subprocess.CompletedProcess[str]:
         """Fetches zlib through a fake curl. Mirrors lack the file, and snapshot.debian.org has the given content."""
         pinned = hashlib.sha256(b"genuine").hexdigest()
+        (self.root / "sources.ini").write_text(
+            f"[zlib]\nsha256 = {pinned}\nupstream = debian:pool/main/z/zlib/zlib.tar.gz\n"
+            "fallback = https://snapshot.debian.org/file/SHA1\n"
+        )
         return self.bash(
             f"""
-            source <(sed 's/^declare -rA/declare -A/' "$1/../sdk/toolchains/python/sources.sh")
-            sources[zlib]="{pinned} SHA1 pool/main/z/zlib/zlib.tar.gz"
+            source "$1/../sdk/toolchains/sources.sh"
+            source_manifest=$root/sources.ini
             curl() {{ [[ ${{!#}} == */file/SHA1 ]] && printf {snapshot} >"${{@: -2:1}}"; }}
             cat "$(fetch_source zlib)"
             """

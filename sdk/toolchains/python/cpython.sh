@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
 # CPython itself: a native interpreter for the build, libpython, the modules and the standard library. Sourced, never run.
-# shellcheck disable=SC2154 # shares its variables with ../python
+# shellcheck disable=SC2154 # shares its variables with ./build
 set -euo pipefail
 
 # The configured source tree. It stays for later steps and for CPython's test suite.
 readonly tree=$root/build/cpython
 readonly include=$prefix/include/python3.13
 readonly launcher=$repo/sdk/python/runtime
+pip_directory=$root/pip-$(source_field pip version)
 
 # It compiles bytecode and runs the build tools of extensions. It uses none of the system's optional libraries, so it
 # is the same everywhere and survives their removal.
@@ -29,15 +30,21 @@ build_native() {
     mv new "$root/native"
 }
 
+# `faasm build` installs the requirements of functions with it.
+unpack_pip() {
+    local wheel
+    wheel=$(fetch_source pip)
+    "$native" -I -m zipfile --extract "$wheel" new
+    rm -rf "$pip_directory"
+    mv new "$pip_directory"
+}
+
 configure_cpython() {
     rm -rf "$tree" "$include"
     mkdir "$tree"
     cd "$tree" || return
     unpack cpython
-    # On WASI, these files lower the recursion limits, and avoid CPU clocks and other functions that the SDK has.
-    sed -i 's/__wasi__/__plain_wasi__/' Include/cpython/pystate.h Parser/parser.c Python/{marshal.c,thread_pthread.h} \
-        Modules/{timemodule.c,posixmodule.c,clinic/posixmodule.c.h}
-    patch --strip=1 --fuzz=0 <"$own/speed.patch"
+    apply_patches "$patches/cpython"
     CONFIG_SITE=$own/config.site bounded ./configure --host=wasm32-unknown-wasip1 --build="$(./config.guess)" \
         CC=faasm-cc AR=ar OPT=-O2 CPPFLAGS="-I$prefix/include" --prefix=/opt/python --with-build-python="$native" \
         --with-{pymalloc,system-expat,pkg-config=no,tzpath=/usr/share/zoneinfo} --enable-ipv6 --disable-test-modules \
@@ -122,7 +129,7 @@ pack_stdlib() {
     text=$(<"${data[0]}")
     echo "${text//"$root"//build}" >"$library/${data[0]##*/}"
 
-    wheel=$(fetch_wheel "${certifi[@]}")
+    wheel=$(fetch_source certifi)
     "$native" -I -m zipfile --extract "$wheel" certifi
     cp certifi/certifi/cacert.pem layer/ssl/cert.pem
     cp -r "$prefix/licenses" layer
@@ -132,16 +139,18 @@ pack_stdlib() {
 
 cpython_steps() {
     rebuild_without native "$native"
-    step native "Compiling a native Python for the build" build_native "${sources[cpython]}" "${sources[zlib]}"
+    step native "Compiling a native Python for the build" build_native source:cpython source:zlib
+    rebuild_without pip "$pip_directory"
+    step pip "Unpacking pip" unpack_pip source:pip
     rebuild_without configure "$tree/Makefile"
-    step configure "Configuring CPython" configure_cpython "${sources[cpython]}" "$own"/{config.site,speed.patch} \
-        "$toolchain"
+    step configure "Configuring CPython" configure_cpython source:cpython "$own/config.site" "$patches/cpython" "$toolchain"
     step libpython "Compiling CPython" build_libpython "$own/Setup.local" "${hot_objects[*]}" \
         "$(declare -f compile_hot_objects)" @{configure,ffi,zlib,bzip2,xz,expat,sqlite,openssl}
     rebuild_without stdlib "$root/stdlib.tar"
-    step stdlib "Packing the standard library" pack_stdlib @native @libpython "${certifi[*]}" "$(declare -f pack_layer)"
+    step stdlib "Packing the standard library" pack_stdlib @native @libpython source:certifi "$(declare -f pack_layer)"
     # Everything that link_interpreters depends on.
-    link_inputs=(@libpython "$launcher" "$repo"/sdk/c/{src,include} "$(declare -f link_interpreter)")
+    link_inputs=(@libpython "$launcher" "$repo"/sdk/c/{src,include} "$(declare -f link_interpreter)"
+        "$("$repo/sdk/toolchains/c/build" --key)")
     rebuild_without link "$root"/python{,-threads}.wasm
     step link "Linking the interpreter" link_plain_interpreters "${link_inputs[@]}"
 }

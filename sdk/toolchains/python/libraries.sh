@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # The C libraries behind Python's standard library. Each is installed under $prefix. Sourced, never run.
-# shellcheck disable=SC2154 # shares its variables with ../python
+# shellcheck disable=SC2154 # shares its variables with ./build
 set -euo pipefail
 
 # compile_library NAME OPTION... compiles the sources on its input, one per line, into $prefix/lib/libNAME.a.
@@ -56,12 +56,7 @@ build_expat() {
 
 build_sqlite() {
     unpack sqlite
-    # On WASI, SQLite would replace file locks with lock directories, which outlive a call that is aborted.
-    sed -i 's/__wasi__/__plain_wasi__/' src/sqlite.h.in src/os_unix.c
-    # A write-ahead log needs a mapping that is coherent between calls, or they would corrupt the database. Without
-    # this method, SQLite uses such a log only with an exclusive lock.
-    sed -i -E 's|^  unixShmMap +(/\* xShmMap method \*/)|  0 \1|' src/os_unix.c
-    grep -q '^  0 /\* xShmMap method' src/os_unix.c
+    apply_patches "$patches/sqlite"
     bounded ./configure --disable-tcl --disable-readline CC="$native_cc"
     bounded make sqlite3.c B.cc="$native_cc"
     rm -f ./*.o
@@ -95,10 +90,10 @@ build_ffi() {
 
 library_steps() {
     step ffi "Compiling the support for ctypes" build_ffi "$own/ffi" "$toolchain"
-    step zlib "Compiling zlib" build_zlib "${sources[zlib]}" "$toolchain"
-    step bzip2 "Compiling bzip2" build_bzip2 "${sources[bzip2]}" "$toolchain"
-    step xz "Compiling liblzma" build_xz "${sources[xz]}" "$toolchain"
-    step expat "Compiling Expat" build_expat "${sources[expat]}" "$toolchain"
-    step sqlite "Compiling SQLite" build_sqlite "${sources[sqlite]}" "$toolchain"
-    step openssl "Compiling OpenSSL" build_openssl "${sources[openssl]}" "$toolchain"
+    step zlib "Compiling zlib" build_zlib source:zlib "$toolchain"
+    step bzip2 "Compiling bzip2" build_bzip2 source:bzip2 "$toolchain"
+    step xz "Compiling liblzma" build_xz source:xz "$toolchain"
+    step expat "Compiling Expat" build_expat source:expat "$toolchain"
+    step sqlite "Compiling SQLite" build_sqlite source:sqlite "$patches/sqlite" "$toolchain"
+    step openssl "Compiling OpenSSL" build_openssl source:openssl "$toolchain"
 }

@@ -3,7 +3,7 @@
 #
 # A step's key is a hash of its function and its inputs. The key is deleted before the step runs and stored when it has
 # succeeded, so an interrupted build resumes at the step that was interrupted.
-# shellcheck disable=SC2154 # shares its variables with ../python
+# shellcheck disable=SC2154 # shares its variables with ./build
 set -euo pipefail
 
 # The key of every step so far, and the steps that --check found to be missing or outdated.
@@ -17,11 +17,20 @@ bounded() {
     timeout --foreground "$command_seconds" "$@"
 }
 
-# Prints what identifies an input: `@STEP` is another step, an absolute path is a file or directory whose contents
-# count, and anything else is a string.
+# unpack NAME [TAR_ARGUMENT...] extracts a source into the working directory.
+unpack() {
+    local archive
+    archive=$(fetch_source "$1")
+    tar -xf "$archive" --no-same-owner --strip-components=1 "${@:2}"
+}
+
+# Prints what identifies an input: `@STEP` is another step, `source:NAME` is a section of sources.ini, an absolute path
+# is a file or directory whose contents count, and anything else is a string.
 describe_input() {
     if [[ $1 == @* ]]; then
         echo "${step_keys[${1#@}]}"
+    elif [[ $1 == source:* ]]; then
+        source_field "${1#source:}" sha256
     elif [[ $1 == /* && -d $1 ]]; then
         (cd "$1" && find . -type f -not -name '.*' -not -name '*.pyc' -print0 | sort -z | xargs -0 -r sha256sum)
     elif [[ $1 == /* && -f $1 ]]; then

@@ -3,6 +3,7 @@
 Without arguments, prints them as a pickle in Base64. With --compare, reads such a pickle and fails if it differs.
 """
 
+import array
 import base64
 import io
 import itertools
@@ -51,6 +52,55 @@ def integers() -> Results:
     yield "hashed", np.sort(np.unique(sample("int8", 999), sorted=False))
 
 
+def index_results() -> Results:
+    """Indices and counts are int64."""
+    values, matrix = sample("uint8", 300), sample("float64", 4, 5)
+    yield "squared counts", (np.bincount(np.arange(200_000) % 2) ** 2).sum()
+    yield "squared ranks", (np.arange(100_000).argsort() ** 2).sum()
+    yield "explicit int32", [np.array([100_000], dtype) ** 2 for dtype in (np.int32, np.intc, "i", "i4")]
+    for name, axis in itertools.product(("argsort", "argmax", "argmin", "nanargmax", "count_nonzero"), (None, 0, 1)):
+        yield f"{name} {axis}", getattr(np, name)(matrix, axis=axis)
+    for name in ("nonzero", "where", "argwhere", "flatnonzero", "lexsort", "triu_indices_from"):
+        yield name, getattr(np, name)(matrix > 0)
+    yield "argpartition", values.argsort(stable=True).argpartition(np.array([7, 9]))[[7, 9]]
+    yield "searches", [np.sort(values).searchsorted(99), np.searchsorted([9, 99], values), np.digitize(values, [99, 9])]
+    yield "sets", [*np.unique(values, True, True, True), *np.intersect1d(values, [1, 2, 3], return_indices=True)]
+    yield "isin", np.isin(2**40 + np.arange(5), 2**40 + np.arange(2), kind="table")
+    yield "histograms", [np.histogram(values, bins)[0] for bins in (7, "auto", [0, 9, 300])]
+    yield "weighted", [np.histogram(values, weights=np.arange(300))[0], np.histogram2d(*matrix[:2])[0]]
+    yield "grids", [np.indices((2, 3)), *np.ix_([True], []), *np.diag_indices(2), np.bincount([], minlength=2)]
+    shape = (10**6,) * 3
+    for order in "CF":
+        flat = np.ravel_multi_index(([5, 999_999], [6, 2**40], [7, -1]), shape, "wrap", order)
+        yield f"ravel {order}", [flat, *np.unravel_index(flat, shape, order), *np.unravel_index(2**50, shape, order)]
+    masked = np.ma.masked_less(matrix, 0)
+    yield "masked indices", [masked.count(), masked.count(0), masked.argmax(1), masked.argsort(kind="stable")]
+    for words in (np.array(["banana", "", "an"], dtype) for dtype in "SUT"):
+        found = [getattr(np.strings, name)(words, words[2]) for name in ("find", "rfind", "count")]
+        yield f"positions {words.dtype}", [*found, np.strings.str_len(words), words.argsort()]
+        edited = [np.strings.slice(words, 1, 2**32), np.strings.slice(words, None, None, -1)]
+        edited += [np.strings.expandtabs(words), np.strings.zfill(words, 4), *np.strings.partition(words, words[2])]
+        yield f"edited {words.dtype}", [part.tolist() for part in edited]
+    yield "multinomials", np.random.default_rng(1).multinomial([5, 50], [[0.1, 0.9], [0.8, 0.2]])
+
+
+def index_arguments() -> Results:
+    """Indices of any width and layout are accepted, and type codes mean the same as in the standard library."""
+    matrix = sample("float64", 4, 5)
+    for dtype in ("int32", "uint32", "int64", ">i8"):
+        rows = np.array([[3, 0, 1], [2, 2, 0]], dtype)
+        yield f"indexing {dtype}", [matrix[rows], matrix[rows.T, 1], matrix[:, rows[:, ::-2]], matrix.take(rows.T)]
+        yield f"out {dtype}", matrix.argmax(0, out=np.full(5, np.iinfo(dtype).max, dtype))
+    yield "along", np.take_along_axis(matrix, matrix.argsort(), 1)
+    aliases = (np.intp, np.uintp, np.long, np.ulong, "intp", "long", *"lLnNpP")
+    yield "aliases", [np.array([100_000], dtype) ** 2 for dtype in aliases]
+    longs = array.array("l", [1, -(2**40)])
+    yield "longs", [np.asarray(longs), np.frombuffer(longs, int), np.frombuffer(longs, "l")]
+    for original in (sample(dtype, 3) for dtype in REALS):
+        copies = [np.asarray(original.data), original.astype(original.dtype.char), original.data.tolist()]
+        yield f"buffer {original.dtype}", copies
+
+
 def elementwise() -> Results:
     """The vectorised loops, with every remainder of the vector length, special values and strides."""
     binary = (np.add, np.subtract, np.multiply, np.divide, np.maximum, np.fmin, np.less, np.greater_equal, np.equal)
@@ -70,6 +120,16 @@ def elementwise() -> Results:
     flags = sample("int8", 2, 150) > 0
     yield "logic", [flags[0] & flags[1], flags[0] | flags[1], ~flags, flags.any(0), flags.all(0), flags.all()]
     yield "half", sample("float64", 37).astype(np.float16) * np.float16(3)
+
+
+def long_doubles() -> Results:
+    """Their format depends on the platform, so results are compared as text, with more digits than a double has."""
+    x = np.longdouble("0.7")
+    names = ("exp", "expm1", "log", "log2", "sin", "tan", "arccos", "sinh", "arctanh", "cbrt", "sqrt")
+    values = [getattr(np, name)(x) for name in names]
+    values += [np.exp(np.longdouble(1000)), np.log(np.longdouble("1e4000")), np.exp(x + 1j).imag, np.sqrt(x + 1j).real]
+    yield "long double", [np.format_float_scientific(value, 16, unique=False) for value in values]
+    yield "long double power", int(np.longdouble(3) ** 39)
 
 
 def products() -> Results:
@@ -164,7 +224,10 @@ def check(name: str, actual: Any, expected: Any) -> None:
 
 
 warnings.simplefilter("ignore", RuntimeWarning)
-results = dict(itertools.chain(integers(), elementwise(), products(), linear_algebra(), random(), miscellaneous()))
+PARTS = (
+    integers, index_results, index_arguments, elementwise, long_doubles, products, linear_algebra, random, miscellaneous
+)  # fmt: skip
+results = dict(result for part in PARTS for result in part())
 if sys.argv[1:] == ["--compare"]:
     others = pickle.loads(base64.b64decode(sys.stdin.read()))
     assert others.keys() == results.keys(), others.keys() ^ results.keys()

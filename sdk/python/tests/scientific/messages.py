@@ -60,6 +60,26 @@ def buffers() -> Results:
     yield "persistent", exchanged
 
 
+def wide_integers() -> Results:
+    """Counts, indices and MPI.LONG have 64 bits."""
+    counts = np.bincount([0, rank, 5])
+    for dtype in (int, np.intp, "l"):
+        received = np.zeros(6, dtype)
+        world.Sendrecv(counts, right, recvbuf=received, source=left)
+        yield "counts", received
+        world.Allreduce([counts.argsort(stable=True), MPI.LONG], received)
+        yield "indices", received
+    world.Sendrecv([counts, 6, MPI.AINT], right, recvbuf=[received, 6, MPI.AINT], source=left)
+    yield "MPI.AINT", received
+    column = MPI.LONG.Create_vector(2, 1, 3).Commit()
+    wide = counts << 40
+    world.Bcast([wide, 1, column], root=3)
+    yield "derived from MPI.LONG", (wide, MPI.LONG.size, dtlib.to_numpy_dtype(MPI.UNSIGNED_LONG))
+    narrow = np.zeros(6, np.int32)
+    world.Allreduce([counts.astype("i"), MPI.INT], narrow)
+    yield "MPI.INT", narrow
+
+
 def datatypes() -> Results:
     """Derived datatypes and a user's operation."""
     column = MPI.DOUBLE.Create_vector(3, 1, 3).Commit()
@@ -95,7 +115,7 @@ def communicators() -> Results:
         yield "error", error.Get_error_class() == MPI.ERR_RANK
 
 
-for part in (objects, buffers, datatypes, communicators):
+for part in (objects, buffers, wide_integers, datatypes, communicators):
     for name, value in part():
         lines = world.gather(f"{name} on rank {rank}: {value!r}")
         if lines:

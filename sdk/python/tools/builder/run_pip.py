@@ -1,6 +1,5 @@
-"""Downloads a pinned pip, and runs it through `installer.py` with the user's configuration."""
+"""Runs the pip that setup installed, through `installer.py` with the user's configuration."""
 
-import hashlib
 import json
 import os
 import re
@@ -8,16 +7,14 @@ import shutil
 import signal
 import subprocess
 import tempfile
-import zipfile
 from pathlib import Path
 from typing import Any
 
 from .messages import BuildError
 from .requirements import normalize
 
-# installer.py depends on the internals of this version.
+# installer.py depends on the internals of this version, which sdk/toolchains/sources.ini pins.
 PIP_VERSION = "26.3.1"
-PIP_SHA256 = "5a08f47025d7d2502ca1434017098ba9ad26ab253cbfde8065aa4accc0d22afb"
 # The function's own version comes first, because source distributions are built with this interpreter.
 HOST_PYTHONS = ("python3.13", "python3", "/usr/bin/python3", "python3.14", "python3.12", "python3.11", "python3.10")
 HOST_CHECK = "import ssl, sys; assert sys.version_info >= (3, 10); print(sys.executable)"
@@ -55,7 +52,7 @@ class Pip:
         self._python = self._find_python()
         self._directory = runtime_directory / f"pip-{PIP_VERSION}"
         if not self._directory.is_dir():
-            self._download()
+            raise BuildError(f"pip {PIP_VERSION} is not installed; run `faasm setup --lang python`")
 
     def install(self, file: Path, origin: str, root: Path, versions: dict[str, str]) -> tuple[Path, dict[str, Any]]:
         """Installs a file of requirements. Returns the directory with the packages, and the installer's report."""
@@ -88,30 +85,7 @@ class Pip:
             succeeded, output = self._run([python, "-c", HOST_CHECK], self._scratch, PROBE_TIMEOUT_SECONDS)
             if succeeded and output.strip():
                 return output.splitlines()[-1]
-        raise BuildError("installing requirements needs Python 3.10 or later with the ssl module; install python3-pip")
-
-    def _download(self) -> None:
-        arguments = ["-m", "pip", "download", "--no-deps", "--only-binary=:all:", "--dest", ".", f"pip=={PIP_VERSION}"]
-        output = ""
-        # A virtual environment need not have pip.
-        for python in dict.fromkeys(filter(None, [self._python, *map(shutil.which, HOST_PYTHONS)])):
-            if self._run([python, "-c", f"{HOST_CHECK}; import pip"], self._scratch, PROBE_TIMEOUT_SECONDS)[0]:
-                output = self._run([python, *arguments], self._scratch, INSTALL_TIMEOUT_SECONDS)[1]
-                break
-        wheel = self._scratch / f"pip-{PIP_VERSION}-py3-none-any.whl"
-        if not wheel.exists():
-            cause = _tail(output) or "no Python 3.10 or later has pip; install python3-pip"
-            raise BuildError(f"failed to download pip {PIP_VERSION}:\n{cause}")
-        if hashlib.sha256(wheel.read_bytes()).hexdigest() != PIP_SHA256:
-            raise BuildError(f"the download of pip {PIP_VERSION} has the wrong checksum")
-        with tempfile.TemporaryDirectory(dir=self._directory.parent) as partial, zipfile.ZipFile(wheel) as archive:
-            archive.extractall(Path(partial, "pip"))
-            try:
-                Path(partial, "pip").rename(self._directory)
-            except OSError:
-                # Another build may have been faster.
-                if not self._directory.is_dir():
-                    raise
+        raise BuildError("installing requirements needs Python 3.10 or later with the ssl module; install python3")
 
 
 def _environment() -> dict[str, str]:

@@ -2,7 +2,7 @@
 
 usage: build.py SOURCES TOOLS WORK PREFIX JOBS
 
-SOURCES contains the edited projects, and TOOLS the unpacked wheels of Cython and ninja. Files in WORK are reused, so an
+SOURCES contains the patched projects, and TOOLS the unpacked wheels of Cython and ninja. Files in WORK are reused, so an
 interrupted build resumes. PREFIX has the headers of CPython, and receives lib/libnumpy.a and lib/numpy_config.py.
 """
 
@@ -55,19 +55,6 @@ endian = 'little'
 # The targets of numpy's build that only its tests need, or that would duplicate symbols.
 UNUSED_OBJECTS = re.compile(r"_tests[._]|/(lib)?_simd[._]")
 
-# Appended to numpy's build, so that one ninja process schedules and tracks all compilations.
-EXTRA_TARGETS = """
-static_library('faasm', 'faasm/blas.cpp', 'faasm/modules.c', cpp_args: ['-mrelaxed-simd', '-fno-exceptions'])
-mpi4py_c = custom_target(
-  input: 'mpi4py/src/mpi4py/MPI.pyx',
-  output: 'MPI.c',
-  depfile: 'MPI.c.dep',
-  command: [cy.cmd_array(), '--3str', '--cleanup', '3', '--depfile', '@INPUT@', '--output-file', '@OUTPUT@'],
-)
-# This is a very large file of thin wrappers, so its size matters more than its speed.
-static_library('mpi4py', mpi4py_c, include_directories: 'mpi4py/src', c_args: '-Os')
-"""
-
 
 def update(path: Path, contents: bytes, mode: int = 0o644) -> None:
     """Writes a file unless it is unchanged, which keeps ninja from rebuilding what depends on it."""
@@ -105,8 +92,6 @@ def configure(sources: Path, work: Path, prefix: Path) -> None:
     project = sources / "numpy"
     (sources / "mpi4py").rename(project / "mpi4py")
     shutil.copytree(HERE, project / "faasm")
-    with (project / "meson.build").open("a", encoding="utf-8") as file:
-        file.write(EXTRA_TARGETS)
     update_tree(project, work / "source")
     update_tree(prefix / "include/python3.13", work / "include")
     update(work / "cross.ini", CROSS_FILE.encode())
