@@ -164,7 +164,7 @@ contains
     integer :: i, old, tickets, total
     integer(1) :: small
     real :: x
-    complex(8) :: z, copy
+    complex(8), save :: z, copy
     logical :: flag
     tickets = 0; total = 0; small = 0; x = 0; z = 0; flag = .false.
     !$omp parallel do private(old) reduction(+:total)

@@ -131,6 +131,11 @@ class Case:
         v = self.variable
         if "reduction" in self.clause and v.storage == "equivalence" and v.shape == "from1":
             return True
+        if v.shape != "scalar" and self.clause.endswith("private"):
+            if self.construct.endswith(("sections", "single")) and self.nested and v.storage == "whole common":
+                return True
+            if self.construct.startswith("distribute") and self.clause == "firstprivate" and v.storage == "assumed shape":
+                return True
         return {
             "firstprivate lastprivate": v.storage == "whole common",
             "in_reduction": self.operator.isalpha(),

@@ -100,7 +100,8 @@ fn correct_atomic_sizes(function: &mut Function) {
             && let Some((start, arguments)) = function.body[at - 1].split_once('(')
             && let Some((_, rest)) = arguments.split_once(',')
             && let Some((_, load)) = function.body[at].split_once(" = load ")
-            && let Some((number, _)) = load.split_once(", ptr %atomic.temp")
+            && let Some((number, buffer)) = load.split_once(", ptr %")
+            && buffer.contains("atomic.temp")
         {
             let size = format!("ptrtoint (ptr getelementptr ({number}, ptr null, i32 1) to i32)");
             function.body[at - 1] = format!("{start}(i32 {size},{rest}");
