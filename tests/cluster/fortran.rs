@@ -84,6 +84,11 @@ fn intrinsic_functions_of_all_kinds() {
 }
 
 #[test]
+fn intrinsic_functions_of_huge_and_tiny_arguments() {
+    assert_prints_as_with_gfortran("extremes.F90");
+}
+
+#[test]
 fn quadruple_precision() {
     assert_prints_as_with_gfortran("quad.f90");
 }
