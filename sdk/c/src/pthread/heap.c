@@ -140,6 +140,17 @@ static size_t free_at_end(void)
     return is_last && end != 0 && (*word_of((char *)end) & FOLLOWS_FREE) ? word_of((char *)end)[-1] : 0;
 }
 
+// The free block at the end of the heap is the last choice, so that the block before it can still grow in place.
+static char *spare_end(char *block, size_t size)
+{
+    if ((uintptr_t)block + size_of(block) != end)
+        return block;
+    const size_t has = delist(block);
+    char *const other = find(size);
+    enlist(block, has);
+    return other != NULL ? other : block;
+}
+
 static char *find_or_grow(size_t size)
 {
     const uintptr_t first = ((uintptr_t)&__heap_base + GRAIN - 1) / GRAIN * GRAIN;
@@ -153,7 +164,7 @@ static char *find_or_grow(size_t size)
         if (!(size - there < LEAST_GROWTH && grow(LEAST_GROWTH)) && !grow(size - there))
             return NULL;
     }
-    return block;
+    return spare_end(block, size);
 }
 
 // Makes a block of `size` of one that has `has` and is in no list; what follows it is in use.
