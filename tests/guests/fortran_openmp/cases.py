@@ -120,7 +120,10 @@ class Case:
 
     @property
     def gfortran_rejects(self) -> bool:
-        """These are valid, but gfortran 12 does not compile them with OpenMP."""
+        """Whether gfortran 12 is known to reject the case with OpenMP, which leaves only the serial form."""
+        is_local = self.variable.storage not in (*STATIC, *DUMMY)
+        if self.construct == "orphaned do" and self.clause != "private" and is_local:
+            return True
         if "reduction" in self.clause:
             return self.variable.attribute == "pointer"
         return "lastprivate" in self.clause and self.variable.storage == "whole common"

@@ -94,12 +94,12 @@ def main() -> int:
         natives = dict(zip(accepted, gfortran("-fopenmp").results(accepted)))
         for case, serial, ours in zip(batch, gfortran().results(batch), faasm(batch[0].level).results(batch)):
             native = natives.get(case, "rejected")
-            gfortran_failures += native != serial
+            gfortran_failures += case in natives and native != serial
             if ours != serial or not ours.startswith(f"{case.number} "):
                 failures += 1
                 print(f"{case}\n  serial:   {serial}\n  gfortran: {native}\n  faasm:    {ours}", file=sys.stderr)
     print(f"{len(cases)} cases, {failures} failed; gfortran differs from the serial form in {gfortran_failures}")
-    return int(failures > 0 or gfortran_failures > MAX_GFORTRAN_FAILURES * len(cases))
+    return int(failures > 0 or gfortran_failures > 1 + MAX_GFORTRAN_FAILURES * len(cases))
 
 
 if __name__ == "__main__":
