@@ -57,6 +57,7 @@ fn a_rejection_names_the_limit() {
         ("(memory 1)".repeat(4), "5 memories, but the limit is 4"),
         ("(table 1 funcref)".repeat(17), "17 tables, but the limit is 16"),
         ("(table 1048577 funcref)".into(), "elements in a table, but the limit is 1048576"),
+        ("(memory 1 1 shared)".into(), "must import exactly one 32-bit memory and define none"),
     ] {
         let message = error(fixture.main(&program(&definitions, "(call $seven)"))).to_string();
         assert!(message.contains(expected), "{message}");

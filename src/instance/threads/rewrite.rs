@@ -61,6 +61,8 @@ const WITHOUT_RESOURCES: [(&str, &str); 8] = [
 /// Returns the rewritten module, or `None` if it does not import a shared memory.
 pub fn for_threads(wasm: &[u8]) -> Result<Option<Vec<u8>>> {
     if !imports_shared_memory(wasm)? {
+        // The engine would grow such a memory without a limit, and block the worker in a wait.
+        ensure!(!defines_shared_memory(wasm)?, ONE_MEMORY);
         return Ok(None);
     }
     let mut rewriter = ModuleRewriter { wasm, types: Vec::new(), imports: Vec::new() };
@@ -76,6 +78,19 @@ fn imports_shared_memory(wasm: &[u8]) -> Result<bool> {
         let Payload::ImportSection(imports) = payload? else { continue };
         for import in imports.into_imports() {
             if matches!(import?.ty, TypeRef::Memory(memory) if memory.shared) {
+                return Ok(true);
+            }
+        }
+        break;
+    }
+    Ok(false)
+}
+
+fn defines_shared_memory(wasm: &[u8]) -> Result<bool> {
+    for payload in Parser::new(0).parse_all(wasm) {
+        let Payload::MemorySection(memories) = payload? else { continue };
+        for memory in memories {
+            if memory?.shared {
                 return Ok(true);
             }
         }
