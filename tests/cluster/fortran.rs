@@ -155,6 +155,11 @@ fn a_variable_that_exceeds_the_address_space_stops_the_program() {
 }
 
 #[test]
+fn default_initialization_with_variable_lower_bounds_and_wide_default_integers() {
+    assert_prints_as_with_gfortran("-fdefault-integer-8 defaults.f90");
+}
+
+#[test]
 fn ieee_modules() {
     assert_prints_as_with_gfortran("ieee.f90");
 }

@@ -51,6 +51,17 @@ static inline struct tm local_time(void)
     return *localtime_r(&(time_t){time(NULL)}, &fields);
 }
 
+// The compiler driver defines this if a source calls idate or itime with -fdefault-integer-8.
+extern const char faasm_fortran_wide_integers __attribute__((weak));
+
+static inline void store_default_integers(void *values, int first, int second, int third)
+{
+    if (&faasm_fortran_wide_integers != NULL)
+        memcpy(values, (int64_t[]){first, second, third}, sizeof(int64_t[3]));
+    else
+        memcpy(values, (int[]){first, second, third}, sizeof(int[3]));
+}
+
 static inline int64_t cpu_microseconds(void) { return (int64_t)(clock() * (1e6 / CLOCKS_PER_SEC)); }
 
 #ifdef DEFINE_flush
@@ -104,18 +115,18 @@ int64_t time8_(void) { return time(NULL); }
 #endif
 
 #ifdef DEFINE_idate
-void idate_(int *values)
+void idate_(void *values)
 {
     const struct tm now = local_time();
-    memcpy(values, (int[]){now.tm_mday, now.tm_mon + 1, now.tm_year + 1900}, sizeof(int[3]));
+    store_default_integers(values, now.tm_mday, now.tm_mon + 1, now.tm_year + 1900);
 }
 #endif
 
 #ifdef DEFINE_itime
-void itime_(int *values)
+void itime_(void *values)
 {
     const struct tm now = local_time();
-    memcpy(values, (int[]){now.tm_hour, now.tm_min, now.tm_sec}, sizeof(int[3]));
+    store_default_integers(values, now.tm_hour, now.tm_min, now.tm_sec);
 }
 #endif
 

@@ -17,7 +17,7 @@ static const uint64_t GOLDEN_GAMMA = 0x9e3779b97f4a7c15;
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static uint64_t seed[SEED_WORDS], key;
-static bool is_seeded;
+static bool is_seeded, is_repeatable_stream;
 
 static uint64_t mix(uint64_t x)
 {
@@ -38,6 +38,9 @@ static void start_stream(size_t size)
     is_seeded = true;
 }
 
+// Each call from a snapshot starts its own stream, unless the program has chosen the seed.
+static void discard_automatic_seed(void) { is_seeded = is_seeded && is_repeatable_stream; }
+
 // As with gfortran, a program that sets no seed gets different numbers in each run and each rank.
 static void lock_generator(void)
 {
@@ -46,6 +49,8 @@ static void lock_generator(void)
         return;
     if (getentropy(seed, sizeof seed) != 0)
         fail("random_seed: the system provides no entropy");
+    if (pthread_atfork(NULL, NULL, discard_automatic_seed) != 0)
+        fail("random_seed: out of memory");
     start_stream(sizeof seed);
 }
 
@@ -78,6 +83,7 @@ static void transfer_seed(const CFI_cdesc_t *array, bool is_put)
         memcpy(is_put ? state : element, is_put ? element : state, array->elem_len);
     }
     start_stream(size);
+    is_repeatable_stream |= is_put;
     pthread_mutex_unlock(&lock);
 }
 
@@ -96,6 +102,7 @@ void _FortranARandomNumber16(const CFI_cdesc_t *harvest, const char *file, int l
 void _FortranARandomInit(bool is_repeatable, UNUSED bool is_image_distinct)
 {
     pthread_mutex_lock(&lock);
+    is_repeatable_stream = is_repeatable;
     if (is_repeatable)
         start_stream(0);
     else

@@ -35,6 +35,8 @@ const HEAP_ARRAYS: [&str; 4] =
 const PREPROCESSED: [&str; 2] = ["-nocpp", "-ffixed-line-length=72"];
 /// For reading a [`PreprocessedSource`].
 const JOINED_LINES: [&str; 2] = ["-nocpp", "-ffixed-line-length=none"];
+/// Makes `idate` and `itime` in `sdk/fortran/support/extensions.c` store integers of 8 bytes.
+const WIDE_INTEGERS: &str = "@faasm_fortran_wide_integers = weak constant i8 1\n";
 const MACROS: [&str; 5] =
     ["-D__SIZEOF_POINTER__=4", "-D__wasm__=1", "-D__wasm32__=1", "-D__wasi__=1", "-D__unix__=1"];
 
@@ -45,7 +47,7 @@ pub struct FortranStep<'a> {
     source: &'a SourceFile,
     /// A directory for this step's temporary files.
     directory: PathBuf,
-    /// A copy with edits for GNU extensions, which replaces the source.
+    /// A copy with edits for GNU extensions or array bounds, which replaces the source.
     edited: Option<PathBuf>,
     /// The object or assembly file, if the step produces one.
     pub output: Option<PathBuf>,
@@ -200,12 +202,35 @@ impl<'a> FortranStep<'a> {
         if self.context.request.openmp {
             text = openmp::repair_ir(&text).into();
         }
-        let text =
+        let mut text =
             ir::translate(&text, &self.toolchain.signatures()?).map_err(|it| self.rejection(it))?;
+        let args = options::front_end_args(&self.context.request);
+        let kind = args.iter().rfind(|it| it.to_string_lossy().starts_with("-fdefault-integer-"));
+        if kind.is_some_and(|it| it == "-fdefault-integer-8")
+            && (text.contains("@idate_") || text.contains("@itime_"))
+        {
+            text.push_str(WIDE_INTEGERS);
+        }
         write_file(&self.directory.join("wasm.ll"), text)?;
         let clang = self.clang(output).capture_stderr()?;
         messages.stderr.extend(clang.stderr);
         Ok(ToolOutput { code: clang.code, ..messages })
+    }
+
+    /// This step, with an edited source if it has an array that flang would not initialize.
+    fn with_repaired_bounds(&self) -> CcResult<Self> {
+        let (mut step, original) = (self.clone(), &self.source.path);
+        // A trial on the original text spares other sources a run of the preprocessor.
+        if original.is_file() && PreprocessedSource::parse(&read_file(original)?).repair_bounds() {
+            let preprocessed = self.front_end().without("-P").args(["-E", "-w"]).capture()?;
+            preprocessed.report()?;
+            let mut source = PreprocessedSource::parse(&preprocessed.stdout);
+            source.repair_bounds();
+            let path = self.directory.join("bounds");
+            write_file(&path, source.text())?;
+            step.edited = Some(path);
+        }
+        Ok(step)
     }
 
     /// Runs flang, and repeats that on an edited source if it needs GNU extensions.
@@ -213,7 +238,7 @@ impl<'a> FortranStep<'a> {
         &self,
         attempt: impl Fn(&Self) -> CcResult<ToolOutput>,
     ) -> CcResult<ToolOutput> {
-        let mut step = self.clone();
+        let mut step = self.with_repaired_bounds()?;
         let mut messages = attempt(&step)?;
         // Errors about undeclared functions hide what only the IR reveals, so there may be two edits.
         for name in ["edited-1", "edited-2"] {

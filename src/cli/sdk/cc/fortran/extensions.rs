@@ -4,6 +4,8 @@
 //! `sdk/fortran/support/gnu_extensions.f90`. Flang's own name resolution finds them: it compiles a
 //! probe without implicit typing, and reports each undeclared name. The argument of `chdir` gets a
 //! terminating null character, because flang passes no length.
+//!
+//! The same copy serves to repair the bounds of automatic arrays.
 
 use std::collections::BTreeSet;
 
@@ -94,6 +96,36 @@ impl SourceLine {
 
     fn insert(&mut self, offset: usize, text: &str) {
         self.text.splice(offset..offset, text.bytes());
+    }
+
+    /// Flang omits the default initialization of an array if only its lower bounds vary. This turns
+    /// `type(t) v(n:4)` into `type(t) v(n:4+(n)-(n))`, and returns whether the line has changed.
+    fn repair_bounds(&mut self) -> bool {
+        let outline = self.outline();
+        if !outline.starts_with("type)") || outline.matches(['=', '!']).next() == Some("=") {
+            return false;
+        }
+        let (code, offsets) = self.code();
+        let (mut start, mut depth, mut edits) = (0, 0, Vec::new());
+        for (index, c) in code.char_indices().take_while(|(_, c)| !";!".contains(*c)) {
+            if depth == 1
+                && matches!(c, ',' | ')')
+                && let Some((lower, upper)) = code[start..index].rsplit_once(':')
+                && lower.contains(char::is_alphabetic)
+                && !lower.contains(['"', '\''])
+                && upper.parse::<i64>().is_ok()
+            {
+                edits.push((offsets[index], format!("+({lower})-({lower})")));
+            }
+            depth += i32::from(c == '(') - i32::from(c == ')');
+            if depth == 1 && matches!(c, '(' | ',') {
+                start = index + 1;
+            }
+        }
+        for (offset, text) in edits.iter().rev() {
+            self.insert(*offset, text);
+        }
+        !edits.is_empty()
     }
 
     fn terminate_chdir_arguments(&mut self) {
@@ -197,6 +229,15 @@ impl PreprocessedSource {
         if missing.calls_chdir {
             self.0.iter_mut().for_each(SourceLine::terminate_chdir_arguments);
         }
+    }
+
+    /// Returns whether any declaration has changed.
+    pub fn repair_bounds(&mut self) -> bool {
+        let mut has_changed = false;
+        for line in &mut self.0 {
+            has_changed |= line.repair_bounds();
+        }
+        has_changed
     }
 
     pub fn text(&self) -> Vec<u8> {
