@@ -45,4 +45,5 @@ for code in "lL":
     view[0] = 2**50
     print(values.tobytes(), view.tolist(), view == values, pickle.dumps(values))
     print(struct.pack(f"b{code}", 1, 2**40), struct.pack(f"<{code}", 1), outcome(struct.pack, f"={code}", 2**40))
+    view.release()
     print(outcome(values.append, 2**64), outcome(values.append, -1))
