@@ -24,6 +24,10 @@ from typing import Any, NamedTuple
 
 # Increment this with any change to the messages, or to a function that their pickles name.
 VERSION = 2
+# Workers also serve release 0.3, whose context ends with `links`, and which expects several results as one item.
+OLDEST_VERSION = 1
+# Where a driver of that release copies the files from its /tmp.
+MIRRORED_TMP = "/.driver-tmp"
 WORKER = "faasm._tasks.worker:main"
 
 
@@ -35,6 +39,7 @@ class Context(NamedTuple):
     variant: str
     origin: str  # The caller's `classes.origin`.
     is_nested: bool
+    links: tuple[str, ...] = ()  # The entries of /tmp that link to `MIRRORED_TMP`.
     task: int = 0  # Identifies the driver's task that this one is, or descends from.
     directory: str | None = None  # The driver's working directory, if the task sees the driver's files.
     overrides: Any = None  # The item of a list of `Override`.

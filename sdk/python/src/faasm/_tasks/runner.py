@@ -90,7 +90,8 @@ class Task:
             if encoder.pending:
                 self._fill_arguments()
             self.place = target.prepare(self.options.variant, encoder.needs)
-            context = (*self.place, classes.origin, INSIDE, self.number, self.directory, self.overrides)
+            links = self._runner.parent.links if self._runner.parent else ()
+            context = (*self.place, classes.origin, INSIDE, links, self.number, self.directory, self.overrides)
             count, function, args, kwargs = self.request
             data = pickle.dumps((protocol.VERSION, context, count, *parcels.pack_function(function), args, kwargs), 5)
             self.future._is_started = True

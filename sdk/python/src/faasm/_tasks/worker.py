@@ -97,6 +97,8 @@ class _Sample:
 
 def _enter(context: protocol.Context) -> None:
     """Adopts the driver's working directory and module variables."""
+    for name in context.links:
+        os.symlink(f"{protocol.MIRRORED_TMP}/{name}", f"/tmp/{name}")
     if _driver_files is not None and context.directory is not None:
         _driver_files.start_task(context.task, context.directory)
     if _directory is not None:
@@ -107,9 +109,9 @@ def _enter(context: protocol.Context) -> None:
 
 
 def _run(request: tuple[Any, ...], context: protocol.Context) -> Any:
-    if request[0] != protocol.VERSION:
+    if not protocol.OLDEST_VERSION <= request[0] <= protocol.VERSION:
         raise DeploymentError("the faasm package and the faasm command are from different releases; update the older")
-    _, _, num_returns, digest, packed, args, kwargs = request
+    version, _, num_returns, digest, packed, args, kwargs = request
     _enter(context)
     load = parcels.load
     function = parcels.find_preloaded(digest)
@@ -126,7 +128,7 @@ def _run(request: tuple[Any, ...], context: protocol.Context) -> Any:
         result = list(result)
         if num_returns not in (1, len(result)):
             raise ValueError(f"the task returned {len(result)} values, but num_returns={num_returns}")
-    if num_returns > 1:
+    if num_returns > 1 and version > protocol.OLDEST_VERSION:
         return [_encoder(context.origin).encode(value) for value in result]
     return result if type(result) in ATOMS else _encoder(context.origin).encode(result)
 
