@@ -268,6 +268,17 @@ class Functions(unittest.TestCase):
         values.append(4)
         self.assertEqual(faasm.get([*results, task.remote()]), [1, 2, 10])
 
+    def test_changed_function_attributes_and_defaults_are_sent_again(self):
+        def scaled(value=1):
+            return getattr(scaled, "rate", 1) * value
+
+        task = faasm.function(scaled)
+        results = [task.remote()]
+        for name, value in (("rate", 2), ("rate", 3), ("__defaults__", (10,))):
+            setattr(scaled, name, value)
+            results.append(task.remote())
+        self.assertEqual(faasm.get(results), [1, 2, 3, 30])
+
     def test_each_task_draws_its_own_random_numbers(self):
         task = faasm.function(lambda: random())
         self.assertEqual(len(set(faasm.get([task.remote() for _ in range(3)]))), 3)

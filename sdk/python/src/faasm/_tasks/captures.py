@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import logging
+import operator
 import pickle
 import re
 import types
@@ -42,6 +43,10 @@ def _contents(cell: types.CellType) -> object:
         return _MISSING
 
 
+def _parts(function: types.FunctionType) -> tuple[object, ...]:
+    return function.__code__, function.__defaults__, function.__kwdefaults__, *vars(function), *vars(function).values()
+
+
 class _Probe(pickle.Pickler):
     """Pickles data only, to compare it. Functions and classes are represented by their identity."""
 
@@ -62,6 +67,7 @@ class Captures:
         self._cells: list[tuple[types.CellType, object]] = []
         self._mutable: dict[int, object] = {}
         self._classes: list[tuple[type, set[str]]] = []
+        self._functions: list[tuple[types.FunctionType, tuple[object, ...]]] = []
         self._fingerprint = Fingerprint(())
         # The objects that only pickling can compare, and their pickle.
         self._objects: list[object] = []
@@ -72,6 +78,10 @@ class Captures:
         self.variables.append((owner, name, value))
         if not _is_constant(value):
             self._mutable[id(value)] = value
+
+    def watch_function(self, function: types.FunctionType) -> None:
+        """Watches a function for assignments to its code, defaults and attributes."""
+        self._functions.append((function, _parts(function)))
 
     def watch_class(self, cls: type) -> None:
         """Watches a class for new attributes. Pickling may add two of its own."""
@@ -110,6 +120,10 @@ class Captures:
         """Tells whether a variable refers to another object now."""
         for namespace, name, value in self._bindings:
             if namespace.get(name, _MISSING) is not value:
+                return True
+        for function, parts in self._functions:
+            current = _parts(function)
+            if len(current) != len(parts) or not all(map(operator.is_, current, parts)):
                 return True
         if self._classes and not all(names.issuperset(vars(cls)) for cls, names in self._classes):
             return True

@@ -88,6 +88,7 @@ class FunctionReducer:
         self._record_imports(source, namespace.get("__package__"))
 
         owner = function.__qualname__
+        self._captures.watch_function(function)
         global_values = self._captures.read(owner, namespace, source.globals)
         if global_values.get("__file__") and not self._keeps_paths:
             global_values["__file__"] = _path_in_cluster(namespace)
