@@ -103,8 +103,7 @@ class Variable:
         if self.storage.startswith(("module", "host")):
             return {self.storage.split()[0]: plain}
         if self.storage == "automatic":
-            # With a constant upper bound, flang omits default initialization even without OpenMP.
-            return {"local": self.declare("5 * one", "{0} * one:{1} * one")}
+            return {"local": self.declare("5 * one", "{0} * one:{1}")}
         more = {
             "saved": "save v",
             "common": "real(8) first, second\ncommon /before_ID/ first /block_ID/ second, v",

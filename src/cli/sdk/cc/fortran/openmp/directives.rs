@@ -21,7 +21,7 @@ pub fn rewrite_directives(source: &[u8]) -> Result<Option<Vec<u8>>, Untranslatab
         let Some(original) = &statement.directive else { continue };
         let mut directive = original.clone();
         simplify_clauses(&mut directive);
-        simplify_loop(&mut directive, statements.get(at + 1));
+        simplify_loop(&mut directive, &statements[at + 1..]);
         limit_collapse(&mut directive, &statements[at + 1..]);
         if directive.starts_with("atomic") {
             let count = if directive.has("capture") { 2 } else { 1 };
@@ -101,7 +101,7 @@ fn simplify_clauses(directive: &mut Directive) {
 }
 
 /// Flang lacks `parallel loop` and `taskloop simd`, and loses clauses of `distribute` with `simd`.
-fn simplify_loop(directive: &mut Directive, next: Option<&Statement>) {
+fn simplify_loop(directive: &mut Directive, following: &[Statement]) {
     if directive.has("parallel") && directive.has("loop") {
         directive.replace("loop", "do");
         directive.remove("bind");
@@ -110,12 +110,18 @@ fn simplify_loop(directive: &mut Directive, next: Option<&Statement>) {
     } else {
         return;
     }
-    // The original constructs define the loop variable after the loop.
-    let Some((variable, _)) = next.and_then(|it| loop_control(&it.code)) else { return };
-    let mut names =
-        directive.0.iter().flat_map(|it| &it.1).flat_map(|it| it.split(|c| !is_in_name(c)));
-    if !names.any(|name| name.eq_ignore_ascii_case(&variable)) && !directive.has("end distribute") {
-        directive.add("lastprivate", &variable);
+    if directive.has("end distribute") {
+        return;
+    }
+    // The original constructs define the loop variables after the loop.
+    let depth = directive.argument("collapse").and_then(|it| it.parse().ok()).unwrap_or(1);
+    let code = following.iter().flat_map(|it| it.code.split(';'));
+    for (variable, _) in code.take(depth).map_while(loop_control) {
+        let mut names =
+            directive.0.iter().flat_map(|it| &it.1).flat_map(|it| it.split(|c| !is_in_name(c)));
+        if !names.any(|name| name.eq_ignore_ascii_case(&variable)) {
+            directive.add("lastprivate", &variable);
+        }
     }
 }
 
