@@ -124,6 +124,7 @@ pack_stdlib() {
     echo "The interpreter is the function's module. It cannot be started as a process." >layer/bin/python3
     tar -c -C "$tree/Lib" --exclude=__pycache__ --exclude=./{test,idlelib,tkinter,turtle.py,turtledemo} \
         --exclude=./{curses,ensurepip,venv/scripts,__phello__,__hello__.py} . | tar -x -C $library
+    (cd $library && apply_patches "$patches/stdlib")
     # The paths of this machine mean nothing to a function.
     local data=("$prefix"/lib/_sysconfigdata_*.py) text
     text=$(<"${data[0]}")
@@ -147,7 +148,8 @@ cpython_steps() {
     step libpython "Compiling CPython" build_libpython "$own/Setup.local" "${hot_objects[*]}" \
         "$(declare -f compile_hot_objects)" @{configure,ffi,zlib,bzip2,xz,expat,sqlite,openssl}
     rebuild_without stdlib "$root/stdlib.tar"
-    step stdlib "Packing the standard library" pack_stdlib @native @libpython source:certifi "$(declare -f pack_layer)"
+    step stdlib "Packing the standard library" pack_stdlib @native @libpython source:certifi "$patches/stdlib" \
+        "$(declare -f pack_layer)"
     # Everything that link_interpreters depends on.
     link_inputs=(@libpython "$launcher" "$repo"/sdk/c/{src,include} "$(declare -f link_interpreter)"
         "$("$repo/sdk/toolchains/c/build" --key)")
