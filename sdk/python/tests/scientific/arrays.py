@@ -74,12 +74,12 @@ def index_results() -> Results:
         flat = np.ravel_multi_index(([5, 999_999], [6, 2**40], [7, -1]), shape, "wrap", order)
         yield f"ravel {order}", [flat, *np.unravel_index(flat, shape, order), *np.unravel_index(2**50, shape, order)]
     masked = np.ma.masked_less(matrix, 0)
-    yield "masked indices", [masked.count(), masked.count(0), masked.argmax(1), masked.argsort(kind="stable")]
+    yield "masked indices", [masked.count(), masked.count(0), masked.argmax(1), masked.argsort(1, kind="stable")]
     for words in (np.array(["banana", "", "an"], dtype) for dtype in "SUT"):
         found = [getattr(np.strings, name)(words, words[2]) for name in ("find", "rfind", "count")]
         yield f"positions {words.dtype}", [*found, np.strings.str_len(words), words.argsort()]
         edited = [np.strings.slice(words, 1, 2**32), np.strings.slice(words, None, None, -1)]
-        edited += [np.strings.expandtabs(words), np.strings.zfill(words, 4), *np.strings.partition(words, words[2])]
+        edited += [np.strings.expandtabs(words), np.strings.zfill(words, 4), *np.strings.partition(words, words[2:])]
         yield f"edited {words.dtype}", [part.tolist() for part in edited]
     yield "multinomials", np.random.default_rng(1).multinomial([5, 50], [[0.1, 0.9], [0.8, 0.2]])
 
@@ -90,7 +90,7 @@ def index_arguments() -> Results:
     for dtype in ("int32", "uint32", "int64", ">i8"):
         rows = np.array([[3, 0, 1], [2, 2, 0]], dtype)
         yield f"indexing {dtype}", [matrix[rows], matrix[rows.T, 1], matrix[:, rows[:, ::-2]], matrix.take(rows.T)]
-        yield f"out {dtype}", matrix.argmax(0, out=np.full(5, np.iinfo(dtype).max, dtype))
+        yield f"out {dtype}", matrix.argmax(0, out=np.full(5, np.iinfo(dtype).max, dtype)).tolist()
     yield "along", np.take_along_axis(matrix, matrix.argsort(), 1)
     aliases = (np.intp, np.uintp, np.long, np.ulong, "intp", "long", *"lLnNpP")
     yield "aliases", [np.array([100_000], dtype) ** 2 for dtype in aliases]
