@@ -88,6 +88,24 @@ class Drivers(unittest.TestCase):
         print(file=running.stdin, flush=True)
         self.assertEqual(running.stdout.readline(), "2\n")
 
+    def test_the_worker_serves_protocol_1(self):
+        cluster.write("old/main.py", """
+            import pickle
+            from faasm._tasks.worker import main as faasm_main, prepare_snapshot
+            prepare_snapshot([], pickle.dumps([]), None)
+        """)  # fmt: skip
+        cluster.run("upload", "admin/old", cluster.directory / "old")
+        done = cluster.python("""
+            import os, pickle, faasm
+            def call(num_returns, function, *args):
+                context, parcel = ("", "", "", "", False, ("data",)), (pickle.dumps(function), [], [])
+                request = pickle.dumps((1, context, num_returns, None, parcel, args, {}))
+                item, _extras = pickle.loads(faasm.invoke("old", request).output)
+                return item
+            print(pickle.loads(call(2, divmod, 7, 2)[0]), call(1, os.readlink, "/tmp/data"))
+        """)
+        self.assertEqual(done.stdout, "[3, 1] /.driver-tmp/data\n")
+
     def test_serialization(self):
         self.run_driver(SDK / "tests/drivers/serialization.py")
 
@@ -267,6 +285,34 @@ class Modules(unittest.TestCase):
                 importlib.reload(early).GUARD = threading.Lock()
         """)
         self.assertRegex(done.stdout, "early.py has changed since .*\nthe driver has changed early.GUARD")
+
+    def test_a_tasks_own_environment_takes_precedence_and_the_drivers_is_not_sent(self):
+        cluster.write("keys.py", "from os import environ\nA = environ.get('A')\nB = environ.get('B')")
+        done = cluster.python("""
+            import os, faasm
+            os.environ.update(A="driver", B="driver")
+            import keys
+            print(*faasm.function(lambda: (keys.A, keys.B, "A" in keys.environ), env={"B": "task"}).remote().result())
+        """)
+        self.assertEqual((done.stdout, done.stderr), ("driver task False\n", ""))
+
+    def test_a_driver_in_the_directory_of_deployed_projects(self):
+        try:
+            os.mkdir("/opt/app")
+        except OSError as error:
+            self.skipTest(str(error))
+        self.addCleanup(shutil.rmtree, "/opt/app")
+        done = cluster.python("""
+            import glob, pathlib, sys, faasm
+            faasm.init(temporary=True)
+            sys.path.append("/opt/app")
+            pathlib.Path("beside.py").write_text("VALUE = 1")
+            import beside
+            for name in ("beside.py", "a.txt"):
+                pathlib.Path(name).write_text("VALUE = 2")
+            print(*faasm.function(lambda: (beside.VALUE, *sorted(glob.glob("/opt/app/*")))).remote().result())
+        """, cwd="/opt/app")  # fmt: skip
+        self.assertEqual(done.stdout, "1 /opt/app/a.txt /opt/app/beside.py\n")
 
     def test_data_files(self):
         cluster.write("data/a.txt", "included")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import errno
+import fcntl
 import os
 import shutil
 import time
@@ -35,6 +36,24 @@ def _node_version(info: files.FileInfo) -> object:
 
 def _conflict(path: str) -> OSError:
     return OSError(errno.ESTALE, "The file changed on the driver while a task had it open for writing", path)
+
+
+def _open_to_append(path: str, flags: int) -> int:
+    """Shares the offset of the driver's own descriptor, as a fork does, or its next write would overwrite ours."""
+    with contextlib.suppress(FileNotFoundError):
+        status = os.stat(path)
+        for descriptor in map(int, os.listdir("/dev/fd")):
+            with contextlib.suppress(OSError):  # Another thread may close or reuse it at any time.
+                if (
+                    os.path.samestat(status, os.fstat(descriptor))
+                    and fcntl.fcntl(descriptor, fcntl.F_GETFL) & os.O_ACCMODE != os.O_RDONLY
+                    and os.lseek(descriptor, 0, os.SEEK_CUR) >= status.st_size
+                ):
+                    shared = os.dup(descriptor)
+                    if os.path.samestat(status, os.fstat(shared)):
+                        return shared
+                    os.close(shared)
+    return os.open(path, flags, 0o666)
 
 
 def _prefixes(path: str) -> list[str]:
@@ -162,7 +181,10 @@ class FileCache:
         if has_diverged and not is_append:
             copy.node_version = _node_version(info)
             raise _conflict(path)
-        with files.open(copy.node_path, "rb") as reader, open(path, "ab" if is_append else "r+b") as writer:
+        with (
+            files.open(copy.node_path, "rb") as reader,
+            open(path, "ab", opener=_open_to_append) if is_append else open(path, "r+b") as writer,
+        ):
             reader.seek(copy.size if is_append else 0)
             shutil.copyfileobj(reader, writer)
             size = reader.tell()

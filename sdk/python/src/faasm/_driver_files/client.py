@@ -11,15 +11,14 @@ from typing import Any
 
 from .._snapshot import is_taking_snapshot
 from ..errors import UnavailableError
-from .protocol import HOST, IMPORTS, Request, Response, encode
+from . import replay
+from .protocol import HOST, IMPORTS, NODE_ROOT, PROJECT, Request, Response, encode
 
-# A path with this prefix always means the node's file.
-NODE_ROOT = "/."
 _NODE_PATHS = tuple(
     f"{path}/"
     for path in (
         *(NODE_ROOT, "/dev", "/proc", "/sys", "/usr/share/zoneinfo", "/etc/localtime", "/etc/net-ca.pem"),
-        *("/opt/app", "/opt/faasm", "/opt/numpy", "/opt/packages", "/opt/python"),
+        *("/opt/faasm", "/opt/numpy", "/opt/packages", "/opt/python"),
     )
 )
 _RECEIVE_BYTES = 1 << 16
@@ -28,7 +27,10 @@ _RECEIVE_BYTES = 1 << 16
 class FileClient:
     """A task's view of the driver's file system."""
 
-    def __init__(self, port: int, token: str, directory: str) -> None:
+    def __init__(self, port: int, token: str, directory: str, project: str) -> None:
+        # The path of the deployed files.
+        self.project = project
+        self._node_paths = (*_NODE_PATHS, f"{project}/")
         self._port, self._token = port, token
         # Threads and finalizers may send requests at any time, so each request takes a connection for itself.
         self._idle: list[_socket.socket] = []
@@ -45,6 +47,12 @@ class FileClient:
         # None while the working directory is one of the node's.
         self.directory: str | None = directory
 
+    importing = staticmethod(replay.importing)
+
+    def deployed_paths(self, path: str) -> list[str]:
+        """Returns where a file that the driver lacks may be. Those of `include=` appear in the working directory."""
+        return [PROJECT + self.node_path(path), *([path] if path.startswith(f"{PROJECT}/") else [])]
+
     def scratch_entries(self) -> list[str]:
         """Returns the names in the task's private /tmp."""
         return sorted(os.listdir(f"{NODE_ROOT}/tmp"))
@@ -57,7 +65,7 @@ class FileClient:
         if not text or "\0" in text:
             return None
         if text.startswith("/"):
-            is_special = f"{text}/".startswith(_NODE_PATHS) and not text.startswith("/dev/shm/")
+            is_special = f"{text}/".startswith(self._node_paths) and not text.startswith("/dev/shm/")
             return None if is_special else text
         directory = self.directory if dir_fd is None else self.directories.get(dir_fd)
         return None if directory is None else os.path.join(directory, text)
@@ -70,11 +78,15 @@ class FileClient:
     def request(self, operation: str, paths: Sequence[str], given: Sequence[Any], **arguments: Any) -> Response:
         """Sends a request, and raises its error with the paths as the task has `given` them."""
         request = Request(operation, list(paths), [self.node_path(path) for path in paths], arguments, self._task)
+        if imports := replay.current():
+            request.module, request.replay = imports.module, imports.identifier
         try:
             response = Response(**json.loads(self._exchange(encode(request))))
         except OSError as error:
             # `glob` and `exists` would take an `OSError` for a missing file.
             raise UnavailableError(f"cannot reach the driver for its file {paths[0]}: {error}") from None
+        if response.is_skipped:
+            raise replay.Skipped(paths[0])
         if response.error is not None:
             first, *others = (path if isinstance(path, int) else os.fspath(path) for path in given)
             raise OSError(getattr(errno, response.error, errno.EIO), response.message, first, None, *others or [None])

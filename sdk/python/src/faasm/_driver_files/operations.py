@@ -102,10 +102,10 @@ def _perform_locally(cache: FileCache, request: Request) -> Any:
     return None
 
 
-def perform(cache: FileCache, request: Request) -> Response:
-    """Performs a request, unless its paths belong to the node."""
+def perform(cache: FileCache, request: Request, is_repeated: bool) -> Response:
+    """Performs a request, unless its paths belong to the node or it repeats a change."""
     flags = request.arguments.get("flags", ())
-    is_query = request.operation in _QUERIES or ("O_RDONLY" in flags and "O_CREAT" not in flags)
+    is_query = request.operation in _QUERIES or ("O_RDONLY" in flags and {"O_CREAT", "O_TRUNC"}.isdisjoint(flags))
     # A listing combines the entries of both sides.
     if not (request.operation == "list" and request.paths != ["/"] and os.path.isdir(request.paths[0])):
         sides = {_is_on_node(cache, *pair, is_query) for pair in zip(request.paths, request.node_paths, strict=True)}
@@ -113,4 +113,7 @@ def perform(cache: FileCache, request: Request) -> Response:
             raise OSError(errno.EXDEV, "One path is on the driver and the other on the node; use shutil.move")
         if sides == {True}:
             return Response(is_on_node=True)
+    # A new directory destroys nothing, and its name may differ from that in the first import.
+    if is_repeated and not is_query and request.operation != "mkdir":
+        return Response(is_skipped=True)
     return Response(_perform_locally(cache, request))

@@ -7,6 +7,9 @@ import json
 from typing import Any
 
 HOST = "127.0.0.1"
+# A path with this prefix always means the node's file.
+NODE_ROOT = "/."
+PROJECT = "/opt/app"
 # Stands for the task while the modules are imported, which precedes its request.
 IMPORTS = 0
 # The numbers of these flags differ between WASI and the driver's system, so they are sent by name.
@@ -22,6 +25,8 @@ class Request:
     node_paths: list[str]  # What the same paths mean among the files that the user has uploaded.
     arguments: dict[str, Any]
     task: int  # The driver's task that this one descends from, or `IMPORTS`.
+    module: str = ""  # The user's module whose import makes the request.
+    replay: str = ""  # Tells that import from others of the same module.
 
 
 @dataclasses.dataclass
@@ -32,6 +37,7 @@ class Response:
     error: str | None = None  # The name of an error number.
     message: str = ""
     is_on_node: bool = False  # The paths belong to the node, so the task performs the operation itself.
+    is_skipped: bool = False  # The request is a change by a repeated import.
 
 
 def encode(message: Request | Response) -> bytes:

@@ -14,15 +14,15 @@ import sys
 import tokenize
 import types
 from collections.abc import Callable, Sequence
-from importlib.machinery import ModuleSpec, PathFinder
+from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from typing import Any
 
 from .. import files
-from .client import NODE_ROOT, FileClient
+from . import replay
+from .client import FileClient
 from .entries import DirectoryEntry, DirectoryIterator
-from .protocol import OPEN_FLAGS
+from .protocol import NODE_ROOT, OPEN_FLAGS, PROJECT
 
-_PROJECT = "/opt/app"
 _ACCESS_MODES = {os.O_RDONLY: "O_RDONLY", os.O_WRONLY: "O_WRONLY", os.O_RDWR: "O_RDWR"}
 # The functions that the driver runs as they are, with their positional parameters after the path.
 _FORWARDED = {
@@ -43,14 +43,26 @@ def _route(operation: str, path: Any, dir_fd: int | None, arguments: dict[str, A
     resolved = _client.resolve(path, dir_fd)
     if resolved is None:
         return path, None
+    is_query = operation in ("stat", "list") or "O_RDONLY" in arguments.get("flags", ())
+    imports = replay.current()
+    if imports and is_query and (stand_in := imports.stand_ins.get(os.path.normpath(resolved))):
+        return stand_in, None
     try:
         response = _client.request(operation, [resolved], [path], **arguments)
+    except replay.Skipped as skipped:
+        if operation == "open":
+            raise
+        if operation in ("unlink", "rmdir"):
+            skipped.replay.remove(skipped.path)
+        return None, None
+    except FileExistsError:
+        if operation == "mkdir" and imports and imports.has_removed(os.path.normpath(resolved)):
+            return None, None
+        raise
     except FileNotFoundError:
-        # The files of `include=` appear in the working directory.
-        included = _PROJECT + _client.node_path(resolved)
-        is_query = operation in ("stat", "list") or "O_RDONLY" in arguments.get("flags", ())
-        if is_query and _native.access(included, os.F_OK):
-            return included, None
+        for deployed in _client.deployed_paths(resolved):
+            if is_query and _native.access(deployed, os.F_OK):
+                return deployed, None
         raise
     return (_client.node_path(resolved), None) if response.is_on_node else (None, response.value)
 
@@ -70,8 +82,13 @@ def _forward_pair(name: str) -> Callable[..., None]:
             raise OSError(errno.EXDEV, os.strerror(errno.EXDEV), src, None, dst)
         if not paths:
             getattr(_native, name)(src, dst, src_dir_fd=src_dir_fd, dst_dir_fd=dst_dir_fd, **options)
-        elif _client.request(name, paths, [src, dst], **options).is_on_node:
-            getattr(_native, name)(*map(_client.node_path, paths), **options)
+            return
+        try:
+            if _client.request(name, paths, [src, dst], **options).is_on_node:
+                getattr(_native, name)(*map(_client.node_path, paths), **options)
+        except replay.Skipped as skipped:
+            if name == "rename":
+                skipped.replay.remove(skipped.path, os.path.normpath(paths[1]))
 
     return forwarded
 
@@ -112,7 +129,10 @@ def _route_open(path: Any, flags: int, mode: int = 0o666, dir_fd: int | None = N
 
 
 def _open(path: Any, flags: int, mode: int = 0o777, *, dir_fd: int | None = None) -> Any:
-    node_path, copy = _route_open(path, flags, mode, dir_fd)
+    try:
+        node_path, copy = _route_open(path, flags, mode, dir_fd)
+    except replay.Skipped as skipped:
+        return skipped.replay.open(skipped.path, flags)
     if node_path is not None:
         return _native.open(node_path, flags, mode, dir_fd=dir_fd)
     descriptor = _native.open(copy["path"], flags & ~os.O_EXCL, mode)
@@ -134,7 +154,18 @@ def _opener(path: Any, flags: int) -> Any:
 
 def _io_open(file: Any, *args: Any, **options: Any) -> Any:
     options.update(zip(("mode", "buffering", "encoding", "errors", "newline", "closefd", "opener"), args, strict=False))
-    return _native.io_open(file, **{**options, "opener": options.get("opener") or _opener})
+    stream = _native.io_open(file, **{**options, "opener": options.get("opener") or _opener})
+    if imports := replay.current():
+        imports.streams.add(stream)
+    return stream
+
+
+def _truncate(path: Any, length: int) -> None:
+    descriptor = os.dup(path) if isinstance(path, int) else _open(path, os.O_WRONLY)
+    try:
+        os.ftruncate(descriptor, length)
+    finally:
+        _close(descriptor)
 
 
 class _FileIOType(type):
@@ -166,6 +197,11 @@ def _connect(database: Any, *args: Any, **options: Any) -> Any:
         flags = os.O_RDONLY if is_read_only else os.O_RDWR | (0 if "mode=rw" in parameters else os.O_CREAT)
         try:
             database = _copy_of(path, flags)
+        except replay.Skipped as skipped:
+            with replay.importing():
+                connection = _connect(database, *args, **options)
+            skipped.replay.protect(connection)
+            return connection
         except OSError as error:
             raise _sqlite3.OperationalError("unable to open database file") from error
         if uri or is_read_only:
@@ -191,6 +227,12 @@ def _chdir(path: Any) -> None:
         raise NotADirectoryError(errno.ENOTDIR, os.strerror(errno.ENOTDIR), path)
 
 
+class _DeployedModuleLoader(SourceFileLoader):
+    def exec_module(self, module: types.ModuleType) -> None:
+        with replay.importing(self.name):
+            super().exec_module(module)
+
+
 class _DeployedModuleFinder:
     """Imports the deployed source of the user's modules, but gives each the `__file__` that it has on the driver."""
 
@@ -200,8 +242,9 @@ class _DeployedModuleFinder:
     def find_spec(self, name: str, path: Sequence[str] | None = None, target: object = None) -> ModuleSpec | None:
         base = name.replace(".", "/")
         origin = self._origins.get(f"{base}/__init__.py") or self._origins.get(f"{base}.py")
-        spec = PathFinder.find_spec(name, [os.path.dirname(f"{_PROJECT}/{base}")]) if origin else None
+        spec = PathFinder.find_spec(name, [os.path.dirname(f"{_client.project}/{base}")]) if origin else None
         if spec is not None:
+            spec.loader = _DeployedModuleLoader(name, str(spec.origin))
             spec.origin = origin
         return spec
 
@@ -227,7 +270,7 @@ def _os_functions() -> dict[str, Callable[..., Any]]:
         "scandir": _scandir,
         "stat": _stat,
         "symlink": _symlink,
-        "truncate": lambda path, length: _native.truncate(_copy_of(path, os.O_WRONLY), length),
+        "truncate": _truncate,
     }
 
 
@@ -244,13 +287,14 @@ def _replace(name: str, function: Any, *modules: types.ModuleType) -> None:
             supported.add(function)
 
 
-def install(port: int, token: str, directory: str, origins: dict[str, str]) -> FileClient:
-    """Redirects file access. `origins` has the driver's path of each deployed file.
+def install(port: int, token: str, directory: str, origins: dict[str, str], project: str) -> FileClient:
+    """Redirects file access. `origins` has the driver's path of each file that is deployed in `project`.
 
     This must precede the import of `glob`, `pathlib` and other modules that keep references to the functions.
     """
     global _client
-    _client = FileClient(port, token, directory)
+    _client = FileClient(port, token, directory, project)
+    sys.path[:] = [project if entry == PROJECT else entry for entry in sys.path]
     for name, function in _os_functions().items():
         _replace(name, function, os, posix)
     _replace("open", _io_open, io, _io, builtins)

@@ -36,6 +36,7 @@ class FileServer:
         self.token = os.urandom(16).hex()
         self._cache = FileCache()
         self._cancelled: list[int] = []
+        self._first_imports: dict[str, str] = {}
         self._lock = threading.Lock()
         self._closed = threading.Event()
         backend.on_close(self._close)
@@ -60,6 +61,12 @@ class FileServer:
                 while line := reader.readline(_MAX_REQUEST_BYTES):
                     connection.sendall(encode(self._respond(line)))
 
+    def _is_repeated(self, request: Request) -> bool:
+        """Tells whether a request is from the import of a module that the driver or a task has imported before."""
+        name = request.module
+        is_first = name not in sys.modules and self._first_imports.setdefault(name, request.replay) == request.replay
+        return bool(name) and not is_first
+
     def _respond(self, line: bytes) -> Response:
         try:
             with self._lock:
@@ -67,7 +74,8 @@ class FileServer:
                     return Response(error="EIO", message="The driver has shut down")
                 while self._cancelled:
                     self._release_or_warn(self._cancelled.pop())
-                return operations.perform(self._cache, Request(**json.loads(line)))
+                request = Request(**json.loads(line))
+                return operations.perform(self._cache, request, self._is_repeated(request))
         except OSError as error:
             return Response(error=errno.errorcode.get(error.errno or 0, "EIO"), message=error.strerror or str(error))
         except (ValueError, TypeError, NotImplementedError) as error:

@@ -46,14 +46,14 @@ _MAX_PRELOADED = 4
 class _Environment:
     """A project, the needs that it meets, and those of its functions that exist."""
 
-    def __init__(self, project: Project, needs: Needs, definitions: list[Definition]) -> None:
+    def __init__(self, project: Project, needs: Needs, definitions: list[Definition], defaults: Variant) -> None:
         self.project = project
         self.needs = needs
         self.definitions = definitions
         self.places: dict[Variant, Place] = {}
         self._specs = [(name, _spec(name)) for name in project.modules.project]
         records = project.modules.loaded()
-        self.variables = ModuleVariables(records) if records else None
+        self.variables = ModuleVariables(records, defaults) if records else None
 
     def is_reloaded(self) -> bool:
         """Tells whether one of the user's modules has since been imported, or reloaded as is common in notebooks."""
@@ -145,7 +145,7 @@ class Deployer:
         all_variants = variants | self._variants
         project = Project(modules, THREADS in names, definitions, self._defaults, all_variants)
         project.extra_definitions = self.recent(all_needs)
-        environment = _Environment(project, set(names), definitions)
+        environment = _Environment(project, set(names), definitions, self._defaults)
         in_use = {task.place[1] for task in self.running()} | ({current.project.name} if current else set())
         self._claim(project, in_use)
         if current is not None and current.project.name == project.name and not current.is_reloaded():

@@ -22,6 +22,8 @@ from .encoder import Encoded, Encoder
 from .errors import SerializationError
 from .loaded_code import walk
 from .module_syntax import ModuleSyntax, analyze
+from .options import Variant
+from .process_inputs import ProcessInputs
 from .protocol import Override
 
 _MISSING = object()
@@ -152,11 +154,20 @@ class _Watch:
 class _Selection:
     """The variables that code with certain names can reach, and their overrides."""
 
-    def __init__(self, records: list[ModuleRecord], names: Iterable[str], new_encoder: Callable[[], Encoder]) -> None:
+    def __init__(
+        self,
+        records: list[ModuleRecord],
+        names: Iterable[str],
+        new_encoder: Callable[[], Encoder],
+        keys: frozenset[str],
+    ) -> None:
+        self._inputs = ProcessInputs(records, keys)
         self._records = records
         self._new_encoder = new_encoder
         self._namespaces = [vars(owner) for record in records for owner in record.owners.values()]
         self._names = set(names)
+        # Without the names that only imports read, such as that of an argument parser.
+        self._used = set(names)
         self._watches: dict[tuple[str, str, str], _Watch] = {}
         self._seen: dict[int, object] = {}
         self.encoded: Encoded | None = None
@@ -167,6 +178,7 @@ class _Selection:
                 encoder = new_encoder()
                 self.encoded = Encoded(encoder.encode_stored(overrides), encoder)
                 self._names |= encoder.names
+                self._used |= encoder.names
         self._lengths = list(map(len, self._namespaces))
 
     def _watch_reachable(self) -> bool:
@@ -175,7 +187,9 @@ class _Selection:
         while found := list(self._unwatched()):
             for record, owner, name in found:
                 watch = self._watches[record.spec.name, owner, name] = _Watch.of(record, owner, name)
-                self._names.update(_names_in(watch.current, self._seen), watch.syntax.inputs.get(name, ()))
+                used = set(_names_in(watch.current, self._seen))
+                self._used |= used
+                self._names.update(used, watch.syntax.inputs.get(name, ()))
         return len(self._watches) > count
 
     def _unwatched(self) -> Iterator[tuple[ModuleRecord, str, str]]:
@@ -190,7 +204,7 @@ class _Selection:
                     yield record, owner, name
 
     def _changed(self) -> list[_Watch]:
-        """Also returns the variables that other modules may have computed from changed ones during their import."""
+        """Also returns the variables that imports may have computed from changed ones, or from `ProcessInputs`."""
         changed = {key: watch for key, watch in self._watches.items() if watch.is_changed}
         pending = list(changed.values())
         while pending:
@@ -202,6 +216,10 @@ class _Selection:
                 if cause.name in inputs.get(watch.name, [watch.name] if "*" in inputs else ()):
                     changed[key] = watch
                     pending.append(watch)
+        for key, watch in self._watches.items():
+            is_used = watch.name in self._used or not _REFLECTION.isdisjoint(self._used)
+            if key not in changed and is_used and self._inputs.decide(watch.record, *key[1:]):
+                changed[key] = watch
         return list(changed.values())
 
     def _can_send(self, watch: _Watch) -> bool:
@@ -212,7 +230,8 @@ class _Selection:
             if encoder.pending:
                 raise SerializationError("it contains the future of an incomplete task")
         except SerializationError as error:
-            message = f"the driver has changed {watch.full_name}, which cannot be sent to tasks ({error})"
+            verb = "has changed" if watch.is_changed else "may have another value of"
+            message = f"the driver {verb} {watch.full_name}, which cannot be sent to tasks ({error})"
             # A module may cache a connection or a lock on first use, and then does so again in the task.
             may_be_cache = watch.current.value is watch.imported.value or watch.name in watch.syntax.globals
             if watch.name in self._names and not may_be_cache and watch.imported.value is not None:
@@ -233,17 +252,19 @@ class _Selection:
 class ModuleVariables:
     """The variables of the user's modules in one deployment."""
 
-    def __init__(self, records: list[ModuleRecord]) -> None:
+    def __init__(self, records: list[ModuleRecord], defaults: Variant) -> None:
+        self._defaults = defaults
         self._records = records
-        self._selections: dict[frozenset[str], _Selection] = {}
+        self._selections: dict[tuple[frozenset[str], Variant], _Selection] = {}
 
     def overrides(
-        self, names: frozenset[str], new_encoder: Callable[[], Encoder], starts_batch: bool
+        self, names: frozenset[str], variant: Variant, new_encoder: Callable[[], Encoder], starts_batch: bool
     ) -> Encoded | None:
         """Returns the list of overrides for a task whose code has these names, unless it is empty."""
-        selection = self._selections.get(names)
+        selection = self._selections.get((names, variant))
         if selection is None or not selection.is_current(starts_batch):
             if len(self._selections) >= _CACHED_SELECTIONS:
                 self._selections.clear()
-            selection = self._selections[names] = _Selection(self._records, names, new_encoder)
+            keys = frozenset(dict(self._defaults.env + variant.env))
+            selection = self._selections[names, variant] = _Selection(self._records, names, new_encoder, keys)
         return selection.encoded

@@ -13,7 +13,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from .._driver_files.protocol import HOST
+from .._driver_files.protocol import HOST, NODE_ROOT, PROJECT
 from .._http.local_node import find_binary
 from .._imports import source_of
 from .distributions import choose_requirements, read_requirements
@@ -39,7 +39,7 @@ prepare_snapshot({modules!a}, Path(__file__).with_name({definitions!a}).read_byt
 """
 _FILES_TEXT = """\
 from faasm._driver_files.redirect import install
-files = install({server.port}, {server.token!a}, {directory!a}, {origins!a})
+files = install({server.port}, {server.token!a}, {directory!a}, {origins!a}, {project!a})
 """
 
 
@@ -138,11 +138,16 @@ class Project:
         """Changes the name to one that no other session uses."""
         self.name = NAME_PREFIX + hashlib.sha256(f"{self.name} {session}".encode()).hexdigest()[:20]
 
+    def _location(self) -> str:
+        """Returns the path of the deployed files. If the driver itself is in `PROJECT`, that path means its files."""
+        paths = [Path.cwd(), script_directory(), *self.modules.files.values()]
+        return NODE_ROOT + PROJECT if any(path.is_relative_to(PROJECT) for path in paths) else PROJECT
+
     def _files_text(self, server: FileServer | None) -> str:
         if server is None:
             return "files = None"
         origins = {name: os.path.abspath(path) for name, path in self.modules.files.items() if path.suffix == ".py"}
-        return _FILES_TEXT.format(server=server, directory=os.getcwd(), origins=origins)
+        return _FILES_TEXT.format(server=server, directory=os.getcwd(), origins=origins, project=self._location())
 
     def _inputs(self, variant: Variant, with_optional: bool = True) -> tuple[dict[str, Path], list[str]]:
         modules = self.modules
@@ -170,7 +175,7 @@ class Project:
             imports="import numpy" if self.modules.uses_numpy else "",
             modules=sorted(self.modules.preloaded),
             definitions=_DEFINITIONS,
-            directory="/opt/app" if has_working_dir else None,
+            directory=self._location() if has_working_dir else None,
         )
         (directory / _ENTRY).write_text(entry, "utf-8")
         (directory / _DEFINITIONS).write_bytes(pickle.dumps(self._definitions + self.extra_definitions, 5))

@@ -321,7 +321,7 @@ class Runner:
         overrides = previous = None
         # An override may need further modules, which have variables of their own.
         while (variables := self.module_variables()) is not None and variables is not previous:
-            overrides, previous = variables.overrides(names, self.encoder, starts_batch), variables
+            overrides, previous = variables.overrides(names, options.variant, self.encoder, starts_batch), variables
             if overrides is not None:
                 self.target.prepare(options.variant, overrides.encoder.needs)
         return overrides

@@ -51,9 +51,10 @@ def prepare_snapshot(
         with contextlib.suppress(ImportError):
             getattr(package, name)
     # What fails here fails again in the task that needs it, and is reported there.
-    for name in [*sorted(COMMON_MODULES), *modules]:
-        with contextlib.suppress(Exception):
-            importlib.import_module(name)
+    with files.importing() if files else contextlib.nullcontext():
+        for name in [*sorted(COMMON_MODULES), *modules]:
+            with contextlib.suppress(Exception):
+                importlib.import_module(name)
     _preload(pickle.loads(definitions))
     _warm_up()
     atexit.unregister(logging.shutdown)  # `main` registers it again if there is something to flush.

@@ -1,7 +1,9 @@
 """Settings that the driver changes."""
 
 import dataclasses
+import os
 import pathlib
+import sys
 
 HERE = pathlib.Path(__file__).parent
 AT_IMPORT = (HERE / "at_import.txt").read_text()
@@ -22,7 +24,19 @@ class Defaults:
     colour = "red"
 
 
+def _setting(key):
+    return int(os.environ.get(key, "0"))
+
+
+@dataclasses.dataclass
+class Job:
+    seed: int = _setting("POOL_SEED")
+
+
 limits = Limits()
+SEED = _setting("POOL_SEED")
+NEXT_SEED = SEED + 1
+SCRIPT = sys.argv[0]
 
 
 def set_scale(value):

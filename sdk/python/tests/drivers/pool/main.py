@@ -19,12 +19,15 @@ from pathlib import Path
 from unittest import mock
 
 Path("at_import.txt").write_text("read at import")
+os.environ["POOL_SEED"] = "7"
 
 import config
 
 config.OFFSET = 5
 
+import journal
 import model
+import outputs
 
 import faasm
 
@@ -48,6 +51,10 @@ def read_settings(_=None):
 
 def read_config(name):
     return getattr(config, name, None)
+
+
+def process_inputs():
+    return config.NEXT_SEED, config.Job().seed, config.SCRIPT
 
 
 def script_version():
@@ -94,6 +101,9 @@ class Modules(unittest.TestCase):
 
     def test_a_change_reaches_the_modules_that_were_imported_after_it(self):
         self.assertEqual(run(model.offsets), (5, 10, 5))
+
+    def test_variables_from_the_environment_and_the_command_line(self):
+        self.assertEqual(run(process_inputs), (8, 7, sys.argv[0]))
 
     def test_added_and_deleted_variables(self):
         self.assertTrue(run(read_config, "OBSOLETE"))
@@ -210,6 +220,26 @@ class Files(unittest.TestCase):
         self.assertRaises(FileExistsError, run, open, "in/a.txt", "x")
         self.assertRaises(IsADirectoryError, run, open, "in")
         self.assertRaises(NotADirectoryError, run, os.listdir, "in/a.txt")
+
+
+class WritingImports(unittest.TestCase):
+    """Runs last, because an open log rules out a snapshot."""
+
+    def test_changes_to_files_are_not_repeated(self):
+        outputs.record("driver")
+        Path("status").write_text("running")
+        run(outputs.record, "first")
+        for _ in range(2):
+            run(journal.log, "task")
+            journal.log("driver")
+        names = ["driver", "first", "second"]
+        self.assertEqual(run(outputs.record, "second"), ["import", *names])
+        self.assertEqual([Path("results/deep", name).read_text() for name in names], ["new"] * 3)
+        self.assertEqual(
+            [Path(name).read_text().split() for name in ("results/table.csv", "status", "runs", "journal.log")],
+            [["header", *names], ["running"], ["run"], ["import", "task", "driver", "task", "driver"]],
+        )
+        self.assertEqual(glob.glob("*.old") + glob.glob("*.tmp"), [])
 
 
 unittest.main()
