@@ -14,6 +14,8 @@ target_include_directories(main PRIVATE \${${name}_HEADERS})
 target_link_libraries(main \${${name}_LIBRARY})
 END
 done
+# A native build finds this package through PATH, which does not lead to its header or library.
+: >Host/lib/cmake/Host/HostConfig.cmake
 printf '#include <%s.h>\n' stdio "${names[@]}" >main.c
 printf 'int main(void) { printf("%%d", %s 0); }' "${names[*]/%/() +}" >>main.c
 cat >CMakeLists.txt <<'END'
