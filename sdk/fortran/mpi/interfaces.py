@@ -34,19 +34,19 @@ def declare_legacy(procedure: Procedure, argument: Argument) -> list[str]:
 
     Programs were written against implicit interfaces, so they pass scalars for arrays of one
     element, and an argument has no intent. They also pass an element of an assumed-shape or
-    pointer array as the start of an array, which the `c` of `ignore_tkr` allows. Flang still
-    copies a section that is not contiguous.
+    pointer array as the start of an array. Flang allows both for a scalar whose rank is ignored,
+    and copies a section that is not contiguous. With the `c` of `ignore_tkr`, it would not.
     """
     name, shape = argument.name, argument.shape
     if argument.type is Type.PROCEDURE:
         return [f"external :: {name}"]
     if argument.type is Type.BUFFER:
-        return [f"integer :: {name}(*)", f"!dir$ ignore_tkr (tkrc) {name}"]
-    if argument.type is Type.STATUS:
-        shape = "(8, *)" if shape else "(8)"
-    lines = [f"{TYPE_NAMES.get(argument.type, 'integer')} :: {name}{shape}"]
-    if shape and argument.type is not Type.STRING:
-        lines.append(f"!dir$ ignore_tkr (rc) {name}")
+        return [f"integer :: {name}", f"!dir$ ignore_tkr (tkr) {name}"]
+    lines = [f"{TYPE_NAMES.get(argument.type, 'integer')} :: {name}"]
+    if argument.type is Type.STRING:
+        lines[0] += shape
+    elif shape or argument.type is Type.STATUS:
+        lines.append(f"!dir$ ignore_tkr (r) {name}")
     if name == "count" and procedure.has("partitions"):
         # MPI 4 declares it as an MPI_Count. Its low half comes first in memory.
         lines.append(f"!dir$ ignore_tkr (k) {name}")
