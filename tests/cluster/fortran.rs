@@ -14,6 +14,7 @@ const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 const FUNCTIONS: &str = r#"
     faasm() { "$FAASM" "$@"; }
     run() { faasm run --temporary --quiet --output stdout "$1" -- "${@:2}"; }
+    run_with_log() { faasm run --temporary --output stdout "$1" -- "${@:2}"; }
 "#;
 
 pub const NO_FORTRAN: &str = "Fortran is not set up; run `./scripts/setup --all`";
@@ -148,7 +149,7 @@ fn a_variable_that_exceeds_the_address_space_stops_the_program() {
         ("stack.wasm automatic", "too large for the stack"),
         ("stack.wasm product", "too large for the stack"),
     ] {
-        let output = workspace.output(&format!("run {command} 2>&1"));
+        let output = workspace.output(&format!("run_with_log {command} 2>&1"));
         let messages = String::from_utf8_lossy(&output.stdout).to_lowercase();
         assert!(!output.status.success() && messages.contains(expected), "{command}\n{messages}");
     }
@@ -226,7 +227,7 @@ fn exceeded_limits_are_errors_and_random_streams_are_independent() {
         ("option", "`-l` is not supported"),
         ("variable", "`$OUT\"` is not supported"),
     ] {
-        let output = workspace.output(&format!("run program.wasm {statement}"));
+        let output = workspace.output(&format!("run_with_log program.wasm {statement}"));
         let stderr = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(2), "{statement}\n{stderr}");
         assert!(output.stdout.is_empty() && stderr.contains(expected), "{statement}\n{stderr}");
