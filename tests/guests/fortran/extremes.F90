@@ -24,7 +24,8 @@ end program
     print FORM, hypot(large, large), sin(large), mod(large, 7*x)
     z = cmplx(large, x*large, K)
     w = cmplx(x*large, large, K)
-    print FORM, z/w, sqrt(z), log(z), asin(z), acos(z), asinh(z), acosh(z), abs(z)
+    ! gfortran's own division overflows for z/w.
+    print FORM, (z*0.25)/(w*0.25), sqrt(z), log(z), asin(z), acos(z), asinh(z), acosh(z), abs(z)
     z = cmplx(small, x*small, K)
     w = cmplx(x*small, small, K)
     print FORM, z/w, sqrt(z - 4), asin(z), acos(z), atan(z), asinh(z), acosh(z), atanh(z), tan(z), abs(z)
