@@ -5,49 +5,34 @@
 //! supported interfaces are the command line, the HTTP API and the SDKs in `sdk/`.
 //!
 //! Maintainers should start with `ARCHITECTURE.md`.
-// rustdoc does not check all links of hidden items, so `scripts/check` sets `internal_docs`.
-#![cfg_attr(not(internal_docs), doc(hidden))]
-#![allow(rustdoc::private_intra_doc_links)]
+#![doc(hidden)]
 
-pub mod actor;
-pub mod api;
-pub mod backoff;
-pub mod blobs;
-pub mod budget;
-pub mod busy_poll;
-pub mod call_service;
-pub mod calls;
-pub mod certs;
-pub mod cli;
-pub mod clock;
-pub mod config;
-pub mod consensus;
-pub mod coop;
-pub mod errno;
-pub mod files;
-pub mod gateway;
-pub mod gc;
-pub mod handles;
-pub mod id;
-pub mod instance;
-pub mod jobs;
-pub mod memfd;
-pub mod memory;
-pub mod monitor;
-pub mod mpi;
-pub mod net;
-pub mod node;
-pub mod plural;
-pub mod quota;
-pub mod ranges;
-pub mod records;
-pub mod redundancy;
-pub mod rendezvous;
-pub mod scheduler;
-pub mod state;
-pub mod telemetry;
-pub mod wire;
-
-#[cfg(test)]
-#[path = "../tests/common/harness.rs"]
-mod harness;
+pub use faasm_api as api;
+pub use faasm_blobs as blobs;
+pub use faasm_call_service as call_service;
+pub use faasm_calls as calls;
+pub use faasm_certs as certs;
+pub use faasm_cli as cli;
+pub use faasm_config as config;
+pub use faasm_consensus as consensus;
+pub use faasm_files as files;
+pub use faasm_gateway as gateway;
+pub use faasm_gc as gc;
+pub use faasm_handles as handles;
+pub use faasm_instance as instance;
+pub use faasm_jobs as jobs;
+pub use faasm_memory as memory;
+pub use faasm_monitor as monitor;
+pub use faasm_mpi as mpi;
+pub use faasm_net as net;
+pub use faasm_node as node;
+pub use faasm_records as records;
+pub use faasm_redundancy as redundancy;
+pub use faasm_scheduler as scheduler;
+pub use faasm_state as state;
+pub use faasm_telemetry as telemetry;
+pub use faasm_types::{errno, id};
+pub use faasm_util::{
+    actor, backoff, budget, busy_poll, clock, coop, memfd, plural, quota, ranges, rendezvous,
+};
+pub use faasm_wire as wire;

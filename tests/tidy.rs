@@ -1,4 +1,4 @@
-//! The code's rules, as tests: sizes, which module may know which, banned calls, and that what the
+//! The code's rules, as tests: sizes, banned calls, and that what the
 //! documents name exists.
 
 #[path = "tidy/budgets.rs"]
@@ -23,161 +23,6 @@ const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 const MAX_LINES: usize = 600;
 /// Largest median of them under `src/`, in lines.
 const MAX_MEDIAN: usize = 200;
-
-/// What every module may use.
-const BASE: &[&str] = &[
-    "actor",
-    "backoff",
-    "budget",
-    "busy_poll",
-    "clock",
-    "config",
-    "coop",
-    "errno",
-    "id",
-    "memfd",
-    "memory",
-    "plural",
-    "quota",
-    "ranges",
-    "rendezvous",
-    "telemetry",
-];
-
-/// What each top-level module may use of the crate, beside itself. The direction is
-/// `id, errno, config <- wire <- net <- components <- gateway, node, cli <- main`.
-const EDGES: &[(&str, &[&str])] = &[
-    ("id", &[]),
-    ("errno", &[]),
-    ("clock", &[]),
-    ("backoff", &[]),
-    ("budget", &[]),
-    ("busy_poll", &[]),
-    ("plural", &[]),
-    ("coop", &[]),
-    ("memfd", &[]),
-    ("quota", &[]),
-    ("ranges", &[]),
-    ("rendezvous", &["id"]),
-    ("config", &["id", "errno"]),
-    ("memory", &["budget", "config"]),
-    ("actor", &["id", "errno"]),
-    ("telemetry", &["id", "errno", "config"]),
-    ("wire", &["id", "errno"]),
-    ("net", &["wire"]),
-    ("consensus", &["wire", "net"]),
-    ("blobs", &["wire", "net"]),
-    ("scheduler", &["wire", "net"]),
-    // Spans and usage, for people: `calls` reports to it.
-    ("monitor", &["wire", "net", "scheduler"]),
-    // Trees of files over a log that others keep.
-    ("files", &["wire"]),
-    // Stores values, the logs of file trees and the rows of durable calls.
-    ("state", &["wire", "net", "consensus", "files"]),
-    // Knows nothing of clusters: it chains through its `CallHost`, and uses only `state::access`.
-    ("instance", &["wire", "files", "state"]),
-    // Imports beside those of `instance`, and the ranks behind them.
-    ("mpi", &["wire", "net", "files", "instance"]),
-    ("calls", &["wire", "net", "consensus", "scheduler", "files", "state", "instance", "monitor"]),
-    ("jobs", &["wire", "scheduler", "files", "instance", "calls"]),
-    // Root calls and what became of them; others keep the rows of accepted ones.
-    ("records", &["wire", "instance", "calls", "jobs"]),
-    // Puts the three together, on a real node or a simulated one.
-    (
-        "call_service",
-        &["wire", "net", "consensus", "scheduler", "instance", "state", "calls", "jobs", "records"],
-    ),
-    // Decides whether the cluster can lose a node.
-    ("redundancy", &["net", "consensus", "blobs"]),
-    // What the gateway writes and the command line reads: data, and how it is made of what is shown.
-    ("api", &["redundancy", "wire", "net", "consensus", "scheduler", "instance", "state", "calls"]),
-    // Deletes the blobs and the compiled code that no function or call needs.
-    ("gc", &["wire", "net", "consensus", "blobs", "instance", "calls"]),
-    // Keys and certificates of nodes, and how they are replaced.
-    ("certs", &["wire", "net", "consensus"]),
-    (
-        "handles",
-        &[
-            "gc",
-            "redundancy",
-            "net",
-            "consensus",
-            "blobs",
-            "scheduler",
-            "instance",
-            "state",
-            "calls",
-            "jobs",
-            "records",
-            "call_service",
-            "monitor",
-        ],
-    ),
-    // What it asks for is in `handles`; it never starts or stops a component.
-    (
-        "gateway",
-        &[
-            "wire",
-            "net",
-            "consensus",
-            "blobs",
-            "files",
-            "instance",
-            "calls",
-            "jobs",
-            "records",
-            "call_service",
-            "state",
-            "api",
-            "certs",
-            "handles",
-        ],
-    ),
-    (
-        "node",
-        &[
-            "wire",
-            "net",
-            "consensus",
-            "blobs",
-            "scheduler",
-            "instance",
-            "mpi",
-            "monitor",
-            "calls",
-            "call_service",
-            "state",
-            "certs",
-            "gc",
-            "redundancy",
-            "handles",
-            "gateway",
-        ],
-    ),
-    ("cli", &["wire", "net", "blobs", "calls", "jobs", "api", "node"]),
-    ("main", &["cli", "node"]),
-];
-
-/// Modules below [`BASE`]: they may use only `plural` and what [`EDGES`] says.
-const BELOW_BASE: &[&str] = &[
-    "id",
-    "errno",
-    "clock",
-    "backoff",
-    "budget",
-    "busy_poll",
-    "coop",
-    "memfd",
-    "plural",
-    "quota",
-    "ranges",
-    "rendezvous",
-    "config",
-    "memory",
-    "actor",
-    "telemetry",
-    "wire",
-];
 
 /// Files with `unsafe`: small, each block with the argument why it is sound.
 const UNSAFE: &[&str] = &[
@@ -228,7 +73,7 @@ const BANNED: &[&str] = &[
 ];
 
 struct Source {
-    /// From the root, as in `src/id.rs`.
+    /// From the root, as in `src/types/id.rs`.
     name: String,
     text: String,
 }
@@ -250,11 +95,6 @@ impl Source {
     fn is_test(&self) -> bool {
         let parts: Vec<&str> = self.name.split(['/', '.']).collect();
         parts.iter().any(|part| *part == "tests" || part.ends_with("_tests"))
-    }
-
-    /// The top-level module that it belongs to.
-    fn module(&self) -> &str {
-        self.name.split(['/', '.']).nth(1).unwrap_or_default()
     }
 }
 
@@ -308,21 +148,6 @@ fn files_are_small() {
     assert!(median <= MAX_MEDIAN, "the median file has {median} lines");
 }
 
-/// The top-level modules that a line of code names after `crate::`.
-fn modules_in(line: &str) -> Vec<String> {
-    let word = |s: &str| -> String {
-        s.trim_start().chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect()
-    };
-    line.split("crate::")
-        .skip(1)
-        .flat_map(|rest| match rest.strip_prefix('{') {
-            Some(list) => list.split(',').map(word).collect(),
-            None => vec![word(rest)],
-        })
-        .filter(|name| !name.is_empty())
-        .collect()
-}
-
 /// Names that every module may give a type of its own.
 const COMMON_NAMES: &[&str] = &["State", "Error", "Message", "Options", "Handle", "Result"];
 
@@ -349,49 +174,11 @@ fn types_have_names_of_their_own() {
 }
 
 #[test]
-fn modules_know_only_those_below_them() {
-    let mut broken = Vec::new();
-    for source in files("src", &["rs"]).iter().filter(|s| s.name != "src/lib.rs") {
-        let module = source.module();
-        let Some((_, allowed)) = EDGES.iter().find(|(name, _)| *name == module) else {
-            broken.push(format!("{}: `{module}` is not in the table", source.name));
-            continue;
-        };
-        let base: &[&str] = if BELOW_BASE.contains(&module) { &["plural"] } else { BASE };
-        for (at, line) in source.product() {
-            for used in modules_in(line) {
-                let known = EDGES.iter().any(|(name, _)| *name == used);
-                let fine = used == module
-                    || allowed.contains(&&*used)
-                    || base.contains(&&*used)
-                    // Macros and the like at the crate's root.
-                    || !known;
-                if !fine {
-                    broken.push(format!("{}:{at}: uses {used}", source.name));
-                }
-            }
-        }
-    }
-    assert_none("a module uses one that it must know nothing of", &broken);
-}
-
-#[test]
-fn every_module_is_listed_after_its_dependencies() {
-    let mut broken = Vec::new();
-    for (at, (module, allowed)) in EDGES.iter().enumerate() {
-        let is_earlier = |used: &str| EDGES[..at].iter().any(|(name, _)| *name == used);
-        let later = allowed.iter().filter(|used| !is_earlier(used));
-        broken.extend(later.map(|used| format!("{module} uses {used}")));
-    }
-    assert_none("the table must be in dependency order, which rules out cycles", &broken);
-}
-
-#[test]
 fn instances_and_calls_use_state_only_through_its_traits() {
     let mut broken = Vec::new();
     for source in ["src/instance", "src/calls"].iter().flat_map(|dir| files(dir, &["rs"])) {
         for (at, line) in source.product() {
-            if line.contains("crate::state") && !line.contains("crate::state::access") {
+            if line.contains("faasm_state") && !line.contains("faasm_state::access") {
                 broken.push(format!("{}:{at}", source.name));
             }
         }
@@ -420,7 +207,7 @@ fn product_code_neither_prints_nor_sleeps_and_unsafe_is_where_it_is_known() {
     let mut broken = Vec::new();
     for source in files("src", &["rs"]) {
         let name = source.name.as_str();
-        let may_print = name.starts_with("src/cli") || name == "src/main.rs";
+        let may_print = name.starts_with("src/cli") || name == "src/embedded/build.rs";
         for (at, line) in source.product() {
             let words: Vec<_> =
                 line.split(|c: char| !(c.is_alphanumeric() || "_!:".contains(c))).collect();
@@ -440,12 +227,12 @@ fn product_code_neither_prints_nor_sleeps_and_unsafe_is_where_it_is_known() {
 
 /// Files of the command line that write to stdout: the one that filters escape sequences, and the
 /// screen of `faasm top`, whose lines have no control characters.
-const STDOUT_WRITERS: &[&str] = &["src/cli/out.rs", "src/cli/top/terminal.rs"];
+const STDOUT_WRITERS: &[&str] = &["src/terminal/out.rs", "src/cli/top/terminal.rs"];
 
 #[test]
 fn the_command_line_prints_through_its_filter() {
     let mut broken = Vec::new();
-    for source in files("src/cli", &["rs"]) {
+    for source in ["src/cli", "src/cc", "src/terminal"].iter().flat_map(|dir| files(dir, &["rs"])) {
         for (at, line) in source.product().filter(|_| !STDOUT_WRITERS.contains(&&*source.name)) {
             let line = line.replace("stdout().is_terminal()", "");
             if ["print!(", "println!(", "io::stdout()"].iter().any(|call| line.contains(call)) {

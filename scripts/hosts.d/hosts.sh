@@ -83,7 +83,7 @@ hosts_up() {
     local node
     if [ -z "$binary" ]; then
         say "Building in release mode"
-        (cd "$repo" && cargo build --workspace --release --locked)
+        (cd "$repo" && cargo build --release --locked)
         binary=${CARGO_TARGET_DIR:-$repo/target}/release/faasm
     fi
     [ -x "$binary" ] || fail "$binary is not an executable file"

@@ -25,12 +25,16 @@ class Test:
     # The name within its binary.
     name: str
 
+    @property
+    def is_in_library(self) -> bool:
+        return self.binary.partition("::")[0] == "lib"
+
     def __str__(self) -> str:
         return f"{self.binary}::{self.name}"
 
 
 def build(show: Callable[[str], None]) -> dict[str, Path]:
-    """Returns the test binaries by name. The unit tests are in `lib`."""
+    """Returns the test binaries by name. The unit tests of a crate are in `lib::CRATE`."""
     command = ["cargo", "test", "--workspace", "--locked", "--lib", "--bins", "--tests", "--no-run"]
     command += ["--quiet", "--message-format=json-render-diagnostics"]
     binaries: dict[str, Path] = {}
@@ -41,7 +45,8 @@ def build(show: Callable[[str], None]) -> dict[str, Path]:
             target = artifact["target"]
             show(f"Building: {count} targets are complete")
             if artifact["executable"] and artifact["profile"]["test"]:
-                name = {"lib": "lib", "bin": "main"}.get(target["kind"][0], target["name"])
+                library = "lib::" + target["name"].removeprefix("faasm_")
+                name = {"lib": library, "bin": "main"}.get(target["kind"][0], target["name"])
                 if name in binaries:
                     sys.exit(f"test: two test binaries are named {name}")
                 binaries[name] = Path(artifact["executable"])

@@ -32,7 +32,7 @@ MEMORY_DIRECTORY = "/dev/shm"
 # Enough for the data directories of the tests that run on one core.
 TEMPORARY_BYTES_PER_CORE = 3 << 30
 
-# These two are written by tests/common/harness.rs.
+# These two are written by tests/harness/lib.rs.
 SKIP = re.compile(r"skipped\b:?\s*(.*)", re.IGNORECASE)
 SEED = re.compile(r"seed: (\d+)")
 # Written by tests/common/report-panics, possibly after the test has exited.
@@ -155,7 +155,7 @@ def read_log(outcome: Outcome) -> bool:
             elif seed := SEED.match(line):
                 outcome.seeds.append(seed[1])
             # Unit tests inject panics. In the other binaries, a panic in src/ is that of an in-process node.
-            elif line.startswith(NODE_PANIC) or (PRODUCT_PANIC.match(line) and outcome.test.binary != "lib"):
+            elif line.startswith(NODE_PANIC) or (PRODUCT_PANIC.match(line) and not outcome.test.is_in_library):
                 outcome.failure = NODE_PANIC
             elif summary := SUMMARY.search(line):
                 counts = tuple(map(int, summary.groups()))

@@ -84,7 +84,7 @@ def plan(options: argparse.Namespace, tests: list[Test], lists: Path, logs: Path
 
     def order(test: Test) -> tuple[bool, bool, bool, int]:
         """Slow tests start first. The hash mixes suites that compute with suites that wait."""
-        is_unit_test = test.binary == "lib" and "sim::" not in test.name
+        is_unit_test = test.is_in_library and "sim::" not in test.name
         return test in exclusive, test not in long, is_unit_test, zlib.crc32(str(test).encode())
 
     is_thorough = options.all or (options.names and not options.ci)

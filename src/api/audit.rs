@@ -1,9 +1,8 @@
 //! The audit log.
 
+use faasm_wire::audit::AuditEvent;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use crate::wire::audit::AuditEvent;
 
 /// The number of events that are returned unless the request asks for another.
 pub const DEFAULT_LIMIT: u32 = 100;

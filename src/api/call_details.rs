@@ -1,10 +1,10 @@
 //! JSON types for the children and the input of a call. Fields are only ever added.
 
+use faasm_wire::record_details::{ChildSummary, FailedChild};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::errors::{ErrorView, split_result};
-use crate::wire::record_details::{ChildSummary, FailedChild};
 
 /// The outcomes of the calls that a call has chained directly, in its current attempt.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -1,5 +1,13 @@
 //! JSON types for calls, functions and node status. Fields are only ever added.
 
+use faasm_consensus::{MemberView, RaftStatus};
+use faasm_net::PeerTable;
+use faasm_types::errno::Errno;
+use faasm_types::id::{Attempt, FunctionKey, Incarnation, NodeId};
+use faasm_wire::calls::{CallPhase, CallRecord, CallSummary};
+use faasm_wire::endpoint::{HttpSummary, OnDisconnect};
+use faasm_wire::function::{FunctionEntry, FunctionLimits, FunctionSettings, VersionOrigin};
+use faasm_wire::records::{CallRow, RowPhase};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -7,14 +15,6 @@ use super::call_details::ChildrenView;
 pub use super::errors::ErrorView;
 pub use super::jobs::{JobView, RankView, RanksView, TrafficView};
 pub use super::schedules::{ScheduleView, SchedulesView};
-use crate::consensus::{MemberView, RaftStatus};
-use crate::errno::Errno;
-use crate::id::{Attempt, FunctionKey, Incarnation, NodeId};
-use crate::net::PeerTable;
-use crate::wire::calls::{CallPhase, CallRecord, CallSummary};
-use crate::wire::endpoint::{HttpSummary, OnDisconnect};
-use crate::wire::function::{FunctionEntry, FunctionLimits, FunctionSettings, VersionOrigin};
-use crate::wire::records::{CallRow, RowPhase};
 
 /// The body of every error response.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -1,15 +1,15 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use faasm_net::{Peer, PeerStatus};
+use faasm_types::errno::CallError;
+use faasm_types::errno::Errno;
+use faasm_types::id::{Attempt, BlobHash, CallId};
+use faasm_wire::calls::{CallTimes, FunctionWork, PayloadRef};
+use faasm_wire::function::{PlacementPolicy, UploadOptions};
 use serde_json::json;
 
 use super::*;
-use crate::errno::CallError;
-use crate::errno::Errno;
-use crate::id::{Attempt, BlobHash, CallId};
-use crate::net::{Peer, PeerStatus};
-use crate::wire::calls::{CallTimes, FunctionWork, PayloadRef};
-use crate::wire::function::{PlacementPolicy, UploadOptions};
 
 fn record() -> CallRecord {
     CallRecord {
@@ -25,7 +25,7 @@ fn record() -> CallRecord {
         phase: CallPhase::Done,
         result: Some(Ok(3)),
         output: PayloadRef::Inline(5),
-        log: PayloadRef::Remote(crate::wire::calls::PayloadLocation {
+        log: PayloadRef::Remote(faasm_wire::calls::PayloadLocation {
             node: NodeId(2),
             incarnation: Incarnation(1),
             attempt: Attempt(1),

@@ -1,11 +1,10 @@
 //! JSON types for certificates. Fields are only ever added.
 
+use faasm_net::PresentedCert;
+use faasm_wire::members::{ClusterMember, KeyHash, TokenHash};
+use faasm_wire::token;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use crate::net::PresentedCert;
-use crate::wire::members::{ClusterMember, KeyHash, TokenHash};
-use crate::wire::token;
 
 /// The number of leading bytes of a key's hash that are displayed.
 const FINGERPRINT_BYTES: usize = 8;

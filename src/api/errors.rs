@@ -1,10 +1,9 @@
 //! The JSON representation of errors.
 
+use faasm_types::errno::{CallError, Errno};
+use faasm_wire::record_details::BriefResult;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use crate::errno::{CallError, Errno};
-use crate::wire::record_details::BriefResult;
 
 /// An error code with an explanation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

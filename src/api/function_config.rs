@@ -5,9 +5,9 @@ use std::collections::HashSet;
 use std::fmt;
 use std::str::FromStr;
 
-use crate::config::units::{format_millis, format_size};
-use crate::wire::domain;
-use crate::wire::function::{
+use faasm_config::units::{format_millis, format_size};
+use faasm_wire::domain;
+use faasm_wire::function::{
     FunctionEntry, FunctionLimits, FunctionSettings, RetryCause, UploadOptions,
 };
 
@@ -192,7 +192,7 @@ impl FunctionConfig {
         add("keep", settings.keep_s > 0, format_millis(settings.keep_s.saturating_mul(1000)));
         add("dir", !settings.directory.is_empty(), settings.directory.clone());
         add("clock-resolution", !resolution.is_zero(), format!("{resolution:?}"));
-        add("net-ca", certificates > 0, crate::plural::counted(certificates, "certificate"));
+        add("net-ca", certificates > 0, faasm_util::plural::counted(certificates, "certificate"));
         add("http", settings.http, String::new());
         add("public", settings.public, String::new());
         if let Some(action) = settings.on_disconnect {
@@ -276,9 +276,10 @@ impl FunctionConfig {
 
 #[cfg(test)]
 mod tests {
+    use faasm_types::id::NodeId;
+    use faasm_wire::function::PlacementPolicy;
+
     use super::*;
-    use crate::id::NodeId;
-    use crate::wire::function::PlacementPolicy;
 
     /// A configuration in which nothing has its default.
     fn customized() -> FunctionConfig {

@@ -1,9 +1,8 @@
 //! JSON types for garbage collection.
 
+use faasm_wire::gc::FreedSpace;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use crate::wire::gc::FreedSpace;
 
 /// The response of `POST /v1/gc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -1,9 +1,8 @@
 //! JSON types for MPI jobs.
 
+use faasm_wire::jobs::{JobRecord, JobTraffic, RankSummary};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use crate::wire::jobs::{JobRecord, JobTraffic, RankSummary};
 
 /// The status of an MPI job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -65,13 +64,13 @@ impl From<&JobRecord> for JobView {
             messages: row.messages,
             bytes: row.bytes,
         };
-        let ranks = |(node, ranks): &(crate::id::NodeId, u32)| RanksView {
+        let ranks = |(node, ranks): &(faasm_types::id::NodeId, u32)| RanksView {
             node: node.to_string(),
             ranks: *ranks,
         };
         Self {
             ranks: job.ranks,
-            epoch: crate::id::Attempt(job.attempt).tries(),
+            epoch: faasm_types::id::Attempt(job.attempt).tries(),
             note: job.note.clone(),
             nodes: job.nodes.iter().map(ranks).collect(),
             traffic: job.traffic.iter().map(traffic).collect(),

@@ -1,12 +1,12 @@
 //! JSON types for spans and resource usage. Fields are only ever added.
 
+use faasm_types::id::NodeId;
+use faasm_wire::calls::CallTimes;
+use faasm_wire::monitor::{NodeUsage, SpanRow, SpanSet, TrafficMatrix};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::calls::{ErrorView, NodeView, TimesView};
-use crate::id::NodeId;
-use crate::wire::calls::CallTimes;
-use crate::wire::monitor::{NodeUsage, SpanRow, SpanSet, TrafficMatrix};
 
 /// Calls, with where and when they ran.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -1,9 +1,8 @@
 //! JSON types for joining, draining and removing nodes.
 
+use faasm_wire::protocol::ProtocolRange;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use crate::wire::protocol::ProtocolRange;
 
 /// The body of `POST /v1/nodes/join`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -1,9 +1,8 @@
 //! The JSON type that says whether the cluster can lose a node.
 
+use faasm_redundancy::{Deficit, RedundancyReport};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use crate::redundancy::{Deficit, RedundancyReport};
 
 /// The state of the replicas of all kinds of data.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

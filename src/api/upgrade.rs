@@ -1,10 +1,10 @@
 //! JSON types for rolling upgrades.
 
+use faasm_wire::protocol::ProtocolRange;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::redundancy::RedundancyView;
-use crate::wire::protocol::ProtocolRange;
 
 /// The cluster version, and the protocol versions that the members support.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -1,12 +1,11 @@
 //! JSON types for users and tokens. Fields are only ever added.
 
+use faasm_consensus::membership::users::UserTable;
+use faasm_types::id::Name;
+use faasm_wire::token_scope::TokenScope;
+use faasm_wire::users::{UserEntry, UserQuotas, UserToken};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use crate::consensus::membership::users::UserTable;
-use crate::id::Name;
-use crate::wire::token_scope::TokenScope;
-use crate::wire::users::{UserEntry, UserQuotas, UserToken};
 
 /// A user.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

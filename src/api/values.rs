@@ -1,14 +1,13 @@
 //! JSON types for values, locks and shards. Fields are only ever added.
 
+use faasm_consensus::locks::table;
+use faasm_state::overview::CachedValueInfo;
+use faasm_types::id::NodeId;
+use faasm_wire::locks::LockMode;
+use faasm_wire::shards::{ShardEntry, ShardId, StateKey};
+use faasm_wire::state::{ListedValue, ValueStat, ValueVersion, WriteOutcome};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use crate::consensus::locks::table;
-use crate::id::NodeId;
-use crate::state::overview::CachedValueInfo;
-use crate::wire::locks::LockMode;
-use crate::wire::shards::{ShardEntry, ShardId, StateKey};
-use crate::wire::state::{ListedValue, ValueStat, ValueVersion, WriteOutcome};
 
 /// The entity tag of a version.
 pub fn etag(version: ValueVersion) -> String {

@@ -1,11 +1,11 @@
 //! The JSON type for the versions of a function.
 
+use faasm_wire::function::{FunctionSettings, UploadOptions};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::calls::FunctionView;
 use super::function_config::FunctionConfig;
-use crate::wire::function::{FunctionSettings, UploadOptions};
 
 /// The retained versions of a function.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -23,7 +23,7 @@ impl FunctionView {
     /// The configuration that the view describes, without the values of secrets.
     pub fn config(&self) -> Result<FunctionConfig, String> {
         let pin = self.pin.iter().map(|node| node.parse()).collect::<Result<_, _>>();
-        let pin = pin.map_err(|error: crate::id::IdError| error.to_string())?;
+        let pin = pin.map_err(|error: faasm_types::id::IdError| error.to_string())?;
         let options = UploadOptions { policy: self.policy.parse()?, retries: self.retries, pin };
         let settings =
             FunctionSettings { on_disconnect: self.on_disconnect, ..self.settings.clone() };

@@ -13,6 +13,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use faasm_net::PeerTable;
+use faasm_types::id::NodeId;
+use faasm_util::actor::Supervised;
 use parking_lot::Mutex;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::watch;
@@ -22,9 +25,6 @@ use super::BlobError;
 use super::rendezvous;
 use super::repair::{ROUND_INTERVAL, RepairEffect, RepairEvent, RepairPlan, RepairTask};
 use super::round::RepairRounds;
-use crate::actor::Supervised;
-use crate::id::NodeId;
-use crate::net::PeerTable;
 
 /// How often the actor polls the membership, for which there are no change notifications.
 const MEMBERSHIP_POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -53,7 +53,7 @@ impl RepairHandle {
         let current = CurrentRepairActor::default();
         let slot = current.clone();
         let factory = move || RepairActor { rounds: rounds.clone(), current: slot.clone() };
-        match crate::actor::spawn_supervised(factory).await {
+        match faasm_util::actor::spawn_supervised(factory).await {
             Ok(supervisor) => Ok(Self { supervisor, current }),
             Err(e) => Err(BlobError::Io(format!("failed to start the repair actor: {e}"))),
         }

@@ -9,6 +9,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_config::S3Options;
+use faasm_types::id::{BlobHash, ClusterId};
+use faasm_wire::function::StoredBlob;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::aws::AmazonS3Builder;
 use object_store::path::Path;
@@ -23,9 +26,6 @@ use super::format;
 use super::marker::BucketMarker;
 use super::transfer::{self, TransferBudget};
 use super::{BlobError, MAX_BLOB};
-use crate::config::S3Options;
-use crate::id::{BlobHash, ClusterId};
-use crate::wire::function::StoredBlob;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long the service may be silent during a response. It does not apply to uploads, where the

@@ -7,6 +7,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
+use faasm_config::BlobOptions;
+use faasm_types::id::BlobHash;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -18,8 +20,6 @@ use super::local::LocalBlobs;
 use super::locks::BlobLocks;
 use super::store::{self, BlobSource, MAX_CONCURRENT_FETCHES, MAX_CONCURRENT_PUTS};
 use super::{BlobError, metrics};
-use crate::config::BlobOptions;
-use crate::id::BlobHash;
 
 pub struct BucketStore {
     local: LocalBlobs,

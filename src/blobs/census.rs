@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use faasm_types::id::{BlobHash, NodeId};
+use faasm_wire::blobs::MAX_HAVE_HASHES;
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use tokio::time::timeout_at;
@@ -11,8 +13,6 @@ use super::blocking::blocking;
 use super::bucket_store::BucketStore;
 use super::store::BlobStore;
 use super::{BlobBackend, BlobError, Blobs, rendezvous};
-use crate::id::{BlobHash, NodeId};
-use crate::wire::blobs::MAX_HAVE_HASHES;
 
 /// The number of objects whose existence is checked at once.
 const CONCURRENT_LOOKUPS: usize = 16;

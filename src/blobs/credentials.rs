@@ -5,6 +5,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use faasm_config::{S3Options, text};
 use futures_util::future::BoxFuture;
 use object_store::aws::{AwsCredential, AwsCredentialProvider};
 use object_store::client::{CredentialProvider, StaticCredentialProvider};
@@ -13,7 +14,6 @@ use tokio::runtime::Handle;
 
 use super::BlobError;
 use super::blocking::blocking;
-use crate::config::{S3Options, text};
 
 /// The maximum size of the credentials file, in bytes.
 const MAX_FILE_SIZE: u64 = 1 << 20;

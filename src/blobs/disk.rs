@@ -8,6 +8,7 @@ use std::path::{Path as FsPath, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use faasm_types::id::BlobHash;
 use futures_util::TryStreamExt;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
@@ -20,7 +21,6 @@ use super::BlobError;
 use super::blocking::blocking;
 use super::format::{self, BlobFormatError, BlobVerifier};
 use super::space::DiskSpace;
-use crate::id::BlobHash;
 
 /// Enough to keep a disk busy, while using few of the runtime's 512 blocking threads.
 const MAX_CONCURRENT_OPERATIONS: usize = 16;

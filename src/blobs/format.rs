@@ -9,9 +9,9 @@
 //! | 16 | | The blob |
 
 use bytes::Bytes;
+use faasm_types::id::BlobHash;
 
 use super::MAX_BLOB;
-use crate::id::BlobHash;
 
 pub const HEADER_LEN: usize = 16;
 /// The format version that this build writes, and the newest that it can read.

@@ -1,9 +1,9 @@
 //! Entry points for fuzzing the decoder of blob files.
 
 use bytes::Bytes;
+use faasm_types::id::BlobHash;
 
 use super::format;
-use crate::id::BlobHash;
 
 /// Encodes a blob as a file.
 pub fn file(blob: &[u8]) -> Vec<u8> {

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-use crate::id::BlobHash;
-use crate::wire::function::StoredBlob;
+use faasm_types::id::BlobHash;
+use faasm_wire::function::StoredBlob;
 
 /// Why a blob is on this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

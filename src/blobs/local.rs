@@ -6,6 +6,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use faasm_config::BlobOptions;
+use faasm_types::id::BlobHash;
+use faasm_wire::function::StoredBlob;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
@@ -16,9 +19,6 @@ use super::index::{BlobIndex, BlobRole};
 use super::locks::BlobLocks;
 use super::metrics;
 use super::space::{SpaceReservation, SpaceResult};
-use crate::config::BlobOptions;
-use crate::id::BlobHash;
-use crate::wire::function::StoredBlob;
 
 /// Lost blobs beyond this number are left to the repair rounds of the nodes that have them.
 const MAX_LOST_BLOBS: usize = 10_000;

@@ -3,10 +3,9 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use faasm_types::id::BlobHash;
 use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
-
-use crate::id::BlobHash;
 
 type BlobLockTable = Arc<Mutex<HashMap<BlobHash, Arc<tokio::sync::Mutex<()>>>>>;
 

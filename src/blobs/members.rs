@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use faasm_types::id::{BlobHash, NodeId};
+
 use super::index::BlobRole;
 use super::rendezvous;
-use crate::id::{BlobHash, NodeId};
 
 /// Returns the current members that should store blobs, excluding those that are leaving.
 pub type BlobNodes = Arc<dyn Fn() -> Vec<NodeId> + Send + Sync>;

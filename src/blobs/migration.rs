@@ -6,11 +6,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use faasm_types::id::BlobHash;
+use faasm_util::backoff::Backoff;
+
 use super::bucket_store::BucketStore;
 use super::store::BlobSource;
 use super::{BlobBackend, BlobError, Blobs};
-use crate::backoff::Backoff;
-use crate::id::BlobHash;
 
 /// How often a node checks for retained blobs, and the longest pause after failures.
 const UPLOAD_INTERVAL: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(30));

@@ -3,9 +3,10 @@
 use std::io;
 use std::path::Path;
 
+use faasm_types::id::BlobHash;
+
 use super::disk::path_of;
 use super::format;
-use crate::id::BlobHash;
 
 /// Whether the blob directory `dir` has an intact copy of a blob. Reads the whole blob.
 pub fn has_intact_blob(dir: &Path, hash: &BlobHash) -> io::Result<bool> {

@@ -5,9 +5,8 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use faasm_types::id::BlobHash;
 use parking_lot::Mutex;
-
-use crate::id::BlobHash;
 
 /// Pins and leases share a lock: either a collector sees a pin, or the pin's holder sees the lease.
 #[derive(Default)]

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use faasm_types::id::{BlobHash, NodeId};
+
 use super::BlobError;
-use crate::id::{BlobHash, NodeId};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BlobReplicaFailure {

@@ -5,15 +5,15 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
+use faasm_net::{BulkSender, BulkStream, Net, PeerTable, ServiceId};
+use faasm_types::id::{BlobHash, NodeId};
+use faasm_wire::blobs::{BlobBulk, HaveBlobs, MissingBlobs};
+use faasm_wire::decode;
 use futures_util::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::watch;
 
 use super::transfer_error::TransferError;
-use crate::id::{BlobHash, NodeId};
-use crate::net::{BulkSender, BulkStream, Net, PeerTable, ServiceId};
-use crate::wire::blobs::{BlobBulk, HaveBlobs, MissingBlobs};
-use crate::wire::decode;
 
 /// A bidirectional stream, which is closed when it is dropped.
 pub struct RemoteStream {

@@ -1,7 +1,7 @@
 //! Assigns blobs to nodes by rendezvous (highest random weight) hashing.
 
-use crate::id::{BlobHash, NodeId};
-use crate::rendezvous;
+use faasm_types::id::{BlobHash, NodeId};
+use faasm_util::rendezvous;
 
 /// The distinct `nodes`, in descending order of their weight for this blob.
 pub fn ranked(hash: &BlobHash, nodes: &[NodeId]) -> Vec<NodeId> {

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use crate::id::NodeId;
+use faasm_types::id::NodeId;
 
 /// The delay before a failed task is retried. It doubles with each consecutive failure.
 pub const RETRY_DELAY: Duration = Duration::from_secs(5);

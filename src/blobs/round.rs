@@ -4,6 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use faasm_types::id::{BlobHash, NodeId};
+use faasm_wire::blobs::MAX_HAVE_HASHES;
+
 use super::local::LocalBlobs;
 use super::members::BlobMembers;
 use super::metrics;
@@ -11,8 +14,6 @@ use super::remote::RemoteBlobs;
 use super::rendezvous;
 use super::transfer;
 use super::transfer_error::TransferError;
-use crate::id::{BlobHash, NodeId};
-use crate::wire::blobs::MAX_HAVE_HASHES;
 
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// A task skips a peer after it has rejected this many blobs. One rejection is not enough, because

@@ -1,20 +1,20 @@
 //! Background scrubbing: periodically verifies every blob on disk at a bounded rate, and restores
 //! corrupt or lost blobs from another replica.
 //!
-//! [`crate::actor::spawn_supervised`] restarts the actor, and with it the task, when either fails.
+//! [`faasm_util::actor::spawn_supervised`] restarts the actor, and with it the task, when either fails.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use faasm_config::BlobOptions;
+use faasm_types::id::BlobHash;
+use faasm_util::actor::Supervised;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::task::AbortHandle;
 
 use super::disk::VerifiedFile;
 use super::store::BlobSource;
 use super::{BlobError, metrics};
-use crate::actor::Supervised;
-use crate::config::BlobOptions;
-use crate::id::BlobHash;
 
 /// The first scrub starts no later than this, so that nodes that restart often are scrubbed too.
 const MAX_INITIAL_DELAY: Duration = Duration::from_secs(60);
@@ -38,7 +38,7 @@ impl ScrubHandle {
     ) -> Result<Self, BlobError> {
         let (rate, period) = (options.scrub_rate, options.scrub_period);
         let factory = move || ScrubActor { source: source.clone(), rate, period };
-        match crate::actor::spawn_supervised(factory).await {
+        match faasm_util::actor::spawn_supervised(factory).await {
             Ok(supervisor) => Ok(Self(supervisor)),
             Err(e) => Err(BlobError::Io(format!("failed to start the scrub actor: {e}"))),
         }

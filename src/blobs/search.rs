@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_types::id::{BlobHash, NodeId};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -15,7 +16,6 @@ use super::remote::RemoteBlobs;
 use super::transfer::{self, TransferBudget};
 use super::transfer_error::TransferError;
 use super::{BlobBackend, BlobError, Blobs};
-use crate::id::{BlobHash, NodeId};
 
 /// The timeout of the download and of the upload of one blob.
 const COPY_TIMEOUT: Duration = Duration::from_secs(300);

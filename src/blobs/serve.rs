@@ -5,6 +5,10 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_net::{BulkStream, Inbound, Peer, Replier};
+use faasm_types::id::{BlobHash, NodeId};
+use faasm_wire::blobs::{BlobBulk, BulkReply, HaveBlobs, MAX_HAVE_HASHES, MissingBlobs};
+use faasm_wire::{MalformedMessage, decode};
 use tokio::sync::Semaphore;
 
 use super::bucket_store::BucketStore;
@@ -16,10 +20,6 @@ use super::transfer::{
 };
 use super::transfer_error::TransferError;
 use super::{BlobError, MAX_BLOB};
-use crate::id::{BlobHash, NodeId};
-use crate::net::{BulkStream, Inbound, Peer, Replier};
-use crate::wire::blobs::{BlobBulk, BulkReply, HaveBlobs, MAX_HAVE_HASHES, MissingBlobs};
-use crate::wire::{MalformedMessage, decode};
 
 /// Admission control for transfers that peers start, whether running or waiting; further streams
 /// are closed. The transfer budgets limit their memory.

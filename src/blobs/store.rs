@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
+use faasm_config::BlobOptions;
+use faasm_types::id::{BlobHash, NodeId};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
@@ -24,8 +26,6 @@ use super::round::RepairRounds;
 use super::transfer::{self, TransferBudget};
 use super::transfer_error::TransferError;
 use super::{BlobError, MAX_BLOB, metrics};
-use crate::config::BlobOptions;
-use crate::id::{BlobHash, NodeId};
 
 /// Further puts wait. Each put holds its bytes in memory until its last replica is stored.
 pub const MAX_CONCURRENT_PUTS: usize = 64;

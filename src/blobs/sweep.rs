@@ -1,10 +1,12 @@
 //! What the garbage collector needs from the blob store: pins, listings and deletion. The store
-//! does not know which blobs are in use; [`crate::gc`] decides that.
+//! does not know which blobs are in use; [`faasm_gc`] decides that.
 
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_types::id::BlobHash;
+use faasm_wire::function::StoredBlob;
 
 use super::blocking::blocking;
 use super::bucket::BucketListing;
@@ -13,8 +15,6 @@ use super::marker::BucketMarker;
 use super::pins::BlobPins;
 use super::store::BlobSource;
 use super::{BlobBackend, BlobError, Blobs};
-use crate::id::BlobHash;
-use crate::wire::function::StoredBlob;
 
 /// How often a put checks whether the deletion of its object has completed.
 const LEASE_POLL_INTERVAL: Duration = Duration::from_millis(20);

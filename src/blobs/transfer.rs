@@ -3,15 +3,15 @@
 use std::time::{Duration, Instant};
 
 use bytes::{BufMut, Bytes, BytesMut};
+use faasm_types::id::{BlobHash, NodeId};
+use faasm_wire::blobs::{BlobBulk, BulkReply, MAX_REPLY};
+use faasm_wire::{MalformedMessage, decode, encode};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::remote::{BlobSink, RemoteBlobs};
 use super::transfer_error::TransferError;
 use super::{MAX_BLOB, metrics};
-use crate::id::{BlobHash, NodeId};
-use crate::wire::blobs::{BlobBulk, BulkReply, MAX_REPLY};
-use crate::wire::{MalformedMessage, decode, encode};
 
 /// Large enough for good throughput, and small enough not to delay other traffic.
 const CHUNK_SIZE: usize = 256 << 10;

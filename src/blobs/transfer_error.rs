@@ -2,10 +2,11 @@
 
 use std::io;
 
+use faasm_net::RequestError;
+use faasm_types::id::NodeId;
+use faasm_wire::MalformedMessage;
+
 use super::BlobError;
-use crate::id::NodeId;
-use crate::net::RequestError;
-use crate::wire::MalformedMessage;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TransferError {

@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
+use faasm_calls::session_watch::SessionWatch;
+use faasm_records::Adopter;
+use faasm_util::actor::Supervised;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 use super::CallService;
-use crate::actor::Supervised;
-use crate::calls::session_watch::SessionWatch;
-use crate::records::Adopter;
 
 /// How often deadlines are checked while few calls are live.
 const TICK: Duration = Duration::from_millis(10);
@@ -57,7 +57,8 @@ impl CallMaintenance {
 }
 
 pub(super) async fn spawn(service: CallService) -> anyhow::Result<Supervised> {
-    Ok(crate::actor::spawn_supervised(move || CallsTicker { service: service.clone() }).await?)
+    Ok(faasm_util::actor::spawn_supervised(move || CallsTicker { service: service.clone() })
+        .await?)
 }
 
 struct CallsTicker {

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use faasm_calls::tree::{CancelScope, TreeEvent};
+use faasm_net::{BulkStream, Inbound, Peer, Replier};
+use faasm_records::StoredRecord;
+use faasm_wire::calls::{CallMessage, CallRecord, CallReply, CallRequest};
+use faasm_wire::load::NodeLoad;
+use faasm_wire::{MalformedMessage, decode};
 
 use super::CallService;
-use crate::calls::tree::{CancelScope, TreeEvent};
-use crate::net::{BulkStream, Inbound, Peer, Replier};
-use crate::records::StoredRecord;
-use crate::wire::calls::{CallMessage, CallRecord, CallReply, CallRequest};
-use crate::wire::load::NodeLoad;
-use crate::wire::{MalformedMessage, decode};
 
 /// How long a peer may take to fetch an input or an output.
 const BULK_TIMEOUT: Duration = Duration::from_secs(60);

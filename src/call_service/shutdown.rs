@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
+use faasm_calls::tree::{CancelScope, TreeEvent};
+use faasm_instance::TerminationReason;
+use faasm_util::clock;
+use faasm_wire::calls::CallRequest;
 use futures_util::future::join_all;
 
 use super::CallService;
-use crate::calls::tree::{CancelScope, TreeEvent};
-use crate::clock;
-use crate::instance::TerminationReason;
-use crate::wire::calls::CallRequest;
 
 /// How long peers may take to confirm that they send no more calls.
 const PEER_CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);

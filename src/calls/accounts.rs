@@ -5,17 +5,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use dashmap::DashMap;
+use faasm_scheduler::{FunctionPermit, FunctionUsage, InstancePermit, UserRunPermits};
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::{FunctionKey, Name};
+use faasm_util::budget::{ByteBudget, ByteShare};
+use faasm_util::plural::counted;
+use faasm_wire::calls::StartCall;
+use faasm_wire::function::{FunctionEntry, FunctionSettings, VersionMeta};
 
 use super::budget::OutputBudget;
 use super::ports::{CallPorts, no_session_error};
 use super::spec::CallSpec;
-use crate::budget::{ByteBudget, ByteShare};
-use crate::errno::{CallError, Errno};
-use crate::id::{FunctionKey, Name};
-use crate::plural::counted;
-use crate::scheduler::{FunctionPermit, FunctionUsage, InstancePermit, UserRunPermits};
-use crate::wire::calls::StartCall;
-use crate::wire::function::{FunctionEntry, FunctionSettings, VersionMeta};
 
 /// A version of a function, with its accounting on this node.
 #[derive(Debug, Clone)]
@@ -285,8 +285,7 @@ impl CallAccounts {
     }
 
     /// Counts the resources that are still held, for leak checks.
-    #[cfg(test)]
-    pub(crate) fn held_resources(&self) -> [(&'static str, usize); 4] {
+    pub fn held_resources(&self) -> [(&'static str, usize); 4] {
         [
             ("held bytes", self.budget.held()),
             ("entering calls", self.admitting()),

@@ -4,6 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use faasm_instance::TerminationReason::ParentLost;
+use faasm_net::Peer;
+use faasm_scheduler::RunPermit;
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::{FunctionKey, NodeId};
+use faasm_util::clock;
+use faasm_wire::MalformedMessage;
+use faasm_wire::calls::{CallBulk, CallMessage, CapacityReport, INLINE_MAX, StartCall};
+use faasm_wire::endpoint::EndpointRequest;
 
 use super::Calls;
 use super::accounts::CallPermit;
@@ -12,15 +21,6 @@ use super::pinned_outputs::StoredPayload;
 use super::role::CallRole;
 use super::spec::CallSpec;
 use super::tree::{CancelScope, TreeEvent};
-use crate::clock;
-use crate::errno::{CallError, Errno};
-use crate::id::{FunctionKey, NodeId};
-use crate::instance::TerminationReason::ParentLost;
-use crate::net::Peer;
-use crate::scheduler::RunPermit;
-use crate::wire::MalformedMessage;
-use crate::wire::calls::{CallBulk, CallMessage, CapacityReport, INLINE_MAX, StartCall};
-use crate::wire::endpoint::EndpointRequest;
 
 /// The largest input that another node may send, in bytes.
 const MAX_INPUT_BYTES: u64 = 1 << 30;
@@ -63,7 +63,7 @@ impl Calls {
                     let head = CallBulk::Input(call, attempt);
                     let deadline = clock::now() + INPUT_FETCH_TIMEOUT;
                     let fetch = calls.node.net.fetch(from.node, head, input_len, deadline);
-                    match crate::actor::catch_panic(fetch).await.flatten() {
+                    match faasm_util::actor::catch_panic(fetch).await.flatten() {
                         Ok(input) => Arc::make_mut(&mut spec.description).input = input,
                         Err(reason) => {
                             let detail = format!("failed to fetch the call's input: {reason}");

@@ -5,10 +5,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use faasm_types::errno::{CallError, Errno};
+use faasm_util::budget::{ByteBudget, ByteShare};
 
 use super::accounts::UserAccount;
-use crate::budget::{ByteBudget, ByteShare};
-use crate::errno::{CallError, Errno};
 
 /// One user may hold at most half of the budget, which leaves capacity for the others.
 const USER_LIMIT_DIVISOR: u64 = 2;
@@ -55,7 +55,6 @@ impl OutputBudget {
             || self.all.used() + bytes > threshold
     }
 
-    #[cfg(test)]
     pub fn held(&self) -> usize {
         self.all.used() as usize
     }
@@ -89,8 +88,9 @@ fn limit_error(whose: &str, limit: u64) -> CallError {
 
 #[cfg(test)]
 mod tests {
+    use faasm_types::id::Name;
+
     use super::*;
-    use crate::id::Name;
 
     impl OutputBudget {
         /// Creates a budget of `total` bytes that is independent of any node.

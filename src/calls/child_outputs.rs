@@ -11,6 +11,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::{CallId, Name, NodeId};
+use faasm_wire::calls::{CallReply, CallRequest, OutputReader, PayloadKey, PayloadKind};
 use futures_util::future::join_all;
 
 use super::Calls;
@@ -19,9 +22,6 @@ use super::completion::{CallOutcome, CallPayload};
 use super::pinned_outputs::{PinnedOutput, StoredPayload};
 use super::spec::CallSpec;
 use super::spill::SpillError;
-use crate::errno::{CallError, Errno};
-use crate::id::{CallId, Name, NodeId};
-use crate::wire::calls::{CallReply, CallRequest, OutputReader, PayloadKey, PayloadKind};
 
 /// Limits a request to 160 kB.
 const MAX_PARENTS_PER_REQUEST: usize = 10_000;

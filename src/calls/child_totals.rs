@@ -1,9 +1,10 @@
 //! What an attempt accumulates from its completed children: their work and their outcomes. Pure.
 
+use faasm_types::id::CallId;
+use faasm_wire::calls::FunctionWork;
+use faasm_wire::record_details::{ChildSummary, FailedChild, MAX_LISTED_FAILURES};
+
 use super::completion::CallOutcome;
-use crate::id::CallId;
-use crate::wire::calls::FunctionWork;
-use crate::wire::record_details::{ChildSummary, FailedChild, MAX_LISTED_FAILURES};
 
 #[derive(Default)]
 pub(super) struct ChildTotals {
@@ -69,9 +70,10 @@ pub(super) fn add_work(sum: &mut Vec<FunctionWork>, rows: &[FunctionWork]) {
 
 #[cfg(test)]
 mod tests {
+    use faasm_types::errno::{CallError, Errno};
+    use faasm_types::id::{Attempt, NodeId};
+
     use super::*;
-    use crate::errno::{CallError, Errno};
-    use crate::id::{Attempt, NodeId};
 
     fn work(node: u64, function: &str, calls: u64) -> FunctionWork {
         FunctionWork { node: NodeId(node), function: function.into(), calls, busy_us: calls * 10 }

@@ -5,16 +5,16 @@ use std::sync::Arc;
 use std::task::{Poll, Waker};
 
 use bytes::Bytes;
+use faasm_types::errno::CallError;
+use faasm_types::id::{Attempt, NodeId};
+use faasm_util::clock::now_us;
+use faasm_wire::calls::{CallTimes, FunctionWork, PayloadKind, PayloadLocation, PayloadRef};
+use faasm_wire::jobs::RankExitReport;
+use faasm_wire::record_details::ChildSummary;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::budget::OutputShare;
-use crate::clock::now_us;
-use crate::errno::CallError;
-use crate::id::{Attempt, NodeId};
-use crate::wire::calls::{CallTimes, FunctionWork, PayloadKind, PayloadLocation, PayloadRef};
-use crate::wire::jobs::RankExitReport;
-use crate::wire::record_details::ChildSummary;
 
 /// The output or log of a call.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -195,8 +195,9 @@ impl Completion {
 
 #[cfg(test)]
 mod tests {
+    use faasm_types::errno::Errno;
+
     use super::*;
-    use crate::errno::Errno;
 
     #[tokio::test]
     async fn early_and_late_waiters_see_the_outcome() {

@@ -3,6 +3,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use faasm_instance::{CallDescription, CallTask, TerminationReason};
+use faasm_scheduler::{QueuedStart, RemotePermit, RunPermit, StartTarget};
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::{Attempt, NodeId};
+use faasm_util::clock;
+use faasm_wire::calls::{CallMessage, INLINE_MAX};
 use tokio::sync::oneshot;
 
 use super::Calls;
@@ -15,12 +21,6 @@ use super::role::CallRole;
 use super::secrets;
 use super::spec::CallSpec;
 use super::tree::{CallOrigin, CallRoute, TreeEvent, UnplacedCall};
-use crate::clock;
-use crate::errno::{CallError, Errno};
-use crate::id::{Attempt, NodeId};
-use crate::instance::{CallDescription, CallTask, TerminationReason};
-use crate::scheduler::{QueuedStart, RemotePermit, RunPermit, StartTarget};
-use crate::wire::calls::{CallMessage, INLINE_MAX};
 
 impl Calls {
     /// Creates a call. `permit` is the result of

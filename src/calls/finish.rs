@@ -4,6 +4,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use faasm_instance::{TaskOutcome, TerminationReason};
+use faasm_types::errno::Errno;
+use faasm_types::id::NodeId;
+use faasm_util::clock;
+use faasm_wire::MalformedMessage;
+use faasm_wire::calls::{CallDone, CallMessage, CallTimes, FunctionWork, INLINE_MAX, OutputReader};
+use faasm_wire::endpoint::is_server_error;
 
 use super::child_outputs::output_dropped_error;
 use super::completion::{CallOutcome, CallPayload};
@@ -12,15 +19,6 @@ use super::role::CallRole;
 use super::spec::CallSpec;
 use super::tree::{CallOrigin, CancelScope, TreeEvent};
 use super::{Calls, metrics as names, spans};
-use crate::clock;
-use crate::errno::Errno;
-use crate::id::NodeId;
-use crate::instance::{TaskOutcome, TerminationReason};
-use crate::wire::MalformedMessage;
-use crate::wire::calls::{
-    CallDone, CallMessage, CallTimes, FunctionWork, INLINE_MAX, OutputReader,
-};
-use crate::wire::endpoint::is_server_error;
 
 /// More than the number of calls that a node can hold.
 const MAX_DEFERRED_REPORTS: usize = 100_000;
@@ -108,7 +106,7 @@ impl Calls {
         let calls = self.clone();
         self.node.spawn(async move {
             // The panic hook logs a panic, and the caller must still receive the outcome.
-            let _ = crate::actor::catch_panic(released).await;
+            let _ = faasm_util::actor::catch_panic(released).await;
             calls.handle(finished);
         });
     }

@@ -1,12 +1,13 @@
 //! Metrics by function. Calls count into their function's account, and a scrape moves those counts
 //! into a bounded table.
 
+use faasm_telemetry::call_counts::{BUCKETS_US, CallCounts, RESULTS};
+use faasm_telemetry::series::{Exposition, SeriesTable};
+use faasm_types::id::FunctionKey;
+use faasm_util::clock;
+
 use super::Calls;
 use super::metrics::{FUNCTION_CALLS, FUNCTION_LATENCY};
-use crate::clock;
-use crate::id::FunctionKey;
-use crate::telemetry::call_counts::{BUCKETS_US, CallCounts, RESULTS};
-use crate::telemetry::series::{Exposition, SeriesTable};
 
 pub type FunctionSeries = SeriesTable<CallCounts<u64>>;
 

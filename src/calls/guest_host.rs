@@ -8,21 +8,21 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
+use faasm_instance::guest_clock::UserClock;
+use faasm_instance::network::NetworkPolicy;
+use faasm_instance::task::EndpointStreams;
+use faasm_instance::{CallHost, ChainTarget, RankEvent};
+use faasm_monitor::span_id;
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::{Attempt, CallId, FunctionKey, Name, NodeId};
+use faasm_util::plural::counted;
+use faasm_wire::calls::{CallEntry, PayloadKind};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
 use super::completion::{CallOutcome, Completion, PendingCall};
 use super::live::LiveCall;
 use super::{Calls, locks};
-use crate::errno::{CallError, Errno};
-use crate::id::{Attempt, CallId, FunctionKey, Name, NodeId};
-use crate::instance::guest_clock::UserClock;
-use crate::instance::network::NetworkPolicy;
-use crate::instance::task::EndpointStreams;
-use crate::instance::{CallHost, ChainTarget, RankEvent};
-use crate::monitor::span_id;
-use crate::plural::counted;
-use crate::wire::calls::{CallEntry, PayloadKind};
 
 /// A chained call, as its parent knows it.
 type ChildCall = (CallId, Arc<Completion>);

@@ -5,6 +5,14 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_instance::{CallControl, CallDescription, TerminationReason};
+use faasm_net::Peer;
+use faasm_scheduler::{CallLoadGuard, RunPermit};
+use faasm_types::id::{Attempt, CallId, NodeId};
+use faasm_util::clock::{self, now_us};
+use faasm_wire::calls::{CallEntry, CallPhase, CallSummary, FunctionWork, OutputReader};
+use faasm_wire::jobs::{RankSummary, rank_location_suffix};
+use faasm_wire::record_details::ChildSummary;
 use parking_lot::Mutex;
 use tokio::sync::SetOnce;
 
@@ -14,14 +22,6 @@ use super::completion::CallOutcome;
 use super::endpoint::EndpointAttempt;
 use super::role::{CallRole, RankCall};
 use super::spec::{CallSpec, TreeSpec};
-use crate::clock::{self, now_us};
-use crate::id::{Attempt, CallId, NodeId};
-use crate::instance::{CallControl, CallDescription, TerminationReason};
-use crate::net::Peer;
-use crate::scheduler::{CallLoadGuard, RunPermit};
-use crate::wire::calls::{CallEntry, CallPhase, CallSummary, FunctionWork, OutputReader};
-use crate::wire::jobs::{RankSummary, rank_location_suffix};
-use crate::wire::record_details::ChildSummary;
 
 /// Identifies one attempt of a call.
 pub type AttemptId = (CallId, Attempt);

@@ -10,12 +10,13 @@ use std::pin::pin;
 use std::sync::Weak;
 use std::time::Duration;
 
+use faasm_consensus::LockListener;
+use faasm_types::id::CallId;
+
 use super::Calls;
 use super::live::LiveCall;
 use super::ports::ConsensusView;
 use super::tree::TreeEvent;
-use crate::consensus::LockListener;
-use crate::id::CallId;
 
 /// How long a wait lasts before it is reported. Most waits are shorter.
 const WAIT_REPORT_DELAY: Duration = Duration::from_millis(3);

@@ -6,6 +6,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::{Attempt, CallId, NodeId};
+use faasm_util::clock;
+use faasm_util::rendezvous;
+use faasm_wire::calls::{
+    CallBulk, CallReply, CallRequest, INLINE_MAX, OutputReader, PayloadKey, PayloadKind,
+    PayloadLocation, PayloadRef,
+};
+use faasm_wire::function::FunctionLimits;
 use futures_util::StreamExt;
 use parking_lot::Mutex;
 
@@ -16,14 +25,6 @@ use super::pinned_outputs::{PinnedOutput, PinnedOutputs, StoredPayload};
 use super::ports::CallPorts;
 use super::spec::CallSpec;
 use super::unfetched_outputs::UnfetchedOutputs;
-use crate::errno::{CallError, Errno};
-use crate::id::{Attempt, CallId, NodeId};
-use crate::wire::calls::{
-    CallBulk, CallReply, CallRequest, INLINE_MAX, OutputReader, PayloadKey, PayloadKind,
-    PayloadLocation, PayloadRef,
-};
-use crate::wire::function::FunctionLimits;
-use crate::{clock, rendezvous};
 
 /// How long the handover at shutdown may take.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(5);

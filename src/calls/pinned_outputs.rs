@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use faasm_types::id::{CallId, NodeId};
+use faasm_wire::calls::{OutputReader, PayloadKey};
 
 use super::spill::SpillFile;
-use crate::id::{CallId, NodeId};
-use crate::wire::calls::{OutputReader, PayloadKey};
 
 /// An input, output or log on this node.
 #[derive(Debug, Clone)]

@@ -6,25 +6,25 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_config::CallOptions;
+use faasm_files::FileTrees;
+use faasm_instance::CallTask;
+use faasm_instance::network::NetworkPolicy;
+use faasm_memory::NodeMemory;
+use faasm_monitor::SpanLog;
+use faasm_net::{Peer, PeerTable, RequestError, SendError};
+use faasm_scheduler::Scheduler;
+use faasm_state::access::StateProvider;
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::{CallId, FunctionKey, Incarnation, Name, NodeId};
+use faasm_util::backoff::Backoff;
+use faasm_util::clock;
+use faasm_wire::calls::{CallBulk, CallMessage, CallReply, CallRequest};
+use faasm_wire::function::FunctionEntry;
 use futures_util::future::{BoxFuture, join_all};
 use tokio::sync::watch;
 
 use super::spill::SpillDirectory;
-use crate::backoff::Backoff;
-use crate::clock;
-use crate::config::CallOptions;
-use crate::errno::{CallError, Errno};
-use crate::files::FileTrees;
-use crate::id::{CallId, FunctionKey, Incarnation, Name, NodeId};
-use crate::instance::CallTask;
-use crate::instance::network::NetworkPolicy;
-use crate::memory::NodeMemory;
-use crate::monitor::SpanLog;
-use crate::net::{Peer, PeerTable, RequestError, SendError};
-use crate::scheduler::Scheduler;
-use crate::state::access::StateProvider;
-use crate::wire::calls::{CallBulk, CallMessage, CallReply, CallRequest};
-use crate::wire::function::FunctionEntry;
 
 /// How long another node may take to respond to a request about a call.
 pub const CALL_REQUEST_TIMEOUT: Duration = Duration::from_secs(3);

@@ -4,10 +4,10 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_types::id::{CallId, FunctionKey, Name};
 
 use super::completion::{CallOutcome, CallPayload};
 use super::spec::CallSpec;
-use crate::id::{CallId, FunctionKey, Name};
 
 const MAX_OUTCOMES: usize = 20_000;
 /// The number of failures that are retained because their parent's summary lists them.

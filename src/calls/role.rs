@@ -1,20 +1,20 @@
-//! The kinds of calls, and the traits through which [`crate::jobs`] serves MPI jobs and ranks.
+//! The kinds of calls, and the traits through which [`faasm_jobs`] serves MPI jobs and ranks.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
+use faasm_instance::{CallTask, RankEvent};
+use faasm_types::errno::CallError;
+use faasm_types::id::NodeId;
+use faasm_wire::endpoint::EndpointRequest;
+use faasm_wire::jobs::{JobRecord, RankExitReport, SentTraffic};
+use faasm_wire::mpi::RankAssignment;
 use futures_util::future::BoxFuture;
 
 use super::accounts::CallPermit;
 use super::endpoint::HttpExchange;
 use super::live::LiveCall;
 use super::spec::CallSpec;
-use crate::errno::CallError;
-use crate::id::NodeId;
-use crate::instance::{CallTask, RankEvent};
-use crate::wire::endpoint::EndpointRequest;
-use crate::wire::jobs::{JobRecord, RankExitReport, SentTraffic};
-use crate::wire::mpi::RankAssignment;
 
 pub enum CallRole {
     /// An ordinary function call.

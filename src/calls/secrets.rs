@@ -3,10 +3,11 @@
 
 use std::sync::Arc;
 
+use faasm_instance::CallDescription;
+use faasm_types::errno::CallError;
+use faasm_wire::function::FunctionEntry;
+
 use super::ports::ConsensusView;
-use crate::errno::CallError;
-use crate::instance::CallDescription;
-use crate::wire::function::FunctionEntry;
 
 /// Returns the description with which the instance runs, or `None` if this node lacks something.
 pub(super) fn try_resolve(

@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use faasm_instance::TerminationReason::SessionLapsed;
+use faasm_net::Peer;
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::{Incarnation, NodeId};
+
 use super::tree::{CancelScope, TreeEvent};
 use super::{Calls, metrics as names};
-use crate::errno::{CallError, Errno};
-use crate::id::{Incarnation, NodeId};
-use crate::instance::TerminationReason::SessionLapsed;
-use crate::net::Peer;
 
 /// With more calls than this, deadlines are checked only every [`BUSY_DEADLINE_CHECK_TICKS`] ticks.
 const BUSY_CALL_COUNT: usize = 1_000;

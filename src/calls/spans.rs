@@ -1,13 +1,14 @@
 //! The spans of calls on this node, for the monitor.
 
+use faasm_monitor::{ActiveSpanSource, CallSpan, SpanRole};
+use faasm_wire::calls::{CallPhase, CallTimes};
+use faasm_wire::monitor::SpanQuery;
+use faasm_wire::mpi::RankAssignment;
+
 use super::Calls;
 use super::completion::CallOutcome;
 use super::live::LiveCall;
 use super::role::CallRole;
-use crate::monitor::{ActiveSpanSource, CallSpan, SpanRole};
-use crate::wire::calls::{CallPhase, CallTimes};
-use crate::wire::monitor::SpanQuery;
-use crate::wire::mpi::RankAssignment;
 
 pub(super) fn finished_span(live: &LiveCall, outcome: &CallOutcome) -> CallSpan {
     let sent = outcome.rank.as_ref().map_or(&[][..], |rank| &rank.sent);

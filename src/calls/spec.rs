@@ -5,19 +5,19 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_instance::CallDescription;
+use faasm_scheduler::{FunctionUsage, PlacementConstraints};
+use faasm_types::errno::CallError;
+use faasm_types::id::{Attempt, CallId, FunctionKey, NodeId};
+use faasm_util::clock;
+use faasm_wire::calls::{CallEntry, FunctionDetails, StartCall, TreeContext};
+use faasm_wire::function::{FunctionSettings, UploadOptions};
 use futures_util::future::BoxFuture;
 
 use super::MAX_DEADLINE;
 use super::accounts::{CallAccounts, LocalFunction, UserAccount};
 use super::budget::OutputShare;
 use super::role::CallRole;
-use crate::clock;
-use crate::errno::CallError;
-use crate::id::{Attempt, CallId, FunctionKey, NodeId};
-use crate::instance::CallDescription;
-use crate::scheduler::{FunctionUsage, PlacementConstraints};
-use crate::wire::calls::{CallEntry, FunctionDetails, StartCall, TreeContext};
-use crate::wire::function::{FunctionSettings, UploadOptions};
 
 /// The context that a call inherits from its parent. Only the depth differs within a tree.
 #[derive(Debug, Clone, Copy)]

@@ -7,9 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use faasm_util::budget::{ByteBudget, ByteShare};
 use tokio::runtime::Handle;
-
-use crate::budget::{ByteBudget, ByteShare};
 
 /// One user may use at most half of the limit, which leaves capacity for the others.
 const USER_LIMIT_DIVISOR: u64 = 2;

@@ -6,9 +6,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-
-use crate::budget::{ByteBudget, ByteShare};
-use crate::wire::calls::PayloadKey;
+use faasm_util::budget::{ByteBudget, ByteShare};
+use faasm_wire::calls::PayloadKey;
 
 /// A node that wants an output requests it at once.
 const MAX_AGE: Duration = Duration::from_secs(10);

@@ -1,8 +1,8 @@
 //! The IP addresses and DNS names in a node's certificate.
 
-use crate::config::Host;
-use crate::net::{CaBundle, CertificateAuthority, IdentityError, NodeIdentity};
-use crate::wire::members::ClusterCa;
+use faasm_config::Host;
+use faasm_net::{CaBundle, CertificateAuthority, IdentityError, NodeIdentity};
+use faasm_wire::members::ClusterCa;
 
 /// How many hosts a reissued certificate keeps from its predecessor. Without a limit, it would grow
 /// with every move.

@@ -1,6 +1,11 @@
 //! `faasm audit`.
 
 use clap::Args;
+use faasm_api::audit::{DEFAULT_LIMIT, MAX_LIMIT};
+use faasm_config::units::parse_duration;
+use faasm_types::id::Name;
+use faasm_util::plural::counted;
+use faasm_wire::audit::{AuditEvent, AuditOutcome};
 
 use super::client::ClusterClient;
 use super::exit::CliResult;
@@ -8,11 +13,6 @@ use super::schedule::parse_start_time;
 use super::secrets::utc_time;
 use super::table::TextTable;
 use super::{GlobalArgs, out};
-use crate::api::audit::{DEFAULT_LIMIT, MAX_LIMIT};
-use crate::config::units::parse_duration;
-use crate::id::Name;
-use crate::plural::counted;
-use crate::wire::audit::{AuditEvent, AuditOutcome};
 
 /// Arguments of `faasm audit`.
 #[derive(Debug, Args)]

@@ -4,14 +4,14 @@ use std::env::VarError;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use faasm_util::plural::counted;
+use faasm_wire::bundle::{self, BundleMember};
 
 use super::exit::{CliError, CliResult};
 use super::input_files::InputFileCollector;
 use super::lazy_upload::LazyUploadSet;
 use super::out;
 use super::workdir::{self, JobWorkdir};
-use crate::plural::counted;
-use crate::wire::bundle::{self, BundleMember};
 
 /// The packed input of a job.
 pub struct PackedJobInput {

@@ -7,6 +7,13 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use faasm_api::call_details::ChildrenView;
+use faasm_api::calls::{CallView, CallsView, HttpView, LIVE_CURSOR};
+use faasm_calls::MAX_DEADLINE;
+use faasm_config::units::parse_duration;
+use faasm_types::errno::Errno;
+use faasm_types::id::{CallId, IdError};
+use faasm_util::clock::now_us;
 
 use self::function_logs::FunctionLogs;
 use super::client::{CallQuery, ClusterClient, TIMEOUT_MARGIN};
@@ -15,13 +22,6 @@ use super::follow::{self, MAX_POLL_WAIT, PrintOutcome};
 use super::table::{TextTable, micros, or_dash, size};
 use super::upload::request::FunctionName;
 use super::{GlobalArgs, job_output, jobs, out};
-use crate::api::call_details::ChildrenView;
-use crate::api::calls::{CallView, CallsView, HttpView, LIVE_CURSOR};
-use crate::calls::MAX_DEADLINE;
-use crate::clock::now_us;
-use crate::config::units::parse_duration;
-use crate::errno::Errno;
-use crate::id::{CallId, IdError};
 
 /// Identifies a call by its id, or as the most recent call of a function.
 #[derive(Debug, Clone)]
@@ -407,8 +407,9 @@ fn failed_children(children: &ChildrenView) -> String {
 
 #[cfg(test)]
 mod tests {
+    use faasm_api::calls::{ErrorView, SummaryView, TimesView, WorkView};
+
     use super::*;
-    use crate::api::calls::{ErrorView, SummaryView, TimesView, WorkView};
 
     fn record() -> CallView {
         CallView {

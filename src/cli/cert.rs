@@ -5,6 +5,14 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
+use faasm_api::certs::{CertView, CertsView};
+use faasm_api::times::format_timestamp;
+use faasm_config::Host;
+use faasm_config::units::{UnitError, parse_duration};
+use faasm_net::CertificateAuthority;
+use faasm_types::id::{ClusterId, NodeId};
+use faasm_wire::members::TokenHash;
+use faasm_wire::token;
 use serde::Serialize;
 
 use super::client::ClusterClient;
@@ -14,14 +22,6 @@ use super::local_ca;
 use super::progress::Progress;
 use super::table::{TextTable, or_dash, yes_no};
 use super::{GlobalArgs, out, secret};
-use crate::api::certs::{CertView, CertsView};
-use crate::api::times::format_timestamp;
-use crate::config::Host;
-use crate::config::units::{UnitError, parse_duration};
-use crate::id::{ClusterId, NodeId};
-use crate::net::CertificateAuthority;
-use crate::wire::members::TokenHash;
-use crate::wire::token;
 
 /// Arguments of `faasm cert`.
 #[derive(Debug, Args)]
@@ -273,7 +273,7 @@ pub fn issue(dir: &Path, node: NodeId, hosts: &[Host], out: &Path) -> CliResult<
 /// Replaces the certificate in `out`. The key stays, because the cluster accepts no other.
 fn reissue(dir: &Path, node: NodeId, hosts: &[Host], out: &Path) -> CliResult<()> {
     let authority = CertificateAuthority::load(dir).map_err(CliError::local)?;
-    let mut identity = crate::net::NodeIdentity::load(out).map_err(CliError::local)?;
+    let mut identity = faasm_net::NodeIdentity::load(out).map_err(CliError::local)?;
     let current = identity.presented_cert().map_err(CliError::local)?;
     if (current.name.node, current.name.cluster) != (node, authority.cluster()) {
         let (out, name) = (out.display(), current.name);
@@ -288,8 +288,9 @@ fn reissue(dir: &Path, node: NodeId, hosts: &[Host], out: &Path) -> CliResult<()
 
 #[cfg(test)]
 mod tests {
+    use faasm_net::NodeIdentity;
+
     use super::*;
-    use crate::net::NodeIdentity;
 
     fn view(node: &str, live: bool, generation: u64, registered: &[&str]) -> CertView {
         CertView {

@@ -77,7 +77,7 @@ mod tests {
     use clap::CommandFactory;
 
     use super::*;
-    use crate::cli::Cli;
+    use crate::Cli;
 
     #[test]
     fn options_before_the_program_are_translated_and_its_own_are_not() {

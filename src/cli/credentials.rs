@@ -12,13 +12,14 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use faasm_config::{certs_dir, pem};
+use faasm_net::ca_cluster_id;
+use faasm_types::id::ClusterId;
+
 use super::cluster::layout::ClusterDirectory;
 use super::exit::{CliError, CliResult, file_error};
 use super::tls::{self, NodeVerifier, TlsTrust};
 use super::{GlobalArgs, address, token};
-use crate::config::{certs_dir, pem};
-use crate::id::ClusterId;
-use crate::net::ca_cluster_id;
 
 #[derive(Clone, Default)]
 pub struct ClientCredentials {
@@ -109,7 +110,7 @@ fn is_loopback_host(host: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::exit::ExitCodes;
+    use crate::exit::ExitCodes;
 
     #[test]
     fn remote_hosts_get_a_token_only_over_tls() {
@@ -171,7 +172,8 @@ mod tests {
         assert!(with.tls().unwrap_err().message.contains("ca.pem"));
         std::fs::write(&path, "nothing").unwrap();
         assert!(with.tls().unwrap_err().message.contains("no certificate"));
-        let ca = crate::net::CertificateAuthority::create(crate::id::ClusterId::random()).unwrap();
+        let ca =
+            faasm_net::CertificateAuthority::create(faasm_types::id::ClusterId::random()).unwrap();
         std::fs::write(&path, ca.key_pem()).unwrap();
         assert!(with.tls().unwrap_err().message.contains("found a key"));
         std::fs::write(&path, ca.cert_pem()).unwrap();

@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
+use faasm_config::text;
+
 use super::exit::{CliError, CliResult, file_error};
-use crate::config::text;
 
 /// Maximum file size in bytes, far above the limit on a function's environment.
 const MAX_FILE: u64 = 1 << 20;

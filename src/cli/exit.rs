@@ -3,7 +3,9 @@
 use std::fmt;
 use std::path::Path;
 
-use crate::api::calls::ErrorView;
+use faasm_api::calls::ErrorView;
+use faasm_embedded::SdkError;
+use faasm_terminal::out::StdoutError;
 
 /// Exit codes. They are above those that functions usually return, and below those that shells use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -101,6 +103,18 @@ impl CliError {
 /// Returns [`CliError::file`] for `path`, as an argument for `map_err`.
 pub fn file_error(path: &Path) -> impl Fn(std::io::Error) -> CliError + Copy {
     move |error| CliError::file(path, &error)
+}
+
+impl From<SdkError> for CliError {
+    fn from(error: SdkError) -> Self {
+        Self::local(error)
+    }
+}
+
+impl From<StdoutError> for CliError {
+    fn from(error: StdoutError) -> Self {
+        Self::local(error)
+    }
 }
 
 impl fmt::Display for CliError {

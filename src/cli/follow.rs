@@ -3,11 +3,12 @@
 use std::io::Read;
 use std::time::Duration;
 
+use faasm_api::calls::{CallView, ErrorView};
+
 use super::client::{ClusterClient, TIMEOUT_MARGIN};
 use super::exit::{CliError, CliResult, ExitCodes};
 use super::input;
 use super::progress::Progress;
-use crate::api::calls::{CallView, ErrorView};
 
 /// Maximum duration of one long poll, so that the failure of a node is noticed.
 pub const MAX_POLL_WAIT: Duration = Duration::from_secs(20);

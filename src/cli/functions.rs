@@ -1,15 +1,15 @@
 //! `faasm functions` and `faasm delete`.
 
 use clap::Args;
+use faasm_api::calls::{FunctionView, FunctionsView};
+use faasm_config::units::{format_millis, format_size};
+use faasm_types::id::Name;
 
 use super::client::ClusterClient;
 use super::exit::{CliError, CliResult};
 use super::table::{TextTable, or_dash, size};
 use super::upload::request::FunctionName;
 use super::{GlobalArgs, jobs, out};
-use crate::api::calls::{FunctionView, FunctionsView};
-use crate::config::units::{format_millis, format_size};
-use crate::id::Name;
 
 /// Arguments of `faasm functions`.
 #[derive(Debug, Args)]
@@ -116,9 +116,10 @@ pub fn layer_sizes(view: &FunctionView) -> String {
 
 #[cfg(test)]
 mod tests {
+    use faasm_api::calls::LayerView;
+    use faasm_wire::function::{FunctionLimits, FunctionSettings};
+
     use super::*;
-    use crate::api::calls::LayerView;
-    use crate::wire::function::{FunctionLimits, FunctionSettings};
 
     #[test]
     fn functions_are_a_table() {

@@ -4,11 +4,12 @@
 use std::path::Path;
 use std::str::FromStr;
 
+use faasm_config::text;
+use faasm_jobs::HostSpec;
+use faasm_types::id::NodeId;
+
 use super::exit::{CliError, CliResult, file_error};
 use super::out;
-use crate::config::text;
-use crate::id::NodeId;
-use crate::jobs::HostSpec;
 
 /// Maximum size of a hostfile in bytes. Batch systems write one line per rank.
 const MAX_FILE: u64 = 4 << 20;

@@ -7,10 +7,11 @@ use std::os::fd::AsFd;
 use std::path::Path;
 use std::sync::mpsc::{self, Receiver};
 
+use faasm_blobs::MAX_BLOB;
+use faasm_config::units::format_size;
+
 use super::exit::{CliError, CliResult, file_error};
 use super::table::size;
-use crate::blobs::MAX_BLOB;
-use crate::config::units::format_size;
 
 /// Returns `text`, or else the contents of `file`, where `-` means stdin. Without either, the input
 /// is empty.

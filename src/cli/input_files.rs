@@ -6,12 +6,13 @@ use std::fs::{self, Metadata};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use faasm_wire::bundle::{self, LazyBundleFile};
+use faasm_wire::lazy_upload::MAX_PACKED_FILE_BYTES;
+
 use super::exit::{CliError, CliResult, file_error};
 use super::lazy_upload::{LazyUploadFile, LazyUploadSet};
 use super::out;
 use super::workdir::JobWorkdir;
-use crate::wire::bundle::{self, LazyBundleFile};
-use crate::wire::lazy_upload::MAX_PACKED_FILE_BYTES;
 
 /// Once the bundle exceeds this size, all further files are uploaded lazily.
 const MAX_BUNDLE_BYTES: usize = 8 << 20;

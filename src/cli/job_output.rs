@@ -3,13 +3,14 @@
 
 use std::path::Path;
 
+use faasm_api::calls::CallView;
+use faasm_util::plural::counted;
+use faasm_wire::bundle::MAGIC;
+use faasm_wire::jobs;
+
 use super::client::ClusterClient;
 use super::exit::{CliResult, file_error};
 use super::{bundle, out, transfer};
-use crate::api::calls::CallView;
-use crate::plural::counted;
-use crate::wire::bundle::MAGIC;
-use crate::wire::jobs;
 
 /// Tells the user how many files the job left on the cluster, and how to download them.
 pub fn print_download_hint(record: &CallView) {

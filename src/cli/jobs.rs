@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use faasm_api::calls::{CallsView, JobView};
+
 use super::table::{TextTable, size};
-use crate::api::calls::{CallsView, JobView};
 
 /// Traffic between more ranks or nodes than this is shown as a list instead of a matrix.
 const MAX_MATRIX_SIZE: usize = 16;
@@ -73,8 +74,9 @@ pub fn format_running(view: &CallsView) -> String {
 
 #[cfg(test)]
 mod tests {
+    use faasm_api::calls::{RankView, RanksView, SummaryView, TrafficView};
+
     use super::*;
-    use crate::api::calls::{RankView, RanksView, SummaryView, TrafficView};
 
     #[test]
     fn traffic_of_a_small_job_is_a_matrix() {

@@ -12,14 +12,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use faasm_types::id::BlobHash;
+use faasm_wire::bundle::LazyBundleFile;
+use faasm_wire::lazy_upload::{
+    LAZY_PART_BYTES, LazyFilePacker, LazyPartId, MAX_PACKED_FILE_BYTES, pack_index,
+};
+
 use super::client::ClusterClient;
 use super::exit::{CliResult, file_error};
 use super::out;
-use crate::id::BlobHash;
-use crate::wire::bundle::LazyBundleFile;
-use crate::wire::lazy_upload::{
-    LAZY_PART_BYTES, LazyFilePacker, LazyPartId, MAX_PACKED_FILE_BYTES, pack_index,
-};
 
 /// Duration of one long poll for requested parts.
 const POLL_WAIT: Duration = Duration::from_secs(5);
@@ -179,7 +180,7 @@ impl LazyUploader {
         std::thread::scope(|scope| {
             let portions = parts.chunks(parts.len().div_ceil(UPLOAD_THREADS).max(1));
             let send = |portion: &[LazyPartId]| {
-                portion.iter().try_fold(true, |all, part| Ok(self.send(*part)? && all))
+                portion.iter().try_fold(true, |all, part| CliResult::Ok(self.send(*part)? && all))
             };
             let threads: Vec<_> =
                 portions.map(|portion| scope.spawn(move || send(portion))).collect();

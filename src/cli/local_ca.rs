@@ -2,14 +2,15 @@
 
 use std::path::Path;
 
+use faasm_config::pem;
+use faasm_net::{CertificateAuthority, ca_hash};
+
 use super::GlobalArgs;
 use super::client::{self, ClusterClient};
 use super::cluster::create::write_atomically;
 use super::cluster::layout::ClusterDirectory;
 use super::exit::{CliError, CliResult, file_error};
 use super::{named, secret};
-use crate::config::pem;
-use crate::net::{CertificateAuthority, ca_hash};
 
 /// Returns the local cluster's directory, if the command targets that cluster and the directory has
 /// CA files. A node that bootstrapped or joined updates its own copies.
@@ -91,9 +92,10 @@ fn load_matching_ca(ours: &Path, theirs: &Path) -> Option<CertificateAuthority> 
 
 #[cfg(test)]
 mod tests {
+    use faasm_types::id::NodeId;
+
     use super::*;
-    use crate::cli::cluster::create::{NewClusterSpec, create_cluster, issue_certificates};
-    use crate::id::NodeId;
+    use crate::cluster::create::{NewClusterSpec, create_cluster, issue_certificates};
 
     /// Returns a cluster directory whose CA certificate was replaced, and the new CA.
     fn replaced() -> (tempfile::TempDir, ClusterDirectory, CertificateAuthority) {

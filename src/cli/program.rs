@@ -5,6 +5,9 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::str::FromStr;
 
+use faasm_api::calls::FunctionView;
+use faasm_types::id::{FunctionKey, Name};
+
 use super::GlobalArgs;
 use super::client::ClusterClient;
 use super::exit::{CliError, CliResult, file_error};
@@ -12,8 +15,6 @@ use super::project::manifest::Project;
 use super::project::python::{self, PythonRecipe};
 use super::project::{build, sources};
 use super::upload::request::{FunctionName, UploadRequest, has_code, parse_package, read_module};
-use crate::api::calls::FunctionView;
-use crate::id::{FunctionKey, Name};
 
 /// Options of `python` that make no difference to a job: unbuffered output, and no bytecode files.
 const IGNORED_PYTHON_OPTIONS: [&str; 2] = ["-u", "-B"];

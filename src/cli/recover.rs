@@ -6,6 +6,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
+use faasm_api::calls::ReadyView;
+use faasm_api::times::format_timestamp;
+use faasm_config::certs_dir;
+use faasm_node::has_started;
+use faasm_node::recovery::{Recovery, RecoveryReport};
+use faasm_types::id::NodeId;
+use faasm_util::plural::{counted, counted_as};
 use serde::Serialize;
 
 use super::client::ClusterClient;
@@ -15,13 +22,6 @@ use super::exit::{CliError, CliResult, ExitCodes, file_error};
 use super::hint::quote;
 use super::node::REMOVED_MARKER;
 use super::{GlobalArgs, out, secret, token};
-use crate::api::calls::ReadyView;
-use crate::api::times::format_timestamp;
-use crate::config::certs_dir;
-use crate::id::NodeId;
-use crate::node::has_started;
-use crate::node::recovery::{Recovery, RecoveryReport};
-use crate::plural::{counted, counted_as};
 
 /// How long another member has to respond before it counts as lost.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -96,7 +96,7 @@ pub fn run(globals: &GlobalArgs, args: &RecoverArgs) -> CliResult<()> {
         confirm(&report.node)?;
     }
     // The token is saved first, so that it cannot be registered and then lost in a crash.
-    let token = needs_token.then(crate::wire::token::generate);
+    let token = needs_token.then(faasm_wire::token::generate);
     if let Some(token) = &token {
         secret::write(&token_file, token)?;
         view.admin_token_file = Some(&token_file);
@@ -283,8 +283,9 @@ fn ranges(numbers: &[u16]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use faasm_node::recovery::{IncompleteFunction, ShardReport};
+
     use super::*;
-    use crate::node::recovery::{IncompleteFunction, ShardReport};
 
     #[test]
     fn the_report_names_what_is_lost() {

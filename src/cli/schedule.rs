@@ -4,6 +4,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use faasm_api::schedules::{LastRunView, ScheduleView, SchedulesView};
+use faasm_types::id::Name;
+use faasm_util::clock::now_us;
 
 use super::client::{ClusterClient, NewSchedule};
 use super::exit::{CliError, CliResult};
@@ -11,9 +14,6 @@ use super::invoke::timeout;
 use super::table::{TextTable, micros};
 use super::upload::request::FunctionName;
 use super::{GlobalArgs, input, out};
-use crate::api::schedules::{LastRunView, ScheduleView, SchedulesView};
-use crate::clock::now_us;
-use crate::id::Name;
 
 /// Arguments of `faasm schedule`.
 #[derive(Debug, Args)]

@@ -1,10 +1,10 @@
 //! `faasm settings`.
 
 use clap::Args;
+use faasm_config::reference::{self, SettingReference};
 
 use super::exit::CliResult;
 use super::{GlobalArgs, out};
-use crate::config::reference::{self, SettingReference};
 
 /// Arguments of `faasm settings`.
 #[derive(Debug, Args)]

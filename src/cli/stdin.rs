@@ -7,11 +7,12 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
+use faasm_blobs::MAX_BLOB;
+use faasm_wire::calls::INLINE_MAX;
+
 use super::client::{ClusterClient, RESPONSE_TIMEOUT};
 use super::exit::CliResult;
 use super::{input, out};
-use crate::blobs::MAX_BLOB;
-use crate::wire::calls::INLINE_MAX;
 
 /// How long to wait for the end of stdin before starting the job.
 const INITIAL_READ_TIMEOUT: Duration = Duration::from_millis(100);

@@ -2,14 +2,13 @@
 
 use std::sync::{Arc, OnceLock};
 
+use faasm_api::ALPN_CLUSTER_CERTIFICATE;
+use faasm_net::ca_cluster_id;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::ring;
 use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use ureq::tls::{PemItem, parse_pem};
-
-use crate::api::ALPN_CLUSTER_CERTIFICATE;
-use crate::net::ca_cluster_id;
 
 /// How a node's certificate is verified.
 #[derive(Debug, Clone, Copy)]

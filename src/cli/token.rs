@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
+use faasm_config::text;
+use faasm_wire::token::PREFIX;
+
 use super::exit::{CliError, CliResult, file_error};
-use crate::config::text;
-use crate::wire::token::PREFIX;
 
 /// Maximum size of a token file in bytes.
 const MAX_FILE: u64 = 64 << 10;
@@ -50,8 +51,9 @@ fn is_generated_token(word: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use faasm_wire::token::generate;
+
     use super::*;
-    use crate::wire::token::generate;
 
     #[test]
     fn a_token_is_found_in_surrounding_text() {

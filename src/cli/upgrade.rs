@@ -3,15 +3,15 @@
 use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
+use faasm_api::calls::ErrorView;
+use faasm_api::upgrade::UpgradeView;
+use faasm_config::units::parse_duration;
+use faasm_types::errno::Errno;
 
 use super::client::ClusterClient;
 use super::exit::{CliError, CliResult, ExitCodes};
 use super::table::{TextTable, or_dash};
 use super::{GlobalArgs, hint, out};
-use crate::api::calls::ErrorView;
-use crate::api::upgrade::UpgradeView;
-use crate::config::units::parse_duration;
-use crate::errno::Errno;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 

@@ -3,17 +3,17 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use faasm_api::calls::DeletedView;
+use faasm_api::users::{NewTokenView, UserView, WhoamiView};
+use faasm_config::units::{parse_duration, parse_size};
+use faasm_types::id::Name;
+use faasm_util::clock::now_ms;
+use faasm_wire::users::{UserQuotas, UserRole};
 
 use super::client::{ClusterClient, TokenOptions, UserOptions};
 use super::exit::CliResult;
 use super::table::{TextTable, or_dash, size};
 use super::{GlobalArgs, out};
-use crate::api::calls::DeletedView;
-use crate::api::users::{NewTokenView, UserView, WhoamiView};
-use crate::clock::now_ms;
-use crate::config::units::{parse_duration, parse_size};
-use crate::id::Name;
-use crate::wire::users::{UserQuotas, UserRole};
 
 /// Arguments of `faasm user`.
 #[derive(Debug, Args)]
@@ -266,8 +266,9 @@ fn format_expiry(expires_ms: u64, now_ms: u64) -> String {
 
 #[cfg(test)]
 mod tests {
+    use faasm_api::users::TokenView;
+
     use super::*;
-    use crate::api::users::TokenView;
 
     #[test]
     fn users_and_tokens_are_listed() {

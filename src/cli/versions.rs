@@ -4,15 +4,15 @@ use std::io::IsTerminal;
 use std::path::PathBuf;
 
 use clap::Args;
+use faasm_api::calls::FunctionView;
+use faasm_api::times::format_timestamp;
+use faasm_api::versions::VersionsView;
 
 use super::client::ClusterClient;
 use super::exit::{CliError, CliResult, file_error};
 use super::table::{TextTable, size};
 use super::upload::request::{FunctionName, print_notes};
 use super::{GlobalArgs, out};
-use crate::api::calls::FunctionView;
-use crate::api::times::format_timestamp;
-use crate::api::versions::VersionsView;
 
 /// The number of changed settings that a row of the table names.
 const MAX_NAMED_CHANGES: usize = 4;

@@ -58,7 +58,7 @@ pub(super) fn validate(gateway: &GatewayOptions, web: &WebOptions) -> Result<(),
 
 #[cfg(test)]
 mod tests {
-    use crate::config::NodeOptions;
+    use crate::NodeOptions;
 
     #[test]
     fn a_certificate_needs_its_key_and_absolute_paths() {

@@ -9,13 +9,13 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
+use faasm_util::actor::panic_text;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 use super::core::ConsensusCore;
 use super::driver::{ConsensusDriver, DriverParts};
 use super::raft::disk_thread::DiskThread;
 use super::raft::fatal_error::FatalError;
-use crate::actor::panic_text;
 
 /// The restart limit. A driver that panics this often would most likely panic again.
 pub const MAX_RESTARTS: u32 = 3;

@@ -2,21 +2,21 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
+use faasm_net::SendError;
+use faasm_types::id::{Incarnation, NodeId};
+use faasm_wire::consensus::{ConsensusMessage, ConsensusRequest, ConsensusResponse};
 use futures_util::future::BoxFuture;
 use raft::eraftpb::{Message as RaftMessage, MessageType};
 use tokio::sync::oneshot;
 
 use super::*;
-use crate::consensus::core::CoreSettings;
-use crate::consensus::inbox::{DriverInbox, DriverInput};
-use crate::consensus::raft::group_config::GroupConfig;
-use crate::consensus::raft::node::RaftSettings;
-use crate::consensus::raft::transport::RaftTransport;
-use crate::consensus::shared::LocalReplica;
-use crate::consensus::testnet::{key, put, test_deadline};
-use crate::id::{Incarnation, NodeId};
-use crate::net::SendError;
-use crate::wire::consensus::{ConsensusMessage, ConsensusRequest, ConsensusResponse};
+use crate::core::CoreSettings;
+use crate::inbox::{DriverInbox, DriverInput};
+use crate::raft::group_config::GroupConfig;
+use crate::raft::node::RaftSettings;
+use crate::raft::transport::RaftTransport;
+use crate::shared::LocalReplica;
+use crate::testnet::{key, put, test_deadline};
 
 /// The transport of a single-node cluster.
 struct NoPeers;

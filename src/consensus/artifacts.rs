@@ -1,7 +1,8 @@
 //! Deletes the artifact records that the garbage collector no longer needs.
 
+use faasm_wire::consensus::{ArtifactRecord, CommandResponse};
+
 use super::machine::{MachineChange, StateMachine};
-use crate::wire::consensus::{ArtifactRecord, CommandResponse};
 
 impl StateMachine {
     /// Deletes the records that still name the same artifact.
@@ -22,8 +23,9 @@ impl StateMachine {
 
 #[cfg(test)]
 mod tests {
+    use faasm_types::id::BlobHash;
+
     use super::*;
-    use crate::id::BlobHash;
 
     #[test]
     fn a_record_that_was_replaced_in_the_meantime_is_kept() {

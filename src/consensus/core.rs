@@ -6,6 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
+use faasm_types::id::{Incarnation, NodeId};
+use faasm_wire::consensus::{
+    ConsensusCommand, ConsensusMessage, LogProposal, RenewalRequest, RequestId,
+};
+use faasm_wire::members::{KeyHash, MemberCommand};
 use raft::eraftpb::{Message as RaftMessage, MessageType};
 
 use super::locks::client::LockClient;
@@ -23,11 +28,6 @@ use super::sessions::leader::LeaderSessions;
 use super::sessions::lease::{SessionAction, SessionLease};
 use super::shards::proposer::ShardProposer;
 use super::{AppliedCommand, RaftStatus};
-use crate::id::{Incarnation, NodeId};
-use crate::wire::consensus::{
-    ConsensusCommand, ConsensusMessage, LogProposal, RenewalRequest, RequestId,
-};
-use crate::wire::members::{KeyHash, MemberCommand};
 
 /// How long the leader waits for the outcome of a snapshot transfer before it probes the follower
 /// again. Until then, raft-rs sends the follower no entries.

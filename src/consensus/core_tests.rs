@@ -1,9 +1,10 @@
+use faasm_types::id::Incarnation;
+use faasm_wire::consensus::{JoinVerdict, RequestId, SessionId};
+
 use super::*;
-use crate::consensus::raft::group_config::GroupConfig;
-use crate::consensus::raft::log::{DiskError, DiskWrite};
-use crate::consensus::testnet::{key, put};
-use crate::id::Incarnation;
-use crate::wire::consensus::{JoinVerdict, RequestId, SessionId};
+use crate::raft::group_config::GroupConfig;
+use crate::raft::log::{DiskError, DiskWrite};
+use crate::testnet::{key, put};
 
 /// Records the writes that it receives.
 #[derive(Default)]

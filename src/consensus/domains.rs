@@ -4,9 +4,10 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use faasm_types::id::FunctionKey;
+use faasm_wire::function::FunctionEntry;
+
 use super::membership::users::UserTable;
-use crate::id::FunctionKey;
-use crate::wire::function::FunctionEntry;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DomainConflict {

@@ -1,7 +1,7 @@
 //! The driver: a thread that owns a [`ConsensusCore`], feeds it inputs and performs its effects.
 //!
 //! It is a thread rather than a task so that a slow Raft step and a busy control runtime cannot
-//! delay each other. Disk writes run on a [separate thread](crate::consensus::raft::disk_thread).
+//! delay each other. Disk writes run on a [separate thread](crate::raft::disk_thread).
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -9,6 +9,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_types::id::NodeId;
+use faasm_wire::consensus::ConsensusMessage;
 use protobuf::Message as _;
 use raft::eraftpb::Message as RaftMessage;
 
@@ -22,8 +24,6 @@ use super::raft::fatal_error::FatalError;
 use super::raft::frames;
 use super::raft::transport::RaftTransport;
 use super::shared::LocalReplica;
-use crate::id::NodeId;
-use crate::wire::consensus::ConsensusMessage;
 
 /// The maximum number of inputs handled per step. The proposals of one step share an fsync.
 const MAX_INPUTS_PER_STEP: usize = 1024;

@@ -1,7 +1,7 @@
 //! The encoding of log entries: a format version byte followed by an rkyv archive.
 
-use crate::wire::consensus::LogProposal;
-use crate::wire::{MalformedMessage, decode, encode};
+use faasm_wire::consensus::LogProposal;
+use faasm_wire::{MalformedMessage, decode, encode};
 
 const VERSION: u8 = 1;
 /// The size limit of a log entry. Commands are far smaller; the limit keeps a batch of proposals

@@ -18,7 +18,7 @@ pub enum ProposeError {
 #[derive(Debug, thiserror::Error)]
 pub enum ConsensusStartError {
     #[error("node {0} is not listed in the cluster configuration")]
-    NotConfigured(crate::id::NodeId),
+    NotConfigured(faasm_types::id::NodeId),
     /// An option or an address is invalid.
     #[error("invalid consensus configuration: {0}")]
     Options(String),

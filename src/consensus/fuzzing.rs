@@ -5,6 +5,9 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_types::id::{Incarnation, NodeId};
+use faasm_wire::consensus::{ConsensusCommand, ConsensusMessage, JoinVerdict, LogProposal};
+use faasm_wire::decode;
 use protobuf::Message as _;
 use raft::eraftpb::{Message as RaftMessage, MessageType};
 
@@ -18,9 +21,6 @@ use super::raft::group_config::GroupConfig;
 use super::raft::log::{DiskError, DiskWrite, LoadedLog, LogPosition, RaftDisk};
 use super::raft::node::RaftSettings;
 use super::raft::{message_checks, snapshot_file};
-use crate::id::{Incarnation, NodeId};
-use crate::wire::consensus::{ConsensusCommand, ConsensusMessage, JoinVerdict, LogProposal};
-use crate::wire::decode;
 
 const ME: NodeId = NodeId(1);
 /// The sender of the messages that a [`FuzzedMember`] receives.

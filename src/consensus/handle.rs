@@ -4,6 +4,14 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use faasm_net::Net;
+use faasm_types::id::{BlobHash, FunctionKey, Incarnation, NodeId};
+use faasm_wire::consensus::{
+    ArtifactRecord, CommandResponse, ConsensusCommand, ConsensusRequest, ConsensusResponse,
+    SessionId,
+};
+use faasm_wire::function::FunctionEntry;
+use faasm_wire::members::{ClusterMember, KeyHash};
 use futures_util::future::try_join_all;
 use parking_lot::Mutex;
 use ractor::ActorRef;
@@ -23,14 +31,6 @@ use super::shared::LocalReplica;
 use super::{
     AppliedCommand, ConsensusSetup, ConsensusStartError, MemberView, ProposeError, RaftStatus,
 };
-use crate::id::{BlobHash, FunctionKey, Incarnation, NodeId};
-use crate::net::Net;
-use crate::wire::consensus::{
-    ArtifactRecord, CommandResponse, ConsensusCommand, ConsensusRequest, ConsensusResponse,
-    SessionId,
-};
-use crate::wire::function::FunctionEntry;
-use crate::wire::members::{ClusterMember, KeyHash};
 
 /// How long a lagging node may delay its response to `WaitApplied`. The request is then repeated,
 /// so that one stalled connection cannot use up the whole deadline.
@@ -74,7 +74,7 @@ impl Consensus {
         command: ConsensusCommand,
         deadline: Instant,
     ) -> Result<AppliedCommand, ProposeError> {
-        let bytes = crate::wire::encode(&command).len();
+        let bytes = faasm_wire::encode(&command).len();
         if bytes > MAX_ENTRY_BYTES {
             let reason = format!(
                 "the change is too large: {bytes} bytes, but the limit is {MAX_ENTRY_BYTES}"

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
-use crate::id::{BlobHash, FunctionKey, Name};
-use crate::wire::function::FunctionEntry;
-use crate::wire::versions::{MAX_MODULES, MAX_VERSIONS, StoredVersion};
+use faasm_types::id::{BlobHash, FunctionKey, Name};
+use faasm_wire::function::FunctionEntry;
+use faasm_wire::versions::{MAX_MODULES, MAX_VERSIONS, StoredVersion};
 
 /// A function and the number of one of its versions.
 pub type VersionId = (FunctionKey, u64);

@@ -8,6 +8,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::time::{Duration, Instant};
 
+use faasm_types::id::{CallId, NodeId};
+use faasm_wire::consensus::{ConsensusCommand, ConsensusMessage};
 use parking_lot::Mutex;
 use raft::eraftpb::Message as RaftMessage;
 use tokio::sync::oneshot;
@@ -16,8 +18,6 @@ use super::locks::request::{LockError, LockGrant, LockRequest};
 use super::locks::table::LockStatus;
 use super::raft::proposals::ProposalsFull;
 use super::{AppliedCommand, metrics};
-use crate::id::{CallId, NodeId};
-use crate::wire::consensus::{ConsensusCommand, ConsensusMessage};
 
 const MAX_QUEUED_INPUTS: usize = 4096;
 /// The limit on queued Raft message bytes. A larger message is accepted if no other is queued.

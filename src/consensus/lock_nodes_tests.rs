@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use faasm_types::id::{CallId, NodeId};
+use faasm_wire::locks::LockMode::{self, Read, Write};
+use faasm_wire::shards::StateKey;
 use parking_lot::Mutex;
 
 use super::testnet::{TestCluster, test_deadline};
 use super::{Consensus, LockError, LockListener};
-use crate::id::{CallId, NodeId};
-use crate::wire::locks::LockMode::{self, Read, Write};
-use crate::wire::shards::StateKey;
 
 fn key(name: &str) -> StateKey {
     StateKey { user: "alice".into(), key: name.into() }

@@ -5,6 +5,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use faasm_types::id::{BlobHash, FunctionKey, Incarnation, NodeId};
+use faasm_util::plural::counted;
+use faasm_wire::MalformedMessage;
+use faasm_wire::consensus::{CommandResponse, ConsensusCommand, LogProposal, RequestId, SessionId};
+use faasm_wire::function::{FunctionEntry, FunctionPut, FunctionSettings, quota_bytes};
+use faasm_wire::members::{KeyHash, MemberCommand};
+use faasm_wire::shards::StateKey;
+use faasm_wire::users::UserCommand;
+
 use super::audit::table::AuditTable;
 use super::domains::DomainTable;
 use super::entry;
@@ -19,16 +28,6 @@ use super::raft::dedup::{ProposalStatus, RecentResponses};
 use super::raft::group_config::GroupConfig;
 use super::secrets::table::SecretTable;
 use super::shards::table::{ShardChangeContext, ShardTable};
-use crate::id::{BlobHash, FunctionKey, Incarnation, NodeId};
-use crate::plural::counted;
-use crate::wire::MalformedMessage;
-use crate::wire::consensus::{
-    CommandResponse, ConsensusCommand, LogProposal, RequestId, SessionId,
-};
-use crate::wire::function::{FunctionEntry, FunctionPut, FunctionSettings, quota_bytes};
-use crate::wire::members::{KeyHash, MemberCommand};
-use crate::wire::shards::StateKey;
-use crate::wire::users::UserCommand;
 
 /// The size limit of the function registry, which every node keeps in memory and every snapshot
 /// contains.

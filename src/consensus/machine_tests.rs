@@ -1,6 +1,6 @@
 use super::*;
-use crate::consensus::entry::encode_entry;
-use crate::consensus::testnet::{key, put};
+use crate::entry::encode_entry;
+use crate::testnet::{key, put};
 
 fn request(node: u64, incarnation: u64, number: u64) -> RequestId {
     RequestId { node: NodeId(node), incarnation: Incarnation(incarnation), number }

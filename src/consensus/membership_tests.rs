@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use faasm_types::id::NodeId;
+use faasm_wire::consensus::CommandResponse;
+use faasm_wire::members::MemberCommand;
+use faasm_wire::shards::ShardEntry;
+
 use super::Consensus;
 use super::testnet::{TestCluster, key, put, test_deadline};
-use crate::id::NodeId;
-use crate::wire::consensus::CommandResponse;
-use crate::wire::members::MemberCommand;
-use crate::wire::shards::ShardEntry;
 
 /// Small, so that joining nodes need a snapshot.
 const SNAPSHOT_INTERVAL: u64 = 50;

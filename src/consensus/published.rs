@@ -7,10 +7,9 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Weak};
 
+use faasm_types::id::BlobHash;
+use faasm_wire::function::FunctionEntry;
 use parking_lot::Mutex;
-
-use crate::id::BlobHash;
-use crate::wire::function::FunctionEntry;
 
 #[derive(Default)]
 pub struct PublishedVersions {

@@ -12,6 +12,13 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
+use faasm_types::id::{FunctionKey, Incarnation, NodeId};
+use faasm_wire::cipher::KeyId;
+use faasm_wire::consensus::{CommandResponse, ConsensusCommand, LogProposal, RequestId};
+use faasm_wire::function::FunctionEntry;
+use faasm_wire::members::MemberCommand;
+use faasm_wire::shards::{ShardEntry, ShardId};
+use faasm_wire::users::{UserCommand, UserRole, UserToken};
 use raft::eraftpb::{EntryType, HardState};
 
 use super::entry::encode_entry;
@@ -25,13 +32,6 @@ use super::raft::group_config::GroupConfig;
 use super::raft::log::{DiskWrite, LoadedLog, LogPosition};
 use super::secrets::keyring::Keyring;
 use super::shards::table::ShardTable;
-use crate::id::{FunctionKey, Incarnation, NodeId};
-use crate::wire::cipher::KeyId;
-use crate::wire::consensus::{CommandResponse, ConsensusCommand, LogProposal, RequestId};
-use crate::wire::function::FunctionEntry;
-use crate::wire::members::MemberCommand;
-use crate::wire::shards::{ShardEntry, ShardId};
-use crate::wire::users::{UserCommand, UserRole, UserToken};
 
 /// How many log indexes recovery skips. Fencing tokens and sessions are numbered by log index, and
 /// this node's shards may have seen some that its Raft log had not reached. Their successors must

@@ -1,9 +1,9 @@
+use faasm_wire::members::{ClusterMember, TokenHash};
+use faasm_wire::shards::{ShardChange, ShardCommand, ShardStep};
 use raft::eraftpb::Entry;
 
 use super::*;
-use crate::consensus::raft::bootstrap::initial_log;
-use crate::wire::members::{ClusterMember, TokenHash};
-use crate::wire::shards::{ShardChange, ShardCommand, ShardStep};
+use crate::raft::bootstrap::initial_log;
 
 const LEARNER: NodeId = NodeId(4);
 

@@ -7,6 +7,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use faasm_net::{Inbound, Peer, Replier};
+use faasm_types::id::NodeId;
+use faasm_wire::consensus::{ConsensusMessage, ConsensusRequest, ConsensusResponse, MAX_PROPOSALS};
+use faasm_wire::{MalformedMessage, decode};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
@@ -14,12 +18,6 @@ use super::inbox::{DriverInbox, DriverInput};
 use super::raft::frames::MessageAssembler;
 use super::raft::message_checks;
 use super::shared::LocalReplica;
-use crate::id::NodeId;
-use crate::net::{Inbound, Peer, Replier};
-use crate::wire::consensus::{
-    ConsensusMessage, ConsensusRequest, ConsensusResponse, MAX_PROPOSALS,
-};
-use crate::wire::{MalformedMessage, decode};
 
 /// The limit on concurrent `WaitApplied` requests. Further requests get no response.
 const MAX_PENDING_REQUESTS: usize = 4096;
@@ -140,9 +138,10 @@ impl Inbound for ConsensusService {
 
 #[cfg(test)]
 mod tests {
+    use faasm_types::id::Incarnation;
+    use faasm_wire::consensus::{RaftFragmentHeader, RenewalRequest, SessionId};
+
     use super::*;
-    use crate::id::Incarnation;
-    use crate::wire::consensus::{RaftFragmentHeader, RenewalRequest, SessionId};
 
     fn service() -> (ConsensusService, DriverInbox) {
         let inbox = DriverInbox::new();

@@ -4,6 +4,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use faasm_config::{ClusterConfig, ConsensusOptions};
+use faasm_net::{Net, ServiceId};
+use faasm_types::id::{Incarnation, NodeId};
+use faasm_wire::members::{KeyHash, MemberCommand};
 use ractor::Actor;
 use tokio::runtime::Handle;
 
@@ -20,10 +24,6 @@ use super::raft::node::RaftSettings;
 use super::raft::transport::{NetTransport, RaftTransport};
 use super::service::ConsensusService;
 use super::shared::LocalReplica;
-use crate::config::{ClusterConfig, ConsensusOptions};
-use crate::id::{Incarnation, NodeId};
-use crate::net::{Net, ServiceId};
-use crate::wire::members::{KeyHash, MemberCommand};
 
 /// With a shorter tick, a busy machine would hold elections constantly.
 const MIN_TICK: Duration = Duration::from_millis(5);
@@ -43,7 +43,7 @@ pub enum FirstStart {
 
 pub struct ConsensusSetup {
     pub me: NodeId,
-    /// From [`crate::consensus::membership::identity::next_incarnation`].
+    /// From [`crate::membership::identity::next_incarnation`].
     pub incarnation: Incarnation,
     pub start: FirstStart,
     /// The directory for the log and snapshots. Created if it does not exist.

@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use faasm_types::id::NodeId;
+use faasm_wire::consensus::CommandResponse;
+use faasm_wire::shards::{SHARDS, ShardChange, ShardCommand, ShardEntry, ShardId, ShardStep};
+
 use super::Consensus;
 use super::shards::table::ShardTable;
 use super::testnet::{TestCluster, test_deadline};
-use crate::id::NodeId;
-use crate::wire::consensus::CommandResponse;
-use crate::wire::shards::{SHARDS, ShardChange, ShardCommand, ShardEntry, ShardId, ShardStep};
 
 fn all_shards(node: &Consensus, holds: impl Fn(&Arc<ShardEntry>) -> bool) -> bool {
     let shards = node.shards();

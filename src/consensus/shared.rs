@@ -8,6 +8,13 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use dashmap::DashMap;
+use faasm_types::id::{BlobHash, FunctionKey, NodeId};
+use faasm_wire::consensus::ArtifactRecord;
+use faasm_wire::domain;
+use faasm_wire::function::FunctionEntry;
+use faasm_wire::members::KeyHash;
+use faasm_wire::protocol::ClusterVersion;
+use faasm_wire::shards::{ShardEntry, ShardId};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -22,13 +29,6 @@ use super::protocol::table::ProtocolTable;
 use super::published::PublishedVersions;
 use super::secrets::local::LocalSecrets;
 use super::shards::table::ShardTable;
-use crate::id::{BlobHash, FunctionKey, NodeId};
-use crate::wire::consensus::ArtifactRecord;
-use crate::wire::domain;
-use crate::wire::function::FunctionEntry;
-use crate::wire::members::KeyHash;
-use crate::wire::protocol::ClusterVersion;
-use crate::wire::shards::{ShardEntry, ShardId};
 
 pub struct LocalReplica {
     functions: DashMap<FunctionKey, Arc<FunctionEntry>>,

@@ -3,6 +3,12 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use faasm_types::id::{BlobHash, FunctionKey, Incarnation, NodeId};
+use faasm_wire::consensus::{CommandResponse, SessionId};
+use faasm_wire::function::{FunctionEntry, FunctionSettings};
+use faasm_wire::shards::{ShardEntry, ShardId};
+use faasm_wire::users::UserEntry;
+use faasm_wire::{MalformedMessage, decode, encode};
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::audit::table::AuditTable;
@@ -16,12 +22,6 @@ use super::raft::dedup::RecentResponses;
 use super::raft::group_config::GroupConfig;
 use super::secrets::table::SecretTable;
 use super::shards::table::ShardTable;
-use crate::id::{BlobHash, FunctionKey, Incarnation, NodeId};
-use crate::wire::consensus::{CommandResponse, SessionId};
-use crate::wire::function::{FunctionEntry, FunctionSettings};
-use crate::wire::shards::{ShardEntry, ShardId};
-use crate::wire::users::UserEntry;
-use crate::wire::{MalformedMessage, decode, encode};
 
 /// The newest snapshot format.
 const SNAPSHOT_VERSION: u8 = 4;
@@ -218,8 +218,9 @@ impl StateMachine {
 
 #[cfg(test)]
 mod tests {
+    use faasm_wire::users::{UserCommand, UserSettings, UserSettingsPut};
+
     use super::*;
-    use crate::wire::users::{UserCommand, UserSettings, UserSettingsPut};
 
     #[test]
     fn an_unknown_version_is_rejected_with_both_numbers() {

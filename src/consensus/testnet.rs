@@ -5,6 +5,16 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_config::{ClusterConfig, ConsensusOptions, NodeAddress};
+use faasm_net::SendError;
+use faasm_types::id::{FunctionKey, Incarnation, NodeId};
+use faasm_wire::consensus::{
+    CommandResponse, ConsensusCommand, ConsensusMessage, ConsensusRequest, ConsensusResponse,
+};
+use faasm_wire::decode;
+use faasm_wire::function::FunctionEntry;
+use faasm_wire::members::{JoinToken, KeyHash, MemberCommand, TokenHash};
+use faasm_wire::shards::{ShardChange, ShardCommand, ShardEntry, ShardId, ShardStep};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
@@ -13,16 +23,6 @@ use super::membership::members::configured_members;
 use super::raft::transport::RaftTransport;
 use super::service::ConsensusService;
 use super::setup::{ConsensusSetup, FirstStart};
-use crate::config::{ClusterConfig, ConsensusOptions, NodeAddress};
-use crate::id::{FunctionKey, Incarnation, NodeId};
-use crate::net::SendError;
-use crate::wire::consensus::{
-    CommandResponse, ConsensusCommand, ConsensusMessage, ConsensusRequest, ConsensusResponse,
-};
-use crate::wire::decode;
-use crate::wire::function::FunctionEntry;
-use crate::wire::members::{JoinToken, KeyHash, MemberCommand, TokenHash};
-use crate::wire::shards::{ShardChange, ShardCommand, ShardEntry, ShardId, ShardStep};
 
 #[derive(Default)]
 pub struct InMemoryRaftNetwork {
@@ -55,7 +55,7 @@ impl RaftTransport for InMemoryRaftTransport {
     fn send(&self, to: NodeId, message: &ConsensusMessage, body: Bytes) -> Result<(), SendError> {
         let (link, service) =
             self.service(to).ok_or_else(|| SendError::Down(to, "it is cut off".into()))?;
-        let message = decode("consensus message", &crate::wire::encode(message)).unwrap();
+        let message = decode("consensus message", &faasm_wire::encode(message)).unwrap();
         service.receive(self.me, link, message, body).unwrap();
         Ok(())
     }
@@ -299,7 +299,7 @@ pub fn test_deadline() -> Instant {
 /// A command that registers a function.
 pub fn put(name: &str) -> ConsensusCommand {
     let entry = FunctionEntry {
-        wasm: crate::id::BlobHash::of(name.as_bytes()),
+        wasm: faasm_types::id::BlobHash::of(name.as_bytes()),
         size: 1,
         version: 0,
         uploaded_ms: 0,

@@ -2,10 +2,11 @@
 
 use std::time::{Duration, Instant};
 
+use faasm_types::id::NodeId;
+use faasm_wire::consensus::{CommandResponse, ConsensusCommand};
+
 use super::testnet::{TestCluster, key, put, test_deadline};
 use super::{AppliedCommand, ProposeError};
-use crate::id::NodeId;
-use crate::wire::consensus::{CommandResponse, ConsensusCommand};
 
 /// A snapshot interval that these tests never reach.
 const NEVER: u64 = 1_000_000;

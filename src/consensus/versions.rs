@@ -7,17 +7,17 @@
 
 use std::sync::Arc;
 
+use faasm_types::id::FunctionKey;
+use faasm_wire::consensus::CommandResponse;
+use faasm_wire::function::{
+    FunctionEntry, FunctionSettings, VersionMeta, VersionOrigin, VersionPut,
+};
+use faasm_wire::protocol::PROTOCOL_0_4;
+use faasm_wire::versions::{NewVersion, PutCondition, StoredVersion};
 use serde::{Deserialize, Serialize};
 
 use super::history::RetentionContext;
 use super::machine::{MAX_REGISTRY_BYTES, MachineChange, StateMachine, registry_bytes};
-use crate::id::FunctionKey;
-use crate::wire::consensus::CommandResponse;
-use crate::wire::function::{
-    FunctionEntry, FunctionSettings, VersionMeta, VersionOrigin, VersionPut,
-};
-use crate::wire::protocol::PROTOCOL_0_4;
-use crate::wire::versions::{NewVersion, PutCondition, StoredVersion};
 
 /// What a snapshot has of a function in addition to its current entry.
 #[derive(Serialize, Deserialize)]

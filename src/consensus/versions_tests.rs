@@ -1,10 +1,11 @@
+use faasm_types::id::{BlobHash, Incarnation, NodeId};
+use faasm_wire::consensus::{ConsensusCommand, LogProposal, RequestId};
+use faasm_wire::versions::{import_command, put_command};
+
 use super::*;
-use crate::consensus::entry::encode_entry;
-use crate::consensus::shared::LocalReplica;
-use crate::consensus::testnet::{key, put};
-use crate::id::{BlobHash, Incarnation, NodeId};
-use crate::wire::consensus::{ConsensusCommand, LogProposal, RequestId};
-use crate::wire::versions::{import_command, put_command};
+use crate::entry::encode_entry;
+use crate::shared::LocalReplica;
+use crate::testnet::{key, put};
 
 /// A state machine, and a replica that follows its changes.
 struct Registry {

@@ -6,6 +6,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use faasm_util::clock::now_ns;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -15,7 +16,6 @@ use super::error::FileError;
 use super::file::CachedFile;
 use super::replay::{ReplayedTreeRecord, TreeReplayer};
 use super::tree::{ChangedBytes, TreeEffects};
-use crate::clock::now_ns;
 
 /// The result of each change, or the error that prevented the whole record from being committed.
 pub type ChangeResults = Result<RecordResults, FileError>;

@@ -4,15 +4,15 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use faasm_util::budget::ByteBudget;
+use faasm_util::clock::now_ns;
+use faasm_util::ranges::ByteRanges;
+use faasm_wire::consensus::SessionId;
 
 use super::change::WriteTarget;
 use super::dirty::DirtyData;
 use super::error::FileError;
 use super::pages::SparsePages;
-use crate::budget::ByteBudget;
-use crate::clock::now_ns;
-use crate::ranges::ByteRanges;
-use crate::wire::consensus::SessionId;
 
 /// The cached bytes of a file, with this node's unflushed writes on top.
 pub struct FileCache {

@@ -2,14 +2,14 @@
 //! consists of a header, an rkyv archive, and the inline file data of its changes.
 
 use bytes::Bytes;
+use faasm_wire::MalformedMessage;
+use faasm_wire::consensus::SessionId;
+use faasm_wire::shards::COMPACTED_PIECE;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::conditional::{ConditionalAction, ConditionalChange};
 use super::error::FileError;
 use super::locks::{FileLock, LockOwner};
-use crate::wire::consensus::SessionId;
-use crate::wire::shards::COMPACTED_PIECE;
-use crate::wire::{self, MalformedMessage};
 
 /// Identifies a file, directory or symbolic link within a tree.
 pub type Inode = u64;
@@ -61,7 +61,7 @@ impl PieceId {
     /// A new id. `pack_len` is the length of a piece that holds several files, and otherwise 0.
     pub fn random(pack_len: u32) -> Self {
         let random = rand::random::<u64>() & !COMPACTED_PIECE;
-        Self { created_ms: crate::clock::now_ms(), random, pack_len }
+        Self { created_ms: faasm_util::clock::now_ms(), random, pack_len }
     }
 
     /// A new id for a pack that compaction writes, which the quota does not reject.
@@ -323,7 +323,7 @@ pub struct DecodedTreeRecord {
 impl TreeRecord {
     /// Encodes the record, followed by its inline data.
     pub fn encode(&self, inline_data: &[Bytes]) -> Bytes {
-        let archive = wire::encode(self);
+        let archive = faasm_wire::encode(self);
         let len: usize = inline_data.iter().map(Bytes::len).sum();
         let mut bytes = Vec::with_capacity(HEADER_LEN + archive.len() + len);
         let size = |len: usize| u32::try_from(len).unwrap_or(u32::MAX).to_le_bytes();
@@ -356,7 +356,7 @@ impl TreeRecord {
         if bytes.len() < end {
             return Ok(None);
         }
-        let record = wire::decode("file tree record", &bytes[HEADER_LEN..start])?;
+        let record = faasm_wire::decode("file tree record", &bytes[HEADER_LEN..start])?;
         Ok(Some(DecodedTreeRecord { record, inline_start: start, end }))
     }
 }

@@ -9,6 +9,7 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use bytes::Bytes;
+use faasm_util::clock::now_ns;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
@@ -17,7 +18,6 @@ use super::change::{MAX_RECORD_SIZE, TreeChange, TreeRecord};
 use super::dedup::record_id;
 use super::error::FileError;
 use super::mount::TreeMount;
-use crate::clock::now_ns;
 
 /// The size limit of a group commit, which leaves a margin below the limit of a record.
 const MAX_BATCH_SIZE: usize = MAX_RECORD_SIZE - (16 << 10);
@@ -126,7 +126,7 @@ impl TreeMount {
         if is_next {
             self.apply_log_bytes(record.clone())?;
             if self.state.lock().replay.take_changed() {
-                self.refreshes.lease.lock().record_change(crate::clock::now());
+                self.refreshes.lease.lock().record_change(faasm_util::clock::now());
             }
         } else if is_pending {
             // The record may be in the log, whatever went wrong here.

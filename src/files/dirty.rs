@@ -6,10 +6,11 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
+use faasm_util::ranges::ByteRanges;
+use faasm_wire::consensus::SessionId;
+
 use super::change::WriteTarget;
 use super::error::FileError;
-use crate::ranges::ByteRanges;
-use crate::wire::consensus::SessionId;
 
 /// Limits the overwritten data of one record, and therefore the size of its piece.
 const MAX_BATCH_BYTES: u64 = 16 << 20;

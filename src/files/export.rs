@@ -149,7 +149,7 @@ fn take_runs(remaining: &mut VecDeque<FileExtent>) -> Vec<Vec<FileExtent>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::files::change::ByteSource;
+    use crate::change::ByteSource;
 
     fn extent(off: u64, len: u64, source: u64) -> FileExtent {
         FileExtent { off, len, source: ByteSource::Log(source) }

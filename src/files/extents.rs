@@ -144,7 +144,7 @@ mod tests {
     fn the_last_write_to_a_range_wins() {
         const LEN: u64 = 80;
         for seed in 0..200 {
-            crate::harness::announce_seed(seed);
+            faasm_harness::announce_seed(seed);
             let mut random = StdRng::seed_from_u64(seed);
             let mut model: Vec<Option<u64>> = Vec::new();
             let (mut extents, mut log, mut stored) = (FileExtents::default(), 1_000, 0);

@@ -6,6 +6,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use faasm_wire::bundle::{self, BundleMember, LazyBundleFile};
+use faasm_wire::lazy_upload::LazyFilePacker;
 
 use super::change::{
     Inode, LAZY_REQUEST_DIR, MAX_INLINE_DATA, NewEntry, PutCondition, PutFile, ROOT, TreeChange,
@@ -17,8 +19,6 @@ use super::lazy::{self, LazyFileParts};
 use super::mount::TreeMount;
 use super::put::MAX_PUT_SIZE;
 use super::tree::{EntryKind, FileTree};
-use crate::wire::bundle::{self, BundleMember, LazyBundleFile};
-use crate::wire::lazy_upload::LazyFilePacker;
 
 const MAX_BATCH_CHANGES: usize = 1_000;
 /// Files up to this size are stored inline, in a record that they share with other files.
@@ -423,8 +423,9 @@ impl JobDirectory {
 
 #[cfg(test)]
 mod tests {
+    use faasm_util::budget::ByteBudget;
+
     use super::*;
-    use crate::budget::ByteBudget;
 
     fn input(home: &[&str], files: &[(&str, &[u8])]) -> JobInput {
         let mut input = bundle::MAGIC.to_vec();

@@ -8,13 +8,13 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_types::id::BlobHash;
+use faasm_wire::lazy_upload::{LAZY_PART_BYTES, LazyPartId, pack_index};
 
 use super::change::{Inode, LAZY_REQUEST_DIR, NewEntry, PieceId, ROOT, TreeChange};
 use super::error::FileError;
 use super::log::TreeLog;
 use super::mount::TreeMount;
-use crate::id::BlobHash;
-use crate::wire::lazy_upload::{LAZY_PART_BYTES, LazyPartId, pack_index};
 
 /// How long a reader waits for a part.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(120);

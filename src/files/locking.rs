@@ -4,13 +4,14 @@
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
+use faasm_types::id::{Incarnation, NodeId};
+use faasm_util::clock;
+use faasm_wire::consensus::SessionId;
+
 use super::change::{Inode, TreeChange};
 use super::error::FileError;
 use super::locks::{FLOCK, FileLock, LockOwner};
 use super::mount::TreeMount;
-use crate::clock;
-use crate::id::{Incarnation, NodeId};
-use crate::wire::consensus::SessionId;
 
 /// The initial and the maximum interval at which a waiter polls a contended lock.
 const POLL_INTERVAL: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(100));

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use faasm_types::id::NodeId;
+use faasm_wire::consensus::SessionId;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::change::Inode;
 use super::error::FileError;
-use crate::id::NodeId;
-use crate::wire::consensus::SessionId;
 
 const MAX_LOCKS_PER_FILE: usize = 10_000;
 /// The offsets that `fcntl` can lock.
@@ -164,8 +164,9 @@ impl FileLocks {
 
 #[cfg(test)]
 mod tests {
+    use faasm_types::id::Incarnation;
+
     use super::*;
-    use crate::id::Incarnation;
 
     fn owner(id: u64) -> LockOwner {
         let session = SessionId { node: NodeId(1), incarnation: Incarnation(1), opened: 1 };

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_types::id::BlobHash;
+use faasm_wire::consensus::SessionId;
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
 use super::change::PieceId;
 use super::error::FileError;
-use crate::id::BlobHash;
-use crate::wire::consensus::SessionId;
 
 /// The length of a log and, if a read lease was granted, the time at which the lease expires. No
 /// append is acknowledged before then.

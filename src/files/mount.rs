@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use faasm_util::actor::catch_panic;
+use faasm_util::budget::ByteBudget;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex as AsyncMutex, Notify, Semaphore, mpsc};
@@ -23,8 +25,6 @@ use super::notice::FirstChangeNotifier;
 use super::read_ahead::ReadAheadCache;
 use super::refresh::{self, RefreshState};
 use super::tree::FileTree;
-use crate::actor::catch_panic;
-use crate::budget::ByteBudget;
 
 /// Further callers wait until the commit queue has capacity (backpressure).
 const MAX_QUEUED_COMMITS: usize = 1_024;

@@ -115,7 +115,7 @@ mod tests {
     #[test]
     fn pages_behave_like_a_byte_vector() {
         for seed in 0..20 {
-            crate::harness::announce_seed(seed);
+            faasm_harness::announce_seed(seed);
             let mut rng = StdRng::seed_from_u64(seed);
             let mut model = vec![7; rng.random_range(0..3 * PAGE_SIZE)];
             let mut pages = SparsePages::new(Bytes::from(model.clone()));

@@ -113,7 +113,7 @@ fn components_reversed(path: &str) -> impl Iterator<Item = String> + '_ {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::files::change::{NewEntry, TreeChange};
+    use crate::change::{NewEntry, TreeChange};
 
     fn tree() -> FileTree {
         let mut tree = FileTree::default();

@@ -4,9 +4,9 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use faasm_util::budget::ByteShare;
 
 use super::change::ByteSource;
-use crate::budget::ByteShare;
 
 /// Only reads up to this size use the cache.
 pub const MAX_READ_SIZE: usize = 64 << 10;
@@ -73,8 +73,9 @@ impl ReadAheadCache {
 
 #[cfg(test)]
 mod tests {
+    use faasm_util::budget::ByteBudget;
+
     use super::*;
-    use crate::budget::ByteBudget;
 
     #[test]
     fn sequential_reads_trigger_read_ahead() {

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
+use faasm_wire::MalformedMessage;
 
 use super::change::{LAZY_REQUEST_DIR, ROOT, TreeChange, TreeRecord};
 use super::tree::{FileTree, TreeEffects};
-use crate::wire::MalformedMessage;
 
 /// A tree as of some position in its log.
 #[derive(Debug, Default)]
@@ -179,7 +179,7 @@ fn are_lazy_requests(tree: &FileTree, changes: &[TreeChange]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::files::change::{NewEntry, ROOT, TreeChange};
+    use crate::change::{NewEntry, ROOT, TreeChange};
 
     fn make(id: u64, name: &str) -> Bytes {
         let (name, what) = (name.to_owned(), NewEntry::File);

@@ -3,10 +3,10 @@
 use super::{
     ApplyResult, ChangedBytes, EntryKind, FileTree, MAX_FILE_SIZE, TreeEntry, TreeRecordContext,
 };
-use crate::files::change::{ByteSource, Inode, WriteBack, WriteTarget};
-use crate::files::error::FileError;
-use crate::files::extents::{FileExtent, FileExtents};
-use crate::files::usage::StorageUsage;
+use crate::change::{ByteSource, Inode, WriteBack, WriteTarget};
+use crate::error::FileError;
+use crate::extents::{FileExtent, FileExtents};
+use crate::usage::StorageUsage;
 
 impl FileTree {
     /// Which parts of the log and of pieces the files refer to.

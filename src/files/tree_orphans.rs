@@ -2,8 +2,8 @@
 //! finds that no `Hold` has named it for some time. Pure.
 
 use super::{ApplyResult, EntryKind, FileTree, TreeEntry, TreeRecordContext, check_name};
-use crate::files::change::Inode;
-use crate::files::error::FileError;
+use crate::change::Inode;
+use crate::error::FileError;
 
 impl FileTree {
     /// Whether any unlinked file is waiting to be reclaimed.

@@ -1,8 +1,8 @@
 //! Applies atomic multi-range writes. Pure.
 
 use super::{ApplyResult, FileTree, TreeRecordContext};
-use crate::files::change::{ByteSource, FilePatch};
-use crate::files::error::FileError;
+use crate::change::{ByteSource, FilePatch};
+use crate::error::FileError;
 
 impl FileTree {
     pub(super) fn patch(&mut self, patch: &FilePatch, ctx: &mut TreeRecordContext) -> ApplyResult {

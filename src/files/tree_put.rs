@@ -1,12 +1,12 @@
 //! Applies atomic puts of whole files, and conditional changes. Pure.
 
 use super::{ApplyResult, FileTree, MAX_ENTRIES, MAX_FILE_SIZE, TreeRecordContext, check_name};
-use crate::files::change::{ByteSource, Inode, NewEntry, PutCondition, PutFile};
-use crate::files::conditional::{ConditionalAction, ConditionalChange, EntryGuard};
-use crate::files::error::FileError;
-use crate::files::extents::FileExtents;
-use crate::files::tree::EntryKind;
-use crate::files::{FileKind, FileMetadata};
+use crate::change::{ByteSource, Inode, NewEntry, PutCondition, PutFile};
+use crate::conditional::{ConditionalAction, ConditionalChange, EntryGuard};
+use crate::error::FileError;
+use crate::extents::FileExtents;
+use crate::tree::EntryKind;
+use crate::{FileKind, FileMetadata};
 
 const DEFAULT_FILE_MODE: u32 = 0o644;
 /// The permissions of a directory that a conditional change creates.

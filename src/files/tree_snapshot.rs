@@ -3,9 +3,9 @@
 use std::collections::HashMap;
 
 use super::{EntryKind, FileTree, TreeEntry};
-use crate::files::change::{TreeSnapshotEntry as Stored, TreeSnapshotItem as Item};
-use crate::files::directory::DirectoryEntries;
-use crate::files::extents::{FileExtent, FileExtents};
+use crate::change::{TreeSnapshotEntry as Stored, TreeSnapshotItem as Item};
+use crate::directory::DirectoryEntries;
+use crate::extents::{FileExtent, FileExtents};
 
 /// The maximum number of directory entries or extents in one item.
 const MAX_ITEM_ROWS: usize = 1_000;

@@ -1,5 +1,5 @@
 use super::*;
-use crate::files::change::{PutCondition, PutFile, WriteBack, WriteTarget};
+use crate::change::{PutCondition, PutFile, WriteBack, WriteTarget};
 
 fn apply_one(tree: &mut FileTree, change: TreeChange) -> Result<u64, FileError> {
     let now = tree.now + 1;

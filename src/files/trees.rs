@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use faasm_types::id::{CallId, Name};
+
 use super::mount::TreeMount;
-use crate::id::{CallId, Name};
 
 /// Provides the trees that calls use. All callers on one node get the same mount of a tree.
 pub trait FileTrees: Send + Sync {

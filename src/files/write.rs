@@ -3,12 +3,13 @@
 
 use std::sync::Arc;
 
+use faasm_wire::consensus::SessionId;
+
 use super::change::{Inode, TreeChange};
 use super::error::FileError;
 use super::file::CachedFile;
 use super::mount::TreeMount;
 use super::tree::MAX_FILE_SIZE;
-use crate::wire::consensus::SessionId;
 
 /// A writer waits for a flush when a file has this many dirty bytes (backpressure).
 const MAX_DIRTY_BYTES: u64 = 32 << 20;

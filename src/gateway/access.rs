@@ -17,6 +17,14 @@ use std::time::Duration;
 use axum::extract::{FromRequestParts, MatchedPath, Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use faasm_consensus::membership::users::{FIRST_ADMIN, UserTable};
+use faasm_types::errno::Errno;
+use faasm_types::id::{FunctionKey, Name};
+use faasm_util::clock::now_ms;
+use faasm_wire::bundle;
+use faasm_wire::members::TokenHash;
+use faasm_wire::token_scope::TokenScope;
+use faasm_wire::users::{UserQuotas, UserRole};
 use http::header::{AUTHORIZATION, HOST, ORIGIN};
 use http::request::Parts;
 use http::uri::Authority;
@@ -25,14 +33,6 @@ use tokio::sync::watch;
 
 use super::error::ApiError;
 use super::scope::{self, RoutedRequest, out_of_scope};
-use crate::clock::now_ms;
-use crate::consensus::membership::users::{FIRST_ADMIN, UserTable};
-use crate::errno::Errno;
-use crate::id::{FunctionKey, Name};
-use crate::wire::bundle;
-use crate::wire::members::TokenHash;
-use crate::wire::token_scope::TokenScope;
-use crate::wire::users::{UserQuotas, UserRole};
 
 /// Maximum interval between checks of a token's expiry, because the wall clock may be adjusted.
 const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(60);

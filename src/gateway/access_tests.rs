@@ -1,7 +1,7 @@
+use faasm_wire::users::{UserCommand, UserToken};
 use http::HeaderValue;
 
 use super::*;
-use crate::wire::users::{UserCommand, UserToken};
 
 fn put(users: &mut UserTable, name: &str, role: UserRole) {
     let quotas = UserQuotas::default();

@@ -7,14 +7,14 @@ use std::time::{Duration, Instant};
 use axum::body::{Body, HttpBody};
 use bytes::{Bytes, BytesMut};
 use dashmap::DashMap;
+use faasm_config::units::format_size;
+use faasm_types::errno::Errno;
+use faasm_types::id::Name;
+use faasm_util::budget::ByteBudget;
 use http::StatusCode;
 use http_body_util::BodyExt;
 
 use super::error::ApiError;
-use crate::budget::ByteBudget;
-use crate::config::units::format_size;
-use crate::errno::Errno;
-use crate::id::Name;
 
 /// Time allowed for any body before the minimum transfer rate applies.
 pub const TRANSFER_GRACE_PERIOD: Duration = Duration::from_secs(10);

@@ -9,15 +9,15 @@ use std::convert::Infallible;
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use bytes::{BufMut, Bytes};
+use faasm_api::calls::CALL_HEADER;
+use faasm_records::{FinishedCall, LoggedCall};
+use faasm_types::errno::CallError;
+use faasm_types::id::CallId;
 use futures_util::{StreamExt, stream};
 use http::header::{CONTENT_TYPE, HeaderName, HeaderValue};
 
 use super::error::ApiError;
 use super::state;
-use crate::api::calls::CALL_HEADER;
-use crate::errno::CallError;
-use crate::id::CallId;
-use crate::records::{FinishedCall, LoggedCall};
 
 const MEDIA_TYPE: &str = "application/vnd.faasm.frames";
 

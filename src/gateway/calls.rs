@@ -1,6 +1,16 @@
 //! Calls and their records: `/v1/calls`.
 
 use axum::extract::Request;
+use faasm_api::call_details::CallRequestView;
+use faasm_api::calls::{
+    CallView, CallsView, CancelledView, HttpView, LIVE_CURSOR, StdinView, SubmittedView,
+    SummaryView,
+};
+use faasm_records::follow::LogFollower;
+use faasm_records::{CallInput, RootListing};
+use faasm_types::id::Name;
+use faasm_wire::calls::INLINE_MAX;
+use faasm_wire::records::{ListRows, MAX_ROWS};
 use http::{StatusCode, Uri};
 
 use super::access::RequestPrincipal;
@@ -8,16 +18,6 @@ use super::extract::{CallPath, EmptyQuery};
 use super::request::{self, CallsFilter};
 use super::state::{self, Gateway, HandlerResult};
 use super::{body, jobs};
-use crate::api::call_details::CallRequestView;
-use crate::api::calls::{
-    CallView, CallsView, CancelledView, HttpView, LIVE_CURSOR, StdinView, SubmittedView,
-    SummaryView,
-};
-use crate::id::Name;
-use crate::records::follow::LogFollower;
-use crate::records::{CallInput, RootListing};
-use crate::wire::calls::INLINE_MAX;
-use crate::wire::records::{ListRows, MAX_ROWS};
 
 /// `GET /v1/calls`: lists the queued and running calls of all nodes, newest first. With `phase`,
 /// `function` or `after`, completed calls are included. Only an admin sees other users' calls.

@@ -4,19 +4,19 @@ use std::time::{Duration, Instant};
 
 use axum::extract::Path;
 use axum::response::IntoResponse;
+use faasm_api::certs::{CaProofView, CertView, CertsView, RotatedView};
+use faasm_certs::{RotateError, RotationKind};
+use faasm_net::CaBundle;
+use faasm_types::errno::Errno;
+use faasm_wire::members::ClusterMember;
+use faasm_wire::users::UserRole;
 use http::header::CONTENT_TYPE;
 use http::{StatusCode, Uri};
 
 use super::error::ApiError;
 use super::extract::EmptyQuery;
 use super::state::{self, Gateway, GatewayState, HandlerResult};
-use crate::api::certs::{CaProofView, CertView, CertsView, RotatedView};
-use crate::certs::{self, RotateError, RotationKind};
-use crate::errno::Errno;
-use crate::gateway::query;
-use crate::net::CaBundle;
-use crate::wire::members::ClusterMember;
-use crate::wire::users::UserRole;
+use crate::query;
 
 /// Timeout for committing a rotation. Nodes renew their certificates asynchronously.
 const ROTATION_TIMEOUT: Duration = Duration::from_secs(20);
@@ -24,7 +24,8 @@ const ROTATION_TIMEOUT: Duration = Duration::from_secs(20);
 /// `GET /v1/certs`
 pub async fn list(gateway: Gateway, _: EmptyQuery) -> HandlerResult {
     let handles = &gateway.handles;
-    let presented = certs::presented_certificates(&handles.net).map_err(ApiError::internal)?;
+    let presented =
+        faasm_certs::presented_certificates(&handles.net).map_err(ApiError::internal)?;
     let membership = handles.consensus.membership();
     let is_live = |member: &ClusterMember| {
         let members = handles.consensus.members();
@@ -87,7 +88,7 @@ pub async fn rotate(gateway: Gateway, uri: Uri) -> HandlerResult {
     }
     let handles = &gateway.handles;
     let deadline = Instant::now() + ROTATION_TIMEOUT;
-    let rotated = certs::rotate(&handles.consensus, &handles.net, kind, deadline).await;
+    let rotated = faasm_certs::rotate(&handles.consensus, &handles.net, kind, deadline).await;
     let generation = rotated.map_err(|error| match error {
         RotateError::Propose(error) => ApiError::from(error),
         RotateError::NoCaKey => ApiError::new(Errno::Unavailable, error.to_string()),

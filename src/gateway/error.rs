@@ -24,16 +24,15 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
+use faasm_api::calls::{CALL_HEADER, ErrorBody, ErrorView};
+use faasm_blobs::BlobError;
+use faasm_consensus::ProposeError;
+use faasm_consensus::protocol::VersionNotAdopted;
+use faasm_instance::ModuleError;
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::{CallId, IdError};
 use http::header::{ALLOW, CONNECTION, CONTENT_TYPE, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::status::StatusCode;
-
-use crate::api::calls::{CALL_HEADER, ErrorBody, ErrorView};
-use crate::blobs::BlobError;
-use crate::consensus::ProposeError;
-use crate::consensus::protocol::VersionNotAdopted;
-use crate::errno::{CallError, Errno};
-use crate::id::{CallId, IdError};
-use crate::instance::ModuleError;
 
 /// The default `Retry-After`, which is longer than a typical leader election.
 const DEFAULT_RETRY_SECONDS: u32 = 1;

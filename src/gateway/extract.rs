@@ -4,14 +4,14 @@
 use std::sync::Arc;
 
 use axum::extract::{FromRequestParts, RawPathParams};
+use faasm_types::id::{CallId, FunctionKey, Name, NodeId};
+use faasm_wire::calls::CallRecord;
 use http::request::Parts;
 
 use super::access::RequestPrincipal;
 use super::error::ApiError;
 use super::query;
 use super::state::GatewayState;
-use crate::id::{CallId, FunctionKey, Name, NodeId};
-use crate::wire::calls::CallRecord;
 
 /// Longest path segment quoted in an error.
 const MAX_QUOTED: usize = 80;
@@ -128,14 +128,14 @@ mod tests {
     use axum::Router;
     use axum::body::Body;
     use axum::routing::get;
+    use faasm_api::calls::ErrorBody;
+    use faasm_wire::users::{UserQuotas, UserRole};
     use http::Request;
     use http_body_util::BodyExt;
     use tower::ServiceExt;
 
     use super::*;
-    use crate::api::calls::ErrorBody;
-    use crate::gateway::access::RequestCaller;
-    use crate::wire::users::{UserQuotas, UserRole};
+    use crate::access::RequestCaller;
 
     /// Skips the ownership check, which needs a node.
     struct AnyCallPath(CallId);

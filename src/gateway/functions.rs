@@ -2,6 +2,11 @@
 
 use axum::body::HttpBody;
 use axum::extract::Request;
+use faasm_api::calls::{FunctionView, FunctionsView, OPEN_MODE_WARNING};
+use faasm_types::id::FunctionKey;
+use faasm_wire::consensus::{CommandResponse, ConsensusCommand};
+use faasm_wire::function::FunctionEntry;
+use faasm_wire::package::{InvalidPackage, MAX_PACKAGE};
 use http::header::HOST;
 use http::uri::Authority;
 use http::{HeaderMap, Uri};
@@ -16,11 +21,6 @@ use super::upload::commit::{self, Committed, function_not_found};
 use super::upload::deploy::{self, Deployed};
 use super::upload::package::{self, CheckedPackage};
 use super::{body, request, upload};
-use crate::api::calls::{FunctionView, FunctionsView, OPEN_MODE_WARNING};
-use crate::id::FunctionKey;
-use crate::wire::consensus::{CommandResponse, ConsensusCommand};
-use crate::wire::function::FunctionEntry;
-use crate::wire::package::{InvalidPackage, MAX_PACKAGE};
 
 /// `GET /v1/functions`: lists the caller's functions, or all functions for an admin.
 pub async fn list(

@@ -9,6 +9,8 @@ use axum::body::Body;
 use axum::extract::{Path, RawQuery, Request};
 use axum::response::Response;
 use axum::routing::{get, post};
+use faasm_config::GatewayOptions;
+use faasm_types::id::CallId;
 use http::HeaderMap;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -24,8 +26,6 @@ use super::middleware::{AdmittedRoutes, MAX_HEAD_BYTES};
 use super::request::{self, InvocationRequest};
 use super::upload;
 use super::user_limits::ConnectionUser;
-use crate::config::GatewayOptions;
-use crate::id::CallId;
 
 const MAX_BODY_BYTES: usize = 64 << 10;
 

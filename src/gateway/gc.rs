@@ -1,8 +1,9 @@
 //! Garbage collection: `/v1/gc`.
 
+use faasm_api::gc::{CollectedView, CollectionView};
+
 use super::extract::EmptyQuery;
 use super::state::{self, Gateway, HandlerResult};
-use crate::api::gc::{CollectedView, CollectionView};
 
 /// `POST /v1/gc`: collects garbage on all nodes and in the bucket now.
 pub async fn collect(gateway: Gateway, _: EmptyQuery) -> HandlerResult {

@@ -2,6 +2,9 @@
 //! involves no JSON.
 
 use axum::extract::Request;
+use faasm_api::calls::{CALL_HEADER, NODE_HEADER, RESULT_HEADER, SubmittedView};
+use faasm_records::{FinishedCall, InvokeRequest, LoggedCall};
+use faasm_types::errno::Errno;
 use http::StatusCode;
 use http::header::{HeaderName, HeaderValue};
 use tracing::Instrument;
@@ -13,9 +16,6 @@ use super::request::InvocationRequest;
 use super::state::{self, Gateway, GatewayState, HandlerResult};
 use super::upload::check_pins;
 use super::{body, call_frames, jobs, query};
-use crate::api::calls::{CALL_HEADER, NODE_HEADER, RESULT_HEADER, SubmittedView};
-use crate::errno::Errno;
-use crate::records::{FinishedCall, InvokeRequest, LoggedCall};
 
 /// Invokes a function. A synchronous call responds with the output, and the return value in a
 /// header; a durable call responds with 202 and the call id.
@@ -131,11 +131,11 @@ fn call_response(finished: FinishedCall) -> HandlerResult {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
+    use faasm_types::errno::CallError;
+    use faasm_types::id::{CallId, NodeId};
     use http_body_util::BodyExt;
 
     use super::*;
-    use crate::errno::CallError;
-    use crate::id::{CallId, NodeId};
 
     fn finished(result: Result<u8, CallError>) -> FinishedCall {
         let output = Bytes::from_static(b"\0out");

@@ -4,16 +4,16 @@ use std::convert::Infallible;
 
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
+use faasm_api::calls::CALL_HEADER;
+use faasm_jobs::{HostSpec, JobSpec, RankMapping};
+use faasm_records::InvokeRequest;
+use faasm_records::follow::{LogFollower, StreamedCall};
 use futures_util::stream;
 use http::header::{CONTENT_TYPE, HeaderName, HeaderValue};
 
 use super::error::ApiError;
 use super::state;
-use crate::api::calls::CALL_HEADER;
-use crate::gateway::query;
-use crate::jobs::{HostSpec, JobSpec, RankMapping};
-use crate::records::InvokeRequest;
-use crate::records::follow::{LogFollower, StreamedCall};
+use crate::query;
 
 const MAX_HOSTS: usize = 1024;
 
@@ -102,11 +102,11 @@ fn text_response(body: Body) -> Response {
 
 #[cfg(test)]
 mod tests {
+    use faasm_types::id::{FunctionKey, NodeId};
     use http::HeaderMap;
 
     use super::*;
-    use crate::gateway::request::InvocationRequest;
-    use crate::id::{FunctionKey, NodeId};
+    use crate::request::InvocationRequest;
 
     fn parse(query: &str) -> Result<Option<JobSpec>, ApiError> {
         let key = FunctionKey::new("alice", "ring").unwrap();

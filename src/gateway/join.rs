@@ -3,6 +3,20 @@
 use std::time::{Duration, Instant};
 
 use axum::extract::{Path, Request};
+use faasm_api::nodes::{
+    ChangedView, JoinAnswer, JoinRequest, MemberPlaceView, NewTokenView, RevokedView, SelfView,
+    TokenRequest, TokenView, TokensView,
+};
+use faasm_config::{AddressError, HostPort};
+use faasm_consensus::membership::members::MemberTable;
+use faasm_consensus::{MemberView, ProposeError};
+use faasm_net::{CertificateAuthority, SigningRequest, ca_hash};
+use faasm_types::errno::Errno;
+use faasm_types::id::NodeId;
+use faasm_util::clock::now_ms;
+use faasm_wire::consensus::{CommandResponse, ConsensusCommand};
+use faasm_wire::members::{ClusterCa, ClusterMember, JoinToken, MemberCommand, TokenHash};
+use faasm_wire::protocol::PROTOCOL_0_4;
 use http::{StatusCode, Uri};
 use serde::de::DeserializeOwned;
 
@@ -11,20 +25,6 @@ use super::error::ApiError;
 use super::extract::{EmptyQuery, NodePath};
 use super::state::{self, Gateway, GatewayState, HandlerResult};
 use super::{body, request};
-use crate::api::nodes::{
-    ChangedView, JoinAnswer, JoinRequest, MemberPlaceView, NewTokenView, RevokedView, SelfView,
-    TokenRequest, TokenView, TokensView,
-};
-use crate::clock::now_ms;
-use crate::config::{AddressError, HostPort};
-use crate::consensus::membership::members::MemberTable;
-use crate::consensus::{MemberView, ProposeError};
-use crate::errno::Errno;
-use crate::id::NodeId;
-use crate::net::{CertificateAuthority, SigningRequest, ca_hash};
-use crate::wire::consensus::{CommandResponse, ConsensusCommand};
-use crate::wire::members::{ClusterCa, ClusterMember, JoinToken, MemberCommand, TokenHash};
-use crate::wire::protocol::PROTOCOL_0_4;
 
 const MAX_BODY_BYTES: usize = 64 << 10;
 /// Much longer than a leader election.

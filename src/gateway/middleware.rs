@@ -8,6 +8,9 @@ use std::time::{Duration, Instant};
 use axum::Router;
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
+use faasm_api::MAX_URI;
+use faasm_config::GatewayOptions;
+use faasm_types::errno::Errno;
 use http::header::{HeaderValue, X_CONTENT_TYPE_OPTIONS};
 use http::{HeaderMap, Request, StatusCode, Uri};
 use tower::Service;
@@ -17,9 +20,6 @@ use super::error::ApiError;
 use super::metrics::{HttpMetrics, RouteKind};
 use super::service::{ClientConnection, HttpService};
 use super::user_limits::{ConnectionUser, LimitRejection, UserLimits, UserRequestPermit};
-use crate::api::MAX_URI;
-use crate::config::GatewayOptions;
-use crate::errno::Errno;
 
 /// Maximum total size of header names and values.
 pub const MAX_HEADER_BYTES: usize = 16 << 10;
@@ -183,11 +183,11 @@ fn header_bytes(headers: &HeaderMap) -> usize {
 #[cfg(test)]
 mod tests {
     use axum::routing::get;
+    use faasm_api::calls::ErrorBody;
     use http_body_util::BodyExt;
     use tokio::sync::Notify;
 
     use super::*;
-    use crate::api::calls::ErrorBody;
 
     fn request(uri: &str) -> Request<Body> {
         Request::get(uri).body(Body::empty()).unwrap()

@@ -2,6 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use faasm_api::monitor::{
+    ActivityView, ClusterUsageView, FunctionActivityView, NodeUsageView, SpansView,
+};
+use faasm_types::errno::Errno;
+use faasm_types::id::{FunctionKey, Name, NodeId};
+use faasm_util::clock::now_us;
+use faasm_wire::monitor::{ActivityQuery, SpanQuery, SpanSubject};
 use http::Uri;
 use http::request::Parts;
 
@@ -10,13 +17,6 @@ use super::error::ApiError;
 use super::extract::EmptyQuery;
 use super::state::{self, Gateway, GatewayState, HandlerResult};
 use super::{extract, nodes, query};
-use crate::api::monitor::{
-    ActivityView, ClusterUsageView, FunctionActivityView, NodeUsageView, SpansView,
-};
-use crate::clock::now_us;
-use crate::errno::Errno;
-use crate::id::{FunctionKey, Name, NodeId};
-use crate::wire::monitor::{ActivityQuery, SpanQuery, SpanSubject};
 
 const DEFAULT_SPAN_LIMIT: u32 = 1000;
 /// Roughly the number of spans that fit in one message between nodes.

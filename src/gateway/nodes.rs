@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use axum::response::IntoResponse;
+use faasm_api::calls::{NodesView, ReadyView};
+use faasm_api::redundancy::RedundancyView;
+use faasm_types::errno::Errno;
 use http::StatusCode;
 use http::header::CONTENT_TYPE;
 
 use super::error::ApiError;
 use super::extract::EmptyQuery;
 use super::state::{self, Gateway, GatewayState, HandlerResult};
-use crate::api::calls::{NodesView, ReadyView};
-use crate::api::redundancy::RedundancyView;
-use crate::errno::Errno;
 
 /// Longer than a survey that waits for a node that does not respond.
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(10);

@@ -8,6 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use faasm_config::{CertificateFiles, Host, pem};
+use faasm_util::clock::now_ms;
 use rustls::sign::CertifiedKey;
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
@@ -15,8 +17,6 @@ use tokio::runtime::Handle;
 use x509_parser::extensions::GeneralName;
 
 use super::metrics::{CERTIFICATE_EXPIRY, CERTIFICATE_RELOAD_FAILED};
-use crate::clock::now_ms;
-use crate::config::{CertificateFiles, Host, pem};
 
 /// Reading two small files this often costs nothing, and a renewal seems immediate.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);

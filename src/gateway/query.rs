@@ -80,8 +80,9 @@ fn decode(text: &str) -> Result<String, ApiError> {
 
 #[cfg(test)]
 mod tests {
+    use faasm_api::query::encode;
+
     use super::*;
-    use crate::api::query::encode;
 
     #[test]
     fn parameters_are_decoded_in_order() {

@@ -3,21 +3,21 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use faasm_api::calls::LIVE_CURSOR;
+use faasm_calls::MAX_DEADLINE;
+use faasm_config::units::parse_duration;
+use faasm_instance::ENV_ARG_PREFIX;
+use faasm_records::InvokeRequest;
+use faasm_telemetry::parse_traceparent;
+use faasm_types::id::{CallId, FunctionKey, Name};
+use faasm_util::clock::now_us;
+use faasm_wire::records::{MAX_ROWS, RowPhase};
 use http::HeaderMap;
 
 use super::error::ApiError;
 use super::jobs::JobParameters;
 use super::upload;
-use crate::api::calls::LIVE_CURSOR;
-use crate::calls::MAX_DEADLINE;
-use crate::clock::now_us;
-use crate::config::units::parse_duration;
-use crate::gateway::query;
-use crate::id::{CallId, FunctionKey, Name};
-use crate::instance::ENV_ARG_PREFIX;
-use crate::records::InvokeRequest;
-use crate::telemetry::parse_traceparent;
-use crate::wire::records::{MAX_ROWS, RowPhase};
+use crate::query;
 
 const MAX_IDEMPOTENCY_KEY_BYTES: usize = 256;
 /// Maximum duration of a long poll for a call's completion.
@@ -245,7 +245,7 @@ pub fn format_cursor((time_us, call): (u64, CallId)) -> String {
     format!("{time_us}-{call}")
 }
 
-/// Parses a pagination cursor, as returned in [`crate::api::calls::CallsView::next`].
+/// Parses a pagination cursor, as returned in [`faasm_api::calls::CallsView::next`].
 fn parse_cursor(value: &str) -> Result<(u64, CallId), ApiError> {
     let parts = value.split_once('-');
     let parsed = parts.and_then(|(at, call)| Some((at.parse().ok()?, call.parse().ok()?)));
@@ -330,11 +330,11 @@ pub(super) fn parse_trace_context(headers: &HeaderMap) -> (u128, u64) {
 
 #[cfg(test)]
 mod tests {
+    use faasm_types::id::NodeId;
+    use faasm_wire::function::PlacementPolicy;
     use http::HeaderValue;
 
     use super::*;
-    use crate::id::NodeId;
-    use crate::wire::function::PlacementPolicy;
 
     fn parse(query: &str, headers: &HeaderMap) -> Result<InvocationRequest, ApiError> {
         InvocationRequest::parse(FunctionKey::new("alice", "count").unwrap(), Some(query), headers)

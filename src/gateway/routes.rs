@@ -7,6 +7,7 @@ use axum::handler::Handler;
 use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, MethodRouter, any, on};
+use faasm_types::errno::Errno;
 use http::Uri;
 
 use super::access::{RouteAccess, UserDirectory, guard};
@@ -16,7 +17,6 @@ use super::{
     calls, certs, files, functions, invoke, join, monitor, nodes, openapi, page, removal,
     schedules, secrets, users, values, versions,
 };
-use crate::errno::Errno;
 
 /// One method of one path.
 pub struct RouteRow<S> {
@@ -215,16 +215,16 @@ async fn not_found(uri: Uri) -> Response {
 #[cfg(test)]
 mod tests {
     use axum::body::Body;
+    use faasm_api::calls::ErrorBody;
+    use faasm_types::id::Name;
+    use faasm_wire::users::{UserQuotas, UserRole};
     use http::{Request, StatusCode};
     use http_body_util::BodyExt;
     use tokio::sync::watch;
     use tower::ServiceExt;
 
     use super::*;
-    use crate::api::calls::ErrorBody;
-    use crate::gateway::access::{RequestCaller, RequestPrincipal, unauthorized};
-    use crate::id::Name;
-    use crate::wire::users::{UserQuotas, UserRole};
+    use crate::access::{RequestCaller, RequestPrincipal, unauthorized};
 
     /// The same routes over handlers that need no node: each answers 299.
     fn routes() -> Vec<RouteRow<()>> {
@@ -364,7 +364,7 @@ mod tests {
         let router: Router = build(vec![hold], Arc::new(UserDirectory::new(known, true)));
         let mut request = Request::get("/wait").body(Body::empty()).unwrap();
         let (name, quotas) = (Name::new("alice").unwrap(), UserQuotas::default());
-        let token = Some(crate::wire::members::TokenHash::of("x"));
+        let token = Some(faasm_wire::members::TokenHash::of("x"));
         let caller = RequestPrincipal {
             name,
             role: UserRole::User,

@@ -1,6 +1,12 @@
 //! Schedules: `/v1/schedules`.
 
 use axum::extract::Request;
+use faasm_api::calls::{DeletedView, SubmittedView};
+use faasm_api::errors::split_result;
+use faasm_api::schedules::{DeletedFunctionView, LastRunView, ScheduleView, SchedulesView};
+use faasm_records::schedules::{self, LastRun, ScheduleRule, ScheduleSummary};
+use faasm_types::errno::Errno;
+use faasm_types::id::{FunctionKey, Name};
 use http::{StatusCode, Uri};
 
 use super::access::RequestPrincipal;
@@ -9,12 +15,6 @@ use super::extract::{EmptyQuery, FunctionPath};
 use super::request::{self, InvocationRequest, SchedulesFilter};
 use super::state::{self, Gateway, HandlerResult};
 use super::{body, query};
-use crate::api::calls::{DeletedView, SubmittedView};
-use crate::api::errors::split_result;
-use crate::api::schedules::{DeletedFunctionView, LastRunView, ScheduleView, SchedulesView};
-use crate::errno::Errno;
-use crate::id::{FunctionKey, Name};
-use crate::records::schedules::{self, LastRun, ScheduleRule, ScheduleSummary};
 
 /// The number of due times in the response to a `PUT`: enough to notice a mistaken rule.
 const UPCOMING_TIMES: usize = 3;

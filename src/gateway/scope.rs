@@ -2,12 +2,12 @@
 //! route or invocation parameter is closed to such tokens, unless it is a plain read that any user
 //! may make.
 
+use faasm_types::errno::Errno;
+use faasm_wire::token_scope::TokenScope;
 use http::Method;
 
 use super::error::ApiError;
 use super::query;
-use crate::errno::Errno;
-use crate::wire::token_scope::TokenScope;
 
 /// The admin routes that an admin's read-only token may read. None returns a secret.
 const ADMIN_READS: &[&str] = &[

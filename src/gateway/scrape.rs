@@ -1,10 +1,11 @@
 //! Renders `/metrics`: the recorder's metrics, and those whose series must disappear with their
 //! function, schedule or node.
 
+use faasm_consensus::Consensus;
+use faasm_consensus::metrics::{HAS_SESSION, MEMBER_UP};
+use faasm_telemetry::series::Exposition;
+
 use super::state::GatewayState;
-use crate::consensus::Consensus;
-use crate::consensus::metrics::{HAS_SESSION, MEMBER_UP};
-use crate::telemetry::series::Exposition;
 
 pub async fn render(gateway: &GatewayState) -> String {
     let handles = &gateway.handles;

@@ -3,6 +3,14 @@
 use std::collections::BTreeMap;
 
 use axum::extract::Request;
+use faasm_api::calls::DeletedView;
+use faasm_api::secrets::{SecretView, SecretsView};
+use faasm_consensus::Consensus;
+use faasm_consensus::secrets::{PlainSecret, SecretError};
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::Name;
+use faasm_util::clock::now_ms;
+use faasm_wire::secrets::{InvalidSecret, MAX_SECRET_BYTES, check_value};
 use http::{StatusCode, Uri};
 
 use super::access::RequestPrincipal;
@@ -10,14 +18,6 @@ use super::error::ApiError;
 use super::extract::{EmptyQuery, FunctionPath};
 use super::state::{self, Gateway, HandlerResult};
 use super::{body, query, request};
-use crate::api::calls::DeletedView;
-use crate::api::secrets::{SecretView, SecretsView};
-use crate::clock::now_ms;
-use crate::consensus::Consensus;
-use crate::consensus::secrets::{PlainSecret, SecretError};
-use crate::errno::{CallError, Errno};
-use crate::id::Name;
-use crate::wire::secrets::{InvalidSecret, MAX_SECRET_BYTES, check_value};
 
 impl From<SecretError> for ApiError {
     fn from(error: SecretError) -> Self {

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::response::{IntoResponse, Response};
+use faasm_types::errno::Errno;
 use futures_util::future::BoxFuture;
 use http::Request;
 use http::header::{CONNECTION, EXPECT, HeaderValue};
@@ -36,7 +37,6 @@ use super::service::{ClientConnection, HttpService};
 use super::threads::HttpThreads;
 use super::tls::{ClientStream, ClientTls, TlsAcceptOutcome};
 use super::user_limits::ConnectionUser;
-use crate::errno::Errno;
 
 #[derive(Debug, Clone, Copy)]
 pub struct ConnectionTimeouts {

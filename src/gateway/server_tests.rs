@@ -2,14 +2,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use axum::Router;
 use axum::routing::{get, post};
+use faasm_config::GatewayOptions;
 use tokio::sync::Notify;
 
 use super::*;
-use crate::config::GatewayOptions;
-use crate::gateway::access::UserDirectory;
-use crate::gateway::body;
-use crate::gateway::body::BodyBudget;
-use crate::gateway::middleware::AdmittedRoutes;
+use crate::access::UserDirectory;
+use crate::body;
+use crate::body::BodyBudget;
+use crate::middleware::AdmittedRoutes;
 
 /// Short enough for a test to wait out, long enough not to strike a loaded machine by chance.
 const SHORT: Duration = Duration::from_millis(300);

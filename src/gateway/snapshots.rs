@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use faasm_instance::unrestorable_reason;
+use faasm_types::errno::Errno;
+use faasm_types::id::FunctionKey;
+use faasm_wire::cipher::{CipherKey, IMAGE_CONTEXT};
+use faasm_wire::function::{FunctionEntry, StoredBlob};
 
 use super::error::ApiError;
 use super::state::GatewayState;
 use super::upload::pins::UploadPins;
-use crate::errno::Errno;
-use crate::id::FunctionKey;
-use crate::instance::unrestorable_reason;
-use crate::wire::cipher::{CipherKey, IMAGE_CONTEXT};
-use crate::wire::function::{FunctionEntry, StoredBlob};
 
 /// The initialization may run this long even if calls may not, because it does the work that they
 /// are spared.

@@ -7,6 +7,10 @@ use std::time::{Duration, Instant};
 
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
+use faasm_calls::function_metrics::FunctionSeries;
+use faasm_config::GatewayOptions;
+use faasm_handles::NodeHandles;
+use faasm_types::errno::Errno;
 use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderValue};
 use metrics_exporter_prometheus::PrometheusHandle;
@@ -16,10 +20,6 @@ use super::access::UserDirectory;
 use super::backup::restore_watch::RestoreWatch;
 use super::body::BodyBudget;
 use super::error::ApiError;
-use crate::calls::function_metrics::FunctionSeries;
-use crate::config::GatewayOptions;
-use crate::errno::Errno;
-use crate::handles::NodeHandles;
 
 /// Timeout for every live node to apply a change. Exceeds the session timeout, after which an
 /// unresponsive node is no longer waited for.

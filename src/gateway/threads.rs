@@ -36,7 +36,7 @@ impl HttpThreads {
         let threads = (0..(cores / 2).clamp(1, MAX_THREADS)).map(|_| HttpThread::start());
         let threads: Vec<HttpThread> = threads.collect::<io::Result<_>>()?;
         for thread in &threads {
-            crate::telemetry::allocator::release_periodically(&thread.runtime, &control);
+            faasm_telemetry::allocator::release_periodically(&thread.runtime, &control);
         }
         Ok(Self { threads, control })
     }

@@ -9,6 +9,8 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use faasm_api::ALPN_CLUSTER_CERTIFICATE;
+use faasm_net::NodeIdentity;
 use rustls::ServerConfig;
 use rustls::client::verify_server_name;
 use rustls::server::{ClientHello, ParsedCertificate, ResolvesServerCert};
@@ -22,8 +24,6 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use super::operator_certificate::OperatorCertificate;
-use crate::api::ALPN_CLUSTER_CERTIFICATE;
-use crate::net::NodeIdentity;
 
 /// Each handshake takes about a millisecond of CPU time. Further ones are queued.
 const MAX_CONCURRENT_HANDSHAKES: usize = 64;

@@ -1,5 +1,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use faasm_net::CertificateAuthority;
+use faasm_types::id::{ClusterId, NodeId};
 use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::ServerName;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -7,8 +9,6 @@ use tokio::net::TcpListener;
 use tokio_rustls::TlsConnector;
 
 use super::*;
-use crate::id::{ClusterId, NodeId};
-use crate::net::CertificateAuthority;
 
 fn authority() -> CertificateAuthority {
     CertificateAuthority::create(ClusterId::random()).unwrap()

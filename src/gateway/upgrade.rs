@@ -2,16 +2,16 @@
 
 use std::time::{Duration, Instant};
 
+use faasm_api::upgrade::{NodeBuildView, UpgradeView};
+use faasm_consensus::MemberView;
+use faasm_types::errno::Errno;
+use faasm_wire::consensus::{CommandResponse, ConsensusCommand};
+use faasm_wire::protocol::{BASELINE, ProtocolCommand, ProtocolRange};
 use http::StatusCode;
 
 use super::error::ApiError;
 use super::extract::EmptyQuery;
 use super::state::{self, Gateway, GatewayState, HandlerResult};
-use crate::api::upgrade::{NodeBuildView, UpgradeView};
-use crate::consensus::MemberView;
-use crate::errno::Errno;
-use crate::wire::consensus::{CommandResponse, ConsensusCommand};
-use crate::wire::protocol::{BASELINE, ProtocolCommand, ProtocolRange};
 
 /// Much longer than a leader election.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(10);

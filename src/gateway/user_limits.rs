@@ -6,14 +6,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use dashmap::DashMap;
+use faasm_config::GatewayOptions;
+use faasm_types::errno::Errno;
+use faasm_types::id::Name;
 use parking_lot::Mutex;
 
 use super::access::RequestPrincipal;
 use super::error::ApiError;
 use super::rate::{RequestRateLimiter, RetryScheduler};
-use crate::config::GatewayOptions;
-use crate::errno::Errno;
-use crate::id::Name;
 
 /// Under a flood, rejections are delayed by up to this long, to slow down clients that ignore
 /// `Retry-After`.
@@ -176,9 +176,9 @@ fn try_increment(count: &AtomicUsize, max: usize) -> bool {
 #[cfg(test)]
 mod tests {
     use axum::response::IntoResponse;
+    use faasm_wire::users::{UserQuotas, UserRole};
 
     use super::*;
-    use crate::wire::users::{UserQuotas, UserRole};
 
     fn user(name: &str, requests: u32) -> RequestPrincipal {
         let quotas = UserQuotas { requests, ..UserQuotas::default() };

@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
+use faasm_config::units::{parse_duration, parse_size};
+use faasm_consensus::membership::users::MAX_LABEL_BYTES;
+use faasm_instance::network::rules::NetworkRule;
+use faasm_types::id::{FunctionKey, Name};
+use faasm_wire::domain;
+use faasm_wire::token_scope::TokenScope;
+use faasm_wire::users::{UserQuotas, UserRole, UserSettings};
+
 use super::error::ApiError;
-use crate::config::units::{parse_duration, parse_size};
-use crate::consensus::membership::users::MAX_LABEL_BYTES;
-use crate::gateway::query;
-use crate::id::{FunctionKey, Name};
-use crate::instance::network::rules::NetworkRule;
-use crate::wire::domain;
-use crate::wire::token_scope::TokenScope;
-use crate::wire::users::{UserQuotas, UserRole, UserSettings};
+use crate::query;
 
 const ALLOWED_PARAMETERS: &str = "role, functions, bytes, running, requests, net, domain";
 const MAX_NETWORK_RULES: usize = 100;

@@ -4,13 +4,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use faasm_call_service::CallService;
+use faasm_consensus::membership::users::UserTable;
+use faasm_state::local::LocalTier;
+use faasm_types::id::Name;
 use tokio::sync::watch;
 
 use super::middleware::AdmittedRoutes;
-use crate::call_service::CallService;
-use crate::consensus::membership::users::UserTable;
-use crate::id::Name;
-use crate::state::local::LocalTier;
 
 /// Delays between repeated cleanups after a removal, which catch calls that were in transit between
 /// nodes.

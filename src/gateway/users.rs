@@ -4,6 +4,15 @@
 use std::time::{Duration, Instant};
 
 use axum::extract::FromRef;
+use faasm_api::calls::DeletedView;
+use faasm_api::users::{NewTokenView, ScopeView, TokenView, UserView, UsersView, WhoamiView};
+use faasm_types::errno::Errno;
+use faasm_types::id::Name;
+use faasm_util::clock::{now_ms, now_us};
+use faasm_wire::consensus::{CommandResponse, ConsensusCommand};
+use faasm_wire::members::TokenHash;
+use faasm_wire::token;
+use faasm_wire::users::{UserCommand, UserQuotas, UserRole, UserSettingsPut, UserToken};
 use http::Uri;
 
 use super::access::{AdminCaller, RequestPrincipal};
@@ -13,15 +22,6 @@ use super::extract::{EmptyQuery, TokenPath, UserPath};
 use super::state::{self, Gateway, GatewayState, HandlerResult};
 use super::user_query::{self, TokenQuery, UserChange};
 use super::values::{self, ValueRoutes};
-use crate::api::calls::DeletedView;
-use crate::api::users::{NewTokenView, ScopeView, TokenView, UserView, UsersView, WhoamiView};
-use crate::clock::{now_ms, now_us};
-use crate::errno::Errno;
-use crate::id::Name;
-use crate::wire::consensus::{CommandResponse, ConsensusCommand};
-use crate::wire::members::TokenHash;
-use crate::wire::token;
-use crate::wire::users::{UserCommand, UserQuotas, UserRole, UserSettingsPut, UserToken};
 
 /// Much longer than a leader election.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);

@@ -4,6 +4,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_api::function_config::FunctionConfig;
+use faasm_api::versions::VersionsView;
+use faasm_types::errno::Errno;
+use faasm_types::id::FunctionKey;
+use faasm_util::clock::now_ms;
+use faasm_wire::function::{FunctionEntry, VersionOrigin};
+use faasm_wire::package::{Package, PackageLayer, PackagePart};
+use faasm_wire::versions::PutCondition;
 use futures_util::future::try_join_all;
 use http::header::{CONTENT_DISPOSITION, HeaderValue};
 use http::{HeaderMap, Uri};
@@ -15,14 +23,6 @@ use super::extract::{EmptyQuery, FunctionPath};
 use super::state::{self, Gateway, HandlerResult};
 use super::upload::commit::{self, Committed, MAX_ATTEMPTS, function_not_found};
 use super::{functions, query};
-use crate::api::function_config::FunctionConfig;
-use crate::api::versions::VersionsView;
-use crate::clock::now_ms;
-use crate::errno::Errno;
-use crate::id::FunctionKey;
-use crate::wire::function::{FunctionEntry, VersionOrigin};
-use crate::wire::package::{Package, PackageLayer, PackagePart};
-use crate::wire::versions::PutCondition;
 
 /// Timeout for fetching the parts of a package from other nodes or from a bucket.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(120);
@@ -165,10 +165,11 @@ fn previous(versions: &[Arc<FunctionEntry>]) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
+    use faasm_types::id::BlobHash;
+    use faasm_wire::function::VersionMeta;
+
     use super::VersionOrigin::{Config, Rollback, Upload};
     use super::*;
-    use crate::id::BlobHash;
-    use crate::wire::function::VersionMeta;
 
     fn previous_of(origins: &[VersionOrigin]) -> Option<u64> {
         let versions = origins.iter().zip(1..).map(|(&origin, number)| FunctionEntry {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use crate::id::NodeId;
+use faasm_types::id::NodeId;
 
 /// A member that has been without a session for this long is assumed to use nothing. It is several
 /// times the timeout of a proposal, and long enough for a node to restart.

@@ -5,11 +5,12 @@
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
+use faasm_blobs::{BlobError, BucketMarker};
+use faasm_types::id::{BlobHash, NodeId};
+use faasm_wire::gc::{FreedSpace, MAX_QUERY_HASHES};
+
 use super::query::LEASE_TIME;
 use super::{CollectError, Collector, metrics};
-use crate::blobs::{BlobError, BucketMarker};
-use crate::id::{BlobHash, NodeId};
-use crate::wire::gc::{FreedSpace, MAX_QUERY_HASHES};
 
 /// Listings cost money, so an unchanged registry causes one only this often. It finds the blobs of
 /// failed uploads.

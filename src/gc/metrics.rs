@@ -1,6 +1,6 @@
 //! Names of the garbage collector's metrics.
 
-use crate::wire::gc::FreedSpace;
+use faasm_wire::gc::FreedSpace;
 
 /// Counter, by the label `from`.
 pub const FREED_BYTES: &str = "faasm_gc_freed_bytes_total";

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, HashSet};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_net::{Inbound, Peer, Replier, ServiceId};
+use faasm_types::id::{BlobHash, NodeId};
+use faasm_wire::gc::{GcRequest, MAX_QUERY_HASHES, UseQuery, UseReport};
+use faasm_wire::{MalformedMessage, decode};
 use futures_util::future::join_all;
 
 use super::{CollectError, Collector};
-use crate::id::{BlobHash, NodeId};
-use crate::net::{Inbound, Peer, Replier, ServiceId};
-use crate::wire::gc::{GcRequest, MAX_QUERY_HASHES, UseQuery, UseReport};
-use crate::wire::{MalformedMessage, decode};
 
 /// The timeout of a read barrier, a proposal or a query. Much longer than a leader election.
 pub(super) const STEP_TIMEOUT: Duration = Duration::from_secs(5);

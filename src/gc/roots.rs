@@ -3,9 +3,10 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use faasm_types::id::BlobHash;
+use faasm_wire::function::FunctionEntry;
+
 use super::CollectorSetup;
-use crate::id::BlobHash;
-use crate::wire::function::FunctionEntry;
 
 /// The number of a function's most recent modules whose compiled code is kept: the current one and
 /// the likely target of a rollback. Compiled code is several times the size of its module, and an

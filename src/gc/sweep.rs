@@ -2,12 +2,13 @@
 
 use std::time::Instant;
 
+use faasm_types::id::BlobHash;
+use faasm_wire::consensus::{ArtifactRecord, ConsensusCommand};
+use faasm_wire::gc::{FreedSpace, MAX_QUERY_HASHES};
+
 use super::bucket::BucketSchedule;
 use super::query::STEP_TIMEOUT;
 use super::{CollectError, Collector, metrics};
-use crate::id::BlobHash;
-use crate::wire::consensus::{ArtifactRecord, ConsensusCommand};
-use crate::wire::gc::{FreedSpace, MAX_QUERY_HASHES};
 
 /// The most artifact records that one proposal deletes, at 72 bytes each, so that it fits into a
 /// log entry.

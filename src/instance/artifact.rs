@@ -6,8 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-
-use crate::id::BlobHash;
+use faasm_types::id::BlobHash;
 
 /// Compiled code is roughly ten times the size of its module.
 const MAX_ARTIFACT_BYTES: u64 = 2 << 30;

@@ -5,10 +5,10 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use faasm_types::id::BlobHash;
 use parking_lot::RwLock;
 
 use super::module::ReadyModule;
-use crate::id::BlobHash;
 
 /// A cache entry, which tracks its own size and last use.
 pub trait CacheValue {

@@ -5,6 +5,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::Thread;
 use std::time::Duration;
 
+use faasm_telemetry::allocator;
+use faasm_util::quota::MappingQuota;
 use metrics::Gauge;
 use parking_lot::Mutex;
 
@@ -12,8 +14,6 @@ use super::engine;
 use super::memory::native_stack;
 use super::metrics::INSTANCES;
 use super::time_slicing::TickClock;
-use crate::quota::MappingQuota;
-use crate::telemetry::allocator;
 
 /// The interval between ticks, which is a guest's time slice.
 pub const TICK: Duration = Duration::from_millis(1);

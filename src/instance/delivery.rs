@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use faasm_types::errno::{CallError, Errno};
+use faasm_util::clock::now_us;
+use faasm_wire::calls::CallTimes;
 
 use super::count::InstanceCount;
 use super::task::{CallTask, TaskOutcome};
-use crate::clock::now_us;
-use crate::errno::{CallError, Errno};
-use crate::wire::calls::CallTimes;
 
 /// An admitted task and the guard that delivers its outcome.
 pub struct RunningTask {

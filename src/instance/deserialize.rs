@@ -2,9 +2,8 @@
 //! unchecked, so its hash decides whether it is trusted.
 
 use bytes::Bytes;
+use faasm_types::id::BlobHash;
 use wasmtime::{Engine, Module};
-
-use crate::id::BlobHash;
 
 /// An artifact that is safe to load because its hash has been verified.
 pub struct TrustedArtifact(Bytes);

@@ -2,13 +2,13 @@
 
 use std::hash::{Hash, Hasher};
 
+use faasm_wire::function::FunctionLimits;
 use wasmtime::{
     Config, Enabled, Engine, InstanceAllocationStrategy, OptLevel, PoolingAllocationConfig,
 };
 
 use super::libraries::MAX_NODE_LIBRARIES;
 use super::memory::native_stack::{FIBER_STACK, GUEST_STACK};
-use crate::wire::function::FunctionLimits;
 
 /// The host page size that the warm pool requires, in bytes.
 pub const WARM_PAGE_SIZE: usize = 4096;
@@ -161,7 +161,7 @@ mod tests {
     use wasmtime::{Instance, Module, Ref, Store};
 
     use super::*;
-    use crate::instance::memory::native_stack;
+    use crate::memory::native_stack;
 
     #[test]
     fn instances_are_lowered_to_what_the_kernel_can_map() {

@@ -4,9 +4,10 @@
 use std::collections::HashSet;
 use std::io;
 
+use faasm_types::id::BlobHash;
+use faasm_wire::gc::FreedSpace;
+
 use super::{CallDescription, Functions};
-use crate::id::BlobHash;
-use crate::wire::gc::FreedSpace;
 
 impl Functions {
     /// Identifies the compiled code that this node can load.

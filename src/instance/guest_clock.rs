@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use crate::clock;
+use faasm_util::clock;
 
 /// A clock that was advanced runs slower by one part in this many until the real time catches up.
 const SLEW_DIVISOR: u64 = 100;

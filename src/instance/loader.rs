@@ -7,6 +7,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_types::id::BlobHash;
+use faasm_wire::gc::FreedSpace;
+use faasm_wire::module::{InvalidModule, MAX_MODULE};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
@@ -29,9 +32,6 @@ use super::validation::validate;
 use super::{
     ModuleError, ModuleSource, bridges, engine, pool_selection, preemption, pruning, storage_limits,
 };
-use crate::id::BlobHash;
-use crate::wire::gc::FreedSpace;
-use crate::wire::module::{InvalidModule, MAX_MODULE};
 
 const FETCH_TIMEOUT: Duration = Duration::from_secs(60);
 

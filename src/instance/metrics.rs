@@ -3,12 +3,11 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use faasm_types::errno::{CallError, Errno};
 use metrics::{
     Counter, Gauge, Histogram, counter, describe_counter, describe_gauge, describe_histogram,
     gauge, histogram,
 };
-
-use crate::errno::{CallError, Errno};
 
 pub const INSTANCES: &str = "faasm_instances";
 pub const STARTED: &str = "faasm_calls_started_total";

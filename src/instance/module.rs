@@ -3,6 +3,7 @@
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 
+use faasm_types::errno::CallError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use wasmtime::{ExternType, InstancePre, Linker, MemoryType, Module, ModuleExport};
 
@@ -11,7 +12,6 @@ use super::snapshots::SnapshotExports;
 use super::state::InstanceState;
 use super::termination::unknown_import;
 use super::{ModuleError, exports};
-use crate::errno::CallError;
 
 /// The exports that the runtime uses, if the module has them.
 pub struct ModuleExports {

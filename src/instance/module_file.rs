@@ -6,6 +6,11 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use bytes::Bytes;
+use faasm_files::{FileError, TreeMount};
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::BlobHash;
+use faasm_wire::module::{InvalidModule, MAX_MODULE, check_program};
+use faasm_wire::processes::ModuleFile;
 
 use super::ModuleError;
 use super::delivery::failure;
@@ -13,12 +18,7 @@ use super::loader::ModuleLoader;
 use super::ranks::AttachedRank;
 use super::state::InstanceState;
 use super::task::CallTask;
-use crate::errno::{CallError, Errno};
-use crate::files::{FileError, TreeMount};
-use crate::id::BlobHash;
-use crate::instance::files::{InodeRef, OpenFlags, OpenedPath};
-use crate::wire::module::{InvalidModule, MAX_MODULE, check_program};
-use crate::wire::processes::ModuleFile;
+use crate::files::{InodeRef, OpenFlags, OpenedPath};
 
 /// Why a file cannot be spawned. Each message is a predicate of the file's name.
 #[derive(Debug, thiserror::Error)]

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use faasm_files::FileError;
+use faasm_types::errno::{CallError, Errno};
 use futures_util::future::join_all;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
@@ -13,8 +15,6 @@ use super::files::{PrivateRankFiles, RegularFile};
 use super::host::waits::BlockedGuard;
 use super::host::wasi::HeldLocks;
 use super::task::CallHost;
-use crate::errno::{CallError, Errno};
-use crate::files::FileError;
 
 /// How long to keep trying to store written data, regardless of the call's deadline. A failed
 /// primary is replaced within this time.

@@ -4,9 +4,8 @@
 use std::collections::HashSet;
 use std::sync::LazyLock;
 
+use faasm_types::id::NodeId;
 use parking_lot::Mutex;
-
-use crate::id::NodeId;
 
 /// Four times the largest cluster, because node ids are not reused. It is prime, so that the low
 /// bits of a node's ids take all values.

@@ -6,14 +6,14 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use faasm_types::errno::CallError;
+use faasm_types::id::CallId;
+use faasm_wire::jobs::{JobAbort, SentTraffic};
+use faasm_wire::mpi::{RankAssignment, WorldId};
+use faasm_wire::processes::{JobExpansion, ModuleFile, ProcessRequest, ProcessResult};
 use futures_util::future::BoxFuture;
 
 use super::task::CallControl;
-use crate::errno::CallError;
-use crate::id::CallId;
-use crate::wire::jobs::{JobAbort, SentTraffic};
-use crate::wire::mpi::{RankAssignment, WorldId};
-use crate::wire::processes::{JobExpansion, ModuleFile, ProcessRequest, ProcessResult};
 
 /// A rank's channel to its job's launcher, which starts ranks and keeps ports and service names.
 pub trait ProcessManager: Send + Sync {

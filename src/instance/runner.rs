@@ -5,6 +5,13 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Instant;
 
+use faasm_files::FileError;
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::BlobHash;
+use faasm_util::budget::ByteBudget;
+use faasm_util::clock::now_us;
+use faasm_wire::calls::CallTimes;
+use faasm_wire::function::FunctionEntry;
 use tokio::runtime::Handle;
 
 use super::ModuleError;
@@ -24,13 +31,6 @@ use super::task::{CallControl, CallHost, CallTask, TaskOutcome};
 use super::threads::ThreadedInstance;
 use super::time_slicing::{LongCallGate, TickClock};
 use super::wasm_instance::WasmInstance;
-use crate::budget::ByteBudget;
-use crate::clock::now_us;
-use crate::errno::{CallError, Errno};
-use crate::files::FileError;
-use crate::id::BlobHash;
-use crate::wire::calls::CallTimes;
-use crate::wire::function::FunctionEntry;
 
 /// An instance with more memory than this is dropped on the control runtime's blocking threads,
 /// because returning a gibibyte to the kernel takes about 50 ms. Of these bytes, 8 MiB are

@@ -3,6 +3,10 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use faasm_config::FunctionOptions;
+use faasm_memory::NodeMemory;
+use faasm_util::budget::ByteBudget;
+use faasm_util::busy_poll::BusyPoll;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::Semaphore;
 use wasmtime::{Engine, Linker};
@@ -21,11 +25,7 @@ use super::snapshots::{IdleInstances, SnapshotCache, SnapshotLoader};
 use super::state::InstanceState;
 use super::time_slicing::{LongCallGate, TickClock};
 use super::{Functions, ModuleSource, threads};
-use crate::budget::ByteBudget;
-use crate::busy_poll::BusyPoll;
-use crate::config::FunctionOptions;
-use crate::instance::host;
-use crate::memory::NodeMemory;
+use crate::host;
 
 /// Guests run at a lower priority than the rest of the node, so that a CPU-bound guest never delays
 /// a heartbeat.
@@ -160,7 +160,7 @@ impl Functions {
         let ticker =
             Ticker::start(ticks.clone(), count.clone()).map_err(FunctionStartError::Thread)?;
         let guests = guest_runtime(workers).map_err(FunctionStartError::Thread)?;
-        crate::telemetry::allocator::release_periodically(guests.handle(), &control);
+        faasm_telemetry::allocator::release_periodically(guests.handle(), &control);
         let actors = InstanceActors::start(guests.handle().clone())?;
         let idle_budget = budgets.idle_instances.clone();
         let idle = IdleInstances::new(workers, options.warm_pool, idle_budget, control.clone());

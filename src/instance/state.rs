@@ -7,6 +7,11 @@ use std::sync::{Arc, OnceLock};
 use std::task::Poll;
 
 use bytes::Bytes;
+use faasm_types::errno::{CallError, Errno};
+use faasm_util::budget::ByteBudget;
+use faasm_util::coop::yield_now;
+use faasm_util::quota::MappingPermit;
+use faasm_wire::function::{FunctionLimits, FunctionSettings};
 use tokio::runtime::Handle;
 use wasmtime::{Caller, Memory};
 
@@ -29,12 +34,7 @@ use super::time_slicing::{
     LongCallGate, LongCallPermit, SliceAction, SliceCounter, TickClock, WorkerClaim,
 };
 use super::views::ValueViews;
-use crate::budget::ByteBudget;
-use crate::coop::yield_now;
-use crate::errno::{CallError, Errno};
-use crate::instance::host::wasi::WasiState;
-use crate::quota::MappingPermit;
-use crate::wire::function::{FunctionLimits, FunctionSettings};
+use crate::host::wasi::WasiState;
 
 /// The data of one instance's store. It dereferences to the [`CallResources`], like a lock guard.
 /// Without threads the resources are always available; with threads, only between

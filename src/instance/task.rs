@@ -7,6 +7,13 @@ use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_files::{FileTrees, TreeMount};
+use faasm_state::access::StateProvider;
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::{CallId, FunctionKey, NodeId};
+use faasm_wire::calls::{CallEntry, CallTimes};
+use faasm_wire::endpoint::EndpointRequest;
+use faasm_wire::function::FunctionEntry;
 use futures_util::future::BoxFuture;
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
@@ -14,13 +21,6 @@ use parking_lot::Mutex;
 use super::guest_clock::UserClock;
 use super::network::NetworkPolicy;
 use super::ranks::RankEvent;
-use crate::errno::{CallError, Errno};
-use crate::files::{FileTrees, TreeMount};
-use crate::id::{CallId, FunctionKey, NodeId};
-use crate::state::access::StateProvider;
-use crate::wire::calls::{CallEntry, CallTimes};
-use crate::wire::endpoint::EndpointRequest;
-use crate::wire::function::FunctionEntry;
 
 /// What a call runs. It is created once per node and shared by everything that handles the call.
 #[derive(Debug, Clone)]

@@ -4,10 +4,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 
+use faasm_util::coop::yield_now;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-
-use crate::coop::yield_now;
 
 /// A call becomes long-running after this many slices of [`TICK`](super::count::TICK) without
 /// blocking. Slices are counted instead of elapsed time, so that queueing does not count.

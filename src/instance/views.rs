@@ -4,10 +4,10 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use crate::errno::Errno;
-use crate::id::{CallId, Name};
-use crate::quota::{MappingPermit, MappingQuota};
-use crate::state::access::{CachedValueHandle, StateHost, StateProvider, ValuePart};
+use faasm_state::access::{CachedValueHandle, StateHost, StateProvider, ValuePart};
+use faasm_types::errno::Errno;
+use faasm_types::id::{CallId, Name};
+use faasm_util::quota::{MappingPermit, MappingQuota};
 
 /// The limit per instance. Each window uses some of the process's mappings, which the kernel
 /// limits.

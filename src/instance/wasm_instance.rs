@@ -4,6 +4,9 @@
 use std::sync::Arc;
 use std::task::Poll;
 
+use faasm_types::errno::{CallError, Errno};
+use faasm_util::quota::MappingPermit;
+use faasm_wire::calls::CallEntry;
 use tokio::sync::OwnedSemaphorePermit;
 use wasmtime::{
     CallHook, Extern, Func, Instance, ModuleExport, Ref, Result, Store, Trap, WasmParams,
@@ -23,9 +26,6 @@ use super::termination::{
 };
 use super::threads::GuestThread;
 use super::{bridges, exports, preemption};
-use crate::errno::{CallError, Errno};
-use crate::quota::MappingPermit;
-use crate::wire::calls::CallEntry;
 
 /// A store and its instance. Dropping it keeps the pool slot clean by working in this order: finish
 /// copies by other threads, unmap regions, clean the memory, and return it to the pool.

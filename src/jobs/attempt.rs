@@ -9,26 +9,26 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use faasm_calls::accounts::LocalFunction;
+use faasm_calls::completion::{CallOutcome, Completion};
+use faasm_calls::live::LiveCall;
+use faasm_calls::role::{CallRole, JobCall};
+use faasm_calls::spec::CallSpec;
+use faasm_instance::ENV_ARG_PREFIX;
+use faasm_types::id::{Attempt, CallId, FunctionKey, Name, NodeId};
+use faasm_wire::bundle;
+use faasm_wire::calls::{CallEntry, CallReply};
+use faasm_wire::jobs::{JobMessage, JobRequest};
+use faasm_wire::mpi::{MAX_RANKS, RankAssignment};
+use faasm_wire::processes::{
+    JobExpansion, MAX_JOB_RANKS, ProcessError, ProcessOptions, ProcessReply, SpawnCommand,
+    SpawnRequest, SpawnedRank,
+};
 use futures_util::future::join_all;
 
 use super::gang::{GangRequest, GangReservation, reserve_backoff};
 use super::plan::{HostCapacity, RankMapping};
 use super::run::JobRun;
-use crate::calls::accounts::LocalFunction;
-use crate::calls::completion::{CallOutcome, Completion};
-use crate::calls::live::LiveCall;
-use crate::calls::role::{CallRole, JobCall};
-use crate::calls::spec::CallSpec;
-use crate::id::{Attempt, CallId, FunctionKey, Name, NodeId};
-use crate::instance::ENV_ARG_PREFIX;
-use crate::wire::bundle;
-use crate::wire::calls::{CallEntry, CallReply};
-use crate::wire::jobs::{JobMessage, JobRequest};
-use crate::wire::mpi::{MAX_RANKS, RankAssignment};
-use crate::wire::processes::{
-    JobExpansion, MAX_JOB_RANKS, ProcessError, ProcessOptions, ProcessReply, SpawnCommand,
-    SpawnRequest, SpawnedRank,
-};
 
 pub(super) struct StartedRank {
     /// The job rank.
@@ -124,8 +124,8 @@ impl<'a> JobAttempt<'a> {
             Ok(self.rank_spec(function, Vec::new(), Bytes::new()))
         });
         let specs = specs.collect::<Result<Vec<_>, ProcessError>>()?;
-        let deadline = crate::clock::now()
-            + Duration::from_millis(request.timeout_ms).min(crate::calls::MAX_DEADLINE);
+        let deadline = faasm_util::clock::now()
+            + Duration::from_millis(request.timeout_ms).min(faasm_calls::MAX_DEADLINE);
         let mut backoff = reserve_backoff();
         loop {
             if let Some(reservations) = self.reserve(&request.commands, &specs).await {
@@ -138,7 +138,7 @@ impl<'a> JobAttempt<'a> {
                     return Ok((ProcessReply::Spawned(first, sizes), ranks));
                 }
             }
-            let remaining = crate::clock::remaining(deadline);
+            let remaining = faasm_util::clock::remaining(deadline);
             if remaining.is_zero() {
                 return Err(ProcessError::NoCapacity(self.run.status()));
             }

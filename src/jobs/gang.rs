@@ -5,18 +5,18 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use faasm_calls::spec::CallSpec;
+use faasm_scheduler::PlacementConstraints;
+use faasm_types::id::{CallId, NodeId};
+use faasm_util::backoff::Backoff;
+use faasm_util::plural::counted;
+use faasm_wire::calls::CallReply;
+use faasm_wire::jobs::{JobMessage, JobRequest, ReserveRanks};
 use futures_util::future::join_all;
 
 use super::plan::{HostCapacity, RankMapping, plan};
 use super::queue::JobQueueEntry;
 use super::{JobRun, Jobs};
-use crate::backoff::Backoff;
-use crate::calls::spec::CallSpec;
-use crate::id::{CallId, NodeId};
-use crate::plural::counted;
-use crate::scheduler::PlacementConstraints;
-use crate::wire::calls::CallReply;
-use crate::wire::jobs::{JobMessage, JobRequest, ReserveRanks};
 
 /// The initial and maximum pause between attempts to reserve capacity.
 const RESERVE_BACKOFF: (Duration, Duration) =

@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use rangemap::RangeMap;
-
-use crate::errno::{CallError, Errno};
-use crate::id::NodeId;
-use crate::wire::jobs::{
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::NodeId;
+use faasm_wire::jobs::{
     JobAbort, JobTraffic, MAX_RANKS_FOR_RANK_TRAFFIC, RankExitReport, SentTraffic,
 };
+use rangemap::RangeMap;
 
 /// If there are more pairs, the record keeps those with the most bytes.
 const MAX_TRAFFIC_PAIRS: usize = 1024;
@@ -275,7 +274,7 @@ impl OutcomeTally {
 }
 
 /// Summarises where aborted ranks were waiting, grouped by MPI function. Parses the suffix that
-/// [`crate::wire::jobs::rank_location_suffix`] adds to their errors.
+/// [`faasm_wire::jobs::rank_location_suffix`] adds to their errors.
 pub fn summarize_waits<'e>(errors: impl Iterator<Item = (u32, &'e CallError)>) -> String {
     let mut calls: BTreeMap<&str, Vec<u32>> = BTreeMap::new();
     for (rank, error) in errors {
@@ -437,7 +436,7 @@ mod tests {
             .map(|rank| {
                 let call = if rank == 3 { None } else { Some("MPI_Recv") };
                 let detail =
-                    format!("time is up{}", crate::wire::jobs::rank_location_suffix(rank, call));
+                    format!("time is up{}", faasm_wire::jobs::rank_location_suffix(rank, call));
                 (rank, CallError::new(Errno::TimedOut, detail))
             })
             .collect();

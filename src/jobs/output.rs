@@ -10,13 +10,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_calls::accounts::UserAccount;
+use faasm_calls::budget::{OutputBudget, OutputShare};
+use faasm_util::clock;
+use faasm_util::plural::counted;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-
-use crate::calls::accounts::UserAccount;
-use crate::calls::budget::{OutputBudget, OutputShare};
-use crate::clock;
-use crate::plural::counted;
 
 /// Longer lines are split, in bytes.
 const MAX_LINE_BYTES: usize = 8 << 10;
@@ -378,12 +377,19 @@ fn copy_range(bytes: &VecDeque<u8>, from: usize, len: usize) -> Bytes {
 
 #[cfg(test)]
 mod tests {
+    use faasm_types::id::Name;
+
     use super::*;
-    use crate::id::Name;
 
     fn output(tag: bool, bytes_per_rank: u64, budget: usize) -> JobOutput {
         let user = UserAccount::new(Name::new("a").unwrap(), 1, 0);
-        JobOutput::new(tag, 2, bytes_per_rank, OutputBudget::new(budget), user)
+        JobOutput::new(
+            tag,
+            2,
+            bytes_per_rank,
+            OutputBudget::of(faasm_util::budget::ByteBudget::new(budget as u64)),
+            user,
+        )
     }
 
     fn all(output: &JobOutput) -> String {

@@ -1,9 +1,8 @@
 //! Maps the ranks of a job to nodes. Pure.
 
+use faasm_types::id::NodeId;
+use faasm_wire::mpi::MAX_RANKS;
 use serde::{Deserialize, Serialize};
-
-use crate::id::NodeId;
-use crate::wire::mpi::MAX_RANKS;
 
 /// How ranks are mapped to nodes, as with Open MPI's `--map-by`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -125,8 +124,8 @@ impl HostCapacity {
     }
 }
 
-impl From<crate::scheduler::NodeCapacity> for HostCapacity {
-    fn from(host: crate::scheduler::NodeCapacity) -> Self {
+impl From<faasm_scheduler::NodeCapacity> for HostCapacity {
+    fn from(host: faasm_scheduler::NodeCapacity) -> Self {
         Self { node: host.node, free: host.free, cores: host.cores }
     }
 }

@@ -5,9 +5,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::wire::jobs::RankRequestId;
-use crate::wire::mpi::MAX_RANKS;
-use crate::wire::processes::{
+use faasm_wire::jobs::RankRequestId;
+use faasm_wire::mpi::MAX_RANKS;
+use faasm_wire::processes::{
     GroupOffer, MAX_SERVICE_NAME, PortRequest, ProcessError, ProcessReply, ProcessResult,
 };
 

@@ -4,9 +4,8 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Weak};
 
+use faasm_types::id::{CallId, Name};
 use parking_lot::Mutex;
-
-use crate::id::{CallId, Name};
 
 pub const MAX_JOBS_PER_USER: usize = 64;
 pub const MAX_JOBS_PER_NODE: usize = 1024;

@@ -4,18 +4,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use faasm_calls::role::RankCall;
+use faasm_instance::RankEvent;
+use faasm_instance::ranks::RankProbe;
+use faasm_types::id::{CallId, NodeId};
+use faasm_util::backoff::Backoff;
+use faasm_wire::calls::{CallReply, INLINE_MAX};
+use faasm_wire::jobs::{JobMessage, JobRequest, RankExitReport, SentTraffic};
+use faasm_wire::mpi::RankAssignment;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
 use super::Jobs;
-use crate::backoff::Backoff;
-use crate::calls::role::RankCall;
-use crate::id::{CallId, NodeId};
-use crate::instance::RankEvent;
-use crate::instance::ranks::RankProbe;
-use crate::wire::calls::{CallReply, INLINE_MAX};
-use crate::wire::jobs::{JobMessage, JobRequest, RankExitReport, SentTraffic};
-use crate::wire::mpi::RankAssignment;
 
 /// Output is flushed at the next tick, or at once when this many bytes are buffered.
 const FLUSH_THRESHOLD: usize = 32 << 10;

@@ -7,15 +7,15 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use faasm_instance::ranks::ProcessManager;
+use faasm_types::id::{CallId, NodeId};
+use faasm_wire::jobs::{JobMessage, RankRequestId};
+use faasm_wire::mpi::RankAssignment;
+use faasm_wire::processes::{ProcessError, ProcessRequest, ProcessResult};
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 
 use super::Jobs;
-use crate::id::{CallId, NodeId};
-use crate::instance::ranks::ProcessManager;
-use crate::wire::jobs::{JobMessage, RankRequestId};
-use crate::wire::mpi::RankAssignment;
-use crate::wire::processes::{ProcessError, ProcessRequest, ProcessResult};
 
 /// The launcher, the job, and the request.
 type RequestKey = (NodeId, CallId, RankRequestId);

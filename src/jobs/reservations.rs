@@ -4,13 +4,13 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-use crate::calls::Calls;
-use crate::calls::accounts::CallPermit;
-use crate::clock;
-use crate::id::{CallId, FunctionKey, NodeId};
-use crate::wire::calls::CallReply;
-use crate::wire::jobs::ReserveRanks;
-use crate::wire::mpi::MAX_RANKS;
+use faasm_calls::Calls;
+use faasm_calls::accounts::CallPermit;
+use faasm_types::id::{CallId, FunctionKey, NodeId};
+use faasm_util::clock;
+use faasm_wire::calls::CallReply;
+use faasm_wire::jobs::ReserveRanks;
+use faasm_wire::mpi::MAX_RANKS;
 
 pub const RESERVATION_TTL: Duration = Duration::from_secs(10);
 const MAX_RESERVATIONS: usize = 1024;

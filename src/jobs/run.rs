@@ -4,6 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use faasm_calls::live::LiveCall;
+use faasm_calls::role::JobCall;
+use faasm_calls::spec::CallSpec;
+use faasm_types::id::{CallId, NodeId};
+use faasm_util::plural::counted;
+use faasm_wire::jobs::{JobMessage, JobRecord, RankRequestId};
+use faasm_wire::mpi::MAX_RANKS;
+use faasm_wire::processes::{MAX_JOB_RANKS, ProcessError, ProcessRequest, SpawnRequest};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
@@ -14,14 +22,6 @@ use super::ports::{PortReplies, PortTable};
 use super::queue::JobQueueEntry;
 use super::stdin::JobStdin;
 use super::{JobSpec, Jobs};
-use crate::calls::live::LiveCall;
-use crate::calls::role::JobCall;
-use crate::calls::spec::CallSpec;
-use crate::id::{CallId, NodeId};
-use crate::plural::counted;
-use crate::wire::jobs::{JobMessage, JobRecord, RankRequestId};
-use crate::wire::mpi::MAX_RANKS;
-use crate::wire::processes::{MAX_JOB_RANKS, ProcessError, ProcessRequest, SpawnRequest};
 
 /// A spawn that the launcher has yet to process.
 pub(super) type QueuedSpawn = (RankRequestId, SpawnRequest);

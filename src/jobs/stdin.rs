@@ -1,8 +1,7 @@
 //! The stdin that is streamed to a running job. The launcher buffers it until rank 0 has read it.
 
 use bytes::{Buf, Bytes, BytesMut};
-
-use crate::wire::calls::INLINE_MAX;
+use faasm_wire::calls::INLINE_MAX;
 
 const MAX_UNREAD_BYTES: usize = 256 << 10;
 

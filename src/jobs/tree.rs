@@ -7,18 +7,18 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-
-use super::{JobRun, Jobs};
-use crate::calls::role::JobCall;
-use crate::calls::spec::CallSpec;
-use crate::errno::{CallError, Errno};
-use crate::files::{
+use faasm_calls::role::JobCall;
+use faasm_calls::spec::CallSpec;
+use faasm_files::{
     FileError, FileTrees, JobDirectory, JobInput, JobResults, TreeListing, TreeMount,
 };
-use crate::id::{CallId, Name, NodeId};
-use crate::wire::bundle::MAGIC;
-use crate::wire::calls::CallReply;
-use crate::wire::jobs::{JobRequest, note_written_files};
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::{CallId, Name, NodeId};
+use faasm_wire::bundle::MAGIC;
+use faasm_wire::calls::CallReply;
+use faasm_wire::jobs::{JobRequest, note_written_files};
+
+use super::{JobRun, Jobs};
 
 /// How many times a node tries to notify the launcher.
 const MAX_NOTIFY_ATTEMPTS: u32 = 3;

@@ -1,7 +1,8 @@
 //! Divides the node's memory limit among its uses. Pure.
 
+use faasm_config::NodeOptions;
+
 use super::uses::MemoryUses;
-use crate::config::NodeOptions;
 
 const MIB: u64 = 1 << 20;
 const GIB: u64 = 1 << 30;

@@ -4,8 +4,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use crate::id::FunctionKey;
-use crate::wire::monitor::{ActivityQuery, FunctionActivity, NodeActivity};
+use faasm_types::id::FunctionKey;
+use faasm_wire::monitor::{ActivityQuery, FunctionActivity, NodeActivity};
 
 /// The window advances in steps of this length.
 const STEP_US: u64 = 30_000_000;

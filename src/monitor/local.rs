@@ -4,16 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use faasm_net::{Inbound, Peer, Replier};
+use faasm_types::id::NodeId;
+use faasm_wire::monitor::{MonitorRequest, NodeUsage, SpanQuery, SpanSet};
+use faasm_wire::{MalformedMessage, decode};
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, watch};
 
 use super::log::SpanLog;
 use super::select;
 use super::span::ActiveSpanSource;
-use crate::id::NodeId;
-use crate::net::{Inbound, Peer, Replier};
-use crate::wire::monitor::{MonitorRequest, NodeUsage, SpanQuery, SpanSet};
-use crate::wire::{MalformedMessage, decode};
 
 const MAX_QUEUED_SEARCHES: usize = 256;
 /// After this time in the queue, the requester is about to time out.

@@ -7,15 +7,15 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use faasm_types::id::Name;
+use faasm_util::clock::now_us;
+use faasm_wire::calls::{CallEntry, CallTimes};
+use faasm_wire::monitor::{ActivityQuery, NodeActivity};
 use parking_lot::Mutex;
 
 use super::activity::ActivityWindow;
 use super::otlp::OtlpExporter;
 use super::span::{CallSpan, SpanRole};
-use crate::clock::now_us;
-use crate::id::Name;
-use crate::wire::calls::{CallEntry, CallTimes};
-use crate::wire::monitor::{ActivityQuery, NodeActivity};
 
 /// Small enough that dropping a block takes only a few microseconds.
 const SPANS_PER_BLOCK: usize = 64;

@@ -1,11 +1,10 @@
 //! The responses of each endpoint, by status class. Unlike the metrics of calls, these include
 //! requests that were rejected, or whose call was lost with its node.
 
+use faasm_telemetry::series::{Exposition, SeriesTable};
+use faasm_types::id::FunctionKey;
+use faasm_util::clock;
 use parking_lot::Mutex;
-
-use crate::clock;
-use crate::id::FunctionKey;
-use crate::telemetry::series::{Exposition, SeriesTable};
 
 const RESPONSES: &str = "faasm_function_responses_total";
 const CLASSES: [&str; 4] = ["2xx", "3xx", "4xx", "5xx"];

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use faasm_types::id::NodeId;
+use faasm_wire::MAX_ARCHIVE_BYTES;
+use faasm_wire::calls::CallTimes;
+use faasm_wire::jobs::JobTraffic;
+use faasm_wire::monitor::{SpanQuery, SpanRow, SpanSet, SpanSubject, TrafficMatrix};
+
 use super::span::{CallSpan, RankSpan};
-use crate::id::NodeId;
-use crate::wire::MAX_ARCHIVE_BYTES;
-use crate::wire::calls::CallTimes;
-use crate::wire::jobs::JobTraffic;
-use crate::wire::monitor::{SpanQuery, SpanRow, SpanSet, SpanSubject, TrafficMatrix};
 
 /// The limit for the rows in one node's response. The rest of the message is reserved for a full
 /// traffic matrix.

@@ -3,13 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use crate::errno::{CallError, Errno};
-use crate::id::{Attempt, CallId, FunctionKey, NodeId};
-use crate::wire::calls::{CallEntry, CallTimes};
-use crate::wire::endpoint::HttpSummary;
-use crate::wire::jobs::SentTraffic;
-use crate::wire::monitor::{SpanQuery, SpanRow, TrafficMatrix};
-use crate::wire::mpi::RankAssignment;
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::{Attempt, CallId, FunctionKey, NodeId};
+use faasm_wire::calls::{CallEntry, CallTimes};
+use faasm_wire::endpoint::HttpSummary;
+use faasm_wire::jobs::SentTraffic;
+use faasm_wire::monitor::{SpanQuery, SpanRow, TrafficMatrix};
+use faasm_wire::mpi::RankAssignment;
 
 /// Error details in a row are truncated to this length; the call's record has the full text.
 const MAX_ROW_DETAIL_CHARS: usize = 200;

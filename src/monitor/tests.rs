@@ -1,12 +1,13 @@
 //! Tests of span retention and queries.
 
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::{Attempt, CallId, FunctionKey};
+use faasm_wire::calls::{CallEntry, CallTimes};
+use faasm_wire::jobs::SentTraffic;
+use faasm_wire::mpi::RankAssignment;
+use faasm_wire::{MAX_ARCHIVE_BYTES, encode};
+
 use super::*;
-use crate::errno::{CallError, Errno};
-use crate::id::{Attempt, CallId, FunctionKey};
-use crate::wire::calls::{CallEntry, CallTimes};
-use crate::wire::jobs::SentTraffic;
-use crate::wire::mpi::RankAssignment;
-use crate::wire::{MAX_ARCHIVE_BYTES, encode};
 
 const ROOT: CallId = CallId(0);
 

@@ -4,15 +4,15 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use faasm_scheduler::Scheduler;
+use faasm_telemetry::memory::MemoryUsage;
+use faasm_wire::monitor::{DiskUsage, NodeUsage};
 use sysinfo::System;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 use super::log::{FinishedCallCounts, SpanLog};
 use super::metrics as names;
-use crate::scheduler::Scheduler;
-use crate::telemetry::memory::MemoryUsage;
-use crate::wire::monitor::{DiskUsage, NodeUsage};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of samples that are kept, so that the web UI can draw a graph as soon as it opens.

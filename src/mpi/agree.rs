@@ -231,8 +231,8 @@ fn decode(bytes: &[u8]) -> Option<AgreedValue> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::mpi::engine::RankWorld;
-    use crate::mpi::group::ProcessGroup;
+    use crate::engine::RankWorld;
+    use crate::group::ProcessGroup;
 
     fn members(size: u32) -> Vec<(Arc<RankEndpoint>, Arc<Communicator>)> {
         let world = RankWorld::local(size, tokio::runtime::Handle::current());

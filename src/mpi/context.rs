@@ -3,6 +3,14 @@
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
+use faasm_instance::host::{guest, heap, waits};
+use faasm_instance::memory::regions::RegionKind;
+use faasm_instance::ranks::ProcessManager;
+use faasm_instance::{
+    AttachedRank, CallbackValues, GuestStop, GuestThread, InstanceState, skip_busy_poll,
+};
+use faasm_util::coop::yield_now;
+use faasm_wire::mpi::RankAssignment;
 use wasmtime::{Caller, Extern, Ref, Val};
 
 use super::api;
@@ -12,14 +20,6 @@ use super::error::{MpiError, Result};
 use super::handoff;
 use super::memory::RankMemory;
 use super::rank::MpiRank;
-use crate::coop::yield_now;
-use crate::instance::host::{guest, heap, waits};
-use crate::instance::memory::regions::RegionKind;
-use crate::instance::ranks::ProcessManager;
-use crate::instance::{
-    AttachedRank, CallbackValues, GuestStop, GuestThread, InstanceState, skip_busy_poll,
-};
-use crate::wire::mpi::RankAssignment;
 
 /// An upper bound on the number of arguments of an MPI function.
 const MAX_ARGUMENTS: usize = 16;
@@ -366,7 +366,7 @@ impl<'a> CallContext<'a> {
 
 /// Returns an error that terminates the rank for this reason.
 pub fn terminate_rank(reason: &str) -> MpiError {
-    let detail = crate::errno::CallError::new(crate::errno::Errno::Failed, reason);
+    let detail = faasm_types::errno::CallError::new(faasm_types::errno::Errno::Failed, reason);
     MpiError::Terminate(wasmtime::Error::new(GuestStop::Fail(detail)))
 }
 

@@ -12,6 +12,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use faasm_instance::InstanceState;
 use futures_util::future::BoxFuture;
 use wasmtime::{Caller, FuncType, Linker, Val, ValType};
 
@@ -21,7 +22,6 @@ use super::api::p2p::{FastPath, find_fast_path};
 use super::context::{CallArguments, CallContext};
 use super::engine::{RankRequest, RequestStatus};
 use super::error::{MpiError, Result};
-use crate::instance::InstanceState;
 
 /// The implementation of an MPI function.
 #[derive(Clone, Copy)]
@@ -56,7 +56,7 @@ pub type HandlerTable = &'static [(&'static str, MpiHandler)];
 /// Wraps an async function as an [`MpiHandler::Wait`], for a [`HandlerTable`].
 macro_rules! waits {
     ($function:path) => {
-        $crate::mpi::dispatch::MpiHandler::Wait(|cx, args| Box::pin($function(cx, args)))
+        $crate::dispatch::MpiHandler::Wait(|cx, args| Box::pin($function(cx, args)))
     };
 }
 pub(crate) use waits;

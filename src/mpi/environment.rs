@@ -1,10 +1,10 @@
 //! The environment variables of a rank, under the names that other MPI launchers use.
 
+use faasm_instance::InstanceState;
+use faasm_instance::host::wasi::environment;
 use wasmtime::Linker;
 
 use super::rank::MpiRank;
-use crate::instance::InstanceState;
-use crate::instance::host::wasi::environment;
 
 /// Replaces the two WASI environment imports with versions that know about ranks.
 pub fn link(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {

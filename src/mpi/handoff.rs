@@ -11,9 +11,8 @@ use std::cell::Cell;
 use std::task::Waker;
 use std::time::Instant;
 
+use faasm_util::busy_poll::WAKE_UP;
 use tokio::runtime::Handle;
-
-use crate::busy_poll::WAKE_UP;
 
 /// For how many calls after a long computation the rank is expected to compute again.
 const COMPUTE_MEMORY_CALLS: u8 = 8;

@@ -5,9 +5,10 @@
 
 use std::sync::Arc;
 
+use faasm_instance::memory::handle::{MAX_PIN, MemoryHandle, PinError};
+
 use super::constants::MPI_ERR_BUFFER;
 use super::error::{MpiError, Result};
-use crate::instance::memory::handle::{MAX_PIN, MemoryHandle, PinError};
 
 /// The memory of one rank. Cheap to clone.
 #[derive(Debug, Clone)]

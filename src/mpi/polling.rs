@@ -6,10 +6,11 @@
 
 use std::time::{Duration, Instant};
 
+use faasm_instance::has_waiting_guests;
+use faasm_util::busy_poll::{BusyPoll, YIELD_INTERVAL};
+use faasm_util::coop::yield_now;
+
 use super::engine::RankEndpoint;
-use crate::busy_poll::{BusyPoll, YIELD_INTERVAL};
-use crate::coop::yield_now;
-use crate::instance::has_waiting_guests;
 
 /// A gap shorter than this between two tests, or across a yield, means that nothing else ran.
 const IDLE_GAP: Duration = Duration::from_micros(2);

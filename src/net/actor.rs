@@ -4,19 +4,19 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use faasm_types::id::NodeId;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::task::{AbortHandle, JoinHandle};
 use tracing::Instrument;
 
-use crate::id::NodeId;
-use crate::net::error::{CloseCode, ProtocolFault};
-use crate::net::handshake;
-use crate::net::link::PeerLink;
-use crate::net::peer::{PeerCore, PeerEffect, PeerEvent};
-use crate::net::peer_message::{EstablishedConnection, PeerMsg};
-use crate::net::shared::NetShared;
-use crate::net::slots::PeerSlot;
-use crate::net::{Peer, serving};
+use crate::error::{CloseCode, ProtocolFault};
+use crate::handshake;
+use crate::link::PeerLink;
+use crate::peer::{PeerCore, PeerEffect, PeerEvent};
+use crate::peer_message::{EstablishedConnection, PeerMsg};
+use crate::shared::NetShared;
+use crate::slots::PeerSlot;
+use crate::{Peer, serving};
 
 pub(super) struct PeerActor;
 

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::config::HostPort;
-use crate::id::{Incarnation, NodeId};
-use crate::wire::addresses::AddressRecord;
+use faasm_config::HostPort;
+use faasm_types::id::{Incarnation, NodeId};
+use faasm_wire::addresses::AddressRecord;
 
 #[derive(Debug, Default)]
 pub(super) struct AddressBook(BTreeMap<NodeId, (Incarnation, HostPort)>);

@@ -7,7 +7,7 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::{CertificateError, DigitallySignedStruct, Error, SignatureScheme};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
-use crate::net::certificate_metadata::CertName;
+use crate::certificate_metadata::CertName;
 
 /// Performs the standard verification against the cluster's CA, for the node name that the
 /// certificate itself contains. The hello then checks that this node is a member.

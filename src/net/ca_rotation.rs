@@ -2,9 +2,9 @@
 //! both CAs, and the new CA is cross-signed by the old one. A node that was down during the
 //! rotation and trusts only the old CA can therefore still connect and learn the new one.
 
-use crate::net::certificate_metadata::{key_hash, pem_to_der};
-use crate::net::identity::CertificateAuthority;
-use crate::net::identity_error::IdentityError;
+use crate::certificate_metadata::{key_hash, pem_to_der};
+use crate::identity::CertificateAuthority;
+use crate::identity_error::IdentityError;
 
 const PEM_END_MARKER: &str = "-----END CERTIFICATE-----";
 
@@ -50,14 +50,15 @@ fn with_newline(pem: &str) -> String {
     format!("{}\n", pem.trim_end())
 }
 
-fn key_of(pem: &str) -> Result<crate::wire::members::KeyHash, IdentityError> {
+fn key_of(pem: &str) -> Result<faasm_wire::members::KeyHash, IdentityError> {
     key_hash(&pem_to_der("CA certificate", pem)?)
 }
 
 #[cfg(test)]
 mod tests {
+    use faasm_types::id::ClusterId;
+
     use super::*;
-    use crate::id::ClusterId;
 
     #[test]
     fn both_cas_are_trusted_and_the_new_one_is_cross_signed() {

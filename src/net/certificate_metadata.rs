@@ -4,15 +4,15 @@
 
 use std::fmt;
 
+use faasm_types::id::{ClusterId, NodeId};
+use faasm_util::clock;
+use faasm_wire::members::KeyHash;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 
-use crate::clock;
-use crate::id::{ClusterId, NodeId};
-use crate::net::identity_error::IdentityError;
-use crate::wire::members::KeyHash;
+use crate::identity_error::IdentityError;
 
 /// The last label of the DNS name in a node certificate.
 const DOMAIN: &str = "faasm";

@@ -3,11 +3,11 @@
 use std::fmt::Display;
 use std::net::SocketAddr;
 
+use faasm_types::id::NodeId;
 use quinn::{ConnectionError, VarInt};
 
-use crate::id::NodeId;
-use crate::net::certificate_metadata::CertName;
-use crate::net::identity_error::IdentityError;
+use crate::certificate_metadata::CertName;
+use crate::identity_error::IdentityError;
 
 /// The number of characters kept of a reason that a peer sends.
 const MAX_REASON_CHARS: usize = 400;
@@ -105,8 +105,8 @@ pub(super) struct ProtocolFault {
     pub reason: String,
 }
 
-impl From<crate::wire::MalformedMessage> for ProtocolFault {
-    fn from(error: crate::wire::MalformedMessage) -> Self {
+impl From<faasm_wire::MalformedMessage> for ProtocolFault {
+    fn from(error: faasm_wire::MalformedMessage) -> Self {
         Self { code: CloseCode::Malformed, reason: error.to_string() }
     }
 }

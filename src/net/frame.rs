@@ -12,10 +12,9 @@
 //! | 12–19 | request id; zero if and only if the frame is a one-way message |
 
 use bytes::{Buf, Bytes, BytesMut};
+use faasm_wire::calls::INLINE_MAX;
+use faasm_wire::{MAX_ARCHIVE_BYTES, MalformedMessage};
 use rkyv::util::AlignedVec;
-
-use crate::wire::calls::INLINE_MAX;
-use crate::wire::{MAX_ARCHIVE_BYTES, MalformedMessage};
 
 pub(super) const HEADER_LEN: usize = 20;
 /// The maximum body size: a call's inline payload, plus one chunk of a larger output.

@@ -6,20 +6,20 @@
 use std::fmt::Display;
 use std::net::SocketAddr;
 
+use faasm_config::HostPort;
+use faasm_types::id::NodeId;
 use quinn::{Connecting, Connection, Incoming, RecvStream, SendStream};
 
-use crate::config::HostPort;
-use crate::id::NodeId;
-use crate::net::certificate_metadata::{CertName, PresentedCert};
-use crate::net::error::describe;
-use crate::net::hello::ConnectionSide;
-use crate::net::hello_exchange::{
+use crate::certificate_metadata::{CertName, PresentedCert};
+use crate::error::describe;
+use crate::hello::ConnectionSide;
+use crate::hello_exchange::{
     HANDSHAKE_TIMEOUT, check_hello, describe_failure, peer_certificate, read_hello, reject,
 };
-use crate::net::peer_message::EstablishedConnection;
-use crate::net::plane::Plane;
-use crate::net::shared::NetShared;
-use crate::net::{discovery, pairing, renew};
+use crate::peer_message::EstablishedConnection;
+use crate::plane::Plane;
+use crate::shared::NetShared;
+use crate::{discovery, pairing, renew};
 
 /// The byte with which the dialer confirms the handshake.
 const READY: u8 = 1;

@@ -1,11 +1,12 @@
 //! Decides whether to accept a remote node as a peer, based on its hello, its certificate and this
 //! node's membership. Both sides of a connection run this check. It performs no I/O.
 
-use crate::id::{ClusterId, Incarnation, NodeId};
-use crate::net::certificate_metadata::{CertName, PresentedCert};
-use crate::net::error::removal_reason;
-use crate::wire::hello::HelloMessage;
-use crate::wire::members::KeyHash;
+use faasm_types::id::{ClusterId, Incarnation, NodeId};
+use faasm_wire::hello::HelloMessage;
+use faasm_wire::members::KeyHash;
+
+use crate::certificate_metadata::{CertName, PresentedCert};
+use crate::error::removal_reason;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct KnownPeer {
@@ -153,9 +154,10 @@ pub(super) fn validate_hello(
 
 #[cfg(test)]
 mod tests {
+    use faasm_wire::{PROTOCOL_MAX, PROTOCOL_MIN};
+
     use super::*;
-    use crate::net::certificate_metadata::CertificateStamp;
-    use crate::wire::{PROTOCOL_MAX, PROTOCOL_MIN};
+    use crate::certificate_metadata::CertificateStamp;
 
     const CLUSTER: ClusterId = ClusterId(5);
     const KEY: KeyHash = KeyHash([7; 32]);

@@ -4,17 +4,17 @@
 use std::fmt::Display;
 use std::time::Duration;
 
+use faasm_types::id::NodeId;
+use faasm_wire::MalformedMessage;
+use faasm_wire::hello::{HelloMessage, PREFIX_LEN};
 use quinn::{Connection, RecvStream};
 use rustls_pki_types::CertificateDer;
 
-use crate::id::NodeId;
-use crate::net::certificate_metadata::PresentedCert;
-use crate::net::error::{CloseCode, describe, sanitize};
-use crate::net::hello::{ConnectionSide, ExpectedPeer, PeerRejection, validate_hello};
-use crate::net::metrics;
-use crate::net::shared::NetShared;
-use crate::wire::MalformedMessage;
-use crate::wire::hello::{HelloMessage, PREFIX_LEN};
+use crate::certificate_metadata::PresentedCert;
+use crate::error::{CloseCode, describe, sanitize};
+use crate::hello::{ConnectionSide, ExpectedPeer, PeerRejection, validate_hello};
+use crate::metrics;
+use crate::shared::NetShared;
 
 /// The time limit for the TLS handshake and the hello together. It is long enough to retransmit a
 /// lost first packet, and shorter than the idle timeout after which a peer counts as down.

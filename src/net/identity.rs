@@ -8,6 +8,9 @@ use std::fmt;
 use std::net::IpAddr;
 use std::path::Path;
 
+use faasm_config::Host;
+use faasm_types::id::{ClusterId, NodeId};
+use faasm_wire::members::KeyHash;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose, PublicKeyData, SanType,
@@ -15,14 +18,11 @@ use rcgen::{
 use rustls_pki_types::CertificateDer;
 use x509_parser::extensions::GeneralName;
 
-use crate::config::Host;
-use crate::id::{ClusterId, NodeId};
-use crate::net::certificate_metadata::{
+use crate::certificate_metadata::{
     CertName, CertificateStamp, PresentedCert, key_hash, parse_der, pem_to_der,
 };
-use crate::net::identity_error::IdentityError;
-use crate::net::pem_files::{self, CA_CERT, CA_KEY, NODE_CERT, NODE_KEY};
-use crate::wire::members::KeyHash;
+use crate::identity_error::IdentityError;
+use crate::pem_files::{self, CA_CERT, CA_KEY, NODE_CERT, NODE_KEY};
 
 /// The prefix of the CA's common name, which the cluster id follows.
 const CA_NAME: &str = "faasm cluster ";

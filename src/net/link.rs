@@ -9,22 +9,22 @@ use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_wire::{WireEncode, encode_into};
 use parking_lot::Mutex;
 use quinn::{Connection, ConnectionError, SendStream};
 use rkyv::util::AlignedVec;
 use tokio::runtime::{self, Handle};
 
-use crate::net::certificate_metadata::PresentedCert;
-use crate::net::error::{CloseCode, ProtocolFault, describe};
-use crate::net::executor::{DataPlaneExecutor, DirectSendGuard};
-use crate::net::frame::{self, FrameKind, MAX_FAILURE_BYTES};
-use crate::net::metrics::LinkMetrics;
-use crate::net::outbox::{LentStream, OutboxError, OutgoingFrame, StreamOutbox};
-use crate::net::pending::{MAX_PENDING, PendingRequestError, PendingRequests, RequestOutcome};
-use crate::net::plane::Plane;
-use crate::net::reordering::MessageDelays;
-use crate::net::{Peer, Replier, RequestError, SendError, ServiceId};
-use crate::wire::{WireEncode, encode_into};
+use crate::certificate_metadata::PresentedCert;
+use crate::error::{CloseCode, ProtocolFault, describe};
+use crate::executor::{DataPlaneExecutor, DirectSendGuard};
+use crate::frame::{self, FrameKind, MAX_FAILURE_BYTES};
+use crate::metrics::LinkMetrics;
+use crate::outbox::{LentStream, OutboxError, OutgoingFrame, StreamOutbox};
+use crate::pending::{MAX_PENDING, PendingRequestError, PendingRequests, RequestOutcome};
+use crate::plane::Plane;
+use crate::reordering::MessageDelays;
+use crate::{Peer, Replier, RequestError, SendError, ServiceId};
 
 /// The bytes by which failure frames may exceed a queue's limit, so that a requester at least
 /// learns that its request failed. Each such frame takes less than 600 bytes.

@@ -1,9 +1,9 @@
 //! Network metrics. All but [`REJECTED`] are labelled by peer, and those of queues also by service.
 
+use faasm_types::id::NodeId;
 use metrics::{Counter, Gauge, counter, describe_counter, describe_gauge, gauge};
 
-use crate::id::NodeId;
-use crate::net::ServiceId;
+use crate::ServiceId;
 
 pub const BYTES_SENT: &str = "faasm_net_bytes_sent_total";
 pub const BYTES_RECEIVED: &str = "faasm_net_bytes_received_total";

@@ -9,7 +9,7 @@ use std::task::{Context, Poll, Waker};
 use bytes::{Bytes, BytesMut};
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::net::frame::HEADER_LEN;
+use crate::frame::HEADER_LEN;
 
 /// Bodies up to this size are copied after their head, so that many small frames form one chunk.
 /// Larger bodies are passed to the transport without copying.

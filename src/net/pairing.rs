@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use quinn::{Connecting, Connection, Incoming};
 use tokio::sync::oneshot;
 
-use crate::net::error::describe;
+use crate::error::describe;
 
 /// The TLS exporter label of the secret.
 const LABEL: &[u8] = b"faasm data connection";

@@ -6,8 +6,8 @@
 
 use std::time::{Duration, Instant};
 
-use crate::backoff::Backoff;
-use crate::id::Incarnation;
+use faasm_types::id::Incarnation;
+use faasm_util::backoff::Backoff;
 
 /// A connection that lasted this long is redialed immediately. One that closed sooner may keep
 /// failing, so it is redialed with exponential backoff.

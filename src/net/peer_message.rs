@@ -1,10 +1,10 @@
 //! The messages of a peer's actor.
 
+use faasm_wire::hello::HelloMessage;
 use quinn::Connection;
 
-use crate::net::certificate_metadata::PresentedCert;
-use crate::net::peer::PeerEvent;
-use crate::wire::hello::HelloMessage;
+use crate::certificate_metadata::PresentedCert;
+use crate::peer::PeerEvent;
 
 pub(super) enum PeerMsg {
     /// An event that is passed to the state machine unchanged.

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::id::{Incarnation, NodeId};
+use faasm_types::id::{Incarnation, NodeId};
 
 /// The node at the other end of a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]

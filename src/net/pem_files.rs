@@ -5,8 +5,9 @@ use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-use crate::config::{pem, text};
-use crate::net::identity_error::IdentityError;
+use faasm_config::{pem, text};
+
+use crate::identity_error::IdentityError;
 
 pub(super) const CA_CERT: &str = "ca.pem";
 pub(super) const CA_KEY: &str = "ca-key.pem";

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use crate::net::{Reply, ReplyBody, RequestError};
+use crate::{Reply, ReplyBody, RequestError};
 
 /// The maximum number of requests in flight per peer and service, enforced by both nodes.
 pub(super) const MAX_PENDING: usize = 65_536;
@@ -87,9 +87,9 @@ impl PendingRequests {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
+    use faasm_types::id::NodeId;
 
     use super::*;
-    use crate::id::NodeId;
 
     #[test]
     fn an_answer_reaches_its_request_and_no_other() {

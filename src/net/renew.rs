@@ -9,21 +9,21 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use faasm_config::HostPort;
+use faasm_types::id::NodeId;
 use quinn::crypto::rustls::HandshakeData;
 use quinn::{Connection, VarInt};
 
-use crate::config::HostPort;
-use crate::id::NodeId;
-use crate::net::certificate_metadata::CertName;
-use crate::net::error::{describe, sanitize};
-use crate::net::hello::ConnectionSide;
-use crate::net::hello_exchange::{
+use crate::certificate_metadata::CertName;
+use crate::error::{describe, sanitize};
+use crate::hello::ConnectionSide;
+use crate::hello_exchange::{
     HANDSHAKE_TIMEOUT, check_hello, describe_failure, peer_certificate, read_hello, reject,
 };
-use crate::net::link::PeerLink;
-use crate::net::plane::Plane;
-use crate::net::shared::NetShared;
-use crate::net::tls::ALPN_RENEW;
+use crate::link::PeerLink;
+use crate::plane::Plane;
+use crate::shared::NetShared;
+use crate::tls::ALPN_RENEW;
 
 /// The TLS exporter label of the proof.
 const LABEL: &[u8] = b"faasm renewed key";

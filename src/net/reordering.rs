@@ -9,11 +9,11 @@ use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::{Duration, Instant};
 
+use faasm_types::id::NodeId;
 use parking_lot::Mutex;
 
-use crate::id::NodeId;
-use crate::net::ServiceId;
-use crate::net::error::NetError;
+use crate::ServiceId;
+use crate::error::NetError;
 
 /// Enables the mode in a debug build. Its value is `SEED:PERCENT`, or just the seed.
 const VARIABLE: &str = "FAASM_TEST_REORDER";

@@ -52,7 +52,6 @@ impl ReplyBody {
     }
 
     /// Creates a body of `len` bytes that was truncated after `received`.
-    #[cfg(test)]
     pub fn truncated(received: Bytes, len: usize) -> Self {
         let (body, feed) = Self::streaming(len);
         feed.push(received);

@@ -6,12 +6,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use faasm_config::HostPort;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
-
-use crate::config::HostPort;
 
 /// Longer than the 5 s after which the C library tries the next name server.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(8);

@@ -9,13 +9,13 @@ use futures_util::{FutureExt, StreamExt};
 use tokio::sync::oneshot;
 use tracing::Instrument;
 
-use crate::net::ServiceId;
-use crate::net::error::{CloseCode, ProtocolFault};
-use crate::net::executor::DataPlaneExecutor;
-use crate::net::link::PeerLink;
-use crate::net::plane::Plane;
-use crate::net::streams::StreamTaskOutcome::{Bulk, Closed, Drained, Finished, Opened};
-use crate::net::streams::{self, ServiceReceivers, TaskResult};
+use crate::ServiceId;
+use crate::error::{CloseCode, ProtocolFault};
+use crate::executor::DataPlaneExecutor;
+use crate::link::PeerLink;
+use crate::plane::Plane;
+use crate::streams::StreamTaskOutcome::{Bulk, Closed, Drained, Finished, Opened};
+use crate::streams::{self, ServiceReceivers, TaskResult};
 
 /// Serves both connections until they close, and returns the reason. No receiver is called for this
 /// link after it returns.

@@ -4,22 +4,22 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use faasm_config::NetOptions;
+use faasm_types::id::{ClusterId, Incarnation, NodeId};
+use faasm_wire::MAX_ARCHIVE_BYTES;
+use faasm_wire::hello::HelloMessage;
 use parking_lot::Mutex;
 use ractor::{ActorRef, ActorRuntime};
 use tokio::runtime::Handle;
 
-use crate::config::NetOptions;
-use crate::id::{ClusterId, Incarnation, NodeId};
-use crate::net::certificate_metadata::CertName;
-use crate::net::error::{CloseCode, NetError, ProtocolFault};
-use crate::net::frame::{HEADER_LEN, MAX_BODY};
-use crate::net::identity::NodeIdentity;
-use crate::net::shared::NetShared;
-use crate::net::slots::PeerSpec;
-use crate::net::supervisor::{NetSupervisor, NetSupervisorMessage};
-use crate::net::transport;
-use crate::wire::MAX_ARCHIVE_BYTES;
-use crate::wire::hello::HelloMessage;
+use crate::certificate_metadata::CertName;
+use crate::error::{CloseCode, NetError, ProtocolFault};
+use crate::frame::{HEADER_LEN, MAX_BODY};
+use crate::identity::NodeIdentity;
+use crate::shared::NetShared;
+use crate::slots::PeerSpec;
+use crate::supervisor::{NetSupervisor, NetSupervisorMessage};
+use crate::transport;
 
 /// The minimum number of keep-alives per idle timeout. With fewer, one lost packet would look like
 /// a dead peer.

@@ -1,14 +1,14 @@
 //! Certificate signing requests (CSRs) from joining nodes. The private key never leaves the new
 //! node; the signature on the request proves possession of it.
 
+use faasm_config::Host;
+use faasm_types::id::NodeId;
+use faasm_wire::members::KeyHash;
 use rcgen::{CertificateParams, CertificateSigningRequestParams, KeyPair, PublicKeyData};
 
-use crate::config::Host;
-use crate::id::NodeId;
-use crate::net::certificate_metadata::pem_to_der;
-use crate::net::identity::CertificateAuthority;
-use crate::net::identity_error::IdentityError;
-use crate::wire::members::KeyHash;
+use crate::certificate_metadata::pem_to_der;
+use crate::identity::CertificateAuthority;
+use crate::identity_error::IdentityError;
 
 const MAX_REQUEST_BYTES: usize = 16 << 10;
 /// The length of the CA hash in a join token.
@@ -74,10 +74,11 @@ pub fn ca_hash(cert_pem: &str) -> Result<String, IdentityError> {
 
 #[cfg(test)]
 mod tests {
+    use faasm_types::id::ClusterId;
+
     use super::*;
-    use crate::id::ClusterId;
-    use crate::net::certificate_metadata::CertName;
-    use crate::net::identity::NodeIdentity;
+    use crate::certificate_metadata::CertName;
+    use crate::identity::NodeIdentity;
 
     #[test]
     fn a_joining_node_gets_a_certificate_for_its_own_key() {

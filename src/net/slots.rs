@@ -6,18 +6,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwapOption;
+use faasm_config::HostPort;
+use faasm_types::id::{Incarnation, NodeId};
+use faasm_wire::members::KeyHash;
 use parking_lot::Mutex;
 use ractor::ActorRef;
 
-use crate::config::HostPort;
-use crate::id::{Incarnation, NodeId};
-use crate::net::certificate_metadata::PresentedCert;
-use crate::net::error::{CloseCode, ProtocolFault};
-use crate::net::hello::KnownPeer;
-use crate::net::link::PeerLink;
-use crate::net::metrics;
-use crate::net::peer_message::PeerMsg;
-use crate::wire::members::KeyHash;
+use crate::certificate_metadata::PresentedCert;
+use crate::error::{CloseCode, ProtocolFault};
+use crate::hello::KnownPeer;
+use crate::link::PeerLink;
+use crate::metrics;
+use crate::peer_message::PeerMsg;
 
 /// The address and keys of another node in the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]

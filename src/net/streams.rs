@@ -7,17 +7,17 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use faasm_wire::MalformedMessage;
 use quinn::{ConnectionError, ReadError, ReadExactError, RecvStream, SendStream, WriteError};
 
-use crate::net::error::{CloseCode, ProtocolFault};
-use crate::net::frame::{Frame, FrameDecoder, FrameKind};
-use crate::net::link::PeerLink;
-use crate::net::outbox::OutboxState;
-use crate::net::plane::Plane;
-use crate::net::reordering::DelayPoint;
-use crate::net::reply_body::{BodyFeed, ReplyBody};
-use crate::net::{BulkStream, Inbound, Reply, RequestError, ServiceId};
-use crate::wire::MalformedMessage;
+use crate::error::{CloseCode, ProtocolFault};
+use crate::frame::{Frame, FrameDecoder, FrameKind};
+use crate::link::PeerLink;
+use crate::outbox::OutboxState;
+use crate::plane::Plane;
+use crate::reordering::DelayPoint;
+use crate::reply_body::{BodyFeed, ReplyBody};
+use crate::{BulkStream, Inbound, Reply, RequestError, ServiceId};
 
 /// The maximum size of a bulk stream's head, which identifies what is transferred. At most 256
 /// heads per peer are in memory.
@@ -168,7 +168,7 @@ fn deliver(
             pending.complete(id, Ok(Reply { head: copy_head(), body: body.into() }))
         }
         FrameKind::Failure => {
-            let reason = crate::net::error::sanitize(head);
+            let reason = crate::error::sanitize(head);
             pending.complete(id, Err(RequestError::Failed(link.peer.node, reason)));
         }
     }

@@ -12,19 +12,19 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use faasm_types::id::NodeId;
 use quinn::Incoming;
 use ractor::{Actor, ActorId, ActorProcessingErr, ActorRef, SupervisionEvent};
 use tokio::sync::Semaphore;
 use tokio::task::AbortHandle;
 
-use crate::id::NodeId;
-use crate::net::actor::PeerActor;
-use crate::net::handshake::{self, RejectedConnection};
-use crate::net::peer::PeerEvent;
-use crate::net::peer_message::PeerMsg;
-use crate::net::plane::Plane;
-use crate::net::shared::NetShared;
-use crate::net::slots::PeerSlot;
+use crate::actor::PeerActor;
+use crate::handshake::{self, RejectedConnection};
+use crate::peer::PeerEvent;
+use crate::peer_message::PeerMsg;
+use crate::plane::Plane;
+use crate::shared::NetShared;
+use crate::slots::PeerSlot;
 
 /// The delay before a failed child is restarted, which prevents a busy crash loop.
 const RESTART_DELAY: Duration = Duration::from_millis(100);

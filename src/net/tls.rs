@@ -13,9 +13,9 @@ use rustls::server::WebPkiClientVerifier;
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 
-use crate::net::any_member::AnyMemberVerifier;
-use crate::net::identity::NodeIdentity;
-use crate::net::identity_error::IdentityError;
+use crate::any_member::AnyMemberVerifier;
+use crate::identity::NodeIdentity;
+use crate::identity_error::IdentityError;
 
 /// Distinguishes faasm connections from those of other QUIC applications.
 const ALPN: &[u8] = b"faasm-net";

@@ -9,10 +9,10 @@ use quinn::crypto::rustls::QuicServerConfig;
 use quinn::{ClientConfig, Endpoint, ServerConfig, TransportConfig};
 use tokio::sync::watch;
 
-use crate::net::identity::NodeIdentity;
-use crate::net::identity_error::IdentityError;
-use crate::net::plane::Plane;
-use crate::net::tls;
+use crate::identity::NodeIdentity;
+use crate::identity_error::IdentityError;
+use crate::plane::Plane;
+use crate::tls;
 
 /// The maximum number of incoming connections that wait for their handshake.
 const MAX_INCOMING: usize = 256;

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use faasm_config::NetOptions;
 use quinn::congestion::CubicConfig;
 use quinn::crypto::{CryptoError, HmacKey};
 use quinn::{
@@ -12,14 +13,13 @@ use quinn::{
 };
 use tokio::runtime::Handle;
 
-use crate::config::NetOptions;
-use crate::net::error::NetError;
-use crate::net::executor::DataPlaneExecutor;
-use crate::net::identity::NodeIdentity;
-use crate::net::plane::Plane;
-use crate::net::port::{self, SortingSocket};
-use crate::net::tls_identity::TlsIdentity;
-use crate::net::{ServiceId, tls};
+use crate::error::NetError;
+use crate::executor::DataPlaneExecutor;
+use crate::identity::NodeIdentity;
+use crate::plane::Plane;
+use crate::port::{self, SortingSocket};
+use crate::tls_identity::TlsIdentity;
+use crate::{ServiceId, tls};
 
 /// The maximum packet size. It fits loopback and jumbo frames, and still allows segmentation
 /// offload. A connection starts at 1,200 bytes and grows by path MTU discovery.

@@ -6,14 +6,13 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-
-use crate::config::{Host, HostPort, NodeAddress, NodeConfig};
-use crate::consensus::Consensus;
-use crate::gateway::operator_certificate::dns_names;
-use crate::id::NodeId;
-use crate::net::Net;
-use crate::wire::consensus::ConsensusCommand;
-use crate::wire::members::MemberCommand;
+use faasm_config::{Host, HostPort, NodeAddress, NodeConfig};
+use faasm_consensus::Consensus;
+use faasm_gateway::operator_certificate::dns_names;
+use faasm_net::Net;
+use faasm_types::id::NodeId;
+use faasm_wire::consensus::ConsensusCommand;
+use faasm_wire::members::MemberCommand;
 
 /// How often a node whose address is not recorded yet checks for a session.
 const RECORD_INTERVAL: Duration = Duration::from_millis(250);

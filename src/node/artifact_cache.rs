@@ -13,10 +13,9 @@ use std::path::PathBuf;
 use std::time::SystemTime;
 
 use bytes::Bytes;
+use faasm_types::id::BlobHash;
 use parking_lot::Mutex;
 use rustix::fs::{Mode, OFlags};
-
-use crate::id::BlobHash;
 
 /// Smaller artifacts compile within a few seconds, and usually change with every edit.
 pub(super) const MIN_ARTIFACT_BYTES: usize = 4 << 20;

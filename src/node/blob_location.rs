@@ -4,12 +4,11 @@ use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
-
-use crate::blobs::Blobs;
-use crate::config::{NodeConfig, S3Options};
-use crate::consensus::membership::identity::replace_atomically;
-use crate::consensus::{Consensus, RaftStatus};
-use crate::plural::counted;
+use faasm_blobs::Blobs;
+use faasm_config::{NodeConfig, S3Options};
+use faasm_consensus::membership::identity::replace_atomically;
+use faasm_consensus::{Consensus, RaftStatus};
+use faasm_util::plural::counted;
 
 /// Names the bucket with which the node last ran. It does not exist if there was none.
 const FILE: &str = "blob-bucket";

@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use crate::clock::now_ms;
-use crate::config::ClusterConfig;
-use crate::consensus::membership::members::configured_members;
-use crate::net::CertificateAuthority;
-use crate::wire::members::{ClusterCa, MemberCommand, TokenHash};
+use faasm_config::ClusterConfig;
+use faasm_consensus::membership::members::configured_members;
+use faasm_net::CertificateAuthority;
+use faasm_util::clock::now_ms;
+use faasm_wire::members::{ClusterCa, MemberCommand, TokenHash};
 
 /// Builds the command from the configured nodes, the first admin and, if its key is in `certs`, the
 /// CA.

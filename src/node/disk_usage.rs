@@ -5,11 +5,12 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use faasm_blobs::Blobs;
+use faasm_consensus::Consensus;
+use faasm_monitor::DiskMeter;
+use faasm_wire::monitor::DiskUsage;
+
 use super::{BLOBS_DIR, COMPILED_DIR, RAFT_DIR, STATE_DIR};
-use crate::blobs::Blobs;
-use crate::consensus::Consensus;
-use crate::monitor::DiskMeter;
-use crate::wire::monitor::DiskUsage;
 
 /// The unit of `st_blocks`, in bytes.
 const BLOCK_BYTES: u64 = 512;

@@ -3,11 +3,10 @@
 
 use std::time::{Duration, Instant};
 
+use faasm_blobs::Blobs;
+use faasm_scheduler::Scheduler;
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
-
-use crate::blobs::Blobs;
-use crate::scheduler::Scheduler;
 
 /// The time limit of one attempt to move the blobs, and the interval between attempts.
 const EVACUATION_TIMEOUT: Duration = Duration::from_secs(60);

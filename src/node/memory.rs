@@ -4,12 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-
-use crate::config::NodeOptions;
-use crate::handles::NodeHandles;
-use crate::memory::{MemoryUses, NodeMemory};
-use crate::monitor::metrics as names;
-use crate::telemetry::memory::MemoryUsage;
+use faasm_config::NodeOptions;
+use faasm_handles::NodeHandles;
+use faasm_memory::{MemoryUses, NodeMemory};
+use faasm_monitor::metrics as names;
+use faasm_telemetry::memory::MemoryUsage;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 

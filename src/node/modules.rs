@@ -6,16 +6,16 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_blobs::Blobs;
+use faasm_consensus::Consensus;
+use faasm_instance::ModuleSource;
+use faasm_types::id::BlobHash;
+use faasm_wire::consensus::ConsensusCommand;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::artifact_cache::{ArtifactCache, MIN_ARTIFACT_BYTES};
-use crate::blobs::Blobs;
-use crate::consensus::Consensus;
-use crate::id::BlobHash;
-use crate::instance::ModuleSource;
-use crate::wire::consensus::ConsensusCommand;
 
 /// The time limit for fetching a module from another node.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(30);

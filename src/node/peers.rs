@@ -8,15 +8,15 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use faasm_config::{ClusterConfig, HostPort};
+use faasm_consensus::Consensus;
+use faasm_consensus::membership::members::{MemberTable, configured_members};
+use faasm_net::{Net, PeerSpec};
+use faasm_types::id::NodeId;
+use faasm_wire::members::{ClusterMember, KeyHash};
 use serde::{Deserialize, Serialize};
 
 use super::draining::DrainMode;
-use crate::config::{ClusterConfig, HostPort};
-use crate::consensus::Consensus;
-use crate::consensus::membership::members::{MemberTable, configured_members};
-use crate::id::NodeId;
-use crate::net::{Net, PeerSpec};
-use crate::wire::members::{ClusterMember, KeyHash};
 
 const MEMBERS_FILE: &str = "members.json";
 const FORMAT_VERSION: u32 = 1;

@@ -5,11 +5,10 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
+use faasm_consensus::Consensus;
+use faasm_instance::{Functions, ModuleError};
+use faasm_types::id::BlobHash;
 use rand::seq::SliceRandom;
-
-use crate::consensus::Consensus;
-use crate::id::BlobHash;
-use crate::instance::{Functions, ModuleError};
 
 /// The minimum time between two scans of the registry.
 const SCAN_INTERVAL: Duration = Duration::from_millis(500);

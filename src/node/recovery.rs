@@ -8,24 +8,24 @@ use std::collections::btree_map::Entry;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
+use faasm_blobs::offline::has_intact_blob;
+use faasm_consensus::membership::identity::{DataIdentityError, read_identity};
+use faasm_consensus::protocol::marker::{self, VersionMarkerError};
+use faasm_consensus::recovery::{OfflineLog, RaftRecoveryError, RecoveryInput};
+use faasm_state::State;
+use faasm_state::store::{OpenedShard, ShardStore, StoreError, StoreOptions};
+use faasm_state::tree_repair::repair_trees;
+use faasm_types::id::{ClusterId, NodeId};
+use faasm_util::clock::now_ms;
+use faasm_wire::members::TokenHash;
+use faasm_wire::protocol::ProtocolRange;
+use faasm_wire::replicas::ReplicaEpoch;
+use faasm_wire::shards::{ShardEntry, ShardId};
+use faasm_wire::users::{UserRole, UserToken};
 use rustix::fs::{FlockOperation, flock};
 use serde::Serialize;
 
 use super::{BLOBS_DIR, KEYS_DIR, RAFT_DIR, STATE_DIR};
-use crate::blobs::offline::has_intact_blob;
-use crate::clock::now_ms;
-use crate::consensus::membership::identity::{DataIdentityError, read_identity};
-use crate::consensus::protocol::marker::{self, VersionMarkerError};
-use crate::consensus::recovery::{OfflineLog, RaftRecoveryError, RecoveryInput};
-use crate::id::{ClusterId, NodeId};
-use crate::state::State;
-use crate::state::store::{OpenedShard, ShardStore, StoreError, StoreOptions};
-use crate::state::tree_repair::repair_trees;
-use crate::wire::members::TokenHash;
-use crate::wire::protocol::ProtocolRange;
-use crate::wire::replicas::ReplicaEpoch;
-use crate::wire::shards::{ShardEntry, ShardId};
-use crate::wire::users::{UserRole, UserToken};
 
 /// Exists from a recovery until the node has repaired the file trees, which needs a running cluster.
 const REPAIR_MARKER: &str = "repair-files";

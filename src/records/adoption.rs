@@ -4,6 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use faasm_types::errno::{CallError, Errno};
+use faasm_util::clock;
+use faasm_wire::calls::CallRequest;
+use faasm_wire::records::{CallRow, RowPhase};
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use tokio::sync::Semaphore;
@@ -11,10 +15,6 @@ use tokio::sync::Semaphore;
 use super::durable::AdmittedCall;
 use super::invoker::Invoker;
 use super::schedules;
-use crate::clock;
-use crate::errno::{CallError, Errno};
-use crate::wire::calls::CallRequest;
-use crate::wire::records::{CallRow, RowPhase};
 
 const MAX_ROWS_PER_ROUND: usize = 1_000;
 const MAX_CONCURRENT_ADOPTIONS: usize = 16;

@@ -5,13 +5,13 @@
 
 use std::sync::Weak;
 
+use faasm_calls::spec::AttemptLog;
+use faasm_types::id::Attempt;
+use faasm_wire::records::{CallRow, RowOp, RowResponse};
 use futures_util::future::BoxFuture;
 
 use super::Records;
 use super::durable::change_while_coordinator;
-use crate::calls::spec::AttemptLog;
-use crate::id::Attempt;
-use crate::wire::records::{CallRow, RowOp, RowResponse};
 
 /// The attempt log of a durable call under one fencing token.
 pub(super) struct RowAttemptLog {

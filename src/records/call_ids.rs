@@ -10,9 +10,9 @@
 
 use std::time::{Duration, Instant};
 
-use crate::id::CallId;
-use crate::wire::records::row_shard;
-use crate::wire::shards::{SHARDS, ShardId};
+use faasm_types::id::CallId;
+use faasm_wire::records::row_shard;
+use faasm_wire::shards::{SHARDS, ShardId};
 
 /// The most calls in one shard's turn. This exceeds the records of a typical group commit, and is
 /// an eighth of the rows that a shard retains for one user.
@@ -57,11 +57,11 @@ pub(super) fn id_in_shard(random: CallId, shard: ShardId) -> CallId {
 
 #[cfg(test)]
 mod tests {
+    use faasm_wire::records::row_key;
     use rand::rngs::StdRng;
     use rand::{Rng, SeedableRng};
 
     use super::*;
-    use crate::wire::records::row_key;
 
     #[test]
     fn an_id_moves_to_the_shard_that_will_store_its_row() {

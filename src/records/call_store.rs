@@ -5,18 +5,18 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_calls::ports::CALL_REQUEST_TIMEOUT;
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::{CallId, Name, NodeId};
+use faasm_util::clock;
+use faasm_wire::calls::{CallPhase, CallRecord};
+use faasm_wire::records::{
+    CallRow, ListRows, MAX_ROW_FRAGMENT, RowOp, RowPhase, RowRequest, RowResponse,
+};
 use futures_util::future::BoxFuture;
 
 use super::encoding::{StoredSpec, encode_outcome};
 use super::stored::{StoredRecord, result_code};
-use crate::calls::ports::CALL_REQUEST_TIMEOUT;
-use crate::clock;
-use crate::errno::{CallError, Errno};
-use crate::id::{CallId, Name, NodeId};
-use crate::wire::calls::{CallPhase, CallRecord};
-use crate::wire::records::{
-    CallRow, ListRows, MAX_ROW_FRAGMENT, RowOp, RowPhase, RowRequest, RowResponse,
-};
 
 /// The fencing token of a call's first coordinator.
 pub(super) const FIRST_FENCING_TOKEN: u32 = 1;

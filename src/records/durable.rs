@@ -6,6 +6,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use faasm_calls::accounts::{AdmissionGuard, CallPermit};
+use faasm_calls::completion::{CallOutcome, CallPayload};
+use faasm_instance::TerminationReason;
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::Attempt;
+use faasm_util::actor::catch_panic;
+use faasm_util::backoff::Backoff;
+use faasm_util::clock;
+use faasm_wire::calls::PayloadKind;
+use faasm_wire::records::{CallRow, RowOp, RowResponse};
 use tokio::sync::oneshot;
 
 use super::Records;
@@ -14,16 +24,6 @@ use super::encoding::ScheduleOrigin;
 use super::retries::{self, ScheduledRetry};
 use super::root::{RootCall, RunningRoot};
 use super::schedule_runs::record_result;
-use crate::actor::catch_panic;
-use crate::backoff::Backoff;
-use crate::calls::accounts::{AdmissionGuard, CallPermit};
-use crate::calls::completion::{CallOutcome, CallPayload};
-use crate::clock;
-use crate::errno::{CallError, Errno};
-use crate::id::Attempt;
-use crate::instance::TerminationReason;
-use crate::wire::calls::PayloadKind;
-use crate::wire::records::{CallRow, RowOp, RowResponse};
 
 /// The initial and maximum pause before a request to the call store is repeated.
 const STORE_BACKOFF: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));

@@ -4,20 +4,20 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use faasm_calls::spec::CallSpec;
+use faasm_jobs::JobSpec;
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::{CallId, FunctionKey, NodeId};
+use faasm_util::clock;
+use faasm_wire::calls::{CallRecord, INLINE_MAX, PayloadRef, RecordedBytes};
+use faasm_wire::function::PlacementPolicy;
+use faasm_wire::record_details::{BriefResult, RecordDetails, call_id};
+use faasm_wire::records::CallRow;
 use serde::{Deserialize, Serialize};
 
 use super::cron::ScheduleRule;
 use super::request::InvokeRequest;
 use super::stored::StoredRecord;
-use crate::calls::spec::CallSpec;
-use crate::errno::{CallError, Errno};
-use crate::id::{CallId, FunctionKey, NodeId};
-use crate::jobs::JobSpec;
-use crate::wire::calls::{CallRecord, INLINE_MAX, PayloadRef, RecordedBytes};
-use crate::wire::function::PlacementPolicy;
-use crate::wire::record_details::{BriefResult, RecordDetails, call_id};
-use crate::wire::records::CallRow;
-use crate::{clock, wire};
 
 /// The version of both formats.
 const FORMAT_VERSION: u8 = 1;
@@ -171,14 +171,14 @@ pub fn encode_outcome(mut record: CallRecord, output: &Bytes, log: &Bytes) -> By
     let mut parts =
         [(is_small(output), &output[..]), (is_small(log), &log[..]), (true, &details[..])];
     parts.sort_by_key(|(is_first, _)| !is_first);
-    join(&wire::encode(&record), &parts.map(|(_, bytes)| bytes))
+    join(&faasm_wire::encode(&record), &parts.map(|(_, bytes)| bytes))
 }
 
 /// Decodes a record from the first chunk of an outcome. Large payloads remain references into the
 /// row.
 pub fn decode_outcome(bytes: &Bytes) -> Result<StoredRecord, CallError> {
     let (head, mut rest) = split(bytes)?;
-    let mut record: CallRecord = wire::decode("record", &head).map_err(malformed)?;
+    let mut record: CallRecord = faasm_wire::decode("record", &head).map_err(malformed)?;
     for payload in [&mut record.output, &mut record.log] {
         if let PayloadRef::Recorded(bytes) = payload {
             rest.truncate(usize::try_from(bytes.offset).unwrap_or(usize::MAX));
@@ -220,9 +220,10 @@ fn malformed(reason: impl std::fmt::Display) -> CallError {
 
 #[cfg(test)]
 mod tests {
+    use faasm_wire::record_details::RetainedRequest;
+
     use super::*;
-    use crate::records::stored::empty_record;
-    use crate::wire::record_details::RetainedRequest;
+    use crate::stored::empty_record;
 
     #[test]
     fn details_are_found_between_small_and_large_payloads() {

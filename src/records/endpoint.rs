@@ -4,15 +4,15 @@ use std::future::poll_fn;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use faasm_calls::Calls;
+use faasm_calls::endpoint::{EndpointFailure, HttpExchange, RequestBody, ResponseHead};
+use faasm_calls::role::CallRole;
+use faasm_types::errno::CallError;
+use faasm_types::id::CallId;
+use faasm_wire::endpoint::{EndpointMessage, EndpointRequest};
 
 use super::invoker::{AwaitedRoot, Invoker};
 use super::request::InvokeRequest;
-use crate::calls::Calls;
-use crate::calls::endpoint::{EndpointFailure, HttpExchange, RequestBody, ResponseHead};
-use crate::calls::role::CallRole;
-use crate::errno::CallError;
-use crate::id::CallId;
-use crate::wire::endpoint::{EndpointMessage, EndpointRequest};
 
 /// The response of an endpoint call. Dropping it cancels the call, unless the function has written
 /// the whole response.

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Instant;
 
 use bytes::Bytes;
+use faasm_calls::FAILURE_RETENTION;
+use faasm_types::id::CallId;
 
 use super::stored::StoredRecord;
-use crate::calls::FAILURE_RETENTION;
-use crate::id::CallId;
 
 /// Enough to see a pattern, and few enough that one function does not displace the others.
 const FAILURES_PER_FUNCTION: usize = 50;
@@ -121,10 +121,11 @@ impl RecentFailures {
 
 #[cfg(test)]
 mod tests {
+    use faasm_types::id::NodeId;
+    use faasm_wire::calls::{CallPhase, CallRecord};
+
     use super::*;
-    use crate::id::NodeId;
-    use crate::records::stored::empty_record;
-    use crate::wire::calls::{CallPhase, CallRecord};
+    use crate::stored::empty_record;
 
     fn failure(call: u128, user: &str, name: &str) -> StoredRecord {
         let record = empty_record(CallId(call), user, name, NodeId(1));

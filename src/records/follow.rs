@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use faasm_jobs::JobRun;
+use faasm_types::errno::CallError;
+use faasm_types::id::{Attempt, CallId, NodeId};
+use faasm_util::backoff::Backoff;
+use faasm_wire::calls::{CallReply, CallRequest, INLINE_MAX, PayloadKind};
 
 use super::Records;
 use super::root::RootCall;
-use crate::backoff::Backoff;
-use crate::errno::CallError;
-use crate::id::{Attempt, CallId, NodeId};
-use crate::jobs::JobRun;
-use crate::wire::calls::{CallReply, CallRequest, INLINE_MAX, PayloadKind};
 
 /// The initial and maximum polling interval while a call prints nothing.
 const POLL_BACKOFF: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(100));

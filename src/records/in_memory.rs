@@ -4,16 +4,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use faasm_calls::metrics::RECORDS;
+use faasm_calls::ports::CallPorts;
+use faasm_types::id::{CallId, Name, NodeId};
+use faasm_util::clock;
+use faasm_util::rendezvous;
+use faasm_wire::calls::CallMessage;
+use faasm_wire::records::{CallRow, ListRows};
 use parking_lot::Mutex;
 
 use super::stored::StoredRecord;
 use super::table::{RecordLimits, RecordTable};
-use crate::calls::metrics::RECORDS;
-use crate::calls::ports::CallPorts;
-use crate::id::{CallId, Name, NodeId};
-use crate::wire::calls::CallMessage;
-use crate::wire::records::{CallRow, ListRows};
-use crate::{clock, rendezvous};
 
 /// The number of nodes that hold a record in addition to its coordinator.
 const RECORD_REPLICAS: usize = 2;

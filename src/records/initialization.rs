@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use faasm_calls::accounts::LocalFunction;
+use faasm_types::errno::CallError;
+use faasm_types::id::FunctionKey;
+use faasm_wire::calls::{CallEntry, PayloadKind};
+use faasm_wire::function::FunctionEntry;
 
 use super::invoker::Invoker;
 use super::request::{FinishedCall, InvokeRequest};
-use crate::calls::accounts::LocalFunction;
-use crate::errno::CallError;
-use crate::id::FunctionKey;
-use crate::wire::calls::{CallEntry, PayloadKind};
-use crate::wire::function::FunctionEntry;
 
 impl Invoker {
     /// Runs the initialization of a function that need not be registered. Returns the call, whose

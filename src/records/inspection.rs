@@ -1,15 +1,15 @@
 //! Details of a call that its record may not have: its input, and its children while it runs.
 
 use bytes::Bytes;
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::{CallId, Name};
+use faasm_wire::calls::{CallPhase, CallRecord, CallReply, CallRequest};
+use faasm_wire::record_details::MAX_RETAINED_REQUEST;
+use faasm_wire::records::CallRow;
 
 use super::Records;
 use super::encoding::StoredSpec;
 use super::lookup::HEDGE_DELAY;
-use crate::errno::{CallError, Errno};
-use crate::id::{CallId, Name};
-use crate::wire::calls::{CallPhase, CallRecord, CallReply, CallRequest};
-use crate::wire::record_details::MAX_RETAINED_REQUEST;
-use crate::wire::records::CallRow;
 
 /// The arguments and input with which a root call was invoked.
 pub struct CallInput {

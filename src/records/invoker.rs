@@ -4,6 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use faasm_calls::completion::CallOutcome;
+use faasm_calls::ports::no_session_error;
+use faasm_calls::role::CallRole;
+use faasm_calls::spec::CallSpec;
+use faasm_instance::TerminationReason;
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::CallId;
+use faasm_util::clock;
+use faasm_wire::calls::PayloadKind;
+use faasm_wire::records::{CallRow, RowPhase};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
@@ -16,16 +26,6 @@ use super::encoding::StoredSpec;
 use super::follow::StreamedCall;
 use super::request::{FinishedCall, InvokeRequest};
 use super::root::{RootCall, RunningRoot};
-use crate::calls::completion::CallOutcome;
-use crate::calls::ports::no_session_error;
-use crate::calls::role::CallRole;
-use crate::calls::spec::CallSpec;
-use crate::clock;
-use crate::errno::{CallError, Errno};
-use crate::id::CallId;
-use crate::instance::TerminationReason;
-use crate::wire::calls::PayloadKind;
-use crate::wire::records::{CallRow, RowPhase};
 
 /// How long after a call's deadline its outcome may take to be recorded and read.
 const RECORDING_TIMEOUT: Duration = Duration::from_secs(5);

@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use faasm_types::errno::CallError;
+use faasm_types::id::{CallId, Name};
+use faasm_util::clock;
+use faasm_wire::calls::{CallPhase, CallReply, CallRequest, CallSummary};
+use faasm_wire::endpoint::HttpSummary;
+use faasm_wire::records::{CallRow, ListRows, MAX_ROWS};
 
 use super::Records;
 use super::call_store::{LIST_TIMEOUT, incomplete_listing};
-use crate::errno::CallError;
-use crate::id::{CallId, Name};
-use crate::wire::calls::{CallPhase, CallReply, CallRequest, CallSummary};
-use crate::wire::endpoint::HttpSummary;
-use crate::wire::records::{CallRow, ListRows, MAX_ROWS};
-use crate::{clock, wire};
 
 /// The pause before a listing is repeated because a node did not respond.
 const LIST_RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -29,7 +29,7 @@ impl RootListing {
     /// The response to [`CallRequest::ListRecords`].
     pub fn into_reply(self) -> (CallReply, Bytes) {
         let http: Vec<(CallId, HttpSummary)> = self.http.into_iter().collect();
-        let body = if http.is_empty() { Vec::new() } else { wire::encode(&http).to_vec() };
+        let body = if http.is_empty() { Vec::new() } else { faasm_wire::encode(&http).to_vec() };
         (CallReply::Rows(self.rows), body.into())
     }
 
@@ -38,7 +38,7 @@ impl RootListing {
         if body.is_empty() {
             return Ok(());
         }
-        let found = wire::decode::<Vec<(CallId, HttpSummary)>>("call listing", body);
+        let found = faasm_wire::decode::<Vec<(CallId, HttpSummary)>>("call listing", body);
         for (call, http) in found.map_err(|error| incomplete_listing(error.to_string()))? {
             // An interim record may lack the status.
             if self.http.get(&call).is_none_or(|known| known.status.is_none()) {

@@ -4,16 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use faasm_calls::completion::CallPayload;
+use faasm_calls::role::CallRole;
+use faasm_instance::TerminationReason;
+use faasm_types::errno::CallError;
+use faasm_types::id::CallId;
 
 use super::follow::StreamedCall;
 use super::invoker::Invoker;
 use super::request::{FinishedCall, InvokeRequest};
 use super::root::RootCall;
-use crate::calls::completion::CallPayload;
-use crate::calls::role::CallRole;
-use crate::errno::CallError;
-use crate::id::CallId;
-use crate::instance::TerminationReason;
 
 /// The initial and maximum polling interval for the log. A call that completes within the first is
 /// never polled. The second is long, because one client may have thousands of silent calls.

@@ -4,19 +4,19 @@ use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
+use faasm_calls::MAX_DEADLINE;
+use faasm_calls::completion::CallPayload;
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::{CallId, Name, NodeId};
+use faasm_util::backoff::Backoff;
+use faasm_util::clock;
+use faasm_wire::calls::{CallRecord, CallReply, CallRequest, INLINE_MAX, PayloadKind, PayloadRef};
+use faasm_wire::records::CallRow;
 
 use super::Records;
 use super::call_store::deadline_for;
 use super::encoding::decode_outcome;
 use super::stored::StoredRecord;
-use crate::backoff::Backoff;
-use crate::calls::MAX_DEADLINE;
-use crate::calls::completion::CallPayload;
-use crate::clock;
-use crate::errno::{CallError, Errno};
-use crate::id::{CallId, Name, NodeId};
-use crate::wire::calls::{CallRecord, CallReply, CallRequest, INLINE_MAX, PayloadKind, PayloadRef};
-use crate::wire::records::CallRow;
 
 /// How long to wait for one node before also asking the others.
 pub(super) const HEDGE_DELAY: Duration = Duration::from_millis(500);

@@ -5,14 +5,14 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use faasm_telemetry::call_counts::{RESULTS, result_index};
+use faasm_telemetry::series::{Exposition, MAX_NAMED_SERIES, SeriesTable, labels};
+use faasm_util::clock;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot};
 
 use super::Records;
 use super::schedules::{self, ScheduleSummary};
-use crate::clock;
-use crate::telemetry::call_counts::{RESULTS, result_index};
-use crate::telemetry::series::{Exposition, MAX_NAMED_SERIES, SeriesTable, labels};
 
 pub const RUNS: &str = "faasm_schedule_runs_total";
 pub const LAST_RUN_FAILED: &str = "faasm_schedule_last_run_failed";

@@ -6,12 +6,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use faasm_calls::role::CallRole;
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::NodeId;
+use faasm_util::clock;
+use faasm_wire::calls::CallRequest;
+
 use super::Records;
-use crate::calls::role::CallRole;
-use crate::clock;
-use crate::errno::{CallError, Errno};
-use crate::id::NodeId;
-use crate::wire::calls::CallRequest;
 
 /// How long a removal waits for relayed calls. It is what a stopping node gives its calls.
 const GRACE_PERIOD: Duration = Duration::from_secs(10);

@@ -1,12 +1,12 @@
 //! Deletes the calls, records and schedules of a removed user.
 
+use faasm_calls::tree::CancelScope;
+use faasm_types::errno::CallError;
+use faasm_types::id::{CallId, Name};
+use faasm_wire::records::{ListRows, MAX_ROWS, RowPhase};
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 use super::Records;
-use crate::calls::tree::CancelScope;
-use crate::errno::CallError;
-use crate::id::{CallId, Name};
-use crate::wire::records::{ListRows, MAX_ROWS, RowPhase};
 
 const CONCURRENT_DELETES: usize = 32;
 

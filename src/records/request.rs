@@ -3,19 +3,19 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use faasm_calls::accounts::LocalFunction;
+use faasm_calls::ports::CallPorts;
+use faasm_calls::spec::{CallSpec, TreeSpec};
+use faasm_calls::{MAX_DEADLINE, default_deadline};
+use faasm_instance::CallDescription;
+use faasm_jobs::JobSpec;
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::{CallId, FunctionKey, NodeId};
+use faasm_util::clock;
+use faasm_wire::calls::CallEntry;
+use faasm_wire::function::PlacementPolicy;
 
 use super::Records;
-use crate::calls::accounts::LocalFunction;
-use crate::calls::ports::CallPorts;
-use crate::calls::spec::{CallSpec, TreeSpec};
-use crate::calls::{MAX_DEADLINE, default_deadline};
-use crate::clock;
-use crate::errno::{CallError, Errno};
-use crate::id::{CallId, FunctionKey, NodeId};
-use crate::instance::CallDescription;
-use crate::jobs::JobSpec;
-use crate::wire::calls::CallEntry;
-use crate::wire::function::PlacementPolicy;
 
 /// A request for a root call.
 #[derive(Debug, Clone)]

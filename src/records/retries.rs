@@ -1,8 +1,8 @@
 //! Decides whether and when a durable call is retried. Pure.
 
-use crate::calls::completion::CallOutcome;
-use crate::errno::Errno;
-use crate::wire::function::{FunctionSettings, RetryCause};
+use faasm_calls::completion::CallOutcome;
+use faasm_types::errno::Errno;
+use faasm_wire::function::{FunctionSettings, RetryCause};
 
 /// Limits the exponent of the backoff.
 const MAX_BACKOFF_DOUBLINGS: u32 = 20;
@@ -45,9 +45,10 @@ pub(super) fn next_retry(
 
 #[cfg(test)]
 mod tests {
+    use faasm_types::errno::CallError;
+    use faasm_types::id::{Attempt, NodeId};
+
     use super::*;
-    use crate::errno::CallError;
-    use crate::id::{Attempt, NodeId};
 
     fn next(code: Errno, never_started: bool, tries: u32) -> Option<(u64, u32)> {
         let retry_on = vec![RetryCause::Failure];

@@ -5,21 +5,21 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use faasm_calls::Calls;
+use faasm_calls::accounts::CallPermit;
+use faasm_calls::completion::{CallOutcome, CallPayload, PendingCall};
+use faasm_calls::role::CallRole;
+use faasm_calls::spec::CallSpec;
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::Attempt;
+use faasm_wire::calls::{CallEntry, CallPhase, CallRecord, PayloadRef};
+use faasm_wire::endpoint::HttpSummary;
+use faasm_wire::record_details::{RecordDetails, RetainedRequest};
+use faasm_wire::records::CallRow;
 use tokio::sync::SetOnce;
 
 use super::Records;
 use super::stored::StoredRecord;
-use crate::calls::Calls;
-use crate::calls::accounts::CallPermit;
-use crate::calls::completion::{CallOutcome, CallPayload, PendingCall};
-use crate::calls::role::CallRole;
-use crate::calls::spec::CallSpec;
-use crate::errno::{CallError, Errno};
-use crate::id::Attempt;
-use crate::wire::calls::{CallEntry, CallPhase, CallRecord, PayloadRef};
-use crate::wire::endpoint::HttpSummary;
-use crate::wire::record_details::{RecordDetails, RetainedRequest};
-use crate::wire::records::CallRow;
 
 /// A non-durable call that runs longer than this publishes an interim record, so that other nodes
 /// can answer lookups.

@@ -3,16 +3,17 @@
 
 use std::time::Duration;
 
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::Name;
+use faasm_util::backoff::Backoff;
+use faasm_util::clock;
+use faasm_wire::record_details::BriefResult;
+use faasm_wire::records::{CallRow, RowWriter};
+
 use super::Records;
 use super::call_store::CallStoreError;
 use super::encoding::{LastRun, ScheduleOrigin, StoredSpec};
 use super::schedules::{schedule_id, whole_spec};
-use crate::backoff::Backoff;
-use crate::clock;
-use crate::errno::{CallError, Errno};
-use crate::id::Name;
-use crate::wire::record_details::BriefResult;
-use crate::wire::records::{CallRow, RowWriter};
 
 /// How many times a result is written while other requests change the schedule. The call's outcome
 /// waits for this, so the pauses add up to only a few seconds.

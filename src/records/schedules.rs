@@ -6,6 +6,10 @@
 //! A paused schedule is due at [`PAUSED_DUE_MS`], which never comes.
 
 use bytes::Bytes;
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::{CallId, FunctionKey, Name};
+use faasm_util::clock::now_ms;
+use faasm_wire::records::{CallRow, ListRows, RowOp, RowPhase, RowResponse, RowWriter};
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 use super::call_store::FIRST_FENCING_TOKEN;
@@ -13,10 +17,6 @@ pub use super::cron::{RuleError, ScheduleRule};
 pub use super::encoding::LastRun;
 use super::encoding::{ScheduleOrigin, StoredSpec};
 use super::{InvokeRequest, Invoker, Records};
-use crate::clock::now_ms;
-use crate::errno::{CallError, Errno};
-use crate::id::{CallId, FunctionKey, Name};
-use crate::wire::records::{CallRow, ListRows, RowOp, RowPhase, RowResponse, RowWriter};
 
 /// How many times a change is tried while the schedule fires or other requests change it.
 const MAX_UPDATE_ATTEMPTS: usize = 32;

@@ -1,16 +1,15 @@
 //! Builds the record of a call from a row, a running call, or an outcome.
 
 use bytes::Bytes;
-
-use crate::calls::completion::CallOutcome;
-use crate::calls::live::LiveCall;
-use crate::calls::ports::CallPorts;
-use crate::calls::recent_outcomes::ChainedOutcome;
-use crate::errno::{CallError, Errno};
-use crate::id::{Attempt, CallId, Incarnation, NodeId};
-use crate::wire::calls::{CallPhase, CallRecord, CallTimes, FunctionWork, PayloadRef};
-use crate::wire::record_details::RecordDetails;
-use crate::wire::records::{CallRow, ListRows, RowPhase};
+use faasm_calls::completion::CallOutcome;
+use faasm_calls::live::LiveCall;
+use faasm_calls::ports::CallPorts;
+use faasm_calls::recent_outcomes::ChainedOutcome;
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::{Attempt, CallId, Incarnation, NodeId};
+use faasm_wire::calls::{CallPhase, CallRecord, CallTimes, FunctionWork, PayloadRef};
+use faasm_wire::record_details::RecordDetails;
+use faasm_wire::records::{CallRow, ListRows, RowPhase};
 
 /// The bytes that the encoding of typical details adds, which are reserved to avoid reallocation.
 const DETAILS_OVERHEAD: usize = 128;

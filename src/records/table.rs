@@ -4,9 +4,10 @@
 use std::collections::{HashMap, VecDeque};
 use std::time::{Duration, Instant};
 
+use faasm_types::id::CallId;
+
 use super::failures::RecentFailures;
 use super::stored::StoredRecord;
-use crate::id::CallId;
 
 /// The number of stale entries that `order` may have, beyond two entries per record.
 const MAX_STALE_ENTRIES: usize = 64;

@@ -1,10 +1,10 @@
 //! Eviction and updates of the record table.
 
 use bytes::Bytes;
+use faasm_types::id::{Attempt, Incarnation, NodeId};
+use faasm_wire::calls::{CallPhase, CallRecord, CallTimes, PayloadRef};
 
 use super::*;
-use crate::id::{Attempt, Incarnation, NodeId};
-use crate::wire::calls::{CallPhase, CallRecord, CallTimes, PayloadRef};
 
 fn stored(call: u128, phase: CallPhase, output: &'static [u8]) -> StoredRecord {
     let record = CallRecord {

@@ -1,15 +1,15 @@
 //! Copies durable calls and schedules out of a cluster and into another, for backups.
 
 use bytes::Bytes;
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::CallId;
+use faasm_wire::calls::{CallPhase, CallRecord, PayloadRef};
+use faasm_wire::records::{CallRow, ListRows, MAX_ROW_FRAGMENT, RowOp, RowPhase, RowResponse};
 
 use super::Records;
 use super::call_store::EncodedOutcome;
 pub use super::encoding::StoredSpec;
 use super::encoding::decode_outcome;
-use crate::errno::{CallError, Errno};
-use crate::id::CallId;
-use crate::wire::calls::{CallPhase, CallRecord, PayloadRef};
-use crate::wire::records::{CallRow, ListRows, MAX_ROW_FRAGMENT, RowOp, RowPhase, RowResponse};
 
 /// The due time of a row while its spec or outcome is being restored, so that no node adopts it.
 const RESTORING_DUE_MS: u64 = u64::MAX - 1;

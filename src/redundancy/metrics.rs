@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use faasm_telemetry::series::Exposition;
+
 use super::{Redundancy, Store};
-use crate::telemetry::series::Exposition;
 
 pub const IN_SYNC: &str = "faasm_cluster_in_sync";
 pub const CAN_LOSE_NODE: &str = "faasm_cluster_can_lose_node";

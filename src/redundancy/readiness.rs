@@ -7,12 +7,12 @@
 use std::time::Duration;
 
 use anyhow::Context;
+use faasm_consensus::membership::identity::replace_atomically;
+use faasm_util::backoff::Backoff;
 
 use super::Redundancy;
 use super::report::{Deficit, RedundancyReport};
 use super::survey::{RedundancySetup, SurveyScope};
-use crate::backoff::Backoff;
-use crate::consensus::membership::identity::replace_atomically;
 
 /// The shortest and the longest pause between two surveys.
 const SURVEY_INTERVAL: (Duration, Duration) =

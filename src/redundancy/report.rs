@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use faasm_types::id::NodeId;
+use faasm_util::plural::counted;
+
 use super::store::Store;
-use crate::id::NodeId;
-use crate::plural::counted;
 
 /// The facts about one store.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use faasm_blobs::CensusNodes;
+use faasm_consensus::shards::plan::{self, MemberHealth, ShardNodes};
+use faasm_consensus::shards::table::ShardTable;
+use faasm_types::id::NodeId;
+
 use super::report::StoreCensus;
-use crate::blobs::CensusNodes;
-use crate::consensus::shards::plan::{self, MemberHealth, ShardNodes};
-use crate::consensus::shards::table::ShardTable;
-use crate::id::NodeId;
 
 /// Compares the in-sync sets with the placement that the leader is working towards. The recorded
 /// targets would look complete between a change of the membership and the leader's reaction.

@@ -5,17 +5,17 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use faasm_blobs::{BlobCensus, Blobs, CensusNodes};
+use faasm_consensus::membership::voters::target_voter_count;
+use faasm_consensus::{Consensus, MemberView};
+use faasm_net::Net;
+use faasm_types::id::{BlobHash, Incarnation, NodeId};
+use faasm_util::plural::counted;
 use futures_util::future::join_all;
 
 use super::report::{StoreCensus, Survey};
 use super::shards;
 use super::store::Store;
-use crate::blobs::{BlobCensus, Blobs, CensusNodes};
-use crate::consensus::membership::voters::target_voter_count;
-use crate::consensus::{Consensus, MemberView};
-use crate::id::{BlobHash, Incarnation, NodeId};
-use crate::net::Net;
-use crate::plural::counted;
 
 /// The timeout of the read barrier, and then of the queries.
 const STEP_TIMEOUT: Duration = Duration::from_secs(3);

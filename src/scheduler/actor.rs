@@ -3,15 +3,15 @@
 
 use std::sync::Arc;
 
+use faasm_config::SchedulerOptions;
+use faasm_net::{Inbound, Net, Peer, ServiceId};
+use faasm_util::actor::Supervised;
+use faasm_wire::MalformedMessage;
+use faasm_wire::load::NodeLoad;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use sysinfo::System;
 
 use super::{Scheduler, metrics as names};
-use crate::actor::Supervised;
-use crate::config::SchedulerOptions;
-use crate::net::{Inbound, Net, Peer, ServiceId};
-use crate::wire::MalformedMessage;
-use crate::wire::load::NodeLoad;
 
 /// CPU and memory usage are sampled once per this many reports, since that takes milliseconds.
 const TICKS_PER_SYSTEM_SAMPLE: u64 = 10;
@@ -24,7 +24,7 @@ pub(super) async fn spawn(
 ) -> anyhow::Result<Supervised> {
     net.register(ServiceId::Load, Arc::new(ReportReceiver(scheduler.clone())));
     let reporter = LoadReporter { scheduler, net, options };
-    Ok(crate::actor::spawn_supervised(move || reporter.clone()).await?)
+    Ok(faasm_util::actor::spawn_supervised(move || reporter.clone()).await?)
 }
 
 #[derive(Clone)]

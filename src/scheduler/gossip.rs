@@ -6,9 +6,10 @@
 
 use std::time::Instant;
 
+use faasm_types::id::NodeId;
+use faasm_wire::load::{LoadReport, MAX_MODULES_WITH_RUMORS, MAX_RUMORS, NodeLoad};
+
 use super::views::NodeViews;
-use crate::id::NodeId;
-use crate::wire::load::{LoadReport, MAX_MODULES_WITH_RUMORS, MAX_RUMORS, NodeLoad};
 
 /// With at most this many peers, each receives a report directly.
 const MAX_BROADCAST_PEERS: usize = 8;

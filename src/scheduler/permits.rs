@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use faasm_telemetry::call_counts::CallCounts;
+use faasm_types::id::NodeId;
 use parking_lot::Mutex;
 
 use super::SchedulerInner;
-use crate::id::NodeId;
-use crate::telemetry::call_counts::CallCounts;
 
 /// How long a node is avoided after it reports that it has reached a function's instance limit.
 const FULL_NODE_BACKOFF: Duration = Duration::from_millis(100);

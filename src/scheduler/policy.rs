@@ -1,8 +1,8 @@
 //! The placement policies, which choose a call's node from the load reports of all nodes.
 
-use crate::id::NodeId;
-use crate::wire::calls::CapacityReport;
-use crate::wire::function::PlacementPolicy;
+use faasm_types::id::NodeId;
+use faasm_wire::calls::CapacityReport;
+use faasm_wire::function::PlacementPolicy;
 
 /// A node that might run a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
-use crate::id::{CallId, Name};
+use faasm_types::id::{CallId, Name};
 
 /// The maximum number of subqueues examined per user, which bounds the cost of [`StartQueue::pop`].
 const MAX_SCANNED_SUBQUEUES: usize = 256;

@@ -5,14 +5,14 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_net::Peer;
+use faasm_types::id::{Incarnation, NodeId};
+use faasm_util::clock;
+use faasm_wire::load::{LoadReport, MAX_MODULES, MAX_RUMORS, NodeLoad};
+use faasm_wire::{MalformedMessage, decode, encode};
 
 use super::views::NodeViews;
 use super::{MAX_CANDIDATES, QueuedStart, Scheduler, StartTarget, module_tag, policy, saturate};
-use crate::clock;
-use crate::id::{Incarnation, NodeId};
-use crate::net::Peer;
-use crate::wire::load::{LoadReport, MAX_MODULES, MAX_RUMORS, NodeLoad};
-use crate::wire::{MalformedMessage, decode, encode};
 
 impl Scheduler {
     /// This node's load, with the next sequence number.
@@ -79,8 +79,7 @@ impl Scheduler {
     }
 
     /// The permits and counters that are still held, for leak checks.
-    #[cfg(test)]
-    pub(crate) fn outstanding(&self) -> [(&'static str, usize); 6] {
+    pub fn outstanding(&self) -> [(&'static str, usize); 6] {
         let inner = &self.inner;
         [
             ("run permits", inner.run_permits.taken()),

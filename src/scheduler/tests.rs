@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use faasm_net::Peer;
+use faasm_types::id::{BlobHash, CallId, Incarnation, Name, NodeId};
+use faasm_wire::calls::CapacityReport;
+use faasm_wire::encode;
+use faasm_wire::function::PlacementPolicy;
+use faasm_wire::load::{LoadReport, LoadRumor, MAX_RUMORS, NodeLoad};
+
 use super::{PlacementConstraints, QueuedStart, Scheduler, SchedulerParts};
-use crate::id::{BlobHash, CallId, Incarnation, Name, NodeId};
-use crate::net::Peer;
-use crate::wire::calls::CapacityReport;
-use crate::wire::encode;
-use crate::wire::function::PlacementPolicy;
-use crate::wire::load::{LoadReport, LoadRumor, MAX_RUMORS, NodeLoad};
 
 fn scheduler(run_permits: usize) -> Scheduler {
     Scheduler::new(SchedulerParts {

@@ -10,10 +10,11 @@
 
 use std::time::{Duration, Instant};
 
+use faasm_types::id::{Incarnation, NodeId};
+use faasm_wire::calls::CapacityReport;
+use faasm_wire::load::{LoadRumor, NodeLoad, RUMOR_TAGS};
+
 use super::policy::NodeCandidate;
-use crate::id::{Incarnation, NodeId};
-use crate::wire::calls::CapacityReport;
-use crate::wire::load::{LoadRumor, NodeLoad, RUMOR_TAGS};
 
 /// Older reports are ignored. A healthy node's load arrives several times per second.
 pub const MAX_REPORT_AGE: Duration = Duration::from_secs(2);
@@ -192,7 +193,6 @@ impl NodeViews {
     }
 
     /// The number of calls in flight to all nodes.
-    #[cfg(test)]
     pub fn in_flight(&self) -> usize {
         self.nodes.iter().map(|view| view.in_flight as usize).sum()
     }

@@ -6,11 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use faasm_types::errno::Errno;
+use faasm_types::id::{CallId, Name};
+use faasm_util::memfd::Memfd;
 use futures_util::future::BoxFuture;
-
-use crate::errno::Errno;
-use crate::id::{CallId, Name};
-use crate::memfd::Memfd;
 
 /// Creates each call's view of the state.
 pub trait StateProvider: Send + Sync {
@@ -77,7 +76,7 @@ pub enum StateLockScope {
     Cluster,
 }
 
-pub use crate::wire::locks::LockMode;
+pub use faasm_wire::locks::LockMode;
 
 /// One call's view of the state. The implementation validates keys. Dropping a returned future
 /// cancels its wait.

@@ -14,16 +14,16 @@ use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
 
+use faasm_consensus::Consensus;
+use faasm_net::Net;
+use faasm_types::id::{Incarnation, NodeId};
+use faasm_util::actor::panic_text;
 use parking_lot::Mutex;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 use super::driver::{DriverGeneration, DriverShared, ShardDriver, ShardInput};
 use super::quota::QuotaUsers;
 use super::store::{ShardStore, StoreError, StoreOptions};
-use crate::actor::panic_text;
-use crate::consensus::Consensus;
-use crate::id::{Incarnation, NodeId};
-use crate::net::Net;
 
 /// A driver that has panicked more often than this would most likely panic again.
 pub const MAX_RESTARTS: DriverGeneration = 3;

@@ -2,20 +2,20 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
+use faasm_config::{ClusterConfig, ConsensusOptions, NetOptions, NodeAddress, StateOptions};
+use faasm_consensus::membership::members::configured_members;
+use faasm_consensus::{ConsensusSetup, FirstStart};
+use faasm_memory::NodeMemory;
+use faasm_net::{CertificateAuthority, NetSetup, PeerSpec};
+use faasm_types::id::ClusterId;
+use faasm_wire::members::MemberCommand;
+use faasm_wire::shards::StateKey;
+use faasm_wire::state::{CHUNK, ListValues, ValueOp, WriteOp};
 use futures_util::FutureExt;
 
 use super::*;
-use crate::config::{ClusterConfig, ConsensusOptions, NetOptions, NodeAddress, StateOptions};
-use crate::consensus::membership::members::configured_members;
-use crate::consensus::{ConsensusSetup, FirstStart};
-use crate::id::ClusterId;
-use crate::memory::NodeMemory;
-use crate::net::{CertificateAuthority, NetSetup, PeerSpec};
-use crate::state::global::{Destination, StateError};
-use crate::state::{State, StateSetup};
-use crate::wire::members::MemberCommand;
-use crate::wire::shards::StateKey;
-use crate::wire::state::{CHUNK, ListValues, ValueOp, WriteOp};
+use crate::global::{Destination, StateError};
+use crate::{State, StateSetup};
 
 /// Longer than any successful wait.
 const TIMEOUT: Duration = Duration::from_secs(60);

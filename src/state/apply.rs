@@ -4,10 +4,11 @@
 use std::collections::VecDeque;
 use std::time::Instant;
 
+use faasm_wire::shards::ShardId;
+
 use super::driver::ShardDriver;
 use super::replica::{ReplicaEffect, WriteResult};
 use super::store::AppliedBatch;
-use crate::wire::shards::ShardId;
 
 /// The committed records that a replica has yet to apply, and the effects that wait for them.
 #[derive(Default)]

@@ -5,6 +5,14 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_consensus::Consensus;
+use faasm_net::{Net, ReplyBody, ServiceId};
+use faasm_types::id::NodeId;
+use faasm_wire::shards::{ShardId, StateKey};
+use faasm_wire::state::{
+    OpRejection, OwnerRequest, OwnerResponse, PullOp, StateNodeRequest, StateNodeResponse, ValueOp,
+    ValueVersion, WriteOp, WriteOutcome,
+};
 use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
 use tokio::time::{sleep_until, timeout_at};
@@ -12,15 +20,6 @@ use tokio::time::{sleep_until, timeout_at};
 use super::driver::ShardDriverHandle;
 use super::global::{Destination, GlobalTier, StateError};
 use super::write_ids::{WriteNumber, WriteNumbers};
-use crate::consensus::Consensus;
-use crate::id::NodeId;
-use crate::net::{Net, ReplyBody, ServiceId};
-use crate::wire;
-use crate::wire::shards::{ShardId, StateKey};
-use crate::wire::state::{
-    OpRejection, OwnerRequest, OwnerResponse, PullOp, StateNodeRequest, StateNodeResponse, ValueOp,
-    ValueVersion, WriteOp, WriteOutcome,
-};
 
 /// The delay before a retry, unless the shard table changes first.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
@@ -178,7 +177,7 @@ impl StateClient {
         let request = StateNodeRequest::Owner(request);
         let reply = self.net.request_head(primary, ServiceId::State, &request, body, until).await;
         let reply = reply.map_err(|error| error.to_string())?;
-        match wire::decode("state reply", &reply.head) {
+        match faasm_wire::decode("state reply", &reply.head) {
             Ok(StateNodeResponse::Owner(response)) => Ok((response, reply.body)),
             Ok(_) => Err(format!("node {primary} sent an unexpected reply")),
             Err(error) => Err(format!("node {primary}: {error}")),

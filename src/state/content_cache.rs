@@ -6,6 +6,12 @@ use std::str::FromStr;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_files::FileError;
+use faasm_files::log::ContentCache;
+use faasm_types::id::BlobHash;
+use faasm_util::clock::now_ms;
+use faasm_wire::shards::{FILE_KEY_PREFIX, StateKey};
+use faasm_wire::state::{ByteExtent, ListValues, OpRejection, WriteCondition};
 use futures_util::future::BoxFuture;
 use tokio::sync::Mutex;
 
@@ -13,12 +19,6 @@ use super::global::StateError;
 use super::setup::State;
 use super::stream::GlobalValue;
 use super::tree_log::{StoredTreeLog, to_file_error};
-use crate::clock::now_ms;
-use crate::files::FileError;
-use crate::files::log::ContentCache;
-use crate::id::BlobHash;
-use crate::wire::shards::{FILE_KEY_PREFIX, StateKey};
-use crate::wire::state::{ByteExtent, ListValues, OpRejection, WriteCondition};
 
 /// An entry is kept until the end of the next period, which is 12 to 24 hours.
 const PERIOD_MS: u64 = 12 * 3_600_000;

@@ -9,6 +9,15 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_consensus::Consensus;
+use faasm_consensus::shards::table::ShardTable;
+use faasm_net::Net;
+use faasm_types::id::{Incarnation, NodeId};
+use faasm_util::budget::ByteBudget;
+use faasm_wire::records::{CallRow, ListRows};
+use faasm_wire::replicas::ReplicaMessage;
+use faasm_wire::shards::{SHARDS, ShardChange, ShardId};
+use faasm_wire::state::{ListValues, OpRejection, OwnerRequest, OwnerResponse};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
@@ -24,16 +33,7 @@ use super::quota::UserUsage;
 use super::read_leases::ReadLeases;
 use super::rebuild::{RebuildResult, ReplicaRebuild};
 use super::store::{LogWrite, ShardStore, StoreError};
-use crate::budget::ByteBudget;
-use crate::consensus::Consensus;
-use crate::consensus::shards::table::ShardTable;
-use crate::id::{Incarnation, NodeId};
-use crate::net::Net;
-use crate::state::replica::{ProposalOutcome, ReplicaEvent, ReplicaRecord, TICK};
-use crate::wire::records::{CallRow, ListRows};
-use crate::wire::replicas::ReplicaMessage;
-use crate::wire::shards::{SHARDS, ShardChange, ShardId};
-use crate::wire::state::{ListValues, OpRejection, OwnerRequest, OwnerResponse};
+use crate::replica::{ProposalOutcome, ReplicaEvent, ReplicaRecord, TICK};
 
 /// Inputs beyond this capacity are rejected.
 pub const INBOX_CAPACITY: usize = 16_384;

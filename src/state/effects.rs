@@ -3,6 +3,12 @@
 
 use std::time::{Duration, Instant};
 
+use faasm_net::ServiceId;
+use faasm_wire::consensus::CommandResponse;
+use faasm_wire::replicas::{LogPoint, ReplicaEpoch};
+use faasm_wire::shards::{ShardChange, ShardCommand, ShardEntry, ShardId};
+use faasm_wire::state::{OpRejection, OwnerResponse};
+
 use super::driver::{ShardDriver, ShardInput};
 use super::hosted_replica::HostedReplica;
 use super::pending_ops::{AfterCommit, PendingOp};
@@ -11,11 +17,6 @@ use super::replica::{
     WriteResult,
 };
 use super::store::{self, LogWrite, StoreError};
-use crate::net::ServiceId;
-use crate::wire::consensus::CommandResponse;
-use crate::wire::replicas::{LogPoint, ReplicaEpoch};
-use crate::wire::shards::{ShardChange, ShardCommand, ShardEntry, ShardId};
-use crate::wire::state::{OpRejection, OwnerResponse};
 
 /// After this timeout, the outcome of a proposal is indeterminate.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);

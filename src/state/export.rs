@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
+use faasm_wire::shards::StateKey;
+use faasm_wire::state::{ByteExtent, OwnerResponse, PullOp, PulledBytes, ValueOp, ValueVersion};
 
 use super::global::{Destination, GlobalTier, StateError};
 use super::stream::FRAGMENT_TIMEOUT;
-use crate::wire::shards::StateKey;
-use crate::wire::state::{ByteExtent, OwnerResponse, PullOp, PulledBytes, ValueOp, ValueVersion};
 
 /// Each read renews the primary's pin of its version. If the version is lost nevertheless, as in a
-/// failover, a read fails with [`Retry`](crate::wire::state::OpRejection::Retry).
+/// failover, a read fails with [`Retry`](faasm_wire::state::OpRejection::Retry).
 #[derive(Clone)]
 pub struct ValueExport {
     global: Arc<dyn GlobalTier>,

@@ -6,19 +6,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use bytes::Bytes;
+use faasm_files::log::TreeLog;
+use faasm_types::id::{Incarnation, Name, NodeId};
+use faasm_wire::consensus::SessionId;
+use faasm_wire::shards::StateKey;
+use faasm_wire::state::{
+    ByteExtent, CHUNK, MAX_FRAGMENT, OpRejection, OwnerResponse, PullOp, PulledBytes, PushOp,
+    ValueOp, ValueStat, ValueVersion, WriteCondition, WriteOp, WriteOutcome,
+};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
 use super::global::{Destination, GlobalTier, StateError};
 use super::tree_log::{NodeSessions, StoredTreeLog};
-use crate::files::log::TreeLog;
-use crate::id::{Incarnation, Name, NodeId};
-use crate::wire::consensus::SessionId;
-use crate::wire::shards::StateKey;
-use crate::wire::state::{
-    ByteExtent, CHUNK, MAX_FRAGMENT, OpRejection, OwnerResponse, PullOp, PulledBytes, PushOp,
-    ValueOp, ValueStat, ValueVersion, WriteCondition, WriteOp, WriteOutcome,
-};
 
 pub struct MemoryPrimary {
     values: Mutex<BTreeMap<StateKey, (ValueVersion, Vec<u8>)>>,

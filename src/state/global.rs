@@ -7,17 +7,16 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
-use tokio::runtime::Handle;
-
-use crate::errno::Errno;
-use crate::id::CallId;
-use crate::net::ReplyBody;
-use crate::wire::locks::{LockMode, LockProof};
-use crate::wire::shards::StateKey;
-use crate::wire::state::{
+use faasm_net::ReplyBody;
+use faasm_types::errno::Errno;
+use faasm_types::id::CallId;
+use faasm_wire::locks::{LockMode, LockProof};
+use faasm_wire::shards::StateKey;
+use faasm_wire::state::{
     OpRejection, OwnerResponse, PullOp, ValueOp, ValueVersion, WriteOp, WriteOutcome,
 };
+use futures_util::future::BoxFuture;
+use tokio::runtime::Handle;
 
 /// The target and context of an operation.
 #[derive(Debug, Clone)]

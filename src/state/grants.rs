@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
+use faasm_consensus::Consensus;
+use faasm_types::id::CallId;
+use faasm_wire::locks::{LockMode, LockProof};
+use faasm_wire::shards::StateKey;
 use futures_util::future::{BoxFuture, ready};
 
 use super::global::{GlobalLocks, LockError};
-use crate::consensus::{self, Consensus};
-use crate::id::CallId;
-use crate::wire::locks::{LockMode, LockProof};
-use crate::wire::shards::StateKey;
 
 pub struct LockGrants {
     consensus: Consensus,
@@ -58,14 +58,14 @@ impl GlobalLocks for LockGrants {
     }
 }
 
-fn to_state_error(error: consensus::LockError) -> LockError {
+fn to_state_error(error: faasm_consensus::LockError) -> LockError {
     match error {
-        consensus::LockError::Deadlock => LockError::Deadlock,
-        consensus::LockError::NotHeld => LockError::NotHeld,
-        consensus::LockError::Full => LockError::Full,
-        consensus::LockError::TimedOut => LockError::TimedOut,
-        consensus::LockError::Lost => LockError::Lost,
-        consensus::LockError::Invalid(_) | consensus::LockError::Unavailable(_) => {
+        faasm_consensus::LockError::Deadlock => LockError::Deadlock,
+        faasm_consensus::LockError::NotHeld => LockError::NotHeld,
+        faasm_consensus::LockError::Full => LockError::Full,
+        faasm_consensus::LockError::TimedOut => LockError::TimedOut,
+        faasm_consensus::LockError::Lost => LockError::Lost,
+        faasm_consensus::LockError::Invalid(_) | faasm_consensus::LockError::Unavailable(_) => {
             LockError::Unavailable
         }
     }

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use faasm_wire::replicas::ReplicaEpoch;
+use faasm_wire::shards::{ShardChange, ShardId};
 use parking_lot::Mutex;
 
 use super::disk_full::DiskFullBackoff;
 use super::pending_ops::PendingOps;
 use super::replica::{PreviousPrimary, ProposalOutcome, ShardReplica};
 use super::store::StoreError;
-use crate::wire::replicas::ReplicaEpoch;
-use crate::wire::shards::{ShardChange, ShardId};
 
 /// A replica's state machine and the operations that wait for it.
 pub struct HostedReplica {

@@ -4,16 +4,16 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use faasm_files::log::ContentCache;
+use faasm_files::{FileError, JobDirectory, JobInput, TreeMount};
+use faasm_types::id::{BlobHash, Name};
+use faasm_util::budget::ByteBudget;
+use faasm_wire::bundle::{self, LazyBundleFile};
+use faasm_wire::lazy_upload::LazyPartId;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
-use crate::budget::ByteBudget;
-use crate::files::log::ContentCache;
-use crate::files::{FileError, JobDirectory, JobInput, TreeMount};
-use crate::id::{BlobHash, Name};
-use crate::state::fake::{MemoryPrimary, tree_log};
-use crate::wire::bundle::{self, LazyBundleFile};
-use crate::wire::lazy_upload::LazyPartId;
+use crate::fake::{MemoryPrimary, tree_log};
 
 /// An in-memory content cache.
 #[derive(Default)]

@@ -4,12 +4,12 @@
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
 
+use faasm_wire::shards::{ShardId, ShardSet, StateKey};
+use faasm_wire::state::{ListValues, ListedValue, MAX_LISTED};
 use tokio::sync::oneshot;
 
 use super::driver::ShardDriver;
 use super::store::{ShardStore, StoreError};
-use crate::wire::shards::{ShardId, ShardSet, StateKey};
-use crate::wire::state::{ListValues, ListedValue, MAX_LISTED};
 
 /// How many values are read from a shard at once, beyond its even share of the page.
 const EXTRA_PER_SHARD: usize = 8;
@@ -95,8 +95,9 @@ fn merge(
 
 #[cfg(test)]
 mod tests {
+    use faasm_wire::state::{ValueStat, ValueVersion};
+
     use super::*;
-    use crate::wire::state::{ValueStat, ValueVersion};
 
     fn listed(number: u32) -> ListedValue {
         let key = StateKey { user: "u".into(), key: format!("{number:06}") };

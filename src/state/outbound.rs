@@ -4,11 +4,10 @@
 use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
-
-use crate::id::NodeId;
-use crate::plural::counted;
-use crate::wire::MalformedMessage;
-use crate::wire::replicas::{
+use faasm_types::id::NodeId;
+use faasm_util::plural::counted;
+use faasm_wire::MalformedMessage;
+use faasm_wire::replicas::{
     MAX_BATCH, MAX_BODY, MAX_RECORDS, ReplicaBatch, ReplicaMessage, ReplicaMessageKind,
 };
 
@@ -128,9 +127,10 @@ pub fn split_batch(
 
 #[cfg(test)]
 mod tests {
+    use faasm_wire::replicas::{LogPoint, ReplicaEpoch, ReplicaRecordHeader};
+    use faasm_wire::shards::ShardId;
+
     use super::*;
-    use crate::wire::replicas::{LogPoint, ReplicaEpoch, ReplicaRecordHeader};
-    use crate::wire::shards::ShardId;
 
     fn ack(shard: u16) -> ReplicaMessage {
         let what = ReplicaMessageKind::Ack { through: u64::from(shard) };

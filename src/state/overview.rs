@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use faasm_consensus::Consensus;
+use faasm_consensus::locks::table::LockStatus;
+use faasm_types::id::NodeId;
+use faasm_wire::shards::{SHARDS, ShardEntry, ShardId, StateKey};
+use faasm_wire::state::{ListValues, ListedValue};
 use futures_util::future::BoxFuture;
 
 use super::State;
 use super::global::StateError;
-use crate::consensus::Consensus;
-use crate::consensus::locks::table::LockStatus;
-use crate::id::NodeId;
-use crate::wire::shards::{SHARDS, ShardEntry, ShardId, StateKey};
-use crate::wire::state::{ListValues, ListedValue};
 
 /// How long a listing waits for shards that are not being served.
 const UNSERVED_SHARD_TIMEOUT: Duration = Duration::from_secs(3);

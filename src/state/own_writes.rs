@@ -7,13 +7,13 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
+use faasm_types::id::NodeId;
+use faasm_wire::replicas::{LogPoint, ReplicaMessage, ReplicaMessageKind, ReplicaRecordHeader};
+use faasm_wire::shards::ShardId;
+use faasm_wire::state::WriteId;
 use parking_lot::Mutex;
 
 use super::values::ShardChangeRecord;
-use crate::id::NodeId;
-use crate::wire::replicas::{LogPoint, ReplicaMessage, ReplicaMessageKind, ReplicaRecordHeader};
-use crate::wire::shards::ShardId;
-use crate::wire::state::WriteId;
 
 /// A smaller payload is always sent, because it fits into a few packets with other records.
 const MIN_OMITTED_BYTES: usize = 16 << 10;
@@ -118,13 +118,14 @@ impl LastRecord {
 
 #[cfg(test)]
 mod tests {
+    use faasm_types::id::Incarnation;
+    use faasm_wire::consensus::SessionId;
+    use faasm_wire::replicas::ReplicaEpoch;
+    use faasm_wire::shards::StateKey;
+    use faasm_wire::state::ValueVersion;
+
     use super::*;
-    use crate::id::Incarnation;
-    use crate::state::values::WriteEffect;
-    use crate::wire::consensus::SessionId;
-    use crate::wire::replicas::ReplicaEpoch;
-    use crate::wire::shards::StateKey;
-    use crate::wire::state::ValueVersion;
+    use crate::values::WriteEffect;
 
     const WRITER: NodeId = NodeId(2);
     const SHARD: ShardId = ShardId(5);

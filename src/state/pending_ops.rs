@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_net::Replier;
+use faasm_wire::state::{
+    OpRejection, OwnerRequest, OwnerResponse, StateNodeResponse, WriteOutcome,
+};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::replica::WriteTicket;
-use crate::net::Replier;
-use crate::wire::state::{
-    OpRejection, OwnerRequest, OwnerResponse, StateNodeResponse, WriteOutcome,
-};
 
 /// The maximum number of waiting operations per shard. Further ones are rejected.
 const MAX_WAITING_OPS: usize = 16_384;

@@ -4,6 +4,11 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_types::id::NodeId;
+use faasm_wire::consensus::SessionId;
+use faasm_wire::locks::LockMode;
+use faasm_wire::shards::ShardId;
+use faasm_wire::state::{OpRejection, OwnerResponse, ValueOp};
 
 use super::driver::{CHECKPOINT_INTERVAL, CheckpointOutcome, ShardDriver, ShardInput};
 use super::hosted_replica::HostedReplica;
@@ -11,11 +16,6 @@ use super::metrics::StateGaugeValues;
 use super::pending_ops::{AfterCommit, PendingOp};
 use super::store::StoreError;
 use super::values::{DecisionContext, OpDecision, ReadPlan};
-use crate::id::NodeId;
-use crate::wire::consensus::SessionId;
-use crate::wire::locks::LockMode;
-use crate::wire::shards::ShardId;
-use crate::wire::state::{OpRejection, OwnerResponse, ValueOp};
 
 /// How long to wait for this node to apply the Raft entry that granted a lock.
 const LOCK_GRANT_TIMEOUT: Duration = Duration::from_secs(5);

@@ -7,18 +7,18 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use faasm_consensus::Consensus;
+use faasm_net::Net;
+use faasm_types::id::NodeId;
+use faasm_wire::state::{
+    MAX_USERS, OwnerRequest, StateNodeRequest, StateNodeResponse, ValueOp, WriteOp,
+};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 
 use super::driver::{ShardDriver, ShardDriverHandle, ShardInput};
 use super::setup::query_node;
 use super::values::KEY_COST;
-use crate::consensus::Consensus;
-use crate::id::NodeId;
-use crate::net::Net;
-use crate::wire::state::{
-    MAX_USERS, OwnerRequest, StateNodeRequest, StateNodeResponse, ValueOp, WriteOp,
-};
 
 /// How often local usage is counted exactly. In between, writes are added to the last count.
 const RECOUNT_INTERVAL: Duration = Duration::from_millis(200);

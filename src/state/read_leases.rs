@@ -25,9 +25,9 @@
 use std::collections::{HashMap, VecDeque};
 use std::time::{Duration, Instant};
 
-use crate::id::NodeId;
-use crate::wire::shards::{ShardId, StateKey};
-use crate::wire::state::{READ_LEASE_DURATION, ValueVersion};
+use faasm_types::id::NodeId;
+use faasm_wire::shards::{ShardId, StateKey};
+use faasm_wire::state::{READ_LEASE_DURATION, ValueVersion};
 
 /// The primary honours a lease for this much longer than its holder relies on it.
 const CLOCK_MARGIN: Duration = Duration::from_millis(1);
@@ -91,8 +91,9 @@ impl ReadLeases {
 
 #[cfg(test)]
 mod tests {
+    use faasm_wire::shards::FILE_KEY_PREFIX;
+
     use super::*;
-    use crate::wire::shards::FILE_KEY_PREFIX;
 
     const MS: Duration = Duration::from_millis(1);
 

@@ -4,10 +4,11 @@
 
 use std::time::Instant;
 
+use faasm_wire::shards::ShardId;
+
 use super::driver::{ShardDriver, ShardInput};
 use super::replica::ReplicaEvent;
 use super::store::{RecordPoint, StoreError};
-use crate::wire::shards::ShardId;
 
 /// The replicas that failed, or an error that applies to all of them.
 pub type RebuildResult = Result<Vec<(ShardId, StoreError)>, StoreError>;

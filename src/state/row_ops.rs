@@ -2,15 +2,15 @@
 
 use std::time::Instant;
 
+use faasm_util::clock::now_us;
+use faasm_wire::records::{CallRow, ListRows, MAX_ROWS, RowChange, RowResponse};
+use faasm_wire::shards::{ShardId, ShardSet};
+use faasm_wire::state::{OpRejection, OwnerResponse};
 use tokio::sync::oneshot;
 
 use super::driver::{ShardDriver, ShardDriverHandle, ShardInput};
 use super::pending_ops::{AfterCommit, PendingOp};
 use super::values::{CallRows, RowFragment};
-use crate::clock::now_us;
-use crate::wire::records::{CallRow, ListRows, MAX_ROWS, RowChange, RowResponse};
-use crate::wire::shards::{ShardId, ShardSet};
-use crate::wire::state::{OpRejection, OwnerResponse};
 
 /// The maximum number of rows in each shard, per user and in total. Across the cluster, that is
 /// 262,144 and about a million. A row takes about 600 bytes of memory. The oldest completed calls

@@ -5,6 +5,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_types::id::{Name, NodeId};
+use faasm_wire::records::{CallRow, ListRows, RowRequest, RowResponse, row_key};
+use faasm_wire::shards::SHARDS;
+use faasm_wire::state::{OwnerResponse, StateNodeRequest, StateNodeResponse, ValueOp};
 use futures_util::future::join_all;
 use tokio::time::timeout_at;
 
@@ -12,10 +16,6 @@ use super::driver::ShardInput;
 use super::global::{Destination, StateError};
 use super::row_ops::RowPage;
 use super::setup::{State, query_node};
-use crate::id::{Name, NodeId};
-use crate::wire::records::{CallRow, ListRows, RowRequest, RowResponse, row_key};
-use crate::wire::shards::SHARDS;
-use crate::wire::state::{OwnerResponse, StateNodeRequest, StateNodeResponse, ValueOp};
 
 const LIST_RETRY_DELAY: Duration = Duration::from_millis(100);
 

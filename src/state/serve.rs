@@ -4,6 +4,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_net::{Inbound, Peer, Replier};
+use faasm_wire::replicas::ReplicaBatch;
+use faasm_wire::state::{MAX_FRAGMENT, MAX_USERS, StateNodeRequest, StateNodeResponse};
+use faasm_wire::{MalformedMessage, decode};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
@@ -11,10 +15,6 @@ use super::driver::{ShardDriverHandle, ShardInput};
 use super::local::LocalTier;
 use super::outbound::split_batch;
 use super::pending_ops::{OpReplyTarget, PendingOp};
-use crate::net::{Inbound, Peer, Replier};
-use crate::wire::replicas::ReplicaBatch;
-use crate::wire::state::{MAX_FRAGMENT, MAX_USERS, StateNodeRequest, StateNodeResponse};
-use crate::wire::{MalformedMessage, decode};
 
 /// Further requests from peers are rejected.
 const MAX_CONCURRENT_REQUESTS: usize = 8_192;

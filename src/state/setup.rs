@@ -7,6 +7,14 @@ use std::sync::mpsc::sync_channel;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_config::StateOptions;
+use faasm_consensus::Consensus;
+use faasm_memory::NodeMemory;
+use faasm_net::{Net, ServiceId};
+use faasm_types::id::{Incarnation, NodeId};
+use faasm_wire::decode;
+use faasm_wire::shards::{ShardSet, StateKey};
+use faasm_wire::state::{ListValues, ListedValue, StateNodeRequest, StateNodeResponse};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use ractor::Actor;
@@ -24,14 +32,6 @@ use super::quota::{QuotaUsers, exchange_usage};
 use super::serve::{PrimaryService, ReplicaService};
 use super::store::{ShardStore, StoreError, StoreOptions};
 use super::tree_log::NodeSessions;
-use crate::config::StateOptions;
-use crate::consensus::Consensus;
-use crate::id::{Incarnation, NodeId};
-use crate::memory::NodeMemory;
-use crate::net::{Net, ServiceId};
-use crate::wire::decode;
-use crate::wire::shards::{ShardSet, StateKey};
-use crate::wire::state::{ListValues, ListedValue, StateNodeRequest, StateNodeResponse};
 
 pub struct StateSetup {
     pub me: NodeId,

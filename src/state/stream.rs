@@ -5,18 +5,18 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
+use faasm_types::id::NodeId;
+use faasm_wire::shards::StateKey;
+use faasm_wire::state::{
+    ByteExtent, CHUNK, MAX_FRAGMENT, OpRejection, OwnerResponse, PullOp, PulledBytes, PushOp,
+    READ_LEASE_DURATION, ValueOp, ValueStat, ValueVersion, WriteCondition, WriteOp, WriteOutcome,
+};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesOrdered;
 use tokio::task::JoinSet;
 
 use super::global::{Destination, GlobalTier, StateError, commit_time};
-use crate::id::NodeId;
-use crate::wire::shards::StateKey;
-use crate::wire::state::{
-    ByteExtent, CHUNK, MAX_FRAGMENT, OpRejection, OwnerResponse, PullOp, PulledBytes, PushOp,
-    READ_LEASE_DURATION, ValueOp, ValueStat, ValueVersion, WriteCondition, WriteOp, WriteOutcome,
-};
 
 pub const MAX_FRAGMENTS_IN_FLIGHT: usize = 4;
 /// Longer than a failover takes. A commit gets additional time according to its size.

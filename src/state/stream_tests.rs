@@ -1,7 +1,7 @@
 //! Tests of streaming against an in-memory primary that keeps old versions and can reply in parts.
 
 use super::*;
-use crate::state::fake::MemoryPrimary;
+use crate::fake::MemoryPrimary;
 
 fn global_value(primary: &Arc<MemoryPrimary>) -> GlobalValue {
     GlobalValue::new(primary.clone(), StateKey { user: "alice".into(), key: "k".into() })

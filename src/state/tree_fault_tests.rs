@@ -3,20 +3,20 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use faasm_files::change::{Inode, NewEntry, PutCondition, ROOT, TreeChange, TreeRecord};
+use faasm_files::locks::FLOCK;
+use faasm_files::put::PutDestination;
+use faasm_files::stream::FileSnapshot;
+use faasm_files::{CachedFile, FileWriter, LockRequest, TreeMount};
+use faasm_types::id::Name;
+use faasm_util::budget::ByteBudget;
+use faasm_wire::shards::{FILE_KEY_PREFIX, StateKey};
+use faasm_wire::state::{OwnerResponse, ValueOp, WriteOutcome};
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 
 use super::*;
-use crate::budget::ByteBudget;
-use crate::files::change::{Inode, NewEntry, PutCondition, ROOT, TreeChange, TreeRecord};
-use crate::files::locks::FLOCK;
-use crate::files::put::PutDestination;
-use crate::files::stream::FileSnapshot;
-use crate::files::{CachedFile, FileWriter, LockRequest, TreeMount};
-use crate::id::Name;
-use crate::state::fake::{MemoryPrimary, tree_log};
-use crate::wire::shards::{FILE_KEY_PREFIX, StateKey};
-use crate::wire::state::{OwnerResponse, ValueOp, WriteOutcome};
+use crate::fake::{MemoryPrimary, tree_log};
 
 #[path = "tree_pin_tests.rs"]
 mod pins;

@@ -7,6 +7,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_consensus::Consensus;
+use faasm_files::FileError;
+use faasm_files::change::PieceId;
+use faasm_files::log::{LeasedLogLength, TreeLog, TreePinChange};
+use faasm_wire::consensus::SessionId;
+use faasm_wire::state::{
+    ByteExtent, MAX_FRAGMENT, OpRejection, ValueVersion, WriteCondition, WriteOp,
+};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
@@ -15,14 +23,6 @@ use super::stream::{FRAGMENT_TIMEOUT, GlobalValue, ValueCommit, ValueWriter};
 use super::tree_pins::StoredTreePins;
 use super::tree_values::{TreeValue, TreeValues};
 use super::trees::HOME;
-use crate::consensus::Consensus;
-use crate::files::FileError;
-use crate::files::change::PieceId;
-use crate::files::log::{LeasedLogLength, TreeLog, TreePinChange};
-use crate::wire::consensus::SessionId;
-use crate::wire::state::{
-    ByteExtent, MAX_FRAGMENT, OpRejection, ValueVersion, WriteCondition, WriteOp,
-};
 
 /// How long a compacted log is kept, so that other nodes can read its end and keep their caches.
 const LOG_RETENTION: Duration = Duration::from_secs(10);

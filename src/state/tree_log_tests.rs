@@ -1,16 +1,16 @@
 use std::collections::BTreeMap;
 
+use faasm_files::change::{Inode, NewEntry, ROOT, TreeChange};
+use faasm_files::locks::LockOwner;
+use faasm_files::{LockRequest, TreeMount};
+use faasm_types::id::Name;
+use faasm_util::budget::ByteBudget;
+use faasm_wire::shards::{FILE_KEY_PREFIX, StateKey};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::*;
-use crate::budget::ByteBudget;
-use crate::files::change::{Inode, NewEntry, ROOT, TreeChange};
-use crate::files::locks::LockOwner;
-use crate::files::{LockRequest, TreeMount};
-use crate::id::Name;
-use crate::state::fake::{MemoryPrimary, tree_log};
-use crate::wire::shards::{FILE_KEY_PREFIX, StateKey};
+use crate::fake::{MemoryPrimary, tree_log};
 
 fn mount(owner: &Arc<MemoryPrimary>) -> Arc<TreeMount> {
     mount_at(owner, 2)
@@ -104,7 +104,7 @@ async fn exactly_one_concurrent_create_succeeds() {
 #[tokio::test]
 async fn three_nodes_agree_on_the_tree_across_compactions() {
     for seed in 0..4 {
-        crate::harness::announce_seed(seed);
+        faasm_harness::announce_seed(seed);
         let mut random = StdRng::seed_from_u64(seed);
         let owner = MemoryPrimary::new();
         let mut nodes = [mount(&owner), mount(&owner), mount(&owner)];

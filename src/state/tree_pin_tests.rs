@@ -1,9 +1,10 @@
 //! Pins of file trees, in virtual time.
 
+use faasm_files::export::TreeExport;
+use faasm_files::pin::PinnedReadError;
+use faasm_files::put::FileUpload;
+
 use super::*;
-use crate::files::export::TreeExport;
-use crate::files::pin::PinnedReadError;
-use crate::files::put::FileUpload;
 
 const SMALL: usize = 1_000;
 const LARGE: usize = 1 << 20;
@@ -21,8 +22,8 @@ async fn write_files(node: &MountedNode, byte: u8) {
 async fn pin(node: &MountedNode) -> TreeExport {
     let pinned = node.mount.pin(MINUTE).await.unwrap();
     // The ids of pieces have the real time, in milliseconds.
-    let now = crate::clock::now_ms();
-    while crate::clock::now_ms() == now {
+    let now = faasm_util::clock::now_ms();
+    while faasm_util::clock::now_ms() == now {
         tokio::task::yield_now().await;
     }
     TreeExport::new(pinned)

@@ -1,4 +1,4 @@
-//! Stores the [pins](crate::files::pin) of a file tree, and defers the deletions that they prevent.
+//! Stores the [pins](faasm_files::pin) of a file tree, and defers the deletions that they prevent.
 //!
 //! The value `pins` has the pins as JSON, and changes by compare-and-set. The value `deferred` has
 //! one line for each unused value that a pin keeps. Both exist only while they have entries, and are
@@ -13,14 +13,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_files::log::{PinnedStorage, TreePinChange};
+use faasm_wire::state::{ByteExtent, MAX_FRAGMENT, OpRejection, WriteCondition, WriteOp};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::global::{Destination, StateError};
 use super::stream::{FRAGMENT_TIMEOUT, GlobalValue, ValueCommit, ValueWriter};
 use super::tree_values::{TreeValue, TreeValues};
-use crate::files::log::{PinnedStorage, TreePinChange};
-use crate::wire::state::{ByteExtent, MAX_FRAGMENT, OpRejection, WriteCondition, WriteOp};
 
 const PINS: &str = "pins";
 pub const DEFERRED: &str = "deferred";

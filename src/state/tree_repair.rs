@@ -10,6 +10,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_wire::shards::{FILE_KEY_PREFIX, SHARDS, StateKey};
+use faasm_wire::state::{ByteExtent, ListValues, OpRejection, WriteCondition};
 
 use super::State;
 use super::global::{GlobalTier, StateError};
@@ -17,8 +19,6 @@ use super::stream::GlobalValue;
 use super::tree_log::StoredTreeLog;
 use super::tree_pins::DEFERRED;
 use super::trees::{HOME, PAGE_SIZE};
-use crate::wire::shards::{FILE_KEY_PREFIX, SHARDS, StateKey};
-use crate::wire::state::{ByteExtent, ListValues, OpRejection, WriteCondition};
 
 const LIST_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -114,12 +114,13 @@ async fn repair_tree(
 
 #[cfg(test)]
 mod tests {
+    use faasm_files::change::{NewEntry, ROOT, TreeChange};
+    use faasm_files::{FileError, TreeMount};
+    use faasm_types::id::Name;
+    use faasm_util::budget::ByteBudget;
+
     use super::*;
-    use crate::budget::ByteBudget;
-    use crate::files::change::{NewEntry, ROOT, TreeChange};
-    use crate::files::{FileError, TreeMount};
-    use crate::id::Name;
-    use crate::state::fake::{MemoryPrimary, tree_log};
+    use crate::fake::{MemoryPrimary, tree_log};
 
     /// A tree with a file `f0`, whose log has been compacted.
     struct Tree {

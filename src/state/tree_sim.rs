@@ -8,6 +8,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use faasm_files::change::{NewEntry, PutCondition, ROOT, TreeChange};
+use faasm_files::put::PutDestination;
+use faasm_files::{FileError, TreeMount};
+use faasm_harness::{announce_seed, setting};
+use faasm_types::id::Name;
+use faasm_util::budget::ByteBudget;
+use faasm_wire::state::{OwnerResponse, ValueOp, WriteOp, WriteOutcome};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
@@ -15,13 +22,6 @@ use rand::{Rng, SeedableRng};
 
 use super::fake::{MemoryPrimary, tree_log};
 use super::global::{Destination, GlobalTier, StateError};
-use crate::budget::ByteBudget;
-use crate::files::change::{NewEntry, PutCondition, ROOT, TreeChange};
-use crate::files::put::PutDestination;
-use crate::files::{FileError, TreeMount};
-use crate::harness::{announce_seed, setting};
-use crate::id::Name;
-use crate::wire::state::{OwnerResponse, ValueOp, WriteOp, WriteOutcome};
 
 /// Seeds tried by default.
 const SEEDS: u64 = 30;

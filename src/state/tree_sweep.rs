@@ -6,6 +6,11 @@ use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::str::FromStr;
 
+use faasm_files::FileTrees;
+use faasm_files::change::PieceId;
+use faasm_types::id::{CallId, Name};
+use faasm_wire::shards::{FILE_KEY_PREFIX, StateKey};
+use faasm_wire::state::{ListValues, WriteCondition};
 use futures_util::future::BoxFuture;
 
 use super::content_cache;
@@ -13,11 +18,6 @@ use super::stream::GlobalValue;
 use super::tree_pins::TreePinTable;
 use super::tree_values::{TreeValue, TreeValues};
 use super::trees::{HOME, PAGE_SIZE, StateTrees};
-use crate::files::FileTrees;
-use crate::files::change::PieceId;
-use crate::id::{CallId, Name};
-use crate::wire::shards::{FILE_KEY_PREFIX, StateKey};
-use crate::wire::state::{ListValues, WriteCondition};
 
 /// Returns whether a job is still known. If it is not, its files can no longer be requested.
 pub type JobExistsCheck = Box<dyn Fn(CallId) -> BoxFuture<'static, bool> + Send + Sync>;

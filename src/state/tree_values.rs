@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use faasm_files::change::PieceId;
+use faasm_wire::shards::{FILE_KEY_PREFIX, StateKey};
+use faasm_wire::state::{OpRejection, WriteCondition};
 use futures_util::{StreamExt, stream};
 
 use super::global::{GlobalTier, StateError};
 use super::stream::GlobalValue;
-use crate::files::change::PieceId;
-use crate::wire::shards::{FILE_KEY_PREFIX, StateKey};
-use crate::wire::state::{OpRejection, WriteCondition};
 
 const MAX_CONCURRENT_DELETES: usize = 8;
 

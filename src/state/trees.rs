@@ -4,6 +4,13 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use faasm_files::log::ContentCache;
+use faasm_files::{FileTrees, TreeMount};
+use faasm_telemetry::allocator;
+use faasm_types::id::{CallId, Name};
+use faasm_util::budget::ByteBudget;
+use faasm_wire::shards::{FILE_KEY_PREFIX, StateKey};
+use faasm_wire::state::ListValues;
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, Handle, Runtime};
 
@@ -13,13 +20,6 @@ use super::setup::State;
 use super::stream::GlobalValue;
 use super::tree_log::StoredTreeLog;
 use super::tree_values::delete_all;
-use crate::budget::ByteBudget;
-use crate::files::log::ContentCache;
-use crate::files::{FileTrees, TreeMount};
-use crate::id::{CallId, Name};
-use crate::telemetry::allocator;
-use crate::wire::shards::{FILE_KEY_PREFIX, StateKey};
-use crate::wire::state::ListValues;
 
 /// How long an unused tree stays mounted, so that its user's next call need not load it again.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);

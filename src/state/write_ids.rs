@@ -4,12 +4,11 @@
 
 use std::collections::BTreeSet;
 
+use faasm_wire::consensus::SessionId;
+use faasm_wire::shards::{SHARDS, ShardId};
+use faasm_wire::state::{WRITE_WINDOW, WriteId};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
-
-use crate::wire::consensus::SessionId;
-use crate::wire::shards::{SHARDS, ShardId};
-use crate::wire::state::{WRITE_WINDOW, WriteId};
 
 /// The maximum number of writes in flight to one shard; others wait. It is smaller than the window,
 /// so that later writes can proceed past a slow one.
@@ -102,9 +101,10 @@ impl Drop for WriteNumber<'_> {
 
 #[cfg(test)]
 mod tests {
+    use faasm_types::id::{Incarnation, NodeId};
+
     use super::*;
-    use crate::id::{Incarnation, NodeId};
-    use crate::state::values::{WriteStatus, WriterSessions};
+    use crate::values::{WriteStatus, WriterSessions};
 
     const SHARD: ShardId = ShardId(3);
 

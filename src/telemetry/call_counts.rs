@@ -3,7 +3,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::errno::Errno;
+use faasm_types::errno::Errno;
 
 /// The upper bounds of the latency histogram, in microseconds. There are few, because each is a
 /// series per function and node.

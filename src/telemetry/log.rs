@@ -3,13 +3,12 @@
 use std::fmt;
 use std::io::IsTerminal;
 
+use faasm_types::id::NodeId;
 use tracing::{Event, Subscriber};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::format::{Format, Full, Json, JsonFields, Writer};
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
-
-use crate::id::NodeId;
 
 /// Environment variable with the filter, as in `info,faasm::calls=debug`.
 pub const FILTER_VARIABLE: &str = "FAASM_LOG";
@@ -19,6 +18,11 @@ const DEFAULT_FILTER: &str = "info,hyper=error,quinn=error,quinn_proto=error,rac
 /// "Corruption" when it finds the preallocated zeros or a torn write at the end of a log. It cannot
 /// tell those from lost data; the Raft log and the state log check for that themselves.
 const QUIET_RECOVERY: &str = "raft_engine::file_pipe_log::pipe_builder=error";
+
+/// Filters name a component as `faasm::calls`, and the target of its events is `faasm_calls`.
+fn with_crate_names(filter: &str) -> String {
+    filter.replace("faasm::actor", "faasm_util::actor").replace("faasm::", "faasm_")
+}
 
 /// The format of log lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, clap::ValueEnum)]
@@ -43,7 +47,7 @@ impl fmt::Display for LogFormat {
 /// is kept. Fails if the filter is invalid.
 pub fn init_log(node: NodeId, format: LogFormat) -> Result<(), String> {
     let filter = match std::env::var(FILTER_VARIABLE) {
-        Ok(text) => EnvFilter::try_new(&text).map_err(|error| {
+        Ok(text) => EnvFilter::try_new(with_crate_names(&text)).map_err(|error| {
             format!(
                 "invalid {FILTER_VARIABLE} `{text}`: {error}; expected a filter such as \
                  info,faasm::calls=debug"

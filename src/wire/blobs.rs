@@ -15,9 +15,8 @@
 //!
 //! A [`BulkReply`] is prefixed with its length as a little-endian `u32`, at most [`MAX_REPLY`].
 
+use faasm_types::id::BlobHash;
 use rkyv::{Archive, Deserialize, Serialize};
-
-use crate::id::BlobHash;
 
 /// Maximum number of hashes in one [`HaveBlobs`], which keeps the request and the response well
 /// below [`MAX_ARCHIVE_BYTES`](super::MAX_ARCHIVE_BYTES).
@@ -85,7 +84,7 @@ pub struct MissingBlobs(pub Vec<BlobHash>);
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::{decode, encode};
+    use crate::{decode, encode};
 
     #[test]
     fn a_rejection_of_any_length_fits_its_frame() {
@@ -106,6 +105,6 @@ mod tests {
         }
         assert!(decode::<BlobBulk>("bulk", &[]).is_err());
         let have = encode(&HaveBlobs(vec![BlobHash::of(b"x"); MAX_HAVE_HASHES]));
-        assert!(have.len() < crate::wire::MAX_ARCHIVE_BYTES / 2);
+        assert!(have.len() < crate::MAX_ARCHIVE_BYTES / 2);
     }
 }

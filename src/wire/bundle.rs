@@ -105,7 +105,7 @@ pub struct LazyBundleFile {
 }
 
 /// The last entry of [`LAZY_FILES`] if small files are packed by
-/// [`LazyFilePacker`](crate::wire::lazy_upload::LazyFilePacker). Its size is impossible, so older nodes
+/// [`LazyFilePacker`](crate::lazy_upload::LazyFilePacker). Its size is impossible, so older nodes
 /// skip it and request each file separately.
 pub fn packing_marker() -> LazyBundleFile {
     LazyBundleFile { path: ".faasm/together".to_owned(), size: u64::MAX, mode: 0 }

@@ -2,17 +2,17 @@
 //! nodes. Inputs and outputs are the message's body, or use a bulk stream if they exceed
 //! [`INLINE_MAX`].
 
+use faasm_types::errno::CallError;
+use faasm_types::id::{Attempt, BlobHash, CallId, Incarnation, NodeId};
 use rkyv::{Archive, Deserialize, Serialize};
 
-use crate::errno::CallError;
-use crate::id::{Attempt, BlobHash, CallId, Incarnation, NodeId};
-use crate::wire::endpoint::{EndpointMessage, EndpointRequest, HttpSummary};
-use crate::wire::function::{FunctionLimits, UploadOptions};
-use crate::wire::jobs::{JobMessage, JobRecord, JobRequest, RankExitReport, RankSummary};
-use crate::wire::load::NodeLoad;
-use crate::wire::mpi::RankAssignment;
-use crate::wire::record_details::{ChildSummary, RecordDetails};
-use crate::wire::records::{CallRow, ListRows};
+use crate::endpoint::{EndpointMessage, EndpointRequest, HttpSummary};
+use crate::function::{FunctionLimits, UploadOptions};
+use crate::jobs::{JobMessage, JobRecord, JobRequest, RankExitReport, RankSummary};
+use crate::load::NodeLoad;
+use crate::mpi::RankAssignment;
+use crate::record_details::{ChildSummary, RecordDetails};
+use crate::records::{CallRow, ListRows};
 
 /// Inputs, outputs and logs up to this many bytes travel with the message.
 pub const INLINE_MAX: usize = 64 << 10;

@@ -1,15 +1,15 @@
 //! Consensus messages, and the commands of the replicated state machine.
 
+use faasm_types::id::{BlobHash, Incarnation, NodeId};
 use rkyv::{Archive, Deserialize, Serialize};
 
-use crate::id::{BlobHash, Incarnation, NodeId};
-use crate::wire::cipher::{CipherKey, KeyId};
-use crate::wire::function::{FunctionEntry, FunctionPut, VersionPut};
-use crate::wire::locks::{LockCommand, LockResponse};
-use crate::wire::members::{KeyHash, MemberCommand};
-use crate::wire::protocol::ProtocolCommand;
-use crate::wire::shards::ShardCommand;
-use crate::wire::users::UserCommand;
+use crate::cipher::{CipherKey, KeyId};
+use crate::function::{FunctionEntry, FunctionPut, VersionPut};
+use crate::locks::{LockCommand, LockResponse};
+use crate::members::{KeyHash, MemberCommand};
+use crate::protocol::ProtocolCommand;
+use crate::shards::ShardCommand;
+use crate::users::UserCommand;
 
 /// A command of the replicated state machine.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]

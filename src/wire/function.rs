@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use faasm_types::id::{BlobHash, NodeId};
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::domain;
 use super::endpoint::OnDisconnect;
 use super::package::PackageDefaults;
-use crate::id::{BlobHash, NodeId};
 
 /// The limits of a function, which are set at upload and enforced by the node that runs a call.
 #[derive(
@@ -499,9 +499,10 @@ pub fn quota_bytes<'a>(entries: impl IntoIterator<Item = &'a FunctionEntry>) -> 
 
 #[cfg(test)]
 mod tests {
+    use faasm_types::id::MAX_NAME_LEN;
+
     use super::*;
-    use crate::id::MAX_NAME_LEN;
-    use crate::wire::package::MAX_LAYERS;
+    use crate::package::MAX_LAYERS;
 
     #[test]
     fn the_server_fields_fit_their_allowance_and_are_rejected_in_a_request() {

@@ -1,8 +1,7 @@
 //! Requests of the garbage collector to other nodes.
 
+use faasm_types::id::BlobHash;
 use rkyv::{Archive, Deserialize, Serialize};
-
-use crate::id::BlobHash;
 
 /// Maximum number of hashes in one [`UseQuery`], which is also what S3 deletes in one request.
 pub const MAX_QUERY_HASHES: usize = 1000;

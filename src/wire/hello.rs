@@ -5,9 +5,10 @@
 //! therefore the only message that is not an archive, and its layout never changes. A later version
 //! may only append bytes, which older versions skip.
 
-use crate::id::{ClusterId, Incarnation, NodeId};
-use crate::wire::MalformedMessage;
-use crate::wire::protocol::ProtocolRange;
+use faasm_types::id::{ClusterId, Incarnation, NodeId};
+
+use crate::MalformedMessage;
+use crate::protocol::ProtocolRange;
 
 pub const MAGIC: [u8; 8] = *b"faasmnet";
 /// The size of the magic and of the length field that follows it.

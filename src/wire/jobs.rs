@@ -1,10 +1,10 @@
 //! The management of MPI jobs: reservations for ranks, their stdin and output, how they exited, and
 //! a job's record. Messages between ranks are in [`mpi`](super::mpi).
 
+use faasm_types::id::NodeId;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::processes::{JobExpansion, ProcessRequest, ProcessResult};
-use crate::id::NodeId;
 
 /// Up to this many ranks, traffic is recorded per pair of ranks; above it, per pair of nodes.
 pub const MAX_RANKS_FOR_RANK_TRAFFIC: u32 = 32;
@@ -137,7 +137,7 @@ pub struct JobTraffic {
 pub struct JobRecord {
     /// The number of ranks, including those that the attempt has spawned.
     pub ranks: u32,
-    /// The current attempt, numbered like [`Attempt`](crate::id::Attempt).
+    /// The current attempt, numbered like [`Attempt`](faasm_types::id::Attempt).
     pub attempt: u32,
     /// A human-readable description of what the job is waiting for or how it ended. It may be
     /// empty.

@@ -1,10 +1,10 @@
 //! The datagram in which a node reports its load. In a large cluster it also gossips the load of
 //! other nodes. It fits into one packet.
 
+use faasm_types::id::Incarnation;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::calls::CapacityReport;
-use crate::id::Incarnation;
 
 /// Maximum number of the sender's module fingerprints, which keeps a datagram below 1,150 bytes.
 pub const MAX_MODULES: usize = 64;
@@ -101,7 +101,7 @@ mod tests {
         let full =
             LoadReport { own: own(MAX_MODULES_WITH_RUMORS), rumors: vec![rumor; MAX_RUMORS] };
         for report in [alone, full] {
-            let len = crate::wire::encode(&report).len();
+            let len = crate::encode(&report).len();
             assert!(len <= 1_150, "{len} bytes");
         }
     }

@@ -1,10 +1,10 @@
 //! The commands and responses of the replicated table of global locks.
 
+use faasm_types::id::CallId;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::consensus::SessionId;
 use super::shards::StateKey;
-use crate::id::CallId;
 
 /// How a lock is held.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Hash, Debug)]

@@ -1,8 +1,7 @@
 //! Cluster members and their credentials.
 
+use faasm_types::id::NodeId;
 use rkyv::{Archive, Deserialize, Serialize};
-
-use crate::id::NodeId;
 
 /// The BLAKE3 hash of a node's public key, encoded as in a certificate (SubjectPublicKeyInfo, DER).
 #[derive(

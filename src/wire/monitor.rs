@@ -1,11 +1,11 @@
 //! Requests for the monitoring data of a node: the spans of its calls, and its resource usage.
 
+use faasm_types::errno::CallError;
+use faasm_types::id::{CallId, NodeId};
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::calls::CallTimes;
 use super::jobs::JobTraffic;
-use crate::errno::CallError;
-use crate::id::{CallId, NodeId};
 
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum MonitorRequest {

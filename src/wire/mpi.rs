@@ -1,10 +1,10 @@
 //! MPI traffic between nodes. All messages of a job between two nodes share one ordered stream,
 //! which preserves MPI's non-overtaking order. The data of a rendezvous message has its own stream.
 
+use faasm_types::id::{CallId, NodeId};
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::processes::SpawnedRank;
-use crate::id::{CallId, NodeId};
 
 /// Maximum number of ranks that a job runs at once.
 pub const MAX_RANKS: u32 = 4096;

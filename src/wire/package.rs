@@ -13,10 +13,9 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use faasm_types::id::{BlobHash, Name};
 use wasm_encoder::{CustomSection, Section};
 use wasmparser::BinaryReader;
-
-use crate::id::{BlobHash, Name};
 
 /// Maximum size of a package, in bytes. Each part must fit in a blob.
 pub const MAX_PACKAGE: usize = 256 << 20;

@@ -3,9 +3,8 @@
 //! A spawn adds ranks to the same job. Each rank has a *job rank*, which is unique in the attempt:
 //! the initial ranks keep their rank in `MPI_COMM_WORLD`, and spawned ones get the next numbers.
 
+use faasm_types::id::{BlobHash, NodeId};
 use rkyv::{Archive, Deserialize, Serialize};
-
-use crate::id::{BlobHash, NodeId};
 
 /// Maximum number of ranks that one attempt of a job starts. A context has 20 bits for a job rank.
 pub const MAX_JOB_RANKS: u32 = (1 << 20) - 1;

@@ -122,7 +122,7 @@ impl ClusterVersion {
         self.get() >= version
     }
 
-    pub(crate) fn raise(&self, version: u16) {
+    pub fn raise(&self, version: u16) {
         self.0.fetch_max(version, Ordering::AcqRel);
     }
 }

@@ -3,11 +3,10 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use faasm_types::errno::CallError;
+use faasm_types::id::{CallId, NodeId};
 use rkyv::Archive;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-use crate::errno::CallError;
-use crate::id::{CallId, NodeId};
 
 /// The number of failed children that a summary identifies. Later ones are only counted.
 pub const MAX_LISTED_FAILURES: usize = 10;
@@ -174,8 +173,9 @@ pub mod call_id {
 
 #[cfg(test)]
 mod tests {
+    use faasm_types::errno::Errno;
+
     use super::*;
-    use crate::errno::Errno;
 
     #[test]
     fn stored_details_are_read_and_unknown_fields_are_ignored() {

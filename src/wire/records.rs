@@ -4,11 +4,11 @@
 //! These types are also written to disk. A change needs a new variant, so that existing data stays
 //! readable.
 
+use faasm_types::id::{CallId, NodeId};
 use rkyv::{Archive, Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::shards::{SHARDS, ShardId, StateKey};
-use crate::id::{CallId, NodeId};
 
 /// Maximum size of the body of a [`RowRequest`] or its response, in bytes.
 pub const MAX_ROW_FRAGMENT: usize = 512 << 10;

@@ -1,10 +1,10 @@
 //! Messages between the replicas of a shard. The data of records and of diffs is the message's
 //! body, at most [`MAX_BODY`] bytes.
 
+use faasm_types::id::Incarnation;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::shards::ShardId;
-use crate::id::Incarnation;
 
 /// Maximum size of a message's body, in bytes. It is also the maximum size of a record, so that any
 /// record fits into a message.

@@ -1,6 +1,8 @@
 //! One-sided MPI operations between nodes. An origin sends batches to a target on the job's ordered
 //! stream, and the target's node answers each batch with one reply, in order.
 
+use std::ops::Range;
+
 use rkyv::{Archive, Deserialize, Serialize};
 
 /// The most bytes of the target's memory that one batch accesses. It bounds the bodies of the batch
@@ -76,6 +78,17 @@ pub enum RmaAction {
     },
 }
 
+impl RmaAction {
+    /// Whether the origin receives the target's previous data.
+    pub fn fetches(self) -> bool {
+        match self {
+            Self::Verify | Self::Put => false,
+            Self::Get | Self::CompareAndSwap | Self::Counter { .. } => true,
+            Self::Accumulate { fetches, .. } => fetches,
+        }
+    }
+}
+
 /// `count` runs of `len` bytes in the target's memory, `stride` apart. Addresses wrap at 4 GiB.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RmaSegment {
@@ -83,6 +96,28 @@ pub struct RmaSegment {
     pub len: u32,
     pub stride: i32,
     pub count: u32,
+}
+
+impl RmaSegment {
+    pub fn bytes(self) -> u64 {
+        u64::from(self.len) * u64::from(self.count)
+    }
+
+    /// Returns the smallest range that contains all runs, or `None` if it starts below address 0.
+    pub fn bounds(self) -> Option<Range<u64>> {
+        let first = i64::from(self.address);
+        let last = first + i64::from(self.stride) * i64::from(self.count.saturating_sub(1));
+        let start = u64::try_from(first.min(last)).ok()?;
+        Some(start..first.max(last).cast_unsigned() + u64::from(self.len))
+    }
+
+    /// Returns each run as a segment of its own.
+    pub fn runs(self) -> impl Iterator<Item = Self> {
+        (0..self.count).map(move |index| {
+            let offset = self.stride.cast_unsigned().wrapping_mul(index);
+            Self { address: self.address.wrapping_add(offset), len: self.len, stride: 0, count: 1 }
+        })
+    }
 }
 
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]

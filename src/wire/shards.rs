@@ -1,9 +1,8 @@
 //! The shards of the state: how keys map to them, and which nodes are their primaries and replicas.
 
+use faasm_types::id::NodeId;
 use rkyv::{Archive, Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
-
-use crate::id::NodeId;
 
 /// The number of shards in a cluster. It can never change, because it determines where keys are
 /// stored.

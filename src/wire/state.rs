@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use faasm_types::id::NodeId;
 use rkyv::{Archive, Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -13,7 +14,6 @@ use super::consensus::SessionId;
 use super::locks::LockProof;
 use super::records::{CallRow, ListRows, RowRequest, RowResponse};
 use super::shards::{ShardSet, StateKey};
-use crate::id::NodeId;
 
 /// The size of a chunk, which is the unit of change detection, in bytes.
 pub const CHUNK: u64 = 4 << 10;

@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use faasm_types::id::FunctionKey;
 use serde::{Deserialize, Serialize};
-
-use crate::id::FunctionKey;
 
 /// Maximum number of functions in a scope, because a scope is part of a Raft log entry.
 pub const MAX_SCOPE_FUNCTIONS: usize = 64;

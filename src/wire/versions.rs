@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use faasm_types::id::{FunctionKey, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::consensus::ConsensusCommand;
@@ -9,7 +10,6 @@ use super::function::{
     FunctionEntry, FunctionLimits, FunctionSettings, PlacementPolicy, StoredBlob, UploadOptions,
     VersionMeta, VersionPut,
 };
-use crate::id::{FunctionKey, NodeId};
 
 /// The number of versions that are retained of each function, including the current one.
 pub const MAX_VERSIONS: usize = 10;

@@ -12,11 +12,11 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::id::CallId;
-use crate::state::global::{Destination, GlobalLocks, GlobalTier, LockError, StateError};
-use crate::wire::locks::{LockMode, LockProof};
-use crate::wire::shards::StateKey;
-use crate::wire::state::{
+use super::global::{Destination, GlobalLocks, GlobalTier, LockError, StateError};
+use faasm_types::id::CallId;
+use faasm_wire::locks::{LockMode, LockProof};
+use faasm_wire::shards::StateKey;
+use faasm_wire::state::{
     ByteExtent, CHUNK, MAX_FRAGMENT, OpRejection, OwnerResponse, PullOp, PulledBytes, PushOp,
     ValueOp, ValueStat, ValueVersion, WriteCondition, WriteOp, WriteOutcome, chunk_hash,
 };

@@ -17,7 +17,7 @@ pub fn guest(name: &str) -> PathBuf {
     let folder = module.parent().unwrap_or(&into);
     std::fs::create_dir_all(folder).expect("the guests' folder could not be made");
     let inputs: [&Path; 3] =
-        [&root.join("sdk/c"), &root.join("src/cli/sdk/cc"), source.parent().unwrap_or(root)];
+        [&root.join("sdk/c"), &root.join("src/cc"), source.parent().unwrap_or(root)];
     if inputs.into_iter().any(|input| changed(&module) < newest_in(input)) {
         compile(root, &source, &module);
     }

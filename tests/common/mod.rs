@@ -3,7 +3,7 @@
 
 pub mod cluster;
 pub mod guests;
-pub mod harness;
+pub use faasm_harness as harness;
 pub mod intruder;
 pub mod members;
 pub mod modules;

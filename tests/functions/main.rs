@@ -4,8 +4,7 @@
 mod alone;
 #[path = "../common/guests.rs"]
 mod guests;
-#[path = "../common/harness.rs"]
-mod harness;
+use faasm_harness as harness;
 #[path = "../common/linked.rs"]
 mod linked;
 #[path = "../common/global.rs"]
@@ -29,5 +28,5 @@ mod sockets;
 mod threads;
 mod toolchain;
 
-// `memory` is a part of the crate's own tests, too, and names these from its root.
-use faasm::{id, state, wire};
+// `memory` is shared with the unit tests of the state, and finds this module through its parent.
+use faasm::state::global;

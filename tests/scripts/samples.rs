@@ -69,7 +69,7 @@ fn node_panics() {
 
 #[test]
 fn survives_a_panic() {
-    eprintln!("thread 'control' (7) panicked at src/node/mod.rs:1:1:");
+    eprintln!("thread 'control' (7) panicked at src/node/lib.rs:1:1:");
 }
 
 #[test]

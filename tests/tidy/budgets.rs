@@ -7,7 +7,7 @@ const INDEPENDENT: &[&str] = &["ByteBudget::new(", "MemoryUsage::read("];
 
 /// The files that may do that, and why.
 const EXEMPT: &[(&str, &str)] = &[
-    ("src/memory/mod.rs", "creates the pool"),
+    ("src/memory/lib.rs", "creates the pool"),
     ("src/node/memory.rs", "reads the limit"),
     ("src/monitor/usage.rs", "reports the usage"),
     ("src/calls/accounts.rs", "counts a user's part of other budgets"),

@@ -57,7 +57,7 @@ fn used_by(source: &Source, module: &[String]) -> Vec<Module> {
         found.extend(named.into_iter().filter_map(|path| {
             let ups = path.iter().take_while(|part| *part == "super").count();
             match path.first()?.as_str() {
-                "crate" => Some(path[1..].to_vec()),
+                "crate" => Some([&module[..1], &path[1..]].concat()),
                 "self" => Some([module, &path[1..]].concat()),
                 "super" => {
                     Some([&module[..module.len().saturating_sub(ups)], &path[ups..]].concat())
@@ -74,7 +74,7 @@ fn files_of_a_room_do_not_use_each_other_in_circles() {
     let sources = files("src", &["rs"]);
     let in_room = |source: &&Source| {
         let is_part = !source.name.ends_with("/mod.rs") && !source.name.contains("/sim/");
-        ROOMS.contains(&source.module()) && is_part && !source.is_test()
+        ROOMS.contains(&&*module_of(source)[0]) && is_part && !source.is_test()
     };
     let parts: BTreeMap<Module, &Source> =
         sources.iter().filter(in_room).map(|source| (module_of(source), source)).collect();

@@ -1,5 +1,5 @@
 // The slots of the entry points through which internal procedures are passed as arguments. The compiler driver
-// generates the entry points, in src/cli/sdk/cc/fortran/ir/closures.rs.
+// generates the entry points, in src/cc/fortran/ir/closures.rs.
 #include <stdatomic.h>
 #include <stddef.h>
 

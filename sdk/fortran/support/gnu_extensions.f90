@@ -1,5 +1,5 @@
 ! The types of the GNU functions that flang does not know. The compiler driver adds a `use` statement to the procedures
-! that need one; see src/cli/sdk/cc/fortran/extensions.rs.
+! that need one; see src/cc/fortran/extensions.rs.
 module faasm_gnu_extensions
   implicit none
   integer(4), external :: access, fnum, iargc, ierrno, mclock

@@ -1,4 +1,4 @@
-// Private copies of derived types and of threadprivate variables, for src/cli/sdk/cc/fortran/openmp.
+// Private copies of derived types and of threadprivate variables, for src/cc/fortran/openmp.
 #include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>

@@ -5,13 +5,12 @@
 
 use std::collections::BTreeMap;
 
+use faasm_types::id::BlobHash;
+use faasm_wire::record_details::RecordDetails;
+use faasm_wire::token_scope::TokenScope;
+use faasm_wire::users::{UserQuotas, UserRole, UserSettings};
+use faasm_wire::versions::StoredVersion;
 use serde::{Deserialize, Serialize};
-
-use crate::id::BlobHash;
-use crate::wire::record_details::RecordDetails;
-use crate::wire::token_scope::TokenScope;
-use crate::wire::users::{UserQuotas, UserRole, UserSettings};
-use crate::wire::versions::StoredVersion;
 
 #[derive(Serialize, Deserialize, Debug, Clone, Copy, PartialEq, Eq)]
 #[serde(rename_all = "snake_case")]

@@ -1,10 +1,10 @@
 //! The JSON responses about backups and restores.
 
+use faasm_util::plural::counted;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::record::{BackupCallState, BackupRecord};
-use crate::plural::counted;
 
 /// A request with this header gets the same header in its response, with [`RESTORE_INCOMPLETE`] if
 /// a restore into the cluster has begun and not completed.

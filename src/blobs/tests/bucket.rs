@@ -6,6 +6,8 @@ use std::time::{Duration, Instant};
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use faasm_config::{BlobOptions, S3Options};
+use faasm_types::id::BlobHash;
 use futures_util::StreamExt;
 use http::{Method, Request, StatusCode};
 use object_store::ObjectStoreExt;
@@ -16,12 +18,10 @@ use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 
 use super::fabric::{blob, soon};
-use crate::blobs::BlobError;
-use crate::blobs::bucket::BlobBucket;
-use crate::blobs::bucket_store::BucketStore;
-use crate::blobs::credentials::S3Credentials;
-use crate::config::{BlobOptions, S3Options};
-use crate::id::BlobHash;
+use crate::BlobError;
+use crate::bucket::BlobBucket;
+use crate::bucket_store::BucketStore;
+use crate::credentials::S3Credentials;
 
 /// A node over a bucket that is in memory.
 async fn node(bucket: &Arc<InMemory>) -> (Arc<BucketStore>, TempDir) {

@@ -1,9 +1,10 @@
 use std::fs;
 use std::path::Path;
 
+use faasm_types::id::NodeId;
+
 use super::fabric::{FabricCluster, blob, soon};
-use crate::blobs::{BlobError, MAX_BLOB};
-use crate::id::NodeId;
+use crate::{BlobError, MAX_BLOB};
 
 const N1: NodeId = NodeId(1);
 

@@ -1,14 +1,14 @@
 use std::fs;
 use std::path::Path;
 
+use faasm_harness::isolated;
+use faasm_types::id::{BlobHash, NodeId};
 use tokio::runtime::Handle;
 
 use super::fabric::{FabricCluster, blob, soon};
-use crate::blobs::BlobError;
-use crate::blobs::disk::{BlobDisk, BlobReadResult, WriteDurability};
-use crate::blobs::format::HEADER_LEN;
-use crate::harness::isolated;
-use crate::id::{BlobHash, NodeId};
+use crate::BlobError;
+use crate::disk::{BlobDisk, BlobReadResult, WriteDurability};
+use crate::format::HEADER_LEN;
 
 /// All files below a directory.
 fn files(dir: &Path) -> Vec<String> {

@@ -8,23 +8,23 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_config::BlobOptions;
+use faasm_net::{Peer, PeerStatus, PeerTable, RequestError, SendError};
+use faasm_types::id::{BlobHash, Incarnation, NodeId};
+use faasm_wire::blobs::{BlobBulk, HaveBlobs, MissingBlobs};
+use faasm_wire::encode;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tempfile::TempDir;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
-use crate::blobs::members::BlobMembers;
-use crate::blobs::remote::{BlobSink, RemoteBlobs, RemoteStream};
-use crate::blobs::serve::BlobServer;
-use crate::blobs::store::BlobStore;
-use crate::blobs::transfer_error::TransferError;
-use crate::blobs::{BlobBackend, Blobs};
-use crate::config::BlobOptions;
-use crate::id::{BlobHash, Incarnation, NodeId};
-use crate::net::{Peer, PeerStatus, PeerTable, RequestError, SendError};
-use crate::wire::blobs::{BlobBulk, HaveBlobs, MissingBlobs};
-use crate::wire::encode;
+use crate::members::BlobMembers;
+use crate::remote::{BlobSink, RemoteBlobs, RemoteStream};
+use crate::serve::BlobServer;
+use crate::store::BlobStore;
+use crate::transfer_error::TransferError;
+use crate::{BlobBackend, Blobs};
 
 /// How a misbehaving node handles a stream.
 pub type StreamScript = Arc<dyn Fn(BlobBulk, RemoteStream) -> BoxFuture<'static, ()> + Send + Sync>;

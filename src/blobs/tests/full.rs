@@ -1,14 +1,14 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use faasm_config::BlobOptions;
+use faasm_harness::isolated;
+use faasm_types::id::{BlobHash, NodeId};
 use tokio::runtime::Handle;
 
 use super::fabric::{FabricCluster, blob, soon};
-use crate::blobs::BlobError;
-use crate::blobs::disk::{BlobDisk, WriteDurability};
-use crate::config::BlobOptions;
-use crate::harness::isolated;
-use crate::id::{BlobHash, NodeId};
+use crate::BlobError;
+use crate::disk::{BlobDisk, WriteDurability};
 
 const N1: NodeId = NodeId(1);
 const N2: NodeId = NodeId(2);

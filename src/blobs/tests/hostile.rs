@@ -1,20 +1,20 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use faasm_config::BlobOptions;
+use faasm_types::id::{BlobHash, NodeId};
+use faasm_wire::blobs::{BlobBulk, BulkReply, HaveBlobs, MAX_HAVE_HASHES};
+use faasm_wire::encode;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::runtime::Handle;
 
 use super::fabric::{FabricCluster, StreamScript, blob, pipe, soon, until};
-use crate::blobs::MAX_BLOB;
-use crate::blobs::index::BlobRole;
-use crate::blobs::local::LocalBlobs;
-use crate::blobs::remote::RemoteStream;
-use crate::blobs::serve::BlobServer;
-use crate::blobs::transfer::{TransferBudget, receive_reply, send_reply};
-use crate::config::BlobOptions;
-use crate::id::{BlobHash, NodeId};
-use crate::wire::blobs::{BlobBulk, BulkReply, HaveBlobs, MAX_HAVE_HASHES};
-use crate::wire::encode;
+use crate::MAX_BLOB;
+use crate::index::BlobRole;
+use crate::local::LocalBlobs;
+use crate::remote::RemoteStream;
+use crate::serve::BlobServer;
+use crate::transfer::{TransferBudget, receive_reply, send_reply};
 
 const N1: NodeId = NodeId(1);
 const N2: NodeId = NodeId(2);

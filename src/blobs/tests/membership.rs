@@ -3,13 +3,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_config::BlobOptions;
+use faasm_types::id::{BlobHash, NodeId};
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
 use super::fabric::{FabricCluster, blob, soon, until};
-use crate::blobs::{BlobError, Blobs, transfer};
-use crate::config::BlobOptions;
-use crate::id::{BlobHash, NodeId};
+use crate::{BlobError, Blobs, transfer};
 
 /// A cluster that caches nothing, so that only kept copies count.
 async fn cluster(nodes: u64, copies: usize) -> FabricCluster {

@@ -3,12 +3,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_config::BlobOptions;
+use faasm_types::id::{BlobHash, NodeId};
 use tokio::sync::Notify;
 
 use super::fabric::{FabricCluster, blob, soon, until};
-use crate::blobs::{BlobError, MAX_BLOB};
-use crate::config::BlobOptions;
-use crate::id::{BlobHash, NodeId};
+use crate::{BlobError, MAX_BLOB};
 
 const N1: NodeId = NodeId(1);
 const N2: NodeId = NodeId(2);

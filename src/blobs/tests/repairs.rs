@@ -1,7 +1,8 @@
 use std::fs;
 
+use faasm_types::id::NodeId;
+
 use super::fabric::{FabricCluster, blob, soon, until};
-use crate::id::NodeId;
 
 const N1: NodeId = NodeId(1);
 const N3: NodeId = NodeId(3);

@@ -3,12 +3,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use faasm_config::BlobOptions;
+use faasm_types::id::{BlobHash, NodeId};
 use tokio::runtime::Handle;
 
 use super::fabric::{FabricCluster, blob, until};
-use crate::blobs::disk::{BlobDisk, VerifiedFile, WriteDurability};
-use crate::config::BlobOptions;
-use crate::id::{BlobHash, NodeId};
+use crate::disk::{BlobDisk, VerifiedFile, WriteDurability};
 
 const N1: NodeId = NodeId(1);
 const N2: NodeId = NodeId(2);

@@ -2,14 +2,14 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use faasm_types::id::{BlobHash, ClusterId, NodeId};
 use object_store::ObjectStoreExt;
 use object_store::memory::InMemory;
 use tokio::runtime::Handle;
 
 use super::fabric::{FabricCluster, blob, soon};
-use crate::blobs::bucket::BlobBucket;
-use crate::blobs::{BlobError, BucketMarker};
-use crate::id::{BlobHash, ClusterId, NodeId};
+use crate::bucket::BlobBucket;
+use crate::{BlobError, BucketMarker};
 
 const N1: NodeId = NodeId(1);
 

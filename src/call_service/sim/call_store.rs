@@ -7,18 +7,18 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_records::{CallStore, CallStoreError};
+use faasm_state::values::row_rules::{RowDecision, decide};
+use faasm_state::values::{ApplyFault, CallRows, FileId, ShardFileSystem};
+use faasm_types::id::{Name, NodeId};
+use faasm_util::clock;
+use faasm_util::rendezvous;
+use faasm_wire::records::{CallRow, ListRows, RowChange, RowRequest, RowResponse};
 use futures_util::future::BoxFuture;
 use rand::Rng;
 
 use super::process::SimNodeProcess;
 use super::world::CallSimWorld;
-use crate::clock;
-use crate::id::{Name, NodeId};
-use crate::records::{CallStore, CallStoreError};
-use crate::rendezvous;
-use crate::state::values::row_rules::{RowDecision, decide};
-use crate::state::values::{ApplyFault, CallRows, FileId, ShardFileSystem};
-use crate::wire::records::{CallRow, ListRows, RowChange, RowRequest, RowResponse};
 
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 

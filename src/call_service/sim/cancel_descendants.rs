@@ -3,13 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use faasm_calls::tree::TreeEvent;
+use faasm_types::errno::Errno;
+use faasm_types::id::{CallId, FunctionKey};
+
 use super::durable_calls::{on_three_nodes, request};
 use super::guests::GuestProgram;
 use super::invariants::AttemptRun;
 use super::world::{CallSimWorld, SimCallNode};
-use crate::calls::tree::TreeEvent;
-use crate::errno::Errno;
-use crate::id::{CallId, FunctionKey};
 
 /// Waits until only the last call of the chain is running, and returns it.
 async fn last_of(world: &CallSimWorld, root: CallId) -> AttemptRun {

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use faasm_types::errno::Errno;
+use faasm_types::id::NodeId;
+use faasm_wire::calls::CallPhase;
 use rand::Rng;
 
 use super::now;
 use super::world::CallSimWorld;
-use crate::errno::Errno;
-use crate::id::NodeId;
-use crate::wire::calls::CallPhase;
 
 const FAULT_PHASE: Duration = Duration::from_secs(14);
 /// The longest deadline of a call, plus the grace for an unresponsive node and a margin.
@@ -221,7 +221,7 @@ async fn check_records(world: &Arc<CallSimWorld>) -> Result<(), String> {
 /// A durable record is never lost. A non-durable one may expire, or be lost with its holders.
 fn check_missing_record(
     world: &CallSimWorld,
-    call: crate::id::CallId,
+    call: faasm_types::id::CallId,
     deadline: Instant,
 ) -> Result<(), String> {
     let state = world.state();

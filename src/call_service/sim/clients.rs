@@ -3,6 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use faasm_calls::live::LiveCall;
+use faasm_instance::{CallTask, TaskOutcome};
+use faasm_records::InvokeRequest;
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::{CallId, FunctionKey, NodeId};
+use faasm_util::clock;
+use faasm_wire::calls::{CallPhase, CallRecord};
 use rand::Rng;
 
 use super::guests::{FUNCTIONS, GuestProgram};
@@ -10,13 +17,6 @@ use super::invariants::{AcknowledgedCall, AttemptRun, OpenRequest};
 use super::now;
 use super::process::SimNodeProcess;
 use super::world::{CallSimState, CallSimWorld, SimCallNode};
-use crate::calls::live::LiveCall;
-use crate::clock;
-use crate::errno::{CallError, Errno};
-use crate::id::{CallId, FunctionKey, NodeId};
-use crate::instance::{CallTask, TaskOutcome};
-use crate::records::InvokeRequest;
-use crate::wire::calls::{CallPhase, CallRecord};
 
 impl CallSimWorld {
     /// Records the start of an instance, and returns the number of its execution.

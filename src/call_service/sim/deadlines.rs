@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use faasm_records::InvokeRequest;
+use faasm_records::schedules::{self, ScheduleRule};
+use faasm_types::id::{FunctionKey, Name};
+use faasm_util::clock;
+
 use super::durable_calls::{on_node, on_three_nodes, request};
-use crate::clock;
-use crate::id::{FunctionKey, Name};
-use crate::records::InvokeRequest;
-use crate::records::schedules::{self, ScheduleRule};
 
 /// Creates a non-durable, a durable, a delayed and a scheduled call, and checks their deadlines.
 fn assert_deadline(function: &'static str, timeout: Option<Duration>, expected: Duration) {

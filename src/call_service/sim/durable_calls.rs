@@ -4,15 +4,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use faasm_records::InvokeRequest;
+use faasm_types::errno::Errno;
+use faasm_types::id::{CallId, FunctionKey, NodeId};
+use faasm_wire::calls::CallPhase;
+
 use super::guests::GuestProgram;
 use super::invariants::ObservedResult;
 use super::setup;
 use super::world::{CallSimWorld, SimCallNode};
-use crate::call_service::CallService;
-use crate::errno::Errno;
-use crate::id::{CallId, FunctionKey, NodeId};
-use crate::records::InvokeRequest;
-use crate::wire::calls::CallPhase;
+use crate::CallService;
 
 pub fn on_three_nodes<F: Future<Output = ()>>(
     act: impl FnOnce(Arc<CallSimWorld>, Vec<SimCallNode>) -> F,

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::id::{BlobHash, FunctionKey};
-use crate::wire::function::{FunctionEntry, FunctionLimits, PlacementPolicy, UploadOptions};
+use faasm_types::id::{BlobHash, FunctionKey};
+use faasm_wire::function::{FunctionEntry, FunctionLimits, PlacementPolicy, UploadOptions};
 
 thread_local! {
     static KNOWN: std::cell::RefCell<std::collections::BTreeMap<String, Arc<FunctionEntry>>> =

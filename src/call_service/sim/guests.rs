@@ -7,12 +7,11 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
+use faasm_instance::{CallControl, CallHost, ChainTarget, TaskOutcome};
+use faasm_types::errno::{CallError, Errno};
+use faasm_wire::calls::CallTimes;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-
-use crate::errno::{CallError, Errno};
-use crate::instance::{CallControl, CallHost, ChainTarget, TaskOutcome};
-use crate::wire::calls::CallTimes;
 
 /// What a call returns when a child that it needs failed.
 pub const CHILD_FAILED: u8 = 255;

@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use faasm_calls::completion::CallPayload;
+use faasm_records::InvokeRequest;
+use faasm_types::id::{Attempt, CallId, FunctionKey, NodeId};
+use faasm_util::clock;
+use faasm_wire::calls::{PayloadKey, PayloadKind};
+use faasm_wire::records::{RowOp, RowRequest, RowResponse};
 
 use super::durable_calls::{agreed_outcome, keyed, on_three_nodes, request};
 use super::guests::GuestProgram;
-use crate::calls::completion::CallPayload;
-use crate::clock;
-use crate::id::{Attempt, CallId, FunctionKey, NodeId};
-use crate::records::InvokeRequest;
-use crate::wire::calls::{PayloadKey, PayloadKind};
-use crate::wire::records::{RowOp, RowRequest, RowResponse};
 
 #[test]
 fn large_outputs_of_each_attempt_survive_a_shutdown() {

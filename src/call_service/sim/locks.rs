@@ -4,15 +4,16 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use faasm_calls::CallLockListener;
+use faasm_consensus::LockListener;
+use faasm_consensus::locks::table::{LockReleaseCause, LockTable};
+use faasm_types::id::CallId;
+use faasm_wire::consensus::SessionId;
+use faasm_wire::locks::{LockMode, LockOwner, LockResponse};
+use faasm_wire::shards::StateKey;
+
 use super::process::SimNodeProcess;
 use super::world::CallSimWorld;
-use crate::calls::CallLockListener;
-use crate::consensus::LockListener;
-use crate::consensus::locks::table::{LockReleaseCause, LockTable};
-use crate::id::CallId;
-use crate::wire::consensus::SessionId;
-use crate::wire::locks::{LockMode, LockOwner, LockResponse};
-use crate::wire::shards::StateKey;
 
 pub const COMMIT_LATENCY: Duration = Duration::from_millis(20);
 

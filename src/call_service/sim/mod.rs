@@ -6,7 +6,7 @@
 //! cancel and disconnect. The properties in [`invariants`] are checked throughout. At the end all
 //! faults are healed, and every call must have completed and released its resources.
 //!
-//! `FAASM_SEED=7 cargo test --lib call_service::sim` replays one seed, and `FAASM_SIM_SEEDS=5000`
+//! `FAASM_SEED=7 ./scripts/test call_service::sim` replays one seed, and `FAASM_SIM_SEEDS=5000`
 //! runs that many.
 
 mod call_store;
@@ -32,9 +32,9 @@ mod world;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Instant;
 
-use world::{CallFault, CallSimSetup, CallSimWorld};
+use faasm_harness::setting;
 
-use crate::harness::setting;
+use world::{CallFault, CallSimSetup, CallSimWorld};
 
 const DEFAULT_SEEDS: u64 = 800;
 /// The default number of seeds that are run twice to check determinism.
@@ -114,7 +114,7 @@ fn every_call_ends_once_and_leaves_nothing() {
     let Some((seed, _)) = failed.first() else { return };
     let all: String =
         failed.iter().map(|(seed, reason)| format!("seed {seed}: {reason}\n")).collect();
-    panic!("{all}replay it: FAASM_SEED={seed} cargo test --lib call_service::sim::every_call");
+    panic!("{all}replay it: FAASM_SEED={seed} ./scripts/test call_service::sim::every_call");
 }
 
 #[test]

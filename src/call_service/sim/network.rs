@@ -6,13 +6,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_net::Peer;
+use faasm_types::id::{Incarnation, NodeId};
+use faasm_wire::calls::{CallBulk, CallMessage, CallReply, CallRequest};
 use rand::Rng;
 use rand::rngs::StdRng;
 
 use super::process::SimNodeProcess;
-use crate::id::{Incarnation, NodeId};
-use crate::net::Peer;
-use crate::wire::calls::{CallBulk, CallMessage, CallReply, CallRequest};
 
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 

@@ -5,6 +5,18 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_calls::ports::{CallPorts, CallTransport, ConsensusView, InstanceHost};
+use faasm_config::CallOptions;
+use faasm_instance::CallTask;
+use faasm_instance::network::NetworkPolicy;
+use faasm_memory::NodeMemory;
+use faasm_net::{PeerTable, RequestError, SendError};
+use faasm_scheduler::Scheduler;
+use faasm_types::errno::CallError;
+use faasm_types::id::{CallId, FunctionKey, Incarnation, Name, NodeId};
+use faasm_util::clock;
+use faasm_wire::calls::{CallBulk, CallMessage, CallReply, CallRequest};
+use faasm_wire::function::FunctionEntry;
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
@@ -14,18 +26,6 @@ use super::locks;
 use super::network::CallPacketBody;
 use super::process::SimNodeProcess;
 use super::world::{CallFault, CallSimWorld};
-use crate::calls::ports::{CallPorts, CallTransport, ConsensusView, InstanceHost};
-use crate::clock;
-use crate::config::CallOptions;
-use crate::errno::CallError;
-use crate::id::{CallId, FunctionKey, Incarnation, Name, NodeId};
-use crate::instance::CallTask;
-use crate::instance::network::NetworkPolicy;
-use crate::memory::NodeMemory;
-use crate::net::{PeerTable, RequestError, SendError};
-use crate::scheduler::Scheduler;
-use crate::wire::calls::{CallBulk, CallMessage, CallReply, CallRequest};
-use crate::wire::function::FunctionEntry;
 
 struct SimPorts {
     world: Arc<CallSimWorld>,

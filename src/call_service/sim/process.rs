@@ -5,11 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker};
 
+use faasm_types::id::{Incarnation, NodeId};
+use faasm_util::clock::skew::{self, ClockSkew};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-
-use crate::clock::skew::{self, ClockSkew};
-use crate::id::{Incarnation, NodeId};
 
 /// One incarnation of a node.
 pub struct SimNodeProcess {

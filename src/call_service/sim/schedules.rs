@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
+use faasm_records::InvokeRequest;
+use faasm_records::schedules::{self, ScheduleRule, ScheduleSummary};
+use faasm_types::errno::CallError;
+use faasm_types::id::{FunctionKey, Name};
+use faasm_wire::records::{ListRows, MAX_ROW_FRAGMENT};
+
 use super::durable_calls::{on_node, on_three_nodes, request};
 use super::guests::GuestProgram;
 use super::world::SimCallNode;
-use crate::errno::CallError;
-use crate::id::{FunctionKey, Name};
-use crate::records::InvokeRequest;
-use crate::records::schedules::{self, ScheduleRule, ScheduleSummary};
-use crate::wire::records::{ListRows, MAX_ROW_FRAGMENT};
 
 /// An input that is written in three chunks.
 const LARGE: u32 = 2 * MAX_ROW_FRAGMENT as u32 + 1_000;

@@ -6,12 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use faasm_types::id::{Incarnation, NodeId};
 use rand::Rng;
 use rand::rngs::StdRng;
 
 use super::now;
 use super::process::SimNodeProcess;
-use crate::id::{Incarnation, NodeId};
 
 const LEASE: Duration = Duration::from_secs(3);
 /// How much later than its node the cluster ends a session.

@@ -9,22 +9,22 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
+use faasm_instance::ranks::{ProcessManager, RankProbe};
+use faasm_instance::{AttachedRank, CallControl, CallTask, RankProvider, TaskOutcome};
+use faasm_jobs::JobSpec;
+use faasm_records::InvokeRequest;
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::{CallId, FunctionKey};
+use faasm_wire::calls::CallTimes;
+use faasm_wire::jobs::SentTraffic;
+use faasm_wire::mpi::{RankAssignment, WorldId};
+use faasm_wire::processes::{
+    GroupOffer, JobExpansion, ProcessOptions, ProcessRequest, SpawnCommand, SpawnRequest,
+};
 use parking_lot::Mutex;
 
 use super::durable_calls::{on_node, on_three_nodes, request};
 use super::invariants::nothing_leaks;
-use crate::errno::{CallError, Errno};
-use crate::id::{CallId, FunctionKey};
-use crate::instance::ranks::{ProcessManager, RankProbe};
-use crate::instance::{AttachedRank, CallControl, CallTask, RankProvider, TaskOutcome};
-use crate::jobs::JobSpec;
-use crate::records::InvokeRequest;
-use crate::wire::calls::CallTimes;
-use crate::wire::jobs::SentTraffic;
-use crate::wire::mpi::{RankAssignment, WorldId};
-use crate::wire::processes::{
-    GroupOffer, JobExpansion, ProcessOptions, ProcessRequest, SpawnCommand, SpawnRequest,
-};
 
 const SPAWNS: usize = 20;
 const CHILD_RUN_TIME: Duration = Duration::from_millis(20);

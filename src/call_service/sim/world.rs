@@ -6,6 +6,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_calls::pinned_outputs::StoredPayload;
+use faasm_net::{PeerStatus, PeerTable};
+use faasm_scheduler::{Scheduler, SchedulerParts};
+use faasm_types::id::{Name, NodeId};
+use faasm_util::clock::skew::ClockSkew;
+use faasm_wire::calls::{CallMessage, CallReply};
 use parking_lot::{Mutex, MutexGuard};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -19,14 +25,8 @@ use super::now;
 use super::ports;
 use super::process::SimNodeProcess;
 use super::sessions::SimSessions;
-use crate::call_service::CallService;
-use crate::call_service::actor::CallMaintenance;
-use crate::calls::pinned_outputs::StoredPayload;
-use crate::clock::skew::ClockSkew;
-use crate::id::{Name, NodeId};
-use crate::net::{PeerStatus, PeerTable};
-use crate::scheduler::{Scheduler, SchedulerParts};
-use crate::wire::calls::{CallMessage, CallReply};
+use crate::CallService;
+use crate::actor::CallMaintenance;
 
 /// The maximum clock drift that sessions tolerate, in percent.
 const DRIFT: u32 = 10;
@@ -94,7 +94,7 @@ pub struct CallSimWorld {
 impl CallSimWorld {
     /// A cluster whose nodes have just started. To be called on a runtime whose time is paused.
     pub fn new(seed: u64, setup: CallSimSetup) -> Arc<Self> {
-        crate::harness::announce_seed(seed);
+        faasm_harness::announce_seed(seed);
         let mut rng = StdRng::seed_from_u64(seed);
         let nodes = rng.random_range(1..=5);
         let size = match setup.impatient_clients {

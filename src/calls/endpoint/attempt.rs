@@ -3,16 +3,16 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use faasm_instance::TaskOutcome;
+use faasm_instance::task::EndpointStreams;
+use faasm_types::errno::{CallError, Errno};
+use faasm_wire::calls::INLINE_MAX;
+use faasm_wire::endpoint::{EndpointMessage, EndpointRequest};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::framing::ResponseFraming;
-use crate::errno::{CallError, Errno};
-use crate::instance::TaskOutcome;
-use crate::instance::task::EndpointStreams;
-use crate::wire::calls::INLINE_MAX;
-use crate::wire::endpoint::{EndpointMessage, EndpointRequest};
 
 /// The maximum number of bytes in flight in each direction. It sustains several Gbit/s on a LAN.
 pub(super) const MAX_WINDOW: usize = 256 << 10;

@@ -5,6 +5,9 @@ use std::sync::OnceLock;
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
+use faasm_instance::TerminationReason;
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::NodeId;
 use futures_util::future::BoxFuture;
 use http::StatusCode;
 use parking_lot::Mutex;
@@ -12,11 +15,8 @@ use parking_lot::Mutex;
 use super::attempt::MAX_WINDOW;
 use super::framing::ResponseFraming;
 use super::head::ResponseHead;
-use crate::calls::completion::{CallOutcome, CallPayload};
-use crate::calls::live::AttemptId;
-use crate::errno::{CallError, Errno};
-use crate::id::NodeId;
-use crate::instance::TerminationReason;
+use crate::completion::{CallOutcome, CallPayload};
+use crate::live::AttemptId;
 
 /// More unconsumed output than a host that respects its window can cause.
 const MAX_BUFFERED: usize = 2 * MAX_WINDOW;

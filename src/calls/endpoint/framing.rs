@@ -3,8 +3,9 @@
 
 use std::ops::Range;
 
+use faasm_types::errno::{CallError, Errno};
+
 use super::head::{HeadError, ResponseHead};
-use crate::errno::{CallError, Errno};
 
 /// The maximum size of a response's head, in bytes.
 const MAX_HEAD_BYTES: usize = 32 << 10;

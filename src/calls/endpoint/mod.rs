@@ -30,19 +30,18 @@ mod head;
 use std::sync::Arc;
 
 use bytes::Bytes;
-
-pub use attempt::EndpointAttempt;
-pub use exchange::{EndpointFailure, HttpExchange, RequestBody};
-pub use head::{HOP_BY_HOP_HEADERS, ResponseHead};
+use faasm_instance::TerminationReason;
+use faasm_net::SendError;
+use faasm_types::id::{CallId, NodeId};
+use faasm_wire::calls::CallMessage;
+use faasm_wire::endpoint::{EndpointMessage, EndpointRequest};
 
 use super::Calls;
 use super::live::{AttemptId, LiveCall};
 use super::role::CallRole;
-use crate::id::{CallId, NodeId};
-use crate::instance::TerminationReason;
-use crate::net::SendError;
-use crate::wire::calls::CallMessage;
-use crate::wire::endpoint::{EndpointMessage, EndpointRequest};
+pub use attempt::EndpointAttempt;
+pub use exchange::{EndpointFailure, HttpExchange, RequestBody};
+pub use head::{HOP_BY_HOP_HEADERS, ResponseHead};
 
 impl Calls {
     /// Connects an attempt that is about to run here to its origin.

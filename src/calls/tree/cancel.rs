@@ -3,14 +3,15 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use faasm_instance::TerminationReason;
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::{Attempt, CallId, NodeId};
+use faasm_wire::calls::CallMessage;
+
 use super::{CallRoute, CallTree, CancelScope, HostedStage, OriginatedCall, TreeEffect};
-use crate::calls::completion::CallOutcome;
-use crate::calls::live::{AttemptId, LiveCall};
-use crate::calls::spec::CallSpec;
-use crate::errno::{CallError, Errno};
-use crate::id::{Attempt, CallId, NodeId};
-use crate::instance::TerminationReason;
-use crate::wire::calls::CallMessage;
+use crate::completion::CallOutcome;
+use crate::live::{AttemptId, LiveCall};
+use crate::spec::CallSpec;
 
 /// How long after the deadline the origin still waits for a remote node to report the abort.
 pub const REPORT_GRACE: Duration = Duration::from_secs(2);

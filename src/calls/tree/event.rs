@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
+use faasm_instance::TerminationReason;
+use faasm_scheduler::RemotePermit;
+use faasm_types::errno::CallError;
+use faasm_types::id::{Attempt, CallId, Name, NodeId};
+use faasm_wire::calls::CallMessage;
 use tokio::sync::oneshot;
 
-use crate::calls::accounts::CallPermit;
-use crate::calls::completion::{CallOutcome, Completion};
-use crate::calls::live::{AttemptId, LiveCall};
-use crate::calls::spec::CallSpec;
-use crate::errno::CallError;
-use crate::id::{Attempt, CallId, Name, NodeId};
-use crate::instance::TerminationReason;
-use crate::scheduler::RemotePermit;
-use crate::wire::calls::CallMessage;
+use crate::accounts::CallPermit;
+use crate::completion::{CallOutcome, Completion};
+use crate::live::{AttemptId, LiveCall};
+use crate::spec::CallSpec;
 
 /// A call that needs a node to run on.
 pub struct UnplacedCall {

@@ -35,17 +35,17 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Instant;
 
-pub use event::{CallOrigin, CallRoute, CancelScope, TreeEffect, TreeEvent, UnplacedCall};
-use recent_cancels::RecentCancels;
+use faasm_instance::TerminationReason;
+use faasm_scheduler::RemotePermit;
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::{Attempt, CallId, NodeId};
+use faasm_wire::calls::CallMessage;
 
 use super::completion::CallOutcome;
 use super::live::{AttemptId, LiveCall};
 use super::spec::CallSpec;
-use crate::errno::{CallError, Errno};
-use crate::id::{Attempt, CallId, NodeId};
-use crate::instance::TerminationReason;
-use crate::scheduler::RemotePermit;
-use crate::wire::calls::CallMessage;
+pub use event::{CallOrigin, CallRoute, CancelScope, TreeEffect, TreeEvent, UnplacedCall};
+use recent_cancels::RecentCancels;
 
 /// A call that originated here, until its outcome is delivered.
 struct OriginatedCall {
@@ -165,7 +165,6 @@ impl CallTree {
     }
 
     /// Whether no call is hosted or awaited here.
-    #[cfg(test)]
     pub fn is_empty(&self) -> bool {
         self.originated.is_empty() && self.hosted.is_empty()
     }

@@ -4,7 +4,7 @@
 use std::collections::{HashMap, VecDeque};
 use std::time::{Duration, Instant};
 
-use crate::id::{Attempt, CallId};
+use faasm_types::id::{Attempt, CallId};
 
 /// Longer than the fetch of an input may take.
 const MAX_AGE: Duration = Duration::from_secs(120);

@@ -2,16 +2,17 @@
 
 use std::time::Duration;
 
+use faasm_instance::CallDescription;
+use faasm_net::Peer;
+use faasm_scheduler::{Scheduler, SchedulerParts};
+use faasm_types::id::{BlobHash, FunctionKey, Incarnation};
+use faasm_wire::calls::CallEntry;
+use faasm_wire::function::{FunctionEntry, UploadOptions};
+
 use super::cancel::REPORT_GRACE;
 use super::*;
-use crate::calls::accounts::UserAccount;
-use crate::calls::spec::TreeSpec;
-use crate::id::{BlobHash, FunctionKey, Incarnation};
-use crate::instance::CallDescription;
-use crate::net::Peer;
-use crate::scheduler::{Scheduler, SchedulerParts};
-use crate::wire::calls::CallEntry;
-use crate::wire::function::{FunctionEntry, UploadOptions};
+use crate::accounts::UserAccount;
+use crate::spec::TreeSpec;
 
 const ME: NodeId = NodeId(1);
 const PEER: Peer = Peer { node: NodeId(2), incarnation: Incarnation(1), link: 5 };

@@ -6,6 +6,7 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::Duration;
 
 use clap::Args;
+use faasm_api::backup::{BackupFormatError, BackupKey};
 use serde::Serialize;
 
 use super::location::BackupLocation;
@@ -13,10 +14,9 @@ use super::output_file::OutputFile;
 use super::s3::S3Upload;
 use super::verify::{BackupProgress, BackupVerifier, VerifiedBackup};
 use super::{key_file, s3_parts};
-use crate::api::backup::{BackupFormatError, BackupKey};
-use crate::cli::client::ClusterClient;
-use crate::cli::exit::{CliError, CliResult, ExitCodes, file_error};
-use crate::cli::{GlobalArgs, out};
+use crate::client::ClusterClient;
+use crate::exit::{CliError, CliResult, ExitCodes, file_error};
+use crate::{GlobalArgs, out};
 
 /// A node that sends nothing for this long is presumed to hang. It exceeds the node's own timeouts.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(360);

@@ -5,11 +5,12 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-use crate::api::backup::BackupKey;
-use crate::cli::exit::{CliError, CliResult, file_error};
-use crate::cli::{GlobalArgs, named, out};
-use crate::config::text;
-use crate::node::has_started;
+use faasm_api::backup::BackupKey;
+use faasm_config::text;
+use faasm_node::has_started;
+
+use crate::exit::{CliError, CliResult, file_error};
+use crate::{GlobalArgs, named, out};
 
 const MAX_FILE_BYTES: u64 = 4 << 10;
 

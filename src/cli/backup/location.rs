@@ -3,7 +3,7 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use crate::cli::exit::{CliError, CliResult};
+use crate::exit::{CliError, CliResult};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BackupLocation {

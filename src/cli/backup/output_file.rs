@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{AtFlags, CWD, Mode, OFlags};
 
-use crate::cli::transfer::TempSiblingFile;
+use crate::transfer::TempSiblingFile;
 
 /// Backups contain all data of all users.
 const MODE: u32 = 0o600;

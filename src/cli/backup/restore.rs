@@ -9,16 +9,16 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
+use faasm_api::backup::{BackupKey, RestoredView};
 use serde::Serialize;
 
 use super::key_file;
 use super::location::BackupLocation;
 use super::s3::S3Download;
 use super::verify::{BackupProgress, BackupVerifier, VerifiedBackup};
-use crate::api::backup::{BackupKey, RestoredView};
-use crate::cli::client::ClusterClient;
-use crate::cli::exit::{CliError, CliResult, ExitCodes, file_error};
-use crate::cli::{GlobalArgs, out};
+use crate::client::ClusterClient;
+use crate::exit::{CliError, CliResult, ExitCodes, file_error};
+use crate::{GlobalArgs, out};
 
 const READ_BYTES: usize = 256 << 10;
 /// The pauses between the attempts of a restore, in seconds. With the node's own timeouts, they

@@ -20,8 +20,8 @@ use tokio::runtime::Runtime;
 
 use super::s3_parts::MAX_PARTS;
 use super::s3_retry::S3Retries;
-use crate::cli::exit::{CliError, CliResult};
-use crate::cli::{out, table};
+use crate::exit::{CliError, CliResult};
+use crate::{out, table};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for one part of an upload.

@@ -1,9 +1,10 @@
 //! Chooses the size of the parts of an upload. Some services require all parts but the last to be
 //! equal, so the size has to be fixed before the length of the backup is known.
 
-use crate::api::monitor::ClusterUsageView;
-use crate::cli::client::ClusterClient;
-use crate::config::units::parse_size;
+use faasm_api::monitor::ClusterUsageView;
+use faasm_config::units::parse_size;
+
+use crate::client::ClusterClient;
 
 const MIB: u64 = 1 << 20;
 /// The limits of S3.

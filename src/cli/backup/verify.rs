@@ -4,14 +4,14 @@ use std::io::{self, IsTerminal};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
+use faasm_api::backup::record::{BackupHeader, BackupRecord, BackupSection, MissingItem};
+use faasm_api::backup::{BackupDecoder, BackupFormatError, BackupKey, BackupTotals};
+use faasm_api::times::format_timestamp;
+use faasm_util::plural::counted;
 use serde::Serialize;
 
-use crate::api::backup::record::{BackupHeader, BackupRecord, BackupSection, MissingItem};
-use crate::api::backup::{BackupDecoder, BackupFormatError, BackupKey, BackupTotals};
-use crate::api::times::format_timestamp;
-use crate::cli::progress::Progress;
-use crate::cli::{out, table};
-use crate::plural::counted;
+use crate::progress::Progress;
+use crate::{out, table};
 
 /// How often the progress is logged if stderr is not a terminal.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);

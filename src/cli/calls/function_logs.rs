@@ -6,19 +6,19 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use faasm_api::calls::{CallView, SummaryView};
+use faasm_api::times::format_timestamp;
+use faasm_calls::MAX_DEADLINE;
+use faasm_types::id::FunctionKey;
+use faasm_wire::endpoint::is_server_error;
 use serde_json::json;
 
 use super::{fetch_pages, request_line};
-use crate::api::calls::{CallView, SummaryView};
-use crate::api::times::format_timestamp;
-use crate::calls::MAX_DEADLINE;
-use crate::cli::client::{CallQuery, ClusterClient};
-use crate::cli::exit::{CliError, CliResult, ExitCodes};
-use crate::cli::table::{micros, or_dash};
-use crate::cli::upload::request::has_code;
-use crate::cli::{follow, out};
-use crate::id::FunctionKey;
-use crate::wire::endpoint::is_server_error;
+use crate::client::{CallQuery, ClusterClient};
+use crate::exit::{CliError, CliResult, ExitCodes};
+use crate::table::{micros, or_dash};
+use crate::upload::request::has_code;
+use crate::{follow, out};
 
 /// Each poll queries all nodes.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);

@@ -1,9 +1,10 @@
 //! The route for the audit log.
 
+use faasm_api::audit::AuditView;
+
 use super::ClusterClient;
 use super::request::request;
-use crate::api::audit::AuditView;
-use crate::cli::exit::CliResult;
+use crate::exit::CliResult;
 
 impl ClusterClient {
     /// `filters` has the name of each query parameter, and its value if it is set.

@@ -3,17 +3,15 @@
 use std::io::Read;
 use std::time::Duration;
 
+use faasm_api::backup::{BackupKey, BackupStoredView, KEY_HEADER, RestoreStatusView, RestoredView};
+use faasm_api::calls::DeletedView;
 use ureq::SendBody;
 
 use super::ClusterClient;
 use super::request::{RESPONSE_TIMEOUT, request};
 use super::streaming::BodySource;
 use super::transport::{IncomingReply, parse_error, parse_error_body, transport_error};
-use crate::api::backup::{
-    BackupKey, BackupStoredView, KEY_HEADER, RestoreStatusView, RestoredView,
-};
-use crate::api::calls::DeletedView;
-use crate::cli::exit::{CliError, CliResult, ExitCodes};
+use crate::exit::{CliError, CliResult, ExitCodes};
 
 /// The check for an empty cluster waits for the failover of shards.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(120);

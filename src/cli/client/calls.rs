@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
+use faasm_api::calls::{CallView, CallsView, CancelledView, SubmittedView};
+use faasm_types::id::{CallId, FunctionKey};
 use serde::de::DeserializeOwned;
 use ureq::BodyReader;
 
 use super::ClusterClient;
 use super::request::{RESPONSE_TIMEOUT, request};
-use crate::api::calls::{CallView, CallsView, CancelledView, SubmittedView};
-use crate::cli::exit::CliResult;
-use crate::id::{CallId, FunctionKey};
+use crate::exit::CliResult;
 
 /// Selects the calls to list. The default selects the live calls.
 #[derive(Default, Clone, Copy)]

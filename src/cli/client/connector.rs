@@ -14,7 +14,7 @@ use ureq::unversioned::transport::{
     TransportAdapter,
 };
 
-use crate::cli::tls::NodeVerifier;
+use crate::tls::NodeVerifier;
 
 /// A failure to resolve a name, to connect or to complete the TLS handshake.
 #[derive(Debug, thiserror::Error)]

@@ -7,10 +7,11 @@
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
+use faasm_api::calls::ReadyView;
+
 use super::ClusterClient;
 use super::request::request;
 use super::transport::CONNECT_TIMEOUT;
-use crate::api::calls::ReadyView;
 
 /// How long a probe may take before the next node is probed as well. This is all that a silent node
 /// costs a command.

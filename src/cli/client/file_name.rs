@@ -3,8 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
-use crate::api::query::encode;
-use crate::id::Name;
+use faasm_api::query::encode;
+use faasm_types::id::Name;
 
 /// A user's file or directory. An empty path is the user's root directory.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -2,16 +2,17 @@
 
 use std::time::Duration;
 
+use faasm_api::calls::DeletedView;
+use faasm_api::files::{FileView, FilesView, UsageView};
+use faasm_api::times::format_timestamp;
+use faasm_wire::tar::TarMember;
+
 use super::ClusterClient;
 use super::file_name::FileName;
 use super::request::request;
 use super::streaming::BodySource;
 use super::transport::IncomingReply;
-use crate::api::calls::DeletedView;
-use crate::api::files::{FileView, FilesView, UsageView};
-use crate::api::times::format_timestamp;
-use crate::cli::exit::CliResult;
-use crate::wire::tar::TarMember;
+use crate::exit::CliResult;
 
 /// Directory entries per page.
 const PAGE_SIZE: usize = 10_000;

@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
+use faasm_api::calls::{FunctionView, FunctionsView, SETTINGS_HEADER};
+use faasm_api::query::encode;
+use faasm_api::schedules::DeletedFunctionView;
+use faasm_api::versions::VersionsView;
+use faasm_types::id::{FunctionKey, Name};
+use faasm_wire::function::FunctionSettings;
+
 use super::ClusterClient;
 use super::request::{ClientRequest, request};
-use crate::api::calls::{FunctionView, FunctionsView, SETTINGS_HEADER};
-use crate::api::query::encode;
-use crate::api::schedules::DeletedFunctionView;
-use crate::api::versions::VersionsView;
-use crate::cli::exit::CliResult;
-use crate::id::{FunctionKey, Name};
-use crate::wire::function::FunctionSettings;
+use crate::exit::CliResult;
 
 /// Timeout for a module to be compiled, stored and registered: the sum of the node's own limits.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(1950);

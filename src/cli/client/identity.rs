@@ -6,11 +6,12 @@
 
 use std::time::Duration;
 
+use faasm_net::ca_cluster_id;
+
 use super::ClusterClient;
 use super::request::request;
 use super::transport::{parse_error_body, transport_error};
-use crate::cli::exit::{CliError, CliResult, ExitCodes};
-use crate::net::ca_cluster_id;
+use crate::exit::{CliError, CliResult, ExitCodes};
 
 impl ClusterClient {
     /// Fails if `base` is not a node of the expected cluster, or does not respond within `timeout`.

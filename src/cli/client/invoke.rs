@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
+use faasm_api::calls::{CALL_HEADER, NODE_HEADER, RESULT_HEADER, SubmittedView};
+use faasm_jobs::{HostSpec, RankMapping};
+use faasm_types::id::{FunctionKey, NodeId};
+use faasm_wire::function::PlacementPolicy;
+
 use super::ClusterClient;
 use super::request::{ClientRequest, Repetition, TIMEOUT_MARGIN, request};
 use super::transport::header;
-use crate::api::calls::{CALL_HEADER, NODE_HEADER, RESULT_HEADER, SubmittedView};
-use crate::cli::exit::{CliError, CliResult, ExitCodes};
-use crate::id::{FunctionKey, NodeId};
-use crate::jobs::{HostSpec, RankMapping};
-use crate::wire::function::PlacementPolicy;
+use crate::exit::{CliError, CliResult, ExitCodes};
 
 /// The options of a call. `detached`, `at` and `delay` are only for [`ClusterClient::submit`].
 #[derive(Default)]

@@ -3,17 +3,18 @@
 use std::path::Path;
 use std::time::Duration;
 
+use faasm_api::calls::StdinView;
+use faasm_api::files::{JobFilesView, WantedView};
+use faasm_api::monitor::SpansView;
+use faasm_api::query::encode;
+use faasm_types::id::BlobHash;
+use faasm_wire::lazy_upload::LazyPartId;
+
 use super::ClusterClient;
 use super::request::{TIMEOUT_MARGIN, request};
 use super::streaming::BodySource;
 use super::transport::IncomingReply;
-use crate::api::calls::StdinView;
-use crate::api::files::{JobFilesView, WantedView};
-use crate::api::monitor::SpansView;
-use crate::api::query::encode;
-use crate::cli::exit::CliResult;
-use crate::id::BlobHash;
-use crate::wire::lazy_upload::LazyPartId;
+use crate::exit::CliResult;
 
 impl ClusterClient {
     pub fn jobs(&self, limit: usize) -> CliResult<SpansView> {

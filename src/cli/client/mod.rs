@@ -55,8 +55,8 @@ use super::exit::{CliError, CliResult, ExitCodes};
 use super::hint::quote;
 use super::tls::{self, NodeVerifier, TlsTrust};
 use super::{GlobalArgs, named, token};
-use crate::config::ClusterConfig;
-use crate::id::ClusterId;
+use faasm_config::ClusterConfig;
+use faasm_types::id::ClusterId;
 
 /// A client for the nodes of one cluster.
 #[derive(Clone)]
@@ -144,7 +144,7 @@ impl ClusterClient {
         let config = ClusterConfig::load(&file).map_err(CliError::local)?;
         let bases = config.nodes.iter().map(|node| layout.base_url(node)).collect();
         let hint = match config.nodes.iter().all(|node| node.http.is_loopback()) {
-            _ if crate::node::has_started(dir) => {
+            _ if faasm_node::has_started(dir) => {
                 format!("see `faasm cluster status --data-dir {}`", quote(dir))
             }
             true => format!(

@@ -2,21 +2,21 @@
 
 use std::time::Duration;
 
+use faasm_api::calls::{NodesView, ReadyView};
+use faasm_api::certs::{CaProofView, CertsView, RotatedView};
+use faasm_api::gc::CollectionView;
+use faasm_api::nodes::{
+    ChangedView, JoinAnswer, JoinRequest, NewTokenView, RevokedView, SelfView, TokenRequest,
+    TokensView,
+};
+use faasm_api::query::encode;
+use faasm_types::id::NodeId;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::ClusterClient;
 use super::request::request;
-use crate::api::calls::{NodesView, ReadyView};
-use crate::api::certs::{CaProofView, CertsView, RotatedView};
-use crate::api::gc::CollectionView;
-use crate::api::nodes::{
-    ChangedView, JoinAnswer, JoinRequest, NewTokenView, RevokedView, SelfView, TokenRequest,
-    TokensView,
-};
-use crate::api::query::encode;
-use crate::cli::exit::{CliError, CliResult};
-use crate::id::NodeId;
+use crate::exit::{CliError, CliResult};
 
 /// A node allows a minute each for its own disk, the other nodes and the bucket.
 const COLLECTION_TIMEOUT: Duration = Duration::from_secs(200);

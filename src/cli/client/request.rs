@@ -3,8 +3,8 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use crate::api::calls::ErrorView;
-use crate::api::query::encode;
+use faasm_api::calls::ErrorView;
+use faasm_api::query::encode;
 
 /// Default timeout for a response to begin.
 pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);

@@ -2,8 +2,9 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::api::backup::{RESTORE_HEADER, RESTORE_INCOMPLETE};
-use crate::cli::out;
+use faasm_api::backup::{RESTORE_HEADER, RESTORE_INCOMPLETE};
+
+use crate::out;
 
 static IS_ANSWERED: AtomicBool = AtomicBool::new(false);
 

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use faasm_api::calls::{DeletedView, ScheduleView, SchedulesView, SubmittedView};
+use faasm_types::id::{FunctionKey, Name};
+
 use super::ClusterClient;
 use super::request::request;
-use crate::api::calls::{DeletedView, ScheduleView, SchedulesView, SubmittedView};
-use crate::cli::exit::CliResult;
-use crate::id::{FunctionKey, Name};
+use crate::exit::CliResult;
 
 /// A schedule to create or replace. It belongs to the user who owns the function.
 pub struct NewSchedule<'a> {

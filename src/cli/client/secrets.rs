@@ -1,11 +1,12 @@
 //! The routes for secrets.
 
+use faasm_api::calls::DeletedView;
+use faasm_api::secrets::{SecretView, SecretsView};
+use faasm_types::id::{FunctionKey, Name};
+
 use super::ClusterClient;
 use super::request::request;
-use crate::api::calls::DeletedView;
-use crate::api::secrets::{SecretView, SecretsView};
-use crate::cli::exit::CliResult;
-use crate::id::{FunctionKey, Name};
+use crate::exit::CliResult;
 
 impl ClusterClient {
     pub fn secrets(&self, user: Option<&Name>) -> CliResult<SecretsView> {

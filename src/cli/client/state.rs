@@ -1,15 +1,16 @@
 //! Routes for values, locks and shards.
 
+use faasm_api::calls::DeletedView;
+use faasm_api::query::encode;
+use faasm_api::values::{InfoView, LocksView, ShardsView, ValueView, ValuesView};
+use faasm_types::id::Name;
+use faasm_wire::shards::StateKey;
+
 use super::ClusterClient;
 use super::request::{ClientRequest, request};
 use super::streaming::BodySource;
 use super::transport::IncomingReply;
-use crate::api::calls::DeletedView;
-use crate::api::query::encode;
-use crate::api::values::{InfoView, LocksView, ShardsView, ValueView, ValuesView};
-use crate::cli::exit::CliResult;
-use crate::id::Name;
-use crate::wire::shards::StateKey;
+use crate::exit::CliResult;
 
 /// The preconditions of a request. Each is `*`, or a version with or without quotes.
 #[derive(Default, Clone, Copy)]

@@ -13,8 +13,8 @@ use super::transport::{
     IncomingReply, LARGE_BODY, header, is_unsent, parse_error, parse_error_body, transport_error,
 };
 use super::{ClusterClient, restore_notice};
-use crate::cli::exit::{CliError, CliResult, ExitCodes};
-use crate::cli::progress::Progress;
+use crate::exit::{CliError, CliResult, ExitCodes};
+use crate::progress::Progress;
 
 /// Timeout from the last byte of the request to the start of the response. It covers the node's own
 /// timeouts.

@@ -3,13 +3,14 @@ use std::net::TcpListener;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use faasm_jobs::{HostSpec, RankMapping};
+use faasm_types::id::{FunctionKey, Name, NodeId};
+use faasm_wire::function::PlacementPolicy;
+use faasm_wire::users::UserRole;
+
 use super::request::{ClientRequest, request};
 use super::transport::header;
 use super::*;
-use crate::id::{FunctionKey, Name, NodeId};
-use crate::jobs::{HostSpec, RankMapping};
-use crate::wire::function::PlacementPolicy;
-use crate::wire::users::UserRole;
 
 /// Starts a mock node that answers health checks and one other request, which its thread returns.
 fn mock_node(reply: String) -> (String, JoinHandle<String>) {
@@ -178,7 +179,7 @@ fn urls_are_checked() {
 #[test]
 fn another_cluster_at_the_same_address_gets_no_request() {
     let (ours, theirs) = (ClusterId::random(), ClusterId::random());
-    let pem = crate::net::CertificateAuthority::create(theirs).unwrap().cert_pem().to_owned();
+    let pem = faasm_net::CertificateAuthority::create(theirs).unwrap().cert_pem().to_owned();
     let token = || ClientCredentials { token: Some("faasm_secret".into()), ca: None };
     for shown in [pem.as_str(), "hello"] {
         let (other, serving) = mock_node(response(200, shown));
@@ -200,7 +201,7 @@ fn another_cluster_at_the_same_address_gets_no_request() {
 fn the_ca_certificate_identifies_the_cluster_of_a_token() {
     let dir = tempfile::tempdir().unwrap();
     let (path, cluster) = (dir.path().join("ca.pem"), ClusterId::random());
-    let authority = crate::net::CertificateAuthority::create(cluster).unwrap();
+    let authority = faasm_net::CertificateAuthority::create(cluster).unwrap();
     std::fs::write(&path, authority.cert_pem()).unwrap();
     let with = |token: Option<String>| {
         let credentials = ClientCredentials { token, ca: Some(path.clone()) };

@@ -4,6 +4,8 @@ use std::io::{self, Read};
 use std::sync::Arc;
 use std::time::Duration;
 
+use faasm_api::MAX_URI;
+use faasm_api::calls::{ErrorBody, ErrorView, ReadyView};
 use rustls::CertificateError;
 use serde::de::DeserializeOwned;
 use ureq::{Agent, SendBody};
@@ -11,11 +13,9 @@ use ureq::{Agent, SendBody};
 use super::connector::{NodeConnector, NodeResolver, connect_error};
 use super::request::{ClientRequest, RESPONSE_TIMEOUT, Repetition, request};
 use super::{ClusterClient, restore_notice};
-use crate::api::MAX_URI;
-use crate::api::calls::{ErrorBody, ErrorView, ReadyView};
-use crate::cli::exit::{CliError, CliResult, ExitCodes};
-use crate::cli::progress::{self, Progress};
-use crate::cli::tls::{self, NodeVerifier, TlsTrust};
+use crate::exit::{CliError, CliResult, ExitCodes};
+use crate::progress::{self, Progress};
+use crate::tls::{self, NodeVerifier, TlsTrust};
 
 /// Short, because a running node accepts connections immediately.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);

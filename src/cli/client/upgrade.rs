@@ -1,9 +1,10 @@
 //! Routes for rolling upgrades.
 
+use faasm_api::upgrade::UpgradeView;
+
 use super::ClusterClient;
 use super::request::request;
-use crate::api::upgrade::UpgradeView;
-use crate::cli::exit::CliResult;
+use crate::exit::CliResult;
 
 impl ClusterClient {
     pub fn upgrade_status(&self) -> CliResult<UpgradeView> {

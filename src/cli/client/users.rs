@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
+use faasm_api::calls::DeletedView;
+use faasm_api::query::encode;
+use faasm_api::users::{NewTokenView, UserView, UsersView, WhoamiView};
+use faasm_types::id::Name;
+use faasm_wire::users::UserRole;
+
 use super::ClusterClient;
 use super::request::{ClientRequest, Repetition, request};
-use crate::api::calls::DeletedView;
-use crate::api::query::encode;
-use crate::api::users::{NewTokenView, UserView, UsersView, WhoamiView};
-use crate::cli::exit::CliResult;
-use crate::id::Name;
-use crate::wire::users::UserRole;
+use crate::exit::CliResult;
 
 /// The role and the limits of a user. A field that is not set keeps its current or default value.
 pub struct UserOptions<'a> {

@@ -4,13 +4,14 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::ops::Range;
 use std::path::Path;
 
+use faasm_config::{ClusterConfig, NodeAddress, NodeOptions, OtlpEndpoint, pem};
+use faasm_types::id::{ClusterId, NodeId};
+use faasm_wire::members::TokenHash;
+use faasm_wire::token;
+
 use super::layout::ClusterDirectory;
-use crate::cli::exit::{CliError, CliResult, file_error};
-use crate::cli::{cert, secret};
-use crate::config::{ClusterConfig, NodeAddress, NodeOptions, OtlpEndpoint, pem};
-use crate::id::{ClusterId, NodeId};
-use crate::wire::members::TokenHash;
-use crate::wire::token;
+use crate::exit::{CliError, CliResult, file_error};
+use crate::{cert, secret};
 
 /// Below the ephemeral port range, so that a restarted node does not find its ports occupied by
 /// outgoing connections.
@@ -121,7 +122,7 @@ pub fn check_matches(
         return Err(CliError::usage(format!(
             "the cluster in {dir} has {}, not {nodes}; omit --nodes, or create another cluster \
              with --data-dir",
-            crate::plural::counted(config.nodes.len(), "node")
+            faasm_util::plural::counted(config.nodes.len(), "node")
         )));
     }
     if let Some(file) = file {
@@ -180,7 +181,7 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
-    use crate::cli::exit::ExitCodes;
+    use crate::exit::ExitCodes;
 
     const THREE: NewClusterSpec<'_> = NewClusterSpec { name: "test", nodes: 3, config: None };
 
@@ -198,7 +199,7 @@ mod tests {
         }
         issue_certificates(&layout, &made).unwrap();
         for node in 1..=3 {
-            let identity = crate::net::NodeIdentity::load(&layout.certs(NodeId(node)));
+            let identity = faasm_net::NodeIdentity::load(&layout.certs(NodeId(node)));
             assert!(identity.is_ok(), "{identity:?}");
         }
         let token = std::fs::read_to_string(layout.admin_token()).unwrap();
@@ -230,7 +231,7 @@ mod tests {
     fn addresses_come_from_the_config_file() {
         let dir = tempfile::tempdir().unwrap();
         let layout = ClusterDirectory::new(dir.path());
-        let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("cluster/local.toml");
+        let file = faasm_harness::repository().join("cluster/local.toml");
         let wanted = NewClusterSpec { config: Some(&file), ..THREE };
         let made = create_cluster(&layout, &wanted).unwrap();
         assert_eq!(made.nodes, ClusterConfig::load(&file).unwrap().nodes);

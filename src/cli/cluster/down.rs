@@ -3,17 +3,17 @@
 use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 
+use faasm_types::id::NodeId;
 use serde::Serialize;
 
 use super::layout::ClusterDirectory;
 use super::process::{ProcessIdentity, RunningProcess};
 use super::status;
-use crate::cli::exit::{CliError, CliResult};
-use crate::cli::node::{STOP_GRACE, STOP_MARGIN};
-use crate::cli::progress::Progress;
-use crate::cli::table::{TextTable, or_dash};
-use crate::cli::{GlobalArgs, out};
-use crate::id::NodeId;
+use crate::exit::{CliError, CliResult};
+use crate::node::{STOP_GRACE, STOP_MARGIN};
+use crate::progress::Progress;
+use crate::table::{TextTable, or_dash};
+use crate::{GlobalArgs, out};
 
 /// How long a node gets to stop before it is killed: its own shutdown limit plus a margin.
 const STOP_TIMEOUT: Duration =

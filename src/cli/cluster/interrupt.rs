@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::cli::exit::{CliError, CliResult};
+use crate::exit::{CliError, CliResult};
 
 /// Receives the signals that arrive after its creation.
 pub struct InterruptSignal {

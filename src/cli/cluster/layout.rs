@@ -18,13 +18,13 @@ use std::ffi::OsString;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
+use faasm_config::{ClusterConfig, NodeAddress, NodeOptions, certs_dir};
+use faasm_types::id::NodeId;
 use rustix::fs::{FlockOperation, flock};
 
-use crate::cli::exit::{CliError, CliResult, file_error};
-use crate::cli::hint::quote;
-use crate::cli::node::REMOVED_MARKER;
-use crate::config::{ClusterConfig, NodeAddress, NodeOptions, certs_dir};
-use crate::id::NodeId;
+use crate::exit::{CliError, CliResult, file_error};
+use crate::hint::quote;
+use crate::node::REMOVED_MARKER;
 
 /// The entries that an interrupted `cluster up` can leave behind before it writes `cluster.toml`.
 const LEFTOVER_ENTRIES: [&str; 7] =
@@ -78,7 +78,7 @@ impl ClusterDirectory {
     /// The URL of a node's HTTP API.
     pub fn base_url(&self, node: &NodeAddress) -> String {
         let forced = || {
-            crate::node::scheme::serves_https(&self.root)
+            faasm_node::scheme::serves_https(&self.root)
                 || NodeOptions::load(&self.options()).is_ok_and(|it| it.gateway.forces_tls())
         };
         let tls = !node.http.is_loopback() || forced();

@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use super::status::LocalNodeStatus;
-use crate::cli::project::manifest::{MANIFEST, Project};
-use crate::cli::{GlobalArgs, hint, named};
+use crate::project::manifest::{MANIFEST, Project};
+use crate::{GlobalArgs, hint, named};
 
 /// The text that follows the table of the nodes, which are in `data_dir`.
 pub fn text(globals: &GlobalArgs, data_dir: &Path, nodes: &[LocalNodeStatus]) -> String {

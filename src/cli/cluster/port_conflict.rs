@@ -5,10 +5,11 @@ use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::path::Path;
 
-use crate::cli::exit::{CliError, CliResult};
-use crate::cli::node::listen::{socket_address, wait_until_free};
-use crate::config::NodeAddress;
-use crate::id::NodeId;
+use faasm_config::NodeAddress;
+use faasm_types::id::NodeId;
+
+use crate::exit::{CliError, CliResult};
+use crate::node::listen::{socket_address, wait_until_free};
 
 /// The `TCP_LISTEN` state in `/proc/net/tcp`.
 const TCP_LISTEN: &str = "0A";

@@ -9,7 +9,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
 use super::create::write_atomically;
-use crate::cli::exit::CliResult;
+use crate::exit::CliResult;
 
 /// The identity of a process, which may have exited since.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -2,15 +2,16 @@
 //! A shell or systemd manages that process, so the command shows its status but never starts or
 //! stops it.
 
+use faasm_config::ClusterConfig;
+use faasm_types::id::NodeId;
+
 use super::layout::ClusterDirectory;
 use super::process::RunningProcess;
 use super::status;
-use crate::cli::exit::{CliError, CliResult, ExitCodes};
-use crate::cli::hint::quote;
-use crate::cli::node::directory::NodeDirectory;
-use crate::cli::{GlobalArgs, out};
-use crate::config::ClusterConfig;
-use crate::id::NodeId;
+use crate::exit::{CliError, CliResult, ExitCodes};
+use crate::hint::quote;
+use crate::node::directory::NodeDirectory;
+use crate::{GlobalArgs, out};
 
 /// The node that owns a data directory.
 pub struct StandaloneNode<'a> {
@@ -24,7 +25,7 @@ impl<'a> StandaloneNode<'a> {
     /// Returns `None` if this is not the data directory of a node.
     pub fn find(layout: &'a ClusterDirectory) -> CliResult<Option<Self>> {
         let member = NodeDirectory::new(layout.root()).load()?;
-        if member.is_none() && !crate::node::has_started(layout.root()) {
+        if member.is_none() && !faasm_node::has_started(layout.root()) {
             return Ok(None);
         }
         let pid = RunningProcess::find_node(layout.root()).map(|process| process.pid);

@@ -2,18 +2,18 @@
 
 use std::time::Duration;
 
+use faasm_api::calls::ReadyView;
+use faasm_config::{ClusterConfig, NodeAddress};
+use faasm_types::id::NodeId;
 use serde::Serialize;
 
 use super::layout::ClusterDirectory;
 use super::process::ProcessIdentity;
-use crate::api::calls::ReadyView;
-use crate::cli::client::ClusterClient;
-use crate::cli::credentials::ClientCredentials;
-use crate::cli::exit::{CliError, CliResult, ExitCodes};
-use crate::cli::table::{TextTable, or_dash, yes_no};
-use crate::cli::{GlobalArgs, hint, out};
-use crate::config::{ClusterConfig, NodeAddress};
-use crate::id::NodeId;
+use crate::client::ClusterClient;
+use crate::credentials::ClientCredentials;
+use crate::exit::{CliError, CliResult, ExitCodes};
+use crate::table::{TextTable, or_dash, yes_no};
+use crate::{GlobalArgs, hint, out};
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -84,7 +84,7 @@ pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory) -> CliResult<()> {
     let message = format!(
         "{ready} of {} ready; start stopped nodes with `faasm cluster up --data-dir {}`, or see \
          their logs in {dir}/nN/node.log",
-        crate::plural::counted(nodes.iter().filter(|node| !node.removed).count(), "node"),
+        faasm_util::plural::counted(nodes.iter().filter(|node| !node.removed).count(), "node"),
         hint::quote(layout.root())
     );
     Err(CliError::new(ExitCodes::Unreachable, message))

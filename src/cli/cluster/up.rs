@@ -8,6 +8,10 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use faasm_config::{ClusterConfig, MAX_NODES, NodeOptions, OtlpEndpoint};
+use faasm_embedded::cache::artifact_cache_dir;
+use faasm_telemetry::LogFormat;
+use faasm_types::id::NodeId;
 
 use super::create::{self, NewClusterSpec};
 use super::down::{self, remove_pid_file};
@@ -15,13 +19,9 @@ use super::interrupt::InterruptSignal;
 use super::layout::ClusterDirectory;
 use super::process::{ProcessIdentity, RunningProcess};
 use super::{port_conflict, status, web};
-use crate::cli::exit::{CliError, CliResult, file_error};
-use crate::cli::progress::Progress;
-use crate::cli::sdk::cache::artifact_cache_dir;
-use crate::cli::{GlobalArgs, out};
-use crate::config::{ClusterConfig, MAX_NODES, NodeOptions, OtlpEndpoint};
-use crate::id::NodeId;
-use crate::telemetry::LogFormat;
+use crate::exit::{CliError, CliResult, file_error};
+use crate::progress::Progress;
+use crate::{GlobalArgs, out};
 
 /// The smallest cluster that tolerates a node failure.
 const DEFAULT_NODES: usize = 3;
@@ -82,7 +82,7 @@ pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory, args: &UpArgs) -> Cl
     std::fs::create_dir_all(root).map_err(file_error(root))?;
     let _lock = layout.lock()?;
     let config = prepare(layout, args)?;
-    if let Err(error) = crate::node::make_private(root) {
+    if let Err(error) = faasm_node::make_private(root) {
         out::note(format_args!("faasm: warning: {error}"));
     }
     let before = status::inspect_all(layout, &config);

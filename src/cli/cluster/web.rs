@@ -4,12 +4,13 @@
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpListener};
 
+use faasm_config::{ClusterConfig, read_toml};
+use faasm_types::id::NodeId;
+
 use super::create::{bind_free_port, write_atomically};
 use super::layout::ClusterDirectory;
-use crate::cli::exit::{CliError, CliResult};
-use crate::cli::node::listen::socket_address;
-use crate::config::{ClusterConfig, read_toml};
-use crate::id::NodeId;
+use crate::exit::{CliError, CliResult};
+use crate::node::listen::socket_address;
 
 /// The address of each node that has a web listener, by the node's name.
 type WebAddresses = BTreeMap<String, SocketAddr>;

@@ -8,13 +8,13 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use faasm_wire::tar::{TarEvent, TarKind, TarMember, TarReader, relative};
 
 use super::{is_a_directory_error, print_file};
-use crate::cli::client::{ClusterClient, FileName};
-use crate::cli::exit::{CliError, CliResult, ExitCodes, file_error};
-use crate::cli::progress::FilesProgress;
-use crate::cli::transfer::{TempSiblingFile, save};
-use crate::wire::tar::{TarEvent, TarKind, TarMember, TarReader, relative};
+use crate::client::{ClusterClient, FileName};
+use crate::exit::{CliError, CliResult, ExitCodes, file_error};
+use crate::progress::FilesProgress;
+use crate::transfer::{TempSiblingFile, save};
 
 const READ_BUFFER_BYTES: usize = 256 << 10;
 

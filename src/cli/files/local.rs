@@ -4,10 +4,11 @@ use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use crate::api::files::UsageView;
-use crate::cli::exit::{CliError, CliResult, file_error};
-use crate::cli::out;
-use crate::wire::tar::{TarKind, TarMember};
+use faasm_api::files::UsageView;
+use faasm_wire::tar::{TarKind, TarMember};
+
+use crate::exit::{CliError, CliResult, file_error};
+use crate::out;
 
 /// Larger files are uploaded individually.
 const MAX_BATCHED_FILE_BYTES: u64 = 1 << 20;

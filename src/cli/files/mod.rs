@@ -7,14 +7,14 @@ mod put;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use faasm_api::files::{FileView, FilesView, UsageView};
+use faasm_util::plural::{counted, counted_as};
 
 use super::client::{ClusterClient, FileName};
 use super::exit::{CliError, CliResult};
 use super::table::{TextTable, size};
 use super::transfer::save;
 use super::{GlobalArgs, hint, out};
-use crate::api::files::{FileView, FilesView, UsageView};
-use crate::plural::{counted, counted_as};
 
 /// Arguments of `faasm files`.
 #[derive(Debug, Args)]

@@ -4,15 +4,15 @@
 use std::io::Read;
 use std::path::Path;
 
+use faasm_api::files::UsageView;
+use faasm_wire::tar::{END, TarKind, padding};
 use parking_lot::Mutex;
 
 use super::is_remote_directory;
 use super::local::{LocalFile, LocalFiles, UploadBatch};
-use crate::api::files::UsageView;
-use crate::cli::client::{BodySource, ClusterClient, FileName};
-use crate::cli::exit::{CliError, CliResult};
-use crate::cli::progress::FilesProgress;
-use crate::wire::tar::{END, TarKind, padding};
+use crate::client::{BodySource, ClusterClient, FileName};
+use crate::exit::{CliError, CliResult};
+use crate::progress::FilesProgress;
 
 const MAX_CONCURRENT_REQUESTS: usize = 4;
 

@@ -8,6 +8,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use faasm_api::calls::FinishedView;
+use faasm_calls::{DEFAULT_DEADLINE, MAX_DEADLINE, default_deadline};
+use faasm_config::units::{UnitError, parse_duration};
+use faasm_types::id::{FunctionKey, NodeId};
+use faasm_wire::function::PlacementPolicy;
 
 use super::client::{CallReply, ClusterClient, InvokeOptions};
 use super::exit::{CliError, CliResult, ExitCodes};
@@ -15,11 +20,6 @@ use super::functions::parse_variable;
 use super::schedule::parse_start_time;
 use super::upload::request::FunctionName;
 use super::{GlobalArgs, input, out, progress};
-use crate::api::calls::FinishedView;
-use crate::calls::{DEFAULT_DEADLINE, MAX_DEADLINE, default_deadline};
-use crate::config::units::{UnitError, parse_duration};
-use crate::id::{FunctionKey, NodeId};
-use crate::wire::function::PlacementPolicy;
 
 /// Arguments of `faasm invoke`.
 #[derive(Debug, Args)]

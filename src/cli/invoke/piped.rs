@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::{ioctl_fionread, retry_on_intr};
 
-use crate::cli::progress::Progress;
-use crate::cli::{input, out};
+use crate::progress::Progress;
+use crate::{input, out};
 
 /// How long the parent program gets to start writing. Every call from a script whose stdin stays
 /// open is delayed by this much.

@@ -2,11 +2,11 @@
 
 use std::io::{self, IsTerminal};
 
-use crate::cli::client::{CallStream, ClusterClient};
-use crate::cli::exit::{CliError, CliResult, ExitCodes};
-use crate::cli::follow::{self, PrintOutcome};
-use crate::cli::out;
-use crate::cli::table::{micros, or_dash};
+use crate::client::{CallStream, ClusterClient};
+use crate::exit::{CliError, CliResult, ExitCodes};
+use crate::follow::{self, PrintOutcome};
+use crate::out;
+use crate::table::{micros, or_dash};
 
 /// Follows a running call; prints its output and returns its result.
 pub fn call(client: &ClusterClient, CallStream { call, body }: CallStream) -> CliResult<u8> {

@@ -19,6 +19,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
+use faasm_api::calls::CallView;
+use faasm_api::monitor::{ClusterUsageView, NodeUsageView};
+use faasm_calls::MAX_DEADLINE;
+use faasm_jobs::HostSpec;
+use faasm_types::id::FunctionKey;
+use faasm_util::plural::counted;
+use faasm_wire::function::FunctionSettings;
 use parking_lot::Mutex;
 
 use self::environment::RankEnvironmentArgs;
@@ -36,13 +43,6 @@ use super::stdin::MpirunStdin;
 use super::upload::flags::thread_count_parser;
 use super::workdir::JobWorkdir;
 use super::{GlobalArgs, bundle, hosts, job_output, lazy_upload, out, program};
-use crate::api::calls::CallView;
-use crate::api::monitor::{ClusterUsageView, NodeUsageView};
-use crate::calls::MAX_DEADLINE;
-use crate::id::FunctionKey;
-use crate::jobs::HostSpec;
-use crate::plural::counted;
-use crate::wire::function::FunctionSettings;
 
 /// The exit code with which the SDK's `mpirun` rejects its list of programs.
 const MPIEXEC_USAGE: u8 = 2;

@@ -8,7 +8,7 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::cli::exit::CliError;
+use crate::exit::CliError;
 
 /// Returns the existing files and directories that a program's arguments name, either alone or
 /// after `=`.

@@ -1,11 +1,12 @@
 //! Expresses a [`RankPolicy`] in the terms that a job has: a number of ranks, a mapping, and hosts
 //! with slots. Pure.
 
+use faasm_jobs::{HostSpec, RankMapping};
+use faasm_types::id::NodeId;
+use faasm_util::plural::counted;
+use faasm_wire::mpi::MAX_RANKS;
+
 use super::policy::{RankDensity, RankPolicy};
-use crate::id::NodeId;
-use crate::jobs::{HostSpec, RankMapping};
-use crate::plural::counted;
-use crate::wire::mpi::MAX_RANKS;
 
 /// A node that can run the job's function.
 #[derive(Debug, Clone, Copy)]
@@ -200,7 +201,7 @@ fn assign(mut ranks: u32, mapping: RankMapping, hosts: &mut [HostAllocation]) ->
 mod tests {
     use super::super::policy::tests::parse;
     use super::*;
-    use crate::cli::hosts;
+    use crate::hosts;
 
     /// Places a job on three nodes with four cores each.
     fn place(line: &str) -> Result<JobPlacement, RankPlacementError> {

@@ -4,11 +4,11 @@
 use std::path::PathBuf;
 
 use clap::{Args, value_parser};
+use faasm_jobs::RankMapping;
+use faasm_wire::function::FunctionSettings;
 
-use crate::cli::hosts::HostArgument;
-use crate::cli::upload::flags::thread_count_parser;
-use crate::jobs::RankMapping;
-use crate::wire::function::FunctionSettings;
+use crate::hosts::HostArgument;
+use crate::upload::flags::thread_count_parser;
 
 /// Objects of which a node has as many as it has cores.
 const CORE_OBJECTS: &[&str] = &["core", "hwthread", "l1cache", "l2cache"];

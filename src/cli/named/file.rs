@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use faasm_config::text;
 use serde::{Deserialize, Serialize};
 
-use crate::cli::address::{base_url, parse_list};
-use crate::cli::exit::{CliError, CliResult, file_error};
-use crate::cli::{hint, secret};
-use crate::config::text;
+use crate::address::{base_url, parse_list};
+use crate::exit::{CliError, CliResult, file_error};
+use crate::{hint, secret};
 
 /// The default cluster on this machine, unless the file gives this name to another one.
 const LOCAL: &str = "local";

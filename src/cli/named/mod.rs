@@ -7,6 +7,7 @@ mod file;
 use std::path::{self, Path};
 
 use clap::Args;
+use faasm_types::id::Name;
 use serde::Serialize;
 
 pub use self::file::config_directory;
@@ -16,7 +17,6 @@ use super::credentials::ClientCredentials;
 use super::exit::{CliError, CliResult, file_error};
 use super::table::TextTable;
 use super::{GlobalArgs, out, token};
-use crate::id::Name;
 
 /// Arguments of `faasm use`.
 #[derive(Debug, Args)]

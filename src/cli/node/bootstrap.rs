@@ -1,14 +1,15 @@
 //! `faasm node --bootstrap`: the first node of a new cluster.
 
+use faasm_config::ClusterConfig;
+use faasm_net::CertificateAuthority;
+use faasm_types::id::{ClusterId, NodeId};
+use faasm_wire::members::TokenHash;
+use faasm_wire::token;
+
 use super::directory::NodeDirectory;
 use super::listen::NodeBindings;
-use crate::cli::exit::{CliError, CliResult};
-use crate::cli::secret;
-use crate::config::ClusterConfig;
-use crate::id::{ClusterId, NodeId};
-use crate::net::CertificateAuthority;
-use crate::wire::members::TokenHash;
-use crate::wire::token;
+use crate::exit::{CliError, CliResult};
+use crate::secret;
 
 const FIRST_NODE: NodeId = NodeId(1);
 

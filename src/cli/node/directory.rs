@@ -13,14 +13,14 @@ use std::fs::File;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use faasm_config::{ClusterConfig, HostPort, read_toml};
+use faasm_types::id::NodeId;
 use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
 
 use super::listen::{NodeBindings, wait_for_release};
-use crate::cli::cluster::create::write_atomically;
-use crate::cli::exit::{CliError, CliResult, file_error};
-use crate::config::{ClusterConfig, HostPort, read_toml};
-use crate::id::NodeId;
+use crate::cluster::create::write_atomically;
+use crate::exit::{CliError, CliResult, file_error};
 
 /// The layout of a node's data directory.
 pub struct NodeDirectory {
@@ -50,7 +50,7 @@ impl NodeDirectory {
     }
 
     pub fn certs(&self) -> PathBuf {
-        crate::config::certs_dir(&self.root)
+        faasm_config::certs_dir(&self.root)
     }
 
     pub fn admin_token(&self) -> PathBuf {

@@ -5,18 +5,18 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use faasm_config::{NodeConfig, NodeOptions};
+use faasm_embedded::cache::{ScratchDirectory, artifact_cache_dir};
+use faasm_node::Node;
 use tokio::runtime::Runtime;
 
 use super::directory::NodeDirectory;
 use super::listen::ListenAddresses;
 use super::{bootstrap, control_runtime, raise_file_limit};
-use crate::cli::GlobalArgs;
-use crate::cli::client::ClusterClient;
-use crate::cli::exit::{CliError, CliResult, file_error};
-use crate::cli::progress::Progress;
-use crate::cli::sdk::cache::{ScratchDirectory, artifact_cache_dir};
-use crate::config::{NodeConfig, NodeOptions};
-use crate::node::Node;
+use crate::GlobalArgs;
+use crate::client::ClusterClient;
+use crate::exit::{CliError, CliResult, file_error};
+use crate::progress::Progress;
 
 /// Generous, because the node only has to elect itself.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);

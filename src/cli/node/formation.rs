@@ -12,20 +12,21 @@ use std::collections::HashSet;
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
+use faasm_api::nodes::TokenRequest;
+use faasm_config::{ClusterConfig, HostPort};
+use faasm_types::id::NodeId;
+use faasm_wire::members::TokenHash;
+
 use super::directory::NodeDirectory;
 use super::listen::{NodeBindings, OtherNode, bind_error};
 use super::waiting::{self, NodeState, Responder, SharedSecret};
 use super::{bootstrap, join};
-use crate::api::nodes::TokenRequest;
-use crate::cli::client::ClusterClient;
-use crate::cli::cluster::interrupt::InterruptSignal;
-use crate::cli::credentials::ClientCredentials;
-use crate::cli::exit::{CliError, CliResult, ExitCodes, file_error};
-use crate::cli::tls::TlsTrust;
-use crate::cli::{address, out, secret, token};
-use crate::config::{ClusterConfig, HostPort};
-use crate::id::NodeId;
-use crate::wire::members::TokenHash;
+use crate::client::ClusterClient;
+use crate::cluster::interrupt::InterruptSignal;
+use crate::credentials::ClientCredentials;
+use crate::exit::{CliError, CliResult, ExitCodes, file_error};
+use crate::tls::TlsTrust;
+use crate::{address, out, secret, token};
 
 /// Long enough for a scheduler to place the other nodes and to pull their images.
 const FORMATION_TIMEOUT: Duration = Duration::from_secs(15 * 60);

@@ -1,19 +1,19 @@
 //! `faasm node --join`: adds a node to a running cluster.
 
+use faasm_api::nodes::{JoinAnswer, JoinRequest, MemberPlaceView};
+use faasm_config::{ClusterConfig, NodeAddress};
+use faasm_net::{NewKey, NodeIdentity, ca_hash};
+use faasm_types::id::NodeId;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 
 use super::directory::NodeDirectory;
 use super::listen::NodeBindings;
-use crate::api::nodes::{JoinAnswer, JoinRequest, MemberPlaceView};
-use crate::cli::client::ClusterClient;
-use crate::cli::credentials::ClientCredentials;
-use crate::cli::exit::{CliError, CliResult, ExitCodes, file_error};
-use crate::cli::tls::TlsTrust;
-use crate::cli::{address, secret, token};
-use crate::config::{ClusterConfig, NodeAddress};
-use crate::id::NodeId;
-use crate::net::{NewKey, NodeIdentity, ca_hash};
+use crate::client::ClusterClient;
+use crate::credentials::ClientCredentials;
+use crate::exit::{CliError, CliResult, ExitCodes, file_error};
+use crate::tls::TlsTrust;
+use crate::{address, secret, token};
 
 pub struct JoinArguments<'a> {
     /// HTTP address of a member.
@@ -45,7 +45,7 @@ pub fn join(
         quic: args.bindings.quic.advertised.to_string(),
         http: args.bindings.http.advertised.to_string(),
         replaces: args.replaces.map(|node| node.to_string()),
-        protocol: Some(crate::wire::protocol::ProtocolRange::supported()),
+        protocol: Some(faasm_wire::protocol::ProtocolRange::supported()),
     };
     node_dir.save_listen(args.bindings)?;
     save_membership(node_dir, key, client.join(&request)?)

@@ -6,10 +6,10 @@ use std::str::FromStr;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use faasm_config::{AddressError, Host, HostPort, NodeAddress};
+use faasm_types::id::NodeId;
 
-use crate::cli::exit::{CliError, CliResult};
-use crate::config::{AddressError, Host, HostPort, NodeAddress};
-use crate::id::NodeId;
+use crate::exit::{CliError, CliResult};
 
 const DEFAULT_HTTP_PORT: u16 = 7001;
 const DEFAULT_QUIC_PORT: u16 = 7101;

@@ -15,6 +15,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{ArgGroup, Args};
+use faasm_config::{
+    ClusterConfig, HostPort, LocalAddresses, NodeConfig, NodeOptions, OtlpEndpoint,
+};
+use faasm_node::{Node, NodeExitReason};
+use faasm_telemetry::{LogFormat, allocator};
+use faasm_types::id::NodeId;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -23,12 +29,6 @@ use self::moves::Membership;
 use super::cluster::layout::ClusterDirectory;
 use super::exit::{CliError, CliResult};
 use super::{GlobalArgs, address, hint};
-use crate::config::{
-    ClusterConfig, HostPort, LocalAddresses, NodeConfig, NodeOptions, OtlpEndpoint,
-};
-use crate::id::NodeId;
-use crate::node::{Node, NodeExitReason};
-use crate::telemetry::{self, LogFormat, allocator};
 
 /// The initial size of the file descriptor table, at 8 bytes per entry.
 const RESERVED_DESCRIPTORS: i32 = 1 << 14;
@@ -132,7 +132,7 @@ pub fn run(globals: &GlobalArgs, args: &NodeArgs) -> CliResult<()> {
     let config = config(globals, args)?;
     // The directory of a new node exists only now.
     let _lock = if existing.is_some() { existing } else { lock().transpose()?.flatten() };
-    telemetry::init_log(config.node, args.log).map_err(CliError::usage)?;
+    faasm_telemetry::init_log(config.node, args.log).map_err(CliError::usage)?;
     raise_file_limit();
     reserve_descriptors();
     if let LocalAddresses { http: Some(http), quic: Some(quic), .. } = config.options.addresses {
@@ -243,7 +243,7 @@ fn create_membership(
     }
     // Check this before joining, so that the cluster does not gain a member that cannot start.
     let is_new = args.bootstrap || args.join.is_some() || !args.initial_nodes.is_empty();
-    if is_new && crate::node::has_started(node_dir.root()) {
+    if is_new && faasm_node::has_started(node_dir.root()) {
         return Err(CliError::local(format!(
             "{} contains the data of a node that was started with --config; restart it with \
              --config, or use an empty directory for a new node",
@@ -375,7 +375,7 @@ fn reserve_descriptors() {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::exit::ExitCodes;
+    use crate::exit::ExitCodes;
 
     fn args(config: &Path, id: u64) -> NodeArgs {
         NodeArgs {
@@ -400,7 +400,7 @@ mod tests {
 
     #[test]
     fn a_node_needs_a_data_directory_and_a_listed_id() {
-        let local = Path::new(env!("CARGO_MANIFEST_DIR")).join("cluster/local.toml");
+        let local = faasm_harness::repository().join("cluster/local.toml");
         let none = GlobalArgs::default();
         let error = config(&none, &args(&local, 1)).unwrap_err();
         assert!(error.exit == ExitCodes::Usage && error.message.contains("--data-dir"), "{error}");

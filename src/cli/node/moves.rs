@@ -3,13 +3,14 @@
 use std::path::Path;
 use std::time::Duration;
 
+use faasm_config::{ClusterConfig, NodeAddress};
+use faasm_node::Node;
+use faasm_types::id::NodeId;
+
 use super::directory::NodeDirectory;
 use super::listen::{ListenAddresses, NodeBindings};
-use crate::cli::exit::{CliError, CliResult};
-use crate::cli::out;
-use crate::config::{ClusterConfig, NodeAddress};
-use crate::id::NodeId;
-use crate::node::Node;
+use crate::exit::{CliError, CliResult};
+use crate::out;
 
 /// How often to check for a session, and to retry a failed write.
 const SESSION_POLL_INTERVAL: Duration = Duration::from_secs(5);

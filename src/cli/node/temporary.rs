@@ -6,10 +6,10 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::embedded::EmbeddedNode;
-use crate::cli::client::ClusterClient;
-use crate::cli::cluster::interrupt::InterruptSignal;
-use crate::cli::exit::CliResult;
-use crate::cli::out;
+use crate::client::ClusterClient;
+use crate::cluster::interrupt::InterruptSignal;
+use crate::exit::CliResult;
+use crate::out;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 

@@ -11,9 +11,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use crate::config::HostPort;
-use crate::wire::members::TokenHash;
-use crate::wire::token;
+use faasm_config::HostPort;
+use faasm_wire::members::TokenHash;
+use faasm_wire::token;
 
 const CHALLENGE_HEADER: &str = "faasm-challenge";
 const ANSWER_HEADER: &str = "faasm-waiting";

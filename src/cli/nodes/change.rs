@@ -2,14 +2,15 @@
 
 use std::time::{Duration, Instant};
 
-use crate::api::nodes::{ChangedView, SelfView};
-use crate::cli::client::ClusterClient;
-use crate::cli::cluster::interrupt::InterruptSignal;
-use crate::cli::exit::{CliError, CliResult, ExitCodes};
-use crate::cli::progress::Progress;
-use crate::cli::{GlobalArgs, out};
-use crate::id::NodeId;
-use crate::plural::counted;
+use faasm_api::nodes::{ChangedView, SelfView};
+use faasm_types::id::NodeId;
+use faasm_util::plural::counted;
+
+use crate::client::ClusterClient;
+use crate::cluster::interrupt::InterruptSignal;
+use crate::exit::{CliError, CliResult, ExitCodes};
+use crate::progress::Progress;
+use crate::{GlobalArgs, out};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 

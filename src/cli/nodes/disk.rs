@@ -1,14 +1,14 @@
 //! What takes the disk of each node, in `faasm nodes`.
 
+use faasm_api::calls::NodesView;
+use faasm_api::monitor::ClusterUsageView;
+use faasm_wire::monitor::DiskUsage;
 use serde_json::Value;
 
-use crate::api::calls::NodesView;
-use crate::api::monitor::ClusterUsageView;
-use crate::cli::client::ClusterClient;
-use crate::cli::exit::{CliError, CliResult};
-use crate::cli::out;
-use crate::cli::table::{TextTable, or_dash, size};
-use crate::wire::monitor::DiskUsage;
+use crate::client::ClusterClient;
+use crate::exit::{CliError, CliResult};
+use crate::out;
+use crate::table::{TextTable, or_dash, size};
 
 /// The disk usage of each listed node; `None` for a node that did not report it.
 pub struct NodeDisks(Vec<(String, Option<DiskUsage>)>);

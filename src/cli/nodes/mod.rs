@@ -7,14 +7,14 @@ mod token;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use faasm_api::calls::NodesView;
+use faasm_config::units::parse_duration;
+use faasm_types::id::NodeId;
 
 use super::client::ClusterClient;
 use super::exit::CliResult;
 use super::table::{TextTable, micros, or_dash, yes_no};
 use super::{GlobalArgs, out};
-use crate::api::calls::NodesView;
-use crate::config::units::parse_duration;
-use crate::id::NodeId;
 
 /// Arguments of `faasm nodes`.
 #[derive(Debug, Args)]
@@ -143,8 +143,9 @@ fn table(view: &NodesView) -> TextTable {
 
 #[cfg(test)]
 mod tests {
+    use faasm_api::calls::NodeView;
+
     use super::*;
-    use crate::api::calls::NodeView;
 
     #[test]
     fn nodes_are_a_table() {

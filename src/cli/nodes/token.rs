@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use crate::api::nodes::TokenRequest;
-use crate::cli::client::ClusterClient;
-use crate::cli::exit::CliResult;
-use crate::cli::table::TextTable;
-use crate::cli::{GlobalArgs, out};
+use faasm_api::nodes::TokenRequest;
+
+use crate::client::ClusterClient;
+use crate::exit::CliResult;
+use crate::table::TextTable;
+use crate::{GlobalArgs, out};
 
 pub fn create(globals: &GlobalArgs, expires: Duration, uses: u32) -> CliResult<()> {
     let request = TokenRequest { expires_s: expires.as_secs(), uses };
@@ -19,7 +20,7 @@ pub fn list(globals: &GlobalArgs) -> CliResult<()> {
     let view = ClusterClient::find(globals)?.join_tokens()?;
     let mut table = TextTable::new(&["TOKEN", "USES", "EXPIRES"]);
     for token in &view.tokens {
-        let seconds = token.expires_ms.saturating_sub(crate::clock::now_ms()) / 1000;
+        let seconds = token.expires_ms.saturating_sub(faasm_util::clock::now_ms()) / 1000;
         table.row(&[&token.name, &token.uses, &format!("in {seconds} s")]);
     }
     out::report(globals, &view, table)

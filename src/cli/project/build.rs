@@ -7,17 +7,17 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use clap::Args;
+use faasm_cc::is_fortran_source;
+use faasm_embedded::cache::ScratchDirectory;
 use serde::Deserialize;
 
 use super::fortran;
 use super::manifest::{BuildRecipe, MANIFEST, Project};
-use crate::cli::exit::{CliError, CliResult, file_error};
-use crate::cli::progress::Progress;
-use crate::cli::sdk::cache::ScratchDirectory;
-use crate::cli::sdk::cc::is_fortran_source;
-use crate::cli::table::size;
-use crate::cli::upload::request::read_module;
-use crate::cli::{GlobalArgs, out, sdk};
+use crate::exit::{CliError, CliResult, file_error};
+use crate::progress::Progress;
+use crate::table::size;
+use crate::upload::request::read_module;
+use crate::{GlobalArgs, out, sdk};
 
 /// Arguments of `faasm build`.
 #[derive(Debug, Args)]
@@ -122,11 +122,11 @@ fn build_with_cargo(project: &Project) -> CliResult<Bytes> {
 }
 
 fn build_with_shell(project: &Project, line: &str) -> CliResult<Bytes> {
-    let sdk = sdk::files::ensure_unpacked()?.join("sdk/c");
+    let sdk = faasm_embedded::files::ensure_unpacked()?.join("sdk/c");
     let mpi = if project.ranks.is_some() { "mpi" } else { "" };
     let mut command = Command::new("sh");
     command.args(["-c", line]).stdout(std::io::stderr()).stderr(Stdio::inherit());
-    command.env("FAASM", sdk::files::this_program()?);
+    command.env("FAASM", faasm_embedded::files::this_program()?);
     command.env("CC", sdk.join(format!("faasm-{mpi}cc")));
     command.env("CXX", sdk.join(format!("faasm-{mpi}c++")));
     let fortran = sdk.join(if project.ranks.is_some() { "faasm-mpifort" } else { "faasm-fc" });

@@ -7,14 +7,15 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use crate::api::calls::CallView;
-use crate::calls::MAX_DEADLINE;
-use crate::cli::calls::request_line;
-use crate::cli::client::{CallQuery, ClusterClient, RESPONSE_TIMEOUT};
-use crate::cli::exit::CliResult;
-use crate::cli::out;
-use crate::cli::table::{micros, or_dash};
-use crate::id::FunctionKey;
+use faasm_api::calls::CallView;
+use faasm_calls::MAX_DEADLINE;
+use faasm_types::id::FunctionKey;
+
+use crate::calls::request_line;
+use crate::client::{CallQuery, ClusterClient, RESPONSE_TIMEOUT};
+use crate::exit::CliResult;
+use crate::out;
+use crate::table::{micros, or_dash};
 
 /// Each poll queries all nodes.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

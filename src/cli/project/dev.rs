@@ -6,6 +6,7 @@ use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use faasm_types::id::FunctionKey;
 
 use super::call_logs::CallLogs;
 use super::manifest::{BuildRecipe, Project};
@@ -13,11 +14,10 @@ use super::run::{RunArgs, upload};
 use super::sources::SourceWatch;
 use super::target::TargetCluster;
 use super::{build, serve};
-use crate::cli::client::ClusterClient;
-use crate::cli::cluster::interrupt::InterruptSignal;
-use crate::cli::exit::CliResult;
-use crate::cli::{GlobalArgs, hint, out, sdk};
-use crate::id::FunctionKey;
+use crate::client::ClusterClient;
+use crate::cluster::interrupt::InterruptSignal;
+use crate::exit::CliResult;
+use crate::{GlobalArgs, hint, out, sdk};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(150);
 

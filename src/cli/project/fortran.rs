@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use crate::cli::exit::{CliResult, file_error};
-use crate::cli::sdk::cc::{ProgramUnits, is_fortran_source};
+use faasm_cc::{ProgramUnits, is_fortran_source};
+
+use crate::exit::{CliResult, file_error};
 
 /// Orders the sources, which are relative to `root`, so that modules are defined before their use.
 pub fn compilation_order<'a>(root: &Path, sources: &'a [PathBuf]) -> CliResult<Vec<&'a PathBuf>> {

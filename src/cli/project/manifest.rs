@@ -2,17 +2,17 @@
 
 use std::path::{Path, PathBuf};
 
+use faasm_config::text;
+use faasm_types::id::FunctionKey;
 use serde::Deserialize;
 
 use super::python::{self, PythonRecipe};
 use super::sources;
-use crate::cli::client::ClusterClient;
-use crate::cli::exit::{CliError, CliResult};
-use crate::cli::program;
-use crate::cli::upload::flags::UploadFlags;
-use crate::cli::upload::request::{FunctionName, UploadRequest};
-use crate::config::text;
-use crate::id::FunctionKey;
+use crate::client::ClusterClient;
+use crate::exit::{CliError, CliResult};
+use crate::program;
+use crate::upload::flags::UploadFlags;
+use crate::upload::request::{FunctionName, UploadRequest};
 
 /// The file that describes a project.
 pub const MANIFEST: &str = "faasm.toml";

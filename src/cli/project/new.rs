@@ -4,10 +4,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
+use faasm_embedded::files;
 
-use crate::cli::exit::{CliError, CliResult, file_error};
-use crate::cli::sdk::{Language, files};
-use crate::cli::{GlobalArgs, hint, out, program};
+use crate::exit::{CliError, CliResult, file_error};
+use crate::sdk::Language;
+use crate::{GlobalArgs, hint, out, program};
 
 /// Names that cargo rejects for a binary, or that the SDK's crate uses.
 const RESERVED_CRATE_NAMES: [&str; 6] =

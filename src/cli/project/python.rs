@@ -6,14 +6,14 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use bytes::Bytes;
+use faasm_embedded::cache::ScratchDirectory;
+use faasm_wire::package::MAX_PACKAGE;
 use serde::Deserialize;
 
 use super::sources;
-use crate::cli::exit::{CliError, CliResult};
-use crate::cli::sdk;
-use crate::cli::sdk::cache::ScratchDirectory;
-use crate::cli::upload::request::read_module;
-use crate::wire::package::MAX_PACKAGE;
+use crate::exit::{CliError, CliResult};
+use crate::sdk;
+use crate::upload::request::read_module;
 
 /// The entry scripts that the builder tries if the manifest names none.
 const DEFAULT_ENTRIES: [&str; 2] = ["main.py", "app.py"];

@@ -6,19 +6,19 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use clap::{Args, Parser};
+use faasm_api::calls::FunctionView;
+use faasm_types::id::FunctionKey;
 
 use super::manifest::{MANIFEST, Project};
 use super::target::TargetCluster;
 use super::{build, serve};
-use crate::api::calls::FunctionView;
-use crate::cli::exit::{CliError, CliResult};
-use crate::cli::functions::parse_variable;
-use crate::cli::invoke::{self, CallArgs};
-use crate::cli::mpirun::{self, MpirunArgs};
-use crate::cli::upload::flags::FunctionFlags;
-use crate::cli::upload::request::UploadRequest;
-use crate::cli::{GlobalArgs, hint, out};
-use crate::id::FunctionKey;
+use crate::exit::{CliError, CliResult};
+use crate::functions::parse_variable;
+use crate::invoke::{self, CallArgs};
+use crate::mpirun::{self, MpirunArgs};
+use crate::upload::flags::FunctionFlags;
+use crate::upload::request::UploadRequest;
+use crate::{GlobalArgs, hint, out};
 
 const ANY_LOCAL_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 

@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
+use faasm_api::calls::FunctionView;
+use faasm_types::id::FunctionKey;
+
 use super::call_logs::CallLogs;
 use super::target::TargetCluster;
-use crate::api::calls::FunctionView;
-use crate::cli::cluster::interrupt::InterruptSignal;
-use crate::cli::exit::{CliError, CliResult};
-use crate::cli::out;
-use crate::cli::upload::request::NO_WEB_LISTENER;
-use crate::id::FunctionKey;
+use crate::cluster::interrupt::InterruptSignal;
+use crate::exit::{CliError, CliResult};
+use crate::out;
+use crate::upload::request::NO_WEB_LISTENER;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 

@@ -5,8 +5,9 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use crate::cli::exit::{CliError, CliResult, file_error};
-use crate::cli::sdk::cc::{ProgramUnits, is_fortran_source};
+use faasm_cc::{ProgramUnits, is_fortran_source};
+
+use crate::exit::{CliError, CliResult, file_error};
 
 const SOURCE_EXTENSIONS: &[&str] = &["c", "cc", "cpp", "cxx", "c++", "C"];
 /// Extensions of other build inputs. The remaining files are not watched, because builds and calls

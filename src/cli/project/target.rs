@@ -3,10 +3,10 @@
 use std::net::SocketAddr;
 use std::process::Command;
 
-use crate::cli::client::ClusterClient;
-use crate::cli::exit::CliResult;
-use crate::cli::node::embedded::EmbeddedNode;
-use crate::cli::{GlobalArgs, named};
+use crate::client::ClusterClient;
+use crate::exit::CliResult;
+use crate::node::embedded::EmbeddedNode;
+use crate::{GlobalArgs, named};
 
 pub struct TargetCluster {
     /// The global flags that direct a command to this cluster.

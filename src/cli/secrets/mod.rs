@@ -5,13 +5,13 @@ mod value;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use faasm_types::id::Name;
 
 use super::client::ClusterClient;
 use super::exit::{CliError, CliResult};
 use super::table::TextTable;
 use super::upload::request::FunctionName;
 use super::{GlobalArgs, out};
-use crate::id::Name;
 
 /// Arguments of `faasm secret`.
 #[derive(Debug, Args)]

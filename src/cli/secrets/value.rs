@@ -5,11 +5,11 @@ use std::io::{self, IsTerminal, Read};
 use std::path::Path;
 
 use crossterm::terminal;
+use faasm_types::id::FunctionKey;
+use faasm_wire::secrets::{MAX_SECRET_BYTES, check_value};
 
-use crate::cli::exit::{CliError, CliResult, file_error};
-use crate::cli::{input, out};
-use crate::id::FunctionKey;
-use crate::wire::secrets::{MAX_SECRET_BYTES, check_value};
+use crate::exit::{CliError, CliResult, file_error};
+use crate::{input, out};
 
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 /// Enough to recognize an oversized value after [`trim`].

@@ -6,16 +6,16 @@ use std::path::PathBuf;
 use std::str::FromStr;
 
 use clap::{Args, Subcommand};
+use faasm_api::values::ValuesView;
+use faasm_config::units::parse_size;
+use faasm_types::id::Name;
+use faasm_wire::shards::{MAX_KEY, StateKey};
 
 use super::client::{BodySource, ClusterClient, VersionConditions};
 use super::exit::{CliError, CliResult};
 use super::table::size;
 use super::transfer::save;
 use super::{GlobalArgs, out};
-use crate::api::values::ValuesView;
-use crate::config::units::parse_size;
-use crate::id::Name;
-use crate::wire::shards::{MAX_KEY, StateKey};
 
 /// The number of values per list request.
 const PAGE_SIZE: usize = 1000;

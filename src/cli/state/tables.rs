@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
+use faasm_api::values::{HolderView, InfoView, LockView, ShardView, ValuesView};
+use faasm_util::plural::counted;
 
-use crate::api::values::{HolderView, InfoView, LockView, ShardView, ValuesView};
-use crate::cli::client::ClusterClient;
-use crate::cli::exit::CliResult;
-use crate::cli::table::{TextTable, or_dash, size, yes_no};
-use crate::cli::{GlobalArgs, out};
-use crate::plural::counted;
+use crate::client::ClusterClient;
+use crate::exit::CliResult;
+use crate::table::{TextTable, or_dash, size, yes_no};
+use crate::{GlobalArgs, out};
 
 /// Arguments of `faasm locks`.
 #[derive(Debug, Args)]
@@ -153,8 +153,9 @@ fn balance_summary(shards: &[ShardView]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use faasm_api::values::WaiterView;
+
     use super::*;
-    use crate::api::values::WaiterView;
 
     fn shard(id: u16, owner: &str, in_sync: &[&str]) -> ShardView {
         let names = |names: &[&str]| names.iter().map(|&name| name.to_owned()).collect();

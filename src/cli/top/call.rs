@@ -5,14 +5,15 @@ use std::io::Read;
 use std::ops::Range;
 use std::time::Duration;
 
+use faasm_api::monitor::{MatrixView, SpanView, SpansView};
+use faasm_types::id::CallId;
+use faasm_util::plural::counted;
+
 use super::frame::LineStyle::{Failed, Heading, Plain};
 use super::frame::{TopFrame, span_end, span_status};
-use crate::api::monitor::{MatrixView, SpanView, SpansView};
-use crate::cli::client::ClusterClient;
-use crate::cli::exit::CliResult;
-use crate::cli::table::{micros, size};
-use crate::id::CallId;
-use crate::plural::counted;
+use crate::client::ClusterClient;
+use crate::exit::CliResult;
+use crate::table::{micros, size};
 
 /// The width of a timeline row, excluding the name and the bar.
 const FIXED_COLUMNS: usize = 36;

@@ -1,8 +1,9 @@
 //! The rendered contents of a view, as lines without control characters.
 
-use crate::api::monitor::SpanView;
-use crate::cli::table::TextTable;
-use crate::id::CallId;
+use faasm_api::monitor::SpanView;
+use faasm_types::id::CallId;
+
+use crate::table::TextTable;
 
 /// The highlighting of a line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

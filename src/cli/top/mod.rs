@@ -12,13 +12,13 @@ use std::io::{IsTerminal, stdin, stdout};
 use std::time::Duration;
 
 use clap::Args;
+use faasm_config::units::parse_duration;
+use faasm_types::id::CallId;
 
 use self::views::{TABS, TopView};
 use super::client::ClusterClient;
 use super::exit::CliResult;
 use super::{GlobalArgs, out};
-use crate::config::units::parse_duration;
-use crate::id::CallId;
 
 /// The width in columns when the output is not a terminal.
 const PLAIN_WIDTH: usize = 120;

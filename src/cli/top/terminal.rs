@@ -10,13 +10,13 @@ use crossterm::event::{self, Event, KeyCode, KeyEvent, KeyModifiers};
 use crossterm::style::Print;
 use crossterm::terminal::{self, Clear, ClearType};
 use crossterm::{cursor, execute, queue};
+use faasm_types::id::CallId;
 
 use super::frame::{LineStyle, TopFrame};
 use super::views::{TABS, TopView};
-use crate::cli::client::ClusterClient;
-use crate::cli::exit::{CliError, CliResult};
-use crate::cli::progress;
-use crate::id::CallId;
+use crate::client::ClusterClient;
+use crate::exit::{CliError, CliResult};
+use crate::progress;
 
 /// Also the maximum delay before a loaded frame is drawn.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);

@@ -2,17 +2,18 @@
 
 use std::collections::BTreeMap;
 
+use faasm_api::calls::{FunctionsView, SummaryView};
+use faasm_api::monitor::{ClusterUsageView, NodeUsageView, SpansView};
+use faasm_api::values::{LocksView, ShardsView};
+use faasm_types::id::CallId;
+use faasm_util::plural::counted;
+
 use super::call;
 use super::frame::LineStyle::{Active, Failed, Heading, Plain};
 use super::frame::{FrameRow, TopFrame, span_end, span_status, status};
-use crate::api::calls::{FunctionsView, SummaryView};
-use crate::api::monitor::{ClusterUsageView, NodeUsageView, SpansView};
-use crate::api::values::{LocksView, ShardsView};
-use crate::cli::client::{CallQuery, ClusterClient};
-use crate::cli::exit::CliResult;
-use crate::cli::table::{micros, or_dash, size};
-use crate::id::CallId;
-use crate::plural::counted;
+use crate::client::{CallQuery, ClusterClient};
+use crate::exit::CliResult;
+use crate::table::{micros, or_dash, size};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TopView {

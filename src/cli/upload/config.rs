@@ -1,16 +1,16 @@
 //! `faasm config`: shows and changes a function's settings without its module.
 
 use clap::Args;
+use faasm_api::calls::FunctionView;
+use faasm_api::function_config::{Setting, SettingName};
 
 use super::flags::UploadFlags;
 use super::request::{FunctionName, UploadRequest, print_notes};
-use crate::api::calls::FunctionView;
-use crate::api::function_config::{Setting, SettingName};
-use crate::cli::client::ClusterClient;
-use crate::cli::exit::{CliError, CliResult};
-use crate::cli::progress::Progress;
-use crate::cli::table::TextTable;
-use crate::cli::{GlobalArgs, out};
+use crate::client::ClusterClient;
+use crate::exit::{CliError, CliResult};
+use crate::progress::Progress;
+use crate::table::TextTable;
+use crate::{GlobalArgs, out};
 
 /// Arguments of `faasm config`.
 #[derive(Debug, Args)]

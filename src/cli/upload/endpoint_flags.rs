@@ -1,11 +1,10 @@
 //! The upload options that make a function a web endpoint.
 
 use clap::Args;
-
-use crate::api::function_config::SettingName;
-use crate::wire::domain;
-use crate::wire::endpoint::OnDisconnect;
-use crate::wire::function::FunctionSettings;
+use faasm_api::function_config::SettingName;
+use faasm_wire::domain;
+use faasm_wire::endpoint::OnDisconnect;
+use faasm_wire::function::FunctionSettings;
 
 /// The switches take an optional value, so that `faasm.toml` can set them and the command line can
 /// override it.

@@ -5,17 +5,17 @@ use std::time::Duration;
 
 use clap::builder::RangedI64ValueParser;
 use clap::{Args, Command, FromArgMatches};
+use faasm_api::function_config::SettingName;
+use faasm_config::ca_bundle;
+use faasm_config::units::{parse_duration, parse_size};
+use faasm_types::id::{Name, NodeId};
+use faasm_wire::function::{FunctionSettings, PlacementPolicy, RetryCause};
 
 use super::endpoint_flags::EndpointFlags;
 use super::request::UploadRequest;
-use crate::api::function_config::SettingName;
-use crate::cli::env_file;
-use crate::cli::exit::{CliError, CliResult};
-use crate::cli::functions::parse_variable;
-use crate::config::ca_bundle;
-use crate::config::units::{parse_duration, parse_size};
-use crate::id::{Name, NodeId};
-use crate::wire::function::{FunctionSettings, PlacementPolicy, RetryCause};
+use crate::env_file;
+use crate::exit::{CliError, CliResult};
+use crate::functions::parse_variable;
 
 /// All options of an upload.
 #[derive(Debug, Default, Args)]
@@ -253,10 +253,11 @@ impl FunctionFlags {
 
 #[cfg(test)]
 mod tests {
+    use faasm_gateway::upload;
+    use faasm_wire::function::FunctionLimits;
+
     use super::*;
-    use crate::cli::client::upload_query;
-    use crate::gateway::upload;
-    use crate::wire::function::FunctionLimits;
+    use crate::client::upload_query;
 
     fn request(table: &str) -> UploadRequest {
         let flags = UploadFlags::from_table(&table.parse().unwrap(), Path::new("")).unwrap();

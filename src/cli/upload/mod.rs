@@ -9,6 +9,7 @@ pub mod request;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use faasm_api::calls::FunctionView;
 
 use self::flags::UploadFlags;
 use self::request::FunctionName;
@@ -18,7 +19,6 @@ use super::project::build;
 use super::project::manifest::{MANIFEST, Project};
 use super::table::size;
 use super::{GlobalArgs, functions, out};
-use crate::api::calls::FunctionView;
 
 /// Arguments of `faasm upload`. Omitted options take their defaults, which `faasm functions` shows.
 #[derive(Debug, Args)]

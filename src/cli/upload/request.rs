@@ -8,18 +8,18 @@ use std::str::FromStr;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
+use faasm_api::calls::{ErrorView, FunctionView, OPEN_MODE_WARNING};
+use faasm_api::function_config::{FunctionConfig, SettingName};
+use faasm_types::id::{BlobHash, FunctionKey, Name};
+use faasm_wire::function::FunctionSettings;
+use faasm_wire::module::{InvalidModule, MAX_MODULE, check_format, check_program};
+use faasm_wire::package::{MAX_PACKAGE, Package, PackagePart};
 
-use crate::api::calls::{ErrorView, FunctionView, OPEN_MODE_WARNING};
-use crate::api::function_config::{FunctionConfig, SettingName};
-use crate::cli::client::ClusterClient;
-use crate::cli::exit::{CliError, CliResult};
-use crate::cli::progress::Progress;
-use crate::cli::table::size;
-use crate::cli::{GlobalArgs, out};
-use crate::id::{BlobHash, FunctionKey, Name};
-use crate::wire::function::FunctionSettings;
-use crate::wire::module::{InvalidModule, MAX_MODULE, check_format, check_program};
-use crate::wire::package::{MAX_PACKAGE, Package, PackagePart};
+use crate::client::ClusterClient;
+use crate::exit::{CliError, CliResult};
+use crate::progress::Progress;
+use crate::table::size;
+use crate::{GlobalArgs, out};
 
 /// Enough to identify the file format.
 const HEADER_BYTES: u64 = 8;

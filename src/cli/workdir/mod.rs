@@ -12,12 +12,12 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::{Component, Path, PathBuf};
 
 use bytes::Bytes;
+use faasm_wire::bundle::{self, BundleMember};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::bundle::{describe_omitted, missing_files_message, parse_output};
 use super::exit::{CliError, CliResult};
 use super::out;
-use crate::wire::bundle::{self, BundleMember};
 
 /// The maximum number of symbolic links in one path, as on Linux.
 const MAX_LINKS: usize = 40;

@@ -3,10 +3,9 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use faasm_wire::audit::{AuditBatch, AuditEvent};
+use faasm_wire::consensus::{CommandResponse, RequestId};
 use serde::{Deserialize, Serialize};
-
-use crate::wire::audit::{AuditBatch, AuditEvent};
-use crate::wire::consensus::{CommandResponse, RequestId};
 
 /// Retained changes: about 3 MB, which every node keeps in memory and every snapshot contains.
 pub const MAX_CHANGES: usize = 10_000;
@@ -81,7 +80,7 @@ impl AuditTable {
     }
 
     /// Applies an [`AuditBatch`] in JSON form.
-    pub(in crate::consensus) fn apply(&mut self, id: RequestId, json: &str) -> CommandResponse {
+    pub(crate) fn apply(&mut self, id: RequestId, json: &str) -> CommandResponse {
         let batch: AuditBatch = match serde_json::from_str(json) {
             Ok(batch) => batch,
             Err(error) => {
@@ -109,7 +108,7 @@ impl AuditTable {
     }
 
     /// Encodes the table for a snapshot, unless it is empty.
-    pub(in crate::consensus) fn section(&self) -> Option<Vec<u8>> {
+    pub(crate) fn section(&self) -> Option<Vec<u8>> {
         let section = AuditSection {
             events: self.events().collect(),
             last_batches: self.last_batches.clone(),
@@ -118,7 +117,7 @@ impl AuditTable {
             .then(|| serde_json::to_vec(&section).expect("events have only strings and numbers"))
     }
 
-    pub(in crate::consensus) fn from_section(bytes: &[u8]) -> Result<Self, String> {
+    pub(crate) fn from_section(bytes: &[u8]) -> Result<Self, String> {
         let AuditSection { events, last_batches } =
             serde_json::from_slice(bytes).map_err(|error| format!("invalid audit log: {error}"))?;
         let mut table = Self { last_batches, ..Self::default() };

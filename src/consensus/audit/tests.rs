@@ -1,9 +1,10 @@
+use faasm_types::id::{Incarnation, NodeId};
+use faasm_wire::audit::{AuditBatch, AuditEvent, AuditOutcome};
+use faasm_wire::consensus::{CommandResponse, RequestId};
+
 use super::queue::{AuditQueue, MAX_DISTINCT, MAX_QUEUED};
 use super::table::{AuditTable, MAX_CHANGES, MAX_FAILURES};
-use crate::consensus::entry::MAX_ENTRY_BYTES;
-use crate::id::{Incarnation, NodeId};
-use crate::wire::audit::{AuditBatch, AuditEvent, AuditOutcome};
-use crate::wire::consensus::{CommandResponse, RequestId};
+use crate::entry::MAX_ENTRY_BYTES;
 
 fn change(user: &str, time_ms: u64) -> AuditEvent {
     let (user, outcome) = (user.to_owned(), AuditOutcome::Ok);

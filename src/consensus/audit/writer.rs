@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use faasm_util::backoff::Backoff;
+use faasm_wire::audit::{AuditBatch, AuditEvent};
+use faasm_wire::consensus::{CommandResponse, ConsensusCommand};
+
 use super::table::AuditTable;
-use crate::backoff::Backoff;
-use crate::consensus::handle::Consensus;
-use crate::consensus::metrics::AUDIT_DROPPED;
-use crate::wire::audit::{AuditBatch, AuditEvent};
-use crate::wire::consensus::{CommandResponse, ConsensusCommand};
+use crate::handle::Consensus;
+use crate::metrics::AUDIT_DROPPED;
 
 /// How long failures are counted before they are proposed. The interval doubles while they go on.
 const FAILURE_INTERVAL: (Duration, Duration) =

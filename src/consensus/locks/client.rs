@@ -7,12 +7,13 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use faasm_types::id::CallId;
+use faasm_wire::consensus::{CommandResponse, SessionId};
+use faasm_wire::locks::{LockCommand, LockMode, LockOwner, LockResponse};
+use faasm_wire::shards::StateKey;
+
 use super::request::{LockError, LockEvent, LockGrant, LockRequest};
 use super::table::{LockChange, LockReleaseCause, LockTable};
-use crate::id::CallId;
-use crate::wire::consensus::{CommandResponse, SessionId};
-use crate::wire::locks::{LockCommand, LockMode, LockOwner, LockResponse};
-use crate::wire::shards::StateKey;
 
 /// Maximum number of lock proposals in flight. It is below the node's limit on open proposals, to
 /// leave capacity for other commands.

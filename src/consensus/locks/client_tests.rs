@@ -1,5 +1,6 @@
+use faasm_types::id::{Incarnation, NodeId};
+
 use super::*;
-use crate::id::{Incarnation, NodeId};
 
 const SESSION: SessionId = SessionId { node: NodeId(1), incarnation: Incarnation(1), opened: 5 };
 const CALL: CallId = CallId(1);

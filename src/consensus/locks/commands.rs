@@ -1,9 +1,10 @@
 //! Validates the lock commands in the log and applies them to the lock table.
 
+use faasm_types::id::{MAX_NAME_LEN, NodeId};
+use faasm_wire::consensus::{CommandResponse, SessionId};
+use faasm_wire::locks::{LockCommand, LockOwner, LockResponse};
+
 use super::table::{LockChange, LockReleaseCause, LockTable};
-use crate::id::{MAX_NAME_LEN, NodeId};
-use crate::wire::consensus::{CommandResponse, SessionId};
-use crate::wire::locks::{LockCommand, LockOwner, LockResponse};
 
 /// The node that proposed a lock command.
 #[derive(Debug, Clone, Copy)]

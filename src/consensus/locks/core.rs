@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use faasm_types::id::CallId;
+use faasm_wire::consensus::{CommandResponse, ConsensusCommand};
+
 use super::cycles::LocalWaits;
 use super::request::LockRequest;
 use super::table::LockChange;
-use crate::consensus::core::{ConsensusCore, CoreEffect, EffectSink};
-use crate::consensus::raft::log::RaftDisk;
-use crate::id::CallId;
-use crate::wire::consensus::{CommandResponse, ConsensusCommand};
+use crate::core::{ConsensusCore, CoreEffect, EffectSink};
+use crate::raft::log::RaftDisk;
 
 /// How long a lock proposal is retried. In practice it is resent until it is applied or its session
 /// ends. A proposal that was abandoned sooner could still enter the log later.
@@ -22,18 +23,14 @@ impl<D: RaftDisk> ConsensusCore<D> {
         self.lock_client.submit(request, self.lease.session());
     }
 
-    /// See [`Consensus::find_deadlock`](crate::consensus::Consensus::find_deadlock).
+    /// See [`Consensus::find_deadlock`](crate::Consensus::find_deadlock).
     pub fn find_deadlock(&self, waits: BTreeMap<CallId, Vec<CallId>>) -> Vec<CallId> {
         let Some(session) = self.lease.session() else { return Vec::new() };
         self.raft.machine().locks().find_cycle(&LocalWaits { session, waits })
     }
 
     /// Proposes the lock operations that are ready, and emits the pending events.
-    pub(in crate::consensus) fn propose_lock_commands(
-        &mut self,
-        now: Instant,
-        sink: EffectSink<'_>,
-    ) {
+    pub(crate) fn propose_lock_commands(&mut self, now: Instant, sink: EffectSink<'_>) {
         let proposals = &mut self.proposals;
         self.lock_client.propose_ready(self.lease.session(), |command| {
             let command = ConsensusCommand::Lock(Box::new(command));
@@ -42,19 +39,19 @@ impl<D: RaftDisk> ConsensusCore<D> {
         self.emit_lock_events(sink);
     }
 
-    pub(in crate::consensus) fn emit_lock_events(&mut self, sink: EffectSink<'_>) {
+    pub(crate) fn emit_lock_events(&mut self, sink: EffectSink<'_>) {
         self.lock_client.take_events().into_iter().for_each(|event| sink(CoreEffect::Lock(event)));
     }
 
     /// Handles a proposal that timed out with an unknown outcome, and returns whether it was a lock
     /// proposal.
-    pub(in crate::consensus) fn on_lock_proposal_expired(&mut self, number: u64) -> bool {
+    pub(crate) fn on_lock_proposal_expired(&mut self, number: u64) -> bool {
         let response =
             CommandResponse::Rejected("the lock request was not committed in time".into());
         self.lock_client.on_response(number, &response, |_| 0)
     }
 
-    pub(in crate::consensus) fn on_lock_change(&mut self, change: &LockChange) {
+    pub(crate) fn on_lock_change(&mut self, change: &LockChange) {
         let (LockChange::Granted { holder, .. }
         | LockChange::Released { holder, .. }
         | LockChange::Rejected { holder, .. }) = change;
@@ -65,7 +62,7 @@ impl<D: RaftDisk> ConsensusCore<D> {
     }
 
     /// Recovers the outcome of lock requests after a driver restart or a snapshot.
-    pub(in crate::consensus) fn reconcile_locks(&mut self) {
+    pub(crate) fn reconcile_locks(&mut self) {
         let (machine, session) = (self.raft.machine(), self.lease.session());
         self.lock_client.reconcile(machine.locks(), session, |key| machine.shard_epoch(key));
     }

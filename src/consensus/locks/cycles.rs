@@ -10,10 +10,11 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use faasm_types::id::{CallId, Incarnation, NodeId};
+use faasm_wire::consensus::SessionId;
+use faasm_wire::locks::LockOwner;
+
 use super::table::LockTable;
-use crate::id::{CallId, Incarnation, NodeId};
-use crate::wire::consensus::SessionId;
-use crate::wire::locks::LockOwner;
 
 /// The outgoing edges of a call in the wait-for graph.
 enum CallWait {
@@ -95,7 +96,7 @@ impl LockTable {
 
     /// A fast check that is false if `start` cannot be in a cycle. It follows the edges backwards,
     /// because few calls usually wait for `start`, while `start` may be behind a long queue.
-    pub(in crate::consensus) fn may_close_cycle(&self, start: LockOwner) -> bool {
+    pub(crate) fn may_close_cycle(&self, start: LockOwner) -> bool {
         let blockers = match self.wait_of(&start, None) {
             CallWait::Free => return false,
             CallWait::All(others) | CallWait::Any(others) => BTreeSet::from_iter(others),
@@ -114,7 +115,7 @@ impl LockTable {
         false
     }
 
-    pub(in crate::consensus) fn is_deadlocked(&self, start: LockOwner) -> bool {
+    pub(crate) fn is_deadlocked(&self, start: LockOwner) -> bool {
         self.deadlocked_calls(vec![start], None).contains(&start)
     }
 
@@ -192,7 +193,7 @@ impl LockTable {
 
     /// The nearest call that is queued for a lock, among `start` and the calls that it transitively
     /// awaits.
-    pub(in crate::consensus) fn find_victim(&self, start: LockOwner) -> Option<LockOwner> {
+    pub(crate) fn find_victim(&self, start: LockOwner) -> Option<LockOwner> {
         let mut seen = BTreeSet::from([start]);
         let mut next = VecDeque::from([start]);
         while let Some(holder) = next.pop_front() {

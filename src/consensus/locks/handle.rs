@@ -4,18 +4,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use faasm_types::id::CallId;
+use faasm_wire::locks::{FencingToken, LockMode};
+use faasm_wire::shards::StateKey;
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 use tokio::time::{timeout, timeout_at};
 
 use super::request::{LockError, LockGrant, LockListener, LockRequest};
 use super::table::LockStatus;
-use crate::consensus::ProposeError;
-use crate::consensus::handle::Consensus;
-use crate::consensus::inbox::{DriverInput, LockReply};
-use crate::id::CallId;
-use crate::wire::locks::{FencingToken, LockMode};
-use crate::wire::shards::StateKey;
+use crate::ProposeError;
+use crate::handle::Consensus;
+use crate::inbox::{DriverInput, LockReply};
 
 /// How long to wait for the driver's response after the caller's deadline, or for a deadlock check.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);

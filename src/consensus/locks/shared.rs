@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use dashmap::DashMap;
+use faasm_types::id::CallId;
+use faasm_wire::locks::{FencingToken, LockMode};
+use faasm_wire::shards::StateKey;
 use parking_lot::{Mutex, RwLock};
 
 use super::request::{LockListener, LockRequest};
 use super::table::{LockChange, LockTable};
-use crate::consensus::inbox::LockReply;
-use crate::id::CallId;
-use crate::wire::locks::{FencingToken, LockMode};
-use crate::wire::shards::StateKey;
+use crate::inbox::LockReply;
 
 /// What this node can tell about locks without a request to the driver.
 #[derive(Default)]

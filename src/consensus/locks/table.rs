@@ -3,17 +3,16 @@
 //!
 //! Each queue is FIFO. To prevent starvation, a reader that is queued behind a writer waits even
 //! while other readers hold the lock. A deadlock is detected when the acquisition or await that
-//! causes it is applied; see [`cycles`](crate::consensus::locks::cycles).
+//! causes it is applied; see [`cycles`](crate::locks::cycles).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use faasm_types::id::CallId;
+use faasm_wire::consensus::SessionId;
+use faasm_wire::locks::{FencingToken, LockMode, LockOwner, LockResponse};
+use faasm_wire::shards::StateKey;
 use rkyv::{Archive, Deserialize, Serialize};
-
-use crate::id::CallId;
-use crate::wire::consensus::SessionId;
-use crate::wire::locks::{FencingToken, LockMode, LockOwner, LockResponse};
-use crate::wire::shards::StateKey;
 
 /// Maximum number of held locks and queued requests in the cluster. Every node keeps them in
 /// memory, and every snapshot contains all of them.
@@ -48,29 +47,29 @@ pub enum LockChange {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(in crate::consensus) struct HeldLock {
-    pub(in crate::consensus) mode: LockMode,
-    pub(in crate::consensus) holders: BTreeMap<LockOwner, FencingToken>,
+pub(crate) struct HeldLock {
+    pub(crate) mode: LockMode,
+    pub(crate) holders: BTreeMap<LockOwner, FencingToken>,
     /// The waiting requests, by sequence number.
-    pub(in crate::consensus) queue: BTreeMap<u64, (LockOwner, LockMode)>,
+    pub(crate) queue: BTreeMap<u64, (LockOwner, LockMode)>,
 }
 
 /// The locks that a call holds and waits for.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(in crate::consensus) struct CallLocks {
-    pub(in crate::consensus) held: BTreeSet<Arc<StateKey>>,
+pub(crate) struct CallLocks {
+    pub(crate) held: BTreeSet<Arc<StateKey>>,
     /// The key that it is queued for, and its sequence number in that queue.
-    pub(in crate::consensus) queued_at: Option<(Arc<StateKey>, u64)>,
+    pub(crate) queued_at: Option<(Arc<StateKey>, u64)>,
     /// The calls that it awaits. It resumes when any of them completes.
-    pub(in crate::consensus) awaits: Vec<CallId>,
+    pub(crate) awaits: Vec<CallId>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct LockTable {
-    pub(in crate::consensus) keys: BTreeMap<Arc<StateKey>, HeldLock>,
-    pub(in crate::consensus) calls: BTreeMap<LockOwner, CallLocks>,
+    pub(crate) keys: BTreeMap<Arc<StateKey>, HeldLock>,
+    pub(crate) calls: BTreeMap<LockOwner, CallLocks>,
     /// For each awaited call, the calls that await it.
-    pub(in crate::consensus) awaited: BTreeMap<CallId, BTreeSet<LockOwner>>,
+    pub(crate) awaited: BTreeMap<CallId, BTreeSet<LockOwner>>,
     /// The number of held locks and queued requests, per user.
     per_user: BTreeMap<String, usize>,
     /// The sum of `per_user`.

@@ -1,9 +1,9 @@
+use faasm_types::id::{Incarnation, NodeId};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::*;
-use crate::consensus::locks::cycles::LocalWaits;
-use crate::id::{Incarnation, NodeId};
+use crate::locks::cycles::LocalWaits;
 
 fn key(name: &str) -> StateKey {
     StateKey { user: "alice".into(), key: name.into() }
@@ -323,7 +323,7 @@ fn a_call_without_waiters_is_in_no_cycle() {
 fn random_operations_never_leave_a_deadlock() {
     let mut rejections = 0;
     for seed in 0..60 {
-        crate::harness::announce_seed(seed);
+        faasm_harness::announce_seed(seed);
         let mut rng = StdRng::seed_from_u64(seed);
         let mut world = LockTableFixture::default();
         for _ in 0..150 {

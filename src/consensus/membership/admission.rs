@@ -3,7 +3,7 @@
 //! A voter that lost its log must not vote or acknowledge entries again, because a majority would
 //! rely on entries that it has forgotten. An empty log does not distinguish a first start from data
 //! loss. Each log therefore has a random *log id*, which other nodes remember. A node with an empty
-//! log presents it in a [`JoinRequest`](crate::wire::consensus::ConsensusMessage::JoinRequest):
+//! log presents it in a [`JoinRequest`](faasm_wire::consensus::ConsensusMessage::JoinRequest):
 //! - An initial member sends it to the other initial voters, its *witnesses*, which persist it
 //!   before they respond. The node bootstraps its log once a majority of the witnesses have
 //!   responded. Two such majorities intersect, so if it had an earlier log, a witness remembers
@@ -17,11 +17,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::consensus::membership::members::MAX_NODES;
-use crate::consensus::raft::fatal_error::FatalError;
-use crate::consensus::raft::group_config::GroupConfig;
-use crate::id::NodeId;
-use crate::wire::consensus::JoinVerdict;
+use faasm_types::id::NodeId;
+use faasm_wire::consensus::JoinVerdict;
+
+use crate::membership::members::MAX_NODES;
+use crate::raft::fatal_error::FatalError;
+use crate::raft::group_config::GroupConfig;
 
 /// Ticks between the join requests of a node that is bootstrapping.
 const BOOTSTRAP_RETRY_TICKS: u32 = 2;

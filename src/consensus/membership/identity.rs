@@ -4,9 +4,8 @@ use std::fs::{self, File};
 use std::io::{Read as _, Write as _};
 use std::path::{Path, PathBuf};
 
+use faasm_types::id::{ClusterId, Incarnation, NodeId};
 use serde::{Deserialize, Serialize};
-
-use crate::id::{ClusterId, Incarnation, NodeId};
 
 const IDENTITY_FILE: &str = "identity.json";
 /// Format version of the file.
@@ -122,7 +121,7 @@ fn check(
     Ok(found.incarnation)
 }
 
-pub(crate) fn replace_atomically(dir: &Path, path: &Path, bytes: &[u8]) -> std::io::Result<()> {
+pub fn replace_atomically(dir: &Path, path: &Path, bytes: &[u8]) -> std::io::Result<()> {
     let temporary = path.with_extension("new");
     let mut file = File::create(&temporary)?;
     file.write_all(bytes)?;

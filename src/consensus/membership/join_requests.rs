@@ -1,15 +1,16 @@
 //! Sends this node's join requests, and responds to those of other nodes.
 
-use crate::consensus::core::{ConsensusCore, CoreEffect, EffectSink};
-use crate::consensus::raft::fatal_error::FatalError;
-use crate::consensus::raft::log::RaftDisk;
-use crate::id::NodeId;
-use crate::wire::consensus::{CommandResponse, ConsensusMessage, JoinVerdict};
+use faasm_types::id::NodeId;
+use faasm_wire::consensus::{CommandResponse, ConsensusMessage, JoinVerdict};
+
+use crate::core::{ConsensusCore, CoreEffect, EffectSink};
+use crate::raft::fatal_error::FatalError;
+use crate::raft::log::RaftDisk;
 
 impl<D: RaftDisk> ConsensusCore<D> {
     /// Whether to process a Raft message from `from`. Queues a join request if this node is waiting
     /// for admission, and a `Removed` verdict if the sender has left the cluster.
-    pub(in crate::consensus) fn admit_raft_message(&mut self, from: NodeId) -> bool {
+    pub(crate) fn admit_raft_message(&mut self, from: NodeId) -> bool {
         if let Some(leader) = self.admission.on_raft_message(from) {
             let log_id = self.admission.log_id();
             self.join_messages
@@ -29,7 +30,7 @@ impl<D: RaftDisk> ConsensusCore<D> {
     }
 
     /// Queues the join requests that are due at this tick.
-    pub(in crate::consensus) fn queue_join_requests(&mut self) {
+    pub(crate) fn queue_join_requests(&mut self) {
         let machine = self.raft.machine();
         let known = machine.conf().all().chain(machine.members().all().keys().copied());
         let recipients = self.admission.tick(self.raft.has_leader_contact(), known);
@@ -42,12 +43,7 @@ impl<D: RaftDisk> ConsensusCore<D> {
         }
     }
 
-    pub(in crate::consensus) fn on_join_request(
-        &mut self,
-        from: NodeId,
-        log_id: u64,
-        is_bootstrap: bool,
-    ) {
+    pub(crate) fn on_join_request(&mut self, from: NodeId, log_id: u64, is_bootstrap: bool) {
         let recorded = self.raft.machine().log_id(from);
         let verdict = if self.has_left(from) {
             JoinVerdict::Removed
@@ -72,7 +68,7 @@ impl<D: RaftDisk> ConsensusCore<D> {
         self.join_messages.insert(from, ConsensusMessage::JoinResponse(verdict));
     }
 
-    pub(in crate::consensus) fn on_join_response(&mut self, from: NodeId, verdict: JoinVerdict) {
+    pub(crate) fn on_join_response(&mut self, from: NodeId, verdict: JoinVerdict) {
         if let Err(fatal) = self.admission.on_join_response(from, verdict) {
             self.fatal = Some(fatal);
         }
@@ -81,7 +77,7 @@ impl<D: RaftDisk> ConsensusCore<D> {
     /// Fails if the cluster has recorded another log for this node. The leader admits a joining node
     /// that lost its disk while its first session was being opened. That node has the incarnation
     /// and the proposal numbers of its predecessor, and must take neither its session nor its results.
-    pub(in crate::consensus) fn check_own_log_id(&self) -> Result<(), FatalError> {
+    pub(crate) fn check_own_log_id(&self) -> Result<(), FatalError> {
         match self.machine().log_id(self.me) {
             Some(recorded) if recorded != self.admission.log_id() => {
                 let by = self.raft.leader().unwrap_or(self.me);
@@ -93,7 +89,7 @@ impl<D: RaftDisk> ConsensusCore<D> {
 
     /// Handles the response to the proposal that opens this node's session. A rejection is fatal
     /// unless the node was removed, in which case it participates for as long as it is a voter.
-    pub(in crate::consensus) fn on_open_session_response(
+    pub(crate) fn on_open_session_response(
         &self,
         response: CommandResponse,
     ) -> Result<(), FatalError> {
@@ -106,10 +102,7 @@ impl<D: RaftDisk> ConsensusCore<D> {
 
     /// Sends the queued join requests and responses. An error means that this node must stop, for
     /// example because it was removed.
-    pub(in crate::consensus) fn flush_admission(
-        &mut self,
-        sink: EffectSink<'_>,
-    ) -> Result<(), FatalError> {
+    pub(crate) fn flush_admission(&mut self, sink: EffectSink<'_>) -> Result<(), FatalError> {
         for (node, message) in std::mem::take(&mut self.join_messages) {
             sink(CoreEffect::Send(node, message));
         }

@@ -2,14 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use faasm_config::{ClusterConfig, NodeAddress};
+use faasm_types::id::NodeId;
+use faasm_wire::consensus::CommandResponse;
+use faasm_wire::members::{ClusterCa, ClusterMember, JoinToken, KeyHash, MemberCommand, TokenHash};
 use rkyv::{Archive, Deserialize, Serialize};
-
-use crate::config::{ClusterConfig, NodeAddress};
-use crate::id::NodeId;
-use crate::wire::consensus::CommandResponse;
-use crate::wire::members::{
-    ClusterCa, ClusterMember, JoinToken, KeyHash, MemberCommand, TokenHash,
-};
 
 /// Maximum number of nodes in a cluster. It also bounds the per-node replicated state: sessions and
 /// recent proposal responses.
@@ -72,7 +69,7 @@ impl MemberTable {
 
     /// Checks that a node may open a session with this key, and returns whether the table changed.
     /// The first key that an initial member presents is trusted and recorded.
-    pub(in crate::consensus) fn authorize_session(
+    pub(crate) fn authorize_session(
         &mut self,
         node: NodeId,
         key: Option<KeyHash>,
@@ -100,7 +97,7 @@ impl MemberTable {
 
     /// Applies a command. Unless the response is [`CommandResponse::Done`] or
     /// [`CommandResponse::Joined`], nothing changes except that expired join tokens may be dropped.
-    pub(in crate::consensus) fn apply(&mut self, command: MemberCommand) -> CommandResponse {
+    pub(crate) fn apply(&mut self, command: MemberCommand) -> CommandResponse {
         match command {
             MemberCommand::Bootstrap { members, ca, .. } => self.bootstrap(members, ca),
             MemberCommand::PutJoinToken(token) => self.put_join_token(token),

@@ -31,4 +31,4 @@ pub(super) mod join_requests;
 pub mod members;
 pub mod users;
 pub(super) mod voter_changes;
-pub(crate) mod voters;
+pub mod voters;

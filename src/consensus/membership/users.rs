@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use crate::id::Name;
-use crate::wire::consensus::CommandResponse;
-use crate::wire::domain::grant_covers;
-use crate::wire::members::TokenHash;
-use crate::wire::token_scope::TokenScope;
-use crate::wire::users::{
+use faasm_types::id::Name;
+use faasm_wire::consensus::CommandResponse;
+use faasm_wire::domain::grant_covers;
+use faasm_wire::members::TokenHash;
+use faasm_wire::token_scope::TokenScope;
+use faasm_wire::users::{
     ScopedTokenPut, UserCommand, UserEntry, UserQuotas, UserRestore, UserRole, UserSettings,
     UserSettingsPut, UserToken,
 };
@@ -82,7 +82,7 @@ impl UserTable {
     }
 
     /// Creates the first admin.
-    pub(crate) fn bootstrap(&mut self, token: Option<TokenHash>, now_ms: u64) {
+    pub fn bootstrap(&mut self, token: Option<TokenHash>, now_ms: u64) {
         let name = Name::new(FIRST_ADMIN).expect("the name of the first admin is valid");
         let token = token.map(|hash| UserToken {
             hash,
@@ -115,7 +115,7 @@ impl UserTable {
     }
 
     /// Applies a command. Nothing changes unless the response is [`CommandResponse::Done`].
-    pub(crate) fn apply(&mut self, command: UserCommand) -> CommandResponse {
+    pub fn apply(&mut self, command: UserCommand) -> CommandResponse {
         let name = match &command {
             UserCommand::Put { name, .. }
             | UserCommand::Remove { name }
@@ -276,25 +276,25 @@ impl UserTable {
         CommandResponse::Done
     }
 
-    pub(in crate::consensus) fn snapshot(&self) -> Vec<(String, UserEntry)> {
+    pub(crate) fn snapshot(&self) -> Vec<(String, UserEntry)> {
         self.users.iter().map(|(name, user)| (name.to_string(), user.clone())).collect()
     }
 
     /// The settings of each user who has any, as JSON. A snapshot stores them separately.
-    pub(in crate::consensus) fn settings(&self) -> impl Iterator<Item = (String, String)> {
+    pub(crate) fn settings(&self) -> impl Iterator<Item = (String, String)> {
         let customized =
             self.users.iter().filter(|(_, user)| *user.settings != UserSettings::default());
         customized.map(|(name, user)| (name.to_string(), user.settings.to_json()))
     }
 
     /// The snapshot section with the scopes of tokens; `None` if no token has one.
-    pub(in crate::consensus) fn scopes_section(&self) -> Option<Vec<u8>> {
+    pub(crate) fn scopes_section(&self) -> Option<Vec<u8>> {
         let scopes: Vec<_> = self.scopes.iter().map(|(hash, scope)| (hash.0, &**scope)).collect();
         (!scopes.is_empty()).then(|| serde_json::to_vec(&scopes).expect("scopes are valid JSON"))
     }
 
     /// Restores the output of [`Self::scopes_section`].
-    pub(in crate::consensus) fn restore_scopes(&mut self, section: &[u8]) -> Result<(), String> {
+    pub(crate) fn restore_scopes(&mut self, section: &[u8]) -> Result<(), String> {
         let scopes: Vec<([u8; 32], TokenScope)> = serde_json::from_slice(section)
             .map_err(|error| format!("invalid token scopes: {error}"))?;
         self.scopes =
@@ -304,7 +304,7 @@ impl UserTable {
 
     /// Restores the table from a snapshot. `settings` looks up a user's settings. Fails if a name
     /// or the settings are invalid.
-    pub(in crate::consensus) fn restore(
+    pub(crate) fn restore(
         snapshot: Vec<(String, UserEntry)>,
         mut settings: impl FnMut(&str) -> Option<String>,
     ) -> Result<Self, String> {

@@ -165,7 +165,7 @@ fn a_scope_lasts_as_long_as_its_token() {
 
 #[test]
 fn a_snapshot_of_the_state_machine_keeps_scopes() {
-    use crate::consensus::machine::StateMachine;
+    use crate::machine::StateMachine;
     let mut users = bootstrapped();
     users.apply(add_read_only_token(FIRST_ADMIN, "r"));
     let machine = StateMachine { users: Arc::new(users), ..StateMachine::default() };

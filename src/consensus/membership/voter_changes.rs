@@ -4,11 +4,12 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use faasm_types::id::NodeId;
+
 use super::voters::{self, VoterHealthMap, VoterPlan};
-use crate::consensus::machine::StateMachine;
-use crate::consensus::raft::log::RaftDisk;
-use crate::consensus::raft::node::RaftNode;
-use crate::id::NodeId;
+use crate::machine::StateMachine;
+use crate::raft::log::RaftDisk;
+use crate::raft::node::RaftNode;
 
 /// The leader's state for changing the voters. It is empty on all other nodes.
 #[derive(Debug)]

@@ -11,9 +11,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use faasm_types::id::NodeId;
+
 use super::members::MemberTable;
-use crate::consensus::raft::group_config::GroupConfig;
-use crate::id::NodeId;
+use crate::raft::group_config::GroupConfig;
 
 pub const MAX_VOTERS: usize = 5;
 

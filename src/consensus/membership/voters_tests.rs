@@ -151,7 +151,7 @@ fn random_configurations_converge() {
     use rand::rngs::StdRng;
     use rand::{Rng, SeedableRng};
     for seed in 0..20_000 {
-        crate::harness::announce_seed(seed);
+        faasm_harness::announce_seed(seed);
         let mut rng = StdRng::seed_from_u64(seed);
         let count = rng.random_range(1..=8);
         let mut nodes = all_healthy(count);

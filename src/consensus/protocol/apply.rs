@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use faasm_wire::consensus::{CommandResponse, RequestId};
+use faasm_wire::protocol::{ProtocolCommand, ProtocolRange, UnsupportedVersion};
+
 use super::table::ProtocolTable;
-use crate::consensus::machine::{MachineChange, StateMachine};
-use crate::wire::consensus::{CommandResponse, RequestId};
-use crate::wire::protocol::{ProtocolCommand, ProtocolRange, UnsupportedVersion};
+use crate::machine::{MachineChange, StateMachine};
 
 impl StateMachine {
-    pub(in crate::consensus) fn apply_protocol(
+    pub(crate) fn apply_protocol(
         &mut self,
         id: RequestId,
         command: ProtocolCommand,
@@ -26,7 +27,7 @@ impl StateMachine {
 
     /// Fails if later entries may be too new for this build. An old version is not an error here,
     /// because the entry that raises it may be yet to come.
-    pub(in crate::consensus) fn check_version(&self) -> Result<(), UnsupportedVersion> {
+    pub(crate) fn check_version(&self) -> Result<(), UnsupportedVersion> {
         let build = ProtocolRange::supported();
         self.protocol.version().map_or(Ok(()), |version| build.check(version.max(build.min)))
     }

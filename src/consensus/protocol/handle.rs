@@ -4,13 +4,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use faasm_wire::consensus::ConsensusCommand;
+use faasm_wire::protocol::{ClusterVersion, ProtocolCommand, ProtocolRange};
 use tokio::runtime::Handle;
 
 use super::marker;
 use super::table::ProtocolTable;
-use crate::consensus::handle::Consensus;
-use crate::wire::consensus::ConsensusCommand;
-use crate::wire::protocol::{ClusterVersion, ProtocolCommand, ProtocolRange};
+use crate::handle::Consensus;
 
 /// How long an announcement may be pending before it is proposed again.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -4,8 +4,9 @@
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use crate::consensus::membership::identity::{has_identity, replace_atomically};
-use crate::wire::protocol::{BASELINE, ProtocolRange, UnsupportedVersion};
+use faasm_wire::protocol::{BASELINE, ProtocolRange, UnsupportedVersion};
+
+use crate::membership::identity::{has_identity, replace_atomically};
 
 const FILE: &str = "cluster-version";
 
@@ -54,9 +55,10 @@ pub(super) fn write(dir: &Path, version: u16) -> Result<(), VersionMarkerError> 
 
 #[cfg(test)]
 mod tests {
+    use faasm_types::id::{ClusterId, NodeId};
+
     use super::*;
-    use crate::consensus::membership::identity::next_incarnation;
-    use crate::id::{ClusterId, NodeId};
+    use crate::membership::identity::next_incarnation;
 
     const OLD: ProtocolRange = ProtocolRange { min: 12, max: 12 };
     const NEW: ProtocolRange = ProtocolRange { min: 12, max: 13 };

@@ -3,12 +3,12 @@
 
 use std::collections::BTreeMap;
 
+use faasm_types::id::{Incarnation, NodeId};
+use faasm_wire::consensus::RequestId;
+use faasm_wire::protocol::{ProtocolCommand, ProtocolRange};
 use serde::{Deserialize, Serialize};
 
-use crate::consensus::membership::members::MemberTable;
-use crate::id::{Incarnation, NodeId};
-use crate::wire::consensus::RequestId;
-use crate::wire::protocol::{ProtocolCommand, ProtocolRange};
+use crate::membership::members::MemberTable;
 
 /// Far longer than any release number. It bounds the replicated state.
 const MAX_RELEASE_CHARS: usize = 64;
@@ -63,7 +63,7 @@ impl ProtocolTable {
     }
 
     /// Applies a command. Nothing changes if it is rejected.
-    pub(in crate::consensus) fn apply(
+    pub(crate) fn apply(
         &mut self,
         id: RequestId,
         command: ProtocolCommand,
@@ -96,19 +96,20 @@ impl ProtocolTable {
     }
 
     /// The section of a snapshot; `None` if the table is empty.
-    pub(in crate::consensus) fn to_section(&self) -> Option<Vec<u8>> {
+    pub(crate) fn to_section(&self) -> Option<Vec<u8>> {
         self.version.map(|_| serde_json::to_vec(self).expect("the table has no invalid JSON keys"))
     }
 
-    pub(in crate::consensus) fn from_section(bytes: &[u8]) -> Result<Self, String> {
+    pub(crate) fn from_section(bytes: &[u8]) -> Result<Self, String> {
         serde_json::from_slice(bytes).map_err(|error| format!("invalid protocol table: {error}"))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use faasm_wire::members::{ClusterMember, MemberCommand};
+
     use super::*;
-    use crate::wire::members::{ClusterMember, MemberCommand};
 
     /// Two members, with the incarnations that hold their sessions.
     struct Cluster {

@@ -4,7 +4,7 @@ use raft::eraftpb::HardState;
 
 use super::group_config::GroupConfig;
 use super::log::{DiskWrite, LoadedLog, LogPosition};
-use crate::consensus::machine::StateMachine;
+use crate::machine::StateMachine;
 
 /// Every log starts with a snapshot that contains only the initial configuration. A node that joins
 /// later has an empty log, so it always receives a snapshot and learns the configuration from it.

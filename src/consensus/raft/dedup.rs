@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::id::Incarnation;
-use crate::wire::consensus::{CommandResponse, RequestId};
+use faasm_types::id::Incarnation;
+use faasm_wire::consensus::{CommandResponse, RequestId};
 
 /// The maximum span of one node's pending proposal numbers. Proposers enforce it, so nobody is
 /// waiting for a proposal below the window.
@@ -92,8 +92,9 @@ impl RecentResponses {
 
 #[cfg(test)]
 mod tests {
+    use faasm_types::id::NodeId;
+
     use super::*;
-    use crate::id::NodeId;
 
     fn id(incarnation: u64, number: u64) -> RequestId {
         RequestId { node: NodeId(1), incarnation: Incarnation(incarnation), number }

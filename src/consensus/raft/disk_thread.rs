@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use parking_lot::{Condvar, Mutex};
 
 use super::log::{DiskError, DiskWrite, RaftDisk};
-use crate::consensus::metrics;
+use crate::metrics;
 
 /// The maximum number of writes performed before the driver is notified.
 const MAX_BATCH_WRITES: usize = 1024;
@@ -162,7 +162,7 @@ mod tests {
     use std::sync::mpsc::{SyncSender, sync_channel};
 
     use super::*;
-    use crate::consensus::raft::log::LogPosition;
+    use crate::raft::log::LogPosition;
 
     /// Writes when the test allows it, and records what it wrote.
     struct GatedStore {

@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 
+use faasm_types::id::NodeId;
 use raft::eraftpb::{Entry, HardState};
 use raft_engine::{Command, Config, Engine, LogBatch, MessageExt, ReadableSize};
 
 use super::disk_thread::BlockingStore;
 use super::log::{DiskError, DiskWrite, LoadedLog, LogPosition};
 use super::snapshot_file;
-use crate::consensus::durability_marker::{DurabilityMarker, DurabilityMarkerFile};
-use crate::id::NodeId;
+use crate::durability_marker::{DurabilityMarker, DurabilityMarkerFile};
 
 /// The only group in the engine.
 const GROUP: u64 = 1;

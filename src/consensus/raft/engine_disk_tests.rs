@@ -3,7 +3,7 @@ use std::fs;
 use raft::eraftpb::EntryType;
 
 use super::*;
-use crate::consensus::machine::StateMachine;
+use crate::machine::StateMachine;
 
 fn entry(index: u64, term: u64) -> Entry {
     let data = format!("data of {index} in {term}").into_bytes().into();
@@ -264,7 +264,7 @@ fn two_processes_do_not_share_a_log() {
 #[test]
 fn the_log_of_the_first_release_is_read_and_has_its_join_token_for_two_nodes() {
     let dir = tempfile::tempdir().unwrap();
-    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/v1.tar.xz");
+    let archive = faasm_harness::repository().join("tests/data/v1.tar.xz");
     let mut tar = std::process::Command::new("tar");
     tar.arg("-xJf").arg(archive).arg("-C").arg(dir.path()).arg("cluster/n1/raft");
     assert!(tar.status().unwrap().success());

@@ -1,9 +1,10 @@
 //! Errors that permanently stop a member of the Raft group.
 
+use faasm_types::id::NodeId;
+use faasm_wire::MalformedMessage;
+use faasm_wire::protocol::UnsupportedVersion;
+
 use super::log::DiskError;
-use crate::id::NodeId;
-use crate::wire::MalformedMessage;
-use crate::wire::protocol::UnsupportedVersion;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FatalError {

@@ -2,9 +2,8 @@
 //! nodes is ordered, so the fragments of a message arrive consecutively.
 
 use bytes::{Bytes, BytesMut};
-
-use crate::wire::MalformedMessage;
-use crate::wire::consensus::RaftFragmentHeader;
+use faasm_wire::MalformedMessage;
+use faasm_wire::consensus::RaftFragmentHeader;
 
 pub const FRAGMENT_BYTES: usize = 512 << 10;
 /// Large enough for a snapshot with a full function registry and full deduplication windows.

@@ -1,5 +1,6 @@
 //! Configuration changes and leadership transfer.
 
+use faasm_types::id::NodeId;
 use raft::eraftpb::{
     ConfChangeSingle, ConfChangeType, ConfChangeV2, Message as RaftMessage, MessageType,
 };
@@ -7,8 +8,7 @@ use raft::{Progress, ProgressState};
 
 use super::log::RaftDisk;
 use super::node::RaftNode;
-use crate::consensus::membership::voters::VoterChange;
-use crate::id::NodeId;
+use crate::membership::voters::VoterChange;
 
 /// A follower that lags by at most this many entries counts as caught up, because some entries are
 /// always in flight.
@@ -87,7 +87,7 @@ impl<D: RaftDisk> RaftNode<D> {
     /// Returns whether `message` is a leadership transfer notice. If it comes from the current
     /// leader, the successor is recorded, so that its higher term is accepted without waiting for
     /// an election timeout.
-    pub(in crate::consensus) fn consume_transfer_notice(&mut self, message: &RaftMessage) -> bool {
+    pub(crate) fn consume_transfer_notice(&mut self, message: &RaftMessage) -> bool {
         let is_notice = message.get_msg_type() == MessageType::MsgTransferLeader;
         let raft = &self.raw.raft;
         if is_notice && message.from == raft.leader_id && message.term == raft.term {

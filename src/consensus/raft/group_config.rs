@@ -1,11 +1,10 @@
 //! The voters and learners of the Raft group. The configuration is part of the replicated state:
 //! each node holds the one at its applied index, and snapshots include it.
 
+use faasm_config::ClusterConfig;
+use faasm_types::id::NodeId;
 use raft::eraftpb::ConfState;
 use rkyv::{Archive, Deserialize, Serialize};
-
-use crate::config::ClusterConfig;
-use crate::id::NodeId;
 
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 pub struct GroupConfig {

@@ -1,14 +1,15 @@
 //! Bootstrapping of the Raft group and the cluster, and the condition for a graceful exit.
 
+use faasm_wire::consensus::ConsensusCommand;
+
 use super::fatal_error::FatalError;
 use super::log::RaftDisk;
-use crate::consensus::core::ConsensusCore;
-use crate::consensus::membership::voters;
-use crate::wire::consensus::ConsensusCommand;
+use crate::core::ConsensusCore;
+use crate::membership::voters;
 
 impl<D: RaftDisk> ConsensusCore<D> {
     /// Bootstraps the Raft log once admission allows it.
-    pub(in crate::consensus) fn bootstrap_group(&mut self) -> Result<(), FatalError> {
+    pub(crate) fn bootstrap_group(&mut self) -> Result<(), FatalError> {
         if self.admission.can_bootstrap()
             && let Some(conf) = self.initial_config.take()
         {
@@ -20,7 +21,7 @@ impl<D: RaftDisk> ConsensusCore<D> {
 
     /// On an established leader, proposes the command that creates the member table. All initial
     /// members have the same command, and the state machine rejects a second one.
-    pub(in crate::consensus) fn bootstrap_cluster(&mut self) {
+    pub(crate) fn bootstrap_cluster(&mut self) {
         if self.established_term.is_some()
             && let Some(command) = self.bootstrap_command.clone()
             && (self.machine().members().is_bootstrapped()

@@ -7,11 +7,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io::ErrorKind;
 
 use bytes::Bytes;
+use faasm_types::id::NodeId;
 use protobuf::Message as _;
 use raft::eraftpb::{ConfState, Entry, HardState, Snapshot};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
-
-use crate::id::NodeId;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct LogPosition {

@@ -3,6 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use faasm_types::id::NodeId;
+use faasm_wire::MalformedMessage;
 use protobuf::Message as _;
 use raft::eraftpb::{
     ConfChangeV2, ConfState, Entry, EntryType, Message as RaftMessage, MessageType,
@@ -12,10 +14,8 @@ use raft::{Raft, StateRole};
 use super::fatal_error::FatalError;
 use super::group_config::GroupConfig;
 use super::log::MemLog;
-use crate::consensus::machine::StateMachine;
-use crate::consensus::snapshot;
-use crate::id::NodeId;
-use crate::wire::MalformedMessage;
+use crate::machine::StateMachine;
+use crate::snapshot;
 
 /// A message's term may exceed this value or the local term, whichever is greater, by at most
 /// [`MAX_TERM_JUMP`]. Real elections never get that far, and a term near `u64::MAX` would overflow at

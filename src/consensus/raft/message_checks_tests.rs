@@ -2,8 +2,8 @@ use raft::eraftpb::{ConfState, Entry, HardState};
 use raft::{Config, RawNode};
 
 use super::*;
-use crate::consensus::raft::log::{LoadedLog, LogPosition};
-use crate::consensus::raft::slog_bridge;
+use crate::raft::log::{LoadedLog, LogPosition};
+use crate::raft::slog_bridge;
 
 const ME: NodeId = NodeId(1);
 

@@ -3,6 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use faasm_types::id::NodeId;
+use faasm_wire::MalformedMessage;
+use faasm_wire::consensus::LogProposal;
 use protobuf::Message as _;
 use raft::eraftpb::{
     ConfChangeV2, ConfState, Entry, EntryType, HardState, Message as RaftMessage, MessageType,
@@ -19,11 +22,8 @@ use super::slog_bridge;
 use super::term_checks::TermClaims;
 use super::timeouts::{MAX_BACKOFF_FACTOR, RaftTimeouts};
 use super::writer::RaftLogWriter;
-use crate::consensus::entry;
-use crate::consensus::machine::{AppliedEntry, StateMachine};
-use crate::id::NodeId;
-use crate::wire::MalformedMessage;
-use crate::wire::consensus::LogProposal;
+use crate::entry;
+use crate::machine::{AppliedEntry, StateMachine};
 
 /// Ticks between a leader's heartbeats.
 const HEARTBEAT_TICKS: usize = 2;
@@ -68,17 +68,17 @@ pub struct RaftStepOutput {
 }
 
 pub struct RaftNode<D: RaftDisk> {
-    pub(in crate::consensus) raw: RawNode<MemLog>,
-    pub(in crate::consensus) writer: RaftLogWriter<D>,
+    pub(crate) raw: RawNode<MemLog>,
+    pub(crate) writer: RaftLogWriter<D>,
     machine: StateMachine,
     snapshot_index: u64,
     snapshot_count: u64,
     /// The index of the last [`DiskWrite::Erase`] since startup.
     erased_through: u64,
     timeouts: RaftTimeouts,
-    pub(in crate::consensus) term_claims: TermClaims,
+    pub(crate) term_claims: TermClaims,
     /// Outgoing leadership transfer notices, which are sent in addition to the messages of raft-rs.
-    pub(in crate::consensus) transfer_notices: Vec<RaftMessage>,
+    pub(crate) transfer_notices: Vec<RaftMessage>,
     settings: RaftSettings,
 }
 

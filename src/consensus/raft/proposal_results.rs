@@ -2,14 +2,15 @@
 
 use std::time::Instant;
 
+use faasm_wire::consensus::{CommandResponse, RequestId};
+
 use super::fatal_error::FatalError;
 use super::log::RaftDisk;
-use crate::consensus::AppliedCommand;
-use crate::consensus::core::{ConsensusCore, CoreEffect, EffectSink};
-use crate::wire::consensus::{CommandResponse, RequestId};
+use crate::AppliedCommand;
+use crate::core::{ConsensusCore, CoreEffect, EffectSink};
 
 impl<D: RaftDisk> ConsensusCore<D> {
-    pub(in crate::consensus) fn complete_proposal(
+    pub(crate) fn complete_proposal(
         &mut self,
         id: RequestId,
         index: u64,
@@ -31,7 +32,7 @@ impl<D: RaftDisk> ConsensusCore<D> {
 
     /// Handles an installed snapshot. The entries that it covers were not applied individually, so
     /// proposal results and session changes are recovered from the state machine.
-    pub(in crate::consensus) fn on_snapshot_installed(
+    pub(crate) fn on_snapshot_installed(
         &mut self,
         now: Instant,
         sink: EffectSink<'_>,

@@ -7,9 +7,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use faasm_types::id::{Incarnation, NodeId};
+use faasm_wire::consensus::{ConsensusCommand, LogProposal, MAX_PROPOSALS, RequestId};
+
 use super::dedup::DEDUP_WINDOW;
-use crate::id::{Incarnation, NodeId};
-use crate::wire::consensus::{ConsensusCommand, LogProposal, MAX_PROPOSALS, RequestId};
 
 /// Further proposals are rejected with `ProposalsFull`.
 pub const MAX_PENDING_PROPOSALS: usize = 512;

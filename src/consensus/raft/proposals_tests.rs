@@ -1,5 +1,5 @@
 use super::*;
-use crate::consensus::testnet::put;
+use crate::testnet::put;
 
 const LEADER: NodeId = NodeId(9);
 

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use crate::id::{Incarnation, NodeId};
+use faasm_types::id::{Incarnation, NodeId};
 
 /// Further reads are rejected with `Full`.
 pub const MAX_PENDING_READS: usize = 4096;

@@ -3,11 +3,10 @@
 use std::time::Instant;
 
 use bytes::Bytes;
+use faasm_net::{Net, SendError, ServiceId};
+use faasm_types::id::NodeId;
+use faasm_wire::consensus::{ConsensusMessage, ConsensusRequest, ConsensusResponse};
 use futures_util::future::BoxFuture;
-
-use crate::id::NodeId;
-use crate::net::{Net, SendError, ServiceId};
-use crate::wire::consensus::{ConsensusMessage, ConsensusRequest, ConsensusResponse};
 
 /// An unreliable transport: messages may be lost.
 pub trait RaftTransport: Send + Sync + 'static {
@@ -41,8 +40,7 @@ impl RaftTransport for NetTransport {
         Box::pin(async move {
             let reply = net.request(to, ServiceId::Consensus, &request, Bytes::new(), deadline);
             let reply = reply.await.map_err(|error| error.to_string())?;
-            crate::wire::decode("consensus response", &reply.head)
-                .map_err(|error| error.to_string())
+            faasm_wire::decode("consensus response", &reply.head).map_err(|error| error.to_string())
         })
     }
 

@@ -2,17 +2,18 @@
 
 use std::sync::Arc;
 
+use faasm_types::id::FunctionKey;
+use faasm_wire::consensus::CommandResponse;
+use faasm_wire::secrets::SecretCommand;
+
 use super::table::StoredSecret;
-use crate::consensus::machine::{MachineChange, StateMachine};
-use crate::id::FunctionKey;
-use crate::wire::consensus::CommandResponse;
-use crate::wire::secrets::SecretCommand;
+use crate::machine::{MachineChange, StateMachine};
 
 /// How many of the functions that use a secret an error names.
 const MAX_NAMED_FUNCTIONS: usize = 10;
 
 impl StateMachine {
-    pub(in crate::consensus) fn apply_secret_command(
+    pub(crate) fn apply_secret_command(
         &mut self,
         json: &str,
         changes: &mut Vec<MachineChange>,
@@ -76,11 +77,7 @@ impl StateMachine {
     }
 
     /// Removes the secrets of a user who was removed.
-    pub(in crate::consensus) fn remove_secrets_of(
-        &mut self,
-        user: &str,
-        changes: &mut Vec<MachineChange>,
-    ) {
+    pub(crate) fn remove_secrets_of(&mut self, user: &str, changes: &mut Vec<MachineChange>) {
         if Arc::make_mut(&mut self.secrets).remove_user(user) {
             changes.push(MachineChange::Secrets(self.secrets.clone()));
         }

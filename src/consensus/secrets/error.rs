@@ -1,9 +1,10 @@
 //! Errors of operations on secrets. None contains a value.
 
-use crate::consensus::error::ProposeError;
-use crate::errno::{CallError, Errno};
-use crate::wire::cipher::{CipherError, KeyId};
-use crate::wire::secrets::InvalidSecret;
+use faasm_types::errno::{CallError, Errno};
+use faasm_wire::cipher::{CipherError, KeyId};
+use faasm_wire::secrets::InvalidSecret;
+
+use crate::error::ProposeError;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SecretError {

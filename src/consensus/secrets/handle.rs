@@ -3,17 +3,17 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use faasm_types::id::{FunctionKey, Name};
+use faasm_wire::consensus::CommandResponse;
+use faasm_wire::function::{FunctionEntry, FunctionSettings};
+use faasm_wire::secrets::{SecretCommand, check_value};
 use serde::{Deserialize, Serialize};
 
 use super::error::SecretError;
 use super::keys::PROPOSAL_TIMEOUT;
 use super::settings;
 use super::table::SecretTable;
-use crate::consensus::handle::Consensus;
-use crate::id::{FunctionKey, Name};
-use crate::wire::consensus::CommandResponse;
-use crate::wire::function::{FunctionEntry, FunctionSettings};
-use crate::wire::secrets::{SecretCommand, check_value};
+use crate::handle::Consensus;
 
 /// A user's secret with its value, which `Debug` omits.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq)]

@@ -3,18 +3,18 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use faasm_types::id::NodeId;
+use faasm_util::backoff::Backoff;
+use faasm_wire::cipher::{CipherKey, KeyId};
+use faasm_wire::consensus::{ConsensusRequest, ConsensusResponse};
+use faasm_wire::secrets::SecretCommand;
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 
 use super::error::SecretError;
 use super::local::LocalSecrets;
-use crate::backoff::Backoff;
-use crate::consensus::handle::Consensus;
-use crate::id::NodeId;
-use crate::wire::cipher::{CipherKey, KeyId};
-use crate::wire::consensus::{ConsensusRequest, ConsensusResponse};
-use crate::wire::secrets::SecretCommand;
+use crate::handle::Consensus;
 
 /// How long a peer may take to return or store a key.
 const PEER_TIMEOUT: Duration = Duration::from_secs(3);

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use dashmap::DashMap;
+use faasm_types::id::FunctionKey;
+use faasm_wire::function::FunctionEntry;
 use tokio::sync::Notify;
 
 use super::error::SecretError;
 use super::keyring::Keyring;
 use super::settings;
 use super::table::SecretTable;
-use crate::id::FunctionKey;
-use crate::wire::function::FunctionEntry;
 
 #[derive(Default)]
 pub struct LocalSecrets {

@@ -7,15 +7,16 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use faasm_types::id::FunctionKey;
+use faasm_wire::consensus::CommandResponse;
+use faasm_wire::function::{FunctionEntry, FunctionSettings};
+use faasm_wire::secrets::SecretCommand;
+
 use super::error::SecretError;
 use super::keys::PROPOSAL_TIMEOUT;
 use super::settings;
-use crate::consensus::handle::Consensus;
-use crate::consensus::machine::{MachineChange, StateMachine, registry_bytes};
-use crate::id::FunctionKey;
-use crate::wire::consensus::CommandResponse;
-use crate::wire::function::{FunctionEntry, FunctionSettings};
-use crate::wire::secrets::SecretCommand;
+use crate::handle::Consensus;
+use crate::machine::{MachineChange, StateMachine, registry_bytes};
 
 /// How often a node checks whether it should continue the migration.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

@@ -7,11 +7,12 @@
 //!
 //! Every ciphertext is bound to its user, but not to a version, so that a rollback can copy it.
 
+use faasm_wire::cipher::{CipherKey, KeyId};
+use faasm_wire::function::FunctionSettings;
+
 use super::error::SecretError;
 use super::keyring::Keyring;
 use super::table::SecretTable;
-use crate::wire::cipher::{CipherKey, KeyId};
-use crate::wire::function::FunctionSettings;
 
 /// Separates the values in a ciphertext. No name or value can contain it.
 const SEPARATOR: &str = "\0";

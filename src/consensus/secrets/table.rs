@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use faasm_types::id::Name;
+use faasm_wire::cipher::KeyId;
+use faasm_wire::function::FunctionSettings;
 use serde::{Deserialize, Serialize};
 
 use super::error::SecretError;
-use crate::id::Name;
-use crate::wire::cipher::KeyId;
-use crate::wire::function::FunctionSettings;
 
 pub const MAX_SECRETS_PER_USER: usize = 256;
 /// The limit on a user's encrypted secrets, so that one user cannot fill the table.
@@ -40,7 +40,7 @@ pub struct SecretTable {
     /// Whether secrets were encrypted whose plaintext is still in the log.
     pub(super) awaits_erasure: bool,
     /// The log index up to which no entry may remain on disk, or 0.
-    pub(in crate::consensus) erase_through: u64,
+    pub(crate) erase_through: u64,
 }
 
 /// The table's section of a snapshot.
@@ -154,7 +154,7 @@ impl SecretTable {
     }
 
     /// Encodes the table for a snapshot, unless it is empty.
-    pub(in crate::consensus) fn section(&self) -> Option<Vec<u8>> {
+    pub(crate) fn section(&self) -> Option<Vec<u8>> {
         let secrets =
             self.iter().map(|(user, name, secret)| (user.into(), name.into(), secret.clone()));
         let section = SecretsSection {
@@ -167,7 +167,7 @@ impl SecretTable {
             .then(|| serde_json::to_vec(&section).expect("the table has only strings and numbers"))
     }
 
-    pub(in crate::consensus) fn from_section(bytes: &[u8]) -> Result<Self, String> {
+    pub(crate) fn from_section(bytes: &[u8]) -> Result<Self, String> {
         let SecretsSection { keys, secrets, awaits_erasure, erase_through } =
             serde_json::from_slice(bytes).map_err(|error| format!("invalid secrets: {error}"))?;
         let mut table = Self { keys, awaits_erasure, erase_through, users: BTreeMap::new() };

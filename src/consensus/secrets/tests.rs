@@ -1,14 +1,15 @@
 use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
 
+use faasm_types::id::Name;
+use faasm_wire::cipher::{CipherKey, KeyId};
+use faasm_wire::function::FunctionSettings;
+use faasm_wire::secrets::{InvalidSecret, MAX_SECRET_BYTES, check_value};
+
 use super::keyring::Keyring;
 use super::table::{MAX_SECRETS_PER_USER, SecretTable, StoredSecret};
 use super::{SecretError, settings};
-use crate::consensus::machine::StateMachine;
-use crate::id::Name;
-use crate::wire::cipher::{CipherKey, KeyId};
-use crate::wire::function::FunctionSettings;
-use crate::wire::secrets::{InvalidSecret, MAX_SECRET_BYTES, check_value};
+use crate::machine::StateMachine;
 
 fn keyring_with_key() -> (tempfile::TempDir, Keyring, CipherKey) {
     let (dir, keyring, key) =

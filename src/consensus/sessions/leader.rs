@@ -13,8 +13,8 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use crate::id::NodeId;
-use crate::wire::consensus::{RenewalRequest, SessionId};
+use faasm_types::id::NodeId;
+use faasm_wire::consensus::{RenewalRequest, SessionId};
 
 /// The limit on unconfirmed rounds. Older rounds are dropped, and their nodes renew again.
 const MAX_PENDING_ROUNDS: usize = 64;

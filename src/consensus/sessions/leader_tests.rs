@@ -1,5 +1,6 @@
+use faasm_types::id::Incarnation;
+
 use super::*;
-use crate::id::Incarnation;
 
 const TTL: Duration = Duration::from_millis(3000);
 const EXPIRY_TIMEOUT: Duration = Duration::from_millis(3300);

@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use crate::id::{Incarnation, NodeId};
-use crate::wire::consensus::{RenewalRequest, SessionId};
+use faasm_types::id::{Incarnation, NodeId};
+use faasm_wire::consensus::{RenewalRequest, SessionId};
 
 /// Renewals are frequent enough that several can be lost.
 const RENEWALS_PER_TTL: u32 = 6;

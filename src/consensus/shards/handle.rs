@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use faasm_wire::consensus::{ConsensusCommand, SessionId};
+use faasm_wire::shards::{ShardCommand, ShardEntry, ShardId};
 use tokio::sync::watch;
 use tokio::time::timeout_at;
 
 use super::table::ShardTable;
-use crate::consensus::handle::Consensus;
-use crate::consensus::{AppliedCommand, ProposeError};
-use crate::wire::consensus::{ConsensusCommand, SessionId};
-use crate::wire::shards::{ShardCommand, ShardEntry, ShardId};
+use crate::handle::Consensus;
+use crate::{AppliedCommand, ProposeError};
 
 impl Consensus {
     /// A shard's entry in this node's replica of the table, or `None` before the shard is created.

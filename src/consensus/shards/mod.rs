@@ -13,6 +13,6 @@
 //! | `handle` | the interface to the rest of the node |
 
 pub(super) mod handle;
-pub(crate) mod plan;
+pub mod plan;
 pub(super) mod proposer;
 pub mod table;

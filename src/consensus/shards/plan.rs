@@ -11,12 +11,13 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use super::table::ShardTable;
-use crate::id::NodeId;
-use crate::rendezvous;
-use crate::wire::shards::{
+use faasm_types::id::NodeId;
+use faasm_util::rendezvous;
+use faasm_wire::shards::{
     SHARD_REPLICAS, SHARDS, ShardChange, ShardCommand, ShardEntry, ShardId, ShardStep,
 };
+
+use super::table::ShardTable;
 
 /// The leader's view of a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -1,7 +1,8 @@
+use faasm_wire::members::{ClusterMember, MemberCommand};
+
 use super::*;
-use crate::consensus::membership::members::MemberTable;
-use crate::consensus::shards::table::ShardChangeContext;
-use crate::wire::members::{ClusterMember, MemberCommand};
+use crate::membership::members::MemberTable;
+use crate::shards::table::ShardChangeContext;
 
 const REPLACE_AFTER: Duration = Duration::from_secs(60);
 

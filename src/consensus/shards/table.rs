@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::consensus::membership::members::MemberTable;
-use crate::id::NodeId;
-use crate::plural::counted;
-use crate::wire::MalformedMessage;
-use crate::wire::shards::{
+use faasm_types::id::NodeId;
+use faasm_util::plural::counted;
+use faasm_wire::MalformedMessage;
+use faasm_wire::shards::{
     SHARD_REPLICAS, SHARDS, ShardChange, ShardCommand, ShardEntry, ShardId, ShardStep,
 };
+
+use crate::membership::members::MemberTable;
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ShardTable {
@@ -48,13 +49,11 @@ impl ShardTable {
         (0..SHARDS).map(ShardId).filter(differs).collect()
     }
 
-    pub(in crate::consensus) fn snapshot(&self) -> Vec<(ShardId, ShardEntry)> {
+    pub(crate) fn snapshot(&self) -> Vec<(ShardId, ShardEntry)> {
         self.iter().map(|(id, shard)| (id, ShardEntry::clone(shard))).collect()
     }
 
-    pub(in crate::consensus) fn restore(
-        snapshot: Vec<(ShardId, ShardEntry)>,
-    ) -> Result<Self, MalformedMessage> {
+    pub(crate) fn restore(snapshot: Vec<(ShardId, ShardEntry)>) -> Result<Self, MalformedMessage> {
         let mut shards = Self::default();
         for (id, shard) in snapshot {
             if id.0 >= SHARDS || !shard.in_sync.contains(&shard.owner) {

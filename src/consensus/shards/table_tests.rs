@@ -1,5 +1,6 @@
+use faasm_wire::members::{ClusterMember, MemberCommand};
+
 use super::*;
-use crate::wire::members::{ClusterMember, MemberCommand};
 
 fn n(id: u64) -> NodeId {
     NodeId(id)

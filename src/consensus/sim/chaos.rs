@@ -1,13 +1,13 @@
 //! The scenarios: fault injection under load, and the checks after healing.
 
+use faasm_types::id::NodeId;
 use rand::Rng;
 
 use super::lockers;
 use super::network::RaftNetwork;
 use super::operator;
 use super::world::ConsensusSimWorld;
-use crate::consensus::testnet;
-use crate::id::NodeId;
+use crate::testnet;
 
 const SECOND: u64 = 1_000_000;
 const FAULT_PERIOD: u64 = 15 * SECOND;

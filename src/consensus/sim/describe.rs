@@ -1,7 +1,8 @@
 //! Describes the state of the nodes when a run fails.
 
+use faasm_types::id::NodeId;
+
 use super::world::{ConsensusSimWorld, SimRaftNode};
-use crate::id::NodeId;
 
 impl ConsensusSimWorld {
     pub fn describe(&self) -> String {

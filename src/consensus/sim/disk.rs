@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use faasm_types::id::NodeId;
 use raft::eraftpb::{Entry, EntryType, HardState};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::setup::ConsensusSimSetup;
-use crate::consensus::raft::log::{DiskError, DiskWrite, LoadedLog, LogPosition, RaftDisk};
-use crate::id::NodeId;
+use crate::raft::log::{DiskError, DiskWrite, LoadedLog, LogPosition, RaftDisk};
 
 #[derive(Default)]
 struct SimRaftDiskState {

@@ -3,10 +3,11 @@
 
 use std::collections::BTreeSet;
 
+use faasm_types::id::NodeId;
+
 use super::world::ConsensusSimWorld;
-use crate::consensus::machine::MachineChange;
-use crate::consensus::raft::fatal_error::FatalError;
-use crate::id::NodeId;
+use crate::machine::MachineChange;
+use crate::raft::fatal_error::FatalError;
 
 impl ConsensusSimWorld {
     /// Starts every new member. A real node would retry its join until it got a response.

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use faasm_types::id::{CallId, NodeId};
+use faasm_wire::locks::{LockMode, LockOwner};
+use faasm_wire::shards::StateKey;
 use rand::Rng;
 
 use super::world::ConsensusSimWorld;
-use crate::consensus::locks::request::{LockEvent, LockRequest};
-use crate::id::{CallId, NodeId};
-use crate::wire::locks::{LockMode, LockOwner};
-use crate::wire::shards::StateKey;
+use crate::locks::request::{LockEvent, LockRequest};
 
 /// There are few keys, so that calls contend for them.
 const KEYS: u32 = 3;

@@ -7,7 +7,7 @@
 //! properties in [`invariants`] are checked after each step. At the end, all faults are healed and
 //! liveness is checked.
 //!
-//! `FAASM_SEED=7 cargo test --lib consensus::sim` replays one seed, and `FAASM_SIM_SEEDS=5000` sets
+//! `FAASM_SEED=7 ./scripts/test consensus::sim` replays one seed, and `FAASM_SIM_SEEDS=5000` sets
 //! the number of seeds.
 
 mod chaos;
@@ -23,10 +23,10 @@ mod world;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use faasm_harness::setting;
+
 use setup::ConsensusSimSetup;
 use world::ConsensusSimWorld;
-
-use crate::harness::setting;
 
 /// Seeds tried by default: half a minute on two cores in a debug build.
 const DEFAULT_SEEDS: u64 = 1_000;
@@ -88,7 +88,7 @@ fn no_schedule_of_failures_violates_an_invariant() {
     let Some((seed, _)) = failed.first() else { return };
     let all: String =
         failed.iter().map(|(seed, reason)| format!("seed {seed}: {reason}\n")).collect();
-    panic!("{all}replay it: FAASM_SEED={seed} cargo test --lib consensus::sim::no_schedule");
+    panic!("{all}replay it: FAASM_SEED={seed} ./scripts/test consensus::sim::no_schedule");
 }
 
 #[test]
@@ -104,7 +104,7 @@ fn within_8_seconds_of_a_leader_crash_the_cluster_recovers() {
     for seed in setting("FAASM_SEED").map_or(0..100, |seed| seed..seed + 1) {
         let mut world = ConsensusSimWorld::new(seed, ConsensusSimSetup::default());
         let took = chaos::kill_the_leader(&mut world).unwrap_or_else(|reason| {
-            panic!("{reason}\nreplay it: FAASM_SEED={seed} cargo test --lib consensus::sim::within")
+            panic!("{reason}\nreplay it: FAASM_SEED={seed} ./scripts/test consensus::sim::within")
         });
         assert!(took < 8_000_000, "seed {seed} took {took} µs");
     }
@@ -119,9 +119,7 @@ fn on_very_slow_disks_sessions_are_opened_and_kept() {
             ConsensusSimSetup { sync: (1_500_000, 2_500_000), ..ConsensusSimSetup::default() },
         );
         chaos::run_on_slow_disks(&mut world).unwrap_or_else(|reason| {
-            panic!(
-                "{reason}\nreplay it: FAASM_SEED={seed} cargo test --lib consensus::sim::on_very"
-            )
+            panic!("{reason}\nreplay it: FAASM_SEED={seed} ./scripts/test consensus::sim::on_very")
         });
     }
 }

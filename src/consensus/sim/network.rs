@@ -2,12 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use faasm_types::id::NodeId;
+use faasm_wire::consensus::ConsensusMessage;
 use raft::eraftpb::Message as RaftMessage;
 use rand::Rng;
 use rand::rngs::StdRng;
-
-use crate::id::NodeId;
-use crate::wire::consensus::ConsensusMessage;
 
 #[derive(Debug, Clone)]
 pub enum RaftPacket {

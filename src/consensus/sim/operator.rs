@@ -1,11 +1,11 @@
 //! Operator actions: adding, draining, removing and stopping nodes, and replacing their disks.
 
+use faasm_types::id::NodeId;
+use faasm_wire::consensus::ConsensusCommand;
+use faasm_wire::members::{JoinToken, KeyHash, MemberCommand, TokenHash};
 use rand::Rng;
 
 use super::world::ConsensusSimWorld;
-use crate::id::NodeId;
-use crate::wire::consensus::ConsensusCommand;
-use crate::wire::members::{JoinToken, KeyHash, MemberCommand, TokenHash};
 
 /// Maximum number of nodes over a whole run.
 const MAX_NODES: u64 = 8;

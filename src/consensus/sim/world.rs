@@ -6,6 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
+use faasm_types::id::{Incarnation, NodeId};
+use faasm_wire::consensus::{ConsensusCommand, ConsensusMessage};
+use faasm_wire::members::{ClusterMember, MemberCommand};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
@@ -14,16 +17,13 @@ use super::invariants::ConsensusInvariants;
 use super::lockers::SimLockers;
 use super::network::{RaftNetwork, RaftPacket};
 use super::setup::ConsensusSimSetup;
-use crate::consensus::core::{ConsensusCore, CoreEffect, CoreSettings};
-use crate::consensus::locks::request::LockRequest;
-use crate::consensus::machine::MachineChange;
-use crate::consensus::raft::fatal_error::FatalError;
-use crate::consensus::raft::group_config::GroupConfig;
-use crate::consensus::raft::node::RaftSettings;
-use crate::consensus::testnet;
-use crate::id::{Incarnation, NodeId};
-use crate::wire::consensus::{ConsensusCommand, ConsensusMessage};
-use crate::wire::members::{ClusterMember, MemberCommand};
+use crate::core::{ConsensusCore, CoreEffect, CoreSettings};
+use crate::locks::request::LockRequest;
+use crate::machine::MachineChange;
+use crate::raft::fatal_error::FatalError;
+use crate::raft::group_config::GroupConfig;
+use crate::raft::node::RaftSettings;
+use crate::testnet;
 
 /// The length of a tick, in microseconds.
 const TICK: u64 = 100_000;
@@ -98,7 +98,7 @@ pub struct ConsensusSimWorld {
 impl ConsensusSimWorld {
     /// Three voters and a learner, running.
     pub fn new(seed: u64, setup: ConsensusSimSetup) -> Self {
-        crate::harness::announce_seed(seed);
+        faasm_harness::announce_seed(seed);
         let mut rng = StdRng::seed_from_u64(seed);
         let snapshot_after = [8, 40, 100_000][rng.random_range(0..3)];
         let ids: Vec<NodeId> = (1..=4).map(NodeId).collect();

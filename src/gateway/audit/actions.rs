@@ -1,10 +1,10 @@
 //! Decides which routes are audited, and describes a request without anything confidential.
 
+use faasm_types::id::Name;
 use percent_encoding::percent_decode_str;
 
-use crate::gateway::query;
-use crate::gateway::scope::INVOCATIONS;
-use crate::id::Name;
+use crate::query;
+use crate::scope::INVOCATIONS;
 
 /// Routes under these prefixes belong to the data plane, which is too fast for a Raft entry each.
 const DATA_PLANE: &[&str] = &["/v1/calls", "/v1/state", "/v1/files"];
@@ -154,7 +154,7 @@ mod tests {
     #[test]
     fn every_action_is_documented() {
         let manual = include_str!("../../../docs/audit.md");
-        for (method, pattern) in crate::gateway::routes::paths() {
+        for (method, pattern) in crate::routes::paths() {
             let Some(action) = AuditedRoute::new(method, pattern).action else { continue };
             let (kind, verb) = action.split_once('.').unwrap_or((&action, ""));
             let mut rows = manual.lines().filter(|row| row.starts_with(&format!("| `{kind}.")));

@@ -2,18 +2,18 @@
 
 use std::time::{Duration, Instant};
 
+use faasm_api::audit::{AuditView, DEFAULT_LIMIT, MAX_LIMIT};
+use faasm_config::units::parse_duration;
+use faasm_types::id::Name;
+use faasm_util::clock::now_ms;
+use faasm_wire::audit::{AuditEvent, AuditOutcome};
 use http::Uri;
 
-use crate::api::audit::{AuditView, DEFAULT_LIMIT, MAX_LIMIT};
-use crate::clock::now_ms;
-use crate::config::units::parse_duration;
-use crate::gateway::access::AdminCaller;
-use crate::gateway::error::ApiError;
-use crate::gateway::query;
-use crate::gateway::state::{self, Gateway, HandlerResult};
-use crate::gateway::user_query::parse_count;
-use crate::id::Name;
-use crate::wire::audit::{AuditEvent, AuditOutcome};
+use crate::access::AdminCaller;
+use crate::error::ApiError;
+use crate::query;
+use crate::state::{self, Gateway, HandlerResult};
+use crate::user_query::parse_count;
 
 /// How long a query waits for a quorum before it answers from what this node has.
 const FRESHNESS_TIMEOUT: Duration = Duration::from_secs(3);

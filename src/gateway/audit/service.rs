@@ -5,19 +5,19 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::response::Response;
+use faasm_consensus::Consensus;
+use faasm_types::id::NodeId;
+use faasm_util::clock::now_ms;
+use faasm_wire::audit::{AuditEvent, AuditOutcome};
 use http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
 use http::{HeaderMap, Method, Request, StatusCode, Uri};
 
 use super::AuditNote;
 use super::actions::{self, AuditedRoute};
-use crate::clock::now_ms;
-use crate::consensus::Consensus;
-use crate::gateway::access::{UserDirectory, bearer_token_hash};
-use crate::gateway::metrics::{AUTH_REJECTED, HttpMetrics, RouteKind};
-use crate::gateway::service::{ClientConnection, HttpService};
-use crate::gateway::state::GatewayState;
-use crate::id::NodeId;
-use crate::wire::audit::{AuditEvent, AuditOutcome};
+use crate::access::{UserDirectory, bearer_token_hash};
+use crate::metrics::{AUTH_REJECTED, HttpMetrics, RouteKind};
+use crate::service::{ClientConnection, HttpService};
+use crate::state::GatewayState;
 
 /// How long a response waits for its event to commit. That takes one round of Raft, unless the
 /// leader fails just then.

@@ -1,17 +1,17 @@
 //! Converts between a durable call as the nodes store it and its record in a backup. Pure.
 
 use bytes::Bytes;
-
-use crate::api::backup::record::{
+use faasm_api::backup::record::{
     BackupCall, BackupCallState, BackupJob, BackupOutcome, BackupResult,
 };
-use crate::errno::{CallError, Errno};
-use crate::gateway::error::ApiError;
-use crate::id::{Attempt, Incarnation, NodeId};
-use crate::records::transfer::TransferredCall;
-use crate::wire::calls::{CallPhase, CallRecord, CallTimes, FunctionWork, PayloadRef};
-use crate::wire::jobs::{JobRecord, JobTraffic};
-use crate::wire::records::{CallRow, RowPhase};
+use faasm_records::transfer::TransferredCall;
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::{Attempt, Incarnation, NodeId};
+use faasm_wire::calls::{CallPhase, CallRecord, CallTimes, FunctionWork, PayloadRef};
+use faasm_wire::jobs::{JobRecord, JobTraffic};
+use faasm_wire::records::{CallRow, RowPhase};
+
+use crate::error::ApiError;
 
 /// Returns the record, and the input, output and log.
 pub fn to_backup(call: TransferredCall) -> Result<(BackupCall, [Bytes; 3]), ApiError> {

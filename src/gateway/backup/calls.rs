@@ -1,21 +1,21 @@
 //! Backs up and restores schedules and durable calls.
 
 use bytes::{Bytes, BytesMut};
+use faasm_api::backup::MAX_PAYLOAD;
+use faasm_api::backup::record::BackupRecord;
+use faasm_handles::NodeHandles;
+use faasm_records::transfer::{ImportedAs, StoredSpec};
+use faasm_types::id::CallId;
+use faasm_util::plural::counted;
+use faasm_wire::function::FunctionLimits;
+use faasm_wire::records::{CallRow, ListRows, MAX_ROWS, RowPhase};
 use futures_util::future::try_join_all;
 
 use super::call_format::{from_backup, to_backup};
 use super::shared::{LIST_ATTEMPTS, WritePool, about, misplaced_record, retain_members};
 use super::sink::RecordSink;
 use super::source::RecordSource;
-use crate::api::backup::MAX_PAYLOAD;
-use crate::api::backup::record::BackupRecord;
-use crate::gateway::error::ApiError;
-use crate::handles::NodeHandles;
-use crate::id::CallId;
-use crate::plural::counted;
-use crate::records::transfer::{ImportedAs, StoredSpec};
-use crate::wire::function::FunctionLimits;
-use crate::wire::records::{CallRow, ListRows, MAX_ROWS, RowPhase};
+use crate::error::ApiError;
 
 /// Calls are read concurrently, up to this many and until they reach this size.
 const CONCURRENT_READS: usize = 32;

@@ -4,17 +4,17 @@ use std::future::ready;
 use std::io;
 
 use bytes::Bytes;
+use faasm_api::backup::record::{BackupHeader, BackupRecord, BackupSection};
+use faasm_api::backup::{BackupEncoder, BackupKey};
+use faasm_handles::NodeHandles;
+use faasm_util::clock::now_ms;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{FutureExt, StreamExt};
 use tokio::sync::mpsc;
 
 use super::sink::RecordSink;
 use super::{calls, export_files, export_values, functions, marker, shared, users};
-use crate::api::backup::record::{BackupHeader, BackupRecord, BackupSection};
-use crate::api::backup::{BackupEncoder, BackupKey};
-use crate::clock::now_ms;
-use crate::gateway::error::ApiError;
-use crate::handles::NodeHandles;
+use crate::error::ApiError;
 
 /// Chunks that are encoded while the client receives earlier ones.
 const QUEUED_CHUNKS: usize = 4;

@@ -3,23 +3,23 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
+use faasm_api::backup::MAX_PAYLOAD;
+use faasm_api::backup::record::{BackupAttributes, BackupName, BackupRecord, MissingItem};
+use faasm_files::change::Inode;
+use faasm_files::export::{CopyBatch, ExportedEntry, FileCopy, MAX_COPY_CHUNK, TreeExport};
+use faasm_files::pin::PinnedReadError;
+use faasm_files::{FileKind, FileMetadata, FileTrees};
+use faasm_handles::NodeHandles;
+use faasm_types::errno::Errno;
+use faasm_types::id::Name;
+use faasm_wire::protocol::PROTOCOL_0_4;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesOrdered;
 use futures_util::{FutureExt, StreamExt};
 
 use super::shared::{file_error, tree_owners};
 use super::sink::RecordSink;
-use crate::api::backup::MAX_PAYLOAD;
-use crate::api::backup::record::{BackupAttributes, BackupName, BackupRecord, MissingItem};
-use crate::errno::Errno;
-use crate::files::change::Inode;
-use crate::files::export::{CopyBatch, ExportedEntry, FileCopy, MAX_COPY_CHUNK, TreeExport};
-use crate::files::pin::PinnedReadError;
-use crate::files::{FileKind, FileMetadata, FileTrees};
-use crate::gateway::error::ApiError;
-use crate::handles::NodeHandles;
-use crate::id::Name;
-use crate::wire::protocol::PROTOCOL_0_4;
+use crate::error::ApiError;
 
 /// How long a tree stays pinned after the node that backs it up has failed. It outlasts a failover.
 const PIN_LEASE: Duration = Duration::from_secs(60);

@@ -1,17 +1,17 @@
 //! Writes one version of each value to a backup.
 
+use faasm_api::backup::MAX_PAYLOAD;
+use faasm_api::backup::record::BackupRecord;
+use faasm_handles::NodeHandles;
+use faasm_state::export::{ValueExport, WrittenParts};
+use faasm_state::global::StateError;
+use faasm_wire::shards::StateKey;
+use faasm_wire::state::{ByteExtent, ListedValue, MAX_VALUE, OpRejection, ValueVersion};
 use futures_util::{StreamExt, stream};
 
 use super::shared::{list_values, state_error};
 use super::sink::RecordSink;
-use crate::api::backup::MAX_PAYLOAD;
-use crate::api::backup::record::BackupRecord;
-use crate::gateway::error::ApiError;
-use crate::handles::NodeHandles;
-use crate::state::export::{ValueExport, WrittenParts};
-use crate::state::global::StateError;
-use crate::wire::shards::StateKey;
-use crate::wire::state::{ByteExtent, ListedValue, MAX_VALUE, OpRejection, ValueVersion};
+use crate::error::ApiError;
 
 /// Values whose first fragment is read ahead, because each needs a request to its primary.
 const CONCURRENT_READS: usize = 16;

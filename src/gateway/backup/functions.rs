@@ -5,23 +5,23 @@ use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
+use faasm_api::backup::record::{BackupRecord, MissingItem, VersionSecrets};
+use faasm_api::backup::{BackupEntry, MAX_PAYLOAD};
+use faasm_blobs::{BlobError, MAX_BLOB};
+use faasm_consensus::secrets::SecretError;
+use faasm_handles::NodeHandles;
+use faasm_types::id::{BlobHash, FunctionKey};
+use faasm_util::plural::counted;
+use faasm_wire::endpoint::OnDisconnect;
+use faasm_wire::function::{FunctionEntry, StoredBlob};
+use faasm_wire::protocol::PROTOCOL_0_4;
+use faasm_wire::versions::{StoredVersion, import_command};
 
 use super::shared::{STEP_TIMEOUT, about, catch_up, commit, misplaced_record, retain_members};
 use super::sink::RecordSink;
 use super::source::RecordSource;
-use crate::api::backup::record::{BackupRecord, MissingItem, VersionSecrets};
-use crate::api::backup::{BackupEntry, MAX_PAYLOAD};
-use crate::blobs::{BlobError, MAX_BLOB};
-use crate::consensus::secrets::SecretError;
-use crate::gateway::error::ApiError;
-use crate::gateway::upload::pins::UploadPins;
-use crate::handles::NodeHandles;
-use crate::id::{BlobHash, FunctionKey};
-use crate::plural::counted;
-use crate::wire::endpoint::OnDisconnect;
-use crate::wire::function::{FunctionEntry, StoredBlob};
-use crate::wire::protocol::PROTOCOL_0_4;
-use crate::wire::versions::{StoredVersion, import_command};
+use crate::error::ApiError;
+use crate::upload::pins::UploadPins;
 
 /// The timeout for reading one blob.
 const BLOB_TIMEOUT: Duration = Duration::from_secs(300);

@@ -3,21 +3,21 @@
 
 use std::time::Duration;
 
+use faasm_api::backup::RestoreStatusView;
+use faasm_consensus::membership::users::FIRST_ADMIN;
+use faasm_files::FileTrees;
+use faasm_handles::NodeHandles;
+use faasm_state::global::StateError;
+use faasm_state::stream::{GlobalValue, ValueCommit, ValueWriter};
+use faasm_types::errno::Errno;
+use faasm_wire::records::RowPhase;
+use faasm_wire::shards::{FILE_KEY_PREFIX, StateKey};
+use faasm_wire::state::{ByteExtent, MAX_FRAGMENT, OpRejection, WriteCondition};
 use serde::{Deserialize, Serialize};
 
 use super::shared::{catch_up, list_values, state_error, tree_owners};
 use super::{calls, shared};
-use crate::api::backup::RestoreStatusView;
-use crate::consensus::membership::users::FIRST_ADMIN;
-use crate::errno::Errno;
-use crate::files::FileTrees;
-use crate::gateway::error::ApiError;
-use crate::handles::NodeHandles;
-use crate::state::global::StateError;
-use crate::state::stream::{GlobalValue, ValueCommit, ValueWriter};
-use crate::wire::records::RowPhase;
-use crate::wire::shards::{FILE_KEY_PREFIX, StateKey};
-use crate::wire::state::{ByteExtent, MAX_FRAGMENT, OpRejection, WriteCondition};
+use crate::error::ApiError;
 
 /// How often a restore checks that no other has taken over.
 const OWNER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -157,7 +157,7 @@ async fn find_content(handles: &NodeHandles) -> Result<Option<String>, ApiError>
     for user in tree_owners(handles).await? {
         let mount = handles.files.user_tree(&user);
         mount.refresh().await.map_err(|error| shared::file_error(&user, error))?;
-        let root = crate::files::change::ROOT;
+        let root = faasm_files::change::ROOT;
         if mount.with_tree(|tree| tree.directory(root).is_ok_and(|names| !names.is_empty())) {
             return Ok(Some(format!("files of {user}")));
         }

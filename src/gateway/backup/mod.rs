@@ -1,5 +1,5 @@
 //! Backup and restore: `/v1/backup` and `/v1/restore`. Each is one streamed request, in the format
-//! of [`crate::api::backup`]. `docs/internals/backup.md` explains what a backup guarantees.
+//! of [`faasm_api::backup`]. `docs/internals/backup.md` explains what a backup guarantees.
 //!
 //! | File | Purpose |
 //! |---|---|
@@ -31,6 +31,9 @@ mod users;
 use std::time::Duration;
 
 use axum::extract::Request;
+use faasm_api::backup::{BackupKey, BackupStoredView, KEY_HEADER};
+use faasm_api::calls::DeletedView;
+use faasm_util::clock::now_ms;
 use http::HeaderMap;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
 
@@ -41,9 +44,6 @@ use super::io::ExtraWriteTime;
 use super::metrics::LAST_BACKUP;
 use super::state::{self, Gateway, HandlerResult};
 use super::values::outgoing::unpaced_body;
-use crate::api::backup::{BackupKey, BackupStoredView, KEY_HEADER};
-use crate::api::calls::DeletedView;
-use crate::clock::now_ms;
 
 /// What a backup or a restore reserves of the memory for bodies, for the data that it has in flight.
 const RESERVED_BYTES: usize = 16 << 20;

@@ -5,12 +5,12 @@ use std::time::Duration;
 use axum::extract::Request;
 use axum::middleware::Next;
 use axum::response::Response;
+use faasm_api::backup::{RESTORE_HEADER, RESTORE_INCOMPLETE};
 use http::HeaderValue;
 
 use super::marker::StoredMarker;
-use crate::api::backup::{RESTORE_HEADER, RESTORE_INCOMPLETE};
-use crate::gateway::access::RequestCaller;
-use crate::gateway::state::Gateway;
+use crate::access::RequestCaller;
+use crate::state::Gateway;
 
 /// The longest that a response is delayed if the marker's shard is unavailable.
 const MARKER_TIMEOUT: Duration = Duration::from_millis(500);

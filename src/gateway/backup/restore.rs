@@ -1,6 +1,11 @@
 //! Restores a backup into an empty cluster, section by section.
 
 use axum::body::Body;
+use faasm_api::backup::record::{BackupRecord, BackupSection};
+use faasm_api::backup::{BackupEntry, BackupKey, RestoredView};
+use faasm_handles::NodeHandles;
+use faasm_types::errno::Errno;
+use faasm_types::id::Name;
 use http::StatusCode;
 
 use super::marker::{RestoreMarker, StoredMarker, TAKEOVER_DELAY, wait_for_takeover};
@@ -9,13 +14,8 @@ use super::restore_values::RestoredValue;
 use super::shared::{WritePool, catch_up, misplaced_record};
 use super::source::RecordSource;
 use super::{calls, functions, users};
-use crate::api::backup::record::{BackupRecord, BackupSection};
-use crate::api::backup::{BackupEntry, BackupKey, RestoredView};
-use crate::errno::Errno;
-use crate::gateway::error::ApiError;
-use crate::gateway::state::GatewayState;
-use crate::handles::NodeHandles;
-use crate::id::Name;
+use crate::error::ApiError;
+use crate::state::GatewayState;
 
 /// Further warnings of a section are only counted, which bounds the marker and the response.
 const MAX_WARNINGS: usize = 100;

@@ -6,18 +6,18 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_api::backup::BackupEntry;
+use faasm_api::backup::record::{BackupAttributes, BackupName, BackupRecord};
+use faasm_files::change::{Inode, NewEntry, PutCondition, PutFile, ROOT, TreeChange};
+use faasm_files::put::{FileUpload, MAX_INLINE_FILE, PIECE_SIZE, PutParts};
+use faasm_files::{FileError, FileTrees, TreeMount};
+use faasm_handles::NodeHandles;
+use faasm_types::id::Name;
+use faasm_wire::protocol::PROTOCOL_0_4;
 
 use super::shared::{file_error, misplaced_record};
 use super::source::RecordSource;
-use crate::api::backup::BackupEntry;
-use crate::api::backup::record::{BackupAttributes, BackupName, BackupRecord};
-use crate::files::change::{Inode, NewEntry, PutCondition, PutFile, ROOT, TreeChange};
-use crate::files::put::{FileUpload, MAX_INLINE_FILE, PIECE_SIZE, PutParts};
-use crate::files::{FileError, FileTrees, TreeMount};
-use crate::gateway::error::ApiError;
-use crate::handles::NodeHandles;
-use crate::id::Name;
-use crate::wire::protocol::PROTOCOL_0_4;
+use crate::error::ApiError;
 
 /// A batch is committed at this size, which leaves capacity in its record for one more change.
 const BATCH_BYTES: usize = 512 << 10;

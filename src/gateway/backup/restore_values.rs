@@ -4,20 +4,20 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
+use faasm_api::backup::record::BackupRecord;
+use faasm_api::backup::{BackupEntry, MAX_PAYLOAD};
+use faasm_handles::NodeHandles;
+use faasm_state::global::{Destination, GlobalTier};
+use faasm_state::stream::FRAGMENT_TIMEOUT;
+use faasm_types::id::Name;
+use faasm_wire::protocol::PROTOCOL_0_4;
+use faasm_wire::shards::StateKey;
+use faasm_wire::state::{ByteExtent, MAX_EXTENTS, PushOp, WriteCondition, WriteOp};
 use futures_util::future::try_join_all;
 
 use super::shared::{WritePool, misplaced_record, state_error};
 use super::source::RecordSource;
-use crate::api::backup::record::BackupRecord;
-use crate::api::backup::{BackupEntry, MAX_PAYLOAD};
-use crate::gateway::error::ApiError;
-use crate::handles::NodeHandles;
-use crate::id::Name;
-use crate::state::global::{Destination, GlobalTier};
-use crate::state::stream::FRAGMENT_TIMEOUT;
-use crate::wire::protocol::PROTOCOL_0_4;
-use crate::wire::shards::StateKey;
-use crate::wire::state::{ByteExtent, MAX_EXTENTS, PushOp, WriteCondition, WriteOp};
+use crate::error::ApiError;
 
 /// A value with more records than this is not buffered.
 const MAX_BUFFERED_PARTS: usize = 8;

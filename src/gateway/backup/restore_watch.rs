@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
+use faasm_handles::NodeHandles;
 use parking_lot::Mutex;
 
 use super::marker::StoredMarker;
-use crate::handles::NodeHandles;
 
 /// Shorter than the usual timeouts of probes.
 const READ_TIMEOUT: Duration = Duration::from_millis(300);

@@ -4,19 +4,19 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::time::{Duration, Instant};
 
+use faasm_files::FileError;
+use faasm_handles::NodeHandles;
+use faasm_state::global::StateError;
+use faasm_state::overview::{NodeOverview, StateOverview};
+use faasm_types::errno::Errno;
+use faasm_types::id::{Name, NodeId};
+use faasm_wire::consensus::{CommandResponse, ConsensusCommand};
+use faasm_wire::shards::{FILE_KEY_PREFIX, StateKey};
+use faasm_wire::state::{ListValues, ListedValue, MAX_LISTED, OpRejection};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
-use crate::errno::Errno;
-use crate::files::FileError;
-use crate::gateway::error::ApiError;
-use crate::handles::NodeHandles;
-use crate::id::{Name, NodeId};
-use crate::state::global::StateError;
-use crate::state::overview::{NodeOverview, StateOverview};
-use crate::wire::consensus::{CommandResponse, ConsensusCommand};
-use crate::wire::shards::{FILE_KEY_PREFIX, StateKey};
-use crate::wire::state::{ListValues, ListedValue, MAX_LISTED, OpRejection};
+use crate::error::ApiError;
 
 /// The timeout of one step. It outlasts an election and a failover.
 pub const STEP_TIMEOUT: Duration = Duration::from_secs(30);

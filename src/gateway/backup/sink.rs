@@ -1,11 +1,11 @@
 //! Encodes records and hands them to the response, with backpressure from the client.
 
 use bytes::Bytes;
+use faasm_api::backup::BackupEncoder;
+use faasm_api::backup::record::{BackupRecord, MissingItem};
 use tokio::sync::mpsc;
 
-use crate::api::backup::BackupEncoder;
-use crate::api::backup::record::{BackupRecord, MissingItem};
-use crate::gateway::error::ApiError;
+use crate::error::ApiError;
 
 /// Small records are sent together, in chunks of about this size.
 const CHUNK_BYTES: usize = 256 << 10;

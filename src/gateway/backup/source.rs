@@ -1,12 +1,12 @@
 //! Decodes the records of a request body.
 
 use axum::body::Body;
+use faasm_api::backup::record::{BackupRecord, BackupSection};
+use faasm_api::backup::{BackupDecoder, BackupEntry, BackupKey, MAX_PAYLOAD};
 
 use super::shared::misplaced_record;
-use crate::api::backup::record::{BackupRecord, BackupSection};
-use crate::api::backup::{BackupDecoder, BackupEntry, BackupKey, MAX_PAYLOAD};
-use crate::gateway::body::{BodyBudget, BodyChunks};
-use crate::gateway::error::ApiError;
+use crate::body::{BodyBudget, BodyChunks};
+use crate::error::ApiError;
 
 pub struct RecordSource {
     body: BodyChunks,
@@ -22,7 +22,7 @@ impl RecordSource {
     /// The next record, which must exist.
     pub async fn next(&mut self) -> Result<BackupEntry, ApiError> {
         let invalid =
-            |error: crate::api::backup::BackupFormatError| ApiError::invalid(error.to_string());
+            |error: faasm_api::backup::BackupFormatError| ApiError::invalid(error.to_string());
         loop {
             if let Some(entry) = self.decoder.next_entry().map_err(invalid)? {
                 return Ok(entry);

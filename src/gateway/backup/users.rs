@@ -1,17 +1,18 @@
 //! Backs up and restores users, with their tokens and secrets.
 
+use faasm_api::backup::record::{BackupRecord, BackupToken, BackupUser, MissingItem};
+use faasm_consensus::membership::users::{FIRST_ADMIN, MAX_TOKENS};
+use faasm_consensus::secrets::{PlainSecret, SecretError};
+use faasm_handles::NodeHandles;
+use faasm_util::plural::counted;
+use faasm_wire::consensus::ConsensusCommand;
+use faasm_wire::members::TokenHash;
+use faasm_wire::users::{UserCommand, UserRestore, UserRole, UserSettings, UserToken};
+
 use super::shared::{about, commit, misplaced_record};
 use super::sink::RecordSink;
 use super::source::RecordSource;
-use crate::api::backup::record::{BackupRecord, BackupToken, BackupUser, MissingItem};
-use crate::consensus::membership::users::{FIRST_ADMIN, MAX_TOKENS};
-use crate::consensus::secrets::{PlainSecret, SecretError};
-use crate::gateway::error::ApiError;
-use crate::handles::NodeHandles;
-use crate::plural::counted;
-use crate::wire::consensus::ConsensusCommand;
-use crate::wire::members::TokenHash;
-use crate::wire::users::{UserCommand, UserRestore, UserRole, UserSettings, UserToken};
+use crate::error::ApiError;
 
 pub async fn export(handles: &NodeHandles, sink: &mut RecordSink) -> Result<(), ApiError> {
     let secrets = handles.consensus.export_each_secret().await;

@@ -2,16 +2,17 @@
 
 use std::sync::Arc;
 
+use faasm_files::change::{Inode, TreeChange};
+use faasm_files::conditional::{ConditionalAction, EntryCondition, EntryGuard};
+use faasm_files::{FileError, FileKind, MAX_PATH, TreeMount};
+
 use super::commit::{MAX_RECORD_CHANGES, temporary_name};
 use super::params::FilePath;
 use super::plan::PathLookup;
 use super::responses::{api_error, check, conditional_api_error};
 use super::target::PathTarget;
 use super::walk::TreeWalk;
-use crate::files::change::{Inode, TreeChange};
-use crate::files::conditional::{ConditionalAction, EntryCondition, EntryGuard};
-use crate::files::{FileError, FileKind, MAX_PATH, TreeMount};
-use crate::gateway::error::ApiError;
+use crate::error::ApiError;
 
 /// How many times a recursive removal empties a directory that others keep adding files to.
 const MAX_REMOVE_ATTEMPTS: usize = 5;

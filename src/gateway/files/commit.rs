@@ -4,17 +4,17 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use faasm_files::change::{Inode, MAX_INLINE_DATA, NewEntry, PutCondition, PutFile, TreeChange};
+use faasm_files::conditional::{ConditionalAction, EntryCondition, EntryGuard};
+use faasm_files::put::{FileUpload, PutParts};
+use faasm_files::stage::{FileStaging, PackedFile, SparseFile, StagedFile};
+use faasm_files::{FileError, FileKind, TreeMount};
 
 use super::plan::{
     DirIndex, EntryMetadata, PlanNode, PlannedDir, PlannedEntry, PlannedLeaf, TOP, TreePlan,
 };
 use super::time_slice::TimeSlice;
-use crate::files::change::{Inode, MAX_INLINE_DATA, NewEntry, PutCondition, PutFile, TreeChange};
-use crate::files::conditional::{ConditionalAction, EntryCondition, EntryGuard};
-use crate::files::put::{FileUpload, PutParts};
-use crate::files::stage::{FileStaging, PackedFile, SparseFile, StagedFile};
-use crate::files::{FileError, FileKind, TreeMount};
-use crate::gateway::body::BodyReservation;
+use crate::body::BodyReservation;
 
 /// The maximum number of changes per record, because every node applies a record without yielding.
 pub const MAX_RECORD_CHANGES: usize = 1_000;

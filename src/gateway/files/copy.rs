@@ -3,6 +3,11 @@
 
 use std::sync::Arc;
 
+use faasm_files::conditional::{ConditionalAction, EntryCondition, EntryGuard};
+use faasm_files::stage::{FileStaging, StagedFile};
+use faasm_files::stream::FileSnapshot;
+use faasm_files::{FileError, FileKind, FileMetadata, TreeMount, put};
+
 use super::change::resolve_source;
 use super::commit::PlanCommit;
 use super::params::FilePath;
@@ -13,12 +18,8 @@ use super::read::{READ_CHUNK_BYTES, ranges};
 use super::responses::{api_error, check, conditional_api_error, interrupted};
 use super::target::PathTarget;
 use super::walk::{TreeWalk, WalkedEntry};
-use crate::files::conditional::{ConditionalAction, EntryCondition, EntryGuard};
-use crate::files::stage::{FileStaging, StagedFile};
-use crate::files::stream::FileSnapshot;
-use crate::files::{FileError, FileKind, FileMetadata, TreeMount, put};
-use crate::gateway::body::BodyBudget;
-use crate::gateway::error::ApiError;
+use crate::body::BodyBudget;
+use crate::error::ApiError;
 
 /// Copies an entry. An existing directory at the destination keeps its other entries.
 pub async fn copy(

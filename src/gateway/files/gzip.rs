@@ -3,9 +3,8 @@
 use std::io::{self, Write};
 
 use bytes::{Buf, Bytes};
+use faasm_wire::tar::GZIP_MAGIC;
 use flate2::write::GzDecoder;
-
-use crate::wire::tar::GZIP_MAGIC;
 
 /// The approximate output of one step. It is bounded because the input may expand a thousandfold.
 const STEP_BYTES: usize = 256 << 10;

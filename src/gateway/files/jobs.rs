@@ -4,25 +4,25 @@
 use std::sync::Arc;
 
 use axum::extract::{FromRequestParts, Request};
+use faasm_api::calls::DeletedView;
+use faasm_api::files::{JobFileView, JobFilesView};
+use faasm_files::change::ROOT;
+use faasm_files::tree::{EntryKind, FileTree};
+use faasm_files::{FileError, FileTrees, TreeMount};
+use faasm_types::errno::Errno;
+use faasm_types::id::{CallId, Name};
 use http::request::Parts;
 use http::{HeaderMap, Method, Uri};
 
 use super::params::{self, FilePath, FilePutKind};
 use super::responses::api_error;
 use super::{change, read, resolve_entry, write};
-use crate::api::calls::DeletedView;
-use crate::api::files::{JobFileView, JobFilesView};
-use crate::errno::Errno;
-use crate::files::change::ROOT;
-use crate::files::tree::{EntryKind, FileTree};
-use crate::files::{FileError, FileTrees, TreeMount};
-use crate::gateway::access::RequestPrincipal;
-use crate::gateway::error::ApiError;
-use crate::gateway::extract::{CallPath, EmptyQuery, path_param};
-use crate::gateway::query;
-use crate::gateway::state::{self, Gateway, GatewayState, HandlerResult};
-use crate::gateway::values::conditions::HttpConditions;
-use crate::id::{CallId, Name};
+use crate::access::RequestPrincipal;
+use crate::error::ApiError;
+use crate::extract::{CallPath, EmptyQuery, path_param};
+use crate::query;
+use crate::state::{self, Gateway, GatewayState, HandlerResult};
+use crate::values::conditions::HttpConditions;
 
 /// The `{*path}` of a request for a job's file.
 #[derive(Debug)]

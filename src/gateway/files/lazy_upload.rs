@@ -4,23 +4,23 @@
 use std::time::Duration;
 
 use axum::extract::{FromRequestParts, Request};
+use faasm_api::files::WantedView;
+use faasm_files::FileError;
+use faasm_types::id::BlobHash;
+use faasm_util::clock;
+use faasm_wire::lazy_upload::{LAZY_PART_BYTES, LazyPartId};
 use http::Uri;
 use http::request::Parts;
 
 use super::jobs::job_tree;
 use super::params::FilePath;
 use super::responses::api_error;
-use crate::api::files::WantedView;
-use crate::clock;
-use crate::files::FileError;
-use crate::gateway::access::RequestPrincipal;
-use crate::gateway::error::ApiError;
-use crate::gateway::extract::{CallPath, path_param};
-use crate::gateway::metrics::JOB_FILE_BYTES;
-use crate::gateway::state::{self, Gateway, HandlerResult};
-use crate::gateway::{body, query, request};
-use crate::id::BlobHash;
-use crate::wire::lazy_upload::{LAZY_PART_BYTES, LazyPartId};
+use crate::access::RequestPrincipal;
+use crate::error::ApiError;
+use crate::extract::{CallPath, path_param};
+use crate::metrics::JOB_FILE_BYTES;
+use crate::state::{self, Gateway, HandlerResult};
+use crate::{body, query, request};
 
 /// The maximum duration of a long poll.
 const MAX_WAIT: Duration = Duration::from_secs(20);

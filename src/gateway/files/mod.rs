@@ -39,6 +39,10 @@ mod write;
 use std::sync::Arc;
 
 use axum::extract::{FromRef, Request, State};
+use faasm_api::calls::DeletedView;
+use faasm_api::files::FileView;
+use faasm_files::change::ROOT;
+use faasm_files::{FileError, FileKind, FileTrees, TreeMount};
 use http::{HeaderMap, Method, Uri};
 
 use self::params::{FilePath, FilePostAction, FilePutKind, FileReadKind};
@@ -50,10 +54,6 @@ use super::extract::EmptyQuery;
 use super::request;
 use super::state::{self, GatewayState, HandlerResult};
 use super::values::conditions::HttpConditions;
-use crate::api::calls::DeletedView;
-use crate::api::files::FileView;
-use crate::files::change::ROOT;
-use crate::files::{FileError, FileKind, FileTrees, TreeMount};
 
 /// The state that the file routes share.
 #[derive(Clone)]

@@ -8,6 +8,8 @@ use std::future::ready;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use faasm_files::{FileError, FileKind, TreeMount};
+use faasm_wire::tar::{END, TarKind, TarMember, padding};
 use futures_util::StreamExt;
 use futures_util::stream;
 use http::header::{CONTENT_TYPE, HeaderValue};
@@ -16,10 +18,8 @@ use super::params::FilePath;
 use super::read::{self, FileChunkStream, READ_CHUNK_BYTES};
 use super::responses::api_error;
 use super::walk::{TreeWalk, WalkedEntry};
-use crate::files::{FileError, FileKind, TreeMount};
-use crate::gateway::body::BodyBudget;
-use crate::gateway::state::HandlerResult;
-use crate::wire::tar::{END, TarKind, TarMember, padding};
+use crate::body::BodyBudget;
+use crate::state::HandlerResult;
 
 /// The number of files that are read concurrently, since each may need a request to another node.
 const CONCURRENT_READS: usize = 32;

@@ -3,15 +3,15 @@
 use std::fmt;
 
 use axum::extract::FromRequestParts;
+use faasm_api::times::parse_timestamp;
+use faasm_files::MAX_PATH;
+use faasm_types::id::Name;
 use http::request::Parts;
 
-use crate::api::times::parse_timestamp;
-use crate::files::MAX_PATH;
-use crate::gateway::error::ApiError;
-use crate::gateway::extract::path_param;
-use crate::gateway::query;
-use crate::gateway::values::parameters::ValuesPath;
-use crate::id::Name;
+use crate::error::ApiError;
+use crate::extract::path_param;
+use crate::query;
+use crate::values::parameters::ValuesPath;
 
 /// The maximum and default number of entries on a page of a directory listing.
 const MAX_PAGE_SIZE: usize = 10_000;

@@ -4,10 +4,10 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use crate::files::change::{Inode, ROOT};
-use crate::files::stage::StagedFile;
-use crate::files::tree::{EntryKind, FileTree, MAX_ENTRIES, MAX_NAME, MAX_TARGET};
-use crate::files::{FileError, FileKind, MAX_PATH};
+use faasm_files::change::{Inode, ROOT};
+use faasm_files::stage::StagedFile;
+use faasm_files::tree::{EntryKind, FileTree, MAX_ENTRIES, MAX_NAME, MAX_TARGET};
+use faasm_files::{FileError, FileKind, MAX_PATH};
 
 /// Symbolic links that are followed for one path, as on Linux.
 const MAX_LINKS: usize = 40;

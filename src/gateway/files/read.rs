@@ -7,6 +7,11 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use bytes::Bytes;
+use faasm_api::times::http_date;
+use faasm_files::change::Inode;
+use faasm_files::stream::FileSnapshot;
+use faasm_files::{FileError, TreeMount};
+use faasm_wire::state::ByteExtent;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
 use http::Method;
@@ -14,17 +19,10 @@ use http::header::{HeaderMap, HeaderValue, LAST_MODIFIED};
 
 use super::params::FilePath;
 use super::responses::{api_error, precondition_failed, version};
-use crate::api::times::http_date;
-use crate::files::change::Inode;
-use crate::files::stream::FileSnapshot;
-use crate::files::{FileError, TreeMount};
-use crate::gateway::body::{BodyBudget, BodyReservation};
-use crate::gateway::state::HandlerResult;
-use crate::gateway::values::conditions::{
-    ConditionVerdict, HttpConditions, RangeSelection, select_range,
-};
-use crate::gateway::values::{content_response, not_modified, outgoing, range_not_satisfiable};
-use crate::wire::state::ByteExtent;
+use crate::body::{BodyBudget, BodyReservation};
+use crate::state::HandlerResult;
+use crate::values::conditions::{ConditionVerdict, HttpConditions, RangeSelection, select_range};
+use crate::values::{content_response, not_modified, outgoing, range_not_satisfiable};
 
 pub const READ_CHUNK_BYTES: usize = 1 << 20;
 /// The number of chunks that are fetched ahead.

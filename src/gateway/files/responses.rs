@@ -3,20 +3,20 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use faasm_api::files::{FileView, FilesView, UsageView};
+use faasm_api::times::format_timestamp;
+use faasm_api::values::etag;
+use faasm_files::change::Inode;
+use faasm_files::conditional::EntryCondition;
+use faasm_files::tree::{EntryKind, FileTree};
+use faasm_files::{FileError, FileKind, FileMetadata, TreeMount};
+use faasm_types::errno::Errno;
+use faasm_wire::state::ValueVersion;
 use http::StatusCode;
 
 use super::params::FilePath;
 use super::walk::TreeWalk;
-use crate::api::files::{FileView, FilesView, UsageView};
-use crate::api::times::format_timestamp;
-use crate::api::values::etag;
-use crate::errno::Errno;
-use crate::files::change::Inode;
-use crate::files::conditional::EntryCondition;
-use crate::files::tree::{EntryKind, FileTree};
-use crate::files::{FileError, FileKind, FileMetadata, TreeMount};
-use crate::gateway::error::ApiError;
-use crate::wire::state::ValueVersion;
+use crate::error::ApiError;
 
 /// The version of a file's content: its inode number and the log position of its last change.
 pub fn version(metadata: &FileMetadata) -> ValueVersion {

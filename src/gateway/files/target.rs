@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use faasm_files::change::Inode;
+use faasm_files::stage::FileStaging;
+use faasm_files::{FileError, FileKind, FileMetadata, TreeMount};
+
 use super::commit::PlanCommit;
 use super::plan::{PathLookup, PlanLocation, TOP, TreePlan};
-use crate::files::change::Inode;
-use crate::files::stage::FileStaging;
-use crate::files::{FileError, FileKind, FileMetadata, TreeMount};
 
 /// A resolved path.
 pub struct PathTarget {

@@ -8,18 +8,18 @@ use std::collections::HashMap;
 use axum::Router;
 use axum::body::Body;
 use bytes::Bytes;
+use faasm_api::files::{FileView, FilesView, UsageView};
+use faasm_state::fake::{MemoryPrimary, tree_log};
+use faasm_types::id::{CallId, Name};
+use faasm_util::budget::ByteBudget;
+use faasm_wire::users::{UserQuotas, UserRole};
 use http::header::{HeaderName, IF_MATCH, IF_NONE_MATCH, RANGE};
 use http_body_util::BodyExt;
 use parking_lot::Mutex;
 
 use super::*;
-use crate::api::files::{FileView, FilesView, UsageView};
-use crate::budget::ByteBudget;
-use crate::gateway::access::{RequestCaller, RouteAccess, UserDirectory};
-use crate::gateway::routes::{build, row};
-use crate::id::{CallId, Name};
-use crate::state::fake::{MemoryPrimary, tree_log};
-use crate::wire::users::{UserQuotas, UserRole};
+use crate::access::{RequestCaller, RouteAccess, UserDirectory};
+use crate::routes::{build, row};
 
 /// Trees whose logs are in memory.
 struct MemoryTrees(Mutex<HashMap<Name, Arc<TreeMount>>>, Arc<MemoryPrimary>);

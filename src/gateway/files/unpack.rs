@@ -5,6 +5,13 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use bytes::Bytes;
+use faasm_api::files::UsageView;
+use faasm_files::conditional::{ConditionalAction, EntryCondition, EntryGuard};
+use faasm_files::stage::{FileStaging, StagedFile};
+use faasm_files::tree::FileTree;
+use faasm_files::{FileError, MAX_PATH, TreeMount};
+use faasm_types::errno::Errno;
+use faasm_wire::tar::{TarError, TarEvent, TarKind, TarMember, TarReader, relative};
 
 use super::commit::PlanCommit;
 use super::gzip::GzipFilter;
@@ -13,16 +20,9 @@ use super::plan::{DirIndex, EntryMetadata, PathLookup, PlanNode, PlannedLeaf, Tr
 use super::responses::{api_error, check, conditional_api_error, interrupted};
 use super::target::PathTarget;
 use super::time_slice::TimeSlice;
-use crate::api::files::UsageView;
-use crate::errno::Errno;
-use crate::files::conditional::{ConditionalAction, EntryCondition, EntryGuard};
-use crate::files::stage::{FileStaging, StagedFile};
-use crate::files::tree::FileTree;
-use crate::files::{FileError, MAX_PATH, TreeMount};
-use crate::gateway::body::{BodyBudget, BodyChunks};
-use crate::gateway::error::ApiError;
-use crate::gateway::state::{self, HandlerResult};
-use crate::wire::tar::{TarError, TarEvent, TarKind, TarMember, TarReader, relative};
+use crate::body::{BodyBudget, BodyChunks};
+use crate::error::ApiError;
+use crate::state::{self, HandlerResult};
 
 const READ_BYTES: usize = 256 << 10;
 /// The maximum number of characters of a member's name that an error quotes.

@@ -2,15 +2,15 @@
 //! its parameters and by the kind of entry, which a generated client cannot follow.
 
 use axum::extract::State;
+use faasm_files::{FileError, FileKind};
 use http::{HeaderMap, Method, Uri};
 
 use super::params::{self, FilePath};
 use super::responses::{self, api_error};
 use super::{FileRoutes, describe, pack, read, resolve_entry};
-use crate::files::{FileError, FileKind};
-use crate::gateway::access::RequestPrincipal;
-use crate::gateway::extract::EmptyQuery;
-use crate::gateway::state::{self, HandlerResult};
+use crate::access::RequestPrincipal;
+use crate::extract::EmptyQuery;
+use crate::state::{self, HandlerResult};
 
 /// `GET /v1/file-content/{user}/{*path}`: returns a file or a range of it, and never a listing.
 pub async fn content(

@@ -4,11 +4,12 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use faasm_files::change::Inode;
+use faasm_files::stream::FileSnapshot;
+use faasm_files::tree::{EntryKind, FileTree};
+use faasm_files::{FileError, FileKind, FileMetadata, TreeMount};
+
 use super::time_slice::TimeSlice;
-use crate::files::change::Inode;
-use crate::files::stream::FileSnapshot;
-use crate::files::tree::{EntryKind, FileTree};
-use crate::files::{FileError, FileKind, FileMetadata, TreeMount};
 
 /// Entries that are read under one lock.
 const BATCH: usize = 256;

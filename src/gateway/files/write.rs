@@ -3,6 +3,12 @@
 use std::sync::Arc;
 
 use axum::body::{Body, HttpBody};
+use faasm_config::units::format_size;
+use faasm_files::change::{NewEntry, PutCondition, TreeChange};
+use faasm_files::conditional::EntryCondition;
+use faasm_files::put::{FileUpload, MAX_INLINE_FILE, MAX_PUT_SIZE, PIECE_SIZE, PutDestination};
+use faasm_files::{FileError, FileKind, TreeMount};
+use faasm_types::errno::Errno;
 use http::StatusCode;
 
 use super::commit::DIRECTORY_MODE;
@@ -10,16 +16,10 @@ use super::params::{FilePath, FilePutKind, FilePutMetadata, FilePutOptions};
 use super::plan::{PathLookup, check_target};
 use super::responses::{api_error, check, conditional_api_error, version, view};
 use super::target::PathTarget;
-use crate::config::units::format_size;
-use crate::errno::Errno;
-use crate::files::change::{NewEntry, PutCondition, TreeChange};
-use crate::files::conditional::EntryCondition;
-use crate::files::put::{FileUpload, MAX_INLINE_FILE, MAX_PUT_SIZE, PIECE_SIZE, PutDestination};
-use crate::files::{FileError, FileKind, TreeMount};
-use crate::gateway::body::{BodyBudget, BodyChunks};
-use crate::gateway::error::ApiError;
-use crate::gateway::state::{self, HandlerResult};
-use crate::gateway::values::etag_header;
+use crate::body::{BodyBudget, BodyChunks};
+use crate::error::ApiError;
+use crate::state::{self, HandlerResult};
+use crate::values::etag_header;
 
 /// Writes the body to a file, replacing any existing one. Missing parents are created once the body
 /// is complete.

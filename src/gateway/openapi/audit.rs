@@ -1,8 +1,9 @@
 //! The operation on the audit log.
 
+use faasm_api::audit::AuditView;
+
 use super::operation::OperationSet;
 use super::operation::ParameterKind::{Number, OneOf, Text, Time};
-use crate::api::audit::AuditView;
 
 pub fn describe(api: &mut OperationSet) {
     api.tag = "audit";

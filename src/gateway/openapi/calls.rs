@@ -1,14 +1,13 @@
 //! Operations on calls and MPI jobs.
 
+use faasm_api::call_details::CallRequestView;
+use faasm_api::calls::{CallView, CallsView, CancelledView, DeletedView, StdinView, SubmittedView};
+use faasm_api::files::{JobFilesView, WantedView};
+use faasm_api::monitor::SpansView;
+
 use super::data::{file_conditions, file_write, ranged_read};
 use super::operation::ParameterKind::{Number, Switch, Text, Time};
 use super::operation::{BYTES, OperationSet, TEXT};
-use crate::api::call_details::CallRequestView;
-use crate::api::calls::{
-    CallView, CallsView, CancelledView, DeletedView, StdinView, SubmittedView,
-};
-use crate::api::files::{JobFilesView, WantedView};
-use crate::api::monitor::SpansView;
 
 pub fn describe(api: &mut OperationSet) {
     api.tag = "calls";

@@ -1,16 +1,17 @@
 //! Operations on the cluster itself: users, nodes, certificates, health.
 
+use faasm_api::backup::{BackupStoredView, KEY_HEADER, RestoreStatusView, RestoredView};
+use faasm_api::calls::{DeletedView, NodesView, ReadyView};
+use faasm_api::certs::{CaProofView, CertsView, RotatedView};
+use faasm_api::gc::CollectionView;
+use faasm_api::monitor::ClusterUsageView;
+use faasm_api::nodes::{self, ChangedView};
+use faasm_api::redundancy::RedundancyView;
+use faasm_api::upgrade::UpgradeView;
+use faasm_api::users::{NewTokenView, UserView, UsersView, WhoamiView};
+
 use super::operation::ParameterKind::{Number, OneOf, RepeatedText, Size, Switch, Text, Time};
 use super::operation::{OperationBuilder, OperationSet, TEXT};
-use crate::api::backup::{BackupStoredView, KEY_HEADER, RestoreStatusView, RestoredView};
-use crate::api::calls::{DeletedView, NodesView, ReadyView};
-use crate::api::certs::{CaProofView, CertsView, RotatedView};
-use crate::api::gc::CollectionView;
-use crate::api::monitor::ClusterUsageView;
-use crate::api::nodes::{self, ChangedView};
-use crate::api::redundancy::RedundancyView;
-use crate::api::upgrade::UpgradeView;
-use crate::api::users::{NewTokenView, UserView, UsersView, WhoamiView};
 
 pub fn describe(api: &mut OperationSet) {
     api.tag = "users";

@@ -1,10 +1,11 @@
 //! Operations on values and files.
 
+use faasm_api::calls::DeletedView;
+use faasm_api::files::{FileView, FilesView, UsageView};
+use faasm_api::values::{InfoView, LocksView, ShardsView, ValueView, ValuesView};
+
 use super::operation::ParameterKind::{Number, Switch, Text};
 use super::operation::{ANY, BYTES, OperationBuilder, OperationSet};
-use crate::api::calls::DeletedView;
-use crate::api::files::{FileView, FilesView, UsageView};
-use crate::api::values::{InfoView, LocksView, ShardsView, ValueView, ValuesView};
 
 pub fn describe(api: &mut OperationSet) {
     api.tag = "state";

@@ -1,17 +1,18 @@
 //! Operations on functions: uploads, invocations and schedules.
 
+use faasm_api::calls::{
+    CALL_HEADER, DeletedView, FunctionView, FunctionsView, NODE_HEADER, RESULT_HEADER,
+    SETTINGS_HEADER, ScheduleView, SchedulesView, SubmittedView,
+};
+use faasm_api::monitor::ActivityView;
+use faasm_api::schedules::DeletedFunctionView;
+use faasm_api::versions::VersionsView;
+use faasm_wire::function::FunctionSettings;
+
 use super::operation::ParameterKind::{
     self, Number, OneOf, RepeatedText, Size, Switch, Text, Time,
 };
 use super::operation::{BYTES, OperationBuilder, OperationSet, TEXT};
-use crate::api::calls::{
-    CALL_HEADER, DeletedView, FunctionView, FunctionsView, NODE_HEADER, RESULT_HEADER,
-    SETTINGS_HEADER, ScheduleView, SchedulesView, SubmittedView,
-};
-use crate::api::monitor::ActivityView;
-use crate::api::schedules::DeletedFunctionView;
-use crate::api::versions::VersionsView;
-use crate::wire::function::FunctionSettings;
 
 const POLICY: ParameterKind = OneOf(&["bin-pack", "spread", "locality"]);
 

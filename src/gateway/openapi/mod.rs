@@ -1,7 +1,7 @@
 //! The OpenAPI 3.1 description of the API.
 //!
 //! Paths, methods and access levels come from the route table, and schemas from the types in
-//! [`api`](crate::api). The submodules add each route's parameters and responses. Tests compare
+//! [`api`](faasm_api). The submodules add each route's parameters and responses. Tests compare
 //! them with what the handlers accept and with docs/http.md.
 
 mod audit;
@@ -12,12 +12,12 @@ mod functions;
 mod operation;
 mod secrets;
 
+use faasm_api::calls::{CALL_HEADER, ErrorBody};
 use schemars::generate::SchemaSettings;
 use serde_json::{Value, json};
 
 use self::operation::OperationSet;
 use super::access::RouteAccess;
-use crate::api::calls::{CALL_HEADER, ErrorBody};
 
 const API_DESCRIPTION: &str = "Runs WebAssembly functions on a cluster of peer nodes. Any node can serve \
      any request. Every GET route also supports HEAD.";

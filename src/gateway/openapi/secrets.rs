@@ -1,9 +1,10 @@
 //! Operations on secrets.
 
+use faasm_api::calls::DeletedView;
+use faasm_api::secrets::{SecretView, SecretsView};
+
 use super::operation::OperationSet;
 use super::operation::ParameterKind::{Switch, Text};
-use crate::api::calls::DeletedView;
-use crate::api::secrets::{SecretView, SecretsView};
 
 pub fn describe(api: &mut OperationSet) {
     api.tag = "secrets";

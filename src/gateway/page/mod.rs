@@ -6,12 +6,12 @@
 //! scripts implement one view or chart.
 
 use axum::response::IntoResponse;
+use faasm_types::errno::Errno;
 use http::Uri;
 use http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE};
 
 use super::error::ApiError;
 use super::state::HandlerResult;
-use crate::errno::Errno;
 
 /// The content security policy: no external or inline resources, no framing, and no conversion of
 /// strings to markup.

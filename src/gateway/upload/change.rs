@@ -1,13 +1,13 @@
 //! The change to a function's configuration that an upload or a `PATCH` requests.
 
+use faasm_api::calls::SETTINGS_HEADER;
+use faasm_api::function_config::{FunctionConfig, SettingName};
+use faasm_wire::function::{FunctionLimits, FunctionSettings};
 use http::request::Parts;
 use serde_json::Value;
 
-use crate::api::calls::SETTINGS_HEADER;
-use crate::api::function_config::{FunctionConfig, SettingName};
-use crate::gateway::error::ApiError;
-use crate::gateway::{query, upload};
-use crate::wire::function::{FunctionLimits, FunctionSettings};
+use crate::error::ApiError;
+use crate::{query, upload};
 
 /// The limits of `preset=mpi`, which are comparable to those of a native process.
 const MPI_LIMITS: FunctionLimits = FunctionLimits {

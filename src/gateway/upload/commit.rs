@@ -3,18 +3,18 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use faasm_api::function_config::FunctionConfig;
+use faasm_handles::NodeHandles;
+use faasm_types::errno::Errno;
+use faasm_types::id::FunctionKey;
+use faasm_util::plural::counted;
+use faasm_wire::consensus::{CommandResponse, ConsensusCommand};
+use faasm_wire::function::FunctionEntry;
+use faasm_wire::versions::{MAX_VERSIONS, PutCondition, put_command};
 use http::StatusCode;
 
-use crate::api::function_config::FunctionConfig;
-use crate::errno::Errno;
-use crate::gateway::error::ApiError;
-use crate::gateway::state::GatewayState;
-use crate::handles::NodeHandles;
-use crate::id::FunctionKey;
-use crate::plural::counted;
-use crate::wire::consensus::{CommandResponse, ConsensusCommand};
-use crate::wire::function::FunctionEntry;
-use crate::wire::versions::{MAX_VERSIONS, PutCondition, put_command};
+use crate::error::ApiError;
+use crate::state::GatewayState;
 
 /// How often a compare-and-set is tried. It fails only when another change succeeds, so this many
 /// concurrent changes to one function all succeed.

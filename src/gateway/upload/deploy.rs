@@ -5,20 +5,21 @@
 
 use std::sync::Arc;
 
+use faasm_api::function_config::FunctionConfig;
+use faasm_consensus::check_function_quota;
+use faasm_types::id::FunctionKey;
+use faasm_util::clock::now_ms;
+use faasm_wire::function::{FunctionEntry, FunctionSettings, VersionMeta, VersionOrigin};
+use faasm_wire::versions::PutCondition;
+
 use super::change::ConfigChange;
 use super::commit::{self, Committed, MAX_ATTEMPTS};
 use super::on_disconnect;
 use super::package::CheckedPackage;
 use super::pins::UploadPins;
-use crate::api::function_config::FunctionConfig;
-use crate::clock::now_ms;
-use crate::consensus::check_function_quota;
-use crate::gateway::error::ApiError;
-use crate::gateway::snapshots::{self, TakenSnapshot};
-use crate::gateway::state::GatewayState;
-use crate::id::FunctionKey;
-use crate::wire::function::{FunctionEntry, FunctionSettings, VersionMeta, VersionOrigin};
-use crate::wire::versions::PutCondition;
+use crate::error::ApiError;
+use crate::snapshots::{self, TakenSnapshot};
+use crate::state::GatewayState;
 
 pub struct Deployed {
     pub committed: Committed,

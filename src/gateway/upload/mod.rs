@@ -11,21 +11,21 @@ pub(super) mod pins;
 
 use std::ops::RangeInclusive;
 
+use faasm_api::calls::SETTINGS_HEADER;
+use faasm_config::ca_bundle;
+use faasm_config::units::{format_millis, format_size, parse_duration, parse_size};
+use faasm_consensus::MemberView;
+use faasm_consensus::membership::users::UserTable;
+use faasm_instance::network::rules::NetworkRule;
+use faasm_types::errno::Errno;
+use faasm_types::id::{Name, NodeId};
+use faasm_wire::function::{FunctionLimits, FunctionSettings, PlacementPolicy, UploadOptions};
+use faasm_wire::module::{InvalidModule, check_format};
 use http::HeaderMap;
 
 use super::error::ApiError;
-use crate::api::calls::SETTINGS_HEADER;
-use crate::config::ca_bundle;
-use crate::config::units::{format_millis, format_size, parse_duration, parse_size};
-use crate::consensus::MemberView;
-use crate::consensus::membership::users::UserTable;
-use crate::errno::Errno;
-use crate::gateway::query;
-use crate::gateway::user_query::parse_count;
-use crate::id::{Name, NodeId};
-use crate::instance::network::rules::NetworkRule;
-use crate::wire::function::{FunctionLimits, FunctionSettings, PlacementPolicy, UploadOptions};
-use crate::wire::module::{InvalidModule, check_format};
+use crate::query;
+use crate::user_query::parse_count;
 
 /// Linear memory, in bytes. The minimum is one WebAssembly page.
 const MEMORY_RANGE: RangeInclusive<u64> = (64 << 10)..=FunctionLimits::MAX_MEMORY;

@@ -1,9 +1,10 @@
 //! The default and the version gate of the setting `on_disconnect`.
 
-use crate::gateway::error::ApiError;
-use crate::wire::endpoint::OnDisconnect;
-use crate::wire::function::{FunctionSettings, StoredLayer};
-use crate::wire::protocol::{ClusterVersion, PROTOCOL_0_4};
+use faasm_wire::endpoint::OnDisconnect;
+use faasm_wire::function::{FunctionSettings, StoredLayer};
+use faasm_wire::protocol::{ClusterVersion, PROTOCOL_0_4};
+
+use crate::error::ApiError;
 
 /// The layers that identify a Python package. It cannot declare the default itself, because nodes
 /// of the previous release reject a package with a default that they do not know.

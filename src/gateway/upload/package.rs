@@ -5,18 +5,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use faasm_handles::NodeHandles;
+use faasm_instance::layers::LayerTree;
+use faasm_types::errno::Errno;
+use faasm_types::id::{BlobHash, FunctionKey, Name};
+use faasm_wire::function::{FunctionEntry, FunctionSettings, StoredBlob, StoredLayer};
+use faasm_wire::module::{InvalidModule, MAX_MODULE, check_program};
+use faasm_wire::package::{InvalidPackage, Package, PackageDefaults, PackageLayer, PackagePart};
 use futures_util::future::try_join_all;
 
 use super::invalid_module_error;
 use super::pins::UploadPins;
-use crate::errno::Errno;
-use crate::gateway::error::ApiError;
-use crate::handles::NodeHandles;
-use crate::id::{BlobHash, FunctionKey, Name};
-use crate::instance::layers::LayerTree;
-use crate::wire::function::{FunctionEntry, FunctionSettings, StoredBlob, StoredLayer};
-use crate::wire::module::{InvalidModule, MAX_MODULE, check_program};
-use crate::wire::package::{InvalidPackage, Package, PackageDefaults, PackageLayer, PackagePart};
+use crate::error::ApiError;
 
 /// Sized for 128 MiB of code on one busy core.
 const COMPILE_TIMEOUT: Duration = Duration::from_secs(1800);

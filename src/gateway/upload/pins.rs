@@ -3,13 +3,13 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_blobs::{BlobError, BlobPins};
+use faasm_handles::NodeHandles;
+use faasm_types::errno::Errno;
+use faasm_types::id::BlobHash;
+use faasm_wire::function::FunctionEntry;
 
-use crate::blobs::{BlobError, BlobPins};
-use crate::errno::Errno;
-use crate::gateway::error::ApiError;
-use crate::handles::NodeHandles;
-use crate::id::BlobHash;
-use crate::wire::function::FunctionEntry;
+use crate::error::ApiError;
 
 /// Timeout for storing a blob durably on a majority of its replicas.
 const STORE_TIMEOUT: Duration = Duration::from_secs(60);

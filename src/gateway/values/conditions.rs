@@ -5,15 +5,15 @@
 
 use std::time::UNIX_EPOCH;
 
+use faasm_api::values::etag;
+use faasm_files::conditional::{EntryCondition, VersionSet};
+use faasm_wire::state::{ByteExtent, ValueVersion, WriteCondition};
 use http::header::{
     HeaderMap, HeaderName, IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_RANGE,
     IF_UNMODIFIED_SINCE, RANGE,
 };
 
-use crate::api::values::etag;
-use crate::files::conditional::{EntryCondition, VersionSet};
-use crate::gateway::error::ApiError;
-use crate::wire::state::{ByteExtent, ValueVersion, WriteCondition};
+use crate::error::ApiError;
 
 /// Maximum entity tags in one header.
 const MAX_TAGS: usize = 100;

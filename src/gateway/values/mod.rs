@@ -15,6 +15,21 @@ use std::time::{Duration, Instant};
 use axum::body::{Body, HttpBody};
 use axum::extract::{FromRef, Request, State};
 use axum::response::{IntoResponse, Response};
+use faasm_api::calls::DeletedView;
+use faasm_api::values::{
+    InfoView, LockView, LocksView, ShardView, ShardsView, ValueView, ValuesView, etag,
+};
+use faasm_config::units::format_size;
+use faasm_state::global::{GlobalTier, StateError};
+use faasm_state::overview::{NodeOverview, StateOverview};
+use faasm_state::stream::{GlobalValue, ValueCommit, ValueWriter, max_fragment_len};
+use faasm_types::errno::Errno;
+use faasm_types::id::Name;
+use faasm_wire::shards::{FILE_KEY_PREFIX, StateKey};
+use faasm_wire::state::{
+    ByteExtent, ListValues, MAX_FRAGMENT, MAX_STAGED, MAX_VALUE, OpRejection, ValueStat,
+    ValueVersion, WriteCondition,
+};
 use futures_util::{StreamExt, TryStreamExt};
 use http::header::{
     ACCEPT_RANGES, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, ETAG, HeaderMap, HeaderName,
@@ -30,21 +45,6 @@ use super::error::ApiError;
 use super::extract::EmptyQuery;
 use super::request;
 use super::state::{self, GatewayState, HandlerResult};
-use crate::api::calls::DeletedView;
-use crate::api::values::{
-    InfoView, LockView, LocksView, ShardView, ShardsView, ValueView, ValuesView, etag,
-};
-use crate::config::units::format_size;
-use crate::errno::Errno;
-use crate::id::Name;
-use crate::state::global::{GlobalTier, StateError};
-use crate::state::overview::{NodeOverview, StateOverview};
-use crate::state::stream::{GlobalValue, ValueCommit, ValueWriter, max_fragment_len};
-use crate::wire::shards::{FILE_KEY_PREFIX, StateKey};
-use crate::wire::state::{
-    ByteExtent, ListValues, MAX_FRAGMENT, MAX_STAGED, MAX_VALUE, OpRejection, ValueStat,
-    ValueVersion, WriteCondition,
-};
 
 /// Timeout for listing values across all shards.
 const LIST_TIMEOUT: Duration = Duration::from_secs(15);

@@ -8,12 +8,12 @@ use std::time::{Duration, Instant};
 
 use axum::body::Body;
 use bytes::Bytes;
+use faasm_state::stream::{GlobalValue, MAX_FRAGMENTS_IN_FLIGHT, ValueFragment};
+use faasm_wire::state::{ByteExtent, MAX_FRAGMENT};
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
 
-use crate::gateway::body::{BodyReservation, transfer_allowance};
-use crate::state::stream::{GlobalValue, MAX_FRAGMENTS_IN_FLIGHT, ValueFragment};
-use crate::wire::state::{ByteExtent, MAX_FRAGMENT};
+use crate::body::{BodyReservation, transfer_allowance};
 
 /// The maximum bytes buffered at once while a range of `len` bytes is sent.
 pub fn max_buffered(len: u64) -> usize {

@@ -1,16 +1,16 @@
 //! Parses the paths and query strings of the state routes.
 
 use axum::extract::FromRequestParts;
+use faasm_config::units::parse_size;
+use faasm_types::id::Name;
+use faasm_wire::shards::{MAX_KEY, StateKey};
+use faasm_wire::state::{MAX_LISTED, MAX_VALUE};
 use http::request::Parts;
 
-use crate::config::units::parse_size;
-use crate::gateway::access::RequestPrincipal;
-use crate::gateway::error::ApiError;
-use crate::gateway::extract::{id_param, path_param};
-use crate::gateway::query;
-use crate::id::Name;
-use crate::wire::shards::{MAX_KEY, StateKey};
-use crate::wire::state::{MAX_LISTED, MAX_VALUE};
+use crate::access::RequestPrincipal;
+use crate::error::ApiError;
+use crate::extract::{id_param, path_param};
+use crate::query;
 
 /// The `{user}/{*key}` of a value that the caller may access.
 #[derive(Debug)]

@@ -1,26 +1,25 @@
 //! Tests the state routes against an in-memory primary, including isolation between users.
 
 use axum::Router;
+use bytes::Bytes;
+use faasm_consensus::locks::table;
+use faasm_state::fake::MemoryPrimary;
+use faasm_state::overview::{CachedValueInfo, ShardRows};
+use faasm_types::id::{CallId, Incarnation, Name, NodeId};
+use faasm_wire::consensus::SessionId;
+use faasm_wire::locks::{LockMode, LockOwner};
+use faasm_wire::shards::{ShardEntry, ShardId};
+use faasm_wire::state::{ListedValue, MAX_FRAGMENT};
+use faasm_wire::users::{UserQuotas, UserRole};
+use futures_util::future::BoxFuture;
+use futures_util::stream;
 use http::header::{AUTHORIZATION, IF_MATCH, IF_NONE_MATCH, RANGE};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 
 use super::*;
-use crate::consensus::locks::table;
-use crate::gateway::access::{RequestCaller, RouteAccess, UserDirectory as Guard};
-use crate::gateway::routes::{build, row};
-use crate::id::{CallId, Incarnation, Name, NodeId};
-use crate::state::fake::MemoryPrimary;
-use crate::state::overview::{CachedValueInfo, ShardRows};
-use crate::wire::consensus::SessionId;
-use crate::wire::locks::{LockMode, LockOwner};
-use crate::wire::shards::{ShardEntry, ShardId};
-use crate::wire::state::{ListedValue, MAX_FRAGMENT};
-use crate::wire::users::{UserQuotas, UserRole};
-
-use bytes::Bytes;
-use futures_util::future::BoxFuture;
-use futures_util::stream;
+use crate::access::{RequestCaller, RouteAccess, UserDirectory as Guard};
+use crate::routes::{build, row};
 
 /// Lists what the owner in memory has; one lock on a value of each of two users.
 struct FakeStateOverview(Arc<MemoryPrimary>);

@@ -5,22 +5,22 @@ use std::time::Instant;
 
 use axum::body::Body;
 use axum::response::Response;
+use faasm_config::GatewayOptions;
+use faasm_consensus::membership::users::UserTable;
+use faasm_types::errno::Errno;
+use faasm_types::id::Name;
+use faasm_util::budget::{ByteBudget, ByteShare};
+use faasm_util::clock::now_ms;
+use faasm_wire::members::TokenHash;
+use faasm_wire::token;
+use faasm_wire::users::UserRole;
 use http::header::{self, HeaderMap, HeaderValue};
 use http::request::Parts;
 use http::{Method, StatusCode};
 
-use crate::budget::{ByteBudget, ByteShare};
-use crate::clock::now_ms;
-use crate::config::GatewayOptions;
-use crate::consensus::membership::users::UserTable;
-use crate::errno::Errno;
-use crate::gateway::access::RequestPrincipal;
-use crate::gateway::error::ApiError;
-use crate::gateway::user_limits::{ConnectionUser, UserLimits, UserRequestPermit};
-use crate::id::Name;
-use crate::wire::members::TokenHash;
-use crate::wire::token;
-use crate::wire::users::UserRole;
+use crate::access::RequestPrincipal;
+use crate::error::ApiError;
+use crate::user_limits::{ConnectionUser, UserLimits, UserRequestPermit};
 
 /// Applies the limits of the node and of an endpoint's owner. They are counted separately from
 /// those of the API, so that a flood on a public endpoint cannot lock its owner out.

@@ -4,6 +4,11 @@ use std::time::Duration;
 
 use axum::body::{Body, HttpBody};
 use bytes::Bytes;
+use faasm_calls::endpoint::{EndpointFailure, RequestBody};
+use faasm_config::WebOptions;
+use faasm_config::units::format_size;
+use faasm_types::errno::{CallError, Errno};
+use faasm_wire::calls::INLINE_MAX;
 use futures_util::future::BoxFuture;
 use http::StatusCode;
 use http_body_util::BodyExt;
@@ -11,13 +16,8 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::response::api_error;
-use crate::calls::endpoint::{EndpointFailure, RequestBody};
-use crate::config::WebOptions;
-use crate::config::units::format_size;
-use crate::errno::{CallError, Errno};
-use crate::gateway::body::BodyBudget;
-use crate::gateway::error::ApiError;
-use crate::wire::calls::INLINE_MAX;
+use crate::body::BodyBudget;
+use crate::error::ApiError;
 
 /// CGI programs expect to be told the length of the body. A body without one is therefore buffered
 /// up to this size before the function starts.

@@ -7,17 +7,17 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
+use faasm_calls::endpoint::{EndpointFailure, ResponseHead};
+use faasm_records::EndpointCall;
+use faasm_types::errno::{CallError, Errno};
 use futures_util::future::BoxFuture;
 use http::StatusCode;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
 use super::admission::EndpointPermits;
-use crate::calls::endpoint::{EndpointFailure, ResponseHead};
-use crate::errno::{CallError, Errno};
-use crate::gateway::access::{RequestPrincipal, UserDirectory};
-use crate::gateway::error::ApiError;
-use crate::records::EndpointCall;
+use crate::access::{RequestPrincipal, UserDirectory};
+use crate::error::ApiError;
 
 /// The pause after each discarded piece, so that an endless response cannot saturate the network.
 const DISCARD_INTERVAL: Duration = Duration::from_millis(5);

@@ -7,8 +7,8 @@ use http::header::{CACHE_CONTROL, HOST};
 use http::request::Parts;
 use http::uri::Authority;
 
-use crate::gateway::invoke::check_not_draining;
-use crate::gateway::state::GatewayState;
+use crate::invoke::check_not_draining;
+use crate::state::GatewayState;
 
 /// Responds if the request is a probe. All paths of a function's domain belong to that function.
 pub async fn probe(gateway: &GatewayState, head: &Parts) -> Option<Response> {

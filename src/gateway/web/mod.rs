@@ -3,7 +3,7 @@
 //!
 //! A request is matched to a function by its [`target`], passes [`admission`], and becomes a call
 //! with CGI [`variables`] and its [`body`] as stdin. [`response`] turns the call's output into the
-//! HTTP response. [`crate::calls::endpoint`] carries both bodies to the node that runs the call.
+//! HTTP response. [`faasm_calls::endpoint`] carries both bodies to the node that runs the call.
 //! [`call`] handles a client that disconnects. [`proxy`] and [`health`] serve reverse proxies.
 
 mod admission;
@@ -19,6 +19,10 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::response::Response;
+use faasm_config::WebOptions;
+use faasm_records::InvokeRequest;
+use faasm_wire::endpoint::OnDisconnect;
+use faasm_wire::function::{FunctionEntry, FunctionSettings};
 use http::request::Parts;
 use http::{HeaderMap, Method, Request, StatusCode};
 
@@ -35,10 +39,6 @@ use super::middleware::check_head_size;
 use super::request::parse_trace_context;
 use super::service::{ClientConnection, HttpService};
 use super::state::{GatewayState, WebListener};
-use crate::config::WebOptions;
-use crate::records::InvokeRequest;
-use crate::wire::endpoint::OnDisconnect;
-use crate::wire::function::{FunctionEntry, FunctionSettings};
 
 /// Serves the requests of the web listener.
 pub struct EndpointService {

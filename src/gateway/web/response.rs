@@ -5,18 +5,18 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use faasm_api::calls::CALL_HEADER;
+use faasm_calls::endpoint::{EndpointFailure, ResponseHead};
+use faasm_types::errno::Errno;
+use faasm_wire::endpoint::OnDisconnect;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue};
 use http::{Method, StatusCode};
 use tokio::runtime::Handle;
 
 use super::call::{ServedCall, StreamedBody};
-use crate::api::calls::CALL_HEADER;
-use crate::calls::endpoint::{EndpointFailure, ResponseHead};
-use crate::errno::Errno;
-use crate::gateway::error::ApiError;
-use crate::gateway::metrics::RESPONSES_ABORTED;
-use crate::gateway::state::id_header;
-use crate::wire::endpoint::OnDisconnect;
+use crate::error::ApiError;
+use crate::metrics::RESPONSES_ABORTED;
+use crate::state::id_header;
 
 /// hyper discards what it has buffered when a body fails. This pause lets it send the head and the
 /// last piece first, so that the client sees how far the function got.

@@ -1,14 +1,14 @@
 //! Matches a request to a function, by its host or by the first two segments of its path.
 
+use faasm_types::errno::Errno;
+use faasm_types::id::FunctionKey;
 use http::header::{HOST, HeaderValue};
 use http::request::Parts;
 use http::uri::Authority;
 use http::{Method, StatusCode, Version};
 use percent_encoding::percent_decode_str;
 
-use crate::errno::Errno;
-use crate::gateway::error::ApiError;
-use crate::id::FunctionKey;
+use crate::error::ApiError;
 
 #[derive(Debug, PartialEq, Eq)]
 pub struct RequestTarget {

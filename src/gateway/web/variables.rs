@@ -2,6 +2,9 @@
 
 use std::io::Write;
 
+use faasm_calls::endpoint::HOP_BY_HOP_HEADERS;
+use faasm_types::id::Name;
+use faasm_wire::endpoint::EndpointRequest;
 use http::header::{self, HeaderMap};
 use http::request::Parts;
 use http::{Uri, Version};
@@ -10,10 +13,7 @@ use percent_encoding::{CONTROLS, utf8_percent_encode};
 use super::body::BodyLength;
 use super::proxy::RequestOrigin;
 use super::target::RequestTarget;
-use crate::calls::endpoint::HOP_BY_HOP_HEADERS;
-use crate::gateway::state::WebListener;
-use crate::id::Name;
-use crate::wire::endpoint::EndpointRequest;
+use crate::state::WebListener;
 
 const SERVER_SOFTWARE: &str = concat!("faasm/", env!("CARGO_PKG_VERSION"));
 /// Records and spans truncate the method and the path to these numbers of characters.

@@ -11,8 +11,8 @@ use wasmparser::{Parser, Payload};
 use wasmtime::Result;
 
 use super::outline::ModuleOutline;
-use crate::instance::appending::{AppendedItems, SectionAppender};
-use crate::instance::patch::ModulePatch;
+use crate::appending::{AppendedItems, SectionAppender};
+use crate::patch::ModulePatch;
 
 pub struct ModuleEditor<'a> {
     outline: &'a ModuleOutline<'a>,

@@ -5,7 +5,7 @@ use wasmtime::{Error, Func, FuncType, Ref, Store, Trap, Val, ValType, WasmBacktr
 
 use super::dispatcher::{BRIDGE_PREFIX, FAILED_POINTER, NAME_EXPORT_PREFIX};
 use super::signature::{Scalar, Signature};
-use crate::instance::state::InstanceState;
+use crate::state::InstanceState;
 
 const FUNCTION_TABLE: &str = "__indirect_function_table";
 

@@ -21,8 +21,8 @@ use super::dispatcher::{Dispatcher, NAME_EXPORT_PREFIX, encoded};
 use super::editor::ModuleEditor;
 use super::outline::ModuleOutline;
 use super::signature::{Scalar, Signature};
-use crate::instance::exports;
-use crate::instance::patch::ModulePatch;
+use crate::exports;
+use crate::patch::ModulePatch;
 
 /// Bound the generated code. Calls and callees beyond these limits still trap on a mismatch.
 const MAX_CALL_SITES: usize = 1 << 18;

@@ -2,13 +2,13 @@
 //! any entry of that name in the user's own `/opt`.
 
 use bytes::Bytes;
+use faasm_files::change::InodeAttributes;
+use faasm_files::{FileError, FileKind, FileMetadata};
 
 use super::namespace::FileNamespace;
 use super::synthetic::SyntheticEntry;
 use super::walk::{InodeRef, PathStart};
-use crate::files::change::InodeAttributes;
-use crate::files::{FileError, FileKind, FileMetadata};
-use crate::instance::layers::{LayerNode, LayerNodeKind, LayerTree, NodeIndex};
+use crate::layers::{LayerNode, LayerNodeKind, LayerTree, NodeIndex};
 
 /// Distinguishes the inode numbers of layers from those of trees and of synthetic files.
 const INODE_TAG: u64 = 1 << 61;

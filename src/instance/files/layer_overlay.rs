@@ -6,17 +6,17 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use faasm_files::change::{Inode, NewEntry, PutCondition, ROOT, TreeChange};
+use faasm_files::put::{FileUpload, MAX_INLINE_FILE, PIECE_SIZE, PutDestination};
+use faasm_files::tree::FileTree;
+use faasm_files::{FileError, JobDirectory, TreeMount};
 
 use super::layer_mounts::{LayerEntry, LayerListing, components};
 use super::namespace::FileNamespace;
 use super::source::ensure_directory;
 use super::synthetic::SyntheticEntry;
 use super::walk::InodeRef;
-use crate::files::change::{Inode, NewEntry, PutCondition, ROOT, TreeChange};
-use crate::files::put::{FileUpload, MAX_INLINE_FILE, PIECE_SIZE, PutDestination};
-use crate::files::tree::FileTree;
-use crate::files::{FileError, JobDirectory, TreeMount};
-use crate::instance::layers::{LayerNode, LayerNodeKind, LayerSet, LayerTree};
+use crate::layers::{LayerNode, LayerNodeKind, LayerSet, LayerTree};
 
 /// A layer that a directory of the tree overlays.
 #[derive(Debug, Clone, Copy)]

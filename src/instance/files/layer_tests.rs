@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use faasm_files::change::NewEntry;
+use faasm_files::{FileError, JobDirectory};
+
 use super::tests::{create, entry, files, now, rank, rename, result_files, write};
 use super::{FileNamespace, OpenFlags, OpenedPath, PathMode};
-use crate::files::change::NewEntry;
-use crate::files::{FileError, JobDirectory};
-use crate::instance::layers::tests::archive;
-use crate::instance::layers::{LayerSet, LayerTree};
+use crate::layers::tests::archive;
+use crate::layers::{LayerSet, LayerTree};
 
 fn with_layers(directory: &JobDirectory, path_mode: PathMode) -> Arc<FileNamespace> {
     let layer = |name: &str, members: &[&str]| {

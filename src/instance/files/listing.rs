@@ -1,13 +1,14 @@
 //! Directory listings. A directory of the tree lists the layer entries below it first and then its
 //! own, so that an entry keeps its position when it is copied up.
 
+use faasm_files::change::Inode;
+use faasm_files::tree::{EntryKind, FileTree};
+use faasm_files::{FileError, FileKind};
+
 use super::layer_mounts::LayerListing;
 use super::namespace::FileNamespace;
 use super::synthetic::{SyntheticEntry, SyntheticKind};
 use super::walk::InodeRef;
-use crate::files::change::Inode;
-use crate::files::tree::{EntryKind, FileTree};
-use crate::files::{FileError, FileKind};
 
 impl FileNamespace {
     /// Visits the entries of a directory that follow position `after`, until `visit` returns

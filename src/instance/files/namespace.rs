@@ -3,18 +3,18 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use faasm_files::change::{Inode, NewEntry, ROOT, TreeChange};
+use faasm_files::tree::MAX_ENTRIES;
+use faasm_files::{
+    CachedFile, FileError, FileKind, FileMetadata, FileWriter, JobDirectory, TreeMount,
+};
+use faasm_util::budget::ByteBudget;
 use parking_lot::Mutex;
 
 use super::layer_overlay::LowerLayer;
 use super::synthetic::{SyntheticEntry, SyntheticKind};
 use super::walk::{InodeRef, PathMode, PathStart, ResolvedPath};
-use crate::budget::ByteBudget;
-use crate::files::change::{Inode, NewEntry, ROOT, TreeChange};
-use crate::files::tree::MAX_ENTRIES;
-use crate::files::{
-    CachedFile, FileError, FileKind, FileMetadata, FileWriter, JobDirectory, TreeMount,
-};
-use crate::instance::layers::LayerSet;
+use crate::layers::LayerSet;
 
 /// The maximum number of entries in an in-memory tree.
 const MAX_IN_MEMORY_ENTRIES: usize = 20_000;

@@ -8,14 +8,15 @@
 //! root of the tree, `dev`, `proc` and `tmp` are reserved names. In the working directory of a
 //! confined program they are not, because the user's files there have always been visible.
 
+use faasm_files::FileError;
+use faasm_files::change::{Inode, ROOT};
+use faasm_files::tree::FileTree;
+
 use super::layer_mounts::LayerListing;
 use super::namespace::FileNamespace;
 use super::source::ensure_directory;
 use super::synthetic::{SyntheticEntry, SyntheticKind};
 use super::walk::{InodeRef, PathMode, ResolvedPath};
-use crate::files::FileError;
-use crate::files::change::{Inode, ROOT};
-use crate::files::tree::FileTree;
 
 /// The depth of the deepest synthetic directory, `/usr/share/zoneinfo/America/Argentina`.
 const MAX_DEPTH: usize = 5;

@@ -4,12 +4,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use faasm_files::{FileError, JobDirectory, JobInput, TreeListing, TreeMount};
+use faasm_util::budget::ByteBudget;
 
 use super::namespace::FileNamespace;
 use super::walk::PathMode;
-use crate::budget::ByteBudget;
-use crate::files::{FileError, JobDirectory, JobInput, TreeListing, TreeMount};
-use crate::instance::layers::LayerSet;
+use crate::layers::LayerSet;
 
 /// The maximum size of a rank's in-memory files, not counting those supplied with its job.
 const MAX_BYTES: u64 = 1 << 30;

@@ -4,14 +4,15 @@
 
 use std::sync::Arc;
 
+use faasm_files::change::{Inode, NewEntry, ROOT, TreeChange};
+use faasm_files::{FileError, FileTrees, JobDirectory, TreeMount};
+use faasm_types::id::Name;
+use faasm_util::budget::ByteBudget;
+use faasm_wire::function::FunctionSettings;
+
 use super::namespace::FileNamespace;
 use super::walk::PathMode;
-use crate::budget::ByteBudget;
-use crate::files::change::{Inode, NewEntry, ROOT, TreeChange};
-use crate::files::{FileError, FileTrees, JobDirectory, TreeMount};
-use crate::id::Name;
-use crate::instance::layers::{LayerCache, LayerSet};
-use crate::wire::function::FunctionSettings;
+use crate::layers::{LayerCache, LayerSet};
 
 /// The maximum size of an instance's in-memory files.
 const MAX_BYTES: u64 = 1 << 30;

@@ -3,6 +3,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use faasm_files::FileError;
+use faasm_files::change::{NewEntry, ROOT};
+use faasm_types::id::Name;
+use faasm_util::budget::ByteBudget;
+use faasm_wire::bundle;
+use faasm_wire::function::FunctionSettings;
 use futures_util::FutureExt;
 
 use super::namespace::OpenFlags;
@@ -11,13 +17,7 @@ use super::{
     FileNamespace, FileSource, InodeRef, OpenedPath, PathMode, PrivateRankFiles, RegularFile,
     ResolvedPath,
 };
-use crate::budget::ByteBudget;
-use crate::files::FileError;
-use crate::files::change::{NewEntry, ROOT};
-use crate::id::Name;
-use crate::instance::layers::LayerSet;
-use crate::wire::bundle;
-use crate::wire::function::FunctionSettings;
+use crate::layers::LayerSet;
 
 /// Operations on an in-memory tree complete without waiting.
 pub(super) fn now<T>(future: impl Future<Output = T>) -> T {

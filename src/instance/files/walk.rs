@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use faasm_files::change::{Inode, ROOT};
+use faasm_files::tree::{EntryKind, MAX_NAME};
+use faasm_files::{ClientPaths, FileError, MAX_PATH};
+
 use super::layer_mounts::{LayerEntry, LayerListing, components};
 use super::namespace::FileNamespace;
 use super::synthetic::{SyntheticEntry, SyntheticKind};
-use crate::files::change::{Inode, ROOT};
-use crate::files::tree::{EntryKind, MAX_NAME};
-use crate::files::{ClientPaths, FileError, MAX_PATH};
-use crate::instance::layers::LayerNodeKind;
+use crate::layers::LayerNodeKind;
 
 /// The maximum number of symbolic links followed in one path, as on Linux.
 const MAX_SYMLINKS: usize = 40;

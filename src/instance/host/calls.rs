@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::MAX_NAME_LEN;
 use wasmtime::{Extern, Linker, Ref};
 
 use super::wasi::{endpoint, stdout};
 use super::{guest, imports};
-use crate::errno::{CallError, Errno};
-use crate::id::MAX_NAME_LEN;
-use crate::instance::{ChainTarget, Guest, GuestStop, GuestThread, InstanceState};
+use crate::{ChainTarget, Guest, GuestStop, GuestThread, InstanceState};
 
 /// The maximum input of a chained call, in bytes. The input is sent with the call.
 pub const MAX_INPUT: u32 = 256 << 20;

@@ -2,15 +2,15 @@
 //! conditional writes.
 
 use bytes::Bytes;
+use faasm_files::{FileError, MAX_PATCH_RANGES};
+use faasm_types::errno::Errno;
 use wasmtime::Linker;
 
 use super::wasi::files::wait_io;
 use super::wasi::{self, WasiFailure, WasiResult, errno};
 use super::{guest, imports};
-use crate::errno::Errno;
-use crate::files::{FileError, MAX_PATCH_RANGES};
-use crate::instance::files::RegularFile;
-use crate::instance::{Guest, InstanceState};
+use crate::files::RegularFile;
+use crate::{Guest, InstanceState};
 
 /// The size of a `struct faasm_part`: a file offset, a length and a guest address.
 const PART_SIZE: u32 = 16;

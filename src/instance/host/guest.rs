@@ -1,10 +1,10 @@
 //! Access to guest memory, by a bounds check followed by a raw copy. No Rust reference into guest
 //! memory is ever created, because threads, pins and shared regions may write to it concurrently.
 
+use faasm_util::coop::yield_now;
 use wasmtime::{AsContextMut, Extern, Memory, Result, Trap};
 
-use crate::coop::yield_now;
-use crate::instance::Guest;
+use crate::Guest;
 
 /// The bytes copied between yields to the worker's other tasks, about 50 µs of work.
 const COPY_CHUNK: usize = 512 << 10;

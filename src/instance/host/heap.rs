@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use faasm_types::errno::{CallError, Errno};
+use faasm_util::memfd::PAGE;
 use wasmtime::{AsContextMut, Func, Result, TypedFunc, Val};
 
 use super::{calls, guest};
-use crate::errno::{CallError, Errno};
-use crate::instance::memory::handle::MemoryHandle;
-use crate::instance::memory::regions::{InstanceRegions, RegionKind};
-use crate::instance::{Guest, exports, threads};
-use crate::memfd::PAGE;
+use crate::memory::handle::MemoryHandle;
+use crate::memory::regions::{InstanceRegions, RegionKind};
+use crate::{Guest, exports, threads};
 
 /// Allocates memory with the guest's own `malloc`, which returns 0 if it is out of memory. Returns
 /// `FAASM_ENOSYS` if the module does not export `malloc`. The outer error fails the call.

@@ -4,16 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use faasm_types::errno::Errno;
 use wasmtime::Linker;
 
 use super::sockets::init_network;
 use super::{guest, imports, waits};
-use crate::errno::Errno;
-use crate::instance::network::http_client::{
+use crate::network::http_client::{
     CallRequests, HttpError, MAX_HEAD_SIZE, MAX_WRITE, OpenRequest, OutgoingRequest, RequestBody,
     RequestEvent, RequestInfo, RequestOptions, TaskRuntimes,
 };
-use crate::instance::{Guest, InstanceState};
+use crate::{Guest, InstanceState};
 
 /// The flags of a request.
 const STREAM: u32 = 1;

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use wasmtime::Linker;
 
 use super::imports;
-use crate::instance::{GuestThread, InstanceState};
+use crate::{GuestThread, InstanceState};
 
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     imports!(linker, "faasm", |caller| {

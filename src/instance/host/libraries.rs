@@ -1,14 +1,14 @@
 //! Imports of module `faasm` on which the SDK builds `dlopen` and related functions. The guest
 //! itself reads the library's file, locates its dependencies and calls its constructors.
 
+use faasm_types::errno::Errno;
 use wasmtime::{Linker, Result};
 
 use super::{guest, imports};
-use crate::errno::Errno;
-use crate::instance::libraries::{
+use crate::libraries::{
     self, BindOptions, LibraryResult, LinkedObject, MAX_LIBRARY_SIZE, SymbolScope,
 };
-use crate::instance::{Guest, InstanceState};
+use crate::{Guest, InstanceState};
 
 /// The maximum length of a symbol name, in bytes. Mangled C++ template names can be very long.
 const MAX_SYMBOL_LEN: u32 = 16 << 10;

@@ -1,14 +1,14 @@
 //! Imports of module `faasm` on which the SDK builds `mmap` and `brk`. Unlike memory from `malloc`,
 //! this memory returns to the node when the guest releases it.
 
+use faasm_types::errno::Errno;
+use faasm_util::coop::yield_now;
 use wasmtime::Linker;
 
 use super::heap::map;
 use super::imports;
-use crate::coop::yield_now;
-use crate::errno::Errno;
-use crate::instance::memory::regions::{GUEST_PAGE, InstanceRegions, RegionKind};
-use crate::instance::{Guest, InstanceState};
+use crate::memory::regions::{GUEST_PAGE, InstanceRegions, RegionKind};
+use crate::{Guest, InstanceState};
 
 /// The bytes discarded between yields to the worker's other tasks.
 const DISCARD_CHUNK: u64 = 4 << 20;

@@ -18,15 +18,15 @@
 //! worker for more than 100 µs, so large copies are split into chunks. An out-of-bounds pointer
 //! traps the instance; any other misuse returns an error code.
 
-pub(in crate::instance) mod calls;
+pub(crate) mod calls;
 pub mod faasm_compat;
 mod file_calls;
 pub mod guest;
 pub mod heap;
 mod http_client;
-pub(in crate::instance) mod interrupts;
+pub(crate) mod interrupts;
 mod libraries;
-pub(in crate::instance) mod mappings;
+pub(crate) mod mappings;
 mod register;
 mod socket_options;
 mod sockets;
@@ -38,7 +38,7 @@ pub mod wasi;
 
 use wasmtime::{Engine, Linker};
 
-use crate::instance::{InstanceState, preemption, threads};
+use crate::{InstanceState, preemption, threads};
 pub(crate) use register::imports;
 
 /// Creates a linker with all host imports.

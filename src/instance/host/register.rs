@@ -17,7 +17,7 @@ macro_rules! imports {
     ($linker:ident, $module:expr, |$caller:ident| {
         $($kind:ident $name:tt($($param:ident: $ty:ty),* $(,)?) -> $ret:ty => $handler:expr;)*
     }) => {
-        $($crate::instance::host::imports!(
+        $($crate::host::imports!(
             @$kind $linker, $module, $name, $caller, ($($param: $ty),*), $ret, $handler
         )?;)*
     };
@@ -28,7 +28,7 @@ macro_rules! imports {
             $module,
             $name,
             move |#[allow(unused_mut, unused_variables)]
-                  mut $caller: wasmtime::Caller<'_, $crate::instance::InstanceState>
+                  mut $caller: wasmtime::Caller<'_, $crate::InstanceState>
                   $(, $param: $ty)*|
                   -> wasmtime::Result<$ret> { $handler },
         )

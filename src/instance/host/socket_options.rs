@@ -6,9 +6,9 @@ use std::time::Duration;
 use rustix::io::Errno;
 use rustix::net::{SocketType, sockopt};
 
-use crate::instance::network::errors::wasi_errno;
-use crate::instance::network::rules::NetworkProtocol;
-use crate::instance::network::socket::{GuestSocket, PAIR_BUFFER, SocketDomain};
+use crate::network::errors::wasi_errno;
+use crate::network::rules::NetworkProtocol;
+use crate::network::socket::{GuestSocket, PAIR_BUFFER, SocketDomain};
 
 /// `SO_ERROR`, as a WASI error number, or 0 if no error is pending.
 const ERROR: u32 = 1;

@@ -5,18 +5,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use faasm_state::access::{
+    CachedValueHandle, LockMode, MissingValue, PullScope, PushContent, StateHost, StateLockScope,
+    ValuePart, ValueWriteScope,
+};
+use faasm_types::errno::Errno;
+use faasm_util::coop::yield_now;
 use wasmtime::Linker;
 
 use super::state_key::GuestKey;
 use super::state_windows::{get, get_all, release};
 use super::{guest, imports, waits};
-use crate::coop::yield_now;
-use crate::errno::Errno;
-use crate::instance::{Guest, InstanceState};
-use crate::state::access::{
-    CachedValueHandle, LockMode, MissingValue, PullScope, PushContent, StateHost, StateLockScope,
-    ValuePart, ValueWriteScope,
-};
+use crate::{Guest, InstanceState};
 
 /// Flag of `state_get`: fetch changes even if the value is already cached.
 pub const PULL: u32 = 1;

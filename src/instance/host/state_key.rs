@@ -1,7 +1,7 @@
 //! Reading state keys from guest memory.
 
 use super::guest;
-use crate::instance::Guest;
+use crate::Guest;
 
 /// The maximum length of a key, in bytes.
 const MAX_KEY: usize = 512;

@@ -3,13 +3,14 @@
 
 use std::sync::Arc;
 
+use faasm_state::access::{CachedValueHandle, MissingValue, ValuePart};
+use faasm_types::errno::Errno;
+use faasm_util::memfd::PAGE;
+
 use super::state::{CREATE, ImportOutcome, PULL, block_if_pending, state_host};
 use super::{guest, heap};
-use crate::errno::Errno;
-use crate::instance::Guest;
-use crate::instance::memory::regions::{FileWindow, RegionKind};
-use crate::memfd::PAGE;
-use crate::state::access::{CachedValueHandle, MissingValue, ValuePart};
+use crate::Guest;
+use crate::memory::regions::{FileWindow, RegionKind};
 
 /// Returns a pointer to a whole value, and writes its size to `size_ptr` unless that is 0.
 pub async fn get_all(

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use super::{calls, interrupts};
-use crate::instance::{CallHost, Guest, InstanceState};
+use crate::{CallHost, Guest, InstanceState};
 
 /// A wait was abandoned so that the guest can handle a signal or a thread cancellation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

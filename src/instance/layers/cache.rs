@@ -5,17 +5,17 @@ use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
+use faasm_types::id::BlobHash;
+use faasm_util::actor::catch_panic;
+use faasm_wire::function::{FunctionSettings, StoredLayer};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared, try_join_all};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
 use super::tree::LayerTree;
-use crate::actor::catch_panic;
-use crate::id::BlobHash;
-use crate::instance::ModuleSource;
-use crate::instance::cache::{CacheValue, SizedCache};
-use crate::wire::function::{FunctionSettings, StoredLayer};
+use crate::ModuleSource;
+use crate::cache::{CacheValue, SizedCache};
 
 /// A layer could not be loaded. A retry may succeed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

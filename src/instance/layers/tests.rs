@@ -4,15 +4,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
+use faasm_types::id::BlobHash;
+use faasm_wire::function::{FunctionSettings, StoredBlob, StoredLayer};
+use faasm_wire::tar::{self, TarError, TarKind, TarMember};
 use futures_util::future::{BoxFuture, join_all};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::{InvalidLayer, LayerCache, LayerNodeKind, LayerTree};
-use crate::id::BlobHash;
-use crate::instance::ModuleSource;
-use crate::wire::function::{FunctionSettings, StoredBlob, StoredLayer};
-use crate::wire::tar::{self, TarError, TarKind, TarMember};
+use crate::ModuleSource;
 
 /// Builds an archive. A member is `DIRECTORY/`, `LINK -> TARGET`, `HARD_LINK => FILE`, or the path
 /// of a file that contains its own path.

@@ -4,6 +4,8 @@
 
 use std::collections::HashMap;
 
+use faasm_types::errno::{CallError, Errno};
+use faasm_util::plural::counted;
 use wasmtime::{
     AsContextMut, Extern, ExternType, Func, FuncType, Global, GlobalType, Instance, Module,
     Mutability, Ref, Tag, Val, ValType,
@@ -12,11 +14,9 @@ use wasmtime::{
 use super::references::{self, LibraryImport, ReferenceKind, SymbolReference};
 use super::symbols::{index_table, table_slot};
 use super::{LibraryRequirements, LibraryResult, SymbolProvider, TABLE_EXPORT, function_table};
-use crate::errno::{CallError, Errno};
-use crate::instance::host::calls::abort_call;
-use crate::instance::host::heap;
-use crate::instance::{Guest, GuestStop};
-use crate::plural::counted;
+use crate::host::calls::abort_call;
+use crate::host::heap;
+use crate::{Guest, GuestStop};
 
 /// The maximum number of globals, tags and stubs that the host creates for one instance's
 /// libraries.

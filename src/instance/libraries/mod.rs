@@ -29,11 +29,9 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use faasm_types::id::BlobHash;
+use faasm_util::budget::ByteBudget;
 use wasmtime::{AsContextMut, Instance, Result, Tag};
-
-pub use binding::{BindOptions, bind};
-pub use dylink::LibraryRequirements;
-pub use symbols::{SymbolScope, calling_library, find, symbol_at};
 
 use self::references::{ResolveOutcome, SymbolReference};
 use super::Guest;
@@ -42,8 +40,9 @@ use super::host::guest;
 use super::host::waits::block;
 use super::loader::ModuleLoader;
 use super::module::{ReadyModule, shared_memory};
-use crate::budget::ByteBudget;
-use crate::id::BlobHash;
+pub use binding::{BindOptions, bind};
+pub use dylink::LibraryRequirements;
+pub use symbols::{SymbolScope, calling_library, find, symbol_at};
 
 /// The maximum number of libraries per instance. Each also counts towards [`MAX_NODE_LIBRARIES`].
 const MAX_LIBRARIES: usize = 256;

@@ -20,7 +20,7 @@ use wasmparser::{
 use wasmtime::{Result, ensure, format_err};
 
 use super::{SLOT_PREFIX, TABLE_EXPORT};
-use crate::instance::patch::ModulePatch;
+use crate::patch::ModulePatch;
 
 /// The functions that run a library's `destructor` functions are exported under this prefix and a
 /// number from 0. The compiler registers them with `__cxa_atexit`, but ELF runs them later than

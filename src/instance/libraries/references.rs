@@ -7,7 +7,7 @@ use wasmtime::{AsContextMut, Extern, Func, FuncType, Global, Val};
 
 use super::symbols::table_slot;
 use super::{SLOT_PREFIX, SymbolProvider};
-use crate::instance::Guest;
+use crate::Guest;
 
 /// An upper bound on the size of a [`SymbolReference`] without its name, in bytes.
 const REFERENCE_SIZE: u64 = 200;

@@ -3,9 +3,9 @@
 use wasmtime::{AsContextMut, Extern, ExternType, Func, Global, Module, Ref, WasmBacktrace};
 
 use super::{LinkedObject, SymbolProvider, function_table};
-use crate::instance::Guest;
-use crate::instance::exports::HOST_PREFIX;
-use crate::instance::preemption::BUDGET_EXPORT;
+use crate::Guest;
+use crate::exports::HOST_PREFIX;
+use crate::preemption::BUDGET_EXPORT;
 
 /// Where to look up a symbol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use faasm_types::errno::{CallError, Errno};
+use faasm_util::budget::ByteBudget;
+use faasm_wire::function::FunctionLimits;
 use wasmtime::ResourceLimiter;
 
-use crate::budget::ByteBudget;
-use crate::errno::{CallError, Errno};
-use crate::instance::engine::MAX_POOLED_TABLE_ELEMENTS;
-use crate::instance::storage_limits::MAX_TABLE_ELEMENTS;
-use crate::wire::function::FunctionLimits;
+use crate::engine::MAX_POOLED_TABLE_ELEMENTS;
+use crate::storage_limits::MAX_TABLE_ELEMENTS;
 
 /// The private memory of each instance that is not charged by its size. An idle instance
 /// touches little of its 4 MiB stack and its data, and ten thousand instances must fit.

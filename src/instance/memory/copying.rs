@@ -7,7 +7,7 @@
 
 use std::arch::asm;
 
-use crate::instance::engine::WARM_PAGE_SIZE;
+use crate::engine::WARM_PAGE_SIZE;
 
 /// The size from which libc may use `rep movsb`, in bytes.
 const REP_MOVSB_THRESHOLD: usize = 2 << 10;

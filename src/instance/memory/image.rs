@@ -3,6 +3,7 @@
 use std::io;
 use std::os::fd::AsFd;
 
+use faasm_util::memfd::{Memfd, PAGE};
 use rustix::mm::{MapFlags, ProtFlags, mmap, munmap};
 use wasmtime::{Store, ensure, format_err};
 
@@ -10,9 +11,8 @@ use super::image_layout::{ImageExtent, ImageLayout};
 use super::mapping::{avoid_huge_pages, map_private, map_zeros};
 use super::reset::discard_pages;
 use super::touched::{TouchedPages, scan_touched};
-use crate::instance::engine::{WARM_PAGE_SIZE, supports_warm_pool};
-use crate::instance::state::InstanceState;
-use crate::memfd::{Memfd, PAGE};
+use crate::engine::{WARM_PAGE_SIZE, supports_warm_pool};
+use crate::state::InstanceState;
 
 /// The unit in which memory is stored and reset, in bytes.
 pub const IMAGE_PAGE: usize = WARM_PAGE_SIZE;

@@ -6,7 +6,7 @@
 use std::cmp::Reverse;
 use std::ops::Range;
 
-use crate::memfd::PAGE;
+use faasm_util::memfd::PAGE;
 
 /// Each gap costs every instance two mappings, so only a few large ones are left out.
 const MIN_GAP: usize = 8 << 20;

@@ -4,9 +4,8 @@ use std::io;
 use std::ops::Range;
 use std::os::fd::AsFd;
 
+use faasm_util::memfd::Memfd;
 use rustix::mm::{Advice, MapFlags, ProtFlags, madvise, mmap, mmap_anonymous};
-
-use crate::memfd::Memfd;
 
 /// Maps `len` bytes of `file`, starting at `off`, as a shared mapping at `address`.
 ///

@@ -12,12 +12,12 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use faasm_util::budget::{ByteBudget, ByteShare};
+use faasm_wire::function::FunctionLimits;
 use rustix::mm::{Advice, madvise};
 use wasmtime::CallHook;
 
 use super::mapping::discard;
-use crate::budget::{ByteBudget, ByteShare};
-use crate::wire::function::FunctionLimits;
 
 /// Bytes of fiber stack reserved for host calls, in addition to the guest's stack. A debug build
 /// needs most of it to print a panic. Untouched pages cost only address space.

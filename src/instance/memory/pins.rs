@@ -1,4 +1,4 @@
-//! The counter behind a [memory handle](crate::instance::memory::handle): the number of pins, and
+//! The counter behind a [memory handle](crate::memory::handle): the number of pins, and
 //! whether new ones are allowed. It is a separate file that uses the atomics of `super::sync`, so
 //! that a loom test can check its interleavings.
 

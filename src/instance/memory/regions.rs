@@ -6,8 +6,9 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
+use faasm_util::memfd::{Memfd, PAGE};
+
 use super::mapping::{map_shared, map_zeros, zero};
-use crate::memfd::{Memfd, PAGE};
 
 /// The page size of the guest's `mmap` and `brk`, in bytes. The host's pages may be larger.
 pub const GUEST_PAGE: u64 = 4096;

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::mapping::discard;
 use super::touched::{TouchedPages, scan_touched};
-use crate::instance::engine::{MAX_RESIDENT_PAGES, WARM_PAGE_SIZE};
+use crate::engine::{MAX_RESIDENT_PAGES, WARM_PAGE_SIZE};
 
 /// The number of leading pages whose initial contents can be recorded, at a cost of 16 bytes each.
 const MAX_TRACKED_PAGES: usize = 4096;

@@ -9,10 +9,11 @@ use std::cell::Cell;
 use std::ops::Range;
 use std::sync::Arc;
 
+use faasm_types::errno::{CallError, Errno};
+use faasm_util::budget::ByteBudget;
+
 use super::budget::{MemoryDenial, UNCHARGED_WITH_STACK_BOUNDS};
 use super::touched::{resident_bytes, thread_page_faults};
-use crate::budget::ByteBudget;
-use crate::errno::{CallError, Errno};
 
 /// What an instance takes outside its memory: its store, page tables and a shallow native stack.
 const HOST_BYTES: u64 = 40 << 10;

@@ -14,8 +14,8 @@ use wasm_encoder::{BlockType, CodeSection, InstructionSink, Module, RawSection};
 use wasmparser::{ExternalKind, FunctionBody, Global, Operator, Parser, Payload, TypeRef, ValType};
 use wasmtime::Result;
 
-use crate::instance::exports::{STACK_LOW, STACK_POINTER, STACK_SIZE};
-use crate::instance::patch::ModulePatch;
+use crate::exports::{STACK_LOW, STACK_POINTER, STACK_SIZE};
+use crate::patch::ModulePatch;
 
 /// The bytes below the stack pointer that LLVM lets a leaf function use without moving it.
 const RED_ZONE: i32 = 128;

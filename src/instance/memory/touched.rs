@@ -144,7 +144,7 @@ mod tests {
     use rustix::mm::{MapFlags, ProtFlags, mmap_anonymous};
 
     use super::*;
-    use crate::instance::memory::mapping::avoid_huge_pages;
+    use crate::memory::mapping::avoid_huge_pages;
 
     #[test]
     fn written_pages_are_counted_with_and_without_the_scan() {

@@ -6,8 +6,9 @@ use std::fmt::Display;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
+use faasm_types::id::{FunctionKey, Name};
+
 use super::rules::{self, NetworkProtocol, NetworkRule, NetworkTarget};
-use crate::id::{FunctionKey, Name};
 
 /// The maximum number of remembered lookup results. The oldest are evicted first.
 const MAX_RESOLVED: usize = 1024;

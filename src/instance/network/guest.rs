@@ -4,6 +4,10 @@ use std::collections::HashSet;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
+use faasm_types::id::FunctionKey;
+use faasm_util::budget::ByteBudget;
+use faasm_util::quota::MappingPermit;
+use faasm_wire::function::FunctionEntry;
 use parking_lot::Mutex;
 use rustix::io::Errno;
 use rustix::net::SocketType;
@@ -15,11 +19,7 @@ use super::rules::NetworkProtocol;
 use super::socket::{GuestSocket, PAIR_MEMORY, SocketAccounting};
 use super::usage::ByteRateLimiter;
 use super::{NetworkPolicy, NodeNetwork, resolve};
-use crate::budget::ByteBudget;
-use crate::id::FunctionKey;
-use crate::instance::memory::budget::MemoryAccount;
-use crate::quota::MappingPermit;
-use crate::wire::function::FunctionEntry;
+use crate::memory::budget::MemoryAccount;
 
 /// Limits the log lines about denials, because a program may retry forever.
 const MAX_LOGGED_DENIALS: usize = 10;

@@ -31,8 +31,9 @@ pub mod usage;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use crate::config::FunctionOptions;
-use crate::quota::MappingQuota;
+use faasm_config::FunctionOptions;
+use faasm_util::quota::MappingQuota;
+
 use http_client::HttpClient;
 use rules::NetworkRule;
 use usage::{NetworkMetrics, UserRateLimiters};

@@ -4,11 +4,11 @@ use std::ffi::{CStr, CString};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::ptr;
 
+use faasm_util::quota::MappingPermit;
 use rustix::io::Errno;
 use tokio::runtime::Handle;
 
 use super::errors::from_io_error;
-use crate::quota::MappingPermit;
 
 /// The maximum number of addresses returned for one name.
 const MAX_ADDRESSES: usize = 64;

@@ -8,6 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use faasm_util::busy_poll::BusyPoll;
+use faasm_util::quota::MappingPermit;
 use metrics::Counter;
 use parking_lot::Mutex;
 use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec};
@@ -17,8 +19,6 @@ use rustix::net::{self, AddressFamily, RecvFlags, SendFlags, Shutdown, SocketFla
 use super::readiness::ReactorRegistration;
 use super::rules::NetworkProtocol;
 use super::usage::{ByteRateLimiter, NetworkMetrics};
-use crate::busy_poll::BusyPoll;
-use crate::quota::MappingPermit;
 
 /// The maximum number of bytes in one receive from the network, which is enough for any datagram.
 const MAX_RECEIVED: usize = 64 << 10;

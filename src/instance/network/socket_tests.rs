@@ -1,8 +1,9 @@
 use std::io::{Read, Write};
 use std::net::{TcpListener, UdpSocket as StdUdpSocket};
 
+use faasm_util::quota::MappingQuota;
+
 use super::*;
-use crate::quota::MappingQuota;
 
 const LOCALHOST: &str = "127.0.0.1:0";
 

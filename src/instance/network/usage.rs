@@ -10,7 +10,7 @@ use metrics::{
 };
 use parking_lot::Mutex;
 
-use crate::instance::metrics::{
+use crate::metrics::{
     FETCH_CONNECTIONS, FETCH_DURATION, FETCH_REQUESTS, NETWORK_BYTES, NETWORK_DENIED,
     NETWORK_SOCKETS,
 };

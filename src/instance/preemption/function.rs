@@ -11,7 +11,7 @@ use super::call_costs::CallCosts;
 use super::layout::{INTEGER_SLOTS, Layout, VECTOR_SLOTS};
 use super::loops::{self, LocalSet, LoopInfo};
 use super::placement::{PlacedSafepoint, place_safepoints};
-use crate::instance::patch::ModulePatch;
+use crate::patch::ModulePatch;
 
 /// The most locals that a valid function has, including its parameters.
 const MAX_LOCALS: usize = 50_000;

@@ -3,8 +3,8 @@
 use wasmtime::{Linker, Result, StoreContextMut, Val};
 
 use super::layout::{BUDGET_EXPORT, CHECK_IMPORT, IMPORT_MODULE, YIELD_IMPORT};
-use crate::instance::InstanceState;
-use crate::instance::host::imports;
+use crate::InstanceState;
+use crate::host::imports;
 
 pub fn add_imports(linker: &mut Linker<InstanceState>) -> Result<()> {
     imports!(linker, IMPORT_MODULE, |caller| {

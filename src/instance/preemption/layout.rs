@@ -3,7 +3,7 @@
 use wasm_encoder::{BlockType, Function, InstructionSink};
 use wasmparser::types::TypesRef;
 
-use crate::instance::renumbering::Renumbering;
+use crate::renumbering::Renumbering;
 
 /// The module from which the added imports come. A guest cannot import from it.
 pub const IMPORT_MODULE: &str = "faasm:preemption";

@@ -12,10 +12,10 @@ use super::bulk::BulkOperation;
 use super::call_costs::CallCosts;
 use super::function::{FunctionInstrumenter, InstrumentedFunction};
 use super::layout::{BUDGET, BUDGET_EXPORT, IMPORT_MODULE, IMPORTS, INTEGER_SLOTS, Layout};
-use crate::instance::appending::{AppendedItems, SectionAppender};
-use crate::instance::exports::GENERATED_PREFIX;
-use crate::instance::patch::ModulePatch;
-use crate::instance::validation::validate;
+use crate::appending::{AppendedItems, SectionAppender};
+use crate::exports::GENERATED_PREFIX;
+use crate::patch::ModulePatch;
+use crate::validation::validate;
 
 /// Returns the module with safepoints, or an error if it is invalid. The caller must compile the
 /// result unchanged, which validates it again.

@@ -5,10 +5,10 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
+use faasm_util::busy_poll::{BusyPoll, PollBackoff, YIELD_INTERVAL};
 use parking_lot::Mutex;
 
 use super::queue::GuestFuture;
-use crate::busy_poll::{BusyPoll, PollBackoff, YIELD_INTERVAL};
 
 /// Reads the network on this thread until the deadline or until the callback returns `true`.
 /// Returns whether the callback did.

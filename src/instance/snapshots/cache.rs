@@ -7,14 +7,14 @@ use std::collections::{HashMap, HashSet};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::BlobHash;
+use faasm_util::budget::{ByteBudget, ByteShare};
 use parking_lot::Mutex;
 
 use super::Snapshot;
 use super::idle::IdleInstances;
-use crate::budget::{ByteBudget, ByteShare};
-use crate::errno::{CallError, Errno};
-use crate::id::BlobHash;
-use crate::instance::cache::SizedCache;
+use crate::cache::SizedCache;
 
 /// All methods except [`Self::get`] may block while they free memory.
 pub struct SnapshotCache {

@@ -3,15 +3,15 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use faasm_wire::function::FunctionLimits;
 use wasmtime::{Global, Instance, Result, Store, Val, bail, format_err};
 
 use super::format::{DecodedSnapshot, append_page};
 use super::obstacles::{self, unrestorable};
-use crate::instance::exports;
-use crate::instance::memory::image::{IMAGE_PAGE, ZERO_PAGE, exclusive_memory};
-use crate::instance::module::ReadyModule;
-use crate::instance::state::InstanceState;
-use crate::wire::function::FunctionLimits;
+use crate::exports;
+use crate::memory::image::{IMAGE_PAGE, ZERO_PAGE, exclusive_memory};
+use crate::module::ReadyModule;
+use crate::state::InstanceState;
 
 /// The largest snapshot, in bytes: the size of a blob.
 const MAX_SNAPSHOT: usize = 256 << 20;

@@ -7,8 +7,8 @@ use wasm_encoder::{Encode, ExportKind, Module, RawSection};
 use wasmparser::{ExternalKind, Operator, Parser, Payload, RefType, TypeRef, ValType};
 use wasmtime::{ExternType, ModuleExport, Result};
 
-use crate::instance::exports;
-use crate::instance::patch::ModulePatch;
+use crate::exports;
+use crate::patch::ModulePatch;
 
 /// A mutable global is exported under this prefix and its index.
 const GLOBAL_PREFIX: &str = "faasm.global.";
@@ -197,7 +197,7 @@ pub fn has_initializer(module: &wasmtime::Module) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::instance::validation::validate;
+    use crate::validation::validate;
 
     const PROGRAM: &str = r#"(memory (export "memory") 1) (func (export "_faasm_zygote"))"#;
 

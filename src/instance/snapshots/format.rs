@@ -14,10 +14,11 @@
 
 use std::ops::Range;
 
-use crate::id::BlobHash;
-use crate::instance::memory::image::{IMAGE_PAGE, ImagePage};
-use crate::memfd::PAGE;
-use crate::wire::function::FunctionLimits;
+use faasm_types::id::BlobHash;
+use faasm_util::memfd::PAGE;
+use faasm_wire::function::FunctionLimits;
+
+use crate::memory::image::{IMAGE_PAGE, ImagePage};
 
 const MAGIC: &[u8; 8] = b"faasmimg";
 const VERSION: u32 = 1;

@@ -6,17 +6,17 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::Name;
+use faasm_util::budget::{ByteBudget, ByteShare};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, ready};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
 use super::Snapshot;
-use crate::budget::{ByteBudget, ByteShare};
-use crate::errno::{CallError, Errno};
-use crate::id::Name;
-use crate::instance::task::{CallDescription, CallHost, ChainTarget};
-use crate::instance::wasm_instance::WasmInstance;
+use crate::task::{CallDescription, CallHost, ChainTarget};
+use crate::wasm_instance::WasmInstance;
 
 /// The most idle instances per worker, each of which keeps at most 8 MiB resident. It is several
 /// times the number of calls that start at once.

@@ -3,20 +3,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::Name;
+use faasm_wire::calls::CallEntry;
 use wasmtime::{Instance, ModuleExport, Result};
 
 use super::capture::capture;
 use super::idle::DetachedHost;
 use super::restore::{RestoredState, map_image};
 use super::{Snapshot, obstacles};
-use crate::errno::{CallError, Errno};
-use crate::id::Name;
-use crate::instance::module::{ModuleExports, ReadyModule};
-use crate::instance::state::InstanceState;
-use crate::instance::termination::GuestStop;
-use crate::instance::threads::GuestThread;
-use crate::instance::wasm_instance::WasmInstance;
-use crate::wire::calls::CallEntry;
+use crate::module::{ModuleExports, ReadyModule};
+use crate::state::InstanceState;
+use crate::termination::GuestStop;
+use crate::threads::GuestThread;
+use crate::wasm_instance::WasmInstance;
 
 /// A thread that was joined still has to return to the host, so a snapshot waits for up to a second.
 const THREAD_EXIT_POLLS: u32 = 500;
@@ -24,7 +24,7 @@ const THREAD_EXIT_INTERVAL: Duration = Duration::from_millis(2);
 
 impl WasmInstance {
     /// Runs the initialization, and makes the snapshot the call's output.
-    pub(in crate::instance) async fn initialize(
+    pub(crate) async fn initialize(
         &mut self,
         module: &ReadyModule,
         instance: Instance,
@@ -64,10 +64,7 @@ impl WasmInstance {
     }
 
     /// Creates an instance in the state of a snapshot.
-    pub(in crate::instance) async fn restore(
-        &mut self,
-        snapshot: Arc<Snapshot>,
-    ) -> Result<Instance, CallError> {
+    pub(crate) async fn restore(&mut self, snapshot: Arc<Snapshot>) -> Result<Instance, CallError> {
         let instance = self.instantiate().await?;
         let restored = map_image(&mut self.store, &snapshot)
             .and_then(|()| RestoredState::new(&mut self.store, snapshot, instance));
@@ -77,10 +74,7 @@ impl WasmInstance {
 
     /// Does the same for the main thread of a call with threads. The image is mapped first, so that
     /// the module finds its memory initialized, as it does for any later thread.
-    pub(in crate::instance) async fn restore_thread(
-        &mut self,
-        snapshot: Arc<Snapshot>,
-    ) -> Result<Instance> {
+    pub(crate) async fn restore_thread(&mut self, snapshot: Arc<Snapshot>) -> Result<Instance> {
         self.store.data_mut().acquire_resources().await;
         let mapped = map_image(&mut self.store, &snapshot);
         self.store.data_mut().release_resources();
@@ -91,7 +85,7 @@ impl WasmInstance {
     }
 
     /// Runs a call in a restored instance, and returns its exit code.
-    pub(in crate::instance) async fn resume(
+    pub(crate) async fn resume(
         &mut self,
         module: &ReadyModule,
         instance: Instance,
@@ -121,7 +115,7 @@ impl WasmInstance {
 
     /// Releases everything that belongs to the call, if the instance can be reused after its normal
     /// termination. Returns whether it did.
-    pub(in crate::instance) fn detach(&mut self) -> bool {
+    pub(crate) fn detach(&mut self) -> bool {
         let is_reusable = self.restored.as_ref().is_some_and(|it| it.is_reusable(&self.store));
         if is_reusable {
             self.store.data_mut().detach_call(Arc::new(DetachedHost));
@@ -141,10 +135,7 @@ impl WasmInstance {
     }
 
     /// Gives an idle instance to a new call.
-    pub(in crate::instance) fn attach(
-        &mut self,
-        state: InstanceState,
-    ) -> Result<Instance, CallError> {
+    pub(crate) fn attach(&mut self, state: InstanceState) -> Result<Instance, CallError> {
         let restored = self.restored.as_ref().expect("an idle instance has a snapshot");
         restored.attach(&mut self.store, state).map_err(|error| self.instantiation_error(&error))
     }

@@ -1,6 +1,6 @@
 //! Snapshots: a function is initialized once, and every call starts from an image of the result.
 //!
-//! An upload runs a call at [`CallEntry::Initialize`](crate::wire::calls::CallEntry), whose output
+//! An upload runs a call at [`CallEntry::Initialize`](faasm_wire::calls::CallEntry), whose output
 //! is the encoded snapshot. A node decodes it once into a [`MemoryImage`], which each instance maps
 //! copy-on-write. Such instances come from an engine without a pool, because wasmtime's pools
 //! assume that nothing has replaced their mappings.
@@ -32,25 +32,24 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Once, Weak};
 
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::BlobHash;
+use faasm_util::budget::ByteShare;
+use faasm_wire::cipher::{CipherKey, IMAGE_CONTEXT};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
-
-pub use cache::SnapshotCache;
-pub use exports::{SnapshotExports, export_globals};
-pub use idle::IdleInstances;
-pub use obstacles::unrestorable_reason;
-pub use restore::RestoredState;
 
 use super::cache::CacheValue;
 use super::loader::ModuleLoader;
 use super::memory::image::{IMAGE_PAGE, MemoryImage};
 use super::memory::image_layout::ImageLayout;
 use super::module::ReadyModule;
-use crate::budget::ByteShare;
-use crate::errno::{CallError, Errno};
-use crate::id::BlobHash;
-use crate::wire::cipher::{CipherKey, IMAGE_CONTEXT};
+pub use cache::SnapshotCache;
+pub use exports::{SnapshotExports, export_globals};
 use format::DecodedSnapshot;
+pub use idle::IdleInstances;
+pub use obstacles::unrestorable_reason;
+pub use restore::RestoredState;
 
 /// Each cached snapshot counts as at least this many bytes, which limits the descriptors and
 /// mappings of the cache.

@@ -3,19 +3,19 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use faasm_files::change::{Inode, ROOT};
+use faasm_files::tree::FileTree;
+use faasm_types::errno::{CallError, Errno};
 use wasmtime::Result;
 
 use super::exports::has_initializer;
-use crate::errno::{CallError, Errno};
-use crate::files::change::{Inode, ROOT};
-use crate::files::tree::FileTree;
-use crate::instance::exports;
-use crate::instance::files::synthetic::{DeviceFile, SyntheticEntry};
-use crate::instance::files::{FileNamespace, InodeRef, InstanceFiles};
-use crate::instance::host::wasi::descriptors::{OpenFile, OpenFileKind, PREOPEN_FD};
-use crate::instance::module::ReadyModule;
-use crate::instance::state::InstanceState;
-use crate::instance::termination::GuestStop;
+use crate::exports;
+use crate::files::synthetic::{DeviceFile, SyntheticEntry};
+use crate::files::{FileNamespace, InodeRef, InstanceFiles};
+use crate::host::wasi::descriptors::{OpenFile, OpenFileKind, PREOPEN_FD};
+use crate::module::ReadyModule;
+use crate::state::InstanceState;
+use crate::termination::GuestStop;
 
 const PREFIX: &str = "cannot take a snapshot: ";
 /// The most obstacles that an error names.

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
+use faasm_util::memfd::PAGE;
 use wasmtime::{Global, Instance, Memory, Result, Store, Val, format_err};
 
 use super::Snapshot;
 use super::capture::{from_bits, mutable_globals};
-use crate::instance::memory::image::exclusive_memory;
-use crate::instance::state::InstanceState;
-use crate::instance::termination::GuestStop;
-use crate::instance::threads;
-use crate::memfd::PAGE;
+use crate::memory::image::exclusive_memory;
+use crate::state::InstanceState;
+use crate::termination::GuestStop;
+use crate::threads;
 
 /// An instance whose exceptions took more bytes than this is not reused, because its next call
 /// would not be charged for them.

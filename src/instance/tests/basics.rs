@@ -1,7 +1,8 @@
 //! A call from its start to its outcome.
 
+use faasm_types::errno::Errno;
+
 use super::support::{FakeHost, FunctionFixture, TestCall, error};
-use crate::errno::Errno;
 
 #[test]
 fn a_no_op_returns_zero_and_releases_its_instance() {
@@ -59,7 +60,7 @@ fn a_node_at_capacity_rejects_calls_immediately() {
     let first = world.start(TestCall::main(endless.clone()));
     let rejected = error(world.run(TestCall::main(endless)));
     assert_eq!(rejected.code, Errno::Full);
-    first.control.terminate(crate::instance::TerminationReason::Cancelled);
+    first.control.terminate(crate::TerminationReason::Cancelled);
     assert_eq!(error(first.wait()).code, Errno::Cancelled);
     assert_eq!(world.functions.live(), 0);
 }

@@ -1,7 +1,8 @@
 //! The compatibility imports that existing Faasm functions use.
 
+use faasm_types::errno::Errno;
+
 use super::support::{FakeHost, FunctionFixture, TestCall, error};
-use crate::errno::Errno;
 
 /// Imports, a memory, and a malloc that hands out one page after the other.
 const PRELUDE: &str = r#"

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use faasm_types::errno::Errno;
+
 use super::support::{FakeHost, FunctionFixture, TestCall, error, options, wait_until};
-use crate::errno::Errno;
-use crate::instance::TerminationReason;
+use crate::TerminationReason;
 
 const LOOP: &str = r#"(module (func (export "_start") (loop (br 0))))"#;
 const NO_OP: &str = r#"(module (func (export "_start")))"#;
@@ -68,7 +69,7 @@ fn a_call_that_waits_for_a_child_ends_at_once() {
     wait_until("both run", || world.functions.live() == 2);
     call.control.terminate(TerminationReason::TimedOut);
     assert_eq!(error(call.wait()).code, Errno::TimedOut);
-    crate::instance::CallHost::cancel(&*host, 0).unwrap();
+    crate::CallHost::cancel(&*host, 0).unwrap();
     wait_until("the child ends", || world.functions.live() == 0);
 }
 

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use faasm_types::errno::Errno;
+
 use super::support::{FakeHost, FunctionFixture, TestCall, options, wait_until};
-use crate::errno::Errno;
-use crate::instance::{Guest, TerminationReason};
+use crate::{Guest, TerminationReason};
 
 const LOOP: &str = r#"(module (func (export "_start") (loop (br 0))))"#;
 

@@ -10,7 +10,7 @@ use rustix::mm::{Advice, madvise};
 use wasmtime::{Caller, Linker};
 
 use super::support::{FunctionFixture, TestCall, options};
-use crate::instance::InstanceState;
+use crate::InstanceState;
 
 /// Pages of WebAssembly that the programs begin with, and that they grow by.
 const INITIAL_PAGES: usize = 12;

@@ -3,10 +3,11 @@
 use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use faasm_types::errno::Errno;
+use faasm_wire::function::FunctionLimits;
+
 use super::support::{FunctionFixture, TestCall, error, options, wait_until};
-use crate::errno::Errno;
-use crate::instance::{InstanceState, TerminationReason};
-use crate::wire::function::FunctionLimits;
+use crate::{InstanceState, TerminationReason};
 
 const PAGE: u64 = 64 << 10;
 

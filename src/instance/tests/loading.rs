@@ -4,12 +4,13 @@ use std::fs;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use faasm_types::errno::Errno;
+use faasm_types::id::BlobHash;
+
 use super::support::{
     FunctionFixture, ModuleFixtures, TestCall, error, options, start, start_call,
 };
-use crate::errno::Errno;
-use crate::id::BlobHash;
-use crate::instance::ModuleError;
+use crate::ModuleError;
 
 fn exits(code: u8) -> String {
     format!(

@@ -3,16 +3,16 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
+use faasm_harness::seed;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use wasmtime::{Caller, Linker};
 
 use super::support::{FunctionFixture, TestCall, options};
-use crate::harness::seed;
-use crate::instance::host::heap;
-use crate::instance::memory::handle::{MAX_PIN, MemoryHandle, PinError};
-use crate::instance::{InstanceState, TerminationReason};
+use crate::host::heap;
+use crate::memory::handle::{MAX_PIN, MemoryHandle, PinError};
+use crate::{InstanceState, TerminationReason};
 
 const ROUNDS: usize = 300;
 /// Where the copies go, in the guest.

@@ -1,8 +1,9 @@
 //! On a node with many instances, the pages that a call touches at the start of its memory count.
 
+use faasm_types::errno::Errno;
+
 use super::support::{FunctionFixture, TestCall, TestCallRun, error, options, wait_until};
-use crate::errno::Errno;
-use crate::instance::TerminationReason;
+use crate::TerminationReason;
 
 const MIB: u64 = 1 << 20;
 const ONE_PAGE: &str = r#"(memory (export "memory") 1)"#;

@@ -1,8 +1,9 @@
 //! The settings that turn threads and the warm pool off.
 
+use faasm_config::FunctionOptions;
+
 use super::support::{FunctionFixture, TestCall, error, options};
-use crate::config::FunctionOptions;
-use crate::instance::engine;
+use crate::engine;
 
 const PLAIN: &str = r#"(module (memory (export "memory") 1) (func (export "_start")))"#;
 const IMPORTS_SHARED: &str = r#"(module (import "env" "memory" (memory 1 1 shared))

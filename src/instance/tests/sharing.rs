@@ -3,17 +3,17 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use faasm_types::errno::Errno;
+use faasm_util::memfd::Memfd;
+use faasm_wire::function::FunctionLimits;
 use rustix::fs::ftruncate;
 use rustix::io::pread;
 use wasmtime::{Caller, Linker};
 
 use super::support::{FunctionFixture, TestCall, error, options, wait_until};
-use crate::errno::Errno;
-use crate::instance::host::heap;
-use crate::instance::memory::regions::{FileWindow, RegionKind};
-use crate::instance::{InstanceState, TerminationReason};
-use crate::memfd::Memfd;
-use crate::wire::function::FunctionLimits;
+use crate::host::heap;
+use crate::memory::regions::{FileWindow, RegionKind};
+use crate::{InstanceState, TerminationReason};
 
 /// What the input's first byte selects.
 const END: u8 = 0;

@@ -4,6 +4,10 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use faasm_types::errno::Errno;
+use faasm_types::id::BlobHash;
+use faasm_wire::calls::CallEntry;
+use faasm_wire::function::{FunctionEntry, FunctionLimits, StoredBlob};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -11,11 +15,7 @@ use rustix::mm::{Advice, madvise};
 use wasmtime::{Caller, Linker};
 
 use super::support::{FunctionFixture, TestCall, error, options};
-use crate::errno::Errno;
-use crate::id::BlobHash;
-use crate::instance::{InstanceState, unrestorable_reason};
-use crate::wire::calls::CallEntry;
-use crate::wire::function::{FunctionEntry, FunctionLimits, StoredBlob};
+use crate::{InstanceState, unrestorable_reason};
 
 /// The zygote grows the memory, erases some of the module's data and changes the globals. `_start`
 /// traps unless it finds those globals, changes them, and then does what `inspect` selects.

@@ -1,8 +1,9 @@
 //! Modules whose memories or tables do not fit a slot of the pools.
 
+use faasm_types::errno::Errno;
+use faasm_wire::function::FunctionLimits;
+
 use super::support::{FunctionFixture, TestCall, error};
-use crate::errno::Errno;
-use crate::wire::function::FunctionLimits;
 
 /// A module with these definitions, which exits with the value of `code`.
 fn program(definitions: &str, code: &str) -> String {

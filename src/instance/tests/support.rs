@@ -6,6 +6,13 @@ use std::sync::{Arc, Weak, mpsc};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_config::{FunctionOptions, NodeOptions};
+use faasm_memory::NodeMemory;
+use faasm_state::access::StateProvider;
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::{BlobHash, CallId, FunctionKey};
+use faasm_wire::calls::CallEntry;
+use faasm_wire::function::{FunctionEntry, FunctionLimits};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
@@ -13,18 +20,11 @@ use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 use wasmtime::Linker;
 
-use crate::config::{FunctionOptions, NodeOptions};
-use crate::errno::{CallError, Errno};
-use crate::id::{BlobHash, CallId, FunctionKey};
-use crate::instance::setup::FunctionSetup;
-use crate::instance::{
+use crate::setup::FunctionSetup;
+use crate::{
     CallControl, CallDescription, CallHost, CallTask, ChainTarget, Functions, InstanceState,
     ModuleSource, TaskOutcome,
 };
-use crate::memory::NodeMemory;
-use crate::state::access::StateProvider;
-use crate::wire::calls::CallEntry;
-use crate::wire::function::{FunctionEntry, FunctionLimits};
 
 /// The longest that a test waits for an event.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
@@ -387,7 +387,7 @@ impl CallHost for FakeHost {
     fn cancel(&self, child: u32) -> Result<(), Errno> {
         let children = self.children.lock();
         let (control, _) = children.get(child as usize).ok_or(Errno::Inval)?;
-        control.terminate(crate::instance::TerminationReason::Cancelled);
+        control.terminate(crate::TerminationReason::Cancelled);
         Ok(())
     }
 

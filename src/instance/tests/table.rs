@@ -1,7 +1,8 @@
 //! Calls by function pointer.
 
+use faasm_types::errno::Errno;
+
 use super::support::{FunctionFixture, TestCall, error};
-use crate::errno::Errno;
 
 const MODULE: &str = r#"(module
     (import "wasi_snapshot_preview1" "fd_write"

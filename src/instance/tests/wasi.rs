@@ -1,7 +1,8 @@
 //! WASI as a C library uses it.
 
+use faasm_types::errno::Errno;
+
 use super::support::{FunctionFixture, TestCall, error};
-use crate::errno::Errno;
 
 #[test]
 fn arguments_are_the_functions_name_and_its_own() {

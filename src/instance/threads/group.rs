@@ -4,6 +4,11 @@ use std::sync::Arc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
+use faasm_types::errno::{CallError, Errno};
+use faasm_util::budget::{ByteBudget, ByteShare};
+use faasm_util::memfd::PAGE;
+use faasm_util::quota::{MappingPermit, MappingQuota};
+use faasm_wire::function::{FunctionLimits, FunctionSettings};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use wasmtime::{MemoryType, ResourceLimiter, SharedMemory};
@@ -12,19 +17,14 @@ use super::futex::{FutexTable, FutexValue};
 use super::lock::ResourceLock;
 use super::scheduler::{ThreadClock, ThreadScheduler, ThreadedCallResult};
 use super::state_locks::ThreadStateLocks;
-use crate::budget::{ByteBudget, ByteShare};
-use crate::errno::{CallError, Errno};
-use crate::instance::module::ReadyModule;
-use crate::instance::outputs::InstanceOutputs;
-use crate::instance::resources::CallResources;
-use crate::instance::runner::InstanceRunner;
-use crate::instance::snapshots::Snapshot;
-use crate::instance::state::InstanceState;
-use crate::instance::termination::{ThreadExit, result_from_error, result_from_exit_code};
-use crate::instance::wasm_instance::WasmInstance;
-use crate::memfd::PAGE;
-use crate::quota::{MappingPermit, MappingQuota};
-use crate::wire::function::{FunctionLimits, FunctionSettings};
+use crate::module::ReadyModule;
+use crate::outputs::InstanceOutputs;
+use crate::resources::CallResources;
+use crate::runner::InstanceRunner;
+use crate::snapshots::Snapshot;
+use crate::state::InstanceState;
+use crate::termination::{ThreadExit, result_from_error, result_from_exit_code};
+use crate::wasm_instance::WasmInstance;
 
 /// Bytes charged to the node's budget per thread, for its instance and its typical native stack
 /// use.
@@ -64,7 +64,7 @@ struct ThreadInstances {
 pub struct GuestThread {
     /// 0 for the main thread.
     pub id: u32,
-    pub(in crate::instance) group: Arc<ThreadGroup>,
+    pub(crate) group: Arc<ThreadGroup>,
     /// The address of the flag that interrupts the thread's waits while it is not zero.
     pub interrupt_flag: Option<u32>,
     clock: Arc<ThreadClock>,
@@ -106,14 +106,14 @@ impl GuestThread {
     }
 
     /// Takes the call's resources, or arranges for the thread to be woken when they may be free.
-    pub(in crate::instance) fn poll_resources(&self, waker: &Waker) -> Poll<Box<CallResources>> {
+    pub(crate) fn poll_resources(&self, waker: &Waker) -> Poll<Box<CallResources>> {
         self.group.resources.poll_take(self.id, waker).map(|mut resources| {
             resources.views.thread = self.id;
             resources
         })
     }
 
-    pub(in crate::instance) fn release_resources(&self, resources: Box<CallResources>) {
+    pub(crate) fn release_resources(&self, resources: Box<CallResources>) {
         self.group.resources.release(resources);
     }
 }

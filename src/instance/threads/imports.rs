@@ -4,18 +4,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use faasm_util::memfd::PAGE;
 use futures_util::future::OptionFuture;
 use wasmtime::{Linker, ResourceLimiter, Result};
 
 use super::futex::{FutexResult, FutexValue};
 use super::group::ThreadGroup;
 use super::rewrite::HOOK_MODULE;
-use crate::instance::host::imports;
-use crate::instance::host::interrupts::next_interrupt;
-use crate::instance::host::wasi::errno;
-use crate::instance::termination::ThreadExit;
-use crate::instance::{Guest, GuestStop, InstanceState};
-use crate::memfd::PAGE;
+use crate::host::imports;
+use crate::host::interrupts::next_interrupt;
+use crate::host::wasi::errno;
+use crate::termination::ThreadExit;
+use crate::{Guest, GuestStop, InstanceState};
 
 /// Adds the imports that any module may use. A module without a shared memory has a single thread.
 pub fn add(linker: &mut Linker<InstanceState>) -> Result<()> {

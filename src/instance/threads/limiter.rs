@@ -4,7 +4,7 @@
 use futures_util::future::BoxFuture;
 use wasmtime::{ResourceLimiter, ResourceLimiterAsync, Result};
 
-use crate::instance::InstanceState;
+use crate::InstanceState;
 
 // The signatures are those that the `async_trait` macro generates.
 impl ResourceLimiterAsync for InstanceState {

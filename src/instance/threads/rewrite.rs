@@ -17,8 +17,8 @@ use wasmparser::{
 };
 use wasmtime::{Result, bail, ensure, format_err};
 
-use crate::instance::patch::ModulePatch;
-use crate::instance::renumbering::Renumbering;
+use crate::patch::ModulePatch;
+use crate::renumbering::Renumbering;
 
 pub const HOOK_MODULE: &str = "faasm:threads";
 

@@ -11,6 +11,8 @@ use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, Instant};
 
+use faasm_util::busy_poll::BusyPoll;
+use faasm_util::coop::yield_now;
 use futures_util::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::runtime::Handle;
@@ -18,15 +20,11 @@ use tokio::sync::Notify;
 use tracing::Instrument;
 
 use super::run_queue::RunQueue;
-use crate::busy_poll::BusyPoll;
-use crate::coop::yield_now;
-use crate::instance::count::TICK;
-use crate::instance::run_next::{RunNextExecutor, has_waiting_guests};
-use crate::instance::runner::InstanceRunner;
-use crate::instance::task::{CallControl, CallHost, monotonic_ns};
-use crate::instance::time_slicing::{
-    LongCallGate, LongCallPermit, SliceAction, SliceCounter, WorkerClaim,
-};
+use crate::count::TICK;
+use crate::run_next::{RunNextExecutor, has_waiting_guests};
+use crate::runner::InstanceRunner;
+use crate::task::{CallControl, CallHost, monotonic_ns};
+use crate::time_slicing::{LongCallGate, LongCallPermit, SliceAction, SliceCounter, WorkerClaim};
 
 /// A lane that has run this long has used its slice. It is half a tick because a CPU-bound thread
 /// is interrupted at the next tick, which can come at any time.

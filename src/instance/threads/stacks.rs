@@ -2,8 +2,8 @@
 
 use wasmtime::{Linker, Result};
 
-use crate::instance::InstanceState;
-use crate::instance::host::imports;
+use crate::InstanceState;
+use crate::host::imports;
 
 pub fn add(linker: &mut Linker<InstanceState>) -> Result<()> {
     imports!(linker, "faasm", |caller| {

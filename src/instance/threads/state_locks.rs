@@ -5,11 +5,10 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
+use faasm_state::access::{LockMode, StateHost, StateLockScope};
+use faasm_types::errno::Errno;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-
-use crate::errno::Errno;
-use crate::state::access::{LockMode, StateHost, StateLockScope};
 
 /// The delay before a thread retries a lock that was denied to its call as a deadlock.
 const DEADLOCK_RETRY_DELAY: Duration = Duration::from_millis(2);

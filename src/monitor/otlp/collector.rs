@@ -4,12 +4,11 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
 use bytes::Bytes;
+use faasm_config::OtlpEndpoint;
+use faasm_util::backoff::Backoff;
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
 use protobuf::Message;
 use protobuf::well_known_types::Empty;
-
-use crate::backoff::Backoff;
-use crate::config::OtlpEndpoint;
 
 /// OpenTelemetry's variable for headers, such as the key of a hosted collector.
 const HEADERS: &str = "OTEL_EXPORTER_OTLP_HEADERS";

@@ -1,10 +1,10 @@
 //! Encodes spans as an `ExportTraceServiceRequest`. The field numbers come from the stable version
 //! 1 of OpenTelemetry's `trace.proto`, `resource.proto` and `common.proto`.
 
+use faasm_types::id::{Attempt, NodeId};
 use protobuf::{CodedOutputStream, ProtobufResult};
 
-use crate::id::{Attempt, NodeId};
-use crate::monitor::span::{CallSpan, span_id};
+use crate::span::{CallSpan, span_id};
 
 const KIND_INTERNAL: i32 = 1;
 const KIND_SERVER: i32 = 2;

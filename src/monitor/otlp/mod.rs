@@ -7,6 +7,8 @@ mod encode;
 
 use std::time::{Duration, Instant};
 
+use faasm_config::MonitorOptions;
+use faasm_types::id::NodeId;
 use metrics::Counter;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
@@ -15,8 +17,6 @@ use self::collector::{OtlpCollector, PartialSuccess};
 use self::encode::OtlpResource;
 use super::metrics as names;
 use super::span::CallSpan;
-use crate::config::MonitorOptions;
-use crate::id::NodeId;
 
 /// Holds about one second of spans from a node that only chains calls.
 const QUEUE_CAPACITY: usize = 65_536;

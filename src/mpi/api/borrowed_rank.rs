@@ -1,10 +1,10 @@
-//! Gives a fast path access to its rank without a [context](crate::mpi::context::CallContext).
+//! Gives a fast path access to its rank without a [context](crate::context::CallContext).
 
+use faasm_instance::InstanceState;
 use wasmtime::Caller;
 
-use crate::instance::InstanceState;
-use crate::mpi::api::io::ConsistencyPoint;
-use crate::mpi::rank::{InitPhase, MpiRank};
+use crate::api::io::ConsistencyPoint;
+use crate::rank::{InitPhase, MpiRank};
 
 /// Runs `call` on the rank, provided that MPI is initialised and the program has neither threads
 /// nor user-defined operations. File writes that must precede a signal also need the regular path.

@@ -1,12 +1,12 @@
 //! Packing, unpacking and copying of the buffers of collectives.
 
 use bytes::Bytes;
+use faasm_util::plural::counted;
 
-use crate::mpi::constants as c;
-use crate::mpi::engine::MemorySpan;
-use crate::mpi::error::{MpiError, Result};
-use crate::mpi::types::Datatype;
-use crate::plural::counted;
+use crate::constants as c;
+use crate::engine::MemorySpan;
+use crate::error::{MpiError, Result};
+use crate::types::Datatype;
 
 /// The most bytes that a rank packs for one collective.
 pub const MAX_PACKED_BYTES: u64 = 1 << 32;

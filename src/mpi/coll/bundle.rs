@@ -3,8 +3,8 @@
 
 use bytes::Bytes;
 
-use crate::mpi::constants as c;
-use crate::mpi::error::{MpiError, Result};
+use crate::constants as c;
+use crate::error::{MpiError, Result};
 
 /// The size of one length in the header.
 const LENGTH_BYTES: usize = 8;

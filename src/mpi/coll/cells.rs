@@ -16,9 +16,9 @@ use std::task::Waker;
 
 use parking_lot::Mutex;
 
-use crate::mpi::engine::CachePadded;
-use crate::mpi::group::ProcessGroup;
-use crate::mpi::handoff;
+use crate::engine::CachePadded;
+use crate::group::ProcessGroup;
+use crate::handoff;
 
 /// The largest payload of a cell, in bytes.
 pub const MAX_CELL_BYTES: usize = 1 << 10;

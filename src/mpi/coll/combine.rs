@@ -5,10 +5,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::queue::{UserOpQueue, UserOpRequest};
-use crate::mpi::constants as c;
-use crate::mpi::error::{MpiError, Result};
-use crate::mpi::ops::ReductionOp;
-use crate::mpi::types::{BasicType, Datatype};
+use crate::constants as c;
+use crate::error::{MpiError, Result};
+use crate::ops::ReductionOp;
+use crate::types::{BasicType, Datatype};
 
 /// An operation that the program created with `MPI_Op_create`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

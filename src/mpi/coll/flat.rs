@@ -5,8 +5,8 @@ use bytes::Bytes;
 use super::CollectiveRoot::Rank;
 use super::buffers::{pack, unpack};
 use super::{CollectiveOperation, CollectivePeers, CollectivePlan, ring, selection, tree};
-use crate::mpi::engine::MemorySpan;
-use crate::mpi::error::Result;
+use crate::engine::MemorySpan;
+use crate::error::Result;
 
 pub async fn run(plan: &CollectivePlan) -> Result<()> {
     let peers = CollectivePeers::local_group(plan);

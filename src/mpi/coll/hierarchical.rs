@@ -16,9 +16,9 @@ use super::{
     CollectiveOperation, CollectivePeers, CollectivePlan, MAX_SMALL_BYTES, bundle, local_reduce,
     ring, selection, traffic, tree,
 };
-use crate::mpi::constants as c;
-use crate::mpi::engine::MemorySpan;
-use crate::mpi::error::Result;
+use crate::constants as c;
+use crate::engine::MemorySpan;
+use crate::error::Result;
 
 /// The largest all-to-all block, in bytes, that goes through the leaders. Larger blocks are sent
 /// directly, which takes more messages but fewer copies.

@@ -8,9 +8,9 @@ use bytes::Bytes;
 use super::buffers::{pack, unpack};
 use super::tree::{clamped_slice, split_blocks};
 use super::{CollectiveOperation, CollectivePeers, CollectivePlan, CollectiveRoot, tree};
-use crate::mpi::constants as c;
-use crate::mpi::engine::MemorySpan;
-use crate::mpi::error::{Result, error};
+use crate::constants as c;
+use crate::engine::MemorySpan;
+use crate::error::{Result, error};
 
 pub async fn run(plan: &CollectivePlan) -> Result<()> {
     let (local, remote) = (CollectivePeers::local_group(plan), CollectivePeers::peer_group(plan));

@@ -1,7 +1,8 @@
 //! The placement of a group's ranks on nodes, and the choice of node leaders.
 
-use crate::id::NodeId;
-use crate::mpi::group::ProcessGroup;
+use faasm_types::id::NodeId;
+
+use crate::group::ProcessGroup;
 
 /// The placement of a group, as one of its ranks sees it. Nodes are numbered in the order of their
 /// lowest ranks.

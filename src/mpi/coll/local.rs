@@ -10,9 +10,9 @@ use super::CollectiveRoot::Rank;
 use super::buffers::{copy, pack, unpack};
 use super::shared_memory::{CollectiveParticipant, ContributedBlock, Contribution, WaitCondition};
 use super::{CollectiveOperation, MAX_SMALL_BYTES};
-use crate::mpi::constants as c;
-use crate::mpi::engine::MemorySpan;
-use crate::mpi::error::{MpiError, Result};
+use crate::constants as c;
+use crate::engine::MemorySpan;
+use crate::error::{MpiError, Result};
 
 pub async fn run(
     participant: &CollectiveParticipant<'_>,

@@ -15,9 +15,9 @@ use super::buffers::{allocate, pack};
 use super::combine::Combiner;
 use super::local::block_of;
 use super::shared_memory::{CollectiveParticipant, ContributedBlock, Contribution, WaitCondition};
-use crate::mpi::constants as c;
-use crate::mpi::engine::MemorySpan;
-use crate::mpi::error::{MpiError, Result};
+use crate::constants as c;
+use crate::engine::MemorySpan;
+use crate::error::{MpiError, Result};
 
 /// The size of a segment, before it is rounded to whole elements.
 const SEGMENT_BYTES: u64 = 16 << 10;

@@ -44,6 +44,7 @@ mod tests;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use faasm_util::plural::counted;
 
 use super::comm::Communicator;
 use super::constants as c;
@@ -53,7 +54,6 @@ use super::engine::{
 };
 use super::error::{MpiError, Result};
 use super::group::ProcessGroup;
-use crate::plural::counted;
 use combine::Combiner;
 
 /// The largest buffer, in bytes, that counts as small. Within a node it is passed as a copy and

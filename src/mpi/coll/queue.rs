@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::combine::BoundUserOp;
-use crate::mpi::constants as c;
+use crate::constants as c;
 
 /// The reduced elements, or an error class.
 type UserOpResult = std::result::Result<Vec<u8>, i32>;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use super::CollectivePeers;
 use super::combine::Combiner;
 use super::tree::split_blocks;
-use crate::mpi::error::Result;
+use crate::error::Result;
 
 /// Ring allgather: in each of `size - 1` steps, a rank forwards the block that it received last.
 /// `lens` has the length of every block.

@@ -7,8 +7,8 @@ use super::{
     CollectiveOperation, CollectivePlan, flat, hierarchical, intercomm, local, local_reduce,
     traffic,
 };
-use crate::mpi::constants as c;
-use crate::mpi::error::{MpiError, Result};
+use crate::constants as c;
+use crate::error::{MpiError, Result};
 
 impl CollectivePlan {
     /// Runs the collective. `start` counts the earlier starts of a persistent collective.

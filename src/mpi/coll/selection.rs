@@ -13,7 +13,7 @@ use bytes::Bytes;
 use super::combine::Combiner;
 use super::tree::{clamped_slice, split_blocks};
 use super::{CollectivePeers, MAX_SMALL_BYTES, ring, tree};
-use crate::mpi::error::Result;
+use crate::error::Result;
 
 /// The largest block, in bytes, that is forwarded through intermediate ranks.
 const MAX_FORWARDED_BLOCK: u64 = 4 << 10;

@@ -14,11 +14,11 @@ use parking_lot::Mutex;
 use rangemap::RangeMap;
 
 use super::cells::CellRegistry;
-use crate::mpi::constants as c;
-use crate::mpi::engine::MemorySpan;
-use crate::mpi::error::{MpiError, Result};
-use crate::mpi::group::ProcessGroup;
-use crate::mpi::handoff;
+use crate::constants as c;
+use crate::engine::MemorySpan;
+use crate::error::{MpiError, Result};
+use crate::group::ProcessGroup;
+use crate::handoff;
 
 /// Identifies a collective by its context, its tag, the start count of a persistent collective, and
 /// the first world rank of the group on this node.

@@ -24,8 +24,8 @@ use super::combine::Combiner;
 use super::local_reduce::{Reduction, ResultDistribution, count_mismatch};
 use super::shared_memory::{Contribution, failed};
 use super::{CollectiveOperation as Operation, CollectivePlan};
-use crate::mpi::engine::MemorySpan;
-use crate::mpi::error::{MpiError, Result};
+use crate::engine::MemorySpan;
+use crate::error::{MpiError, Result};
 
 /// The largest communicator that has cells although its ranks share workers. Every rank reads the
 /// cells of all others, and that work is quadratic if they cannot do it in parallel.

@@ -15,13 +15,13 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 
 use super::{CollectiveOperation, CollectivePeers, CollectivePlan, tree};
-use crate::mpi::agree::{self, AgreedValue};
-use crate::mpi::comm::Communicator;
-use crate::mpi::engine::{
+use crate::agree::{self, AgreedValue};
+use crate::comm::Communicator;
+use crate::engine::{
     Envelope, MatchPattern, RankEndpoint, RankWorld, ReceiveTarget, SendCompletion, SendPayload,
 };
-use crate::mpi::group::ProcessGroup;
-use crate::mpi::handoff::HandoffPredictor;
+use crate::group::ProcessGroup;
+use crate::handoff::HandoffPredictor;
 
 /// A job that takes this long has deadlocked, even on a slow machine.
 const DEADLOCK_TIMEOUT: Duration = Duration::from_secs(60);
@@ -56,7 +56,7 @@ async fn wait<F: Future>(rng: &mut StressRng, turn: &mut HandoffPredictor, futur
         }
         rng.pause();
     }
-    crate::mpi::handoff::keep_woken_rank();
+    crate::handoff::keep_woken_rank();
     let spurious = rng.below(6) == 0;
     let done = std::future::poll_fn(|context| {
         rng.pause();

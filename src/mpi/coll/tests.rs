@@ -7,13 +7,13 @@ use bytes::Bytes;
 
 use super::combine::Combiner;
 use super::{CollectivePeers, ring, tree};
-use crate::mpi::comm::Communicator;
-use crate::mpi::constants as c;
-use crate::mpi::engine::{RankEndpoint, RankWorld};
-use crate::mpi::error::Result;
-use crate::mpi::group::ProcessGroup;
-use crate::mpi::ops::ReductionOp;
-use crate::mpi::types::BasicType;
+use crate::comm::Communicator;
+use crate::constants as c;
+use crate::engine::{RankEndpoint, RankWorld};
+use crate::error::Result;
+use crate::group::ProcessGroup;
+use crate::ops::ReductionOp;
+use crate::types::BasicType;
 
 /// Runs a function on all ranks concurrently, and returns the result of each.
 fn run_on_all_ranks<T: Send + 'static, F: Future<Output = Result<T>> + Send + 'static>(

@@ -6,7 +6,7 @@
 //! nodes, everything is counted between a rank and its node's leader.
 
 use super::{CollectiveOperation, CollectiveRoot};
-use crate::mpi::engine::MemorySpan;
+use crate::engine::MemorySpan;
 
 /// Calls `record(from, to, bytes)` for each transfer of rank `me` in a single-node collective.
 pub fn on_one_node(

@@ -5,7 +5,7 @@ use bytes::Bytes;
 
 use super::CollectivePeers;
 use super::combine::Combiner;
-use crate::mpi::error::Result;
+use crate::error::Result;
 
 /// Dissemination barrier.
 pub async fn barrier(peers: &CollectivePeers) -> Result<()> {

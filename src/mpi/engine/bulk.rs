@@ -7,16 +7,16 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
+use faasm_net::{BulkStream, ServiceId};
+use faasm_util::coop::yield_now;
+use faasm_wire::mpi::{MpiPull, RankRoute};
 
 use super::copy::{FRAGMENT_BYTES, allocate_empty};
 use super::inbox::{PostedReceive, UnexpectedMessage};
 use super::remote_ranks::PendingRemoteSend;
 use super::world::RankWorld;
 use super::{MemorySpan, ReceiveTarget, RequestStatus};
-use crate::coop::yield_now;
-use crate::mpi::constants as c;
-use crate::net::{BulkStream, ServiceId};
-use crate::wire::mpi::{MpiPull, RankRoute};
+use crate::constants as c;
 
 /// How long a stream may take to open, or go without progress.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);

@@ -5,8 +5,8 @@ use bytes::Bytes;
 use super::inbox::MessageBody;
 use super::message_ring::ShortMessage;
 use super::{MemorySpan, ReceiveTarget, RequestStatus, SendPayload};
-use crate::mpi::constants as c;
-use crate::mpi::error::{MpiError, Result};
+use crate::constants as c;
+use crate::error::{MpiError, Result};
 
 /// The number of bytes that are packed at a time, for a stream or a non-contiguous datatype.
 pub const FRAGMENT_BYTES: u64 = 256 << 10;

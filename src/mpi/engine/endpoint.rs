@@ -7,6 +7,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
+use faasm_instance::CallControl;
+use faasm_instance::ranks::RankProbe;
+use faasm_types::id::NodeId;
+use faasm_wire::mpi::{MpiMessageKind, RankRoute};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
@@ -20,12 +24,8 @@ use super::{
     Envelope, MatchPattern, ProbeResult, ProbedMessage, RankRequest, ReceiveTarget, RequestStatus,
     SendCompletion, SendOperation, SendPayload,
 };
-use crate::id::NodeId;
-use crate::instance::CallControl;
-use crate::instance::ranks::RankProbe;
-use crate::mpi::coll::shared_memory::SharedCollectives;
-use crate::mpi::constants as c;
-use crate::wire::mpi::{MpiMessageKind, RankRoute};
+use crate::coll::shared_memory::SharedCollectives;
+use crate::constants as c;
 
 /// Sends to and receives from the other ranks of a world, for one rank. It is aligned to prevent
 /// false sharing: endpoints are allocated together, and each rank updates its reference count.
@@ -276,7 +276,7 @@ impl RankEndpoint {
         }
     }
 
-    /// Starts a send to a rank of the world. The [engine](crate::mpi::engine) describes the
+    /// Starts a send to a rank of the world. The [engine](crate::engine) describes the
     /// protocols.
     pub fn send(
         &self,

@@ -8,12 +8,13 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use faasm_wire::mpi::MpiMessageKind;
+
 use super::failure::is_collective;
 use super::inbox::{PostedReceive, UnexpectedMessage};
 use super::world::{RankWorld, fail_all};
 use super::{Envelope, MatchPattern, RequestStatus};
-use crate::mpi::constants as c;
-use crate::wire::mpi::MpiMessageKind;
+use crate::constants as c;
 
 /// The most entries that are remembered. The oldest are evicted first.
 const MAX_ENTRIES: usize = 1 << 12;

@@ -19,6 +19,10 @@ use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use faasm_instance::{CallControl, TerminationReason};
+use faasm_types::id::NodeId;
+use faasm_wire::jobs::rank_location_suffix;
+use faasm_wire::mpi::{MAX_ABORT_REASON, MpiMessageKind};
 use parking_lot::MutexGuard;
 use rangemap::RangeSet;
 
@@ -27,12 +31,8 @@ use super::failed_collectives::FailedCollectives;
 use super::inbox::{MessageBody, PostedReceive, UnexpectedMessage};
 use super::remote_ranks::PendingRemoteSend;
 use super::world::{RankWorld, fail_all};
-use crate::id::NodeId;
-use crate::instance::{CallControl, TerminationReason};
-use crate::mpi::constants as c;
-use crate::mpi::context_ids;
-use crate::wire::jobs::rank_location_suffix;
-use crate::wire::mpi::{MAX_ABORT_REASON, MpiMessageKind};
+use crate::constants as c;
+use crate::context_ids;
 
 /// The limit on revoked communicators, registered communicators and acknowledgements, each per job.
 const MAX_CONTEXTS: usize = 1 << 16;

@@ -80,7 +80,7 @@ fn draw_pattern(rng: &mut StdRng) -> MatchPattern {
 
 /// Runs a script of random steps; both must always agree.
 fn run(seed: u64) {
-    crate::harness::announce_seed(seed);
+    faasm_harness::announce_seed(seed);
     let mut rng = StdRng::seed_from_u64(seed);
     let (mut inbox, mut model) = (RankInbox::default(), InboxModel::default());
     let mut slots: Vec<(u32, Arc<RankRequest>, u64)> = Vec::new();

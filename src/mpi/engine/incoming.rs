@@ -3,17 +3,17 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use faasm_net::{BulkStream, Peer};
+use faasm_types::id::NodeId;
+use faasm_wire::MalformedMessage;
+use faasm_wire::mpi::{
+    MAX_ABORT_REASON, MAX_EAGER, MpiEnvelope, MpiMessageKind, MpiPull, RankRoute,
+};
 
 use super::inbox::{MESSAGE_OVERHEAD, MessageBody, UnexpectedMessage};
 use super::world::RankWorld;
 use super::{Envelope, RequestStatus};
-use crate::id::NodeId;
-use crate::mpi::constants as c;
-use crate::net::{BulkStream, Peer};
-use crate::wire::MalformedMessage;
-use crate::wire::mpi::{
-    MAX_ABORT_REASON, MAX_EAGER, MpiEnvelope, MpiMessageKind, MpiPull, RankRoute,
-};
+use crate::constants as c;
 
 /// Returns the error for a message that a correct peer never sends.
 pub fn malformed(reason: &str) -> MalformedMessage {

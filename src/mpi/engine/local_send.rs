@@ -6,7 +6,7 @@ use super::inbox::{MessageBody, UnexpectedMessage};
 use super::mailbox::LockedInbox;
 use super::world::{LocalRank, RankWorld};
 use super::{RequestStatus, SendOperation, SendPayload};
-use crate::mpi::constants as c;
+use crate::constants as c;
 
 /// The largest payload, in bytes, that is copied out of the sender's memory before its receive is
 /// posted. A larger one waits for the receive, so that it is copied only once.

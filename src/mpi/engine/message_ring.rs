@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 
 use super::{Envelope, RequestStatus};
-use crate::mpi::constants as c;
+use crate::constants as c;
 
 /// The largest payload of a short message, in bytes.
 pub const MAX_SHORT_MESSAGE: usize = 8 * PAYLOAD_WORDS;

@@ -4,7 +4,7 @@
 //! A message is matched with a receive in the receiver's inbox. An *eager* send hands over its
 //! payload with its envelope and completes at once. A *rendezvous* send hands over only its
 //! envelope, and completes when a receive has matched it and the payload has been transferred.
-//! Ranks here are *world ranks*, which are the [job ranks](crate::wire::processes) of a job that
+//! Ranks here are *world ranks*, which are the [job ranks](faasm_wire::processes) of a job that
 //! spawns. A communicator supplies the context, the source and the tag.
 //!
 //! # The path of a send
@@ -97,7 +97,10 @@ mod worlds;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use faasm_wire::mpi::RankRoute;
 
+use super::memory::RankMemory;
+use super::types::Datatype;
 pub use endpoint::RankEndpoint;
 pub use inbox::{MAX_LOCAL_EAGER_BYTES, MAX_QUEUED};
 pub use local_send::MAX_LOCAL_EAGER;
@@ -105,10 +108,6 @@ pub use message_ring::{CachePadded, MAX_SHORT_MESSAGE};
 pub use request::{RankRequest, RequestStatus};
 pub use world::{RankTraffic, RankWorld};
 pub use worlds::Worlds;
-
-use super::memory::RankMemory;
-use super::types::Datatype;
-use crate::wire::mpi::RankRoute;
 
 /// The fields by which a message is matched.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,4 +1,4 @@
-//! Busy-polling by a rank before it sleeps, within the limits of [`crate::busy_poll`]. If its
+//! Busy-polling by a rank before it sleeps, within the limits of [`faasm_util::busy_poll`]. If its
 //! message may come from another node, the rank also reads the network itself.
 
 use std::cell::Cell;
@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use faasm_instance::offer_woken;
+use faasm_net::PacketReceiver;
+use faasm_util::busy_poll::{BusyPoll, YIELD_INTERVAL};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_getcpu, sched_setaffinity};
 
 use super::world::{LocalRank, RankWorld};
-use crate::busy_poll::{BusyPoll, YIELD_INTERVAL};
-use crate::instance::offer_woken;
-use crate::net::PacketReceiver;
 
 /// The number of polls between two reads of the clock.
 const POLLS_PER_CLOCK_CHECK: u32 = 24;

@@ -13,16 +13,16 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use faasm_net::{Net, PacketReceiver, PeerTable, SendError, ServiceId};
+use faasm_types::id::NodeId;
+use faasm_wire::mpi::{MAX_EAGER, MpiEnvelope, MpiMessage, MpiMessageKind, RankRoute, WorldId};
 use parking_lot::Mutex;
 
 use super::inbox::{MAX_QUEUED, MESSAGE_OVERHEAD, UnexpectedMessage};
 use super::request::QueueLocation;
 use super::world::RankWorld;
 use super::{Envelope, RankRequest, RequestStatus, SendOperation, SendPayload};
-use crate::id::NodeId;
-use crate::mpi::constants as c;
-use crate::net::{Net, PacketReceiver, PeerTable, SendError, ServiceId};
-use crate::wire::mpi::{MAX_EAGER, MpiEnvelope, MpiMessage, MpiMessageKind, RankRoute, WorldId};
+use crate::constants as c;
 
 /// The eager bytes that a rank accepts from all senders together. Each sender gets an equal share,
 /// clamped to the two limits below.

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::Envelope;
-use crate::mpi::constants as c;
-use crate::mpi::handoff;
+use crate::constants as c;
+use crate::handoff;
 
 /// The outcome of a request, as in `MPI_Status`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

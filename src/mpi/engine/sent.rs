@@ -3,10 +3,9 @@
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use faasm_types::id::NodeId;
+use faasm_wire::jobs::{MAX_RANKS_FOR_RANK_TRAFFIC, SentTraffic};
 use parking_lot::Mutex;
-
-use crate::id::NodeId;
-use crate::wire::jobs::{MAX_RANKS_FOR_RANK_TRAFFIC, SentTraffic};
 
 #[derive(Debug, Default)]
 pub struct SentCounters {

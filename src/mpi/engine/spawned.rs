@@ -9,11 +9,11 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use faasm_types::id::NodeId;
+use faasm_wire::processes::JobExpansion;
 use rangemap::RangeMap;
 
 use super::world::{LocalRank, RankWorld};
-use crate::id::NodeId;
-use crate::wire::processes::JobExpansion;
 
 /// What a node knows of a job that has spawned ranks.
 #[derive(Debug, Default)]

@@ -1,18 +1,18 @@
-//! Connects [one-sided communication](crate::mpi::rma) to a world's messages and failures.
+//! Connects [one-sided communication](crate::rma) to a world's messages and failures.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
+use faasm_types::id::NodeId;
+use faasm_wire::MalformedMessage;
+use faasm_wire::mpi::{MpiMessageKind, RankRoute};
+use faasm_wire::rma::{RmaMessage, RmaMessageKind, RmaReply};
 
 use super::RankEndpoint;
 use super::incoming::malformed;
 use super::world::RankWorld;
-use crate::id::NodeId;
-use crate::mpi::constants as c;
-use crate::mpi::rma::WindowTable;
-use crate::wire::MalformedMessage;
-use crate::wire::mpi::{MpiMessageKind, RankRoute};
-use crate::wire::rma::{RmaMessage, RmaMessageKind, RmaReply};
+use crate::constants as c;
+use crate::rma::WindowTable;
 
 impl RankWorld {
     /// Handles a batch or a reply from another node. The caller has checked the route.

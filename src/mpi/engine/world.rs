@@ -7,6 +7,13 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use faasm_instance::CallControl;
+use faasm_instance::ranks::RankProbe;
+use faasm_types::id::{CallId, NodeId};
+use faasm_util::actor::{catch_panic, panic_text};
+use faasm_util::busy_poll::PollBackoff;
+use faasm_wire::jobs::SentTraffic;
+use faasm_wire::mpi::WorldId;
 use parking_lot::{Mutex, RwLock};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -18,15 +25,8 @@ use super::remote_ranks::RemoteRanks;
 use super::sent::SentCounters;
 use super::spawned::SpawnedRanks;
 use super::{ReceiveTarget, RequestStatus, copy};
-use crate::actor::{catch_panic, panic_text};
-use crate::busy_poll::PollBackoff;
-use crate::id::{CallId, NodeId};
-use crate::instance::CallControl;
-use crate::instance::ranks::RankProbe;
-use crate::mpi::coll::shared_memory::SharedCollectives;
-use crate::mpi::constants as c;
-use crate::wire::jobs::SentTraffic;
-use crate::wire::mpi::WorldId;
+use crate::coll::shared_memory::SharedCollectives;
+use crate::constants as c;
 
 /// A copy of more bytes than this runs on the blocking pool.
 const MAX_INLINE_COPY: u64 = 8 << 20;
@@ -55,7 +55,7 @@ pub struct RankWorld {
     /// `None` for a world that was created without a network.
     pub(super) remote: Option<RemoteRanks>,
     pub(super) collectives: SharedCollectives,
-    pub(super) windows: crate::mpi::rma::WindowTable,
+    pub(super) windows: crate::rma::WindowTable,
     /// Set at the first exit, revocation, abort or abandoned collective. Until then, the send and
     /// receive paths need not lock `failures`.
     pub(super) has_failures: AtomicBool,

@@ -12,6 +12,15 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_instance::CallControl;
+use faasm_instance::ranks::{AttachedRank, ProcessManager, RankProbe, RankProvider};
+use faasm_net::{BulkStream, Inbound, Net, Peer, PeerTable, ServiceId};
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::{CallId, NodeId};
+use faasm_wire::jobs::JobAbort;
+use faasm_wire::mpi::{MAX_RANKS, MpiMessage, MpiMessageKind, MpiPull, RankAssignment, WorldId};
+use faasm_wire::processes::JobExpansion;
+use faasm_wire::{MalformedMessage, decode};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
@@ -20,17 +29,8 @@ use super::RankEndpoint;
 use super::incoming::malformed;
 use super::remote_ranks::{RemoteRanks, WorldRegistry};
 use super::world::{RankTraffic, RankWorld};
-use crate::errno::{CallError, Errno};
-use crate::id::{CallId, NodeId};
-use crate::instance::CallControl;
-use crate::instance::ranks::{AttachedRank, ProcessManager, RankProbe, RankProvider};
-use crate::mpi::constants as c;
-use crate::mpi::{context, metrics as names};
-use crate::net::{BulkStream, Inbound, Net, Peer, PeerTable, ServiceId};
-use crate::wire::jobs::JobAbort;
-use crate::wire::mpi::{MAX_RANKS, MpiMessage, MpiMessageKind, MpiPull, RankAssignment, WorldId};
-use crate::wire::processes::JobExpansion;
-use crate::wire::{MalformedMessage, decode};
+use crate::constants as c;
+use crate::{context, metrics as names};
 
 /// How long early messages wait for their world's first local rank. A world of this age is also
 /// removed if it has no running local rank.
@@ -436,7 +436,7 @@ impl Inbound for Worlds {
     fn message(&self, from: Peer, head: &[u8], body: Bytes) -> Result<(), MalformedMessage> {
         let message: MpiMessage = decode("MPI message", head)?;
         // One-sided messages have limits of their own.
-        if body.len() > crate::wire::mpi::MAX_EAGER
+        if body.len() > faasm_wire::mpi::MAX_EAGER
             && !matches!(message.kind, MpiMessageKind::Rma(..))
         {
             return Err(malformed("the payload exceeds the eager limit"));

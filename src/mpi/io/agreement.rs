@@ -3,9 +3,9 @@
 
 use bytes::Bytes;
 
-use crate::mpi::constants as c;
-use crate::mpi::error::{MpiError, Result};
-use crate::mpi::exchange::{self, ExchangeGroup};
+use crate::constants as c;
+use crate::error::{MpiError, Result};
+use crate::exchange::{self, ExchangeGroup};
 
 pub fn encode_words(words: &[u64]) -> Bytes {
     words.iter().flat_map(|word| word.to_le_bytes()).collect()

@@ -1,10 +1,10 @@
 //! The program's buffer as a sequential stream of file data, converted to or from external32 if
 //! necessary. The stream may be cut anywhere, even within an element.
 
-use crate::mpi::constants as c;
-use crate::mpi::engine::MemorySpan;
-use crate::mpi::error::{Result, error};
-use crate::mpi::types::{BasicType, decode_external, encode_external};
+use crate::constants as c;
+use crate::engine::MemorySpan;
+use crate::error::{Result, error};
+use crate::types::{BasicType, decode_external, encode_external};
 
 /// The number of bytes that are converted at once.
 const CONVERSION_BYTES: usize = 64 << 10;

@@ -4,6 +4,8 @@
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use faasm_types::id::NodeId;
+use faasm_util::coop::yield_now;
 
 use super::agreement::{agree, decode_words, encode_words};
 use super::conflicts::WriteNotice;
@@ -12,10 +14,8 @@ use super::mode::AccessDirection;
 use super::plan::{AccessSummary, BufferingPlan};
 use super::runs::AccessPacer;
 use super::two_phase::TwoPhaseExchange;
-use crate::coop::yield_now;
-use crate::id::NodeId;
-use crate::mpi::error::Result;
-use crate::mpi::exchange::{self, ExchangeGroup};
+use crate::error::Result;
+use crate::exchange::{self, ExchangeGroup};
 
 /// One rank's part in a collective access. Creating it draws the tags of its messages, so it must
 /// be created in the MPI call, even if it runs later.

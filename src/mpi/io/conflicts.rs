@@ -6,13 +6,13 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use faasm_types::id::NodeId;
 use rangemap::RangeMap;
 
 use super::agreement::{decode_words, encode_words};
 use super::runs::RunGroup;
-use crate::id::NodeId;
-use crate::mpi::error::Result;
-use crate::mpi::exchange::mismatched_calls;
+use crate::error::Result;
+use crate::exchange::mismatched_calls;
 
 /// Keeps a notice within an eager message. Further runs widen the last range.
 const MAX_NOTICE_RANGES: usize = 256;

@@ -7,13 +7,13 @@
 
 use std::collections::HashMap;
 
+use faasm_instance::files::RegularFile;
 use parking_lot::Mutex;
 
-use crate::instance::files::RegularFile;
-use crate::mpi::constants as c;
-use crate::mpi::context_ids::FAILED_FLUSHES;
-use crate::mpi::engine::RankEndpoint;
-use crate::mpi::error::{Result, error};
+use crate::constants as c;
+use crate::context_ids::FAILED_FLUSHES;
+use crate::engine::RankEndpoint;
+use crate::error::{Result, error};
 
 // The fields of a marker, from its lowest bits. A revocation ignores bit 0.
 const TOMBSTONE: u64 = 1 << 1;

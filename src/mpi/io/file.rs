@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use faasm_types::id::NodeId;
+use faasm_util::coop::yield_now;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
@@ -15,14 +17,12 @@ use super::representation::DataRepresentation;
 use super::runs::{AccessPacer, RunCursor};
 use super::storage::FileStorage;
 use super::view::FileView;
-use crate::coop::yield_now;
-use crate::id::NodeId;
-use crate::mpi::comm::Communicator;
-use crate::mpi::constants as c;
-use crate::mpi::engine::{MemorySpan, RankEndpoint, RankRequest};
-use crate::mpi::error::{MpiError, Result};
-use crate::mpi::exchange::{ExchangeGroup, class_of};
-use crate::mpi::rma::{CounterLock, SharedCounter};
+use crate::comm::Communicator;
+use crate::constants as c;
+use crate::engine::{MemorySpan, RankEndpoint, RankRequest};
+use crate::error::{MpiError, Result};
+use crate::exchange::{ExchangeGroup, class_of};
+use crate::rma::{CounterLock, SharedCounter};
 
 /// The number of accesses of one rank that may use collective buffering at the same time, which
 /// bounds its host memory. Further ones access the file directly.

@@ -1,7 +1,7 @@
 //! The info hints of a file: the standard's reserved keys, ROMIO's keys and `implicit_sync`.
 //! Unknown keys and invalid values are ignored, as the standard requires.
 
-use crate::mpi::hints::InfoHints;
+use crate::hints::InfoHints;
 
 /// The permissions of a new file, which are those that the usual umask leaves.
 const DEFAULT_PERMISSIONS: u32 = 0o644;

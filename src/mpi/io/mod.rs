@@ -1,4 +1,4 @@
-//! MPI-IO on the [file tree](crate::files) of a job. The handlers in [`api::io`](super::api::io)
+//! MPI-IO on the [file tree](faasm_files) of a job. The handlers in [`api::io`](super::api::io)
 //! validate arguments and call back into the program; everything here can run in a background task.
 //!
 //! The design follows ROMIO, with two differences. There is no data sieving, because the tree

@@ -1,7 +1,7 @@
 //! The access mode of an open file.
 
-use crate::mpi::constants as c;
-use crate::mpi::error::{Result, error};
+use crate::constants as c;
+use crate::error::{Result, error};
 
 const DIRECTIONS: i32 = c::MPI_MODE_RDONLY | c::MPI_MODE_RDWR | c::MPI_MODE_WRONLY;
 const MODIFIERS: i32 = c::MPI_MODE_APPEND

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use tokio::task::AbortHandle;
 
 use super::file::MpiFile;
-use crate::mpi::constants as c;
-use crate::mpi::engine::{
+use crate::constants as c;
+use crate::engine::{
     Envelope, MatchPattern, RankEndpoint, RankRequest, ReceiveTarget, SendCompletion, SendPayload,
 };
 

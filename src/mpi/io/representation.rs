@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::mpi::constants as c;
-use crate::mpi::error::{MpiError, Result};
-use crate::mpi::types::{BasicType, Datatype, TypeBudget, TypeRecipe};
+use crate::constants as c;
+use crate::error::{MpiError, Result};
+use crate::types::{BasicType, Datatype, TypeBudget, TypeRecipe};
 
 #[derive(Debug, Clone)]
 pub enum DataRepresentation {

@@ -4,8 +4,8 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use crate::mpi::error::{MpiError, Result};
-use crate::mpi::types::{Datatype, LayoutVisitor};
+use crate::error::{MpiError, Result};
+use crate::types::{Datatype, LayoutVisitor};
 
 /// The number of bytes whose runs are computed at once, which bounds the memory for their groups.
 const STEP_BYTES: u64 = 64 << 10;
@@ -148,7 +148,7 @@ impl AccessPacer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::mpi::types::{TypeBudget, TypeRecipe};
+    use crate::types::{TypeBudget, TypeRecipe};
 
     fn offsets(group: RunGroup) -> impl Iterator<Item = u64> {
         (0..group.count).flat_map(move |at| group.offset_of(at)..group.offset_of(at) + group.len)

@@ -2,13 +2,13 @@
 //! same file, and its errors are MPI's error classes.
 
 use bytes::Bytes;
+use faasm_files::FileError;
+use faasm_instance::files::synthetic::{DeviceFile, SyntheticKind};
+use faasm_instance::files::{FileNamespace, OpenFlags, OpenedPath, RegularFile};
 
 use super::mode::AccessMode;
-use crate::files::FileError;
-use crate::instance::files::synthetic::{DeviceFile, SyntheticKind};
-use crate::instance::files::{FileNamespace, OpenFlags, OpenedPath, RegularFile};
-use crate::mpi::constants as c;
-use crate::mpi::error::{MpiError, Result, error};
+use crate::constants as c;
+use crate::error::{MpiError, Result, error};
 
 pub enum FileStorage {
     Regular(RegularFile),

@@ -11,6 +11,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use faasm_util::coop::yield_now;
 
 use super::buffer::BufferStream;
 use super::file::{FileAccess, MpiFile};
@@ -18,13 +19,12 @@ use super::mode::AccessDirection;
 use super::plan::{BufferingPlan, MAX_WINDOW_BYTES};
 use super::runs::{AccessPacer, RunCursor, RunGroup};
 use super::window::{WriteWindow, decode_request, encode_request};
-use crate::coop::yield_now;
-use crate::mpi::constants as c;
-use crate::mpi::engine::{
+use crate::constants as c;
+use crate::engine::{
     Envelope, MatchPattern, RankRequest, ReceiveTarget, RequestStatus, SendCompletion, SendPayload,
 };
-use crate::mpi::error::{MpiError, Result, error};
-use crate::mpi::exchange::{class_of, mismatched_calls};
+use crate::error::{MpiError, Result, error};
+use crate::exchange::{class_of, mismatched_calls};
 
 /// The number of requests, and of replies, that an aggregator has in flight.
 const MAX_IN_FLIGHT: usize = 8;

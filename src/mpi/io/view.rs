@@ -3,9 +3,9 @@
 
 use super::representation::DataRepresentation;
 use super::runs::RunCursor;
-use crate::mpi::constants as c;
-use crate::mpi::error::{MpiError, Result, error};
-use crate::mpi::types::{Datatype, TypeBudget};
+use crate::constants as c;
+use crate::error::{MpiError, Result, error};
+use crate::types::{Datatype, TypeBudget};
 
 /// Limits the offset of a tile, so that adding the bounds of a datatype cannot overflow.
 const MAX_TILE_OFFSET: u128 = 1 << 62;
@@ -116,7 +116,7 @@ impl FileView {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::mpi::types::TypeRecipe;
+    use crate::types::TypeRecipe;
 
     /// Two of every five elements, from byte 100.
     fn strided_view(element: i32, representation: DataRepresentation) -> FileView {

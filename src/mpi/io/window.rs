@@ -115,7 +115,7 @@ mod tests {
     #[test]
     fn a_window_returns_exactly_the_written_bytes() {
         for seed in 0..200 {
-            crate::harness::announce_seed(seed);
+            faasm_harness::announce_seed(seed);
             let mut random = StdRng::seed_from_u64(seed);
             let len = 64 * random.random_range(1..6_usize) + seed as usize % 2;
             let (mut window, mut model) = (WriteWindow::new(len), vec![None; len]);

@@ -1,7 +1,7 @@
 //! Classifies the predefined datatypes by the operations that are defined on them.
 
-use crate::mpi::constants as c;
-use crate::mpi::types::BasicType;
+use crate::constants as c;
+use crate::types::BasicType;
 
 /// The groups of datatypes that the standard defines for reductions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -3,15 +3,16 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
+use faasm_wire::rma::{LockKind, MAX_BATCHES_IN_FLIGHT, RmaMessage, RmaMessageKind, RmaReply};
+
 use super::error::{ProtocolViolation, rma_error};
 use super::exposure::Exposure;
 use super::locks::LockQueue;
 use super::received::ReceivedBatch;
-use crate::mpi::constants as c;
-use crate::mpi::engine::{RankRequest, RequestStatus};
-use crate::mpi::error::Result;
-use crate::mpi::exchange::class_of;
-use crate::wire::rma::{LockKind, MAX_BATCHES_IN_FLIGHT, RmaMessage, RmaMessageKind, RmaReply};
+use crate::constants as c;
+use crate::engine::{RankRequest, RequestStatus};
+use crate::error::Result;
+use crate::exchange::class_of;
 
 /// The lock of a target, and what it knows about its origins, which are world ranks.
 #[derive(Debug, Default)]

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use faasm_wire::rma::{MAX_BATCH_ACCESSES, MAX_BATCH_SEGMENTS, RmaAccess, RmaAction, RmaBatch};
+
 use super::buffer::TypedBuffer;
 use super::operation::Operation;
 use super::received::access_cost;
-use crate::mpi::engine::RankRequest;
-use crate::mpi::error::Result;
-use crate::mpi::memory::RankMemory;
-use crate::wire::rma::{MAX_BATCH_ACCESSES, MAX_BATCH_SEGMENTS, RmaAccess, RmaAction, RmaBatch};
+use crate::engine::RankRequest;
+use crate::error::Result;
+use crate::memory::RankMemory;
 
 /// An operand of up to this size is copied when its operation is issued. Many programs reuse such a
 /// buffer at once, although the standard does not allow that.

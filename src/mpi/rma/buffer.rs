@@ -5,11 +5,12 @@
 
 use std::ops::Range;
 
-use crate::instance::memory::handle::{MAX_PIN, MemoryPin};
-use crate::mpi::error::Result;
-use crate::mpi::memory::{RankMemory, buffer_error};
-use crate::mpi::types::Datatype;
-use crate::wire::rma::RmaSegment;
+use faasm_instance::memory::handle::{MAX_PIN, MemoryPin};
+use faasm_wire::rma::RmaSegment;
+
+use crate::error::Result;
+use crate::memory::{RankMemory, buffer_error};
+use crate::types::Datatype;
 
 /// The largest value that is copied with one instruction.
 const MAX_SCALAR_BYTES: usize = 16;
@@ -104,34 +105,12 @@ impl DataLocation for BufferPart<'_> {
     }
 }
 
-impl RmaSegment {
-    pub(super) fn bytes(self) -> u64 {
-        u64::from(self.len) * u64::from(self.count)
-    }
-
-    /// Returns the smallest range that contains all runs, or `None` if it starts below address 0.
-    pub(super) fn bounds(self) -> Option<Range<u64>> {
-        let first = i64::from(self.address);
-        let last = first + i64::from(self.stride) * i64::from(self.count.saturating_sub(1));
-        let start = u64::try_from(first.min(last)).ok()?;
-        Some(start..first.max(last).cast_unsigned() + u64::from(self.len))
-    }
-
-    /// Returns each run as a segment of its own.
-    pub(super) fn runs(self) -> impl Iterator<Item = Self> {
-        (0..self.count).map(move |index| {
-            let offset = self.stride.cast_unsigned().wrapping_mul(index);
-            Self { address: self.address.wrapping_add(offset), len: self.len, stride: 0, count: 1 }
-        })
-    }
-
-    /// Pins all runs at once and returns the offset of the first, unless they are too far apart.
-    fn pin(self, memory: &RankMemory) -> Result<Option<(MemoryPin<'_>, usize)>> {
-        let bounds = self.bounds().filter(|bounds| bounds.end - bounds.start <= MAX_PIN as u64);
-        let Some(Range { start, end }) = bounds else { return Ok(None) };
-        let pin = memory.handle().pin(start, (end - start) as usize).map_err(buffer_error)?;
-        Ok(Some((pin, (u64::from(self.address) - start) as usize)))
-    }
+/// Pins all runs at once and returns the offset of the first, unless they are too far apart.
+fn pin_runs(segment: RmaSegment, memory: &RankMemory) -> Result<Option<(MemoryPin<'_>, usize)>> {
+    let bounds = segment.bounds().filter(|bounds| bounds.end - bounds.start <= MAX_PIN as u64);
+    let Some(Range { start, end }) = bounds else { return Ok(None) };
+    let pin = memory.handle().pin(start, (end - start) as usize).map_err(buffer_error)?;
+    Ok(Some((pin, (u64::from(segment.address) - start) as usize)))
 }
 
 /// The segments must be as long as the data, and none may be empty.
@@ -140,7 +119,9 @@ impl DataLocation for [RmaSegment] {
         for segment in self {
             let (part, rest) = std::mem::take(&mut into).split_at_mut(segment.bytes() as usize);
             let (len, stride) = (segment.len as usize, segment.stride as isize);
-            if !segment.pin(memory)?.is_some_and(|(pin, at)| pin.gather(at, stride, len, part)) {
+            if !pin_runs(*segment, memory)?
+                .is_some_and(|(pin, at)| pin.gather(at, stride, len, part))
+            {
                 for (run, part) in segment.runs().zip(part.chunks_mut(len)) {
                     memory.read(run.address.into(), part)?;
                 }
@@ -154,7 +135,9 @@ impl DataLocation for [RmaSegment] {
         for segment in self {
             let (part, rest) = from.split_at(segment.bytes() as usize);
             let (len, stride) = (segment.len as usize, segment.stride as isize);
-            if !segment.pin(memory)?.is_some_and(|(pin, at)| pin.scatter(at, stride, len, part)) {
+            if !pin_runs(*segment, memory)?
+                .is_some_and(|(pin, at)| pin.scatter(at, stride, len, part))
+            {
                 for (run, part) in segment.runs().zip(part.chunks(len)) {
                     memory.write(run.address.into(), part)?;
                 }

@@ -11,6 +11,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use faasm_wire::rma::{
+    LockKind, MAX_BATCH_BYTES, MAX_BATCHES_IN_FLIGHT, RmaMessage, RmaMessageKind, RmaReply,
+};
 use parking_lot::Mutex;
 
 use super::batching::QueuedOperation;
@@ -18,11 +21,8 @@ use super::error::{ProtocolViolation, rma_error};
 use super::exposure::Exposure;
 use super::operation::Operation;
 use super::outgoing::{ChannelCommand, Completion, MAX_BACKLOG, OutgoingQueue, WaitGoal};
-use crate::mpi::engine::RankRequest;
-use crate::mpi::error::Result;
-use crate::wire::rma::{
-    LockKind, MAX_BATCH_BYTES, MAX_BATCHES_IN_FLIGHT, RmaMessage, RmaMessageKind, RmaReply,
-};
+use crate::engine::RankRequest;
+use crate::error::Result;
 
 /// The size of the batch that needs no credit.
 const SMALL_BATCH_BYTES: usize = 16 << 10;

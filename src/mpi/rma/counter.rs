@@ -4,18 +4,18 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use faasm_instance::memory::handle::MemoryHandle;
+use faasm_wire::rma::LockKind;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use super::error::{rma_error, wait_for_all};
 use super::window::{Link, Window, WindowSetup};
-use crate::instance::memory::handle::MemoryHandle;
-use crate::mpi::comm::Communicator;
-use crate::mpi::constants as c;
-use crate::mpi::engine::RankEndpoint;
-use crate::mpi::error::Result;
-use crate::mpi::exchange::ExchangeGroup;
-use crate::mpi::memory::RankMemory;
-use crate::wire::rma::LockKind;
+use crate::comm::Communicator;
+use crate::constants as c;
+use crate::engine::RankEndpoint;
+use crate::error::Result;
+use crate::exchange::ExchangeGroup;
+use crate::memory::RankMemory;
 
 /// The rank that hosts the counter.
 const HOST: u32 = 0;

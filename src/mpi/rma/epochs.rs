@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::mpi::constants as c;
-use crate::mpi::error::{Result, error};
-use crate::wire::rma::LockKind;
+use faasm_wire::rma::LockKind;
+
+use crate::constants as c;
+use crate::error::{Result, error};
 
 /// The state of the lock on one target during a passive target epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

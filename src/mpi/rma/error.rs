@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::mpi::constants as c;
-use crate::mpi::engine::RankRequest;
-use crate::mpi::error::{MpiError, Result};
+use crate::constants as c;
+use crate::engine::RankRequest;
+use crate::error::{MpiError, Result};
 
 /// A message that a correct peer never sends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

@@ -5,17 +5,17 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, AtomicI64, Ordering};
 
+use faasm_wire::rma::RmaAction;
 use parking_lot::{Mutex, RwLock};
 
 use super::arbiter::ArbiterState;
 use super::buffer::DataLocation;
 use super::error::rma_error;
 use super::regions::ExposedRegions;
-use crate::mpi::constants as c;
-use crate::mpi::engine::{CachePadded, RankEndpoint};
-use crate::mpi::error::{MpiError, Result};
-use crate::mpi::memory::RankMemory;
-use crate::wire::rma::RmaAction;
+use crate::constants as c;
+use crate::engine::{CachePadded, RankEndpoint};
+use crate::error::{MpiError, Result};
+use crate::memory::RankMemory;
 
 #[derive(Debug)]
 pub struct Exposure {
@@ -79,7 +79,7 @@ impl Exposure {
         if action.fetches() {
             store(scratch)?;
         }
-        if action.combine(operand, scratch) {
+        if super::action::combine(action, operand, scratch) {
             location.write(&self.memory, scratch).map_err(target_lost)?;
         }
         Ok(())

@@ -2,14 +2,15 @@
 
 use std::ops::Range;
 
+use faasm_util::coop::yield_now;
+use faasm_wire::rma::RmaAction;
+
 use super::buffer::DataLocation;
 use super::error::rma_error;
 use super::exposure::{Exposure, target_lost};
 use super::operation::Operation;
-use crate::coop::yield_now;
-use crate::mpi::constants as c;
-use crate::mpi::error::Result;
-use crate::wire::rma::RmaAction;
+use crate::constants as c;
+use crate::error::Result;
 
 /// The bytes that are packed and combined at a time. Two such buffers fit into the L1 cache, and an
 /// accumulate holds the target's mutex for no longer than this takes. An operation of at most this

@@ -8,13 +8,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use faasm_wire::rma::LockKind;
+
 use super::error::wait_for_all;
 use super::outgoing::Completion;
 use super::window::{Link, Window};
-use crate::mpi::constants as c;
-use crate::mpi::engine::RankRequest;
-use crate::mpi::error::Result;
-use crate::wire::rma::LockKind;
+use crate::constants as c;
+use crate::engine::RankRequest;
+use crate::error::Result;
 
 /// The timeout of the first attempt, and its increase. It is much longer than a typical epoch.
 const TIMEOUT_STEP: Duration = Duration::from_millis(20);

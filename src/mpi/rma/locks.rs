@@ -10,7 +10,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::wire::rma::LockKind;
+use faasm_wire::rma::LockKind;
 
 /// Much longer than a typical epoch, but a small price for resolving a deadlock.
 const FIRST_STALL_TIMEOUT: Duration = Duration::from_millis(10);

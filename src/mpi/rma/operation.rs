@@ -1,11 +1,12 @@
 //! A one-sided operation whose arguments have been validated.
 
+use faasm_wire::rma::RmaAction;
+
 use super::action::COUNTER_BYTES;
 use super::buffer::{DataLocation, TypedBuffer};
-use crate::mpi::error::Result;
-use crate::mpi::memory::RankMemory;
-use crate::mpi::types::Datatype;
-use crate::wire::rma::RmaAction;
+use crate::error::Result;
+use crate::memory::RankMemory;
+use crate::types::Datatype;
 
 /// `target` is in the target's memory, and the other buffers are in the origin's.
 #[derive(Debug, Clone)]
@@ -65,6 +66,6 @@ impl Operation {
 
     /// Rounds a length down to whole elements.
     pub(super) fn whole_elements(&self, len: u64) -> u64 {
-        len - len % self.action.element_size()
+        len - len % super::action::element_size(self.action)
     }
 }

@@ -5,16 +5,16 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use faasm_util::budget::ByteShare;
+use faasm_wire::rma::{LockKind, RmaBatch, RmaReply};
 
 use super::batching::{BatchBuilder, ExpectedResult, QueuedOperation};
 use super::buffer::DataLocation;
 use super::error::ProtocolViolation;
-use crate::budget::ByteShare;
-use crate::mpi::constants as c;
-use crate::mpi::engine::{RankRequest, RequestStatus};
-use crate::mpi::exchange::class_of;
-use crate::mpi::memory::RankMemory;
-use crate::wire::rma::{LockKind, RmaBatch, RmaReply};
+use crate::constants as c;
+use crate::engine::{RankRequest, RequestStatus};
+use crate::exchange::class_of;
+use crate::memory::RankMemory;
 
 /// The size of the queue, by [`QueuedOperation::backlog`], beyond which issuing an operation waits
 /// until half of it has been sent.

@@ -3,14 +3,14 @@
 use std::sync::atomic::{Ordering, fence};
 
 use bytes::Bytes;
-
-use super::error::ProtocolViolation;
-use super::exposure::Exposure;
-use crate::mpi::error::Result;
-use crate::wire::rma::{
+use faasm_wire::rma::{
     LockKind, MAX_BATCH_ACCESSES, MAX_BATCH_BYTES, MAX_BATCH_SEGMENTS, RmaAccess, RmaAction,
     RmaBatch, RmaReply, RmaSegment,
 };
+
+use super::error::ProtocolViolation;
+use super::exposure::Exposure;
+use crate::error::Result;
 
 /// A batch whose sizes are consistent and within the limits. Its addresses are checked when it is
 /// applied, because regions may be attached while it waits for a lock.
@@ -41,7 +41,7 @@ impl ReceivedBatch {
         let batch = Self { lock, unlock, accesses, segments, operands };
         let mut cost = 0_u64;
         for (access, segments, operand) in batch.parts() {
-            if !access.action.accepts(packed_len(segments), operand.len() as u64) {
+            if !super::action::accepts(access.action, packed_len(segments), operand.len() as u64) {
                 return Err(ProtocolViolation::InconsistentBatch);
             }
             cost = cost.saturating_add(access_cost(access, segments));

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use crate::mpi::constants as c;
-use crate::mpi::error::{Result, error};
-use crate::wire::rma::RmaSegment;
+use faasm_wire::rma::RmaSegment;
+
+use crate::constants as c;
+use crate::error::{Result, error};
 
 /// The most regions that a rank may attach to one window. Each takes about 30 bytes on the host.
 const MAX_REGIONS: usize = 1 << 20;

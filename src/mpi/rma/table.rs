@@ -3,12 +3,12 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
+use faasm_util::budget::{ByteBudget, ByteShare};
+use faasm_util::memfd::Memfd;
+use faasm_wire::rma::MAX_BATCH_BYTES;
 use parking_lot::{Mutex, RwLock};
 
 use super::window::Window;
-use crate::budget::{ByteBudget, ByteShare};
-use crate::memfd::Memfd;
-use crate::wire::rma::MAX_BATCH_BYTES;
 
 /// The credit for batches in flight from this node. It is well below the limit of the network's
 /// send queues, which also hold the replies.

@@ -1,17 +1,17 @@
 //! Tests of the parts that need no ranks: the lock queue, regions and the validation of batches.
 
 use bytes::Bytes;
+use faasm_instance::memory::handle::MemoryHandle;
+use faasm_wire::rma::LockKind::{Exclusive, Shared};
+use faasm_wire::rma::{MAX_BATCH_BYTES, RmaAccess, RmaAction, RmaBatch, RmaReply, RmaSegment};
 
 use super::error::ProtocolViolation::{self, BatchTooLarge, InconsistentBatch};
 use super::locks::LockQueue;
 use super::outgoing::{ChannelCommand, Completion, OutgoingQueue};
 use super::received::ReceivedBatch;
 use super::regions::ExposedRegions;
-use crate::instance::memory::handle::MemoryHandle;
-use crate::mpi::constants as c;
-use crate::mpi::memory::RankMemory;
-use crate::wire::rma::LockKind::{Exclusive, Shared};
-use crate::wire::rma::{MAX_BATCH_BYTES, RmaAccess, RmaAction, RmaBatch, RmaReply, RmaSegment};
+use crate::constants as c;
+use crate::memory::RankMemory;
 
 fn segment(address: u32, len: u32, stride: i32, count: u32) -> RmaSegment {
     RmaSegment { address, len, stride, count }

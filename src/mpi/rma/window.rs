@@ -4,18 +4,18 @@ use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use faasm_wire::rma::{LockKind, RmaMessageKind};
 
 use super::channel::Channel;
 use super::error::{ProtocolViolation, rma_error};
 use super::exposure::Exposure;
 use super::outgoing::Completion;
 use super::received::ReceivedBatch;
-use crate::mpi::constants as c;
-use crate::mpi::engine::{RankEndpoint, RankRequest};
-use crate::mpi::error::Result;
-use crate::mpi::group::ProcessGroup;
-use crate::mpi::memory::RankMemory;
-use crate::wire::rma::{LockKind, RmaMessageKind};
+use crate::constants as c;
+use crate::engine::{RankEndpoint, RankRequest};
+use crate::error::Result;
+use crate::group::ProcessGroup;
+use crate::memory::RankMemory;
 
 /// What a rank contributes to a new window.
 #[derive(Debug)]

@@ -1,6 +1,6 @@
 //! Cartesian grids. Ranks are numbered in row-major order: the last coordinate changes fastest.
 
-use crate::mpi::constants as c;
+use crate::constants as c;
 
 pub const MAX_DIMS: usize = 1024;
 

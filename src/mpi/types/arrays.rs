@@ -2,8 +2,8 @@
 
 use super::map::{TypeMap, TypeMapBlock, TypeMapBuilder};
 use super::recipe::{DarrayArgs, SubarrayArgs};
-use crate::mpi::constants as c;
-use crate::mpi::error::{MpiError, Result, error};
+use crate::constants as c;
+use crate::error::{MpiError, Result, error};
 
 /// The indices selected in one dimension: `full_blocks` blocks of `length` elements, starting at
 /// `start` and `stride` apart, followed by one partial block.

@@ -3,7 +3,7 @@
 
 use std::sync::OnceLock;
 
-use crate::mpi::constants as c;
+use crate::constants as c;
 
 /// The handles of predefined datatypes lie in a range of `HANDLE_COUNT` values that starts here.
 const FIRST_HANDLE: i32 = c::MPI_DATATYPE_NULL;

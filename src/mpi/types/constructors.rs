@@ -5,8 +5,8 @@ use super::{
     BasicType, Datatype, DatatypeInner, DatatypeStorage, MAX_DEPTH, MAX_STORED_ARGUMENTS,
     TypeBudget, TypeRecipe,
 };
-use crate::mpi::constants as c;
-use crate::mpi::error::{MpiError, Result, error};
+use crate::constants as c;
+use crate::error::{MpiError, Result, error};
 
 /// The fixed amount that each datatype charges to the budget, in addition to its arguments.
 const BASE_COST: u64 = 16;

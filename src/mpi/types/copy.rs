@@ -2,12 +2,13 @@
 //! buffer. A large run is copied directly. Small runs share one pin of the surrounding memory, so
 //! that a strided column is copied at close to memory bandwidth.
 
+use faasm_instance::memory::handle::{MAX_PIN, MemoryHandle, MemoryPin};
+
 use super::Datatype;
 use super::layout::{LayoutVisitor, visit_loop};
-use crate::instance::memory::handle::{MAX_PIN, MemoryHandle, MemoryPin};
-use crate::mpi::constants as c;
-use crate::mpi::error::{MpiError, Result, error};
-use crate::mpi::memory::{RankMemory, buffer_error};
+use crate::constants as c;
+use crate::error::{MpiError, Result, error};
+use crate::memory::{RankMemory, buffer_error};
 
 /// Runs of at least this many bytes are copied without the shared pin.
 const LARGE_RUN_BYTES: u64 = 64 << 10;

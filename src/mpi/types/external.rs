@@ -4,9 +4,9 @@
 
 use super::signature::TypeSignature;
 use super::{BasicType, Datatype};
-use crate::mpi::constants as c;
-use crate::mpi::error::{Result, error};
-use crate::mpi::memory::RankMemory;
+use crate::constants as c;
+use crate::error::{Result, error};
+use crate::memory::RankMemory;
 
 /// The maximum number of native bytes in a batch.
 const MAX_BATCH_BYTES: u64 = 64 << 10;

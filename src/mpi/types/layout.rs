@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use super::Datatype;
-use crate::mpi::error::{MpiError, Result};
+use crate::error::{MpiError, Result};
 
 /// A node of the layout tree.
 #[derive(Debug, Clone)]

@@ -5,7 +5,7 @@
 use super::BasicType;
 use super::layout::{LayoutBuilder, LayoutNode};
 use super::signature::{SignatureBuilder, TypeSignature};
-use crate::mpi::error::{MpiError, Result};
+use crate::error::{MpiError, Result};
 
 /// Limits the magnitude of bounds, so that their sums and differences cannot overflow.
 const MAX_BOUND: i64 = 1 << 61;

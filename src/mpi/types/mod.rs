@@ -33,15 +33,15 @@ mod types_tests;
 
 use std::sync::{Arc, OnceLock};
 
+use faasm_util::budget::{ByteBudget, ByteShare};
+
+use super::constants as c;
 pub use basic::BasicType;
 pub use constructors::find_f90;
 pub use external::{decode as decode_external, encode as encode_external};
 pub use layout::LayoutVisitor;
 use map::TypeMap;
 pub use recipe::{ContentsArrays, DarrayArgs, SubarrayArgs, TypeRecipe};
-
-use super::constants as c;
-use crate::budget::{ByteBudget, ByteShare};
 
 /// The maximum number of constructor arguments (integers and datatypes) that a rank's datatypes may
 /// store. Each uses up to 50 bytes of host memory.

@@ -3,8 +3,8 @@
 
 use super::layout::LayoutVisitor;
 use super::{BasicType, DarrayArgs, Datatype, SubarrayArgs, TypeBudget, TypeRecipe};
-use crate::mpi::constants as c;
-use crate::mpi::error::Result;
+use crate::constants as c;
+use crate::error::Result;
 
 /// A type map, with its explicit bounds, if any.
 #[derive(Debug, Clone, Default)]

@@ -1,6 +1,6 @@
 //! The constructor arguments of a datatype, and their encoding for `MPI_Type_get_contents`.
 
-use crate::mpi::constants as c;
+use crate::constants as c;
 
 /// A datatype constructor and its arguments, except for the input datatypes.
 /// [`Datatype::derive`](super::Datatype::derive) validates the counts and lengths.

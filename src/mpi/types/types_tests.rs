@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use faasm_instance::memory::handle::MemoryHandle;
+
 use super::{Datatype, MAX_DEPTH, MAX_STORED_ARGUMENTS, SubarrayArgs, TypeBudget, TypeRecipe};
-use crate::instance::memory::handle::MemoryHandle;
-use crate::mpi::constants as c;
-use crate::mpi::memory::RankMemory;
+use crate::constants as c;
+use crate::memory::RankMemory;
 
 fn basic(handle: i32) -> Datatype {
     Datatype::predefined(handle).unwrap()

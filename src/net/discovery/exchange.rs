@@ -5,27 +5,27 @@ use std::fmt::Display;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use faasm_types::id::NodeId;
+use faasm_wire::addresses::{AddressRecord, MAX_RECORDS_BYTES};
 use quinn::crypto::rustls::HandshakeData;
 use quinn::{Connection, RecvStream, SendStream, VarInt};
 
-use crate::id::NodeId;
-use crate::net::error::describe;
-use crate::net::hello::ConnectionSide;
-use crate::net::hello_exchange::{
+use crate::error::describe;
+use crate::hello::ConnectionSide;
+use crate::hello_exchange::{
     HANDSHAKE_TIMEOUT, check_hello, describe_failure, peer_certificate, read_hello, reject,
 };
-use crate::net::peer::PeerEvent;
-use crate::net::peer_message::PeerMsg;
-use crate::net::plane::Plane;
-use crate::net::shared::NetShared;
-use crate::net::tls::ALPN_ADDRESSES;
-use crate::wire::addresses::{AddressRecord, MAX_RECORDS_BYTES};
+use crate::peer::PeerEvent;
+use crate::peer_message::PeerMsg;
+use crate::plane::Plane;
+use crate::shared::NetShared;
+use crate::tls::ALPN_ADDRESSES;
 
 /// TLS needs a server name, but the dialer does not know which node will answer.
 const ANY_MEMBER: &str = "member.faasm";
 
 /// Whether this connection was dialed only to exchange addresses.
-pub(in crate::net) fn is_exchange(conn: &Connection) -> bool {
+pub(crate) fn is_exchange(conn: &Connection) -> bool {
     let data = conn.handshake_data().and_then(|any| any.downcast::<HandshakeData>().ok());
     data.is_some_and(|data| data.protocol.as_deref() == Some(ALPN_ADDRESSES))
 }
@@ -62,7 +62,7 @@ async fn exchange_as_dialer(
 }
 
 /// Answers an exchange. Only the dialer reports a failure, which says nothing about the link.
-pub(in crate::net) async fn accept_exchange(shared: &NetShared, conn: &Connection, node: NodeId) {
+pub(crate) async fn accept_exchange(shared: &NetShared, conn: &Connection, node: NodeId) {
     let answered = async {
         let (mut send, mut recv) =
             conn.accept_bi().await.map_err(|error| describe(node, &error))?;

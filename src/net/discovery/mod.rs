@@ -15,18 +15,18 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use faasm_config::HostPort;
+use faasm_types::id::NodeId;
+use faasm_util::backoff::Backoff;
+use faasm_wire::addresses::AddressRecord;
 use futures_util::StreamExt;
 use futures_util::stream::iter;
 use rand::seq::IndexedRandom;
 
 pub(super) use self::exchange::{accept_exchange, is_exchange};
-use crate::backoff::Backoff;
-use crate::config::HostPort;
-use crate::id::NodeId;
-use crate::net::plane::Plane;
-use crate::net::resolver::canonical;
-use crate::net::shared::NetShared;
-use crate::wire::addresses::AddressRecord;
+use crate::plane::Plane;
+use crate::resolver::canonical;
+use crate::shared::NetShared;
 
 /// The delay before the first round. Peers that have not moved connect within it.
 const INITIAL_INTERVAL: Duration = Duration::from_millis(250);

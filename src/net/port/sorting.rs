@@ -13,7 +13,7 @@ use futures_util::task::AtomicWaker;
 use quinn::udp::{RecvMeta, Transmit};
 use quinn::{AsyncUdpSocket, UdpPoller};
 
-use crate::net::plane::{DATA_TAG, LONG_HEADER, Plane, SHORT_HEADER_ID_OFFSET};
+use crate::plane::{DATA_TAG, LONG_HEADER, Plane, SHORT_HEADER_ID_OFFSET};
 
 /// The maximum number of forwarded packets queued for a plane. Further ones are dropped, as by a
 /// full socket buffer.

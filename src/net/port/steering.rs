@@ -8,9 +8,7 @@ use std::os::fd::AsRawFd;
 use libc::{BPF_ABS, BPF_B, BPF_JA, BPF_JEQ, BPF_JMP, BPF_JSET, BPF_LD, BPF_RET, BPF_W};
 use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
 
-use crate::net::plane::{
-    DATA_TAG, LONG_HEADER, LONG_HEADER_ID_OFFSET, Plane, SHORT_HEADER_ID_OFFSET,
-};
+use crate::plane::{DATA_TAG, LONG_HEADER, LONG_HEADER_ID_OFFSET, Plane, SHORT_HEADER_ID_OFFSET};
 
 /// The requested size of each socket buffer; the kernel may grant less.
 const SOCKET_BUFFER: usize = 4 << 20;

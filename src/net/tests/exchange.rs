@@ -3,12 +3,12 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_types::id::{ClusterId, NodeId};
+use faasm_wire::MAX_ARCHIVE_BYTES;
 
 use super::harness::{ReceivedNote, TEST_TIMEOUT, TestCa, TestNote, note, test_deadline};
-use crate::id::{ClusterId, NodeId};
-use crate::net::frame::MAX_BODY;
-use crate::net::{NetError, RequestError, SendError, ServiceId};
-use crate::wire::{self, MAX_ARCHIVE_BYTES};
+use crate::frame::MAX_BODY;
+use crate::{NetError, RequestError, SendError, ServiceId};
 
 const ONE: NodeId = NodeId(1);
 const TWO: NodeId = NodeId(2);
@@ -90,7 +90,7 @@ async fn replies_reach_their_requests_in_any_order() {
     }
     for (number, asked) in (0..).zip(asked) {
         let reply = asked.await.unwrap().unwrap();
-        assert_eq!(wire::decode::<TestNote>("note", &reply.head), Ok(note(number + 1000)));
+        assert_eq!(faasm_wire::decode::<TestNote>("note", &reply.head), Ok(note(number + 1000)));
         assert_eq!(reply.body, body(number + 1));
     }
 }
@@ -244,7 +244,7 @@ async fn closing_sends_what_is_queued_and_tells_the_peer() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_setup_that_cannot_work_is_rejected_at_the_start() {
     let authority = TestCa::new();
-    let start = |setup| crate::net::Net::start(setup).err().map(|error| error.to_string());
+    let start = |setup| crate::Net::start(setup).err().map(|error| error.to_string());
     let mut other = authority.setup(1, &[2]);
     other.me = NodeId(3);
     assert!(start(other).unwrap().contains("use this node's own certificate"));
@@ -257,9 +257,9 @@ async fn a_setup_that_cannot_work_is_rejected_at_the_start() {
     let mut small = authority.setup(1, &[2]);
     small.options.queue_bytes = 1000;
     assert!(start(small).unwrap().contains("queue_bytes"));
-    let running = crate::net::Net::start(authority.setup(1, &[2])).unwrap();
+    let running = crate::Net::start(authority.setup(1, &[2])).unwrap();
     let mut taken = authority.setup(1, &[2]);
     taken.listen = running.local_addr();
-    let error = crate::net::Net::start(taken).err().unwrap();
+    let error = crate::Net::start(taken).err().unwrap();
     assert!(matches!(error, NetError::Bind { .. }), "{error}");
 }

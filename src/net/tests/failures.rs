@@ -4,15 +4,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_types::id::{Incarnation, NodeId};
+use faasm_wire::MalformedMessage;
 use tokio::runtime::Runtime;
 
 use super::harness::{TestCa, TestNode, TestRelay, connect, introduce, note, test_deadline};
-use crate::id::{Incarnation, NodeId};
-use crate::net::peer_message::PeerMsg;
-use crate::net::{
-    BulkStream, Inbound, NetSetup, Peer, Replier, RequestError, SendError, ServiceId,
-};
-use crate::wire::MalformedMessage;
+use crate::peer_message::PeerMsg;
+use crate::{BulkStream, Inbound, NetSetup, Peer, Replier, RequestError, SendError, ServiceId};
 
 const ONE: NodeId = NodeId(1);
 const TWO: NodeId = NodeId(2);

@@ -7,16 +7,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_config::NetOptions;
+use faasm_types::id::{ClusterId, Incarnation, NodeId};
+use faasm_wire::MalformedMessage;
 use tokio::net::UdpSocket;
 use tokio::sync::mpsc;
 
-use crate::config::NetOptions;
-use crate::id::{ClusterId, Incarnation, NodeId};
-use crate::net::{
+use crate::{
     BulkStream, CertificateAuthority, Inbound, Net, NetSetup, Peer, PeerSpec, PeerStatus, Replier,
     ServiceId,
 };
-use crate::wire::{self, MalformedMessage};
 
 /// The timeout of every wait, and of requests that are expected to succeed.
 pub const TEST_TIMEOUT: Duration = Duration::from_secs(20);
@@ -58,7 +58,7 @@ impl NoteRecorder {
 impl Inbound for NoteRecorder {
     fn message(&self, from: Peer, head: &[u8], body: Bytes) -> Result<(), MalformedMessage> {
         assert!(head.is_empty() || head.as_ptr().align_offset(16) == 0, "the head is not aligned");
-        self.record(ReceivedNote::Message(from, wire::decode("note", head)?, body))
+        self.record(ReceivedNote::Message(from, faasm_wire::decode("note", head)?, body))
     }
 
     fn request(
@@ -68,11 +68,11 @@ impl Inbound for NoteRecorder {
         body: Bytes,
         reply: Replier,
     ) -> Result<(), MalformedMessage> {
-        self.record(ReceivedNote::Request(wire::decode("note", head)?, body, reply))
+        self.record(ReceivedNote::Request(faasm_wire::decode("note", head)?, body, reply))
     }
 
     fn bulk(&self, _from: Peer, head: &[u8], stream: BulkStream) -> Result<(), MalformedMessage> {
-        self.record(ReceivedNote::Bulk(wire::decode("note", head)?, stream))
+        self.record(ReceivedNote::Bulk(faasm_wire::decode("note", head)?, stream))
     }
 
     fn datagram(&self, _from: Peer, bytes: &[u8]) -> Result<(), MalformedMessage> {

@@ -4,6 +4,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use faasm_types::id::{Incarnation, NodeId};
+use faasm_wire::MAX_ARCHIVE_BYTES;
+use faasm_wire::hello::{HelloMessage, PREFIX_LEN};
 use quinn::crypto::rustls::QuicClientConfig;
 use quinn::{ClientConfig, Connection, ConnectionError, Endpoint, VarInt};
 use rustls::RootCertStore;
@@ -11,15 +14,12 @@ use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 
 use super::harness::{TEST_TIMEOUT, TestCa, TestNode, connect, note};
-use crate::id::{Incarnation, NodeId};
-use crate::net::error::CloseCode;
-use crate::net::frame::{self, FrameKind, HEADER_LEN, MAX_BODY};
-use crate::net::pending::MAX_PENDING;
-use crate::net::plane::Plane;
-use crate::net::tls_identity::TlsIdentity;
-use crate::net::{CertName, ServiceId, fuzzing};
-use crate::wire::hello::{HelloMessage, PREFIX_LEN};
-use crate::wire::{self, MAX_ARCHIVE_BYTES};
+use crate::error::CloseCode;
+use crate::frame::{self, FrameKind, HEADER_LEN, MAX_BODY};
+use crate::pending::MAX_PENDING;
+use crate::plane::Plane;
+use crate::tls_identity::TlsIdentity;
+use crate::{CertName, ServiceId, fuzzing};
 
 const ONE: NodeId = NodeId(1);
 const TWO: NodeId = NodeId(2);
@@ -100,7 +100,7 @@ fn bad_streams() -> Vec<(Vec<u8>, &'static str)> {
             header[at..at + 4].copy_from_slice(&(len as u32).to_le_bytes());
         })
     };
-    let archive = wire::encode(&note(1));
+    let archive = faasm_wire::encode(&note(1));
     let cut = &archive[..archive.len() - 1];
     let no_note = [&header_with(|header| header[4] = cut.len() as u8), cut].concat();
     vec![
@@ -251,7 +251,7 @@ async fn unsolicited_replies_are_ignored() {
         bytes.extend_from_slice(&frame::encode_header(FrameKind::Reply, id, 0, 0).unwrap());
         bytes.extend_from_slice(&frame::encode_header(FrameKind::Failure, id, 0, 0).unwrap());
     }
-    let archive = wire::encode(&note(1));
+    let archive = faasm_wire::encode(&note(1));
     bytes
         .extend_from_slice(&frame::encode_header(FrameKind::Message, 0, archive.len(), 0).unwrap());
     bytes.extend_from_slice(&archive);
@@ -268,7 +268,7 @@ async fn requests_beyond_the_limit_fail_immediately() {
     let mut victim = TestNode::start(authority.setup(2, &[1]));
     victim.net.open();
     let (_control, conn) = intruder(&authority, &victim).await;
-    let archive = wire::encode(&note(1));
+    let archive = faasm_wire::encode(&note(1));
     let too_many = MAX_PENDING as u64 + 1;
     let mut bytes = vec![CALLS];
     for id in 1..=too_many {

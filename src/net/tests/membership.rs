@@ -3,12 +3,12 @@
 use std::time::Instant;
 
 use bytes::Bytes;
+use faasm_types::id::NodeId;
+use faasm_wire::members::KeyHash;
 use tokio::task::JoinHandle;
 
 use super::harness::{ReceivedNote, TestCa, TestNode, connect, introduce, note, test_deadline};
-use crate::id::NodeId;
-use crate::net::{Net, PeerSpec, RequestError, SendError, ServiceId};
-use crate::wire::members::KeyHash;
+use crate::{Net, PeerSpec, RequestError, SendError, ServiceId};
 
 const ONE: NodeId = NodeId(1);
 const TWO: NodeId = NodeId(2);
@@ -193,7 +193,7 @@ fn answer_all(mut node: TestNode) -> JoinHandle<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_and_the_authority_are_rotated_under_traffic() {
     let old = TestCa::new();
-    let new = crate::net::CertificateAuthority::create(old.0.cluster()).unwrap();
+    let new = crate::CertificateAuthority::create(old.0.cluster()).unwrap();
     let (one, two) = old.pair().await;
     let link = one.wait_until_up(TWO).await;
     let (addr_1, addr_2) = (one.net.local_addr(), two.net.local_addr());
@@ -209,11 +209,10 @@ async fn keys_and_the_authority_are_rotated_under_traffic() {
         // All trust both before anyone shows the new one.
         for net in &nets {
             let now = net.identity().borrow().clone();
-            let trusting = crate::net::NodeIdentity { ca_pem: both.clone(), ..(*now).clone() };
+            let trusting = crate::NodeIdentity { ca_pem: both.clone(), ..(*now).clone() };
             net.set_identity(trusting).unwrap();
         }
-        let fresh =
-            crate::net::NodeIdentity { ca_pem: both.clone(), ..new.issue(id, &[]).unwrap() };
+        let fresh = crate::NodeIdentity { ca_pem: both.clone(), ..new.issue(id, &[]).unwrap() };
         let (before, after) = (current.key().unwrap(), fresh.key().unwrap());
         others.set_peers(vec![PeerSpec { node: id, addr: addr.into(), keys: vec![before, after] }]);
         mine.set_identity(fresh).unwrap();
@@ -222,7 +221,7 @@ async fn keys_and_the_authority_are_rotated_under_traffic() {
     }
     for net in &nets {
         let now = net.identity().borrow().clone();
-        let last = crate::net::NodeIdentity { ca_pem: new.cert_pem().into(), ..(*now).clone() };
+        let last = crate::NodeIdentity { ca_pem: new.cert_pem().into(), ..(*now).clone() };
         net.set_identity(last).unwrap();
     }
     for (task, stop) in asking {

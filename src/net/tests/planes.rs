@@ -5,13 +5,13 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_wire::MalformedMessage;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::harness::{TestCa, TestNode, connect, note, test_deadline};
-use crate::net::plane::Plane;
-use crate::net::{Inbound, Peer, Replier, SendError, ServiceId};
-use crate::wire::MalformedMessage;
+use crate::plane::Plane;
+use crate::{Inbound, Peer, Replier, SendError, ServiceId};
 
 /// A heartbeat that takes this long may trigger a leader election.
 const MAX_HEARTBEAT_LATENCY: Duration = Duration::from_secs(1);

@@ -4,14 +4,14 @@ use std::io::Write;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use faasm_types::id::{ClusterId, Incarnation, NodeId};
+use faasm_wire::hello::HelloMessage;
+use faasm_wire::{PROTOCOL_MAX, PROTOCOL_MIN};
 use parking_lot::Mutex;
 
 use super::harness::{TestCa, TestNode, connect, introduce};
-use crate::id::{ClusterId, Incarnation, NodeId};
-use crate::net::setup::RunningNet;
-use crate::net::{CertificateAuthority, Net, NetSetup};
-use crate::wire::hello::HelloMessage;
-use crate::wire::{PROTOCOL_MAX, PROTOCOL_MIN};
+use crate::setup::RunningNet;
+use crate::{CertificateAuthority, Net, NetSetup};
 
 const ONE: NodeId = NodeId(1);
 const TWO: NodeId = NodeId(2);

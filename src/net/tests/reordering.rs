@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::harness::{TestCa, TestNode, connect, note};
-use crate::net::{Reordering, ServiceId};
+use crate::{Reordering, ServiceId};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn services_overtake_each_other_but_each_stays_in_order() {

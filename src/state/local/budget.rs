@@ -3,10 +3,9 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use faasm_types::errno::Errno;
+use faasm_util::budget::ByteBudget;
 use parking_lot::Mutex;
-
-use crate::budget::ByteBudget;
-use crate::errno::Errno;
 
 pub struct ValueCacheBudget {
     pub total: Arc<ByteBudget>,

@@ -11,17 +11,17 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 
+use faasm_types::errno::Errno;
+use faasm_util::memfd::{Memfd, PAGE};
+use faasm_util::quota::MappingPermit;
+use faasm_util::ranges::ByteRanges;
+use faasm_wire::shards::StateKey;
+use faasm_wire::state::{CHUNK, MAX_VALUE, chunk_hash};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::budget::ValueCacheBudget;
 use super::chunks::LocalChunks;
 use super::metrics::LocalTierMetrics;
-use crate::errno::Errno;
-use crate::memfd::{Memfd, PAGE};
-use crate::quota::MappingPermit;
-use crate::ranges::ByteRanges;
-use crate::wire::shards::StateKey;
-use crate::wire::state::{CHUNK, MAX_VALUE, chunk_hash};
 
 /// The value was deleted, and may have been created again. This is the old generation.
 const STALE: u8 = 1;

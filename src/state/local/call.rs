@@ -4,6 +4,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_types::errno::Errno;
+use faasm_types::id::{CallId, Name};
+use faasm_util::ranges::ByteRanges;
+use faasm_wire::state::{MAX_FRAGMENT, OwnerResponse, ValueOp, WriteCondition, WriteOp};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 
@@ -13,15 +17,11 @@ use super::call_resources::CallStateResources;
 use super::pull::{self, PullRequest};
 use super::push::{self, BytesToSend};
 use super::value::{OpenCachedValue, begin_write_all, begin_write_part};
-use crate::errno::Errno;
-use crate::id::{CallId, Name};
-use crate::ranges::ByteRanges;
-use crate::state::access::{
+use crate::access::{
     CachedValueHandle, CachedValueWriter, LockMode, MissingValue, PullScope, PushContent,
     StateHost, StateLockScope, ValuePart, ValueWriteScope,
 };
-use crate::state::global::Destination;
-use crate::wire::state::{MAX_FRAGMENT, OwnerResponse, ValueOp, WriteCondition, WriteOp};
+use crate::global::Destination;
 
 /// The timeout of a wait that has none. It is longer than any call runs.
 const MAX_LOCK_WAIT: Duration = Duration::from_secs(7 * 24 * 3600);

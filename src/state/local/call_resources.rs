@@ -5,6 +5,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Instant;
 
+use faasm_types::errno::Errno;
+use faasm_types::id::CallId;
+use faasm_wire::locks::{LockMode, LockProof};
+use faasm_wire::shards::StateKey;
 use parking_lot::Mutex;
 
 use super::LocalTierShared;
@@ -12,11 +16,7 @@ use super::cached_value::CachedValue;
 use super::locks::LockHolder;
 use super::pull::{PullRequest, pull};
 use super::table::CacheKeySlot;
-use crate::errno::Errno;
-use crate::id::CallId;
-use crate::state::global::Destination;
-use crate::wire::locks::{LockMode, LockProof};
-use crate::wire::shards::StateKey;
+use crate::global::Destination;
 
 /// The maximum number of keys that one call may use at once.
 const MAX_KEYS: usize = 100_000;

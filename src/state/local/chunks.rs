@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::LazyLock;
 
-use crate::memfd::PAGE;
-use crate::ranges::ByteRanges;
-use crate::wire::state::{CHUNK, ValueVersion, chunk_hash};
+use faasm_util::memfd::PAGE;
+use faasm_util::ranges::ByteRanges;
+use faasm_wire::state::{CHUNK, ValueVersion, chunk_hash};
 
 /// Chunk metadata is allocated in blocks of this many chunks.
 const CHUNKS_PER_BLOCK: usize = 16;

@@ -5,6 +5,9 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Instant;
 
+use faasm_types::errno::Errno;
+use faasm_util::quota::MappingPermit;
+use faasm_util::ranges::ByteRanges;
 use futures_util::StreamExt;
 use tokio::sync::MutexGuard;
 
@@ -13,10 +16,7 @@ use super::pull::stat;
 use super::table::CacheKeySlot;
 use super::write_marks::WriteMarks;
 use super::{LocalTierShared, scan};
-use crate::errno::Errno;
-use crate::quota::MappingPermit;
-use crate::ranges::ByteRanges;
-use crate::state::global::Destination;
+use crate::global::Destination;
 
 /// Eviction continues until `1 / HEADROOM_DIVISOR` of the memory limit is free.
 const HEADROOM_DIVISOR: u64 = 32;

@@ -4,11 +4,10 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use faasm_types::errno::Errno;
+use faasm_wire::locks::LockMode;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
-
-use crate::errno::Errno;
-use crate::wire::locks::LockMode;
 
 /// The maximum number of waiters for one lock.
 const MAX_WAITERS: usize = 100_000;

@@ -42,20 +42,20 @@ mod write_marks;
 use std::sync::Arc;
 use std::time::Duration;
 
+use faasm_types::errno::Errno;
+use faasm_types::id::{CallId, Name};
+use faasm_util::budget::ByteBudget;
+use faasm_util::quota::MappingQuota;
+use faasm_wire::shards::StateKey;
+use tokio::runtime::Handle;
+
+use super::global::{GlobalLocks, GlobalTier};
+use crate::access::{StateHost, StateProvider};
 use budget::ValueCacheBudget;
 use metrics::LocalTierMetrics;
 use scan::HashPool;
 use table::CacheKeyTable;
-use tokio::runtime::Handle;
 use waits::WaitGraph;
-
-use super::global::{GlobalLocks, GlobalTier};
-use crate::budget::ByteBudget;
-use crate::errno::Errno;
-use crate::id::{CallId, Name};
-use crate::quota::MappingQuota;
-use crate::state::access::{StateHost, StateProvider};
-use crate::wire::shards::StateKey;
 
 /// An unused cached value is evicted after one to two of these periods.
 const IDLE_PERIOD: Duration = Duration::from_secs(300);

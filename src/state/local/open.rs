@@ -4,6 +4,10 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use faasm_net::ReplyBody;
+use faasm_types::errno::Errno;
+use faasm_util::memfd::Memfd;
+use faasm_wire::state::{CHUNK, MAX_FRAGMENT, MAX_VALUE, PulledBytes, ValueVersion, WriteOp};
 
 use super::cached_value::CachedValue;
 use super::call_resources::CallStateResources;
@@ -11,12 +15,8 @@ use super::chunks::LocalChunks;
 use super::pull::{self, OverwriteRule, PullRequest};
 use super::table::CacheKeySlot;
 use super::{replica_read, scan};
-use crate::errno::Errno;
-use crate::memfd::Memfd;
-use crate::net::ReplyBody;
-use crate::state::access::{LockMode, MissingValue, ValuePart};
-use crate::state::global::Destination;
-use crate::wire::state::{CHUNK, MAX_FRAGMENT, MAX_VALUE, PulledBytes, ValueVersion, WriteOp};
+use crate::access::{LockMode, MissingValue, ValuePart};
+use crate::global::Destination;
 
 /// The address space of a function, which limits how much of a value it can map.
 const MAX_MAPPABLE_BYTES: u64 = 1 << 32;

@@ -5,6 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use faasm_net::ReplyBody;
+use faasm_types::errno::Errno;
+use faasm_util::coop::yield_now;
+use faasm_util::ranges::ByteRanges;
+use faasm_wire::state::{
+    ByteExtent, CHUNK, MAX_EXTENTS, MAX_FRAGMENT, OwnerResponse, PullOp, PulledBytes, ValueOp,
+    ValueStat, ValueVersion, chunk_hash,
+};
 use futures_util::{StreamExt, TryStreamExt};
 
 use super::LocalTierShared;
@@ -12,15 +20,7 @@ use super::cached_value::CachedValue;
 use super::chunks::{ChunkRun, chunks};
 use super::scan::find_modified;
 use super::write_marks::WriteMarks;
-use crate::coop::yield_now;
-use crate::errno::Errno;
-use crate::net::ReplyBody;
-use crate::ranges::ByteRanges;
-use crate::state::global::Destination;
-use crate::wire::state::{
-    ByteExtent, CHUNK, MAX_EXTENTS, MAX_FRAGMENT, OwnerResponse, PullOp, PulledBytes, ValueOp,
-    ValueStat, ValueVersion, chunk_hash,
-};
+use crate::global::Destination;
 
 const CHUNK_BYTES: usize = CHUNK as usize;
 /// The maximum number of concurrent requests of one pull.

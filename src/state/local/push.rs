@@ -5,6 +5,12 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use faasm_types::errno::Errno;
+use faasm_util::ranges::ByteRanges;
+use faasm_wire::state::{
+    ByteExtent, CHUNK, MAX_EXTENTS, MAX_FRAGMENT, OpRejection, PushOp, WriteCondition, WriteOp,
+    WriteOutcome, chunk_hash,
+};
 use futures_util::StreamExt;
 use futures_util::future::{BoxFuture, try_join_all};
 use futures_util::stream::FuturesUnordered;
@@ -13,14 +19,8 @@ use super::LocalTierShared;
 use super::cached_value::CachedValue;
 use super::scan::{for_each_modified, total_len};
 use super::write_marks::WriteMarks;
-use crate::errno::Errno;
-use crate::ranges::ByteRanges;
-use crate::state::global::{Destination, StateError, commit_time};
-use crate::state::stream::unstage;
-use crate::wire::state::{
-    ByteExtent, CHUNK, MAX_EXTENTS, MAX_FRAGMENT, OpRejection, PushOp, WriteCondition, WriteOp,
-    WriteOutcome, chunk_hash,
-};
+use crate::global::{Destination, StateError, commit_time};
+use crate::stream::unstage;
 
 /// The maximum number of fragments in flight for one push.
 const MAX_IN_FLIGHT: usize = 4;

@@ -4,15 +4,15 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use faasm_types::errno::Errno;
+use faasm_wire::state::{CHUNK, ValueVersion};
 use futures_util::StreamExt;
 
 use super::LocalTierShared;
 use super::cached_value::CachedValue;
 use super::chunks::chunks;
 use super::pull::{self, PullRequest};
-use crate::errno::Errno;
-use crate::state::global::{Destination, GlobalTier};
-use crate::wire::state::{CHUNK, ValueVersion};
+use crate::global::{Destination, GlobalTier};
 
 /// Fewer bytes arrive just as quickly with the primary's reply.
 pub const MIN_BYTES: u64 = 64 << 10;

@@ -4,13 +4,13 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use faasm_types::errno::Errno;
+use faasm_wire::state::{CHUNK, chunk_hash};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
 use super::cached_value::CachedValue;
 use super::chunks::{LocalChunks, chunks};
-use crate::errno::Errno;
-use crate::wire::state::{CHUNK, chunk_hash};
 
 /// The bytes that are processed at a time, sized to stay in a core's cache.
 const BUFFER_BYTES: u64 = 256 << 10;

@@ -4,11 +4,11 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use dashmap::DashMap;
+use faasm_wire::shards::StateKey;
 use parking_lot::Mutex;
 
 use super::cached_value::CachedValue;
 use super::locks::LocalLock;
-use crate::wire::shards::StateKey;
 
 /// The local lock and the cached value of one key.
 pub struct CacheKeySlot {

@@ -4,6 +4,9 @@ use std::any::Any;
 use std::ops::Range;
 use std::sync::Arc;
 
+use faasm_types::errno::Errno;
+use faasm_util::memfd::Memfd;
+use faasm_wire::state::{CHUNK, MAX_VALUE};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::sync::OwnedMutexGuard;
@@ -11,10 +14,7 @@ use tokio::sync::OwnedMutexGuard;
 use super::cached_value::CachedValue;
 use super::call_resources::CallStateResources;
 use super::pull::{self, PullRequest};
-use crate::errno::Errno;
-use crate::memfd::Memfd;
-use crate::state::access::{CachedValueHandle, CachedValueWriter, MissingValue, ValuePart};
-use crate::wire::state::{CHUNK, MAX_VALUE};
+use crate::access::{CachedValueHandle, CachedValueWriter, MissingValue, ValuePart};
 
 /// Implements [`CachedValueHandle`].
 pub struct OpenCachedValue {

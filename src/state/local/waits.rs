@@ -7,15 +7,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use faasm_types::errno::Errno;
+use faasm_types::id::CallId;
+use faasm_wire::locks::LockMode;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::LocalTierShared;
 use super::locks::{LocalLockAttempt, LockHolder};
 use super::table::CacheKeySlot;
-use crate::errno::Errno;
-use crate::id::CallId;
-use crate::wire::locks::LockMode;
 
 /// How often to check for cycles that involve global locks. A cycle must be seen twice, because one
 /// check can count a lock as held while its release is in flight.

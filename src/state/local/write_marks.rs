@@ -2,8 +2,9 @@
 
 use std::ops::Range;
 
+use faasm_util::ranges::ByteRanges;
+
 use super::cached_value::CachedValue;
-use crate::ranges::ByteRanges;
 
 /// Marks taken from a cached value. They are restored on drop unless they were committed, which
 /// makes pushes and pulls cancellation-safe.

@@ -1,16 +1,16 @@
 //! The state that a replica has in every role, and log matching.
 
 use bytes::Bytes;
-
-use super::event::{OpenedLog, PreviousPrimary, ReplicaEffect, ReplicaRecord};
-use super::log::ReplicaLogIndex;
-use crate::id::{Incarnation, NodeId};
-use crate::wire::MalformedMessage;
-use crate::wire::replicas::{
+use faasm_types::id::{Incarnation, NodeId};
+use faasm_wire::MalformedMessage;
+use faasm_wire::replicas::{
     LogPoint, MAX_RECORDS, ReplicaEpoch, ReplicaLogStatus, ReplicaMessage, ReplicaMessageKind,
     ReplicaRecordHeader,
 };
-use crate::wire::shards::{ShardEntry, ShardId};
+use faasm_wire::shards::{ShardEntry, ShardId};
+
+use super::event::{OpenedLog, PreviousPrimary, ReplicaEffect, ReplicaRecord};
+use super::log::ReplicaLogIndex;
 
 /// The part of a replica that does not depend on its role.
 pub struct ReplicaCore {

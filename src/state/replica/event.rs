@@ -1,10 +1,9 @@
 //! The inputs and outputs of a replica's state machine.
 
 use bytes::Bytes;
-
-use crate::id::NodeId;
-use crate::wire::replicas::{LogPoint, ReplicaEpoch, ReplicaMessage};
-use crate::wire::shards::{ShardChange, ShardEntry};
+use faasm_types::id::NodeId;
+use faasm_wire::replicas::{LogPoint, ReplicaEpoch, ReplicaMessage};
+use faasm_wire::shards::{ShardChange, ShardEntry};
 
 /// A record in a shard's log. An empty body is a no-op, with which a primary starts its epoch.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -13,7 +12,7 @@ pub struct ReplicaRecord {
     pub epoch: ReplicaEpoch,
     /// The sequence number. These start at 1 and have no gaps.
     pub seq: u64,
-    /// Opaque to the replica. At most [`MAX_BODY`](crate::wire::replicas::MAX_BODY) bytes.
+    /// Opaque to the replica. At most [`MAX_BODY`](faasm_wire::replicas::MAX_BODY) bytes.
     pub body: Bytes,
 }
 
@@ -98,14 +97,14 @@ pub enum ReplicaEvent {
         to: NodeId,
         round: u64,
         number: u64,
-        /// At most [`MAX_BODY`](crate::wire::replicas::MAX_BODY) bytes.
+        /// At most [`MAX_BODY`](faasm_wire::replicas::MAX_BODY) bytes.
         part: Bytes,
     },
     /// A result of [`ReplicaEffect::ImportBegin`] or [`ReplicaEffect::Import`]: the store's next
     /// request to the primary's store.
     ImportRequest {
         round: u64,
-        /// At most [`MAX_BODY`](crate::wire::replicas::MAX_BODY) bytes.
+        /// At most [`MAX_BODY`](faasm_wire::replicas::MAX_BODY) bytes.
         request: Bytes,
     },
     /// A result of [`ReplicaEffect::ImportBegin`] or [`ReplicaEffect::Import`]: the values are

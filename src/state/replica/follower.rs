@@ -4,16 +4,16 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_types::id::{Incarnation, NodeId};
+use faasm_wire::MalformedMessage;
+use faasm_wire::replicas::{
+    LogPoint, MAX_BODY, ReplicaEpoch, ReplicaMessage, ReplicaMessageKind, ReplicaRecordHeader,
+};
 
 use super::common::{MergeOutcome, ReplicaCore, split_records};
 use super::event::{ReplicaEffect, ReplicaRecord};
 use super::import::ReplicaImport;
 use super::window::{concat_bodies, count_fitting, record_header};
-use crate::id::{Incarnation, NodeId};
-use crate::wire::MalformedMessage;
-use crate::wire::replicas::{
-    LogPoint, MAX_BODY, ReplicaEpoch, ReplicaMessage, ReplicaMessageKind, ReplicaRecordHeader,
-};
 
 /// How often a follower announces itself until the primary contacts it.
 const HELLO_INTERVAL: Duration = Duration::from_millis(300);

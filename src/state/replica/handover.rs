@@ -4,10 +4,11 @@
 
 use std::time::{Duration, Instant};
 
+use faasm_wire::shards::ShardStep;
+
 use super::common::ReplicaCore;
 use super::primary::{PrimaryStage, ReplicaPrimary};
 use super::progress::CatchUpMode;
-use crate::wire::shards::ShardStep;
 
 /// How long to wait for pending records to commit before serving again.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);

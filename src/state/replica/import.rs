@@ -2,12 +2,12 @@
 //! restart requests only what it still lacks.
 
 use bytes::Bytes;
+use faasm_types::id::NodeId;
+use faasm_wire::replicas::{LogPoint, ReplicaMessageKind};
 
 use super::common::ReplicaCore;
 use super::event::ReplicaEffect;
 use super::follower::ReplicaFollower;
-use crate::id::NodeId;
-use crate::wire::replicas::{LogPoint, ReplicaMessageKind};
 
 pub struct ReplicaImport {
     /// The primary's epoch and round that started the import.

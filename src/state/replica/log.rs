@@ -3,8 +3,9 @@
 
 use std::collections::VecDeque;
 
+use faasm_wire::replicas::{LogPoint, ReplicaEpoch};
+
 use super::event::{OpenedLog, ReplicaEffect, ReplicaRecord};
-use crate::wire::replicas::{LogPoint, ReplicaEpoch};
 
 #[derive(Debug)]
 pub struct ReplicaLogIndex {

@@ -64,18 +64,16 @@ mod window;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_types::id::{Incarnation, NodeId};
+use faasm_wire::MalformedMessage;
+use faasm_wire::replicas::{MAX_BODY, ReplicaEpoch};
+use faasm_wire::shards::{ShardEntry, ShardId};
 
-use crate::id::{Incarnation, NodeId};
-use crate::wire::MalformedMessage;
-use crate::wire::replicas::{MAX_BODY, ReplicaEpoch};
-use crate::wire::shards::{ShardEntry, ShardId};
-
+use common::ReplicaCore;
 pub use event::{
     OpenedLog, PreviousPrimary, ProposalOutcome, ReplicaEffect, ReplicaEvent, ReplicaRecord,
     WriteResult, WriteTicket,
 };
-
-use common::ReplicaCore;
 use follower::ReplicaFollower;
 use primary::ReplicaPrimary;
 

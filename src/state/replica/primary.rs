@@ -4,6 +4,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Instant;
 
 use bytes::Bytes;
+use faasm_types::id::NodeId;
+use faasm_wire::MalformedMessage;
+use faasm_wire::replicas::{MAX_BODY, ReplicaEpoch, ReplicaMessage, ReplicaMessageKind};
 
 use super::common::ReplicaCore;
 use super::event::{PreviousPrimary, ReplicaEffect, ReplicaRecord, WriteResult, WriteTicket};
@@ -13,9 +16,6 @@ use super::proposals::ShardChangeProposals;
 use super::takeover::{TailAdoption, TailSurvey};
 use super::window::RecordWindow;
 use super::{MAX_UNCOMMITTED_BYTES, MAX_UNCOMMITTED_RECORDS, ReplicaRole, WriteError};
-use crate::id::NodeId;
-use crate::wire::MalformedMessage;
-use crate::wire::replicas::{MAX_BODY, ReplicaEpoch, ReplicaMessage, ReplicaMessageKind};
 
 pub enum PrimaryStage {
     /// Asking the members for the state of their logs.

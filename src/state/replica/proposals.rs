@@ -4,13 +4,14 @@
 
 use std::time::{Duration, Instant};
 
+use faasm_types::id::NodeId;
+use faasm_wire::shards::{ShardChange, ShardStep};
+
 use super::common::ReplicaCore;
 use super::event::{ProposalOutcome, ReplicaEffect};
 use super::handover::HandoverStage;
 use super::primary::{PrimaryStage, ReplicaPrimary};
 use super::progress::CatchUpMode;
-use crate::id::NodeId;
-use crate::wire::shards::{ShardChange, ShardStep};
 
 /// The delay after a proposal completes. It is also the initial delay before a failed replica
 /// proposes a successor again, which doubles up to [`MAX_BACKOFF_DOUBLINGS`] times.

@@ -3,6 +3,9 @@
 use std::time::Instant;
 
 use bytes::Bytes;
+use faasm_types::id::NodeId;
+use faasm_wire::MalformedMessage;
+use faasm_wire::replicas::{MAX_BODY, ReplicaLogStatus, ReplicaMessageKind, ReplicaRecordHeader};
 
 use super::common::ReplicaCore;
 use super::event::{ReplicaEffect, ReplicaRecord};
@@ -11,9 +14,6 @@ use super::progress::{
     CatchUpMode, FollowerProgress, HEARTBEAT_INTERVAL, LOG_RETENTION_TIMEOUT, RETRANSMIT_TIMEOUT,
 };
 use super::window::{concat_bodies, count_fitting, record_header};
-use crate::id::NodeId;
-use crate::wire::MalformedMessage;
-use crate::wire::replicas::{MAX_BODY, ReplicaLogStatus, ReplicaMessageKind, ReplicaRecordHeader};
 
 impl ReplicaPrimary {
     fn is_replicating(&self) -> bool {

@@ -11,15 +11,15 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use bytes::Bytes;
+use faasm_types::id::NodeId;
+use faasm_wire::MalformedMessage;
+use faasm_wire::replicas::{LogPoint, ReplicaLogStatus, ReplicaMessageKind, ReplicaRecordHeader};
+use faasm_wire::shards::ShardStep;
 
 use super::TICK;
 use super::common::{MergeOutcome, ReplicaCore, split_records};
 use super::primary::{PrimaryStage, ReplicaPrimary};
 use super::progress::{RETRANSMIT_TIMEOUT, UNRESPONSIVE_TIMEOUT};
-use crate::id::NodeId;
-use crate::wire::MalformedMessage;
-use crate::wire::replicas::{LogPoint, ReplicaLogStatus, ReplicaMessageKind, ReplicaRecordHeader};
-use crate::wire::shards::ShardStep;
 
 /// The members' responses so far.
 pub struct TailSurvey {

@@ -3,6 +3,12 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_types::id::{Incarnation, NodeId};
+use faasm_wire::replicas::{
+    LogPoint, ReplicaEpoch, ReplicaLogStatus, ReplicaMessage, ReplicaMessageKind,
+    ReplicaRecordHeader,
+};
+use faasm_wire::shards::{ShardChange, ShardEntry, ShardId, ShardStep};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
@@ -10,12 +16,6 @@ use super::{
     OpenedLog, PreviousPrimary, ReplicaEffect, ReplicaEvent, ReplicaRecord, ReplicaRole,
     ShardReplica, TICK, WriteError, WriteResult,
 };
-use crate::id::{Incarnation, NodeId};
-use crate::wire::replicas::{
-    LogPoint, ReplicaEpoch, ReplicaLogStatus, ReplicaMessage, ReplicaMessageKind,
-    ReplicaRecordHeader,
-};
-use crate::wire::shards::{ShardChange, ShardEntry, ShardId, ShardStep};
 
 const SHARD: ShardId = ShardId(7);
 
@@ -433,7 +433,7 @@ fn any_kind(rng: &mut StdRng) -> ReplicaMessageKind {
 fn arbitrary_peer_messages_never_cause_a_panic() {
     let start = Instant::now();
     for seed in 0..300 {
-        crate::harness::announce_seed(seed);
+        faasm_harness::announce_seed(seed);
         let mut rng = StdRng::seed_from_u64(seed);
         let mut replica = new_replica(rng.random_range(1..=2));
         let mut now = start;

@@ -5,9 +5,9 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
+use faasm_wire::replicas::{MAX_BODY, MAX_RECORDS, ReplicaRecordHeader};
 
 use super::event::ReplicaRecord;
-use crate::wire::replicas::{MAX_BODY, MAX_RECORDS, ReplicaRecordHeader};
 
 /// Committed records are evicted above this size.
 const MAX_CACHED_BYTES: usize = 1 << 20;

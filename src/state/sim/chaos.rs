@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use faasm_types::id::NodeId;
+use faasm_wire::shards::ShardId;
 use rand::Rng;
 use rand::seq::IndexedRandom;
 
 use super::invariants::healed;
 use super::world::{StateSimEvent, StateSimWorld};
-use crate::id::NodeId;
-use crate::state::replica::ReplicaEvent;
-use crate::wire::shards::ShardId;
+use crate::replica::ReplicaEvent;
 
 const SECOND: u64 = 1_000_000;
 /// The number of faults injected in a run.

@@ -1,12 +1,12 @@
 //! Simulated clients. Each issues one request at a time, and retries it at any node that may be the
 //! primary until it succeeds or times out.
 
+use faasm_types::id::NodeId;
+use faasm_wire::shards::ShardId;
 use rand::Rng;
 
 use super::disk::SimAppend;
 use super::world::{StateSimEvent, StateSimWorld};
-use crate::id::NodeId;
-use crate::wire::shards::ShardId;
 
 /// In microseconds.
 const RETRY_INTERVAL: u64 = 300_000;

@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use faasm_wire::replicas::{LogPoint, ReplicaEpoch};
 use rand::Rng;
 use rand::rngs::StdRng;
 
-use crate::state::replica::{OpenedLog, ReplicaRecord};
-use crate::wire::replicas::{LogPoint, ReplicaEpoch};
+use crate::replica::{OpenedLog, ReplicaRecord};
 
 /// An append, identified by its client and request number.
 pub type SimAppend = (u32, u32);

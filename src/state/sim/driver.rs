@@ -1,17 +1,15 @@
 //! The simulated driver, which delivers events to a node's replicas and performs their effects.
 
 use bytes::Bytes;
+use faasm_types::id::{Incarnation, NodeId};
+use faasm_wire::shards::{ShardChange, ShardEntry, ShardId};
 use rand::Rng;
 
 use super::clients::SimReply;
 use super::disk::{SimStore, op};
 use super::table::TableEntry;
 use super::world::{InjectedStateBug, SimProcess, StateSimEvent, StateSimWorld};
-use crate::id::{Incarnation, NodeId};
-use crate::state::replica::{
-    ProposalOutcome, ReplicaEffect, ReplicaEvent, ShardReplica, WriteResult,
-};
-use crate::wire::shards::{ShardChange, ShardEntry, ShardId};
+use crate::replica::{ProposalOutcome, ReplicaEffect, ReplicaEvent, ShardReplica, WriteResult};
 
 impl StateSimWorld {
     pub fn process(&mut self, id: NodeId) -> Option<&mut SimProcess> {

@@ -10,7 +10,7 @@
 //! The [`invariants`] are checked throughout. At the end all faults are healed, and every shard
 //! must serve and converge within a time limit.
 //!
-//! `FAASM_SEED=7 cargo test --lib state::sim` replays one seed, and `FAASM_SIM_SEEDS=5000` sets the
+//! `FAASM_SEED=7 ./scripts/test state::sim` replays one seed, and `FAASM_SIM_SEEDS=5000` sets the
 //! number of seeds.
 
 mod chaos;
@@ -24,9 +24,9 @@ mod world;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use world::{InjectedStateBug, StateSimWorld};
+use faasm_harness::setting;
 
-use crate::harness::setting;
+use world::{InjectedStateBug, StateSimWorld};
 
 /// The default number of seeds.
 const SEEDS: u64 = 200;
@@ -72,7 +72,7 @@ fn no_schedule_of_failures_breaks_an_invariant() {
         None => 0..setting("FAASM_SIM_SEEDS").unwrap_or(SEEDS),
     };
     if let Some((seed, reason)) = first_failure(seeds, None) {
-        panic!("{reason}\nreplay it: FAASM_SEED={seed} cargo test --lib state::sim::no_schedule");
+        panic!("{reason}\nreplay it: FAASM_SEED={seed} ./scripts/test state::sim::no_schedule");
     }
 }
 

@@ -3,10 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use faasm_types::id::NodeId;
 use rand::Rng;
 use rand::rngs::StdRng;
-
-use crate::id::NodeId;
 
 #[derive(Debug, Clone, Default)]
 pub struct StateNetwork {

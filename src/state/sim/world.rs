@@ -5,6 +5,9 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_types::id::NodeId;
+use faasm_wire::replicas::ReplicaMessage;
+use faasm_wire::shards::{ShardChange, ShardId};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
@@ -13,10 +16,7 @@ use super::disk::SimStore;
 use super::invariants::StateInvariants;
 use super::network::StateNetwork;
 use super::table::SimShardTable;
-use crate::id::NodeId;
-use crate::state::replica::{ReplicaEvent, ShardReplica};
-use crate::wire::replicas::ReplicaMessage;
-use crate::wire::shards::{ShardChange, ShardId};
+use crate::replica::{ReplicaEvent, ShardReplica};
 
 /// A deliberate bug that the simulation must detect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -104,7 +104,7 @@ pub struct StateSimWorld {
 impl StateSimWorld {
     /// Creates a running cluster of three to five nodes.
     pub fn new(seed: u64, bug: Option<InjectedStateBug>) -> Self {
-        crate::harness::announce_seed(seed);
+        faasm_harness::announce_seed(seed);
         let mut rng = StdRng::seed_from_u64(seed);
         let nodes: Vec<NodeId> = (1..=rng.random_range(3..=5)).map(NodeId).collect();
         let founders = nodes.iter().copied().take(rng.random_range(1..=nodes.len()).max(2));

@@ -6,11 +6,12 @@
 
 use std::sync::atomic::Ordering;
 
+use faasm_wire::shards::ShardId;
+
 use super::checkpoint_file;
 use super::log::LogStep;
 use super::{ShardStore, StoreError};
-use crate::state::values::FileId;
-use crate::wire::shards::ShardId;
+use crate::values::FileId;
 
 /// A checkpoint file is appended to until it exceeds both this size and twice its last full size.
 /// Then it is rewritten.

@@ -5,19 +5,18 @@ use std::fs::{File, OpenOptions};
 use std::io::{BufReader, BufWriter, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
+use faasm_types::id::CallId;
+use faasm_wire::consensus::SessionId;
+use faasm_wire::records::CallRow;
+use faasm_wire::shards::StateKey;
+use faasm_wire::state::{ByteExtent, ValueVersion, WriteOutcome};
 use rkyv::{Archive, Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::id::CallId;
-use crate::state::values::{
+use crate::values::{
     AppendedElements, KeyEntry, RowFragment, ShardValues, StageId, StagedBytes, StoredChunk,
     StoredChunks, StoredRow, StoredValue, WriterSession,
 };
-use crate::wire;
-use crate::wire::consensus::SessionId;
-use crate::wire::records::CallRow;
-use crate::wire::shards::StateKey;
-use crate::wire::state::{ByteExtent, ValueVersion, WriteOutcome};
 
 /// The most chunks in one item.
 const MAX_ITEM_CHUNKS: usize = 4_096;
@@ -187,7 +186,7 @@ struct CheckpointWriter(BufWriter<File>, u64);
 
 impl CheckpointWriter {
     fn write_item(&mut self, item: &CheckpointItem) -> std::io::Result<()> {
-        let bytes = wire::encode(item);
+        let bytes = faasm_wire::encode(item);
         let len = u32::try_from(bytes.len()).map_err(std::io::Error::other)?;
         self.0.write_all(&len.to_le_bytes())?;
         self.0.write_all(&xxh3_64(&bytes).to_le_bytes())?;
@@ -331,7 +330,7 @@ fn read_item(reader: &mut impl Read) -> Result<Option<CheckpointItem>, String> {
     if xxh3_64(&bytes) != u64::from_le_bytes(hash) {
         return Err("checksum mismatch".into());
     }
-    wire::decode("checkpoint item", &bytes).map(Some).map_err(|error| error.to_string())
+    faasm_wire::decode("checkpoint item", &bytes).map(Some).map_err(|error| error.to_string())
 }
 
 fn load_item(

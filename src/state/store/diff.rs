@@ -9,22 +9,22 @@
 use std::ops::Bound::{Excluded, Unbounded};
 
 use bytes::{Bytes, BytesMut};
+use faasm_types::id::CallId;
+use faasm_wire::consensus::SessionId;
+use faasm_wire::records::CallRow;
+use faasm_wire::shards::{ShardId, StateKey};
+use faasm_wire::state::{CHUNK, ValueVersion};
+use faasm_wire::{MalformedMessage, WireEncode};
 use rkyv::{Archive, Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::checkpoint_file::{ChunkMetadata, KeyMetadata, StageMetadata, WriterSessionMetadata};
 use super::shard::{EXPORT_TIMEOUT_MS, StoredShard};
 use super::{ShardStore, StoreError};
-use crate::id::CallId;
-use crate::state::values::{
+use crate::values::{
     ApplyFault, BOUND_BYTES, ChunkSource, FileId, RowFragment, SNAPSHOT_PIN_MS, ShardFileSystem,
     StageId, StoredValue,
 };
-use crate::wire::consensus::SessionId;
-use crate::wire::records::CallRow;
-use crate::wire::shards::{ShardId, StateKey};
-use crate::wire::state::{CHUNK, ValueVersion};
-use crate::wire::{self, MalformedMessage, WireEncode};
 
 /// Nothing more is added to a part of this size.
 const MAX_PART_BYTES: usize = 900 << 10;
@@ -98,7 +98,7 @@ pub struct DiffRow {
 
 /// Encodes a length-prefixed header, followed by the payload.
 pub fn frame(header: &impl WireEncode, bytes: &[u8]) -> Bytes {
-    let header = wire::encode(header);
+    let header = faasm_wire::encode(header);
     let len = u32::try_from(header.len()).unwrap_or(u32::MAX);
     [&len.to_le_bytes(), header.as_slice(), bytes].concat().into()
 }
@@ -121,7 +121,7 @@ impl ShardStore {
         let malformed = |error: MalformedMessage| StoreError::InvalidRequest(error.to_string());
         let (header, _) = unframe(request).map_err(malformed)?;
         let request: DiffRequest =
-            wire::decode("shard diff request", &header).map_err(malformed)?;
+            faasm_wire::decode("shard diff request", &header).map_err(malformed)?;
         if self.log_state(shard)?.lock().metadata.blank {
             let reason = format!("cannot export {shard}: the replica is incomplete");
             return Err(StoreError::InvalidRequest(reason));
@@ -338,7 +338,7 @@ fn export_more_chunks(
     *until = now + EXPORT_TIMEOUT_MS;
     let (chunks, more) = list_chunks(value, from, MAX_PART_BYTES);
     let (version, len) = (value.version, value.len);
-    let entry = crate::state::values::KeyEntry { value: Some(value.clone()), ..Default::default() };
+    let entry = crate::values::KeyEntry { value: Some(value.clone()), ..Default::default() };
     let row = KeyMetadata::new(key, &entry);
     // Keep the version readable while its chunks are being listed.
     if replica.values.snapshots.pinned_len(key, version, now).is_some() {

@@ -1,7 +1,8 @@
 //! The errors of the store.
 
-use crate::state::values::ApplyFault;
-use crate::wire::shards::ShardId;
+use faasm_wire::shards::ShardId;
+
+use crate::values::ApplyFault;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {

@@ -7,11 +7,11 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use faasm_wire::state::CHUNK;
 use parking_lot::Mutex;
 
 use super::write_back::WriteBackBuffer;
-use crate::state::values::{ApplyFault, FileId, ShardFileSystem};
-use crate::wire::state::CHUNK;
+use crate::values::{ApplyFault, FileId, ShardFileSystem};
 
 /// The most open files per shard.
 const MAX_OPEN_FILES: usize = 16;

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
+use faasm_wire::shards::{ShardId, StateKey};
+use faasm_wire::state::{CHUNK, chunk_hash};
 
 use super::checkpoint_file::{self, ChunkMetadata, KeyMetadata, StageMetadata};
 use super::diff::{
@@ -13,13 +15,10 @@ use super::files::io_fault;
 use super::log::{RecordPoint, ShardLogMetadata};
 use super::shard::StoredShard;
 use super::{ShardStore, StoreError};
-use crate::state::values::{
+use crate::values::{
     ApplyFault, BOUND_BYTES, ElementBound, FIRST_IMPORTED_FILE, FileId, KeyEntry, ShardFileSystem,
     ShardValues, StageId, StagedBytes, StoredRow,
 };
-use crate::wire;
-use crate::wire::shards::{ShardId, StateKey};
-use crate::wire::state::{CHUNK, chunk_hash};
 
 #[derive(Debug, Default)]
 pub struct StoreImport {
@@ -74,12 +73,12 @@ impl ShardStore {
     /// Imports a part from [`export`](Self::export), and returns the next request. After `None`,
     /// call [`import_finish`](Self::import_finish).
     pub fn import(&self, shard: ShardId, part: &Bytes) -> Result<Option<Bytes>, StoreError> {
-        let malformed = |error: wire::MalformedMessage| StoreError::Replica {
+        let malformed = |error: faasm_wire::MalformedMessage| StoreError::Replica {
             shard,
             reason: error.to_string(),
         };
         let (head, bytes) = unframe(part).map_err(malformed)?;
-        let part: DiffPart = wire::decode("shard diff part", &head).map_err(malformed)?;
+        let part: DiffPart = faasm_wire::decode("shard diff part", &head).map_err(malformed)?;
         if !self.has_space_for_replication(bytes.len() as u64) {
             return Err(StoreError::Full);
         }

@@ -3,12 +3,13 @@
 
 use std::ops::Range;
 
+use faasm_wire::shards::StateKey;
+use faasm_wire::state::{CHUNK, ValueVersion, chunk_hash};
+
 use super::ShardStore;
 use super::files::read_at;
 use super::shard::StoredShard;
-use crate::state::values::{FileId, StoredValue};
-use crate::wire::shards::StateKey;
-use crate::wire::state::{CHUNK, ValueVersion, chunk_hash};
+use crate::values::{FileId, StoredValue};
 
 impl ShardStore {
     /// The version and length of the local replica's value. Never blocks, and returns `None` if the

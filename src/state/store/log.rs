@@ -4,7 +4,7 @@
 //! The engine truncates its newest file at the first bad checksum, whether a crash tore the last
 //! write or the disk corrupted an earlier one. To distinguish the two, each commit stores its
 //! number, as in the Raft log, and the number of the last durable commit is recorded [outside the
-//! log](crate::consensus::durability_marker). A log that ends before that commit has lost acknowledged
+//! log](faasm_consensus::durability_marker). A log that ends before that commit has lost acknowledged
 //! writes.
 
 use std::io::ErrorKind;
@@ -13,6 +13,8 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
+use faasm_consensus::durability_marker::{DurabilityMarker, DurabilityMarkerFile};
+use faasm_wire::shards::ShardId;
 use parking_lot::Mutex;
 use raft::eraftpb::Entry;
 use raft_engine::{Command, Config, LogBatch, MessageExt, ReadableSize};
@@ -20,9 +22,6 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use super::StoreError;
 use super::log_files::{self, LogEngine};
-use crate::consensus::durability_marker::{DurabilityMarker, DurabilityMarkerFile};
-use crate::wire;
-use crate::wire::shards::ShardId;
 
 /// The size at which the engine starts a new file.
 const FILE_SIZE: ReadableSize = ReadableSize::mb(16);
@@ -213,7 +212,9 @@ impl ShardLog {
 
     pub fn metadata(&self, shard: ShardId) -> Result<Option<ShardLogMetadata>, String> {
         let Some(bytes) = self.engine.get(region(shard), KEY_METADATA) else { return Ok(None) };
-        wire::decode("shard log metadata", &bytes).map(Some).map_err(|error| error.to_string())
+        faasm_wire::decode("shard log metadata", &bytes)
+            .map(Some)
+            .map_err(|error| error.to_string())
     }
 
     /// The sequence numbers of the first and last records in the engine.
@@ -295,7 +296,7 @@ fn add_step(batch: &mut LogBatch, step: &LogStep<'_>) -> Result<(), raft_engine:
             batch.add_entries::<EngineEntries>(region(*shard), &entries)
         }
         LogStep::Metadata(shard, metadata) => {
-            batch.put(region(*shard), KEY_METADATA.to_vec(), wire::encode(*metadata).to_vec())
+            batch.put(region(*shard), KEY_METADATA.to_vec(), faasm_wire::encode(*metadata).to_vec())
         }
         LogStep::Compact(shard, index) => {
             batch.add_command(region(*shard), Command::Compact { index: *index });

@@ -2,7 +2,7 @@
 //!
 //! All methods block, and may be called from any thread. [`ShardStore::write`] logs the records of
 //! many shards with one fsync (group commit), and [`ShardStore::apply`] applies them to the value
-//! files once they are committed. Reads never wait for an fsync. [`values`](crate::state::values)
+//! files once they are committed. Reads never wait for an fsync. [`values`](crate::values)
 //! defines what operations and records mean.
 //!
 //! # Checkpoints
@@ -49,16 +49,15 @@ use std::path::PathBuf;
 use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
+use faasm_wire::shards::ShardId;
 use parking_lot::{Mutex, MutexGuard};
 
 pub use checkpoint::CompactedShards;
 pub use error::StoreError;
 pub use log::{RecordPoint, ShardRecord};
 pub use shard::OpenedShard;
-pub use write::{AppliedBatch, LogWrite};
-
-use crate::wire::shards::ShardId;
 use shard::{ShardLogState, StoredShard};
+pub use write::{AppliedBatch, LogWrite};
 
 /// How long a measurement of free disk space is reused. Measuring for every write would take longer
 /// than deciding it. The reserve covers what other writers use in the meantime.

@@ -5,6 +5,7 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+use faasm_wire::shards::{SHARDS, ShardId};
 use parking_lot::Mutex;
 
 use super::checkpoint_file;
@@ -12,8 +13,7 @@ use super::files::{ReplacedChunks, ShardFiles, io_fault};
 use super::log::{CONFIRMED_FILE, LogStep, ShardLog, ShardLogMetadata};
 use super::shard::{OpenedShard, ShardLogState, StoredShard};
 use super::{ShardStore, StoreError, StoreOptions};
-use crate::state::values::{ApplyFault, FIRST_IMPORTED_FILE, FileId};
-use crate::wire::shards::{SHARDS, ShardId};
+use crate::values::{ApplyFault, FIRST_IMPORTED_FILE, FileId};
 
 /// The log metadata of a replica that must be rebuilt.
 const BLANK: ShardLogMetadata = ShardLogMetadata {

@@ -1,23 +1,23 @@
 //! Decisions on operations, and reads of values.
 
 use bytes::{Bytes, BytesMut};
+use faasm_types::id::NodeId;
+use faasm_wire::consensus::SessionId;
+use faasm_wire::records::{CallRow, ListRows, MAX_ROW_FRAGMENT, RowChange};
+use faasm_wire::shards::{ShardId, StateKey};
+use faasm_wire::state::{
+    ByteExtent, CHUNK, ListValues, ListedValue, MAX_EXTENTS, MAX_FRAGMENT, OpRejection,
+    OwnerRequest, OwnerResponse, PulledBytes, ValueVersion, WriteId, chunk_hash,
+};
 
 use super::diff::read_row_fragment;
 use super::files::read_at;
 use super::log::ShardRecord;
 use super::{ShardStore, StoreError};
-use crate::id::NodeId;
-use crate::state::values::{
+use crate::values::{
     AppendedElements, ApplyFault, BOUND_BYTES, CallRows, ChunkSource, DecisionContext,
     ElementBound, FileId, OpDecision, ReadPlan, ReadTarget, RowFragment, ShardChangeRecord,
     ShardFileSystem, WriteStatus, checksum_mismatch,
-};
-use crate::wire::consensus::SessionId;
-use crate::wire::records::{CallRow, ListRows, MAX_ROW_FRAGMENT, RowChange};
-use crate::wire::shards::{ShardId, StateKey};
-use crate::wire::state::{
-    ByteExtent, CHUNK, ListValues, ListedValue, MAX_EXTENTS, MAX_FRAGMENT, OpRejection,
-    OwnerRequest, OwnerResponse, PulledBytes, ValueVersion, WriteId, chunk_hash,
 };
 
 /// The most element bounds read at once.
@@ -25,7 +25,7 @@ const MAX_BOUNDS_PER_READ: u64 = 4_096;
 
 impl ShardStore {
     /// Decides an operation; see
-    /// [`ShardValues::decide`](crate::state::values::ShardValues::decide).
+    /// [`ShardValues::decide`](crate::values::ShardValues::decide).
     pub fn decide(
         &self,
         shard: ShardId,

@@ -2,12 +2,13 @@
 
 use std::collections::VecDeque;
 
+use faasm_wire::shards::{ShardId, StateKey};
+
 use super::StoreError;
 use super::files::ShardFiles;
 use super::import::StoreImport;
 use super::log::{RecordPoint, ShardLogMetadata, ShardRecord};
-use crate::state::values::{ApplyFault, ShardValues, StoredValue};
-use crate::wire::shards::{ShardId, StateKey};
+use crate::values::{ApplyFault, ShardValues, StoredValue};
 
 /// The most bytes of unapplied records to cache. This exceeds what can be in flight to a follower
 /// awaiting commit. Evicted records are read from disk.

@@ -1,10 +1,11 @@
 //! Writing, reading and applying the logs of shards.
 
+use faasm_wire::shards::ShardId;
+
 use super::log::{LogStep, ShardLogMetadata, ShardRecord};
 use super::shard::ShardLogState;
 use super::{ShardStore, StoreError};
-use crate::state::values::{AppliedRecord, ApplyFault, ApplyProgress};
-use crate::wire::shards::ShardId;
+use crate::values::{AppliedRecord, ApplyFault, ApplyProgress};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LogWrite {

@@ -4,8 +4,9 @@
 
 use std::collections::HashMap;
 
-use crate::state::values::{ApplyFault, FileId};
-use crate::wire::state::CHUNK;
+use faasm_wire::state::CHUNK;
+
+use crate::values::{ApplyFault, FileId};
 
 /// Larger writes bypass the buffer.
 const MAX_BUFFERED_WRITE: usize = CHUNK as usize;

@@ -1,6 +1,8 @@
 //! Applies committed records to the values of a shard.
 
 use bytes::Bytes;
+use faasm_wire::shards::StateKey;
+use faasm_wire::state::{ByteExtent, MAX_EXTENTS, ValueVersion, WriteId, WriteOutcome};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 use super::change::{ShardChangeRecord, WriteEffect, batch_len};
@@ -10,8 +12,6 @@ use super::snapshots::SNAPSHOT_PIN_MS;
 use super::staged::{StageId, StagedBytes};
 use super::table::{AppendedElements, KeyEntry, PartialPush, ShardValues, StoredValue};
 use super::unapplied::{ValueSummary, value_after_write};
-use crate::wire::shards::StateKey;
-use crate::wire::state::{ByteExtent, MAX_EXTENTS, ValueVersion, WriteId, WriteOutcome};
 
 /// Identifies a file of a shard by its kind and by the record that created it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]

@@ -1,5 +1,6 @@
 //! Writes a record's payload to a value's file, and maintains the chunk hashes.
 
+use faasm_wire::state::{ByteExtent, CHUNK, chunk_hash};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::apply::{
@@ -9,7 +10,6 @@ use super::chunks::StoredChunk;
 use super::snapshots::ReplacedChunk;
 use super::staged::StagedBytes;
 use super::table::{PartialPush, ShardValues, StoredValue};
-use crate::wire::state::{ByteExtent, CHUNK, chunk_hash};
 
 /// The most chunks that a truncation retains for readers. Beyond this, readers must restart.
 const MAX_RETAINED_ON_TRUNCATE: usize = 1 << 14;

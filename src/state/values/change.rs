@@ -2,13 +2,12 @@
 //! record is logged, so replaying it is idempotent.
 
 use bytes::Bytes;
+use faasm_wire::MalformedMessage;
+use faasm_wire::consensus::SessionId;
+use faasm_wire::records::RowChange;
+use faasm_wire::shards::StateKey;
+use faasm_wire::state::{ByteExtent, ValueVersion, WriteId};
 use rkyv::{Archive, Deserialize, Serialize};
-
-use crate::wire::consensus::SessionId;
-use crate::wire::records::RowChange;
-use crate::wire::shards::StateKey;
-use crate::wire::state::{ByteExtent, ValueVersion, WriteId};
-use crate::wire::{self, MalformedMessage};
 
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum ShardChangeRecord {
@@ -98,7 +97,7 @@ const LENGTH_PREFIX: usize = 4;
 impl ShardChangeRecord {
     /// Builds a record's body: the encoded change, followed by the payload `bytes`.
     pub fn encode(&self, bytes: &[u8]) -> Bytes {
-        let header = wire::encode(self);
+        let header = faasm_wire::encode(self);
         let mut body = Vec::with_capacity(LENGTH_PREFIX + header.len() + bytes.len());
         body.extend_from_slice(&u32::try_from(header.len()).unwrap_or(u32::MAX).to_le_bytes());
         body.extend_from_slice(&header);
@@ -111,7 +110,7 @@ impl ShardChangeRecord {
         let (len, rest) = body.split_first_chunk::<LENGTH_PREFIX>().ok_or_else(truncated)?;
         let len = u32::from_le_bytes(*len) as usize;
         let header = rest.get(..len).ok_or_else(truncated)?;
-        Ok((wire::decode("shard record", header)?, body.slice(LENGTH_PREFIX + len..)))
+        Ok((faasm_wire::decode("shard record", header)?, body.slice(LENGTH_PREFIX + len..)))
     }
 
     /// The key that the change affects, if there is exactly one.

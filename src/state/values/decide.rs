@@ -1,6 +1,15 @@
 //! The primary's decision on each operation: whether it is allowed, and what to log for it.
 
 use bytes::Bytes;
+use faasm_util::plural::counted;
+use faasm_wire::consensus::SessionId;
+use faasm_wire::locks::LockMode;
+use faasm_wire::records::{MAX_ROW_FRAGMENT, RowRequest, RowResponse};
+use faasm_wire::shards::StateKey;
+use faasm_wire::state::{
+    ByteExtent, CHUNK, MAX_EXTENTS, MAX_FRAGMENT, MAX_STAGED, MAX_VALUE, OpRejection, OwnerRequest,
+    OwnerResponse, PushOp, ValueOp, ValueVersion, WriteCondition, WriteId, WriteOp, WriteOutcome,
+};
 
 use super::change::{ShardChangeRecord, WriteEffect, batch_len};
 use super::read::ReadPlan;
@@ -10,15 +19,6 @@ use super::sessions::WriteStatus;
 use super::staged::{StageId, StagedBytes};
 use super::table::{KEY_COST, ShardValues};
 use super::unapplied::ProjectedKey;
-use crate::plural::counted;
-use crate::wire::consensus::SessionId;
-use crate::wire::locks::LockMode;
-use crate::wire::records::{MAX_ROW_FRAGMENT, RowRequest, RowResponse};
-use crate::wire::shards::StateKey;
-use crate::wire::state::{
-    ByteExtent, CHUNK, MAX_EXTENTS, MAX_FRAGMENT, MAX_STAGED, MAX_VALUE, OpRejection, OwnerRequest,
-    OwnerResponse, PushOp, ValueOp, ValueVersion, WriteCondition, WriteId, WriteOp, WriteOutcome,
-};
 
 /// What the primary must do about an operation.
 #[derive(Debug)]

@@ -24,7 +24,7 @@
 //! one fragment per call, and later records for other values can be applied in between. Readers see
 //! the old contents until the last fragment is written. A shard has at most one such push in
 //! flight, and other writes to its value wait for it. Staged data is discarded after 60 s or when
-//! its session ends. The push then fails with [`Again`](crate::wire::state::OpRejection::Retry), and
+//! its session ends. The push then fails with [`Again`](faasm_wire::state::OpRejection::Retry), and
 //! must be staged again.
 //!
 //! # Elements

@@ -1,13 +1,14 @@
 //! Plans reads: which version and chunks a response contains, and where their bytes are stored.
 
-use super::decide::OpDecision;
-use super::snapshots::{SINGLE_READ_PIN_MS, SNAPSHOT_PIN_MS};
-use super::table::{AppendedElements, ShardValues, StoredValue};
-use crate::wire::shards::StateKey;
-use crate::wire::state::{
+use faasm_wire::shards::StateKey;
+use faasm_wire::state::{
     ByteExtent, CHUNK, MAX_EXTENTS, MAX_FRAGMENT, OpRejection, OwnerRequest, OwnerResponse, PullOp,
     PulledBytes, ValueOp, ValueVersion,
 };
+
+use super::decide::OpDecision;
+use super::snapshots::{SINGLE_READ_PIN_MS, SNAPSHOT_PIN_MS};
+use super::table::{AppendedElements, ShardValues, StoredValue};
 
 /// The most chunks examined for one response.
 const MAX_SCANNED_CHUNKS: u64 = 1 << 16;

@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use bytes::Bytes;
+use faasm_types::id::{CallId, NodeId};
+use faasm_wire::records::{
+    CallRow, ListRows, MAX_ROW_FRAGMENT, RowBodyUpdate, RowChange, RowOp, RowRequest,
+};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::apply::{ApplyFault, FileId, ShardFileSystem};
-use crate::id::{CallId, NodeId};
-use crate::wire::records::{
-    CallRow, ListRows, MAX_ROW_FRAGMENT, RowBodyUpdate, RowChange, RowOp, RowRequest,
-};
 
 /// A new segment file is started when the current one reaches this size.
 const SEGMENT_BYTES: u64 = if cfg!(test) { 256 << 10 } else { 8 << 20 };

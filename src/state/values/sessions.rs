@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::wire::consensus::SessionId;
-use crate::wire::state::{WRITE_WINDOW, WriteId, WriteOutcome};
+use faasm_wire::consensus::SessionId;
+use faasm_wire::state::{WRITE_WINDOW, WriteId, WriteOutcome};
 
 /// The stored write outcomes of one session.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -3,9 +3,10 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use faasm_wire::shards::StateKey;
+use faasm_wire::state::ValueVersion;
+
 use super::table::StoredValue;
-use crate::wire::shards::StateKey;
-use crate::wire::state::ValueVersion;
 
 /// How long a version stays pinned after a read of it, so that the reader can request the rest.
 pub const SNAPSHOT_PIN_MS: u64 = 30_000;

@@ -3,11 +3,12 @@
 //! that file can become the value's file without a copy. Other fragments are packed into a second
 //! file.
 
+use faasm_wire::consensus::SessionId;
+use faasm_wire::shards::StateKey;
+use faasm_wire::state::{ByteExtent, CHUNK, MAX_FRAGMENT, chunk_hash};
+
 use super::apply::{ApplyFault, FileId, ShardFileSystem};
 use super::chunks::{StoredChunk, StoredChunks};
-use crate::wire::consensus::SessionId;
-use crate::wire::shards::StateKey;
-use crate::wire::state::{ByteExtent, CHUNK, MAX_FRAGMENT, chunk_hash};
 
 /// The most extents in a fragment that is stored in place, because each needs a write call.
 const MAX_IN_PLACE_EXTENTS: usize = 8;

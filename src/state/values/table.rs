@@ -2,14 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use faasm_wire::shards::{FILE_KEY_PREFIX, StateKey};
+use faasm_wire::state::{CHUNK, ListValues, ListedValue, ValueStat, ValueVersion};
+
 use super::chunks::StoredChunks;
 use super::rows::CallRows;
 use super::sessions::WriterSessions;
 use super::snapshots::ValueSnapshots;
 use super::staged::{StageId, StagedBytes};
 use super::unapplied::UnappliedRecords;
-use crate::wire::shards::{FILE_KEY_PREFIX, StateKey};
-use crate::wire::state::{CHUNK, ListValues, ListedValue, ValueStat, ValueVersion};
 
 /// The bytes that each key counts towards its user's quota, in addition to its chunks.
 pub const KEY_COST: u64 = 1 << 10;

@@ -3,12 +3,13 @@
 
 use std::collections::HashMap;
 
+use faasm_wire::consensus::SessionId;
+use faasm_wire::shards::StateKey;
+use faasm_wire::state::{ByteExtent, ValueVersion};
+
 use super::change::{ShardChangeRecord, WriteEffect, batch_len};
 use super::staged::{StageId, StagedBytes};
 use super::table::{AppendedElements, KEY_COST, KeyEntry, ShardValues, StoredValue};
-use crate::wire::consensus::SessionId;
-use crate::wire::shards::StateKey;
-use crate::wire::state::{ByteExtent, ValueVersion};
 
 /// The properties of a value that decisions depend on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

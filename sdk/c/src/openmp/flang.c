@@ -1,5 +1,5 @@
 // What Fortran programs call for the constructs that the compiler driver translates itself, in
-// src/cli/sdk/cc/fortran/openmp. Iterations are counted from 0.
+// src/cc/fortran/openmp. Iterations are counted from 0.
 #include "runtime.h"
 
 static word_t combining;

@@ -1,4 +1,4 @@
-"""Keeps what a function prints from controlling the driver's terminal, as `src/cli/escapes.rs` does."""
+"""Keeps what a function prints from controlling the driver's terminal, as `src/terminal/escapes.rs` does."""
 
 from __future__ import annotations
 

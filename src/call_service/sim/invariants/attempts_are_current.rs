@@ -1,8 +1,9 @@
 //! An output comes from an execution of the same call, with the same result, and of the attempt
 //! that the record names.
 
+use faasm_types::id::{Attempt, CallId};
+
 use super::{AttemptRun, ObservedResult};
-use crate::id::{Attempt, CallId};
 
 pub fn check(
     executions: &[AttemptRun],

@@ -1,10 +1,11 @@
 //! No node denies knowing a durable call, or shows it as running after a client has seen its
 //! outcome.
 
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::CallId;
+use faasm_wire::calls::CallRecord;
+
 use super::AcknowledgedCall;
-use crate::errno::{CallError, Errno};
-use crate::id::CallId;
-use crate::wire::calls::CallRecord;
 
 /// Compares the result of a lookup with what was known before it began.
 pub fn check(

@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use faasm_types::id::NodeId;
+
 use super::{AttemptRun, OpenRequest};
-use crate::id::NodeId;
 
 /// How long after its deadline a response may arrive: the time to write the row, the grace for an
 /// unresponsive node, and a margin for ticks and messages.

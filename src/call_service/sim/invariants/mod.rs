@@ -14,11 +14,12 @@ mod trees_end_together;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::{Attempt, CallId, NodeId};
+use faasm_wire::calls::CallRecord;
+
 use super::guests::GuestProgram;
 use super::world::SimCallNode;
-use crate::errno::{CallError, Errno};
-use crate::id::{Attempt, CallId, NodeId};
-use crate::wire::calls::CallRecord;
 
 /// The part of a call's outcome that all observers must agree on.
 pub type ObservedResult = Result<u8, Errno>;

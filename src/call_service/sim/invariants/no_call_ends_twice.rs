@@ -1,8 +1,9 @@
 //! All observers of a root call see the same outcome.
 
+use faasm_types::errno::Errno;
+use faasm_types::id::CallId;
+
 use super::{AcknowledgedCall, ObservedResult};
-use crate::errno::Errno;
-use crate::id::CallId;
 
 /// Compares an outcome with the first one that was observed.
 pub fn check(

@@ -1,6 +1,6 @@
 //! A node without calls holds no resources for calls.
 
-use crate::call_service::sim::world::SimCallNode;
+use crate::sim::world::SimCallNode;
 
 pub fn check(node: &SimCallNode) -> Result<(), String> {
     let calls = &node.service.calls;

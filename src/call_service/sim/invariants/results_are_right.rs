@@ -1,10 +1,11 @@
 //! A call completes with the result of its program, or with an error that a fault or limit
 //! explains.
 
+use faasm_types::errno::Errno;
+use faasm_types::id::CallId;
+
 use super::{AcknowledgedCall, ObservedResult};
-use crate::call_service::sim::guests::CHILD_FAILED;
-use crate::errno::Errno;
-use crate::id::CallId;
+use crate::sim::guests::CHILD_FAILED;
 
 /// The errors that faults, limits and callers may cause.
 const EXPLAINED: [Errno; 8] = [

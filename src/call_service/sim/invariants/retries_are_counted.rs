@@ -1,8 +1,9 @@
 //! A call starts at most once more than its function has retries, whichever nodes coordinate it,
 //! and the record of a durable call counts every start.
 
+use faasm_types::id::{Attempt, CallId};
+
 use super::AttemptRun;
-use crate::id::{Attempt, CallId};
 
 fn starts(executions: &[AttemptRun], call: CallId) -> usize {
     executions.iter().filter(|execution| execution.call == call).count()

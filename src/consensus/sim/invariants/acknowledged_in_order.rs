@@ -4,9 +4,10 @@
 
 use std::collections::BTreeMap;
 
+use faasm_types::id::NodeId;
+
 use super::committed_never_lost::CommittedLog;
-use crate::consensus::entry::decode_entry;
-use crate::id::NodeId;
+use crate::entry::decode_entry;
 
 /// What clients saw.
 #[derive(Default)]

@@ -3,13 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use faasm_wire::consensus::{ConsensusCommand, RequestId};
+
 use super::committed_never_lost::CommittedLog;
-use crate::consensus::core::ConsensusCore;
-use crate::consensus::entry::decode_entry;
-use crate::consensus::machine::StateMachine;
-use crate::consensus::raft::group_config::GroupConfig;
-use crate::consensus::sim::disk::{CONF_CHANGE_TAG, SimRaftDisk};
-use crate::wire::consensus::{ConsensusCommand, RequestId};
+use crate::core::ConsensusCore;
+use crate::entry::decode_entry;
+use crate::machine::StateMachine;
+use crate::raft::group_config::GroupConfig;
+use crate::sim::disk::{CONF_CHANGE_TAG, SimRaftDisk};
 
 /// Compares a node's functions with those that the model derives from the log.
 pub fn check(

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use faasm_types::id::NodeId;
 
-use crate::consensus::sim::disk::SimRaftDisk;
-use crate::id::NodeId;
+use crate::sim::disk::SimRaftDisk;
 
 /// The log as the nodes applied it.
 #[derive(Default)]

@@ -1,10 +1,11 @@
 //! After healing, the Raft configuration contains all members and has the target number of voters,
 //! none of which is down or draining.
 
-use crate::consensus::core::ConsensusCore;
-use crate::consensus::membership::voters::target_voter_count;
-use crate::consensus::sim::disk::SimRaftDisk;
-use crate::id::NodeId;
+use faasm_types::id::NodeId;
+
+use crate::core::ConsensusCore;
+use crate::membership::voters::target_voter_count;
+use crate::sim::disk::SimRaftDisk;
 
 pub fn check(core: &ConsensusCore<SimRaftDisk>) -> Result<(), String> {
     let (conf, members) = (core.machine().conf(), core.machine().members());

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use crate::consensus::core::ConsensusCore;
-use crate::consensus::locks::request::LockEvent;
-use crate::consensus::sim::disk::SimRaftDisk;
-use crate::id::NodeId;
+use faasm_types::id::NodeId;
+
+use crate::core::ConsensusCore;
+use crate::locks::request::LockEvent;
+use crate::sim::disk::SimRaftDisk;
 
 /// The requests that are waiting for a response.
 #[derive(Default)]

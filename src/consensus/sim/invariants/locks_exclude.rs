@@ -7,11 +7,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
-use crate::consensus::locks::request::LockEvent;
-use crate::consensus::sim::world::SimRaftNode;
-use crate::id::{CallId, NodeId};
-use crate::wire::locks::{FencingToken, LockMode};
-use crate::wire::shards::StateKey;
+use faasm_types::id::{CallId, NodeId};
+use faasm_wire::locks::{FencingToken, LockMode};
+use faasm_wire::shards::StateKey;
+
+use crate::locks::request::LockEvent;
+use crate::sim::world::SimRaftNode;
 
 /// The locks that calls believe they hold.
 #[derive(Default)]

@@ -4,11 +4,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::consensus::locks::table::{HeldLock, LockStatus};
-use crate::consensus::machine::StateMachine;
-use crate::id::NodeId;
-use crate::wire::locks::{FencingToken, LockMode};
-use crate::wire::shards::StateKey;
+use faasm_types::id::NodeId;
+use faasm_wire::locks::{FencingToken, LockMode};
+use faasm_wire::shards::StateKey;
+
+use crate::locks::table::{HeldLock, LockStatus};
+use crate::machine::StateMachine;
 
 /// Each node's lock table after its last step, and the highest token that it saw for each key.
 #[derive(Default)]

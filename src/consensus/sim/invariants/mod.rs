@@ -16,9 +16,10 @@ mod removed_never_leads;
 
 use std::collections::BTreeMap;
 
+use faasm_types::id::NodeId;
+
 use super::world::SimRaftNode;
-use crate::consensus::raft::group_config::GroupConfig;
-use crate::id::NodeId;
+use crate::raft::group_config::GroupConfig;
 
 #[derive(Default)]
 pub struct ConsensusInvariants {

@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::consensus::raft::group_config::GroupConfig;
-use crate::consensus::sim::world::SimRaftNode;
-use crate::id::NodeId;
+use faasm_types::id::NodeId;
+
+use crate::raft::group_config::GroupConfig;
+use crate::sim::world::SimRaftNode;
 
 /// Maximum number of entries by which a new voter may lag.
 const MAX_LAG: u64 = 512;

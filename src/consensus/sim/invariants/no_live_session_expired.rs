@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
-use crate::consensus::machine::MachineChange;
-use crate::consensus::sim::world::SimRaftNode;
-use crate::id::NodeId;
-use crate::wire::consensus::SessionId;
+use faasm_types::id::NodeId;
+use faasm_wire::consensus::SessionId;
+
+use crate::machine::MachineChange;
+use crate::sim::world::SimRaftNode;
 
 /// The sessions that ended.
 #[derive(Default)]

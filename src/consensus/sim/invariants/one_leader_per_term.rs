@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::consensus::core::ConsensusCore;
-use crate::consensus::sim::disk::SimRaftDisk;
-use crate::id::NodeId;
+use faasm_types::id::NodeId;
+
+use crate::core::ConsensusCore;
+use crate::sim::disk::SimRaftDisk;
 
 #[derive(Default)]
 pub struct TermLeaders(BTreeMap<u64, NodeId>);

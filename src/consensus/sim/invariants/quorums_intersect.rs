@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::consensus::raft::group_config::GroupConfig;
-use crate::id::NodeId;
+use faasm_types::id::NodeId;
+
+use crate::raft::group_config::GroupConfig;
 
 /// The configurations, by the log index at which they took effect.
 #[derive(Default)]

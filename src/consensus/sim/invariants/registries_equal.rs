@@ -1,7 +1,7 @@
 //! After healing, all nodes have applied the same index and have the same state.
 
-use crate::consensus::core::ConsensusCore;
-use crate::consensus::sim::disk::SimRaftDisk;
+use crate::core::ConsensusCore;
+use crate::sim::disk::SimRaftDisk;
 
 pub fn check(cores: &[&ConsensusCore<SimRaftDisk>]) -> Result<(), String> {
     for pair in cores.windows(2) {

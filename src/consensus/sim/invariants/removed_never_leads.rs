@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::consensus::core::ConsensusCore;
-use crate::consensus::sim::disk::SimRaftDisk;
-use crate::id::NodeId;
+use faasm_types::id::NodeId;
+
+use crate::core::ConsensusCore;
+use crate::sim::disk::SimRaftDisk;
 
 /// The term in which each node was first seen to have left.
 #[derive(Default)]

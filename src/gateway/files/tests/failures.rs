@@ -3,9 +3,10 @@
 use std::io::Write;
 use std::process::{Command, Stdio};
 
+use faasm_state::global::StateError;
+use faasm_wire::tar::{END, TarKind, TarMember, padding};
+
 use super::*;
-use crate::state::global::StateError;
-use crate::wire::tar::{END, TarKind, TarMember, padding};
 
 /// A fixture whose directory `d` has this many files of this size.
 async fn with_files(count: usize, size: usize) -> FilesFixture {
@@ -51,7 +52,7 @@ async fn a_download_is_one_version_although_the_file_is_overwritten_in_place() {
     let body = files.send("GET alice/d/f00000", &[], "").await.into_body();
     let number = resolve_entry(&files.mount, "/d/f00000", false).unwrap().metadata.inode;
     let write =
-        crate::files::change::TreeChange::Write { file: number, off: 5 << 20, len: 3, piece: None };
+        faasm_files::change::TreeChange::Write { file: number, off: 5 << 20, len: 3, piece: None };
     files.mount.commit_changes(vec![write], vec!["new".into()], None).await.unwrap();
     assert!(body.collect().await.unwrap().to_bytes() == vec![0; 6 << 20]);
 }

@@ -4,13 +4,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use faasm_files::change::{Inode, NewEntry, PutCondition, TreeChange};
+use faasm_files::put::PutDestination;
+use faasm_files::tree::EntryKind;
+use faasm_files::{FileError, TreeMount};
+use faasm_util::coop::yield_now;
+
 use super::reading::WholeFileReader;
-use crate::coop::yield_now;
-use crate::files::change::{Inode, NewEntry, PutCondition, TreeChange};
-use crate::files::put::PutDestination;
-use crate::files::tree::EntryKind;
-use crate::files::{FileError, TreeMount};
-use crate::instance::files::FileNamespace;
+use crate::files::FileNamespace;
 
 /// The number of entries that are visited between yields, while the tree is locked.
 const LIST_BATCH: usize = 256;

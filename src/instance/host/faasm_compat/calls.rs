@@ -3,11 +3,11 @@
 //! call. A Faasm import that is not defined here is treated like any unknown import: calling it
 //! fails with its name.
 
+use faasm_types::errno::{CallError, Errno};
 use wasmtime::{Linker, Result, WasmBacktrace};
 
-use crate::errno::{CallError, Errno};
-use crate::instance::host::{calls, guest, heap, imports};
-use crate::instance::{ChainTarget, Guest, InstanceState};
+use crate::host::{calls, guest, heap, imports};
+use crate::{ChainTarget, Guest, InstanceState};
 
 pub fn add(linker: &mut Linker<InstanceState>) -> Result<()> {
     imports!(linker, "env", |caller| {

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use faasm_files::change::Inode;
+use faasm_files::{CachedFile, FileError, FileKind, TreeMount};
+use faasm_types::errno::{CallError, Errno};
 
-use crate::errno::{CallError, Errno};
-use crate::files::change::Inode;
-use crate::files::{CachedFile, FileError, FileKind, TreeMount};
-use crate::instance::Guest;
-use crate::instance::files::{FileNamespace, InodeRef};
-use crate::instance::host::calls;
-use crate::instance::host::wasi::WasiFailure;
-use crate::instance::host::wasi::files::{mounted_namespace, wait_io};
+use crate::Guest;
+use crate::files::{FileNamespace, InodeRef};
+use crate::host::calls;
+use crate::host::wasi::WasiFailure;
+use crate::host::wasi::files::{mounted_namespace, wait_io};
 
 /// The bytes that are read between yields to the worker's other tasks.
 const READ_CHUNK: u32 = 512 << 10;
@@ -75,7 +75,7 @@ impl WholeFileReader {
             return Ok(None);
         }
         if offset > 0 {
-            crate::coop::yield_now().await;
+            faasm_util::coop::yield_now().await;
         }
         let mut chunk = vec![0; count as usize];
         match &self.content {

@@ -4,18 +4,18 @@
 
 use std::collections::BTreeSet;
 
+use faasm_files::FileError;
+use faasm_files::put::{FileUpload, MAX_INLINE_FILE, PIECE_SIZE};
+use faasm_types::errno::{CallError, Errno};
+use faasm_util::coop::yield_now;
 use wasmtime::{Linker, Result};
 
 use super::buckets::{BucketTree, ObjectPath};
 use super::reading::{abort_on_file, current_namespace};
-use crate::coop::yield_now;
-use crate::errno::{CallError, Errno};
-use crate::files::FileError;
-use crate::files::put::{FileUpload, MAX_INLINE_FILE, PIECE_SIZE};
-use crate::instance::host::wasi::files::wait_io;
-use crate::instance::host::wasi::wasi_state;
-use crate::instance::host::{calls, guest, heap, imports};
-use crate::instance::{Guest, InstanceState};
+use crate::host::wasi::files::wait_io;
+use crate::host::wasi::wasi_state;
+use crate::host::{calls, guest, heap, imports};
+use crate::{Guest, InstanceState};
 
 /// The number of different queries whose latest count is remembered.
 const MAX_REMEMBERED_COUNTS: usize = 64;

@@ -4,20 +4,20 @@
 
 use std::sync::Arc;
 
-use wasmtime::{Linker, Result};
-
-use super::reading::{WholeFileReader, abort_on_file, current_namespace};
-use crate::errno::{CallError, Errno};
-use crate::files::FileError;
-use crate::instance::files::InodeRef;
-use crate::instance::host::state::{self, ImportOutcome};
-use crate::instance::host::state_key::GuestKey;
-use crate::instance::host::{calls, guest, imports, state_windows};
-use crate::instance::{Guest, InstanceState};
-use crate::state::access::{
+use faasm_files::FileError;
+use faasm_state::access::{
     CachedValueHandle, LockMode, MissingValue, PullScope, PushContent, StateLockScope, ValuePart,
     ValueWriteScope,
 };
+use faasm_types::errno::{CallError, Errno};
+use wasmtime::{Linker, Result};
+
+use super::reading::{WholeFileReader, abort_on_file, current_namespace};
+use crate::files::InodeRef;
+use crate::host::state::{self, ImportOutcome};
+use crate::host::state_key::GuestKey;
+use crate::host::{calls, guest, imports, state_windows};
+use crate::{Guest, InstanceState};
 
 const MODULE: &str = "env";
 

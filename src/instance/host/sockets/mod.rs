@@ -14,12 +14,12 @@ use wasmtime::Linker;
 use super::wasi::streams::IOV_MAX;
 use super::wasi::{WasiFailure, WasiResult, return_errno};
 use super::{guest, imports, socket_options, waits, wasi};
-use crate::instance::network::errors::wasi_errno;
-use crate::instance::network::guest::{NameLookup, NetworkDenial};
-use crate::instance::network::resolve;
-use crate::instance::network::rules::{NetworkProtocol, normalize_name};
-use crate::instance::network::socket::{GuestSocket, SocketDomain};
-use crate::instance::{Guest, InstanceState};
+use crate::network::errors::wasi_errno;
+use crate::network::guest::{NameLookup, NetworkDenial};
+use crate::network::resolve;
+use crate::network::rules::{NetworkProtocol, normalize_name};
+use crate::network::socket::{GuestSocket, SocketDomain};
+use crate::{Guest, InstanceState};
 
 /// The size of a socket address in guest memory: the IP address (16 bytes), the scope id (4), the
 /// port (2), the IP version (4, 6, or 0 for none), and a flag for a truncated datagram.

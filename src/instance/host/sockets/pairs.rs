@@ -6,11 +6,11 @@ use rustix::io::Errno;
 use wasmtime::Linker;
 
 use super::{count_or_error, init_network, status_code};
-use crate::instance::host::socket_options::SOCKET_TYPES;
-use crate::instance::host::wasi::descriptors::{OpenFile, OpenFileKind};
-use crate::instance::host::{guest, imports, wasi};
-use crate::instance::network::socket::GuestSocket;
-use crate::instance::{CallResources, Guest, InstanceState};
+use crate::host::socket_options::SOCKET_TYPES;
+use crate::host::wasi::descriptors::{OpenFile, OpenFileKind};
+use crate::host::{guest, imports, wasi};
+use crate::network::socket::GuestSocket;
+use crate::{CallResources, Guest, InstanceState};
 
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     imports!(linker, "faasm", |caller| {

@@ -9,13 +9,13 @@ use rustix::event::PollFlags;
 use rustix::io::Errno;
 use wasmtime::Linker;
 
-use crate::instance::files::synthetic::DeviceFile;
-use crate::instance::host::wasi::descriptors::{OpenFile, OpenFileKind};
-use crate::instance::host::wasi::poll::MAX_SLEEP;
-use crate::instance::host::wasi::streams;
-use crate::instance::host::{guest, imports, waits, wasi};
-use crate::instance::network::errors::wasi_errno;
-use crate::instance::{Guest, InstanceState};
+use crate::files::synthetic::DeviceFile;
+use crate::host::wasi::descriptors::{OpenFile, OpenFileKind};
+use crate::host::wasi::poll::MAX_SLEEP;
+use crate::host::wasi::streams;
+use crate::host::{guest, imports, waits, wasi};
+use crate::network::errors::wasi_errno;
+use crate::{Guest, InstanceState};
 
 /// As on Linux, the limit is the number of descriptors that a program may open.
 const MAX_ENTRIES: u32 = 1024;

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use faasm_files::FileKind;
 use wasmtime::Linker;
 
 use super::descriptors::{OpenFileKind, rights};
@@ -10,10 +11,9 @@ use super::errors::{WasiResult, errno, return_errno};
 use super::files::{mounted_namespace, wait_io};
 use super::paths::{FOLLOW, GuestPath, prepare_lookup, prepare_path, read_path};
 use super::wasi_state;
-use crate::files::FileKind;
-use crate::instance::files::{FileNamespace, InodeRef};
-use crate::instance::host::{guest, imports};
-use crate::instance::{Guest, InstanceState};
+use crate::files::{FileNamespace, InodeRef};
+use crate::host::{guest, imports};
+use crate::{Guest, InstanceState};
 
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     imports!(linker, "faasm", |caller| {

@@ -7,9 +7,9 @@ use parking_lot::Mutex;
 
 use super::errors::{WasiResult, errno};
 use super::pipes::PipeEnd;
-use crate::instance::files::synthetic::DeviceFile;
-use crate::instance::files::{InodeRef, RegularFile};
-use crate::instance::network::socket::GuestSocket;
+use crate::files::synthetic::DeviceFile;
+use crate::files::{InodeRef, RegularFile};
+use crate::network::socket::GuestSocket;
 
 /// The descriptor of the only preopened directory, the root.
 pub const PREOPEN_FD: u32 = 3;

@@ -1,13 +1,13 @@
 //! The input and output of a call that serves an HTTP request.
 
 use bytes::Bytes;
+use faasm_types::errno::{CallError, Errno};
 
 use super::errors::{WasiFailure, WasiResult};
-use crate::errno::{CallError, Errno};
-use crate::instance::Guest;
-use crate::instance::host::calls::{MAX_INPUT, abort_call};
-use crate::instance::host::{guest, waits};
-use crate::instance::task::EndpointStreams;
+use crate::Guest;
+use crate::host::calls::{MAX_INPUT, abort_call};
+use crate::host::{guest, waits};
+use crate::task::EndpointStreams;
 
 /// The head of the response of a function that sets an output without printing a head.
 const DEFAULT_HEAD: &[u8] = b"Content-Type: application/octet-stream\n\n";
@@ -42,7 +42,7 @@ pub async fn write_output(caller: &mut Guest<'_>, ptr: u32, len: u32) -> wasmtim
     }
     for offset in (0..len).step_by(OUTPUT_CHUNK as usize) {
         if offset > 0 {
-            crate::coop::yield_now().await;
+            faasm_util::coop::yield_now().await;
         }
         let bytes = guest::read(caller, ptr + offset, OUTPUT_CHUNK.min(len - offset))?;
         write_all(caller, endpoint, &bytes).await?;

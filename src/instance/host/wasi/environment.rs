@@ -5,10 +5,10 @@ use std::borrow::Cow;
 use wasmtime::{Linker, Result};
 
 use super::{MODULE, errno};
-use crate::instance::files::synthetic::ZONE_DATABASE_PATH;
-use crate::instance::files::{InstanceFiles, PathMode};
-use crate::instance::host::{guest, imports};
-use crate::instance::{CallHost, Guest, InstanceState};
+use crate::files::synthetic::ZONE_DATABASE_PATH;
+use crate::files::{InstanceFiles, PathMode};
+use crate::host::{guest, imports};
+use crate::{CallHost, Guest, InstanceState};
 
 /// Lists the names of the request's variables, separated by spaces. Without it, an SDK could not
 /// tell the header `Password` from the secret `HTTP_PASSWORD`.

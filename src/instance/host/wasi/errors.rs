@@ -1,7 +1,8 @@
 //! WASI errors. A failed import either returns an error number or traps.
 
-use crate::files::FileError;
-use crate::instance::host::waits::Interrupted;
+use faasm_files::FileError;
+
+use crate::host::waits::Interrupted;
 
 /// The WASI error numbers that are used here.
 pub mod errno {

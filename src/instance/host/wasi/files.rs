@@ -2,21 +2,21 @@
 
 use std::sync::Arc;
 
+use faasm_files::change::{InodeAttributes, ROOT};
+use faasm_files::{FileKind, FileMetadata};
+use faasm_util::clock::now_ns;
 use futures_util::poll;
 use wasmtime::Linker;
 
 use super::descriptors::{OpenFile, OpenFileKind, PREOPEN_FD, flags, rights};
 use super::errors::{WasiResult, errno, return_errno};
 use super::{MODULE, locks, wasi_state};
-use crate::clock::now_ns;
-use crate::files::change::{InodeAttributes, ROOT};
-use crate::files::{FileKind, FileMetadata};
-use crate::instance::files::synthetic::{DeviceFile, SyntheticEntry, SyntheticKind};
-use crate::instance::files::{FileNamespace, FileSource, InodeRef, InstanceFiles};
-use crate::instance::host::{guest, imports, waits};
-use crate::instance::network::rules::NetworkProtocol;
-use crate::instance::network::socket::GuestSocket;
-use crate::instance::{Guest, InstanceState};
+use crate::files::synthetic::{DeviceFile, SyntheticEntry, SyntheticKind};
+use crate::files::{FileNamespace, FileSource, InodeRef, InstanceFiles};
+use crate::host::{guest, imports, waits};
+use crate::network::rules::NetworkProtocol;
+use crate::network::socket::GuestSocket;
+use crate::{Guest, InstanceState};
 
 /// The bytes of directory entries collected at a time, which bounds host memory and the time
 /// between yields.
@@ -480,7 +480,7 @@ async fn read_directory(
             break;
         }
         cookie = next;
-        crate::coop::yield_now().await;
+        faasm_util::coop::yield_now().await;
     }
     guest::write_u32(caller, used, filled)?;
     Ok(())

@@ -4,13 +4,13 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Weak};
 
+use faasm_files::change::Inode;
+use faasm_files::locks::LockOwner;
+use faasm_files::{FileError, TreeMount};
+use faasm_wire::consensus::SessionId;
 use futures_util::future::join_all;
 
 use super::descriptors::{DescriptorTable, OpenFile};
-use crate::files::change::Inode;
-use crate::files::locks::LockOwner;
-use crate::files::{FileError, TreeMount};
-use crate::wire::consensus::SessionId;
 
 /// Who owns a lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

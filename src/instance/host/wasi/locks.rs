@@ -5,6 +5,9 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use faasm_files::locks::{FLOCK, FileLock, LockOwner, RECORD_LOCKS};
+use faasm_files::{FileError, LockRequest};
+use faasm_wire::consensus::SessionId;
 use wasmtime::Linker;
 
 use super::descriptors::{OpenFile, OpenFileKind, rights};
@@ -13,14 +16,11 @@ use super::files::{mounted_namespace, wait_io};
 use super::held_locks::{LockScope, LockTarget, pid_of};
 use super::poll::MAX_SLEEP;
 use super::wasi_state;
-use crate::files::locks::{FLOCK, FileLock, LockOwner, RECORD_LOCKS};
-use crate::files::{FileError, LockRequest};
-use crate::instance::files::InodeRef;
-use crate::instance::host::state::block_if_pending;
-use crate::instance::host::waits::{self, Interrupted};
-use crate::instance::host::{guest, imports};
-use crate::instance::{Guest, InstanceState};
-use crate::wire::consensus::SessionId;
+use crate::files::InodeRef;
+use crate::host::state::block_if_pending;
+use crate::host::waits::{self, Interrupted};
+use crate::host::{guest, imports};
+use crate::{Guest, InstanceState};
 
 /// The lock types of `fcntl`.
 const READ: i32 = 0;

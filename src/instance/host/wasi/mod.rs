@@ -32,13 +32,13 @@ pub(super) mod streams;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use faasm_wire::function::FunctionSettings;
 use tokio::task::JoinHandle;
 use wasmtime::Linker;
 
 use super::imports;
-use crate::instance::files::{InstanceFiles, RegularFile};
-use crate::instance::{Guest, InstanceState};
-use crate::wire::function::FunctionSettings;
+use crate::files::{InstanceFiles, RegularFile};
+use crate::{Guest, InstanceState};
 use descriptors::DescriptorTable;
 pub use errors::{WasiFailure, WasiResult, errno, return_errno};
 pub use held_locks::HeldLocks;

@@ -3,20 +3,18 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use faasm_files::MAX_PATH;
+use faasm_files::change::NewEntry;
 use wasmtime::Linker;
 
 use super::descriptors::{OpenFile, OpenFileKind, flags, rights};
 use super::errors::{WasiFailure, WasiResult, errno, return_errno};
 use super::files::{NewTimes, layer_namespace, mounted_namespace, parse_times, stat_of, wait_io};
 use super::{MODULE, process, wasi_state};
-use crate::files::MAX_PATH;
-use crate::files::change::NewEntry;
-use crate::instance::files::synthetic::{
-    GuestProcessInfo, SyntheticEntry, SyntheticFile, SyntheticKind,
-};
-use crate::instance::files::{FileNamespace, InodeRef, OpenFlags, OpenedPath, PathStart};
-use crate::instance::host::{guest, imports};
-use crate::instance::{Guest, InstanceState};
+use crate::files::synthetic::{GuestProcessInfo, SyntheticEntry, SyntheticFile, SyntheticKind};
+use crate::files::{FileNamespace, InodeRef, OpenFlags, OpenedPath, PathStart};
+use crate::host::{guest, imports};
+use crate::{Guest, InstanceState};
 
 /// Limits the log lines about denied paths, because a program may retry forever.
 const MAX_LOGGED_DENIALS: usize = 10;

@@ -10,8 +10,8 @@ use wasmtime::Linker;
 use super::descriptors::{OpenFile, OpenFileKind, rights};
 use super::errors::{WasiFailure, WasiResult, errno};
 use super::{files, wasi_state};
-use crate::instance::host::{guest, imports};
-use crate::instance::{Guest, InstanceState};
+use crate::host::{guest, imports};
+use crate::{Guest, InstanceState};
 
 /// The capacity of a pipe, in bytes, as on Linux.
 const PIPE_CAPACITY: usize = 64 << 10;

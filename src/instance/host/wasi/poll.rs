@@ -11,11 +11,11 @@ use super::errors::{WasiFailure, WasiResult, errno, return_errno};
 use super::pipes::PipeEnd;
 use super::process::clock;
 use super::{MODULE, streams, wasi_state};
-use crate::instance::files::synthetic::DeviceFile;
-use crate::instance::host::waits::{self, Interrupted};
-use crate::instance::host::{guest, imports};
-use crate::instance::network::socket::{GuestSocket, SocketEvent};
-use crate::instance::{Guest, InstanceState};
+use crate::files::synthetic::DeviceFile;
+use crate::host::waits::{self, Interrupted};
+use crate::host::{guest, imports};
+use crate::network::socket::{GuestSocket, SocketEvent};
+use crate::{Guest, InstanceState};
 
 const MAX_SUBSCRIPTIONS: u32 = 1024;
 /// Sizes of the structures, in bytes.

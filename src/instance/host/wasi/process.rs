@@ -1,13 +1,13 @@
 //! WASI arguments, clocks, randomness and exit.
 
+use faasm_util::coop::yield_now;
 use rand::RngCore;
 use wasmtime::Linker;
 
 use super::environment::{write_sizes, write_strings};
 use super::{MODULE, errno};
-use crate::coop::yield_now;
-use crate::instance::host::{guest, imports};
-use crate::instance::{Guest, GuestStop, InstanceState};
+use crate::host::{guest, imports};
+use crate::{Guest, GuestStop, InstanceState};
 
 /// The random bytes generated between yields to the worker's other tasks.
 const RANDOM_CHUNK: usize = 16 << 10;

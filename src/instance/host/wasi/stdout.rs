@@ -1,8 +1,9 @@
 //! Routes stdout to the call's log, or to its output if the function was uploaded with that
 //! setting.
 
-use crate::errno::{CallError, Errno};
-use crate::instance::{GuestStop, InstanceState};
+use faasm_types::errno::{CallError, Errno};
+
+use crate::{GuestStop, InstanceState};
 
 /// Writes to stdout. The call fails if the destination's limit is exceeded.
 pub fn write(state: &mut InstanceState, bytes: &[u8]) -> Result<(), GuestStop> {

@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use faasm_util::coop::yield_now;
 use rand::RngCore;
 use wasmtime::Linker;
 
@@ -14,12 +15,11 @@ use super::files::wait_io;
 use super::pipes::PipeEnd;
 use super::poll::MAX_SLEEP;
 use super::{MODULE, StdinPrefetch, endpoint, stdout, wasi_state};
-use crate::coop::yield_now;
-use crate::instance::files::RegularFile;
-use crate::instance::files::synthetic::DeviceFile;
-use crate::instance::host::waits::{self, Interrupted};
-use crate::instance::host::{guest, imports, sockets};
-use crate::instance::{Guest, InstanceState};
+use crate::files::RegularFile;
+use crate::files::synthetic::DeviceFile;
+use crate::host::waits::{self, Interrupted};
+use crate::host::{guest, imports, sockets};
+use crate::{Guest, InstanceState};
 
 /// The maximum number of buffers in one read or write.
 pub const IOV_MAX: u32 = 1024;

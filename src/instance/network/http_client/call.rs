@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 
 use bytes::Bytes;
+use faasm_util::budget::{ByteBudget, ByteShare};
 use tokio::task::coop::unconstrained;
 
 use super::buffers::{BUFFER_SIZE, MAX_CHUNK, SharedBuffers};
@@ -15,7 +16,6 @@ use super::error::HttpError;
 use super::exchange::HttpExchange;
 use super::request::OutgoingRequest;
 use super::task::{SharedTask, TaskWaiter};
-use crate::budget::{ByteBudget, ByteShare};
 
 /// The maximum number of requests that a call may have open.
 const MAX_OPEN: usize = 64;

@@ -5,6 +5,9 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Once, Weak};
 use std::time::{Duration, Instant};
 
+use faasm_types::id::Name;
+use faasm_util::quota::{MappingPermit, MappingQuota};
+use faasm_wire::function::FunctionSettings;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use parking_lot::Mutex;
 use rustix::io::Errno;
@@ -23,15 +26,12 @@ use super::request::HttpOrigin;
 use super::task::TaskRuntimes;
 use super::transport::{DuplexStream, MeteredSocket};
 use super::trust;
-use crate::id::Name;
-use crate::instance::network::access::NetworkAccess;
-use crate::instance::network::local::{effective_destination, is_local};
-use crate::instance::network::resolve;
-use crate::instance::network::rules::normalize_name;
-use crate::instance::network::socket::SocketAccounting;
-use crate::instance::network::usage::{ByteRateLimiter, NetworkMetrics};
-use crate::quota::{MappingPermit, MappingQuota};
-use crate::wire::function::FunctionSettings;
+use crate::network::access::NetworkAccess;
+use crate::network::local::{effective_destination, is_local};
+use crate::network::resolve;
+use crate::network::rules::normalize_name;
+use crate::network::socket::SocketAccounting;
+use crate::network::usage::{ByteRateLimiter, NetworkMetrics};
 
 /// Limits name resolution, the TCP handshake and the TLS handshake together.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);

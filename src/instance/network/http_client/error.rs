@@ -4,9 +4,8 @@ use std::error::Error as StdError;
 use std::io;
 use std::time::Duration;
 
+use faasm_types::errno::Errno;
 use rustls::CertificateError;
-
-use crate::errno::Errno;
 
 /// The codes that only HTTP requests have, as in `faasm/fetch.h`. They are compiled into guests.
 const EDNS: i32 = -101;

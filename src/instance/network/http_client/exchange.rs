@@ -7,6 +7,7 @@ use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_util::coop::yield_now;
 use futures_util::FutureExt;
 use http::{HeaderMap, Response, StatusCode};
 use http_body_util::BodyExt;
@@ -19,7 +20,6 @@ use super::connector::HttpConnector;
 use super::error::HttpError;
 use super::gzip::GzipDecoder;
 use super::request::{OutgoingRequest, RequestBody};
-use crate::coop::yield_now;
 
 /// How long to wait for the body of a redirect, which is read only to keep the connection.
 const DISCARD_TIMEOUT: Duration = Duration::from_millis(50);

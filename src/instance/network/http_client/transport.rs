@@ -13,7 +13,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::Sleep;
 
-use crate::instance::network::socket::SocketAccounting;
+use crate::network::socket::SocketAccounting;
 
 /// After this many consecutive reads the socket yields, because hyper would skip an endless series
 /// of interim responses without ever returning.

@@ -38,7 +38,7 @@ struct Generator {
 
 /// The program exports its `memory` and the function `run`, which returns an `i64`.
 pub fn program(seed: u64, is_bounded: bool) -> Vec<u8> {
-    crate::harness::announce_seed(seed);
+    faasm_harness::announce_seed(seed);
     let mut generator = Generator { random: StdRng::seed_from_u64(seed), is_bounded };
     let functions: String = (0..FUNCTIONS).map(|index| generator.function(index)).collect();
     let text = format!(

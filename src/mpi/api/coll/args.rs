@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use crate::mpi::api::types;
-use crate::mpi::coll::{CollectiveOperation, CollectiveRoot};
-use crate::mpi::comm::{Communicator, Errhandler};
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::engine::MemorySpan;
-use crate::mpi::error::{Result, error};
-use crate::mpi::types::Datatype;
+use crate::api::types;
+use crate::coll::{CollectiveOperation, CollectiveRoot};
+use crate::comm::{Communicator, Errhandler};
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::engine::MemorySpan;
+use crate::error::{Result, error};
+use crate::types::Datatype;
 
 /// Parses one block per rank from the arguments that start at the given index.
 pub type BlockReader =

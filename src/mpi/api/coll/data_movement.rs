@@ -5,9 +5,9 @@ use super::args::{
     BlockReader, blocks_v, blocks_w, check_not_aliased, is_in_place, is_root, no_work, root_arg,
     span_arg, uniform_blocks,
 };
-use crate::mpi::coll::{CollectiveOperation, CollectiveRoot};
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::engine::MemorySpan;
+use crate::coll::{CollectiveOperation, CollectiveRoot};
+use crate::context::{CallArguments, CallContext};
+use crate::engine::MemorySpan;
 
 pub fn barrier(cx: &mut CallContext<'_>, args: &CallArguments) -> Prepared {
     Ok((cx.rank().comm(args.i32(0))?, CollectiveOperation::Barrier))

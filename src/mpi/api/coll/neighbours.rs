@@ -2,13 +2,13 @@
 
 use super::Prepared;
 use super::args::{BlockReader, blocks_v, blocks_w, intracomm, span_arg, uniform_blocks};
-use crate::mpi::coll::CollectiveOperation;
-use crate::mpi::comm::Communicator;
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::engine::MemorySpan;
-use crate::mpi::error::{Result, error};
-use crate::mpi::topology::Neighbours;
+use crate::coll::CollectiveOperation;
+use crate::comm::Communicator;
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::engine::MemorySpan;
+use crate::error::{Result, error};
+use crate::topology::Neighbours;
 
 /// Returns this rank's neighbours in topology order, including `MPI_PROC_NULL` entries, and whether
 /// the topology is Cartesian, with two neighbours per dimension.

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use super::args::{check_not_aliased, checked_span};
 use super::user_ops;
-use crate::mpi::api::types;
-use crate::mpi::coll::combine::{BoundUserOp, Combiner, UserOp};
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::error::{MpiError, Result, error};
-use crate::mpi::ops::ReductionOp;
-use crate::mpi::types::{BasicType, Datatype};
+use crate::api::types;
+use crate::coll::combine::{BoundUserOp, Combiner, UserOp};
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::error::{MpiError, Result, error};
+use crate::ops::ReductionOp;
+use crate::types::{BasicType, Datatype};
 
 pub fn create(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     if args.ptr(0) == 0 {

@@ -8,13 +8,13 @@ use super::args::{
     no_work, read_array, root_arg,
 };
 use super::ops::resolve_op;
-use crate::mpi::coll::combine::Combiner;
-use crate::mpi::coll::{CollectiveOperation, CollectiveRoot};
-use crate::mpi::comm::Communicator;
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::engine::MemorySpan;
-use crate::mpi::error::Result;
+use crate::coll::combine::Combiner;
+use crate::coll::{CollectiveOperation, CollectiveRoot};
+use crate::comm::Communicator;
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::engine::MemorySpan;
+use crate::error::Result;
 
 pub fn reduce(cx: &mut CallContext<'_>, args: &CallArguments) -> Prepared {
     let comm = cx.rank().comm(args.i32(6))?;

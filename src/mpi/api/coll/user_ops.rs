@@ -5,18 +5,18 @@
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 
+use faasm_wire::function::FunctionSettings;
 use parking_lot::Mutex;
 use wasmtime::Val;
 
-use crate::mpi::api::types;
-use crate::mpi::coll::buffers::{extent_of, pack, unpack};
-use crate::mpi::coll::combine::{Combiner, UserOp};
-use crate::mpi::coll::queue::{UserOpQueue, UserOpRequest};
-use crate::mpi::constants as c;
-use crate::mpi::context::CallContext;
-use crate::mpi::engine::MemorySpan;
-use crate::mpi::error::{MpiError, Result};
-use crate::wire::function::FunctionSettings;
+use crate::api::types;
+use crate::coll::buffers::{extent_of, pack, unpack};
+use crate::coll::combine::{Combiner, UserOp};
+use crate::coll::queue::{UserOpQueue, UserOpRequest};
+use crate::constants as c;
+use crate::context::CallContext;
+use crate::engine::MemorySpan;
+use crate::error::{MpiError, Result};
 
 /// The threads of a rank that can apply an operation while they wait. A request wakes all of them,
 /// because any one may have stopped waiting.

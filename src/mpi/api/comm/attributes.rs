@@ -5,11 +5,11 @@ use std::sync::Arc;
 use wasmtime::Val;
 
 use super::{non_null, predefined};
-use crate::mpi::attributes::{AttributeKey, AttributeOwner, AttributeValues};
-use crate::mpi::comm::Communicator;
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::error::{MpiError, Result, error};
+use crate::attributes::{AttributeKey, AttributeOwner, AttributeValues};
+use crate::comm::Communicator;
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::error::{MpiError, Result, error};
 
 /// Attribute values that have been copied but not yet attached to the new object.
 pub type CopiedAttributes = Vec<(Arc<AttributeKey>, u32)>;
@@ -29,7 +29,7 @@ impl AttributeHolder {
     }
 
     fn datatype(cx: &mut CallContext<'_>, handle: i32) -> Result<Self> {
-        crate::mpi::api::types::any_datatype(cx, handle)?;
+        crate::api::types::any_datatype(cx, handle)?;
         Ok(Self::Type(handle))
     }
 

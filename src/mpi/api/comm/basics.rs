@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use super::attributes::{self, AttributeHolder};
 use super::non_null;
-use crate::mpi::api::{dynamic, p2p};
-use crate::mpi::comm::{CommComparison, Communicator};
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::error::{Result, error};
-use crate::mpi::exchange::{self, ExchangeGroup};
+use crate::api::{dynamic, p2p};
+use crate::comm::{CommComparison, Communicator};
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::error::{Result, error};
+use crate::exchange::{self, ExchangeGroup};
 
 pub fn rank(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let rank = cx.rank().comm(args.i32(0))?.rank;

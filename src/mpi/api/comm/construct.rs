@@ -9,13 +9,13 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes};
 
 use super::{non_null, too_many_handles};
-use crate::mpi::comm::Communicator;
-use crate::mpi::constants as c;
-use crate::mpi::context::CallContext;
-use crate::mpi::engine::RankEndpoint;
-use crate::mpi::error::{Result, error};
-use crate::mpi::exchange::{self, ExchangeGroup};
-use crate::mpi::group::ProcessGroup;
+use crate::comm::Communicator;
+use crate::constants as c;
+use crate::context::CallContext;
+use crate::engine::RankEndpoint;
+use crate::error::{Result, error};
+use crate::exchange::{self, ExchangeGroup};
+use crate::group::ProcessGroup;
 
 /// One rank's contribution to the creation of a communicator.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

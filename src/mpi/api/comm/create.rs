@@ -2,12 +2,12 @@
 
 use super::construct::{CommPlan, ParentComm, clear_handle, exchange_plans, write_comm};
 use super::support;
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::context_ids::STRING_TAGGED;
-use crate::mpi::error::{MpiError, Result, error};
-use crate::mpi::exchange::{ExchangeGroup, mismatched_calls};
-use crate::mpi::group::ProcessGroup;
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::context_ids::STRING_TAGGED;
+use crate::error::{MpiError, Result, error};
+use crate::exchange::{ExchangeGroup, mismatched_calls};
+use crate::group::ProcessGroup;
 
 /// `MPI_Comm_create`. The groups that the ranks pass must be identical or disjoint.
 pub async fn create(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {

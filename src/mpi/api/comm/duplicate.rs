@@ -5,13 +5,13 @@ use std::sync::{Arc, OnceLock};
 use super::attributes::{self, AttributeHolder, CopiedAttributes};
 use super::construct::{self, CommPlan, CommPlans, clear_handle, exchange_plans, insert};
 use super::support::{self, InfoHints};
-use crate::mpi::api::p2p::RequestEntry;
-use crate::mpi::attributes::AttributeValues;
-use crate::mpi::comm::Communicator;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::engine::{RankRequest, RequestStatus};
-use crate::mpi::error::Result;
-use crate::mpi::exchange::{self, ExchangeGroup};
+use crate::api::p2p::RequestEntry;
+use crate::attributes::AttributeValues;
+use crate::comm::Communicator;
+use crate::context::{CallArguments, CallContext};
+use crate::engine::{RankRequest, RequestStatus};
+use crate::error::Result;
+use crate::exchange::{self, ExchangeGroup};
 
 pub async fn dup(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     duplicate(cx, args.i32(0), InfoHints::new(), args.ptr(1)).await

@@ -1,11 +1,11 @@
 //! Group accessors, constructors and destructors.
 
 use super::{checked_count, non_null, too_many_handles};
-use crate::mpi::api::env::session;
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::error::{Result, error};
-use crate::mpi::group::{GroupComparison, ProcessGroup};
+use crate::api::env::session;
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::error::{Result, error};
+use crate::group::{GroupComparison, ProcessGroup};
 
 /// The number of ranks translated at a time, which bounds the host memory used.
 const TRANSLATE_BATCH: usize = 1 << 16;

@@ -5,14 +5,14 @@ use bytes::Bytes;
 use super::construct::{CommPlan, ParentComm, clear_handle, exchange_plans, intracomm, write_comm};
 use super::create::hash_string_tag;
 use super::support;
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::error::{Result, error};
-use crate::mpi::exchange::{
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::error::{Result, error};
+use crate::exchange::{
     ExchangeGroup, ExchangePayload, LeaderPair, class_of, decode_list, encode_list,
     mismatched_calls,
 };
-use crate::mpi::group::ProcessGroup;
+use crate::group::ProcessGroup;
 
 /// `MPI_Intercomm_create`. The leaders of the two groups communicate over a peer communicator.
 pub async fn create(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {

@@ -1,10 +1,10 @@
 //! Creates and frees attribute keys.
 
 use super::non_null;
-use crate::mpi::attributes::AttributeOwner;
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext, terminate_rank};
-use crate::mpi::error::{Result, error};
+use crate::attributes::AttributeOwner;
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext, terminate_rank};
+use crate::error::{Result, error};
 
 fn create(cx: &mut CallContext<'_>, args: &CallArguments, owner: AttributeOwner) -> Result<()> {
     let (copy, delete, address) = (args.ptr(0), args.ptr(1), non_null(args.ptr(2))?);

@@ -23,13 +23,13 @@ pub use construct::{
     CommPlan, ParentComm, clear_handle, exchange_plans, insert, intracomm, write_comm,
 };
 pub use split::split_by_color;
-pub(in crate::mpi::api) use support::hints;
+pub(in crate::api) use support::hints;
 
-use crate::mpi::attributes::{AttributeKeys, AttributeValues};
-use crate::mpi::constants as c;
-use crate::mpi::context::CallContext;
-use crate::mpi::dispatch::{HandlerTable, MpiHandler, waits};
-use crate::mpi::error::{MpiError, Result, error};
+use crate::attributes::{AttributeKeys, AttributeValues};
+use crate::constants as c;
+use crate::context::CallContext;
+use crate::dispatch::{HandlerTable, MpiHandler, waits};
+use crate::error::{MpiError, Result, error};
 
 pub const TABLE: HandlerTable = &[
     ("MPI_Group_size", MpiHandler::Now(groups::size)),
@@ -129,7 +129,7 @@ pub async fn finalize(cx: &mut CallContext<'_>) -> Result<()> {
     attributes::delete_all(cx, &attributes::AttributeHolder::Comm(world, c::MPI_COMM_WORLD)).await
 }
 
-pub(in crate::mpi::api) fn non_null(address: u32) -> Result<u32> {
+pub(in crate::api) fn non_null(address: u32) -> Result<u32> {
     match address {
         0 => error(c::MPI_ERR_ARG, "a pointer argument is null"),
         address => Ok(address),
@@ -137,7 +137,7 @@ pub(in crate::mpi::api) fn non_null(address: u32) -> Result<u32> {
 }
 
 /// Checks that `value` is in `0..=max`. An error has the given class, and `what` is a plural noun.
-pub(in crate::mpi::api) fn checked_count(
+pub(in crate::api) fn checked_count(
     value: i64,
     max: usize,
     class: i32,

@@ -1,9 +1,9 @@
 //! Names and info hints of communicators.
 
 use super::{non_null, support};
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::error::Result;
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::error::Result;
 
 /// A name that is too long is truncated.
 pub fn set_name(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {

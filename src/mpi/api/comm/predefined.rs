@@ -2,10 +2,10 @@
 //! pointer to each value.
 
 use super::non_null;
-use crate::mpi::api::p2p::TAG_UB;
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::error::{MpiError, Result};
+use crate::api::p2p::TAG_UB;
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::error::{MpiError, Result};
 
 /// The predefined keys, in the order in which their values are stored in guest memory.
 const KEYS: [i32; 7] = [

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use super::construct::{CommPlan, CommPlans, ParentComm, clear_handle, exchange_plans, write_comm};
 use super::support::{self, InfoHints};
-use crate::mpi::comm::Communicator;
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::error::{Result, error};
-use crate::mpi::group::ProcessGroup;
+use crate::comm::Communicator;
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::error::{Result, error};
+use crate::group::ProcessGroup;
 
 pub async fn split(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let comm = cx.rank().comm(args.i32(0))?;

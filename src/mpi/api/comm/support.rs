@@ -1,10 +1,10 @@
 //! Wrappers around the functions of other sections that communicators need.
 
-use crate::mpi::abi::HandleKind;
-use crate::mpi::api::env::{handlers, info};
-use crate::mpi::comm::Errhandler;
-use crate::mpi::context::CallContext;
-use crate::mpi::error::Result;
+use crate::abi::HandleKind;
+use crate::api::env::{handlers, info};
+use crate::comm::Errhandler;
+use crate::context::CallContext;
+use crate::error::Result;
 
 pub use info::{InfoHints, hints, set_hint};
 

@@ -1,15 +1,16 @@
 //! Turns the command, the arguments and the info keys of a spawn into a request, at the root.
 
+use faasm_instance::ENV_ARG_PREFIX;
+use faasm_instance::module_file::{ModuleFileError, ModuleFinder};
+use faasm_types::id::Name;
+use faasm_wire::processes::{ModuleFile, ProcessOptions, SpawnCommand};
+
 use super::keys;
-use crate::id::Name;
-use crate::instance::ENV_ARG_PREFIX;
-use crate::instance::module_file::{ModuleFileError, ModuleFinder};
-use crate::mpi::api::comm::{hints, non_null};
-use crate::mpi::constants as c;
-use crate::mpi::context::CallContext;
-use crate::mpi::error::{MpiError, Result, error};
-use crate::mpi::hints::InfoHints;
-use crate::wire::processes::{ModuleFile, ProcessOptions, SpawnCommand};
+use crate::api::comm::{hints, non_null};
+use crate::constants as c;
+use crate::context::CallContext;
+use crate::error::{MpiError, Result, error};
+use crate::hints::InfoHints;
 
 /// The limit on all commands, arguments and keys of a spawn, in bytes. They travel in one message.
 pub const MAX_SPAWN_BYTES: usize = 256 << 10;

@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::id::NodeId;
-use crate::mpi::comm::Errhandler;
-use crate::mpi::constants as c;
-use crate::mpi::error::{MpiError, Result};
-use crate::mpi::hints::InfoHints;
-use crate::wire::mpi::MAX_RANKS;
+use faasm_types::id::NodeId;
+use faasm_wire::mpi::MAX_RANKS;
+
+use crate::comm::Errhandler;
+use crate::constants as c;
+use crate::error::{MpiError, Result};
+use crate::hints::InfoHints;
 
 pub const INITIAL_ERRHANDLER: &str = "mpi_initial_errhandler";
 /// No job runs longer, so a longer timeout is the same as this one.

@@ -17,19 +17,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use faasm_instance::ranks::ProcessManager;
+use faasm_wire::processes::{GroupOffer, ProcessError, ProcessReply, ProcessRequest, SpawnedRank};
 
 use super::comm::{CommPlan, ParentComm, intracomm, non_null, write_comm};
-use crate::instance::ranks::ProcessManager;
-use crate::mpi::comm::{Communicator, Errhandler};
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::dispatch::{HandlerTable, MpiHandler, waits};
-use crate::mpi::engine::RankRequest;
-use crate::mpi::error::{MpiError, Result, error};
-use crate::mpi::exchange::{ExchangeGroup, class_of};
-use crate::mpi::group::ProcessGroup;
-use crate::mpi::rank::MpiRank;
-use crate::wire::processes::{GroupOffer, ProcessError, ProcessReply, ProcessRequest, SpawnedRank};
+use crate::comm::{Communicator, Errhandler};
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::dispatch::{HandlerTable, MpiHandler, waits};
+use crate::engine::RankRequest;
+use crate::error::{MpiError, Result, error};
+use crate::exchange::{ExchangeGroup, class_of};
+use crate::group::ProcessGroup;
+use crate::rank::MpiRank;
 
 pub const TABLE: HandlerTable = &[
     ("MPI_Comm_spawn", waits!(spawn::single)),

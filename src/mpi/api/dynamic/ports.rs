@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use faasm_instance::host::wasi::descriptors::OpenFileKind;
+use faasm_wire::processes::{MAX_SERVICE_NAME, PortRequest, ProcessReply, ProcessRequest};
 
 use super::{RootedCall, keys, request, unexpected_reply};
-use crate::instance::host::wasi::descriptors::OpenFileKind;
-use crate::mpi::api::comm::{CommPlan, hints, non_null};
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::error::{MpiError, Result, error};
-use crate::mpi::group::ProcessGroup;
-use crate::wire::processes::{MAX_SERVICE_NAME, PortRequest, ProcessReply, ProcessRequest};
+use crate::api::comm::{CommPlan, hints, non_null};
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::error::{MpiError, Result, error};
+use crate::group::ProcessGroup;
 
 /// How long a client waits for the server by default, as in MPICH. A server waits until the job's
 /// deadline, because the standard gives it no timeout.

@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
+use faasm_wire::mpi::MAX_RANKS;
+use faasm_wire::processes::{ProcessError, ProcessReply, ProcessRequest, SpawnRequest};
+
 use super::command::{self, CommandArguments, MAX_SPAWN_BYTES};
 use super::{RootedCall, keys, request, unexpected_reply};
-use crate::mpi::api::comm::{CommPlan, checked_count, hints};
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::error::{MpiError, Result, error};
-use crate::mpi::exchange::{class_of, decode_list, encode_list, mismatched_calls};
-use crate::wire::mpi::MAX_RANKS;
-use crate::wire::processes::{ProcessError, ProcessReply, ProcessRequest, SpawnRequest};
+use crate::api::comm::{CommPlan, checked_count, hints};
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::error::{MpiError, Result, error};
+use crate::exchange::{class_of, decode_list, encode_list, mismatched_calls};
 
 /// How long a spawn waits for capacity by default. That suffices for earlier children and short
 /// calls to exit, and ends a wait for the permits of the parents themselves.

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::mpi::constants as c;
-use crate::mpi::error::{Result, error};
+use crate::constants as c;
+use crate::error::{Result, error};
 
 /// The maximum number of user-defined classes and codes, in total.
 const MAX_USER_CODES: usize = 4096;

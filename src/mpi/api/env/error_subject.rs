@@ -1,11 +1,11 @@
 //! The objects that have error handlers, and the choice of the one that receives a call's error.
 
-use crate::mpi::abi::{AbiFunction, HandleKind};
-use crate::mpi::comm::Errhandler;
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::error::{MpiError, Result};
-use crate::mpi::rank::{InitPhase, MpiRank};
+use crate::abi::{AbiFunction, HandleKind};
+use crate::comm::Errhandler;
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::error::{MpiError, Result};
+use crate::rank::{InitPhase, MpiRank};
 
 /// The handle of an object on which errors are raised.
 #[derive(Debug, Clone, Copy)]

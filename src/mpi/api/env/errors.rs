@@ -1,10 +1,10 @@
 //! Handlers that query, add and remove error classes, codes and strings.
 
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::dispatch::HandlerTable;
-use crate::mpi::dispatch::MpiHandler::Now;
-use crate::mpi::error::{Result, error};
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::dispatch::HandlerTable;
+use crate::dispatch::MpiHandler::Now;
+use crate::error::{Result, error};
 
 pub const TABLE: HandlerTable = &[
     ("MPI_Error_class", Now(class)),

@@ -2,17 +2,18 @@
 //! have failed. The program can query and acknowledge failures, revoke a communicator, run a
 //! fault-tolerant agreement, and shrink a communicator to its surviving ranks.
 
-use crate::instance::RankEvent;
-use crate::mpi::agree::{AgreedValue, agree};
-use crate::mpi::api::comm::construct;
-use crate::mpi::api::p2p::RequestEntry;
-use crate::mpi::comm::Communicator;
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::dispatch::{HandlerTable, MpiHandler, waits};
-use crate::mpi::engine::{RankRequest, RequestStatus};
-use crate::mpi::error::{Result, error};
-use crate::mpi::group::ProcessGroup;
+use faasm_instance::RankEvent;
+
+use crate::agree::{AgreedValue, agree};
+use crate::api::comm::construct;
+use crate::api::p2p::RequestEntry;
+use crate::comm::Communicator;
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::dispatch::{HandlerTable, MpiHandler, waits};
+use crate::engine::{RankRequest, RequestStatus};
+use crate::error::{Result, error};
+use crate::group::ProcessGroup;
 
 pub const TABLE: HandlerTable = &[
     ("MPIX_Comm_revoke", MpiHandler::Now(revoke)),

@@ -1,18 +1,18 @@
 //! Error handlers: their handles, and their invocation.
 
+use faasm_instance::RankEvent;
 use wasmtime::Val;
 
 use super::error_subject::ErrorSubject;
-use crate::instance::RankEvent;
-use crate::mpi::abi::{AbiFunction, HandleKind};
-use crate::mpi::comm::Errhandler;
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext, terminate_rank};
-use crate::mpi::dispatch::HandlerTable;
-use crate::mpi::dispatch::MpiHandler::{Now, Wait};
-use crate::mpi::error::{MpiError, Result, error};
-use crate::mpi::handles::HandleTable;
-use crate::mpi::rank::MpiRank;
+use crate::abi::{AbiFunction, HandleKind};
+use crate::comm::Errhandler;
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext, terminate_rank};
+use crate::dispatch::HandlerTable;
+use crate::dispatch::MpiHandler::{Now, Wait};
+use crate::error::{MpiError, Result, error};
+use crate::handles::HandleTable;
+use crate::rank::MpiRank;
 
 pub const TABLE: HandlerTable = &[
     ("MPI_Comm_create_errhandler", Now(|cx, args| create(cx, args, HandleKind::Comm))),

@@ -1,12 +1,12 @@
 //! Info objects, which are ordered maps of hints.
 
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::dispatch::{HandlerTable, MpiHandler};
-use crate::mpi::error::{Result, error};
-use crate::mpi::handles::HandleTable;
-pub use crate::mpi::hints::InfoHints;
-use crate::mpi::rank::MpiRank;
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::dispatch::{HandlerTable, MpiHandler};
+use crate::error::{Result, error};
+use crate::handles::HandleTable;
+pub use crate::hints::InfoHints;
+use crate::rank::MpiRank;
 
 pub const TABLE: HandlerTable = &[
     ("MPI_Info_create", MpiHandler::Now(create)),

@@ -3,13 +3,14 @@
 use std::sync::OnceLock;
 use std::time::Instant;
 
-use crate::instance::RankEvent;
-use crate::mpi::abi::AbiFunction;
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::dispatch::{HandlerTable, MpiHandler, waits};
-use crate::mpi::error::{Result, error};
-use crate::mpi::rank::InitPhase;
+use faasm_instance::RankEvent;
+
+use crate::abi::AbiFunction;
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::dispatch::{HandlerTable, MpiHandler, waits};
+use crate::error::{Result, error};
+use crate::rank::InitPhase;
 
 pub const TABLE: HandlerTable = &[
     ("MPI_Init", MpiHandler::Now(init)),
@@ -114,12 +115,12 @@ fn initialized(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
 }
 
 async fn finalize(cx: &mut CallContext<'_>, _args: &CallArguments) -> Result<()> {
-    crate::mpi::api::comm::finalize(cx).await?;
-    Box::pin(crate::mpi::api::rma::finalize(cx)).await?;
+    crate::api::comm::finalize(cx).await?;
+    Box::pin(crate::api::rma::finalize(cx)).await?;
     // This follows the steps above, because they may send messages too.
-    crate::mpi::api::p2p::drain(cx).await;
+    crate::api::p2p::drain(cx).await;
     if !cx.rank().env.sessions.has_any() {
-        crate::mpi::api::p2p::wait_for_freed_receives(cx).await;
+        crate::api::p2p::wait_for_freed_receives(cx).await;
     }
     let rank = cx.rank();
     if rank.phase != InitPhase::Active {

@@ -1,10 +1,10 @@
 //! `MPI_Alloc_mem` and `MPI_Free_mem`, which use the program's own allocator.
 
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::dispatch::{HandlerTable, waits};
-use crate::mpi::error::{Result, error};
-use crate::mpi::hints::{DEFAULT_ALIGNMENT, alignment};
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::dispatch::{HandlerTable, waits};
+use crate::error::{Result, error};
+use crate::hints::{DEFAULT_ALIGNMENT, alignment};
 
 pub const TABLE: HandlerTable = &[("MPI_Alloc_mem", waits!(alloc)), ("MPI_Free_mem", waits!(free))];
 

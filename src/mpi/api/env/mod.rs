@@ -15,7 +15,7 @@ pub mod session;
 pub use handlers::{Errhandlers, raise};
 pub use lifecycle::check_callable;
 
-use crate::mpi::dispatch::HandlerTable;
+use crate::dispatch::HandlerTable;
 
 pub const TABLES: &[HandlerTable] = &[
     errors::TABLE,

@@ -1,10 +1,10 @@
 //! Queries of versions, the ABI and the processor name.
 
-use crate::mpi::api::env::info;
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::dispatch::{HandlerTable, MpiHandler};
-use crate::mpi::error::{Result, error};
+use crate::api::env::info;
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::dispatch::{HandlerTable, MpiHandler};
+use crate::error::{Result, error};
 
 pub const TABLE: HandlerTable = &[
     ("MPI_Get_version", MpiHandler::Now(version)),

@@ -1,16 +1,16 @@
 //! Sessions and process sets.
 
-use crate::mpi::abi::HandleKind;
-use crate::mpi::api::env::info;
-use crate::mpi::api::p2p::{self, BufferOwner};
-use crate::mpi::comm::Errhandler;
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::dispatch::{HandlerTable, MpiHandler, waits};
-use crate::mpi::error::{Result, error};
-use crate::mpi::group::ProcessGroup;
-use crate::mpi::handles::HandleTable;
-use crate::mpi::rank::InitPhase;
+use crate::abi::HandleKind;
+use crate::api::env::info;
+use crate::api::p2p::{self, BufferOwner};
+use crate::comm::Errhandler;
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::dispatch::{HandlerTable, MpiHandler, waits};
+use crate::error::{Result, error};
+use crate::group::ProcessGroup;
+use crate::handles::HandleTable;
+use crate::rank::InitPhase;
 
 pub const TABLE: HandlerTable = &[
     ("MPI_Session_init", MpiHandler::Now(init)),

@@ -4,24 +4,24 @@
 use std::sync::Arc;
 use std::task::{Context, Waker};
 
+use faasm_files::tree::MAX_FILE_SIZE;
 use futures_util::future::BoxFuture;
 
 use super::datarep::{self, UserConversion};
 use super::{file_arg, non_negative, publish};
-use crate::files::tree::MAX_FILE_SIZE;
-use crate::mpi::api::comm::non_null;
-use crate::mpi::api::p2p::status::write_status;
-use crate::mpi::api::p2p::{RankTasks, RequestEntry, RequestKind, check_buffer, describe_error};
-use crate::mpi::api::types;
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::engine::{MemorySpan, RankRequest, RequestStatus};
-use crate::mpi::error::{MpiError, Result, error};
-use crate::mpi::exchange::class_of;
-use crate::mpi::io::collective::CollectiveAccess;
-use crate::mpi::io::file::{FileAccess, MpiFile};
-use crate::mpi::io::mode::AccessDirection;
-use crate::mpi::io::representation::DataRepresentation;
+use crate::api::comm::non_null;
+use crate::api::p2p::status::write_status;
+use crate::api::p2p::{RankTasks, RequestEntry, RequestKind, check_buffer, describe_error};
+use crate::api::types;
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::engine::{MemorySpan, RankRequest, RequestStatus};
+use crate::error::{MpiError, Result, error};
+use crate::exchange::class_of;
+use crate::io::collective::CollectiveAccess;
+use crate::io::file::{FileAccess, MpiFile};
+use crate::io::mode::AccessDirection;
+use crate::io::representation::DataRepresentation;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Positioning {

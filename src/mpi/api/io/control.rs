@@ -3,15 +3,15 @@
 use bytes::Bytes;
 
 use super::{file_arg, non_negative};
-use crate::mpi::api::comm::non_null;
-use crate::mpi::api::env::info;
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::error::{MpiError, Result};
-use crate::mpi::group::ProcessGroup;
-use crate::mpi::io::agreement::{agree, agree_then, encode_words};
-use crate::mpi::io::file::MpiFile;
-use crate::mpi::io::mode::AccessDirection;
+use crate::api::comm::non_null;
+use crate::api::env::info;
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::error::{MpiError, Result};
+use crate::group::ProcessGroup;
+use crate::io::agreement::{agree, agree_then, encode_words};
+use crate::io::file::MpiFile;
+use crate::io::mode::AccessDirection;
 
 fn size_arg(file: &MpiFile, size: i64) -> Result<Bytes> {
     let size = non_negative(size, "size")?;

@@ -6,15 +6,15 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use wasmtime::Val;
 
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::engine::MemorySpan;
-use crate::mpi::error::{MpiError, Result, error};
-use crate::mpi::io::buffer::{ElementCursor, batch_len};
-use crate::mpi::io::file::{FileAccess, MpiFile};
-use crate::mpi::io::mode::AccessDirection;
-use crate::mpi::io::representation::{DataRepresentation, UserDatarep, scalar_types};
-use crate::mpi::types::{BasicType, Datatype};
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::engine::MemorySpan;
+use crate::error::{MpiError, Result, error};
+use crate::io::buffer::{ElementCursor, batch_len};
+use crate::io::file::{FileAccess, MpiFile};
+use crate::io::mode::AccessDirection;
+use crate::io::representation::{DataRepresentation, UserDatarep, scalar_types};
+use crate::types::{BasicType, Datatype};
 
 /// Representations cannot be freed, so their number is limited.
 const MAX_DATAREPS: usize = 1024;

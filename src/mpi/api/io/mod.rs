@@ -1,4 +1,4 @@
-//! File handles, and the handlers of the I/O chapter. [`crate::mpi::io`] implements the files.
+//! File handles, and the handlers of the I/O chapter. [`crate::io`] implements the files.
 //!
 //! | File | Responsibility |
 //! |---|---|
@@ -26,15 +26,15 @@ use std::sync::Arc;
 pub use publish::{ConsistencyPoint, publish};
 pub use table::TABLE;
 
-use crate::mpi::comm::{Communicator, Errhandler};
-use crate::mpi::constants as c;
-use crate::mpi::context::CallContext;
-use crate::mpi::error::{MpiError, Result};
-use crate::mpi::handles::HandleTable;
-use crate::mpi::io::file::{MpiFile, RankFileActivity};
-use crate::mpi::io::recall::RecallServer;
-use crate::mpi::io::representation::UserDatarep;
-use crate::mpi::types::TypeBudget;
+use crate::comm::{Communicator, Errhandler};
+use crate::constants as c;
+use crate::context::CallContext;
+use crate::error::{MpiError, Result};
+use crate::handles::HandleTable;
+use crate::io::file::{MpiFile, RankFileActivity};
+use crate::io::recall::RecallServer;
+use crate::io::representation::UserDatarep;
+use crate::types::TypeBudget;
 
 /// A rank's files and data representations.
 pub struct FileApiState {

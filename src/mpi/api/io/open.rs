@@ -4,27 +4,27 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use faasm_wire::protocol::PROTOCOL_0_4;
 use parking_lot::Mutex;
 
 use super::file_arg;
 use super::paths::{NamedFile, file_name_arg, namespace};
-use crate::mpi::api::comm::construct::register_members;
-use crate::mpi::api::comm::{CommPlan, intracomm, non_null};
-use crate::mpi::api::env::info;
-use crate::mpi::comm::Communicator;
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::engine::RankEndpoint;
-use crate::mpi::error::{MpiError, Result, error};
-use crate::mpi::exchange::{ExchangeGroup, class_of};
-use crate::mpi::io::agreement::{agree_then, decode_words, encode_words};
-use crate::mpi::io::file::{MpiFile, MpiFileState};
-use crate::mpi::io::hints::FileHints;
-use crate::mpi::io::mode::AccessMode;
-use crate::mpi::io::recall::RecallServer;
-use crate::mpi::io::storage::FileStorage;
-use crate::mpi::rma::SharedCounter;
-use crate::wire::protocol::PROTOCOL_0_4;
+use crate::api::comm::construct::register_members;
+use crate::api::comm::{CommPlan, intracomm, non_null};
+use crate::api::env::info;
+use crate::comm::Communicator;
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::engine::RankEndpoint;
+use crate::error::{MpiError, Result, error};
+use crate::exchange::{ExchangeGroup, class_of};
+use crate::io::agreement::{agree_then, decode_words, encode_words};
+use crate::io::file::{MpiFile, MpiFileState};
+use crate::io::hints::FileHints;
+use crate::io::mode::AccessMode;
+use crate::io::recall::RecallServer;
+use crate::io::storage::FileStorage;
+use crate::rma::SharedCounter;
 
 /// The same as the limit on file descriptors.
 const MAX_OPEN_FILES: usize = 1024;

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use crate::files::MAX_PATH;
-use crate::instance::files::{FileNamespace, InstanceFiles};
-use crate::mpi::constants as c;
-use crate::mpi::context::CallContext;
-use crate::mpi::error::{Result, error};
-use crate::mpi::io::storage::data_error;
+use faasm_files::MAX_PATH;
+use faasm_instance::files::{FileNamespace, InstanceFiles};
+
+use crate::constants as c;
+use crate::context::CallContext;
+use crate::error::{Result, error};
+use crate::io::storage::data_error;
 
 /// The prefixes with which ROMIO selects a driver, as in `ufs:out.dat`. They are ignored.
 const FILE_SYSTEMS: &[&str] = &[

@@ -3,11 +3,11 @@
 use bytes::Bytes;
 
 use super::{ConsistencyPoint, file_arg, non_negative, publish};
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::error::{MpiError, Result, error};
-use crate::mpi::io::agreement::{agree_then, encode_words};
-use crate::mpi::io::file::MpiFile;
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::error::{MpiError, Result, error};
+use crate::io::agreement::{agree_then, encode_words};
+use crate::io::file::MpiFile;
 
 /// Returns the position that a seek from `current` leads to.
 async fn seek_target(file: &MpiFile, current: u64, offset: i64, whence: i32) -> Result<u64> {

@@ -7,17 +7,17 @@
 //!
 //! A flush takes much longer than a small collective write, so a series of those uses lazy release
 //! consistency, as in TreadMarks. The ranks *defer* their flushes, and tell each other so. A rank
-//! that knows of a deferral [recalls](crate::mpi::io::recall) the data before it accesses a file in
+//! that knows of a deferral [recalls](crate::io::recall) the data before it accesses a file in
 //! any other way or signals another rank. Within the series, only a write that
-//! [conflicts](crate::mpi::io::conflicts) with an earlier one needs a flush.
+//! [conflicts](crate::io::conflicts) with an earlier one needs a flush.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::FileApiState;
-use crate::mpi::context::CallContext;
-use crate::mpi::io::file::MpiFile;
-use crate::mpi::io::recall::{recall, wait_for_replies};
+use crate::context::CallContext;
+use crate::io::file::MpiFile;
+use crate::io::recall::{recall, wait_for_replies};
 
 /// Parts of the names, in lower case, of the file functions whose handlers decide what to flush.
 const SELF_PUBLISHING: &[&str] = &["set_view", "write_all", "write_at_all"];
@@ -83,7 +83,7 @@ impl ConsistencyPoint {
     }
 }
 
-/// The values of the counters in [`RankFileActivity`](crate::mpi::io::file::RankFileActivity).
+/// The values of the counters in [`RankFileActivity`](crate::io::file::RankFileActivity).
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub struct FileActivityCounts {
     writes: u64,

@@ -2,9 +2,9 @@
 
 use super::access::{self, AccessForm, Positioning, Synchronism};
 use super::{control, datarep, open, pointers, views};
-use crate::mpi::dispatch::MpiHandler::{Now, Wait};
-use crate::mpi::dispatch::{HandlerTable, waits};
-use crate::mpi::io::mode::AccessDirection;
+use crate::dispatch::MpiHandler::{Now, Wait};
+use crate::dispatch::{HandlerTable, waits};
+use crate::io::mode::AccessDirection;
 
 macro_rules! data_access {
     ($is_collective:literal, $direction:ident, $positioning:ident, $synchronism:ident) => {

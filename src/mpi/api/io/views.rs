@@ -6,17 +6,17 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 
 use super::{datarep, file_arg, non_negative, publish};
-use crate::mpi::api::comm::non_null;
-use crate::mpi::api::env::info;
-use crate::mpi::api::types;
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::error::{MpiError, Result, error};
-use crate::mpi::hints::InfoHints;
-use crate::mpi::io::agreement::{agree, agree_then, decode_words, encode_words};
-use crate::mpi::io::file::MpiFile;
-use crate::mpi::io::view::FileView;
-use crate::mpi::types::Datatype;
+use crate::api::comm::non_null;
+use crate::api::env::info;
+use crate::api::types;
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::error::{MpiError, Result, error};
+use crate::hints::InfoHints;
+use crate::io::agreement::{agree, agree_then, decode_words, encode_words};
+use crate::io::file::MpiFile;
+use crate::io::view::FileView;
+use crate::types::Datatype;
 
 /// `MPI_File_set_view`. It resets both file pointers.
 pub async fn set_view(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {

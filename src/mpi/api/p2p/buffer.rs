@@ -8,12 +8,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::mpi::api::p2p::tasks::RankTasks;
-use crate::mpi::comm::Communicator;
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::engine::{RankRequest, RequestStatus, SendCompletion, SendPayload};
-use crate::mpi::error::{MpiError, Result, error};
+use crate::api::p2p::tasks::RankTasks;
+use crate::comm::Communicator;
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::engine::{RankRequest, RequestStatus, SendCompletion, SendPayload};
+use crate::error::{MpiError, Result, error};
 
 use super::RequestEntry;
 use super::check::{CheckedSend, check_non_null};

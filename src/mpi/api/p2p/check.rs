@@ -3,15 +3,15 @@
 
 use std::sync::Arc;
 
-use crate::mpi::api::types;
-use crate::mpi::comm::Communicator;
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::engine::{
+use crate::api::types;
+use crate::comm::Communicator;
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::engine::{
     Envelope, MatchPattern, MemorySpan, RankRequest, ReceiveTarget, RequestStatus, SendCompletion,
     SendPayload,
 };
-use crate::mpi::error::{Result, error};
+use crate::error::{Result, error};
 
 use super::{TAG_UB, status};
 

@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
-use crate::mpi::comm::Communicator;
-use crate::mpi::constants as c;
-use crate::mpi::context::CallContext;
-use crate::mpi::engine::RequestStatus;
-use crate::mpi::error::{MpiError, Result, error};
+use crate::comm::Communicator;
+use crate::constants as c;
+use crate::context::CallContext;
+use crate::engine::RequestStatus;
+use crate::error::{MpiError, Result, error};
 
 use super::check::describe_error;
 use super::entry::RequestProgress;

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::task::{Poll, Waker};
 
-use crate::mpi::comm::Communicator;
-use crate::mpi::context::CallContext;
-use crate::mpi::engine::{RankRequest, RequestStatus};
-use crate::mpi::error::Result;
+use crate::comm::Communicator;
+use crate::context::CallContext;
+use crate::engine::{RankRequest, RequestStatus};
+use crate::error::Result;
 
 use super::generalized::GeneralizedRequest;
 use super::partitioned::PartitionedOperation;

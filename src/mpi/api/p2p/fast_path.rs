@@ -1,21 +1,21 @@
 //! The fast path of `MPI_Send` and `MPI_Recv`, for small messages of predefined datatypes between
-//! ranks on one node. It creates no request and no [context](crate::mpi::context::CallContext),
+//! ranks on one node. It creates no request and no [context](crate::context::CallContext),
 //! which would dominate the latency.
 //!
 //! A fast path either performs the whole call and returns `true`, or has no effect and returns
 //! `false`. The regular handler then runs, and reports any error.
 
+use faasm_instance::InstanceState;
+use faasm_instance::host::guest;
 use wasmtime::Caller;
 
 use super::check::{match_pattern, world_rank_of};
 use super::status::{self, WITHOUT_ERROR, encode_status};
-use crate::instance::InstanceState;
-use crate::instance::host::guest;
-use crate::mpi::api::borrowed_rank::with_rank;
-use crate::mpi::constants as c;
-use crate::mpi::engine::{Envelope, MAX_SHORT_MESSAGE};
-use crate::mpi::handoff;
-use crate::mpi::types::Datatype;
+use crate::api::borrowed_rank::with_rank;
+use crate::constants as c;
+use crate::engine::{Envelope, MAX_SHORT_MESSAGE};
+use crate::handoff;
+use crate::types::Datatype;
 
 pub type FastPath = fn(&mut Caller<'_, InstanceState>, &[i32]) -> bool;
 
@@ -24,7 +24,7 @@ pub fn find_fast_path(function: &str) -> Option<FastPath> {
     match function {
         "MPI_Send" => Some(|caller, args| send(caller, args).is_some()),
         "MPI_Recv" => Some(|caller, args| receive(caller, args).is_some()),
-        _ => crate::mpi::api::rma::find_fast_path(function),
+        _ => crate::api::rma::find_fast_path(function),
     }
 }
 

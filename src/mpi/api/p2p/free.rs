@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::engine::RankRequest;
-use crate::mpi::error::{Result, error};
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::engine::RankRequest;
+use crate::error::{Result, error};
 
 use super::completion::RequestRef;
 use super::entry::RequestProgress;

@@ -6,9 +6,9 @@
 
 use bytes::Bytes;
 
-use crate::mpi::context::CallContext;
-use crate::mpi::context_ids::AGREEMENTS;
-use crate::mpi::engine::{Envelope, MatchPattern, ReceiveTarget, SendCompletion, SendPayload};
+use crate::context::CallContext;
+use crate::context_ids::AGREEMENTS;
+use crate::engine::{Envelope, MatchPattern, ReceiveTarget, SendCompletion, SendPayload};
 
 /// The barrier borrows the context of agreements, whose own tags are not negative.
 const TAG: i32 = -1;

@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use wasmtime::Val;
 
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::engine::{RankRequest, RequestStatus};
-use crate::mpi::error::{MpiError, Result, error};
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::engine::{RankRequest, RequestStatus};
+use crate::error::{MpiError, Result, error};
 
 use super::RequestEntry;
 use super::check::check_non_null;

@@ -1,9 +1,9 @@
 //! `MPI_Request_get_status` and its variants, which test requests without freeing them.
 
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::engine::RequestStatus;
-use crate::mpi::error::Result;
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::engine::RequestStatus;
+use crate::error::Result;
 
 use super::check::check_non_null;
 use super::completion::{

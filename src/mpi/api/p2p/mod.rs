@@ -1,5 +1,5 @@
 //! Point-to-point communication, including partitioned communication, and request handles. These
-//! files validate arguments and manage handles; the [engine](crate::mpi::engine) matches and
+//! files validate arguments and manage handles; the [engine](crate::engine) matches and
 //! transfers the messages.
 //!
 //! | File | Responsibility |

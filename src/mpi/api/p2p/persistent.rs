@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::engine::RankRequest;
-use crate::mpi::error::{Result, error};
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::engine::RankRequest;
+use crate::error::{Result, error};
 
 use super::check::{
     CheckedReceive, CheckedSend, STANDARD_POSITIONS, check_non_null, check_receive, check_send,

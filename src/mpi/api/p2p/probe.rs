@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use crate::mpi::comm::Communicator;
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::engine::{
+use crate::comm::Communicator;
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::engine::{
     MatchPattern, MemorySpan, ProbeResult, ProbedMessage, RankRequest, ReceiveTarget, RequestStatus,
 };
-use crate::mpi::error::{Result, error};
+use crate::error::{Result, error};
 
 use super::check::{
     ArgumentPositions, check_buffer, check_non_null, describe_error, match_pattern, span_arg,

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::engine::{RankRequest, RequestStatus};
-use crate::mpi::error::Result;
+use crate::context::{CallArguments, CallContext};
+use crate::engine::{RankRequest, RequestStatus};
+use crate::error::Result;
 
 use super::check::{STANDARD_POSITIONS, check_non_null, check_receive, status_result};
 use super::status::write_status;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::engine::{RankRequest, RequestStatus, SendCompletion};
-use crate::mpi::error::Result;
+use crate::context::{CallArguments, CallContext};
+use crate::engine::{RankRequest, RequestStatus, SendCompletion};
+use crate::error::Result;
 
 use super::check::{CheckedSend, STANDARD_POSITIONS, check_non_null, check_send, status_result};
 use super::{RequestEntry, RequestKind, buffer};

@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::engine::{RankRequest, RequestStatus, SendCompletion, SendPayload};
-use crate::mpi::error::{Result, error};
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::engine::{RankRequest, RequestStatus, SendCompletion, SendPayload};
+use crate::error::{Result, error};
 
 use super::RequestEntry;
 use super::check::{

@@ -3,13 +3,13 @@
 
 use std::ops::Range;
 
-use crate::mpi::api::types;
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::engine::RequestStatus;
-use crate::mpi::error::{Result, error};
-use crate::mpi::memory::RankMemory;
-use crate::mpi::types::Datatype;
+use crate::api::types;
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::engine::RequestStatus;
+use crate::error::{Result, error};
+use crate::memory::RankMemory;
+use crate::types::Datatype;
 
 use super::check::check_non_null;
 

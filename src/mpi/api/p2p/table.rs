@@ -1,8 +1,8 @@
 //! The point-to-point handlers, by function name.
 
-use crate::mpi::dispatch::MpiHandler::{Now, Request, Wait};
-use crate::mpi::dispatch::{HandlerTable, MpiHandler, waits};
-use crate::mpi::engine::SendCompletion;
+use crate::dispatch::MpiHandler::{Now, Request, Wait};
+use crate::dispatch::{HandlerTable, MpiHandler, waits};
+use crate::engine::SendCompletion;
 
 use super::send::{SendMode, finish_blocking, start_blocking};
 use super::{

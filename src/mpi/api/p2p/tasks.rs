@@ -2,7 +2,7 @@
 
 use tokio::task::AbortHandle;
 
-use crate::mpi::context::CallContext;
+use crate::context::CallContext;
 
 /// The tasks of one rank, which are aborted when it terminates.
 #[derive(Debug, Default)]

@@ -1,10 +1,10 @@
 //! `MPI_Test` and its variants. An unsuccessful test yields to other ranks, because a program that
 //! tests in a loop is waiting for them.
 
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::engine::RequestStatus;
-use crate::mpi::error::Result;
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::engine::RequestStatus;
+use crate::error::Result;
 
 use super::check::check_non_null;
 use super::completion::{

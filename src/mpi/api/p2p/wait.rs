@@ -5,10 +5,10 @@ use std::task::Poll;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::engine::{RankRequest, RequestStatus};
-use crate::mpi::error::Result;
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::engine::{RankRequest, RequestStatus};
+use crate::error::Result;
 
 use super::check::check_non_null;
 use super::completion::{

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use super::arguments::{self, OperationKind};
-use crate::mpi::api::p2p::RequestEntry;
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::dispatch::RemainingWork;
-use crate::mpi::engine::{RankRequest, RequestStatus};
-use crate::mpi::error::Result;
-use crate::mpi::rank::MpiRank;
-use crate::mpi::rma::{Link, LocalOperation, wait_for_all};
+use crate::api::p2p::RequestEntry;
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::dispatch::RemainingWork;
+use crate::engine::{RankRequest, RequestStatus};
+use crate::error::Result;
+use crate::rank::MpiRank;
+use crate::rma::{Link, LocalOperation, wait_for_all};
 
 /// A larger operation within a node yields to other guests while it copies.
 const MAX_UNINTERRUPTED_BYTES: u64 = 8 << 20;

@@ -7,17 +7,17 @@ use bytes::Bytes;
 
 use super::state::{RankWindow, check_assertion, flush_window};
 use super::storage::Flavor;
-use crate::mpi::api::comm::non_null;
-use crate::mpi::coll::{CollectiveOperation, CollectivePlan};
-use crate::mpi::comm::Communicator;
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::engine::{
+use crate::api::comm::non_null;
+use crate::coll::{CollectiveOperation, CollectivePlan};
+use crate::comm::Communicator;
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::engine::{
     Envelope, MatchPattern, RankEndpoint, RankRequest, ReceiveTarget, SendCompletion, SendPayload,
 };
-use crate::mpi::error::{MpiError, Result};
-use crate::mpi::rank::MpiRank;
-use crate::mpi::rma::{Completion, rma_error};
+use crate::error::{MpiError, Result};
+use crate::rank::MpiRank;
+use crate::rma::{Completion, rma_error};
 
 /// The tag of a target's notification that its exposure epoch has started.
 const POSTED: i32 = 0;

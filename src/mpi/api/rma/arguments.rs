@@ -1,16 +1,17 @@
 //! Validates the arguments of one-sided operations.
 
+use faasm_wire::rma::RmaAction;
+
 use super::state::RankWindow;
 use super::storage::Flavor;
-use crate::mpi::api::types::DatatypeApiState;
-use crate::mpi::constants as c;
-use crate::mpi::context::CallArguments;
-use crate::mpi::error::{Result, error};
-use crate::mpi::memory::RankMemory;
-use crate::mpi::ops::ReductionOp;
-use crate::mpi::rma::{Operation, TypedBuffer};
-use crate::mpi::types::BasicType;
-use crate::wire::rma::RmaAction;
+use crate::api::types::DatatypeApiState;
+use crate::constants as c;
+use crate::context::CallArguments;
+use crate::error::{Result, error};
+use crate::memory::RankMemory;
+use crate::ops::ReductionOp;
+use crate::rma::{Operation, TypedBuffer};
+use crate::types::BasicType;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OperationKind {

@@ -13,15 +13,15 @@ use super::active::barrier;
 use super::hints;
 use super::state::{ExposureEpoch, MemberMemory, RankWindow, flush_window};
 use super::storage::{Flavor, MAX_SHARED_ALIGNMENT, SharedLayout, WindowStorage};
-use crate::mpi::api::comm::{self, non_null};
-use crate::mpi::api::env::info;
-use crate::mpi::comm::Communicator;
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::error::{MpiError, Result, error};
-use crate::mpi::exchange::{self, ExchangeGroup};
-use crate::mpi::hints::{InfoHints, alignment};
-use crate::mpi::rma::{Completion, Epochs, Window, WindowSetup};
+use crate::api::comm::{self, non_null};
+use crate::api::env::info;
+use crate::comm::Communicator;
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::error::{MpiError, Result, error};
+use crate::exchange::{self, ExchangeGroup};
+use crate::hints::{InfoHints, alignment};
+use crate::rma::{Completion, Epochs, Window, WindowSetup};
 
 /// This rank's arguments to a constructor.
 struct WindowArguments {

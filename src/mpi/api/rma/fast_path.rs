@@ -1,23 +1,23 @@
 //! The fast paths of small operations, flushes and locks whose target is on this node. They create
-//! no [context](crate::mpi::context::CallContext), which would take longer than the call itself.
+//! no [context](crate::context::CallContext), which would take longer than the call itself.
 //!
 //! A fast path either performs the whole call, or leaves the target unchanged and returns `None`.
 //! The regular handler then runs, and reports any error.
 
 use std::sync::atomic::{self, Ordering};
 
+use faasm_instance::{InstanceState, has_waiting_guests};
 use wasmtime::Caller;
 
 use super::arguments::{self, OperationKind as Kind};
 use super::passive::lock_kind;
 use super::spin::count_poll;
-use crate::instance::{InstanceState, has_waiting_guests};
-use crate::mpi::api::borrowed_rank::with_rank;
-use crate::mpi::api::p2p::FastPath;
-use crate::mpi::constants as c;
-use crate::mpi::context::CallArguments;
-use crate::mpi::rank::MpiRank;
-use crate::mpi::rma::{Link, LocalOperation, LockState, SLICE_BYTES};
+use crate::api::borrowed_rank::with_rank;
+use crate::api::p2p::FastPath;
+use crate::constants as c;
+use crate::context::CallArguments;
+use crate::rank::MpiRank;
+use crate::rma::{Link, LocalOperation, LockState, SLICE_BYTES};
 
 /// Returns the fast path of a one-sided function, if it has one.
 pub fn find_fast_path(function: &str) -> Option<FastPath> {

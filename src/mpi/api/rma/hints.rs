@@ -1,7 +1,7 @@
 //! The info hints of a window. Only those for its memory have an effect: the others allow weaker
 //! guarantees, which would not be faster here.
 
-use crate::mpi::hints::InfoHints;
+use crate::hints::InfoHints;
 
 pub const ALIGNMENT: &[u8] = b"mpi_minimum_memory_alignment";
 pub const NONCONTIGUOUS: &[u8] = b"alloc_shared_noncontig";

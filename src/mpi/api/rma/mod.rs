@@ -1,5 +1,5 @@
 //! One-sided communication. These files validate arguments and manage handles and epochs;
-//! [`crate::mpi::rma`] moves the data.
+//! [`crate::rma`] moves the data.
 //!
 //! | File | Responsibility |
 //! |---|---|
@@ -27,9 +27,9 @@ pub use create::finalize;
 pub use fast_path::find_fast_path;
 pub use state::OneSidedApiState;
 
-use crate::mpi::dispatch::MpiHandler::{Now, Start, Wait};
-use crate::mpi::dispatch::{HandlerTable, waits};
-use crate::mpi::rma::Completion::{Local, Remote};
+use crate::dispatch::MpiHandler::{Now, Start, Wait};
+use crate::dispatch::{HandlerTable, waits};
+use crate::rma::Completion::{Local, Remote};
 use access::{issue, issue_with_request};
 use arguments::OperationKind as Kind;
 use storage::Flavor;

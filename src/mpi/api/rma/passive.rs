@@ -7,14 +7,15 @@
 use std::sync::Arc;
 use std::sync::atomic::{self, Ordering};
 
+use faasm_wire::rma::LockKind;
+
 use super::spin;
 use super::state::{RankWindow, check_assertion, flush_window};
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::engine::RankRequest;
-use crate::mpi::error::{Result, error};
-use crate::mpi::rma::{Completion, Link, LockState, wait_for_all};
-use crate::wire::rma::LockKind;
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::engine::RankRequest;
+use crate::error::{Result, error};
+use crate::rma::{Completion, Link, LockState, wait_for_all};
 
 pub fn lock_kind(lock_type: i32) -> Result<LockKind> {
     match lock_type {

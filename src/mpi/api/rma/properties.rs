@@ -4,11 +4,11 @@ use super::create::check_exposable;
 use super::hints;
 use super::state::RankWindow;
 use super::storage::{Flavor, WindowStorage};
-use crate::mpi::api::comm::{self, non_null};
-use crate::mpi::api::env::info;
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::error::{MpiError, Result, error};
+use crate::api::comm::{self, non_null};
+use crate::api::env::info;
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::error::{MpiError, Result, error};
 
 /// The predefined attributes whose values the program receives by pointer, in the order in which
 /// they are stored.

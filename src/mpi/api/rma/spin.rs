@@ -2,9 +2,10 @@
 //! each iteration. On one node none of these blocks, so such a loop would use up its time slice
 //! while the rank that it waits for cannot run.
 
-use crate::instance::has_waiting_guests;
-use crate::mpi::context::CallContext;
-use crate::mpi::rank::MpiRank;
+use faasm_instance::has_waiting_guests;
+
+use crate::context::CallContext;
+use crate::rank::MpiRank;
 
 /// After how many polls a rank offers its worker to other guests, and its core to other threads.
 /// Both take several times as long as a poll.

@@ -6,13 +6,13 @@ use std::sync::atomic::{self, Ordering};
 
 use super::spin::SpinDetector;
 use super::storage::{Flavor, WindowStorage};
-use crate::mpi::comm::{Communicator, Errhandler};
-use crate::mpi::constants as c;
-use crate::mpi::context::CallContext;
-use crate::mpi::engine::RankRequest;
-use crate::mpi::error::{MpiError, Result, error};
-use crate::mpi::handles::HandleTable;
-use crate::mpi::rma::{Completion, Epochs, Link, Window, wait_for_all};
+use crate::comm::{Communicator, Errhandler};
+use crate::constants as c;
+use crate::context::CallContext;
+use crate::engine::RankRequest;
+use crate::error::{MpiError, Result, error};
+use crate::handles::HandleTable;
+use crate::rma::{Completion, Epochs, Link, Window, wait_for_all};
 
 /// The most windows that a rank may have at once. Each takes about 40 bytes for each of its ranks.
 const MAX_WINDOWS: usize = 4096;

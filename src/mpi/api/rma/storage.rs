@@ -5,11 +5,12 @@
 
 use std::sync::Arc;
 
-use crate::instance::memory::regions::{FileWindow, RegionKind};
-use crate::memfd::{Memfd, PAGE};
-use crate::mpi::constants as c;
-use crate::mpi::context::CallContext;
-use crate::mpi::error::{MpiError, Result};
+use faasm_instance::memory::regions::{FileWindow, RegionKind};
+use faasm_util::memfd::{Memfd, PAGE};
+
+use crate::constants as c;
+use crate::context::CallContext;
+use crate::error::{MpiError, Result};
 
 /// The alignment of the segments of a non-contiguous shared window, which is the host's page size.
 const NONCONTIGUOUS_ALIGNMENT: u64 = 4096;

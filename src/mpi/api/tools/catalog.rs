@@ -1,8 +1,8 @@
 //! The variables that the interface offers, and their categories.
 
-use crate::mpi::api::p2p::MAX_REQUESTS;
-use crate::mpi::constants as c;
-use crate::mpi::engine::{MAX_LOCAL_EAGER, MAX_LOCAL_EAGER_BYTES, MAX_QUEUED};
+use crate::api::p2p::MAX_REQUESTS;
+use crate::constants as c;
+use crate::engine::{MAX_LOCAL_EAGER, MAX_LOCAL_EAGER_BYTES, MAX_QUEUED};
 
 /// What all variables have in common.
 #[derive(Debug)]

@@ -3,12 +3,12 @@
 use super::catalog::CONTROL_VARIABLES;
 use super::query::checked_index;
 use super::state;
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::dispatch::HandlerTable;
-use crate::mpi::dispatch::MpiHandler::Now;
-use crate::mpi::error::{MpiError, Result};
-use crate::mpi::handles::HandleTable;
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::dispatch::HandlerTable;
+use crate::dispatch::MpiHandler::Now;
+use crate::error::{MpiError, Result};
+use crate::handles::HandleTable;
 
 pub const TABLE: HandlerTable = &[
     ("MPI_T_cvar_handle_alloc", Now(allocate)),

@@ -15,11 +15,11 @@ mod control;
 mod performance;
 mod query;
 
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::dispatch::HandlerTable;
-use crate::mpi::dispatch::MpiHandler::Now;
-use crate::mpi::error::{MpiError, Result};
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::dispatch::HandlerTable;
+use crate::dispatch::MpiHandler::Now;
+use crate::error::{MpiError, Result};
 
 pub const TABLES: &[HandlerTable] = &[TABLE, query::TABLE, control::TABLE, performance::TABLE];
 

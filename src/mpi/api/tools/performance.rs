@@ -6,14 +6,14 @@
 use super::catalog::{PERFORMANCE_VARIABLES, PerformanceVariable, Quantity};
 use super::query::{checked_index, int};
 use super::state;
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::dispatch::HandlerTable;
-use crate::mpi::dispatch::MpiHandler::Now;
-use crate::mpi::engine::{RankEndpoint, RankTraffic};
-use crate::mpi::error::{MpiError, Result};
-use crate::mpi::group::ProcessGroup;
-use crate::mpi::handles::HandleTable;
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::dispatch::HandlerTable;
+use crate::dispatch::MpiHandler::Now;
+use crate::engine::{RankEndpoint, RankTraffic};
+use crate::error::{MpiError, Result};
+use crate::group::ProcessGroup;
+use crate::handles::HandleTable;
 
 pub const TABLE: HandlerTable = &[
     ("MPI_T_pvar_session_create", Now(create_session)),

@@ -3,12 +3,12 @@
 
 use super::catalog::{CATEGORIES, CONTROL_VARIABLES, Description, PERFORMANCE_VARIABLES};
 use super::state;
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::dispatch::HandlerTable;
-use crate::mpi::dispatch::MpiHandler::{self, Now};
-use crate::mpi::error::{MpiError, Result};
-use crate::mpi::memory::RankMemory;
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::dispatch::HandlerTable;
+use crate::dispatch::MpiHandler::{self, Now};
+use crate::error::{MpiError, Result};
+use crate::memory::RankMemory;
 
 pub const TABLE: HandlerTable = &[
     ("MPI_T_cvar_get_num", Now(|cx, args| write_count(cx, args.ptr(0), CONTROL_VARIABLES.len()))),

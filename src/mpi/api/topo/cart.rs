@@ -6,12 +6,12 @@ use super::{
     checked_count, checked_rank, clear_handle, create_with_topology, intracomm, missing_topology,
     non_null, read_ints, write_comm, write_ints,
 };
-use crate::mpi::api::comm::split_by_color;
-use crate::mpi::comm::Communicator;
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::error::{MpiError, Result, error};
-use crate::mpi::topology::{CartesianGrid, MAX_DIMS, Topology, balanced_factors};
+use crate::api::comm::split_by_color;
+use crate::comm::Communicator;
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::error::{MpiError, Result, error};
+use crate::topology::{CartesianGrid, MAX_DIMS, Topology, balanced_factors};
 
 fn grid_of(cx: &mut CallContext<'_>, handle: i32) -> Result<(Arc<Communicator>, CartesianGrid)> {
     let comm = cx.rank().comm(handle)?;

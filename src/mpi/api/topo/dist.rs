@@ -7,12 +7,12 @@ use super::{
     checked_count, checked_rank, clear_handle, create_with_topology, intracomm, missing_topology,
     non_null, read_ints, write_comm, write_ints,
 };
-use crate::mpi::comm::Communicator;
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::error::{MpiError, Result};
-use crate::mpi::exchange::{ExchangeGroup, mismatched_calls};
-use crate::mpi::topology::{DistGraph, Topology};
+use crate::comm::Communicator;
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::error::{MpiError, Result};
+use crate::exchange::{ExchangeGroup, mismatched_calls};
+use crate::topology::{DistGraph, Topology};
 
 /// Source, destination and weight.
 type WeightedEdge = [i32; 3];

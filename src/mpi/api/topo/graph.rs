@@ -4,11 +4,11 @@ use super::{
     checked_count, checked_rank, clear_handle, create_with_topology, intracomm, missing_topology,
     non_null, read_ints, write_comm, write_ints,
 };
-use crate::mpi::comm::Communicator;
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::error::{MpiError, Result};
-use crate::mpi::topology::{GraphTopology, Topology};
+use crate::comm::Communicator;
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::error::{MpiError, Result};
+use crate::topology::{GraphTopology, Topology};
 
 /// The maximum number of edges that one rank may specify.
 pub const MAX_EDGES: usize = 1 << 24;

@@ -6,17 +6,15 @@ mod graph;
 
 use std::sync::Arc;
 
-use crate::mpi::api::comm::{
-    CommPlan, ParentComm, clear_handle, exchange_plans, intracomm, write_comm,
-};
-use crate::mpi::comm::Communicator;
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::dispatch::{HandlerTable, MpiHandler, waits};
-use crate::mpi::error::{Result, error};
-use crate::mpi::exchange::mismatched_calls;
-use crate::mpi::group::ProcessGroup;
-use crate::mpi::topology::Topology;
+use crate::api::comm::{CommPlan, ParentComm, clear_handle, exchange_plans, intracomm, write_comm};
+use crate::comm::Communicator;
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::dispatch::{HandlerTable, MpiHandler, waits};
+use crate::error::{Result, error};
+use crate::exchange::mismatched_calls;
+use crate::group::ProcessGroup;
+use crate::topology::Topology;
 
 use super::comm::{checked_count, hints, non_null};
 

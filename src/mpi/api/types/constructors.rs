@@ -1,10 +1,10 @@
 //! Handlers for the datatype constructors.
 
 use super::{TypeEntry, write_output};
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::error::{MpiError, Result, error};
-use crate::mpi::types::{
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::error::{MpiError, Result, error};
+use crate::types::{
     BasicType, DarrayArgs, Datatype, MAX_STORED_ARGUMENTS, SubarrayArgs, TypeRecipe, find_f90,
 };
 

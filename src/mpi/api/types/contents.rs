@@ -2,10 +2,10 @@
 //! constructed.
 
 use super::{TypeEntry, write_output};
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::error::{Result, error};
-use crate::mpi::types::{Datatype, TypeRecipe};
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::error::{Result, error};
+use crate::types::{Datatype, TypeRecipe};
 
 pub(super) fn envelope(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let datatype = datatype_arg(cx, args)?;

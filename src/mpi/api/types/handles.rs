@@ -1,11 +1,11 @@
 //! Commits, duplicates, frees and names datatypes.
 
 use super::{TypeEntry, invalid_datatype, write_output};
-use crate::mpi::api::comm::{copy_type_attributes, delete_type_attributes};
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::error::{Result, error};
-use crate::mpi::types::{BasicType, Datatype, TypeRecipe};
+use crate::api::comm::{copy_type_attributes, delete_type_attributes};
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::error::{Result, error};
+use crate::types::{BasicType, Datatype, TypeRecipe};
 
 /// The maximum length of a name, excluding the terminating NUL.
 const MAX_NAME: usize = c::MPI_MAX_OBJECT_NAME as usize - 1;

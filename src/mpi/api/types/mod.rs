@@ -1,5 +1,5 @@
 //! Datatype handles, and the handlers that construct, query and pack datatypes.
-//! [`crate::mpi::types`] implements the datatypes themselves.
+//! [`crate::types`] implements the datatypes themselves.
 
 mod constructors;
 mod contents;
@@ -9,12 +9,12 @@ mod query;
 
 use std::collections::BTreeMap;
 
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::dispatch::{HandlerTable, MpiHandler, waits};
-use crate::mpi::error::{MpiError, Result, error};
-use crate::mpi::handles::HandleTable;
-use crate::mpi::types::{BasicType, Datatype, TypeBudget};
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::dispatch::{HandlerTable, MpiHandler, waits};
+use crate::error::{MpiError, Result, error};
+use crate::handles::HandleTable;
+use crate::types::{BasicType, Datatype, TypeBudget};
 
 pub const TABLE: HandlerTable = &[
     ("MPI_Type_contiguous", MpiHandler::Now(constructors::contiguous)),

@@ -1,10 +1,10 @@
 //! `MPI_Pack`, `MPI_Unpack` and their external32 variants.
 
 use super::query::write_or_undefined;
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::error::{Result, error};
-use crate::mpi::types::Datatype;
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::error::{Result, error};
+use crate::types::Datatype;
 
 /// The only supported data representation.
 const EXTERNAL32: &[u8] = b"external32";

@@ -1,9 +1,9 @@
 //! Queries of datatype sizes and extents, and address arithmetic.
 
 use super::write_output;
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::error::Result;
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::error::Result;
 
 pub(super) fn size(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     write_size(cx, args, args.large)

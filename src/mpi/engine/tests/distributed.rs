@@ -8,10 +8,10 @@ use super::harness::{
     TIMEOUT, assignment, nodes, pattern, receive, send, start_all, start_rank, wait_for_payload,
     wait_for_status,
 };
-use crate::mpi::constants as c;
-use crate::mpi::engine::inbox::MESSAGE_OVERHEAD;
-use crate::mpi::engine::remote_ranks::{MAX_BUFFERED_BYTES, credit_limit};
-use crate::mpi::engine::{RankTraffic, ReceiveTarget, SendCompletion};
+use crate::constants as c;
+use crate::engine::inbox::MESSAGE_OVERHEAD;
+use crate::engine::remote_ranks::{MAX_BUFFERED_BYTES, credit_limit};
+use crate::engine::{RankTraffic, ReceiveTarget, SendCompletion};
 
 /// Returns a payload that is distinct for each `number`.
 fn bytes(number: usize, len: usize) -> Bytes {
@@ -50,7 +50,7 @@ async fn messages_stay_in_order_whatever_their_size_and_receive_time() {
     }
     let bytes = all.iter().map(|(_, len)| *len as u64).sum();
     let traffic = RankTraffic { from: 0, to: 1, messages: 400, bytes };
-    assert_eq!(nodes[0].worlds.traffic(crate::id::CallId(7)), [traffic]);
+    assert_eq!(nodes[0].worlds.traffic(faasm_types::id::CallId(7)), [traffic]);
 }
 
 #[tokio::test]
@@ -177,9 +177,9 @@ async fn a_world_is_removed_with_its_last_rank_but_keeps_its_traffic() {
     assert_eq!(here.running_ranks()[0].ranks, [1]);
     ranks[1].endpoint.exit(true);
     assert!(here.running_ranks().is_empty());
-    assert_eq!(here.traffic(crate::id::CallId(7)).len(), 1);
-    let again = here.endpoint(&assignment(7, 1, 0, &on), &crate::instance::CallControl::new());
-    assert_eq!(again.unwrap_err().code, crate::errno::Errno::Stale);
+    assert_eq!(here.traffic(faasm_types::id::CallId(7)).len(), 1);
+    let again = here.endpoint(&assignment(7, 1, 0, &on), &faasm_instance::CallControl::new());
+    assert_eq!(again.unwrap_err().code, faasm_types::errno::Errno::Stale);
     assert_eq!(nodes[1].worlds.running_ranks()[0].ranks, [2], "there one still runs");
     assert!(
         ranks[2].control.termination_reason().is_none(),

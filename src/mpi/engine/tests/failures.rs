@@ -1,20 +1,20 @@
 //! Failed ranks, lost nodes, aborted jobs and revoked communicators.
 
 use bytes::Bytes;
+use faasm_instance::TerminationReason;
+use faasm_types::errno::Errno;
 
 use super::harness::{
     EngineRank, TIMEOUT, assignment, nodes, pattern, receive, send, start_all, start_rank,
     wait_for_payload, wait_for_pending_failure, wait_for_status,
 };
-use crate::errno::Errno;
-use crate::instance::TerminationReason;
-use crate::mpi::constants as c;
-use crate::mpi::engine::{Envelope, ReceiveTarget, SendCompletion, SendPayload};
+use crate::constants as c;
+use crate::engine::{Envelope, ReceiveTarget, SendCompletion, SendPayload};
 
 const FAILED: i32 = c::MPIX_ERR_PROC_FAILED;
 
 /// Waits until a rank is terminated, and returns the error for its record.
-async fn wait_for_termination(rank: &EngineRank) -> crate::errno::CallError {
+async fn wait_for_termination(rank: &EngineRank) -> faasm_types::errno::CallError {
     let ended = std::future::poll_fn(|cx| match rank.control.poll_terminated(cx) {
         Some(reason) => std::task::Poll::Ready(reason),
         None => std::task::Poll::Pending,
@@ -113,10 +113,8 @@ async fn nobody_waits_in_a_collective_of_a_communicator_with_a_rank_that_failed(
     ranks.iter().for_each(|rank| rank.endpoint.set_fault_tolerant(true));
     let (zero, one, two) = (&ranks[0].endpoint, &ranks[1].endpoint, &ranks[2].endpoint);
     [zero, one, two].iter().for_each(|rank| rank.register_members(8, &[0, 1, 2]));
-    let of = |context, source| crate::mpi::engine::MatchPattern {
-        context,
-        ..pattern(Some(source), Some(1))
-    };
+    let of =
+        |context, source| crate::engine::MatchPattern { context, ..pattern(Some(source), Some(1)) };
     let near = zero.receive(of(1, 1), ReceiveTarget::Host(10));
     let away = zero.receive(of(1, 2), ReceiveTarget::Host(10));
     let other = zero.receive(of(9, 2), ReceiveTarget::Host(10));
@@ -142,8 +140,8 @@ async fn nobody_waits_in_a_collective_of_a_communicator_with_a_rank_that_failed(
     }
 }
 
-fn pattern_in(context: u64) -> crate::mpi::engine::MatchPattern {
-    crate::mpi::engine::MatchPattern { context, ..pattern(None, None) }
+fn pattern_in(context: u64) -> crate::engine::MatchPattern {
+    crate::engine::MatchPattern { context, ..pattern(None, None) }
 }
 
 #[tokio::test]
@@ -170,7 +168,7 @@ async fn an_abort_ends_all_other_ranks_and_those_that_come_later() {
     zero.endpoint.abort(3, "rank 0 called MPI_Abort with 3");
     let detail = wait_for_termination(&one).await.detail;
     assert!(detail.starts_with("rank 0 called MPI_Abort with 3"), "{detail}");
-    assert!(detail.ends_with(&crate::wire::jobs::rank_location_suffix(1, None)), "{detail}");
+    assert!(detail.ends_with(&faasm_wire::jobs::rank_location_suffix(1, None)), "{detail}");
     assert!(zero.control.termination_reason().is_none(), "it ends by itself, with its own code");
     assert_eq!(one.endpoint.abort_status().unwrap().0, 3);
     let late = start_rank(&nodes, &assignment(7, 1, 2, &on));
@@ -189,7 +187,7 @@ async fn revocation_affects_one_communicator_on_all_nodes() {
     let ranks = start_all(&nodes, &[1, 2]);
     let (zero, one) = (&ranks[0].endpoint, &ranks[1].endpoint);
     let envelope = |context| Envelope { context, source: 0, tag: 1 };
-    let of = |context| crate::mpi::engine::MatchPattern { context, ..pattern(Some(0), Some(1)) };
+    let of = |context| crate::engine::MatchPattern { context, ..pattern(Some(0), Some(1)) };
     let (lost, collective) = (of(4), of(5));
     let waits = [lost, collective].map(|pattern| one.receive(pattern, ReceiveTarget::Host(10)));
     let other = one.receive(of(6), ReceiveTarget::Host(10));

@@ -5,17 +5,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use faasm_config::NetOptions;
+use faasm_instance::CallControl;
+use faasm_net::{CertificateAuthority, Net, NetSetup, PeerSpec, Reordering};
+use faasm_types::id::{CallId, ClusterId, Incarnation, NodeId};
+use faasm_wire::mpi::RankAssignment;
 
-use crate::config::NetOptions;
-use crate::id::{CallId, ClusterId, Incarnation, NodeId};
-use crate::instance::CallControl;
-use crate::mpi::constants as c;
-use crate::mpi::engine::{
+use crate::constants as c;
+use crate::engine::{
     Envelope, MatchPattern, RankEndpoint, RankRequest, ReceiveTarget, RequestStatus,
     SendCompletion, SendPayload, Worlds,
 };
-use crate::net::{CertificateAuthority, Net, NetSetup, PeerSpec, Reordering};
-use crate::wire::mpi::RankAssignment;
 
 pub const TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -29,7 +29,7 @@ pub struct EngineNode {
 pub async fn nodes(count: u64) -> Vec<EngineNode> {
     let ca = CertificateAuthority::create(ClusterId::random()).unwrap();
     let nowhere = SocketAddr::from(([127, 0, 0, 1], 0));
-    let reordering = Reordering { seed: crate::harness::seed("FAASM_REORDER_SEED"), percent: 5 };
+    let reordering = Reordering { seed: faasm_harness::seed("FAASM_REORDER_SEED"), percent: 5 };
     let node = |id: u64| {
         let net = Net::start(NetSetup {
             me: NodeId(id),

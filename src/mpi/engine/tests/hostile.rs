@@ -1,18 +1,18 @@
 //! A peer that violates the protocol.
 
 use bytes::Bytes;
+use faasm_net::ServiceId;
+use faasm_types::id::CallId;
+use faasm_wire::mpi::{
+    MAX_EAGER, MpiEnvelope, MpiMessage, MpiMessageKind, MpiPull, RankRoute, WorldId,
+};
 
 use super::harness::{
     EngineNode, TIMEOUT, assignment, nodes, receive, send, start_all, start_rank, wait_for_payload,
     wait_for_status,
 };
-use crate::id::CallId;
-use crate::mpi::constants as c;
-use crate::mpi::engine::SendCompletion;
-use crate::net::ServiceId;
-use crate::wire::mpi::{
-    MAX_EAGER, MpiEnvelope, MpiMessage, MpiMessageKind, MpiPull, RankRoute, WorldId,
-};
+use crate::constants as c;
+use crate::engine::SendCompletion;
 
 const MARK: MpiEnvelope = MpiEnvelope { context: 0, source: 0, tag: 1 };
 
@@ -132,7 +132,7 @@ async fn a_message_whose_bytes_never_come_fails_its_receive() {
 async fn an_invalid_rank_assignment_is_rejected() {
     let nodes = nodes(1).await;
     let _zero = start_rank(&nodes, &assignment(7, 1, 0, &[1, 1]));
-    let control = crate::instance::CallControl::new();
+    let control = faasm_instance::CallControl::new();
     for (wrong, reason) in [
         (assignment(7, 1, 0, &[1, 1]), "already running"),
         (assignment(7, 1, 1, &[1, 1, 1]), "different node lists"),

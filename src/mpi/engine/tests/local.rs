@@ -1,14 +1,14 @@
 //! Messages between ranks on one node.
 
 use bytes::Bytes;
+use faasm_instance::{CallControl, TerminationReason};
 use futures_util::FutureExt;
 use tokio::runtime::Handle;
 
 use super::harness::{pattern, receive, send, wait_for_payload, wait_for_status};
-use crate::instance::{CallControl, TerminationReason};
-use crate::mpi::constants as c;
-use crate::mpi::engine::inbox::{MAX_LOCAL_EAGER_BYTES, MESSAGE_OVERHEAD};
-use crate::mpi::engine::{RankEndpoint, RankWorld, ReceiveTarget, SendCompletion};
+use crate::constants as c;
+use crate::engine::inbox::{MAX_LOCAL_EAGER_BYTES, MESSAGE_OVERHEAD};
+use crate::engine::{RankEndpoint, RankWorld, ReceiveTarget, SendCompletion};
 
 fn two() -> (std::sync::Arc<RankEndpoint>, std::sync::Arc<RankEndpoint>) {
     let world = RankWorld::local(2, Handle::current());

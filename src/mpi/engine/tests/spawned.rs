@@ -1,18 +1,18 @@
 //! Ranks that join a running world.
 
 use bytes::Bytes;
+use faasm_instance::RankProvider;
+use faasm_types::errno::Errno;
+use faasm_types::id::{CallId, NodeId};
+use faasm_wire::mpi::{MAX_RANKS, RankAssignment, WorldId};
+use faasm_wire::processes::{GroupOffer, JobExpansion, ProcessOptions, SpawnedRank};
 
 use super::harness::{
     EngineNode, EngineRank, assignment, nodes, receive, send, start_all, start_rank,
     wait_for_payload, wait_for_status,
 };
-use crate::errno::Errno;
-use crate::id::{CallId, NodeId};
-use crate::instance::RankProvider;
-use crate::mpi::constants as c;
-use crate::mpi::engine::SendCompletion;
-use crate::wire::mpi::{MAX_RANKS, RankAssignment, WorldId};
-use crate::wire::processes::{GroupOffer, JobExpansion, ProcessOptions, SpawnedRank};
+use crate::constants as c;
+use crate::engine::SendCompletion;
 
 const JOB: CallId = CallId(7);
 
@@ -81,7 +81,7 @@ async fn malformed_announcements_and_unannounced_ranks_are_rejected() {
         assert_eq!(worlds.expand(JOB, &invalid).unwrap_err().code, Errno::Inval);
     }
     for first in [0, 1, u32::MAX] {
-        let control = crate::instance::CallControl::new();
+        let control = faasm_instance::CallControl::new();
         assert_eq!(worlds.endpoint(&spawned(first, 1), &control).unwrap_err().code, Errno::Inval);
     }
 }

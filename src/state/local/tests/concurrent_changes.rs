@@ -2,16 +2,16 @@
 //! and no push may report a false success.
 
 use bytes::Bytes;
+use faasm_types::errno::Errno;
+use faasm_util::memfd::PAGE;
+use faasm_wire::shards::StateKey;
+use faasm_wire::state::CHUNK;
 use futures_util::FutureExt;
 
 use super::{MappedValue, TierFixture, call, key, set, set_part};
-use crate::errno::Errno;
-use crate::memfd::PAGE;
-use crate::state::access::{
+use crate::access::{
     LockMode, MissingValue, PullScope, PushContent, StateLockScope, ValuePart, ValueWriteScope,
 };
-use crate::wire::shards::StateKey;
-use crate::wire::state::CHUNK;
 
 #[tokio::test]
 async fn a_push_preserves_concurrent_appends() {
@@ -383,9 +383,9 @@ async fn a_pull_of_a_sparse_value_caches_only_resident_chunks() {
 async fn one_user_cannot_take_all_file_descriptors() {
     let world = TierFixture::new();
     let node = world.small_node(1 << 40, 1 << 40, 20);
-    let name = crate::id::Name::new("another").unwrap();
+    let name = faasm_types::id::Name::new("another").unwrap();
     let open =
-        || crate::state::access::StateProvider::open(&node, crate::id::CallId::random(), &name);
+        || crate::access::StateProvider::open(&node, faasm_types::id::CallId::random(), &name);
     let clean = StateKey { user: "another".into(), key: "clean".into() };
     world.memory.put(&clean, b"x");
     drop(MappedValue::get(&open(), "clean").await.unwrap());

@@ -5,19 +5,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
+use faasm_net::ReplyBody;
+use faasm_types::errno::Errno;
+use faasm_wire::shards::StateKey;
+use faasm_wire::state::{
+    CHUNK, OwnerResponse, PullOp, ValueOp, ValueVersion, WriteOp, WriteOutcome, chunk_hash,
+};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
 use super::memory::Memory;
 use super::{MappedValue, TierFixture, call, key, set_part};
-use crate::errno::Errno;
-use crate::net::ReplyBody;
-use crate::state::access::{MissingValue, PushContent, ValuePart};
-use crate::state::global::{Destination, GlobalTier, StateError};
-use crate::wire::shards::StateKey;
-use crate::wire::state::{
-    CHUNK, OwnerResponse, PullOp, ValueOp, ValueVersion, WriteOp, WriteOutcome, chunk_hash,
-};
+use crate::access::{MissingValue, PushContent, ValuePart};
+use crate::global::{Destination, GlobalTier, StateError};
 
 const LEN: usize = (5 << 20) + 77;
 

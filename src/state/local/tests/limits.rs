@@ -2,12 +2,12 @@
 
 use std::sync::atomic::Ordering;
 
+use faasm_types::errno::Errno;
+use faasm_util::memfd::PAGE;
 use futures_util::FutureExt;
 
 use super::{MappedValue, TierFixture, call, key, set, set_part};
-use crate::errno::Errno;
-use crate::memfd::PAGE;
-use crate::state::access::{MissingValue, PullScope, PushContent, ValuePart};
+use crate::access::{MissingValue, PullScope, PushContent, ValuePart};
 
 #[tokio::test]
 async fn only_clean_unused_values_are_evicted() {
@@ -90,7 +90,7 @@ async fn deleted_values_and_terminated_calls_leak_nothing() {
         set_part(&host, &name, 3, b"x").await.unwrap();
         host.push(&name, PushContent::ChangedChunks).await.unwrap();
         host.delete(&name).await.unwrap();
-        assert_eq!(host.try_lock_local(&name, crate::wire::locks::LockMode::Write), Some(Ok(())));
+        assert_eq!(host.try_lock_local(&name, faasm_wire::locks::LockMode::Write), Some(Ok(())));
     }
     assert_eq!((node.value_count(), node.memory_used()), (0, 0));
     assert_eq!(node.shared.table.slots(), 0, "slots were leaked");

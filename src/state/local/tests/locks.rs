@@ -3,14 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use faasm_types::errno::Errno;
+use faasm_types::id::{CallId, Name};
 use futures_util::FutureExt;
 
 use super::{MappedValue, TierFixture, call, key};
-use crate::errno::Errno;
-use crate::id::{CallId, Name};
-use crate::state::access::{
-    LockMode, PullScope, PushContent, StateHost, StateLockScope, StateProvider,
-};
+use crate::access::{LockMode, PullScope, PushContent, StateHost, StateLockScope, StateProvider};
 
 const SOON: Option<Duration> = Some(Duration::from_millis(5));
 

@@ -13,18 +13,19 @@ use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
 
-use memory::{Locks, Memory};
+use faasm_types::errno::Errno;
+use faasm_types::id::{CallId, Name};
+use faasm_util::budget::ByteBudget;
+use faasm_util::memfd::PAGE;
+use faasm_wire::shards::StateKey;
 
 use super::{LocalTier, LocalTierSetup};
-use crate::budget::ByteBudget;
-use crate::errno::Errno;
-use crate::id::{CallId, Name};
-use crate::memfd::PAGE;
-use crate::state::access::{
+use crate::access::{
     CachedValueHandle, MissingValue, StateHost, StateProvider, ValuePart, ValueWriteScope,
 };
-use crate::state::global::GlobalTier;
-use crate::wire::shards::StateKey;
+use crate::global;
+use crate::global::GlobalTier;
+use memory::{Locks, Memory};
 
 /// Nodes over one global tier.
 struct TierFixture {

@@ -3,6 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use faasm_util::budget::ByteBudget;
+use faasm_util::memfd::Memfd;
+use faasm_util::quota::MappingQuota;
+use faasm_wire::state::{CHUNK, chunk_hash};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
@@ -12,11 +16,7 @@ use super::super::chunks::LocalChunks;
 use super::super::metrics::LocalTierMetrics;
 use super::super::scan::for_each_modified;
 use super::{MappedValue, TierFixture, call, key, set, set_part};
-use crate::budget::ByteBudget;
-use crate::memfd::Memfd;
-use crate::quota::MappingQuota;
-use crate::state::access::{PullScope, PushContent, ValuePart};
-use crate::wire::state::{CHUNK, chunk_hash};
+use crate::access::{PullScope, PushContent, ValuePart};
 
 const SIZE: usize = CHUNK as usize;
 /// Not whole chunks.
@@ -71,7 +71,7 @@ impl TierModel {
 }
 
 async fn run(seed: u64) {
-    crate::harness::announce_seed(seed);
+    faasm_harness::announce_seed(seed);
     let mut random = StdRng::seed_from_u64(seed);
     let world = TierFixture::new();
     let mut global: Vec<u8> = (0..LEN).map(|_| random.random()).collect();
@@ -159,7 +159,7 @@ async fn the_hash_matches_the_sent_bytes_under_concurrent_writes() {
     );
     let chunks = LocalChunks::zeros(None, CHUNK);
     let permit = MappingQuota::new(2).try_acquire("tester").unwrap();
-    let file = Memfd::new(crate::wire::state::MAX_VALUE).unwrap();
+    let file = Memfd::new(faasm_wire::state::MAX_VALUE).unwrap();
     let cached = CachedValue::new(Arc::new(key("k")), (chunks, file), permit, budget, metrics);
     let stop = Arc::new(AtomicBool::new(false));
     let writer = scribble(cached.file.clone(), stop.clone());

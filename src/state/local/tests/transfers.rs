@@ -1,11 +1,10 @@
 //! Tests of what is transferred when values change, grow and are deleted.
 
+use faasm_types::errno::Errno;
+use faasm_wire::state::CHUNK;
+
 use super::{MappedValue, TierFixture, call, key, set, set_part};
-use crate::errno::Errno;
-use crate::state::access::{
-    LockMode, MissingValue, PullScope, PushContent, StateLockScope, ValuePart,
-};
-use crate::wire::state::CHUNK;
+use crate::access::{LockMode, MissingValue, PullScope, PushContent, StateLockScope, ValuePart};
 
 const MIB: usize = 1 << 20;
 

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::state::sim::disk::SimAppend;
-use crate::wire::shards::ShardId;
+use faasm_wire::shards::ShardId;
+
+use crate::sim::disk::SimAppend;
 
 /// The longest list that any client has seen, for each shard.
 #[derive(Default)]

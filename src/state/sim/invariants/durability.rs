@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use crate::state::sim::clients::SimRequest;
-use crate::state::sim::disk::{SimAppend, SimValues};
-use crate::wire::shards::ShardId;
+use faasm_wire::shards::ShardId;
+
+use crate::sim::clients::SimRequest;
+use crate::sim::disk::{SimAppend, SimValues};
 
 #[derive(Default)]
 pub struct AcknowledgedAppends {

@@ -1,7 +1,7 @@
 //! Liveness: after the faults end, every shard soon serves. Eventually the in-sync set equals the
 //! targets, the first target is the primary, and all replicas are identical.
 
-use crate::state::sim::world::StateSimWorld;
+use crate::sim::world::StateSimWorld;
 
 /// Allows for a session to expire and for a takeover, with a margin.
 pub const AVAILABILITY_TIMEOUT: u64 = 12_000_000;

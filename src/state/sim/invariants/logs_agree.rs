@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use faasm_types::id::NodeId;
+use faasm_wire::replicas::ReplicaEpoch;
+use faasm_wire::shards::ShardId;
 
-use crate::id::NodeId;
-use crate::state::replica::ReplicaRecord;
-use crate::wire::replicas::ReplicaEpoch;
-use crate::wire::shards::ShardId;
+use crate::replica::ReplicaRecord;
 
 /// The first record that any replica applied at each position.
 #[derive(Default)]

@@ -10,13 +10,14 @@ mod single_primary;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use faasm_types::id::NodeId;
+use faasm_wire::shards::ShardId;
+
 use super::clients::SimRequest;
 use super::disk::SimAppend;
 use super::table::SimShardTable;
 use super::world::SimStateNode;
-use crate::id::NodeId;
-use crate::state::replica::ReplicaRecord;
-use crate::wire::shards::ShardId;
+use crate::replica::ReplicaRecord;
 
 /// The history that the checks need, and the first violation.
 #[derive(Default)]

@@ -3,10 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::id::NodeId;
-use crate::state::sim::table::SimShardTable;
-use crate::state::sim::world::SimStateNode;
-use crate::wire::shards::ShardId;
+use faasm_types::id::NodeId;
+use faasm_wire::shards::ShardId;
+
+use crate::sim::table::SimShardTable;
+use crate::sim::world::SimStateNode;
 
 /// Checks the disks of all undamaged members when the primary commits record `seq`.
 pub fn check(

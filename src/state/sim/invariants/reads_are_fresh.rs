@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::state::sim::clients::SimRequest;
-use crate::state::sim::disk::SimAppend;
-use crate::wire::shards::ShardId;
+use faasm_wire::shards::ShardId;
+
+use crate::sim::clients::SimRequest;
+use crate::sim::disk::SimAppend;
 
 /// The number of elements seen so far, and at the start of each pending request.
 #[derive(Default)]

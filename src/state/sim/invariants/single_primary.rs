@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::id::NodeId;
-use crate::wire::shards::ShardId;
+use faasm_types::id::NodeId;
+use faasm_wire::shards::ShardId;
 
 /// The epoch and node of each shard's latest response.
 #[derive(Default)]

@@ -3,10 +3,11 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use faasm_harness::isolated;
+
 use super::model::copy_tree;
 use super::support::*;
 use super::*;
-use crate::harness::isolated;
 
 fn newest_log_file(dir: &Path) -> PathBuf {
     let files = fs::read_dir(dir.join("log")).unwrap().flatten().map(|file| file.path());

@@ -3,14 +3,14 @@
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
+use faasm_harness::isolated;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::model::{copy_tree, seeds};
 use super::support::*;
 use super::*;
-use crate::harness::isolated;
-use crate::state::values::SNAPSHOT_PIN_MS;
+use crate::values::SNAPSHOT_PIN_MS;
 
 fn files(dir: &Path) -> Vec<PathBuf> {
     let mut all = Vec::new();
@@ -200,7 +200,7 @@ fn no_single_damage_makes_a_store_serve_what_was_never_written() {
     node.store.checkpoint(0).unwrap();
     drop(node.store);
     for seed in seeds(60) {
-        crate::harness::announce_seed(seed);
+        faasm_harness::announce_seed(seed);
         let (mut rng, broken) = (StdRng::seed_from_u64(seed), temp_dir());
         copy_tree(dir.path(), broken.path(), &mut |_, bytes| Some(bytes));
         let all: Vec<_> = files(broken.path());

@@ -4,10 +4,10 @@
 use std::os::unix::fs::MetadataExt;
 
 use bytes::Bytes;
+use faasm_wire::state::{ListValues, ValueVersion};
 
 use super::support::*;
 use super::*;
-use crate::wire::state::{ListValues, ValueVersion};
 
 /// The number of fragments in the push, and the size of each.
 const FRAGMENTS: u64 = 8;

@@ -2,9 +2,10 @@
 
 use std::os::unix::fs::FileExt;
 
+use faasm_wire::state::{CHUNK, chunk_hash};
+
 use super::support::*;
-use crate::state::store::StoreError;
-use crate::wire::state::{CHUNK, chunk_hash};
+use crate::store::StoreError;
 
 #[test]
 fn stored_chunks_are_read_with_their_hashes_unless_they_changed_or_are_damaged()

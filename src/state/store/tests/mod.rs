@@ -10,11 +10,12 @@ mod rows;
 mod semantics;
 mod support;
 
-use super::*;
-use crate::state::values::OpDecision;
-use crate::wire::state::{
+use faasm_wire::state::{
     ByteExtent, OpRejection, OwnerResponse, PullOp, PushOp, ValueOp, WriteCondition, WriteOp,
 };
+
+use super::*;
+use crate::values::OpDecision;
 use support::{StoreFixture, push, stat, temp_dir};
 
 #[test]

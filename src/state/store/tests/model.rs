@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use faasm_harness::{announce_seed, setting};
+use faasm_wire::state::{ValueVersion, WriteId, WriteOutcome};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::support::*;
 use super::*;
-use crate::harness::{announce_seed, setting};
-use crate::wire::state::{ValueVersion, WriteId, WriteOutcome};
 
 #[derive(Clone, Default)]
 pub struct StoreModel {
@@ -92,7 +92,7 @@ impl StoreModelWorld {
                 for (chunk, hash) in &written.partial_chunks {
                     let from = (*chunk * 4096) as usize;
                     let to = model.bytes.len().min(from + 4096);
-                    assert_eq!(*hash, crate::wire::state::chunk_hash(&model.bytes[from..to]));
+                    assert_eq!(*hash, faasm_wire::state::chunk_hash(&model.bytes[from..to]));
                 }
                 model.version =
                     (!matches!(bulk.0, WriteOp::Delete { .. })).then_some(written.version);

@@ -50,11 +50,11 @@ fn assert_same_values(one: &ShardStore, other: &ShardStore) {
     let (one, other) = (&one.values, &other.values);
     assert_eq!((one.applied, one.epoch), (other.applied, other.epoch));
     assert_eq!(one.keys, other.keys);
-    let outcomes = |values: &crate::state::values::ShardValues| {
+    let outcomes = |values: &crate::values::ShardValues| {
         let sessions = values.sessions.all.iter();
         sessions
             .map(|(id, session)| {
-                let known = |(number, w): (&u64, &crate::wire::state::WriteOutcome)| {
+                let known = |(number, w): (&u64, &faasm_wire::state::WriteOutcome)| {
                     (*number, w.version, w.len, w.offset)
                 };
                 (
@@ -66,7 +66,7 @@ fn assert_same_values(one: &ShardStore, other: &ShardStore) {
             .collect::<Vec<_>>()
     };
     assert_eq!(outcomes(one), outcomes(other));
-    let staged = |values: &crate::state::values::ShardValues| {
+    let staged = |values: &crate::values::ShardValues| {
         let staged = values.staged.iter();
         staged
             .map(|(id, staged)| (*id, staged.key.clone(), staged.fragments().to_vec()))

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use faasm_types::id::{CallId, NodeId};
+use faasm_wire::records::{CallRow, MAX_ROW_FRAGMENT, RowOp, RowPhase, RowRequest, RowResponse};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
@@ -10,8 +12,6 @@ use super::model::seeds;
 use super::rebuild::catch_up;
 use super::support::*;
 use super::*;
-use crate::id::{CallId, NodeId};
-use crate::wire::records::{CallRow, MAX_ROW_FRAGMENT, RowOp, RowPhase, RowRequest, RowResponse};
 
 fn row(call: u128) -> CallRow {
     CallRow {
@@ -124,7 +124,7 @@ fn change(node: &mut StoreFixture, model: &mut Model, rng: &mut StdRng) {
 #[test]
 fn payloads_survive_restarts_checkpoints_and_rebuilds() {
     for seed in seeds(6) {
-        crate::harness::announce_seed(seed);
+        faasm_harness::announce_seed(seed);
         let (dir, mut rng) = (temp_dir(), StdRng::seed_from_u64(seed));
         let (mut node, mut model) = (StoreFixture::open(dir.path()), Model::new());
         for _ in 0..8 {

@@ -1,12 +1,12 @@
 //! The semantics of concurrent operations: fencing, retries, staged data and quotas.
 
 use bytes::Bytes;
+use faasm_wire::locks::{LockMode, LockProof};
+use faasm_wire::state::WriteId;
 
 use super::support::*;
 use super::*;
-use crate::state::values::{KEY_COST, SNAPSHOT_PIN_MS, STAGING_TIMEOUT_MS};
-use crate::wire::locks::{LockMode, LockProof};
-use crate::wire::state::WriteId;
+use crate::values::{KEY_COST, SNAPSHOT_PIN_MS, STAGING_TIMEOUT_MS};
 
 fn node() -> (tempfile::TempDir, StoreFixture) {
     let dir = temp_dir();

@@ -2,14 +2,15 @@
 
 use std::path::{Path, PathBuf};
 
-use super::*;
-use crate::id::{Incarnation, NodeId};
-use crate::state::values::DecisionContext;
-use crate::wire::consensus::SessionId;
-use crate::wire::locks::LockProof;
-use crate::wire::shards::StateKey;
-use crate::wire::state::{OwnerRequest, PulledBytes, ValueStat, WriteId, WriteOutcome};
 use bytes::Bytes;
+use faasm_types::id::{Incarnation, NodeId};
+use faasm_wire::consensus::SessionId;
+use faasm_wire::locks::LockProof;
+use faasm_wire::shards::StateKey;
+use faasm_wire::state::{OwnerRequest, PulledBytes, ValueStat, WriteId, WriteOutcome};
+
+use super::*;
+use crate::values::DecisionContext;
 
 /// Prefers tmpfs, where `syncfs` does not wait for other processes' writes.
 pub fn temp_dir() -> tempfile::TempDir {

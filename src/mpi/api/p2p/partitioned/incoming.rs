@@ -8,15 +8,15 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use parking_lot::Mutex;
 
-use crate::mpi::api::p2p::tasks::RankTasks;
-use crate::mpi::constants as c;
-use crate::mpi::context::CallContext;
-use crate::mpi::context_ids::{PARTITIONED_SETUP, PARTITIONS};
-use crate::mpi::engine::{
+use crate::api::p2p::tasks::RankTasks;
+use crate::constants as c;
+use crate::context::CallContext;
+use crate::context_ids::{PARTITIONED_SETUP, PARTITIONS};
+use crate::engine::{
     MatchPattern, MemorySpan, RankEndpoint, RankRequest, ReceiveTarget, RequestStatus,
 };
-use crate::mpi::error::{Result, error};
-use crate::mpi::types::Datatype;
+use crate::error::{Result, error};
+use crate::types::Datatype;
 
 use super::super::{PersistentOperation, check, status};
 use super::{MAX_PARTITIONS, PartitionedOperation};

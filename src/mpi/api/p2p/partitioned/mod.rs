@@ -10,10 +10,10 @@ mod outgoing;
 
 use std::sync::Arc;
 
-use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::engine::MemorySpan;
-use crate::mpi::error::{Result, error};
+use crate::constants as c;
+use crate::context::{CallArguments, CallContext};
+use crate::engine::MemorySpan;
+use crate::error::{Result, error};
 
 use super::check::{self, ArgumentPositions, check_non_null};
 use super::completion::read_handles;

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use crate::mpi::api::p2p::tasks::RankTasks;
-use crate::mpi::constants as c;
-use crate::mpi::context::CallContext;
-use crate::mpi::context_ids::{PARTITIONED_SETUP, PARTITIONS};
-use crate::mpi::engine::{
+use crate::api::p2p::tasks::RankTasks;
+use crate::constants as c;
+use crate::context::CallContext;
+use crate::context_ids::{PARTITIONED_SETUP, PARTITIONS};
+use crate::engine::{
     Envelope, MemorySpan, RankRequest, RequestStatus, SendCompletion, SendPayload,
 };
-use crate::mpi::error::{Result, error};
+use crate::error::{Result, error};
 
 use super::super::PersistentOperation;
 use super::super::check;

@@ -1,0 +1,210 @@
+//! Runs calls, on this node or another, and delivers their outcomes to their callers.
+//!
+//! [`Calls`] is the shell around the pure state machine in [`tree`]. It turns what happens on the
+//! node into events and performs the resulting effects on the same thread, so a local call passes
+//! through no mailbox. Root calls and their records are in [`faasm_records`], and MPI jobs in
+//! [`faasm_jobs`].
+//!
+//! | File | Purpose |
+//! |---|---|
+//! | [`spec`], [`role`] | The description of a call |
+//! | [`tree`] | The state machine that decides the effects of each event |
+//! | `dispatch`, `admission` | Dispatch to the scheduler, another node or an instance |
+//! | `finish`, [`completion`], `child_totals` | Delivery of the outcome, and its summary in the parent |
+//! | [`live`], `guest_host`, `locks` | An attempt on the node that runs it, and its host calls |
+//! | [`endpoint`] | The request and response bodies of a call that serves HTTP |
+//! | [`accounts`], [`budget`] | Per-user and per-function limits on calls and bytes |
+//! | [`payloads`], `output_store`, [`recent_outcomes`], `spans` | Data retained for later readers |
+//! | `child_outputs`, [`pinned_outputs`], [`spill`] | Outputs retained for running parents |
+//! | `unfetched_outputs` | Outputs retained for the coordinator of a root call |
+//! | [`function_metrics`] | Metrics by function |
+//! | [`session_watch`] | Events from timers, connections and sessions |
+//! | [`ports`] | Interfaces to the rest of the node |
+
+pub mod accounts;
+mod adapters;
+mod admission;
+pub mod budget;
+mod child_outputs;
+mod child_totals;
+pub mod completion;
+mod dispatch;
+pub mod endpoint;
+mod finish;
+pub mod function_metrics;
+mod guest_host;
+pub mod live;
+mod locks;
+pub mod metrics;
+mod output_store;
+pub mod payloads;
+pub mod pinned_outputs;
+pub mod ports;
+pub mod recent_outcomes;
+pub mod role;
+mod secrets;
+pub mod session_watch;
+mod spans;
+pub mod spec;
+pub mod spill;
+pub mod tree;
+mod unfetched_outputs;
+
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+use faasm_instance::TerminationReason;
+use faasm_instance::guest_clock::GuestClock;
+use faasm_types::errno::CallError;
+use faasm_types::id::{Attempt, CallId, NodeId};
+use faasm_util::clock;
+use faasm_wire::calls::{CallDone, CallMessage};
+use faasm_wire::function::FunctionLimits;
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+
+use accounts::CallAccounts;
+use live::LiveCall;
+pub use locks::CallLockListener;
+use payloads::PayloadStore;
+use ports::CallPorts;
+use recent_outcomes::RecentOutcomes;
+use role::JobPort;
+use tree::{CallTree, CancelScope, TreeEffect, TreeEvent};
+
+/// How long the records and logs of a function's latest failures are retained.
+pub const FAILURE_RETENTION: Duration = Duration::from_secs(24 * 3600);
+
+/// The minimum of [`default_deadline`].
+pub const DEFAULT_DEADLINE: Duration = Duration::from_secs(300);
+/// The longest deadline that a request may specify.
+pub const MAX_DEADLINE: Duration = Duration::from_secs(24 * 3600);
+
+/// The deadline of a tree whose request has no timeout: long enough for the root function to use
+/// its whole run time.
+pub fn default_deadline(limits: &FunctionLimits) -> Duration {
+    Duration::from_millis(limits.run_ms).clamp(DEFAULT_DEADLINE, MAX_DEADLINE)
+}
+
+/// The handle to this node's calls.
+pub struct Calls {
+    pub node: Arc<CallPorts>,
+    pub accounts: CallAccounts,
+    /// Outputs and logs that are too large for a message.
+    pub payloads: Arc<PayloadStore>,
+    /// The outcomes of recent chained calls.
+    pub recent_outcomes: Mutex<RecentOutcomes>,
+    tree: Mutex<CallTree>,
+    /// Reports to other nodes that were deferred because this node had no session.
+    deferred_reports: Mutex<Vec<(NodeId, CallDone)>>,
+    /// Allows one round of [`Self::release_outputs`] at a time.
+    release_round: Arc<Semaphore>,
+    /// Each endpoint call that runs here for another node holds a clone.
+    remote_streams: Arc<()>,
+    jobs: OnceLock<Weak<dyn JobPort>>,
+    clock: Arc<GuestClock>,
+    latency: ::metrics::Histogram,
+    succeeded: ::metrics::Counter,
+}
+
+impl Calls {
+    pub fn new(node: Arc<CallPorts>) -> Arc<Self> {
+        Arc::new(Self {
+            accounts: CallAccounts::new(node.clone()),
+            payloads: PayloadStore::new(node.clone()),
+            recent_outcomes: Mutex::default(),
+            tree: Mutex::new(CallTree::new(node.me)),
+            deferred_reports: Mutex::default(),
+            release_round: Arc::new(Semaphore::new(1)),
+            remote_streams: Arc::default(),
+            jobs: OnceLock::new(),
+            clock: Arc::default(),
+            latency: ::metrics::histogram!(metrics::LATENCY),
+            succeeded: ::metrics::counter!(metrics::COMPLETED, "result" => "ok"),
+            node,
+        })
+    }
+
+    /// Registers the component that runs MPI jobs. Only the first registration takes effect.
+    pub fn set_jobs(&self, jobs: Weak<dyn JobPort>) {
+        self.jobs.get_or_init(|| jobs);
+    }
+
+    /// Applies an event to the call tree and performs its effects. Never blocks.
+    ///
+    /// A guest that chains a call enters this function twice on its own stack, whose pages stay
+    /// resident while it waits. Effects that chaining does not need are therefore not inlined.
+    pub fn handle(self: &Arc<Self>, event: TreeEvent) {
+        let now = clock::now();
+        // Effects cause further events, so the lock is released before they are performed.
+        let effects = self.tree.lock().apply(event, now);
+        for effect in effects {
+            match effect {
+                TreeEffect::Place(call) => self.place(call),
+                TreeEffect::RecordRetry(call) => self.record_retry(call),
+                TreeEffect::Send(node, spec, attempt, may_queue) => {
+                    self.send(node, &spec, attempt, may_queue);
+                }
+                TreeEffect::Start(live) => self.start(live),
+                TreeEffect::Abort(live, reason) => {
+                    live.abort(reason);
+                    self.dequeue(&live, reason.error());
+                }
+                TreeEffect::Confirm(node, (call, attempt)) => {
+                    let capacity = self.node.scheduler.capacity();
+                    self.node.notify(node, &CallMessage::Accepted(call, attempt, capacity));
+                }
+                TreeEffect::Reject(live, error) => {
+                    live.release();
+                    if let Some(peer) = live.caller {
+                        self.send_rejection(peer.node, live.id(), error);
+                    }
+                }
+                TreeEffect::Report(node, live, outcome) => self.report(node, &live, outcome),
+                TreeEffect::Complete(spec, origin, outcome) => self.complete(spec, origin, outcome),
+                TreeEffect::TrackWaits(live) => live.track_waits(),
+                TreeEffect::Notify(node, message) => self.node.notify(node, &message),
+                TreeEffect::Broadcast(message) => self.node.broadcast(&message),
+            }
+        }
+    }
+
+    /// Reads the tree under its lock, which blocks all other calls on the node.
+    pub fn read<T>(&self, inspect: impl FnOnce(&CallTree) -> T) -> T {
+        inspect(&self.tree.lock())
+    }
+
+    /// Returns the attempt of a call that is queued or running on this node.
+    pub fn live(&self, call: CallId) -> Option<Arc<LiveCall>> {
+        self.read(|tree| tree.live(call).cloned())
+    }
+
+    /// Cancels the calls in `scope` that are on this node or were sent from it.
+    pub fn cancel_here(self: &Arc<Self>, scope: CancelScope) {
+        self.handle(TreeEvent::Cancel(scope, TerminationReason::Cancelled));
+    }
+
+    /// Cancels a whole tree, on all nodes.
+    pub fn cancel_tree(self: &Arc<Self>, root: CallId) {
+        self.cancel_here(CancelScope::Tree(root, u32::MAX));
+        self.node.broadcast(&CallMessage::CancelTree(root, u32::MAX));
+    }
+
+    /// Cancels a chained call if it originated or runs here, and its descendants on all nodes.
+    pub fn cancel_branch(self: &Arc<Self>, call: CallId) {
+        self.cancel_here(CancelScope::Attempts((call, Attempt(u32::MAX))));
+        self.cancel_here(CancelScope::Descendants(call));
+        self.node.broadcast(&CallMessage::CancelDescendants(call));
+    }
+
+    /// Aborts a durable call's attempts up to `fencing_token` on this node, and rejects any that
+    /// arrive later. Returns whether all of them have terminated and released their locks.
+    pub fn fence(self: &Arc<Self>, root: CallId, fencing_token: u32) -> bool {
+        self.handle(TreeEvent::Fenced(root, fencing_token));
+        self.read(|tree| !tree.hosted().any(|live| live.spec.tree.belongs_to(root, fencing_token)))
+    }
+
+    fn jobs(&self) -> Result<Arc<dyn JobPort>, CallError> {
+        self.jobs.get().and_then(Weak::upgrade).ok_or_else(|| TerminationReason::Stopping.error())
+    }
+}

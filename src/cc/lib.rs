@@ -1,0 +1,126 @@
+//! The compiler driver behind `faasm cc`, `c++`, `fc` and their MPI forms. It accepts the command
+//! lines that build systems write for gcc and gfortran, and runs clang, flang and wasm-ld.
+//!
+//! The arguments are parsed into a [`Request`], from which [`plan`] derives the steps to run.
+//!
+//! | file or directory | responsibility |
+//! |---|---|
+//! | `args` | Parsing the command line |
+//! | `toolchain`, `flags` | Finding clang and a libc, and the options that they need |
+//! | `plan` | The steps of a build, their execution and `-###` |
+//! | `compile` | Compiling one source |
+//! | `fortran` | Compiling Fortran, and its libraries |
+//! | `diagnostics`, `longs` | Clang's serialized diagnostics, and the corrections for a 32-bit `long` |
+//! | `math` | `errno` for mathematical functions, and warnings about their limitations |
+//! | `wide_arithmetic` | Detecting that clang has miscompiled 128-bit arithmetic |
+//! | `exceptions`, `threading` | Whether a program gets exceptions and threads |
+//! | `common_symbols` | `-fcommon` and common blocks |
+//! | `lto`, `profiling` | Link-time optimization, and the options for profiles and coverage |
+//! | `objects` | Reading, resolving and patching the linker's inputs |
+//! | `link`, `dynamic` | Linking programs and shared libraries |
+//! | `library` | Building and caching the SDK library |
+//! | `process`, `error` | Running tools, and errors |
+//!
+//! There is one kind of object file. It always has atomic instructions and thread-local storage if
+//! the toolchain supports threads, and the link step lowers the latter for programs without threads.
+
+mod args;
+mod common_symbols;
+mod compile;
+mod diagnostics;
+mod dynamic;
+mod error;
+mod exceptions;
+mod flags;
+mod fortran;
+mod library;
+mod link;
+mod longs;
+mod lto;
+mod math;
+mod objects;
+mod plan;
+mod process;
+mod profiling;
+mod threading;
+mod toolchain;
+mod wide_arithmetic;
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+
+use faasm_terminal::out;
+
+pub use args::Wrapper;
+use args::{Command, IgnoredOption, Request, SourceFile, Stage};
+use error::{CcError, CcResult};
+use flags::BuildContext;
+use fortran::libraries::FortranToolchain;
+pub use fortran::options::is_fortran_source;
+pub use fortran::units::ProgramUnits;
+use plan::Plan;
+use toolchain::Toolchain;
+
+/// Names the `sdk/c` directory of a checkout, whose wrappers use it instead of the embedded SDK.
+const SDK_VARIABLE: &str = "FAASM_SDK_DIR";
+
+/// Runs a compiler command and returns its exit code.
+pub fn main(wrapper: Wrapper, args: &[OsString]) -> u8 {
+    match run(wrapper, args) {
+        Ok(()) => 0,
+        Err(CcError::ToolFailed(code)) => code,
+        Err(error) => {
+            out::note(format_args!("faasm-cc: {error}"));
+            1
+        }
+    }
+}
+
+fn run(wrapper: Wrapper, args: &[OsString]) -> CcResult<()> {
+    let sdk = match std::env::var_os(SDK_VARIABLE) {
+        Some(directory) => PathBuf::from(directory),
+        None => faasm_embedded::files::ensure_unpacked()?.join("sdk/c"),
+    };
+    let cache = faasm_embedded::cache::cache_dir()?;
+    match args::parse(wrapper, args, &sdk)? {
+        Command::Print(text) => Ok(out::line(text)?),
+        Command::PrintToolchain => Ok(out::line(Toolchain::find(&sdk, &cache)?.summary())?),
+        Command::PrintFortranIncludes => {
+            let directory = FortranToolchain::get(&sdk, &cache)?.include_directories().next_back();
+            Ok(directory.map_or(Ok(()), |directory| out::line(directory.display()))?)
+        }
+        Command::Build(request) => build(*request, sdk, cache),
+    }
+}
+
+fn build(request: Request, sdk: PathBuf, cache: PathBuf) -> CcResult<()> {
+    let toolchain = Toolchain::find(&sdk, &cache)?;
+    if request.has_cxx() {
+        toolchain.require_cxx()?;
+    }
+    let temporary = tempfile::Builder::new().prefix("faasm-cc-").tempdir();
+    let temporary = temporary.map_err(CcError::file(&std::env::temp_dir()))?;
+    let fortran = match request.sources.iter().any(SourceFile::is_fortran) {
+        true if !toolchain.reads_flang_ir() => {
+            return Err(CcError::MissingPackage("clang-22".into()));
+        }
+        true => Some(FortranToolchain::get(&sdk, &cache)?),
+        false => None,
+    };
+    let mut context = BuildContext {
+        request,
+        toolchain,
+        fortran,
+        sdk,
+        cache,
+        temporary: temporary.path().to_owned(),
+    };
+    profiling::select_options(&mut context)?;
+    if context.request.stage != Stage::Preprocess && !context.request.has_option(&["-w"]) {
+        for IgnoredOption { option, reason } in &context.request.ignored_options {
+            context.warn(format_args!("{option} is ignored: {reason}"));
+        }
+    }
+    let plan = Plan::new(&context)?;
+    if context.request.dry_run { plan.print() } else { plan.execute() }
+}

@@ -1,0 +1,246 @@
+//! Runs functions: compiles modules, manages the instance pools and executes guests.
+//!
+//! Every call gets an instance in its initial state, and nothing that it writes there outlives it.
+//! [`Functions::run`] hands a [`CallTask`] to an actor on the guest runtime. The actor loads the
+//! module (`loader`), creates an instance (`wasm_instance`), runs it on a fiber (`runner`) and
+//! delivers exactly one [`TaskOutcome`] (`delivery`). Guests run at a lower priority, on threads
+//! without I/O drivers or timers; the control runtime wakes their fibers.
+//!
+//! | module | responsibility |
+//! |---|---|
+//! | `task`, `ranks` | the traits through which an instance uses calls and MPI; those for state are in [`faasm_state::access`] |
+//! | `engine`, `module`, `deserialize` | compilation, and which native code is trusted |
+//! | `bridges` | calls whose type differs from that of the function |
+//! | `pruning`, `exports` | dead code elimination before compilation |
+//! | `patch`, `appending`, `renumbering`, `validation` | what the transformations of modules share |
+//! | `pool_selection` | which programs may use the warm pool, whose free slots keep pages resident |
+//! | `storage_limits` | the limits on memories and tables, and which modules need the engine without a pool |
+//! | `loader`, `cache`, `artifact`, `eviction` | loading and caching compiled modules |
+//! | `module_file` | modules that MPI ranks spawn from their job's files |
+//! | `snapshots` | starting calls from an initialized image |
+//! | `preemption`, `time_slicing`, `count` | preemption and fairness between CPU-bound guests |
+//! | `run_next` | what a worker runs when its guest blocks or completes |
+//! | `state`, `resources` | the host's data for an instance and for its call |
+//! | `threads` | guest threads |
+//! | `termination`, `outputs` | the call's result, and the data that it leaves behind |
+//! | `files`, `layers` | the guest's file system, and the read-only trees in it |
+//! | `guest_clock`, `process_ids` | the guest's clocks and its process id |
+//! | `libraries` | dynamic linking |
+//! | `memory` | mappings in guest memory, and access to it from other threads |
+//! | `network` | network rules and sockets |
+//! | `host` | the imports that functions call |
+
+mod actor;
+mod appending;
+mod artifact;
+mod bridges;
+mod cache;
+mod count;
+mod delivery;
+mod deserialize;
+mod engine;
+mod eviction;
+mod exports;
+pub mod files;
+pub mod guest_clock;
+pub mod host;
+pub mod layers;
+pub mod libraries;
+mod loader;
+mod log;
+pub mod memory;
+pub mod metrics;
+mod module;
+pub mod module_file;
+pub mod network;
+mod outputs;
+mod patch;
+mod pool_selection;
+mod preemption;
+mod process_ids;
+mod pruning;
+pub mod ranks;
+mod renumbering;
+mod resources;
+mod run_next;
+mod runner;
+mod setup;
+mod snapshots;
+mod state;
+mod storage_limits;
+pub mod task;
+mod termination;
+#[cfg(test)]
+mod tests;
+mod threads;
+mod time_slicing;
+mod validation;
+pub mod views;
+mod wasm_instance;
+
+use std::sync::Arc;
+
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::BlobHash;
+use faasm_util::plural::counted;
+use tracing::Instrument;
+
+pub use bridges::CallbackValues;
+use delivery::{RunningTask, failure};
+use network::NetworkPolicy;
+use network::rules::NetworkRule;
+pub use ranks::{AttachedRank, RankEvent, RankProvider};
+pub use resources::CallResources;
+pub use run_next::{ReceiveUntil, has_waiting_guests, offer_woken, skip_busy_poll};
+pub use setup::{FunctionSetup, FunctionStartError};
+pub use snapshots::unrestorable_reason;
+pub use state::{ENV_ARG_PREFIX, Guest, InstanceState};
+pub use task::{
+    CallControl, CallDescription, CallHost, CallTask, ChainTarget, TaskOutcome, TerminationReason,
+};
+pub use termination::GuestStop;
+pub use threads::GuestThread;
+
+/// Why a module could not be loaded.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ModuleError {
+    /// The bytes are not valid WebAssembly, or use a disabled feature.
+    #[error("invalid module: {0}")]
+    Invalid(String),
+    /// Fetching or compiling failed; a retry may succeed.
+    #[error("failed to load the module: {0}")]
+    Unavailable(String),
+}
+
+/// Handle of this component. It is cheap to clone; dropping the last clone terminates all guests.
+#[derive(Clone)]
+pub struct Functions {
+    inner: Arc<setup::RunningFunctions>,
+}
+
+impl Functions {
+    /// Starts a task without blocking. `task.done` always receives exactly one [`TaskOutcome`]; at
+    /// [`Functions::capacity`] it receives `FAASM_EFULL` immediately.
+    pub fn run(&self, task: CallTask) {
+        match module_file::of_task(&task) {
+            None => self.start_task(task),
+            Some(file) => self.start_from_file(task, file),
+        }
+    }
+
+    #[cold]
+    fn start_from_file(&self, task: CallTask, file: faasm_wire::processes::ModuleFile) {
+        let (functions, runner) = (self.clone(), &self.inner.runner);
+        let loading = module_file::preload(runner.modules.clone(), task, file);
+        runner.control.spawn(async move {
+            if let Some(task) = loading.await {
+                functions.start_task(task);
+            }
+        });
+    }
+
+    fn start_task(&self, task: CallTask) {
+        let runner = &self.inner.runner;
+        if !runner.count.try_acquire() {
+            let detail = format!(
+                "this node is already running {} and cannot map memory for more; raise \
+                 vm.max_map_count with sysctl",
+                counted(runner.count.live(), "instance")
+            );
+            (task.done)(failure(CallError::new(Errno::Full, detail)));
+            return;
+        }
+        let span = task.span.clone();
+        let running = Box::new(RunningTask::new(task, runner.count.clone()));
+        runner.executor.start(Box::pin(runner.clone().run(running).instrument(span)));
+    }
+
+    /// Sets the function with which an idle worker polls the network. Only the first call has an
+    /// effect.
+    pub fn set_network_poller(&self, receive: ReceiveUntil) {
+        self.inner.actors.executor.set_network_poller(receive);
+    }
+
+    /// Validates and compiles a module, and stores the artifact. Unknown imports are accepted.
+    /// `wasm` must be the hash of `bytes`.
+    pub async fn compile(&self, wasm: BlobHash, bytes: bytes::Bytes) -> Result<(), ModuleError> {
+        self.inner.runner.modules.load(wasm, Some(bytes)).await.map(drop)
+    }
+
+    /// Downloads and compiles a module ahead of its first call, and records its artifact.
+    pub async fn precompile(&self, wasm: BlobHash) -> Result<(), ModuleError> {
+        self.inner.runner.modules.load(wasm, None).await?;
+        self.wait_for_artifact(&wasm).await;
+        Ok(())
+    }
+
+    /// Waits until the artifact of a module that this node has just compiled is available to the
+    /// other nodes, or the attempt to publish it has failed.
+    pub async fn wait_for_artifact(&self, wasm: &BlobHash) {
+        self.inner.source.wait_recorded(wasm).await;
+    }
+
+    /// Whether the cluster has an artifact of the module that this node can load.
+    pub fn has_recorded_artifact(&self, wasm: &BlobHash) -> bool {
+        self.inner.source.recorded_artifact(wasm, self.inner.fingerprint).is_some()
+    }
+
+    /// Whether the compiled module is in this node's memory.
+    pub fn has_module(&self, wasm: &BlobHash) -> bool {
+        self.inner.runner.modules.keys().contains(wasm)
+    }
+
+    /// The first 8 bytes (big-endian) of the hashes of the modules in memory, most recently used
+    /// first.
+    pub fn cached_modules(&self, max: usize) -> Vec<u64> {
+        let keys = self.inner.runner.modules.keys();
+        let prefix = |hash: BlobHash| {
+            let [a, b, c, d, e, f, g, h, ..] = hash.0;
+            u64::from_be_bytes([a, b, c, d, e, f, g, h])
+        };
+        keys.into_iter().take(max).map(prefix).collect()
+    }
+
+    /// The number of live instances.
+    pub fn live(&self) -> usize {
+        self.inner.runner.count.live()
+    }
+
+    /// The maximum number of live instances, as limited by the settings and `vm.max_map_count`.
+    pub fn capacity(&self) -> usize {
+        self.inner.runner.count.capacity()
+    }
+
+    /// The rules that limit the destinations of a user's functions, or `None` if they are
+    /// unrestricted.
+    pub fn network_rules(&self, policy: &NetworkPolicy) -> Option<Vec<NetworkRule>> {
+        self.inner.runner.network.user_rules(policy)
+    }
+
+    /// The number of threads that run guests.
+    pub fn workers(&self) -> usize {
+        self.inner.workers
+    }
+
+    /// Bytes of private guest memory charged to the node's budget.
+    pub fn memory_used(&self) -> u64 {
+        self.inner.runner.budget.used()
+    }
+}
+
+/// Provides modules and records their compiled artifacts. The node implements it with consensus and
+/// the blob store.
+pub trait ModuleSource: Send + Sync + 'static {
+    fn fetch_blob(
+        &self,
+        hash: BlobHash,
+    ) -> futures_util::future::BoxFuture<'static, Result<bytes::Bytes, String>>;
+    /// The artifact hash recorded through Raft for a module and engine.
+    fn recorded_artifact(&self, wasm: &BlobHash, engine: u64) -> Option<BlobHash>;
+    /// Stores an artifact and records its hash through Raft, in the background.
+    fn record_artifact(self: Arc<Self>, wasm: BlobHash, engine: u64, artifact: bytes::Bytes);
+    /// Completes when `record_artifact` is no longer working on a module. The wait is bounded.
+    fn wait_recorded(&self, _wasm: &BlobHash) -> futures_util::future::BoxFuture<'static, ()> {
+        Box::pin(std::future::ready(()))
+    }
+}

@@ -1,0 +1,262 @@
+//! MPI jobs, built on [`faasm_calls`]. A job is a call that runs no instance. Its launcher, the
+//! counterpart of `mpirun`, reserves capacity for all ranks at once (gang scheduling), creates a
+//! call for each rank, and derives the job's outcome from theirs.
+//!
+//! | File | Purpose |
+//! |---|---|
+//! | [`plan`] | The mapping of ranks to nodes; pure |
+//! | [`queue`] | The order of jobs that wait for capacity; pure |
+//! | `gang`, [`reservations`] | Reservation of permits, on the launcher and on each node |
+//! | `run`, `launch` | A job on its launcher: starting, retrying and aborting ranks |
+//! | `attempt` | The calls of an attempt's initial and spawned ranks |
+//! | `ports` | The ports and service names of an attempt; pure |
+//! | `requests` | The requests of ranks to their launcher |
+//! | `ranks` | A rank on its node, and its messages to the launcher |
+//! | `outcome` | The job's outcome, from those of its ranks; pure |
+//! | `tree` | The file tree that all ranks share |
+//! | [`output`], [`stdin`] | The merged output of the ranks, and streamed input |
+
+mod attempt;
+mod gang;
+mod launch;
+mod outcome;
+pub mod output;
+pub mod plan;
+mod ports;
+pub mod queue;
+mod ranks;
+mod requests;
+pub mod reservations;
+mod run;
+pub mod stdin;
+mod tree;
+
+use std::collections::HashMap;
+use std::sync::{Arc, Weak};
+
+use bytes::Bytes;
+use faasm_calls::Calls;
+use faasm_calls::accounts::CallPermit;
+use faasm_calls::ports::CALL_REQUEST_TIMEOUT;
+use faasm_calls::role::{CallRole, JobPort, RankCall};
+use faasm_calls::spec::CallSpec;
+use faasm_instance::{CallTask, RankProvider};
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::{CallId, NodeId};
+use faasm_util::clock;
+use faasm_wire::calls::{CallMessage, CallReply, CallRequest};
+use faasm_wire::jobs::{JobMessage, JobRequest};
+use faasm_wire::mpi::{MAX_RANKS, RankAssignment, WorldId};
+use faasm_wire::processes::{MAX_JOB_RANKS, ProcessError};
+use parking_lot::Mutex;
+
+pub use plan::{HostSpec, JobSpec, RankMapping};
+use queue::JobQueue;
+use ranks::LocalRank;
+use requests::{LauncherClient, PendingRequests};
+use reservations::Reservations;
+pub use run::JobRun;
+
+/// The jobs that a node launches, and the ranks that it runs.
+pub struct Jobs {
+    calls: Arc<Calls>,
+    /// `None` on a node without MPI.
+    worlds: Option<Arc<dyn RankProvider>>,
+    queue: Arc<JobQueue>,
+    launched: Mutex<HashMap<CallId, Arc<JobRun>>>,
+    reservations: Mutex<Reservations>,
+    requests: Mutex<PendingRequests>,
+    /// Ranks with output to flush at the next tick.
+    unflushed: Mutex<Vec<Weak<LocalRank>>>,
+}
+
+impl Jobs {
+    /// Creates the job manager and registers it with `calls`.
+    pub fn new(calls: Arc<Calls>, worlds: Option<Arc<dyn RankProvider>>) -> Arc<Self> {
+        let (queue, launched, reservations, requests, unflushed) = Default::default();
+        let jobs =
+            Arc::new(Self { calls, worlds, queue, launched, reservations, requests, unflushed });
+        jobs.calls.set_jobs(Arc::<Self>::downgrade(&jobs));
+        jobs
+    }
+
+    /// Validates and enqueues a job, and returns the role of its call.
+    pub fn enqueue(self: &Arc<Self>, spec: &CallSpec, job: JobSpec) -> Result<CallRole, CallError> {
+        job.validate().map_err(|reason| CallError::new(Errno::Inval, reason))?;
+        let Some(entry) = self.queue.join(&spec.key.user, spec.call) else {
+            let detail = format!(
+                "the job queue on this node is full ({} jobs per user, {} in total); wait for \
+                 queued jobs to start",
+                queue::MAX_JOBS_PER_USER,
+                queue::MAX_JOBS_PER_NODE
+            );
+            return Err(CallError::new(Errno::Full, detail));
+        };
+        Ok(CallRole::Job(JobRun::new(self.clone(), spec, job, entry)))
+    }
+
+    /// Returns a job that this node has launched and that has not completed.
+    pub fn launched(&self, job: CallId) -> Option<Arc<JobRun>> {
+        self.launched.lock().get(&job).cloned()
+    }
+
+    /// Writes bytes to a job's stdin at `offset`. Returns the offset for the next write, which is
+    /// short of the end if the buffer is full.
+    pub async fn write_stdin(
+        &self,
+        (job, launcher): (CallId, NodeId),
+        offset: u64,
+        bytes: Bytes,
+        is_last: bool,
+    ) -> Result<u64, CallError> {
+        match self.request(launcher, job, JobRequest::WriteStdin(offset, is_last), bytes).await {
+            Some((CallReply::AcceptedUpTo(next), _)) => Ok(next),
+            _ => {
+                let detail =
+                    "failed to write to stdin: the call is not an MPI job, or has completed";
+                Err(CallError::new(Errno::Inval, detail))
+            }
+        }
+    }
+
+    /// Handles a message about a job. Messages about a rank count only if they come from its node.
+    pub fn on_message(&self, from: NodeId, job: CallId, message: JobMessage, body: &[u8]) {
+        let run = |rank| self.launched(job).filter(|run| run.runs_rank_on(rank, from));
+        match message {
+            JobMessage::Printed(rank) => _ = run(rank).inspect(|run| run.output.write(rank, body)),
+            JobMessage::ToleratesFailures(rank) => _ = run(rank).inspect(|run| run.set_tolerant()),
+            JobMessage::Release(ticket) => self.reservations.lock().release((from, job, ticket)),
+            JobMessage::Request(id, request) => match run(id.rank) {
+                Some(run) => run.on_process_request(id, *request),
+                None => {
+                    let reply = JobMessage::Reply(id, Box::new(Err(ProcessError::Unavailable)));
+                    self.notify(from, job, reply, &[]);
+                }
+            },
+            JobMessage::Expire(id) => _ = run(id.rank).inspect(|run| run.on_wait_expired(id)),
+            JobMessage::Reply(id, reply) => self.requests.lock().complete((from, job, id), *reply),
+            JobMessage::Withdraw(attempt, first, count) => {
+                let end = first.saturating_add(count.min(MAX_RANKS)).min(MAX_JOB_RANKS);
+                if let Some(worlds) = &self.worlds {
+                    worlds.withdraw(WorldId { world: job, attempt }, first..end);
+                }
+            }
+        }
+    }
+
+    /// Handles a request about a job.
+    pub fn on_request(
+        &self,
+        from: NodeId,
+        job: CallId,
+        request: JobRequest,
+        body: &[u8],
+    ) -> (CallReply, Bytes) {
+        let reply = match (request, self.launched(job)) {
+            (JobRequest::Reserve(ranks), _) => {
+                self.reservations.lock().reserve(&self.calls, (from, job, ranks.ticket), &ranks)
+            }
+            (JobRequest::WriteStdin(offset, is_last), Some(run)) => {
+                CallReply::AcceptedUpTo(run.stdin.lock().write(offset, body, is_last))
+            }
+            (JobRequest::ReadStdin(offset), Some(run)) if run.runs_rank_on(0, from) => {
+                let (chunk, is_eof) = run.stdin.lock().read(offset);
+                return (CallReply::Data(is_eof), chunk);
+            }
+            (JobRequest::WriteStdin(..) | JobRequest::ReadStdin(_), _) => CallReply::Unknown,
+            (JobRequest::Expand(expansion), _) => {
+                match self.worlds.as_ref().map(|worlds| worlds.expand(job, &expansion)) {
+                    Some(Ok(())) => CallReply::Done,
+                    _ => CallReply::Unknown,
+                }
+            }
+            // Changes to the files of a completed job are never read.
+            (JobRequest::WillWriteFiles, run) => {
+                run.inspect(|run| run.set_has_files());
+                CallReply::Done
+            }
+        };
+        (reply, Bytes::new())
+    }
+
+    /// Flushes the output of ranks, and releases expired reservations.
+    pub fn tick(&self) {
+        let unflushed = std::mem::take(&mut *self.unflushed.lock());
+        unflushed.iter().filter_map(Weak::upgrade).for_each(|rank| rank.flush());
+        self.reservations.lock().trim(clock::now());
+    }
+
+    /// Releases the reservations of a node whose connection has closed.
+    pub fn on_node_lost(&self, node: NodeId) {
+        self.reservations.lock().release_node(node);
+    }
+
+    /// Sends a message to a node, which may be this one. Returns whether it was sent.
+    fn notify(&self, to: NodeId, job: CallId, message: JobMessage, body: &[u8]) -> bool {
+        let node = &self.calls.node;
+        if to == node.me {
+            self.on_message(to, job, message, body);
+            return true;
+        }
+        node.net.send(to, &CallMessage::Job(job, message), Bytes::copy_from_slice(body)).is_ok()
+    }
+
+    /// Sends a request to a node, which may be this one. Returns `None` if it fails or times out.
+    async fn request(
+        &self,
+        to: NodeId,
+        job: CallId,
+        request: JobRequest,
+        body: Bytes,
+    ) -> Option<(CallReply, Bytes)> {
+        let node = &self.calls.node;
+        if to == node.me {
+            return Some(self.on_request(to, job, request, &body));
+        }
+        let deadline = clock::now() + CALL_REQUEST_TIMEOUT;
+        node.net.request(to, CallRequest::Job(job, request), body, deadline).await.ok()
+    }
+}
+
+impl JobPort for Jobs {
+    fn chained_job_role(
+        self: Arc<Self>,
+        spec: &CallSpec,
+        ranks: u32,
+    ) -> Result<CallRole, CallError> {
+        self.enqueue(spec, JobSpec::with_ranks(ranks))
+    }
+
+    fn take_reserved_permit(
+        &self,
+        launcher: NodeId,
+        assignment: &RankAssignment,
+        ticket: u64,
+    ) -> Result<CallPermit, CallError> {
+        self.reservations.lock().take((launcher, assignment.world, ticket)).ok_or_else(|| {
+            let detail = "the rank's reservation has expired, or its launcher was lost";
+            CallError::new(Errno::Full, detail)
+        })
+    }
+
+    fn attach_rank(
+        self: Arc<Self>,
+        launcher: NodeId,
+        assignment: &RankAssignment,
+        task: &mut CallTask,
+    ) -> Result<Arc<dyn RankCall>, CallError> {
+        let mut probe = None;
+        if let Some(worlds) = &self.worlds {
+            let manager = LauncherClient::new(self.clone(), launcher, assignment);
+            let (rank, attached) = worlds.attach_rank(assignment, &task.control, manager)?;
+            task.rank = Some(rank);
+            probe = Some(attached);
+        }
+        if let Some(files) = &task.files {
+            let mount = files.job_tree(&task.call.key.user, assignment.world, assignment.attempt);
+            self.announce_changes(&mount, assignment.world, launcher);
+            task.job_tree = Some(mount);
+        }
+        Ok(LocalRank::new(self, launcher, assignment, probe))
+    }
+}

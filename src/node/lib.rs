@@ -1,0 +1,487 @@
+//! Starts and stops the components of one node.
+//!
+//! This code runs on the *control* runtime. ARCHITECTURE.md lists all threads of a node.
+//!
+//! The node is the root of the supervision tree. The table lists its children in start order; each
+//! child documents its own subtree.
+//!
+//! | child | on failure | on shutdown |
+//! |---|---|---|
+//! | [`Net`] | peers are supervised; a failed connection is redialed | 9th: flushes, notifies peers, closes |
+//! | [`Consensus`] | restarts from disk a few times; a disk failure [stops the node](Node::wait_for_exit) | 6th: closes its session, syncs its log |
+//! | [`Blobs`] | a failed repair round is retried | 8th: stops repair |
+//! | [`Functions`] | a failed actor is replaced, and its call fails with `FAASM_EFAILED` | last, with any remaining guests |
+//! | [`Scheduler`] | restarts; its accounting survives | 5th: stops load reports |
+//! | [`State`] | a damaged replica is rebuilt; the thread restarts a few times, then [the node stops](Node::wait_for_exit) | 7th: stops its thread |
+//! | [`Worlds`] | has only a task that watches peers | 7th: stops that task |
+//! | [`CallService`] | restarts; its tables survive | 1st: rejects new calls, waits for running ones; 4th: stops its timer |
+//! | [`Collector`] | a failed collection is repeated | 1st: stops collecting |
+//! | [`Monitor`] | spans that the collector does not accept are dropped | 3rd: exports queued spans |
+//! | gateway | a failed request gets status 500 | 1st: disables keep-alive; 2nd: stops accepting, closes connections |
+
+mod addresses;
+mod artifact_cache;
+mod blob_location;
+mod bootstrap;
+mod data_dir;
+mod disk_usage;
+mod draining;
+mod memory;
+mod modules;
+mod peers;
+mod precompile;
+pub mod recovery;
+pub mod scheme;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context;
+use faasm_blobs::{BlobSetup, Blobs};
+use faasm_call_service::{CallService, ShardCallStore};
+use faasm_calls::ports::CallPorts;
+use faasm_calls::spill::SpillDirectory;
+use faasm_config::{BlobOptions, HostPort, NodeConfig};
+use faasm_consensus::protocol::marker;
+use faasm_consensus::{Consensus, ConsensusSetup, FirstStart};
+use faasm_gateway::{ClientTls, GatewayServer, GatewaySetup};
+use faasm_gc::{Collector, CollectorSetup};
+use faasm_handles::NodeHandles;
+use faasm_instance::{FunctionSetup, Functions};
+use faasm_memory::NodeMemory;
+use faasm_monitor::otlp::OtlpExporter;
+use faasm_monitor::{Monitor, MonitorSetup, SpanLog};
+use faasm_mpi::engine::Worlds;
+use faasm_net::{Net, NetSetup, NodeIdentity};
+use faasm_redundancy::{Redundancy, RedundancySetup, Store};
+use faasm_scheduler::{Scheduler, SchedulerSetup};
+use faasm_state::tree_sweep::TreeSweep;
+use faasm_state::{State, StateSetup, StateTrees};
+use faasm_types::errno::Errno;
+use faasm_types::id::Incarnation;
+use faasm_util::actor::Supervised;
+use faasm_wire::load::MAX_MODULES;
+use faasm_wire::members::KeyHash;
+use faasm_wire::protocol::ProtocolRange;
+use futures_util::future::BoxFuture;
+use tokio::task::AbortHandle;
+
+pub use self::data_dir::{ExposedDirectory, make_private};
+use self::draining::DrainMode;
+
+/// The subdirectory of the data directory that holds the node's certificate.
+pub const TLS_DIR: &str = "certs";
+
+const RAFT_DIR: &str = Store::Raft.name();
+const KEYS_DIR: &str = Store::Keys.name();
+const BLOBS_DIR: &str = Store::Blobs.name();
+const COMPILED_DIR: &str = "compiled";
+const STATE_DIR: &str = Store::Shards.name();
+const SPILL_DIR: &str = "spill";
+
+/// How often the node checks whether it was removed or a component has failed permanently.
+const HEALTH_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// The interval of garbage collection for file trees.
+const TREE_SWEEP_INTERVAL: Duration = Duration::from_secs(6 * 3600);
+
+/// A running node.
+pub struct Node {
+    handles: NodeHandles,
+    worlds: Worlds,
+    calls: Supervised,
+    gateway: GatewayServer,
+    /// Tasks that track membership and certificates, compile modules and collect garbage.
+    background_tasks: Vec<AbortHandle>,
+    /// Outlives the gateway, whose last requests it records.
+    audit_writer: AbortHandle,
+}
+
+/// Why a node stops without being asked to.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum NodeExitReason {
+    /// Consensus or the state store has failed permanently.
+    Failed(String),
+    /// The cluster has removed it.
+    Removed,
+}
+
+impl Node {
+    /// Starts a node and returns once it is listening. It may not have a quorum yet; `/readyz`
+    /// reports that.
+    pub async fn start(config: NodeConfig) -> anyhow::Result<Self> {
+        describe_metrics();
+        let me = config.node;
+        let address = config.cluster.node(me).with_context(|| {
+            format!("node {me} is not in the configuration of cluster `{}`", config.cluster.name)
+        })?;
+        let cluster = config.cluster.cluster_id().context(
+            "the cluster configuration has no valid `id`; `faasm cluster up` generates one",
+        )?;
+        let local = &config.options.addresses;
+        let quic = addresses::bind_address(local.quic, &address.quic).await?;
+        let http = addresses::bind_address(local.http, &address.http).await?;
+        let dir = &config.data_dir;
+        // Check this before bootstrapping, to avoid creating a cluster that nobody can log in to.
+        let is_bootstrap = config.cluster.founders().contains(&me) && !dir.join(RAFT_DIR).exists();
+        faasm_gateway::check_address(
+            http,
+            config.cluster.admin_token_hash.is_some() || !is_bootstrap,
+        )?;
+        std::fs::create_dir_all(dir)
+            .with_context(|| format!("failed to create {}", dir.display()))?;
+        data_dir::make_private_or_warn(dir);
+        let version = marker::open(dir, ProtocolRange::supported())?;
+        let incarnation =
+            faasm_consensus::membership::identity::next_incarnation(dir, me, cluster)?;
+        let identity = NodeIdentity::load(&dir.join(TLS_DIR))?;
+        let (key, gateway_identity) = (identity.key()?, identity.clone());
+        let peers = peers::initial_peers(me, dir, &config.cluster);
+        let net = Net::start(NetSetup {
+            me,
+            incarnation,
+            cluster,
+            listen: quic,
+            peers: peers.clone(),
+            identity,
+            options: config.options.net.clone(),
+        })?;
+        let (handles, worlds) =
+            start_components(&config, net, incarnation, &address.http, key).await?;
+        // These protect the data where the directory itself is shared, or is opened up later.
+        for part in [RAFT_DIR, TLS_DIR, BLOBS_DIR, COMPILED_DIR, STATE_DIR, SPILL_DIR] {
+            data_dir::make_private_or_warn(&dir.join(part));
+        }
+        let calls = handles.call_service().start(&handles.net, &handles.consensus).await?;
+        let mut options = config.options.gateway.clone();
+        // Clients choose the scheme by the advertised address, wherever that leads.
+        options.tls |= http.ip().is_loopback() && !address.http.is_loopback();
+        scheme::record(&config.data_dir, faasm_gateway::requires_tls(http, &options));
+        let gateway = faasm_gateway::serve(GatewaySetup {
+            address: http,
+            handles: handles.clone(),
+            options,
+            web: config.options.web.clone(),
+            identity: gateway_identity,
+        })
+        .await?;
+        handles.net.open();
+        let (net, consensus) = (handles.net.clone(), handles.consensus.clone());
+        let control = handles.net.runtime();
+        let version =
+            consensus.follow_cluster_version(dir.clone(), version, is_bootstrap, control.clone());
+        let hosts = addresses::certificate_hosts(&config, address);
+        let certs =
+            faasm_certs::run_renewal(me, config.certs_dir(), net.clone(), consensus.clone(), hosts);
+        let addresses = addresses::maintain(&config, address, &net, &consensus);
+        let drain =
+            DrainMode::new(handles.scheduler.clone(), handles.blobs.clone(), control.clone());
+        let members =
+            peers::track_membership(me, dir.clone(), net.clone(), consensus, drain, peers);
+        let gateway_identity = sync_gateway_certificate(net, gateway.tls());
+        let precompiler = precompile::run(handles.consensus.clone(), handles.functions.clone());
+        let background_tasks = vec![
+            control.spawn(version).abort_handle(),
+            control.spawn(certs).abort_handle(),
+            control.spawn(handles.consensus.clone().replicate_keys()).abort_handle(),
+            control.spawn(handles.consensus.clone().encrypt_plaintext_secrets()).abort_handle(),
+            control.spawn(members).abort_handle(),
+            control.spawn(addresses).abort_handle(),
+            control.spawn(gateway_identity).abort_handle(),
+            control.spawn(sweep_trees(&handles)).abort_handle(),
+            control.spawn(recovery::finish(dir.clone(), handles.state.clone())).abort_handle(),
+            control.spawn(memory::maintain(handles.clone())).abort_handle(),
+            control.spawn(handles.blobs.clone().run()).abort_handle(),
+            control.spawn(handles.redundancy.clone().track_catch_up()).abort_handle(),
+            control.spawn(precompiler).abort_handle(),
+            control.spawn(handles.collector.clone().run()).abort_handle(),
+        ];
+        tracing::info!(node = %me, %incarnation, %quic, %http, "node started");
+        let audit_writer =
+            control.spawn(handles.consensus.clone().write_audit_log()).abort_handle();
+        Ok(Self { handles, worlds, calls, gateway, background_tasks, audit_writer })
+    }
+
+    pub fn handles(&self) -> &NodeHandles {
+        &self.handles
+    }
+
+    /// The address of the HTTP API.
+    pub fn http(&self) -> SocketAddr {
+        self.gateway.local_addr()
+    }
+
+    /// The address at which the node serves endpoints, if it does.
+    pub fn web(&self) -> Option<SocketAddr> {
+        self.gateway.web_addr()
+    }
+
+    /// Waits until the node must stop, because it was removed or a component failed permanently. By
+    /// then it no longer accepts calls.
+    pub async fn wait_for_exit(&self) -> NodeExitReason {
+        let mut ticks = tokio::time::interval(HEALTH_CHECK_INTERVAL);
+        loop {
+            ticks.tick().await;
+            if self.was_removed() {
+                return NodeExitReason::Removed;
+            }
+            let failure = self.handles.consensus.failure();
+            if let Some(reason) = failure.or_else(|| self.handles.state.failure()) {
+                return NodeExitReason::Failed(reason);
+            }
+        }
+    }
+
+    /// Checks the membership table or, for a node without a session, what its peers report.
+    fn was_removed(&self) -> bool {
+        let NodeHandles { node, consensus, net, .. } = &self.handles;
+        consensus.membership().was_removed(*node)
+            || (!consensus.session_is_live() && net.was_removed())
+    }
+
+    /// Rejects new calls, gives running calls `grace` to finish, and then stops all components.
+    pub async fn stop(self, grace: Duration) {
+        let close = Duration::from_secs(1);
+        self.background_tasks.iter().for_each(AbortHandle::abort);
+        self.gateway.begin_shutdown();
+        self.handles.call_service().drain(grace).await;
+        self.gateway.stop(close).await;
+        self.handles.consensus.flush_audit_log(close).await;
+        self.audit_writer.abort();
+        self.handles.monitor.stop(close).await;
+        self.calls.stop();
+        self.handles.scheduler.stop();
+        self.handles.consensus.stop(close).await;
+        self.worlds.stop();
+        self.handles.state.stop(3 * close).await;
+        self.handles.blobs.stop(close).await;
+        self.handles.net.close(close).await;
+    }
+}
+
+/// Whether a node has been started with this data directory.
+pub fn has_started(dir: &std::path::Path) -> bool {
+    faasm_consensus::membership::identity::has_identity(dir)
+}
+
+/// Periodically deletes the values that no file tree refers to.
+fn sweep_trees(handles: &NodeHandles) -> impl Future<Output = ()> + use<> {
+    let records = handles.records.clone();
+    let job_exists = move |job| -> BoxFuture<'static, bool> {
+        let records = records.clone();
+        Box::pin(async move {
+            !matches!(records.record(job).await, Err(error) if error.code == Errno::NoEnt)
+        })
+    };
+    let mut sweep = TreeSweep::new(handles.files.clone(), Box::new(job_exists));
+    async move {
+        loop {
+            tokio::time::sleep(TREE_SWEEP_INTERVAL).await;
+            let removed = sweep.run_pass().await;
+            tracing::debug!(removed, "collected garbage from file trees");
+        }
+    }
+}
+
+/// Keeps the gateway's TLS certificate the same as the one that the node presents to peers.
+async fn sync_gateway_certificate(net: Net, tls: Option<ClientTls>) {
+    let Some(tls) = tls else { return };
+    let mut identity = net.identity();
+    while identity.changed().await.is_ok() {
+        let current = identity.borrow_and_update().clone();
+        if let Err(error) = tls.set_identity(&current) {
+            tracing::warn!(%error, "failed to update the gateway's certificate; still using the previous one");
+        }
+    }
+}
+
+/// Installs the recorder before any component takes a handle from it, and describes the metrics.
+fn describe_metrics() {
+    let _ = faasm_telemetry::init_metrics();
+    faasm_net::metrics::describe();
+    faasm_blobs::metrics::describe();
+    faasm_gc::metrics::describe();
+    faasm_scheduler::metrics::describe();
+    faasm_calls::metrics::describe();
+    faasm_mpi::metrics::describe();
+    faasm_monitor::metrics::describe();
+}
+
+fn consensus_setup(
+    config: &NodeConfig,
+    incarnation: Incarnation,
+    http: &HostPort,
+    key: KeyHash,
+) -> ConsensusSetup {
+    let me = config.node;
+    let is_founder = config.cluster.founders().contains(&me);
+    let bootstrap_command =
+        is_founder.then(|| bootstrap::command(&config.cluster, &config.certs_dir()));
+    let start =
+        if is_founder { FirstStart::Bootstrap(config.cluster.clone()) } else { FirstStart::Join };
+    ConsensusSetup {
+        me,
+        incarnation,
+        start,
+        dir: config.data_dir.join(RAFT_DIR),
+        http: http.to_string(),
+        key: Some(key),
+        bootstrap_command,
+        options: config.options.consensus.clone(),
+    }
+}
+
+async fn start_blobs(
+    config: &NodeConfig,
+    net: &Net,
+    consensus: Consensus,
+    memory: &NodeMemory,
+) -> anyhow::Result<Blobs> {
+    let transfer_bytes = memory.budgets.blob_transfers.limit();
+    let members = consensus.clone();
+    let setup = BlobSetup {
+        me: config.node,
+        cluster: config.cluster.cluster_id().context("the cluster has no valid `id`")?,
+        dir: config.data_dir.join(BLOBS_DIR),
+        options: BlobOptions { transfer_bytes, ..config.options.blobs.clone() },
+        net: net.clone(),
+        nodes: Arc::new(move || {
+            members.members().into_iter().filter(|m| !m.draining).map(|m| m.node).collect()
+        }),
+    };
+    let blobs = Blobs::start(setup).await?;
+    blob_location::check_and_record(config, &consensus, &blobs).await?;
+    Ok(blobs)
+}
+
+async fn start_scheduler(
+    config: &NodeConfig,
+    net: &Net,
+    consensus: &Consensus,
+    functions: &Functions,
+) -> anyhow::Result<Scheduler> {
+    let (loaded, session) = (functions.clone(), consensus.clone());
+    let setup = SchedulerSetup {
+        me: config.node,
+        options: config.options.scheduler.clone(),
+        workers: functions.workers(),
+        capacity: functions.capacity(),
+        net: net.clone(),
+        modules: Arc::new(move || loaded.cached_modules(MAX_MODULES)),
+        accepting: Arc::new(move || session.session_is_live()),
+    };
+    Scheduler::start(setup).await
+}
+
+async fn start_components(
+    config: &NodeConfig,
+    net: Net,
+    incarnation: Incarnation,
+    http: &HostPort,
+    key: KeyHash,
+) -> anyhow::Result<(NodeHandles, Worlds)> {
+    let (me, dir, options) = (config.node, &config.data_dir, &config.options);
+    let memory = memory::budgets(options)?;
+    let consensus = Consensus::start(consensus_setup(config, incarnation, http, key), &net).await?;
+    let keys = dir.join(KEYS_DIR);
+    consensus.open_keyring(&keys).with_context(|| format!("failed to read {}", keys.display()))?;
+    let control = net.runtime().clone();
+    let blobs = start_blobs(config, &net, consensus.clone(), &memory).await?;
+    let redundancy = Redundancy::new(RedundancySetup {
+        me,
+        incarnation,
+        data_dir: dir.clone(),
+        net: net.clone(),
+        consensus: consensus.clone(),
+        blobs: blobs.clone(),
+    })?;
+    let source = modules::RegistryModules::new(consensus.clone(), blobs.clone(), control.clone())
+        .with_cache(options.artifact_cache.clone());
+    let functions = Functions::start(FunctionSetup {
+        options: options.function.clone(),
+        memory: memory.clone(),
+        dir: dir.join(COMPILED_DIR),
+        source: Arc::new(source),
+        control: control.clone(),
+        imports: faasm_mpi::dispatch::link,
+    })?;
+    let packets = net.packet_receiver();
+    functions.set_network_poller(Box::new(move |until, done| packets.receive_until(until, done)));
+    let scheduler = start_scheduler(config, &net, &consensus, &functions).await?;
+    let state = State::start(StateSetup {
+        me,
+        incarnation,
+        dir: dir.join(STATE_DIR),
+        options: options.state.clone(),
+        memory: memory.clone(),
+        net: net.clone(),
+        consensus: consensus.clone(),
+    })
+    .await?;
+    let files = StateTrees::new(state.clone(), memory.budgets.files.clone())?;
+    let worlds = Worlds::start(me, &net, functions.workers());
+    let exporter = OtlpExporter::start(&options.monitor, &config.cluster.name, me, &control)?;
+    let spans = SpanLog::new(memory.budgets.spans.limit() as usize, exporter);
+    let spill_bytes = options.calls.spill_bytes as u64;
+    let spill = SpillDirectory::open(dir.join(SPILL_DIR), spill_bytes, control.clone())?;
+    let ports = CallPorts {
+        me,
+        incarnation,
+        options: options.calls.clone(),
+        memory: memory.clone(),
+        scheduler: scheduler.clone(),
+        net: Arc::new(net.clone()),
+        consensus: Arc::new(consensus.clone()),
+        instances: Arc::new(functions.clone()),
+        state: Some(state.provider()),
+        files: Some(files.clone()),
+        spans: Some(spans.clone()),
+        spill: Some(spill),
+        spawner: Box::new(move |task| drop(control.spawn(task))),
+        random: Box::new(rand::random),
+    };
+    let CallService { calls, jobs, records, invoker } = CallService::new(
+        ports,
+        Some(Arc::new(worlds.clone())),
+        Arc::new(ShardCallStore(state.clone())),
+    );
+    let monitor = Monitor::start(MonitorSetup {
+        me,
+        dir: dir.clone(),
+        disk: disk_usage::meter(dir.clone(), blobs.clone(), consensus.clone()),
+        net: net.clone(),
+        scheduler: scheduler.clone(),
+        finished: spans,
+        active: calls.clone(),
+    })?;
+    let collector = Collector::start(CollectorSetup {
+        me,
+        net: net.clone(),
+        consensus: consensus.clone(),
+        blobs: blobs.clone(),
+        functions: functions.clone(),
+        calls: calls.clone(),
+    });
+    let cluster = Arc::from(config.cluster.name.as_str());
+    let handles = NodeHandles {
+        redundancy,
+        cluster,
+        node: me,
+        incarnation,
+        net,
+        consensus,
+        blobs,
+        collector,
+        functions,
+        scheduler,
+        state,
+        files,
+        monitor,
+        memory,
+        calls,
+        jobs,
+        records,
+        invoker,
+    };
+    Ok((handles, worlds))
+}

@@ -1,0 +1,4 @@
+//! The identifiers and error codes that all components share.
+
+pub mod errno;
+pub mod id;

@@ -1,0 +1,13 @@
+//! Small building blocks that belong to no component: clocks, budgets, retries and supervision.
+
+pub mod actor;
+pub mod backoff;
+pub mod budget;
+pub mod busy_poll;
+pub mod clock;
+pub mod coop;
+pub mod memfd;
+pub mod plural;
+pub mod quota;
+pub mod ranges;
+pub mod rendezvous;
