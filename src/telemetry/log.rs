@@ -19,9 +19,24 @@ const DEFAULT_FILTER: &str = "info,hyper=error,quinn=error,quinn_proto=error,rac
 /// tell those from lost data; the Raft log and the state log check for that themselves.
 const QUIET_RECOVERY: &str = "raft_engine::file_pipe_log::pipe_builder=error";
 
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "invalid {FILTER_VARIABLE} `{text}`: {error}; expected a filter such as info,faasm::calls=debug"
+)]
+pub struct InvalidLogFilter {
+    text: String,
+    error: tracing_subscriber::filter::ParseError,
+}
+
 /// Filters name a component as `faasm::calls`, and the target of its events is `faasm_calls`.
 fn with_crate_names(filter: &str) -> String {
     filter.replace("faasm::actor", "faasm_util::actor").replace("faasm::", "faasm_")
+}
+
+/// Shows the target of a formatted event as filters name it. `prefix` precedes it in the line.
+fn with_component_name(line: &str, prefix: &str, event: &Event<'_>) -> String {
+    let target = format!("{prefix}{}", event.metadata().target());
+    line.replacen(&target, &target.replacen("faasm_", "faasm::", 1), 1)
 }
 
 /// The format of log lines.
@@ -45,14 +60,10 @@ impl fmt::Display for LogFormat {
 
 /// Sends the process's logs to stderr. Call it once, at startup; an existing subscriber (in a test)
 /// is kept. Fails if the filter is invalid.
-pub fn init_log(node: NodeId, format: LogFormat) -> Result<(), String> {
+pub fn init_log(node: NodeId, format: LogFormat) -> Result<(), InvalidLogFilter> {
     let filter = match std::env::var(FILTER_VARIABLE) {
-        Ok(text) => EnvFilter::try_new(with_crate_names(&text)).map_err(|error| {
-            format!(
-                "invalid {FILTER_VARIABLE} `{text}`: {error}; expected a filter such as \
-                 info,faasm::calls=debug"
-            )
-        })?,
+        Ok(text) => EnvFilter::try_new(with_crate_names(&text))
+            .map_err(|error| InvalidLogFilter { text, error })?,
         Err(_) => EnvFilter::new(DEFAULT_FILTER),
     };
     let filter = match QUIET_RECOVERY.parse() {
@@ -102,8 +113,10 @@ where
         mut writer: Writer<'_>,
         event: &Event<'_>,
     ) -> fmt::Result {
-        write!(writer, "{} ", self.node)?;
-        self.inner.format_event(context, writer, event)
+        let mut line = String::with_capacity(256);
+        let inner = self.inner.clone().with_ansi(writer.has_ansi_escapes());
+        inner.format_event(context, Writer::new(&mut line), event)?;
+        write!(writer, "{} {}", self.node, with_component_name(&line, "", event))
     }
 }
 
@@ -126,6 +139,7 @@ where
     ) -> fmt::Result {
         let mut line = String::with_capacity(256);
         self.inner.format_event(context, Writer::new(&mut line), event)?;
+        let line = with_component_name(&line, r#""target":""#, event);
         let rest = line.strip_prefix('{').unwrap_or(&line);
         write!(writer, "{{\"node\":\"{}\",{rest}", self.node)
     }
@@ -186,6 +200,22 @@ mod tests {
         assert_eq!(text.lines().count(), 2);
         assert!(text.lines().all(|line| line.starts_with("n3 ")), "{text}");
         assert!(text.contains("function=\"a/b\""), "{text}");
+    }
+
+    #[test]
+    fn filters_and_lines_name_a_component_without_its_crate() {
+        let captured = CapturedLogOutput::default();
+        let out = captured.clone();
+        let subscriber = tracing_subscriber::fmt()
+            .with_env_filter(with_crate_names("error,faasm::telemetry=warn"))
+            .with_ansi(false)
+            .with_writer(move || out.clone())
+            .event_format(HumanLine { node: NodeId(3), inner: Format::default() })
+            .finish();
+        tracing::subscriber::with_default(subscriber, emit_events);
+        let text = captured.text();
+        assert_eq!(text.lines().count(), 1, "{text}");
+        assert!(text.ends_with(" faasm::telemetry::log::tests: outside\n"), "{text}");
     }
 
     #[test]
