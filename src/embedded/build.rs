@@ -1,7 +1,8 @@
 //! The build script: lists the files that the binary carries, for `src/embedded/files.rs`.
 //!
+//! `sdk` and `scripts/lib.sh` in this directory are links, which make the files part of this crate.
 //! The list is the same in a checkout and in what `cargo package` makes of it. That turns links into
-//! copies, so the links that must be links are named here. It also leaves out folders that have a
+//! copies, so the links that must be links are named here. It also leaves out directories that have a
 //! `Cargo.toml`, so `sdk/rust` comes along through links in `sdk/templates/rust`.
 
 use std::fmt::Write;
@@ -9,9 +10,6 @@ use std::path::Path;
 use std::{env, fs};
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
-
-/// The root of the repository.
-const ROOT: &str = "../..";
 
 const CARRIED: &[&str] = &[
     "sdk/c",
@@ -46,22 +44,21 @@ const LINKS: &[(&str, &str)] = &[
 ];
 
 fn main() -> Result<()> {
-    env::set_current_dir(ROOT)?;
     let mut paths = Vec::new();
     for root in CARRIED {
-        println!("cargo::rerun-if-changed={ROOT}/{root}");
+        println!("cargo::rerun-if-changed={root}");
         collect(root, &mut paths)?;
     }
     collect(PYTHON_SDK, &mut paths)?;
     for path in paths.iter().filter(|path| path.starts_with(PYTHON_SDK)) {
-        println!("cargo::rerun-if-changed={ROOT}/{path}");
+        println!("cargo::rerun-if-changed={path}");
     }
     paths.sort();
 
     let mut code = format!("const LINKS: &[(&str, &str)] = &{LINKS:?};\n");
     code.push_str("static FILES: &[(&str, &[u8])] = &[\n");
     for path in paths {
-        let file = format!(r#"concat!(env!("CARGO_MANIFEST_DIR"), "/{ROOT}/", {path:?})"#);
+        let file = format!(r#"concat!(env!("CARGO_MANIFEST_DIR"), "/", {path:?})"#);
         writeln!(code, "    ({path:?}, include_bytes!({file})),")?;
     }
     code.push_str("];\n");

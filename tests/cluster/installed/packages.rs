@@ -30,7 +30,7 @@ fn the_sdk_unpacks_as_it_is_in_the_checkout_and_all_of_it_is_in_the_crate() {
     );
     assert!(succeeds(Command::new(sdk.join("bin/mpicxx")).arg("-show")).ends_with("/faasm-c++\n"));
 
-    let list = ["package", "--list", "--allow-dirty", "--offline"];
+    let list = ["package", "-p", "faasm-embedded", "--list", "--allow-dirty", "--offline"];
     let packed = succeeds(Command::new(env!("CARGO")).args(list).current_dir(ROOT));
     let carried = succeeds(
         Command::new("find").arg(sdk.join("../..")).args(["-type", "f", "-printf", "%P\n"]),
@@ -39,6 +39,19 @@ fn the_sdk_unpacks_as_it_is_in_the_checkout_and_all_of_it_is_in_the_crate() {
     for file in carried.lines() {
         assert!(packed.lines().any(|line| line == file), "cargo package leaves out {file}");
     }
+}
+
+#[test]
+fn the_source_package_has_every_crate_and_the_sdk() {
+    let home = Home::new();
+    let mut package = Command::new(Path::new(ROOT).join("scripts/package"));
+    let archive = succeeds(package.args(["--only", "source", "--out"]).arg(home.path("")));
+    succeeds(Command::new("tar").args(["-xf", archive.trim_end()]).current_dir(home.path("")));
+    let sources = home.path(concat!("faasm-", env!("CARGO_PKG_VERSION")));
+    let tree =
+        succeeds(Command::new(env!("CARGO")).args(["tree", "--frozen"]).current_dir(&sources));
+    assert!(tree.contains(&format!("{}/src/mpi)", sources.display())), "{tree}");
+    assert!(sources.join("src/embedded/sdk/templates/rust/faasm-sdk/src/lib.rs").is_file());
 }
 
 #[test]
