@@ -23,9 +23,12 @@ use crate::error::ApiError;
 const OWNER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a restore waits for an earlier one to notice that it has been taken over.
 pub const TAKEOVER_DELAY: Duration = Duration::from_secs(10);
+/// How often a compare-and-set is tried. A restore writes the marker at most seven times, so this
+/// outlasts two that are running.
+const MAX_ATTEMPTS: usize = 16;
 const WHAT: &str = "the status of the restore";
 
-#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 pub struct RestoreMarker {
     pub backup: String,
     /// Identifies the request that is restoring it.
@@ -43,10 +46,20 @@ pub struct RestoreMarker {
     pub warnings: Vec<String>,
 }
 
+/// The result of [`StoredMarker::claim`].
+#[derive(Debug)]
+pub struct RestoreClaim {
+    pub marker: RestoreMarker,
+    /// Whether it continues an interrupted restore.
+    pub resumed: bool,
+    /// Whether the previous owner may still be writing.
+    pub is_takeover: bool,
+}
+
 /// The marker is a value with a key that users can neither list nor write.
 pub struct StoredMarker {
     value: GlobalValue,
-    /// Makes a write fail if another restore has begun since the last.
+    /// Makes a write fail if the marker has changed since it was last read or written.
     condition: WriteCondition,
     pub marker: Option<RestoreMarker>,
 }
@@ -54,7 +67,10 @@ pub struct StoredMarker {
 impl StoredMarker {
     pub async fn load(handles: &NodeHandles) -> Result<Self, ApiError> {
         let key = StateKey { user: FIRST_ADMIN.into(), key: format!("{FILE_KEY_PREFIX}restore") };
-        let value = GlobalValue::new(handles.state.global(), key);
+        Self::read(GlobalValue::new(handles.state.global(), key)).await
+    }
+
+    async fn read(value: GlobalValue) -> Result<Self, ApiError> {
         match value.read_first(ByteExtent { off: 0, len: MAX_FRAGMENT as u64 }).await {
             Ok(found) => {
                 let marker = serde_json::from_slice(&found.bytes).map_err(ApiError::internal)?;
@@ -67,35 +83,97 @@ impl StoredMarker {
         }
     }
 
-    pub async fn store(&mut self, marker: &RestoreMarker) -> Result<(), ApiError> {
+    /// Writes the marker. If it has changed, reloads it instead and returns `false`.
+    async fn compare_and_set(&mut self, marker: &RestoreMarker) -> Result<bool, ApiError> {
         let json = serde_json::to_vec(marker).expect("a marker is representable as JSON");
         let mut writer = ValueWriter::new(self.value.clone(), 0);
         writer.write_fragment(json.into(), ()).await.map_err(|error| state_error(WHAT, &error))?;
         match writer.commit(ValueCommit { replace: true, condition: self.condition }).await {
-            Ok(written) => self.condition = WriteCondition::Version(written.version),
-            Err(StateError::Rejected(OpRejection::Mismatch(_))) => {
-                return Err(ApiError::new(
-                    Errno::Exist,
-                    "another restore has begun in this cluster",
-                ));
+            Ok(written) => {
+                self.condition = WriteCondition::Version(written.version);
+                self.marker = Some(marker.clone());
+                Ok(true)
             }
-            Err(error) => return Err(state_error(WHAT, &error)),
+            Err(error) => self.reload_after(error).await.map(|()| false),
         }
+    }
+
+    /// Reloads the marker if a write failed because of its condition. Returns any other error.
+    async fn reload_after(&mut self, error: StateError) -> Result<(), ApiError> {
+        let StateError::Rejected(OpRejection::Mismatch(_) | OpRejection::Missing) = error else {
+            return Err(state_error(WHAT, &error));
+        };
+        *self = Self::read(self.value.clone()).await?;
         Ok(())
     }
 
+    /// Becomes the owner of the restore, unless the cluster's `content` is an obstacle. The node of
+    /// an interrupted attempt may still be writing the marker, so a conflict repeats the decision.
+    pub async fn claim<F: Future<Output = Result<Option<String>, ApiError>>>(
+        &mut self,
+        backup: String,
+        with_secrets: bool,
+        content: impl Fn() -> F,
+    ) -> Result<RestoreClaim, ApiError> {
+        let new =
+            RestoreMarker { backup, owner: rand::random(), with_secrets, ..Default::default() };
+        for _ in 0..MAX_ATTEMPTS {
+            let status = self.status(content().await?);
+            if let Some(obstacle) = status.obstacle(&new.backup, with_secrets) {
+                return Err(ApiError::new(Errno::Exist, obstacle));
+            }
+            let is_takeover =
+                self.incomplete().is_some_and(|it| it.error.is_none() || it.indeterminate);
+            // Whatever the marker says, nothing has been restored into a cluster that is empty.
+            let earlier = self.marker.clone().filter(|_| status.content.is_some());
+            let resumed = earlier.is_some();
+            let (sections, warnings) =
+                earlier.map_or((0, Vec::new()), |it| (it.sections, it.warnings));
+            let marker = RestoreMarker { sections, warnings, ..new.clone() };
+            if self.compare_and_set(&marker).await? {
+                return Ok(RestoreClaim { marker, resumed, is_takeover });
+            }
+        }
+        Err(superseded())
+    }
+
+    /// Updates the marker of an incomplete restore for its owner. That may conflict with the
+    /// owner's own previous write, if it was applied but not acknowledged.
+    pub async fn store(&mut self, marker: &RestoreMarker) -> Result<(), ApiError> {
+        for _ in 0..MAX_ATTEMPTS {
+            if self.incomplete().is_none_or(|stored| stored.owner != marker.owner) {
+                break;
+            }
+            if self.compare_and_set(marker).await? {
+                return Ok(());
+            }
+        }
+        Err(superseded())
+    }
+
     /// Forgets an incomplete restore. One that is still running fails within a second.
-    pub async fn abandon(self) -> Result<String, ApiError> {
-        let Some(marker) = self.marker.filter(|marker| !marker.complete) else {
-            return Err(ApiError::new(Errno::NoEnt, "the cluster has no incomplete restore"));
-        };
-        self.value.delete(self.condition).await.map_err(|error| state_error(WHAT, &error))?;
-        Ok(marker.backup)
+    pub async fn abandon(mut self) -> Result<String, ApiError> {
+        for _ in 0..MAX_ATTEMPTS {
+            let Some(marker) = self.incomplete() else {
+                return Err(ApiError::new(Errno::NoEnt, "the cluster has no incomplete restore"));
+            };
+            let deleted = self.value.delete(self.condition).await;
+            match deleted {
+                Ok(_) => return Ok(marker.backup.clone()),
+                Err(error) => self.reload_after(error).await?,
+            }
+        }
+        Err(superseded())
+    }
+
+    /// The marker, if its restore has not completed.
+    pub fn incomplete(&self) -> Option<&RestoreMarker> {
+        self.marker.as_ref().filter(|marker| !marker.complete)
     }
 
     /// A backup of a partly restored cluster would look complete, and could replace a good one.
     pub fn check_not_restoring(&self) -> Result<(), ApiError> {
-        let Some(marker) = self.marker.as_ref().filter(|marker| !marker.complete) else {
+        let Some(marker) = self.incomplete() else {
             return Ok(());
         };
         let detail = format!(
@@ -106,20 +184,17 @@ impl StoredMarker {
         Err(ApiError::new(Errno::Exist, detail))
     }
 
-    pub async fn status(&self, handles: &NodeHandles) -> Result<RestoreStatusView, ApiError> {
-        let status =
-            RestoreStatusView { content: find_content(handles).await?, ..Default::default() };
-        let Some(marker) = self.marker.clone() else { return Ok(status) };
+    pub fn status(&self, content: Option<String>) -> RestoreStatusView {
+        let Some(marker) = self.marker.clone() else {
+            return RestoreStatusView { content, ..Default::default() };
+        };
         let RestoreMarker { backup, with_secrets, complete, error, warnings, .. } = marker;
-        Ok(RestoreStatusView {
-            backup: Some(backup),
-            with_secrets,
-            complete,
-            error,
-            warnings,
-            ..status
-        })
+        RestoreStatusView { content, backup: Some(backup), with_secrets, complete, error, warnings }
     }
+}
+
+fn superseded() -> ApiError {
+    ApiError::new(Errno::Exist, "another restore has begun in this cluster")
 }
 
 /// Returns once `owner` can no longer confirm that it owns the marker. A node goes on with the
@@ -139,7 +214,7 @@ pub async fn wait_for_takeover(handles: &NodeHandles, owner: u64) -> ApiError {
 }
 
 /// Describes something that a new cluster does not have. Records of completed calls do not count.
-async fn find_content(handles: &NodeHandles) -> Result<Option<String>, ApiError> {
+pub async fn find_content(handles: &NodeHandles) -> Result<Option<String>, ApiError> {
     catch_up(handles).await?;
     if let Some(user) = handles.consensus.users().all().keys().find(|it| it.as_str() != FIRST_ADMIN)
     {
@@ -173,3 +248,7 @@ async fn find_content(handles: &NodeHandles) -> Result<Option<String>, ApiError>
     }
     Ok(None)
 }
+
+#[cfg(test)]
+#[path = "marker_tests.rs"]
+mod tests;

@@ -85,7 +85,7 @@ pub async fn stored(_: AdminCaller, _: EmptyQuery) -> HandlerResult {
 /// `GET /v1/restore`: whether the cluster is empty, and how its last restore ended.
 pub async fn restore_status(gateway: Gateway, _: AdminCaller, _: EmptyQuery) -> HandlerResult {
     let marker = marker::StoredMarker::load(&gateway.handles).await?;
-    state::json_ok(&marker.status(&gateway.handles).await?)
+    state::json_ok(&marker.status(marker::find_content(&gateway.handles).await?))
 }
 
 /// `PUT /v1/restore`: restores the backup in the body, whose sections are in restore order. Without

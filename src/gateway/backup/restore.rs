@@ -4,11 +4,12 @@ use axum::body::Body;
 use faasm_api::backup::record::{BackupRecord, BackupSection};
 use faasm_api::backup::{BackupEntry, BackupKey, RestoredView};
 use faasm_handles::NodeHandles;
-use faasm_types::errno::Errno;
 use faasm_types::id::Name;
 use http::StatusCode;
 
-use super::marker::{RestoreMarker, StoredMarker, TAKEOVER_DELAY, wait_for_takeover};
+use super::marker::{
+    RestoreClaim, RestoreMarker, StoredMarker, TAKEOVER_DELAY, find_content, wait_for_takeover,
+};
 use super::restore_files::TreeRestore;
 use super::restore_values::RestoredValue;
 use super::shared::{WritePool, catch_up, misplaced_record};
@@ -55,40 +56,16 @@ async fn restore(
             header.key_id
         )));
     }
-    let (backup, with_secrets) = (header.id, key_id.is_some());
     let mut stored = StoredMarker::load(handles).await?;
-    let status = stored.status(handles).await?;
-    if let Some(obstacle) = status.obstacle(&backup, with_secrets) {
-        return Err(ApiError::new(Errno::Exist, obstacle));
-    }
-    let may_be_running = stored
-        .marker
-        .as_ref()
-        .is_some_and(|it| !it.complete && (it.error.is_none() || it.indeterminate));
-    // Whatever the marker says, nothing has been restored into a cluster that is empty.
-    let earlier = stored.marker.take().filter(|_| status.content.is_some());
-    let resumed = earlier.is_some();
-    let (sections, warnings) =
-        earlier.map(|it| (it.sections, it.warnings)).unwrap_or((0, Vec::new()));
-    let owner: u64 = rand::random();
-    let mut marker = RestoreMarker {
-        backup,
-        owner,
-        with_secrets,
-        sections,
-        complete: false,
-        error: None,
-        indeterminate: false,
-        warnings,
-    };
-    stored.store(&marker).await?;
+    let RestoreClaim { mut marker, resumed, is_takeover } =
+        stored.claim(header.id, key_id.is_some(), || find_content(handles)).await?;
     tracing::info!(backup = marker.backup, resumed, "restore started");
-    if may_be_running {
+    if is_takeover {
         tokio::time::sleep(TAKEOVER_DELAY).await;
     }
     let result = tokio::select! {
         biased;
-        error = wait_for_takeover(handles, owner) => Err(error),
+        error = wait_for_takeover(handles, marker.owner) => Err(error),
         result = restore_sections(gateway, source, &mut stored, &mut marker) => result,
     };
     if let Err(error) = result {
