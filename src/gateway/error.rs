@@ -25,10 +25,14 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use faasm_api::calls::{CALL_HEADER, ErrorBody, ErrorView};
+use faasm_api::query::QueryError;
+use faasm_backup::BackupError;
 use faasm_blobs::BlobError;
 use faasm_consensus::ProposeError;
 use faasm_consensus::protocol::VersionNotAdopted;
-use faasm_instance::ModuleError;
+use faasm_consensus::secrets::SecretError;
+use faasm_deploy::{DeployError, SettingsError};
+use faasm_handles::ComponentError;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, IdError};
 use http::header::{ALLOW, CONNECTION, CONTENT_TYPE, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
@@ -146,12 +150,6 @@ fn is_retryable(code: Errno) -> bool {
     matches!(code, Errno::Full | Errno::Again | Errno::Unavailable | Errno::Quota)
 }
 
-impl From<VersionNotAdopted> for ApiError {
-    fn from(error: VersionNotAdopted) -> Self {
-        ProposeError::NoQuorum(error.to_string()).into()
-    }
-}
-
 impl From<CallError> for ApiError {
     fn from(error: CallError) -> Self {
         let status = status_of(error.code);
@@ -159,48 +157,62 @@ impl From<CallError> for ApiError {
     }
 }
 
-impl From<IdError> for ApiError {
-    fn from(error: IdError) -> Self {
+/// Converts errors through another type, which knows their codes.
+macro_rules! convert_through {
+    ($through:ty: $($source:ty),*) => {$(
+        impl From<$source> for ApiError {
+            fn from(error: $source) -> Self {
+                <$through>::from(error).into()
+            }
+        }
+    )*};
+}
+
+convert_through!(ComponentError: IdError, BlobError, ProposeError, SecretError, VersionNotAdopted);
+convert_through!(DeployError: SettingsError);
+
+impl From<QueryError> for ApiError {
+    fn from(error: QueryError) -> Self {
         Self::invalid(error.to_string())
     }
 }
 
-impl From<ProposeError> for ApiError {
-    fn from(error: ProposeError) -> Self {
-        let code = match error {
-            ProposeError::NoQuorum(_) | ProposeError::Stopping => Errno::Unavailable,
-            ProposeError::Full => Errno::Full,
+impl From<ComponentError> for ApiError {
+    fn from(error: ComponentError) -> Self {
+        let status = match error {
+            ComponentError::Blob(BlobError::Full(_)) => StatusCode::INSUFFICIENT_STORAGE,
+            // Retrying cannot help.
+            ComponentError::OverQuota(_) | ComponentError::Secret(SecretError::OverQuota(_)) => {
+                StatusCode::FORBIDDEN
+            }
+            _ => status_of(error.code()),
         };
-        Self::new(code, error.to_string())
+        Self::new(error.code(), error.to_string()).with_status(status)
     }
 }
 
-impl From<BlobError> for ApiError {
-    fn from(error: BlobError) -> Self {
-        let code = match error {
-            BlobError::NotFound(..) => Errno::NoEnt,
-            BlobError::TooFewReplicas { .. } => Errno::Unavailable,
-            BlobError::TooLarge(_) => Errno::TooBig,
-            BlobError::Full(_) => Errno::Full,
-            BlobError::Unavailable(_) | BlobError::UnderReplicated { .. } => Errno::Unavailable,
-            BlobError::Bucket(_) | BlobError::Io(_) => Errno::Io,
-            BlobError::TimedOut(_) => Errno::TimedOut,
-        };
-        let api_error = Self::new(code, error.to_string());
+impl From<DeployError> for ApiError {
+    fn from(error: DeployError) -> Self {
+        let plain = Self::new(error.code(), error.to_string());
         match error {
-            BlobError::Full(_) => api_error.with_status(StatusCode::INSUFFICIENT_STORAGE),
-            _ => api_error,
+            DeployError::Component(cause) => cause.into(),
+            DeployError::Initialization { call, .. } => plain.with_call(call),
+            _ => plain,
         }
     }
 }
 
-impl From<ModuleError> for ApiError {
-    fn from(error: ModuleError) -> Self {
-        let code = match error {
-            ModuleError::Invalid(_) => Errno::Inval,
-            ModuleError::Unavailable(_) => Errno::Unavailable,
-        };
-        Self::new(code, error.to_string())
+impl From<BackupError> for ApiError {
+    fn from(error: BackupError) -> Self {
+        let (code, detail) = (error.code(), error.to_string());
+        match error {
+            BackupError::Component(cause) => cause.into(),
+            BackupError::About(_, cause) => Self::from(*cause).with_detail(&detail),
+            BackupError::Input(_) if code == Errno::TimedOut => {
+                Self::new(code, detail).with_status(StatusCode::REQUEST_TIMEOUT)
+            }
+            _ => Self::new(code, detail),
+        }
     }
 }
 
@@ -258,6 +270,16 @@ mod tests {
         assert_eq!(response.status(), 500);
         assert_eq!(response.headers()[CALL_HEADER], CallId(1).to_string());
         assert_eq!(response.headers()[CONTENT_TYPE], "application/json");
+    }
+
+    #[test]
+    fn wrapped_errors_keep_their_specific_status() {
+        let quota = || ComponentError::OverQuota("too many".into());
+        assert_eq!(ApiError::from(DeployError::from(quota())).status(), 403);
+        let error = ApiError::from(BackupError::About("f".into(), Box::new(quota().into())));
+        assert_eq!((error.status().as_u16(), &*error.error().detail), (403, "f: too many"));
+        let slow = BackupError::Input(CallError::new(Errno::TimedOut, "too slow"));
+        assert_eq!(ApiError::from(slow).status(), 408);
     }
 
     #[test]

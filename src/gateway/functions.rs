@@ -2,9 +2,9 @@
 
 use axum::body::HttpBody;
 use axum::extract::Request;
-use faasm_api::calls::{FunctionView, FunctionsView, OPEN_MODE_WARNING};
+use faasm_api::calls::{FunctionView, FunctionsView, OPEN_MODE_WARNING, SETTINGS_HEADER};
+use faasm_deploy::{Committed, ConfigChange, DeployError, Deployed};
 use faasm_types::id::FunctionKey;
-use faasm_wire::consensus::{CommandResponse, ConsensusCommand};
 use faasm_wire::function::FunctionEntry;
 use faasm_wire::package::{InvalidPackage, MAX_PACKAGE};
 use http::header::HOST;
@@ -16,11 +16,7 @@ use super::audit::AuditNote;
 use super::error::ApiError;
 use super::extract::{EmptyQuery, FunctionPath};
 use super::state::{self, Gateway, GatewayState, HandlerResult};
-use super::upload::change::ConfigChange;
-use super::upload::commit::{self, Committed, function_not_found};
-use super::upload::deploy::{self, Deployed};
-use super::upload::package::{self, CheckedPackage};
-use super::{body, request, upload};
+use super::{body, request};
 
 /// `GET /v1/functions`: lists the caller's functions, or all functions for an admin.
 pub async fn list(
@@ -46,7 +42,11 @@ pub async fn show(
     _: EmptyQuery,
     headers: HeaderMap,
 ) -> HandlerResult {
-    let entry = gateway.handles.consensus.function(&key).ok_or_else(|| function_not_found(&key))?;
+    let entry = gateway
+        .handles
+        .consensus
+        .function(&key)
+        .ok_or_else(|| DeployError::NotFound(key.clone()))?;
     let mut view = view(&gateway, &headers, &key, &entry);
     if principal.function_filter().is_some() {
         // A token for invoking needs the limits, but must not learn the environment.
@@ -101,20 +101,15 @@ pub async fn put(
     request: Request,
 ) -> HandlerResult {
     let (head, body) = request.into_parts();
-    let change = ConfigChange::parse(&head)?;
-    // Rejects invalid settings before the body is read.
-    let base = deploy::upload_base(&gateway, &key, &change).await?;
-    deploy::configure(&gateway, &key, &change, base.as_deref()).await?;
-    let handles = &gateway.handles;
+    let change = ConfigChange::parse(head.uri.query(), settings_header(&head.headers))?;
+    faasm_deploy::check_upload(&gateway.handles, &key, &change).await?;
     let budget = gateway.budget.for_user(&principal.name);
     if body.size_hint().lower() > MAX_PACKAGE as u64 {
-        return Err(package::invalid_package_error(InvalidPackage::TooLarge));
+        return Err(DeployError::Package(InvalidPackage::TooLarge).into());
     }
     let buffered = body::read(body, gateway.options.body_bytes.min(MAX_PACKAGE), &budget).await?;
-    upload::check_module(&buffered.bytes)?;
-    let package = CheckedPackage::check(handles, &key.user, buffered.bytes.clone()).await?;
     let Deployed { committed, log, kept } =
-        deploy::upload(&gateway, &key, &change, &package).await?;
+        faasm_deploy::upload(&gateway.handles, &key, &change, buffered.bytes.clone()).await?;
     let view = changed_view(&gateway, &head.headers, &key, committed);
     change_response(&FunctionView { initialization_log: log, kept, ..view })
 }
@@ -126,16 +121,21 @@ pub async fn patch(
     request: Request,
 ) -> HandlerResult {
     let (head, body) = request.into_parts();
-    let change = ConfigChange::parse_patch(&head)?;
+    let change = ConfigChange::parse_patch(head.uri.query(), settings_header(&head.headers))?;
     if body::read(body, 0, &gateway.budget).await.is_err() {
         return Err(ApiError::invalid(
             "this request takes no body; pass settings as query parameters or in the \
              Faasm-Settings header",
         ));
     }
-    let Deployed { committed, log, .. } = deploy::reconfigure(&gateway, &key, &change).await?;
+    let Deployed { committed, log, .. } =
+        faasm_deploy::reconfigure(&gateway.handles, &key, &change).await?;
     let view = changed_view(&gateway, &head.headers, &key, committed);
     change_response(&FunctionView { initialization_log: log, ..view })
+}
+
+fn settings_header(headers: &HeaderMap) -> Option<&[u8]> {
+    headers.get(SETTINGS_HEADER).map(|value| value.as_bytes())
 }
 
 /// Responds to a change, and names the resulting version in the audit log.
@@ -150,11 +150,6 @@ pub async fn delete(
     FunctionPath(key): FunctionPath,
     _: EmptyQuery,
 ) -> HandlerResult {
-    let (user, name) = (key.user.to_string(), key.name.to_string());
-    let command = ConsensusCommand::DeleteFunction { user, name };
-    if commit::propose(&gateway, &key, command).await?.1 == CommandResponse::NotFound {
-        return Err(function_not_found(&key));
-    }
-    tracing::info!(function = %key, "function deleted");
+    faasm_deploy::delete(&gateway.handles, &key).await?;
     super::schedules::after_function_deleted(&gateway, &key).await
 }

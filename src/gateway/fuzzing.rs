@@ -24,7 +24,6 @@ use super::error::ApiError;
 use super::extract::FunctionPath;
 use super::middleware::{AdmittedRoutes, MAX_HEAD_BYTES};
 use super::request::{self, InvocationRequest};
-use super::upload;
 use super::user_limits::ConnectionUser;
 
 const MAX_BODY_BYTES: usize = 64 << 10;
@@ -97,8 +96,9 @@ fn router(budget: &BodyBudget) -> Router {
     };
     let (read_input, read_module) = (read.clone(), read);
     let put = move |FunctionPath(_): FunctionPath, RawQuery(query): RawQuery, request: Request| async move {
-        upload::parse(query.as_deref())?;
-        upload::check_module(&read_module(request.into_body()).await?.bytes)
+        faasm_deploy::parse_limits(query.as_deref())?;
+        faasm_deploy::check_module(&read_module(request.into_body()).await?.bytes)
+            .map_err(ApiError::from)
     };
     let invoke = move |FunctionPath(key): FunctionPath,
                        RawQuery(query): RawQuery,

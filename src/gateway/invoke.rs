@@ -3,6 +3,7 @@
 
 use axum::extract::Request;
 use faasm_api::calls::{CALL_HEADER, NODE_HEADER, RESULT_HEADER, SubmittedView};
+use faasm_deploy::check_pins;
 use faasm_records::{FinishedCall, InvokeRequest, LoggedCall};
 use faasm_types::errno::Errno;
 use http::StatusCode;
@@ -14,7 +15,6 @@ use super::error::ApiError;
 use super::extract::FunctionPath;
 use super::request::InvocationRequest;
 use super::state::{self, Gateway, GatewayState, HandlerResult};
-use super::upload::check_pins;
 use super::{body, call_frames, jobs, query};
 
 /// Invokes a function. A synchronous call responds with the output, and the return value in a

@@ -322,7 +322,7 @@ async fn commit_change(
         | CommandResponse::Lock(_)
         | CommandResponse::Version(_) => {}
     }
-    gateway.wait_for_propagation(applied.index, "the change").await?;
+    gateway.handles.wait_for_propagation(applied.index, "the change").await?;
     Ok(applied.response)
 }
 

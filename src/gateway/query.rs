@@ -2,26 +2,10 @@
 
 use std::fmt::Display;
 
-use percent_encoding::percent_decode_str;
+use faasm_api::query::QueryError;
+pub use faasm_api::query::{parse, parse_bool};
 
 use super::error::ApiError;
-
-/// Each function argument counts as one parameter.
-pub const MAX_PARAMETERS: usize = 1024;
-
-/// The parameters of a query string, in order, percent-decoded. `?async` has an empty value.
-pub fn parse(query: Option<&str>) -> Result<Vec<(String, String)>, ApiError> {
-    let mut parameters = Vec::new();
-    for part in query.unwrap_or_default().split('&').filter(|part| !part.is_empty()) {
-        if parameters.len() == MAX_PARAMETERS {
-            let detail = format!("the request has more than {MAX_PARAMETERS} query parameters");
-            return Err(ApiError::invalid(detail));
-        }
-        let (name, value) = part.split_once('=').unwrap_or((part, ""));
-        parameters.push((decode(name)?, decode(value)?));
-    }
-    Ok(parameters)
-}
 
 /// Parses a query whose only allowed parameter is `name`. If it is repeated, the last value wins.
 pub fn parse_single<T>(
@@ -50,37 +34,16 @@ pub fn check_limit<T: PartialOrd + From<u8> + Display>(limit: T, max: T) -> Resu
 
 /// The error for a parameter that the route does not accept.
 pub fn unknown_parameter(name: &str, allowed: &str) -> ApiError {
-    let name: String = name.chars().take(40).collect();
-    ApiError::invalid(format!("unknown query parameter `{name}`; allowed parameters: {allowed}"))
+    QueryError::Unknown(name.to_owned(), allowed.to_owned()).into()
 }
 
 pub fn invalid_parameter(name: &str, reason: impl Display) -> ApiError {
-    ApiError::invalid(format!("query parameter {name}: {reason}"))
-}
-
-/// Parses a boolean parameter, such as `?async`, `?async=true` or `?async=1`.
-pub fn parse_bool(name: &str, value: &str) -> Result<bool, ApiError> {
-    match value.trim().to_ascii_lowercase().as_str() {
-        "" | "1" | "true" | "yes" | "on" => Ok(true),
-        "0" | "false" | "no" | "off" => Ok(false),
-        _ => Err(invalid_parameter(name, "expected true or false")),
-    }
-}
-
-fn decode(text: &str) -> Result<String, ApiError> {
-    // `percent_decode_str` would leave a malformed escape in the text instead of rejecting it.
-    let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
-    if !text.split('%').skip(1).all(is_escape) {
-        let detail = "invalid query string: % must be followed by two hexadecimal digits";
-        return Err(ApiError::invalid(detail));
-    }
-    let bytes = percent_decode_str(&text.replace('+', " ")).collect();
-    String::from_utf8(bytes).map_err(|_| ApiError::invalid("the query string is not valid UTF-8"))
+    QueryError::invalid(name, reason).into()
 }
 
 #[cfg(test)]
 mod tests {
-    use faasm_api::query::encode;
+    use faasm_api::query::{MAX_PARAMETERS, encode};
 
     use super::*;
 
@@ -103,10 +66,10 @@ mod tests {
     #[test]
     fn broken_queries_are_errors() {
         for query in ["a=%", "a=%2", "a=%zz", "a=%ff", "a=%+1"] {
-            assert_eq!(parse(Some(query)).unwrap_err().status(), 400, "{query}");
+            assert_eq!(ApiError::from(parse(Some(query)).unwrap_err()).status(), 400, "{query}");
         }
         let many = "a&".repeat(MAX_PARAMETERS + 1);
-        assert_eq!(parse(Some(&many)).unwrap_err().status(), 400);
+        assert_eq!(ApiError::from(parse(Some(&many)).unwrap_err()).status(), 400);
         assert!(parse_bool("async", "maybe").is_err());
     }
 }

@@ -16,7 +16,6 @@ use http::HeaderMap;
 
 use super::error::ApiError;
 use super::jobs::JobParameters;
-use super::upload;
 use crate::query;
 
 const MAX_IDEMPOTENCY_KEY_BYTES: usize = 256;
@@ -76,8 +75,8 @@ impl InvocationRequest {
                 "timeout" => invoke.timeout = Some(parse_timeout(&value)?),
                 "arg" => invoke.args.push(parse_argument(value)?),
                 "env" => invoke.args.push(parse_env_variable(value)?),
-                "policy" => invoke.policy = Some(upload::parse_policy(&value)?),
-                "node" => invoke.pin = upload::parse_pins(&name, &value)?,
+                "policy" => invoke.policy = Some(faasm_deploy::parse_policy(&value)?),
+                "node" => invoke.pin = faasm_deploy::parse_pins(&name, &value)?,
                 "stream" => stream = query::parse_bool(&name, &value)?,
                 "logs" => logs = query::parse_bool(&name, &value)?,
                 "fail" if value.trim().eq_ignore_ascii_case("status") => fail_status = true,
@@ -276,7 +275,7 @@ fn parse_due_time(name: &str, value: &str) -> Result<u64, ApiError> {
 
 /// Parses a query whose only allowed parameter is the boolean `flag`.
 pub fn parse_flag(query: Option<&str>, flag: &str) -> Result<bool, ApiError> {
-    let is_set = query::parse_single(query, flag, |value| query::parse_bool(flag, value))?;
+    let is_set = query::parse_single(query, flag, |value| Ok(query::parse_bool(flag, value)?))?;
     Ok(is_set.unwrap_or(false))
 }
 

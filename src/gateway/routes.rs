@@ -165,7 +165,7 @@ pub fn paths() -> Vec<(&'static str, &'static str)> {
 
 pub fn router(gateway: Arc<GatewayState>) -> Router {
     let directory = gateway.directory.clone();
-    let restore_notice = from_fn_with_state(gateway.clone(), super::backup::notice::add_header);
+    let restore_notice = from_fn_with_state(gateway.clone(), super::restore_notice::add_header);
     let mut rows = table();
     for row in rows.iter_mut().filter(|row| removal::is_guarded(row.method, row.path)) {
         let guard = from_fn_with_state(gateway.clone(), removal::guard_write);

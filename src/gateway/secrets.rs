@@ -7,29 +7,16 @@ use faasm_api::calls::DeletedView;
 use faasm_api::secrets::{SecretView, SecretsView};
 use faasm_consensus::Consensus;
 use faasm_consensus::secrets::{PlainSecret, SecretError};
-use faasm_types::errno::{CallError, Errno};
+use faasm_types::errno::Errno;
 use faasm_types::id::Name;
 use faasm_util::clock::now_ms;
 use faasm_wire::secrets::{InvalidSecret, MAX_SECRET_BYTES, check_value};
-use http::{StatusCode, Uri};
+use http::Uri;
 
 use super::access::RequestPrincipal;
-use super::error::ApiError;
 use super::extract::{EmptyQuery, FunctionPath};
 use super::state::{self, Gateway, HandlerResult};
 use super::{body, query, request};
-
-impl From<SecretError> for ApiError {
-    fn from(error: SecretError) -> Self {
-        match error {
-            // Retrying cannot help.
-            SecretError::OverQuota(_) => {
-                Self::from(CallError::from(error)).with_status(StatusCode::FORBIDDEN)
-            }
-            _ => CallError::from(error).into(),
-        }
-    }
-}
 
 /// `GET /v1/secrets`: lists the caller's secrets, or all secrets for an admin.
 pub async fn list(gateway: Gateway, principal: RequestPrincipal, uri: Uri) -> HandlerResult {
@@ -60,7 +47,7 @@ pub async fn put(
     let secret = PlainSecret { user, name, value, updated_ms: now_ms() };
     let consensus = &gateway.handles.consensus;
     let index = consensus.put_secret(&secret).await?;
-    gateway.wait_for_propagation(index, &format!("the change to secret {key}")).await?;
+    gateway.handles.wait_for_propagation(index, &format!("the change to secret {key}")).await?;
     let PlainSecret { user, name, .. } = secret;
     // It is absent only if another request has removed it meanwhile.
     let view = views(consensus, Some(&key.user)).remove(&(user.clone(), name.clone()));
@@ -70,9 +57,9 @@ pub async fn put(
 /// `DELETE /v1/secrets/{user}/{name}`
 pub async fn delete(gateway: Gateway, FunctionPath(key): FunctionPath, uri: Uri) -> HandlerResult {
     let force =
-        query::parse_single(uri.query(), "force", |value| query::parse_bool("force", value))?;
+        query::parse_single(uri.query(), "force", |value| Ok(query::parse_bool("force", value)?))?;
     let index = gateway.handles.consensus.remove_secret(&key, force == Some(true)).await?;
-    gateway.wait_for_propagation(index, &format!("the removal of secret {key}")).await?;
+    gateway.handles.wait_for_propagation(index, &format!("the removal of secret {key}")).await?;
     state::json_ok(&DeletedView { deleted: key.to_string() })
 }
 

@@ -3,27 +3,21 @@
 use std::io::Write;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
+use faasm_backup::RestoreWatch;
 use faasm_calls::function_metrics::FunctionSeries;
 use faasm_config::GatewayOptions;
 use faasm_handles::NodeHandles;
-use faasm_types::errno::Errno;
 use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderValue};
 use metrics_exporter_prometheus::PrometheusHandle;
 use serde::Serialize;
 
 use super::access::UserDirectory;
-use super::backup::restore_watch::RestoreWatch;
 use super::body::BodyBudget;
 use super::error::ApiError;
-
-/// Timeout for every live node to apply a change. Exceeds the session timeout, after which an
-/// unresponsive node is no longer waited for.
-const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Extracts the shared state in a handler.
 pub type Gateway = State<Arc<GatewayState>>;
@@ -74,17 +68,6 @@ impl GatewayState {
             budget,
             directory,
             web,
-        })
-    }
-
-    /// Waits until every live node has applied the log up to `index`. `change` describes that entry
-    /// in the error.
-    pub async fn wait_for_propagation(&self, index: u64, change: &str) -> Result<(), ApiError> {
-        let deadline = Instant::now() + PROPAGATION_TIMEOUT;
-        self.handles.consensus.wait_applied_everywhere(index, deadline).await.map_err(|error| {
-            let detail =
-                format!("{change} was committed, but not every node has applied it yet: {error}");
-            ApiError::new(Errno::Unavailable, detail)
         })
     }
 }

@@ -35,7 +35,7 @@ pub async fn finalize(gateway: Gateway, _: EmptyQuery) -> HandlerResult {
     if let CommandResponse::Rejected(reason) = applied.response {
         return Err(ApiError::new(Errno::Again, reason).with_status(StatusCode::CONFLICT));
     }
-    gateway.wait_for_propagation(applied.index, "the new cluster version").await?;
+    gateway.handles.wait_for_propagation(applied.index, "the new cluster version").await?;
     state::json_ok(&view(&gateway).await)
 }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use faasm_api::query::parse_count;
 use faasm_config::units::{parse_duration, parse_size};
 use faasm_consensus::membership::users::MAX_LABEL_BYTES;
 use faasm_instance::network::rules::NetworkRule;
@@ -174,11 +175,6 @@ fn parse_scope_function(text: &str, user: &Name, is_admin: bool) -> Result<Funct
         return Err(query::invalid_parameter("invoke", reason));
     }
     Ok(key)
-}
-
-pub(super) fn parse_count(name: &str, value: &str) -> Result<u32, ApiError> {
-    let invalid = || query::invalid_parameter(name, format!("`{value}` is not a whole number"));
-    value.parse().map_err(|_| invalid())
 }
 
 #[cfg(test)]

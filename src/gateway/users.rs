@@ -214,7 +214,10 @@ async fn commit_change(
             return Err(ApiError::new(Errno::Exist, reason));
         }
     }
-    gateway.wait_for_propagation(applied.index, &format!("the change to user {name}")).await
+    Ok(gateway
+        .handles
+        .wait_for_propagation(applied.index, &format!("the change to user {name}"))
+        .await?)
 }
 
 fn user_not_found(name: &Name) -> ApiError {

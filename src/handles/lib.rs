@@ -1,6 +1,10 @@
-//! Handles to the components of a running node, which `node` starts and the gateway uses.
+//! Handles to the components of a running node, which `node` starts and the gateway,
+//! deployments and backups use.
+
+mod error;
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use faasm_blobs::Blobs;
 use faasm_call_service::CallService;
@@ -17,6 +21,12 @@ use faasm_redundancy::Redundancy;
 use faasm_scheduler::Scheduler;
 use faasm_state::{State, StateTrees};
 use faasm_types::id::{Incarnation, NodeId};
+
+pub use self::error::ComponentError;
+
+/// Timeout for every live node to apply a change. Exceeds the session timeout, after which an
+/// unresponsive node is no longer waited for.
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The handles of a running node. Cheap to clone.
 #[derive(Clone)]
@@ -46,6 +56,18 @@ pub struct NodeHandles {
 }
 
 impl NodeHandles {
+    /// Waits until every live node has applied the log up to `index`. `change` describes that entry
+    /// in the error.
+    pub async fn wait_for_propagation(
+        &self,
+        index: u64,
+        change: &str,
+    ) -> Result<(), ComponentError> {
+        let deadline = Instant::now() + PROPAGATION_TIMEOUT;
+        let applied = self.consensus.wait_applied_everywhere(index, deadline).await;
+        applied.map_err(|error| ComponentError::NotPropagated(change.to_owned(), error))
+    }
+
     pub fn call_service(&self) -> CallService {
         let Self { calls, jobs, records, invoker, .. } = self.clone();
         CallService { calls, jobs, records, invoker }

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use faasm_api::audit::{AuditView, DEFAULT_LIMIT, MAX_LIMIT};
+use faasm_api::query::parse_count;
 use faasm_config::units::parse_duration;
 use faasm_types::id::Name;
 use faasm_util::clock::now_ms;
@@ -13,7 +14,6 @@ use crate::access::AdminCaller;
 use crate::error::ApiError;
 use crate::query;
 use crate::state::{self, Gateway, HandlerResult};
-use crate::user_query::parse_count;
 
 /// How long a query waits for a quorum before it answers from what this node has.
 const FRESHNESS_TIMEOUT: Duration = Duration::from_secs(3);

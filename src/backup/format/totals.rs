@@ -1,0 +1,67 @@
+//! Counts the objects in a backup.
+
+use faasm_util::plural::counted;
+use serde::Serialize;
+
+use super::record::{BackupCallState, BackupRecord};
+
+/// What a backup contains.
+#[derive(Serialize, Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct BackupTotals {
+    pub users: u64,
+    /// Named secrets.
+    pub secrets: u64,
+    pub functions: u64,
+    pub versions: u64,
+    pub values: u64,
+    /// Files and links.
+    pub files: u64,
+    pub schedules: u64,
+    /// Durable calls.
+    pub calls: u64,
+    /// The durable calls that were running.
+    pub running_calls: u64,
+}
+
+impl BackupTotals {
+    pub fn add(&mut self, record: &BackupRecord) {
+        use BackupRecord as R;
+        match record {
+            R::User(_) => self.users += 1,
+            R::Secret { .. } => self.secrets += 1,
+            R::Version { current, .. } => {
+                self.versions += 1;
+                self.functions += u64::from(*current);
+            }
+            R::Value { .. } | R::CloseValue { .. } => self.values += 1,
+            R::File { .. } | R::CloseFile { .. } | R::Symlink { .. } | R::HardLink { .. } => {
+                self.files += 1;
+            }
+            R::Call(call) if !call.schedule.is_empty() => self.schedules += 1,
+            R::Call(call) => {
+                self.calls += 1;
+                self.running_calls += u64::from(call.state == BackupCallState::Running);
+            }
+            _ => {}
+        }
+    }
+}
+
+impl std::fmt::Display for BackupTotals {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let parts = [
+            counted(self.users, "user"),
+            counted(self.secrets, "secret"),
+            format!(
+                "{} ({})",
+                counted(self.functions, "function"),
+                counted(self.versions, "version")
+            ),
+            counted(self.values, "value"),
+            counted(self.files, "file"),
+            counted(self.schedules, "schedule"),
+            counted(self.calls, "durable call"),
+        ];
+        f.write_str(&parts.join(", "))
+    }
+}

@@ -1,0 +1,32 @@
+//! Deployment: turns an upload, a change of settings or a rollback into the next version of a
+//! function, and commits it to the registry.
+//!
+//! | File | Purpose |
+//! |---|---|
+//! | `upload`, `versions` | The operations |
+//! | `parameters`, `change` | Parsing the requested settings, and merging them with the current ones. Pure |
+//! | `permissions`, `on_disconnect` | What the user and the cluster version allow |
+//! | `package`, `snapshots`, `pins` | Checking, creating and storing the blobs of a version |
+//! | `commit` | Changing the registry |
+//! | `error` | Errors and their codes |
+
+mod change;
+mod commit;
+mod error;
+mod on_disconnect;
+mod package;
+mod parameters;
+mod permissions;
+mod pins;
+mod snapshots;
+mod upload;
+pub mod versions;
+
+pub use change::ConfigChange;
+pub use commit::{Committed, delete};
+pub use error::{DeployError, SettingsError};
+pub use package::check_module;
+pub use parameters::{parse_limits, parse_pins, parse_policy};
+pub use permissions::check_pins;
+pub use pins::UploadPins;
+pub use upload::{Deployed, check_upload, reconfigure, upload};
