@@ -18,13 +18,13 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::access::UserDirectory;
-use super::body::{self, BodyBudget};
-use super::error::ApiError;
-use super::extract::FunctionPath;
-use super::middleware::{AdmittedRoutes, MAX_HEAD_BYTES};
-use super::request::{self, InvocationRequest};
-use super::user_limits::ConnectionUser;
+use crate::admission::access::UserDirectory;
+use crate::admission::middleware::{AdmittedRoutes, MAX_HEAD_BYTES};
+use crate::admission::user_limits::ConnectionUser;
+use crate::calls::request::{self, InvocationRequest};
+use crate::error::ApiError;
+use crate::input::body::{self, BodyBudget};
+use crate::input::extract::FunctionPath;
 
 const MAX_BODY_BYTES: usize = 64 << 10;
 
@@ -108,7 +108,7 @@ fn router(budget: &BodyBudget) -> Router {
         Ok::<_, ApiError>(read_input(r.into_body()).await?.bytes)
     };
     let show = |FunctionPath(_): FunctionPath, RawQuery(q): RawQuery| async move {
-        super::query::require_empty(q.as_deref())
+        crate::input::query::require_empty(q.as_deref())
     };
     let call = |Path(id): Path<String>, RawQuery(query): RawQuery| async move {
         id.parse::<CallId>()?;

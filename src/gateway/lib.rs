@@ -1,71 +1,42 @@
 //! The gateway: a node's HTTP API. Every node serves the same API.
 //!
-//! [`routes`] lists each route with its required access level, [`access`] enforces that level, and
-//! [`openapi`] documents the route. [`page`] is the web UI, a client of the same API. On a
-//! non-loopback address, the gateway serves only HTTPS and every request for data needs a token.
+//! A request passes through the `server` and `admission` to its handler, which parses it with a
+//! pure function and calls a component. The JSON types are in [`api`](faasm_api). On a non-loopback
+//! address, the gateway serves only HTTPS and every request for data needs a token.
 //!
-//! A request passes through the [`server`] (connections and [`tls`]), the [`middleware`] (head size
-//! limits, authentication, admission control for the node and, in [`user_limits`], for the user),
-//! and its handler, which parses it with a pure function. The JSON response types are in
-//! [`api`](faasm_api). Errors have the form `{"error":{"code","detail","call"}}`; [`error`] maps
-//! their codes to statuses.
-//!
-//! [`web`] serves functions as HTTP endpoints, on a second listener with the same [`server`].
+//! | Module | Purpose |
+//! |---|---|
+//! | `routes`, `openapi` | Each route with its access level, and its documentation |
+//! | `server` | Connections, TLS and threads |
+//! | `admission` | Authentication, authorization and limits |
+//! | `input`, `state`, `error` | What handlers share: parsing, responses and statuses |
+//! | `calls`, `functions`, `values`, `files`, `users`, `cluster` | The handlers |
+//! | `web` | Functions as HTTP endpoints, on a second listener |
+//! | `page` | The web UI, a client of the API |
+//! | `audit`, `metrics` | What is recorded about requests |
+//! | `fuzzing` | The parsers without a node |
 //!
 //! A client that disconnects cancels its synchronous call: hyper drops the request's future, and
 //! with it the call's future, which the handler awaits and never spawns.
 
-pub mod access;
+mod admission;
 mod audit;
-mod backup;
-pub mod body;
-mod body_drain;
-mod call_frames;
 mod calls;
-pub mod certs;
-pub mod error;
-mod extract;
-pub mod files;
+mod cluster;
+mod error;
+mod files;
 mod functions;
 #[doc(hidden)]
 pub mod fuzzing;
-mod gc;
-mod http1_stream;
-mod http2;
-mod invoke;
-mod io;
-mod jobs;
-mod join;
-mod listening;
+mod input;
 pub mod metrics;
-pub mod middleware;
-mod monitor;
-mod nodes;
 mod openapi;
-pub mod operator_certificate;
 mod page;
-mod query;
-mod rate;
-mod removal;
-pub mod request;
-mod restore_notice;
 mod routes;
-mod schedules;
-mod scope;
-mod scrape;
-mod secrets;
-pub mod server;
-pub mod service;
+mod server;
 mod state;
-mod threads;
-pub mod tls;
-pub mod upgrade;
-pub mod user_limits;
-pub mod user_query;
-mod user_removal;
 mod users;
-pub mod values;
-mod versions;
+mod values;
 mod web;
 
 use std::net::SocketAddr;
@@ -78,15 +49,17 @@ use faasm_net::NodeIdentity;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
-use self::access::UserDirectory;
+use self::admission::access::UserDirectory;
+use self::admission::middleware::AdmittedRoutes;
 use self::audit::service::AuditedService;
-use self::operator_certificate::{OperatorCertificate, UnusableCertificate};
+pub use self::server::operator_certificate::dns_names;
+use self::server::operator_certificate::{OperatorCertificate, UnusableCertificate};
+pub use self::server::tls::ClientTls;
+use self::server::tls::UnusableIdentity;
 use self::server::{ConnectionLimits, ConnectionTimeouts, HttpServer};
 use self::state::{GatewayState, WebListener};
-pub use self::tls::ClientTls;
-use self::tls::UnusableIdentity;
+use self::users::user_removal::apply_user_changes;
 use self::web::EndpointService;
-use middleware::AdmittedRoutes;
 
 /// How often histogram samples are aggregated, so that they do not pile up between scrapes.
 const METRICS_UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
@@ -186,7 +159,7 @@ pub async fn serve(setup: GatewaySetup) -> Result<GatewayServer, ServeError> {
     let state =
         GatewayState::new(handles, options.clone(), recorder, directory.clone(), web_listener);
     let routes = AdmittedRoutes::new(routes::router(state.clone()), directory, &options);
-    let user_changes = user_removal::apply_user_changes(users, routes.clone(), calls, local_tier);
+    let user_changes = apply_user_changes(users, routes.clone(), calls, local_tier);
     let mut tasks = vec![upkeep, control.spawn(user_changes)];
     let certificates = api_certificate.iter().chain(&web_certificate).cloned();
     tasks.extend(certificates.map(|certificate| control.spawn(certificate.watch(control.clone()))));

@@ -10,13 +10,13 @@ use axum::routing::{MethodFilter, MethodRouter, any, on};
 use faasm_types::errno::Errno;
 use http::Uri;
 
-use super::access::{RouteAccess, UserDirectory, guard};
-use super::error::ApiError;
-use super::state::{self, GatewayState, HandlerResult};
-use super::{
-    calls, certs, files, functions, invoke, join, monitor, nodes, openapi, page, removal,
-    schedules, secrets, users, values, versions,
-};
+use crate::admission::access::{RouteAccess, UserDirectory, guard};
+use crate::calls::{invoke, schedules};
+use crate::cluster::{backup, certs, gc, join, monitor, nodes, removal, restore_notice, upgrade};
+use crate::error::ApiError;
+use crate::functions::{secrets, versions};
+use crate::state::{self, GatewayState, HandlerResult};
+use crate::{audit, calls, files, functions, openapi, page, users, values};
 
 /// One method of one path.
 pub struct RouteRow<S> {
@@ -98,11 +98,11 @@ fn table() -> Vec<RouteRow<Arc<GatewayState>>> {
         row("POST", "/v1/users/{user}/tokens", Admin, users::create_token),
         row("DELETE", "/v1/users/{user}/tokens", Admin, users::revoke_all),
         row("DELETE", "/v1/users/{user}/tokens/{token}", Admin, users::revoke),
-        row("GET", "/v1/backup", Admin, super::backup::download),
-        row("PUT", "/v1/backup/stored", Admin, super::backup::stored),
-        row("GET", "/v1/restore", Admin, super::backup::restore_status),
-        row("PUT", "/v1/restore", Admin, super::backup::restore),
-        row("DELETE", "/v1/restore", Admin, super::backup::abandon_restore),
+        row("GET", "/v1/backup", Admin, backup::download),
+        row("PUT", "/v1/backup/stored", Admin, backup::stored),
+        row("GET", "/v1/restore", Admin, backup::restore_status),
+        row("PUT", "/v1/restore", Admin, backup::restore),
+        row("DELETE", "/v1/restore", Admin, backup::abandon_restore),
         row("GET", "/v1/nodes", User, nodes::list),
         row("GET", "/v1/nodes/redundancy", User, nodes::redundancy),
         row("GET", "/v1/nodes/usage", User, monitor::usage),
@@ -114,10 +114,10 @@ fn table() -> Vec<RouteRow<Arc<GatewayState>>> {
         row("DELETE", "/v1/nodes/{id}", Admin, join::remove),
         row("PUT", "/v1/nodes/{id}/drain", Admin, join::drain),
         row("DELETE", "/v1/nodes/{id}/drain", Admin, join::undrain),
-        row("GET", "/v1/upgrade", Admin, super::upgrade::status),
-        row("POST", "/v1/upgrade/finalize", Admin, super::upgrade::finalize),
-        row("POST", "/v1/gc", Admin, super::gc::collect),
-        row("GET", "/v1/audit", Admin, super::audit::query::list),
+        row("GET", "/v1/upgrade", Admin, upgrade::status),
+        row("POST", "/v1/upgrade/finalize", Admin, upgrade::finalize),
+        row("POST", "/v1/gc", Admin, gc::collect),
+        row("GET", "/v1/audit", Admin, audit::query::list),
         row("GET", "/v1/certs", Admin, certs::list),
         row("GET", "/v1/certs/ca", Open, certs::ca_certificates),
         row("GET", "/v1/certs/ca/proof/{token}", Open, certs::ca_proof),
@@ -165,7 +165,7 @@ pub fn paths() -> Vec<(&'static str, &'static str)> {
 
 pub fn router(gateway: Arc<GatewayState>) -> Router {
     let directory = gateway.directory.clone();
-    let restore_notice = from_fn_with_state(gateway.clone(), super::restore_notice::add_header);
+    let restore_notice = from_fn_with_state(gateway.clone(), restore_notice::add_header);
     let mut rows = table();
     for row in rows.iter_mut().filter(|row| removal::is_guarded(row.method, row.path)) {
         let guard = from_fn_with_state(gateway.clone(), removal::guard_write);
@@ -224,7 +224,7 @@ mod tests {
     use tower::ServiceExt;
 
     use super::*;
-    use crate::access::{RequestCaller, RequestPrincipal, unauthorized};
+    use crate::admission::access::{RequestCaller, RequestPrincipal, unauthorized};
 
     /// The same routes over handlers that need no node: each answers 299.
     fn routes() -> Vec<RouteRow<()>> {

@@ -15,9 +15,9 @@ use http::header::{CONTENT_TYPE, HeaderValue};
 use metrics_exporter_prometheus::PrometheusHandle;
 use serde::Serialize;
 
-use super::access::UserDirectory;
-use super::body::BodyBudget;
-use super::error::ApiError;
+use crate::admission::access::UserDirectory;
+use crate::error::ApiError;
+use crate::input::body::BodyBudget;
 
 /// Extracts the shared state in a handler.
 pub type Gateway = State<Arc<GatewayState>>;

@@ -3,8 +3,8 @@
 use faasm_types::id::Name;
 use percent_encoding::percent_decode_str;
 
-use crate::query;
-use crate::scope::INVOCATIONS;
+use crate::admission::scope::INVOCATIONS;
+use crate::input::query;
 
 /// Routes under these prefixes belong to the data plane, which is too fast for a Raft entry each.
 const DATA_PLANE: &[&str] = &["/v1/calls", "/v1/state", "/v1/files"];

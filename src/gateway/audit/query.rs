@@ -10,9 +10,9 @@ use faasm_util::clock::now_ms;
 use faasm_wire::audit::{AuditEvent, AuditOutcome};
 use http::Uri;
 
-use crate::access::AdminCaller;
+use crate::admission::access::AdminCaller;
 use crate::error::ApiError;
-use crate::query;
+use crate::input::query;
 use crate::state::{self, Gateway, HandlerResult};
 
 /// How long a query waits for a quorum before it answers from what this node has.

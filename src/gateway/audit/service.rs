@@ -14,9 +14,9 @@ use http::{HeaderMap, Method, Request, StatusCode, Uri};
 
 use super::AuditNote;
 use super::actions::{self, AuditedRoute};
-use crate::access::{UserDirectory, bearer_token_hash};
+use crate::admission::access::{UserDirectory, bearer_token_hash};
 use crate::metrics::{AUTH_REJECTED, HttpMetrics, RouteKind};
-use crate::service::{ClientConnection, HttpService};
+use crate::server::service::{ClientConnection, HttpService};
 use crate::state::GatewayState;
 
 /// How long a response waits for its event to commit. That takes one round of Raft, unless the

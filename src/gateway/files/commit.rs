@@ -14,7 +14,7 @@ use super::plan::{
     DirIndex, EntryMetadata, PlanNode, PlannedDir, PlannedEntry, PlannedLeaf, TOP, TreePlan,
 };
 use super::time_slice::TimeSlice;
-use crate::body::BodyReservation;
+use crate::input::body::BodyReservation;
 
 /// The maximum number of changes per record, because every node applies a record without yielding.
 pub const MAX_RECORD_CHANGES: usize = 1_000;

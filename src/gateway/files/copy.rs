@@ -18,8 +18,8 @@ use super::read::{READ_CHUNK_BYTES, ranges};
 use super::responses::{api_error, check, conditional_api_error, interrupted};
 use super::target::PathTarget;
 use super::walk::{TreeWalk, WalkedEntry};
-use crate::body::BodyBudget;
 use crate::error::ApiError;
+use crate::input::body::BodyBudget;
 
 /// Copies an entry. An existing directory at the destination keeps its other entries.
 pub async fn copy(

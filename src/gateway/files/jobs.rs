@@ -17,10 +17,10 @@ use http::{HeaderMap, Method, Uri};
 use super::params::{self, FilePath, FilePutKind};
 use super::responses::api_error;
 use super::{change, read, resolve_entry, write};
-use crate::access::RequestPrincipal;
+use crate::admission::access::RequestPrincipal;
 use crate::error::ApiError;
-use crate::extract::{CallPath, EmptyQuery, path_param};
-use crate::query;
+use crate::input::extract::{CallPath, EmptyQuery, path_param};
+use crate::input::query;
 use crate::state::{self, Gateway, GatewayState, HandlerResult};
 use crate::values::conditions::HttpConditions;
 

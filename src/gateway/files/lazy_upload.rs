@@ -15,12 +15,13 @@ use http::request::Parts;
 use super::jobs::job_tree;
 use super::params::FilePath;
 use super::responses::api_error;
-use crate::access::RequestPrincipal;
+use crate::admission::access::RequestPrincipal;
+use crate::calls::request;
 use crate::error::ApiError;
-use crate::extract::{CallPath, path_param};
+use crate::input::extract::{CallPath, path_param};
+use crate::input::{body, query};
 use crate::metrics::JOB_FILE_BYTES;
 use crate::state::{self, Gateway, HandlerResult};
-use crate::{body, query, request};
 
 /// The maximum duration of a long poll.
 const MAX_WAIT: Duration = Duration::from_secs(20);

@@ -1,6 +1,7 @@
 //! The routes for users' files: `/v1/files/{user}/{path}`.
 //!
-//! Files are streamed in chunks in both directions, with the backpressure of [`body`](super::body).
+//! Files are streamed in chunks in both directions, with the backpressure of
+//! [`crate::input::body`].
 //! A PUT is atomic. A GET sends the file that it opened, even if that is replaced during the
 //! download.
 //!
@@ -48,12 +49,12 @@ use http::{HeaderMap, Method, Uri};
 use self::params::{FilePath, FilePostAction, FilePutKind, FileReadKind};
 use self::responses::{api_error, view};
 use self::walk::WalkedEntry;
-use super::access::RequestPrincipal;
-use super::body::BodyBudget;
-use super::extract::EmptyQuery;
-use super::request;
-use super::state::{self, GatewayState, HandlerResult};
-use super::values::conditions::HttpConditions;
+use crate::admission::access::RequestPrincipal;
+use crate::calls::request;
+use crate::input::body::BodyBudget;
+use crate::input::extract::EmptyQuery;
+use crate::state::{self, GatewayState, HandlerResult};
+use crate::values::conditions::HttpConditions;
 
 /// The state that the file routes share.
 #[derive(Clone)]

@@ -18,7 +18,7 @@ use super::params::FilePath;
 use super::read::{self, FileChunkStream, READ_CHUNK_BYTES};
 use super::responses::api_error;
 use super::walk::{TreeWalk, WalkedEntry};
-use crate::body::BodyBudget;
+use crate::input::body::BodyBudget;
 use crate::state::HandlerResult;
 
 /// The number of files that are read concurrently, since each may need a request to another node.

@@ -9,8 +9,8 @@ use faasm_types::id::Name;
 use http::request::Parts;
 
 use crate::error::ApiError;
-use crate::extract::path_param;
-use crate::query;
+use crate::input::extract::path_param;
+use crate::input::query;
 use crate::values::parameters::ValuesPath;
 
 /// The maximum and default number of entries on a page of a directory listing.

@@ -19,7 +19,7 @@ use http::header::{HeaderMap, HeaderValue, LAST_MODIFIED};
 
 use super::params::FilePath;
 use super::responses::{api_error, precondition_failed, version};
-use crate::body::{BodyBudget, BodyReservation};
+use crate::input::body::{BodyBudget, BodyReservation};
 use crate::state::HandlerResult;
 use crate::values::conditions::{ConditionVerdict, HttpConditions, RangeSelection, select_range};
 use crate::values::{content_response, not_modified, outgoing, range_not_satisfiable};

@@ -18,7 +18,7 @@ use http_body_util::BodyExt;
 use parking_lot::Mutex;
 
 use super::*;
-use crate::access::{RequestCaller, RouteAccess, UserDirectory};
+use crate::admission::access::{RequestCaller, RouteAccess, UserDirectory};
 use crate::routes::{build, row};
 
 /// Trees whose logs are in memory.

@@ -20,8 +20,8 @@ use super::plan::{DirIndex, EntryMetadata, PathLookup, PlanNode, PlannedLeaf, Tr
 use super::responses::{api_error, check, conditional_api_error, interrupted};
 use super::target::PathTarget;
 use super::time_slice::TimeSlice;
-use crate::body::{BodyBudget, BodyChunks};
 use crate::error::ApiError;
+use crate::input::body::{BodyBudget, BodyChunks};
 use crate::state::{self, HandlerResult};
 
 const READ_BYTES: usize = 256 << 10;

@@ -8,8 +8,8 @@ use http::{HeaderMap, Method, Uri};
 use super::params::{self, FilePath};
 use super::responses::{self, api_error};
 use super::{FileRoutes, describe, pack, read, resolve_entry};
-use crate::access::RequestPrincipal;
-use crate::extract::EmptyQuery;
+use crate::admission::access::RequestPrincipal;
+use crate::input::extract::EmptyQuery;
 use crate::state::{self, HandlerResult};
 
 /// `GET /v1/file-content/{user}/{*path}`: returns a file or a range of it, and never a listing.

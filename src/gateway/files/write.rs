@@ -16,8 +16,8 @@ use super::params::{FilePath, FilePutKind, FilePutMetadata, FilePutOptions};
 use super::plan::{PathLookup, check_target};
 use super::responses::{api_error, check, conditional_api_error, version, view};
 use super::target::PathTarget;
-use crate::body::{BodyBudget, BodyChunks};
 use crate::error::ApiError;
+use crate::input::body::{BodyBudget, BodyChunks};
 use crate::state::{self, HandlerResult};
 use crate::values::etag_header;
 

@@ -17,7 +17,7 @@ use schemars::generate::SchemaSettings;
 use serde_json::{Value, json};
 
 use self::operation::OperationSet;
-use super::access::RouteAccess;
+use crate::admission::access::RouteAccess;
 
 const API_DESCRIPTION: &str = "Runs WebAssembly functions on a cluster of peer nodes. Any node can serve \
      any request. Every GET route also supports HEAD.";

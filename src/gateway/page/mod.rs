@@ -10,8 +10,8 @@ use faasm_types::errno::Errno;
 use http::Uri;
 use http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE};
 
-use super::error::ApiError;
-use super::state::HandlerResult;
+use crate::error::ApiError;
+use crate::state::HandlerResult;
 
 /// The content security policy: no external or inline resources, no framing, and no conversion of
 /// strings to markup.

@@ -39,12 +39,12 @@ use http::{Method, StatusCode, Uri};
 
 use self::conditions::{ConditionVerdict, HttpConditions, RangeSelection, select_range};
 use self::parameters::{ValuePath, ValuesFilter, ValuesPath, WriteQuery};
-use super::access::RequestPrincipal;
-use super::body::{self, BodyBudget, BodyChunks};
-use super::error::ApiError;
-use super::extract::EmptyQuery;
-use super::request;
-use super::state::{self, GatewayState, HandlerResult};
+use crate::admission::access::RequestPrincipal;
+use crate::calls::request;
+use crate::error::ApiError;
+use crate::input::body::{self, BodyBudget, BodyChunks};
+use crate::input::extract::EmptyQuery;
+use crate::state::{self, GatewayState, HandlerResult};
 
 /// Timeout for listing values across all shards.
 const LIST_TIMEOUT: Duration = Duration::from_secs(15);
@@ -217,7 +217,7 @@ async fn append_element(
 ) -> HandlerResult {
     if conditions.has_etag_conditions() {
         let reason = "cannot be conditional; write with If-Match and ?offset=N instead";
-        return Err(super::query::invalid_parameter("append", reason));
+        return Err(crate::input::query::invalid_parameter("append", reason));
     }
     let element = body::read(element, MAX_FRAGMENT, budget).await?;
     let written = value.append(element.bytes.clone()).await;

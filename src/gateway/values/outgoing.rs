@@ -13,7 +13,7 @@ use faasm_wire::state::{ByteExtent, MAX_FRAGMENT};
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
 
-use crate::body::{BodyReservation, transfer_allowance};
+use crate::input::body::{BodyReservation, transfer_allowance};
 
 /// The maximum bytes buffered at once while a range of `len` bytes is sent.
 pub fn max_buffered(len: u64) -> usize {

@@ -7,10 +7,10 @@ use faasm_wire::shards::{MAX_KEY, StateKey};
 use faasm_wire::state::{MAX_LISTED, MAX_VALUE};
 use http::request::Parts;
 
-use crate::access::RequestPrincipal;
+use crate::admission::access::RequestPrincipal;
 use crate::error::ApiError;
-use crate::extract::{id_param, path_param};
-use crate::query;
+use crate::input::extract::{id_param, path_param};
+use crate::input::query;
 
 /// The `{user}/{*key}` of a value that the caller may access.
 #[derive(Debug)]

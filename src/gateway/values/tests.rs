@@ -18,7 +18,7 @@ use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 
 use super::*;
-use crate::access::{RequestCaller, RouteAccess, UserDirectory as Guard};
+use crate::admission::access::{RequestCaller, RouteAccess, UserDirectory as Guard};
 use crate::routes::{build, row};
 
 /// Lists what the owner in memory has; one lock on a value of each of two users.

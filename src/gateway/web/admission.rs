@@ -18,9 +18,9 @@ use http::header::{self, HeaderMap, HeaderValue};
 use http::request::Parts;
 use http::{Method, StatusCode};
 
-use crate::access::RequestPrincipal;
+use crate::admission::access::RequestPrincipal;
+use crate::admission::user_limits::{ConnectionUser, UserLimits, UserRequestPermit};
 use crate::error::ApiError;
-use crate::user_limits::{ConnectionUser, UserLimits, UserRequestPermit};
 
 /// Applies the limits of the node and of an endpoint's owner. They are counted separately from
 /// those of the API, so that a flood on a public endpoint cannot lock its owner out.

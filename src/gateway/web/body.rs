@@ -16,8 +16,8 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::response::api_error;
-use crate::body::BodyBudget;
 use crate::error::ApiError;
+use crate::input::body::BodyBudget;
 
 /// CGI programs expect to be told the length of the body. A body without one is therefore buffered
 /// up to this size before the function starts.

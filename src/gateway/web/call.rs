@@ -16,7 +16,7 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
 use super::admission::EndpointPermits;
-use crate::access::{RequestPrincipal, UserDirectory};
+use crate::admission::access::{RequestPrincipal, UserDirectory};
 use crate::error::ApiError;
 
 /// The pause after each discarded piece, so that an endless response cannot saturate the network.

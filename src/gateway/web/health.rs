@@ -7,7 +7,7 @@ use http::header::{CACHE_CONTROL, HOST};
 use http::request::Parts;
 use http::uri::Authority;
 
-use crate::invoke::check_not_draining;
+use crate::calls::invoke::check_not_draining;
 use crate::state::GatewayState;
 
 /// Responds if the request is a probe. All paths of a function's domain belong to that function.

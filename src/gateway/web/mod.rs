@@ -32,13 +32,13 @@ use self::call::{FinishOnDrop, ServedCall};
 use self::proxy::RequestOrigin;
 use self::target::RequestTarget;
 use self::variables::CgiRequest;
-use super::access::{RequestPrincipal, UserDirectory, unauthorized};
-use super::error::ApiError;
-use super::metrics::{HttpMetrics, RouteKind};
-use super::middleware::check_head_size;
-use super::request::parse_trace_context;
-use super::service::{ClientConnection, HttpService};
-use super::state::{GatewayState, WebListener};
+use crate::admission::access::{RequestPrincipal, UserDirectory, unauthorized};
+use crate::admission::middleware::check_head_size;
+use crate::calls::request::parse_trace_context;
+use crate::error::ApiError;
+use crate::metrics::{HttpMetrics, RouteKind};
+use crate::server::service::{ClientConnection, HttpService};
+use crate::state::{GatewayState, WebListener};
 
 /// Serves the requests of the web listener.
 pub struct EndpointService {

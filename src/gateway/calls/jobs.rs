@@ -1,0 +1,148 @@
+//! The query parameters of MPI jobs, and streaming responses for output and logs.
+
+use std::convert::Infallible;
+
+use axum::body::Body;
+use axum::response::{IntoResponse, Response};
+use faasm_api::calls::CALL_HEADER;
+use faasm_jobs::{HostSpec, JobSpec, RankMapping};
+use faasm_records::InvokeRequest;
+use faasm_records::follow::{LogFollower, StreamedCall};
+use futures_util::stream;
+use http::header::{CONTENT_TYPE, HeaderName, HeaderValue};
+
+use crate::error::ApiError;
+use crate::input::query;
+use crate::state;
+
+const MAX_HOSTS: usize = 1024;
+
+/// The MPI-specific query parameters of an invocation.
+#[derive(Debug, Default)]
+pub struct JobParameters {
+    ranks: Option<u32>,
+    map_by: Option<RankMapping>,
+    hosts: Vec<HostSpec>,
+    tag_output: bool,
+    stdin: bool,
+}
+
+impl JobParameters {
+    /// Consumes a query parameter. Returns false if it is not a job parameter.
+    pub fn parse_parameter(&mut self, name: &str, value: &str) -> Result<bool, ApiError> {
+        let invalid = |reason: String| query::invalid_parameter(name, reason);
+        match name {
+            "mpi" => {
+                let ranks = value.parse().map_err(|_| invalid("expected a number of ranks".into()));
+                self.ranks = Some(ranks?);
+            }
+            "map_by" => self.map_by = Some(value.parse().map_err(invalid)?),
+            "hosts" => {
+                let hosts: Result<Vec<HostSpec>, _> = value.split(',').map(str::parse).collect();
+                self.hosts = hosts.map_err(invalid)?;
+                if self.hosts.len() > MAX_HOSTS {
+                    return Err(invalid(format!("at most {MAX_HOSTS} hosts are allowed")));
+                }
+            }
+            "tag_output" => self.tag_output = query::parse_bool(name, value)?,
+            "stdin" => self.stdin = query::parse_bool(name, value)?,
+            _ => return Ok(false),
+        }
+        Ok(true)
+    }
+
+    /// Builds the job specification; `None` if the invocation is not an MPI job.
+    pub fn into_spec(self, invoke: &InvokeRequest) -> Result<Option<JobSpec>, ApiError> {
+        let Some(ranks) = self.ranks else {
+            let has_placement = self.map_by.is_some() || !self.hosts.is_empty();
+            return match has_placement || self.tag_output || self.stdin {
+                true => Err(ApiError::invalid("map_by, hosts, tag_output and stdin require mpi=N")),
+                false => Ok(None),
+            };
+        };
+        if invoke.policy.is_some() || !invoke.pin.is_empty() {
+            let reason = "use map_by and hosts instead of policy and node";
+            return Err(query::invalid_parameter("mpi", reason));
+        }
+        let Self { hosts, tag_output, stdin, .. } = self;
+        let map_by = self.map_by.unwrap_or_default();
+        let job = JobSpec { ranks, map_by, hosts, tag_output, stdin };
+        job.validate().map_err(|reason| query::invalid_parameter("mpi", reason))?;
+        Ok(Some(job))
+    }
+}
+
+/// Streams what a running call writes. The result is in the call record once the body ends. A
+/// client that disconnects earlier cancels the call.
+pub fn stream_output(call: StreamedCall) -> Response {
+    let id = state::id_header(call.call());
+    let body = Body::from_stream(stream::unfold(call, |mut call| async move {
+        Some((Ok::<_, Infallible>(call.next().await?), call))
+    }));
+    let mut response = text_response(body);
+    response.headers_mut().insert(HeaderName::from_static(CALL_HEADER), id);
+    response
+}
+
+/// Streams a call's log from the beginning, following it as it grows.
+pub fn stream_log(follower: LogFollower) -> Response {
+    text_response(Body::from_stream(stream::unfold(follower, |mut follower| async move {
+        match follower.next().await {
+            Ok(Some(part)) => Some((Ok(part), follower)),
+            Ok(None) => None,
+            Err(error) => Some((Err(std::io::Error::other(error.to_string())), follower)),
+        }
+    })))
+}
+
+fn text_response(body: Body) -> Response {
+    let content_type = HeaderValue::from_static("text/plain; charset=utf-8");
+    ([(CONTENT_TYPE, content_type)], body).into_response()
+}
+
+#[cfg(test)]
+mod tests {
+    use faasm_types::id::{FunctionKey, NodeId};
+    use http::HeaderMap;
+
+    use super::*;
+    use crate::calls::request::InvocationRequest;
+
+    fn parse(query: &str) -> Result<Option<JobSpec>, ApiError> {
+        let key = FunctionKey::new("alice", "ring").unwrap();
+        InvocationRequest::parse(key, Some(query), &HeaderMap::new()).map(|asked| asked.invoke.job)
+    }
+
+    #[test]
+    fn all_job_parameters_are_parsed() {
+        let job = parse("mpi=8&map_by=node&hosts=n1,n2:4&tag_output&stdin&stream&arg=x").unwrap();
+        let hosts = vec![
+            HostSpec { node: NodeId(1), slots: None },
+            HostSpec { node: NodeId(2), slots: Some(4) },
+        ];
+        let expected =
+            JobSpec { ranks: 8, map_by: RankMapping::Node, hosts, tag_output: true, stdin: true };
+        assert_eq!(job, Some(expected));
+        assert_eq!(parse("mpi=1").unwrap(), Some(JobSpec::with_ranks(1)));
+    }
+
+    #[test]
+    fn invalid_job_parameters_are_rejected() {
+        for query in [
+            "mpi=0",
+            "mpi=x",
+            "mpi=5000",
+            "mpi=2&map_by=core",
+            "mpi=2&hosts=x",
+            "mpi=2&hosts=n1:1",
+            "map_by=node",
+            "tag_output",
+            "stdin",
+            "mpi=2&node=1",
+            "mpi=2&policy=spread",
+            "mpi=2&stream&async",
+        ] {
+            assert_eq!(parse(query).unwrap_err().status(), 400, "{query}");
+        }
+    }
+}

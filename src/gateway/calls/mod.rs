@@ -1,0 +1,137 @@
+//! Calls and their records: `/v1/calls`.
+
+mod call_frames;
+pub mod invoke;
+pub mod jobs;
+pub mod request;
+pub mod schedules;
+
+use axum::extract::Request;
+use faasm_api::call_details::CallRequestView;
+use faasm_api::calls::{
+    CallView, CallsView, CancelledView, HttpView, LIVE_CURSOR, StdinView, SubmittedView,
+    SummaryView,
+};
+use faasm_records::follow::LogFollower;
+use faasm_records::{CallInput, RootListing};
+use faasm_types::id::Name;
+use faasm_wire::calls::INLINE_MAX;
+use faasm_wire::records::{ListRows, MAX_ROWS};
+use http::{StatusCode, Uri};
+
+use self::request::CallsFilter;
+use crate::admission::access::RequestPrincipal;
+use crate::input::body;
+use crate::input::extract::{CallPath, EmptyQuery};
+use crate::state::{self, Gateway, HandlerResult};
+
+/// `GET /v1/calls`: lists the queued and running calls of all nodes, newest first. With `phase`,
+/// `function` or `after`, completed calls are included. Only an admin sees other users' calls.
+pub async fn list(gateway: Gateway, principal: RequestPrincipal, uri: Uri) -> HandlerResult {
+    let CallsFilter { limit, user, recorded, live_after } =
+        request::parse_calls_filter(uri.query())?;
+    user.as_ref().map_or(Ok(()), |user| principal.authorize(user))?;
+    let user = user.as_ref().or(principal.user_filter());
+    let records = &gateway.handles.records;
+    if let Some(recorded) = recorded {
+        let list = ListRows {
+            user: user.map(Name::to_string).unwrap_or_default(),
+            name: recorded.function,
+            phases: recorded.phases,
+            schedules: false,
+            after: recorded.after,
+            limit: u32::try_from(limit).unwrap_or(MAX_ROWS).min(MAX_ROWS),
+        };
+        let limit = list.limit as usize;
+        let RootListing { mut rows, http } = records.list_roots(list).await?;
+        // Hide the calls of a removed user of the same name.
+        let since_us = principal.user_filter().map_or(0, |_| principal.since_ms * 1000);
+        rows.retain(|row| row.requested_us >= since_us);
+        let last = rows.last().filter(|_| rows.len() == limit);
+        let next = last.map(|row| request::format_cursor((row.requested_us, row.call)));
+        let calls = rows.iter().map(|row| SummaryView {
+            http: http.get(&row.call).map(HttpView::from),
+            ..SummaryView::from(row)
+        });
+        let calls = calls.filter(|call| principal.scope_includes(&call.function)).collect();
+        return state::json_ok(&CallsView { calls, next });
+    }
+    let calls = records.list_active(user, live_after, limit).await?;
+    let last = calls.last().filter(|_| calls.len() == limit);
+    let position = last.map(|call| request::format_cursor((call.since_us, call.call)));
+    let next = position.map(|position| format!("{LIVE_CURSOR}{position}"));
+    let calls = calls.iter().map(SummaryView::from);
+    let calls = calls.filter(|call| principal.scope_includes(&call.function)).collect();
+    state::json_ok(&CallsView { calls, next })
+}
+
+/// `GET /v1/calls/{id}`: returns the call record. With `?wait`, first waits for completion.
+pub async fn show(gateway: Gateway, CallPath(call): CallPath, uri: Uri) -> HandlerResult {
+    let wait = request::parse_wait(uri.query())?;
+    let records = &gateway.handles.records;
+    let record = match wait.is_zero() {
+        true => records.record(call).await?,
+        false => records.wait(call, wait).await?,
+    };
+    state::json_ok(&CallView::from(&records.with_live_children(record).await))
+}
+
+/// `GET /v1/calls/{id}/request`: returns the function and arguments, if the input is retained.
+pub async fn request(gateway: Gateway, CallPath(call): CallPath, _: EmptyQuery) -> HandlerResult {
+    let CallInput { function, args, len, .. } = gateway.handles.records.input(call).await?;
+    state::json_ok(&CallRequestView { function, args, input_bytes: len })
+}
+
+/// `GET /v1/calls/{id}/input`: returns the input, if it is retained.
+pub async fn input(gateway: Gateway, CallPath(call): CallPath, _: EmptyQuery) -> HandlerResult {
+    let records = &gateway.handles.records;
+    Ok(state::bytes(records.read_input(records.input(call).await?).await?))
+}
+
+/// `POST /v1/calls/{id}/retry`: resubmits a failed call as a new call.
+pub async fn retry(gateway: Gateway, CallPath(call): CallPath, _: EmptyQuery) -> HandlerResult {
+    let call = gateway.handles.invoker.retry(call).await?;
+    state::json(StatusCode::ACCEPTED, &SubmittedView { call: call.to_string() })
+}
+
+/// `DELETE /v1/calls/{id}`: cancels the call and its descendants.
+pub async fn cancel(gateway: Gateway, CallPath(call): CallPath, _: EmptyQuery) -> HandlerResult {
+    let ended = gateway.handles.records.cancel(call).await?.as_ref().map(CallView::from);
+    state::json_ok(&CancelledView { cancelled: call.to_string(), ended })
+}
+
+/// `GET /v1/calls/{id}/output`. With `?failed`, also returns the output of a failed call.
+pub async fn output(gateway: Gateway, CallPath(call): CallPath, uri: Uri) -> HandlerResult {
+    let include_failed = request::parse_flag(uri.query(), "failed")?;
+    let records = &gateway.handles.records;
+    let output = match include_failed {
+        true => records.output_of_any_result(call).await?,
+        false => records.output(call).await?,
+    };
+    Ok(state::bytes(output))
+}
+
+/// `GET /v1/calls/{id}/logs`: returns a completed call's log. With `?follow`, streams the log as it
+/// is written.
+pub async fn logs(gateway: Gateway, CallPath(call): CallPath, uri: Uri) -> HandlerResult {
+    let records = &gateway.handles.records;
+    if request::parse_flag(uri.query(), "follow")? {
+        return Ok(jobs::stream_log(LogFollower::open(records, call).await?));
+    }
+    Ok(state::bytes(records.log(call).await?))
+}
+
+/// `PUT /v1/calls/{id}/stdin`: writes up to 64 KiB to a running job's stdin.
+pub async fn stdin(
+    gateway: Gateway,
+    principal: RequestPrincipal,
+    CallPath(call): CallPath,
+    request: Request,
+) -> HandlerResult {
+    let (head, input) = request.into_parts();
+    let (offset, is_last) = request::parse_stdin_query(head.uri.query())?;
+    let input = body::read(input, INLINE_MAX, &gateway.budget.for_user(&principal.name)).await?;
+    let records = &gateway.handles.records;
+    let offset = records.write_stdin(call, offset, input.bytes.clone(), is_last).await?;
+    state::json_ok(&StdinView { at: offset })
+}
