@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use faasm_cipher::{CipherKey, IMAGE_CONTEXT};
 use faasm_handles::{ComponentError, NodeHandles};
 use faasm_instance::unrestorable_reason;
 use faasm_types::errno::Errno;
 use faasm_types::id::FunctionKey;
-use faasm_wire::cipher::{CipherKey, IMAGE_CONTEXT};
 use faasm_wire::function::{FunctionEntry, StoredBlob};
 
 use crate::error::DeployError;

@@ -4,8 +4,7 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-
-use super::tar::{self, TarError, TarEvent, TarKind, TarMember, TarReader};
+use faasm_tar::{TarError, TarEvent, TarKind, TarMember, TarReader};
 
 pub const MAGIC: &[u8] = b"faasm-files 1\n";
 /// Reserved member: the stdin of rank 0. It comes last, because other ranks get only what precedes
@@ -170,7 +169,7 @@ pub fn encode_omitted(paths: &[impl AsRef<str>], capacity: u64) -> Vec<u8> {
 
 /// Appends the end-of-archive marker.
 pub fn finish(archive: &mut Vec<u8>) {
-    archive.extend_from_slice(&tar::END);
+    archive.extend_from_slice(&faasm_tar::END);
 }
 
 /// Writes the GNU format, because released clients do not read pax headers in a bundle.
@@ -178,7 +177,7 @@ fn append_member(archive: &mut Vec<u8>, path: &str, (kind, mode): (TarKind, u32)
     let size = content.len() as u64;
     archive.extend(TarMember { path: path.to_owned(), kind, mode, size, modified: 0 }.gnu_header());
     archive.extend_from_slice(content);
-    archive.resize(archive.len() + tar::padding(size), 0);
+    archive.resize(archive.len() + faasm_tar::padding(size), 0);
 }
 
 /// The paths and contents of a bundle's files and directories, without symbolic links. The path of

@@ -1,9 +1,9 @@
 //! Consensus messages, and the commands of the replicated state machine.
 
+use faasm_cipher::{CipherKey, KeyId};
 use faasm_types::id::{BlobHash, Incarnation, NodeId};
 use rkyv::{Archive, Deserialize, Serialize};
 
-use crate::cipher::{CipherKey, KeyId};
 use crate::function::{FunctionEntry, FunctionPut, VersionPut};
 use crate::locks::{LockCommand, LockResponse};
 use crate::members::{KeyHash, MemberCommand};

@@ -1,9 +1,9 @@
 //! The commands that change users' secrets and register the key that encrypts them. They are stored
 //! in the Raft log as JSON, and never contain a plaintext value or a key.
 
+use faasm_cipher::KeyId;
 use serde::{Deserialize, Serialize};
 
-use super::cipher::KeyId;
 use super::consensus::ConsensusCommand;
 
 /// Maximum size of a value, in bytes. It holds a private key with its certificate chain, and fits

@@ -10,8 +10,9 @@
 //! the sections in another order without encoding them again.
 
 use bytes::{Buf, Bytes, BytesMut};
+use faasm_cipher::Cipher;
 
-use super::key::{BackupCipher, BackupKey, ENCRYPTION_OVERHEAD};
+use super::key::BackupKey;
 use super::record::{BackupHeader, BackupRecord, BackupSection};
 
 const MAGIC: &[u8; 8] = b"FAASMBAK";
@@ -59,7 +60,7 @@ fn preamble() -> Vec<u8> {
 
 pub struct BackupEncoder {
     buffer: BytesMut,
-    cipher: BackupCipher,
+    cipher: Cipher,
     header_checksum: Checksum,
     previous: Checksum,
 }
@@ -76,7 +77,7 @@ impl BackupEncoder {
         Ok(encoder)
     }
 
-    /// Appends a record, and encrypts its payload if it is confidential.
+    /// Appends a record. A confidential payload is encrypted, and bound to the JSON of the record.
     pub fn push(&mut self, record: &BackupRecord, payload: &[u8]) -> Result<(), BackupFormatError> {
         let head = serde_json::to_vec(record).expect("a record is representable as JSON");
         if head.len() > MAX_HEAD || payload.len() > MAX_PAYLOAD {
@@ -136,7 +137,7 @@ pub struct BackupDecoder {
     order: [BackupSection; 4],
     phase: DecoderPhase,
     key: Option<BackupKey>,
-    cipher: Option<BackupCipher>,
+    cipher: Option<Cipher>,
     header_checksum: Checksum,
     previous: Checksum,
 }
@@ -178,7 +179,7 @@ impl BackupDecoder {
         let Some(mut lengths) = self.buffer.get(..LENGTHS_LEN) else { return Ok(None) };
         let (head_len, payload_len) =
             (lengths.get_u32_le() as usize, lengths.get_u32_le() as usize);
-        if head_len > MAX_HEAD || payload_len > MAX_PAYLOAD + ENCRYPTION_OVERHEAD {
+        if head_len > MAX_HEAD || payload_len > MAX_PAYLOAD + Cipher::OVERHEAD {
             return Err(self.damaged("a record has an impossible length"));
         }
         let len = LENGTHS_LEN + head_len + payload_len;
@@ -196,7 +197,7 @@ impl BackupDecoder {
         self.advance(&record)?;
         let (mut payload, mut lacks_key) = (frame.slice(LENGTHS_LEN + head_len..len), false);
         if record.is_confidential() && !payload.is_empty() {
-            let plain = self.cipher.as_ref().map(|cipher| cipher.decrypt(head, &payload));
+            let plain = self.cipher.as_ref().map(|cipher| cipher.decrypt(head, &payload).ok());
             lacks_key = plain.is_none();
             let plain = plain.unwrap_or(Some(Vec::new()));
             payload = plain.ok_or_else(|| self.damaged("a secret cannot be decrypted"))?.into();

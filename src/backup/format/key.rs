@@ -3,11 +3,9 @@
 
 use std::str::FromStr;
 
-use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use faasm_cipher::Cipher;
 
 const TEXT_PREFIX: &str = "faasm-backup-key-";
-/// The bytes that encryption adds to a payload: the nonce and the tag.
-pub(super) const ENCRYPTION_OVERHEAD: usize = NONCE_LEN + 16;
 
 #[derive(Clone, PartialEq, Eq)]
 pub struct BackupKey([u8; 32]);
@@ -33,11 +31,9 @@ impl BackupKey {
     }
 
     /// Each backup has its own cipher key, so that random nonces do not collide over the years.
-    pub(super) fn cipher(&self, backup: &str) -> BackupCipher {
+    pub(super) fn cipher(&self, backup: &str) -> Cipher {
         let material = [&self.0, backup.as_bytes()].concat();
-        let key = blake3::derive_key("faasm backup 1 payload key", &material);
-        let key = UnboundKey::new(&AES_256_GCM, &key).expect("an AES-256 key has 32 bytes");
-        BackupCipher(Box::new(LessSafeKey::new(key)))
+        Cipher::aes_256_gcm(&blake3::derive_key("faasm backup 1 payload key", &material))
     }
 }
 
@@ -48,28 +44,5 @@ impl FromStr for BackupKey {
         let text = text.trim().to_ascii_lowercase();
         let digits = text.strip_prefix(TEXT_PREFIX).ok_or(InvalidBackupKey)?;
         blake3::Hash::from_hex(digits).map(|key| Self(key.into())).map_err(|_| InvalidBackupKey)
-    }
-}
-
-/// Encrypts the payloads of one backup. Each is bound to the JSON of its record.
-pub(super) struct BackupCipher(Box<LessSafeKey>);
-
-impl BackupCipher {
-    pub fn encrypt(&self, head: &[u8], payload: &[u8]) -> Vec<u8> {
-        let nonce: [u8; NONCE_LEN] = rand::random();
-        let mut bytes = [&nonce, payload].concat();
-        let (nonce, data) = (Nonce::assume_unique_for_key(nonce), &mut bytes[NONCE_LEN..]);
-        let tag = self.0.seal_in_place_separate_tag(nonce, Aad::from(head), data);
-        bytes.extend_from_slice(tag.expect("a payload is far below the limit of AES-GCM").as_ref());
-        bytes
-    }
-
-    /// Returns `None` if the payload or its record was modified.
-    pub fn decrypt(&self, head: &[u8], payload: &[u8]) -> Option<Vec<u8>> {
-        let (nonce, data) = payload.split_first_chunk::<NONCE_LEN>()?;
-        let (nonce, mut data) = (Nonce::assume_unique_for_key(*nonce), data.to_vec());
-        let len = self.0.open_in_place(nonce, Aad::from(head), &mut data).ok()?.len();
-        data.truncate(len);
-        Some(data)
     }
 }

@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use bytes::{Buf, Bytes};
-use faasm_wire::tar::GZIP_MAGIC;
+use faasm_tar::GZIP_MAGIC;
 use flate2::write::GzDecoder;
 
 /// The approximate output of one step. It is bounded because the input may expand a thousandfold.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use faasm_files::{FileError, FileKind, TreeMount};
-use faasm_wire::tar::{END, TarKind, TarMember, padding};
+use faasm_tar::{END, TarKind, TarMember, padding};
 use futures_util::StreamExt;
 use futures_util::stream;
 use http::header::{CONTENT_TYPE, HeaderValue};

@@ -10,8 +10,8 @@ use faasm_files::conditional::{ConditionalAction, EntryCondition, EntryGuard};
 use faasm_files::stage::{FileStaging, StagedFile};
 use faasm_files::tree::FileTree;
 use faasm_files::{FileError, MAX_PATH, TreeMount};
+use faasm_tar::{TarError, TarEvent, TarKind, TarMember, TarReader, relative};
 use faasm_types::errno::Errno;
-use faasm_wire::tar::{TarError, TarEvent, TarKind, TarMember, TarReader, relative};
 
 use super::commit::PlanCommit;
 use super::gzip::GzipFilter;

@@ -85,7 +85,7 @@ async fn conditions_are_evaluated_as_rfc_9110_says() {
 #[tokio::test]
 async fn conditions_apply_to_directories_and_create_no_parents_when_they_fail() {
     let files = FilesFixture::new();
-    let empty = || faasm_wire::tar::END.to_vec();
+    let empty = || faasm_tar::END.to_vec();
     for query in ["", "&folder", "&link=x", "&unpack"] {
         let line = format!("PUT alice/d/e?parents{query}");
         assert_eq!(

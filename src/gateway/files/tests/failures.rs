@@ -4,7 +4,7 @@ use std::io::Write;
 use std::process::{Command, Stdio};
 
 use faasm_state::global::StateError;
-use faasm_wire::tar::{END, TarKind, TarMember, padding};
+use faasm_tar::{END, TarKind, TarMember, padding};
 
 use super::*;
 

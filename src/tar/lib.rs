@@ -1,4 +1,6 @@
-//! The format is encoded and decoded by [`tar_core`]. This module feeds it from a stream, turns
+//! Reads and writes the tar archives of file transfers, layers and job bundles. Pure.
+//!
+//! The format is encoded and decoded by [`tar_core`]. This crate feeds it from a stream, turns
 //! sparse members into data and holes, and rejects damage that the parser would skip.
 
 use std::collections::VecDeque;
@@ -426,5 +428,4 @@ fn decode_name(bytes: &[u8]) -> Result<String, TarError> {
 }
 
 #[cfg(test)]
-#[path = "tar_tests.rs"]
 mod tests;

@@ -1,4 +1,5 @@
-//! Authenticated encryption of secrets and function snapshots, with ChaCha20-Poly1305 (RFC 8439).
+//! Authenticated encryption of secrets, function snapshots and backups. A [`CipherKey`] uses
+//! ChaCha20-Poly1305 (RFC 8439), and backups use AES-256-GCM.
 //!
 //! A ciphertext is a random nonce, the encrypted bytes and the tag. Random 96-bit nonces are safe
 //! for 2^32 messages per key, far more than the changes that a cluster sees.
@@ -8,7 +9,9 @@ use std::str::FromStr;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use ring::aead::{
+    AES_256_GCM, Aad, Algorithm, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey,
+};
 use ring::rand::{SecureRandom, SystemRandom};
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -50,6 +53,44 @@ fn random<const N: usize>() -> [u8; N] {
     bytes
 }
 
+/// An algorithm with its key.
+pub struct Cipher(Box<LessSafeKey>);
+
+impl Cipher {
+    /// The bytes that encryption adds: the nonce and the tag.
+    pub const OVERHEAD: usize = NONCE_LEN + 16;
+
+    fn new(algorithm: &'static Algorithm, key: &[u8; 32]) -> Self {
+        let key = UnboundKey::new(algorithm, key).expect("a key has 32 bytes");
+        Self(Box::new(LessSafeKey::new(key)))
+    }
+
+    pub fn aes_256_gcm(key: &[u8; 32]) -> Self {
+        Self::new(&AES_256_GCM, key)
+    }
+
+    /// Encrypts `plaintext` so that it decrypts only with the same `context`.
+    pub fn encrypt(&self, context: &[u8], plaintext: &[u8]) -> Vec<u8> {
+        let nonce: [u8; NONCE_LEN] = random();
+        let mut out = Vec::with_capacity(plaintext.len() + Self::OVERHEAD);
+        out.extend_from_slice(&nonce);
+        out.extend_from_slice(plaintext);
+        let (nonce, body) = (Nonce::assume_unique_for_key(nonce), &mut out[NONCE_LEN..]);
+        let tag = self.0.seal_in_place_separate_tag(nonce, Aad::from(context), body);
+        out.extend_from_slice(tag.expect("a message is smaller than 64 GiB").as_ref());
+        out
+    }
+
+    pub fn decrypt(&self, context: &[u8], ciphertext: &[u8]) -> Result<Vec<u8>, CipherError> {
+        let (nonce, body) = ciphertext.split_first_chunk().ok_or(CipherError::Unauthentic)?;
+        let (nonce, mut body) = (Nonce::assume_unique_for_key(*nonce), body.to_vec());
+        let opened = self.0.open_in_place(nonce, Aad::from(context), &mut body);
+        let len = opened.map_err(|_| CipherError::Unauthentic)?.len();
+        body.truncate(len);
+        Ok(body)
+    }
+}
+
 impl CipherKey {
     pub fn generate() -> Self {
         Self(random())
@@ -66,29 +107,13 @@ impl CipherKey {
         STANDARD.encode(self.0)
     }
 
-    fn aead(&self) -> LessSafeKey {
-        LessSafeKey::new(UnboundKey::new(&CHACHA20_POLY1305, &self.0).expect("a key has 32 bytes"))
-    }
-
-    /// Encrypts `plaintext` so that it decrypts only with the same `context`.
+    /// See [`Cipher::encrypt`].
     pub fn encrypt(&self, context: &[u8], plaintext: &[u8]) -> Vec<u8> {
-        let nonce: [u8; NONCE_LEN] = random();
-        let mut out = Vec::with_capacity(NONCE_LEN + plaintext.len() + CHACHA20_POLY1305.tag_len());
-        out.extend_from_slice(&nonce);
-        out.extend_from_slice(plaintext);
-        let (nonce, body) = (Nonce::assume_unique_for_key(nonce), &mut out[NONCE_LEN..]);
-        let tag = self.aead().seal_in_place_separate_tag(nonce, Aad::from(context), body);
-        out.extend_from_slice(tag.expect("a message is smaller than 256 GiB").as_ref());
-        out
+        Cipher::new(&CHACHA20_POLY1305, &self.0).encrypt(context, plaintext)
     }
 
     pub fn decrypt(&self, context: &[u8], ciphertext: &[u8]) -> Result<Vec<u8>, CipherError> {
-        let (nonce, body) = ciphertext.split_first_chunk().ok_or(CipherError::Unauthentic)?;
-        let (nonce, mut body) = (Nonce::assume_unique_for_key(*nonce), body.to_vec());
-        let opened = self.aead().open_in_place(nonce, Aad::from(context), &mut body);
-        let len = opened.map_err(|_| CipherError::Unauthentic)?.len();
-        body.truncate(len);
-        Ok(body)
+        Cipher::new(&CHACHA20_POLY1305, &self.0).decrypt(context, ciphertext)
     }
 
     /// Encrypts text as `KEY_ID:BASE64`.
@@ -137,6 +162,16 @@ impl fmt::Display for KeyId {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn stored_ciphertexts_keep_their_algorithm_and_layout() {
+        // The tags of an empty message, with a key and a nonce of zeros.
+        let stored = |tag: u128| [&[0; NONCE_LEN][..], &tag.to_be_bytes()].concat();
+        let aes = stored(0x530f8afbc74536b9a963b4f1c4cb738b);
+        assert_eq!(Cipher::aes_256_gcm(&[0; 32]).decrypt(b"", &aes), Ok(Vec::new()));
+        let chacha = stored(0x4eb972c9a8fb3a1b382bb4d36f5ffad1);
+        assert_eq!(CipherKey([0; 32]).decrypt(b"", &chacha), Ok(Vec::new()));
+    }
 
     #[test]
     fn text_decrypts_only_with_its_key_and_context() {
