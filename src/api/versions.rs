@@ -1,5 +1,7 @@
 //! The JSON type for the versions of a function.
 
+use faasm_types::id::NodeId;
+use faasm_wire::InvalidSettings;
 use faasm_wire::function::{FunctionSettings, UploadOptions};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -21,9 +23,8 @@ pub struct VersionsView {
 
 impl FunctionView {
     /// The configuration that the view describes, without the values of secrets.
-    pub fn config(&self) -> Result<FunctionConfig, String> {
-        let pin = self.pin.iter().map(|node| node.parse()).collect::<Result<_, _>>();
-        let pin = pin.map_err(|error: faasm_types::id::IdError| error.to_string())?;
+    pub fn config(&self) -> Result<FunctionConfig, InvalidSettings> {
+        let pin = self.pin.iter().map(|node| node.parse::<NodeId>()).collect::<Result<_, _>>()?;
         let options = UploadOptions { policy: self.policy.parse()?, retries: self.retries, pin };
         let settings =
             FunctionSettings { on_disconnect: self.on_disconnect, ..self.settings.clone() };

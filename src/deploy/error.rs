@@ -6,6 +6,7 @@ use faasm_handles::ComponentError;
 use faasm_instance::ModuleError;
 use faasm_types::errno::Errno;
 use faasm_types::id::{BlobHash, CallId, FunctionKey, Name, NodeId};
+use faasm_wire::InvalidSettings;
 use faasm_wire::module::InvalidModule;
 use faasm_wire::package::InvalidPackage;
 
@@ -17,9 +18,9 @@ pub enum SettingsError {
     #[error("invalid {SETTINGS_HEADER} header: not valid UTF-8")]
     HeaderNotUtf8,
     #[error("invalid {SETTINGS_HEADER} header: {0}")]
-    Header(String),
+    Header(InvalidSettings),
     #[error("{0}")]
-    Merged(String),
+    Merged(InvalidSettings),
     #[error("on_disconnect, public and domain apply only to endpoints; add http")]
     NotAnEndpoint,
     #[error("invalid ca_certificates: {0}")]

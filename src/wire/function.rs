@@ -9,6 +9,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 use super::domain;
 use super::endpoint::OnDisconnect;
 use super::package::PackageDefaults;
+use super::settings_error::InvalidSettings;
 
 /// The limits of a function, which are set at upload and enforced by the node that runs a call.
 #[derive(
@@ -88,14 +89,14 @@ pub enum PlacementPolicy {
 }
 
 impl std::str::FromStr for PlacementPolicy {
-    type Err = String;
+    type Err = InvalidSettings;
 
-    fn from_str(s: &str) -> Result<Self, String> {
+    fn from_str(s: &str) -> Result<Self, InvalidSettings> {
         match s.trim().to_ascii_lowercase().replace(['-', '_'], "").as_str() {
             "binpack" => Ok(Self::BinPack),
             "spread" => Ok(Self::Spread),
             "locality" => Ok(Self::Locality),
-            _ => Err(format!("invalid placement policy `{s}`; use bin-pack, spread or locality")),
+            _ => Err(InvalidSettings::Policy(s.to_owned())),
         }
     }
 }
@@ -250,13 +251,13 @@ pub enum RetryCause {
 }
 
 impl std::str::FromStr for RetryCause {
-    type Err = String;
+    type Err = InvalidSettings;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, InvalidSettings> {
         match text.trim().to_ascii_lowercase().as_str() {
             "failure" => Ok(Self::Failure),
             "timeout" => Ok(Self::Timeout),
-            _ => Err(format!("invalid retry cause `{text}`; use failure or timeout")),
+            _ => Err(InvalidSettings::RetryCause(text.to_owned())),
         }
     }
 }
@@ -336,45 +337,41 @@ impl FunctionSettings {
 
     /// Parses and validates the settings that a user sent. They must not name blobs, because a hash
     /// would give access to another user's layer or snapshot.
-    pub fn from_request(text: &str) -> Result<Self, String> {
+    pub fn from_request(text: &str) -> Result<Self, InvalidSettings> {
         let settings = Self::parse(text, Self::MAX_JSON_BYTES)?;
         match settings == settings.without_server_fields() {
             true => Ok(settings),
-            false => {
-                Err("only the server can set layers, working_directory_layer, image, image_key \
-                     and encrypted_secrets"
-                    .into())
-            }
+            false => Err(InvalidSettings::ServerField),
         }
     }
 
     /// Parses and validates the stored form.
-    pub fn from_json(text: &str) -> Result<Self, String> {
+    pub fn from_json(text: &str) -> Result<Self, InvalidSettings> {
         Self::parse(text, Self::MAX_STORED_BYTES)
     }
 
     /// Errors never quote a value, which could be a secret.
-    fn parse(text: &str, max: usize) -> Result<Self, String> {
+    fn parse(text: &str, max: usize) -> Result<Self, InvalidSettings> {
         if text.len() > max {
             let len = text.len();
-            return Err(format!("the function settings take {len} bytes, but the limit is {max}"));
+            return Err(InvalidSettings::TooLarge { of: "function", len, max });
         }
         let mut settings: Self = serde_json::from_str(text).map_err(|error| {
-            format!("invalid function settings at line {}, column {}", error.line(), error.column())
+            InvalidSettings::FunctionJson { line: error.line(), column: error.column() }
         })?;
-        settings.normalize_domains().map_err(|error| error.to_string())?;
+        settings.normalize_domains()?;
         if settings.threads > Self::MAX_THREADS {
-            return Err(format!("the number of threads must be at most {}", Self::MAX_THREADS));
+            return Err(InvalidSettings::TooManyThreads(Self::MAX_THREADS));
         }
         let names = settings.environment.keys().chain(settings.secrets.keys());
         let names = names.chain(settings.secret_refs.keys());
         let is_name = |name: &&String| !name.is_empty() && !name.contains(['=', '\0']);
         if let Some(name) = names.clone().find(|name| !is_name(name)) {
-            return Err(format!("invalid environment variable name {name:?}"));
+            return Err(InvalidSettings::VariableName(name.clone()));
         }
         let mut values = settings.environment.values().chain(settings.secrets.values());
         match values.any(|value| value.contains('\0')) {
-            true => Err("the value of an environment variable contains a NUL".into()),
+            true => Err(InvalidSettings::VariableValue),
             false => Ok(settings),
         }
     }
@@ -550,7 +547,7 @@ mod tests {
         assert_eq!(settings.to_json(), text);
         assert_eq!(FunctionSettings::from_json("{}"), Ok(FunctionSettings::default()));
         for bad in [r#"{"secrets":"hidden"}"#, r#"{"secrets":{"A=":"hidden"}}"#, "hidden"] {
-            let reason = FunctionSettings::from_json(bad).unwrap_err();
+            let reason = FunctionSettings::from_json(bad).unwrap_err().to_string();
             assert!(!reason.contains("hidden"), "{reason}");
         }
     }

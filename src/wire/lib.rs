@@ -35,6 +35,7 @@ pub mod records;
 pub mod replicas;
 pub mod rma;
 pub mod secrets;
+mod settings_error;
 pub mod shards;
 pub mod state;
 pub mod token;
@@ -50,6 +51,7 @@ use rkyv::util::AlignedVec;
 use rkyv::{Archive, Deserialize, Serialize};
 
 pub use self::protocol::{PROTOCOL_MAX, PROTOCOL_MIN};
+pub use self::settings_error::InvalidSettings;
 
 /// Maximum size of a message's archive, excluding its body, in bytes. It is checked before
 /// allocation.

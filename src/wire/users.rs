@@ -5,6 +5,7 @@ use std::sync::Arc;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::members::TokenHash;
+use super::settings_error::InvalidSettings;
 use super::token_scope::TokenScope;
 
 /// What a user may do.
@@ -29,13 +30,13 @@ pub enum UserRole {
 }
 
 impl std::str::FromStr for UserRole {
-    type Err = String;
+    type Err = InvalidSettings;
 
-    fn from_str(s: &str) -> Result<Self, String> {
+    fn from_str(s: &str) -> Result<Self, InvalidSettings> {
         match s.trim().to_ascii_lowercase().as_str() {
             "admin" => Ok(Self::Admin),
             "user" => Ok(Self::User),
-            _ => Err(format!("invalid role `{s}`; use admin or user")),
+            _ => Err(InvalidSettings::Role(s.to_owned())),
         }
     }
 }
@@ -126,12 +127,12 @@ impl UserSettings {
     }
 
     /// Parses the stored form.
-    pub fn from_json(text: &str) -> Result<Self, String> {
+    pub fn from_json(text: &str) -> Result<Self, InvalidSettings> {
         if text.len() > Self::MAX_JSON_BYTES {
             let (len, max) = (text.len(), Self::MAX_JSON_BYTES);
-            return Err(format!("the user settings take {len} bytes, but the limit is {max}"));
+            return Err(InvalidSettings::TooLarge { of: "user", len, max });
         }
-        serde_json::from_str(text).map_err(|error| format!("invalid user settings: {error}"))
+        serde_json::from_str(text).map_err(|error| InvalidSettings::UserJson(error.to_string()))
     }
 }
 
