@@ -7,9 +7,9 @@ use faasm_wire::consensus::SessionId;
 use faasm_wire::shards::COMPACTED_PIECE;
 use rkyv::{Archive, Deserialize, Serialize};
 
-use super::conditional::{ConditionalAction, ConditionalChange};
-use super::error::FileError;
-use super::locks::{FileLock, LockOwner};
+use crate::conditional::{ConditionalAction, ConditionalChange};
+use crate::error::FileError;
+use crate::locks::{FileLock, LockOwner};
 
 /// Identifies a file, directory or symbolic link within a tree.
 pub type Inode = u64;

@@ -3,8 +3,8 @@
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-use super::change::{Inode, PutFile, TreeChange};
-use super::{FileKind, FileMetadata};
+use crate::change::{Inode, PutFile, TreeChange};
+use crate::metadata::{FileKind, FileMetadata};
 
 const NANOS_PER_SECOND: u64 = 1_000_000_000;
 
@@ -110,7 +110,7 @@ impl EntryGuard {
 
 impl ConditionalChange {
     /// An upper bound on the bytes that the change takes in a record.
-    pub(super) fn cost(&self) -> usize {
+    pub(crate) fn cost(&self) -> usize {
         let sets = [&self.guard.condition.matches, &self.guard.condition.none_match];
         let versions: usize = sets.into_iter().flatten().map(VersionSet::cost).sum();
         let action = match &self.action {

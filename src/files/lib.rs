@@ -30,81 +30,49 @@
 //!   then create the next log from a snapshot of the tree; creation is atomic, and only one node
 //!   succeeds.
 //!
-//! | File | Responsibility |
+//! | Module | Responsibility |
 //! |---|---|
-//! | `change` | The changes, and the format of the log |
-//! | `tree`, `directory`, `extents`, `usage` | The state machine that applies changes. Pure |
-//! | `conditional` | Changes with a precondition. Pure |
-//! | `paths` | Path resolution. Pure |
-//! | `locks`, `locking` | The lock table, and waiting for locks |
-//! | `mount` | One node's handle of a tree |
-//! | `replay`, `refresh`, `applied` | Keeping the tree and the cache in step with the log |
-//! | `lease` | The read lease that lets a node skip a refresh. Pure |
-//! | `commit`, `notice` | Appending this node's changes to the log |
-//! | `dedup` | Detection of duplicate records. Pure |
-//! | `file`, `read`, `write` | Open files |
-//! | `cache`, `dirty`, `pages` | The cached and the unflushed data of a file. Pure |
-//! | `gather`, `read_ahead` | Fetching data with few requests |
-//! | `flush` | Write-back |
-//! | `maintenance` | Periodic flushes, cache eviction and garbage collection |
-//! | `compact` | Log compaction |
-//! | `patch` | Atomic multi-range writes, for databases |
-//! | `put`, `stage` | Atomic uploads of one file, and of many |
-//! | `stream` | Reading one version of a file without caching it |
-//! | `pin`, `export` | Keeping one instant of a tree, and reading all of it |
-//! | `log`, `trees` | The traits that the state implements |
-//! | `job`, `client_paths` | The working directory of an MPI job, and its results |
-//! | `lazy`, `content_cache` | Lazy upload of a job's input files |
+//! | [`change`], `conditional` | The changes, their preconditions, and the format of the log |
+//! | `locks`, `metadata`, `error` | The lock table, and the results of operations |
+//! | [`log`], `trees` | The traits that the state implements |
+//! | [`tree`] | The state machine that applies changes. Pure |
+//! | `cache` | The cached and the unflushed data of files |
+//! | `mount` | One node's handle of a tree, which it keeps in step with the log |
+//! | `io` | Reads, writes and locks of open files |
+//! | `transfer` | Uploads, downloads and exports |
+//! | `job` | The working directory of an MPI job, and its results |
 
-mod applied;
 mod cache;
 pub mod change;
-mod client_paths;
-mod commit;
-mod compact;
-pub mod conditional;
-mod content_cache;
-mod dedup;
-mod directory;
-mod dirty;
+mod conditional;
 mod error;
-pub mod export;
-mod extents;
-mod file;
-mod flush;
-mod gather;
+mod io;
 mod job;
-pub mod lazy;
-mod lease;
-mod locking;
-pub mod locks;
+mod locks;
 pub mod log;
-mod maintenance;
+mod metadata;
 mod mount;
-mod notice;
-pub mod pages;
-mod patch;
-mod paths;
-pub mod pin;
-pub mod put;
-mod read;
-mod read_ahead;
-mod refresh;
-mod replay;
-pub mod stage;
-pub mod stream;
+mod transfer;
 pub mod tree;
 mod trees;
-mod usage;
-mod write;
 
-pub use client_paths::ClientPaths;
+pub use cache::file::{CachedFile, FileWriter};
+pub use conditional::{ConditionalAction, EntryCondition, EntryGuard, VersionSet};
 pub use error::FileError;
-pub use file::{CachedFile, FileKind, FileMetadata, FileWriter};
+pub use io::locking::LockRequest;
+pub use io::patch::MAX_PATCH_RANGES;
+pub use job::client_paths::ClientPaths;
 pub use job::{JobDirectory, JobInput, JobResults, TreeListing};
-pub use locking::LockRequest;
+pub use locks::{FLOCK, FileLock, LockOwner, RECORD_LOCKS};
+pub use metadata::{FileKind, FileMetadata};
 pub use mount::TreeMount;
-pub use notice::FirstChangeHook;
-pub use patch::MAX_PATCH_RANGES;
-pub use paths::{MAX_PATH, ResolvedTreePath};
+pub use mount::notice::FirstChangeHook;
+pub use transfer::export::{CopyBatch, ExportedEntry, FileCopy, MAX_COPY_CHUNK, TreeExport};
+pub use transfer::pin::{PinnedReadError, PinnedTree};
+pub use transfer::put::{
+    FileUpload, MAX_INLINE_FILE, MAX_PUT_SIZE, PIECE_SIZE, PutDestination, PutParts,
+};
+pub use transfer::stage::{FileStaging, PackedFile, SparseFile, StagedFile};
+pub use transfer::stream::FileSnapshot;
+pub use tree::paths::{MAX_PATH, ResolvedTreePath};
 pub use trees::FileTrees;

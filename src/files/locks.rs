@@ -7,8 +7,8 @@ use faasm_types::id::NodeId;
 use faasm_wire::consensus::SessionId;
 use rkyv::{Archive, Deserialize, Serialize};
 
-use super::change::Inode;
-use super::error::FileError;
+use crate::change::Inode;
+use crate::error::FileError;
 
 const MAX_LOCKS_PER_FILE: usize = 10_000;
 /// The offsets that `fcntl` can lock.

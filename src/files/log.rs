@@ -10,8 +10,8 @@ use faasm_wire::consensus::SessionId;
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
-use super::change::PieceId;
-use super::error::FileError;
+use crate::change::PieceId;
+use crate::error::FileError;
 
 /// The length of a log and, if a read lease was granted, the time at which the lease expires. No
 /// append is acknowledged before then.
@@ -26,7 +26,7 @@ pub struct PinnedStorage {
     pub pieces_until_ms: u64,
 }
 
-/// A change to a pin; see [`super::pin`].
+/// A change to a pin; see [`PinnedTree`](crate::PinnedTree).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TreePinChange {
     /// Creates the pin, which keeps all storage until its first renewal.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use faasm_types::id::{CallId, Name};
 
-use super::mount::TreeMount;
+use crate::mount::TreeMount;
 
 /// Provides the trees that calls use. All callers on one node get the same mount of a tree.
 pub trait FileTrees: Send + Sync {

@@ -1,0 +1,130 @@
+//! Reads one version of a file directly from storage, without filling the node's cache.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use super::put::MAX_INLINE_FILE;
+use crate::cache::file::CachedFile;
+use crate::change::Inode;
+use crate::error::FileError;
+use crate::io::read::MAX_FETCH_EXTENTS;
+use crate::metadata::FileMetadata;
+use crate::mount::TreeMount;
+use crate::tree::extents::FileExtent;
+
+/// How often a read looks up the extents, which a compaction may move.
+const MAX_ATTEMPTS: usize = 5;
+
+/// A snapshot of a file. Stored data is immutable, so later writes are not visible in it.
+/// Overwritten data is deleted after a while, and reading it then fails.
+pub struct FileSnapshot {
+    mount: Arc<TreeMount>,
+    metadata: FileMetadata,
+    layout: Mutex<Arc<FileLayout>>,
+    /// Keeps a large file from being reclaimed if it is deleted or replaced; no data is cached in
+    /// it. The number is the file's count of rewrites when the snapshot was taken.
+    open: Option<(Arc<CachedFile>, u64)>,
+}
+
+struct FileLayout {
+    extents: Vec<FileExtent>,
+    log: u64,
+}
+
+impl FileSnapshot {
+    /// Takes a snapshot of a file, including what functions on this node have written to it.
+    pub async fn open(mount: &Arc<TreeMount>, inode: Inode) -> Result<Self, FileError> {
+        let cached = mount.state.lock().cached_files.get(&inode).cloned();
+        if let Some(file) = cached.filter(|file| file.is_dirty()) {
+            match mount.flush_file(&file).await {
+                // The stored version stays readable if newer data cannot be stored; its writer gets
+                // the error.
+                Ok(()) | Err(FileError::Quota | FileError::NoSpace) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        let is_large = mount.with_tree(|tree| tree.metadata(inode))?.size > MAX_INLINE_FILE as u64;
+        let open = is_large.then(|| mount.open_file(inode)).transpose()?;
+        let open = open.map(|file| {
+            let rewrites = file.cache.lock().rewrites();
+            (file, rewrites)
+        });
+        let (metadata, layout) = locate(mount, inode)?;
+        Ok(Self { mount: mount.clone(), metadata, layout: Mutex::new(Arc::new(layout)), open })
+    }
+
+    pub fn metadata(&self) -> &FileMetadata {
+        &self.metadata
+    }
+
+    /// The ranges that are not holes, in order.
+    pub fn data_ranges(&self) -> Vec<Range<u64>> {
+        let mut ranges: Vec<Range<u64>> = Vec::new();
+        for extent in &self.layout.lock().extents {
+            match ranges.last_mut() {
+                Some(last) if last.end == extent.off => last.end += extent.len,
+                _ => ranges.push(extent.off..extent.end()),
+            }
+        }
+        ranges
+    }
+
+    /// Reads a range, which must lie within the file. Fails with [`FileError::Unavailable`] if the
+    /// data of this version is no longer stored.
+    pub async fn read(&self, range: Range<u64>) -> Result<Bytes, FileError> {
+        for _ in 0..MAX_ATTEMPTS {
+            let layout = self.layout.lock().clone();
+            if let Some(bytes) = self.fetch(&layout, range.clone()).await? {
+                return Ok(bytes);
+            }
+            self.mount.refresh().await?;
+            match locate(&self.mount, self.metadata.inode) {
+                Ok((current, layout)) if self.is_prefix_of(&current) => {
+                    *self.layout.lock() = Arc::new(layout);
+                }
+                _ => break,
+            }
+        }
+        Err(FileError::Unavailable)
+    }
+
+    /// Whether the file still begins with the snapshot's data: it is unchanged, or has only grown.
+    fn is_prefix_of(&self, current: &FileMetadata) -> bool {
+        let open = self.open.as_ref();
+        current.attributes.version == self.metadata.attributes.version
+            || open.is_some_and(|(file, before)| file.cache.lock().rewrites() == *before)
+    }
+
+    /// `None` if some of the bytes are no longer where the layout says.
+    async fn fetch(
+        &self,
+        layout: &FileLayout,
+        range: Range<u64>,
+    ) -> Result<Option<Bytes>, FileError> {
+        let index = |at: u64| (at - range.start) as usize;
+        let mut bytes = vec![0; index(range.end)];
+        let first = layout.extents.partition_point(|extent| extent.end() <= range.start);
+        let extents = &layout.extents[first..];
+        let count = extents.partition_point(|extent| extent.off < range.end);
+        for batch in extents[..count].chunks(MAX_FETCH_EXTENTS) {
+            let parts = batch.iter().map(|extent| extent.clip(range.start, range.end));
+            let parts = parts.map(|extent| (index(extent.off), extent)).collect();
+            if !self.mount.gather(parts, layout.log, &mut bytes).await? {
+                return Ok(None);
+            }
+            // Small extents are served from read-ahead without any wait.
+            tokio::task::coop::consume_budget().await;
+        }
+        Ok(Some(bytes.into()))
+    }
+}
+
+fn locate(mount: &TreeMount, inode: Inode) -> Result<(FileMetadata, FileLayout), FileError> {
+    let state = mount.state.lock();
+    let (tree, log) = (&state.replay.tree, state.replay.log());
+    let extents = tree.extents(inode)?.iter().collect();
+    Ok((tree.metadata(inode)?, FileLayout { extents, log }))
+}
