@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use dashmap::DashMap;
-use faasm_scheduler::{FunctionPermit, FunctionUsage, InstancePermit, UserRunPermits};
+use faasm_scheduler::{FunctionPermit, FunctionUsage, InstancePermit};
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{FunctionKey, Name};
-use faasm_util::budget::{ByteBudget, ByteShare};
+use faasm_util::budget::ByteShare;
 use faasm_util::plural::counted;
 use faasm_wire::calls::StartCall;
 use faasm_wire::function::{FunctionEntry, FunctionSettings, VersionMeta};
@@ -16,6 +16,7 @@ use faasm_wire::function::{FunctionEntry, FunctionSettings, VersionMeta};
 use super::budget::OutputBudget;
 use super::ports::{CallPorts, no_session_error};
 use super::spec::CallSpec;
+pub use super::user_account::UserAccount;
 
 /// A version of a function, with its accounting on this node.
 #[derive(Debug, Clone)]
@@ -26,53 +27,19 @@ pub struct LocalFunction {
     pub usage: Arc<FunctionUsage>,
 }
 
-/// What the calls of a user hold on this node.
-#[derive(Debug)]
-pub struct UserAccount {
-    pub name: Name,
-    /// The run permits that the user's calls hold.
-    pub run_permits: Arc<UserRunPermits>,
-    /// Bytes of inputs, outputs and logs in memory.
-    pub memory: Arc<ByteBudget>,
-    /// Bytes in spill files.
-    pub spilled: Arc<ByteBudget>,
-    /// Counts live calls, up to the node's per-user limit.
-    live: Arc<ByteBudget>,
-    /// The user's own quota of live calls; 0 means unlimited.
-    quota: AtomicUsize,
-}
-
-impl UserAccount {
-    pub fn new(name: Name, limit: usize, quota: usize) -> Arc<Self> {
-        Arc::new(Self {
-            name,
-            run_permits: Arc::default(),
-            memory: ByteBudget::new(u64::MAX),
-            spilled: ByteBudget::new(u64::MAX),
-            live: ByteBudget::new(limit as u64),
-            quota: AtomicUsize::new(quota),
-        })
-    }
-
-    fn quota(&self) -> u64 {
-        match self.quota.load(Ordering::Acquire) {
-            0 => u64::MAX,
-            quota => quota as u64,
-        }
-    }
-
-    fn try_acquire(self: &Arc<Self>, instance: Option<InstancePermit>) -> Option<CallPermit> {
-        let share = self.live.share_within(1, self.quota().min(self.live.limit()))?;
-        Some(CallPermit { _instance: instance, _user: (share, self.clone()), function: None })
-    }
-}
-
 /// The right to have one call on this node. Released when dropped.
 pub struct CallPermit {
     /// `None` for a job, which runs no instance.
     _instance: Option<InstancePermit>,
     _user: (ByteShare, Arc<UserAccount>),
     function: Option<FunctionPermit>,
+}
+
+impl UserAccount {
+    fn try_acquire(self: &Arc<Self>, instance: Option<InstancePermit>) -> Option<CallPermit> {
+        let share = self.live.share_within(1, self.quota().min(self.live.limit()))?;
+        Some(CallPermit { _instance: instance, _user: (share, self.clone()), function: None })
+    }
 }
 
 impl CallPermit {

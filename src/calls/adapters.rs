@@ -18,7 +18,7 @@ use faasm_wire::users::UserRole;
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
-use crate::ports::{CallTransport, ConsensusView, InstanceHost};
+use crate::ports::{CallTransport, ConsensusView, InstanceHost, PayloadFetchError};
 
 impl CallTransport for Net {
     fn peers(&self) -> watch::Receiver<Arc<PeerTable>> {
@@ -50,24 +50,23 @@ impl CallTransport for Net {
         head: CallBulk,
         len: u64,
         deadline: Instant,
-    ) -> BoxFuture<'_, Result<Bytes, String>> {
+    ) -> BoxFuture<'_, Result<Bytes, PayloadFetchError>> {
         let fetch = async move {
-            let bulk = self.open_bulk(from, ServiceId::Calls, &head, deadline).await;
-            let mut stream = bulk.map_err(|error| error.to_string())?.recv;
+            let mut stream = self.open_bulk(from, ServiceId::Calls, &head, deadline).await?.recv;
             let mut len_bytes = [0; 8];
             let read = stream.read_exact(&mut len_bytes).await;
-            read.map_err(|_| "the node no longer has the data".to_owned())?;
+            read.map_err(|_| PayloadFetchError::Gone)?;
             if u64::from_le_bytes(len_bytes) != len {
-                return Err("the node's data for this call has a different length".to_owned());
+                return Err(PayloadFetchError::WrongLength);
             }
             let max_len = usize::try_from(len).unwrap_or(usize::MAX);
-            let bytes = stream.read_to_end(max_len).await.map_err(|error| error.to_string())?;
+            let bytes = stream.read_to_end(max_len).await?;
             let complete = (bytes.len() as u64 == len).then(|| Bytes::from(bytes));
-            complete.ok_or_else(|| "the transfer was incomplete".to_owned())
+            complete.ok_or(PayloadFetchError::Incomplete)
         };
         Box::pin(async move {
             let fetched = tokio::time::timeout_at(deadline.into(), fetch).await;
-            fetched.map_err(|_| "the transfer timed out".to_owned())?
+            fetched.map_err(|_| PayloadFetchError::TimedOut)?
         })
     }
 }

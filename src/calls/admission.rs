@@ -9,6 +9,7 @@ use faasm_net::Peer;
 use faasm_scheduler::RunPermit;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{FunctionKey, NodeId};
+use faasm_util::actor::catch_panic;
 use faasm_util::clock;
 use faasm_wire::MalformedMessage;
 use faasm_wire::calls::{CallBulk, CallMessage, CapacityReport, INLINE_MAX, StartCall};
@@ -16,7 +17,8 @@ use faasm_wire::endpoint::EndpointRequest;
 
 use super::Calls;
 use super::accounts::CallPermit;
-use super::live::{AttemptId, LiveCall};
+use super::completion::AttemptId;
+use super::live::LiveCall;
 use super::pinned_outputs::StoredPayload;
 use super::role::CallRole;
 use super::spec::CallSpec;
@@ -36,8 +38,7 @@ impl Calls {
         http: Option<EndpointRequest>,
         input: Bytes,
     ) -> Result<(), MalformedMessage> {
-        let key = validate_start(&start, &input);
-        let key = key.map_err(|reason| MalformedMessage { what: "call start", reason })?;
+        let key = validate_start(&start, &input)?;
         let StartCall { call, attempt, may_queue, input_len, .. } = start;
         self.clock.observe(start.tree.clock);
         let admitted = self.accounts.begin_admission().and_then(|admission| {
@@ -63,7 +64,7 @@ impl Calls {
                     let head = CallBulk::Input(call, attempt);
                     let deadline = clock::now() + INPUT_FETCH_TIMEOUT;
                     let fetch = calls.node.net.fetch(from.node, head, input_len, deadline);
-                    match faasm_util::actor::catch_panic(fetch).await.flatten() {
+                    match catch_panic(fetch).await.unwrap_or_else(|panic| Err(panic.into())) {
                         Ok(input) => Arc::make_mut(&mut spec.description).input = input,
                         Err(reason) => {
                             let detail = format!("failed to fetch the call's input: {reason}");
@@ -165,15 +166,17 @@ impl Calls {
 }
 
 /// Validates a start message and returns its function.
-fn validate_start(start: &StartCall, input: &[u8]) -> Result<FunctionKey, String> {
+fn validate_start(start: &StartCall, input: &[u8]) -> Result<FunctionKey, MalformedMessage> {
+    let malformed =
+        |reason: &str| MalformedMessage { what: "call start", reason: reason.to_owned() };
     let inline_len = if start.input_len <= INLINE_MAX as u64 { start.input_len } else { 0 };
     if input.len() as u64 != inline_len || start.input_len > MAX_INPUT_BYTES {
-        return Err("the input is too large or does not match its declared length".to_owned());
+        return Err(malformed("the input is too large or does not match its declared length"));
     }
     if let Some((assignment, _)) = &start.rank_assignment
         && assignment.rank as usize >= assignment.nodes.len()
     {
-        return Err("the rank is outside its world".to_owned());
+        return Err(malformed("the rank is outside its world"));
     }
-    FunctionKey::new(&start.user, &start.name).map_err(|error| error.to_string())
+    FunctionKey::new(&start.user, &start.name).map_err(|error| malformed(&error.to_string()))
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use faasm_types::errno::{CallError, Errno};
 use faasm_util::budget::{ByteBudget, ByteShare};
 
-use super::accounts::UserAccount;
+use super::user_account::UserAccount;
 
 /// One user may hold at most half of the budget, which leaves capacity for the others.
 const USER_LIMIT_DIVISOR: u64 = 2;

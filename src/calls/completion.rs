@@ -6,7 +6,7 @@ use std::task::{Poll, Waker};
 
 use bytes::Bytes;
 use faasm_types::errno::CallError;
-use faasm_types::id::{Attempt, NodeId};
+use faasm_types::id::{Attempt, CallId, NodeId};
 use faasm_util::clock::now_us;
 use faasm_wire::calls::{CallTimes, FunctionWork, PayloadKind, PayloadLocation, PayloadRef};
 use faasm_wire::jobs::RankExitReport;
@@ -57,6 +57,9 @@ impl CallPayload {
         }
     }
 }
+
+/// Identifies one attempt of a call.
+pub type AttemptId = (CallId, Attempt);
 
 /// The outcome of an attempt.
 #[derive(Debug, Clone)]

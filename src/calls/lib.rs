@@ -2,8 +2,8 @@
 //!
 //! [`Calls`] is the shell around the pure state machine in [`tree`]. It turns what happens on the
 //! node into events and performs the resulting effects on the same thread, so a local call passes
-//! through no mailbox. Root calls and their records are in [`faasm_records`], and MPI jobs in
-//! [`faasm_jobs`].
+//! through no mailbox. Root calls and their records are in `faasm_records`, and MPI jobs in
+//! `faasm_jobs`.
 //!
 //! | File | Purpose |
 //! |---|---|
@@ -11,15 +11,15 @@
 //! | [`tree`] | The state machine that decides the effects of each event |
 //! | `dispatch`, `admission` | Dispatch to the scheduler, another node or an instance |
 //! | `finish`, [`completion`], `child_totals` | Delivery of the outcome, and its summary in the parent |
-//! | [`live`], `guest_host`, `locks` | An attempt on the node that runs it, and its host calls |
-//! | [`endpoint`] | The request and response bodies of a call that serves HTTP |
-//! | [`accounts`], [`budget`] | Per-user and per-function limits on calls and bytes |
+//! | [`live`], `guest_host`, `locks`, `secrets` | An attempt on the node that runs it, and its host calls |
+//! | [`endpoint`], `endpoint_routing` | The request and response bodies of a call that serves HTTP |
+//! | [`accounts`], `user_account`, [`budget`] | Per-user and per-function limits on calls and bytes |
 //! | [`payloads`], `output_store`, [`recent_outcomes`], `spans` | Data retained for later readers |
 //! | `child_outputs`, [`pinned_outputs`], [`spill`] | Outputs retained for running parents |
 //! | `unfetched_outputs` | Outputs retained for the coordinator of a root call |
-//! | [`function_metrics`] | Metrics by function |
+//! | [`metrics`], [`function_metrics`] | Metrics of the node, and by function |
 //! | [`session_watch`] | Events from timers, connections and sessions |
-//! | [`ports`] | Interfaces to the rest of the node |
+//! | [`ports`], `adapters` | Interfaces to the rest of the node, and their implementations |
 
 pub mod accounts;
 mod adapters;
@@ -30,6 +30,7 @@ mod child_totals;
 pub mod completion;
 mod dispatch;
 pub mod endpoint;
+mod endpoint_routing;
 mod finish;
 pub mod function_metrics;
 mod guest_host;
@@ -37,7 +38,7 @@ pub mod live;
 mod locks;
 pub mod metrics;
 mod output_store;
-pub mod payloads;
+mod payloads;
 pub mod pinned_outputs;
 pub mod ports;
 pub mod recent_outcomes;
@@ -49,6 +50,7 @@ pub mod spec;
 pub mod spill;
 pub mod tree;
 mod unfetched_outputs;
+mod user_account;
 
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;

@@ -18,13 +18,10 @@ use tokio::sync::SetOnce;
 
 use super::accounts::{CallPermit, LocalFunction};
 use super::child_totals::{ChildTotals, add_work, summarise};
-use super::completion::CallOutcome;
+use super::completion::{AttemptId, CallOutcome};
 use super::endpoint::EndpointAttempt;
 use super::role::{CallRole, RankCall};
 use super::spec::{CallSpec, TreeSpec};
-
-/// Identifies one attempt of a call.
-pub type AttemptId = (CallId, Attempt);
 
 /// An attempt that was admitted on this node.
 pub struct LiveCall {

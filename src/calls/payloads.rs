@@ -161,7 +161,7 @@ impl PayloadStore {
             }
             match self.node.net.fetch(from, CallBulk::Payload(key), len, deadline).await {
                 Ok(bytes) => return Ok(bytes),
-                Err(error) => reason = reason.or(Some(error)),
+                Err(error) => reason = reason.or_else(|| Some(error.to_string())),
             }
         }
         let reason = match local() {

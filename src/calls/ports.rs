@@ -17,6 +17,7 @@ use faasm_scheduler::Scheduler;
 use faasm_state::access::StateProvider;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, FunctionKey, Incarnation, Name, NodeId};
+use faasm_util::actor::CaughtPanic;
 use faasm_util::backoff::Backoff;
 use faasm_util::clock;
 use faasm_wire::calls::{CallBulk, CallMessage, CallReply, CallRequest};
@@ -30,6 +31,24 @@ use super::spill::SpillDirectory;
 pub const CALL_REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// The initial and maximum pause after a `Pending` reply.
 const POLL_BACKOFF: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
+
+#[derive(Debug, thiserror::Error)]
+pub enum PayloadFetchError {
+    #[error(transparent)]
+    Request(#[from] RequestError),
+    #[error(transparent)]
+    Read(#[from] quinn::ReadToEndError),
+    #[error(transparent)]
+    Panicked(#[from] CaughtPanic),
+    #[error("the node no longer has the data")]
+    Gone,
+    #[error("the node's data for this call has a different length")]
+    WrongLength,
+    #[error("the transfer was incomplete")]
+    Incomplete,
+    #[error("the transfer timed out")]
+    TimedOut,
+}
 
 /// Messaging between nodes.
 pub trait CallTransport: Send + Sync {
@@ -51,7 +70,7 @@ pub trait CallTransport: Send + Sync {
         head: CallBulk,
         len: u64,
         deadline: Instant,
-    ) -> BoxFuture<'_, Result<Bytes, String>>;
+    ) -> BoxFuture<'_, Result<Bytes, PayloadFetchError>>;
 }
 
 /// This node's view of the replicated cluster state, which may lag behind the leader's.

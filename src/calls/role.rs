@@ -1,4 +1,4 @@
-//! The kinds of calls, and the traits through which [`faasm_jobs`] serves MPI jobs and ranks.
+//! The kinds of calls, and the traits through which `faasm_jobs` serves MPI jobs and ranks.
 
 use std::sync::Arc;
 

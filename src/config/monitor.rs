@@ -44,24 +44,32 @@ impl OtlpEndpoint {
     }
 }
 
+const URL_HINT: &str = "expected a URL such as http://localhost:4318";
+
+#[derive(Debug, thiserror::Error)]
+pub enum InvalidOtlpEndpoint {
+    #[error("missing scheme or port: {URL_HINT}")]
+    Incomplete,
+    #[error("{0}: {URL_HINT}")]
+    Syntax(<Url as FromStr>::Err),
+    #[error("unsupported scheme (traces are exported using OTLP over HTTP or HTTPS): {URL_HINT}")]
+    Scheme,
+}
+
 impl FromStr for OtlpEndpoint {
-    type Err = String;
+    type Err = InvalidOtlpEndpoint;
 
     /// Parses `HOST:PORT`, or a URL with or without the `/v1/traces` path.
-    fn from_str(text: &str) -> Result<Self, String> {
-        let invalid =
-            |reason: &str| format!("{reason}: expected a URL such as http://localhost:4318");
+    fn from_str(text: &str) -> Result<Self, InvalidOtlpEndpoint> {
         let text = text.trim();
         let full_url = match (text.contains("://"), text.contains(':')) {
             (true, _) => text.to_owned(),
             (false, true) => format!("http://{text}"),
-            (false, false) => return Err(invalid("missing scheme or port")),
+            (false, false) => return Err(InvalidOtlpEndpoint::Incomplete),
         };
-        let mut url = Url::parse(&full_url).map_err(|error| invalid(&error.to_string()))?;
+        let mut url = Url::parse(&full_url).map_err(InvalidOtlpEndpoint::Syntax)?;
         if !["http", "https"].contains(&url.scheme()) {
-            return Err(invalid(
-                "unsupported scheme (traces are exported using OTLP over HTTP or HTTPS)",
-            ));
+            return Err(InvalidOtlpEndpoint::Scheme);
         }
         let base = url.path().trim_end_matches('/').trim_end_matches(Self::PATH).to_owned();
         url.set_path(&(base + Self::PATH));
@@ -70,9 +78,9 @@ impl FromStr for OtlpEndpoint {
 }
 
 impl TryFrom<String> for OtlpEndpoint {
-    type Error = String;
+    type Error = InvalidOtlpEndpoint;
 
-    fn try_from(text: String) -> Result<Self, String> {
+    fn try_from(text: String) -> Result<Self, InvalidOtlpEndpoint> {
         text.parse()
     }
 }
@@ -95,7 +103,7 @@ mod tests {
         }
         assert_eq!(read("https://[::1]/otlp").unwrap(), "https://[::1]/otlp/v1/traces");
         for text in ["", "localhost", "grpc://localhost:4317", "http://localhost:port"] {
-            assert!(read(text).unwrap_err().contains("expected a URL"), "{text}");
+            assert!(read(text).unwrap_err().to_string().contains("expected a URL"), "{text}");
         }
     }
 }

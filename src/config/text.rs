@@ -48,7 +48,15 @@ pub fn parse_toml<T: DeserializeOwned>(text: &str) -> Result<T, toml::de::Error>
     })
 }
 
-pub(super) fn decode(bytes: &[u8]) -> Result<String, String> {
+#[derive(Debug, thiserror::Error)]
+pub(super) enum TextError {
+    #[error("file is not text, or mixes encodings; save it as UTF-8")]
+    NotText,
+    #[error("line {0} is not valid UTF-8; save the file as UTF-8")]
+    InvalidLine(usize),
+}
+
+pub(super) fn decode(bytes: &[u8]) -> Result<String, TextError> {
     // Without a BOM, the zero bytes of the first character identify the encoding, because these
     // files start with an ASCII character.
     let text = match bytes {
@@ -59,13 +67,13 @@ pub(super) fn decode(bytes: &[u8]) -> Result<String, String> {
         _ => Some(String::from_utf8_lossy(bytes).into_owned()),
     };
     let text = text.filter(|text| !text.contains('\0'));
-    let text = text.ok_or("file is not text, or mixes encodings; save it as UTF-8")?;
+    let text = text.ok_or(TextError::NotText)?;
     // Concatenated files have BOMs in the middle.
     let text = text.trim_end_matches(END_OF_FILE).replace(BOM, "");
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     // A legacy code page cannot be detected, but is harmless within comments.
     match text.lines().position(|line| strip_comment(line).contains(char::REPLACEMENT_CHARACTER)) {
-        Some(at) => Err(format!("line {} is not valid UTF-8; save the file as UTF-8", at + 1)),
+        Some(at) => Err(TextError::InvalidLine(at + 1)),
         None => Ok(text),
     }
 }
@@ -110,9 +118,9 @@ mod tests {
     #[test]
     fn undecodable_text_is_rejected_except_in_comments() {
         assert_eq!(strip_comment(&decode(b"n1 # gro\xdf").unwrap()), "n1");
-        assert!(decode(b"a=1\nb=#gro\xdf").unwrap_err().contains("line 2"));
-        assert!(decode(b"\xff\xfea\0b").unwrap_err().contains("not text"));
-        assert!(decode(b"a=1\nb\0=\0").unwrap_err().contains("mixes"));
+        assert!(decode(b"a=1\nb=#gro\xdf").unwrap_err().to_string().contains("line 2"));
+        assert!(decode(b"\xff\xfea\0b").unwrap_err().to_string().contains("not text"));
+        assert!(decode(b"a=1\nb\0=\0").unwrap_err().to_string().contains("mixes"));
         assert_eq!(read(Path::new("/dev/zero"), 64).unwrap_err().kind(), ErrorKind::FileTooLarge);
     }
 }

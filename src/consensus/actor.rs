@@ -13,7 +13,7 @@ use faasm_util::actor::panic_text;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 use super::core::ConsensusCore;
-use super::driver::{ConsensusDriver, DriverParts};
+use super::driver::{RaftDriver, RaftDriverParts};
 use super::raft::disk_thread::DiskThread;
 use super::raft::fatal_error::FatalError;
 
@@ -22,12 +22,12 @@ pub const MAX_RESTARTS: u32 = 3;
 const RESTART_DELAY: Duration = Duration::from_millis(500);
 
 pub enum SupervisorEvent {
-    Exited(ConsensusDriverExit),
+    Exited(RaftDriverExit),
     /// The restart delay has elapsed.
     Restart,
 }
 
-pub enum ConsensusDriverExit {
+pub enum RaftDriverExit {
     /// The node is stopping.
     Stopped,
     Fatal(FatalError),
@@ -39,14 +39,14 @@ pub struct ConsensusSupervisor;
 
 impl Actor for ConsensusSupervisor {
     type Msg = SupervisorEvent;
-    type State = DriverParts;
-    type Arguments = (DriverParts, ConsensusCore<DiskThread>);
+    type State = RaftDriverParts;
+    type Arguments = (RaftDriverParts, ConsensusCore<DiskThread>);
 
     async fn pre_start(
         &self,
         myself: ActorRef<SupervisorEvent>,
         (parts, core): Self::Arguments,
-    ) -> Result<DriverParts, ActorProcessingErr> {
+    ) -> Result<RaftDriverParts, ActorProcessingErr> {
         spawn_driver(&myself, parts.clone(), Some(core))?;
         Ok(parts)
     }
@@ -55,24 +55,24 @@ impl Actor for ConsensusSupervisor {
         &self,
         myself: ActorRef<SupervisorEvent>,
         event: SupervisorEvent,
-        parts: &mut DriverParts,
+        parts: &mut RaftDriverParts,
     ) -> Result<(), ActorProcessingErr> {
         let shared = &parts.shared;
         match event {
-            SupervisorEvent::Exited(ConsensusDriverExit::Stopped) => myself.stop(None),
+            SupervisorEvent::Exited(RaftDriverExit::Stopped) => myself.stop(None),
             SupervisorEvent::Exited(_) if shared.is_stopping() => myself.stop(None),
-            SupervisorEvent::Exited(ConsensusDriverExit::Fatal(fatal)) => {
+            SupervisorEvent::Exited(RaftDriverExit::Fatal(fatal)) => {
                 tracing::error!(error = %fatal, "consensus cannot continue");
                 shared.fail(fatal.to_string());
             }
-            SupervisorEvent::Exited(ConsensusDriverExit::Panicked(reason))
+            SupervisorEvent::Exited(RaftDriverExit::Panicked(reason))
                 if parts.settings.restarts >= MAX_RESTARTS =>
             {
                 tracing::error!(error = %reason, "consensus driver panicked and reached its restart limit");
                 let panics = MAX_RESTARTS + 1;
                 shared.fail(format!("the consensus driver panicked {panics} times: {reason}"));
             }
-            SupervisorEvent::Exited(ConsensusDriverExit::Panicked(reason)) => {
+            SupervisorEvent::Exited(RaftDriverExit::Panicked(reason)) => {
                 parts.settings.restarts += 1;
                 tracing::error!(error = %reason, "consensus driver panicked; restarting it");
                 shared.set_live_until(None);
@@ -91,7 +91,7 @@ impl Actor for ConsensusSupervisor {
 
 fn spawn_driver(
     supervisor: &ActorRef<SupervisorEvent>,
-    parts: DriverParts,
+    parts: RaftDriverParts,
     core: Option<ConsensusCore<DiskThread>>,
 ) -> std::io::Result<()> {
     let supervisor = supervisor.clone();
@@ -99,12 +99,12 @@ fn spawn_driver(
     thread.spawn(move || {
         let run = || {
             let core = core.map_or_else(|| parts.open(), Ok)?;
-            ConsensusDriver::new(parts, core).run()
+            RaftDriver::new(parts, core).run()
         };
         let exit = match catch_unwind(AssertUnwindSafe(run)) {
-            Ok(Ok(())) => ConsensusDriverExit::Stopped,
-            Ok(Err(fatal)) => ConsensusDriverExit::Fatal(fatal),
-            Err(panic) => ConsensusDriverExit::Panicked(panic_text(panic.as_ref())),
+            Ok(Ok(())) => RaftDriverExit::Stopped,
+            Ok(Err(fatal)) => RaftDriverExit::Fatal(fatal),
+            Err(panic) => RaftDriverExit::Panicked(panic_text(panic.as_ref())),
         };
         // Sending fails only if the supervisor has already stopped.
         let _ = supervisor.send_message(SupervisorEvent::Exited(exit));

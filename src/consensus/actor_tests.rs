@@ -2,7 +2,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use faasm_net::SendError;
+use faasm_net::{RequestError, SendError};
 use faasm_types::id::{Incarnation, NodeId};
 use faasm_wire::consensus::{ConsensusMessage, ConsensusRequest, ConsensusResponse};
 use futures_util::future::BoxFuture;
@@ -11,10 +11,10 @@ use tokio::sync::oneshot;
 
 use super::*;
 use crate::core::CoreSettings;
-use crate::inbox::{DriverInbox, DriverInput};
+use crate::inbox::{RaftDriverInbox, RaftDriverInput};
 use crate::raft::group_config::GroupConfig;
 use crate::raft::node::RaftSettings;
-use crate::raft::transport::RaftTransport;
+use crate::raft::transport::{RaftRequestError, RaftTransport};
 use crate::shared::LocalReplica;
 use crate::testnet::{key, put, test_deadline};
 
@@ -28,11 +28,11 @@ impl RaftTransport for NoPeers {
 
     fn request(
         &self,
-        _: NodeId,
+        to: NodeId,
         _: ConsensusRequest,
         _: Instant,
-    ) -> BoxFuture<'static, Result<ConsensusResponse, String>> {
-        Box::pin(async { Err("there is nobody else".into()) })
+    ) -> BoxFuture<'static, Result<ConsensusResponse, RaftRequestError>> {
+        Box::pin(async move { Err(RequestError::Lost(to).into()) })
     }
 
     fn unreachable_reason(&self, _: NodeId) -> Option<String> {
@@ -40,7 +40,7 @@ impl RaftTransport for NoPeers {
     }
 }
 
-fn parts(dir: &std::path::Path) -> DriverParts {
+fn parts(dir: &std::path::Path) -> RaftDriverParts {
     let me = NodeId(1);
     let raft = RaftSettings {
         me,
@@ -48,7 +48,7 @@ fn parts(dir: &std::path::Path) -> DriverParts {
         snapshot_after: 100,
         seed: 1,
     };
-    DriverParts {
+    RaftDriverParts {
         settings: CoreSettings {
             raft,
             incarnation: Incarnation(1),
@@ -62,7 +62,7 @@ fn parts(dir: &std::path::Path) -> DriverParts {
         },
         dir: dir.to_owned(),
         tick: Duration::from_millis(10),
-        inbox: DriverInbox::new(),
+        inbox: RaftDriverInbox::new(),
         shared: Arc::new(LocalReplica::new()),
         transport: Arc::new(NoPeers),
     }
@@ -78,10 +78,10 @@ async fn wait_until(what: &str, holds: impl Fn() -> bool) {
 
 /// A message on which raft-rs panics. [`ConsensusService`](super::service::ConsensusService) would
 /// reject it.
-fn poison() -> DriverInput {
+fn poison() -> RaftDriverInput {
     let mut message = RaftMessage::default();
     message.set_msg_type(MessageType::MsgReadIndex);
-    DriverInput::Raft(message, 1)
+    RaftDriverInput::Raft(message, 1)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -93,9 +93,9 @@ async fn a_panicking_driver_is_restarted_up_to_the_limit() {
         ConsensusSupervisor::spawn(None, ConsensusSupervisor, (parts.clone(), core)).await.unwrap();
     let shared = parts.shared.clone();
     wait_until("the session is live", || shared.session_is_live()).await;
-    let (reply, answer) = oneshot::channel();
-    assert!(parts.inbox.try_push(DriverInput::Propose(put("f"), 10, test_deadline(), reply)));
-    answer.await.unwrap().unwrap();
+    let (reply, response) = oneshot::channel();
+    assert!(parts.inbox.try_push(RaftDriverInput::Propose(put("f"), 10, test_deadline(), reply)));
+    response.await.unwrap().unwrap();
     for restart in 0..=MAX_RESTARTS {
         wait_until(&format!("it works after restart {restart}"), || shared.session_is_live()).await;
         assert!(shared.function(&key("f")).is_some());

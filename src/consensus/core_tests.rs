@@ -140,10 +140,10 @@ impl CoreFixture {
             _ => return,
         };
         if message.to == 2 {
-            let mut answer = from_leader(kind);
-            (answer.term, answer.context) = (message.term, message.context.clone());
-            answer.index = message.index + message.entries.len() as u64;
-            self.core.on_raft_message(answer).unwrap();
+            let mut response = from_leader(kind);
+            (response.term, response.context) = (message.term, message.context.clone());
+            response.index = message.index + message.entries.len() as u64;
+            self.core.on_raft_message(response).unwrap();
         }
     }
 

@@ -15,7 +15,7 @@ use protobuf::Message as _;
 use raft::eraftpb::Message as RaftMessage;
 
 use super::core::{ConsensusCore, CoreEffect, CoreSettings};
-use super::inbox::{DriverInbox, DriverInput, LockReply, ProposeReply, ReadReply};
+use super::inbox::{LockReply, ProposeReply, RaftDriverInbox, RaftDriverInput, ReadReply};
 use super::locks::request::{LockError, LockEvent, LockGrant, LockRequest};
 use super::metrics;
 use super::raft::disk_thread::DiskThread;
@@ -32,31 +32,31 @@ const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Everything needed to create a driver. The supervisor keeps it for restarts.
 #[derive(Clone)]
-pub struct DriverParts {
+pub struct RaftDriverParts {
     pub settings: CoreSettings,
     /// The directory of the Raft log.
     pub dir: PathBuf,
     pub tick: Duration,
-    pub inbox: DriverInbox,
+    pub inbox: RaftDriverInbox,
     /// The published state, which the driver updates.
     pub shared: Arc<LocalReplica>,
     pub transport: Arc<dyn RaftTransport>,
 }
 
-impl DriverParts {
+impl RaftDriverParts {
     /// Loads the log and creates the core. Blocks on disk I/O.
     pub fn open(&self) -> Result<ConsensusCore<DiskThread>, FatalError> {
         let (disk, loaded) = EngineDisk::open(&self.dir)?;
         let inbox = self.inbox.clone();
         // If the inbox is full, the driver is awake anyway.
-        let notify = move || _ = inbox.try_push(DriverInput::Wake);
+        let notify = move || _ = inbox.try_push(RaftDriverInput::Wake);
         let disk = DiskThread::start(disk, Box::new(notify))?;
         ConsensusCore::open(&self.settings, disk, loaded)
     }
 }
 
-pub struct ConsensusDriver {
-    parts: DriverParts,
+pub struct RaftDriver {
+    parts: RaftDriverParts,
     core: ConsensusCore<DiskThread>,
     state: EffectState,
     snapshots: u64,
@@ -71,8 +71,8 @@ struct EffectState {
     last_message_id: u64,
 }
 
-impl ConsensusDriver {
-    pub fn new(parts: DriverParts, core: ConsensusCore<DiskThread>) -> Self {
+impl RaftDriver {
+    pub fn new(parts: RaftDriverParts, core: ConsensusCore<DiskThread>) -> Self {
         parts.shared.replace(core.machine());
         Self { parts, core, state: EffectState::default(), snapshots: 0 }
     }
@@ -113,29 +113,29 @@ impl ConsensusDriver {
         }
     }
 
-    fn handle_input(&mut self, input: DriverInput, now: Instant) -> Result<(), FatalError> {
+    fn handle_input(&mut self, input: RaftDriverInput, now: Instant) -> Result<(), FatalError> {
         // Sending a reply fails only if the caller has stopped waiting.
         match input {
-            DriverInput::Propose(command, bytes, deadline, reply) => {
+            RaftDriverInput::Propose(command, bytes, deadline, reply) => {
                 match self.core.propose(command, bytes, deadline, now) {
                     Ok(number) => drop(self.state.proposals.insert(number, reply)),
                     Err(full) => drop(reply.send(Err(full))),
                 }
             }
-            DriverInput::Read(deadline, reply) => match self.core.read(deadline) {
+            RaftDriverInput::Read(deadline, reply) => match self.core.read(deadline) {
                 Ok(number) => drop(self.state.reads.insert(number, reply)),
                 Err(full) => drop(reply.send(Err(full))),
             },
-            DriverInput::Raft(message, _) => self.core.on_raft_message(message)?,
-            DriverInput::Peer(from, message) => self.core.on_message(from, message),
-            DriverInput::Lock(request, reply) => self.submit_lock_request(request, reply),
-            DriverInput::ListLocks(limit, reply) => {
+            RaftDriverInput::Raft(message, _) => self.core.on_raft_message(message)?,
+            RaftDriverInput::Peer(from, message) => self.core.on_message(from, message),
+            RaftDriverInput::Lock(request, reply) => self.submit_lock_request(request, reply),
+            RaftDriverInput::ListLocks(limit, reply) => {
                 let _ = reply.send(self.core.machine().locks().view(limit));
             }
-            DriverInput::FindDeadlock(waits, reply) => {
+            RaftDriverInput::FindDeadlock(waits, reply) => {
                 let _ = reply.send(self.core.find_deadlock(waits));
             }
-            DriverInput::Wake => {}
+            RaftDriverInput::Wake => {}
         }
         Ok(())
     }
@@ -197,7 +197,7 @@ impl ConsensusDriver {
 
 /// Performs the effects of one step.
 struct EffectRunner<'a> {
-    parts: &'a DriverParts,
+    parts: &'a RaftDriverParts,
     state: &'a mut EffectState,
     unreachable: Vec<NodeId>,
     restored: bool,

@@ -22,6 +22,9 @@ use super::raft::log::{DiskError, DiskWrite, LoadedLog, LogPosition, RaftDisk};
 use super::raft::node::RaftSettings;
 use super::raft::{message_checks, snapshot_file};
 
+/// Any error means that the input was rejected.
+type FuzzResult<T> = Result<T, Box<dyn std::error::Error>>;
+
 const ME: NodeId = NodeId(1);
 /// The sender of the messages that a [`FuzzedMember`] receives.
 pub const PEER: NodeId = NodeId(2);
@@ -31,8 +34,9 @@ pub fn entry(proposal: &LogProposal) -> Vec<u8> {
     entry::encode_entry(proposal)
 }
 
-pub fn read_entry(bytes: &[u8]) -> Result<(), String> {
-    entry::decode_entry(bytes).map(drop).map_err(|error| error.to_string())
+pub fn read_entry(bytes: &[u8]) -> FuzzResult<()> {
+    entry::decode_entry(bytes)?;
+    Ok(())
 }
 
 /// Returns a snapshot of the state after applying `entries`.
@@ -46,44 +50,43 @@ pub fn build_snapshot(entries: &[Vec<u8>]) -> Vec<u8> {
 }
 
 /// Restores a snapshot, and checks that the restored state survives a round trip.
-pub fn read_snapshot(bytes: &[u8]) -> Result<(), String> {
-    let machine = StateMachine::restore(bytes).map_err(|error| error.to_string())?;
-    StateMachine::restore(&machine.snapshot()).map(drop).map_err(|error| error.to_string())
+pub fn read_snapshot(bytes: &[u8]) -> FuzzResult<()> {
+    let machine = StateMachine::restore(bytes)?;
+    StateMachine::restore(&machine.snapshot())?;
+    Ok(())
 }
 
 /// Writes a snapshot file for index 7 and term 2.
-pub fn write_snapshot_file(dir: &Path, snapshot: &[u8]) -> Result<(), String> {
-    snapshot_file::write(dir, LogPosition { index: 7, term: 2 }, snapshot)
-        .map_err(|e| e.to_string())
+pub fn write_snapshot_file(dir: &Path, snapshot: &[u8]) -> FuzzResult<()> {
+    snapshot_file::write(dir, LogPosition { index: 7, term: 2 }, snapshot)?;
+    Ok(())
 }
 
 /// Reads the file that [`write_snapshot_file`] wrote.
-pub fn read_snapshot_file(dir: &Path) -> Result<(), String> {
-    let read = snapshot_file::read(dir, LogPosition { index: 7, term: 2 });
-    read.map(drop).map_err(|error| error.to_string())
+pub fn read_snapshot_file(dir: &Path) -> FuzzResult<()> {
+    snapshot_file::read(dir, LogPosition { index: 7, term: 2 })?;
+    Ok(())
 }
 
 /// Opens a log directory as a starting node would.
-pub fn open_log(dir: &Path) -> Result<(), String> {
-    let (disk, loaded) = EngineDisk::open(dir).map_err(|error| error.to_string())?;
+pub fn open_log(dir: &Path) -> FuzzResult<()> {
+    let (disk, loaded) = EngineDisk::open(dir)?;
     let settings = settings(&[ME]);
-    ConsensusCore::open(&settings, ImmediateDisk(disk, 0), loaded)
-        .map(drop)
-        .map_err(|error| error.to_string())
+    ConsensusCore::open(&settings, ImmediateDisk(disk, 0), loaded)?;
+    Ok(())
 }
 
 /// Creates a log directory and proposes `entries` commands.
-pub fn create_log(dir: &Path, entries: u64) -> Result<(), String> {
-    let (disk, loaded) = EngineDisk::open(dir).map_err(|error| error.to_string())?;
-    let mut core = ConsensusCore::open(&settings(&[ME]), ImmediateDisk(disk, 0), loaded)
-        .map_err(|error| error.to_string())?;
+pub fn create_log(dir: &Path, entries: u64) -> FuzzResult<()> {
+    let (disk, loaded) = EngineDisk::open(dir)?;
+    let mut core = ConsensusCore::open(&settings(&[ME]), ImmediateDisk(disk, 0), loaded)?;
     let now = Instant::now();
     for number in 0..entries {
         let command =
             ConsensusCommand::DeleteFunction { user: "alice".into(), name: number.to_string() };
         // Proposals beyond the pending limit are rejected, which is harmless here.
         let _ = core.propose(command, 100, now + TICK * 100, now);
-        core.flush(now, &mut |_| ()).map_err(|error| error.to_string())?;
+        core.flush(now, &mut |_| ())?;
     }
     Ok(())
 }
@@ -151,10 +154,9 @@ pub struct FuzzedMember {
 }
 
 impl FuzzedMember {
-    pub fn new() -> Result<Self, String> {
+    pub fn new() -> FuzzResult<Self> {
         let settings = settings(&[ME, PEER, NodeId(3)]);
-        let core = ConsensusCore::open(&settings, NullDisk, LoadedLog::default())
-            .map_err(|e| e.to_string())?;
+        let core = ConsensusCore::open(&settings, NullDisk, LoadedLog::default())?;
         let mut member = Self { core, assembler: MessageAssembler::default(), now: Instant::now() };
         for peer in [PEER, NodeId(3)] {
             member.core.on_message(peer, ConsensusMessage::JoinResponse(JoinVerdict::Accepted));
@@ -164,7 +166,7 @@ impl FuzzedMember {
     }
 
     /// Creates a member that has been elected leader by its simulated peers.
-    pub fn elected() -> Result<Self, String> {
+    pub fn elected() -> FuzzResult<Self> {
         let mut member = Self::new()?;
         for _ in 0..100 {
             member.tick()?;
@@ -189,10 +191,10 @@ impl FuzzedMember {
 
     /// Handles a message from [`PEER`] as the network would deliver it. Fails if the message is
     /// malformed or causes a fatal error.
-    pub fn receive(&mut self, head: &[u8], body: Bytes) -> Result<(), String> {
-        match decode("consensus message", head).map_err(|error| error.to_string())? {
+    pub fn receive(&mut self, head: &[u8], body: Bytes) -> FuzzResult<()> {
+        match decode("consensus message", head)? {
             ConsensusMessage::Raft(part) => {
-                let assembled = self.assembler.push(1, part, body).map_err(|e| e.to_string())?;
+                let assembled = self.assembler.push(1, part, body)?;
                 assembled.map_or(Ok(()), |bytes| self.receive_raft(&bytes))
             }
             other => {
@@ -203,14 +205,14 @@ impl FuzzedMember {
     }
 
     /// Handles an encoded Raft message from [`PEER`].
-    pub fn receive_raft(&mut self, bytes: &[u8]) -> Result<(), String> {
-        let message = message_checks::parse(PEER, ME, bytes).map_err(|error| error.to_string())?;
-        self.core.on_raft_message(message).map_err(|error| error.to_string())?;
+    pub fn receive_raft(&mut self, bytes: &[u8]) -> FuzzResult<()> {
+        let message = message_checks::parse(PEER, ME, bytes)?;
+        self.core.on_raft_message(message)?;
         self.flush(false)
     }
 
     /// Advances the clock by one tick. The simulated peers respond to the resulting messages.
-    pub fn tick(&mut self) -> Result<(), String> {
+    pub fn tick(&mut self) -> FuzzResult<()> {
         self.now += TICK;
         let mut sent = Vec::new();
         self.core.tick(self.now, &mut |effect| sent.push(effect));
@@ -218,13 +220,13 @@ impl FuzzedMember {
         self.flush(true)
     }
 
-    fn flush(&mut self, peers_respond: bool) -> Result<(), String> {
+    fn flush(&mut self, peers_respond: bool) -> FuzzResult<()> {
         let mut sent = Vec::new();
-        self.core.flush(self.now, &mut |effect| sent.push(effect)).map_err(|e| e.to_string())?;
+        self.core.flush(self.now, &mut |effect| sent.push(effect))?;
         if peers_respond { self.respond_to(sent) } else { Ok(()) }
     }
 
-    fn respond_to(&mut self, sent: Vec<CoreEffect>) -> Result<(), String> {
+    fn respond_to(&mut self, sent: Vec<CoreEffect>) -> FuzzResult<()> {
         let responses: Vec<RaftMessage> = sent
             .into_iter()
             .filter_map(|effect| match effect {
@@ -236,7 +238,7 @@ impl FuzzedMember {
             return Ok(());
         }
         for message in responses {
-            self.core.on_raft_message(message).map_err(|error| error.to_string())?;
+            self.core.on_raft_message(message)?;
         }
         self.flush(true)
     }

@@ -21,7 +21,7 @@ use tokio::time::timeout_at;
 
 use super::actor::SupervisorEvent;
 use super::entry::MAX_ENTRY_BYTES;
-use super::inbox::{DriverInbox, DriverInput};
+use super::inbox::{RaftDriverInbox, RaftDriverInput};
 use super::membership::members::MemberTable;
 use super::membership::users::UserTable;
 use super::published::PublishedVersions;
@@ -51,7 +51,7 @@ pub(super) struct ConsensusInner {
     /// The IP addresses behind the DNS names of members.
     pub resolved: Mutex<Vec<IpAddr>>,
     pub shared: Arc<LocalReplica>,
-    pub inbox: DriverInbox,
+    pub inbox: RaftDriverInbox,
     pub transport: Arc<dyn RaftTransport>,
     pub runtime: tokio::runtime::Handle,
     pub actor: ActorRef<SupervisorEvent>,
@@ -83,7 +83,7 @@ impl Consensus {
             return Ok(AppliedCommand { index, response: CommandResponse::Rejected(reason) });
         }
         let (reply, response) = oneshot::channel();
-        self.submit(DriverInput::Propose(command, bytes, deadline, reply))?;
+        self.submit(RaftDriverInput::Propose(command, bytes, deadline, reply))?;
         self.await_reply(response, deadline).await
     }
 
@@ -91,7 +91,7 @@ impl Consensus {
     /// ReadIndex). Returns the applied index.
     pub async fn read_barrier(&self, deadline: Instant) -> Result<u64, ProposeError> {
         let (reply, response) = oneshot::channel();
-        self.submit(DriverInput::Read(deadline, reply))?;
+        self.submit(RaftDriverInput::Read(deadline, reply))?;
         self.await_reply(response, deadline).await
     }
 
@@ -104,7 +104,7 @@ impl Consensus {
         Err(ProposeError::NoQuorum(format!("consensus is down on this node: {reason}")))
     }
 
-    pub(super) fn submit(&self, input: DriverInput) -> Result<(), ProposeError> {
+    pub(super) fn submit(&self, input: RaftDriverInput) -> Result<(), ProposeError> {
         self.check_running()?;
         if self.inner.inbox.try_push(input) { Ok(()) } else { Err(ProposeError::Full) }
     }
@@ -202,7 +202,7 @@ impl Consensus {
                 Ok(ConsensusResponse::Applied(applied)) if applied >= index => return Ok(()),
                 Ok(ConsensusResponse::Applied(at)) => format!("its applied index is {at}"),
                 Ok(other) => format!("unexpected response {other:?}"),
-                Err(reason) => reason,
+                Err(error) => error.to_string(),
             };
             if Instant::now() + WAIT_APPLIED_RETRY_DELAY >= deadline {
                 return Err(self.lagging_error(node, index, &reason));
@@ -377,7 +377,7 @@ impl Consensus {
     pub async fn stop(&self, grace: Duration) {
         self.inner.shared.stop();
         // If the inbox is full, the driver notices at its next tick.
-        let _ = self.inner.inbox.try_push(DriverInput::Wake);
+        let _ = self.inner.inbox.try_push(RaftDriverInput::Wake);
         if self.inner.shared.failure().is_some() {
             self.inner.actor.stop(None);
         }

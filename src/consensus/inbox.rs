@@ -33,7 +33,7 @@ pub enum LockReply {
     Done(oneshot::Sender<()>),
 }
 
-pub enum DriverInput {
+pub enum RaftDriverInput {
     /// A local proposal, with its encoded size and its deadline.
     Propose(ConsensusCommand, usize, Instant, ProposeReply),
     /// A local read, with its deadline.
@@ -53,7 +53,7 @@ pub enum DriverInput {
     Wake,
 }
 
-impl DriverInput {
+impl RaftDriverInput {
     fn bytes(&self) -> usize {
         if let Self::Raft(_, bytes) = self { *bytes } else { 0 }
     }
@@ -61,20 +61,20 @@ impl DriverInput {
 
 /// The receiver is shared so that a restarted driver can take it over.
 #[derive(Clone)]
-pub struct DriverInbox {
-    sender: SyncSender<DriverInput>,
-    receiver: Arc<Mutex<Receiver<DriverInput>>>,
+pub struct RaftDriverInbox {
+    sender: SyncSender<RaftDriverInput>,
+    receiver: Arc<Mutex<Receiver<RaftDriverInput>>>,
     bytes: Arc<AtomicUsize>,
 }
 
-impl DriverInbox {
+impl RaftDriverInbox {
     pub fn new() -> Self {
         let (sender, receiver) = sync_channel(MAX_QUEUED_INPUTS);
         Self { sender, receiver: Arc::new(Mutex::new(receiver)), bytes: Arc::default() }
     }
 
     /// Enqueues an input. Returns `false` if the inbox is full.
-    pub fn try_push(&self, input: DriverInput) -> bool {
+    pub fn try_push(&self, input: RaftDriverInput) -> bool {
         let bytes = input.bytes();
         let before = self.bytes.fetch_add(bytes, Ordering::Relaxed);
         let fits = bytes == 0 || before == 0 || before + bytes <= MAX_QUEUED_BYTES;
@@ -91,28 +91,28 @@ impl DriverInbox {
         request: LockRequest,
         reply: Option<LockReply>,
     ) -> Result<(), (LockRequest, Option<LockReply>)> {
-        match self.sender.try_send(DriverInput::Lock(request, reply)) {
-            Err(TrySendError::Full(DriverInput::Lock(request, reply))) => Err((request, reply)),
+        match self.sender.try_send(RaftDriverInput::Lock(request, reply)) {
+            Err(TrySendError::Full(RaftDriverInput::Lock(request, reply))) => Err((request, reply)),
             // The inbox holds the receiving side too, so it is never closed.
             _ => Ok(()),
         }
     }
 
     /// Enqueues a peer's message, or drops and counts it if the inbox is full.
-    pub fn push_or_drop(&self, input: DriverInput) {
+    pub fn push_or_drop(&self, input: RaftDriverInput) {
         if !self.try_push(input) {
             ::metrics::counter!(metrics::DROPPED).increment(1);
         }
     }
 
     /// Dequeues at most `limit` inputs, waiting up to `timeout` for the first.
-    pub fn recv_batch(&self, timeout: Duration, limit: usize) -> Vec<DriverInput> {
+    pub fn recv_batch(&self, timeout: Duration, limit: usize) -> Vec<RaftDriverInput> {
         let receiver = self.receiver.lock();
         // The inbox holds the sending side too, so it is never closed.
         let Ok(first) = receiver.recv_timeout(timeout) else { return Vec::new() };
         let mut inputs = vec![first];
         inputs.extend(receiver.try_iter().take(limit.saturating_sub(1)));
-        let bytes: usize = inputs.iter().map(DriverInput::bytes).sum();
+        let bytes: usize = inputs.iter().map(RaftDriverInput::bytes).sum();
         self.bytes.fetch_sub(bytes, Ordering::Relaxed);
         inputs
     }
@@ -124,20 +124,20 @@ mod tests {
 
     #[test]
     fn neither_messages_nor_bytes_grow_without_limit() {
-        let inbox = DriverInbox::new();
+        let inbox = RaftDriverInbox::new();
         assert!(
-            inbox.try_push(DriverInput::Raft(RaftMessage::default(), 2 * MAX_QUEUED_BYTES)),
+            inbox.try_push(RaftDriverInput::Raft(RaftMessage::default(), 2 * MAX_QUEUED_BYTES)),
             "one always fits"
         );
-        assert!(!inbox.try_push(DriverInput::Raft(RaftMessage::default(), 1)));
+        assert!(!inbox.try_push(RaftDriverInput::Raft(RaftMessage::default(), 1)));
         assert_eq!(inbox.recv_batch(Duration::ZERO, 10).len(), 1);
         for _ in 0..MAX_QUEUED_INPUTS {
-            assert!(inbox.try_push(DriverInput::Wake));
+            assert!(inbox.try_push(RaftDriverInput::Wake));
         }
-        assert!(!inbox.try_push(DriverInput::Wake));
+        assert!(!inbox.try_push(RaftDriverInput::Wake));
         assert_eq!(inbox.recv_batch(Duration::ZERO, 10).len(), 10);
         assert!(
-            inbox.try_push(DriverInput::Raft(RaftMessage::default(), MAX_QUEUED_BYTES)),
+            inbox.try_push(RaftDriverInput::Raft(RaftMessage::default(), MAX_QUEUED_BYTES)),
             "bytes were given back"
         );
     }

@@ -2,9 +2,9 @@
 //! compiled modules, shard assignments and global locks.
 //!
 //! ```text
-//! Consensus (handle) ─▶ DriverInbox ─▶ ConsensusDriver (thread) ─▶ ConsensusCore
-//!      ▲                                     │
-//!      └─────────── LocalReplica ◀───────────┘
+//! Consensus (handle) ─▶ RaftDriverInbox ─▶ RaftDriver (thread) ─▶ ConsensusCore
+//!      ▲                                         │
+//!      └─────────── LocalReplica ◀───────────────┘
 //! ```
 //! Reads are served from the `LocalReplica` without involving the driver, so they may be stale
 //! unless they follow a read barrier. The `ConsensusCore` contains a `RaftNode` (raft-rs, its log
@@ -28,7 +28,7 @@
 
 mod actor;
 mod artifacts;
-pub mod audit;
+mod audit;
 mod core;
 mod domains;
 mod driver;
@@ -45,12 +45,13 @@ mod machine;
 pub mod membership;
 pub mod metrics;
 pub mod protocol;
-pub mod published;
-pub mod raft;
+mod published;
+mod raft;
 pub mod recovery;
+mod rejection;
 pub mod secrets;
 mod service;
-pub mod sessions;
+mod sessions;
 mod setup;
 pub mod shards;
 mod shared;
@@ -78,6 +79,7 @@ pub use error::{ConsensusStartError, ProposeError};
 pub use handle::Consensus;
 pub use locks::request::{LockError, LockGrant, LockListener};
 pub use machine::check_function_quota;
+pub use rejection::FunctionQuotaError;
 pub use setup::{ConsensusSetup, FirstStart};
 
 /// The log index at which a command was applied, and the state machine's response.

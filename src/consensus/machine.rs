@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use faasm_types::id::{BlobHash, FunctionKey, Incarnation, NodeId};
-use faasm_util::plural::counted;
 use faasm_wire::MalformedMessage;
 use faasm_wire::consensus::{CommandResponse, ConsensusCommand, LogProposal, RequestId, SessionId};
 use faasm_wire::function::{FunctionEntry, FunctionPut, FunctionSettings, quota_bytes};
@@ -26,6 +25,7 @@ use super::membership::voters::{self, VoterHealthMap};
 use super::protocol::table::ProtocolTable;
 use super::raft::dedup::{ProposalStatus, RecentResponses};
 use super::raft::group_config::GroupConfig;
+use super::rejection::{FunctionQuotaError, rejected};
 use super::secrets::table::SecretTable;
 use super::shards::table::{ShardChangeContext, ShardTable};
 
@@ -294,7 +294,7 @@ impl StateMachine {
             }
             ConsensusCommand::Shards(command) => self
                 .update_shards(id.node, changes, |shards, context| shards.apply(&command, context))
-                .map_or_else(CommandResponse::Rejected, |()| CommandResponse::Done),
+                .map_or_else(rejected, |()| CommandResponse::Done),
             ConsensusCommand::Lock(command) => {
                 let session = self.session(id.node).map(|session| session.id);
                 let proposer = LockProposer { node: id.node, session };
@@ -323,7 +323,7 @@ impl StateMachine {
             && let Err(reason) = voters::check_removable(node, &self.conf, &self.node_health())
                 .and_then(|()| self.shards.check_removable(node, context))
         {
-            return CommandResponse::Rejected(reason);
+            return rejected(reason);
         }
         if let MemberCommand::Bootstrap { admin, now_ms, .. } = &command
             && !self.members.is_bootstrapped()
@@ -441,7 +441,7 @@ impl StateMachine {
         }
         let registered = self.functions.iter().map(|(key, entry)| (key, &**entry));
         if let Err(reason) = check_function_quota(&self.users, registered, key, entry) {
-            return Err(CommandResponse::OverQuota(reason));
+            return Err(CommandResponse::OverQuota(reason.to_string()));
         }
         if !entry.settings.domains.is_empty() {
             let domains = DomainTable::new(&self.functions, &self.users);
@@ -520,7 +520,7 @@ impl StateMachine {
             ));
         }
         match Arc::make_mut(&mut self.members).authorize_session(id.node, key) {
-            Err(reason) => return CommandResponse::Rejected(reason),
+            Err(reason) => return rejected(reason),
             Ok(true) => changes.push(MachineChange::Members(self.members.clone())),
             Ok(false) => {}
         }
@@ -559,21 +559,16 @@ pub fn check_function_quota<'a>(
     registered: impl Iterator<Item = (&'a FunctionKey, &'a FunctionEntry)>,
     key: &FunctionKey,
     entry: &'a FunctionEntry,
-) -> Result<(), String> {
+) -> Result<(), FunctionQuotaError> {
     let Some(quotas) = users.get(key.user.as_str()).map(|user| user.quotas) else { return Ok(()) };
     let others = registered.filter(|(other, _)| other.user == key.user && *other != key);
     let entries: Vec<_> = others.map(|(_, other)| other).chain([entry]).collect();
     if quotas.functions > 0 && entries.len() > quotas.functions as usize {
-        let limit = counted(quotas.functions, "function");
-        return Err(format!("quota exceeded: user {} can register at most {limit}", key.user));
+        return Err(FunctionQuotaError::Count { user: key.user.clone(), max: quotas.functions });
     }
     let (bytes, max) = (quota_bytes(entries), quotas.bytes);
     if max > 0 && bytes > max {
-        return Err(format!(
-            "quota exceeded: the functions of user {} would total {bytes} bytes, but the limit is \
-             {max}",
-            key.user
-        ));
+        return Err(FunctionQuotaError::Bytes { user: key.user.clone(), bytes, max });
     }
     Ok(())
 }

@@ -14,7 +14,7 @@ use faasm_wire::{MalformedMessage, decode};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
-use super::inbox::{DriverInbox, DriverInput};
+use super::inbox::{RaftDriverInbox, RaftDriverInput};
 use super::raft::frames::MessageAssembler;
 use super::raft::message_checks;
 use super::shared::LocalReplica;
@@ -26,7 +26,7 @@ const MAX_REQUEST_WAIT: Duration = Duration::from_secs(60);
 
 pub struct ConsensusService {
     me: NodeId,
-    inbox: DriverInbox,
+    inbox: RaftDriverInbox,
     shared: Arc<LocalReplica>,
     assemblers: Mutex<HashMap<NodeId, MessageAssembler>>,
     pending_requests: Arc<AtomicUsize>,
@@ -34,7 +34,12 @@ pub struct ConsensusService {
 }
 
 impl ConsensusService {
-    pub fn new(me: NodeId, inbox: DriverInbox, shared: Arc<LocalReplica>, runtime: Handle) -> Self {
+    pub fn new(
+        me: NodeId,
+        inbox: RaftDriverInbox,
+        shared: Arc<LocalReplica>,
+        runtime: Handle,
+    ) -> Self {
         let (assemblers, pending_requests) = (Mutex::default(), Arc::default());
         Self { me, inbox, shared, assemblers, pending_requests, runtime }
     }
@@ -53,7 +58,7 @@ impl ConsensusService {
                     self.assemblers.lock().entry(from).or_default().push(link, part, body)?;
                 if let Some(bytes) = assembled {
                     let message = message_checks::parse(from, self.me, &bytes)?;
-                    self.inbox.push_or_drop(DriverInput::Raft(message, bytes.len()));
+                    self.inbox.push_or_drop(RaftDriverInput::Raft(message, bytes.len()));
                 }
             }
             ConsensusMessage::Propose(proposals) if proposals.len() > MAX_PROPOSALS => {
@@ -62,7 +67,7 @@ impl ConsensusService {
                     format!("batch of {len} proposals exceeds the limit of {MAX_PROPOSALS}");
                 return Err(MalformedMessage { what: "consensus message", reason });
             }
-            other => self.inbox.push_or_drop(DriverInput::Peer(from, other)),
+            other => self.inbox.push_or_drop(RaftDriverInput::Peer(from, other)),
         }
         Ok(())
     }
@@ -143,8 +148,8 @@ mod tests {
 
     use super::*;
 
-    fn service() -> (ConsensusService, DriverInbox) {
-        let inbox = DriverInbox::new();
+    fn service() -> (ConsensusService, RaftDriverInbox) {
+        let inbox = RaftDriverInbox::new();
         (
             ConsensusService::new(
                 NodeId(1),
@@ -173,7 +178,7 @@ mod tests {
         service.receive(NodeId(2), 1, renew.clone(), Bytes::new()).unwrap();
         let inputs = inbox.recv_batch(Duration::ZERO, 2);
         assert!(
-            matches!(&inputs[..], [DriverInput::Peer(NodeId(2), message)] if *message == renew)
+            matches!(&inputs[..], [RaftDriverInput::Peer(NodeId(2), message)] if *message == renew)
         );
     }
 

@@ -13,10 +13,10 @@ use tokio::runtime::Handle;
 
 use super::actor::ConsensusSupervisor;
 use super::core::CoreSettings;
-use super::driver::DriverParts;
+use super::driver::RaftDriverParts;
 use super::error::ConsensusStartError;
 use super::handle::{Consensus, ConsensusInner};
-use super::inbox::DriverInbox;
+use super::inbox::RaftDriverInbox;
 use super::machine::MAX_HTTP_ADDRESS_BYTES;
 use super::membership::members::configured_members;
 use super::raft::group_config::GroupConfig;
@@ -116,8 +116,8 @@ impl ConsensusSetup {
     ) -> Result<(Consensus, ConsensusService), ConsensusStartError> {
         self.validate()?;
         super::metrics::describe();
-        let (inbox, shared) = (DriverInbox::new(), Arc::new(LocalReplica::new()));
-        let parts = DriverParts {
+        let (inbox, shared) = (RaftDriverInbox::new(), Arc::new(LocalReplica::new()));
+        let parts = RaftDriverParts {
             settings: self.core_settings(),
             dir: self.dir.clone(),
             tick: self.options.tick,

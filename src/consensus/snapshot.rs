@@ -20,6 +20,7 @@ use super::membership::users::UserTable;
 use super::protocol::table::ProtocolTable;
 use super::raft::dedup::RecentResponses;
 use super::raft::group_config::GroupConfig;
+use super::rejection::InvalidMetadata;
 use super::secrets::table::SecretTable;
 use super::shards::table::ShardTable;
 
@@ -118,7 +119,7 @@ impl StateMachine {
     }
 
     /// Restores one section, after all tables outside the sections.
-    fn restore_section(&mut self, name: &str, bytes: &[u8]) -> Result<(), String> {
+    fn restore_section(&mut self, name: &str, bytes: &[u8]) -> Result<(), InvalidMetadata> {
         match name {
             "versions" => self.restore_versions(bytes),
             "protocol" => ProtocolTable::from_section(bytes).map(|it| self.protocol = Arc::new(it)),
@@ -126,7 +127,7 @@ impl StateMachine {
             "audit" => AuditTable::from_section(bytes).map(|it| self.audit = Arc::new(it)),
             "token-scopes" => Arc::make_mut(&mut self.users).restore_scopes(bytes),
             // Ignoring a section would make this node's state diverge.
-            _ => Err(format!("unknown section `{name}`; a newer build wrote this snapshot")),
+            _ => Err(InvalidMetadata::UnknownSection(name.to_owned())),
         }
     }
 
@@ -158,7 +159,8 @@ impl StateMachine {
     /// Deserializes the output of [`StateMachine::snapshot`].
     pub fn restore(bytes: &[u8]) -> Result<Self, MalformedMessage> {
         let what = "state machine snapshot";
-        let malformed = |reason: String| MalformedMessage { what, reason };
+        let malformed =
+            |error: InvalidMetadata| MalformedMessage { what, reason: error.to_string() };
         let mut sections = Vec::new();
         let (snapshot, settings) = match bytes.split_first() {
             Some((&VERSION_WITHOUT_SHARDS, rest)) => {
@@ -193,9 +195,10 @@ impl StateMachine {
             ..StateMachine::default()
         };
         for (user, name, mut entry) in v1.functions {
-            let key = FunctionKey::new(&user, &name).map_err(|e| malformed(e.to_string()))?;
+            let key = FunctionKey::new(&user, &name).map_err(|e| malformed(e.into()))?;
             if let Some(text) = settings.remove(&(user, name)) {
-                entry.settings = Arc::new(FunctionSettings::from_json(&text).map_err(malformed)?);
+                let parsed = FunctionSettings::from_json(&text).map_err(InvalidMetadata::settings);
+                entry.settings = Arc::new(parsed.map_err(malformed)?);
             }
             machine.registry_bytes += registry_bytes(&key, &entry);
             machine.functions.insert(key, Arc::new(entry));

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use faasm_config::{ClusterConfig, ConsensusOptions, NodeAddress};
-use faasm_net::SendError;
+use faasm_net::{RequestError, SendError};
 use faasm_types::id::{FunctionKey, Incarnation, NodeId};
 use faasm_wire::consensus::{
     CommandResponse, ConsensusCommand, ConsensusMessage, ConsensusRequest, ConsensusResponse,
@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 
 use super::Consensus;
 use super::membership::members::configured_members;
-use super::raft::transport::RaftTransport;
+use super::raft::transport::{RaftRequestError, RaftTransport};
 use super::service::ConsensusService;
 use super::setup::{ConsensusSetup, FirstStart};
 
@@ -65,12 +65,12 @@ impl RaftTransport for InMemoryRaftTransport {
         to: NodeId,
         request: ConsensusRequest,
         _deadline: Instant,
-    ) -> BoxFuture<'static, Result<ConsensusResponse, String>> {
+    ) -> BoxFuture<'static, Result<ConsensusResponse, RaftRequestError>> {
         let response = self.service(to).and_then(|(_, service)| service.respond(request));
         Box::pin(async move {
             match response {
                 Some(response) => Ok(response.await),
-                None => Err("it is cut off".to_owned()),
+                None => Err(RequestError::Failed(to, "it is cut off".to_owned()).into()),
             }
         })
     }

@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use super::history::RetentionContext;
 use super::machine::{MAX_REGISTRY_BYTES, MachineChange, StateMachine, registry_bytes};
+use super::rejection::{InvalidMetadata, rejected};
 
 /// What a snapshot has of a function in addition to its current entry.
 #[derive(Serialize, Deserialize)]
@@ -49,7 +50,7 @@ impl StateMachine {
     ) -> CommandResponse {
         let (key, condition, mut entry) = match parse(put) {
             Ok(parsed) => parsed,
-            Err(reason) => return CommandResponse::Rejected(reason),
+            Err(error) => return rejected(error),
         };
         let replaced = self.functions.get(&key).cloned();
         let last_number = replaced.as_ref().map_or(0, |current| current.meta.number);
@@ -129,16 +130,17 @@ impl StateMachine {
         (!sections.is_empty()).then(encode)
     }
 
-    pub(super) fn restore_versions(&mut self, bytes: &[u8]) -> Result<(), String> {
-        let sections: Vec<FunctionSection> = serde_json::from_slice(bytes).map_err(json_error)?;
+    pub(super) fn restore_versions(&mut self, bytes: &[u8]) -> Result<(), InvalidMetadata> {
+        let sections: Vec<FunctionSection> =
+            serde_json::from_slice(bytes).map_err(InvalidMetadata::version)?;
         for FunctionSection { function, current, earlier } in sections {
-            let key = function.parse::<FunctionKey>().map_err(|error| error.to_string())?;
+            let key = function.parse::<FunctionKey>()?;
             let numbers = earlier.iter().map(|version| version.meta.number).chain([current.number]);
             if !numbers.is_sorted_by(|a, b| a < b) || !self.history.of(&key).is_empty() {
-                return Err(format!("the versions of {key} are out of order"));
+                return Err(InvalidMetadata::VersionOrder(key));
             }
             let entry = self.functions.get_mut(&key);
-            let entry = entry.ok_or_else(|| format!("{key} has versions but is not registered"))?;
+            let entry = entry.ok_or_else(|| InvalidMetadata::Unregistered(key.clone()))?;
             self.registry_bytes -= registry_bytes(&key, entry);
             Arc::make_mut(entry).meta = current;
             self.registry_bytes += registry_bytes(&key, entry);
@@ -150,18 +152,14 @@ impl StateMachine {
     }
 }
 
-fn parse(put: &VersionPut) -> Result<(FunctionKey, PutCondition, FunctionEntry), String> {
-    let key = FunctionKey::new(&put.user, &put.name).map_err(|error| error.to_string())?;
+fn parse(put: &VersionPut) -> Result<(FunctionKey, PutCondition, FunctionEntry), InvalidMetadata> {
+    let key = FunctionKey::new(&put.user, &put.name)?;
     let NewVersion { condition, mut version } =
-        serde_json::from_str(&put.json).map_err(json_error)?;
+        serde_json::from_str(&put.json).map_err(InvalidMetadata::version)?;
     // A snapshot's settings are validated when it is restored, so they must be valid here.
-    version.settings = FunctionSettings::from_json(&version.settings.to_json())?;
+    version.settings = FunctionSettings::from_json(&version.settings.to_json())
+        .map_err(InvalidMetadata::settings)?;
     Ok((key, condition, version.into_entry()))
-}
-
-/// Omits serde's message, which could quote a secret.
-fn json_error(error: serde_json::Error) -> String {
-    format!("invalid function version at column {}", error.column())
 }
 
 #[cfg(test)]

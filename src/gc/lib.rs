@@ -90,13 +90,15 @@ pub enum CollectError {
     Unresponsive { node: NodeId, reason: String },
     #[error(transparent)]
     Blobs(#[from] BlobError),
+    /// Another node's error, or the failure to reach it.
+    #[error(transparent)]
+    Request(#[from] faasm_net::RequestError),
+    #[error(transparent)]
+    Malformed(#[from] faasm_wire::MalformedMessage),
     #[error("failed to delete compiled code: {0}")]
     Compiled(#[from] std::io::Error),
     #[error("the collection did not complete within {} s", COLLECT_TIMEOUT.as_secs())]
     TimedOut,
-    /// Another node's error, or the failure to reach it.
-    #[error("{0}")]
-    Remote(String),
     #[error("the collector's task failed: {0}")]
     Task(#[from] tokio::task::JoinError),
 }
@@ -181,10 +183,8 @@ impl Collector {
         let collect_on = |node| async move {
             let reply =
                 net.request(node, ServiceId::Gc, &GcRequest::Collect, Bytes::new(), deadline).await;
-            let freed = reply.map_err(|error| error.to_string()).and_then(|reply| {
-                decode::<FreedSpace>("freed space", &reply.head).map_err(|error| error.to_string())
-            });
-            (node, freed.map_err(CollectError::Remote))
+            let reply = reply.map_err(CollectError::Request);
+            (node, reply.and_then(|reply| Ok(decode("freed space", &reply.head)?)))
         };
         let members = consensus.members().into_iter().map(|member| member.node);
         let mut nodes = join_all(members.filter(|node| node != me).map(collect_on)).await;

@@ -62,22 +62,23 @@ impl Collector {
         self.read_barrier().await?;
         let mut merged = ClusterUse::default();
         for node in self.required_members() {
-            let report = reports.remove(&node).unwrap_or_else(|| Err("it has just joined".into()));
-            let report = report.map_err(|reason| CollectError::Unresponsive { node, reason })?;
+            let unresponsive = |reason| CollectError::Unresponsive { node, reason };
+            let report =
+                reports.remove(&node).ok_or_else(|| unresponsive("it has just joined".into()))?;
+            let report = report.map_err(|error| unresponsive(error.to_string()))?;
             merged.blobs.extend(report.used);
             merged.engines.insert(report.engine);
         }
         Ok(merged)
     }
 
-    async fn query(&self, node: NodeId, query: &UseQuery) -> Result<UseReport, String> {
+    async fn query(&self, node: NodeId, query: &UseQuery) -> Result<UseReport, CollectError> {
         if node == self.node.me {
-            return self.report_use(query.clone()).await.map_err(|error| error.to_string());
+            return self.report_use(query.clone()).await;
         }
         let (request, deadline) = (GcRequest::Query(query.clone()), Instant::now() + STEP_TIMEOUT);
         let reply = self.node.net.request(node, ServiceId::Gc, &request, Bytes::new(), deadline);
-        let reply = reply.await.map_err(|error| error.to_string())?;
-        decode("use report", &reply.head).map_err(|error| error.to_string())
+        Ok(decode("use report", &reply.await?.head)?)
     }
 
     /// Ends a deletion lease on all members. On a member that does not respond, it expires.

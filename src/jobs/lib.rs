@@ -20,15 +20,15 @@ mod attempt;
 mod gang;
 mod launch;
 mod outcome;
-pub mod output;
-pub mod plan;
+mod output;
+mod plan;
 mod ports;
-pub mod queue;
+mod queue;
 mod ranks;
 mod requests;
-pub mod reservations;
+mod reservations;
 mod run;
-pub mod stdin;
+mod stdin;
 mod tree;
 
 use std::collections::HashMap;
@@ -50,7 +50,7 @@ use faasm_wire::mpi::{MAX_RANKS, RankAssignment, WorldId};
 use faasm_wire::processes::{MAX_JOB_RANKS, ProcessError};
 use parking_lot::Mutex;
 
-pub use plan::{HostSpec, JobSpec, RankMapping};
+pub use plan::{HostSpec, InvalidJobSpec, JobSpec, RankMapping};
 use queue::JobQueue;
 use ranks::LocalRank;
 use requests::{LauncherClient, PendingRequests};
@@ -82,7 +82,7 @@ impl Jobs {
 
     /// Validates and enqueues a job, and returns the role of its call.
     pub fn enqueue(self: &Arc<Self>, spec: &CallSpec, job: JobSpec) -> Result<CallRole, CallError> {
-        job.validate().map_err(|reason| CallError::new(Errno::Inval, reason))?;
+        job.validate().map_err(|error| CallError::new(Errno::Inval, error.to_string()))?;
         let Some(entry) = self.queue.join(&spec.key.user, spec.call) else {
             let detail = format!(
                 "the job queue on this node is full ({} jobs per user, {} in total); wait for \

@@ -4,6 +4,20 @@ use faasm_types::id::NodeId;
 use faasm_wire::mpi::MAX_RANKS;
 use serde::{Deserialize, Serialize};
 
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidJobSpec {
+    #[error("invalid rank mapping `{0}`; use `slot` or `node`")]
+    Mapping(String),
+    #[error("invalid host `{0}`; use a node such as n2, or n2:4 to limit its ranks")]
+    Host(String),
+    #[error("a job must have 1 to {MAX_RANKS} ranks, not {0}")]
+    RankCount(u32),
+    #[error("node {0} is listed more than once in the hosts")]
+    DuplicateHost(NodeId),
+    #[error("the job has {0} ranks, but the hosts allow only {1}; allow more, as in n2:8")]
+    TooFewSlots(u32, u64),
+}
+
 /// How ranks are mapped to nodes, as with Open MPI's `--map-by`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -16,13 +30,13 @@ pub enum RankMapping {
 }
 
 impl std::str::FromStr for RankMapping {
-    type Err = String;
+    type Err = InvalidJobSpec;
 
-    fn from_str(s: &str) -> Result<Self, String> {
+    fn from_str(s: &str) -> Result<Self, InvalidJobSpec> {
         match s.trim().to_ascii_lowercase().as_str() {
             "slot" => Ok(Self::Slot),
             "node" => Ok(Self::Node),
-            _ => Err(format!("invalid rank mapping `{s}`; use `slot` or `node`")),
+            _ => Err(InvalidJobSpec::Mapping(s.to_owned())),
         }
     }
 }
@@ -45,12 +59,11 @@ pub struct HostSpec {
 }
 
 impl std::str::FromStr for HostSpec {
-    type Err = String;
+    type Err = InvalidJobSpec;
 
-    fn from_str(s: &str) -> Result<Self, String> {
+    fn from_str(s: &str) -> Result<Self, InvalidJobSpec> {
         let (node, slots) = s.split_once(':').map_or((s, None), |(node, max)| (node, Some(max)));
-        let invalid =
-            || format!("invalid host `{s}`; use a node such as n2, or n2:4 to limit its ranks");
+        let invalid = || InvalidJobSpec::Host(s.to_owned());
         let node = node.trim().parse().map_err(|_| invalid())?;
         let slots = slots.map(|slots| slots.trim().parse().ok().filter(|slots| *slots > 0));
         Ok(Self { node, slots: slots.map(|slots| slots.ok_or_else(invalid)).transpose()? })
@@ -87,21 +100,20 @@ impl JobSpec {
     }
 
     /// Rejects a job that could not run with any amount of capacity.
-    pub fn validate(&self) -> Result<(), String> {
+    pub fn validate(&self) -> Result<(), InvalidJobSpec> {
         if !(1..=MAX_RANKS).contains(&self.ranks) {
-            return Err(format!("a job must have 1 to {MAX_RANKS} ranks, not {}", self.ranks));
+            return Err(InvalidJobSpec::RankCount(self.ranks));
         }
         let occurrences =
             |host: &HostSpec| self.hosts.iter().filter(|h| h.node == host.node).count();
         if let Some(host) = self.hosts.iter().find(|host| occurrences(host) > 1) {
-            return Err(format!("node {} is listed more than once in the hosts", host.node));
+            return Err(InvalidJobSpec::DuplicateHost(host.node));
         }
         let slots: Option<u64> = self.hosts.iter().map(|h| h.slots.map(u64::from)).sum();
         match slots {
-            Some(slots) if !self.hosts.is_empty() && slots < u64::from(self.ranks) => Err(format!(
-                "the job has {} ranks, but the hosts allow only {slots}; allow more, as in n2:8",
-                self.ranks
-            )),
+            Some(slots) if !self.hosts.is_empty() && slots < u64::from(self.ranks) => {
+                Err(InvalidJobSpec::TooFewSlots(self.ranks, slots))
+            }
             _ => Ok(()),
         }
     }

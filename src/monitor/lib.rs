@@ -12,7 +12,7 @@
 //! | `local` | serves queries on this node |
 //! | [`otlp`] | exports spans to an OpenTelemetry collector |
 
-pub mod activity;
+mod activity;
 mod local;
 mod log;
 pub mod metrics;

@@ -124,7 +124,9 @@ impl PeerState {
         let task = async move {
             let message = match handshake::dial(&shared, node, &addr, attempt).await {
                 Ok(established) => PeerMsg::Connected(established),
-                Err(reason) => PeerMsg::Event(PeerEvent::DialFailed { attempt, reason }),
+                Err(error) => {
+                    PeerMsg::Event(PeerEvent::DialFailed { attempt, reason: error.to_string() })
+                }
             };
             // If the actor has stopped, the result is no longer needed.
             let _ = myself.send_message(message);
@@ -147,7 +149,8 @@ impl PeerState {
         let mut link = PeerLink::new((peer, protocol), conns, cert, queue_bytes, executor.clone());
         link.delays.clone_from(&self.shared.delays.lock());
         let link = Arc::new(link);
-        if let Err(reason) = self.shared.mark_up(&self.slot, &link) {
+        if let Err(error) = self.shared.mark_up(&self.slot, &link) {
+            let reason = error.to_string();
             link.close(&ProtocolFault { code: CloseCode::Rejected, reason: reason.clone() });
             let _ = myself
                 .send_message(PeerMsg::Event(PeerEvent::Disconnected { link: link_id, reason }));

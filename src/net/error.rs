@@ -8,6 +8,7 @@ use quinn::{ConnectionError, VarInt};
 
 use crate::certificate_metadata::CertName;
 use crate::identity_error::IdentityError;
+use crate::resolver::ResolveError;
 
 /// The number of characters kept of a reason that a peer sends.
 const MAX_REASON_CHARS: usize = 400;
@@ -60,6 +61,50 @@ pub enum RequestError {
     /// The peer failed or dropped the request, or sent an invalid reply.
     #[error("the request to node {0} failed: {1}")]
     Failed(NodeId, String),
+}
+
+/// Why a handshake, a key renewal or an exchange of addresses failed. A `peer` is a node id, an
+/// address or both, depending on what is known.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum HandshakeError {
+    #[error(transparent)]
+    Resolve(#[from] ResolveError),
+    #[error("failed to connect to {peer}: {error}")]
+    Connect { peer: String, error: quinn::ConnectError },
+    #[error("timed out connecting to {peer}")]
+    DialTimedOut { peer: String },
+    #[error("the handshake with {0} timed out")]
+    AcceptTimedOut(SocketAddr),
+    #[error("{}", describe(.peer, .cause))]
+    Closed { peer: String, cause: ConnectionError },
+    #[error("the handshake with {peer} failed: {reason}")]
+    Interrupted { peer: String, reason: String },
+    #[error("rejected by this node: {0}")]
+    Rejected(String),
+    #[error("the peer presented no certificate")]
+    NoCertificate,
+    #[error(transparent)]
+    Certificate(#[from] IdentityError),
+    #[error("failed to export keying material from the connection")]
+    KeyExport,
+    #[error(transparent)]
+    Read(#[from] quinn::ReadExactError),
+    #[error(transparent)]
+    Write(#[from] quinn::WriteError),
+    #[error("no handshake is waiting for this data connection")]
+    Unpaired,
+    #[error("{0} sent an unexpected response: {1}")]
+    UnexpectedResponse(NodeId, String),
+    #[error("{}", removal_reason(*.0))]
+    Removed(NodeId),
+    #[error("the key of {0} was revoked during the handshake")]
+    Revoked(NodeId),
+}
+
+impl HandshakeError {
+    pub(super) fn closed(peer: impl Display, cause: ConnectionError) -> Self {
+        Self::Closed { peer: peer.to_string(), cause }
+    }
 }
 
 /// The QUIC application error code with which a node closes a connection. The values are part of

@@ -1,5 +1,6 @@
 //! Entry points for tests that send malformed input to a connection. Not part of the API.
 
+use std::error::Error;
 use std::net::UdpSocket;
 use std::sync::Arc;
 
@@ -40,20 +41,20 @@ pub fn frame(kind: u8, id: u64, head: &[u8], body: &[u8]) -> Option<Vec<u8>> {
 
 /// Decodes a stream that arrives in chunks of `step` bytes, and calls `on_frame` with the kind,
 /// head and body of each frame.
-pub fn frames(
+pub fn frames<E: Into<Box<dyn Error>>>(
     bytes: &[u8],
     step: usize,
-    mut on_frame: impl FnMut(u8, &[u8], Bytes) -> Result<(), String>,
-) -> Result<(), String> {
+    mut on_frame: impl FnMut(u8, &[u8], Bytes) -> Result<(), E>,
+) -> Result<(), Box<dyn Error>> {
     let mut decoder = FrameDecoder::new();
     for chunk in bytes.chunks(step.max(1)) {
         let mut chunk = Bytes::copy_from_slice(chunk);
-        while let Some(frame) = decoder.next(&mut chunk).map_err(|error| error.to_string())? {
-            on_frame(frame.kind as u8, frame.head, frame.body)?;
+        while let Some(frame) = decoder.next(&mut chunk)? {
+            on_frame(frame.kind as u8, frame.head, frame.body).map_err(Into::into)?;
         }
     }
     match decoder.is_between_frames() {
         true => Ok(()),
-        false => Err("the stream ended in the middle of a frame".to_owned()),
+        false => Err("the stream ended in the middle of a frame".into()),
     }
 }

@@ -8,17 +8,19 @@ use std::net::SocketAddr;
 
 use faasm_config::HostPort;
 use faasm_types::id::NodeId;
-use quinn::{Connecting, Connection, Incoming, RecvStream, SendStream};
+use quinn::crypto::rustls::HandshakeData;
+use quinn::{Connecting, Connection, Incoming};
 
 use crate::certificate_metadata::{CertName, PresentedCert};
-use crate::error::describe;
+use crate::error::HandshakeError;
 use crate::hello::ConnectionSide;
 use crate::hello_exchange::{
-    HANDSHAKE_TIMEOUT, check_hello, describe_failure, peer_certificate, read_hello, reject,
+    HANDSHAKE_TIMEOUT, check_hello, interrupted, peer_certificate, read_hello, reject,
 };
 use crate::peer_message::EstablishedConnection;
 use crate::plane::Plane;
 use crate::shared::NetShared;
+use crate::tls::{ALPN_ADDRESSES, ALPN_RENEW};
 use crate::{discovery, pairing, renew};
 
 /// The byte with which the dialer confirms the handshake.
@@ -29,7 +31,7 @@ const READY: u8 = 1;
 pub(super) struct RejectedConnection {
     /// The peer, if it was identified by its certificate or guessed from its address.
     pub node: Option<NodeId>,
-    pub reason: String,
+    pub reason: HandshakeError,
 }
 
 /// Connects to a peer and performs the handshake. If its name has several addresses, successive
@@ -39,16 +41,16 @@ pub(super) async fn dial(
     node: NodeId,
     address: &HostPort,
     attempt: u64,
-) -> Result<EstablishedConnection, String> {
-    let found = shared.resolver.dialable(address).await.map_err(|error| error.to_string())?;
+) -> Result<EstablishedConnection, HandshakeError> {
+    let found = shared.resolver.dialable(address).await?;
     let addr = found[attempt.saturating_sub(1) as usize % found.len()];
     let dialed = tokio::time::timeout(HANDSHAKE_TIMEOUT, async {
         let connecting = connect(shared, Plane::Control, node, addr)?;
-        let conn = connecting.await.map_err(|error| describe(node, &error))?;
+        let conn = connecting.await.map_err(|error| HandshakeError::closed(node, error))?;
         let result = handshake_as_dialer(shared, node, &conn).await;
         result.inspect_err(|_| shared.record_close_cause(node, conn.close_reason().as_ref()))
     });
-    dialed.await.unwrap_or_else(|_| Err(format!("timed out connecting to {node} at {addr}")))
+    dialed.await.map_err(|_| HandshakeError::DialTimedOut { peer: format!("{node} at {addr}") })?
 }
 
 fn connect(
@@ -56,12 +58,12 @@ fn connect(
     plane: Plane,
     node: NodeId,
     addr: SocketAddr,
-) -> Result<Connecting, String> {
+) -> Result<Connecting, HandshakeError> {
     let name = CertName { node, cluster: shared.cluster() }.to_string();
     shared
         .endpoint(plane)
         .connect_with(shared.tls_identity.dial_config(plane), addr, &name)
-        .map_err(|error| format!("failed to connect to {node} at {addr}: {error}"))
+        .map_err(|error| HandshakeError::Connect { peer: format!("{node} at {addr}"), error })
 }
 
 /// Pairs the two connections, provided that the peer presented the same certificate on both.
@@ -69,11 +71,11 @@ fn pair_connections(
     control: &Connection,
     data: Connection,
     cert: PresentedCert,
-) -> Result<[Connection; 2], String> {
-    if peer_certificate(&data) != Ok(cert) {
+) -> Result<[Connection; 2], HandshakeError> {
+    if peer_certificate(&data).ok() != Some(cert) {
         let reason =
             "the data connection presented a different certificate than the control connection";
-        return Err(reject(control, reason.to_owned()));
+        return Err(reject(control, reason));
     }
     Ok([control.clone(), data])
 }
@@ -82,8 +84,8 @@ async fn handshake_as_dialer(
     shared: &NetShared,
     node: NodeId,
     conn: &Connection,
-) -> Result<EstablishedConnection, String> {
-    let lost = |error: &dyn Display| describe_failure(conn, node, error);
+) -> Result<EstablishedConnection, HandshakeError> {
+    let lost = |error: &dyn Display| interrupted(conn, node, error);
     let (mut send, mut recv) = conn.open_bi().await.map_err(|error| lost(&error))?;
     send.write_all(&shared.hello.encode()).await.map_err(|error| lost(&error))?;
     let peer_hello = read_hello(conn, &mut recv, &node).await?;
@@ -110,15 +112,17 @@ pub(super) async fn accept(
         if plane == Plane::Data {
             return shared.pairs.accept(incoming).await.map(|()| None).map_err(by_addr);
         }
-        let conn = incoming.await.map_err(|error| by_addr(describe(from, &error)))?;
+        let conn = incoming.await.map_err(|error| by_addr(HandshakeError::closed(from, error)))?;
         let cert = peer_certificate(&conn).map_err(|reason| by_addr(reject(&conn, reason)))?;
         let node = cert.name.node;
         let rejected = |reason| RejectedConnection { node: Some(node), reason };
-        if discovery::is_exchange(&conn) {
+        let data = conn.handshake_data().and_then(|any| any.downcast::<HandshakeData>().ok());
+        let protocol = data.and_then(|data| data.protocol);
+        if protocol.as_deref() == Some(ALPN_ADDRESSES) {
             discovery::accept_exchange(shared, &conn, node).await;
             return Ok(None);
         }
-        if renew::is_renewal(&conn) {
+        if protocol.as_deref() == Some(ALPN_RENEW) {
             renew::accept_renewal(shared, &conn, node).await.map_err(rejected)?;
             return Ok(None);
         }
@@ -128,28 +132,26 @@ pub(super) async fn accept(
             .map(Some)
             .map_err(rejected)
     });
-    accepted.await.unwrap_or_else(|_| Err(by_addr(format!("the handshake with {from} timed out"))))
+    accepted.await.unwrap_or_else(|_| Err(by_addr(HandshakeError::AcceptTimedOut(from))))
 }
 
 async fn handshake_as_acceptor(
     shared: &NetShared,
     conn: &Connection,
     node: NodeId,
-) -> Result<EstablishedConnection, String> {
-    let lost = |error: &dyn Display| describe_failure(conn, node, error);
+) -> Result<EstablishedConnection, HandshakeError> {
+    let lost = |error: &dyn Display| interrupted(conn, node, error);
     let (mut send, mut recv) = conn.accept_bi().await.map_err(|error| lost(&error))?;
     let peer_hello = read_hello(conn, &mut recv, &node).await?;
     let cert = check_hello(shared, conn, &peer_hello, ConnectionSide::Acceptor)?;
     let data = shared.pairs.register(conn)?;
     send.write_all(&shared.hello.encode()).await.map_err(|error| lost(&error))?;
-    await_confirmation(&mut send, &mut recv).await.map_err(|error| lost(&error))?;
+    send.finish().map_err(|error| lost(&error))?;
+    let mut ready = [0];
+    recv.read_exact(&mut ready).await.map_err(|error| lost(&error))?;
+    if ready != [READY] {
+        return Err(lost(&"the peer did not confirm the handshake"));
+    }
     let conns = pair_connections(conn, data.await.map_err(|error| lost(&error))?, cert)?;
     Ok(EstablishedConnection { conns, hello: peer_hello, cert })
-}
-
-async fn await_confirmation(send: &mut SendStream, recv: &mut RecvStream) -> Result<(), String> {
-    send.finish().map_err(|error| error.to_string())?;
-    let mut ready = [0];
-    recv.read_exact(&mut ready).await.map_err(|error| error.to_string())?;
-    if ready == [READY] { Ok(()) } else { Err("the peer did not confirm the handshake".to_owned()) }
 }

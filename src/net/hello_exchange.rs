@@ -11,7 +11,7 @@ use quinn::{Connection, RecvStream};
 use rustls_pki_types::CertificateDer;
 
 use crate::certificate_metadata::PresentedCert;
-use crate::error::{CloseCode, describe, sanitize};
+use crate::error::{CloseCode, HandshakeError, sanitize};
 use crate::hello::{ConnectionSide, ExpectedPeer, PeerRejection, validate_hello};
 use crate::metrics;
 use crate::shared::NetShared;
@@ -24,12 +24,12 @@ pub(super) async fn read_hello(
     conn: &Connection,
     recv: &mut RecvStream,
     from: &NodeId,
-) -> Result<HelloMessage, String> {
+) -> Result<HelloMessage, HandshakeError> {
     let mut prefix = [0; PREFIX_LEN];
-    recv.read_exact(&mut prefix).await.map_err(|error| describe_failure(conn, from, &error))?;
+    recv.read_exact(&mut prefix).await.map_err(|error| interrupted(conn, from, &error))?;
     let malformed = |error: MalformedMessage| reject(conn, format!("from {from}: {error}"));
     let mut rest = vec![0; HelloMessage::rest_len(&prefix).map_err(malformed)?];
-    recv.read_exact(&mut rest).await.map_err(|error| describe_failure(conn, from, &error))?;
+    recv.read_exact(&mut rest).await.map_err(|error| interrupted(conn, from, &error))?;
     HelloMessage::decode_rest(&rest).map_err(malformed)
 }
 
@@ -39,7 +39,7 @@ pub(super) fn check_hello(
     conn: &Connection,
     theirs: &HelloMessage,
     side: ConnectionSide,
-) -> Result<PresentedCert, String> {
+) -> Result<PresentedCert, HandshakeError> {
     let certificate = peer_certificate(conn).map_err(|reason| reject(conn, reason))?;
     let (ours, membership) = (&shared.hello, &shared.membership(theirs.node));
     let generation = shared.tls_identity.generation();
@@ -60,33 +60,31 @@ pub(super) fn check_hello(
 }
 
 /// Closes the connection with the given reason, and returns the error to report on this node.
-pub(super) fn reject(conn: &Connection, reason: String) -> String {
-    reject_with(conn, CloseCode::Rejected, reason)
+pub(super) fn reject(conn: &Connection, reason: impl Display) -> HandshakeError {
+    reject_with(conn, CloseCode::Rejected, reason.to_string())
 }
 
-fn reject_with(conn: &Connection, code: CloseCode, reason: String) -> String {
+fn reject_with(conn: &Connection, code: CloseCode, reason: String) -> HandshakeError {
     metrics::count_rejection();
     conn.close(code.into(), reason.as_bytes());
-    format!("rejected by this node: {}", sanitize(reason.as_bytes()))
+    HandshakeError::Rejected(sanitize(reason.as_bytes()))
 }
 
 /// The metadata of the peer's certificate, which TLS has verified.
-pub(super) fn peer_certificate(conn: &Connection) -> Result<PresentedCert, String> {
+pub(super) fn peer_certificate(conn: &Connection) -> Result<PresentedCert, HandshakeError> {
     let chain = conn.peer_identity().and_then(|any| any.downcast::<Vec<CertificateDer>>().ok());
-    match chain.as_deref().and_then(|chain| chain.first()) {
-        Some(der) => PresentedCert::from_der(der).map_err(|error| error.to_string()),
-        None => Err("the peer presented no certificate".to_owned()),
-    }
+    let der = chain.as_deref().and_then(|chain| chain.first());
+    Ok(PresentedCert::from_der(der.ok_or(HandshakeError::NoCertificate)?)?)
 }
 
-/// Describes a failed handshake, preferring the connection's close reason to `error`.
-pub(super) fn describe_failure(
+/// The error of a handshake that broke off. Prefers the connection's close reason to `error`.
+pub(super) fn interrupted(
     conn: &Connection,
     other: impl Display,
     error: &dyn Display,
-) -> String {
+) -> HandshakeError {
     match conn.close_reason() {
-        Some(reason) => describe(other, &reason),
-        None => format!("the handshake with {other} failed: {error}"),
+        Some(reason) => HandshakeError::closed(other, reason),
+        None => HandshakeError::Interrupted { peer: other.to_string(), reason: error.to_string() },
     }
 }

@@ -9,6 +9,20 @@
 //! sender can write them itself (`outbox.rs`). On the receiving node, one task per stream decodes
 //! the frames and calls [`Inbound`]. No actor is on this path: a peer's actor only opens and closes
 //! connections. The supervision tree is in `supervisor.rs`.
+//!
+//! | File | Responsibility |
+//! |---|---|
+//! | `setup`, `supervisor`, `shared`, `slots`, `peers` | Startup, and the table of peers |
+//! | `peer`, `actor`, `peer_message` | When to dial a peer, and which connection to keep |
+//! | `resolver`, `address_book`, `discovery` | The addresses of peers |
+//! | `handshake`, `hello`, `hello_exchange`, `pairing`, `renew` | Accepting a peer or its new key |
+//! | `link`, `serving`, `streams` | The connections to a peer, and their tasks |
+//! | `frame`, `outbox`, `pending`, `reply_body` | Messages, requests and replies |
+//! | `transport`, `plane`, `port`, `executor` | The QUIC endpoints |
+//! | `tls`, `tls_identity`, `any_member` | Mutual TLS |
+//! | `identity`, `certificate_metadata`, `signing_request`, `ca_rotation`, `pem_files` | Certificates |
+//! | `error`, `identity_error`, `metrics`, `log_throttle` | Errors and diagnostics |
+//! | `fuzzing`, `reordering` | Support for tests |
 
 mod actor;
 mod address_book;

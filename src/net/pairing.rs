@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use quinn::{Connecting, Connection, Incoming};
 use tokio::sync::oneshot;
 
-use crate::error::describe;
+use crate::error::HandshakeError;
 
 /// The TLS exporter label of the secret.
 const LABEL: &[u8] = b"faasm data connection";
@@ -16,19 +16,22 @@ const LABEL: &[u8] = b"faasm data connection";
 /// Known only to the two ends of a control connection.
 type PairingSecret = [u8; 32];
 
-fn export_secret(control: &Connection) -> Result<PairingSecret, String> {
+fn export_secret(control: &Connection) -> Result<PairingSecret, HandshakeError> {
     let mut secret = PairingSecret::default();
     let exported = control.export_keying_material(&mut secret, LABEL, &[]);
-    exported.map_err(|_| "failed to export keying material from the connection".to_owned())?;
+    exported.map_err(|_| HandshakeError::KeyExport)?;
     Ok(secret)
 }
 
 /// Finishes dialing the data connection for `control`, and sends the pairing secret on it.
-pub(super) async fn join(control: &Connection, data: Connecting) -> Result<Connection, String> {
-    let lost = |error| describe(control.remote_address(), &error);
+pub(super) async fn join(
+    control: &Connection,
+    data: Connecting,
+) -> Result<Connection, HandshakeError> {
+    let lost = |error| HandshakeError::closed(control.remote_address(), error);
     let data = data.await.map_err(lost)?;
     let (mut send, _) = data.open_bi().await.map_err(lost)?;
-    send.write_all(&export_secret(control)?).await.map_err(|error| error.to_string())?;
+    send.write_all(&export_secret(control)?).await?;
     Ok(data)
 }
 
@@ -42,7 +45,7 @@ impl PendingPairs {
     pub(super) fn register(
         &self,
         control: &Connection,
-    ) -> Result<oneshot::Receiver<Connection>, String> {
+    ) -> Result<oneshot::Receiver<Connection>, HandshakeError> {
         let (sender, receiver) = oneshot::channel();
         let mut pending = self.0.lock();
         pending.retain(|_, waiter| !waiter.is_closed());
@@ -51,14 +54,15 @@ impl PendingPairs {
     }
 
     /// Accepts a data connection and passes it to the handshake that is waiting for it.
-    pub(super) async fn accept(&self, incoming: Incoming) -> Result<(), String> {
+    pub(super) async fn accept(&self, incoming: Incoming) -> Result<(), HandshakeError> {
         let from = incoming.remote_address();
-        let data = incoming.await.map_err(|error| describe(from, &error))?;
-        let (_, mut recv) = data.accept_bi().await.map_err(|error| describe(from, &error))?;
+        let data = incoming.await.map_err(|error| HandshakeError::closed(from, error))?;
+        let (_, mut recv) =
+            data.accept_bi().await.map_err(|error| HandshakeError::closed(from, error))?;
         let mut secret = PairingSecret::default();
-        recv.read_exact(&mut secret).await.map_err(|error| error.to_string())?;
+        recv.read_exact(&mut secret).await?;
         let waiter = self.0.lock().remove(&secret);
         let delivered = waiter.and_then(|waiter| waiter.send(data).ok());
-        delivered.ok_or_else(|| "no handshake is waiting for this data connection".to_owned())
+        delivered.ok_or(HandshakeError::Unpaired)
     }
 }

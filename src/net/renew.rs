@@ -11,19 +11,17 @@ use std::time::{Duration, Instant};
 
 use faasm_config::HostPort;
 use faasm_types::id::NodeId;
-use quinn::crypto::rustls::HandshakeData;
 use quinn::{Connection, VarInt};
 
 use crate::certificate_metadata::CertName;
-use crate::error::{describe, sanitize};
+use crate::error::{HandshakeError, sanitize};
 use crate::hello::ConnectionSide;
 use crate::hello_exchange::{
-    HANDSHAKE_TIMEOUT, check_hello, describe_failure, peer_certificate, read_hello, reject,
+    HANDSHAKE_TIMEOUT, check_hello, interrupted, peer_certificate, read_hello, reject,
 };
 use crate::link::PeerLink;
 use crate::plane::Plane;
 use crate::shared::NetShared;
-use crate::tls::ALPN_RENEW;
 
 /// The TLS exporter label of the proof.
 const LABEL: &[u8] = b"faasm renewed key";
@@ -33,19 +31,13 @@ const ACCEPTED: u8 = 1;
 /// The delay before retrying a peer that has not accepted the key.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Whether this connection was dialed only to prove a new key.
-pub(super) fn is_renewal(conn: &Connection) -> bool {
-    let data = conn.handshake_data().and_then(|any| any.downcast::<HandshakeData>().ok());
-    data.is_some_and(|data| data.protocol.as_deref() == Some(ALPN_RENEW))
-}
-
 /// Derives a secret that only the two ends of `link` know. It depends on the prover, so neither
 /// node can replay the other's proof.
-fn derive_proof(link: &PeerLink, prover: NodeId) -> Result<[u8; PROOF_LEN], String> {
+fn derive_proof(link: &PeerLink, prover: NodeId) -> Result<[u8; PROOF_LEN], HandshakeError> {
     let mut proof = [0; PROOF_LEN];
     let context = prover.0.to_le_bytes();
     let exported = link.conn(Plane::Control).export_keying_material(&mut proof, LABEL, &context);
-    exported.map_err(|_| "failed to export keying material from the connection".to_owned())?;
+    exported.map_err(|_| HandshakeError::KeyExport)?;
     Ok(proof)
 }
 
@@ -54,8 +46,8 @@ pub(super) async fn accept_renewal(
     shared: &NetShared,
     conn: &Connection,
     node: NodeId,
-) -> Result<(), String> {
-    let lost = |error: &dyn std::fmt::Display| describe_failure(conn, node, error);
+) -> Result<(), HandshakeError> {
+    let lost = |error: &dyn std::fmt::Display| interrupted(conn, node, error);
     let (mut send, mut recv) = conn.accept_bi().await.map_err(|error| lost(&error))?;
     let hello = read_hello(conn, &mut recv, &node).await?;
     let mut received_proof = [0; PROOF_LEN];
@@ -65,7 +57,7 @@ pub(super) async fn accept_renewal(
         |reason: &str| reject(conn, format!("failed to verify the new key of {node}: {reason}"));
     let slot = shared.slot(node).ok_or_else(|| invalid("the node was removed"))?;
     let link = slot.link.load_full().ok_or_else(|| invalid("the node is not connected"))?;
-    let proof = derive_proof(&link, node).map_err(|reason| invalid(&reason))?;
+    let proof = derive_proof(&link, node).map_err(|error| invalid(&error.to_string()))?;
     // Hashes are compared in constant time.
     let is_same = blake3::hash(&proof) == blake3::hash(&received_proof);
     if !is_same || link.peer.incarnation != hello.incarnation {
@@ -85,14 +77,17 @@ pub(super) async fn renew_all(shared: Arc<NetShared>, deadline: Instant) -> Vec<
     let links = slots.values().filter_map(|slot| slot.link.load_full());
     let renewals = links.map(|link| renew_with_retries(&shared, link, deadline));
     let results = futures_util::future::join_all(renewals).await;
-    results.into_iter().filter_map(|(node, result)| Some((node, result.err()?))).collect()
+    results
+        .into_iter()
+        .filter_map(|(node, result)| Some((node, result.err()?.to_string())))
+        .collect()
 }
 
 async fn renew_with_retries(
     shared: &NetShared,
     link: Arc<PeerLink>,
     deadline: Instant,
-) -> (NodeId, Result<(), String>) {
+) -> (NodeId, Result<(), HandshakeError>) {
     let node = link.peer.node;
     loop {
         let Err(reason) = renew_once(shared, &link).await else { return (node, Ok(())) };
@@ -107,7 +102,7 @@ async fn renew_with_retries(
     }
 }
 
-async fn renew_once(shared: &NetShared, link: &PeerLink) -> Result<(), String> {
+async fn renew_once(shared: &NetShared, link: &PeerLink) -> Result<(), HandshakeError> {
     let node = link.peer.node;
     let addr = link.conn(Plane::Control).remote_address();
     let proven = tokio::time::timeout(HANDSHAKE_TIMEOUT, async {
@@ -119,16 +114,23 @@ async fn renew_once(shared: &NetShared, link: &PeerLink) -> Result<(), String> {
         let connecting = shared
             .endpoint(Plane::Control)
             .connect_with(shared.tls_identity.renewal_config(), addr, &name)
-            .map_err(|error| format!("failed to connect to {node} at {addr}: {error}"))?;
-        let conn = connecting.await.map_err(|error| describe(node, &error))?;
+            .map_err(|error| HandshakeError::Connect {
+                peer: format!("{node} at {addr}"),
+                error,
+            })?;
+        let conn = connecting.await.map_err(|error| HandshakeError::closed(node, error))?;
         prove(shared, &conn, link).await
     });
-    proven.await.unwrap_or_else(|_| Err(format!("timed out connecting to {node} at {addr}")))
+    proven.await.map_err(|_| HandshakeError::DialTimedOut { peer: format!("{node} at {addr}") })?
 }
 
-async fn prove(shared: &NetShared, conn: &Connection, link: &PeerLink) -> Result<(), String> {
+async fn prove(
+    shared: &NetShared,
+    conn: &Connection,
+    link: &PeerLink,
+) -> Result<(), HandshakeError> {
     let node = link.peer.node;
-    let lost = |error: &dyn std::fmt::Display| describe_failure(conn, node, error);
+    let lost = |error: &dyn std::fmt::Display| interrupted(conn, node, error);
     let cert = peer_certificate(conn)?;
     if !shared.slot(node).is_some_and(|slot| slot.allows(&cert, shared.tls_identity.generation())) {
         let reason = format!("{node} presented a certificate with an unregistered key");
@@ -143,6 +145,6 @@ async fn prove(shared: &NetShared, conn: &Connection, link: &PeerLink) -> Result
     conn.close(VarInt::from_u32(0), b"");
     match response {
         [ACCEPTED] => Ok(()),
-        other => Err(format!("{node} sent an unexpected response: {}", sanitize(&other))),
+        other => Err(HandshakeError::UnexpectedResponse(node, sanitize(&other))),
     }
 }

@@ -2,6 +2,7 @@
 //! DNS has its new address.
 
 use std::collections::HashMap;
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,7 +29,7 @@ pub enum ResolveError {
     Family(HostPort, SocketAddr),
 }
 
-type Lookup = Shared<BoxFuture<'static, Result<Vec<SocketAddr>, String>>>;
+type Lookup = Shared<BoxFuture<'static, Result<Vec<SocketAddr>, Arc<io::Error>>>>;
 
 /// Runs lookups on the blocking pool. A lookup cannot be cancelled, so callers share the one in
 /// flight for an address; otherwise a dead name server would cost a thread for every retry.
@@ -54,7 +55,7 @@ impl Resolver {
         }
         let found = tokio::time::timeout(LOOKUP_TIMEOUT, self.lookup(address)).await;
         let found = found.map_err(|_| ResolveError::TimedOut(address.clone()))?;
-        found.map_err(|reason| ResolveError::Failed(address.clone(), reason))
+        found.map_err(|error| ResolveError::Failed(address.clone(), error.to_string()))
     }
 
     /// Returns the socket addresses that this node can send to, at least one, in a stable order.
@@ -78,13 +79,15 @@ impl Resolver {
         let start = || {
             let (address, table) = (address.clone(), Arc::clone(&self.in_flight));
             let task = self.runtime.spawn_blocking(move || {
-                let found = address.resolve().map_err(|error| error.to_string());
+                let found = address.resolve();
                 table.lock().remove(&address);
                 found
             });
-            task.map(|joined| joined.unwrap_or_else(|error| Err(error.to_string())))
-                .boxed()
-                .shared()
+            task.map(|joined| {
+                joined.unwrap_or_else(|error| Err(io::Error::other(error))).map_err(Arc::new)
+            })
+            .boxed()
+            .shared()
         };
         in_flight.entry(address.clone()).or_insert_with(start).clone()
     }

@@ -16,7 +16,7 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 use crate::address_book::AddressBook;
-use crate::error::{CloseCode, indicates_removal, removal_reason};
+use crate::error::{CloseCode, HandshakeError, indicates_removal, removal_reason};
 use crate::executor::DataPlaneExecutor;
 use crate::hello::PeerMembership;
 use crate::link::PeerLink;
@@ -223,13 +223,17 @@ impl NetShared {
 
     /// Installs `link` as the connection to its peer. Fails if the peer was removed or its key was
     /// revoked since the handshake.
-    pub(super) fn mark_up(&self, slot: &Arc<PeerSlot>, link: &Arc<PeerLink>) -> Result<(), String> {
+    pub(super) fn mark_up(
+        &self,
+        slot: &Arc<PeerSlot>,
+        link: &Arc<PeerLink>,
+    ) -> Result<(), HandshakeError> {
         let _membership_lock = self.removed.lock();
         if !self.is_current(slot) {
-            return Err(removal_reason(slot.node));
+            return Err(HandshakeError::Removed(slot.node));
         }
         if !slot.allows(&link.peer_cert(), self.tls_identity.generation()) {
-            return Err(format!("the key of {} was revoked during the handshake", slot.node));
+            return Err(HandshakeError::Revoked(slot.node));
         }
         slot.set_link(link);
         self.removal_reporters.lock().remove(&link.peer.node);

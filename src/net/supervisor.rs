@@ -237,6 +237,7 @@ async fn handle_incoming(shared: &NetShared, plane: Plane, incoming: Incoming) {
             shared.notify(established.hello.node, PeerMsg::Connected(established));
         }
         Err(RejectedConnection { node, reason }) => {
+            let reason = reason.to_string();
             if let Some(slot) = node.and_then(|node| shared.slot(node)) {
                 // The peer's actor logs it, once.
                 slot.notify(PeerMsg::Event(PeerEvent::Rejected { reason }));

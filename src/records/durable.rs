@@ -92,7 +92,7 @@ impl AdmittedCall {
             let record = Box::pin(record_outcome(&running, &outcome, is_retryable, schedule));
             let recorded = catch_panic(record).await;
             if let Err(panic) = &recorded {
-                Box::pin(fail_after_panic(&running, panic)).await;
+                Box::pin(fail_after_panic(&running, &panic.message)).await;
             }
             running.settle(recorded.unwrap_or(None));
         }

@@ -56,7 +56,7 @@ mod invoker;
 mod listing;
 mod logged;
 mod lookup;
-pub mod metrics;
+mod metrics;
 mod relay;
 mod removed_users;
 mod request;

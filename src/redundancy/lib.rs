@@ -14,7 +14,7 @@
 //! | `readiness` | Whether this node has caught up since it started |
 //! | `metrics` | The metrics |
 
-pub mod metrics;
+mod metrics;
 mod readiness;
 mod report;
 mod shards;

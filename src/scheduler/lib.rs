@@ -6,17 +6,23 @@
 //! the background, the [`actor`] exchanges load reports with the other nodes and offloads queued
 //! calls to nodes with free capacity.
 //!
+//! | File | Responsibility |
+//! |---|---|
+//! | `pool`, `permits`, `queue` | Permits, and the calls that wait for them |
+//! | `views`, `policy` | The load of the other nodes, and the choice among them |
+//! | `gossip`, `reports`, `actor` | The exchange of load reports, and offloading |
+//!
 //! | child of the node | on failure | on shutdown |
 //! |---|---|---|
 //! | `scheduler` actor | restarted; the state is in [`Scheduler`] and survives | stops reporting |
 
 mod actor;
-pub mod gossip;
+mod gossip;
 pub mod metrics;
 mod permits;
-pub mod policy;
-pub mod pool;
-pub mod queue;
+mod policy;
+mod pool;
+mod queue;
 mod reports;
 #[cfg(test)]
 mod tests;

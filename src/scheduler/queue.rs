@@ -104,10 +104,6 @@ impl<T> StartQueue<T> {
     pub fn len(&self) -> usize {
         self.entries.len()
     }
-
-    pub fn is_empty(&self) -> bool {
-        self.entries.is_empty()
-    }
 }
 
 impl UserQueue {
@@ -157,7 +153,7 @@ mod tests {
     fn users_take_turns_and_one_user_keeps_its_order() {
         let mut queue = queue(&[("a", 1), ("a", 2), ("a", 3), ("b", 10), ("c", 20), ("c", 21)]);
         assert_eq!(drain(&mut queue), [1, 10, 20, 2, 21, 3]);
-        assert!(queue.is_empty());
+        assert_eq!(queue.len(), 0);
     }
 
     #[test]

@@ -11,50 +11,22 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
 
-use faasm_consensus::Consensus;
-use faasm_net::Net;
-use faasm_types::id::{Incarnation, NodeId};
 use faasm_util::actor::panic_text;
-use parking_lot::Mutex;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
-use super::driver::{DriverGeneration, DriverShared, ShardDriver, ShardInput};
-use super::quota::QuotaUsers;
-use super::store::{ShardStore, StoreError, StoreOptions};
+use super::driver::{ShardDriver, ShardDriverGeneration, ShardDriverSetup};
+use super::store::{ShardStore, StoreError};
 
 /// A driver that has panicked more often than this would most likely panic again.
-pub const MAX_RESTARTS: DriverGeneration = 3;
+pub const MAX_RESTARTS: ShardDriverGeneration = 3;
 const RESTART_DELAY: Duration = Duration::from_millis(500);
 /// How long to wait for background work to release the store of a driver that panicked.
 const STORE_RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The timeout of one Raft read barrier, after which it is retried.
 const READ_BARRIER_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-
-/// Everything needed to create a driver. The supervisor keeps it for restarts.
-#[derive(Clone)]
-pub struct ShardDriverSetup {
-    pub me: NodeId,
-    pub incarnation: Incarnation,
-    pub store: StoreOptions,
-    pub net: Net,
-    /// Provides the shard table, sessions and locks.
-    pub consensus: Consensus,
-    /// Runs background tasks and blocking work.
-    pub runtime: tokio::runtime::Handle,
-    pub shared: Arc<DriverShared>,
-    /// The quota of each user, in bytes.
-    pub user_bytes: u64,
-    /// Users who have recently written to this node's shards.
-    pub writers: QuotaUsers,
-    /// Closes when the last clone of this setup is dropped.
-    pub inbox: Arc<Mutex<Receiver<ShardInput>>>,
-    /// The number of restarts so far.
-    pub generation: DriverGeneration,
-}
 
 pub enum ShardSupervisorEvent {
     Exited(ShardDriverExit),

@@ -4,16 +4,17 @@ use std::time::{Duration, Instant};
 use bytes::{Bytes, BytesMut};
 use faasm_config::{ClusterConfig, ConsensusOptions, NetOptions, NodeAddress, StateOptions};
 use faasm_consensus::membership::members::configured_members;
-use faasm_consensus::{ConsensusSetup, FirstStart};
+use faasm_consensus::{Consensus, ConsensusSetup, FirstStart};
 use faasm_memory::NodeMemory;
-use faasm_net::{CertificateAuthority, NetSetup, PeerSpec};
-use faasm_types::id::ClusterId;
+use faasm_net::{CertificateAuthority, Net, NetSetup, PeerSpec};
+use faasm_types::id::{ClusterId, Incarnation, NodeId};
 use faasm_wire::members::MemberCommand;
 use faasm_wire::shards::StateKey;
 use faasm_wire::state::{CHUNK, ListValues, ValueOp, WriteOp};
 use futures_util::FutureExt;
 
 use super::*;
+use crate::driver::ShardInput;
 use crate::global::{Destination, StateError};
 use crate::{State, StateSetup};
 

@@ -37,6 +37,16 @@ pub struct StateClient {
     numbers: WriteNumbers,
 }
 
+#[derive(Debug, thiserror::Error)]
+enum PrimaryRequestError {
+    #[error(transparent)]
+    Request(#[from] faasm_net::RequestError),
+    #[error("node {0} sent an unexpected reply")]
+    Unexpected(NodeId),
+    #[error("node {0}: {1}")]
+    Malformed(NodeId, faasm_wire::MalformedMessage),
+}
+
 enum ShardAttemptOutcome {
     Done(OwnerResponse, ReplyBody),
     /// The operation was not performed.
@@ -149,7 +159,7 @@ impl StateClient {
         } else {
             match self.request_peer(entry.owner, request, body, until).await {
                 Ok(response) => response,
-                Err(reason) => return ShardAttemptOutcome::Indeterminate(reason),
+                Err(error) => return ShardAttemptOutcome::Indeterminate(error.to_string()),
             }
         };
         match reply {
@@ -173,14 +183,13 @@ impl StateClient {
         request: OwnerRequest,
         body: Bytes,
         until: Instant,
-    ) -> Result<(OwnerResponse, ReplyBody), String> {
+    ) -> Result<(OwnerResponse, ReplyBody), PrimaryRequestError> {
         let request = StateNodeRequest::Owner(request);
-        let reply = self.net.request_head(primary, ServiceId::State, &request, body, until).await;
-        let reply = reply.map_err(|error| error.to_string())?;
+        let reply = self.net.request_head(primary, ServiceId::State, &request, body, until).await?;
         match faasm_wire::decode("state reply", &reply.head) {
             Ok(StateNodeResponse::Owner(response)) => Ok((response, reply.body)),
-            Ok(_) => Err(format!("node {primary} sent an unexpected reply")),
-            Err(error) => Err(format!("node {primary}: {error}")),
+            Ok(_) => Err(PrimaryRequestError::Unexpected(primary)),
+            Err(error) => Err(PrimaryRequestError::Malformed(primary, error)),
         }
     }
 

@@ -21,7 +21,6 @@ use faasm_wire::state::{ListValues, OpRejection, OwnerRequest, OwnerResponse};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::actor::ShardDriverSetup;
 use super::apply::PendingApplies;
 use super::hosted_replica::{HostedReplica, PrimaryHistory};
 use super::listing::ValuePage;
@@ -29,10 +28,10 @@ use super::metrics::StateGauges;
 use super::outbound::Outbound;
 use super::own_writes::{OmittedWrites, OwnWrites};
 use super::pending_ops::{OpReplyTarget, PendingOp};
-use super::quota::UserUsage;
+use super::quota::{QuotaUsers, UserUsage};
 use super::read_leases::ReadLeases;
 use super::rebuild::{RebuildResult, ReplicaRebuild};
-use super::store::{LogWrite, ShardStore, StoreError};
+use super::store::{LogWrite, ShardStore, StoreError, StoreOptions};
 use crate::replica::{ProposalOutcome, ReplicaEvent, ReplicaRecord, TICK};
 
 /// Inputs beyond this capacity are rejected.
@@ -53,7 +52,7 @@ pub type CheckpointOutcome = Result<(Vec<(ShardId, u64)>, Vec<StoreError>), Stor
 
 /// Numbers the drivers of this process, so that a driver can ignore the results of work that an
 /// earlier one started.
-pub type DriverGeneration = u32;
+pub type ShardDriverGeneration = u32;
 
 /// An event or request for the driver.
 pub enum ShardInput {
@@ -79,9 +78,9 @@ pub enum ShardInput {
     /// A proposal by this node has an outcome.
     Proposed(ShardChange, ProposalOutcome),
     /// A checkpoint has completed or failed.
-    Checkpoint(DriverGeneration, CheckpointOutcome),
+    Checkpoint(ShardDriverGeneration, CheckpointOutcome),
     /// Rebuilt replicas were synced to disk.
-    RebuildFinished(DriverGeneration, RebuildResult),
+    RebuildFinished(ShardDriverGeneration, RebuildResult),
     /// A read found a replica to be corrupt.
     Corrupt(ShardId, StoreError),
     Stop,
@@ -100,7 +99,7 @@ impl ShardInput {
 }
 
 /// The state that the driver shares with its handles. It survives restarts of the driver.
-pub struct DriverShared {
+pub struct ShardDriverShared {
     inbox: SyncSender<ShardInput>,
     /// The total payload of the queued inputs.
     queued_bytes: Arc<ByteBudget>,
@@ -115,7 +114,7 @@ pub struct DriverShared {
     own_writes: OwnWrites,
 }
 
-impl DriverShared {
+impl ShardDriverShared {
     pub fn new(inbox: SyncSender<ShardInput>, queued_bytes: Arc<ByteBudget>) -> Arc<Self> {
         let serving = (0..SHARDS).map(|_| AtomicU64::new(0)).collect();
         let stopped = AtomicBool::new(false);
@@ -215,11 +214,11 @@ impl DriverShared {
 /// The handle to this node's shard driver. Cheap to clone.
 #[derive(Clone)]
 pub struct ShardDriverHandle {
-    shared: Arc<DriverShared>,
+    shared: Arc<ShardDriverShared>,
 }
 
 impl ShardDriverHandle {
-    pub fn new(shared: Arc<DriverShared>) -> Self {
+    pub fn new(shared: Arc<ShardDriverShared>) -> Self {
         Self { shared }
     }
 
@@ -291,16 +290,38 @@ impl ShardDriverHandle {
     }
 }
 
+/// Everything needed to create a driver. The supervisor keeps it for restarts.
+#[derive(Clone)]
+pub struct ShardDriverSetup {
+    pub me: NodeId,
+    pub incarnation: Incarnation,
+    pub store: StoreOptions,
+    pub net: Net,
+    /// Provides the shard table, sessions and locks.
+    pub consensus: Consensus,
+    /// Runs background tasks and blocking work.
+    pub runtime: tokio::runtime::Handle,
+    pub shared: Arc<ShardDriverShared>,
+    /// The quota of each user, in bytes.
+    pub user_bytes: u64,
+    /// Users who have recently written to this node's shards.
+    pub writers: QuotaUsers,
+    /// Closes when the last clone of this setup is dropped.
+    pub inbox: Arc<Mutex<Receiver<ShardInput>>>,
+    /// The number of restarts so far.
+    pub generation: ShardDriverGeneration,
+}
+
 /// Drives this node's shard replicas.
 pub struct ShardDriver {
-    pub(super) generation: DriverGeneration,
+    pub(super) generation: ShardDriverGeneration,
     pub(super) me: NodeId,
     pub(super) incarnation: Incarnation,
     pub(super) store: Arc<ShardStore>,
     pub(super) net: Net,
     pub(super) consensus: Consensus,
     pub(super) runtime: tokio::runtime::Handle,
-    pub(super) shared: Arc<DriverShared>,
+    pub(super) shared: Arc<ShardDriverShared>,
     /// The quota of each user, in bytes.
     pub(super) user_bytes: u64,
     pub(super) replicas: BTreeMap<ShardId, HostedReplica>,

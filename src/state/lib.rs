@@ -17,17 +17,20 @@
 //!
 //! | Modules | Purpose |
 //! |---|---|
+//! | `setup`, `actor`, `metrics` | Startup, supervision and metrics |
+//! | `replica`, `values`, `store` | The replication protocol, the contents of a shard, and their storage |
 //! | `local` | Cached values, change detection, pushes, pulls and local locks |
 //! | `global`, `client`, `write_ids`, `grants` | The interface and the client of the global tier |
-//! | `stream`, `overview` | Large values and listings, for the gateway |
+//! | `stream`, `overview`, `peer_query` | Large values and listings, for the gateway |
 //! | `export` | Sparse reads of one version, for backups |
 //! | `serve`, `primary_ops`, `pending_ops` | Operations at the primary |
 //! | `read_leases`, `quota`, `listing` | Read leases, user quotas and listings at the primary |
-//! | `driver`, `effects`, `apply`, `rebuild` | The driver thread |
+//! | `driver`, `effects`, `apply`, `rebuild`, `hosted_replica`, `disk_full` | The driver thread |
 //! | `outbound`, `own_writes` | Replication messages |
 //! | `rows`, `row_ops` | Storage of durable calls |
 //! | `trees`, `tree_log`, `tree_values`, `content_cache` | Storage of file trees |
 //! | `tree_pins`, `tree_sweep`, `tree_repair` | Their garbage collection and repair |
+//! | `fake` | An in-memory global tier, for tests |
 
 pub mod access;
 mod actor;
@@ -46,16 +49,17 @@ mod hosted_replica;
 mod lazy_upload_tests;
 mod listing;
 pub mod local;
-pub mod metrics;
+mod metrics;
 mod outbound;
 pub mod overview;
 mod own_writes;
+mod peer_query;
 mod pending_ops;
 mod primary_ops;
 mod quota;
 mod read_leases;
 mod rebuild;
-pub mod replica;
+mod replica;
 mod row_ops;
 mod rows;
 mod serve;

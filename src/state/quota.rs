@@ -17,7 +17,7 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 
 use super::driver::{ShardDriver, ShardDriverHandle, ShardInput};
-use super::setup::query_node;
+use super::peer_query::query_node;
 use super::values::KEY_COST;
 
 /// How often local usage is counted exactly. In between, writes are added to the last count.

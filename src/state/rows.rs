@@ -14,8 +14,9 @@ use tokio::time::timeout_at;
 
 use super::driver::ShardInput;
 use super::global::{Destination, StateError};
+use super::peer_query::query_node;
 use super::row_ops::RowPage;
-use super::setup::{State, query_node};
+use super::setup::State;
 
 const LIST_RETRY_DELAY: Duration = Duration::from_millis(100);
 

@@ -6,13 +6,11 @@ use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use faasm_config::StateOptions;
 use faasm_consensus::Consensus;
 use faasm_memory::NodeMemory;
 use faasm_net::{Net, ServiceId};
 use faasm_types::id::{Incarnation, NodeId};
-use faasm_wire::decode;
 use faasm_wire::shards::{ShardSet, StateKey};
 use faasm_wire::state::{ListValues, ListedValue, StateNodeRequest, StateNodeResponse};
 use futures_util::future::join_all;
@@ -22,12 +20,15 @@ use tokio::task::{AbortHandle, JoinHandle};
 use tokio::time::timeout_at;
 
 use super::access::StateProvider;
-use super::actor::{ShardDriverSetup, ShardSupervisor};
+use super::actor::ShardSupervisor;
 use super::client::StateClient;
-use super::driver::{DriverShared, INBOX_CAPACITY, ShardDriverHandle, ShardInput};
+use super::driver::{
+    INBOX_CAPACITY, ShardDriverHandle, ShardDriverSetup, ShardDriverShared, ShardInput,
+};
 use super::global::GlobalTier;
 use super::grants::LockGrants;
 use super::local::{LocalTier, LocalTierSetup};
+use super::peer_query::query_node;
 use super::quota::{QuotaUsers, exchange_usage};
 use super::serve::{PrimaryService, ReplicaService};
 use super::store::{ShardStore, StoreError, StoreOptions};
@@ -91,7 +92,7 @@ impl State {
         let opened = runtime.spawn_blocking(move || ShardStore::open(open_options, 0)).await;
         let store = opened.map_err(std::io::Error::other)??;
         let (inbox, inputs) = sync_channel(INBOX_CAPACITY);
-        let shared = DriverShared::new(inbox, memory.budgets.shard_queue.clone());
+        let shared = ShardDriverShared::new(inbox, memory.budgets.shard_queue.clone());
         let driver_handle = ShardDriverHandle::new(shared.clone());
         let writers = QuotaUsers::default();
         let driver_setup = ShardDriverSetup {
@@ -258,17 +259,6 @@ impl State {
             );
         }
     }
-}
-
-/// Sends a request without a body to another node. Returns `None` unless a valid reply arrives.
-pub(super) async fn query_node(
-    net: &Net,
-    node: NodeId,
-    request: &StateNodeRequest,
-    deadline: Instant,
-) -> Option<StateNodeResponse> {
-    let reply = net.request(node, ServiceId::State, request, Bytes::new(), deadline).await;
-    decode("state reply", &reply.ok()?.head).ok()
 }
 
 /// Notifies the driver of every change in the shard table.

@@ -1,13 +1,12 @@
-//! File trees over a store that runs out of quota, becomes unreachable or loses its answers, in
+//! File trees over a store that runs out of quota, becomes unreachable or loses its responses, in
 //! virtual time.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use faasm_files::change::{Inode, NewEntry, PutCondition, ROOT, TreeChange, TreeRecord};
-use faasm_files::locks::FLOCK;
-use faasm_files::put::PutDestination;
-use faasm_files::stream::FileSnapshot;
-use faasm_files::{CachedFile, FileWriter, LockRequest, TreeMount};
+use faasm_files::{
+    CachedFile, FLOCK, FileSnapshot, FileWriter, LockRequest, PutDestination, TreeMount,
+};
 use faasm_types::id::Name;
 use faasm_util::budget::ByteBudget;
 use faasm_wire::shards::{FILE_KEY_PREFIX, StateKey};
@@ -28,8 +27,8 @@ enum Fault {
     None,
     QuotaExhausted,
     Unreachable,
-    /// The next write is stored, but its answer and everything after it is lost.
-    LosesAnswer,
+    /// The next write is stored, but its response and everything after it is lost.
+    LosesResponse,
     /// Each write takes ten seconds.
     Slow,
     /// Every write is rejected.
@@ -78,7 +77,7 @@ impl GlobalTier for FaultyLink {
                     return Err(StateError::Rejected(OpRejection::TooBig("quota".into())));
                 }
                 Fault::Unreachable => return Err(StateError::Unavailable("cut".into())),
-                Fault::LosesAnswer => {
+                Fault::LosesResponse => {
                     *self.fault.lock() = Fault::Unreachable;
                     self.owner.write(to, write, body).await?;
                     return Err(StateError::Indeterminate("cut".into()));
@@ -99,7 +98,7 @@ struct MountedNode {
 }
 
 impl MountedNode {
-    /// The session of node 1 counts as over for everyone else.
+    /// All other nodes consider the session of node 1 expired.
     fn new(owner: &Arc<MemoryPrimary>, node: u64) -> Self {
         let (fault, reads) = (Mutex::new(Fault::None), AtomicUsize::new(0));
         let link = Arc::new(FaultyLink { owner: owner.clone(), fault, reads });
@@ -179,7 +178,7 @@ async fn a_failed_background_flush_keeps_the_data_and_reports_the_error() {
 
 #[tokio::test(start_paused = true)]
 async fn an_append_is_stored_once_after_a_long_outage() {
-    for fault in [Fault::Unreachable, Fault::LosesAnswer] {
+    for fault in [Fault::Unreachable, Fault::LosesResponse] {
         let (_, a, b) = two_nodes();
         let file = a.create("f").await;
         a.set(fault);
@@ -195,7 +194,7 @@ async fn an_append_is_stored_once_after_a_long_outage() {
 async fn an_append_is_stored_once_although_its_record_was_compacted_away_unseen() {
     let (_, a, b) = two_nodes();
     let file = a.create("f").await;
-    a.set(Fault::LosesAnswer);
+    a.set(Fault::LosesResponse);
     a.append(&file, b"once").await.unwrap();
     sleep(Duration::from_secs(1)).await;
     b.put("large", vec![1; 60_000]).await;

@@ -21,8 +21,7 @@ use parking_lot::Mutex;
 use super::global::{Destination, GlobalTier, StateError};
 use super::stream::{FRAGMENT_TIMEOUT, GlobalValue, ValueCommit, ValueWriter};
 use super::tree_pins::StoredTreePins;
-use super::tree_values::{TreeValue, TreeValues};
-use super::trees::HOME;
+use super::tree_values::{HOME, TreeValue, TreeValues};
 
 /// How long a compacted log is kept, so that other nodes can read its end and keep their caches.
 const LOG_RETENTION: Duration = Duration::from_secs(10);

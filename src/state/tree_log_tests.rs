@@ -1,8 +1,7 @@
 use std::collections::BTreeMap;
 
 use faasm_files::change::{Inode, NewEntry, ROOT, TreeChange};
-use faasm_files::locks::LockOwner;
-use faasm_files::{LockRequest, TreeMount};
+use faasm_files::{LockOwner, LockRequest, TreeMount};
 use faasm_types::id::Name;
 use faasm_util::budget::ByteBudget;
 use faasm_wire::shards::{FILE_KEY_PREFIX, StateKey};

@@ -1,8 +1,6 @@
 //! Pins of file trees, in virtual time.
 
-use faasm_files::export::TreeExport;
-use faasm_files::pin::PinnedReadError;
-use faasm_files::put::FileUpload;
+use faasm_files::{FileUpload, PinnedReadError, TreeExport};
 
 use super::*;
 

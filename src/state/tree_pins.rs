@@ -1,4 +1,5 @@
-//! Stores the [pins](faasm_files::pin) of a file tree, and defers the deletions that they prevent.
+//! Stores the [pins](faasm_files::PinnedTree) of a file tree, and defers the deletions that they
+//! prevent.
 //!
 //! The value `pins` has the pins as JSON, and changes by compare-and-set. The value `deferred` has
 //! one line for each unused value that a pin keeps. Both exist only while they have entries, and are

@@ -18,7 +18,8 @@ use super::global::{GlobalTier, StateError};
 use super::stream::GlobalValue;
 use super::tree_log::StoredTreeLog;
 use super::tree_pins::DEFERRED;
-use super::trees::{HOME, PAGE_SIZE};
+use super::tree_values::HOME;
+use super::trees::PAGE_SIZE;
 
 const LIST_TIMEOUT: Duration = Duration::from_secs(15);
 

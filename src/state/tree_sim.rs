@@ -9,8 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use faasm_files::change::{NewEntry, PutCondition, ROOT, TreeChange};
-use faasm_files::put::PutDestination;
-use faasm_files::{FileError, TreeMount};
+use faasm_files::{FileError, PutDestination, TreeMount};
 use faasm_harness::{announce_seed, setting};
 use faasm_types::id::Name;
 use faasm_util::budget::ByteBudget;

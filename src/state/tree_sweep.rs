@@ -16,8 +16,8 @@ use futures_util::future::BoxFuture;
 use super::content_cache;
 use super::stream::GlobalValue;
 use super::tree_pins::TreePinTable;
-use super::tree_values::{TreeValue, TreeValues};
-use super::trees::{HOME, PAGE_SIZE, StateTrees};
+use super::tree_values::{HOME, TreeValue, TreeValues};
+use super::trees::{PAGE_SIZE, StateTrees};
 
 /// Returns whether a job is still known. If it is not, its files can no longer be requested.
 pub type JobExistsCheck = Box<dyn Fn(CallId) -> BoxFuture<'static, bool> + Send + Sync>;

@@ -10,6 +10,9 @@ use futures_util::{StreamExt, stream};
 use super::global::{GlobalTier, StateError};
 use super::stream::GlobalValue;
 
+/// The name of the tree that holds a user's own files.
+pub(super) const HOME: &str = "home";
+
 const MAX_CONCURRENT_DELETES: usize = 8;
 
 /// The role of a value in its tree.

@@ -19,7 +19,7 @@ use super::global::GlobalTier;
 use super::setup::State;
 use super::stream::GlobalValue;
 use super::tree_log::StoredTreeLog;
-use super::tree_values::delete_all;
+use super::tree_values::{HOME, delete_all};
 
 /// How long an unused tree stays mounted, so that its user's next call need not load it again.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -27,8 +27,6 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_IDLE_TREES: usize = 1_000;
 /// Threads for all trees: with two, the compaction of one tree does not stop the others.
 const THREADS: usize = 2;
-/// The name of the tree that holds a user's own files.
-pub(super) const HOME: &str = "home";
 const LIST_TIMEOUT: Duration = Duration::from_secs(15);
 pub(super) const PAGE_SIZE: u32 = 1_000;
 

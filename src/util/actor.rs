@@ -88,10 +88,19 @@ where
     }
 }
 
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct CaughtPanic {
+    pub message: String,
+}
+
 /// Runs a future that others wait for. If it panics, returns the panic's message, so that the
 /// caller can fail the waiters instead of leaving them until their deadline.
-pub async fn catch_panic<T>(work: impl Future<Output = T>) -> Result<T, String> {
-    AssertUnwindSafe(work).catch_unwind().await.map_err(|panic| panic_text(&*panic))
+pub async fn catch_panic<T>(work: impl Future<Output = T>) -> Result<T, CaughtPanic> {
+    AssertUnwindSafe(work)
+        .catch_unwind()
+        .await
+        .map_err(|panic| CaughtPanic { message: panic_text(&*panic) })
 }
 
 /// Extracts the message from a panic payload.

@@ -17,7 +17,7 @@ pub struct ByteBudget {
 
 impl ByteBudget {
     /// Creates an independent budget. A budget for the node's memory belongs in
-    /// [`faasm_memory`] instead.
+    /// `faasm_memory` instead.
     pub fn new(limit: u64) -> Arc<Self> {
         let (used, is_starved) = Default::default();
         Arc::new(Self { limit, used, parent: None, guaranteed: limit, is_starved })

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use faasm_calls::ports::{CallPorts, CallTransport, ConsensusView, InstanceHost};
+use faasm_calls::ports::{
+    CallPorts, CallTransport, ConsensusView, InstanceHost, PayloadFetchError,
+};
 use faasm_config::CallOptions;
 use faasm_instance::CallTask;
 use faasm_instance::network::NetworkPolicy;
@@ -116,16 +118,16 @@ impl CallTransport for SimPorts {
         head: CallBulk,
         len: u64,
         deadline: Instant,
-    ) -> BoxFuture<'_, Result<Bytes, String>> {
+    ) -> BoxFuture<'_, Result<Bytes, PayloadFetchError>> {
         Box::pin(async move {
             let response =
                 self.exchange(from, |number| CallPacketBody::Fetch(number, head), deadline).await;
             if matches!(head, CallBulk::Input(..)) && self.world.breaks_stream() {
-                return Err("simulated".to_owned());
+                return Err(PayloadFetchError::Incomplete);
             }
-            let bytes = response.map_err(|error| error.to_string())?;
-            let bytes = bytes.ok_or("the node no longer has the data")?.1;
-            (bytes.len() as u64 == len).then_some(bytes).ok_or_else(|| "other bytes".to_owned())
+            let bytes = response?;
+            let bytes = bytes.ok_or(PayloadFetchError::Gone)?.1;
+            (bytes.len() as u64 == len).then_some(bytes).ok_or(PayloadFetchError::WrongLength)
         })
     }
 }

@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 use super::framing::ResponseFraming;
 
 /// The maximum number of bytes in flight in each direction. It sustains several Gbit/s on a LAN.
-pub(super) const MAX_WINDOW: usize = 256 << 10;
+pub(crate) const MAX_WINDOW: usize = 256 << 10;
 const MIN_WINDOW: usize = 4 << 10;
 /// The bytes that the windows of all calls from other nodes share, so that together they stay well
 /// below the default of `net.queue_bytes`.
@@ -67,7 +67,7 @@ struct BodyState {
 impl EndpointAttempt {
     /// `remote_streams` is the node's counter of calls whose origin is another node, if this is
     /// one.
-    pub(super) fn new(
+    pub(crate) fn new(
         request: Arc<EndpointRequest>,
         send: SendToOrigin,
         remote_streams: Option<Arc<()>>,
@@ -93,7 +93,7 @@ impl EndpointAttempt {
         self.flush(&mut output);
     }
 
-    pub(super) fn on_consumed(&self, len: usize) {
+    pub(crate) fn on_consumed(&self, len: usize) {
         let mut output = self.output.lock();
         output.in_flight = output.in_flight.saturating_sub(len);
         self.flush(&mut output);
@@ -101,11 +101,11 @@ impl EndpointAttempt {
         self.progress.notify_waiters();
     }
 
-    pub(super) fn on_disconnected(&self) {
+    pub(crate) fn on_disconnected(&self) {
         self.output.lock().is_disconnected = true;
     }
 
-    pub(super) fn on_body(&self, piece: Bytes) {
+    pub(crate) fn on_body(&self, piece: Bytes) {
         let mut body = self.body.lock();
         if std::mem::take(&mut body.is_requested) {
             body.piece = Some(piece);

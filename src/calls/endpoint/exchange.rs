@@ -15,8 +15,7 @@ use parking_lot::Mutex;
 use super::attempt::MAX_WINDOW;
 use super::framing::ResponseFraming;
 use super::head::ResponseHead;
-use crate::completion::{CallOutcome, CallPayload};
-use crate::live::AttemptId;
+use crate::completion::{AttemptId, CallOutcome, CallPayload};
 
 /// More unconsumed output than a host that respects its window can cause.
 const MAX_BUFFERED: usize = 2 * MAX_WINDOW;
@@ -126,21 +125,21 @@ impl HttpExchange {
         self.host.get().copied()
     }
 
-    pub(super) fn bind(&self, host: NodeId, id: AttemptId) {
+    pub(crate) fn bind(&self, host: NodeId, id: AttemptId) {
         let bound = self.host.get_or_init(|| (host, id));
         debug_assert!(*bound == (host, id), "a call was retried after it used its exchange");
     }
 
-    pub(super) fn on_output(&self, output: &[u8]) {
+    pub(crate) fn on_output(&self, output: &[u8]) {
         self.update(|response| response.feed(output));
     }
 
-    pub(super) fn on_output_closed(&self) {
+    pub(crate) fn on_output_closed(&self) {
         self.update(|response| response.end_with_code(0));
     }
 
     /// Reads from the request body. Returns `None` if that fails, which also fails the response.
-    pub(super) async fn read_body(&self, max_len: usize) -> Option<Bytes> {
+    pub(crate) async fn read_body(&self, max_len: usize) -> Option<Bytes> {
         let mut body = self.body.lock().take()?;
         match body.read(max_len).await {
             Ok(bytes) => {

@@ -9,8 +9,8 @@ use faasm_types::id::{Attempt, CallId, NodeId};
 use faasm_wire::calls::CallMessage;
 
 use super::{CallRoute, CallTree, CancelScope, HostedStage, OriginatedCall, TreeEffect};
-use crate::completion::CallOutcome;
-use crate::live::{AttemptId, LiveCall};
+use crate::completion::{AttemptId, CallOutcome};
+use crate::live::LiveCall;
 use crate::spec::CallSpec;
 
 /// How long after the deadline the origin still waits for a remote node to report the abort.

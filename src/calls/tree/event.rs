@@ -10,8 +10,8 @@ use faasm_wire::calls::CallMessage;
 use tokio::sync::oneshot;
 
 use crate::accounts::CallPermit;
-use crate::completion::{CallOutcome, Completion};
-use crate::live::{AttemptId, LiveCall};
+use crate::completion::{AttemptId, CallOutcome, Completion};
+use crate::live::LiveCall;
 use crate::spec::CallSpec;
 
 /// A call that needs a node to run on.

@@ -41,8 +41,8 @@ use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{Attempt, CallId, NodeId};
 use faasm_wire::calls::CallMessage;
 
-use super::completion::CallOutcome;
-use super::live::{AttemptId, LiveCall};
+use super::completion::{AttemptId, CallOutcome};
+use super::live::LiveCall;
 use super::spec::CallSpec;
 pub use event::{CallOrigin, CallRoute, CancelScope, TreeEffect, TreeEvent, UnplacedCall};
 use recent_cancels::RecentCancels;

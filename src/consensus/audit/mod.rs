@@ -6,7 +6,7 @@
 
 pub(super) mod local;
 mod queue;
-pub mod table;
+pub(super) mod table;
 #[cfg(test)]
 mod tests;
 mod writer;

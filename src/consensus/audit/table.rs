@@ -7,6 +7,8 @@ use faasm_wire::audit::{AuditBatch, AuditEvent};
 use faasm_wire::consensus::{CommandResponse, RequestId};
 use serde::{Deserialize, Serialize};
 
+use crate::rejection::InvalidMetadata;
+
 /// Retained changes: about 3 MB, which every node keeps in memory and every snapshot contains.
 pub const MAX_CHANGES: usize = 10_000;
 /// Retained events of denied and failed requests.
@@ -117,9 +119,9 @@ impl AuditTable {
             .then(|| serde_json::to_vec(&section).expect("events have only strings and numbers"))
     }
 
-    pub(crate) fn from_section(bytes: &[u8]) -> Result<Self, String> {
-        let AuditSection { events, last_batches } =
-            serde_json::from_slice(bytes).map_err(|error| format!("invalid audit log: {error}"))?;
+    pub(crate) fn from_section(bytes: &[u8]) -> Result<Self, InvalidMetadata> {
+        let AuditSection { events, last_batches } = serde_json::from_slice(bytes)
+            .map_err(|error| InvalidMetadata::Section("audit log", error))?;
         let mut table = Self { last_batches, ..Self::default() };
         events.into_iter().for_each(|event| table.push(event));
         Ok(table)

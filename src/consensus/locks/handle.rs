@@ -15,7 +15,7 @@ use super::request::{LockError, LockGrant, LockListener, LockRequest};
 use super::table::LockStatus;
 use crate::ProposeError;
 use crate::handle::Consensus;
-use crate::inbox::{DriverInput, LockReply};
+use crate::inbox::{LockReply, RaftDriverInput};
 
 /// How long to wait for the driver's response after the caller's deadline, or for a deadlock check.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -65,7 +65,7 @@ impl Consensus {
         let ticket = shared.locks.next_ticket();
         let (reply, mut response) = oneshot::channel();
         let request = LockRequest::Lock { ticket, call, key: key.clone(), mode };
-        let input = DriverInput::Lock(request, Some(LockReply::Grant(reply)));
+        let input = RaftDriverInput::Lock(request, Some(LockReply::Grant(reply)));
         if !shared.locks.is_overflow_empty() || !self.inner.inbox.try_push(input) {
             return Err(LockError::Full);
         }
@@ -145,7 +145,7 @@ impl Consensus {
         deadline: Instant,
     ) -> Result<Vec<LockStatus>, ProposeError> {
         let (reply, response) = oneshot::channel();
-        self.submit(DriverInput::ListLocks(max, reply))?;
+        self.submit(RaftDriverInput::ListLocks(max, reply))?;
         let locks = timeout_at(deadline.into(), response).await.ok().and_then(Result::ok);
         let reason = "the consensus service on this node did not respond";
         locks.ok_or_else(|| ProposeError::NoQuorum(reason.into()))
@@ -155,7 +155,7 @@ impl Consensus {
     /// waits. Returns this node's calls in one such cycle, or nothing if none was found.
     pub async fn find_deadlock(&self, waits: BTreeMap<CallId, Vec<CallId>>) -> Vec<CallId> {
         let (reply, response) = oneshot::channel();
-        let input = DriverInput::FindDeadlock(waits, reply);
+        let input = RaftDriverInput::FindDeadlock(waits, reply);
         if !self.inner.shared.locks.is_in_use() || !self.inner.inbox.try_push(input) {
             return Vec::new();
         }

@@ -254,8 +254,8 @@ fn locks_are_limited_per_user() {
     }
     assert_eq!(world.acquire(1, "more", Write), Full);
     let others = StateKey { user: "bob".into(), key: "k".into() };
-    let answer = world.locks.acquire(1, others, Write, holder(1), &mut world.changes);
-    assert!(matches!(answer, Granted(_)));
+    let response = world.locks.acquire(1, others, Write, holder(1), &mut world.changes);
+    assert!(matches!(response, Granted(_)));
     world.end(&[7]);
     assert!(matches!(world.acquire(7, "more", Write), Granted(_)));
 }

@@ -30,6 +30,17 @@ pub struct MemberTable {
     ca: Option<ClusterCa>,
 }
 
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum SessionDenied {
+    #[error(
+        "node {0} is not a member of the cluster (it was removed or never joined); start it with \
+         an empty data directory and `--join`"
+    )]
+    NotMember(NodeId),
+    #[error("node {0} presented a key that is not registered for it")]
+    UnknownKey(NodeId),
+}
+
 impl MemberTable {
     /// Whether the cluster has been bootstrapped. Until then, the settings define the members.
     pub fn is_bootstrapped(&self) -> bool {
@@ -73,24 +84,19 @@ impl MemberTable {
         &mut self,
         node: NodeId,
         key: Option<KeyHash>,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, SessionDenied> {
         if !self.is_bootstrapped() {
             return Ok(false);
         }
         let Some(member) = self.members.get_mut(&node) else {
-            return Err(format!(
-                "node {node} is not a member of the cluster (it was removed or never joined); \
-                 start it with an empty data directory and `--join`"
-            ));
+            return Err(SessionDenied::NotMember(node));
         };
         match key {
             Some(key) if member.keys.is_empty() => {
                 member.keys.push(key);
                 Ok(true)
             }
-            Some(key) if !member.keys.contains(&key) => {
-                Err(format!("node {node} presented a key that is not registered for it"))
-            }
+            Some(key) if !member.keys.contains(&key) => Err(SessionDenied::UnknownKey(node)),
             _ => Ok(false),
         }
     }

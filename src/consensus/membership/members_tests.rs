@@ -70,7 +70,7 @@ fn a_join_uses_up_its_token_and_a_repeat_gets_the_same_id() {
 #[test]
 fn an_unknown_revoked_or_expired_token_is_rejected() {
     let mut members = bootstrapped(1);
-    let rejected = |answer| matches!(answer, CommandResponse::Rejected(_));
+    let rejected = |response| matches!(response, CommandResponse::Rejected(_));
     assert!(rejected(members.apply(join(9, TokenHash::of("guess"), 10))));
     let good = token(&mut members, 5);
     assert!(rejected(members.apply(join(9, good, 1000))));
@@ -101,7 +101,9 @@ fn node_ids_are_never_reused() {
     assert_eq!(members.apply(MemberCommand::Remove { node: NodeId(3) }), CommandResponse::Done);
     assert!(members.was_removed(NodeId(3)) && !members.was_removed(NodeId(4)));
     assert_eq!(members.apply(join(9, token, 10)), CommandResponse::Joined(NodeId(4)));
-    assert!(members.authorize_session(NodeId(3), None).unwrap_err().contains("was removed"));
+    assert!(
+        members.authorize_session(NodeId(3), None).unwrap_err().to_string().contains("was removed")
+    );
 }
 
 #[test]

@@ -13,6 +13,8 @@ use faasm_wire::users::{
     UserSettingsPut, UserToken,
 };
 
+use crate::rejection::InvalidMetadata;
+
 pub const MAX_USERS: usize = 10_000;
 /// Maximum number of tokens per user.
 pub const MAX_TOKENS: usize = 100;
@@ -294,9 +296,9 @@ impl UserTable {
     }
 
     /// Restores the output of [`Self::scopes_section`].
-    pub(crate) fn restore_scopes(&mut self, section: &[u8]) -> Result<(), String> {
+    pub(crate) fn restore_scopes(&mut self, section: &[u8]) -> Result<(), InvalidMetadata> {
         let scopes: Vec<([u8; 32], TokenScope)> = serde_json::from_slice(section)
-            .map_err(|error| format!("invalid token scopes: {error}"))?;
+            .map_err(|error| InvalidMetadata::Section("token scopes", error))?;
         self.scopes =
             scopes.into_iter().map(|(hash, scope)| (TokenHash(hash), Arc::new(scope))).collect();
         Ok(())
@@ -307,13 +309,14 @@ impl UserTable {
     pub(crate) fn restore(
         snapshot: Vec<(String, UserEntry)>,
         mut settings: impl FnMut(&str) -> Option<String>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, InvalidMetadata> {
         let mut users = Self::default();
         for (name, mut user) in snapshot {
             if let Some(text) = settings(&name) {
-                user.settings = Arc::new(UserSettings::from_json(&text)?);
+                user.settings =
+                    Arc::new(UserSettings::from_json(&text).map_err(InvalidMetadata::settings)?);
             }
-            let name = Name::new(&name).map_err(|error| error.to_string())?;
+            let name = Name::new(&name)?;
             users.tokens.extend(user.tokens.iter().map(|token| (token.hash, name.clone())));
             users.users.insert(name, user);
         }

@@ -15,6 +15,7 @@ use faasm_types::id::NodeId;
 
 use super::members::MemberTable;
 use crate::raft::group_config::GroupConfig;
+use crate::rejection::{NoLiveMajority, NotRemovable};
 
 pub const MAX_VOTERS: usize = 5;
 
@@ -122,7 +123,7 @@ pub fn next_step(
         };
     }
     if let Err(reason) = check_live_majority(&voters, nodes) {
-        return VoterPlan::Wait(reason);
+        return VoterPlan::Wait(reason.to_string());
     }
     if !voters.contains(&me) {
         return demote_leader(me, conf, nodes, &voters);
@@ -136,11 +137,11 @@ pub fn check_removable(
     node: NodeId,
     conf: &GroupConfig,
     nodes: &VoterHealthMap,
-) -> Result<(), String> {
+) -> Result<(), NotRemovable> {
     if !conf.is_voter(node) {
         return Ok(());
     }
-    let reject = |reason: String| format!("cannot remove node {node} now: {reason}");
+    let reject = |cause| NotRemovable::Quorum(node, cause);
     check_live_majority(conf.voters(), nodes).map_err(reject)?;
     let mut after = nodes.clone();
     after.insert(node, VoterHealth { member: false, ..health_of(nodes, node) });
@@ -220,19 +221,12 @@ fn leaving_voters(
 }
 
 /// Checks that a majority of these voters is live.
-fn check_live_majority(voters: &[NodeId], nodes: &VoterHealthMap) -> Result<(), String> {
+fn check_live_majority(voters: &[NodeId], nodes: &VoterHealthMap) -> Result<(), NoLiveMajority> {
     if GroupConfig::new(voters.to_vec(), Vec::new()).has_quorum(|id| health_of(nodes, id).live) {
         return Ok(());
     }
     let down = voters.iter().filter(|id| !health_of(nodes, **id).live).map(NodeId::to_string);
-    let down: Vec<String> = down.collect();
-    Err(format!(
-        "the voters would have no live majority: {} of {} down ({}); start or remove those \
-         nodes first",
-        down.len(),
-        voters.len(),
-        down.join(", ")
-    ))
+    Err(NoLiveMajority { down: down.collect(), voters: voters.len() })
 }
 
 /// Plans the demotion of the leader. It first transfers leadership to another voter. If no voter

@@ -136,7 +136,7 @@ fn no_change_loses_the_live_majority() {
     down(&mut nodes, 5, 1);
     assert!(check_removable(NodeId(4), &group, &nodes).is_ok());
     down(&mut nodes, 3, 1);
-    let reason = check_removable(NodeId(4), &group, &nodes).unwrap_err();
+    let reason = check_removable(NodeId(4), &group, &nodes).unwrap_err().to_string();
     assert!(
         reason.contains("cannot remove node n4 now") && reason.contains("n3, n4, n5"),
         "{reason}"

@@ -7,6 +7,7 @@ use faasm_wire::protocol::{ProtocolCommand, ProtocolRange, UnsupportedVersion};
 
 use super::table::ProtocolTable;
 use crate::machine::{MachineChange, StateMachine};
+use crate::rejection::rejected;
 
 impl StateMachine {
     pub(crate) fn apply_protocol(
@@ -18,7 +19,7 @@ impl StateMachine {
         let mut table = ProtocolTable::clone(&self.protocol);
         let session_of = |node| self.session(node).map(|session| session.id.incarnation);
         if let Err(reason) = table.apply(id, command, &self.members, session_of) {
-            return CommandResponse::Rejected(reason);
+            return rejected(reason);
         }
         self.protocol = Arc::new(table);
         changes.push(MachineChange::Protocol(self.protocol.clone()));

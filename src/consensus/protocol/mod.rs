@@ -22,6 +22,6 @@
 mod apply;
 mod handle;
 pub mod marker;
-pub mod table;
+pub(super) mod table;
 
 pub use handle::VersionNotAdopted;

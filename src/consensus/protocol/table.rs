@@ -9,6 +9,7 @@ use faasm_wire::protocol::{ProtocolCommand, ProtocolRange};
 use serde::{Deserialize, Serialize};
 
 use crate::membership::members::MemberTable;
+use crate::rejection::InvalidMetadata;
 
 /// Far longer than any release number. It bounds the replicated state.
 const MAX_RELEASE_CHARS: usize = 64;
@@ -26,6 +27,16 @@ pub struct AnnouncedBuild {
 pub struct ProtocolTable {
     version: Option<u16>,
     nodes: BTreeMap<u64, AnnouncedBuild>,
+}
+
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "cannot raise the cluster version to {version}: {}; upgrade and start every node, or remove it",
+    .obstacles.join(", ")
+)]
+pub(crate) struct CannotRaiseVersion {
+    version: u16,
+    obstacles: Vec<String>,
 }
 
 impl ProtocolTable {
@@ -69,7 +80,7 @@ impl ProtocolTable {
         command: ProtocolCommand,
         members: &MemberTable,
         session_of: impl Fn(NodeId) -> Option<Incarnation>,
-    ) -> Result<(), String> {
+    ) -> Result<(), CannotRaiseVersion> {
         match command {
             ProtocolCommand::Announce { range, release, initial } => {
                 let release = release.chars().take(MAX_RELEASE_CHARS).collect();
@@ -83,11 +94,7 @@ impl ProtocolTable {
                 let obstacle = |node: &NodeId| self.obstacle(*node, session_of(*node), version);
                 let obstacles: Vec<String> = members.all().keys().filter_map(obstacle).collect();
                 if !obstacles.is_empty() {
-                    return Err(format!(
-                        "cannot raise the cluster version to {version}: {}; upgrade and start \
-                         every node, or remove it",
-                        obstacles.join(", ")
-                    ));
+                    return Err(CannotRaiseVersion { version, obstacles });
                 }
                 self.version = Some(version);
             }
@@ -100,8 +107,9 @@ impl ProtocolTable {
         self.version.map(|_| serde_json::to_vec(self).expect("the table has no invalid JSON keys"))
     }
 
-    pub(crate) fn from_section(bytes: &[u8]) -> Result<Self, String> {
-        serde_json::from_slice(bytes).map_err(|error| format!("invalid protocol table: {error}"))
+    pub(crate) fn from_section(bytes: &[u8]) -> Result<Self, InvalidMetadata> {
+        serde_json::from_slice(bytes)
+            .map_err(|error| InvalidMetadata::Section("protocol table", error))
     }
 }
 
@@ -136,7 +144,7 @@ mod tests {
             cluster
         }
 
-        fn apply(&mut self, node: u64, command: ProtocolCommand) -> Result<(), String> {
+        fn apply(&mut self, node: u64, command: ProtocolCommand) -> Result<(), CannotRaiseVersion> {
             let node = NodeId(node);
             let id = RequestId { node, incarnation: self.sessions[&node], number: 1 };
             self.table.apply(id, command, &self.members, |node| self.sessions.get(&node).copied())
@@ -152,7 +160,7 @@ mod tests {
             self.apply(node, ProtocolCommand::Announce { range, release, initial: max }).unwrap();
         }
 
-        fn raise(&mut self, version: u16) -> Result<(), String> {
+        fn raise(&mut self, version: u16) -> Result<(), CannotRaiseVersion> {
             self.apply(1, ProtocolCommand::Raise { version })
         }
     }
@@ -161,13 +169,13 @@ mod tests {
     fn the_version_rises_only_on_request_and_when_every_member_supports_it() {
         let mut cluster = Cluster::at_version_12();
         cluster.restart(1, 13);
-        assert!(cluster.raise(13).unwrap_err().contains("13: n2 supports only 12;"));
+        assert!(cluster.raise(13).unwrap_err().to_string().contains("13: n2 supports only 12;"));
         cluster.restart(2, 13);
         assert_eq!(cluster.table.version(), Some(12));
         assert_eq!((cluster.raise(13), cluster.raise(12)), (Ok(()), Ok(())));
         assert_eq!(cluster.table.version(), Some(13));
         let section = cluster.table.to_section().unwrap();
-        assert_eq!(ProtocolTable::from_section(&section), Ok(cluster.table));
+        assert_eq!(ProtocolTable::from_section(&section).unwrap(), cluster.table);
     }
 
     #[test]
@@ -176,9 +184,9 @@ mod tests {
         cluster.restart(1, 13);
         cluster.restart(2, 13);
         cluster.open_session(2);
-        assert!(cluster.raise(13).unwrap_err().contains("n2 is still starting"));
+        assert!(cluster.raise(13).unwrap_err().to_string().contains("n2 is still starting"));
         cluster.sessions.remove(&NodeId(2));
-        assert!(cluster.raise(13).unwrap_err().contains("n2 is down"));
+        assert!(cluster.raise(13).unwrap_err().to_string().contains("n2 is down"));
         assert_eq!(cluster.table.version(), Some(12));
     }
 }

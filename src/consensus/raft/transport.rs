@@ -3,10 +3,18 @@
 use std::time::Instant;
 
 use bytes::Bytes;
-use faasm_net::{Net, SendError, ServiceId};
+use faasm_net::{Net, RequestError, SendError, ServiceId};
 use faasm_types::id::NodeId;
 use faasm_wire::consensus::{ConsensusMessage, ConsensusRequest, ConsensusResponse};
 use futures_util::future::BoxFuture;
+
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RaftRequestError {
+    #[error(transparent)]
+    Request(#[from] RequestError),
+    #[error(transparent)]
+    Malformed(#[from] faasm_wire::MalformedMessage),
+}
 
 /// An unreliable transport: messages may be lost.
 pub trait RaftTransport: Send + Sync + 'static {
@@ -18,7 +26,7 @@ pub trait RaftTransport: Send + Sync + 'static {
         to: NodeId,
         request: ConsensusRequest,
         deadline: Instant,
-    ) -> BoxFuture<'static, Result<ConsensusResponse, String>>;
+    ) -> BoxFuture<'static, Result<ConsensusResponse, RaftRequestError>>;
     /// The reason why `node` is unreachable, or `None` if it is reachable.
     fn unreachable_reason(&self, node: NodeId) -> Option<String>;
 }
@@ -35,12 +43,11 @@ impl RaftTransport for NetTransport {
         to: NodeId,
         request: ConsensusRequest,
         deadline: Instant,
-    ) -> BoxFuture<'static, Result<ConsensusResponse, String>> {
+    ) -> BoxFuture<'static, Result<ConsensusResponse, RaftRequestError>> {
         let net = self.0.clone();
         Box::pin(async move {
             let reply = net.request(to, ServiceId::Consensus, &request, Bytes::new(), deadline);
-            let reply = reply.await.map_err(|error| error.to_string())?;
-            faasm_wire::decode("consensus response", &reply.head).map_err(|error| error.to_string())
+            Ok(faasm_wire::decode("consensus response", &reply.await?.head)?)
         })
     }
 

@@ -48,8 +48,12 @@ impl StateMachine {
         if let Err(error) = FunctionKey::new(user, name) {
             return CommandResponse::Rejected(error.to_string());
         }
-        let stored = Arc::make_mut(&mut self.secrets).put(user, name, secret);
-        stored.map_or_else(CommandResponse::OverQuota, |()| CommandResponse::Done)
+        match Arc::make_mut(&mut self.secrets).put(user, name, secret) {
+            Ok(()) => CommandResponse::Done,
+            Err(limit) => CommandResponse::OverQuota(format!(
+                "quota exceeded: {limit}; remove unused ones with `faasm secret rm`"
+            )),
+        }
     }
 
     fn remove_secret(&mut self, user: &str, name: &str, force: bool) -> CommandResponse {

@@ -15,6 +15,7 @@ use futures_util::stream::FuturesUnordered;
 use super::error::SecretError;
 use super::local::LocalSecrets;
 use crate::handle::Consensus;
+use crate::raft::transport::RaftRequestError;
 
 /// How long a peer may take to return or store a key.
 const PEER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -155,7 +156,7 @@ impl Consensus {
         &self,
         node: NodeId,
         request: ConsensusRequest,
-    ) -> futures_util::future::BoxFuture<'static, Result<ConsensusResponse, String>> {
+    ) -> futures_util::future::BoxFuture<'static, Result<ConsensusResponse, RaftRequestError>> {
         self.inner.transport.request(node, request, Instant::now() + PEER_TIMEOUT)
     }
 }

@@ -27,7 +27,7 @@ mod keys;
 pub(super) mod local;
 mod migration;
 mod settings;
-pub mod table;
+pub(super) mod table;
 #[cfg(test)]
 mod tests;
 

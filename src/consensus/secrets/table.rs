@@ -9,6 +9,7 @@ use faasm_wire::function::FunctionSettings;
 use serde::{Deserialize, Serialize};
 
 use super::error::SecretError;
+use crate::rejection::InvalidMetadata;
 
 pub const MAX_SECRETS_PER_USER: usize = 256;
 /// The limit on a user's encrypted secrets, so that one user cannot fill the table.
@@ -55,6 +56,17 @@ struct SecretsSection {
 
 fn size_of(name: &str, secret: &StoredSecret) -> usize {
     name.len() + secret.ciphertext.len()
+}
+
+/// The limit that a new secret would exceed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum SecretLimit {
+    #[error("a user can have at most {MAX_SECRETS_PER_USER} secrets")]
+    Count,
+    #[error("a user's encrypted secrets can total {} MiB", MAX_BYTES_PER_USER >> 20)]
+    UserBytes,
+    #[error("all users' encrypted secrets can total {} MiB", MAX_TABLE_BYTES >> 20)]
+    TableBytes,
 }
 
 impl SecretTable {
@@ -112,22 +124,26 @@ impl SecretTable {
     }
 
     /// Creates or replaces a secret. The error names the limit that this would exceed.
-    pub(super) fn put(&mut self, user: &str, name: &str, new: StoredSecret) -> Result<(), String> {
+    pub(super) fn put(
+        &mut self,
+        user: &str,
+        name: &str,
+        new: StoredSecret,
+    ) -> Result<(), SecretLimit> {
         let old = self.get(user, name).map(|old| size_of(name, old));
         let (count, own) =
             self.users.get(user).map_or((0, 0), |own| (own.by_name.len(), own.bytes));
         let after = |before: usize| before - old.unwrap_or(0) + size_of(name, &new);
-        let limit = if old.is_none() && count >= MAX_SECRETS_PER_USER {
-            format!("a user can have at most {MAX_SECRETS_PER_USER} secrets")
+        if old.is_none() && count >= MAX_SECRETS_PER_USER {
+            Err(SecretLimit::Count)
         } else if after(own) > MAX_BYTES_PER_USER {
-            format!("a user's encrypted secrets can total {} MiB", MAX_BYTES_PER_USER >> 20)
+            Err(SecretLimit::UserBytes)
         } else if after(self.users.values().map(|own| own.bytes).sum()) > MAX_TABLE_BYTES {
-            format!("all users' encrypted secrets can total {} MiB", MAX_TABLE_BYTES >> 20)
+            Err(SecretLimit::TableBytes)
         } else {
             self.insert(user, name, new);
-            return Ok(());
-        };
-        Err(format!("quota exceeded: {limit}; remove unused ones with `faasm secret rm`"))
+            Ok(())
+        }
     }
 
     fn insert(&mut self, user: &str, name: &str, new: StoredSecret) {
@@ -167,9 +183,10 @@ impl SecretTable {
             .then(|| serde_json::to_vec(&section).expect("the table has only strings and numbers"))
     }
 
-    pub(crate) fn from_section(bytes: &[u8]) -> Result<Self, String> {
+    pub(crate) fn from_section(bytes: &[u8]) -> Result<Self, InvalidMetadata> {
         let SecretsSection { keys, secrets, awaits_erasure, erase_through } =
-            serde_json::from_slice(bytes).map_err(|error| format!("invalid secrets: {error}"))?;
+            serde_json::from_slice(bytes)
+                .map_err(|error| InvalidMetadata::Section("secrets", error))?;
         let mut table = Self { keys, awaits_erasure, erase_through, users: BTreeMap::new() };
         for (user, name, secret) in secrets {
             table.insert(&user, &name, secret);

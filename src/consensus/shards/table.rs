@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use faasm_types::id::NodeId;
-use faasm_util::plural::counted;
 use faasm_wire::MalformedMessage;
 use faasm_wire::shards::{
     SHARD_REPLICAS, SHARDS, ShardChange, ShardCommand, ShardEntry, ShardId, ShardStep,
 };
 
 use crate::membership::members::MemberTable;
+use crate::rejection::{NotRemovable, ShardChangeError};
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ShardTable {
@@ -76,9 +76,9 @@ impl ShardTable {
         &mut self,
         command: &ShardCommand,
         context: ShardChangeContext<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), ShardChangeError> {
         if command.changes.len() > usize::from(SHARDS) {
-            return Err(format!("a command can change at most {SHARDS} shards"));
+            return Err(ShardChangeError::TooManyChanges);
         }
         let mut result = Ok(());
         for change in &command.changes {
@@ -92,26 +92,26 @@ impl ShardTable {
         &mut self,
         change: &ShardChange,
         context: ShardChangeContext<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), ShardChangeError> {
         let id = change.shard;
         if id.0 >= SHARDS {
-            return Err(format!("{id} does not exist"));
+            return Err(ShardChangeError::NoSuchShard(id));
         }
         let current = self.get(id).cloned();
         let revision = current.as_ref().map_or(0, |shard| shard.revision);
         if revision != change.expected_revision {
-            return Err(format!("{id} has revision {revision}, not {}", change.expected_revision));
+            return Err(ShardChangeError::Revision(id, revision, change.expected_revision));
         }
         let after = match (current, &change.step) {
             (None, ShardStep::Create { targets }) => create_shard(targets, context)?,
-            (None, _) => return Err(format!("{id} has not been created yet")),
+            (None, _) => return Err(ShardChangeError::NotCreated(id)),
             (Some(_), ShardStep::Create { .. }) => {
-                return Err(format!("{id} has already been created"));
+                return Err(ShardChangeError::AlreadyCreated(id));
             }
             (Some(shard), step) => {
                 let mut shard = ShardEntry::clone(&shard);
                 apply_step(&mut shard, step, context)
-                    .map_err(|reason| format!("{id}: {reason}"))?;
+                    .map_err(|reason| ShardChangeError::Step(id, Box::new(reason)))?;
                 shard.revision += 1;
                 shard
             }
@@ -131,16 +131,12 @@ impl ShardTable {
         &self,
         node: NodeId,
         context: ShardChangeContext<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), NotRemovable> {
         let count = self.held_only_by(node).len();
         if count == 0 || context.members.all().len() < 2 || !(context.live)(node) {
             return Ok(());
         }
-        Err(format!(
-            "node {node} has the only in-sync replica of {}; drain it and wait until the data has \
-             been copied to other nodes",
-            counted(count, "state shard")
-        ))
+        Err(NotRemovable::OnlyReplica { node, count })
     }
 
     /// The number of shards that have an in-sync replica on this node.
@@ -192,9 +188,12 @@ impl ShardTable {
     }
 }
 
-fn create_shard(targets: &[NodeId], context: ShardChangeContext<'_>) -> Result<ShardEntry, String> {
+fn create_shard(
+    targets: &[NodeId],
+    context: ShardChangeContext<'_>,
+) -> Result<ShardEntry, ShardChangeError> {
     check_targets(targets, context)?;
-    let owner = *targets.first().ok_or("the shard has no targets")?;
+    let owner = *targets.first().ok_or(ShardChangeError::ReplicaCount)?;
     let (in_sync, targets) = (targets.to_vec(), targets.to_vec());
     Ok(ShardEntry { epoch: 1, revision: 1, owner, in_sync, targets })
 }
@@ -203,60 +202,57 @@ fn apply_step(
     shard: &mut ShardEntry,
     step: &ShardStep,
     context: ShardChangeContext<'_>,
-) -> Result<(), String> {
+) -> Result<(), ShardChangeError> {
     let by_primary = context.proposer == shard.owner;
     match step {
-        ShardStep::Create { .. } => return Err("the shard has already been created".into()),
+        ShardStep::Create { .. } => unreachable!("`apply_change` handles the creation of a shard"),
         ShardStep::SetTargets { targets } => {
             check_targets(targets, context)?;
             shard.targets.clone_from(targets);
         }
         ShardStep::Promote { owner } => {
             if *owner == shard.owner {
-                return Err(format!("node {owner} is already the primary"));
+                return Err(ShardChangeError::AlreadyPrimary(*owner));
             }
             if !shard.in_sync.contains(owner) {
-                return Err(format!("node {owner} is not in sync"));
+                return Err(ShardChangeError::NotInSync(*owner));
             }
             if !by_primary && (context.live)(shard.owner) {
-                return Err(format!("the session of the primary, node {}, is live", shard.owner));
+                return Err(ShardChangeError::PrimaryIsLive(shard.owner));
             }
             if !(context.live)(*owner) {
-                return Err(format!("node {owner} has no live session"));
+                return Err(ShardChangeError::NoSession(*owner));
             }
             shard.owner = *owner;
             shard.epoch += 1;
         }
         ShardStep::Admit { node } => {
             if !by_primary {
-                return Err(format!("only the primary, node {}, can admit replicas", shard.owner));
+                return Err(ShardChangeError::OnlyPrimaryAdmits(shard.owner));
             }
             if !shard.targets.contains(node) {
-                return Err(format!("node {node} is not a target"));
+                return Err(ShardChangeError::NotTarget(*node));
             }
             if shard.in_sync.contains(node) {
-                return Err(format!("node {node} is already in sync"));
+                return Err(ShardChangeError::AlreadyInSync(*node));
             }
             if !(context.live)(*node) {
-                return Err(format!("node {node} has no live session"));
+                return Err(ShardChangeError::NoSession(*node));
             }
             shard.in_sync.push(*node);
         }
         ShardStep::Drop { node } => {
             if *node == shard.owner {
-                return Err(format!("node {node} is the primary"));
+                return Err(ShardChangeError::IsPrimary(*node));
             }
             if !shard.in_sync.contains(node) {
-                return Err(format!("node {node} is not in sync"));
+                return Err(ShardChangeError::NotInSync(*node));
             }
             if !by_primary && (context.live)(*node) && shard.targets.contains(node) {
-                return Err(format!(
-                    "node {node} is a live target, so only the primary can drop it"
-                ));
+                return Err(ShardChangeError::LiveTarget(*node));
             }
             if shard.in_sync.len() <= shard.quorum() {
-                let quorum = shard.quorum();
-                return Err(format!("dropping node {node} would break the quorum of {quorum}"));
+                return Err(ShardChangeError::BreaksQuorum(*node, shard.quorum()));
             }
             shard.in_sync.retain(|member| member != node);
         }
@@ -264,16 +260,19 @@ fn apply_step(
     Ok(())
 }
 
-fn check_targets(targets: &[NodeId], context: ShardChangeContext<'_>) -> Result<(), String> {
+fn check_targets(
+    targets: &[NodeId],
+    context: ShardChangeContext<'_>,
+) -> Result<(), ShardChangeError> {
     if targets.is_empty() || targets.len() > SHARD_REPLICAS {
-        return Err(format!("a shard must have 1 to {SHARD_REPLICAS} replicas"));
+        return Err(ShardChangeError::ReplicaCount);
     }
     for (index, node) in targets.iter().enumerate() {
         if context.members.get(*node).is_none() {
-            return Err(format!("node {node} is not a member"));
+            return Err(ShardChangeError::NotMember(*node));
         }
         if targets[..index].contains(node) {
-            return Err(format!("node {node} is listed twice"));
+            return Err(ShardChangeError::Duplicate(*node));
         }
     }
     Ok(())

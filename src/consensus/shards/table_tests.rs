@@ -48,7 +48,7 @@ impl ShardsFixture {
         ShardEntry::clone(self.shards.get(ONE).unwrap())
     }
 
-    fn apply(&mut self, proposer: u64, step: ShardStep) -> Result<(), String> {
+    fn apply(&mut self, proposer: u64, step: ShardStep) -> Result<(), ShardChangeError> {
         let revision = self.shards.get(ONE).map_or(0, |shard| shard.revision);
         self.apply_at_revision(revision, proposer, step)
     }
@@ -58,7 +58,7 @@ impl ShardsFixture {
         revision: u64,
         proposer: u64,
         step: ShardStep,
-    ) -> Result<(), String> {
+    ) -> Result<(), ShardChangeError> {
         let live = |node| !self.down.contains(&node);
         let context =
             ShardChangeContext { members: &self.members, live: &live, proposer: n(proposer) };
@@ -92,7 +92,7 @@ fn a_change_made_from_an_older_state_is_rejected() {
     cluster.apply(4, ShardStep::SetTargets { targets: ids(&[1, 2, 4]) }).unwrap();
     assert_eq!(cluster.shard().revision, 2);
     let aim = ShardStep::SetTargets { targets: ids(&[1, 2, 5]) };
-    assert!(cluster.apply_at_revision(1, 4, aim).unwrap_err().contains("revision 2"));
+    assert!(cluster.apply_at_revision(1, 4, aim).unwrap_err().to_string().contains("revision 2"));
     assert_eq!(cluster.shard().targets, ids(&[1, 2, 4]));
 }
 
@@ -108,12 +108,12 @@ fn targets_must_be_distinct_members() {
 fn promotion_needs_a_handover_or_an_ended_session() {
     let mut cluster = ShardsFixture::created();
     let promote = |id| ShardStep::Promote { owner: n(id) };
-    assert!(cluster.apply(2, promote(2)).unwrap_err().contains("is live"));
-    assert!(cluster.apply(1, promote(4)).unwrap_err().contains("not in sync"));
+    assert!(cluster.apply(2, promote(2)).unwrap_err().to_string().contains("is live"));
+    assert!(cluster.apply(1, promote(4)).unwrap_err().to_string().contains("not in sync"));
     cluster.apply(1, promote(2)).unwrap();
     assert_eq!((cluster.shard().owner, cluster.shard().epoch), (n(2), 2));
     cluster.down = ids(&[2, 3]);
-    assert!(cluster.apply(1, promote(3)).unwrap_err().contains("no live session"));
+    assert!(cluster.apply(1, promote(3)).unwrap_err().to_string().contains("no live session"));
     cluster.apply(1, promote(1)).unwrap();
     assert_eq!((cluster.shard().owner, cluster.shard().epoch), (n(1), 3));
 }
@@ -122,10 +122,10 @@ fn promotion_needs_a_handover_or_an_ended_session() {
 fn only_the_primary_admits_a_target() {
     let mut cluster = ShardsFixture::created();
     let admit = |id| ShardStep::Admit { node: n(id) };
-    assert!(cluster.apply(1, admit(4)).unwrap_err().contains("not a target"));
+    assert!(cluster.apply(1, admit(4)).unwrap_err().to_string().contains("not a target"));
     cluster.apply(5, ShardStep::SetTargets { targets: ids(&[1, 2, 4]) }).unwrap();
-    assert!(cluster.apply(4, admit(4)).unwrap_err().contains("only the primary"));
-    assert!(cluster.apply(1, admit(2)).unwrap_err().contains("already"));
+    assert!(cluster.apply(4, admit(4)).unwrap_err().to_string().contains("only the primary"));
+    assert!(cluster.apply(1, admit(2)).unwrap_err().to_string().contains("already"));
     cluster.apply(1, admit(4)).unwrap();
     assert_eq!(cluster.shard().in_sync, ids(&[1, 2, 3, 4]));
     cluster.apply(5, ShardStep::Drop { node: n(3) }).unwrap();
@@ -136,12 +136,15 @@ fn only_the_primary_admits_a_target() {
 fn a_needed_replica_cannot_be_dropped() {
     let mut cluster = ShardsFixture::created();
     let drop = |id| ShardStep::Drop { node: n(id) };
-    assert!(cluster.apply(2, drop(1)).unwrap_err().contains("is the primary"));
-    assert!(cluster.apply(2, drop(3)).unwrap_err().contains("live target"), "the leader may not");
+    assert!(cluster.apply(2, drop(1)).unwrap_err().to_string().contains("is the primary"));
+    assert!(
+        cluster.apply(2, drop(3)).unwrap_err().to_string().contains("live target"),
+        "the leader may not"
+    );
     cluster.apply(1, drop(3)).unwrap();
     cluster.down = ids(&[2]);
-    assert!(cluster.apply(5, drop(2)).unwrap_err().contains("quorum of 2"));
-    assert!(cluster.apply(1, drop(2)).unwrap_err().contains("quorum of 2"));
+    assert!(cluster.apply(5, drop(2)).unwrap_err().to_string().contains("quorum of 2"));
+    assert!(cluster.apply(1, drop(2)).unwrap_err().to_string().contains("quorum of 2"));
     assert_eq!(cluster.shard().in_sync, ids(&[1, 2]));
 }
 

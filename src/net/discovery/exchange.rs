@@ -7,37 +7,29 @@ use std::sync::Arc;
 
 use faasm_types::id::NodeId;
 use faasm_wire::addresses::{AddressRecord, MAX_RECORDS_BYTES};
-use quinn::crypto::rustls::HandshakeData;
 use quinn::{Connection, RecvStream, SendStream, VarInt};
 
-use crate::error::describe;
+use crate::error::HandshakeError;
 use crate::hello::ConnectionSide;
 use crate::hello_exchange::{
-    HANDSHAKE_TIMEOUT, check_hello, describe_failure, peer_certificate, read_hello, reject,
+    HANDSHAKE_TIMEOUT, check_hello, interrupted, peer_certificate, read_hello, reject,
 };
 use crate::peer::PeerEvent;
 use crate::peer_message::PeerMsg;
 use crate::plane::Plane;
 use crate::shared::NetShared;
-use crate::tls::ALPN_ADDRESSES;
 
 /// TLS needs a server name, but the dialer does not know which node will answer.
 const ANY_MEMBER: &str = "member.faasm";
 
-/// Whether this connection was dialed only to exchange addresses.
-pub(crate) fn is_exchange(conn: &Connection) -> bool {
-    let data = conn.handshake_data().and_then(|any| any.downcast::<HandshakeData>().ok());
-    data.is_some_and(|data| data.protocol.as_deref() == Some(ALPN_ADDRESSES))
-}
-
 /// Exchanges addresses with the member that listens at `addr`, if there is one.
-pub(super) async fn dial(shared: Arc<NetShared>, addr: SocketAddr) -> Result<(), String> {
+pub(super) async fn dial(shared: Arc<NetShared>, addr: SocketAddr) -> Result<(), HandshakeError> {
     let exchanged = tokio::time::timeout(HANDSHAKE_TIMEOUT, async {
         let connecting = shared
             .endpoint(Plane::Control)
             .connect_with(shared.tls_identity.exchange_config(), addr, ANY_MEMBER)
-            .map_err(|error| format!("failed to connect to {addr}: {error}"))?;
-        let conn = connecting.await.map_err(|error| describe(addr, &error))?;
+            .map_err(|error| HandshakeError::Connect { peer: addr.to_string(), error })?;
+        let conn = connecting.await.map_err(|error| HandshakeError::closed(addr, error))?;
         let node = peer_certificate(&conn)?.name.node;
         // A name that all nodes share also leads to this one.
         if node != shared.me() {
@@ -48,15 +40,16 @@ pub(super) async fn dial(shared: Arc<NetShared>, addr: SocketAddr) -> Result<(),
         conn.close(VarInt::from_u32(0), b"");
         Ok(())
     });
-    exchanged.await.unwrap_or_else(|_| Err(format!("timed out connecting to {addr}")))
+    exchanged.await.map_err(|_| HandshakeError::DialTimedOut { peer: addr.to_string() })?
 }
 
 async fn exchange_as_dialer(
     shared: &NetShared,
     conn: &Connection,
     node: NodeId,
-) -> Result<(), String> {
-    let (mut send, mut recv) = conn.open_bi().await.map_err(|error| describe(node, &error))?;
+) -> Result<(), HandshakeError> {
+    let (mut send, mut recv) =
+        conn.open_bi().await.map_err(|error| HandshakeError::closed(node, error))?;
     send_records(shared, conn, &mut send, node).await?;
     receive_records(shared, conn, &mut recv, node, ConnectionSide::Dialer(node)).await
 }
@@ -65,14 +58,14 @@ async fn exchange_as_dialer(
 pub(crate) async fn accept_exchange(shared: &NetShared, conn: &Connection, node: NodeId) {
     let answered = async {
         let (mut send, mut recv) =
-            conn.accept_bi().await.map_err(|error| describe(node, &error))?;
+            conn.accept_bi().await.map_err(|error| HandshakeError::closed(node, error))?;
         receive_records(shared, conn, &mut recv, node, ConnectionSide::ExchangeAcceptor).await?;
         send_records(shared, conn, &mut send, node).await
     };
     match answered.await {
         // The dialer closes the connection after it has read the answer.
         Ok(()) => drop(conn.closed().await),
-        Err(reason) => tracing::debug!(peer = %node, reason, "failed to exchange addresses"),
+        Err(reason) => tracing::debug!(peer = %node, %reason, "failed to exchange addresses"),
     }
 }
 
@@ -81,8 +74,8 @@ async fn send_records(
     conn: &Connection,
     send: &mut SendStream,
     node: NodeId,
-) -> Result<(), String> {
-    let lost = |error: &dyn Display| describe_failure(conn, node, error);
+) -> Result<(), HandshakeError> {
+    let lost = |error: &dyn Display| interrupted(conn, node, error);
     let mut message = shared.hello.encode();
     let records = shared.addresses.lock().records();
     serde_json::to_writer(&mut message, &records).map_err(|error| lost(&error))?;
@@ -96,11 +89,11 @@ async fn receive_records(
     recv: &mut RecvStream,
     node: NodeId,
     side: ConnectionSide,
-) -> Result<(), String> {
+) -> Result<(), HandshakeError> {
     let hello = read_hello(conn, recv, &node).await?;
     check_hello(shared, conn, &hello, side)?;
     let bytes = recv.read_to_end(MAX_RECORDS_BYTES).await;
-    let bytes = bytes.map_err(|error| describe_failure(conn, node, &error))?;
+    let bytes = bytes.map_err(|error| interrupted(conn, node, &error))?;
     let records: Vec<AddressRecord> = serde_json::from_slice(&bytes)
         .map_err(|error| reject(conn, format!("{node} sent malformed addresses: {error}")))?;
     for record in records {

@@ -23,7 +23,7 @@ use futures_util::StreamExt;
 use futures_util::stream::iter;
 use rand::seq::IndexedRandom;
 
-pub(super) use self::exchange::{accept_exchange, is_exchange};
+pub(super) use self::exchange::accept_exchange;
 use crate::plane::Plane;
 use crate::resolver::canonical;
 use crate::shared::NetShared;
@@ -122,7 +122,7 @@ impl Round {
             targets.into_iter().map(|at| exchange::dial(Arc::clone(shared), at)).collect();
         let results: Vec<_> =
             iter(exchanges).buffer_unordered(MAX_CONCURRENT_EXCHANGES).collect().await;
-        errors.extend(results.into_iter().filter_map(Result::err));
+        errors.extend(results.into_iter().filter_map(Result::err).map(|error| error.to_string()));
         errors
     }
 }

@@ -26,7 +26,7 @@ mod call_resources;
 mod chunks;
 mod eviction;
 mod locks;
-pub mod metrics;
+pub(super) mod metrics;
 mod open;
 mod pull;
 mod push;

@@ -87,7 +87,9 @@ pub const MAX_UNCOMMITTED_RECORDS: usize = 1 << 15;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReplicaRole {
     /// This node is neither a target nor a member of the in-sync set.
+    #[cfg(test)]
     None,
+    #[cfg(test)]
     Follower,
     /// The primary, while it takes over or steps down.
     Activating,
@@ -139,6 +141,7 @@ impl ShardReplica {
         self.core.previous_primary = Some(previous);
     }
 
+    #[cfg(test)]
     pub fn role(&self) -> ReplicaRole {
         match &self.state {
             ReplicaRoleState::None => ReplicaRole::None,
@@ -172,11 +175,13 @@ impl ShardReplica {
     }
 
     /// The last record that this replica knows to be committed.
+    #[cfg(test)]
     pub fn committed(&self) -> u64 {
         self.core.commit
     }
 
     /// The shard's latest entry in the shard table.
+    #[cfg(test)]
     pub fn table(&self) -> Option<&ShardEntry> {
         self.core.table.as_ref()
     }

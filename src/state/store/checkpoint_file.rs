@@ -13,6 +13,7 @@ use faasm_wire::state::{ByteExtent, ValueVersion, WriteOutcome};
 use rkyv::{Archive, Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::error::{CheckpointDamage, ShardLoadError};
 use crate::values::{
     AppendedElements, KeyEntry, RowFragment, ShardValues, StageId, StagedBytes, StoredChunk,
     StoredChunks, StoredRow, StoredValue, WriterSession,
@@ -265,25 +266,24 @@ pub fn write(
 }
 
 /// Loads a checkpoint from `at`, a file number and valid length.
-pub fn read(dir: &Path, at: (u64, u64), now: u64) -> Result<ShardValues, String> {
+pub(super) fn read(dir: &Path, at: (u64, u64), now: u64) -> Result<ShardValues, ShardLoadError> {
     let (number, len) = at;
     let path = path(dir, number);
-    let file =
-        File::open(&path).map_err(|error| format!("failed to open {}: {error}", path.display()))?;
-    let corrupt = |reason: &str| format!("{} is corrupt: {reason}", path.display());
-    if file.metadata().map_err(|error| corrupt(&error.to_string()))?.len() < len {
-        return Err(corrupt("the file is truncated"));
+    let file = File::open(&path).map_err(|error| ShardLoadError::Open(path.clone(), error))?;
+    let corrupt = |damage| ShardLoadError::Corrupt(path.clone(), damage);
+    if file.metadata().map_err(|error| corrupt(CheckpointDamage::Io(error)))?.len() < len {
+        return Err(corrupt(CheckpointDamage::Truncated));
     }
     let mut reader = BufReader::with_capacity(1 << 18, file.take(len));
     let mut values = ShardValues::default();
     let mut last: Option<StateKey> = None;
     let mut done = false;
-    while let Some(item) = read_item(&mut reader).map_err(|reason| corrupt(&reason))? {
+    while let Some(item) = read_item(&mut reader).map_err(corrupt)? {
         done = matches!(item, CheckpointItem::Done(..));
         load_item(&mut values, &mut last, item, now);
     }
     if !done {
-        return Err(corrupt("the end marker is missing"));
+        return Err(corrupt(CheckpointDamage::NoEndMarker));
     }
     values.dirty.clear();
     values.sessions.dirty.clear();
@@ -310,27 +310,27 @@ pub fn newest_applied(dir: &Path) -> u64 {
     newest
 }
 
-fn read_item(reader: &mut impl Read) -> Result<Option<CheckpointItem>, String> {
+fn read_item(reader: &mut impl Read) -> Result<Option<CheckpointItem>, CheckpointDamage> {
     let mut header = [0; ITEM_HEADER_BYTES];
     let mut filled = 0;
     while let Some(rest) = header.get_mut(filled..).filter(|rest| !rest.is_empty()) {
-        match reader.read(rest).map_err(|error| error.to_string())? {
+        match reader.read(rest)? {
             0 if filled == 0 => return Ok(None),
-            0 => return Err("the file is truncated".into()),
+            0 => return Err(CheckpointDamage::Truncated),
             read => filled += read,
         }
     }
     let [a, b, c, d, hash @ ..] = header;
     let len = u32::from_le_bytes([a, b, c, d]) as usize;
     if len > MAX_ITEM_BYTES {
-        return Err("an item exceeds the size limit".into());
+        return Err(CheckpointDamage::ItemTooLarge);
     }
     let mut bytes = vec![0; len];
-    reader.read_exact(&mut bytes).map_err(|error| error.to_string())?;
+    reader.read_exact(&mut bytes)?;
     if xxh3_64(&bytes) != u64::from_le_bytes(hash) {
-        return Err("checksum mismatch".into());
+        return Err(CheckpointDamage::Checksum);
     }
-    faasm_wire::decode("checkpoint item", &bytes).map(Some).map_err(|error| error.to_string())
+    Ok(Some(faasm_wire::decode("checkpoint item", &bytes)?))
 }
 
 fn load_item(

@@ -1,5 +1,9 @@
 //! The errors of the store.
 
+use std::io;
+use std::path::PathBuf;
+
+use faasm_wire::MalformedMessage;
 use faasm_wire::shards::ShardId;
 
 use crate::values::ApplyFault;
@@ -28,4 +32,45 @@ impl StoreError {
             fault => Self::Replica { shard, reason: fault.to_string() },
         }
     }
+}
+
+/// Why a replica cannot be loaded from disk.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ShardLoadError {
+    #[error("failed to create {0}: {1}")]
+    Create(PathBuf, io::Error),
+    #[error("failed to open {0}: {1}")]
+    Open(PathBuf, io::Error),
+    #[error("{0} is corrupt: {1}")]
+    Corrupt(PathBuf, CheckpointDamage),
+    #[error(transparent)]
+    Metadata(#[from] MalformedMessage),
+    #[error("the shard has files but no log")]
+    NoLog,
+    #[error("the log has records but no metadata")]
+    NoMetadata,
+    #[error("the log is missing the records before {0}")]
+    MissingRecords(u64),
+    #[error("the checkpoint does not match the log's metadata")]
+    CheckpointMismatch,
+    #[error("the checkpoint at record {0} is outside the log's range {1:?}")]
+    CheckpointOutsideLog(u64, (u64, u64)),
+    #[error("the log ends at record {0}, but a checkpoint includes record {1}")]
+    LogTruncated(u64, u64),
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum CheckpointDamage {
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error(transparent)]
+    Malformed(#[from] MalformedMessage),
+    #[error("the file is truncated")]
+    Truncated,
+    #[error("the end marker is missing")]
+    NoEndMarker,
+    #[error("an item exceeds the size limit")]
+    ItemTooLarge,
+    #[error("checksum mismatch")]
+    Checksum,
 }

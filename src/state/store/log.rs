@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use faasm_consensus::durability_marker::{DurabilityMarker, DurabilityMarkerFile};
+use faasm_wire::MalformedMessage;
 use faasm_wire::shards::ShardId;
 use parking_lot::Mutex;
 use raft::eraftpb::Entry;
@@ -210,11 +211,9 @@ impl ShardLog {
         StoreError::Log(reason.to_owned())
     }
 
-    pub fn metadata(&self, shard: ShardId) -> Result<Option<ShardLogMetadata>, String> {
+    pub fn metadata(&self, shard: ShardId) -> Result<Option<ShardLogMetadata>, MalformedMessage> {
         let Some(bytes) = self.engine.get(region(shard), KEY_METADATA) else { return Ok(None) };
-        faasm_wire::decode("shard log metadata", &bytes)
-            .map(Some)
-            .map_err(|error| error.to_string())
+        faasm_wire::decode("shard log metadata", &bytes).map(Some)
     }
 
     /// The sequence numbers of the first and last records in the engine.

@@ -9,6 +9,7 @@ use faasm_wire::shards::{SHARDS, ShardId};
 use parking_lot::Mutex;
 
 use super::checkpoint_file;
+use super::error::ShardLoadError;
 use super::files::{ReplacedChunks, ShardFiles, io_fault};
 use super::log::{CONFIRMED_FILE, LogStep, ShardLog, ShardLogMetadata};
 use super::shard::{OpenedShard, ShardLogState, StoredShard};
@@ -136,7 +137,7 @@ impl ShardStore {
         replica.reset();
         match load_shard(&self.log, shard, replica, now) {
             Ok(_) => StoreError::Full,
-            Err(reason) => replica.record_fault(shard, &ApplyFault::Damaged(reason)),
+            Err(error) => replica.record_fault(shard, &ApplyFault::Damaged(error.to_string())),
         }
     }
 
@@ -246,8 +247,8 @@ fn open_shard(
         Ok(Some(loaded)) => log_state = loaded,
         Ok(None) => log_state.is_new = true,
         Err(reason) => {
-            tracing::error!(%shard, reason, "failed to load a shard replica");
-            replica.damage = Some(reason);
+            tracing::error!(%shard, %reason, "failed to load a shard replica");
+            replica.damage = Some(reason.to_string());
         }
     }
     (log_state, replica)
@@ -258,14 +259,14 @@ fn load_shard(
     shard: ShardId,
     replica: &mut StoredShard,
     now: u64,
-) -> Result<Option<ShardLogState>, String> {
+) -> Result<Option<ShardLogState>, ShardLoadError> {
     std::fs::create_dir_all(replica.files.dir())
-        .map_err(|error| format!("failed to create {}: {error}", replica.files.dir().display()))?;
+        .map_err(|error| ShardLoadError::Create(replica.files.dir().to_owned(), error))?;
     let Some(metadata) = log.metadata(shard)? else {
         return match log.span(shard) {
             None if is_empty(replica) => Ok(None),
-            None => Err("the shard has files but no log".into()),
-            Some(_) => Err("the log has records but no metadata".into()),
+            None => Err(ShardLoadError::NoLog),
+            Some(_) => Err(ShardLoadError::NoMetadata),
         };
     };
     let mut log_state =
@@ -273,7 +274,7 @@ fn load_shard(
     if let Some((first, last)) = log.span(shard) {
         let base = log_state.metadata.base.1;
         if first > base + 1 {
-            return Err(format!("the log is missing the records before {first}"));
+            return Err(ShardLoadError::MissingRecords(first));
         }
         if first <= base {
             log.repeat_compaction(shard, base + 1);
@@ -286,23 +287,18 @@ fn load_shard(
     if let Some((number, len, applied)) = log_state.metadata.checkpoint {
         replica.values = checkpoint_file::read(replica.files.dir(), (number, len), now)?;
         if replica.values.applied != applied {
-            return Err("the checkpoint does not match the log's metadata".into());
+            return Err(ShardLoadError::CheckpointMismatch);
         }
         replica.full_checkpoint_len = len;
     }
     let applied = replica.values.applied;
     if applied < log_state.metadata.base.1 || applied > log_state.last {
         let log = (log_state.metadata.base.1, log_state.last);
-        return Err(format!(
-            "the checkpoint at record {applied} is outside the log's range {log:?}"
-        ));
+        return Err(ShardLoadError::CheckpointOutsideLog(applied, log));
     }
     let newest = checkpoint_file::newest_applied(replica.files.dir());
     if newest > log_state.last {
-        return Err(format!(
-            "the log ends at record {}, but a checkpoint includes record {newest}",
-            log_state.last
-        ));
+        return Err(ShardLoadError::LogTruncated(log_state.last, newest));
     }
     replica.values.replay_through = replica.values.replay_through.max(log_state.last);
     remove_unused_files(replica, log_state.metadata.checkpoint.map(|(number, ..)| number), false);
