@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use faasm_harness::{Violation, violation};
 use faasm_types::errno::Errno;
 use faasm_types::id::NodeId;
 use faasm_wire::calls::CallPhase;
@@ -16,7 +17,7 @@ const FAULT_PHASE: Duration = Duration::from_secs(14);
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(18);
 
 /// Runs client load while injecting faults.
-pub async fn inject_faults(world: &Arc<CallSimWorld>) -> Result<(), String> {
+pub async fn inject_faults(world: &Arc<CallSimWorld>) -> Result<(), Violation> {
     // Wait until sessions are open and known to all nodes.
     tokio::time::sleep(Duration::from_secs(1)).await;
     let from = now();
@@ -40,7 +41,7 @@ pub async fn inject_faults(world: &Arc<CallSimWorld>) -> Result<(), String> {
     Ok(())
 }
 
-fn check(world: &CallSimWorld) -> Result<(), String> {
+fn check(world: &CallSimWorld) -> Result<(), Violation> {
     let mut state = world.state();
     let running: Vec<NodeId> = state
         .processes
@@ -154,7 +155,7 @@ fn start_all(world: &Arc<CallSimWorld>) {
 }
 
 /// Heals all faults, and checks that every call completes and leaks nothing.
-pub async fn heal(world: &Arc<CallSimWorld>) -> Result<(), String> {
+pub async fn heal(world: &Arc<CallSimWorld>) -> Result<(), Violation> {
     {
         let mut state = world.state();
         state.network.partitioned.clear();
@@ -185,13 +186,13 @@ pub async fn heal(world: &Arc<CallSimWorld>) -> Result<(), String> {
     check(world)?;
     let state = world.state();
     if !state.locks.parties.is_empty() {
-        return Err(format!("locks or waits are left: {:?}", state.locks.parties));
+        return Err(violation!("locks or waits are left: {:?}", state.locks.parties));
     }
     state.checks.check_final_state(&state.nodes)
 }
 
 /// Looks up every acknowledged call on every node.
-async fn check_records(world: &Arc<CallSimWorld>) -> Result<(), String> {
+async fn check_records(world: &Arc<CallSimWorld>) -> Result<(), Violation> {
     let calls: Vec<_> = {
         let state = world.state();
         state.checks.acknowledged.iter().map(|(call, a)| (*call, a.deadline)).collect()
@@ -202,7 +203,7 @@ async fn check_records(world: &Arc<CallSimWorld>) -> Result<(), String> {
             let record = node.service.records.record(call).await;
             match record {
                 Ok(record) if record.phase != CallPhase::Done => {
-                    return Err(format!(
+                    return Err(violation!(
                         "{call} has not ended for {}: {record:?}",
                         node.process.node
                     ));
@@ -211,7 +212,7 @@ async fn check_records(world: &Arc<CallSimWorld>) -> Result<(), String> {
                 Err(error) if error.code == Errno::NoEnt => {
                     check_missing_record(world, call, deadline)?
                 }
-                Err(error) => return Err(format!("{call} cannot be asked about: {error}")),
+                Err(error) => return Err(violation!("{call} cannot be asked about: {error}")),
             }
         }
     }
@@ -223,7 +224,7 @@ fn check_missing_record(
     world: &CallSimWorld,
     call: faasm_types::id::CallId,
     deadline: Instant,
-) -> Result<(), String> {
+) -> Result<(), Violation> {
     let state = world.state();
     let old = now() > deadline + Duration::from_secs(80);
     let acknowledged = state.checks.acknowledged.get(&call);
@@ -231,5 +232,5 @@ fn check_missing_record(
     if !is_durable && (old || state.checks.last_fault.is_some()) {
         return Ok(());
     }
-    Err(format!("{call} was acknowledged, but no node knows it"))
+    Err(violation!("{call} was acknowledged, but no node knows it"))
 }

@@ -29,10 +29,9 @@ mod sessions;
 mod spawns;
 mod world;
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Instant;
 
-use faasm_harness::setting;
+use faasm_harness::{Violation, assert_seeds_pass, catch_violation, setting, violation};
 
 use world::{CallFault, CallSimSetup, CallSimWorld};
 
@@ -41,7 +40,6 @@ const DEFAULT_SEEDS: u64 = 800;
 const REPLAYS: u64 = 12;
 /// An injected bug must be found within this many seeds.
 const INJECTED_BUG_SEEDS: u64 = 100;
-const MAX_FAILURES_PER_THREAD: usize = 12;
 
 /// The true time, from which the nodes' clocks drift.
 fn now() -> Instant {
@@ -58,13 +56,13 @@ fn setup(seed: u64, bug: Option<CallFault>) -> CallSimSetup {
 }
 
 /// Runs one seed: faults, then recovery. Returns a digest of all events.
-fn run(seed: u64, bug: Option<CallFault>) -> Result<u64, String> {
-    let run = || {
+fn run(seed: u64, bug: Option<CallFault>) -> Result<u64, Violation> {
+    catch_violation(|| {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_time()
             .start_paused(true)
             .build()
-            .map_err(|error| error.to_string())?;
+            .map_err(|error| violation!("{error}"))?;
         runtime.block_on(async {
             let world = CallSimWorld::new(seed, setup(seed, bug));
             let mut done = chaos::inject_faults(&world).await;
@@ -74,47 +72,12 @@ fn run(seed: u64, bug: Option<CallFault>) -> Result<u64, String> {
             world.close();
             done.map(|()| world.digest())
         })
-    };
-    catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| {
-        let text = panic.downcast_ref::<String>().cloned();
-        Err(format!("a node panicked: {}", text.unwrap_or_default()))
-    })
-}
-
-/// Runs seeds on all cores, and returns the first few failures of each core, sorted by seed.
-fn failures(seeds: std::ops::Range<u64>, bug: Option<CallFault>) -> Vec<(u64, String)> {
-    let threads = std::thread::available_parallelism().map_or(1, usize::from) as u64;
-    std::thread::scope(|scope| {
-        let share = |thread| {
-            let seeds = seeds.clone().skip(thread as usize).step_by(threads as usize);
-            scope.spawn(move || {
-                let failed = |seed| run(seed, bug).err().map(|reason| (seed, reason));
-                seeds
-                    .into_iter()
-                    .filter_map(failed)
-                    .take(MAX_FAILURES_PER_THREAD)
-                    .collect::<Vec<_>>()
-            })
-        };
-        let workers: Vec<_> = (0..threads).map(share).collect();
-        let mut failed: Vec<_> =
-            workers.into_iter().flat_map(|worker| worker.join().unwrap()).collect();
-        failed.sort();
-        failed
     })
 }
 
 #[test]
 fn every_call_ends_once_and_leaves_nothing() {
-    let seeds = match setting("FAASM_SEED") {
-        Some(seed) => seed..seed + 1,
-        None => 0..setting("FAASM_SIM_SEEDS").unwrap_or(DEFAULT_SEEDS),
-    };
-    let failed = failures(seeds, None);
-    let Some((seed, _)) = failed.first() else { return };
-    let all: String =
-        failed.iter().map(|(seed, reason)| format!("seed {seed}: {reason}\n")).collect();
-    panic!("{all}replay it: FAASM_SEED={seed} ./scripts/test call_service::sim::every_call");
+    assert_seeds_pass("call_service::sim::every_call", DEFAULT_SEEDS, |seed| run(seed, None));
 }
 
 #[test]
@@ -129,7 +92,7 @@ fn a_seed_replays_the_same_run() {
 fn assert_detected(bug: CallFault, expected: &str) {
     let found = (0..INJECTED_BUG_SEEDS).find_map(|seed| run(seed, Some(bug)).err());
     let reason = found.expect("no seed noticed it");
-    assert!(reason.contains(expected), "found something else: {reason}");
+    assert!(reason.0.contains(expected), "found something else: {reason}");
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! The scenarios: fault injection under load, and the checks after healing.
 
+use faasm_harness::{Violation, violation};
 use faasm_types::id::NodeId;
 use rand::Rng;
 
@@ -17,7 +18,7 @@ const RECOVERY_TIME: u64 = 12 * SECOND;
 const CONVERGENCE_TIME: u64 = 8 * SECOND;
 
 /// Injects random faults while clients generate load.
-pub fn inject_faults(world: &mut ConsensusSimWorld) -> Result<(), String> {
+pub fn inject_faults(world: &mut ConsensusSimWorld) -> Result<(), Violation> {
     world.network.loss = [0, 20, 150][world.rng.random_range(0..3)];
     world.network.duplicated = 30;
     world.network.delayed = 30;
@@ -38,7 +39,7 @@ pub fn inject_faults(world: &mut ConsensusSimWorld) -> Result<(), String> {
     Ok(())
 }
 
-fn inject_fault(world: &mut ConsensusSimWorld) -> Result<(), String> {
+fn inject_fault(world: &mut ConsensusSimWorld) -> Result<(), Violation> {
     let ids = world.ids();
     let id = ids[world.rng.random_range(0..ids.len())];
     let kinds = if world.setup.operators { 18 } else { 12 };
@@ -83,10 +84,10 @@ fn stall(world: &mut ConsensusSimWorld, id: NodeId, length: u64) {
 
 /// Starts the cluster and kills the leader. Returns the microseconds until a survivor's proposal is
 /// applied everywhere and the dead node's session has ended.
-pub fn kill_the_leader(world: &mut ConsensusSimWorld) -> Result<u64, String> {
+pub fn kill_the_leader(world: &mut ConsensusSimWorld) -> Result<u64, Violation> {
     let up = 6 * SECOND + world.rng.random_range(0..SECOND);
     world.run_until(up)?;
-    let dead = world.leader().ok_or("no leader after 6 seconds")?;
+    let dead = world.leader().ok_or_else(|| violation!("no leader after 6 seconds"))?;
     world.kill(dead);
     let killed = world.now;
     let survivors: Vec<NodeId> = world.ids().into_iter().filter(|id| *id != dead).collect();
@@ -106,11 +107,11 @@ pub fn kill_the_leader(world: &mut ConsensusSimWorld) -> Result<u64, String> {
         }
         world.run_until(world.now + 10_000)?;
     }
-    Err("the cluster did not recover within 20 seconds of the leader's crash".into())
+    Err(violation!("the cluster did not recover within 20 seconds of the leader's crash"))
 }
 
 /// Starts a cluster on slow disks, and checks that each node keeps its session under load.
-pub fn run_on_slow_disks(world: &mut ConsensusSimWorld) -> Result<(), String> {
+pub fn run_on_slow_disks(world: &mut ConsensusSimWorld) -> Result<(), Violation> {
     world.run_until(25 * SECOND)?;
     for _ in 0..400 {
         world.propose()?;
@@ -118,7 +119,7 @@ pub fn run_on_slow_disks(world: &mut ConsensusSimWorld) -> Result<(), String> {
         for id in world.ids() {
             let until = world.nodes[&id].core.as_ref().and_then(|core| core.live_until());
             if until.is_none_or(|until| until <= world.clock(id)) {
-                return Err(format!("{id} has no live session after {} µs", world.now));
+                return Err(violation!("{id} has no live session after {} µs", world.now));
             }
         }
     }
@@ -126,7 +127,7 @@ pub fn run_on_slow_disks(world: &mut ConsensusSimWorld) -> Result<(), String> {
 }
 
 /// An operator removes the node that lost its disk.
-fn remove_wiped_nodes(world: &mut ConsensusSimWorld) -> Result<(), String> {
+fn remove_wiped_nodes(world: &mut ConsensusSimWorld) -> Result<(), Violation> {
     for id in world.ids() {
         if world.nodes[&id].wiped {
             // The cluster has never relied on the log of a learner that had no session yet.
@@ -135,7 +136,7 @@ fn remove_wiped_nodes(world: &mut ConsensusSimWorld) -> Result<(), String> {
                 !is_initial && core.machine().log_id(id) == Some(core.status().log_id)
             });
             if world.nodes[&id].fatal_error.is_none() && !is_first_log {
-                return Err(format!("{id} is still running after it lost its disk"));
+                return Err(violation!("{id} is still running after it lost its disk"));
             }
             operator::force_remove(world, id)?;
         }
@@ -144,7 +145,7 @@ fn remove_wiped_nodes(world: &mut ConsensusSimWorld) -> Result<(), String> {
 }
 
 /// Heals all faults, and checks that the cluster recovers and that all nodes converge.
-pub fn heal(world: &mut ConsensusSimWorld) -> Result<(), String> {
+pub fn heal(world: &mut ConsensusSimWorld) -> Result<(), Violation> {
     world.network = RaftNetwork::default();
     for id in world.ids() {
         stall(world, id, 0);
@@ -166,7 +167,7 @@ pub fn heal(world: &mut ConsensusSimWorld) -> Result<(), String> {
         let core = world.nodes[&id].core.as_ref();
         let live = core.and_then(|core| core.live_until()).is_some_and(|until| until > clock);
         if !live {
-            return Err(format!("{id} has no live session {RECOVERY_TIME} µs after healing"));
+            return Err(violation!("{id} has no live session {RECOVERY_TIME} µs after healing"));
         }
         world.propose_at(id, testnet::put("last"))?;
     }

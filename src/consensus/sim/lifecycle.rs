@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use faasm_harness::{Violation, violation};
 use faasm_types::id::NodeId;
 
 use super::world::ConsensusSimWorld;
@@ -11,7 +12,7 @@ use crate::raft::fatal_error::FatalError;
 
 impl ConsensusSimWorld {
     /// Starts every new member. A real node would retry its join until it got a response.
-    pub(super) fn start_new_members(&mut self, changes: &[MachineChange]) -> Result<(), String> {
+    pub(super) fn start_new_members(&mut self, changes: &[MachineChange]) -> Result<(), Violation> {
         let members = changes.iter().filter_map(|change| match change {
             MachineChange::Members(members) => Some(members.all().keys().copied()),
             _ => None,
@@ -26,7 +27,11 @@ impl ConsensusSimWorld {
     }
 
     /// Stops a node permanently. That is correct only if it was removed or lost its disk.
-    pub(super) fn on_fatal_error(&mut self, id: NodeId, fatal: FatalError) -> Result<(), String> {
+    pub(super) fn on_fatal_error(
+        &mut self,
+        id: NodeId,
+        fatal: FatalError,
+    ) -> Result<(), Violation> {
         let node = &self.nodes[&id];
         let is_expected = match &fatal {
             FatalError::Removed(_) => self.removed.contains(&id),
@@ -36,7 +41,7 @@ impl ConsensusSimWorld {
             _ => false,
         };
         if !is_expected {
-            return Err(format!("{id} stopped unexpectedly: {fatal}"));
+            return Err(violation!("{id} stopped unexpectedly: {fatal}"));
         }
         self.kill(id);
         if let Some(node) = self.nodes.get_mut(&id) {

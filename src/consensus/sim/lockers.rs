@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use faasm_harness::{Violation, violation};
 use faasm_types::id::{CallId, NodeId};
 use faasm_wire::locks::{LockMode, LockOwner};
 use faasm_wire::shards::StateKey;
@@ -62,7 +63,7 @@ impl SimLockers {
 }
 
 /// Lets a call on a random node take one action.
-pub fn act(world: &mut ConsensusSimWorld) -> Result<(), String> {
+pub fn act(world: &mut ConsensusSimWorld) -> Result<(), Violation> {
     let Some(id) = world.running_node() else { return Ok(()) };
     let calls: Vec<CallId> =
         world.lockers.calls.keys().filter(|(node, _)| *node == id).map(|(_, call)| *call).collect();
@@ -101,7 +102,7 @@ pub fn act(world: &mut ConsensusSimWorld) -> Result<(), String> {
     }
 }
 
-fn lock(world: &mut ConsensusSimWorld, id: NodeId, call: CallId) -> Result<(), String> {
+fn lock(world: &mut ConsensusSimWorld, id: NodeId, call: CallId) -> Result<(), Violation> {
     let ticket = world.lockers.next_number();
     let name = format!("k{}", world.rng.random_range(0..KEYS));
     let key = StateKey { user: "alice".into(), key: name };
@@ -116,20 +117,20 @@ fn withdraw(
     id: NodeId,
     call: CallId,
     ticket: u64,
-) -> Result<(), String> {
+) -> Result<(), Violation> {
     world.lockers.calls.get_mut(&(id, call)).unwrap().pending = None;
     world.invariants.answered.withdrawn(id, ticket);
     world.submit_lock_request(id, LockRequest::Withdraw { ticket, call })
 }
 
-fn unlock(world: &mut ConsensusSimWorld, id: NodeId, call: CallId) -> Result<(), String> {
+fn unlock(world: &mut ConsensusSimWorld, id: NodeId, call: CallId) -> Result<(), Violation> {
     let caller = world.lockers.calls.get_mut(&(id, call)).unwrap();
     let Some((key, mode)) = caller.held.pop() else { return Ok(()) };
     world.invariants.exclusion.released(id, call, &key);
     world.submit_lock_request(id, LockRequest::Unlock { call, key, mode })
 }
 
-fn end(world: &mut ConsensusSimWorld, id: NodeId, call: CallId) -> Result<(), String> {
+fn end(world: &mut ConsensusSimWorld, id: NodeId, call: CallId) -> Result<(), Violation> {
     let Some(caller) = world.lockers.calls.remove(&(id, call)) else { return Ok(()) };
     if let Some((ticket, _)) = caller.pending {
         world.invariants.answered.withdrawn(id, ticket);
@@ -141,7 +142,7 @@ fn end(world: &mut ConsensusSimWorld, id: NodeId, call: CallId) -> Result<(), St
 }
 
 /// Completes all calls, after checking that no call still waits for a lock that it was granted.
-pub fn end_all(world: &mut ConsensusSimWorld) -> Result<(), String> {
+pub fn end_all(world: &mut ConsensusSimWorld) -> Result<(), Violation> {
     for ((id, call), caller) in &world.lockers.calls {
         let core = world.nodes[id].core.as_ref();
         let (Some(core), Some((_, key))) = (core, &caller.pending) else { continue };
@@ -150,7 +151,7 @@ pub fn end_all(world: &mut ConsensusSimWorld) -> Result<(), String> {
             core.machine().locks().held(key, &LockOwner { call: *call, session }).is_some()
         });
         if held {
-            return Err(format!("{call} on {id} holds {key}, but was not notified"));
+            return Err(violation!("{call} on {id} holds {key}, but was not notified"));
         }
     }
     let calls: Vec<_> = world.lockers.calls.keys().copied().collect();

@@ -21,9 +21,9 @@ mod operator;
 mod setup;
 mod world;
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
-
-use faasm_harness::setting;
+use faasm_harness::{
+    Violation, assert_seeds_pass, catch_violation, first_failure, setting, violation,
+};
 
 use setup::ConsensusSimSetup;
 use world::ConsensusSimWorld;
@@ -32,63 +32,24 @@ use world::ConsensusSimWorld;
 const DEFAULT_SEEDS: u64 = 1_000;
 /// The number of seeds within which an injected bug must be found.
 const INJECTED_BUG_SEEDS: u64 = 200;
-/// Each thread stops after this many failures.
-const MAX_FAILURES_PER_THREAD: usize = 12;
 
 /// Runs one seed: faults, then healing. Returns a digest of the run.
-fn run(seed: u64, setup: ConsensusSimSetup) -> Result<u64, String> {
-    let run = || {
+fn run(seed: u64, setup: ConsensusSimSetup) -> Result<u64, Violation> {
+    // raft-rs panics when one of its own invariants is violated.
+    catch_violation(|| {
         let mut world = ConsensusSimWorld::new(seed, setup);
         match chaos::inject_faults(&mut world).and_then(|()| chaos::heal(&mut world)) {
             Ok(()) => Ok(world.digest()),
-            Err(reason) => Err(format!("{reason}{}", world.describe())),
+            Err(reason) => Err(violation!("{reason}{}", world.describe())),
         }
-    };
-    // raft-rs panics when one of its own invariants is violated.
-    catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| {
-        let text = panic.downcast_ref::<String>().cloned();
-        Err(format!("a node panicked: {}", text.unwrap_or_default()))
-    })
-}
-
-/// Runs seeds on all cores, and returns the first failures of each thread, sorted by seed.
-fn failures(
-    seeds: std::ops::Range<u64>,
-    setup: impl Fn(u64) -> ConsensusSimSetup + Sync,
-) -> Vec<(u64, String)> {
-    let threads = std::thread::available_parallelism().map_or(1, usize::from) as u64;
-    let setup = &setup;
-    std::thread::scope(|scope| {
-        let share = |thread| {
-            let seeds = seeds.clone().skip(thread as usize).step_by(threads as usize);
-            scope.spawn(move || {
-                let failed = |seed| run(seed, setup(seed)).err().map(|reason| (seed, reason));
-                seeds
-                    .into_iter()
-                    .filter_map(failed)
-                    .take(MAX_FAILURES_PER_THREAD)
-                    .collect::<Vec<_>>()
-            })
-        };
-        let workers: Vec<_> = (0..threads).map(share).collect();
-        let mut failed: Vec<_> =
-            workers.into_iter().flat_map(|worker| worker.join().unwrap()).collect();
-        failed.sort();
-        failed
     })
 }
 
 #[test]
 fn no_schedule_of_failures_violates_an_invariant() {
-    let seeds = match setting("FAASM_SEED") {
-        Some(seed) => seed..seed + 1,
-        None => 0..setting("FAASM_SIM_SEEDS").unwrap_or(DEFAULT_SEEDS),
-    };
-    let failed = failures(seeds, ConsensusSimSetup::for_seed);
-    let Some((seed, _)) = failed.first() else { return };
-    let all: String =
-        failed.iter().map(|(seed, reason)| format!("seed {seed}: {reason}\n")).collect();
-    panic!("{all}replay it: FAASM_SEED={seed} ./scripts/test consensus::sim::no_schedule");
+    assert_seeds_pass("consensus::sim::no_schedule", DEFAULT_SEEDS, |seed| {
+        run(seed, ConsensusSimSetup::for_seed(seed))
+    });
 }
 
 #[test]
@@ -137,7 +98,7 @@ fn a_seed_replays_the_same_run() {
 fn a_disk_that_lies_is_found() {
     let setup = ConsensusSimSetup { disks_lie: true, ..ConsensusSimSetup::default() };
     assert!(
-        !failures(0..INJECTED_BUG_SEEDS, |_| setup).is_empty(),
+        first_failure(0..INJECTED_BUG_SEEDS, |seed| run(seed, setup)).is_some(),
         "the bug was not detected in {INJECTED_BUG_SEEDS} seeds"
     );
 }
@@ -146,7 +107,7 @@ fn a_disk_that_lies_is_found() {
 #[test]
 fn clocks_that_run_too_far_apart_are_found() {
     let setup = ConsensusSimSetup { clock_drift_percent: 40, ..ConsensusSimSetup::default() };
-    let found = failures(0..INJECTED_BUG_SEEDS, |_| setup);
-    let reason = &found.first().expect("some seed should detect the drift").1;
-    assert!(reason.contains("still considers it live"), "found something else: {reason}");
+    let found = first_failure(0..INJECTED_BUG_SEEDS, |seed| run(seed, setup));
+    let reason = found.expect("some seed should detect the drift").1;
+    assert!(reason.0.contains("still considers it live"), "found something else: {reason}");
 }

@@ -1,5 +1,6 @@
 //! Operator actions: adding, draining, removing and stopping nodes, and replacing their disks.
 
+use faasm_harness::Violation;
 use faasm_types::id::NodeId;
 use faasm_wire::consensus::ConsensusCommand;
 use faasm_wire::members::{JoinToken, KeyHash, MemberCommand, TokenHash};
@@ -11,7 +12,7 @@ use super::world::ConsensusSimWorld;
 const MAX_NODES: u64 = 8;
 
 /// Takes one random action, which may fail.
-pub fn act(world: &mut ConsensusSimWorld) -> Result<(), String> {
+pub fn act(world: &mut ConsensusSimWorld) -> Result<(), Violation> {
     let ids = world.ids();
     let id = ids[world.rng.random_range(0..ids.len())];
     match world.rng.random_range(0..8) {
@@ -31,12 +32,12 @@ pub fn act(world: &mut ConsensusSimWorld) -> Result<(), String> {
 }
 
 /// Proposes a membership change on a random running node.
-fn propose(world: &mut ConsensusSimWorld, command: MemberCommand) -> Result<(), String> {
+fn propose(world: &mut ConsensusSimWorld, command: MemberCommand) -> Result<(), Violation> {
     let Some(id) = world.running_node() else { return Ok(()) };
     world.propose_at(id, ConsensusCommand::Member(command))
 }
 
-fn join(world: &mut ConsensusSimWorld) -> Result<(), String> {
+fn join(world: &mut ConsensusSimWorld) -> Result<(), Violation> {
     if 4 + u64::from(world.joins) >= MAX_NODES {
         return Ok(());
     }
@@ -56,7 +57,7 @@ fn join(world: &mut ConsensusSimWorld) -> Result<(), String> {
 }
 
 /// Proposes a removal, if enough nodes with intact disks would remain.
-pub fn remove(world: &mut ConsensusSimWorld, id: NodeId) -> Result<(), String> {
+pub fn remove(world: &mut ConsensusSimWorld, id: NodeId) -> Result<(), Violation> {
     let left = world.nodes.iter().filter(|(id, n)| !world.removed.contains(id) && !n.wiped).count();
     let lost = world.nodes.values().any(|node| node.wiped && node.fatal_error.is_none());
     if left < 4 || lost {
@@ -66,7 +67,7 @@ pub fn remove(world: &mut ConsensusSimWorld, id: NodeId) -> Result<(), String> {
     propose(world, MemberCommand::Remove { node: id })
 }
 
-pub fn drain(world: &mut ConsensusSimWorld, node: NodeId, draining: bool) -> Result<(), String> {
+pub fn drain(world: &mut ConsensusSimWorld, node: NodeId, draining: bool) -> Result<(), Violation> {
     propose(world, MemberCommand::SetDraining { node, draining })
 }
 
@@ -85,7 +86,7 @@ fn can_lose_disk(world: &ConsensusSimWorld, id: NodeId) -> bool {
 }
 
 /// Proposes the removal of a node that has failed permanently.
-pub fn force_remove(world: &mut ConsensusSimWorld, id: NodeId) -> Result<(), String> {
+pub fn force_remove(world: &mut ConsensusSimWorld, id: NodeId) -> Result<(), Violation> {
     world.removed.insert(id);
     propose(world, MemberCommand::Remove { node: id })
 }

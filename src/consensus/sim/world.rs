@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
+use faasm_harness::{Violation, violation};
 use faasm_types::id::{Incarnation, NodeId};
 use faasm_wire::consensus::{ConsensusCommand, ConsensusMessage};
 use faasm_wire::members::{ClusterMember, MemberCommand};
@@ -193,7 +194,7 @@ impl ConsensusSimWorld {
     }
 
     /// Shuts a node down gracefully: it transfers leadership, and exits half a second later.
-    pub fn close(&mut self, id: NodeId) -> Result<(), String> {
+    pub fn close(&mut self, id: NodeId) -> Result<(), Violation> {
         let starts = self.nodes[&id].starts;
         self.schedule(self.now + 500_000, ConsensusSimEvent::End(id, starts));
         self.nodes.get_mut(&id).unwrap().closing = true;
@@ -233,7 +234,7 @@ impl ConsensusSimWorld {
     }
 
     /// Starts a node's process, if it does not run.
-    pub fn start(&mut self, id: NodeId) -> Result<(), String> {
+    pub fn start(&mut self, id: NodeId) -> Result<(), Violation> {
         let node = self.nodes.get_mut(&id).unwrap();
         if node.core.is_some() || node.fatal_error.is_some() {
             return Ok(());
@@ -245,7 +246,7 @@ impl ConsensusSimWorld {
         node.settings.last_proposal_number = Arc::new(AtomicU64::new(0));
         node.settings.raft.seed = self.rng.random();
         let core = ConsensusCore::open(&node.settings, node.disk.clone(), node.disk.load())
-            .map_err(|error| format!("{id} does not start again: {error}"))?;
+            .map_err(|error| violation!("{id} does not start again: {error}"))?;
         node.core = Some(core);
         let starts = node.starts;
         let first = self.now + self.rng.random_range(0..TICK);
@@ -264,7 +265,7 @@ impl ConsensusSimWorld {
     }
 
     /// A client at a random running node changes something.
-    pub fn propose(&mut self) -> Result<(), String> {
+    pub fn propose(&mut self) -> Result<(), Violation> {
         let Some(id) = self.running_node() else { return Ok(()) };
         let name = format!("f{}", self.rng.random_range(0..NAMES));
         let command = match self.rng.random_range(0..4) {
@@ -275,7 +276,7 @@ impl ConsensusSimWorld {
     }
 
     /// A client at this node proposes.
-    pub fn propose_at(&mut self, id: NodeId, command: ConsensusCommand) -> Result<(), String> {
+    pub fn propose_at(&mut self, id: NodeId, command: ConsensusCommand) -> Result<(), Violation> {
         self.step(id, |core, now, invariants| {
             let deadline = now + CLIENT_TIMEOUT;
             if let Ok(number) = core.propose(command, 100, deadline, now) {
@@ -286,7 +287,11 @@ impl ConsensusSimWorld {
     }
 
     /// Submits a lock request on this node.
-    pub fn submit_lock_request(&mut self, id: NodeId, request: LockRequest) -> Result<(), String> {
+    pub fn submit_lock_request(
+        &mut self,
+        id: NodeId,
+        request: LockRequest,
+    ) -> Result<(), Violation> {
         self.step(id, |core, _, _| {
             core.submit_lock_request(request);
             Ok(())
@@ -294,7 +299,7 @@ impl ConsensusSimWorld {
     }
 
     /// A client at a random running node reads.
-    pub fn read(&mut self) -> Result<(), String> {
+    pub fn read(&mut self) -> Result<(), Violation> {
         let Some(id) = self.running_node() else { return Ok(()) };
         self.step(id, |core, now, invariants| {
             if let Ok(number) = core.read(now + CLIENT_TIMEOUT) {
@@ -318,7 +323,7 @@ impl ConsensusSimWorld {
     }
 
     /// Processes all events up to the time `until`.
-    pub fn run_until(&mut self, until: u64) -> Result<(), String> {
+    pub fn run_until(&mut self, until: u64) -> Result<(), Violation> {
         while let Some(((at, _), _)) = self.queue.first_key_value() {
             if *at > until {
                 break;
@@ -337,7 +342,7 @@ impl ConsensusSimWorld {
         self.queue.insert((at, self.sequence), event);
     }
 
-    fn handle_event(&mut self, event: ConsensusSimEvent) -> Result<(), String> {
+    fn handle_event(&mut self, event: ConsensusSimEvent) -> Result<(), Violation> {
         let (ConsensusSimEvent::Tick(id, _)
         | ConsensusSimEvent::Arrive(_, id, _)
         | ConsensusSimEvent::End(id, _)
@@ -385,7 +390,7 @@ impl ConsensusSimWorld {
         }
     }
 
-    fn step_ticking(&mut self, id: NodeId) -> Result<(), String> {
+    fn step_ticking(&mut self, id: NodeId) -> Result<(), Violation> {
         self.run_step(id, true, |_, _, _| Ok(()))
     }
 
@@ -398,7 +403,7 @@ impl ConsensusSimWorld {
             Instant,
             &mut ConsensusInvariants,
         ) -> Result<(), FatalError>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Violation> {
         self.run_step(id, false, event)
     }
 
@@ -411,7 +416,7 @@ impl ConsensusSimWorld {
             Instant,
             &mut ConsensusInvariants,
         ) -> Result<(), FatalError>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Violation> {
         let now = self.clock(id);
         let Some(node) = self.nodes.get_mut(&id) else { return Ok(()) };
         let Some(mut core) = node.core.take() else { return Ok(()) };
@@ -448,7 +453,7 @@ impl ConsensusSimWorld {
         self.invariants.after_step(id, &self.nodes[&id])
     }
 
-    fn perform_effect(&mut self, id: NodeId, effect: CoreEffect) -> Result<(), String> {
+    fn perform_effect(&mut self, id: NodeId, effect: CoreEffect) -> Result<(), Violation> {
         match effect {
             CoreEffect::Raft(message) => {
                 self.send(id, NodeId(message.to), RaftPacket::Raft(message))

@@ -13,7 +13,7 @@ use crate::{NetError, RequestError, SendError, ServiceId};
 const ONE: NodeId = NodeId(1);
 const TWO: NodeId = NodeId(2);
 
-/// A body whose length and content follow from the number; some are long.
+/// A body whose length and content are derived from the number. Some are large.
 fn body(number: u64) -> Bytes {
     let len = if number.is_multiple_of(97) { 20_000 } else { number % 300 };
     vec![number as u8; len as usize].into()
@@ -99,7 +99,7 @@ async fn replies_reach_their_requests_in_any_order() {
 async fn large_replies_are_streamed_and_an_unread_one_blocks_no_other() {
     let (one, mut two) = TestCa::new().pair().await;
     let long = |number: usize| Bytes::from_iter((0..MAX_BODY).map(|at| (at / 251 + number) as u8));
-    let answers = async {
+    let responses = async {
         for number in 0..3 {
             two.next_request().await.2.send(&note(0), long(number));
         }
@@ -116,7 +116,7 @@ async fn large_replies_are_streamed_and_an_unread_one_blocks_no_other() {
             one.net.request(TWO, ServiceId::State, &asked, Bytes::new(), test_deadline()).await;
         assert!(whole.unwrap().body == long(2));
     };
-    tokio::time::timeout(TEST_TIMEOUT, async { tokio::join!(answers, asks) }).await.unwrap();
+    tokio::time::timeout(TEST_TIMEOUT, async { tokio::join!(responses, asks) }).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -150,7 +150,7 @@ async fn a_request_without_an_answer_ends_with_the_reason() {
     let error = too_big.await.unwrap().unwrap_err();
     assert!(error.to_string().contains("exceeds the protocol's size limit"), "{error}");
 
-    // An answer that comes too late does no harm: the connection still serves.
+    // A late response does not affect the connection.
     kept.send(&note(2), Bytes::new());
     let served = ask(test_deadline());
     two.next_request().await.2.send(&note(3), Bytes::new());

@@ -54,7 +54,7 @@ fn next_incarnation(old: &NetSetup, at: &TestNode) -> NetSetup {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restarted_node_is_connected_again_without_waiting_for_silence() {
     let authority = TestCa::new();
-    // Each in turn: the node that dials is restarted, and the node that is dialed.
+    // Restart the dialer, and the acceptor.
     for (stays, dies) in [(2, 1), (1, 2)] {
         let mut setup = authority.setup(stays, &[dies]);
         setup.options.silence = NEVER;

@@ -41,15 +41,15 @@ pub enum ReceivedNote {
     Datagram(Bytes),
 }
 
-/// More than any test sends before it looks.
+/// More than any test sends before it starts to receive.
 const MAX_RECEIVED: usize = 1 << 17;
 
-/// Hands all it receives to the test.
+/// Forwards everything that it receives to the test.
 pub struct NoteRecorder(mpsc::Sender<ReceivedNote>);
 
 impl NoteRecorder {
     fn record(&self, got: ReceivedNote) -> Result<(), MalformedMessage> {
-        // A test that ended does not look any more.
+        // The receiver is dropped when the test ends.
         let _ = self.0.try_send(got);
         Ok(())
     }
@@ -88,7 +88,7 @@ pub struct TestNode {
 }
 
 impl TestNode {
-    /// Starts on what `setup` says; every service is registered, nothing is open yet.
+    /// Starts a node with every service registered, but does not open it yet.
     pub fn start(setup: NetSetup) -> Self {
         Self::from_net(setup.me, Net::start(setup).unwrap())
     }
@@ -122,7 +122,7 @@ impl TestNode {
         }
     }
 
-    /// Waits until what is known of `peer` is as `wanted`; returns it.
+    /// Waits until the status of `peer` satisfies `wanted`, and returns it.
     pub async fn wait_for_status(
         &self,
         peer: NodeId,
@@ -155,7 +155,7 @@ impl TestNode {
     }
 }
 
-/// A cluster's authority, and setups of its nodes.
+/// A cluster's CA, which creates the setups of its nodes.
 pub struct TestCa(pub CertificateAuthority);
 
 impl TestCa {
@@ -163,7 +163,7 @@ impl TestCa {
         Self(CertificateAuthority::create(ClusterId::random()).unwrap())
     }
 
-    /// A setup on a free port, with short times; the peers' addresses are set later.
+    /// A setup with a free port and short timeouts. The peers' addresses are set later.
     pub fn setup(&self, me: u64, peers: &[u64]) -> NetSetup {
         let nowhere = SocketAddr::from(([127, 0, 0, 1], 9));
         NetSetup {
@@ -186,14 +186,14 @@ impl TestCa {
     }
 }
 
-/// Tells two nodes of each other, opens them and waits until both are connected.
+/// Makes two nodes peers, opens them and waits until both are connected.
 pub async fn connect(one: &TestNode, two: &TestNode) {
     introduce(one, two);
     one.wait_until_up(two.id).await;
     two.wait_until_up(one.id).await;
 }
 
-/// Tells two nodes of each other and opens them.
+/// Makes two nodes peers and opens them.
 pub fn introduce(one: &TestNode, two: &TestNode) {
     one.net.set_peer_addr(two.id, two.net.local_addr());
     two.net.set_peer_addr(one.id, one.net.local_addr());
@@ -223,7 +223,7 @@ impl TestRelay {
         Self { addr, partitioned: cut, task }
     }
 
-    /// Loses everything, in both directions, or nothing.
+    /// Starts or stops dropping all packets, in both directions.
     pub fn set_partitioned(&self, cut: bool) {
         self.partitioned.store(cut, Ordering::SeqCst);
     }
@@ -250,7 +250,7 @@ async fn forward(front: Arc<UdpSocket>, cut: Arc<AtomicBool>, target: SocketAddr
             }
         };
         if !cut.load(Ordering::SeqCst) {
-            // What the network loses is lost.
+            // A failed send is equivalent to packet loss.
             let _ = back.send_to(&packet[..len], target).await;
         }
     }

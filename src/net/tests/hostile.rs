@@ -26,7 +26,7 @@ const TWO: NodeId = NodeId(2);
 const THREE: NodeId = NodeId(3);
 const CALLS: u8 = ServiceId::Calls as u8;
 
-/// A program with the certificate of node 1 that says a proper hello to node 2.
+/// Completes a valid handshake with node 2, using the certificate of node 1.
 /// Returns its control and its data connection.
 async fn intruder(authority: &TestCa, victim: &TestNode) -> (Connection, Connection) {
     let (config, control) = stranger(authority, victim).await;
@@ -35,7 +35,7 @@ async fn intruder(authority: &TestCa, victim: &TestNode) -> (Connection, Connect
     (control, data)
 }
 
-/// Says the hello, and dials the data connection with `config`.
+/// Sends the hello, and dials the data connection with `config`.
 async fn greet(authority: &TestCa, conn: &Connection, config: ClientConfig) -> Connection {
     let (mut send, mut recv) = conn.open_bi().await.unwrap();
     let hello = HelloMessage::new(authority.0.cluster(), ONE, Incarnation(1)).encode();
@@ -49,13 +49,13 @@ async fn greet(authority: &TestCa, conn: &Connection, config: ClientConfig) -> C
     data
 }
 
-/// How to dial with a new certificate of node 1.
+/// A client configuration with a new certificate of node 1.
 fn as_node_one(authority: &TestCa) -> ClientConfig {
     let identity = authority.0.issue(ONE, &[]).unwrap();
     TlsIdentity::new(identity, Default::default()).unwrap().dial_config(Plane::Control)
 }
 
-/// Such a program before its hello.
+/// Connects as node 1, without sending a hello.
 async fn stranger(authority: &TestCa, victim: &TestNode) -> (ClientConfig, Connection) {
     let config = as_node_one(authority);
     let endpoint = Endpoint::client(SocketAddr::from(([127, 0, 0, 1], 0))).unwrap();
@@ -79,7 +79,7 @@ async fn closed(conn: &Connection) -> (VarInt, String) {
     }
 }
 
-/// A service's stream with these bytes; then it stays open.
+/// Sends these bytes on a service's stream, and leaves it open.
 async fn stream_of(conn: &Connection, bytes: &[u8]) -> quinn::SendStream {
     let mut stream = conn.open_uni().await.unwrap();
     stream.write_all(bytes).await.unwrap();
@@ -194,7 +194,7 @@ async fn a_data_connection_with_another_certificate_is_rejected() {
     victim.wait_for_error(ONE, "presented a different certificate").await;
 }
 
-/// Whoever has a certificate may speak, but not without end before its hello.
+/// A peer with a valid certificate cannot send unlimited data before its hello.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_invalid_or_missing_hello_is_rejected() {
     let authority = TestCa::new();
@@ -230,7 +230,7 @@ async fn a_program_without_a_certificate_is_rejected() {
     tls.alpn_protocols = vec![b"faasm-net".to_vec()];
     let config = quinn::ClientConfig::new(Arc::new(QuicClientConfig::try_from(tls).unwrap()));
     let endpoint = Endpoint::client(SocketAddr::from(([127, 0, 0, 1], 0))).unwrap();
-    // The victim takes it for node 1, which seems to be at this address.
+    // The target attributes the connection to node 1, because of its address.
     victim.net.set_peer_addr(ONE, endpoint.local_addr().unwrap());
     let name = CertName { node: TWO, cluster: authority.0.cluster() }.to_string();
     let conn =
@@ -260,8 +260,7 @@ async fn unsolicited_replies_are_ignored() {
     assert_eq!(conn.close_reason(), None);
 }
 
-/// A component that answers late is not buried under requests: those beyond the limit are
-/// answered at once, with an error.
+/// A slow component is protected from overload: requests beyond the limit fail immediately.
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_beyond_the_limit_fail_immediately() {
     let authority = TestCa::new();
@@ -278,16 +277,16 @@ async fn requests_beyond_the_limit_fail_immediately() {
         bytes.extend_from_slice(&archive);
     }
     let _stream = stream_of(&conn, &bytes).await;
-    let mut answers = conn.accept_uni().await.unwrap();
+    let mut responses = conn.accept_uni().await.unwrap();
     let mut first = vec![0; 1 + HEADER_LEN];
-    answers.read_exact(&mut first).await.unwrap();
+    responses.read_exact(&mut first).await.unwrap();
     assert_eq!(first[..2], [CALLS, FrameKind::Failure as u8]);
     assert_eq!(first[13..], too_many.to_le_bytes());
     // Replying to one request frees capacity for another.
     victim.next_request().await.2.send(&note(2), Bytes::new());
     let mut next = vec![0; 2];
     let text = "too many pending requests";
-    answers.read_exact(&mut vec![0; text.len()]).await.unwrap();
-    answers.read_exact(&mut next).await.unwrap();
+    responses.read_exact(&mut vec![0; text.len()]).await.unwrap();
+    responses.read_exact(&mut next).await.unwrap();
     assert_eq!(next[0], FrameKind::Reply as u8);
 }

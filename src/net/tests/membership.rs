@@ -55,7 +55,7 @@ async fn a_new_peer_is_connected_and_one_removed_is_cut_off_at_once_and_told() {
     three.wait_until_up(TWO).await;
 }
 
-/// The removed node is the one that dials: it goes on asking, and gets no further.
+/// The removed node is the dialer. It keeps retrying, and is rejected each time.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_node_that_dials_is_rejected_and_may_come_back_when_it_is_added_again() {
     let authority = TestCa::new();
@@ -70,8 +70,8 @@ async fn a_removed_node_that_dials_is_rejected_and_may_come_back_when_it_is_adde
     assert!(!one.net.was_removed());
 }
 
-/// Sends numbered messages, without a pause that would let a loss go unseen, until it is stopped;
-/// gives how many.
+/// Sends numbered messages continuously, so that any loss is detected, until it is stopped. Returns
+/// their count.
 fn stream(from: Net, to: NodeId) -> (JoinHandle<u64>, tokio::sync::oneshot::Sender<()>) {
     let (stop, mut stopped) = tokio::sync::oneshot::channel();
     let task = tokio::spawn(async move {
@@ -113,7 +113,7 @@ async fn while_others_come_and_go_no_message_between_those_that_stay_is_lost() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_revoked_key_loses_its_connection_at_once_and_does_not_come_back() {
     let authority = TestCa::new();
-    // Each in turn: the one that dials loses its key, and the one that is dialed.
+    // Revoke the key of the dialer, and that of the acceptor.
     for (judge, loser) in [(2, 1), (1, 2)] {
         let setup = authority.setup(loser, &[judge]);
         let (key, other) = (setup.identity.key().unwrap(), KeyHash([9; 32]));
@@ -137,7 +137,7 @@ async fn a_revoked_key_loses_its_connection_at_once_and_does_not_come_back() {
         let text = "presented a certificate with an unregistered key";
         judge.wait_for_error(id, text).await;
         loser.wait_for_error(judge.id, text).await;
-        // It was the key, and nothing else.
+        // The key was the only reason for the rejection.
         set_peer_with_keys(&judge, &loser, &[key]);
         judge.wait_until_up(id).await;
     }
@@ -159,7 +159,7 @@ async fn a_certificate_of_the_authority_with_an_unregistered_key_is_rejected() {
     }
 }
 
-/// Asks one question after another until it is stopped; returns how many were answered.
+/// Sends requests until it is stopped, and returns the number of responses.
 fn ask(from: Net, to: NodeId) -> (JoinHandle<u64>, tokio::sync::oneshot::Sender<()>) {
     let (stop, mut stopped) = tokio::sync::oneshot::channel();
     let task = tokio::spawn(async move {
@@ -176,7 +176,7 @@ fn ask(from: Net, to: NodeId) -> (JoinHandle<u64>, tokio::sync::oneshot::Sender<
     (task, stop)
 }
 
-/// Answers all requests.
+/// Responds to all requests.
 fn answer_all(mut node: TestNode) -> JoinHandle<()> {
     tokio::spawn(async move {
         while let Some(got) = node.received.recv().await {
@@ -187,9 +187,8 @@ fn answer_all(mut node: TestNode) -> JoinHandle<()> {
     })
 }
 
-/// A new key, a new authority and again a new key for each of two nodes, step by step as a cluster
-/// does it, while they ask each other questions: the connection lives on, and every question is
-/// answered.
+/// Two nodes rotate their keys, the CA, and their keys again while they exchange requests. The
+/// connection stays open, and every request gets a response.
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_and_the_authority_are_rotated_under_traffic() {
     let old = TestCa::new();
@@ -206,7 +205,7 @@ async fn keys_and_the_authority_are_rotated_under_traffic() {
         let (mine, others) = (&nets[me], &nets[other]);
         let id = NodeId(me as u64 + 1);
         let current = mine.identity().borrow().clone();
-        // All trust both before anyone shows the new one.
+        // Every node trusts both CAs before any presents a certificate from the new one.
         for net in &nets {
             let now = net.identity().borrow().clone();
             let trusting = crate::NodeIdentity { ca_pem: both.clone(), ..(*now).clone() };
@@ -243,8 +242,8 @@ async fn keys_and_the_authority_are_rotated_under_traffic() {
     assert!(error.contains("--replace"), "{error}");
 }
 
-/// A thief has connected with a stolen key before its owner replaced it: the owner's proof is about
-/// its own connection, so the thief's is not taken for renewed, and ends with the key.
+/// An attacker connected with a stolen key before its owner replaced it. The owner's proof covers
+/// only its own connection, so the attacker's is closed when the key is revoked.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_key_is_not_taken_for_somebody_elses_connection() {
     let authority = TestCa::new();

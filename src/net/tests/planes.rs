@@ -17,7 +17,7 @@ use crate::{Inbound, Peer, Replier, SendError, ServiceId};
 const MAX_HEARTBEAT_LATENCY: Duration = Duration::from_secs(1);
 static CHUNK: [u8; 256 << 10] = [7; 256 << 10];
 
-/// Counts messages, and answers requests with the name of its thread.
+/// Counts messages, and responds to requests with the name of its thread.
 #[derive(Default)]
 struct ThreadEcho(AtomicUsize);
 
@@ -34,7 +34,7 @@ impl Inbound for ThreadEcho {
     }
 }
 
-/// A node that answers.
+/// A node that responds to requests.
 struct WorkingNode {
     node: TestNode,
     echo: Arc<ThreadEcho>,
@@ -54,7 +54,7 @@ impl WorkingNode {
         pair
     }
 
-    /// The thread of `other` that answers a request.
+    /// The thread of `other` that serves a request.
     async fn ask(&self, other: &Self, service: ServiceId) -> Bytes {
         self.node
             .net

@@ -16,7 +16,7 @@ use crate::{CertificateAuthority, Net, NetSetup};
 const ONE: NodeId = NodeId(1);
 const TWO: NodeId = NodeId(2);
 
-/// A node that says something else of itself than its setup.
+/// A node whose hello differs from its setup.
 fn node_with_forged_hello(setup: NetSetup, change: impl Fn(&mut HelloMessage)) -> TestNode {
     let id = setup.me;
     let mut shared = setup.prepare().unwrap();
@@ -127,7 +127,7 @@ async fn an_older_incarnation_is_rejected_while_the_newer_one_stays() {
     assert_eq!(two.wait_until_up(ONE).await, up);
 }
 
-/// A place that the log is written to.
+/// Captures the log.
 #[derive(Clone, Default)]
 struct CapturedLog(Arc<Mutex<Vec<u8>>>);
 
@@ -161,7 +161,7 @@ async fn a_node_that_is_not_configured_is_rejected_and_both_log_it() {
     one.wait_for_error(TWO, &format!("n2 rejected this node: {text}")).await;
     let read = || String::from_utf8(log.0.lock().clone()).unwrap();
     let both = [format!("n2 rejected this node: {text}"), format!("rejected by this node: {text}")];
-    // The state of the peer is told before the line is written.
+    // The peer's status is published before the line is logged.
     let until = Instant::now() + Duration::from_secs(10);
     while !both.iter().all(|line| read().contains(line)) {
         assert!(Instant::now() < until, "{}", read());

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use faasm_harness::{Violation, violation};
 use faasm_types::id::NodeId;
 use faasm_wire::shards::ShardId;
 use rand::Rng;
@@ -16,7 +17,7 @@ const SECOND: u64 = 1_000_000;
 const STEPS: usize = 40;
 
 /// Injects random faults while the clients run.
-pub fn inject_faults(world: &mut StateSimWorld) -> Result<(), String> {
+pub fn inject_faults(world: &mut StateSimWorld) -> Result<(), Violation> {
     world.run_until(world.now + SECOND)?;
     for _ in 0..STEPS {
         inject_fault(world);
@@ -125,7 +126,7 @@ fn fail_disk(world: &mut StateSimWorld, node: NodeId) {
 
 /// Kills two replicas of a shard in a healthy cluster of five nodes. Every shard must commit writes
 /// again within ten seconds, while both nodes stay down.
-pub fn lose_two_of_five(world: &mut StateSimWorld) -> Result<(), String> {
+pub fn lose_two_of_five(world: &mut StateSimWorld) -> Result<(), Violation> {
     world.table.restores_quorums = true;
     world.table.members = world.ids().into_iter().collect();
     world.run_until(world.now + 10 * SECOND)?;
@@ -137,7 +138,7 @@ pub fn lose_two_of_five(world: &mut StateSimWorld) -> Result<(), String> {
     let mut stalled: Vec<ShardId> = world.table.shards.keys().copied().collect();
     while !stalled.is_empty() {
         if world.now > killed + 10 * SECOND {
-            return Err(format!("{stalled:?} commit nothing: {:?}", world.table.shards));
+            return Err(violation!("{stalled:?} commit nothing: {:?}", world.table.shards));
         }
         world.run_until(world.now + SECOND / 10)?;
         stalled.retain(|shard| {
@@ -153,7 +154,7 @@ pub fn lose_two_of_five(world: &mut StateSimWorld) -> Result<(), String> {
 }
 
 /// Removes all faults, and checks that every shard serves and converges in time.
-pub fn heal(world: &mut StateSimWorld) -> Result<(), String> {
+pub fn heal(world: &mut StateSimWorld) -> Result<(), Violation> {
     world.network.cut.clear();
     (world.network.loss, world.network.duplicated, world.network.delayed) = (0, 0, 0);
     world.raft_fails = 0;

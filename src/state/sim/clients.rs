@@ -1,6 +1,7 @@
 //! Simulated clients. Each issues one request at a time, and retries it at any node that may be the
 //! primary until it succeeds or times out.
 
+use faasm_harness::Violation;
 use faasm_types::id::NodeId;
 use faasm_wire::shards::ShardId;
 use rand::Rng;
@@ -92,7 +93,7 @@ impl StateSimWorld {
         }
     }
 
-    pub fn on_request(&mut self, id: NodeId, request: SimRequest) -> Result<(), String> {
+    pub fn on_request(&mut self, id: NodeId, request: SimRequest) -> Result<(), Violation> {
         let shard = request.shard;
         let serving = self.process(id).and_then(|p| p.replicas.get(&shard)?.serving_epoch());
         let Some(epoch) = serving.filter(|_| self.session_is_live(id)) else {
@@ -119,7 +120,7 @@ impl StateSimWorld {
         request: SimRequest,
         epoch: u64,
         list: Vec<SimAppend>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Violation> {
         let serving =
             self.process(id).and_then(|p| p.replicas.get(&request.shard)?.serving_epoch());
         let answer = match serving {
@@ -133,7 +134,7 @@ impl StateSimWorld {
         Ok(())
     }
 
-    pub fn on_reply(&mut self, at: usize, reply: SimReply) -> Result<(), String> {
+    pub fn on_reply(&mut self, at: usize, reply: SimReply) -> Result<(), Violation> {
         let client = &mut self.clients[at];
         if client.pending != Some(reply.request) {
             return Ok(());

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use faasm_harness::{Violation, violation};
 use faasm_wire::replicas::{LogPoint, ReplicaEpoch};
 use rand::Rng;
 use rand::rngs::StdRng;
@@ -117,11 +118,11 @@ impl SimStore {
         self.writes.push((op, write));
     }
 
-    pub fn append(&mut self, op: u64, records: Vec<ReplicaRecord>) -> Result<(), String> {
+    pub fn append(&mut self, op: u64, records: Vec<ReplicaRecord>) -> Result<(), Violation> {
         let last = self.live.last();
         for (at, record) in records.iter().enumerate() {
             if record.seq != last + 1 + at as u64 {
-                return Err(format!("record {} was appended after record {last}", record.seq));
+                return Err(violation!("record {} was appended after record {last}", record.seq));
             }
         }
         self.write(op, SimWrite::Append(records));
@@ -141,11 +142,11 @@ impl SimStore {
     }
 
     /// Applies records to the values, and returns them.
-    pub fn apply(&mut self, through: u64, dedup: bool) -> Result<Vec<ReplicaRecord>, String> {
+    pub fn apply(&mut self, through: u64, dedup: bool) -> Result<Vec<ReplicaRecord>, Violation> {
         let mut records = Vec::new();
         for seq in self.live.applied.seq + 1..=through {
             let record = self.live.record(seq).cloned();
-            let record = record.ok_or_else(|| format!("cannot apply missing record {seq}"))?;
+            let record = record.ok_or_else(|| violation!("cannot apply missing record {seq}"))?;
             self.live.values.apply(seq, &record.body, dedup);
             self.live.applied = LogPoint { epoch: record.epoch, seq };
             records.push(record);

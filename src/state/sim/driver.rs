@@ -1,6 +1,7 @@
 //! The simulated driver, which delivers events to a node's replicas and performs their effects.
 
 use bytes::Bytes;
+use faasm_harness::{Violation, violation};
 use faasm_types::id::{Incarnation, NodeId};
 use faasm_wire::shards::{ShardChange, ShardEntry, ShardId};
 use rand::Rng;
@@ -92,17 +93,19 @@ impl StateSimWorld {
         id: NodeId,
         shard: ShardId,
         event: ReplicaEvent,
-    ) -> Result<(), String> {
+    ) -> Result<(), Violation> {
         let now = self.clock(id);
         let Some(replica) = self.process(id).and_then(|p| p.replicas.get_mut(&shard)) else {
             return Ok(());
         };
-        replica.handle(now, event).map_err(|error| format!("{id} rejected an event: {error}"))?;
+        replica
+            .handle(now, event)
+            .map_err(|error| violation!("{id} rejected an event: {error}"))?;
         self.flush(id, shard)
     }
 
     /// Recovers a failed disk, with the data that it had synced.
-    pub fn reopen(&mut self, id: NodeId, shard: ShardId) -> Result<(), String> {
+    pub fn reopen(&mut self, id: NodeId, shard: ShardId) -> Result<(), Violation> {
         let replica = self.process(id).and_then(|process| process.replicas.get(&shard));
         if replica.is_none_or(|replica| replica.failure().is_none()) {
             return Ok(());
@@ -112,7 +115,7 @@ impl StateSimWorld {
     }
 
     /// Performs a replica's pending effects.
-    pub fn flush(&mut self, id: NodeId, shard: ShardId) -> Result<(), String> {
+    pub fn flush(&mut self, id: NodeId, shard: ShardId) -> Result<(), Violation> {
         let now = self.clock(id);
         let Some(process) = self.process(id) else { return Ok(()) };
         let incarnation = process.incarnation;
@@ -147,7 +150,7 @@ impl StateSimWorld {
         incarnation: u64,
         shard: ShardId,
         effect: ReplicaEffect,
-    ) -> Result<(), String> {
+    ) -> Result<(), Violation> {
         let dedup = self.bug != Some(InjectedStateBug::NoDedup);
         let max_delay = self.nodes[&id].disk_latency;
         let replica_event = |event| StateSimEvent::Deliver(id, incarnation, shard, event);
@@ -157,7 +160,7 @@ impl StateSimWorld {
             ReplicaEffect::Truncate { op, after } => store.truncate(op, after),
             ReplicaEffect::Apply { through } => {
                 let records =
-                    store.apply(through, dedup).map_err(|reason| format!("{id}: {reason}"))?;
+                    store.apply(through, dedup).map_err(|reason| violation!("{id}: {reason}"))?;
                 for record in records {
                     self.checks.check_applied(id, shard, &record)?;
                 }
@@ -291,7 +294,7 @@ impl StateSimWorld {
         shard: ShardId,
         ticket: u64,
         outcome: WriteResult,
-    ) -> Result<(), String> {
+    ) -> Result<(), Violation> {
         let Some(request) = self.process(id).and_then(|p| p.tickets.remove(&ticket)) else {
             return Ok(());
         };
@@ -312,7 +315,7 @@ impl StateSimWorld {
         };
         let position = list.iter().position(|op| *op == request.op());
         let Some(position) = position else {
-            return Err(format!("{shard} does not have {:?}, which is committed", request.op()));
+            return Err(violation!("{shard} does not have {:?}, which is committed", request.op()));
         };
         self.checks.check_primary(shard, epoch, id)?;
         let list: Vec<_> = list.into_iter().take(position + 1).collect();
@@ -332,7 +335,7 @@ impl StateSimWorld {
         &mut self,
         id: NodeId,
         request: super::clients::SimRequest,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, Violation> {
         let shard = request.shard;
         self.tickets += 1;
         let ticket = self.tickets;

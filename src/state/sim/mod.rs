@@ -22,9 +22,7 @@ mod network;
 mod table;
 mod world;
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
-
-use faasm_harness::setting;
+use faasm_harness::{Violation, assert_seeds_pass, catch_violation, first_failure};
 
 use world::{InjectedStateBug, StateSimWorld};
 
@@ -34,46 +32,18 @@ const SEEDS: u64 = 200;
 const INJECTED_BUG_SEEDS: u64 = 200;
 
 /// Runs one seed: faults, and then healing. Returns a digest of all events.
-fn run(seed: u64, bug: Option<InjectedStateBug>) -> Result<u64, String> {
-    let run = || {
+fn run(seed: u64, bug: Option<InjectedStateBug>) -> Result<u64, Violation> {
+    catch_violation(|| {
         let mut world = StateSimWorld::new(seed, bug);
         chaos::inject_faults(&mut world)?;
         chaos::heal(&mut world)?;
         Ok(world.digest())
-    };
-    catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| {
-        let text = panic.downcast_ref::<String>().cloned();
-        Err(format!("a node panicked: {}", text.unwrap_or_default()))
-    })
-}
-
-/// Runs the seeds on all cores, and returns the lowest that fails.
-fn first_failure(
-    seeds: std::ops::Range<u64>,
-    bug: Option<InjectedStateBug>,
-) -> Option<(u64, String)> {
-    let threads = std::thread::available_parallelism().map_or(1, usize::from) as u64;
-    std::thread::scope(|scope| {
-        let share = |thread| {
-            let seeds = seeds.clone().skip(thread as usize).step_by(threads as usize);
-            scope.spawn(move || {
-                seeds.into_iter().find_map(|seed| run(seed, bug).err().map(|reason| (seed, reason)))
-            })
-        };
-        let workers: Vec<_> = (0..threads).map(share).collect();
-        workers.into_iter().filter_map(|worker| worker.join().unwrap()).min()
     })
 }
 
 #[test]
 fn no_schedule_of_failures_breaks_an_invariant() {
-    let seeds = match setting("FAASM_SEED") {
-        Some(seed) => seed..seed + 1,
-        None => 0..setting("FAASM_SIM_SEEDS").unwrap_or(SEEDS),
-    };
-    if let Some((seed, reason)) = first_failure(seeds, None) {
-        panic!("{reason}\nreplay it: FAASM_SEED={seed} ./scripts/test state::sim::no_schedule");
-    }
+    assert_seeds_pass("state::sim::no_schedule", SEEDS, |seed| run(seed, None));
 }
 
 /// The primary's disk failed and lost a record that it had sent. A follower acknowledged the record
@@ -122,9 +92,9 @@ fn a_seed_replays_the_same_run() {
 
 /// Checks that the simulation detects an injected bug, with one of the expected messages.
 fn assert_detected(bug: InjectedStateBug, expected: &[&str]) {
-    let (seed, reason) = first_failure(0..INJECTED_BUG_SEEDS, Some(bug))
+    let (seed, reason) = first_failure(0..INJECTED_BUG_SEEDS, |seed| run(seed, Some(bug)))
         .expect("some seed should detect the injected bug");
-    let fits = expected.iter().any(|what| reason.contains(what));
+    let fits = expected.iter().any(|what| reason.0.contains(what));
     assert!(fits, "seed {seed} found something else: {reason}");
 }
 

@@ -5,6 +5,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_harness::Violation;
 use faasm_types::id::NodeId;
 use faasm_wire::replicas::ReplicaMessage;
 use faasm_wire::shards::{ShardChange, ShardId};
@@ -227,7 +228,7 @@ impl StateSimWorld {
     }
 
     /// Processes events until the virtual time `until`.
-    pub fn run_until(&mut self, until: u64) -> Result<(), String> {
+    pub fn run_until(&mut self, until: u64) -> Result<(), Violation> {
         while let Some(((at, _), _)) = self.queue.first_key_value() {
             if *at > until {
                 break;
@@ -246,7 +247,7 @@ impl StateSimWorld {
         self.nodes[&id].process.as_ref().is_some_and(|process| process.incarnation == incarnation)
     }
 
-    fn dispatch(&mut self, what: StateSimEvent) -> Result<(), String> {
+    fn dispatch(&mut self, what: StateSimEvent) -> Result<(), Violation> {
         let (at, incarnation) = match &what {
             StateSimEvent::Tick(id, incarnation)
             | StateSimEvent::Renew(id, incarnation)
@@ -274,7 +275,7 @@ impl StateSimWorld {
         self.handle_event(what)
     }
 
-    fn handle_event(&mut self, what: StateSimEvent) -> Result<(), String> {
+    fn handle_event(&mut self, what: StateSimEvent) -> Result<(), Violation> {
         match what {
             StateSimEvent::Tick(id, incarnation) => {
                 self.schedule(self.now + 100_000, StateSimEvent::Tick(id, incarnation));

@@ -1,6 +1,7 @@
 //! No node denies knowing a durable call, or shows it as running after a client has seen its
 //! outcome.
 
+use faasm_harness::{Violation, violation};
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::CallId;
 use faasm_wire::calls::CallRecord;
@@ -12,12 +13,12 @@ pub fn check(
     call: CallId,
     before: &AcknowledgedCall,
     found: &Result<CallRecord, CallError>,
-) -> Result<(), String> {
+) -> Result<(), Violation> {
     match (found, &before.seen) {
         _ if !before.is_durable => Ok(()),
-        (Err(error), _) if error.code == Errno::NoEnt => Err(format!("{call} has vanished")),
+        (Err(error), _) if error.code == Errno::NoEnt => Err(violation!("{call} has vanished")),
         (Ok(record), Some(end)) if record.result.is_none() => {
-            Err(format!("{call} ended with {end:?}, and is then shown as {:?}", record.phase))
+            Err(violation!("{call} ended with {end:?}, and is then shown as {:?}", record.phase))
         }
         _ => Ok(()),
     }

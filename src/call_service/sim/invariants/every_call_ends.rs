@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use faasm_harness::{Violation, violation};
 use faasm_types::id::NodeId;
 
 use super::{AttemptRun, OpenRequest};
@@ -17,22 +18,25 @@ pub fn answered(
     open: &BTreeMap<u64, OpenRequest>,
     now: Instant,
     runs: impl Fn(NodeId) -> bool,
-) -> Result<(), String> {
+) -> Result<(), Violation> {
     match open.values().find(|open| now > open.due + MAX_RESPONSE_DELAY && runs(open.node)) {
         None => Ok(()),
         Some(open) => {
-            Err(format!("{} is not answered {MAX_RESPONSE_DELAY:?} after its time", open.what))
+            Err(violation!("{} is not answered {MAX_RESPONSE_DELAY:?} after its time", open.what))
         }
     }
 }
 
 /// At the end nothing is open, and nothing runs.
-pub fn settled(open: &BTreeMap<u64, OpenRequest>, executions: &[AttemptRun]) -> Result<(), String> {
+pub fn settled(
+    open: &BTreeMap<u64, OpenRequest>,
+    executions: &[AttemptRun],
+) -> Result<(), Violation> {
     if let Some(open) = open.values().next() {
-        return Err(format!("{} is never answered", open.what));
+        return Err(violation!("{} is never answered", open.what));
     }
     match executions.iter().find(|e| e.ended.is_none() && !e.killed) {
         None => Ok(()),
-        Some(execution) => Err(format!("it runs for ever: {execution:?}")),
+        Some(execution) => Err(violation!("it runs for ever: {execution:?}")),
     }
 }

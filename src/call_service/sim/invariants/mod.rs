@@ -14,6 +14,7 @@ mod trees_end_together;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use faasm_harness::Violation;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{Attempt, CallId, NodeId};
 use faasm_wire::calls::CallRecord;
@@ -82,7 +83,7 @@ pub struct CallInvariants {
     pub answers: u64,
     /// The newest attempt of each call that began, and when.
     newest: BTreeMap<CallId, (Attempt, Instant)>,
-    violation: Option<String>,
+    violation: Option<Violation>,
 }
 
 impl CallInvariants {
@@ -92,11 +93,11 @@ impl CallInvariants {
 
     /// Records a violation. Only the first is reported.
     pub fn fail(&mut self, reason: String) {
-        self.violation.get_or_insert(reason);
+        self.violation.get_or_insert(Violation(reason));
     }
 
-    fn note(&mut self, checked: Result<(), String>) {
-        if let Err(reason) = checked {
+    fn note(&mut self, checked: Result<(), Violation>) {
+        if let Err(Violation(reason)) = checked {
             self.fail(reason);
         }
     }
@@ -192,7 +193,7 @@ impl CallInvariants {
     }
 
     /// The periodic checks.
-    pub fn check(&mut self, now: Instant, runs: impl Fn(NodeId) -> bool) -> Result<(), String> {
+    pub fn check(&mut self, now: Instant, runs: impl Fn(NodeId) -> bool) -> Result<(), Violation> {
         let checked = every_call_ends::answered(&self.open, now, runs);
         self.note(checked);
         let checked = trees_end_together::check(self, now);
@@ -201,7 +202,10 @@ impl CallInvariants {
     }
 
     /// The final checks, after all faults are healed and all deadlines have passed.
-    pub fn check_final_state(&self, nodes: &BTreeMap<NodeId, SimCallNode>) -> Result<(), String> {
+    pub fn check_final_state(
+        &self,
+        nodes: &BTreeMap<NodeId, SimCallNode>,
+    ) -> Result<(), Violation> {
         every_call_ends::settled(&self.open, &self.executions)?;
         nodes.values().try_for_each(nothing_leaks::check)
     }

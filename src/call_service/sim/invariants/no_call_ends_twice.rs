@@ -1,5 +1,6 @@
 //! All observers of a root call see the same outcome.
 
+use faasm_harness::{Violation, violation};
 use faasm_types::errno::Errno;
 use faasm_types::id::CallId;
 
@@ -11,7 +12,7 @@ pub fn check(
     acknowledged: &AcknowledgedCall,
     end: &ObservedResult,
     by: &str,
-) -> Result<(), String> {
+) -> Result<(), Violation> {
     let Some((before, observer)) = &acknowledged.seen else { return Ok(()) };
     // A non-durable call may be declared lost with its coordinator, which may have seen the real
     // outcome. Durable calls have no such exception.
@@ -20,5 +21,5 @@ pub fn check(
     if before == end || given_up(before) || given_up(end) {
         return Ok(());
     }
-    Err(format!("{call} ended with {before:?} ({observer}), and with {end:?} ({by})"))
+    Err(violation!("{call} ended with {before:?} ({observer}), and with {end:?} ({by})"))
 }

@@ -1,8 +1,10 @@
 //! A node without calls holds no resources for calls.
 
+use faasm_harness::{Violation, violation};
+
 use crate::sim::world::SimCallNode;
 
-pub fn check(node: &SimCallNode) -> Result<(), String> {
+pub fn check(node: &SimCallNode) -> Result<(), Violation> {
     let calls = &node.service.calls;
     let counts = [
         ("calls in the tree", usize::from(!calls.read(|tree| tree.is_empty()))),
@@ -16,5 +18,5 @@ pub fn check(node: &SimCallNode) -> Result<(), String> {
     if left.is_empty() {
         return Ok(());
     }
-    Err(format!("{} has these left: {left:?}", node.process.node))
+    Err(violation!("{} has these left: {left:?}", node.process.node))
 }

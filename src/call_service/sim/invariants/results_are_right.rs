@@ -1,6 +1,7 @@
 //! A call completes with the result of its program, or with an error that a fault or limit
 //! explains.
 
+use faasm_harness::{Violation, violation};
 use faasm_types::errno::Errno;
 use faasm_types::id::CallId;
 
@@ -25,7 +26,7 @@ pub fn check(
     acknowledged: &AcknowledgedCall,
     end: &ObservedResult,
     quiet: bool,
-) -> Result<(), String> {
+) -> Result<(), Violation> {
     let expected = acknowledged.program.expected();
     let fine = match end {
         Ok(code) => *code == expected || (*code == CHILD_FAILED && !quiet),
@@ -34,5 +35,5 @@ pub fn check(
     if fine {
         return Ok(());
     }
-    Err(format!("{call} ended with {end:?} instead of {expected} (quiet: {quiet})"))
+    Err(violation!("{call} ended with {end:?} instead of {expected} (quiet: {quiet})"))
 }

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use faasm_harness::{Violation, violation};
 use faasm_types::id::NodeId;
 
 use super::committed_never_lost::CommittedLog;
@@ -25,12 +26,12 @@ impl AcknowledgedOrder {
     }
 
     /// A client's proposal was acknowledged at this index.
-    pub fn settled(&mut self, node: NodeId, number: u64, index: u64) -> Result<(), String> {
+    pub fn settled(&mut self, node: NodeId, number: u64, index: u64) -> Result<(), Violation> {
         let Some(before) = self.proposals.remove(&(node, number)) else {
-            return Err(format!("proposal {number} of {node} was settled twice, or never made"));
+            return Err(violation!("proposal {number} of {node} was settled twice, or never made"));
         };
         if index <= before {
-            return Err(format!("a proposal was applied at {index}, before {before} was known"));
+            return Err(violation!("a proposal was applied at {index}, before {before} was known"));
         }
         self.acknowledged = self.acknowledged.max(index);
         self.settled.push((node, number, index));
@@ -46,15 +47,15 @@ impl AcknowledgedOrder {
     }
 
     /// A client's read completed at this applied index.
-    pub fn read_done(&mut self, node: NodeId, number: u64, index: u64) -> Result<(), String> {
+    pub fn read_done(&mut self, node: NodeId, number: u64, index: u64) -> Result<(), Violation> {
         let Some(before) = self.reads.remove(&(node, number)) else {
-            return Err(format!("read {number} of {node} was done twice, or never begun"));
+            return Err(violation!("read {number} of {node} was done twice, or never begun"));
         };
         self.acknowledged = self.acknowledged.max(index);
         if index >= before {
             return Ok(());
         }
-        Err(format!("a read at {node} saw {index} when {before} had been acknowledged"))
+        Err(violation!("a read at {node} saw {index} when {before} had been acknowledged"))
     }
 
     pub fn read_timed_out(&mut self, node: NodeId, number: u64) {
@@ -68,21 +69,23 @@ impl AcknowledgedOrder {
     }
 
     /// Checks that no client is still waiting after healing.
-    pub fn all_settled(&self) -> Result<(), String> {
+    pub fn all_settled(&self) -> Result<(), Violation> {
         match self.proposals.keys().chain(self.reads.keys()).next() {
             None => Ok(()),
             Some((node, number)) => {
-                Err(format!("request {number} of {node} is still waiting after healing"))
+                Err(violation!("request {number} of {node} is still waiting after healing"))
             }
         }
     }
 
     /// Checks that each acknowledged proposal is in the log at its acknowledged index.
-    pub fn check_in_log(&self, log: &CommittedLog) -> Result<(), String> {
+    pub fn check_in_log(&self, log: &CommittedLog) -> Result<(), Violation> {
         for (node, number, index) in &self.settled {
             let id = log.entry(*index).and_then(|data| decode_entry(data).ok()).map(|p| p.id);
             if id.is_none_or(|id| (id.node, id.number) != (*node, *number)) {
-                return Err(format!("proposal {number} of {node} is not at index {index}: {id:?}"));
+                return Err(violation!(
+                    "proposal {number} of {node} is not at index {index}: {id:?}"
+                ));
             }
         }
         Ok(())

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use faasm_harness::{Violation, violation};
 use faasm_wire::consensus::{ConsensusCommand, RequestId};
 
 use super::committed_never_lost::CommittedLog;
@@ -17,7 +18,7 @@ pub fn check(
     log: &CommittedLog,
     groups: &BTreeMap<u64, GroupConfig>,
     core: &ConsensusCore<SimRaftDisk>,
-) -> Result<(), String> {
+) -> Result<(), Violation> {
     let model = model(log, groups)?;
     let functions = core.machine().functions().iter();
     let found: BTreeMap<_, _> =
@@ -25,7 +26,7 @@ pub fn check(
     if found == model {
         return Ok(());
     }
-    Err(format!("the registry is {found:?}, and the log says {model:?}"))
+    Err(violation!("the registry is {found:?}, and the log says {model:?}"))
 }
 
 /// Proposals of removed members have no effect. Membership comes from a separate state machine,
@@ -33,7 +34,7 @@ pub fn check(
 fn model(
     log: &CommittedLog,
     groups: &BTreeMap<u64, GroupConfig>,
-) -> Result<BTreeMap<String, u64>, String> {
+) -> Result<BTreeMap<String, u64>, Violation> {
     let mut functions = BTreeMap::new();
     let mut done: BTreeSet<RequestId> = BTreeSet::new();
     let mut replay = StateMachine::bootstrap(1, groups.get(&1).cloned().unwrap_or_default());
@@ -44,10 +45,10 @@ fn model(
         if data.is_empty() || data.first() == Some(&CONF_CHANGE_TAG) {
             continue;
         }
-        let proposal = decode_entry(data).map_err(|error| error.to_string())?;
+        let proposal = decode_entry(data).map_err(|error| violation!("{error}"))?;
         let id = proposal.id;
         let removed = replay.members().was_removed(id.node);
-        replay.apply(index, data).map_err(|error| error.to_string())?;
+        replay.apply(index, data).map_err(|error| violation!("{error}"))?;
         let newest = done.iter().filter(|other| other.node == id.node).max();
         let is_stale = newest.is_some_and(|newest| newest.incarnation > id.incarnation);
         if removed || is_stale || !done.insert(id) {

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use faasm_harness::{Violation, violation};
 use faasm_types::id::NodeId;
 
 use crate::sim::disk::SimRaftDisk;
@@ -35,7 +36,7 @@ impl CommittedLog {
         id: NodeId,
         applied: u64,
         disk: &SimRaftDisk,
-    ) -> Result<(), String> {
+    ) -> Result<(), Violation> {
         let seen = self.seen.entry(id).or_default();
         let low = *seen + 1;
         *seen = applied;
@@ -48,7 +49,7 @@ impl CommittedLog {
             let first = self.entries.entry(index).or_insert_with(|| found.clone());
             if *first != found {
                 let (before, now) = (first.0, found.0);
-                return Err(format!(
+                return Err(violation!(
                     "at {index} an entry of term {before} was applied, and {id} applies one of {now}"
                 ));
             }

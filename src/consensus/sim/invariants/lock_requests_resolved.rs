@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use faasm_harness::{Violation, violation};
 use faasm_types::id::NodeId;
 
 use crate::core::ConsensusCore;
@@ -26,7 +27,7 @@ impl PendingLockResponses {
         self.withdrawn.insert((id, ticket));
     }
 
-    pub fn on_event(&mut self, id: NodeId, event: &LockEvent) -> Result<(), String> {
+    pub fn on_event(&mut self, id: NodeId, event: &LockEvent) -> Result<(), Violation> {
         let LockEvent::Response { ticket, .. } = event else {
             if let LockEvent::Done(ticket) = event {
                 self.open.remove(&(id, *ticket));
@@ -35,7 +36,7 @@ impl PendingLockResponses {
         };
         let open = self.open.remove(&(id, *ticket));
         if !open && !self.withdrawn.remove(&(id, *ticket)) {
-            return Err(format!("request {ticket} of {id} was answered twice"));
+            return Err(violation!("request {ticket} of {id} was answered twice"));
         }
         Ok(())
     }
@@ -46,13 +47,16 @@ impl PendingLockResponses {
     }
 
     /// Checks that nothing remains, well after all calls have completed.
-    pub fn check_all_resolved(&self, cores: &[&ConsensusCore<SimRaftDisk>]) -> Result<(), String> {
+    pub fn check_all_resolved(
+        &self,
+        cores: &[&ConsensusCore<SimRaftDisk>],
+    ) -> Result<(), Violation> {
         if let Some((id, ticket)) = self.open.first() {
-            return Err(format!("request {ticket} of {id} was never answered"));
+            return Err(violation!("request {ticket} of {id} was never answered"));
         }
         for core in cores {
             if let Some(left) = core.machine().locks().view(1).first() {
-                return Err(format!("all calls have ended, and {left:?} is left"));
+                return Err(violation!("all calls have ended, and {left:?} is left"));
             }
         }
         Ok(())

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
+use faasm_harness::{Violation, violation};
 use faasm_types::id::{CallId, NodeId};
 use faasm_wire::locks::{FencingToken, LockMode};
 use faasm_wire::shards::StateKey;
@@ -28,7 +29,7 @@ impl LockExclusion {
         nodes: &BTreeMap<NodeId, SimRaftNode>,
         clocks: &BTreeMap<NodeId, Instant>,
         removed: &BTreeSet<NodeId>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Violation> {
         match event {
             LockEvent::Response { call, key, mode, result: Ok(grant), .. } => {
                 let name = (key.clone(), id, *call);
@@ -45,10 +46,10 @@ impl LockExclusion {
                         continue;
                     }
                     if *mode == LockMode::Write || *other_mode == LockMode::Write {
-                        return Err(format!("{name:?} and {other:?} both have the lock"));
+                        return Err(violation!("{name:?} and {other:?} both have the lock"));
                     }
                     if *token == 0 || grant.token == 0 {
-                        return Err(format!("{key} was granted without a token"));
+                        return Err(violation!("{key} was granted without a token"));
                     }
                 }
             }

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use faasm_harness::{Violation, violation};
 use faasm_types::id::NodeId;
 use faasm_wire::locks::{FencingToken, LockMode};
 use faasm_wire::shards::StateKey;
@@ -19,7 +20,7 @@ pub struct LockQueues {
 }
 
 impl LockQueues {
-    pub fn after_step(&mut self, id: NodeId, machine: &StateMachine) -> Result<(), String> {
+    pub fn after_step(&mut self, id: NodeId, machine: &StateMachine) -> Result<(), Violation> {
         let before = self.seen.entry(id).or_default();
         if before.0 == machine.applied() {
             return Ok(());
@@ -41,7 +42,7 @@ impl LockQueues {
             // The most recent of several readers may have released the lock.
             let grew = newest > known || (newest == known && mode == lock.mode) || same;
             if !grew {
-                return Err(format!("token {newest} of {} came after {known}", lock.key));
+                return Err(violation!("token {newest} of {} came after {known}", lock.key));
             }
         }
         *before = (machine.applied(), machine.locks().keys.clone());
@@ -55,49 +56,49 @@ impl LockQueues {
     }
 }
 
-fn check(lock: &LockStatus, machine: &StateMachine) -> Result<(), String> {
+fn check(lock: &LockStatus, machine: &StateMachine) -> Result<(), Violation> {
     let key = &lock.key;
     if lock.mode == LockMode::Write && lock.holders.len() != 1 {
-        return Err(format!("{} hold {key} for writing", lock.holders.len()));
+        return Err(violation!("{} hold {key} for writing", lock.holders.len()));
     }
     let (Some(newest), Some(oldest)) = (
         lock.holders.iter().map(|(_, token)| *token).max(),
         lock.holders.iter().map(|(_, token)| *token).min(),
     ) else {
-        return Err(format!("{key} has a queue but no holder"));
+        return Err(violation!("{key} has a queue but no holder"));
     };
     if newest > machine.applied() || oldest == 0 {
-        return Err(format!("{key} has tokens {oldest} to {newest}"));
+        return Err(violation!("{key} has tokens {oldest} to {newest}"));
     }
     if let Some((_, first)) = lock.waiters.first()
         && (*first, lock.mode) == (LockMode::Read, LockMode::Read)
     {
-        return Err(format!("a reader waits for {key}, although it could be granted"));
+        return Err(violation!("a reader waits for {key}, although it could be granted"));
     }
     let all = lock.holders.iter().map(|(holder, _)| holder);
     for holder in all.chain(lock.waiters.iter().map(|(holder, _)| holder)) {
         let session = machine.session(holder.session.node).map(|session| session.id);
         if session != Some(holder.session) {
-            return Err(format!("{holder:?} has or wants {key}, and its session is over"));
+            return Err(violation!("{holder:?} has or wants {key}, and its session is over"));
         }
     }
     for (holder, _) in &lock.waiters {
         if machine.locks().is_deadlocked(*holder) {
-            return Err(format!("{holder:?} is deadlocked on {key}"));
+            return Err(violation!("{holder:?} is deadlocked on {key}"));
         }
     }
     Ok(())
 }
 
 /// Checks that no call overtook the first request that is still queued.
-fn check_fifo(key: &StateKey, old: &HeldLock, now: &HeldLock) -> Result<(), String> {
+fn check_fifo(key: &StateKey, old: &HeldLock, now: &HeldLock) -> Result<(), Violation> {
     let stays = old.queue.keys().find(|number| now.queue.contains_key(number));
     let Some(first) = stays else { return Ok(()) };
     let ahead = |holder| old.queue.range(..first).any(|(_, (waiter, _))| waiter == holder);
     let new = now.holders.keys().filter(|holder| !old.holders.contains_key(holder));
     for holder in new {
         if !ahead(holder) {
-            return Err(format!("{holder:?} got {key} before its turn"));
+            return Err(violation!("{holder:?} got {key} before its turn"));
         }
     }
     Ok(())

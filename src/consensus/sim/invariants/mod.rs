@@ -16,6 +16,7 @@ mod removed_never_leads;
 
 use std::collections::BTreeMap;
 
+use faasm_harness::Violation;
 use faasm_types::id::NodeId;
 
 use super::world::SimRaftNode;
@@ -35,7 +36,7 @@ pub struct ConsensusInvariants {
 }
 
 impl ConsensusInvariants {
-    pub fn after_step(&mut self, id: NodeId, node: &SimRaftNode) -> Result<(), String> {
+    pub fn after_step(&mut self, id: NodeId, node: &SimRaftNode) -> Result<(), Violation> {
         let Some(core) = &node.core else { return Ok(()) };
         self.leaders.after_step(id, core)?;
         self.removed.after_step(id, core)?;
@@ -49,7 +50,7 @@ impl ConsensusInvariants {
         index: u64,
         conf: &GroupConfig,
         nodes: &BTreeMap<NodeId, SimRaftNode>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Violation> {
         let all = self.groups.all();
         if !all.contains_key(&index) {
             let before = all.range(..index).next_back().map(|(_, before)| before);
@@ -67,7 +68,7 @@ impl ConsensusInvariants {
     }
 
     /// Checks liveness and convergence, well after all faults were healed.
-    pub fn after_healing(&self, nodes: &BTreeMap<NodeId, SimRaftNode>) -> Result<(), String> {
+    pub fn after_healing(&self, nodes: &BTreeMap<NodeId, SimRaftNode>) -> Result<(), Violation> {
         let cores: Vec<_> = nodes.values().filter_map(|node| node.core.as_ref()).collect();
         registries_equal::check(&cores)?;
         cores.iter().take(1).try_for_each(|core| config_converges::check(core))?;

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use faasm_harness::{Violation, violation};
 use faasm_types::id::NodeId;
 
 use crate::raft::group_config::GroupConfig;
@@ -17,12 +18,12 @@ pub fn changed(
     before: Option<&GroupConfig>,
     conf: &GroupConfig,
     nodes: &BTreeMap<NodeId, SimRaftNode>,
-) -> Result<(), String> {
+) -> Result<(), Violation> {
     for id in conf.voters().iter().filter(|id| before.is_some_and(|conf| !conf.is_voter(**id))) {
         let Some(node) = nodes.get(id) else { continue };
         let last = node.last_index;
         if last == 0 || last + MAX_LAG < index {
-            return Err(format!("{id} became a voter at {index}, and has {last} entries"));
+            return Err(violation!("{id} became a voter at {index}, and has {last} entries"));
         }
     }
     Ok(())

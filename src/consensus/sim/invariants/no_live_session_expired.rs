@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
+use faasm_harness::{Violation, violation};
 use faasm_types::id::NodeId;
 use faasm_wire::consensus::SessionId;
 
@@ -20,7 +21,7 @@ impl EndedSessions {
         changes: &[MachineChange],
         nodes: &BTreeMap<NodeId, SimRaftNode>,
         clocks: &BTreeMap<NodeId, Instant>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Violation> {
         for change in changes {
             let MachineChange::SessionEnded(id) = change else { continue };
             if !self.0.insert(*id) {
@@ -32,7 +33,7 @@ impl EndedSessions {
                 continue;
             }
             if node.lease_expiry.is_some_and(|until| until > clocks[&id.node]) {
-                return Err(format!("{id:?} was ended, but its node still considers it live"));
+                return Err(violation!("{id:?} was ended, but its node still considers it live"));
             }
         }
         Ok(())

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use faasm_harness::{Violation, violation};
 use faasm_types::id::NodeId;
 
 use crate::core::ConsensusCore;
@@ -15,14 +16,14 @@ impl TermLeaders {
         &mut self,
         id: NodeId,
         core: &ConsensusCore<SimRaftDisk>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Violation> {
         if !core.raft().is_leader() {
             return Ok(());
         }
         let term = core.raft().term();
         match *self.0.entry(term).or_insert(id) {
             first if first == id => Ok(()),
-            first => Err(format!("{first} and {id} both led in term {term}")),
+            first => Err(violation!("{first} and {id} both led in term {term}")),
         }
     }
 }

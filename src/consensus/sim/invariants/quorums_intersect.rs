@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use faasm_harness::{Violation, violation};
 use faasm_types::id::NodeId;
 
 use crate::raft::group_config::GroupConfig;
@@ -22,10 +23,12 @@ impl GroupHistory {
     }
 
     /// A node applied a change.
-    pub fn changed(&mut self, index: u64, conf: &GroupConfig) -> Result<(), String> {
+    pub fn changed(&mut self, index: u64, conf: &GroupConfig) -> Result<(), Violation> {
         match self.0.get(&index) {
             Some(known) if known == conf => return Ok(()),
-            Some(known) => return Err(format!("at {index} some are {known:?}, others {conf:?}")),
+            Some(known) => {
+                return Err(violation!("at {index} some are {known:?}, others {conf:?}"));
+            }
             None => {}
         }
         let before = self.0.range(..index).next_back().map(|(_, before)| before);
@@ -33,7 +36,7 @@ impl GroupHistory {
         for (a, b) in [(before, Some(conf)), (Some(conf), after)] {
             let (Some(a), Some(b)) = (a, b) else { continue };
             if let Some(side) = disjoint(a, b) {
-                return Err(format!("{side:?} decides alone in one of {a:?} and {b:?}"));
+                return Err(violation!("{side:?} decides alone in one of {a:?} and {b:?}"));
             }
         }
         self.0.insert(index, conf.clone());

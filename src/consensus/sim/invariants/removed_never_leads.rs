@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use faasm_harness::{Violation, violation};
 use faasm_types::id::NodeId;
 
 use crate::core::ConsensusCore;
@@ -16,7 +17,7 @@ impl RemovedNodes {
         &mut self,
         id: NodeId,
         core: &ConsensusCore<SimRaftDisk>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Violation> {
         let (machine, term) = (core.machine(), core.raft().term());
         let has_left =
             |node: &NodeId| machine.members().was_removed(*node) && !machine.conf().contains(*node);
@@ -27,7 +28,7 @@ impl RemovedNodes {
         }
         match self.0.get(&id) {
             Some(since) if core.raft().is_leader() && term > *since => {
-                Err(format!("{id} was removed in term {since}, but leads in term {term}"))
+                Err(violation!("{id} was removed in term {since}, but leads in term {term}"))
             }
             _ => Ok(()),
         }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use faasm_harness::{Violation, violation};
 use faasm_wire::shards::ShardId;
 
 use crate::sim::disk::SimAppend;
@@ -14,15 +15,15 @@ pub struct LongestList {
 
 impl LongestList {
     /// Checks a response against all earlier ones.
-    pub fn seen(&mut self, shard: ShardId, list: &[SimAppend]) -> Result<(), String> {
+    pub fn seen(&mut self, shard: ShardId, list: &[SimAppend]) -> Result<(), Violation> {
         let mut once = BTreeSet::new();
         if let Some(twice) = list.iter().find(|op| !once.insert(**op)) {
-            return Err(format!("{shard} has {twice:?} twice"));
+            return Err(violation!("{shard} has {twice:?} twice"));
         }
         let before = self.seen.entry(shard).or_default();
         if let Some(at) = before.iter().zip(list).position(|(a, b)| a != b) {
             let (was, is) = (before.get(at), list.get(at));
-            return Err(format!("{shard} had {was:?} as element {at}, and now {is:?}"));
+            return Err(violation!("{shard} had {was:?} as element {at}, and now {is:?}"));
         }
         if list.len() > before.len() {
             *before = list.to_vec();

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use faasm_harness::{Violation, violation};
 use faasm_wire::shards::ShardId;
 
 use crate::sim::clients::SimRequest;
@@ -19,11 +20,11 @@ impl AcknowledgedAppends {
         }
     }
 
-    pub fn check(&self, shard: ShardId, values: &SimValues) -> Result<(), String> {
+    pub fn check(&self, shard: ShardId, values: &SimValues) -> Result<(), Violation> {
         let has: BTreeSet<SimAppend> = values.list().into_iter().collect();
         let mut expected = self.appended.iter().filter(|(of, _)| *of == shard);
         match expected.find(|(_, op)| !has.contains(op)) {
-            Some((_, op)) => Err(format!("{op:?} was acknowledged, and {shard} lost it")),
+            Some((_, op)) => Err(violation!("{op:?} was acknowledged, and {shard} lost it")),
             None => Ok(()),
         }
     }

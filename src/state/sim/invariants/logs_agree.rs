@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use faasm_harness::{Violation, violation};
 use faasm_types::id::NodeId;
 use faasm_wire::replicas::ReplicaEpoch;
 use faasm_wire::shards::ShardId;
@@ -21,14 +22,14 @@ impl AppliedLogs {
         id: NodeId,
         shard: ShardId,
         record: &ReplicaRecord,
-    ) -> Result<(), String> {
+    ) -> Result<(), Violation> {
         let this = (record.epoch, record.body.clone());
         let first = self.records.entry((shard, record.seq)).or_insert_with(|| this.clone());
         if *first == this {
             return Ok(());
         }
         let (seq, other, epoch) = (record.seq, first.0, record.epoch);
-        Err(format!(
+        Err(violation!(
             "{id} applied record {seq} of {shard} from {epoch:?}, but others from {other:?}"
         ))
     }

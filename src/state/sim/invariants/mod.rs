@@ -10,6 +10,7 @@ mod single_primary;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use faasm_harness::Violation;
 use faasm_types::id::NodeId;
 use faasm_wire::shards::ShardId;
 
@@ -31,17 +32,17 @@ pub struct StateInvariants {
     primaries: single_primary::LatestPrimaries,
     /// For each shard, the latest start time of a request that succeeded.
     pub last_success: BTreeMap<ShardId, u64>,
-    first_violation: Option<String>,
+    first_violation: Option<Violation>,
 }
 
 impl StateInvariants {
     /// Returns the first violation, if any.
-    pub fn first_violation(&self) -> Result<(), String> {
+    pub fn first_violation(&self) -> Result<(), Violation> {
         self.first_violation.clone().map_or(Ok(()), Err)
     }
 
     /// Records the result of a check.
-    pub fn record(&mut self, checked: Result<(), String>) {
+    pub fn record(&mut self, checked: Result<(), Violation>) {
         if let Err(reason) = checked {
             self.first_violation.get_or_insert(reason);
         }
@@ -57,7 +58,7 @@ impl StateInvariants {
         _now: u64,
         request: &SimRequest,
         list: &[SimAppend],
-    ) -> Result<(), String> {
+    ) -> Result<(), Violation> {
         let answered = self.last_success.entry(request.shard).or_default();
         *answered = request.began.max(*answered);
         self.order.seen(request.shard, list)?;
@@ -72,7 +73,7 @@ impl StateInvariants {
         shard: ShardId,
         epoch: u64,
         node: NodeId,
-    ) -> Result<(), String> {
+    ) -> Result<(), Violation> {
         self.primaries.check(shard, epoch, node)
     }
 
@@ -81,7 +82,7 @@ impl StateInvariants {
         id: NodeId,
         shard: ShardId,
         record: &ReplicaRecord,
-    ) -> Result<(), String> {
+    ) -> Result<(), Violation> {
         self.logs.applied(id, shard, record)
     }
 
@@ -93,7 +94,7 @@ impl StateInvariants {
         primary: NodeId,
         shard: ShardId,
         seq: u64,
-    ) -> Result<(), String> {
+    ) -> Result<(), Violation> {
         quorum::check(nodes, table, &self.damaged, (primary, shard, seq))
     }
 

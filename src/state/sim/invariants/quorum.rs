@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use faasm_harness::{Violation, violation};
 use faasm_types::id::NodeId;
 use faasm_wire::shards::ShardId;
 
@@ -15,12 +16,12 @@ pub fn check(
     table: &SimShardTable,
     damaged: &BTreeSet<(NodeId, ShardId)>,
     (primary, shard, seq): (NodeId, ShardId, u64),
-) -> Result<(), String> {
+) -> Result<(), Violation> {
     let process = nodes.get(&primary).and_then(|node| node.process.as_ref());
     let view = process.and_then(|process| process.replicas.get(&shard)?.table());
     let (Some(view), Some(truth)) = (view, table.shards.get(&shard)) else { return Ok(()) };
     if view.in_sync.len() < view.quorum() {
-        return Err(format!("{primary} commits for {shard} below the quorum: {view:?}"));
+        return Err(violation!("{primary} commits for {shard} below the quorum: {view:?}"));
     }
     let record = |node: &NodeId| {
         let durable = &nodes.get(node)?.stores.get(&shard)?.durable;
@@ -36,7 +37,7 @@ pub fn check(
             is_compacted || (record.is_some() && record == own)
         });
         if !has {
-            return Err(format!(
+            return Err(violation!(
                 "record {seq} of {shard} is committed by {primary}, and is not durable on {member}"
             ));
         }

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use faasm_harness::{Violation, violation};
 use faasm_wire::shards::ShardId;
 
 use crate::sim::clients::SimRequest;
@@ -21,12 +22,18 @@ impl ReadFreshness {
         self.began.insert(request.op(), seen);
     }
 
-    pub fn on_response(&mut self, request: &SimRequest, list: &[SimAppend]) -> Result<(), String> {
+    pub fn on_response(
+        &mut self,
+        request: &SimRequest,
+        list: &[SimAppend],
+    ) -> Result<(), Violation> {
         let before = self.began.remove(&request.op()).unwrap_or(0);
         let least = before + usize::from(!request.is_read);
         if list.len() < least {
             let has = list.len();
-            return Err(format!("stale read: {request:?} sees {has} elements of at least {least}"));
+            return Err(violation!(
+                "stale read: {request:?} sees {has} elements of at least {least}"
+            ));
         }
         let seen = self.seen.entry(request.shard).or_default();
         *seen = list.len().max(*seen);

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use faasm_harness::{Violation, violation};
 use faasm_types::id::NodeId;
 use faasm_wire::shards::ShardId;
 
@@ -13,11 +14,11 @@ pub struct LatestPrimaries {
 }
 
 impl LatestPrimaries {
-    pub fn check(&mut self, shard: ShardId, epoch: u64, node: NodeId) -> Result<(), String> {
+    pub fn check(&mut self, shard: ShardId, epoch: u64, node: NodeId) -> Result<(), Violation> {
         let newest = self.newest.entry(shard).or_insert((epoch, node));
         if epoch < newest.0 || (epoch == newest.0 && node != newest.1) {
             let (last, other) = *newest;
-            return Err(format!(
+            return Err(violation!(
                 "two primaries: {node} responded for {shard} in epoch {epoch}, after {other} in \
                  {last}"
             ));

@@ -49,10 +49,10 @@ fn pipelined_appends_are_stored_in_order() {
     let expected: Vec<u8> = (0..50).flat_map(|n| [n; 100]).collect();
     assert_eq!(node.bytes("a"), expected);
     let op = ValueOp::Appended { limit: 3, off: 150, at: None };
-    let (answer, bytes) = node.execute("a", op, vec![]);
+    let (response, bytes) = node.execute("a", op, vec![]);
     assert_eq!(bytes, &expected[150..300]);
     assert!(
-        matches!(answer, OwnerResponse::Pulled(pulled) if pulled.len == 300 && pulled.next_offset == 300)
+        matches!(response, OwnerResponse::Pulled(pulled) if pulled.len == 300 && pulled.next_offset == 300)
     );
 }
 
@@ -128,7 +128,7 @@ fn a_fencing_token_is_logged_before_the_response_and_survives_deletion() {
     assert_eq!(node.execute("a", pull, vec![]).0, OwnerResponse::Rejected(OpRejection::LockLost));
     node.proof = proof(8, LockMode::Read);
     assert_eq!(node.write("a", push(&[(0, b"y")])).unwrap_err(), OpRejection::ReadLock);
-    // That was an answer too.
+    // That also counts as a response.
     node.proof = proof(7, LockMode::Write);
     assert_eq!(node.write("a", push(&[(0, b"y")])).unwrap_err(), OpRejection::LockLost);
     node.proof = None;
@@ -336,8 +336,8 @@ fn clearing_elements_during_a_read_is_not_corruption() {
     let OpDecision::Read(plan) = node.decide("a", op, &Bytes::new()) else { panic!("not read") };
     node.write("a", WriteOp::ClearAppended).unwrap();
     node.store.checkpoint(0).unwrap();
-    let (answer, _) = node.store.read(SHARD, &plan).unwrap();
-    assert_eq!(answer, OwnerResponse::Rejected(OpRejection::Retry));
+    let (response, _) = node.store.read(SHARD, &plan).unwrap();
+    assert_eq!(response, OwnerResponse::Rejected(OpRejection::Retry));
     assert_eq!(node.store.shard_status(SHARD).unwrap().damage, None);
 }
 
@@ -421,13 +421,13 @@ fn elements_are_read_in_fragments_from_one_version() {
     let (mut got, mut at, mut len) = (Vec::new(), None, u64::MAX);
     while (got.len() as u64) < len {
         let op = ValueOp::Appended { limit: u64::MAX, off: got.len() as u64, at };
-        let (answer, bytes) = node.execute("a", op, vec![]);
-        let OwnerResponse::Pulled(pulled) = answer else { panic!("{answer:?}") };
+        let (response, bytes) = node.execute("a", op, vec![]);
+        let OwnerResponse::Pulled(pulled) = response else { panic!("{response:?}") };
         assert!(!bytes.is_empty() && bytes.len() <= 1 << 20);
         (at, len) = (Some(pulled.version), pulled.len);
         got.extend(bytes);
         assert_eq!(pulled.next_offset, got.len() as u64);
-        // It is appended to, and what lies there is written over.
+        // Data is appended, and the existing data is overwritten.
         node.append("a", b"later").unwrap();
         node.write("a", push(&[(0, b"later"), (1_500_000, b"later")])).unwrap();
     }
