@@ -24,6 +24,7 @@ use super::blocking::blocking;
 use super::credentials::S3Credentials;
 use super::format;
 use super::marker::BucketMarker;
+use super::s3::{self, to_single_line};
 use super::transfer::{self, TransferBudget};
 use super::{BlobError, MAX_BLOB};
 
@@ -41,8 +42,6 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 /// The timeout of each request with which a starting node checks the bucket.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Error messages from the service are truncated to this many characters.
-const MAX_ERROR_CHARS: usize = 600;
 const CORRUPT_OBJECT_REMEDY: &str = "upload the same content again";
 
 /// The subdirectory for [`BucketMarker`]s.
@@ -85,8 +84,6 @@ impl BlobBucket {
         keys: &S3Credentials,
         read_timeout: Duration,
     ) -> Result<Self, BlobError> {
-        // The client uses the default provider of the process, which may be installed already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
         let mut name = format!("bucket `{}`", options.bucket);
         if let Some(endpoint) = &options.endpoint {
             name = format!("{name} at {endpoint}");
@@ -419,36 +416,10 @@ fn builder(options: &S3Options, credentials: &S3Credentials) -> AmazonS3Builder 
         base: 2.0,
     };
     let retry = RetryConfig { backoff, max_retries: MAX_RETRIES, retry_timeout: RETRY_TIMEOUT };
-    let builder = AmazonS3Builder::new()
-        .with_bucket_name(&options.bucket)
-        .with_region(&options.region)
-        // Without explicit credentials, the client would query the instance metadata service.
-        .with_credentials(credentials.provider.clone())
-        .with_retry(retry);
-    match &options.endpoint {
-        Some(endpoint) => builder.with_endpoint(endpoint),
-        None => builder,
-    }
+    s3::builder(options, credentials.provider.clone()).with_retry(retry)
 }
 
 /// The timeout of an upload of `len` bytes, including its retries.
 fn upload_timeout(len: u64) -> Duration {
     REQUEST_TIMEOUT + Duration::from_secs(len / MIN_UPLOAD_RATE)
-}
-
-/// Reduces an error message to one line of bounded length.
-fn to_single_line(text: &str) -> String {
-    let words: Vec<&str> = text.split_whitespace().collect();
-    words.join(" ").chars().take(MAX_ERROR_CHARS).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn service_errors_become_one_bounded_line() {
-        assert_eq!(to_single_line("a\n  b\tc"), "a b c");
-        assert_eq!(to_single_line(&"ä".repeat(5000)).chars().count(), MAX_ERROR_CHARS);
-    }
 }

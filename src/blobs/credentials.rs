@@ -8,12 +8,12 @@ use std::sync::Arc;
 use faasm_config::{S3Options, text};
 use futures_util::future::BoxFuture;
 use object_store::aws::{AwsCredential, AwsCredentialProvider};
-use object_store::client::{CredentialProvider, StaticCredentialProvider};
+use object_store::client::CredentialProvider;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
-use super::BlobError;
 use super::blocking::blocking;
+use super::{BlobError, s3};
 
 /// The maximum size of the credentials file, in bytes.
 const MAX_FILE_SIZE: u64 = 1 << 20;
@@ -44,22 +44,17 @@ impl S3Credentials {
     }
 
     fn from(get: impl Fn(&str) -> Option<String>) -> Result<Self, BlobError> {
-        let require = |name| {
-            get(name).ok_or_else(|| {
-                let reason = "is not set in this node's environment; [blobs.s3] requires \
-                     AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or a `keys_file`";
-                BlobError::Bucket(format!("{name} {reason}"))
-            })
-        };
-        let (key_id, secret_key) =
-            (require("AWS_ACCESS_KEY_ID")?, require("AWS_SECRET_ACCESS_KEY")?);
-        let credentials = AwsCredential { key_id, secret_key, token: get("AWS_SESSION_TOKEN") };
-        let from = "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY".to_owned();
-        Ok(Self { provider: Arc::new(StaticCredentialProvider::new(credentials)), from })
+        let provider = s3::env_credentials(get).map_err(|name| {
+            BlobError::Bucket(format!(
+                "{name} is not set in this node's environment; [blobs.s3] requires \
+                 AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or a `keys_file`"
+            ))
+        })?;
+        Ok(Self { provider, from: "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY".to_owned() })
     }
 
     fn from_file(path: &Path, runtime: Handle) -> Result<Self, BlobError> {
-        let last_valid = Mutex::new(Arc::new(read(path).map_err(BlobError::Bucket)?));
+        let last_valid = Mutex::new(Arc::new(read(path)?));
         let file = S3CredentialsFile { path: path.to_owned(), last_valid, runtime };
         Ok(Self { provider: Arc::new(file), from: path.display().to_string() })
     }
@@ -84,7 +79,7 @@ impl CredentialProvider for S3CredentialsFile {
     {
         Box::pin(async move {
             let path = self.path.clone();
-            match blocking(&self.runtime, move || read(&path).map_err(BlobError::Bucket)).await {
+            match blocking(&self.runtime, move || read(&path)).await {
                 Ok(credentials) => *self.last_valid.lock() = Arc::new(credentials),
                 Err(error) => {
                     tracing::warn!(%error, "failed to reload the S3 credentials; using the old ones")
@@ -95,9 +90,11 @@ impl CredentialProvider for S3CredentialsFile {
     }
 }
 
-fn read(path: &Path) -> Result<AwsCredential, String> {
-    let failed =
-        |reason: &str| format!("failed to read {} (blobs.s3.keys_file): {reason}", path.display());
+fn read(path: &Path) -> Result<AwsCredential, BlobError> {
+    let failed = |reason: &str| {
+        let path = path.display();
+        BlobError::Bucket(format!("failed to read {path} (blobs.s3.keys_file): {reason}"))
+    };
     let text = text::read(path, MAX_FILE_SIZE).map_err(|error| failed(&error.to_string()))?;
     parse(&text).map_err(|missing| {
         failed(&format!(

@@ -11,6 +11,6 @@ pub fn file(blob: &[u8]) -> Vec<u8> {
 }
 
 /// Verifies a file and returns the blob in it.
-pub fn open(hash: &BlobHash, file: Vec<u8>) -> Result<Bytes, String> {
-    format::decode(hash, &Bytes::from(file)).map_err(|error| error.to_string())
+pub fn open(hash: &BlobHash, file: Vec<u8>) -> Result<Bytes, format::BlobFormatError> {
+    format::decode(hash, &Bytes::from(file))
 }

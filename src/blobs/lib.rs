@@ -19,7 +19,7 @@
 //! | File | Responsibility |
 //! |---|---|
 //! | `store`, `plan` | Puts and gets on the disks of the nodes |
-//! | `bucket`, `credentials`, `bucket_store` | Puts and gets on a bucket |
+//! | [`s3`], `bucket`, `credentials`, `bucket_store` | Puts and gets on a bucket |
 //! | `local`, `disk`, `format`, `space`, `index`, `locks` | This node's disk |
 //! | `transfer`, `serve`, `remote` | Transfers between nodes |
 //! | `members`, `rendezvous` | Replica placement |
@@ -27,7 +27,8 @@
 //! | `census`, `search` | Whether the needed blobs are where they belong |
 //! | `migration` | The move from the disks to a bucket |
 //! | `scrub` | Detection of corruption |
-//! | `pins`, `sweep`, `marker` | Support for [garbage collection](faasm_gc) |
+//! | `pins`, `sweep`, `marker` | Support for garbage collection |
+//! | [`offline`] | Reading the disk of a stopped node |
 
 mod actor;
 mod blocking;
@@ -53,6 +54,7 @@ mod remote;
 mod rendezvous;
 mod repair;
 mod round;
+pub mod s3;
 mod scrub;
 mod search;
 mod serve;

@@ -176,8 +176,8 @@ mod tests {
         for (targets, need) in [(1, 1), (2, 2), (3, 2), (4, 3), (5, 3)] {
             let targets: Vec<NodeId> = (1..=targets).map(NodeId).collect();
             let mut plan = PutPlan::new(&targets);
-            let answers = targets.iter().map(|node| plan.record_result(*node, Ok(())));
-            let first = answers.into_iter().position(|answer| answer == Some(Ok(())));
+            let results = targets.iter().map(|node| plan.record_result(*node, Ok(())));
+            let first = results.into_iter().position(|result| result == Some(Ok(())));
             assert_eq!(first, Some(need - 1), "of {}", targets.len());
         }
     }

@@ -10,6 +10,7 @@ use faasm_api::times::format_timestamp;
 use faasm_config::Host;
 use faasm_config::units::{UnitError, parse_duration};
 use faasm_net::CertificateAuthority;
+use faasm_node::setup::{MemberClient, write_secret};
 use faasm_types::id::{ClusterId, NodeId};
 use faasm_wire::members::TokenHash;
 use faasm_wire::token;
@@ -21,7 +22,7 @@ use super::exit::{CliError, CliResult};
 use super::local_ca;
 use super::progress::Progress;
 use super::table::{TextTable, or_dash, yes_no};
-use super::{GlobalArgs, out, secret};
+use super::{GlobalArgs, out};
 
 /// Arguments of `faasm cert`.
 #[derive(Debug, Args)]
@@ -164,7 +165,7 @@ fn init(globals: &GlobalArgs, dir: &Path) -> CliResult<()> {
     let cluster = ClusterId::random();
     create_authority(cluster, dir)?;
     let token = token::generate();
-    secret::write(&dir.join("admin.token"), &token)?;
+    write_secret(&dir.join("admin.token"), &token)?;
     let hash = TokenHash::of(&token).to_string();
     let text = format!(
         "Created the CA of cluster {cluster} in {0} and the admin token in \

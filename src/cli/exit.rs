@@ -5,6 +5,8 @@ use std::path::Path;
 
 use faasm_api::calls::ErrorView;
 use faasm_embedded::SdkError;
+use faasm_node::process::RunError;
+use faasm_node::setup::SetupError;
 use faasm_terminal::out::StdoutError;
 
 /// Exit codes. They are above those that functions usually return, and below those that shells use.
@@ -111,6 +113,25 @@ impl From<SdkError> for CliError {
     }
 }
 
+impl From<SetupError> for CliError {
+    fn from(error: SetupError) -> Self {
+        let exit = match error {
+            SetupError::Wildcard(_) | SetupError::InvalidInitialNode(_) => ExitCodes::Usage,
+            SetupError::InvalidResponse(_) => ExitCodes::Unreachable,
+            SetupError::CaMismatch { .. } | SetupError::UnauthenticatedCa => ExitCodes::Rejected,
+            SetupError::NoCluster { .. } => ExitCodes::TimedOut,
+            _ => ExitCodes::Local,
+        };
+        Self::new(exit, error)
+    }
+}
+
+impl From<RunError> for CliError {
+    fn from(error: RunError) -> Self {
+        Self::local(error)
+    }
+}
+
 impl From<StdoutError> for CliError {
     fn from(error: StdoutError) -> Self {
         Self::local(error)
@@ -127,17 +148,17 @@ impl fmt::Display for CliError {
 mod tests {
     use super::*;
 
-    fn answered(code: &str, call: Option<&str>) -> ExitCodes {
+    fn exit_code(code: &str, call: Option<&str>) -> ExitCodes {
         let (code, call) = (code.to_owned(), call.map(str::to_owned));
         CliError::from_response(&ErrorView { code, detail: "x".into(), call }).exit
     }
 
     #[test]
     fn error_responses_map_to_exit_codes() {
-        assert_eq!(answered("FAASM_ENOENT", None), ExitCodes::Rejected);
-        assert_eq!(answered("FAASM_EFAILED", Some("ab")), ExitCodes::CallFailed);
-        assert_eq!(answered("FAASM_ETIMEDOUT", Some("ab")), ExitCodes::TimedOut);
-        assert_eq!(answered("FAASM_ETIMEDOUT", None), ExitCodes::TimedOut);
+        assert_eq!(exit_code("FAASM_ENOENT", None), ExitCodes::Rejected);
+        assert_eq!(exit_code("FAASM_EFAILED", Some("ab")), ExitCodes::CallFailed);
+        assert_eq!(exit_code("FAASM_ETIMEDOUT", Some("ab")), ExitCodes::TimedOut);
+        assert_eq!(exit_code("FAASM_ETIMEDOUT", None), ExitCodes::TimedOut);
     }
 
     #[test]

@@ -40,7 +40,6 @@ mod project;
 mod recover;
 mod schedule;
 mod sdk;
-mod secret;
 mod secrets;
 mod settings;
 mod signals;

@@ -4,13 +4,13 @@ use std::path::Path;
 
 use faasm_config::pem;
 use faasm_net::{CertificateAuthority, ca_hash};
+use faasm_node::setup::{MemberClient, write_atomically, write_secret};
 
 use super::GlobalArgs;
 use super::client::{self, ClusterClient};
-use super::cluster::create::write_atomically;
 use super::cluster::layout::ClusterDirectory;
 use super::exit::{CliError, CliResult, file_error};
-use super::{named, secret};
+use super::named;
 
 /// Returns the local cluster's directory, if the command targets that cluster and the directory has
 /// CA files. A node that bootstrapped or joined updates its own copies.
@@ -76,7 +76,7 @@ fn update_key(layout: &ClusterDirectory) -> CliResult<bool> {
     let found =
         founders.into_iter().find_map(|founder| load_matching_ca(&ca, &layout.certs(founder)));
     match found {
-        Some(authority) => secret::write(&key, authority.key_pem().trim_end())?,
+        Some(authority) => write_secret(&key, authority.key_pem().trim_end())?,
         None => std::fs::remove_file(&key).map_err(file_error(&key))?,
     }
     Ok(key.exists())

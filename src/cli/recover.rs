@@ -11,6 +11,7 @@ use faasm_api::times::format_timestamp;
 use faasm_config::certs_dir;
 use faasm_node::has_started;
 use faasm_node::recovery::{Recovery, RecoveryReport};
+use faasm_node::setup::{NodeDirectory, write_secret};
 use faasm_types::id::NodeId;
 use faasm_util::plural::{counted, counted_as};
 use serde::Serialize;
@@ -20,8 +21,7 @@ use super::cluster::layout::ClusterDirectory;
 use super::credentials::ClientCredentials;
 use super::exit::{CliError, CliResult, ExitCodes, file_error};
 use super::hint::quote;
-use super::node::REMOVED_MARKER;
-use super::{GlobalArgs, out, secret, token};
+use super::{GlobalArgs, out, token};
 
 /// How long another member has to respond before it counts as lost.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -98,7 +98,7 @@ pub fn run(globals: &GlobalArgs, args: &RecoverArgs) -> CliResult<()> {
     // The token is saved first, so that it cannot be registered and then lost in a crash.
     let token = needs_token.then(faasm_wire::token::generate);
     if let Some(token) = &token {
-        secret::write(&token_file, token)?;
+        write_secret(&token_file, token)?;
         view.admin_token_file = Some(&token_file);
     }
     recovery.apply(token.as_deref()).map_err(CliError::local)?;
@@ -145,7 +145,7 @@ fn mark_others_removed(local: Option<&ClusterDirectory>, report: &RecoveryReport
     let nodes = layout.load()?.nodes.into_iter().map(|node| NodeId(node.id));
     for dir in nodes.filter(|id| id.to_string() != report.node).map(|id| layout.node(id)) {
         std::fs::create_dir_all(&dir)
-            .and_then(|()| std::fs::write(dir.join(REMOVED_MARKER), ""))
+            .and_then(|()| std::fs::write(NodeDirectory::new(&dir).removed_marker(), ""))
             .map_err(file_error(&dir))?;
     }
     Ok(())

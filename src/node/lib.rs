@@ -1,6 +1,15 @@
-//! Starts and stops the components of one node.
+//! The life cycle of one node: how it becomes a member, and how its components start and stop.
 //!
-//! This code runs on the *control* runtime. ARCHITECTURE.md lists all threads of a node.
+//! | File | Responsibility |
+//! |---|---|
+//! | [`setup`], `bootstrap`, [`recovery`] | Creating, joining and rebuilding a cluster |
+//! | [`process`], `temporary` | Running a node in the foreground or the background |
+//! | `addresses`, `peers`, `draining` | Following the membership |
+//! | `data_dir`, `scheme`, `blob_location`, `disk_usage` | The data directory |
+//! | `modules`, `precompile`, `artifact_cache` | Modules and their compiled code |
+//! | `memory` | The memory budgets |
+//!
+//! A [`Node`] runs on the *control* runtime. ARCHITECTURE.md lists all threads of a node.
 //!
 //! The node is the root of the supervision tree. The table lists its children in start order; each
 //! child documents its own subtree.
@@ -30,8 +39,11 @@ mod memory;
 mod modules;
 mod peers;
 mod precompile;
+pub mod process;
 pub mod recovery;
-pub mod scheme;
+mod scheme;
+pub mod setup;
+mod temporary;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -69,6 +81,8 @@ use tokio::task::AbortHandle;
 
 pub use self::data_dir::{ExposedDirectory, make_private};
 use self::draining::DrainMode;
+pub use self::scheme::serves_https;
+pub use self::temporary::TemporaryNode;
 
 /// The subdirectory of the data directory that holds the node's certificate.
 pub const TLS_DIR: &str = "certs";

@@ -2,7 +2,7 @@
 //! and suggested commands.
 
 pub mod colour;
-pub mod escapes;
+mod escapes;
 pub mod hint;
 pub mod out;
 pub mod progress;

@@ -1,7 +1,7 @@
 //! Writes to stdout and stderr. A closed pipe (`| head`) ends the output without an error.
 //!
 //! Commands print text from guests and other users, so everything written to a terminal passes
-//! through an [`EscapeFilter`]. Pipes and files receive the bytes unchanged.
+//! through an `EscapeFilter`. Pipes and files receive the bytes unchanged.
 
 use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};

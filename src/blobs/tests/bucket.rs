@@ -147,11 +147,11 @@ impl MockS3Service {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let at = listener.local_addr().unwrap();
         let service = Arc::new(self);
-        let answer = move |request: Request<Body>| {
+        let handler = move |request: Request<Body>| {
             let service = service.clone();
             async move { service.respond(request).await }
         };
-        let router = axum::Router::new().fallback(answer);
+        let router = axum::Router::new().fallback(handler);
         tokio::spawn(async move { axum::serve(listener, router).await });
         options(at)
     }

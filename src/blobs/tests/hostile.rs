@@ -142,10 +142,10 @@ async fn go_is_withheld_until_memory_is_available() {
     expect_go(&mut first).await;
     expect_go(&mut second).await;
     let mut third = store(&server, hash, 6);
-    let mut answer = Box::pin(expect_go(&mut third));
-    assert!(futures_util::poll!(&mut answer).is_pending());
+    let mut response = Box::pin(expect_go(&mut third));
+    assert!(futures_util::poll!(&mut response).is_pending());
     drop(first);
-    answer.await;
+    response.await;
 }
 
 #[tokio::test]

@@ -171,7 +171,7 @@ async fn a_cancelled_put_still_completes() {
     });
     let put = cluster.blobs[&N1].put(bytes, soon());
     tokio::select! {
-        done = put => panic!("n2 has not answered: {done:?}"),
+        done = put => panic!("n2 has not responded: {done:?}"),
         () = started.notified() => {}
     }
     go.notify_one();
@@ -179,7 +179,7 @@ async fn a_cancelled_put_still_completes() {
 }
 
 #[tokio::test]
-async fn a_target_that_does_not_answer_is_named_at_the_deadline() {
+async fn a_target_that_does_not_respond_is_named_at_the_deadline() {
     let cluster = FabricCluster::start(2).await;
     cluster.fabric.intercept(N2, std::future::pending);
     let deadline = Instant::now() + Duration::from_millis(200);

@@ -2,14 +2,14 @@
 
 use std::cell::RefCell;
 use std::io::{self, Read};
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
+use faasm_blobs::s3;
+use faasm_config::S3Options;
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
-use object_store::aws::{AmazonS3, AmazonS3Builder, AwsCredential};
-use object_store::client::StaticCredentialProvider;
+use object_store::aws::AmazonS3;
 use object_store::multipart::{MultipartStore, PartId};
 use object_store::path::Path;
 use object_store::{
@@ -20,6 +20,7 @@ use tokio::runtime::Runtime;
 
 use super::s3_parts::MAX_PARTS;
 use super::s3_retry::S3Retries;
+use crate::address::env_var;
 use crate::exit::{CliError, CliResult};
 use crate::{out, table};
 
@@ -32,8 +33,6 @@ const READ_TIMEOUT: Duration = Duration::from_secs(60);
 const MIN_UPLOAD_RATE: u64 = 1 << 20;
 /// How long a command that has failed tries to delete its incomplete upload.
 const ABORT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Error messages from the service are truncated to this many characters.
-const MAX_ERROR_CHARS: usize = 600;
 /// Covers the header of a backup, with its random id.
 const PREFIX_BYTES: usize = 4 << 10;
 
@@ -48,45 +47,19 @@ pub struct S3Object {
 impl S3Object {
     fn open(bucket: &str, key: &str, client: ClientOptions) -> CliResult<Self> {
         let url = format!("s3://{bucket}/{key}");
-        let var = |name: &str| {
-            let value = std::env::var(name).ok().map(|value| value.trim().to_owned());
-            value.filter(|value| !value.is_empty())
-        };
-        let require = |name: &str| {
-            var(name).ok_or_else(|| {
-                CliError::usage(format!(
-                    "{name} is not set; {url} requires AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
-                ))
-            })
-        };
-        let (key_id, secret_key) =
-            (require("AWS_ACCESS_KEY_ID")?, require("AWS_SECRET_ACCESS_KEY")?);
-        let credentials = AwsCredential { key_id, secret_key, token: var("AWS_SESSION_TOKEN") };
-        let region = var("AWS_REGION").or_else(|| var("AWS_DEFAULT_REGION"));
-        // The client uses the default provider of the process, which may be installed already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
-        let mut builder = AmazonS3Builder::new()
-            .with_bucket_name(bucket)
-            .with_region(region.as_deref().unwrap_or("us-east-1"))
-            // Without explicit credentials, the client would query the instance metadata service.
-            .with_credentials(Arc::new(StaticCredentialProvider::new(credentials)))
-            .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
-            .with_client_options(
-                client.with_allow_http(true).with_connect_timeout(CONNECT_TIMEOUT),
-            );
-        if let Some(endpoint) =
-            ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"].into_iter().find_map(var)
-        {
-            let parsed = url::Url::parse(&endpoint).ok();
-            let parsed = parsed.filter(|parsed| matches!(parsed.scheme(), "http" | "https"));
-            let invalid = || {
-                CliError::usage(format!(
-                    "the S3 endpoint {endpoint:?} is not an http:// or https:// URL"
-                ))
-            };
-            builder =
-                builder.with_endpoint(parsed.ok_or_else(invalid)?.as_str().trim_end_matches('/'));
-        }
+        let credentials = s3::env_credentials(env_var).map_err(|name| {
+            CliError::usage(format!(
+                "{name} is not set; {url} requires AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
+            ))
+        })?;
+        let defaults = S3Options::default();
+        let region = ["AWS_REGION", "AWS_DEFAULT_REGION"].into_iter().find_map(env_var);
+        let (region, endpoint) = (region.unwrap_or(defaults.region), endpoint()?);
+        let options = S3Options { bucket: bucket.to_owned(), region, endpoint, ..defaults };
+        let client = client.with_allow_http(true).with_connect_timeout(CONNECT_TIMEOUT);
+        let retry = RetryConfig { max_retries: 0, ..RetryConfig::default() };
+        let builder =
+            s3::builder(&options, credentials).with_retry(retry).with_client_options(client);
         let path = Path::parse(key).map_err(|error| CliError::usage(format!("{url}: {error}")))?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let store = builder.build().map_err(|error| failed(&url, &error))?;
@@ -135,9 +108,19 @@ impl S3Object {
     }
 }
 
+fn endpoint() -> CliResult<Option<String>> {
+    let names = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"];
+    let Some(endpoint) = names.into_iter().find_map(env_var) else { return Ok(None) };
+    let url =
+        url::Url::parse(&endpoint).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
+    let url = url.ok_or_else(|| {
+        CliError::usage(format!("the S3 endpoint {endpoint:?} is not an http:// or https:// URL"))
+    })?;
+    Ok(Some(url.as_str().trim_end_matches('/').to_owned()))
+}
+
 fn failed(url: &str, error: &object_store::Error) -> CliError {
-    let reason: String = error.to_string().chars().take(MAX_ERROR_CHARS).collect();
-    CliError::local(format!("{url}: {}", reason.replace('\n', " ")))
+    CliError::local(format!("{url}: {}", s3::to_single_line(&error.to_string())))
 }
 
 /// A multipart upload. The object appears, or replaces an earlier one, only at the commit.

@@ -10,13 +10,16 @@ use faasm_api::nodes::{
     TokensView,
 };
 use faasm_api::query::encode;
+use faasm_node::setup::{MemberAccess, MemberClient};
 use faasm_types::id::NodeId;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::ClusterClient;
 use super::request::request;
+use crate::credentials::ClientCredentials;
 use crate::exit::{CliError, CliResult};
+use crate::tls::TlsTrust;
 
 /// A node allows a minute each for its own disk, the other nodes and the bucket.
 const COLLECTION_TIMEOUT: Duration = Duration::from_secs(200);
@@ -60,34 +63,12 @@ impl ClusterClient {
         self.json(request("DELETE", format!("/v1/nodes/{node}")).flag("force", force))
     }
 
-    pub fn join(&self, node: &JoinRequest) -> CliResult<JoinAnswer> {
-        self.json(request("POST", "/v1/nodes/join").body(&to_json(node)?))
-    }
-
     pub fn join_tokens(&self) -> CliResult<TokensView> {
         self.json(request("GET", "/v1/nodes/tokens"))
     }
 
-    pub fn create_join_token(&self, token: &TokenRequest) -> CliResult<NewTokenView> {
-        self.json(request("POST", "/v1/nodes/tokens").body(&to_json(token)?))
-    }
-
-    pub fn revoke_join_token(&self, name: &str) -> CliResult<RevokedView> {
-        self.json(request("DELETE", format!("/v1/nodes/tokens/{}", encode(name))))
-    }
-
     pub fn certs(&self) -> CliResult<CertsView> {
         self.json(request("GET", "/v1/certs"))
-    }
-
-    /// Returns the trusted CA certificates in PEM format, without validating them.
-    pub fn ca_certs(&self) -> CliResult<Vec<u8>> {
-        Ok(self.execute(request("GET", "/v1/certs/ca"))?.into_body())
-    }
-
-    /// Returns the CA certificates with a MAC for the admin token with this id.
-    pub fn ca_proof(&self, token_id: &str) -> CliResult<CaProofView> {
-        self.json(request("GET", format!("/v1/certs/ca/proof/{}", encode(token_id))))
     }
 
     /// With `authority`, also replaces the CA. `finish` completes that without the nodes that are
@@ -95,6 +76,45 @@ impl ClusterClient {
     pub fn rotate_certs(&self, authority: bool, finish: bool) -> CliResult<RotatedView> {
         let req = request("POST", "/v1/certs/rotate");
         self.json(req.flag("authority", authority).flag("finish", finish))
+    }
+}
+
+impl MemberClient for ClusterClient {
+    type Error = CliError;
+
+    fn connect(base_url: &str, access: MemberAccess<'_>) -> CliResult<Self> {
+        match access {
+            MemberAccess::Unverified => Self::over_tls(base_url, TlsTrust::AcceptAll),
+            MemberAccess::Authority(pem) => Self::over_tls(base_url, TlsTrust::Authority(pem)),
+            MemberAccess::Admin { ca, token } => {
+                let credentials = ClientCredentials { token: Some(token.to_owned()), ca: Some(ca) };
+                Self::from_url(base_url, credentials)
+            }
+        }
+    }
+
+    fn members(&self) -> CliResult<NodesView> {
+        self.nodes()
+    }
+
+    fn ca_certs(&self) -> CliResult<Vec<u8>> {
+        Ok(self.execute(request("GET", "/v1/certs/ca"))?.into_body())
+    }
+
+    fn ca_proof(&self, token_id: &str) -> CliResult<CaProofView> {
+        self.json(request("GET", format!("/v1/certs/ca/proof/{}", encode(token_id))))
+    }
+
+    fn create_join_token(&self, token: &TokenRequest) -> CliResult<NewTokenView> {
+        self.json(request("POST", "/v1/nodes/tokens").body(&to_json(token)?))
+    }
+
+    fn revoke_join_token(&self, name: &str) -> CliResult<RevokedView> {
+        self.json(request("DELETE", format!("/v1/nodes/tokens/{}", encode(name))))
+    }
+
+    fn join(&self, node: &JoinRequest) -> CliResult<JoinAnswer> {
+        self.json(request("POST", "/v1/nodes/join").body(&to_json(node)?))
     }
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use faasm_api::MAX_URI;
 use faasm_api::calls::{ErrorBody, ErrorView, ReadyView};
+use faasm_node::setup::MemberClient;
 use rustls::CertificateError;
 use serde::de::DeserializeOwned;
 use ureq::{Agent, SendBody};

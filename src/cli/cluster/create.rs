@@ -5,13 +5,14 @@ use std::ops::Range;
 use std::path::Path;
 
 use faasm_config::{ClusterConfig, NodeAddress, NodeOptions, OtlpEndpoint, pem};
+use faasm_node::setup::{write_atomically, write_secret};
 use faasm_types::id::{ClusterId, NodeId};
 use faasm_wire::members::TokenHash;
 use faasm_wire::token;
 
 use super::layout::ClusterDirectory;
+use crate::cert;
 use crate::exit::{CliError, CliResult, file_error};
-use crate::{cert, secret};
 
 /// Below the ephemeral port range, so that a restarted node does not find its ports occupied by
 /// outgoing connections.
@@ -47,7 +48,7 @@ pub fn create_cluster(
     config.id = Some(id.to_string());
     if config.admin_token_hash.is_none() {
         let token = token::generate();
-        secret::write(&layout.admin_token(), &token)?;
+        write_secret(&layout.admin_token(), &token)?;
         config.admin_token_hash = Some(TokenHash::of(&token).to_string());
     }
     let ca = layout.ca();
@@ -85,13 +86,13 @@ fn copy_ca_key(layout: &ClusterDirectory, certs: &Path) -> CliResult<()> {
         return Ok(());
     }
     let text = read(&layout.ca().join("ca-key.pem"))?;
-    secret::write(&key, text.trim_end())
+    Ok(write_secret(&key, text.trim_end())?)
 }
 
 /// Validates an options file and saves a copy for this and later starts.
 pub fn save_options(layout: &ClusterDirectory, file: &Path) -> CliResult<()> {
     let (_, text) = NodeOptions::load_with_text(file).map_err(CliError::usage)?;
-    write_atomically(&layout.options(), text.as_bytes())
+    Ok(write_atomically(&layout.options(), text.as_bytes())?)
 }
 
 /// Sets `monitor.otlp` in the saved options.
@@ -107,7 +108,7 @@ pub fn save_collector(layout: &ClusterDirectory, collector: &OtlpEndpoint) -> Cl
     if let toml::Value::Table(monitor) = monitor {
         monitor.insert("otlp".to_owned(), collector.url().as_str().into());
     }
-    write_atomically(&path, options.to_string().as_bytes())
+    Ok(write_atomically(&path, options.to_string().as_bytes())?)
 }
 
 /// Checks that `--nodes` and `--config` match the existing cluster.
@@ -164,16 +165,6 @@ pub(super) fn bind_free_port<T>(
     }
     let Range { start, end } = PORT_RANGE;
     Err(CliError::local(format!("no free port found on 127.0.0.1 between {start} and {end}")))
-}
-
-/// Writes a file atomically, by renaming a synced temporary file.
-pub fn write_atomically(path: &Path, bytes: &[u8]) -> CliResult<()> {
-    let failed = |error| CliError::file(path, &error);
-    let part = path.with_extension("part");
-    let mut file = std::fs::File::create(&part).map_err(failed)?;
-    std::io::Write::write_all(&mut file, bytes).map_err(failed)?;
-    file.sync_all().map_err(failed)?;
-    std::fs::rename(&part, path).map_err(failed)
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 
+use faasm_node::process::{STOP_GRACE, STOP_MARGIN};
 use faasm_types::id::NodeId;
 use serde::Serialize;
 
@@ -10,7 +11,6 @@ use super::layout::ClusterDirectory;
 use super::process::{ProcessIdentity, RunningProcess};
 use super::status;
 use crate::exit::{CliError, CliResult};
-use crate::node::{STOP_GRACE, STOP_MARGIN};
 use crate::progress::Progress;
 use crate::table::{TextTable, or_dash};
 use crate::{GlobalArgs, out};

@@ -3,9 +3,9 @@
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
-use tokio::signal::unix::{SignalKind, signal};
+use faasm_node::process::{RunError, StopSignals};
 
-use crate::exit::{CliError, CliResult};
+use crate::exit::CliResult;
 
 /// Receives the signals that arrive after its creation.
 pub struct InterruptSignal {
@@ -15,22 +15,15 @@ pub struct InterruptSignal {
 impl InterruptSignal {
     /// Installs the handlers. The listening thread is never joined.
     pub fn watch() -> CliResult<Self> {
-        let failed = |error| CliError::local(format!("failed to install signal handlers: {error}"));
-        let runtime =
-            tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(failed)?;
-        let (mut terminate, mut interrupt) = {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let runtime = runtime.map_err(RunError::Signals)?;
+        let mut signals = {
             let _inside = runtime.enter();
-            let listen = |kind| signal(kind).map_err(failed);
-            (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?)
+            StopSignals::install().map_err(RunError::Signals)?
         };
         let (sender, received) = sync_channel(1);
         std::thread::spawn(move || {
-            runtime.block_on(async {
-                tokio::select! {
-                    _ = terminate.recv() => {}
-                    _ = interrupt.recv() => {}
-                }
-            });
+            runtime.block_on(signals.recv());
             // The receiver is gone once the command has finished.
             let _sent = sender.send(()).is_ok();
         });

@@ -19,12 +19,12 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use faasm_config::{ClusterConfig, NodeAddress, NodeOptions, certs_dir};
+use faasm_node::setup::NodeDirectory;
 use faasm_types::id::NodeId;
 use rustix::fs::{FlockOperation, flock};
 
 use crate::exit::{CliError, CliResult, file_error};
 use crate::hint::quote;
-use crate::node::REMOVED_MARKER;
 
 /// The entries that an interrupted `cluster up` can leave behind before it writes `cluster.toml`.
 const LEFTOVER_ENTRIES: [&str; 7] =
@@ -78,7 +78,7 @@ impl ClusterDirectory {
     /// The URL of a node's HTTP API.
     pub fn base_url(&self, node: &NodeAddress) -> String {
         let forced = || {
-            faasm_node::scheme::serves_https(&self.root)
+            faasm_node::serves_https(&self.root)
                 || NodeOptions::load(&self.options()).is_ok_and(|it| it.gateway.forces_tls())
         };
         let tls = !node.http.is_loopback() || forced();
@@ -97,7 +97,7 @@ impl ClusterDirectory {
 
     /// Whether the node has recorded its removal from the cluster.
     pub fn is_removed(&self, node: NodeId) -> bool {
-        self.node(node).join(REMOVED_MARKER).exists()
+        NodeDirectory::new(&self.node(node)).removed_marker().exists()
     }
 
     pub fn certs(&self, node: NodeId) -> PathBuf {

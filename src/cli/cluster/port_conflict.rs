@@ -6,10 +6,10 @@ use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::path::Path;
 
 use faasm_config::NodeAddress;
+use faasm_node::setup::{socket_address, wait_until_free};
 use faasm_types::id::NodeId;
 
 use crate::exit::{CliError, CliResult};
-use crate::node::listen::{socket_address, wait_until_free};
 
 /// The `TCP_LISTEN` state in `/proc/net/tcp`.
 const TCP_LISTEN: &str = "0A";

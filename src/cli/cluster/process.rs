@@ -5,10 +5,10 @@ use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::time::Instant;
 
+use faasm_node::setup::write_atomically;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
-use super::create::write_atomically;
 use crate::exit::CliResult;
 
 /// The identity of a process, which may have exited since.
@@ -46,7 +46,7 @@ impl ProcessIdentity {
 
     pub fn write(&self, path: &Path) -> CliResult<()> {
         let line = format!("{} {} {}\n", self.pid, self.start, self.boot);
-        write_atomically(path, line.as_bytes())
+        Ok(write_atomically(path, line.as_bytes())?)
     }
 
     /// Waits until the process has released its resources, and returns whether it did so before

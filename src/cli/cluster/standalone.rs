@@ -3,6 +3,7 @@
 //! stops it.
 
 use faasm_config::ClusterConfig;
+use faasm_node::setup::NodeDirectory;
 use faasm_types::id::NodeId;
 
 use super::layout::ClusterDirectory;
@@ -10,7 +11,6 @@ use super::process::RunningProcess;
 use super::status;
 use crate::exit::{CliError, CliResult, ExitCodes};
 use crate::hint::quote;
-use crate::node::directory::NodeDirectory;
 use crate::{GlobalArgs, out};
 
 /// The node that owns a data directory.

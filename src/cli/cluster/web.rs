@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpListener};
 
 use faasm_config::{ClusterConfig, read_toml};
+use faasm_node::setup::{socket_address, write_atomically};
 use faasm_types::id::NodeId;
 
-use super::create::{bind_free_port, write_atomically};
+use super::create::bind_free_port;
 use super::layout::ClusterDirectory;
 use crate::exit::{CliError, CliResult};
-use crate::node::listen::socket_address;
 
 /// The address of each node that has a web listener, by the node's name.
 type WebAddresses = BTreeMap<String, SocketAddr>;
@@ -74,5 +74,5 @@ fn load(layout: &ClusterDirectory) -> CliResult<WebAddresses> {
 
 fn save(layout: &ClusterDirectory, addresses: &WebAddresses) -> CliResult<()> {
     let text = toml::to_string(addresses).map_err(CliError::local)?;
-    write_atomically(&layout.web(), text.as_bytes())
+    Ok(write_atomically(&layout.web(), text.as_bytes())?)
 }

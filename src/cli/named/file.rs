@@ -5,11 +5,12 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use faasm_config::text;
+use faasm_node::setup::write_secret;
 use serde::{Deserialize, Serialize};
 
 use crate::address::{base_url, parse_list};
 use crate::exit::{CliError, CliResult, file_error};
-use crate::{hint, secret};
+use crate::hint;
 
 /// The default cluster on this machine, unless the file gives this name to another one.
 const LOCAL: &str = "local";
@@ -173,7 +174,7 @@ impl ClustersFile {
         let directory = self.path.with_file_name("");
         std::fs::create_dir_all(&directory).map_err(file_error(&directory))?;
         // Preserve a symbolic link, such as one into a dotfiles repository.
-        secret::write(&self.path.canonicalize().unwrap_or(self.path.clone()), text.trim_end())
+        Ok(write_secret(&self.path.canonicalize().unwrap_or(self.path.clone()), text.trim_end())?)
     }
 
     fn set_current(&mut self, name: &str) {

@@ -1,44 +1,30 @@
 //! `faasm node`: runs one node until it receives a stop signal.
 
-mod bootstrap;
-pub mod directory;
 pub mod embedded;
-mod formation;
-mod join;
-pub mod listen;
-mod moves;
 mod temporary;
-mod waiting;
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use clap::{ArgGroup, Args};
 use faasm_config::{
-    ClusterConfig, HostPort, LocalAddresses, NodeConfig, NodeOptions, OtlpEndpoint,
+    ClusterConfig, Host, HostPort, LocalAddresses, NodeConfig, NodeOptions, OtlpEndpoint,
 };
-use faasm_node::{Node, NodeExitReason};
-use faasm_telemetry::{LogFormat, allocator};
+use faasm_node::process;
+use faasm_node::setup::{
+    self, Formation, JoinArguments, ListenAddresses, Membership, NodeDirectory, OtherNode,
+};
+use faasm_telemetry::LogFormat;
 use faasm_types::id::NodeId;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use self::listen::OtherNode;
-use self::moves::Membership;
+use super::client::ClusterClient;
+use super::cluster::interrupt::InterruptSignal;
 use super::cluster::layout::ClusterDirectory;
 use super::exit::{CliError, CliResult};
-use super::{GlobalArgs, address, hint};
+use super::{GlobalArgs, address, hint, out, token};
 
-/// The initial size of the file descriptor table, at 8 bytes per entry.
-const RESERVED_DESCRIPTORS: i32 = 1 << 14;
-/// How long running calls get to complete when the node is stopped.
-pub const STOP_GRACE: Duration = Duration::from_secs(10);
-/// How much longer the shutdown may take before the process exits anyway: the sum of the limits of
-/// its steps, plus a margin. Most of it is for handing over records and outputs.
-pub const STOP_MARGIN: Duration = Duration::from_secs(12);
-/// How long detached tasks get to finish when the runtime shuts down.
-const RUNTIME_GRACE: Duration = Duration::from_secs(1);
+/// Anyone who can reach a waiting node can test guesses of the token offline.
+const MIN_TOKEN_CHARS: usize = 32;
 
 /// Arguments of `faasm node`.
 #[derive(Debug, Args)]
@@ -92,7 +78,7 @@ pub struct NodeArgs {
     #[arg(long, value_name = "N", requires = "join")]
     replace: Option<NodeId>,
     #[command(flatten)]
-    listen: listen::ListenAddresses,
+    listen: ListenArgs,
     /// Serve HTTP endpoints at this address; port 0 picks a free port [default: none].
     #[arg(long, value_name = "IP:PORT")]
     web: Option<SocketAddr>,
@@ -117,9 +103,56 @@ pub struct NodeArgs {
     detach: bool,
 }
 
+/// The options for a node's addresses. At a restart, an omitted option keeps its previous value.
+#[derive(Debug, Clone, Default, Args)]
+struct ListenArgs {
+    /// IP address or DNS name to listen on [default: 127.0.0.1, or all interfaces with
+    /// --advertise].
+    #[arg(long, value_name = "HOST")]
+    listen: Option<Host>,
+    /// Address for clients; port 0 picks a free port [default: the --listen address, port 7001].
+    #[arg(long, value_name = "HOST:PORT")]
+    http: Option<HostPort>,
+    /// Address for other nodes; port 0 picks a free port [default: the --listen address, port
+    /// 7101].
+    #[arg(long, value_name = "HOST:PORT")]
+    quic: Option<HostPort>,
+    /// IP address or DNS name at which other nodes and clients reach this node [default: the
+    /// address that it listens on].
+    #[arg(long, value_name = "HOST")]
+    advertise: Option<Host>,
+    /// Address at which clients reach this node, if its port is mapped.
+    #[arg(long, value_name = "HOST:PORT")]
+    advertise_http: Option<HostPort>,
+    /// Address at which other nodes reach this node, if its port is mapped.
+    #[arg(long, value_name = "HOST:PORT")]
+    advertise_quic: Option<HostPort>,
+}
+
+impl ListenArgs {
+    fn addresses(&self) -> ListenAddresses {
+        let Self { listen, http, quic, advertise, advertise_http, advertise_quic } = self.clone();
+        ListenAddresses { listen, http, quic, advertise, advertise_http, advertise_quic }
+    }
+
+    /// Applies the options at a restart, and returns whether anything changed.
+    fn apply(&self, membership: &mut Membership) -> CliResult<bool> {
+        let old = membership.bindings.advertised(membership.node);
+        let has_changed = membership.apply(&self.addresses())?;
+        let new = membership.bindings.advertised(membership.node);
+        if new != old {
+            out::note(format_args!(
+                "faasm: moving {} from HTTP {} and QUIC {} to HTTP {} and QUIC {}",
+                membership.node, old.http, old.quic, new.http, new.quic
+            ));
+        }
+        Ok(has_changed)
+    }
+}
+
 pub fn run(globals: &GlobalArgs, args: &NodeArgs) -> CliResult<()> {
     if args.temporary {
-        reserve_descriptors();
+        process::reserve_descriptors();
         return temporary::run(args.web);
     }
     if args.detach {
@@ -127,38 +160,13 @@ pub fn run(globals: &GlobalArgs, args: &NodeArgs) -> CliResult<()> {
             CliError::local(format!("failed to create a process session: {error}"))
         })?;
     }
-    let lock = || globals.data_dir.as_ref().map(|dir| directory::NodeDirectory::new(dir).lock());
+    let lock = || globals.data_dir.as_ref().map(|dir| NodeDirectory::new(dir).lock());
     let existing = lock().transpose()?.flatten();
     let config = config(globals, args)?;
     // The directory of a new node exists only now.
     let _lock = if existing.is_some() { existing } else { lock().transpose()?.flatten() };
     faasm_telemetry::init_log(config.node, args.log).map_err(CliError::usage)?;
-    raise_file_limit();
-    reserve_descriptors();
-    if let LocalAddresses { http: Some(http), quic: Some(quic), .. } = config.options.addresses {
-        listen::wait_until_free(http, quic);
-    }
-    let runtime = control_runtime()?;
-    allocator::suspend_huge_pages_when_idle(runtime.handle());
-    allocator::release_periodically(runtime.handle(), runtime.handle());
-    let result = runtime.block_on(run_until_stopped(config, args.config.is_none()));
-    runtime.shutdown_timeout(RUNTIME_GRACE);
-    result
-}
-
-fn control_runtime() -> CliResult<tokio::runtime::Runtime> {
-    tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(control_workers())
-        .thread_name("control")
-        .enable_all()
-        .build()
-        .map_err(|error| CliError::local(format!("failed to start the node's threads: {error}")))
-}
-
-/// The number of threads of the control runtime: half the cores, but at least one. On small
-/// machines a second thread mostly adds handoffs between threads (measured in docs/performance.md).
-fn control_workers() -> usize {
-    std::thread::available_parallelism().map_or(1, |cores| (cores.get() / 2).max(1))
+    Ok(process::run(config, args.config.is_none())?)
 }
 
 /// Loads and validates the node's configuration.
@@ -176,10 +184,10 @@ fn config(globals: &GlobalArgs, args: &NodeArgs) -> CliResult<NodeConfig> {
     let Membership { cluster, node, bindings } = match (&args.config, args.id) {
         (Some(file), Some(id)) => {
             let mut membership = Membership::direct(load_cluster_file(file, id)?, id)?;
-            membership.apply(&args.listen)?;
+            args.listen.apply(&mut membership)?;
             membership
         }
-        _ => load_or_create_membership(globals, args, &directory::NodeDirectory::new(&data_dir))?,
+        _ => load_or_create_membership(globals, args, &NodeDirectory::new(&data_dir))?,
     };
     let (http, quic) = bindings.sockets()?;
     let seeds = seeds(args, bindings.quic.advertised.port());
@@ -214,7 +222,7 @@ fn load_cluster_file(file: &Path, id: NodeId) -> CliResult<ClusterConfig> {
 fn load_or_create_membership(
     globals: &GlobalArgs,
     args: &NodeArgs,
-    node_dir: &directory::NodeDirectory,
+    node_dir: &NodeDirectory,
 ) -> CliResult<Membership> {
     let (cluster, node) = match node_dir.load()? {
         Some(saved) => saved,
@@ -222,8 +230,8 @@ fn load_or_create_membership(
     };
     let mut membership = Membership::direct(cluster, node)?;
     node_dir.load_listen(&mut membership.bindings)?;
-    if membership.apply(&args.listen)? {
-        moves::save(node_dir, &membership)?;
+    if args.listen.apply(&mut membership)? {
+        membership.save(node_dir)?;
     }
     Ok(membership)
 }
@@ -231,7 +239,7 @@ fn load_or_create_membership(
 fn create_membership(
     globals: &GlobalArgs,
     args: &NodeArgs,
-    node_dir: &directory::NodeDirectory,
+    node_dir: &NodeDirectory,
 ) -> CliResult<(ClusterConfig, NodeId)> {
     if ClusterDirectory::new(node_dir.root()).is_local_cluster() {
         return Err(CliError::usage(format!(
@@ -250,17 +258,26 @@ fn create_membership(
             node_dir.root().display()
         )));
     }
+    let addresses = args.listen.addresses();
     if args.bootstrap {
-        return bootstrap::create_cluster(node_dir, &args.name, &args.listen.resolve()?);
+        let token = faasm_wire::token::generate();
+        return Ok(setup::create_cluster(node_dir, &args.name, &addresses.resolve()?, &token)?);
     }
     if !args.initial_nodes.is_empty() {
-        return formation::form(&formation::Formation {
+        let bindings = &addresses.resolve()?;
+        let token = globals.token.clone().or_else(|| address::env_var("FAASM_TOKEN"));
+        let token = &read_admin_token(token.as_deref())?;
+        // The first process of a container ignores the signals for which it has no handler.
+        let interrupt = InterruptSignal::watch()?;
+        return Ok(setup::form::<ClusterClient>(&Formation {
             node_dir,
             name: &args.name,
             initial_nodes: &args.initial_nodes,
-            token: globals.token.clone().or_else(|| address::env_var("FAASM_TOKEN")),
-            bindings: &args.listen.resolve()?,
-        });
+            token,
+            bindings,
+            report: &|message| out::note(format_args!("faasm: {message}")),
+            wait: &|time| interrupt.wait(time),
+        })?);
     }
     if let Some(member) = &args.join {
         let from = address::env_var("FAASM_JOIN_TOKEN");
@@ -269,9 +286,10 @@ fn create_membership(
                 "missing join token; create one with `faasm nodes token` and pass it with --token";
             CliError::usage(message)
         })?;
-        let token = token.as_str();
-        let (replaces, bindings) = (args.replace, &args.listen.resolve()?);
-        return join::join(node_dir, &join::JoinArguments { member, token, replaces, bindings });
+        let bindings = &addresses.resolve()?;
+        let (token, member) = (&read_join_token(&token)?, &address::base_url(member)?);
+        let join = JoinArguments { member, token, replaces: args.replace, bindings };
+        return setup::join::<ClusterClient>(node_dir, &join);
     }
     Err(CliError::usage(format!(
         "{} does not belong to a node yet; create a cluster with --bootstrap, join one with \
@@ -280,96 +298,34 @@ fn create_membership(
     )))
 }
 
-/// The marker file in a node's data directory that records its removal from the cluster.
-pub const REMOVED_MARKER: &str = "removed";
-
-/// Starts the node, runs it until it is signaled, removed or fails, and stops it.
-/// `owns_cluster_file` is false if the operator maintains that file.
-async fn run_until_stopped(config: NodeConfig, owns_cluster_file: bool) -> CliResult<()> {
-    // Install the handlers first, so that a signal during startup is not lost.
-    let mut stop = StopSignals::new()?;
-    let id = config.node;
-    let removed = config.data_dir.join(REMOVED_MARKER);
-    let (dir, cluster) = (config.data_dir.clone(), config.cluster.clone());
-    let node = tokio::select! {
-        started = Node::start(config) => {
-            started.map_err(|error| CliError::local(format!("failed to start node {id}: {error:#}")))?
-        }
-        name = stop.next() => {
-            tracing::info!("received {name} during startup; exiting");
-            return Ok(());
-        }
+/// Accepts a join token, or the path of a file that contains one.
+fn read_join_token(given: &str) -> CliResult<String> {
+    let reason = match token::resolve(given) {
+        Ok(token) if token.starts_with("faasm_join_") => return Ok(token),
+        Ok(_) => "it does not start with faasm_join_".to_owned(),
+        Err(error) => error.message,
     };
-    tracing::info!(http = %node.http(), "node started");
-    let mut result = Ok(());
-    tokio::select! {
-        name = stop.next() => tracing::info!("received {name}; stopping"),
-        () = moves::track_peers(&dir, cluster, &node), if owns_cluster_file => {}
-        ending = node.wait_for_exit() => match ending {
-            NodeExitReason::Removed => {
-                tracing::info!("node {id} was removed from the cluster; stopping");
-                if let Err(error) = std::fs::write(&removed, "") {
-                    tracing::warn!(%error, "failed to write {}", removed.display());
-                }
-            }
-            NodeExitReason::Failed(why) => {
-                tracing::error!(%why, "fatal error; stopping");
-                result = Err(CliError::local(format!("node {id} stopped: {why}")));
-            }
-        },
-    }
-    let stopping = tokio::time::timeout(STOP_GRACE + STOP_MARGIN, node.stop(STOP_GRACE));
-    tokio::select! {
-        stopped = stopping => match stopped {
-            Ok(()) => tracing::info!("stopped"),
-            Err(_) => tracing::warn!("shutdown timed out; exiting anyway"),
-        },
-        name = stop.next() => tracing::warn!("received {name} again; exiting immediately"),
-    }
-    result
+    Err(CliError::usage(format!(
+        "--token is neither a join token (see `faasm nodes token`) nor a file that contains \
+         one: {reason}"
+    )))
 }
 
-/// SIGTERM and SIGINT.
-struct StopSignals {
-    terminate: Signal,
-    interrupt: Signal,
-}
-
-impl StopSignals {
-    fn new() -> CliResult<Self> {
-        let failed = |error| CliError::local(format!("failed to install signal handlers: {error}"));
-        Ok(Self {
-            terminate: signal(SignalKind::terminate()).map_err(failed)?,
-            interrupt: signal(SignalKind::interrupt()).map_err(failed)?,
-        })
+fn read_admin_token(given: Option<&str>) -> CliResult<String> {
+    let example = "create one with `echo faasm_$(openssl rand -hex 32)`";
+    let token = token::resolve(given.ok_or_else(|| {
+        CliError::usage(format!(
+            "--initial-nodes needs the admin token, the same on all nodes, in --token or \
+             FAASM_TOKEN; {example}"
+        ))
+    })?)?;
+    if token.len() < MIN_TOKEN_CHARS || token.starts_with("faasm_join_") {
+        return Err(CliError::usage(format!(
+            "--initial-nodes needs a random admin token of at least {MIN_TOKEN_CHARS} characters, \
+             and cannot use a join token; {example}"
+        )));
     }
-
-    async fn next(&mut self) -> &'static str {
-        tokio::select! {
-            _ = self.terminate.recv() => "SIGTERM",
-            _ = self.interrupt.recv() => "SIGINT",
-        }
-    }
-}
-
-/// Raises the soft limit on open files to the hard limit, because each connection uses a
-/// descriptor.
-fn raise_file_limit() {
-    let limit = getrlimit(Resource::Nofile);
-    let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
-    if let Err(error) = setrlimit(Resource::Nofile, raised) {
-        tracing::warn!(%error, "failed to raise the limit on open files from {:?}", limit.current);
-    }
-}
-
-/// Grows the kernel's descriptor table while the process has only one thread. With several threads,
-/// opening the 64th file blocks for about 10 ms while the table grows, and so does each later
-/// doubling.
-fn reserve_descriptors() {
-    let allowed = getrlimit(Resource::Nofile).current.and_then(|max| i32::try_from(max).ok());
-    let last = allowed.map_or(RESERVED_DESCRIPTORS, |max| max.min(RESERVED_DESCRIPTORS)) - 1;
-    // The table does not shrink again.
-    let _closed = rustix::io::fcntl_dupfd_cloexec(std::io::stderr(), last);
+    Ok(token)
 }
 
 #[cfg(test)]
@@ -389,7 +345,7 @@ mod tests {
             initial_nodes: Vec::new(),
             peer: Vec::new(),
             replace: None,
-            listen: listen::ListenAddresses::default(),
+            listen: ListenArgs::default(),
             log: LogFormat::Human,
             options: None,
             temporary: false,

@@ -18,8 +18,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 pub fn run(web: Option<SocketAddr>) -> CliResult<()> {
     let interrupt = InterruptSignal::watch()?;
     let node = EmbeddedNode::start(web)?;
-    let globals = node.globals()?;
-    let user = ClusterClient::find(&globals)?.whoami()?.user;
+    let globals = &node.globals;
+    let user = ClusterClient::find(globals)?.whoami()?.user;
     out::line(serde_json::json!({
         "url": format!("http://{}", node.address()),
         "token": globals.token,

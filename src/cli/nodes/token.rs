@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use faasm_api::nodes::TokenRequest;
+use faasm_node::setup::MemberClient;
 
 use crate::client::ClusterClient;
 use crate::exit::CliResult;

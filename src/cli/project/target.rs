@@ -32,7 +32,7 @@ impl TargetCluster {
             }
         }
         let node = EmbeddedNode::start(web)?;
-        let globals = GlobalArgs { json: globals.json, ..node.globals()? };
+        let globals = GlobalArgs { json: globals.json, ..node.globals.clone() };
         Ok(Self { client: ClusterClient::find(&globals)?, globals, embedded: Some(node) })
     }
 

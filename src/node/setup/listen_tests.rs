@@ -1,15 +1,17 @@
-use clap::Parser;
-
 use super::*;
 
-#[derive(Parser)]
-struct CommandLine {
-    #[command(flatten)]
-    addresses: ListenAddresses,
-}
-
 fn options(line: &str) -> ListenAddresses {
-    CommandLine::parse_from(["node"].into_iter().chain(line.split_whitespace())).addresses
+    let value = |name: &str| line.split_whitespace().skip_while(|word| *word != name).nth(1);
+    let host = |name| value(name).map(|text| text.parse().unwrap());
+    let address = |name| value(name).map(|text| text.parse().unwrap());
+    ListenAddresses {
+        listen: host("--listen"),
+        http: address("--http"),
+        quic: address("--quic"),
+        advertise: host("--advertise"),
+        advertise_http: address("--advertise-http"),
+        advertise_quic: address("--advertise-quic"),
+    }
 }
 
 /// Starts a node with each command line in turn, and describes its last HTTP binding.
@@ -57,11 +59,11 @@ fn free_ports_are_picked_and_wildcard_addresses_rejected() {
     assert!(picked.http.advertised.is_dialable() && picked.quic.advertised.is_dialable());
     for line in ["--listen 0.0.0.0", "--advertise ::"] {
         let error = options(line).resolve().unwrap_err();
-        assert!(error.message.contains("wildcard"), "{error}");
+        assert!(error.to_string().contains("wildcard"), "{error}");
     }
     let held = UdpSocket::bind("127.0.0.1:0").unwrap();
     let taken = options(&format!("--http 127.0.0.1:0 --quic {}", held.local_addr().unwrap()));
-    assert!(taken.resolve().unwrap_err().message.contains("failed to listen on"));
+    assert!(taken.resolve().unwrap_err().to_string().contains("failed to listen on"));
 }
 
 #[test]

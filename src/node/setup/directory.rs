@@ -7,6 +7,7 @@
 //! D/node.toml       this node's id; written last
 //! D/certs/          its certificate and key, and the CA certificate
 //! D/admin.token     the initial admin token, unless the node was started with --join
+//! D/removed         exists once the node has been removed from the cluster
 //! ```
 
 use std::fs::File;
@@ -18,9 +19,9 @@ use faasm_types::id::NodeId;
 use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
 
+use super::atomic_file::{remove_if_present, write_atomically};
+use super::error::{SetupError, file_error};
 use super::listen::{NodeBindings, wait_for_release};
-use crate::cluster::create::write_atomically;
-use crate::exit::{CliError, CliResult, file_error};
 
 /// The layout of a node's data directory.
 pub struct NodeDirectory {
@@ -57,6 +58,10 @@ impl NodeDirectory {
         self.root.join("admin.token")
     }
 
+    pub fn removed_marker(&self) -> PathBuf {
+        self.root.join("removed")
+    }
+
     fn cluster_file(&self) -> PathBuf {
         self.root.join("cluster.toml")
     }
@@ -71,7 +76,7 @@ impl NodeDirectory {
 
     /// Keeps a second process out of the directory until the returned file is dropped. Returns
     /// `None` if the directory does not exist. Has no effect on a file system without locks.
-    pub fn lock(&self) -> CliResult<Option<File>> {
+    pub fn lock(&self) -> Result<Option<File>, SetupError> {
         let dir = match File::open(&self.root) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             opened => opened.map_err(file_error(&self.root))?,
@@ -80,48 +85,46 @@ impl NodeDirectory {
         if wait_for_release(|| lock() == Err(rustix::io::Errno::WOULDBLOCK)) {
             return Ok(Some(dir));
         }
-        let root = self.root.display();
-        Err(CliError::local(format!("{root} is in use by a running node; stop that node first")))
+        Err(SetupError::InUse(self.root.clone()))
     }
 
     /// Replaces the listen addresses in `bindings` with the saved ones, if there are any.
-    pub fn load_listen(&self, bindings: &mut NodeBindings) -> CliResult<()> {
+    pub fn load_listen(&self, bindings: &mut NodeBindings) -> Result<(), SetupError> {
         if self.listen_file().exists() {
-            let saved: ListenFile = read_toml(&self.listen_file()).map_err(CliError::local)?;
+            let saved: ListenFile = read_toml(&self.listen_file())?;
             (bindings.http.listen, bindings.quic.listen) = (saved.http, saved.quic);
         }
         Ok(())
     }
 
-    pub fn save_listen(&self, NodeBindings { http, quic }: &NodeBindings) -> CliResult<()> {
+    pub(super) fn save_listen(
+        &self,
+        NodeBindings { http, quic }: &NodeBindings,
+    ) -> Result<(), SetupError> {
         let path = self.listen_file();
         if http.listen == http.advertised && quic.listen == quic.advertised {
-            return match std::fs::remove_file(&path) {
-                Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-                removed => removed.map_err(file_error(&path)),
-            };
+            return remove_if_present(&path).map_err(file_error(&path));
         }
         let file = ListenFile { http: http.listen.clone(), quic: quic.listen.clone() };
-        write_atomically(&path, toml::to_string(&file).map_err(CliError::local)?.as_bytes())
+        write_atomically(&path, toml::to_string(&file)?.as_bytes())
     }
 
     /// Loads the cluster definition and the node's id; `None` if the node has not bootstrapped or
     /// joined.
-    pub fn load(&self) -> CliResult<Option<(ClusterConfig, NodeId)>> {
+    pub fn load(&self) -> Result<Option<(ClusterConfig, NodeId)>, SetupError> {
         let path = self.node_file();
         if !path.exists() {
             return Ok(None);
         }
-        let state: DirectoryState = read_toml(&path)
-            .map_err(|error| CliError::local(format!("{error}; restore it from a backup")))?;
-        let cluster = ClusterConfig::load(&self.cluster_file()).map_err(CliError::local)?;
+        let state: DirectoryState = read_toml(&path).map_err(SetupError::CorruptNodeFile)?;
+        let cluster = ClusterConfig::load(&self.cluster_file())?;
         Ok(Some((cluster, NodeId(state.id))))
     }
 
-    pub fn save(&self, cluster: &ClusterConfig, node: NodeId) -> CliResult<()> {
-        let text = toml::to_string(cluster).map_err(CliError::local)?;
+    pub(super) fn save(&self, cluster: &ClusterConfig, node: NodeId) -> Result<(), SetupError> {
+        let text = toml::to_string(cluster)?;
         write_atomically(&self.cluster_file(), text.as_bytes())?;
-        let state = toml::to_string(&DirectoryState { id: node.0 }).map_err(CliError::local)?;
+        let state = toml::to_string(&DirectoryState { id: node.0 })?;
         write_atomically(&self.node_file(), state.as_bytes())
     }
 }

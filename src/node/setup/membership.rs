@@ -4,13 +4,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use faasm_config::{ClusterConfig, NodeAddress};
-use faasm_node::Node;
+use faasm_handles::NodeHandles;
 use faasm_types::id::NodeId;
 
 use super::directory::NodeDirectory;
+use super::error::SetupError;
 use super::listen::{ListenAddresses, NodeBindings};
-use crate::exit::{CliError, CliResult};
-use crate::out;
 
 /// How often to check for a session, and to retry a failed write.
 const SESSION_POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -24,16 +23,14 @@ pub struct Membership {
 
 impl Membership {
     /// For a node that listens on the addresses in its cluster file.
-    pub fn direct(cluster: ClusterConfig, node: NodeId) -> CliResult<Self> {
-        let address = cluster.node(node).ok_or_else(|| {
-            CliError::local(format!("the cluster file in the data directory does not list {node}"))
-        })?;
+    pub fn direct(cluster: ClusterConfig, node: NodeId) -> Result<Self, SetupError> {
+        let address = cluster.node(node).ok_or(SetupError::NotListed(node))?;
         Ok(Self { bindings: NodeBindings::direct(address), cluster, node })
     }
 
     /// Applies the address options of a restart, and returns whether anything changed. Fails if the
     /// new addresses cannot be bound.
-    pub fn apply(&mut self, options: &ListenAddresses) -> CliResult<bool> {
+    pub fn apply(&mut self, options: &ListenAddresses) -> Result<bool, SetupError> {
         let bindings = options.apply(Some(&self.bindings))?;
         if bindings == self.bindings {
             return Ok(false);
@@ -42,13 +39,15 @@ impl Membership {
         self.bindings = bindings.try_bind()?;
         let new = self.bindings.advertised(self.node);
         if new != old {
-            out::note(format_args!(
-                "faasm: moving {} from HTTP {} and QUIC {} to HTTP {} and QUIC {}",
-                self.node, old.http, old.quic, new.http, new.quic
-            ));
             relocate(&mut self.cluster, &old, &new);
         }
         Ok(true)
+    }
+
+    /// Saves the addresses of a node that has bootstrapped or joined.
+    pub fn save(&self, node_dir: &NodeDirectory) -> Result<(), SetupError> {
+        node_dir.save_listen(&self.bindings)?;
+        node_dir.save(&own_address_first(self.cluster.clone(), self.node), self.node)
     }
 }
 
@@ -69,13 +68,6 @@ fn relocate(cluster: &mut ClusterConfig, old: &NodeAddress, new: &NodeAddress) {
     }
 }
 
-/// Saves the addresses of a node that has bootstrapped or joined.
-pub fn save(node_dir: &NodeDirectory, membership: &Membership) -> CliResult<()> {
-    let Membership { cluster, node, bindings } = membership;
-    node_dir.save_listen(bindings)?;
-    node_dir.save(&own_address_first(cluster.clone(), *node), *node)
-}
-
 /// Clients try the nodes in order, and only a node's own address is certain to be current.
 fn own_address_first(mut cluster: ClusterConfig, me: NodeId) -> ClusterConfig {
     // Without this list, the order of the nodes would define the founders.
@@ -86,9 +78,9 @@ fn own_address_first(mut cluster: ClusterConfig, me: NodeId) -> ClusterConfig {
 
 /// Updates the addresses of the other nodes in the cluster file whenever they move, so that
 /// commands with `--data-dir` can still fail over to them. Never completes.
-pub async fn track_peers(dir: &Path, mut saved: ClusterConfig, node: &Node) {
-    let (me, consensus) = (node.handles().node, &node.handles().consensus);
-    let runtime = node.handles().net.runtime();
+pub async fn track_peers(dir: &Path, mut saved: ClusterConfig, handles: &NodeHandles) {
+    let (me, consensus) = (handles.node, &handles.consensus);
+    let runtime = handles.net.runtime();
     let mut changes = consensus.watch_membership();
     let mut ticks = tokio::time::interval(SESSION_POLL_INTERVAL);
     loop {
@@ -114,7 +106,7 @@ pub async fn track_peers(dir: &Path, mut saved: ClusterConfig, node: &Node) {
         }
         let (node_dir, file) = (NodeDirectory::new(dir), own_address_first(cluster.clone(), me));
         let written = runtime.spawn_blocking(move || node_dir.save(&file, me)).await;
-        match written.unwrap_or_else(|error| Err(CliError::local(error))) {
+        match written.unwrap_or_else(|error| Err(SetupError::File(dir.to_owned(), error.into()))) {
             Ok(()) => saved = cluster,
             Err(error) => tracing::warn!(%error, "failed to save the addresses of other nodes"),
         }

@@ -5,11 +5,10 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
 use std::str::FromStr;
 use std::time::{Duration, Instant};
 
-use clap::Args;
 use faasm_config::{AddressError, Host, HostPort, NodeAddress};
 use faasm_types::id::NodeId;
 
-use crate::exit::{CliError, CliResult};
+use super::error::SetupError;
 
 const DEFAULT_HTTP_PORT: u16 = 7001;
 const DEFAULT_QUIC_PORT: u16 = 7101;
@@ -40,34 +39,19 @@ pub(super) fn wait_for_release(mut is_held: impl FnMut() -> bool) -> bool {
 }
 
 /// The socket address that a node binds for `address`.
-pub fn socket_address(address: &HostPort) -> CliResult<SocketAddr> {
-    let found = address.resolve_for_binding();
-    found.map_err(|error| CliError::local(format!("failed to resolve {address}: {error}")))
+pub fn socket_address(address: &HostPort) -> Result<SocketAddr, SetupError> {
+    address.resolve_for_binding().map_err(|error| SetupError::Resolve(address.clone(), error))
 }
 
-/// The options for a node's addresses. At a restart, an omitted option keeps its previous value.
-#[derive(Debug, Clone, Default, Args)]
+/// The requested addresses, named after the options of `faasm node`. At a restart, an omitted one
+/// keeps its previous value.
+#[derive(Debug, Clone, Default)]
 pub struct ListenAddresses {
-    /// IP address or DNS name to listen on [default: 127.0.0.1, or all interfaces with
-    /// --advertise].
-    #[arg(long, value_name = "HOST")]
     pub listen: Option<Host>,
-    /// Address for clients; port 0 picks a free port [default: the --listen address, port 7001].
-    #[arg(long, value_name = "HOST:PORT")]
     pub http: Option<HostPort>,
-    /// Address for other nodes; port 0 picks a free port [default: the --listen address, port
-    /// 7101].
-    #[arg(long, value_name = "HOST:PORT")]
     pub quic: Option<HostPort>,
-    /// IP address or DNS name at which other nodes and clients reach this node [default: the
-    /// address that it listens on].
-    #[arg(long, value_name = "HOST")]
     pub advertise: Option<Host>,
-    /// Address at which clients reach this node, if its port is mapped.
-    #[arg(long, value_name = "HOST:PORT")]
     pub advertise_http: Option<HostPort>,
-    /// Address at which other nodes reach this node, if its port is mapped.
-    #[arg(long, value_name = "HOST:PORT")]
     pub advertise_quic: Option<HostPort>,
 }
 
@@ -125,18 +109,19 @@ impl NodeBindings {
     }
 
     /// The HTTP and QUIC addresses to bind.
-    pub fn sockets(&self) -> CliResult<(SocketAddr, SocketAddr)> {
+    pub fn sockets(&self) -> Result<(SocketAddr, SocketAddr), SetupError> {
         Ok((socket_address(&self.http.listen)?, socket_address(&self.quic.listen)?))
     }
 
     /// Checks that both addresses can be bound, and replaces port 0 with a free port.
-    pub fn try_bind(mut self) -> CliResult<Self> {
+    pub fn try_bind(mut self) -> Result<Self, SetupError> {
         let (http, quic) = self.sockets()?;
         wait_until_free(http, quic);
         let tcp = TcpListener::bind(http).and_then(|socket| socket.local_addr());
         let udp = UdpSocket::bind(quic).and_then(|socket| socket.local_addr());
         for (binding, bound) in [(&mut self.http, tcp), (&mut self.quic, udp)] {
-            let port = bound.map_err(|error| bind_error(&binding.listen, &error))?.port();
+            let port =
+                bound.map_err(|error| SetupError::Bind(binding.listen.clone(), error))?.port();
             binding.listen.set_port(port);
             if binding.advertised.port() == 0 {
                 binding.advertised.set_port(port);
@@ -146,22 +131,14 @@ impl NodeBindings {
     }
 }
 
-pub fn bind_error(address: &HostPort, error: &std::io::Error) -> CliError {
-    let remedy = match error.kind() {
-        ErrorKind::AddrNotAvailable => "; give an address of this machine with --listen",
-        _ => "",
-    };
-    CliError::local(format!("failed to listen on {address}: {error}{remedy}"))
-}
-
 impl ListenAddresses {
     /// The addresses of a new node, checked and with port 0 replaced by a free port.
-    pub fn resolve(&self) -> CliResult<NodeBindings> {
+    pub fn resolve(&self) -> Result<NodeBindings, SetupError> {
         self.apply(None)?.try_bind()
     }
 
     /// Applies the options to the addresses of the previous start, if there was one.
-    pub fn apply(&self, previous: Option<&NodeBindings>) -> CliResult<NodeBindings> {
+    pub fn apply(&self, previous: Option<&NodeBindings>) -> Result<NodeBindings, SetupError> {
         let http = (self.http.as_ref(), self.advertise_http.as_ref());
         let http = self.binding(http, previous.map(|old| &old.http), DEFAULT_HTTP_PORT);
         let quic = (self.quic.as_ref(), self.advertise_quic.as_ref());
@@ -172,10 +149,7 @@ impl ListenAddresses {
         }
         for Binding { advertised, .. } in [&bindings.http, &bindings.quic] {
             if advertised.host().is_wildcard() {
-                return Err(CliError::usage(format!(
-                    "{advertised} is a wildcard address, which cannot be advertised to other \
-                     nodes; give the address at which they reach this node with --advertise"
-                )));
+                return Err(SetupError::Wildcard(advertised.clone()));
             }
         }
         Ok(bindings)

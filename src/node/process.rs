@@ -1,0 +1,154 @@
+//! The process of a node: its limits, its control runtime and its stop signals.
+
+use std::io;
+use std::time::Duration;
+
+use faasm_config::{LocalAddresses, NodeConfig};
+use faasm_telemetry::allocator;
+use faasm_types::id::NodeId;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tokio::signal::unix::{Signal, SignalKind, signal};
+
+use crate::setup::{NodeDirectory, SetupError, track_peers, wait_until_free};
+use crate::{Node, NodeExitReason};
+
+/// The initial size of the file descriptor table, at 8 bytes per entry.
+const RESERVED_DESCRIPTORS: i32 = 1 << 14;
+/// How long running calls get to complete when the node is stopped.
+pub const STOP_GRACE: Duration = Duration::from_secs(10);
+/// How much longer the shutdown may take before the process exits anyway: the sum of the limits of
+/// its steps, plus a margin. Most of it is for handing over records and outputs.
+pub const STOP_MARGIN: Duration = Duration::from_secs(12);
+/// How long detached tasks get to finish when the runtime shuts down.
+const RUNTIME_GRACE: Duration = Duration::from_secs(1);
+
+#[derive(Debug, thiserror::Error)]
+pub enum RunError {
+    #[error(transparent)]
+    Setup(#[from] SetupError),
+    #[error("failed to start the node's threads: {0}")]
+    Threads(io::Error),
+    #[error("failed to install signal handlers: {0}")]
+    Signals(io::Error),
+    #[error("failed to start node {0}: {1:#}")]
+    Start(NodeId, anyhow::Error),
+    #[error("failed to start a temporary node: {0:#}")]
+    StartTemporary(anyhow::Error),
+    #[error("node {node} stopped: {reason}")]
+    Failed { node: NodeId, reason: String },
+}
+
+/// Starts the node, runs it until it is signaled, removed or fails, and stops it.
+/// `owns_cluster_file` is false if the operator maintains that file.
+pub fn run(config: NodeConfig, owns_cluster_file: bool) -> Result<(), RunError> {
+    raise_file_limit();
+    reserve_descriptors();
+    if let LocalAddresses { http: Some(http), quic: Some(quic), .. } = config.options.addresses {
+        wait_until_free(http, quic);
+    }
+    let runtime = control_runtime()?;
+    allocator::suspend_huge_pages_when_idle(runtime.handle());
+    allocator::release_periodically(runtime.handle(), runtime.handle());
+    let result = runtime.block_on(run_until_stopped(config, owns_cluster_file));
+    runtime.shutdown_timeout(RUNTIME_GRACE);
+    result
+}
+
+pub(crate) fn control_runtime() -> Result<tokio::runtime::Runtime, RunError> {
+    tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(control_workers())
+        .thread_name("control")
+        .enable_all()
+        .build()
+        .map_err(RunError::Threads)
+}
+
+/// The number of threads of the control runtime: half the cores, but at least one. On small
+/// machines a second thread mostly adds handoffs between threads (measured in docs/performance.md).
+fn control_workers() -> usize {
+    std::thread::available_parallelism().map_or(1, |cores| (cores.get() / 2).max(1))
+}
+
+async fn run_until_stopped(config: NodeConfig, owns_cluster_file: bool) -> Result<(), RunError> {
+    // Install the handlers first, so that a signal during startup is not lost.
+    let mut stop = StopSignals::install().map_err(RunError::Signals)?;
+    let id = config.node;
+    let removed = NodeDirectory::new(&config.data_dir).removed_marker();
+    let (dir, cluster) = (config.data_dir.clone(), config.cluster.clone());
+    let node = tokio::select! {
+        started = Node::start(config) => started.map_err(|error| RunError::Start(id, error))?,
+        name = stop.recv() => {
+            tracing::info!("received {name} during startup; exiting");
+            return Ok(());
+        }
+    };
+    tracing::info!(http = %node.http(), "node started");
+    let mut result = Ok(());
+    tokio::select! {
+        name = stop.recv() => tracing::info!("received {name}; stopping"),
+        () = track_peers(&dir, cluster, node.handles()), if owns_cluster_file => {}
+        ending = node.wait_for_exit() => match ending {
+            NodeExitReason::Removed => {
+                tracing::info!("node {id} was removed from the cluster; stopping");
+                if let Err(error) = std::fs::write(&removed, "") {
+                    tracing::warn!(%error, "failed to write {}", removed.display());
+                }
+            }
+            NodeExitReason::Failed(why) => {
+                tracing::error!(%why, "fatal error; stopping");
+                result = Err(RunError::Failed { node: id, reason: why });
+            }
+        },
+    }
+    let stopping = tokio::time::timeout(STOP_GRACE + STOP_MARGIN, node.stop(STOP_GRACE));
+    tokio::select! {
+        stopped = stopping => match stopped {
+            Ok(()) => tracing::info!("stopped"),
+            Err(_) => tracing::warn!("shutdown timed out; exiting anyway"),
+        },
+        name = stop.recv() => tracing::warn!("received {name} again; exiting immediately"),
+    }
+    result
+}
+
+/// SIGTERM and SIGINT.
+pub struct StopSignals {
+    terminate: Signal,
+    interrupt: Signal,
+}
+
+impl StopSignals {
+    /// Installs the handlers, on the runtime that the caller has entered.
+    pub fn install() -> io::Result<Self> {
+        let terminate = signal(SignalKind::terminate())?;
+        Ok(Self { terminate, interrupt: signal(SignalKind::interrupt())? })
+    }
+
+    /// Waits for a signal, and returns its name.
+    pub async fn recv(&mut self) -> &'static str {
+        tokio::select! {
+            _ = self.terminate.recv() => "SIGTERM",
+            _ = self.interrupt.recv() => "SIGINT",
+        }
+    }
+}
+
+/// Raises the soft limit on open files to the hard limit, because each connection uses a
+/// descriptor.
+pub(crate) fn raise_file_limit() {
+    let limit = getrlimit(Resource::Nofile);
+    let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
+    if let Err(error) = setrlimit(Resource::Nofile, raised) {
+        tracing::warn!(%error, "failed to raise the limit on open files from {:?}", limit.current);
+    }
+}
+
+/// Grows the kernel's descriptor table while the process has only one thread. With several threads,
+/// opening the 64th file blocks for about 10 ms while the table grows, and so does each later
+/// doubling.
+pub fn reserve_descriptors() {
+    let allowed = getrlimit(Resource::Nofile).current.and_then(|max| i32::try_from(max).ok());
+    let last = allowed.map_or(RESERVED_DESCRIPTORS, |max| max.min(RESERVED_DESCRIPTORS)) - 1;
+    // The table does not shrink again.
+    let _closed = rustix::io::fcntl_dupfd_cloexec(std::io::stderr(), last);
+}

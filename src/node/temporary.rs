@@ -1,0 +1,48 @@
+//! A cluster of one node that runs in the background of another program.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
+use std::time::Duration;
+
+use faasm_config::{NodeConfig, NodeOptions};
+use tokio::runtime::Runtime;
+
+use crate::Node;
+use crate::process::{RunError, control_runtime, raise_file_limit};
+use crate::setup::{ListenAddresses, NodeDirectory, create_cluster};
+
+/// Short, because the node's data is discarded anyway.
+const STOP_TIMEOUT: Duration = Duration::from_millis(200);
+
+/// A node on free loopback ports, which stops when this is dropped.
+pub struct TemporaryNode {
+    running: Option<(Runtime, Node)>,
+    /// The address of the HTTP API.
+    pub http: SocketAddr,
+}
+
+impl TemporaryNode {
+    /// Creates a cluster with this admin token in an empty directory, and starts its node.
+    pub fn start(dir: &Path, token: &str, mut options: NodeOptions) -> Result<Self, RunError> {
+        let free = Some(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into());
+        let listen =
+            ListenAddresses { http: free.clone(), quic: free, ..Default::default() }.resolve()?;
+        let (cluster, node) = create_cluster(&NodeDirectory::new(dir), "faasm", &listen, token)?;
+        options.blobs.is_temporary = true;
+        let config = NodeConfig { cluster, node, data_dir: dir.to_owned(), options };
+        raise_file_limit();
+        let runtime = control_runtime()?;
+        let node = runtime.block_on(Node::start(config)).map_err(RunError::StartTemporary)?;
+        Ok(Self { http: node.http(), running: Some((runtime, node)) })
+    }
+}
+
+impl Drop for TemporaryNode {
+    fn drop(&mut self) {
+        let Some((runtime, node)) = self.running.take() else { return };
+        let stopping =
+            async { tokio::time::timeout(STOP_TIMEOUT, node.stop(Duration::ZERO)).await };
+        let _late = runtime.block_on(stopping);
+        runtime.shutdown_background();
+    }
+}
