@@ -5,7 +5,7 @@ use std::ffi::OsString;
 
 use clap::{ArgAction, Command};
 
-use super::mpirun::dialects::{self, OptionRewrite};
+use crate::commands::mpirun::dialects::{self, OptionRewrite};
 
 /// Translates the options of other MPI launchers and joins each list into one word. The
 /// arguments after the program of `mpirun` are left unchanged.

@@ -14,7 +14,7 @@ use ureq::unversioned::transport::{
     TransportAdapter,
 };
 
-use crate::tls::NodeVerifier;
+use crate::connection::tls::NodeVerifier;
 
 /// A failure to resolve a name, to connect or to complete the TLS handshake.
 #[derive(Debug, thiserror::Error)]

@@ -2,8 +2,8 @@
 //!
 //! This file locates the cluster. `request` builds requests, `transport` and `streaming` send them
 //! over the connections of `connector` to the nodes that `failover` chooses, and `identity` checks
-//! that a node belongs to the expected cluster. Each other file adds the routes of one resource to
-//! [`ClusterClient`].
+//! that a node belongs to the expected cluster. `follow` waits for a call, and `transfer` saves a
+//! download. Each other file adds the routes of one resource to [`ClusterClient`].
 
 mod audit;
 mod backup;
@@ -12,6 +12,7 @@ mod connector;
 mod failover;
 mod file_name;
 mod files;
+pub mod follow;
 mod functions;
 mod identity;
 mod invoke;
@@ -25,6 +26,7 @@ mod state;
 mod streaming;
 #[cfg(test)]
 mod tests;
+pub mod transfer;
 mod transport;
 mod upgrade;
 mod users;
@@ -32,6 +34,9 @@ mod users;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use faasm_config::ClusterConfig;
+use faasm_terminal::hint::quote;
+use faasm_types::id::ClusterId;
 use parking_lot::Mutex;
 use ureq::Agent;
 
@@ -47,16 +52,14 @@ pub use self::streaming::BodySource;
 pub use self::transport::IncomingReply;
 use self::transport::agent;
 pub use self::users::{TokenOptions, UserOptions};
-use super::address::{check_url, parse_list};
-use super::cluster::layout::{self, ClusterDirectory};
-use super::cluster::standalone::StandaloneNode;
-use super::credentials::ClientCredentials;
-use super::exit::{CliError, CliResult, ExitCodes};
-use super::hint::quote;
-use super::tls::{self, NodeVerifier, TlsTrust};
-use super::{GlobalArgs, named, token};
-use faasm_config::ClusterConfig;
-use faasm_types::id::ClusterId;
+use crate::GlobalArgs;
+use crate::connection::address::{check_url, parse_list};
+use crate::connection::credentials::ClientCredentials;
+use crate::connection::tls::{self, NodeVerifier, TlsTrust};
+use crate::connection::{named, token};
+use crate::exit::{CliError, CliResult, ExitCodes};
+use crate::local::layout::{self, ClusterDirectory};
+use crate::local::standalone::StandaloneNode;
 
 /// A client for the nodes of one cluster.
 #[derive(Clone)]

@@ -17,9 +17,9 @@ use serde::de::DeserializeOwned;
 
 use super::ClusterClient;
 use super::request::request;
-use crate::credentials::ClientCredentials;
+use crate::connection::credentials::ClientCredentials;
+use crate::connection::tls::TlsTrust;
 use crate::exit::{CliError, CliResult};
-use crate::tls::TlsTrust;
 
 /// A node allows a minute each for its own disk, the other nodes and the bucket.
 const COLLECTION_TIMEOUT: Duration = Duration::from_secs(200);

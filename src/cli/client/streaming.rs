@@ -5,6 +5,7 @@ use std::io::{self, IsTerminal, Read};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use faasm_terminal::progress::Progress;
 use serde::de::DeserializeOwned;
 use ureq::SendBody;
 
@@ -14,7 +15,6 @@ use super::transport::{
 };
 use super::{ClusterClient, restore_notice};
 use crate::exit::{CliError, CliResult, ExitCodes};
-use crate::progress::Progress;
 
 /// Timeout from the last byte of the request to the start of the response. It covers the node's own
 /// timeouts.

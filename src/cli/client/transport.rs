@@ -7,6 +7,7 @@ use std::time::Duration;
 use faasm_api::MAX_URI;
 use faasm_api::calls::{ErrorBody, ErrorView, ReadyView};
 use faasm_node::setup::MemberClient;
+use faasm_terminal::progress::{self, Progress};
 use rustls::CertificateError;
 use serde::de::DeserializeOwned;
 use ureq::{Agent, SendBody};
@@ -14,9 +15,8 @@ use ureq::{Agent, SendBody};
 use super::connector::{NodeConnector, NodeResolver, connect_error};
 use super::request::{ClientRequest, RESPONSE_TIMEOUT, Repetition, request};
 use super::{ClusterClient, restore_notice};
+use crate::connection::tls::{self, NodeVerifier, TlsTrust};
 use crate::exit::{CliError, CliResult, ExitCodes};
-use crate::progress::{self, Progress};
-use crate::tls::{self, NodeVerifier, TlsTrust};
 
 /// Short, because a running node accepts connections immediately.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);

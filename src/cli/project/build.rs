@@ -1,55 +1,20 @@
-//! `faasm build`: compiles a project into a module.
+//! Compiles a project into a module.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
-use std::time::Instant;
 
 use bytes::Bytes;
-use clap::Args;
 use faasm_cc::is_fortran_source;
 use faasm_embedded::cache::ScratchDirectory;
+use faasm_terminal::progress::Progress;
 use serde::Deserialize;
 
-use super::fortran;
 use super::manifest::{BuildRecipe, MANIFEST, Project};
-use crate::exit::{CliError, CliResult, file_error};
-use crate::progress::Progress;
-use crate::table::size;
-use crate::upload::request::read_module;
-use crate::{GlobalArgs, out, sdk};
-
-/// Arguments of `faasm build`.
-#[derive(Debug, Args)]
-#[command(after_help = "\
-A project is a directory with C, C++, Fortran or Python sources, a Cargo.toml, or a faasm.toml with a
-build command. The module of a Python function contains the interpreter and all dependencies.
-
-Examples:
-  faasm build
-  faasm build hello.c -o greeter.wasm")]
-pub struct BuildArgs {
-    /// Project directory or single source file [default: the project that contains the working
-    /// directory].
-    path: Option<PathBuf>,
-    /// Output file [default: NAME.wasm next to the sources].
-    #[arg(short, long, value_name = "FILE")]
-    output: Option<PathBuf>,
-}
-
-/// Builds a project and prints the path of its module.
-pub fn run(globals: &GlobalArgs, args: &BuildArgs) -> CliResult<()> {
-    let project = Project::find(args.path.as_deref())?;
-    let started = Instant::now();
-    let module = build_module(&project)?;
-    let working_dir = std::env::current_dir().unwrap_or_default();
-    let path = args.output.as_ref().unwrap_or(&project.module);
-    std::fs::write(path, &module).map_err(file_error(path))?;
-    let path = path.strip_prefix(working_dir).unwrap_or(path).to_string_lossy();
-    let seconds = started.elapsed().as_secs_f64();
-    let text = format!("Built {path} ({}) in {seconds:.1}s", size(module.len() as u64));
-    out::report(globals, &serde_json::json!({ "module": path, "size": module.len() }), text)
-}
+use super::{fortran, tools};
+use crate::exit::{CliError, CliResult};
+use crate::function::request::read_module;
+use crate::out;
 
 /// Builds a project and returns its module. The output of the build tools goes to stderr.
 pub fn build_module(project: &Project) -> CliResult<Bytes> {
@@ -74,7 +39,7 @@ fn build_with_clang(project: &Project, sources: &[PathBuf]) -> CliResult<Bytes> 
     let scratch = ScratchDirectory::new()?;
     let module = scratch.path().join(format!("{}.wasm", project.name.name));
     let has_fortran = sources.iter().any(|source| is_fortran_source(source));
-    let mut command = sdk::script(match (has_fortran, project.ranks.is_some()) {
+    let mut command = tools::script(match (has_fortran, project.ranks.is_some()) {
         (false, false) => "sdk/c/faasm-cc",
         (false, true) => "sdk/c/faasm-mpicc",
         (true, false) => "sdk/c/faasm-fc",
@@ -104,7 +69,7 @@ struct CargoArtifact {
 }
 
 fn build_with_cargo(project: &Project) -> CliResult<Bytes> {
-    let mut command = sdk::script("sdk/faasm-cargo")?;
+    let mut command = tools::script("sdk/faasm-cargo")?;
     command.args(["build", "--release", "--message-format", "json-render-diagnostics"]);
     let messages = run_tool(project, command.args(&project.flags).stderr(Stdio::inherit()))?;
     let lines = messages.split(|byte| *byte == b'\n');
@@ -153,7 +118,7 @@ fn build_with_shell(project: &Project, line: &str) -> CliResult<Bytes> {
 fn run_tool(project: &Project, command: &mut Command) -> CliResult<Vec<u8>> {
     let output = command.current_dir(&project.root).stdin(Stdio::null()).output();
     let Output { status, stdout, stderr } =
-        output.map_err(|error| sdk::spawn_error(command, &error))?;
+        output.map_err(|error| tools::spawn_error(command, &error))?;
     out::stderr(&stderr);
     match status.success() {
         true => Ok(stdout),

@@ -3,16 +3,15 @@
 use std::path::{Path, PathBuf};
 
 use faasm_config::text;
-use faasm_types::id::FunctionKey;
+use faasm_types::id::{FunctionKey, Name};
 use serde::Deserialize;
 
 use super::python::{self, PythonRecipe};
 use super::sources;
 use crate::client::ClusterClient;
 use crate::exit::{CliError, CliResult};
-use crate::program;
-use crate::upload::flags::UploadFlags;
-use crate::upload::request::{FunctionName, UploadRequest};
+use crate::function::flags::UploadFlags;
+use crate::function::request::{FunctionName, UploadRequest};
 
 /// The file that describes a project.
 pub const MANIFEST: &str = "faasm.toml";
@@ -106,7 +105,7 @@ impl Project {
         };
         Ok(Self {
             root: root.to_owned(),
-            name: program::function_name(&module).parse().map_err(CliError::local)?,
+            name: function_name(&module).parse().map_err(CliError::local)?,
             ranks: default_ranks(root, &recipe),
             recipe,
             flags: Vec::new(),
@@ -128,7 +127,7 @@ impl Project {
         let manifest: Manifest<toml::Table> = toml::from_str(&text).map_err(unparsable)?;
         let Manifest { name, ranks, build, upload } = manifest;
         let name: FunctionName =
-            name.unwrap_or_else(|| program::function_name(root)).parse().map_err(invalid)?;
+            name.unwrap_or_else(|| function_name(root)).parse().map_err(invalid)?;
         let table = build.unwrap_or_default();
         let (recipe, flags, module) = if python::is_project(root, &table)? {
             let module = table.get("module").and_then(toml::Value::as_str).map(PathBuf::from);
@@ -190,4 +189,27 @@ fn default_ranks(root: &Path, recipe: &BuildRecipe) -> Option<u32> {
         BuildRecipe::Prebuilt | BuildRecipe::Cargo | BuildRecipe::Shell(_) => false,
     };
     uses_mpi.then_some(DEFAULT_RANKS)
+}
+
+/// Derives a function name from a file name: removes `.wasm` and replaces invalid characters.
+pub fn function_name(path: &Path) -> String {
+    let file = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
+    Name::for_program(&file).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn function_names_are_derived_from_file_names() {
+        for (path, name) in [
+            ("./jacobi.wasm", "jacobi"),
+            ("/a/b/cg.S.x", "cg.S.x"),
+            ("pro gram", "pro_gram"),
+            (".wasm", "program"),
+        ] {
+            assert_eq!(function_name(Path::new(path)), name, "{path}");
+        }
+    }
 }

@@ -10,10 +10,9 @@ use faasm_embedded::cache::ScratchDirectory;
 use faasm_wire::package::MAX_PACKAGE;
 use serde::Deserialize;
 
-use super::sources;
+use super::{sources, tools};
 use crate::exit::{CliError, CliResult};
-use crate::sdk;
-use crate::upload::request::read_module;
+use crate::function::request::read_module;
 
 /// The entry scripts that the builder tries if the manifest names none.
 const DEFAULT_ENTRIES: [&str; 2] = ["main.py", "app.py"];
@@ -83,7 +82,7 @@ impl PythonRecipe {
     ) -> CliResult<Bytes> {
         let scratch = ScratchDirectory::new()?;
         let package = scratch.path().join("package.wasm");
-        let mut command = sdk::python_tool("build")?;
+        let mut command = tools::python_tool("build")?;
         command.env("TMPDIR", scratch.path()).stdin(Stdio::null()).stderr(Stdio::inherit());
         command.arg(root).arg(&package).args(is_mpi.then_some("--mpi"));
         match self {
@@ -92,7 +91,7 @@ impl PythonRecipe {
                 .arg("--settings")
                 .arg(serde_json::to_string(build).map_err(CliError::local)?),
         };
-        let output = command.output().map_err(|error| sdk::spawn_error(&command, &error))?;
+        let output = command.output().map_err(|error| tools::spawn_error(&command, &error))?;
         let report: BuildReport = serde_json::from_slice(&output.stdout).map_err(|_| {
             CliError::local(format!("the Python builder failed ({})", output.status))
         })?;

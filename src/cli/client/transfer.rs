@@ -1,0 +1,118 @@
+//! Saves a response body of any size to a file or to stdout, without buffering it in memory.
+
+use std::fs::File;
+use std::io::{self, Read, Write};
+use std::path::{Path, PathBuf};
+
+use faasm_terminal::progress::Progress;
+
+use super::IncomingReply;
+use crate::exit::{CliError, CliResult, ExitCodes};
+use crate::out;
+
+/// Writes a response body to a file, or to stdout. An existing file is replaced only once the whole
+/// body has arrived.
+pub fn save(response: IncomingReply, to: Option<&Path>) -> CliResult<()> {
+    let length = response.body().content_length().unwrap_or(0);
+    let mut body = response.into_body().into_reader();
+    let Some(path) = to.filter(|path| path.as_os_str() != "-") else {
+        return match copy(&mut body, &mut out::FilteredStdout)? {
+            // A broken pipe means that the reader has seen enough.
+            Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
+                Err(CliError::local(format!("failed to write to stdout: {error}")))
+            }
+            _ => Ok(()),
+        };
+    };
+    let mut body = Progress::bytes(format!("receiving {}", path.display()), length).reader(body);
+    // Replace the target of a link, not the link itself.
+    let path = &path.canonicalize().unwrap_or_else(|_| path.to_owned());
+    let failed = |error| CliError::file(path, &error);
+    let existing = path.metadata().ok();
+    if existing.as_ref().is_some_and(|existing| !existing.is_file()) {
+        // Write directly to a device or a pipe.
+        let mut file = File::options().write(true).open(path).map_err(failed)?;
+        return copy(&mut body, &mut file)?.map_err(failed);
+    }
+    let partial = TempSiblingFile::next_to(path);
+    let mut file = File::create_new(&partial.0).map_err(failed)?;
+    copy(&mut body, &mut file)?.map_err(failed)?;
+    if let Some(existing) = existing {
+        file.set_permissions(existing.permissions()).map_err(failed)?;
+    }
+    std::fs::rename(&partial.0, path).map_err(failed)
+}
+
+/// The path of a temporary file next to a destination. The file is removed on drop, unless it has
+/// been renamed.
+pub struct TempSiblingFile(pub PathBuf);
+
+impl TempSiblingFile {
+    pub fn next_to(path: &Path) -> Self {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        // The name may already be as long as the file system allows.
+        let name = &name[..name.floor_char_boundary(200)];
+        Self(path.with_file_name(format!(".{name}.{}.part", std::process::id())))
+    }
+}
+
+impl Drop for TempSiblingFile {
+    fn drop(&mut self) {
+        // After a successful rename, the file no longer exists.
+        let _ = std::fs::remove_file(&self.0);
+    }
+}
+
+/// The outer error is a failure to read; the inner one is a failure to write.
+fn copy(from: &mut dyn Read, to: &mut dyn Write) -> CliResult<io::Result<()>> {
+    let mut buffer = vec![0; 1 << 16];
+    loop {
+        let count = match from.read(&mut buffer) {
+            Ok(0) => return Ok(to.flush()),
+            Ok(count) => count,
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+            Err(error) => {
+                let message = format!("the download was interrupted: {error}; try again");
+                return Err(CliError::new(ExitCodes::Unreachable, message));
+            }
+        };
+        if let Err(error) = to.write_all(&buffer[..count]) {
+            return Ok(Err(error));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn response(body: impl Read + Send + Sync + 'static) -> IncomingReply {
+        http::Response::new(ureq::Body::builder().reader(body))
+    }
+
+    #[test]
+    fn a_file_is_replaced_atomically() {
+        struct FailingReader;
+        impl Read for FailingReader {
+            fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
+                Err(io::ErrorKind::ConnectionReset.into())
+            }
+        }
+        let dir = tempfile::tempdir().unwrap();
+        let (path, link) = (dir.path().join("value"), dir.path().join("link"));
+        std::fs::write(&path, "my only copy").unwrap();
+        std::os::unix::fs::symlink(&path, &link).unwrap();
+        let half = io::Cursor::new("half").chain(FailingReader);
+        assert!(save(response(half), Some(&link)).is_err());
+        assert_eq!(std::fs::read(&path).unwrap(), b"my only copy");
+        save(response(io::Cursor::new("new")), Some(&link)).unwrap();
+        assert_eq!((std::fs::read(&path).unwrap(), link.is_symlink()), (b"new".to_vec(), true));
+        assert_eq!(
+            std::fs::read_dir(dir.path()).unwrap().count(),
+            2,
+            "no temporary file should remain"
+        );
+        save(response(io::Cursor::new("nowhere")), Some(Path::new("/dev/null"))).unwrap();
+        assert!(!Path::new("/dev/null").is_file());
+    }
+}

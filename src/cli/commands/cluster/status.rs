@@ -1,0 +1,211 @@
+//! `faasm cluster status`, and the status table that `up` also prints.
+
+use std::time::Duration;
+
+use faasm_api::calls::ReadyView;
+use faasm_config::{ClusterConfig, NodeAddress};
+use faasm_terminal::hint;
+use faasm_types::id::NodeId;
+use serde::Serialize;
+
+use crate::client::ClusterClient;
+use crate::connection::credentials::ClientCredentials;
+use crate::exit::{CliError, CliResult, ExitCodes};
+use crate::local::layout::ClusterDirectory;
+use crate::local::process::ProcessIdentity;
+use crate::local::standalone::StandaloneNode;
+use crate::out::table::{TextTable, or_dash, yes_no};
+use crate::{GlobalArgs, out};
+
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct LocalNodeStatus {
+    pub node: String,
+    pid: Option<i32>,
+    /// Whether its process is running, or it responds at its address.
+    pub up: bool,
+    /// Whether its readiness probe succeeds.
+    pub ready: bool,
+    /// Whether it accepts calls, which it does before it is ready.
+    accepting: bool,
+    /// Whether the cluster has an incomplete restore.
+    restoring: bool,
+    /// Why it is not ready, if it is running.
+    reasons: Vec<String>,
+    /// Whether it has been permanently removed from the cluster.
+    removed: bool,
+    /// Whether it is the Raft leader.
+    pub leader: bool,
+    http: String,
+    /// The base URL of its HTTP API.
+    url: String,
+    quic: String,
+    /// The base URL of its web listener, if it is running and has one.
+    pub web: Option<String>,
+}
+
+#[derive(Debug, Serialize)]
+struct StatusView<'a> {
+    name: &'a str,
+    id: Option<&'a str>,
+    data_dir: String,
+    nodes: &'a [LocalNodeStatus],
+}
+
+impl LocalNodeStatus {
+    /// Whether `cluster up` can stop waiting for this node.
+    pub fn is_settled(&self) -> bool {
+        self.ready || self.removed
+    }
+
+    /// Whether the node has started, even if it is not ready.
+    pub fn is_usable(&self) -> bool {
+        self.is_settled() || self.accepting
+    }
+
+    /// Whether waiting cannot make the node ready.
+    pub fn needs_operator(&self) -> bool {
+        self.accepting && self.restoring
+    }
+}
+
+/// Prints the status of each node, and fails unless all are ready.
+pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory) -> CliResult<()> {
+    let config = layout.load()?;
+    let nodes = inspect_all(layout, &config);
+    print(globals, layout, &config, &nodes)?;
+    if nodes.iter().all(LocalNodeStatus::is_settled) {
+        return Ok(());
+    }
+    if nodes.iter().all(LocalNodeStatus::is_usable) {
+        return Err(CliError::new(ExitCodes::Unreachable, why_not_ready(&nodes)));
+    }
+    let ready = nodes.iter().filter(|node| node.ready).count();
+    let dir = layout.root().display();
+    let message = format!(
+        "{ready} of {} ready; start stopped nodes with `faasm cluster up --data-dir {}`, or see \
+         their logs in {dir}/nN/node.log",
+        faasm_util::plural::counted(nodes.iter().filter(|node| !node.removed).count(), "node"),
+        hint::quote(layout.root())
+    );
+    Err(CliError::new(ExitCodes::Unreachable, message))
+}
+
+/// Explains why running nodes are not ready.
+pub fn why_not_ready(nodes: &[LocalNodeStatus]) -> String {
+    let mut reasons: Vec<&str> =
+        nodes.iter().flat_map(|node| &node.reasons).map(String::as_str).collect();
+    reasons.sort_unstable();
+    reasons.dedup();
+    format!("the cluster is running, but not ready: {}", reasons.join(", "))
+}
+
+pub fn inspect_all(layout: &ClusterDirectory, config: &ClusterConfig) -> Vec<LocalNodeStatus> {
+    let inspect = |node: &NodeAddress| {
+        let started = ProcessIdentity::read(&layout.pid_file(NodeId(node.id)));
+        inspect_node(layout, config, node, started.and_then(|process| Some(process.running()?.pid)))
+    };
+    config.nodes.iter().map(inspect).collect()
+}
+
+pub fn print(
+    globals: &GlobalArgs,
+    layout: &ClusterDirectory,
+    config: &ClusterConfig,
+    nodes: &[LocalNodeStatus],
+) -> CliResult<()> {
+    let data_dir = layout.root().display().to_string();
+    let view = StatusView { name: &config.name, id: config.id.as_deref(), data_dir, nodes };
+    out::report(globals, &view, table(nodes))
+}
+
+/// Probes a node even if no process is known, because it may have been started by other means.
+pub fn inspect_node(
+    layout: &ClusterDirectory,
+    config: &ClusterConfig,
+    node: &NodeAddress,
+    pid: Option<i32>,
+) -> LocalNodeStatus {
+    let id = NodeId(node.id);
+    let readiness = probe(layout, config, node).filter(|view| view.node == id.to_string());
+    LocalNodeStatus {
+        node: id.to_string(),
+        pid,
+        up: pid.is_some() || readiness.is_some(),
+        ready: readiness.as_ref().is_some_and(|readiness| readiness.ready),
+        accepting: readiness.as_ref().is_some_and(|readiness| readiness.accepting),
+        restoring: readiness.as_ref().is_some_and(|readiness| readiness.restoring),
+        reasons: readiness.iter().flat_map(|readiness| readiness.reasons.clone()).collect(),
+        removed: layout.is_removed(id),
+        web: readiness.as_ref().and_then(|readiness| readiness.web.clone()),
+        leader: readiness.is_some_and(|readiness| readiness.leader == Some(id.to_string())),
+        http: node.http.to_string(),
+        url: layout.base_url(node),
+        quic: node.quic.to_string(),
+    }
+}
+
+/// Requests a node's readiness; `None` if it does not respond or belongs to another cluster.
+fn probe(dir: &ClusterDirectory, config: &ClusterConfig, node: &NodeAddress) -> Option<ReadyView> {
+    let base = dir.base_url(node);
+    // Readiness needs no token.
+    let known = ClientCredentials::default().or_local(dir).ok()?;
+    let client = ClusterClient::from_url(&base, ClientCredentials { token: None, ..known }).ok()?;
+    let client = client.restrict_to(config.cluster_id());
+    client.verify_cluster(&base, PROBE_TIMEOUT).ok()?;
+    client.readiness(&base, PROBE_TIMEOUT)
+}
+
+fn table(nodes: &[LocalNodeStatus]) -> TextTable {
+    let mut table =
+        TextTable::new(&["NODE", "STATE", "PID", "READY", "LEADER", "HTTP", "QUIC", "WEB"]);
+    for node in nodes {
+        let state = match (node.removed, node.up) {
+            (true, _) => "removed",
+            (_, true) => "up",
+            (_, false) => "down",
+        };
+        let (pid, ready, leader) = (or_dash(node.pid), yes_no(node.ready), yes_no(node.leader));
+        let web = or_dash(node.web.as_ref());
+        table.row(&[&node.node, &state, &pid, &ready, &leader, &node.url, &node.quic, &web]);
+    }
+    table
+}
+
+/// Prints a standalone node's status, and fails unless it is ready.
+pub fn standalone(globals: &GlobalArgs, owner: &StandaloneNode<'_>) -> CliResult<()> {
+    let known = owner.member.as_ref().and_then(|(config, id)| Some((config, config.node(*id)?)));
+    let Some((config, address)) = known else { return Err(CliError::local(owner.describe())) };
+    let node = inspect_node(owner.layout, config, address, owner.pid);
+    print(globals, owner.layout, config, std::slice::from_ref(&node))?;
+    if !node.ready {
+        let message = format!("the node is not ready: {}", owner.describe());
+        return Err(CliError::new(ExitCodes::Unreachable, message));
+    }
+    out::note(format_args!("faasm: {}; `faasm nodes` lists all nodes", owner.describe()));
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::create::{NewClusterSpec, create_cluster};
+    use super::*;
+
+    #[test]
+    fn nodes_that_never_ran_are_down() {
+        let dir = tempfile::tempdir().unwrap();
+        let layout = ClusterDirectory::new(dir.path());
+        let config =
+            create_cluster(&layout, &NewClusterSpec { name: "t", nodes: 2, config: None }).unwrap();
+        let nodes = inspect_all(&layout, &config);
+        assert!(nodes.iter().all(|node| !node.up && !node.ready && node.pid.is_none()));
+        let text = table(&nodes).to_string();
+        assert!(text.contains("n2    down   -    no     no      http://127.0.0.1:"), "{text}");
+        let error = run(&GlobalArgs { json: true, ..GlobalArgs::default() }, &layout).unwrap_err();
+        assert!(
+            error.exit == ExitCodes::Unreachable && error.message.contains("0 of 2"),
+            "{error}"
+        );
+    }
+}

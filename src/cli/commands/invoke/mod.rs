@@ -1,0 +1,212 @@
+//! `faasm invoke`.
+
+mod piped;
+mod streamed;
+
+use std::io::IsTerminal;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use faasm_api::calls::FinishedView;
+use faasm_calls::{DEFAULT_DEADLINE, MAX_DEADLINE, default_deadline};
+use faasm_config::units::parse_duration;
+use faasm_terminal::progress;
+use faasm_types::id::{FunctionKey, NodeId};
+use faasm_wire::function::PlacementPolicy;
+
+use crate::client::{CallReply, ClusterClient, InvokeOptions};
+use crate::exit::{CliError, CliResult, ExitCodes};
+use crate::function::request::FunctionName;
+use crate::input::values::{parse_start_time, parse_variable, timeout};
+use crate::{GlobalArgs, input, out};
+
+/// Arguments of `faasm invoke`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+The function's output is written to stdout. Whatever it prints is streamed to stderr, together with
+the call id.
+
+Examples:
+  faasm invoke alice/hello --input world
+  echo world | faasm invoke alice/hello
+  faasm invoke alice/count --input-file text.txt --timeout 5s -- --top 10
+  faasm invoke alice/count --input-file - --async
+  faasm invoke alice/count --in 10m")]
+pub struct InvokeArgs {
+    /// Function to call; NAME alone uses your own user.
+    #[arg(value_name = "USER/NAME")]
+    function: FunctionName,
+    /// Print the call id instead of waiting for the call to complete.
+    #[arg(long = "async")]
+    detached: bool,
+    /// Schedule the call for this time, such as 2030-01-31T18:00, and print its id.
+    #[arg(long, value_name = "TIME", conflicts_with = "later")]
+    at: Option<String>,
+    /// Schedule the call after this delay, such as 10m, and print its id.
+    #[arg(long = "in", value_name = "TIME", value_parser = parse_duration)]
+    later: Option<Duration>,
+    #[command(flatten)]
+    call: CallArgs,
+}
+
+/// Options of a call.
+#[derive(Debug, Clone, Default, Args)]
+pub struct CallArgs {
+    /// Input, as text [default: data piped to stdin].
+    #[arg(long, value_name = "TEXT", conflicts_with = "input_file")]
+    pub input: Option<String>,
+    /// Read the input from this file, or - for stdin.
+    #[arg(long, value_name = "FILE")]
+    pub input_file: Option<PathBuf>,
+    /// Run the call on this node only.
+    #[arg(long, value_name = "N")]
+    pub node: Option<NodeId>,
+    /// Time limit for the call and its descendants, such as 500ms or 5s [default: the function's
+    /// run time, at least 5m].
+    #[arg(long, value_name = "TIME", value_parser = timeout)]
+    pub timeout: Option<Duration>,
+    /// Override the function's placement policy: bin-pack, spread or locality.
+    #[arg(long, value_name = "P")]
+    pub policy: Option<PlacementPolicy>,
+    /// Set an environment variable for this call; NAME alone passes its current value. Can be
+    /// repeated.
+    #[arg(short = 'e', long = "env", value_name = "NAME[=VALUE]")]
+    pub environment: Vec<String>,
+    /// Show only the output and errors, not the function's log or the call id.
+    #[arg(short, long)]
+    pub quiet: bool,
+    /// Arguments passed to `main` after the function's name.
+    #[arg(last = true, value_name = "ARGS")]
+    pub args: Vec<String>,
+}
+
+/// Runs a function and returns its result, which becomes the exit code.
+pub fn run(globals: &GlobalArgs, args: &InvokeArgs) -> CliResult<u8> {
+    let client = ClusterClient::find(globals)?;
+    let (detached, delay) = (args.detached, args.later);
+    let at = args.at.as_deref().map(parse_start_time).transpose()?;
+    let function = args.function.key(&client)?;
+    if !detached && at.is_none() && delay.is_none() {
+        return call(&client, &function, &args.call, globals.json);
+    }
+    let options = InvokeOptions { detached, at, delay, ..options(&args.call)? };
+    let submitted = client.submit(&function, &options, &read_input(&args.call)?)?;
+    out::report(globals, &submitted, &submitted.call)?;
+    if !args.call.quiet && std::io::stdout().is_terminal() && !globals.json {
+        let call = submitted.call;
+        out::note(format_args!("faasm: see `faasm logs -f {call}` and `faasm output {call}`"));
+    }
+    Ok(0)
+}
+
+/// Calls a function and waits for it; prints its output and returns its result.
+pub fn call(
+    client: &ClusterClient,
+    function: &FunctionKey,
+    args: &CallArgs,
+    json: bool,
+) -> CliResult<u8> {
+    if args.quiet {
+        progress::silence();
+    }
+    let options = options(args)?;
+    let input = read_input(args)?;
+    let deadline = deadline(client, function, args)?;
+    if !args.quiet && !json {
+        let stream = client.invoke_streamed(function, &options, &input, deadline)?;
+        return streamed::call(client, stream);
+    }
+    let reply = client.invoke(function, &options, &input, deadline)?;
+    let result = reply.result;
+    match json {
+        true => out::json(&finished_view(reply))?,
+        false => out::bytes(&reply.output)?,
+    }
+    Ok(result)
+}
+
+/// The deadline that the node will give the call.
+fn deadline(client: &ClusterClient, key: &FunctionKey, args: &CallArgs) -> CliResult<Duration> {
+    if let Some(timeout) = args.timeout {
+        return Ok(timeout);
+    }
+    match client.function(key) {
+        Ok(view) => Ok(default_deadline(&view.limits)),
+        // If the rejection also applies to the call, the call will report it.
+        Err(error) if error.exit == ExitCodes::Rejected => Ok(MAX_DEADLINE),
+        Err(error) => Err(error),
+    }
+}
+
+fn read_input(args: &CallArgs) -> CliResult<Vec<u8>> {
+    if args.input.is_some() || args.input_file.is_some() {
+        return input::from_args(args.input.as_deref(), args.input_file.as_deref());
+    }
+    let piped = piped::read(args.timeout.unwrap_or(DEFAULT_DEADLINE)).map_err(|error| {
+        CliError::local(format!("failed to read stdin: {error}; use `--input ''` to ignore stdin"))
+    })?;
+    if piped.is_none() && !args.quiet {
+        out::note(
+            "faasm: warning: stdin is still open, so the call has no input; use `--input-file \
+             -` to wait for end of file, or `--input ''` to ignore stdin",
+        );
+    }
+    Ok(piped.unwrap_or_default())
+}
+
+fn options(args: &CallArgs) -> CliResult<InvokeOptions<'_>> {
+    let variables = args.environment.iter().map(|text| parse_variable("-e", text));
+    let environment = variables.collect::<Result<_, _>>()?;
+    let (timeout, policy, node) = (args.timeout, args.policy, args.node);
+    Ok(InvokeOptions { timeout, policy, node, environment, args: &args.args, ..Default::default() })
+}
+
+fn finished_view(CallReply { call, node, result, output }: CallReply) -> FinishedView {
+    let text = std::str::from_utf8(&output).ok().map(str::to_owned);
+    let hex = || output.iter().map(|byte| format!("{byte:02x}")).collect();
+    FinishedView { call, node, result, output_hex: text.is_none().then(hex), output: text }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct InvokeLine {
+        #[command(flatten)]
+        args: InvokeArgs,
+    }
+
+    fn parse(line: &[&str]) -> Result<InvokeArgs, clap::Error> {
+        InvokeLine::try_parse_from([&["invoke"], line].concat()).map(|line| line.args)
+    }
+
+    #[test]
+    fn flags_become_the_options_of_the_call() {
+        let line = ["a/b", "--node", "2", "--timeout", "5s", "-e", "A=1=2", "--", "--top", "a b"];
+        let args = parse(&line).unwrap();
+        let options = options(&args.call).unwrap();
+        assert_eq!(options.node, Some(NodeId(2)));
+        assert_eq!(options.timeout, Some(Duration::from_secs(5)));
+        assert_eq!(options.environment, [("A".to_owned(), "1=2".to_owned())]);
+        assert_eq!(options.args, ["--top", "a b"]);
+    }
+
+    #[test]
+    fn invalid_arguments_are_rejected() {
+        for line in [
+            &["a/b/c"][..],
+            &["a/b", "--timeout", "5"],
+            &["a/b", "--timeout", "0s"],
+            &["a/b", "--timeout", "48h"],
+            &["a/b", "--node", "0"],
+            &["a/b", "--policy", "best"],
+            &["a/b", "--input", "x", "--input-file", "y"],
+        ] {
+            assert!(parse(line).is_err(), "{line:?} was accepted");
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! Downloads the output files of a job, which stay on the cluster unless the job was started with
+//! `--in-place` or `--save`.
+
+use std::path::Path;
+
+use faasm_api::calls::CallView;
+use faasm_util::plural::counted;
+use faasm_wire::bundle::MAGIC;
+use faasm_wire::jobs;
+
+use super::output_bundle;
+use crate::client::{ClusterClient, transfer};
+use crate::exit::{CliResult, file_error};
+use crate::out;
+
+/// Tells the user how many files the job left on the cluster, and how to download them.
+pub fn print_download_hint(record: &CallView) {
+    let note = record.job.as_ref().map_or("", |job| &job.note);
+    if let Some(files) = jobs::parse_written_files(note) {
+        let (call, files) = (&record.call, counted(files, "file"));
+        out::note(format_args!(
+            "faasm: the ranks wrote {files}, which the cluster keeps for 10 minutes; download \
+             with `faasm output {call} --save .`, or run the job with --in-place"
+        ));
+    }
+}
+
+/// Downloads one file of a job. `from` is its absolute path in the job.
+pub fn download(client: &ClusterClient, call: &str, from: &Path, to: &Path) -> CliResult<()> {
+    transfer::save(client.download_job_file(call, from)?, Some(to))
+}
+
+/// Downloads all files that a job wrote into `directory`.
+pub fn save(client: &ClusterClient, call: &str, directory: &Path) -> CliResult<()> {
+    let output = client.call_output(call, true)?;
+    let cwd = std::env::current_dir().unwrap_or_default();
+    let count = if output.starts_with(MAGIC) {
+        // The ranks ran in the directory in which the job was started, or in the root.
+        let fetch = |name: &str, to: &Path| {
+            download(client, call, &cwd.join(name), to)
+                .or_else(|_| download(client, call, &Path::new("/").join(name), to))
+        };
+        output_bundle::save(output, directory, &fetch)?
+    } else {
+        let written = client.job_files(call, None)?;
+        for file in &written.files {
+            let from = Path::new(&file.path);
+            let name = from.strip_prefix(&cwd).or_else(|_| from.strip_prefix("/"));
+            let to = directory.join(name.unwrap_or(from));
+            let parent = to.parent().unwrap_or(directory);
+            std::fs::create_dir_all(parent).map_err(file_error(parent))?;
+            download(client, call, from, &to)?;
+        }
+        written.files.len()
+    };
+    out::note(format_args!("faasm: saved {} to {}", counted(count, "file"), directory.display()));
+    Ok(())
+}

@@ -1,0 +1,85 @@
+//! Handles termination signals in `faasm mpirun`. The job is cancelled first, so that its output
+//! files can still be retrieved.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI32, Ordering};
+
+use tokio::signal::unix::{Signal, SignalKind, signal};
+
+use crate::client::ClusterClient;
+use crate::exit::{CliError, CliResult};
+use crate::out;
+
+/// Shells report termination by a signal as this value plus the signal number.
+const SIGNAL_EXIT_BASE: i32 = 128;
+
+/// The number of the first signal received, or 0.
+#[derive(Clone)]
+pub struct TerminationSignal(Arc<AtomicI32>);
+
+impl TerminationSignal {
+    /// Handles SIGINT, SIGTERM and SIGHUP on a background thread. The first signal cancels `call`,
+    /// and the second exits the process immediately.
+    pub fn watch(client: Arc<ClusterClient>, call: String) -> CliResult<Self> {
+        let failed = |error| CliError::local(format!("failed to install signal handlers: {error}"));
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let runtime = runtime.map_err(failed)?;
+        let ignored = ignored_signals();
+        let listen = |kind: SignalKind| match ignored >> (kind.as_raw_value() - 1) & 1 {
+            0 => signal(kind).map(Some),
+            // An ignored signal stays ignored, as `nohup` requires.
+            _ => Ok(None),
+        };
+        let kinds = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()];
+        let signals = {
+            let _inside = runtime.enter();
+            kinds.map(listen)
+        };
+        let [interrupt, terminate, hangup] = signals.map(|signal| signal.map_err(failed));
+        let mut signals = (interrupt?, terminate?, hangup?);
+        let received = Arc::new(AtomicI32::new(0));
+        let first = received.clone();
+        std::thread::spawn(move || {
+            runtime.block_on(async {
+                first.store(next_signal(&mut signals).await, Ordering::Release);
+                std::thread::spawn(move || cancel(&client, &call));
+                std::process::exit(SIGNAL_EXIT_BASE + next_signal(&mut signals).await);
+            });
+        });
+        Ok(Self(received))
+    }
+
+    /// Returns the exit code for the signal, if one was received.
+    pub fn exit_code(&self) -> Option<u8> {
+        let number = self.0.load(Ordering::Acquire);
+        (number != 0).then(|| u8::try_from(SIGNAL_EXIT_BASE + number).unwrap_or(u8::MAX))
+    }
+}
+
+/// Cancels a job and reports a failure on stderr.
+pub fn cancel(client: &ClusterClient, call: &str) {
+    if let Err(error) = client.cancel_call(call) {
+        out::note(format_args!("faasm: error: failed to cancel the job: {error}"));
+    }
+}
+
+async fn next_signal(signals: &mut (Option<Signal>, Option<Signal>, Option<Signal>)) -> i32 {
+    async fn one(signal: &mut Option<Signal>) {
+        match signal {
+            Some(signal) => drop(signal.recv().await),
+            None => std::future::pending().await,
+        }
+    }
+    tokio::select! {
+        () = one(&mut signals.0) => SignalKind::interrupt().as_raw_value(),
+        () = one(&mut signals.1) => SignalKind::terminate().as_raw_value(),
+        () = one(&mut signals.2) => SignalKind::hangup().as_raw_value(),
+    }
+}
+
+/// Returns the mask of the signals that the parent process set to be ignored.
+fn ignored_signals() -> u64 {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    ignored.and_then(|bits| u64::from_str_radix(bits.trim(), 16).ok()).unwrap_or_default()
+}

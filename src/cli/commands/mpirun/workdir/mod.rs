@@ -1,0 +1,493 @@
+//! The working directory of `faasm mpirun`: maps local paths to the names that ranks see, and
+//! applies the ranks' changes to the local files.
+//!
+//! A local file is overwritten or removed only if it is unchanged since it was sent to the job. On
+//! a conflict, the ranks' version is saved as `NAME.new`. Outside the working directory, only paths
+//! that the command line mentions are written.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::fs::{self, Metadata};
+use std::io;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::path::{Component, Path, PathBuf};
+
+use bytes::Bytes;
+use faasm_wire::bundle::{self, BundleMember};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::output_bundle::{
+    describe_omitted, missing_files_message, parse_output, write_atomically,
+};
+use crate::exit::{CliError, CliResult};
+use crate::out;
+
+/// The maximum number of symbolic links in one path, as on Linux.
+const MAX_LINKS: usize = 40;
+
+/// The directory in which `faasm mpirun` was started, and the files exchanged with its job.
+#[derive(Debug)]
+pub struct JobWorkdir {
+    root: PathBuf,
+    /// Absolute paths outside the directory that the command line mentions.
+    external_paths: Vec<PathBuf>,
+    /// The files that the job has received, by absolute path.
+    sent: BTreeMap<PathBuf, FileStamp>,
+    /// Content hashes of the files that were last synchronised while the job ran.
+    synced: HashMap<PathBuf, u64>,
+    /// Files and directories that exist only because they were downloaded while the job ran.
+    downloaded: BTreeSet<PathBuf>,
+}
+
+/// A file's identity, size and modification time, for detecting changes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FileStamp {
+    inode: (u64, u64),
+    state: (u64, i64, i64),
+}
+
+impl FileStamp {
+    /// Whether both stamps are of the same inode, regardless of its contents.
+    pub fn is_same_file(&self, other: &Self) -> bool {
+        self.inode == other.inode
+    }
+}
+
+/// A directory's stamp contains only its identity.
+pub fn stamp(metadata: &Metadata) -> FileStamp {
+    let state = if metadata.is_dir() {
+        (0, 0, 0)
+    } else {
+        (metadata.len(), metadata.mtime(), metadata.mtime_nsec())
+    };
+    FileStamp { inode: (metadata.dev(), metadata.ino()), state }
+}
+
+/// Downloads a job file that did not fit in the bundle. Takes its absolute path in the job and the
+/// local destination.
+pub type FetchFile<'a> = &'a dyn Fn(&Path, &Path) -> CliResult<()>;
+
+/// Resolves `path` against `root` lexically, as ranks do: removes `.` and `..` and ignores links.
+fn absolute_path(root: &Path, path: &Path) -> PathBuf {
+    let mut absolute = root.to_path_buf();
+    for part in path.components() {
+        match part {
+            Component::RootDir | Component::Prefix(_) => absolute = PathBuf::from("/"),
+            Component::CurDir => {}
+            Component::ParentDir => drop(absolute.pop()),
+            Component::Normal(name) => absolute.push(name),
+        }
+    }
+    absolute
+}
+
+impl JobWorkdir {
+    /// Uses the current directory, for a program with these arguments and input files.
+    pub fn current(args: &[String], files: &[PathBuf]) -> CliResult<Self> {
+        let failed =
+            |error| CliError::local(format!("failed to get the working directory: {error}"));
+        let real = std::env::current_dir().map_err(failed)?;
+        // Prefer `$PWD`, because users and scripts refer to the directory as the shell does.
+        let logical = std::env::var_os("PWD").map(PathBuf::from).filter(|logical| {
+            let same = logical.canonicalize().ok() == real.canonicalize().ok();
+            logical.is_absolute() && same && absolute_path(&real, logical) == *logical
+        });
+        Self::at(logical.unwrap_or(real), args, files)
+    }
+
+    fn at(root: PathBuf, args: &[String], files: &[PathBuf]) -> CliResult<Self> {
+        let (sent, synced, downloaded) = Default::default();
+        let mut workdir = Self { root, external_paths: Vec::new(), sent, synced, downloaded };
+        let values = args.iter().filter_map(|word| word.split_once('=')).map(|(_, value)| value);
+        let args = args.iter().map(String::as_str).chain(values).map(Path::new);
+        for path in args.chain(files.iter().map(PathBuf::as_path)) {
+            workdir.add_external_path(path)?;
+        }
+        Ok(workdir)
+    }
+
+    /// Records a path from the command line if it is outside the directory, and exists or could be
+    /// created.
+    fn add_external_path(&mut self, path: &Path) -> CliResult<()> {
+        let absolute = absolute_path(&self.root, path);
+        let is_plausible = match self.root.join(path).metadata() {
+            Ok(metadata) => metadata.is_file() || metadata.is_dir(),
+            Err(_) => absolute.parent().is_some_and(Path::is_dir),
+        };
+        let is_related = absolute.starts_with(&self.root) || self.root.starts_with(&absolute);
+        if !is_plausible || is_related || absolute.as_os_str().len() > bundle::MAX_PATH {
+            return Ok(());
+        }
+        let ambiguous = self.root.join(absolute.strip_prefix("/").unwrap_or(&absolute));
+        if path.is_absolute() && ambiguous.exists() {
+            return Err(CliError::usage(format!(
+                "ranks cannot distinguish {} from {}; use a relative path that starts with ../",
+                absolute.display(),
+                ambiguous.display()
+            )));
+        }
+        self.external_paths.push(absolute);
+        Ok(())
+    }
+
+    /// Encodes the directory and the external paths for the job.
+    pub fn encode(&self) -> Vec<u8> {
+        let all = std::iter::once(&self.root).chain(&self.external_paths);
+        let texts: Vec<_> = all.map(|path| path.to_string_lossy()).collect();
+        bundle::encode_strings(texts.iter().map(AsRef::as_ref))
+    }
+
+    /// Whether the job has reached its limit of input files.
+    pub fn is_full(&self) -> bool {
+        self.sent.len() >= bundle::MAX_INPUT_FILES
+    }
+
+    /// Returns a link's target, or `None` if it is outside the directory and the external paths.
+    pub fn link_target(&self, link: &Path) -> Option<String> {
+        let target = fs::read_link(link).ok()?;
+        let resolved = absolute_path(&self.root, &link.parent()?.join(&target));
+        let is_known = |top: &Path| resolved.starts_with(top);
+        let is_visible =
+            is_known(&self.root) || self.external_paths.iter().any(|named| is_known(named));
+        is_visible.then(|| target.to_string_lossy().into_owned())
+    }
+
+    /// Resolves those links in `path` that a job receives as links when it gets the whole
+    /// directory. A path without such links is returned unchanged.
+    pub fn resolve_shared_links(&self, path: &Path) -> PathBuf {
+        let mut path = path.to_owned();
+        for _ in 0..MAX_LINKS {
+            match self.resolve_first_link(&absolute_path(&self.root, &path)) {
+                Some(resolved) => path = resolved,
+                None => break,
+            }
+        }
+        path
+    }
+
+    fn resolve_first_link(&self, path: &Path) -> Option<PathBuf> {
+        let mut rest = path.strip_prefix(&self.root).ok()?.iter();
+        let mut directory = self.root.clone();
+        loop {
+            let name = rest.next()?;
+            let entry = directory.join(name);
+            if entry.is_symlink() {
+                let target = Path::new(&self.link_target(&entry)?).join(rest.as_path());
+                return Some(absolute_path(&directory, &target));
+            }
+            // The job does not receive the links in a hidden directory.
+            if name.as_encoded_bytes().starts_with(b".") {
+                return None;
+            }
+            directory = entry;
+        }
+    }
+
+    /// Whether the input file at this absolute path has been registered.
+    pub fn is_registered(&self, path: &Path) -> bool {
+        self.sent.contains_key(path)
+    }
+
+    /// Registers an input file and returns its name in the bundle, or `None` if it is already
+    /// registered.
+    pub fn register_input(
+        &mut self,
+        path: &Path,
+        metadata: &Metadata,
+    ) -> CliResult<Option<String>> {
+        let absolute = absolute_path(&self.root, path);
+        let name = match absolute.strip_prefix(&self.root) {
+            Ok(inside) => inside.to_string_lossy().into_owned(),
+            Err(_) => {
+                let outside = absolute.strip_prefix("/").unwrap_or(&absolute);
+                format!("{}{}", bundle::OUTSIDE_PREFIX, outside.to_string_lossy())
+            }
+        };
+        if name.len() >= bundle::MAX_PATH {
+            let message = format!("{}: the path is too long for a rank", path.display());
+            return Err(CliError::local(message));
+        }
+        if self.is_full() {
+            let max = bundle::MAX_INPUT_FILES;
+            let message = format!("{}: a job can have at most {max} input files", path.display());
+            return Err(CliError::local(message));
+        }
+        match self.sent.insert(absolute, stamp(metadata)) {
+            None => Ok(Some(name)),
+            Some(known) if known == stamp(metadata) => Ok(None),
+            Some(_) => {
+                let reason =
+                    "the file is being modified, or another file has the same path in the job";
+                Err(CliError::local(format!("{}: {reason}", path.display())))
+            }
+        }
+    }
+
+    /// Applies the ranks' changes: writes the files that they wrote and removes those that they
+    /// removed, but preserves concurrent local changes. An error lists the missing files.
+    ///
+    /// `output` must describe all of the ranks' changes; if it is empty, they changed nothing.
+    pub fn apply_output(&self, output: Vec<u8>, fetch: FetchFile<'_>) -> CliResult<()> {
+        let (mut removed, mut missing) = (Bytes::new(), Vec::new());
+        let files = parse_output(output)?;
+        let is_replaced = |path: &str| files.iter().any(|file| file.path.starts_with(path));
+        for file in &files {
+            match file.path.as_str() {
+                bundle::OMITTED => missing.extend(self.fetch_omitted(&file.content, fetch)),
+                bundle::REMOVED => {
+                    removed = file.content.clone();
+                    let files = bundle::decode_strings(&removed)
+                        .filter(|name| is_replaced(&format!("{name}/")));
+                    files.for_each(|name| drop(self.remove(name)));
+                }
+                bundle::OUTPUT => {}
+                _ => missing.extend(self.apply_member(file).err()),
+            }
+        }
+        if missing.is_empty() {
+            let mut removed: Vec<_> = bundle::decode_strings(&removed).collect();
+            // Remove the contents of a directory before the directory.
+            removed.sort_unstable_by(|a, b| b.cmp(a));
+            missing.extend(removed.into_iter().filter_map(|name| self.remove(name).err()));
+            self.remove_transient(&files);
+        }
+        match missing.is_empty() {
+            true => Ok(()),
+            false => Err(CliError::local(missing_files_message(&missing))),
+        }
+    }
+
+    /// Keeps the files that were downloaded while the job ran, even if its output lacks them.
+    pub fn keep_downloaded(&mut self) {
+        self.downloaded.clear();
+    }
+
+    /// Removes the files that were downloaded while the job ran but are not in its output.
+    fn remove_transient(&self, members: &[BundleMember]) {
+        let mut transient = self.downloaded.clone();
+        let mut keep = |name: &str| {
+            for path in self.absolute_path(name).ancestors() {
+                transient.remove(path);
+            }
+        };
+        for file in members {
+            match file.path.as_str() {
+                bundle::OMITTED => {
+                    String::from_utf8_lossy(&file.content).lines().for_each(&mut keep);
+                }
+                name => keep(name),
+            }
+        }
+        // Remove the contents of a directory before the directory. A failure loses no data.
+        for path in transient.iter().rev().filter(|path| !self.is_behind_link(path)) {
+            let _left = match self.is_unchanged_since_sync(path) && !path.is_symlink() {
+                true => fs::remove_file(path),
+                false => fs::remove_dir(path),
+            };
+        }
+    }
+
+    /// Downloads the files that the bundle omitted. Returns a message for each one that failed.
+    fn fetch_omitted(&self, names: &[u8], fetch: FetchFile<'_>) -> Vec<String> {
+        let download = |name: &&str| {
+            let destination = self.local_path(name).filter(|_| !name.starts_with("all of rank "));
+            destination.is_some_and(|path| {
+                self.prepare_destination(path.clone()).is_ok_and(|to| fetch(&path, &to).is_ok())
+            })
+        };
+        let names = String::from_utf8_lossy(names);
+        let lost: Vec<&str> = names.lines().filter(|name| !download(name)).collect();
+        describe_omitted(lost.join("\n").as_bytes())
+    }
+
+    pub fn root(&self) -> &Path {
+        &self.root
+    }
+
+    /// Whether a file that ranks write at this absolute path should be written locally.
+    pub fn accepts(&self, path: &Path) -> bool {
+        path.starts_with(&self.root) || self.is_named_or_sent(path)
+    }
+
+    /// Writes a file of the running job locally. Returns `false` on a conflict or a failure.
+    pub fn receive(&mut self, path: &Path, content: &[u8], mode: Option<u32>) -> bool {
+        let is_known = self.is_unchanged_since_sent(path) || self.is_unchanged_since_sync(path);
+        if entry_exists(path) && !is_known || self.is_behind_link(path) {
+            return false;
+        }
+        self.downloaded
+            .extend(path.ancestors().take_while(|path| !entry_exists(path)).map(Path::to_owned));
+        if self.unlink(path).and_then(|()| write_atomically(path, content)).is_err() {
+            return false;
+        }
+        mode.into_iter().for_each(|mode| drop(set_executable(path, mode)));
+        self.record_sync(path, content);
+        true
+    }
+
+    /// Records that a local change was uploaded to the running job.
+    pub fn record_upload(&mut self, path: &Path, content: &[u8]) {
+        self.downloaded.remove(path);
+        self.record_sync(path, content);
+    }
+
+    /// Records that the job and this machine have the same contents at `path`.
+    fn record_sync(&mut self, path: &Path, content: &[u8]) {
+        self.synced.insert(path.to_owned(), xxh3_64(content));
+        if let Ok(metadata) = path.metadata() {
+            self.sent.insert(path.to_owned(), stamp(&metadata));
+        }
+    }
+
+    fn is_unchanged_since_sync(&self, path: &Path) -> bool {
+        let known = self.synced.get(path);
+        known.is_some_and(|known| fs::read(path).is_ok_and(|bytes| xxh3_64(&bytes) == *known))
+    }
+
+    /// Returns the absolute path for a name in the bundle.
+    pub fn absolute_path(&self, name: &str) -> PathBuf {
+        match name.strip_prefix(bundle::OUTSIDE_PREFIX) {
+            Some(outside) => Path::new("/").join(outside),
+            None => self.root.join(name),
+        }
+    }
+
+    /// Returns the local path for a name in the bundle, or `None` if the job may not write there.
+    fn local_path(&self, name: &str) -> Option<PathBuf> {
+        let path = self.absolute_path(name);
+        (!name.starts_with(bundle::OUTSIDE_PREFIX) || self.is_named_or_sent(&path)).then_some(path)
+    }
+
+    /// Whether the command line mentions `path`, or it or one of its ancestors was sent.
+    fn is_named_or_sent(&self, path: &Path) -> bool {
+        let text = path.to_string_lossy();
+        // Match by prefix, because programs append suffixes to the names that they are given.
+        self.external_paths.iter().any(|named| text.starts_with(&*named.to_string_lossy()))
+            || path.ancestors().any(|path| self.sent.contains_key(path))
+    }
+
+    fn is_unchanged_since_sent(&self, path: &Path) -> bool {
+        let now = path.symlink_metadata().map(|metadata| stamp(&metadata));
+        now.is_ok_and(|now| self.sent.get(path) == Some(&now)) || self.resolves_to_sent(path)
+    }
+
+    /// Whether `path`, following links, is a file that was sent and is unchanged.
+    fn resolves_to_sent(&self, path: &Path) -> bool {
+        let now = path.metadata().map(|metadata| stamp(&metadata));
+        self.sent.get(path).is_some_and(|sent| now.is_ok_and(|now| now == *sent))
+    }
+
+    /// Whether an ancestor of `path` is a link, which could lead anywhere, where the ranks created
+    /// a directory.
+    fn is_behind_link(&self, path: &Path) -> bool {
+        let parent = path.ancestors().skip(1).take_while(|parent| !self.root.starts_with(parent));
+        let mut own = parent.filter(|parent| {
+            parent.starts_with(&self.root)
+                || self.external_paths.iter().any(|named| parent.starts_with(named))
+        });
+        own.any(|parent| parent.is_symlink() && !self.resolves_to_sent(parent))
+    }
+
+    fn apply_member(&self, file: &BundleMember) -> Result<(), String> {
+        let Some(mut path) = self.local_path(&file.path) else { return Ok(()) };
+        let failed = |error: io::Error, path: &Path| format!("{}: {error}", path.display());
+        if file.path.ends_with('/') && !self.is_behind_link(&path) {
+            return fs::create_dir_all(&path).map_err(|error| failed(error, &path));
+        }
+        if let Some(target) = file.target.as_ref().filter(|_| !self.is_behind_link(&path)) {
+            return self.link(&path, target).map_err(|error| failed(error, &path));
+        }
+        let is_same = self.synced.get(&path) == Some(&xxh3_64(&file.content));
+        if is_same && path.is_file() && !self.is_behind_link(&path) {
+            return set_executable(&path, file.mode).map_err(|error| failed(error, &path));
+        }
+        path = self.prepare_destination(path)?;
+        write_atomically(&path, &file.content)
+            .and_then(|()| set_executable(&path, file.mode))
+            .map_err(|error| failed(error, &path))
+    }
+
+    /// Returns the destination for an output file and creates its parent directories. It is `path`,
+    /// or a sibling with the suffix `.new` if there is a conflicting local file.
+    fn prepare_destination(&self, mut path: PathBuf) -> Result<PathBuf, String> {
+        if self.is_behind_link(&path) {
+            return Err(format!("{}: a parent directory is a symbolic link", path.display()));
+        }
+        if entry_exists(&path)
+            && !self.is_unchanged_since_sent(&path)
+            && !self.is_unchanged_since_sync(&path)
+        {
+            let new = |count: u32| {
+                let count = if count == 0 { String::new() } else { count.to_string() };
+                PathBuf::from(format!("{}.new{count}", path.display()))
+            };
+            let other = (0..).map(new).find(|path| !entry_exists(path));
+            let other = other.expect("an unused suffix should exist");
+            out::note(format_args!(
+                "mpirun: the job did not have the local version of {}; saved its version as {}",
+                path.display(),
+                other.display()
+            ));
+            path = other;
+        }
+        let parent = path.parent().unwrap_or(Path::new("."));
+        let created = self.unlink(&path).and_then(|()| fs::create_dir_all(parent));
+        created.map_err(|error| format!("{}: {error}", path.display()))?;
+        Ok(path)
+    }
+
+    /// Removes a link that the ranks replaced with a file, unless the command line named the link.
+    fn unlink(&self, path: &Path) -> io::Result<()> {
+        if path.is_symlink() && !self.resolves_to_sent(path) {
+            fs::remove_file(path)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Creates a symbolic link, replacing another link or an unchanged input file.
+    fn link(&self, path: &Path, target: &str) -> io::Result<()> {
+        let before = path.symlink_metadata().ok();
+        if before.is_some_and(|before| before.is_symlink() || self.is_unchanged_since_sent(path)) {
+            fs::remove_file(path)?;
+        }
+        fs::create_dir_all(path.parent().unwrap_or(Path::new(".")))?;
+        std::os::unix::fs::symlink(target, path)
+    }
+
+    fn remove(&self, name: &str) -> Result<(), String> {
+        let Some(path) = self.local_path(name) else { return Ok(()) };
+        if self.is_behind_link(&path) {
+            return Ok(());
+        }
+        let is_directory = path.is_dir() && !path.is_symlink();
+        if is_directory && self.sent.keys().any(|sent| sent.starts_with(&path)) {
+            // This fails if someone has added a file to the directory, which then stays.
+            let _left = fs::remove_dir(&path);
+        } else if !is_directory && self.is_unchanged_since_sent(&path) {
+            let failed = |error| {
+                format!("failed to remove {}, which the job deleted: {error}", path.display())
+            };
+            fs::remove_file(&path).map_err(failed)?;
+        }
+        Ok(())
+    }
+}
+
+/// Whether `path` exists, even as a dangling link.
+fn entry_exists(path: &Path) -> bool {
+    path.symlink_metadata().is_ok()
+}
+
+/// Applies only the execute permission of `mode`, since a program may have generated a script.
+fn set_executable(path: &Path, mode: u32) -> io::Result<()> {
+    let now = path.metadata()?.mode() & 0o777;
+    // Ranks have no umask, so grant execute permission to whoever may read the file.
+    let new_mode = if mode & 0o100 == 0 { now & !0o111 } else { now | (now & 0o444) >> 2 };
+    match new_mode == now {
+        true => Ok(()),
+        false => fs::set_permissions(path, fs::Permissions::from_mode(new_mode)),
+    }
+}
+
+#[cfg(test)]
+mod tests;

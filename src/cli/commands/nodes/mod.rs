@@ -1,0 +1,177 @@
+//! `faasm nodes`.
+
+mod change;
+mod disk;
+mod token;
+
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use faasm_api::calls::NodesView;
+use faasm_config::units::parse_duration;
+use faasm_types::id::NodeId;
+
+use crate::client::ClusterClient;
+use crate::exit::CliResult;
+use crate::out::table::{TextTable, micros, or_dash, yes_no};
+use crate::{GlobalArgs, out};
+
+/// Arguments of `faasm nodes`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  faasm nodes --json
+  faasm nodes token
+  faasm nodes drain n3
+  faasm nodes remove n3")]
+pub struct NodesArgs {
+    #[command(subcommand)]
+    command: Option<NodesCommand>,
+}
+
+#[derive(Debug, Subcommand)]
+enum NodesCommand {
+    /// Create, list or revoke the tokens with which new nodes join.
+    #[command(after_help = "\
+Examples:
+  faasm nodes token
+  faasm nodes token --uses 5 --expires 1h
+  faasm nodes token --list
+  faasm nodes token --revoke 0123456789ab")]
+    Token {
+        /// How long the token is valid.
+        #[arg(long, value_name = "TIME", default_value = "24h", value_parser = parse_duration)]
+        expires: Duration,
+        /// Number of nodes that can join with the token.
+        #[arg(long, value_name = "N", default_value_t = 1)]
+        uses: u32,
+        /// List the valid tokens by name instead.
+        #[arg(long, conflicts_with = "revoke")]
+        list: bool,
+        /// Revoke the token with this name instead.
+        #[arg(long, value_name = "NAME")]
+        revoke: Option<String>,
+    },
+    /// Take a node out of service: stop placing calls on it, wait for its running calls, and move
+    /// its vote and data to other nodes.
+    #[command(after_help = "\
+Example:
+  faasm nodes drain n3 --timeout 10m
+
+Returns once nothing depends on the node, which can then be stopped or removed.")]
+    Drain {
+        /// Node to drain.
+        node: NodeId,
+        /// Maximum time to wait for the node to drain.
+        #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
+        timeout: Duration,
+    },
+    /// Return a drained node to service.
+    #[command(after_help = "\
+Example:
+  faasm nodes undrain n3")]
+    Undrain {
+        /// Node to return to service.
+        node: NodeId,
+    },
+    /// Remove a node permanently, draining it first if it is up.
+    #[command(after_help = "\
+Examples:
+  faasm nodes remove n3
+  faasm nodes remove n3 --force
+
+The node's id is never reused, and its certificate is revoked immediately. To add the machine again,
+join with an empty data directory.")]
+    Remove {
+        /// Node to remove.
+        node: NodeId,
+        /// Maximum time to wait for the node to drain.
+        #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
+        timeout: Duration,
+        /// Skip draining, abort the node's calls, and give up data that no other node has.
+        #[arg(long)]
+        force: bool,
+    },
+}
+
+pub fn run(globals: &GlobalArgs, args: &NodesArgs) -> CliResult<()> {
+    match &args.command {
+        None => list(globals),
+        Some(NodesCommand::Token { revoke: Some(name), .. }) => token::revoke(globals, name),
+        Some(NodesCommand::Token { list: true, .. }) => token::list(globals),
+        Some(NodesCommand::Token { expires, uses, .. }) => token::create(globals, *expires, *uses),
+        Some(NodesCommand::Drain { node, timeout }) => change::drain(globals, *node, *timeout),
+        Some(NodesCommand::Undrain { node }) => change::undrain(globals, *node),
+        Some(NodesCommand::Remove { node, timeout, force }) => {
+            change::remove(globals, *node, *timeout, *force)
+        }
+    }
+}
+
+/// Lists the nodes as seen by the first node that responds.
+fn list(globals: &GlobalArgs) -> CliResult<()> {
+    let client = ClusterClient::find(globals)?;
+    let nodes = client.nodes()?;
+    let disks = disk::NodeDisks::fetch(&client, &nodes);
+    let leader = or_dash(nodes.leader.as_ref());
+    let seen = format!(
+        "Reported by {}: leader {leader}, term {}, applied index {}",
+        nodes.answered_by, nodes.term, nodes.applied
+    );
+    let text = format!("{}\n\n{}\n\n{seen}", table(&nodes), disks.table());
+    out::report(globals, &disks.add_to_json(&nodes)?, text)
+}
+
+fn table(view: &NodesView) -> TextTable {
+    let headings = ["NODE", "SESSION", "ROLE", "CONNECTED", "RTT", "HTTP", "QUIC", "ERROR"];
+    let mut table = TextTable::new(&headings);
+    for node in &view.nodes {
+        let role = match (node.leader, node.voter, node.draining) {
+            (_, _, true) => "draining",
+            (true, _, _) => "leader",
+            (false, true, _) => "voter",
+            (false, false, _) => "follower",
+        };
+        let (session, connected) = (or_dash(node.session.as_ref()), yes_no(node.connected));
+        let rtt = or_dash(node.rtt_us.map(micros));
+        let http = or_dash(Some(&node.http).filter(|http| !http.is_empty()));
+        let error = node.error.as_deref().unwrap_or_default();
+        table.row(&[&node.node, &session, &role, &connected, &rtt, &http, &node.quic, &error]);
+    }
+    table
+}
+
+#[cfg(test)]
+mod tests {
+    use faasm_api::calls::NodeView;
+
+    use super::*;
+
+    #[test]
+    fn nodes_are_a_table() {
+        let node = NodeView {
+            node: "n1".into(),
+            voter: true,
+            leader: false,
+            draining: false,
+            session: None,
+            connected: false,
+            rtt_us: Some(120),
+            error: Some("timeout".into()),
+            quic: "127.0.0.1:2".into(),
+            http: String::new(),
+        };
+        let view = NodesView {
+            answered_by: "n2".into(),
+            leader: None,
+            term: 1,
+            commit: 2,
+            applied: 2,
+            nodes: vec![node],
+        };
+        let expected = "\
+NODE  SESSION  ROLE   CONNECTED  RTT    HTTP  QUIC         ERROR
+n1    -        voter  no         120µs  -     127.0.0.1:2  timeout";
+        assert_eq!(table(&view).to_string(), expected);
+    }
+}
