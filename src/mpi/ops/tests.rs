@@ -142,3 +142,11 @@ fn complex_numbers_multiply() {
     let b = numbers::ComplexNumber(3.0, -1.0);
     assert_eq!(a.times(b), numbers::ComplexNumber(5.0, 5.0));
 }
+
+#[test]
+fn a_binary128_nan_is_unordered_and_results_in_the_canonical_nan() {
+    let (nan, canonical) = (QuadFloat(u128::MAX), QuadFloat(0xffff << 111));
+    assert!(!nan.less(quad(1.0)) && !quad(1.0).less(nan));
+    assert_eq!(nan.plus(quad(1.0)), canonical);
+    assert_eq!(quad(-0.0).times(quad(f64::INFINITY)), canonical);
+}
