@@ -2,9 +2,9 @@
 
 use std::sync::OnceLock;
 
-/// The functions of the standard, and the fault tolerance extensions (ULFM).
-const TABLES: [&str; 2] =
-    [include_str!("../../sdk/c/mpi/functions.tsv"), include_str!("../../sdk/c/mpi/extensions.tsv")];
+/// The functions of the standard, and the fault tolerance extensions (ULFM). The files are
+/// symbolic links into `sdk/c/mpi`, which `cargo package` replaces with copies.
+const TABLES: [&str; 2] = [include_str!("functions.tsv"), include_str!("extensions.tsv")];
 
 /// How a parameter or result is passed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,6 +39,8 @@ pub enum HandleKind {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AbiParameter {
     pub name: &'static str,
+    /// The C type, or for an array that of its elements.
+    pub c_type: &'static str,
     pub mode: PassingMode,
     /// Set if the parameter is a handle that is passed by value.
     pub handle: Option<HandleKind>,
@@ -48,7 +50,7 @@ pub struct AbiParameter {
 pub struct AbiFunction {
     /// The name, including any `_c` suffix.
     pub name: &'static str,
-    /// The name without the `_c` suffix.
+    /// The name without the `_c` suffix, or the `_x` suffix of the older large-count variants.
     pub base_name: &'static str,
     /// Whether this is the large-count variant, whose counts and count arrays are `MPI_Count`.
     pub large: bool,
@@ -67,14 +69,13 @@ impl AbiFunction {
 pub fn functions() -> &'static [AbiFunction] {
     static ALL: OnceLock<Vec<AbiFunction>> = OnceLock::new();
     ALL.get_or_init(|| {
-        let all: Vec<AbiFunction> = TABLES.iter().flat_map(|table| parse_table(table)).collect();
+        let mut all: Vec<AbiFunction> =
+            TABLES.iter().flat_map(|table| parse_table(table)).collect();
         let names: std::collections::HashSet<_> = all.iter().map(|f| f.name).collect();
-        let large = |name: &str| name.strip_suffix("_c").is_some_and(|base| names.contains(base));
-        let mut all = all.clone();
         for function in &mut all {
-            function.large = large(function.name);
-            if function.large {
-                function.base_name = &function.name[..function.name.len() - 2];
+            let base = function.name.strip_suffix("_c").or(function.name.strip_suffix("_x"));
+            if let Some(base) = base.filter(|base| names.contains(base)) {
+                (function.base_name, function.large) = (base, true);
             }
         }
         all
@@ -107,7 +108,7 @@ fn parse_parameter(text: &'static str) -> AbiParameter {
         true => (PassingMode::Address, None),
         false => parse_type(kind.trim()),
     };
-    AbiParameter { name, mode: pass, handle }
+    AbiParameter { name, c_type: kind.trim(), mode: pass, handle }
 }
 
 fn parse_type(text: &str) -> (PassingMode, Option<HandleKind>) {
@@ -165,6 +166,7 @@ mod tests {
     fn large_count_variants_share_the_base_name() {
         assert!(function_named("MPI_Send_c").large);
         assert_eq!(function_named("MPI_Send_c").base_name, "MPI_Send");
+        assert_eq!(function_named("MPI_Type_size_x").base_name, "MPI_Type_size");
         assert!(!function_named("MPI_Send").large);
         assert_eq!(functions().len(), 664 + 7);
     }

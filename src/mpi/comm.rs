@@ -7,9 +7,9 @@ use parking_lot::Mutex;
 
 use super::agree::PastAgreements;
 use super::attributes::AttributeValues;
-use super::coll::cells::RankCells;
-use super::coll::layout::GroupLayout;
+use super::engine::cells::RankCells;
 use super::group::{GroupComparison, ProcessGroup};
+use super::group_layout::GroupLayout;
 use super::hints::InfoHints;
 use super::topology::{Neighbours, Topology};
 

@@ -1,18 +1,19 @@
 //! The MPI implementation. An MPI program runs as a job, and each of its ranks is a function
 //! instance.
 //!
-//! A rank calls MPI through the imports `env.MPI_*`. [`dispatch`] decodes each call with the table
-//! of the standard's functions and passes it to a handler in [`api`]. The handler acts on the
-//! caller's [`MpiRank`](rank::MpiRank), and reaches the other ranks through the [`engine`].
+//! A rank calls MPI through the imports `env.MPI_*`. [`dispatch`] passes each call to its handler
+//! in [`api`], which acts on the caller's [`MpiRank`](api::rank::MpiRank), and reaches the other
+//! ranks through the [`engine`]. [`api::rma`] traces one call, `MPI_Put`, through all layers.
 //!
 //! | module | responsibility |
 //! |---|---|
 //! | [`abi`], [`constants`] | the signatures and constants of the standard |
-//! | [`dispatch`], [`context`], [`error`] | from an import to its handler, and error handling |
+//! | [`arguments`], [`error`] | the named arguments of each function; the errors of calls |
+//! | [`attach`] | turns a function instance into a rank |
 //! | [`api`] | the handlers, grouped by chapter of the standard |
-//! | [`rank`], [`handles`], [`hints`] | a rank's objects: communicators, datatypes, requests |
+//! | [`handles`], [`hints`] | tables of handles; info hints |
 //! | [`memory`] | thread-safe access to a rank's memory |
-//! | [`environment`] | a rank's environment variables |
+//! | [`group_layout`] | the nodes that the ranks of a group are on |
 //! | [`group`], [`comm`], [`attributes`], [`topology`] | groups, communicators and their properties |
 //! | [`exchange`] | the metadata exchange that creates a communicator |
 //! | [`agree`] | fault-tolerant agreement |
@@ -26,30 +27,33 @@
 //! | [`metrics`] | metric names |
 
 pub mod abi;
-pub mod agree;
-pub mod api;
-pub mod attributes;
-pub mod coll;
-pub mod context;
+mod agree;
+mod api;
+mod arguments;
+mod attach;
+mod attributes;
+mod coll;
 #[rustfmt::skip]
 pub mod constants;
-pub mod comm;
-pub mod context_ids;
-pub mod dispatch;
+mod comm;
+mod context_ids;
 pub mod engine;
-pub mod environment;
-pub mod error;
-pub mod exchange;
-pub mod group;
-pub mod handles;
-pub mod handoff;
-pub mod hints;
-pub mod io;
-pub mod memory;
+mod error;
+mod exchange;
+mod group;
+mod group_layout;
+mod handles;
+mod handoff;
+mod hints;
+mod io;
+mod memory;
 pub mod metrics;
-pub mod ops;
-pub mod polling;
-pub mod rank;
-pub mod rma;
-pub mod topology;
-pub mod types;
+mod ops;
+mod polling;
+mod rma;
+mod topology;
+mod types;
+
+pub use api::dispatch;
+pub use attach::new_rank_state;
+pub use exchange::encode_list;

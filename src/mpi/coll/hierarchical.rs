@@ -8,9 +8,7 @@ use bytes::Bytes;
 
 use super::CollectiveRoot::Rank;
 use super::buffers::{copy, pack, unpack};
-use super::layout::GroupLayout;
 use super::local::{block_of, blocks_of, copy_block, wait_for_readers};
-use super::shared_memory::{CollectiveParticipant, ContributedBlock, Contribution, WaitCondition};
 use super::tree::split_blocks;
 use super::{
     CollectiveOperation, CollectivePeers, CollectivePlan, MAX_SMALL_BYTES, bundle, local_reduce,
@@ -18,7 +16,11 @@ use super::{
 };
 use crate::constants as c;
 use crate::engine::MemorySpan;
+use crate::engine::shared_memory::{
+    CollectiveParticipant, ContributedBlock, Contribution, WaitCondition,
+};
 use crate::error::Result;
+use crate::group_layout::GroupLayout;
 
 /// The largest all-to-all block, in bytes, that goes through the leaders. Larger blocks are sent
 /// directly, which takes more messages but fewer copies.

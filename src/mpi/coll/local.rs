@@ -8,10 +8,12 @@ use std::collections::BTreeMap;
 
 use super::CollectiveRoot::Rank;
 use super::buffers::{copy, pack, unpack};
-use super::shared_memory::{CollectiveParticipant, ContributedBlock, Contribution, WaitCondition};
 use super::{CollectiveOperation, MAX_SMALL_BYTES};
 use crate::constants as c;
 use crate::engine::MemorySpan;
+use crate::engine::shared_memory::{
+    CollectiveParticipant, ContributedBlock, Contribution, WaitCondition,
+};
 use crate::error::{MpiError, Result};
 
 pub async fn run(

@@ -14,9 +14,11 @@ use super::MAX_SMALL_BYTES;
 use super::buffers::{allocate, pack};
 use super::combine::Combiner;
 use super::local::block_of;
-use super::shared_memory::{CollectiveParticipant, ContributedBlock, Contribution, WaitCondition};
 use crate::constants as c;
 use crate::engine::MemorySpan;
+use crate::engine::shared_memory::{
+    CollectiveParticipant, ContributedBlock, Contribution, WaitCondition,
+};
 use crate::error::{MpiError, Result};
 
 /// The size of a segment, before it is rounded to whole elements.

@@ -16,22 +16,22 @@
 //! bandwidth for large data. [`selection`] chooses between them. Every result of a reduction is
 //! computed once, or in the same order by every rank that needs it, so all ranks get identical
 //! bits. [`traffic`] accounts for the data that moves through shared memory.
+//!
+//! [`cells`]: crate::engine::cells
+//! [`shared_memory`]: crate::engine::shared_memory
 
 pub mod buffers;
 mod bundle;
-pub mod cells;
 pub mod combine;
 mod flat;
 mod hierarchical;
 mod intercomm;
-pub mod layout;
 mod local;
 mod local_reduce;
 pub mod queue;
 pub mod ring;
 mod run;
 mod selection;
-pub mod shared_memory;
 mod small;
 mod traffic;
 pub mod tree;

@@ -1,14 +1,14 @@
 //! Chooses the strategy for a collective from the placement of its ranks, and runs it.
 
-use super::layout::GroupLayout;
 use super::local_reduce::{Reduction, ResultDistribution};
-use super::shared_memory::{CollectiveParticipant, SharedCollectives};
 use super::{
     CollectiveOperation, CollectivePlan, flat, hierarchical, intercomm, local, local_reduce,
     traffic,
 };
 use crate::constants as c;
+use crate::engine::shared_memory::{CollectiveParticipant, SharedCollectives};
 use crate::error::{MpiError, Result};
+use crate::group_layout::GroupLayout;
 
 impl CollectivePlan {
     /// Runs the collective. `start` counts the earlier starts of a persistent collective.

@@ -1,6 +1,6 @@
 //! The fast path of blocking collectives with small data on one node. Each rank publishes what it
-//! sends in one of its [cells](super::cells), and reads what it receives from those of the others.
-//! Unless a rank has to sleep, this allocates nothing and takes no lock.
+//! sends in one of its [cells](crate::engine::cells), and reads what it receives from those of
+//! the others. Unless a rank has to sleep, this allocates nothing and takes no lock.
 //!
 //! Every rank that needs the result of a reduction computes it itself, in rank order, as
 //! [`local_reduce`](super::local_reduce) does. All therefore get identical bits on either path.
@@ -19,12 +19,12 @@ use futures_util::future::BoxFuture;
 
 use super::CollectiveRoot::Rank;
 use super::buffers::unpack;
-use super::cells::{CellWait, MAX_CELL_BYTES, RankCells};
 use super::combine::Combiner;
 use super::local_reduce::{Reduction, ResultDistribution, count_mismatch};
-use super::shared_memory::{Contribution, failed};
 use super::{CollectiveOperation as Operation, CollectivePlan};
 use crate::engine::MemorySpan;
+use crate::engine::cells::{CellWait, MAX_CELL_BYTES, RankCells};
+use crate::engine::shared_memory::{Contribution, failed};
 use crate::error::{MpiError, Result};
 
 /// The largest communicator that has cells although its ranks share workers. Every rank reads the

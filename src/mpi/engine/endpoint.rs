@@ -19,12 +19,12 @@ use super::inbox::PostedReceive;
 use super::message_ring::{MAX_SHORT_MESSAGE, ShortMessage};
 use super::poller::RankPoller;
 use super::request::QueueLocation;
+use super::shared_memory::SharedCollectives;
 use super::world::{LocalRank, RankWorld};
 use super::{
     Envelope, MatchPattern, ProbeResult, ProbedMessage, RankRequest, ReceiveTarget, RequestStatus,
     SendCompletion, SendOperation, SendPayload,
 };
-use crate::coll::shared_memory::SharedCollectives;
 use crate::constants as c;
 
 /// Sends to and receives from the other ranks of a world, for one rank. It is aligned to prevent
@@ -58,7 +58,7 @@ impl RankEndpoint {
         })
     }
 
-    pub(super) fn rank_probe(&self) -> Arc<dyn RankProbe> {
+    pub(crate) fn rank_probe(&self) -> Arc<dyn RankProbe> {
         self.local.clone()
     }
 
@@ -265,7 +265,7 @@ impl RankEndpoint {
     }
 
     /// Returns this node's shared-memory collectives, or `None` if they are disabled.
-    pub fn shared_collectives(&self) -> Option<&SharedCollectives> {
+    pub(crate) fn shared_collectives(&self) -> Option<&SharedCollectives> {
         (!self.world.collectives.is_disabled()).then_some(&self.world.collectives)
     }
 

@@ -67,12 +67,14 @@
 //! | `incoming` | validation and handling of messages from other nodes |
 //! | `bulk` | the payload streams of remote rendezvous |
 //! | `copy` | copies of payloads between memories |
-//! | `windows` | messages and failures of one-sided communication |
+//! | `windows`, `window_table` | messages and failures of one-sided communication |
+//! | `shared_memory`, `cells` | the state through which collectives on one node exchange data |
 //! | `poller` | busy-polling before a rank sleeps |
 //! | `failure` | failed ranks and nodes, revoked communicators and aborted jobs |
 //! | `failed_collectives` | propagation of one rank's error in a collective |
 
 mod bulk;
+pub(crate) mod cells;
 mod copy;
 mod endpoint;
 mod failed_collectives;
@@ -87,9 +89,11 @@ mod poller;
 mod remote_ranks;
 mod request;
 mod sent;
+pub(crate) mod shared_memory;
 mod spawned;
 #[cfg(test)]
 mod tests;
+mod window_table;
 mod windows;
 mod world;
 mod worlds;
@@ -103,9 +107,11 @@ use super::memory::RankMemory;
 use super::types::Datatype;
 pub use endpoint::RankEndpoint;
 pub use inbox::{MAX_LOCAL_EAGER_BYTES, MAX_QUEUED};
+pub(crate) use incoming::malformed;
 pub use local_send::MAX_LOCAL_EAGER;
 pub use message_ring::{CachePadded, MAX_SHORT_MESSAGE};
 pub use request::{RankRequest, RequestStatus};
+pub(crate) use window_table::RegisteredWindow;
 pub use world::{RankTraffic, RankWorld};
 pub use worlds::Worlds;
 

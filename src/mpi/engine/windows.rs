@@ -9,10 +9,9 @@ use faasm_wire::mpi::{MpiMessageKind, RankRoute};
 use faasm_wire::rma::{RmaMessage, RmaMessageKind, RmaReply};
 
 use super::RankEndpoint;
-use super::incoming::malformed;
+use super::window_table::WindowTable;
 use super::world::RankWorld;
 use crate::constants as c;
-use crate::rma::WindowTable;
 
 impl RankWorld {
     /// Handles a batch or a reply from another node. The caller has checked the route.
@@ -24,8 +23,7 @@ impl RankWorld {
         body: Bytes,
     ) -> Result<(), MalformedMessage> {
         if let Some(window) = self.windows.find(message.window, route.to) {
-            let handled = window.on_message(route.from, message.kind, body);
-            return handled.map_err(|violation| malformed(&violation.to_string()));
+            return window.on_message(route.from, message.kind, body);
         }
         // The window has been freed. The last unlock or its reply may still arrive after that.
         if let RmaMessageKind::Batch(_) = message.kind {
@@ -41,11 +39,12 @@ impl RankWorld {
     /// revokes the windows that were created on it.
     pub(super) fn fail_windows(self: &Arc<Self>, is_affected: &dyn Fn(u64) -> bool, class: i32) {
         for window in self.windows.all() {
-            if is_affected(window.id) {
+            let (context, parent_context) = window.contexts();
+            if is_affected(context) {
                 window.fail(class);
-            } else if is_affected(window.parent_context) {
+            } else if is_affected(parent_context) {
                 window.fail(class);
-                self.revoke(window.id);
+                self.revoke(context);
             }
         }
     }
@@ -53,13 +52,13 @@ impl RankWorld {
 
 impl RankEndpoint {
     /// Returns the windows of the job's ranks on this node.
-    pub fn windows(&self) -> &WindowTable {
+    pub(crate) fn windows(&self) -> &WindowTable {
         &self.world.windows
     }
 
     /// Queues a message to a rank on another node. If that fails, the node counts as lost, which
     /// fails everything that waits for its ranks.
-    pub fn send_rma(&self, to: u32, message: RmaMessage, body: Bytes) {
+    pub(crate) fn send_rma(&self, to: u32, message: RmaMessage, body: Bytes) {
         if let Some(node) = self.node_of(to) {
             let route = RankRoute { from: self.rank(), to };
             self.world.send_to_node(node, MpiMessageKind::Rma(route, message), body);

@@ -23,9 +23,9 @@ use super::inbox::{MessageBody, PostedReceive, UnexpectedMessage};
 use super::mailbox::{LockedInbox, RankMailbox};
 use super::remote_ranks::RemoteRanks;
 use super::sent::SentCounters;
+use super::shared_memory::SharedCollectives;
 use super::spawned::SpawnedRanks;
 use super::{ReceiveTarget, RequestStatus, copy};
-use crate::coll::shared_memory::SharedCollectives;
 use crate::constants as c;
 
 /// A copy of more bytes than this runs on the blocking pool.
@@ -55,7 +55,7 @@ pub struct RankWorld {
     /// `None` for a world that was created without a network.
     pub(super) remote: Option<RemoteRanks>,
     pub(super) collectives: SharedCollectives,
-    pub(super) windows: crate::rma::WindowTable,
+    pub(super) windows: super::window_table::WindowTable,
     /// Set at the first exit, revocation, abort or abandoned collective. Until then, the send and
     /// receive paths need not lock `failures`.
     pub(super) has_failures: AtomicBool,

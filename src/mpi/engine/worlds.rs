@@ -13,11 +13,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use faasm_instance::CallControl;
-use faasm_instance::ranks::{AttachedRank, ProcessManager, RankProbe, RankProvider};
 use faasm_net::{BulkStream, Inbound, Net, Peer, PeerTable, ServiceId};
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, NodeId};
-use faasm_wire::jobs::JobAbort;
 use faasm_wire::mpi::{MAX_RANKS, MpiMessage, MpiMessageKind, MpiPull, RankAssignment, WorldId};
 use faasm_wire::processes::JobExpansion;
 use faasm_wire::{MalformedMessage, decode};
@@ -29,8 +27,7 @@ use super::RankEndpoint;
 use super::incoming::malformed;
 use super::remote_ranks::{RemoteRanks, WorldRegistry};
 use super::world::{RankTraffic, RankWorld};
-use crate::constants as c;
-use crate::{context, metrics as names};
+use crate::metrics as names;
 
 /// How long early messages wait for their world's first local rank. A world of this age is also
 /// removed if it has no running local rank.
@@ -231,25 +228,9 @@ impl Worlds {
         let remote = RemoteRanks::new(net.clone(), registry, nodes);
         Arc::new(RankWorld::new(id, *me, nodes.to_vec(), Some(remote), (control.clone(), *workers)))
     }
-}
 
-fn finished_error() -> CallError {
-    CallError::new(Errno::Stale, "this attempt at the MPI job has already finished")
-}
-
-impl RankProvider for Worlds {
-    fn attach_rank(
-        &self,
-        assignment: &RankAssignment,
-        control: &Arc<CallControl>,
-        manager: Arc<dyn ProcessManager>,
-    ) -> Result<(Box<AttachedRank>, Arc<dyn RankProbe>), CallError> {
-        let endpoint = self.endpoint(assignment, control)?;
-        let probe = endpoint.rank_probe();
-        Ok((context::job_rank_state(endpoint, assignment, manager), probe))
-    }
-
-    fn expand(&self, job: CallId, expansion: &JobExpansion) -> Result<(), CallError> {
+    /// Adds spawned ranks to a world, which it creates if necessary.
+    pub(crate) fn expand(&self, job: CallId, expansion: &JobExpansion) -> Result<(), CallError> {
         let invalid = || CallError::new(Errno::Inval, "invalid announcement of spawned MPI ranks");
         if !expansion.is_valid() {
             return Err(invalid());
@@ -278,7 +259,8 @@ impl RankProvider for Worlds {
         Ok(())
     }
 
-    fn withdraw(&self, world: WorldId, ranks: Range<u32>) {
+    /// Stops waiting for ranks that will not start.
+    pub(crate) fn withdraw(&self, world: WorldId, ranks: Range<u32>) {
         if ranks.start == 0 {
             return self.0.end_attempt(world);
         }
@@ -288,14 +270,10 @@ impl RankProvider for Worlds {
             world.remove_if_finished();
         }
     }
+}
 
-    fn aborted(&self, world: CallId, attempt: u32) -> Option<JobAbort> {
-        let (code, reason) = Self::aborted(self, WorldId { world, attempt })?;
-        // The engine uses this code when it aborts after a rank failure. It is not an exit code of
-        // the program.
-        let code = Some(code).filter(|code| *code != c::MPIX_ERR_PROC_FAILED);
-        Some(JobAbort { code, reason })
-    }
+fn finished_error() -> CallError {
+    CallError::new(Errno::Stale, "this attempt at the MPI job has already finished")
 }
 
 impl RankWorld {

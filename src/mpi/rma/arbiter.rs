@@ -9,6 +9,7 @@ use super::error::{ProtocolViolation, rma_error};
 use super::exposure::Exposure;
 use super::locks::LockQueue;
 use super::received::ReceivedBatch;
+use super::window::Window;
 use crate::constants as c;
 use crate::engine::{RankRequest, RequestStatus};
 use crate::error::Result;
@@ -162,7 +163,7 @@ impl Exposure {
         let (endpoint, id) = (Arc::downgrade(&self.endpoint), self.window);
         self.endpoint.spawn(async move {
             tokio::time::sleep(stall.timeout()).await;
-            let window = endpoint.upgrade().and_then(|it| it.windows().find(id, it.rank()));
+            let window = endpoint.upgrade().and_then(|it| Window::find(&it, id, it.rank()));
             let Some(window) = window else { return };
             let mut state = window.exposure.lock.0.lock();
             state.has_stall_timer = false;

@@ -16,7 +16,7 @@
 //!
 //! | module | responsibility |
 //! |---|---|
-//! | `window`, `table` | one rank's part of a window; the windows of a job on this node |
+//! | `window` | one rank's part of a window |
 //! | `epochs` | which calls the synchronisation so far allows |
 //! | `operation`, `action`, `buffer` | an operation, its effect on the data, and where that is |
 //! | `local` | operations on a target on this node |
@@ -43,7 +43,6 @@ mod operation;
 mod outgoing;
 mod received;
 mod regions;
-mod table;
 #[cfg(test)]
 mod tests;
 mod window;
@@ -55,5 +54,4 @@ pub use error::{rma_error, wait_for_all};
 pub use local::{LocalOperation, SLICE_BYTES};
 pub use operation::Operation;
 pub use outgoing::Completion;
-pub use table::WindowTable;
 pub use window::{Link, Window, WindowSetup};

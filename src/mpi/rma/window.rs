@@ -1,9 +1,11 @@
 //! One rank's part of a window: the memory that it exposes, and its links to the other ranks.
 
+use std::any::Any;
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use faasm_wire::MalformedMessage;
 use faasm_wire::rma::{LockKind, RmaMessageKind};
 
 use super::channel::Channel;
@@ -12,7 +14,7 @@ use super::exposure::Exposure;
 use super::outgoing::Completion;
 use super::received::ReceivedBatch;
 use crate::constants as c;
-use crate::engine::{RankEndpoint, RankRequest};
+use crate::engine::{RankEndpoint, RankRequest, RegisteredWindow, malformed};
 use crate::error::Result;
 use crate::group::ProcessGroup;
 use crate::memory::RankMemory;
@@ -42,7 +44,7 @@ pub enum Link {
 #[derive(Debug)]
 pub struct Window {
     pub id: u64,
-    pub parent_context: u64,
+    parent_context: u64,
     pub exposure: Arc<Exposure>,
     group: ProcessGroup,
     /// Created on first use. `None` for a rank on this node that had exited by then.
@@ -106,8 +108,13 @@ impl Window {
         }
     }
 
-    /// Handles a message from a world rank on another node.
-    pub fn on_message(
+    /// Returns a world rank's part of a window on this node.
+    pub(super) fn find(endpoint: &RankEndpoint, id: u64, rank: u32) -> Option<Arc<Self>> {
+        let window: Arc<dyn Any + Send + Sync> = endpoint.windows().find(id, rank)?;
+        Some(window.downcast().expect("only this type registers windows"))
+    }
+
+    fn receive(
         &self,
         from: u32,
         message: RmaMessageKind,
@@ -122,25 +129,6 @@ impl Window {
                 Some(channel) => channel.on_reply(&reply, body),
                 None => Err(ProtocolViolation::UnexpectedReply),
             },
-        }
-    }
-
-    /// Fails all pending and future operations from and to this rank.
-    pub fn fail(&self, class: i32) {
-        self.exposure.close(class);
-        let channels = (0..self.group.size()).filter_map(|target| self.channel(target));
-        channels.for_each(|channel| channel.fail(class));
-    }
-
-    /// Fails what depends on a world rank that has exited.
-    pub(super) fn on_rank_exit(&self, rank: u32) {
-        if rank == self.world_rank() {
-            return self.fail(c::MPIX_ERR_PROC_FAILED);
-        }
-        let Some(member) = self.group.rank_of(rank) else { return };
-        self.exposure.on_origin_exit(rank);
-        if let Some(channel) = self.channel(member) {
-            channel.fail(c::MPIX_ERR_PROC_FAILED);
         }
     }
 
@@ -160,7 +148,7 @@ impl Window {
         let connect = || {
             let (endpoint, rank) = (&self.exposure.endpoint, self.group.world_rank(target)?);
             if self.is_local(target) {
-                return Some(Link::Local(endpoint.windows().find(self.id, rank)?.exposure.clone()));
+                return Some(Link::Local(Self::find(endpoint, self.id, rank)?.exposure.clone()));
             }
             endpoint.node_of(rank)?;
             Some(Link::Remote(Box::new(Channel::new(self.exposure.clone(), rank))))
@@ -170,6 +158,38 @@ impl Window {
 
     fn world_rank(&self) -> u32 {
         self.exposure.endpoint.rank()
+    }
+}
+
+impl RegisteredWindow for Window {
+    fn contexts(&self) -> (u64, u64) {
+        (self.id, self.parent_context)
+    }
+
+    fn on_message(
+        &self,
+        from: u32,
+        message: RmaMessageKind,
+        body: Bytes,
+    ) -> std::result::Result<(), MalformedMessage> {
+        self.receive(from, message, body).map_err(|violation| malformed(&violation.to_string()))
+    }
+
+    fn fail(&self, class: i32) {
+        self.exposure.close(class);
+        let channels = (0..self.group.size()).filter_map(|target| self.channel(target));
+        channels.for_each(|channel| channel.fail(class));
+    }
+
+    fn on_rank_exit(&self, rank: u32) {
+        if rank == self.world_rank() {
+            return self.fail(c::MPIX_ERR_PROC_FAILED);
+        }
+        let Some(member) = self.group.rank_of(rank) else { return };
+        self.exposure.on_origin_exit(rank);
+        if let Some(channel) = self.channel(member) {
+            channel.fail(c::MPIX_ERR_PROC_FAILED);
+        }
     }
 }
 

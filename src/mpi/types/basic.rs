@@ -174,7 +174,7 @@ mod tests {
 
     /// Every datatype that the standard's table of constants names.
     fn named() -> Vec<(&'static str, i32)> {
-        let table = include_str!("../../../sdk/c/mpi/constants.tsv");
+        let table = include_str!("../constants.tsv");
         let fields = table.lines().map(|line| line.split('\t').collect::<Vec<_>>());
         let types = fields.filter(|fields| fields.get(1) == Some(&"MPI_Datatype"));
         let number = |text: &str| i32::from_str_radix(text.trim_start_matches("0x"), 16).unwrap();

@@ -41,7 +41,7 @@ pub use constructors::find_f90;
 pub use external::{decode as decode_external, encode as encode_external};
 pub use layout::LayoutVisitor;
 use map::TypeMap;
-pub use recipe::{ContentsArrays, DarrayArgs, SubarrayArgs, TypeRecipe};
+pub use recipe::{DarrayArgs, SubarrayArgs, TypeRecipe};
 
 /// The maximum number of constructor arguments (integers and datatypes) that a rank's datatypes may
 /// store. Each uses up to 50 bytes of host memory.

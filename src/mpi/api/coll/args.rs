@@ -2,18 +2,49 @@
 
 use std::sync::Arc;
 
+use crate::api::context::CallContext;
 use crate::api::types;
+use crate::arguments::{BufferArguments, VectorArguments, element_count};
 use crate::coll::{CollectiveOperation, CollectiveRoot};
 use crate::comm::{Communicator, Errhandler};
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
 use crate::engine::MemorySpan;
 use crate::error::{Result, error};
 use crate::types::Datatype;
 
-/// Parses one block per rank from the arguments that start at the given index.
-pub type BlockReader =
-    fn(&mut CallContext<'_>, &CallArguments, usize, u32) -> Result<Vec<MemorySpan>>;
+/// The arguments that describe one block per rank.
+#[derive(Clone, Copy)]
+pub enum BlockArguments {
+    /// Consecutive blocks of equal size.
+    Uniform(BufferArguments),
+    /// The `v` form: displacements in extents, and one datatype.
+    Varying(VectorArguments<i32>),
+    /// The `w` form: displacements in bytes, and an array of datatypes.
+    Mixed(VectorArguments<u32>),
+}
+
+impl BlockArguments {
+    pub fn address(self) -> u32 {
+        match self {
+            Self::Uniform(buffer) => buffer.address,
+            Self::Varying(vector) => vector.address,
+            Self::Mixed(vector) => vector.address,
+        }
+    }
+
+    pub fn parse(self, cx: &mut CallContext<'_>, block_count: u32) -> Result<Vec<MemorySpan>> {
+        match self {
+            Self::Uniform(buffer) => uniform_blocks(cx, buffer, block_count),
+            Self::Varying(vector) => blocks_v(cx, vector, block_count),
+            Self::Mixed(vector) => blocks_w(cx, vector, block_count),
+        }
+    }
+
+    /// Returns the size of `block` if all blocks have that size.
+    pub fn uniform_len(self, block: Option<&MemorySpan>) -> Option<u64> {
+        matches!(self, Self::Uniform(_)).then(|| block.map_or(0, MemorySpan::bytes))
+    }
+}
 
 /// Returns the communicator of a collective that is not defined on intercommunicators.
 pub fn intracomm(cx: &mut CallContext<'_>, handle: i32) -> Result<Arc<Communicator>> {
@@ -24,8 +55,7 @@ pub fn intracomm(cx: &mut CallContext<'_>, handle: i32) -> Result<Arc<Communicat
     }
 }
 
-pub fn root_arg(comm: &Communicator, args: &CallArguments, index: usize) -> Result<CollectiveRoot> {
-    let rank = args.i32(index);
+pub fn root_arg(comm: &Communicator, rank: i32) -> Result<CollectiveRoot> {
     match (rank, u32::try_from(rank)) {
         (c::MPI_ROOT, _) if comm.remote.is_some() => Ok(CollectiveRoot::ThisRank),
         (c::MPI_PROC_NULL, _) if comm.remote.is_some() => Ok(CollectiveRoot::NonParticipant),
@@ -54,18 +84,17 @@ pub fn no_work(cx: &CallContext<'_>) -> CollectiveOperation {
 }
 
 /// Whether a buffer argument is `MPI_IN_PLACE`, which is an error on an intercommunicator.
-pub fn is_in_place(comm: &Communicator, args: &CallArguments, index: usize) -> Result<bool> {
-    let in_place = args.i32(index) == c::MPI_IN_PLACE;
+pub fn is_in_place(comm: &Communicator, address: u32) -> Result<bool> {
+    let in_place = address.cast_signed() == c::MPI_IN_PLACE;
     if in_place && comm.remote.is_some() {
         return error(c::MPI_ERR_BUFFER, "MPI_IN_PLACE is not allowed on intercommunicators");
     }
     Ok(in_place)
 }
 
-/// Parses three consecutive arguments: a buffer, a count and a datatype.
-pub fn span_arg(cx: &mut CallContext<'_>, args: &CallArguments, at: usize) -> Result<MemorySpan> {
-    let datatype = types::committed_datatype(cx, args.i32(at + 2))?;
-    checked_span(cx, args.ptr(at), args.int(at + 1), datatype)
+pub fn span_arg(cx: &mut CallContext<'_>, buffer: BufferArguments) -> Result<MemorySpan> {
+    let datatype = types::committed_datatype(cx, buffer.datatype)?;
+    checked_span(cx, buffer.address, buffer.count, datatype)
 }
 
 pub fn checked_span(
@@ -74,13 +103,9 @@ pub fn checked_span(
     count: i64,
     datatype: Datatype,
 ) -> Result<MemorySpan> {
-    let count = checked_count(count)?;
+    let count = element_count(count)?;
     check_buffer(address, count, &datatype)?;
     Ok(MemorySpan { memory: cx.memory().clone(), address: u64::from(address), count, datatype })
-}
-
-pub fn checked_count(count: i64) -> Result<u64> {
-    u64::try_from(count).or_else(|_| error(c::MPI_ERR_COUNT, format!("invalid count {count}")))
 }
 
 /// A null buffer is allowed with a derived datatype, whose displacements may be absolute addresses.
@@ -95,10 +120,9 @@ fn check_buffer(address: u32, count: u64, datatype: &Datatype) -> Result<()> {
     Ok(())
 }
 
-/// Rejects a receive buffer, at this argument index, that has the address of the send buffer, which
-/// is the first argument.
-pub fn check_not_aliased(args: &CallArguments, receive_index: usize, count: u64) -> Result<()> {
-    match args.ptr(0) == args.ptr(receive_index) && args.ptr(0) != 0 && count > 0 {
+/// Rejects a receive buffer that has the address of the send buffer.
+pub fn check_not_aliased(send: u32, receive: u32, count: u64) -> Result<()> {
+    match send == receive && send != 0 && count > 0 {
         true => error(c::MPI_ERR_BUFFER, "the buffers are aliased; use MPI_IN_PLACE"),
         false => Ok(()),
     }
@@ -110,18 +134,16 @@ pub fn is_lenient(comm: &Communicator) -> bool {
     matches!(comm.state.lock().errhandler, Errhandler::Fatal | Errhandler::Abort)
 }
 
-/// Parses a buffer, a count and a datatype into consecutive blocks of equal size.
-pub fn uniform_blocks(
+fn uniform_blocks(
     cx: &mut CallContext<'_>,
-    args: &CallArguments,
-    index: usize,
+    buffer: BufferArguments,
     block_count: u32,
 ) -> Result<Vec<MemorySpan>> {
     if block_count == 0 {
         // A rank without neighbours may have no buffer, whatever the count.
         return Ok(Vec::new());
     }
-    let first = span_arg(cx, args, index)?;
+    let first = span_arg(cx, buffer)?;
     let count = first.count.cast_signed();
     let step = first.datatype.extent().wrapping_mul(count);
     let block = |rank: u32| MemorySpan {
@@ -131,39 +153,35 @@ pub fn uniform_blocks(
     Ok((0..block_count).map(block).collect())
 }
 
-/// Parses the `v` form: a buffer, counts, displacements in extents, and a datatype.
-pub fn blocks_v(
+fn blocks_v(
     cx: &mut CallContext<'_>,
-    args: &CallArguments,
-    index: usize,
+    vector: VectorArguments<i32>,
     block_count: u32,
 ) -> Result<Vec<MemorySpan>> {
-    let datatype = types::committed_datatype(cx, args.i32(index + 3))?;
-    let (counts, displacements) = read_counts_and_displacements(cx, args, index, block_count)?;
-    let (address, extent) = (args.ptr(index), datatype.extent());
+    let datatype = types::committed_datatype(cx, vector.datatype)?;
+    let (counts, displacements) = read_counts_and_displacements(cx, vector, block_count)?;
+    let (address, extent) = (vector.address, datatype.extent());
     let block = |(count, displacement): (i64, i64)| {
         displaced_block(cx, address, displacement.wrapping_mul(extent), count, datatype.clone())
     };
     counts.into_iter().zip(displacements).map(block).collect()
 }
 
-/// Parses the `w` form: a buffer, counts, displacements in bytes, and datatypes. An empty block may
-/// have `MPI_DATATYPE_NULL`, as it does in many programs.
-pub fn blocks_w(
+/// An empty block may have `MPI_DATATYPE_NULL`, as it does in many programs.
+fn blocks_w(
     cx: &mut CallContext<'_>,
-    args: &CallArguments,
-    index: usize,
+    vector: VectorArguments<u32>,
     block_count: u32,
 ) -> Result<Vec<MemorySpan>> {
-    let (counts, displacements) = read_counts_and_displacements(cx, args, index, block_count)?;
-    let handles = read_array(cx, args.ptr(index + 3), block_count, false)?;
+    let (counts, displacements) = read_counts_and_displacements(cx, vector, block_count)?;
+    let handles = read_array(cx, vector.datatype, block_count, false)?;
     let mut all = Vec::with_capacity(handles.len());
     for ((count, displacement), handle) in counts.into_iter().zip(displacements).zip(handles) {
         let datatype = match (count, i32::try_from(handle).unwrap_or(c::MPI_DATATYPE_NULL)) {
             (0, c::MPI_DATATYPE_NULL) => Datatype::byte(),
             (_, handle) => types::committed_datatype(cx, handle)?,
         };
-        all.push(displaced_block(cx, args.ptr(index), displacement, count, datatype)?);
+        all.push(displaced_block(cx, vector.address, displacement, count, datatype)?);
     }
     Ok(all)
 }
@@ -179,15 +197,14 @@ fn displaced_block(
     Ok(MemorySpan { address: span.address.wrapping_add_signed(displacement), ..span })
 }
 
-fn read_counts_and_displacements(
+fn read_counts_and_displacements<T>(
     cx: &CallContext<'_>,
-    args: &CallArguments,
-    index: usize,
+    vector: VectorArguments<T>,
     block_count: u32,
 ) -> Result<(Vec<i64>, Vec<i64>)> {
-    let counts = read_array(cx, args.ptr(index + 1), block_count, args.large)?;
+    let counts = read_array(cx, vector.counts, block_count, vector.large)?;
     // Displacements are `int` or `MPI_Aint`, both of which have 32 bits.
-    Ok((counts, read_array(cx, args.ptr(index + 2), block_count, false)?))
+    Ok((counts, read_array(cx, vector.displacements, block_count, false)?))
 }
 
 /// Reads an array of integers, which have 64 bits if `wide` is set and 32 bits otherwise.

@@ -17,13 +17,13 @@ use futures_util::FutureExt;
 pub use user_ops::{UserOpWaiters, apply_queued_op, apply_queued_ops};
 
 use super::p2p::{PersistentOperation, RankTasks, RequestEntry};
+use crate::api::context::CallContext;
+use crate::api::handler::{HandlerTable, RemainingWork, handlers};
 use crate::coll::combine::UserOp;
 use crate::coll::queue::UserOpQueue;
 use crate::coll::{CollectiveOperation, CollectivePlan};
 use crate::comm::Communicator;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
-use crate::dispatch::{HandlerTable, MpiHandler, RemainingWork, waits};
 use crate::engine::{RankRequest, RequestStatus};
 use crate::error::{MpiError, Result};
 use crate::handles::HandleTable;
@@ -31,53 +31,55 @@ use data_movement as m;
 use neighbours as n;
 use reductions as r;
 
-/// Builds the handler table. Each row gives the number of parameters of the blocking form, the
-/// function that parses them, and the names of the blocking, nonblocking and persistent forms.
+/// Builds the handler table. Each row gives the function that parses the arguments, and the
+/// blocking, nonblocking and persistent forms.
 macro_rules! collectives {
-    ($($count:literal $prepare:path, $blocking:literal, $nonblocking:literal, $init:literal;)*) => {
-        &[
-            $(
-                ($blocking, MpiHandler::Start(|cx, args| start_blocking(cx, args, $prepare))),
-                ($nonblocking, MpiHandler::Now(|cx, args| start_nonblocking(cx, args, $prepare, $count))),
-                ($init, MpiHandler::Now(|cx, args| init_persistent(cx, args, $prepare, $count + 1))),
-            )*
-        ]
+    ($($prepare:path, $blocking:ident, $nonblocking:ident, $persistent:ident;)*) => {
+        handlers! { $(
+            $blocking => Start(|cx, args| start_blocking(cx, &|cx| $prepare(cx, args))),
+            $nonblocking => Now(|cx, args| {
+                start_nonblocking(cx, &|cx| $prepare(cx, args.into()), args.request)
+            }),
+            $persistent => Now(|cx, args| {
+                init_persistent(cx, &|cx| $prepare(cx, args.into()), args.request)
+            }),
+        )* }
     };
 }
 
 #[rustfmt::skip]
 pub const TABLE: HandlerTable = collectives! {
-    1 m::barrier, "MPI_Barrier", "MPI_Ibarrier", "MPI_Barrier_init";
-    5 m::bcast, "MPI_Bcast", "MPI_Ibcast", "MPI_Bcast_init";
-    8 m::gather, "MPI_Gather", "MPI_Igather", "MPI_Gather_init";
-    9 m::gatherv, "MPI_Gatherv", "MPI_Igatherv", "MPI_Gatherv_init";
-    8 m::scatter, "MPI_Scatter", "MPI_Iscatter", "MPI_Scatter_init";
-    9 m::scatterv, "MPI_Scatterv", "MPI_Iscatterv", "MPI_Scatterv_init";
-    7 m::allgather, "MPI_Allgather", "MPI_Iallgather", "MPI_Allgather_init";
-    8 m::allgatherv, "MPI_Allgatherv", "MPI_Iallgatherv", "MPI_Allgatherv_init";
-    7 m::alltoall, "MPI_Alltoall", "MPI_Ialltoall", "MPI_Alltoall_init";
-    9 m::alltoallv, "MPI_Alltoallv", "MPI_Ialltoallv", "MPI_Alltoallv_init";
-    9 m::alltoallw, "MPI_Alltoallw", "MPI_Ialltoallw", "MPI_Alltoallw_init";
-    7 r::reduce, "MPI_Reduce", "MPI_Ireduce", "MPI_Reduce_init";
-    6 r::allreduce, "MPI_Allreduce", "MPI_Iallreduce", "MPI_Allreduce_init";
-    6 r::reduce_scatter, "MPI_Reduce_scatter", "MPI_Ireduce_scatter", "MPI_Reduce_scatter_init";
-    6 r::reduce_scatter_block, "MPI_Reduce_scatter_block", "MPI_Ireduce_scatter_block", "MPI_Reduce_scatter_block_init";
-    6 r::scan, "MPI_Scan", "MPI_Iscan", "MPI_Scan_init";
-    6 r::exscan, "MPI_Exscan", "MPI_Iexscan", "MPI_Exscan_init";
-    7 n::allgather, "MPI_Neighbor_allgather", "MPI_Ineighbor_allgather", "MPI_Neighbor_allgather_init";
-    8 n::allgatherv, "MPI_Neighbor_allgatherv", "MPI_Ineighbor_allgatherv", "MPI_Neighbor_allgatherv_init";
-    7 n::alltoall, "MPI_Neighbor_alltoall", "MPI_Ineighbor_alltoall", "MPI_Neighbor_alltoall_init";
-    9 n::alltoallv, "MPI_Neighbor_alltoallv", "MPI_Ineighbor_alltoallv", "MPI_Neighbor_alltoallv_init";
-    9 n::alltoallw, "MPI_Neighbor_alltoallw", "MPI_Ineighbor_alltoallw", "MPI_Neighbor_alltoallw_init";
+    m::barrier, MPI_Barrier, MPI_Ibarrier, MPI_Barrier_init;
+    m::bcast, MPI_Bcast, MPI_Ibcast, MPI_Bcast_init;
+    m::gather, MPI_Gather, MPI_Igather, MPI_Gather_init;
+    m::gatherv, MPI_Gatherv, MPI_Igatherv, MPI_Gatherv_init;
+    m::scatter, MPI_Scatter, MPI_Iscatter, MPI_Scatter_init;
+    m::scatterv, MPI_Scatterv, MPI_Iscatterv, MPI_Scatterv_init;
+    m::allgather, MPI_Allgather, MPI_Iallgather, MPI_Allgather_init;
+    m::allgatherv, MPI_Allgatherv, MPI_Iallgatherv, MPI_Allgatherv_init;
+    m::alltoall, MPI_Alltoall, MPI_Ialltoall, MPI_Alltoall_init;
+    m::alltoallv, MPI_Alltoallv, MPI_Ialltoallv, MPI_Alltoallv_init;
+    m::alltoallw, MPI_Alltoallw, MPI_Ialltoallw, MPI_Alltoallw_init;
+    r::reduce, MPI_Reduce, MPI_Ireduce, MPI_Reduce_init;
+    r::allreduce, MPI_Allreduce, MPI_Iallreduce, MPI_Allreduce_init;
+    r::reduce_scatter, MPI_Reduce_scatter, MPI_Ireduce_scatter, MPI_Reduce_scatter_init;
+    r::reduce_scatter_block, MPI_Reduce_scatter_block, MPI_Ireduce_scatter_block, MPI_Reduce_scatter_block_init;
+    r::scan, MPI_Scan, MPI_Iscan, MPI_Scan_init;
+    r::exscan, MPI_Exscan, MPI_Iexscan, MPI_Exscan_init;
+    n::allgather, MPI_Neighbor_allgather, MPI_Ineighbor_allgather, MPI_Neighbor_allgather_init;
+    n::allgatherv, MPI_Neighbor_allgatherv, MPI_Ineighbor_allgatherv, MPI_Neighbor_allgatherv_init;
+    n::alltoall, MPI_Neighbor_alltoall, MPI_Ineighbor_alltoall, MPI_Neighbor_alltoall_init;
+    n::alltoallv, MPI_Neighbor_alltoallv, MPI_Ineighbor_alltoallv, MPI_Neighbor_alltoallv_init;
+    n::alltoallw, MPI_Neighbor_alltoallw, MPI_Ineighbor_alltoallw, MPI_Neighbor_alltoallw_init;
 };
 
 /// Handlers for the functions that manage reduction operations.
-pub const OP_TABLE: HandlerTable = &[
-    ("MPI_Op_create", MpiHandler::Now(ops::create)),
-    ("MPI_Op_free", MpiHandler::Now(ops::free)),
-    ("MPI_Op_commutative", MpiHandler::Now(ops::commutative)),
-    ("MPI_Reduce_local", waits!(ops::reduce_local)),
-];
+pub const OP_TABLE: HandlerTable = handlers! {
+    MPI_Op_create => Now(ops::create),
+    MPI_Op_free => Now(ops::free),
+    MPI_Op_commutative => Now(ops::commutative),
+    MPI_Reduce_local => Wait(ops::reduce_local),
+};
 
 /// A rank's user-defined operations.
 #[derive(Debug)]
@@ -109,59 +111,52 @@ impl Drop for CollectiveApiState {
 type Prepared = Result<(Arc<Communicator>, CollectiveOperation)>;
 
 /// Parses the arguments of a collective. It detects all argument errors, before anything is sent.
-type PrepareCollective = fn(&mut CallContext<'_>, &CallArguments) -> Prepared;
+type PrepareCollective<'a> = &'a dyn Fn(&mut CallContext<'_>) -> Prepared;
 
-fn build_plan(
-    cx: &mut CallContext<'_>,
-    args: &CallArguments,
-    prepare: PrepareCollective,
-) -> Result<CollectivePlan> {
-    let (comm, operation) = prepare(cx, args)?;
+fn build_plan(cx: &mut CallContext<'_>, prepare: PrepareCollective<'_>) -> Result<CollectivePlan> {
+    let (comm, operation) = prepare(cx)?;
     let (endpoint, tag) = (cx.rank().endpoint.clone(), comm.next_collective_tag());
     Ok(CollectivePlan { endpoint, comm, tag, operation })
 }
 
 fn start_blocking(
     cx: &mut CallContext<'_>,
-    args: &CallArguments,
-    prepare: PrepareCollective,
+    prepare: PrepareCollective<'_>,
 ) -> Result<Option<RemainingWork>> {
-    let plan = build_plan(cx, args, prepare)?;
+    let plan = build_plan(cx, prepare)?;
     plan.start_blocking(|done| cx.busy_poll_until(done))
 }
 
 fn start_nonblocking(
     cx: &mut CallContext<'_>,
-    args: &CallArguments,
-    prepare: PrepareCollective,
-    request_index: usize,
+    prepare: PrepareCollective<'_>,
+    output: u32,
 ) -> Result<()> {
-    check_request_arg(cx, args, request_index)?;
-    let plan = build_plan(cx, args, prepare)?;
+    check_request_arg(cx, output)?;
+    let plan = build_plan(cx, prepare)?;
     let request = RankRequest::pending();
-    write_request(cx, args.ptr(request_index), &plan.comm, RequestEntry::Once(request.clone()))?;
+    write_request(cx, output, &plan.comm, RequestEntry::Once(request.clone()))?;
     launch(cx, Arc::new(plan), 0, request);
     Ok(())
 }
 
 fn init_persistent(
     cx: &mut CallContext<'_>,
-    args: &CallArguments,
-    prepare: PrepareCollective,
-    request_index: usize,
+    prepare: PrepareCollective<'_>,
+    output: u32,
 ) -> Result<()> {
-    check_request_arg(cx, args, request_index)?;
-    let plan = Arc::new(build_plan(cx, args, prepare)?);
+    check_request_arg(cx, output)?;
+    let plan = Arc::new(build_plan(cx, prepare)?);
     let comm = plan.comm.clone();
     let operation = Arc::new(PersistentCollective { plan, starts: AtomicU32::new(0) });
     let entry = RequestEntry::Persistent { operation, active: None };
-    write_request(cx, args.ptr(request_index), &comm, entry)
+    write_request(cx, output, &comm, entry)
 }
 
 /// Checks that the rank may create another request, and that the request pointer is valid.
-fn check_request_arg(cx: &mut CallContext<'_>, args: &CallArguments, at: usize) -> Result<()> {
+fn check_request_arg(cx: &mut CallContext<'_>, address: u32) -> Result<()> {
     cx.rank().p2p.check_capacity()?;
-    match args.ptr(at) {
+    match address {
         0 => Err(MpiError::arg("`request` is a null pointer")),
         at => cx.memory().read_i32(at).map(drop),
     }

@@ -1,11 +1,13 @@
 //! Parses the arguments of neighbourhood collectives.
 
 use super::Prepared;
-use super::args::{BlockReader, blocks_v, blocks_w, intracomm, span_arg, uniform_blocks};
+use super::args::BlockArguments::{self, Mixed, Uniform, Varying};
+use super::args::{intracomm, span_arg};
+use crate::api::context::CallContext;
+use crate::arguments::*;
 use crate::coll::CollectiveOperation;
 use crate::comm::Communicator;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
 use crate::engine::MemorySpan;
 use crate::error::{Result, error};
 use crate::topology::Neighbours;
@@ -42,52 +44,52 @@ fn count(ranks: &[i32]) -> u32 {
     u32::try_from(ranks.len()).unwrap_or(u32::MAX)
 }
 
-pub fn allgather(cx: &mut CallContext<'_>, args: &CallArguments) -> Prepared {
-    prepare_allgather(cx, args, uniform_blocks, 6)
+pub fn allgather(cx: &mut CallContext<'_>, args: MPI_Neighbor_allgather) -> Prepared {
+    prepare_allgather(cx, args.typed_sendbuf(), Uniform(args.typed_recvbuf()), args.comm)
 }
 
-pub fn allgatherv(cx: &mut CallContext<'_>, args: &CallArguments) -> Prepared {
-    prepare_allgather(cx, args, blocks_v, 7)
+pub fn allgatherv(cx: &mut CallContext<'_>, args: MPI_Neighbor_allgatherv) -> Prepared {
+    prepare_allgather(cx, args.typed_sendbuf(), Varying(args.typed_recvbuf()), args.comm)
 }
 
 fn prepare_allgather(
     cx: &mut CallContext<'_>,
-    args: &CallArguments,
-    read_blocks: BlockReader,
-    comm_index: usize,
+    sendbuf: BufferArguments,
+    recvbuf: BlockArguments,
+    comm: i32,
 ) -> Prepared {
-    let comm = intracomm(cx, args.i32(comm_index))?;
+    let comm = intracomm(cx, comm)?;
     let (neighbours, is_cartesian) = neighbours_of(&comm)?;
-    let send_block = span_arg(cx, args, 0)?;
-    let receive = read_blocks(cx, args, 3, count(&neighbours.sources))?;
+    let send_block = span_arg(cx, sendbuf)?;
+    let receive = recvbuf.parse(cx, count(&neighbours.sources))?;
     let send = vec![send_block; neighbours.destinations.len()];
     let send = pair_with_ranks(&neighbours.destinations, send, false);
     let receive = pair_with_ranks(&neighbours.sources, receive, is_cartesian);
     Ok((comm, CollectiveOperation::Neighbours { send, receive }))
 }
 
-pub fn alltoall(cx: &mut CallContext<'_>, args: &CallArguments) -> Prepared {
-    prepare_alltoall(cx, args, uniform_blocks, [3, 6])
+pub fn alltoall(cx: &mut CallContext<'_>, args: MPI_Neighbor_alltoall) -> Prepared {
+    prepare_alltoall(cx, Uniform(args.typed_sendbuf()), Uniform(args.typed_recvbuf()), args.comm)
 }
 
-pub fn alltoallv(cx: &mut CallContext<'_>, args: &CallArguments) -> Prepared {
-    prepare_alltoall(cx, args, blocks_v, [4, 8])
+pub fn alltoallv(cx: &mut CallContext<'_>, args: MPI_Neighbor_alltoallv) -> Prepared {
+    prepare_alltoall(cx, Varying(args.typed_sendbuf()), Varying(args.typed_recvbuf()), args.comm)
 }
 
-pub fn alltoallw(cx: &mut CallContext<'_>, args: &CallArguments) -> Prepared {
-    prepare_alltoall(cx, args, blocks_w, [4, 8])
+pub fn alltoallw(cx: &mut CallContext<'_>, args: MPI_Neighbor_alltoallw) -> Prepared {
+    prepare_alltoall(cx, Mixed(args.typed_sendbuf()), Mixed(args.typed_recvbuf()), args.comm)
 }
 
 fn prepare_alltoall(
     cx: &mut CallContext<'_>,
-    args: &CallArguments,
-    read_blocks: BlockReader,
-    [receive_index, comm_index]: [usize; 2],
+    sendbuf: BlockArguments,
+    recvbuf: BlockArguments,
+    comm: i32,
 ) -> Prepared {
-    let comm = intracomm(cx, args.i32(comm_index))?;
+    let comm = intracomm(cx, comm)?;
     let (neighbours, is_cartesian) = neighbours_of(&comm)?;
-    let send = read_blocks(cx, args, 0, count(&neighbours.destinations))?;
-    let receive = read_blocks(cx, args, receive_index, count(&neighbours.sources))?;
+    let send = sendbuf.parse(cx, count(&neighbours.destinations))?;
+    let receive = recvbuf.parse(cx, count(&neighbours.sources))?;
     let send = pair_with_ranks(&neighbours.destinations, send, false);
     let receive = pair_with_ranks(&neighbours.sources, receive, is_cartesian);
     Ok((comm, CollectiveOperation::Neighbours { send, receive }))

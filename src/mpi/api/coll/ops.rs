@@ -4,50 +4,51 @@ use std::sync::Arc;
 
 use super::args::{check_not_aliased, checked_span};
 use super::user_ops;
+use crate::api::context::CallContext;
 use crate::api::types;
+use crate::arguments::*;
 use crate::coll::combine::{BoundUserOp, Combiner, UserOp};
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
 use crate::error::{MpiError, Result, error};
 use crate::ops::ReductionOp;
 use crate::types::{BasicType, Datatype};
 
-pub fn create(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    if args.ptr(0) == 0 {
+pub fn create(cx: &mut CallContext<'_>, args: MPI_Op_create) -> Result<()> {
+    if args.user_fn == 0 {
         return Err(MpiError::arg("`user_fn` is a null pointer"));
     }
-    let op = UserOp { function: args.ptr(0), commutes: args.i32(1) != 0, large: args.large };
+    let op = UserOp { function: args.user_fn, commutes: args.commute != 0, large: args.large };
     let coll = &mut cx.rank().coll;
     coll.queue.mark_used();
     let handle = coll.ops.insert(op);
     let handle = handle.ok_or_else(|| MpiError::new(c::MPI_ERR_OTHER, "too many operations"))?;
-    cx.memory().write_i32(args.ptr(2), handle)
+    cx.memory().write_i32(args.op, handle)
 }
 
-pub fn free(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let handle = cx.memory().read_i32(args.ptr(0))?;
+pub fn free(cx: &mut CallContext<'_>, args: MPI_Op_free) -> Result<()> {
+    let handle = cx.memory().read_i32(args.op)?;
     if ReductionOp::from_handle(handle).is_some() {
         return error(c::MPI_ERR_OP, "a predefined operation cannot be freed");
     }
     if cx.rank().coll.ops.remove(handle).is_none() {
         return error(c::MPI_ERR_OP, format!("invalid operation {handle:#x}"));
     }
-    cx.memory().write_i32(args.ptr(0), c::MPI_OP_NULL)
+    cx.memory().write_i32(args.op, c::MPI_OP_NULL)
 }
 
-pub fn commutative(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let commutes = match ReductionOp::from_handle(args.i32(0)) {
+pub fn commutative(cx: &mut CallContext<'_>, args: MPI_Op_commutative) -> Result<()> {
+    let commutes = match ReductionOp::from_handle(args.op) {
         Some(op) => op.is_commutative(),
-        None => user_op(cx, args.i32(0))?.commutes,
+        None => user_op(cx, args.op)?.commutes,
     };
-    cx.memory().write_i32(args.ptr(1), i32::from(commutes))
+    cx.memory().write_i32(args.commute, i32::from(commutes))
 }
 
-pub async fn reduce_local(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (combine, datatype) = resolve_op(cx, args.i32(4), args.i32(3))?;
-    let input = checked_span(cx, args.ptr(0), args.int(2), datatype.clone())?;
-    let inout = checked_span(cx, args.ptr(1), args.int(2), datatype)?;
-    check_not_aliased(args, 1, input.count)?;
+pub async fn reduce_local(cx: &mut CallContext<'_>, args: MPI_Reduce_local) -> Result<()> {
+    let (combine, datatype) = resolve_op(cx, args.op, args.datatype)?;
+    let input = checked_span(cx, args.inbuf, args.count, datatype.clone())?;
+    let inout = checked_span(cx, args.inoutbuf, args.count, datatype)?;
+    check_not_aliased(args.inbuf, args.inoutbuf, input.count)?;
     user_ops::reduce_local(cx, &combine, &input, &inout).await
 }
 

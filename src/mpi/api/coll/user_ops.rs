@@ -9,12 +9,12 @@ use faasm_wire::function::FunctionSettings;
 use parking_lot::Mutex;
 use wasmtime::Val;
 
+use crate::api::context::CallContext;
 use crate::api::types;
 use crate::coll::buffers::{extent_of, pack, unpack};
 use crate::coll::combine::{Combiner, UserOp};
 use crate::coll::queue::{UserOpQueue, UserOpRequest};
 use crate::constants as c;
-use crate::context::CallContext;
 use crate::engine::MemorySpan;
 use crate::error::{MpiError, Result};
 

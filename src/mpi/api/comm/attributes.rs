@@ -5,10 +5,11 @@ use std::sync::Arc;
 use wasmtime::Val;
 
 use super::{non_null, predefined};
+use crate::api::context::CallContext;
+use crate::arguments::*;
 use crate::attributes::{AttributeKey, AttributeOwner, AttributeValues};
 use crate::comm::Communicator;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
 use crate::error::{MpiError, Result, error};
 
 /// Attribute values that have been copied but not yet attached to the new object.
@@ -29,7 +30,7 @@ impl AttributeHolder {
     }
 
     fn datatype(cx: &mut CallContext<'_>, handle: i32) -> Result<Self> {
-        crate::api::types::any_datatype(cx, handle)?;
+        cx.rank().types.get(handle)?;
         Ok(Self::Type(handle))
     }
 
@@ -91,22 +92,29 @@ fn callback_result(code: Option<i32>) -> Result<()> {
 async fn set(
     cx: &mut CallContext<'_>,
     object: AttributeHolder,
-    args: &CallArguments,
+    keyval: i32,
+    attribute_val: u32,
 ) -> Result<()> {
-    let key = find_key(cx, &object, args.i32(1))?;
+    let key = find_key(cx, &object, keyval)?;
     if let Some((key, value)) = object.with_attributes(cx, |attributes| attributes.get(key.number))
     {
         call_delete(cx, &key, object.handle(), value).await?;
     }
-    match object.with_attributes(cx, |attributes| attributes.set(key, args.ptr(2))) {
+    match object.with_attributes(cx, |attributes| attributes.set(key, attribute_val)) {
         true => Ok(()),
         false => error(c::MPI_ERR_NO_MEM, "the object has too many attributes"),
     }
 }
 
-fn get(cx: &mut CallContext<'_>, object: &AttributeHolder, args: &CallArguments) -> Result<()> {
-    let key = find_key(cx, object, args.i32(1))?;
-    let (address, flag) = (non_null(args.ptr(2))?, non_null(args.ptr(3))?);
+fn get(
+    cx: &mut CallContext<'_>,
+    object: &AttributeHolder,
+    keyval: i32,
+    attribute_val: u32,
+    flag: u32,
+) -> Result<()> {
+    let key = find_key(cx, object, keyval)?;
+    let (address, flag) = (non_null(attribute_val)?, non_null(flag)?);
     let found = object.with_attributes(cx, |attributes| attributes.get(key.number));
     if let Some((_, value)) = &found {
         cx.memory().write_i32(address, value.cast_signed())?;
@@ -114,12 +122,8 @@ fn get(cx: &mut CallContext<'_>, object: &AttributeHolder, args: &CallArguments)
     cx.memory().write_i32(flag, found.is_some().into())
 }
 
-async fn delete(
-    cx: &mut CallContext<'_>,
-    object: AttributeHolder,
-    args: &CallArguments,
-) -> Result<()> {
-    let key = find_key(cx, &object, args.i32(1))?;
+async fn delete(cx: &mut CallContext<'_>, object: AttributeHolder, keyval: i32) -> Result<()> {
+    let key = find_key(cx, &object, keyval)?;
     let Some((key, value)) = object.with_attributes(cx, |attributes| attributes.get(key.number))
     else {
         return error(c::MPI_ERR_KEYVAL, format!("no attribute is set for key {}", key.number));
@@ -246,53 +250,56 @@ pub async fn delete_type_attributes(cx: &mut CallContext<'_>, handle: i32) -> Re
     delete_all(cx, &AttributeHolder::Type(handle)).await
 }
 
-pub async fn set_comm(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let object = AttributeHolder::comm(cx, args.i32(0))?;
-    set(cx, object, args).await
+pub async fn set_comm(cx: &mut CallContext<'_>, args: MPI_Comm_set_attr) -> Result<()> {
+    let object = AttributeHolder::comm(cx, args.comm)?;
+    set(cx, object, args.keyval, args.attribute_val).await
 }
 
-pub async fn set_type(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let object = AttributeHolder::datatype(cx, args.i32(0))?;
-    set(cx, object, args).await
+pub async fn set_type(cx: &mut CallContext<'_>, args: MPI_Type_set_attr) -> Result<()> {
+    let object = AttributeHolder::datatype(cx, args.datatype)?;
+    set(cx, object, args.keyval, args.attribute_val).await
 }
 
-pub async fn get_comm(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let object = AttributeHolder::comm(cx, args.i32(0))?;
-    match predefined::value(cx, args.i32(1)) {
+pub async fn get_comm(cx: &mut CallContext<'_>, args: MPI_Comm_get_attr) -> Result<()> {
+    let object = AttributeHolder::comm(cx, args.comm)?;
+    match predefined::value(cx, args.keyval) {
         Some(value) => predefined::get(cx, args, value).await,
-        None => get(cx, &object, args),
+        None => get(cx, &object, args.keyval, args.attribute_val, args.flag),
     }
 }
 
-pub async fn get_type(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let object = AttributeHolder::datatype(cx, args.i32(0))?;
-    get(cx, &object, args)
+pub async fn get_type(cx: &mut CallContext<'_>, args: MPI_Type_get_attr) -> Result<()> {
+    let object = AttributeHolder::datatype(cx, args.datatype)?;
+    get(cx, &object, args.keyval, args.attribute_val, args.flag)
 }
 
-pub async fn delete_comm(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let object = AttributeHolder::comm(cx, args.i32(0))?;
-    delete(cx, object, args).await
+pub async fn delete_comm(cx: &mut CallContext<'_>, args: MPI_Comm_delete_attr) -> Result<()> {
+    let object = AttributeHolder::comm(cx, args.comm)?;
+    delete(cx, object, args.keyval).await
 }
 
-pub async fn delete_type(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let object = AttributeHolder::datatype(cx, args.i32(0))?;
-    delete(cx, object, args).await
+pub async fn delete_type(cx: &mut CallContext<'_>, args: MPI_Type_delete_attr) -> Result<()> {
+    let object = AttributeHolder::datatype(cx, args.datatype)?;
+    delete(cx, object, args.keyval).await
 }
 
-pub async fn set_window_attribute(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let object = AttributeHolder::window(cx, args.i32(0))?;
-    set(cx, object, args).await
+pub async fn set_window_attribute(cx: &mut CallContext<'_>, args: MPI_Win_set_attr) -> Result<()> {
+    let object = AttributeHolder::window(cx, args.win)?;
+    set(cx, object, args.keyval, args.attribute_val).await
 }
 
 /// Looks up an attribute that is not predefined.
-pub fn get_window_attribute(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let object = AttributeHolder::window(cx, args.i32(0))?;
-    get(cx, &object, args)
+pub fn get_window_attribute(cx: &mut CallContext<'_>, args: MPI_Win_get_attr) -> Result<()> {
+    let object = AttributeHolder::window(cx, args.win)?;
+    get(cx, &object, args.keyval, args.attribute_val, args.flag)
 }
 
-pub async fn delete_window_attribute(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let object = AttributeHolder::window(cx, args.i32(0))?;
-    delete(cx, object, args).await
+pub async fn delete_window_attribute(
+    cx: &mut CallContext<'_>,
+    args: MPI_Win_delete_attr,
+) -> Result<()> {
+    let object = AttributeHolder::window(cx, args.win)?;
+    delete(cx, object, args.keyval).await
 }
 
 pub async fn delete_window_attributes(cx: &mut CallContext<'_>, handle: i32) -> Result<()> {

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes};
 
 use super::{non_null, too_many_handles};
+use crate::api::context::CallContext;
 use crate::comm::Communicator;
 use crate::constants as c;
-use crate::context::CallContext;
 use crate::engine::RankEndpoint;
 use crate::error::{Result, error};
 use crate::exchange::{self, ExchangeGroup};

@@ -2,18 +2,19 @@
 
 use super::construct::{CommPlan, ParentComm, clear_handle, exchange_plans, write_comm};
 use super::support;
+use crate::api::context::CallContext;
+use crate::arguments::*;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
 use crate::context_ids::STRING_TAGGED;
 use crate::error::{MpiError, Result, error};
 use crate::exchange::{ExchangeGroup, mismatched_calls};
 use crate::group::ProcessGroup;
 
 /// `MPI_Comm_create`. The groups that the ranks pass must be identical or disjoint.
-pub async fn create(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let comm = cx.rank().comm(args.i32(0))?;
-    let group = cx.rank().group(args.i32(1))?;
-    clear_handle(cx, args.ptr(2))?;
+pub async fn create(cx: &mut CallContext<'_>, args: MPI_Comm_create) -> Result<()> {
+    let comm = cx.rank().comm(args.comm)?;
+    let group = cx.rank().group(args.group)?;
+    clear_handle(cx, args.newcomm)?;
     if !group.is_subset_of(&comm.group) {
         return error(c::MPI_ERR_GROUP, "the group is not a subset of the communicator's group");
     }
@@ -37,15 +38,15 @@ pub async fn create(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()
         }
     };
     let new_comm = ParentComm(comm).create_child(cx, context, group, remote);
-    write_comm(cx, args.ptr(2), new_comm)
+    write_comm(cx, args.newcomm, new_comm)
 }
 
 /// `MPI_Comm_create_group`, which only the members of the group call.
-pub async fn create_group(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let comm = super::construct::intracomm(cx, args.i32(0))?;
-    let group = cx.rank().group(args.i32(1))?;
-    let tag = args.i32(2);
-    clear_handle(cx, args.ptr(3))?;
+pub async fn create_group(cx: &mut CallContext<'_>, args: MPI_Comm_create_group) -> Result<()> {
+    let comm = super::construct::intracomm(cx, args.comm)?;
+    let group = cx.rank().group(args.group)?;
+    let tag = args.tag;
+    clear_handle(cx, args.newcomm)?;
     if tag < 0 {
         return error(c::MPI_ERR_TAG, format!("invalid tag {tag}"));
     }
@@ -56,17 +57,20 @@ pub async fn create_group(cx: &mut CallContext<'_>, args: &CallArguments) -> Res
         return Ok(());
     };
     let new_comm = ParentComm(comm).create_child(cx, context, group, None);
-    write_comm(cx, args.ptr(3), new_comm)
+    write_comm(cx, args.newcomm, new_comm)
 }
 
 /// `MPI_Comm_create_from_group`. There is no parent communicator; the members find each other by a
 /// string tag.
-pub async fn create_from_group(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let group = cx.rank().group(args.i32(0))?;
-    let channel = hash_string_tag(cx, args.ptr(1))?;
-    let info = support::hints(cx, args.i32(2))?;
-    let errhandler = support::errhandler(cx, args.i32(3))?;
-    clear_handle(cx, args.ptr(4))?;
+pub async fn create_from_group(
+    cx: &mut CallContext<'_>,
+    args: MPI_Comm_create_from_group,
+) -> Result<()> {
+    let group = cx.rank().group(args.group)?;
+    let channel = hash_string_tag(cx, args.stringtag)?;
+    let info = support::hints(cx, args.info)?;
+    let errhandler = support::errhandler(cx, args.errhandler)?;
+    clear_handle(cx, args.newcomm)?;
     let Some(context) = agree_on_context(cx, &group, channel).await? else {
         return match group.size() {
             0 => Ok(()),
@@ -81,7 +85,7 @@ pub async fn create_from_group(cx: &mut CallContext<'_>, args: &CallArguments) -
         let mut state = new_comm.state.lock();
         (state.info, state.errhandler) = (info, errhandler);
     }
-    write_comm(cx, args.ptr(4), new_comm)
+    write_comm(cx, args.newcomm, new_comm)
 }
 
 /// Agrees on a context among the members of a group. Returns `None` on a rank that is not a member.

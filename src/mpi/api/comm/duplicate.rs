@@ -5,21 +5,22 @@ use std::sync::{Arc, OnceLock};
 use super::attributes::{self, AttributeHolder, CopiedAttributes};
 use super::construct::{self, CommPlan, CommPlans, clear_handle, exchange_plans, insert};
 use super::support::{self, InfoHints};
+use crate::api::context::CallContext;
 use crate::api::p2p::RequestEntry;
+use crate::arguments::*;
 use crate::attributes::AttributeValues;
 use crate::comm::Communicator;
-use crate::context::{CallArguments, CallContext};
 use crate::engine::{RankRequest, RequestStatus};
 use crate::error::Result;
 use crate::exchange::{self, ExchangeGroup};
 
-pub async fn dup(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    duplicate(cx, args.i32(0), InfoHints::new(), args.ptr(1)).await
+pub async fn dup(cx: &mut CallContext<'_>, args: MPI_Comm_dup) -> Result<()> {
+    duplicate(cx, args.comm, InfoHints::new(), args.newcomm).await
 }
 
-pub async fn dup_with_info(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let info = support::hints(cx, args.i32(1))?;
-    duplicate(cx, args.i32(0), info, args.ptr(2)).await
+pub async fn dup_with_info(cx: &mut CallContext<'_>, args: MPI_Comm_dup_with_info) -> Result<()> {
+    let info = support::hints(cx, args.info)?;
+    duplicate(cx, args.comm, info, args.newcomm).await
 }
 
 async fn duplicate(
@@ -71,13 +72,13 @@ fn build_duplicate(
     new_comm
 }
 
-pub async fn idup(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    start_duplicate(cx, args.i32(0), InfoHints::new(), args.ptr(1), args.ptr(2)).await
+pub async fn idup(cx: &mut CallContext<'_>, args: MPI_Comm_idup) -> Result<()> {
+    start_duplicate(cx, args.comm, InfoHints::new(), args.newcomm, args.request).await
 }
 
-pub async fn idup_with_info(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let info = support::hints(cx, args.i32(1))?;
-    start_duplicate(cx, args.i32(0), info, args.ptr(2), args.ptr(3)).await
+pub async fn idup_with_info(cx: &mut CallContext<'_>, args: MPI_Comm_idup_with_info) -> Result<()> {
+    let info = support::hints(cx, args.info)?;
+    start_duplicate(cx, args.comm, info, args.newcomm, args.request).await
 }
 
 /// Copies the attributes immediately. The new handle becomes usable when the request completes.

@@ -1,9 +1,10 @@
 //! Group accessors, constructors and destructors.
 
 use super::{checked_count, non_null, too_many_handles};
+use crate::api::context::CallContext;
 use crate::api::env::session;
+use crate::arguments::*;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
 use crate::error::{Result, error};
 use crate::group::{GroupComparison, ProcessGroup};
 
@@ -24,25 +25,25 @@ fn write_group(cx: &mut CallContext<'_>, address: u32, group: ProcessGroup) -> R
     cx.memory().write_i32(address, handle)
 }
 
-pub fn size(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let size = cx.rank().group(args.i32(0))?.size();
-    cx.memory().write_i32(non_null(args.ptr(1))?, size.cast_signed())
+pub fn size(cx: &mut CallContext<'_>, args: MPI_Group_size) -> Result<()> {
+    let size = cx.rank().group(args.group)?.size();
+    cx.memory().write_i32(non_null(args.size)?, size.cast_signed())
 }
 
-pub fn rank(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+pub fn rank(cx: &mut CallContext<'_>, args: MPI_Group_rank) -> Result<()> {
     let world_rank = cx.rank().endpoint.rank();
-    let rank = cx.rank().group(args.i32(0))?.rank_of(world_rank);
+    let rank = cx.rank().group(args.group)?.rank_of(world_rank);
     let rank = rank.map_or(c::MPI_UNDEFINED, u32::cast_signed);
-    cx.memory().write_i32(non_null(args.ptr(1))?, rank)
+    cx.memory().write_i32(non_null(args.rank)?, rank)
 }
 
-pub fn translate_ranks(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (from, to) = (cx.rank().group(args.i32(0))?, cx.rank().group(args.i32(3))?);
-    let count = checked_count(args.int(1), usize::MAX, c::MPI_ERR_ARG, "ranks")?;
+pub fn translate_ranks(cx: &mut CallContext<'_>, args: MPI_Group_translate_ranks) -> Result<()> {
+    let (from, to) = (cx.rank().group(args.group1)?, cx.rank().group(args.group2)?);
+    let count = checked_count(args.n.into(), usize::MAX, c::MPI_ERR_ARG, "ranks")?;
     if count == 0 {
         return Ok(());
     }
-    let (ranks, results) = (non_null(args.ptr(2))?, non_null(args.ptr(4))?);
+    let (ranks, results) = (non_null(args.ranks1)?, non_null(args.ranks2)?);
     let translated = |rank: i64| {
         if rank == i64::from(c::MPI_PROC_NULL) {
             return Ok(rank);
@@ -62,106 +63,98 @@ pub fn translate_ranks(cx: &mut CallContext<'_>, args: &CallArguments) -> Result
     Ok(())
 }
 
-pub fn compare(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (one, other) = (cx.rank().group(args.i32(0))?, cx.rank().group(args.i32(1))?);
+pub fn compare(cx: &mut CallContext<'_>, args: MPI_Group_compare) -> Result<()> {
+    let (one, other) = (cx.rank().group(args.group1)?, cx.rank().group(args.group2)?);
     let result = match one.compare(&other) {
         GroupComparison::Identical => c::MPI_IDENT,
         GroupComparison::Similar => c::MPI_SIMILAR,
         GroupComparison::Unequal => c::MPI_UNEQUAL,
     };
-    cx.memory().write_i32(non_null(args.ptr(2))?, result)
+    cx.memory().write_i32(non_null(args.result)?, result)
 }
 
-fn combine(
+pub fn combine(
     cx: &mut CallContext<'_>,
-    args: &CallArguments,
+    args: MPI_Group_union,
     set_operation: fn(&ProcessGroup, &ProcessGroup) -> ProcessGroup,
 ) -> Result<()> {
-    let (one, other) = (cx.rank().group(args.i32(0))?, cx.rank().group(args.i32(1))?);
-    write_group(cx, args.ptr(2), set_operation(&one, &other))
-}
-
-pub fn union(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    combine(cx, args, ProcessGroup::union)
-}
-
-pub fn intersection(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    combine(cx, args, ProcessGroup::intersection)
-}
-
-pub fn difference(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    combine(cx, args, ProcessGroup::difference)
+    let (one, other) = (cx.rank().group(args.group1)?, cx.rank().group(args.group2)?);
+    write_group(cx, args.newgroup, set_operation(&one, &other))
 }
 
 /// Parses a group and an array of ranks or ranges, of `width` integers each. The ranks must be
 /// distinct, so the group's size bounds the length of the array.
 fn parse_array(
     cx: &mut CallContext<'_>,
-    args: &CallArguments,
-    what: &str,
-    width: usize,
+    group: i32,
+    n: i32,
+    array: u32,
+    (what, width): (&str, usize),
 ) -> Result<(ProcessGroup, Vec<i64>)> {
-    let group = cx.rank().group(args.i32(0))?;
-    let class = if args.int(1) < 0 { c::MPI_ERR_ARG } else { c::MPI_ERR_RANK };
-    let numbers = match checked_count(args.int(1), group.members().len(), class, what)? {
+    let group = cx.rank().group(group)?;
+    let class = if n < 0 { c::MPI_ERR_ARG } else { c::MPI_ERR_RANK };
+    let numbers = match checked_count(n.into(), group.members().len(), class, what)? {
         0 => Vec::new(),
-        count => cx.memory().read_array(non_null(args.ptr(2))?, count * width, false)?,
+        count => cx.memory().read_array(non_null(array)?, count * width, false)?,
     };
     Ok((group, numbers))
 }
 
-pub fn incl(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (group, ranks) = parse_array(cx, args, "ranks", 1)?;
-    write_group(cx, args.ptr(3), group.incl(&ranks)?)
+pub fn incl(cx: &mut CallContext<'_>, args: MPI_Group_incl) -> Result<()> {
+    let (group, ranks) = parse_array(cx, args.group, args.n, args.ranks, ("ranks", 1))?;
+    write_group(cx, args.newgroup, group.incl(&ranks)?)
 }
 
-pub fn excl(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (group, ranks) = parse_array(cx, args, "ranks", 1)?;
-    write_group(cx, args.ptr(3), group.excl(&ranks)?)
+pub fn excl(cx: &mut CallContext<'_>, args: MPI_Group_excl) -> Result<()> {
+    let (group, ranks) = parse_array(cx, args.group, args.n, args.ranks, ("ranks", 1))?;
+    write_group(cx, args.newgroup, group.excl(&ranks)?)
 }
 
-pub fn range_incl(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (group, ranges) = parse_array(cx, args, "ranges", 3)?;
+pub fn range_incl(cx: &mut CallContext<'_>, args: MPI_Group_range_incl) -> Result<()> {
+    let (group, ranges) = parse_array(cx, args.group, args.n, args.ranges, ("ranges", 3))?;
     let ranks = group.expand_ranges(ranges.as_chunks::<3>().0)?;
-    write_group(cx, args.ptr(3), group.incl(&ranks)?)
+    write_group(cx, args.newgroup, group.incl(&ranks)?)
 }
 
-pub fn range_excl(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (group, ranges) = parse_array(cx, args, "ranges", 3)?;
+pub fn range_excl(cx: &mut CallContext<'_>, args: MPI_Group_range_excl) -> Result<()> {
+    let (group, ranges) = parse_array(cx, args.group, args.n, args.ranges, ("ranges", 3))?;
     let ranks = group.expand_ranges(ranges.as_chunks::<3>().0)?;
-    write_group(cx, args.ptr(3), group.excl(&ranks)?)
+    write_group(cx, args.newgroup, group.excl(&ranks)?)
 }
 
 /// Freeing `MPI_GROUP_EMPTY` is allowed, and only resets the program's handle.
-pub fn free(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let address = non_null(args.ptr(0))?;
+pub fn free(cx: &mut CallContext<'_>, args: MPI_Group_free) -> Result<()> {
+    let address = non_null(args.group)?;
     let handle = cx.memory().read_i32(address)?;
     cx.rank().group(handle)?;
     cx.rank().groups.remove(handle);
     cx.memory().write_i32(address, c::MPI_GROUP_NULL)
 }
 
-pub fn of_comm(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let comm = cx.rank().comm(args.i32(0))?;
+pub fn of_comm(cx: &mut CallContext<'_>, args: MPI_Comm_group) -> Result<()> {
+    let comm = cx.rank().comm(args.comm)?;
     let group = match comm.session == comm.group.session() {
         true => comm.group.clone(),
         false => ProcessGroup::in_session(comm.group.members().to_vec(), comm.session),
     };
-    write_group(cx, args.ptr(1), group)
+    write_group(cx, args.group, group)
 }
 
-pub fn remote_of_comm(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    match &cx.rank().comm(args.i32(0))?.remote {
-        Some(remote) => write_group(cx, args.ptr(1), remote.clone()),
+pub fn remote_of_comm(cx: &mut CallContext<'_>, args: MPI_Comm_remote_group) -> Result<()> {
+    match &cx.rank().comm(args.comm)?.remote {
+        Some(remote) => write_group(cx, args.group, remote.clone()),
         None => error(c::MPI_ERR_COMM, "the communicator is not an intercommunicator"),
     }
 }
 
-pub fn from_session_pset(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+pub fn from_session_pset(
+    cx: &mut CallContext<'_>,
+    args: MPI_Group_from_session_pset,
+) -> Result<()> {
     let max = c::MPI_MAX_PSET_NAME_LEN.cast_unsigned() as usize;
-    let Some(name) = cx.memory().read_string(non_null(args.ptr(1))?, max)? else {
+    let Some(name) = cx.memory().read_string(non_null(args.pset_name)?, max)? else {
         return error(c::MPI_ERR_ARG, "the process set name is too long");
     };
-    let group = session::process_set_group(cx, args.i32(0), &name)?;
-    write_group(cx, args.ptr(2), group)
+    let group = session::process_set_group(cx, args.session, &name)?;
+    write_group(cx, args.newgroup, group)
 }

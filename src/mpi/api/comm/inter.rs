@@ -5,8 +5,9 @@ use bytes::Bytes;
 use super::construct::{CommPlan, ParentComm, clear_handle, exchange_plans, intracomm, write_comm};
 use super::create::hash_string_tag;
 use super::support;
+use crate::api::context::CallContext;
+use crate::arguments::*;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
 use crate::error::{Result, error};
 use crate::exchange::{
     ExchangeGroup, ExchangePayload, LeaderPair, class_of, decode_list, encode_list,
@@ -15,10 +16,10 @@ use crate::exchange::{
 use crate::group::ProcessGroup;
 
 /// `MPI_Intercomm_create`. The leaders of the two groups communicate over a peer communicator.
-pub async fn create(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let comm = intracomm(cx, args.i32(0))?;
-    let leader = checked_leader(&comm.group, args.int(1))?;
-    clear_handle(cx, args.ptr(5))?;
+pub async fn create(cx: &mut CallContext<'_>, args: MPI_Intercomm_create) -> Result<()> {
+    let comm = intracomm(cx, args.local_comm)?;
+    let leader = checked_leader(&comm.group, args.local_leader.into())?;
+    clear_handle(cx, args.newintercomm)?;
     let pair = match leader == comm.rank {
         false => Ok(None),
         true => leader_pair(cx, args).map(Some),
@@ -27,16 +28,18 @@ pub async fn create(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()
     let (context, remote) = exchange_groups(cx, exchange_group, pair, &comm.group).await?;
     let group = comm.group.clone();
     let new_comm = ParentComm(comm).create_child(cx, context, group, Some(remote));
-    write_comm(cx, args.ptr(5), new_comm)
+    write_comm(cx, args.newintercomm, new_comm)
 }
 
 /// Parses the peer communicator, the remote leader and the tag, which are significant only at the
 /// leader.
-fn leader_pair(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<LeaderPair> {
-    let (peers, tag) = (cx.rank().comm(args.i32(2))?, args.i32(4));
-    let other = u32::try_from(args.i32(3)).ok().and_then(|rank| peers.peers().world_rank(rank));
+fn leader_pair(cx: &mut CallContext<'_>, args: MPI_Intercomm_create) -> Result<LeaderPair> {
+    let (peers, tag) = (cx.rank().comm(args.peer_comm)?, args.tag);
+    let other =
+        u32::try_from(args.remote_leader).ok().and_then(|rank| peers.peers().world_rank(rank));
     let Some(other) = other else {
-        let reason = format!("invalid remote leader {} in the peer communicator", args.i32(3));
+        let reason =
+            format!("invalid remote leader {} in the peer communicator", args.remote_leader);
         return error(c::MPI_ERR_RANK, reason);
     };
     if tag < 0 {
@@ -46,16 +49,19 @@ fn leader_pair(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<LeaderP
 }
 
 /// `MPI_Intercomm_create_from_groups`. The leaders find each other by a string tag.
-pub async fn create_from_groups(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let group = cx.rank().group(args.i32(0))?;
-    let channel = hash_string_tag(cx, args.ptr(4))?;
-    let info = support::hints(cx, args.i32(5))?;
-    let errhandler = support::errhandler(cx, args.i32(6))?;
-    clear_handle(cx, args.ptr(7))?;
+pub async fn create_from_groups(
+    cx: &mut CallContext<'_>,
+    args: MPI_Intercomm_create_from_groups,
+) -> Result<()> {
+    let group = cx.rank().group(args.local_group)?;
+    let channel = hash_string_tag(cx, args.stringtag)?;
+    let info = support::hints(cx, args.info)?;
+    let errhandler = support::errhandler(cx, args.errhandler)?;
+    clear_handle(cx, args.newintercomm)?;
     let Some(rank) = group.rank_of(cx.rank().endpoint.rank()) else {
         return error(c::MPI_ERR_GROUP, "the calling rank is not in the local group");
     };
-    let leader = checked_leader(&group, args.int(1))?;
+    let leader = checked_leader(&group, args.local_leader.into())?;
     let pair = match leader == rank {
         false => Ok(None),
         true => remote_leader(cx, args)
@@ -72,12 +78,12 @@ pub async fn create_from_groups(cx: &mut CallContext<'_>, args: &CallArguments) 
         let mut state = new_comm.state.lock();
         (state.info, state.errhandler) = (info, errhandler);
     }
-    write_comm(cx, args.ptr(7), new_comm)
+    write_comm(cx, args.newintercomm, new_comm)
 }
 
-fn remote_leader(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<u32> {
-    let remote = cx.rank().group(args.i32(2))?;
-    let other = checked_leader(&remote, args.int(3))?;
+fn remote_leader(cx: &mut CallContext<'_>, args: MPI_Intercomm_create_from_groups) -> Result<u32> {
+    let remote = cx.rank().group(args.remote_group)?;
+    let other = checked_leader(&remote, args.remote_leader.into())?;
     Ok(remote.world_rank(other).expect("the leader was checked to be in the group"))
 }
 
@@ -143,14 +149,14 @@ fn join_if_disjoint(
 }
 
 /// `MPI_Intercomm_merge`. The group that sets `high` is ordered after the one that does not.
-pub async fn merge(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let comm = cx.rank().comm(args.i32(0))?;
-    clear_handle(cx, args.ptr(2))?;
+pub async fn merge(cx: &mut CallContext<'_>, args: MPI_Intercomm_merge) -> Result<()> {
+    let comm = cx.rank().comm(args.intercomm)?;
+    clear_handle(cx, args.newintracomm)?;
     let Some(remote) = comm.remote.clone() else {
         return error(c::MPI_ERR_COMM, "only an intercommunicator can be merged");
     };
     let plan =
-        CommPlan { numbers: (i32::from(args.i32(1) != 0), 0), ..CommPlan::with_new_context(cx) };
+        CommPlan { numbers: (i32::from(args.high != 0), 0), ..CommPlan::with_new_context(cx) };
     let plans = exchange_plans(cx, &comm, Ok(plan)).await?;
     let (Some(local_plan), Some(remote_plan)) = (plans.local.first(), plans.remote.first()) else {
         return Err(mismatched_calls());
@@ -164,5 +170,5 @@ pub async fn merge(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()>
     };
     let context = local_plan.context.min(remote_plan.context);
     let new_comm = ParentComm(comm).create_child(cx, context, group, None);
-    write_comm(cx, args.ptr(2), new_comm)
+    write_comm(cx, args.newintracomm, new_comm)
 }

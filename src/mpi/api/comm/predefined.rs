@@ -2,9 +2,10 @@
 //! pointer to each value.
 
 use super::non_null;
+use crate::api::context::CallContext;
 use crate::api::p2p::TAG_UB;
+use crate::arguments::*;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
 use crate::error::{MpiError, Result};
 
 /// The predefined keys, in the order in which their values are stored in guest memory.
@@ -39,8 +40,8 @@ pub fn value(cx: &mut CallContext<'_>, key: i32) -> Option<i32> {
 }
 
 /// Stores the value in guest memory, and writes its address to the output argument.
-pub async fn get(cx: &mut CallContext<'_>, args: &CallArguments, value: i32) -> Result<()> {
-    let (output, flag) = (non_null(args.ptr(2))?, non_null(args.ptr(3))?);
+pub async fn get(cx: &mut CallContext<'_>, args: MPI_Comm_get_attr, value: i32) -> Result<()> {
+    let (output, flag) = (non_null(args.attribute_val)?, non_null(args.flag)?);
     let block = match cx.rank().comm.predefined {
         Some(block) => block,
         None => {
@@ -52,7 +53,7 @@ pub async fn get(cx: &mut CallContext<'_>, args: &CallArguments, value: i32) -> 
             block
         }
     };
-    let index = KEYS.iter().position(|key| *key == args.i32(1));
+    let index = KEYS.iter().position(|key| *key == args.keyval);
     let index = index.expect("only predefined keys have a predefined value");
     let value_address = block + u32::try_from(index * 4).unwrap_or(0);
     cx.memory().write_i32(value_address, value)?;

@@ -4,21 +4,22 @@ use std::sync::Arc;
 
 use super::construct::{CommPlan, CommPlans, ParentComm, clear_handle, exchange_plans, write_comm};
 use super::support::{self, InfoHints};
+use crate::api::context::CallContext;
+use crate::arguments::*;
 use crate::comm::Communicator;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
 use crate::error::{Result, error};
 use crate::group::ProcessGroup;
 
-pub async fn split(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let comm = cx.rank().comm(args.i32(0))?;
-    let (color, key) = (args.i32(1), args.i32(2));
-    clear_handle(cx, args.ptr(3))?;
+pub async fn split(cx: &mut CallContext<'_>, args: MPI_Comm_split) -> Result<()> {
+    let comm = cx.rank().comm(args.comm)?;
+    let (color, key) = (args.color, args.key);
+    clear_handle(cx, args.newcomm)?;
     if color < 0 && color != c::MPI_UNDEFINED {
         return error(c::MPI_ERR_ARG, format!("invalid color {color}"));
     }
     let new_comm = split_by_color(cx, comm, color, key).await?;
-    write_comm(cx, args.ptr(3), new_comm)
+    write_comm(cx, args.newcomm, new_comm)
 }
 
 /// Creates the communicator of all ranks with this color, ordered by key and then by rank.
@@ -93,11 +94,11 @@ fn guided_scope(kind: i32, info: &InfoHints) -> SplitScope {
     }
 }
 
-pub async fn split_type(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let comm = cx.rank().comm(args.i32(0))?;
-    let (kind, key) = (args.i32(1), args.i32(2));
-    let info = support::hints(cx, args.i32(3))?;
-    clear_handle(cx, args.ptr(4))?;
+pub async fn split_type(cx: &mut CallContext<'_>, args: MPI_Comm_split_type) -> Result<()> {
+    let comm = cx.rank().comm(args.comm)?;
+    let (kind, key) = (args.split_type, args.key);
+    let info = support::hints(cx, args.info)?;
+    clear_handle(cx, args.newcomm)?;
     let scope = match kind {
         c::MPI_UNDEFINED => SplitScope::None,
         c::MPI_COMM_TYPE_SHARED => SplitScope::Node,
@@ -122,8 +123,8 @@ pub async fn split_type(cx: &mut CallContext<'_>, args: &CallArguments) -> Resul
         new_comm.state.lock().info.insert(RESOURCE_TYPE_KEY.to_vec(), SHARED_MEMORY.to_vec());
         // An unguided split reports the resource that it chose in the program's info object.
         if kind == c::MPI_COMM_TYPE_HW_UNGUIDED {
-            support::set_hint(cx.rank(), args.i32(3), RESOURCE_TYPE_KEY, SHARED_MEMORY);
+            support::set_hint(cx.rank(), args.info, RESOURCE_TYPE_KEY, SHARED_MEMORY);
         }
     }
-    write_comm(cx, args.ptr(4), new_comm)
+    write_comm(cx, args.newcomm, new_comm)
 }

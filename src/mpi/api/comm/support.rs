@@ -1,17 +1,12 @@
 //! Wrappers around the functions of other sections that communicators need.
 
 use crate::abi::HandleKind;
+use crate::api::context::CallContext;
 use crate::api::env::{handlers, info};
 use crate::comm::Errhandler;
-use crate::context::CallContext;
 use crate::error::Result;
 
-pub use info::{InfoHints, hints, set_hint};
-
-/// Creates an info object and returns its handle.
-pub fn insert_hints(cx: &mut CallContext<'_>, hints: InfoHints) -> Result<i32> {
-    info::insert(cx.rank(), hints)
-}
+pub use info::{InfoHints, hints, set_hint, write_info};
 
 /// Resolves the handle of a communicator error handler.
 pub fn errhandler(cx: &mut CallContext<'_>, handle: i32) -> Result<Errhandler> {

@@ -7,8 +7,8 @@ use faasm_wire::processes::{ModuleFile, ProcessOptions, SpawnCommand};
 
 use super::keys;
 use crate::api::comm::{hints, non_null};
+use crate::api::context::CallContext;
 use crate::constants as c;
-use crate::context::CallContext;
 use crate::error::{MpiError, Result, error};
 use crate::hints::InfoHints;
 

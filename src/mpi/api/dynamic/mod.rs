@@ -21,29 +21,30 @@ use faasm_instance::ranks::ProcessManager;
 use faasm_wire::processes::{GroupOffer, ProcessError, ProcessReply, ProcessRequest, SpawnedRank};
 
 use super::comm::{CommPlan, ParentComm, intracomm, non_null, write_comm};
+use crate::api::context::CallContext;
+use crate::api::handler::{HandlerTable, handlers};
+use crate::api::rank::MpiRank;
+use crate::arguments::*;
 use crate::comm::{Communicator, Errhandler};
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
-use crate::dispatch::{HandlerTable, MpiHandler, waits};
 use crate::engine::RankRequest;
 use crate::error::{MpiError, Result, error};
 use crate::exchange::{ExchangeGroup, class_of};
 use crate::group::ProcessGroup;
-use crate::rank::MpiRank;
 
-pub const TABLE: HandlerTable = &[
-    ("MPI_Comm_spawn", waits!(spawn::single)),
-    ("MPI_Comm_spawn_multiple", waits!(spawn::multiple)),
-    ("MPI_Comm_get_parent", MpiHandler::Now(get_parent)),
-    ("MPI_Open_port", waits!(ports::open)),
-    ("MPI_Close_port", waits!(ports::close)),
-    ("MPI_Comm_accept", waits!(ports::accept)),
-    ("MPI_Comm_connect", waits!(ports::connect)),
-    ("MPI_Publish_name", waits!(ports::publish)),
-    ("MPI_Unpublish_name", waits!(ports::unpublish)),
-    ("MPI_Lookup_name", waits!(ports::lookup)),
-    ("MPI_Comm_join", MpiHandler::Now(ports::join)),
-];
+pub const TABLE: HandlerTable = handlers! {
+    MPI_Comm_spawn => Wait(spawn::single),
+    MPI_Comm_spawn_multiple => Wait(spawn::multiple),
+    MPI_Comm_get_parent => Now(get_parent),
+    MPI_Open_port => Wait(ports::open),
+    MPI_Close_port => Wait(ports::close),
+    MPI_Comm_accept => Wait(ports::accept),
+    MPI_Comm_connect => Wait(ports::connect),
+    MPI_Publish_name => Wait(ports::publish),
+    MPI_Unpublish_name => Wait(ports::unpublish),
+    MPI_Lookup_name => Wait(ports::lookup),
+    MPI_Comm_join => Now(ports::join),
+};
 
 /// How a rank was started, and how it reaches its launcher.
 #[derive(Default)]
@@ -55,7 +56,7 @@ pub struct DynamicApiState {
     /// The handle of the intercommunicator to the parents.
     parent: Option<i32>,
     /// Requests that were freed before they were complete, with their contexts.
-    freed: Vec<(u64, Arc<RankRequest>)>,
+    pub freed: Vec<(u64, Arc<RankRequest>)>,
 }
 
 impl DynamicApiState {
@@ -80,12 +81,6 @@ impl DynamicApiState {
     }
 }
 
-/// Returns a rank's requests in a context that may be incomplete, including freed ones.
-pub fn pending_requests(rank: &MpiRank, context: u64) -> Vec<Arc<RankRequest>> {
-    let all = rank.p2p.in_flight().chain(rank.dynamic.freed.iter().cloned());
-    all.filter(|(other, _)| *other == context).map(|(_, request)| request).collect()
-}
-
 /// Creates the parent communicator of a spawned rank, and sets its initial error handler.
 pub fn attach_parents(rank: &mut MpiRank, spawned: Box<SpawnedRank>) {
     let GroupOffer { context, members } = &spawned.parents;
@@ -102,9 +97,9 @@ pub fn attach_parents(rank: &mut MpiRank, spawned: Box<SpawnedRank>) {
     rank.dynamic.spawned = Some(spawned);
 }
 
-fn get_parent(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+fn get_parent(cx: &mut CallContext<'_>, args: MPI_Comm_get_parent) -> Result<()> {
     let parent = cx.rank().dynamic.parent.unwrap_or(c::MPI_COMM_NULL);
-    cx.memory().write_i32(args.ptr(0), parent)
+    cx.memory().write_i32(args.parent, parent)
 }
 
 /// Sends a request to the launcher and waits for the reply. A failure has the given error class.
@@ -134,14 +129,14 @@ struct RootedCall {
 }
 
 impl RootedCall {
-    /// Parses the root, the communicator and the output, which are consecutive arguments.
-    fn begin(cx: &mut CallContext<'_>, args: &CallArguments, root_at: usize) -> Result<Self> {
-        let (comm, root) = (intracomm(cx, args.i32(root_at + 1))?, args.i32(root_at));
+    /// Validates the arguments, and writes `MPI_COMM_NULL` to `output`.
+    fn begin(cx: &mut CallContext<'_>, root: i32, comm: i32, output: u32) -> Result<Self> {
+        let comm = intracomm(cx, comm)?;
         let size = comm.group.size();
         let Some(root) = u32::try_from(root).ok().filter(|root| *root < size) else {
             return error(c::MPI_ERR_ROOT, format!("invalid root {root} (group size {size})"));
         };
-        let output = non_null(args.ptr(root_at + 2))?;
+        let output = non_null(output)?;
         cx.memory().write_i32(output, c::MPI_COMM_NULL)?;
         let participants = ExchangeGroup::for_comm(&cx.rank().endpoint, &comm).with_leader(root);
         Ok(Self { comm, participants, output })

@@ -8,8 +8,9 @@ use faasm_wire::processes::{MAX_SERVICE_NAME, PortRequest, ProcessReply, Process
 
 use super::{RootedCall, keys, request, unexpected_reply};
 use crate::api::comm::{CommPlan, hints, non_null};
+use crate::api::context::CallContext;
+use crate::arguments::*;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
 use crate::error::{MpiError, Result, error};
 use crate::group::ProcessGroup;
 
@@ -32,28 +33,28 @@ fn write_port(cx: &CallContext<'_>, address: u32, reply: &ProcessReply) -> Resul
     cx.memory().write_string(address, name, c::MPI_MAX_PORT_NAME as usize)
 }
 
-pub async fn open(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    hints(cx, args.i32(0))?;
-    let output = non_null(args.ptr(1))?;
+pub async fn open(cx: &mut CallContext<'_>, args: MPI_Open_port) -> Result<()> {
+    hints(cx, args.info)?;
+    let output = non_null(args.port_name)?;
     let reply = ask(cx, PortRequest::Open, c::MPI_ERR_PORT).await?;
     write_port(cx, output, &reply)
 }
 
-pub async fn close(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let port = read_name(cx, args.ptr(0), c::MPI_ERR_PORT)?;
+pub async fn close(cx: &mut CallContext<'_>, args: MPI_Close_port) -> Result<()> {
+    let port = read_name(cx, args.port_name, c::MPI_ERR_PORT)?;
     ask(cx, PortRequest::Close(port), c::MPI_ERR_PORT).await.map(drop)
 }
 
-pub async fn accept(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+pub async fn accept(cx: &mut CallContext<'_>, args: MPI_Comm_accept) -> Result<()> {
     establish(cx, args, true).await
 }
 
-pub async fn connect(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+pub async fn connect(cx: &mut CallContext<'_>, args: MPI_Comm_connect) -> Result<()> {
     establish(cx, args, false).await
 }
 
-async fn establish(cx: &mut CallContext<'_>, args: &CallArguments, is_server: bool) -> Result<()> {
-    let call = RootedCall::begin(cx, args, 2)?;
+async fn establish(cx: &mut CallContext<'_>, args: MPI_Comm_accept, is_server: bool) -> Result<()> {
+    let call = RootedCall::begin(cx, args.root, args.comm, args.newcomm)?;
     let own = match call.is_root() {
         true => Some(meet(cx, args, &call, is_server).await),
         false => None,
@@ -65,12 +66,12 @@ async fn establish(cx: &mut CallContext<'_>, args: &CallArguments, is_server: bo
 /// Waits at the port for the other root. Returns a plan with the context and the remote group.
 async fn meet(
     cx: &mut CallContext<'_>,
-    args: &CallArguments,
+    args: MPI_Comm_accept,
     call: &RootedCall,
     is_server: bool,
 ) -> Result<Bytes> {
-    let port = read_name(cx, args.ptr(0), c::MPI_ERR_PORT)?;
-    let timeout = keys::timeout(&hints(cx, args.i32(1))?)?;
+    let port = read_name(cx, args.port_name, c::MPI_ERR_PORT)?;
+    let timeout = keys::timeout(&hints(cx, args.info)?)?;
     let offer = call.offer(cx);
     let context = offer.context;
     let (wait, timeout) = match is_server {
@@ -86,34 +87,34 @@ async fn meet(
     Ok(CommPlan { context, group: peer.members, ..CommPlan::default() }.encode())
 }
 
-pub async fn publish(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let service = read_name(cx, args.ptr(0), c::MPI_ERR_SERVICE)?;
-    hints(cx, args.i32(1))?;
-    let port = read_name(cx, args.ptr(2), c::MPI_ERR_PORT)?;
+pub async fn publish(cx: &mut CallContext<'_>, args: MPI_Publish_name) -> Result<()> {
+    let service = read_name(cx, args.service_name, c::MPI_ERR_SERVICE)?;
+    hints(cx, args.info)?;
+    let port = read_name(cx, args.port_name, c::MPI_ERR_PORT)?;
     ask(cx, PortRequest::Publish(service, port), c::MPI_ERR_SERVICE).await.map(drop)
 }
 
 /// A service name has one port, so the port argument is not needed to identify it.
-pub async fn unpublish(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let service = read_name(cx, args.ptr(0), c::MPI_ERR_SERVICE)?;
-    hints(cx, args.i32(1))?;
+pub async fn unpublish(cx: &mut CallContext<'_>, args: MPI_Unpublish_name) -> Result<()> {
+    let service = read_name(cx, args.service_name, c::MPI_ERR_SERVICE)?;
+    hints(cx, args.info)?;
     ask(cx, PortRequest::Unpublish(service), c::MPI_ERR_SERVICE).await.map(drop)
 }
 
-pub async fn lookup(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let service = read_name(cx, args.ptr(0), c::MPI_ERR_NAME)?;
-    hints(cx, args.i32(1))?;
-    let output = non_null(args.ptr(2))?;
+pub async fn lookup(cx: &mut CallContext<'_>, args: MPI_Lookup_name) -> Result<()> {
+    let service = read_name(cx, args.service_name, c::MPI_ERR_NAME)?;
+    hints(cx, args.info)?;
+    let output = non_null(args.port_name)?;
     let reply = ask(cx, PortRequest::Lookup(service), c::MPI_ERR_NAME).await?;
     write_port(cx, output, &reply)
 }
 
 /// A rank cannot listen, so no socket connects two ranks. For that case the standard specifies
 /// success with `MPI_COMM_NULL`, and an untouched socket.
-pub fn join(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let file = cx.state().wasi.table.get(args.ptr(0)).ok();
+pub fn join(cx: &mut CallContext<'_>, args: MPI_Comm_join) -> Result<()> {
+    let file = cx.state().wasi.table.get(args.fd.cast_unsigned()).ok();
     if !file.is_some_and(|file| matches!(file.kind, OpenFileKind::Socket(_))) {
-        return error(c::MPI_ERR_ARG, format!("descriptor {} is not a socket", args.i32(0)));
+        return error(c::MPI_ERR_ARG, format!("descriptor {} is not a socket", args.fd));
     }
-    cx.memory().write_i32(args.ptr(1), c::MPI_COMM_NULL)
+    cx.memory().write_i32(args.intercomm, c::MPI_COMM_NULL)
 }

@@ -8,8 +8,9 @@ use faasm_wire::processes::{ProcessError, ProcessReply, ProcessRequest, SpawnReq
 use super::command::{self, CommandArguments, MAX_SPAWN_BYTES};
 use super::{RootedCall, keys, request, unexpected_reply};
 use crate::api::comm::{CommPlan, checked_count, hints};
+use crate::api::context::CallContext;
+use crate::arguments::*;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
 use crate::error::{MpiError, Result, error};
 use crate::exchange::{class_of, decode_list, encode_list, mismatched_calls};
 
@@ -19,33 +20,38 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How many error codes are written at once, so that a huge `maxprocs` needs no huge buffer.
 const CODES_PER_WRITE: usize = 4096;
 
-pub async fn single(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let call = RootedCall::begin(cx, args, 4)?;
+pub async fn single(cx: &mut CallContext<'_>, args: MPI_Comm_spawn) -> Result<()> {
+    let call = RootedCall::begin(cx, args.root, args.comm, args.intercomm)?;
     let commands = call.is_root().then(|| {
-        let (command, argv, info) = (args.ptr(0), args.ptr(1), args.i32(3));
-        Ok(vec![CommandArguments { command, argv, max_ranks: max_ranks(args.int(2))?, info }])
+        let (command, argv, info) = (args.command, args.argv, args.info);
+        let max_ranks = max_ranks(args.maxprocs.into())?;
+        Ok(vec![CommandArguments { command, argv, max_ranks, info }])
     });
-    run(cx, call, commands, args.ptr(7)).await
+    run(cx, call, commands, args.array_of_errcodes).await
 }
 
-pub async fn multiple(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let call = RootedCall::begin(cx, args, 5)?;
+pub async fn multiple(cx: &mut CallContext<'_>, args: MPI_Comm_spawn_multiple) -> Result<()> {
+    let call = RootedCall::begin(cx, args.root, args.comm, args.intercomm)?;
     let commands = call.is_root().then(|| read_commands(cx, args));
-    run(cx, call, commands, args.ptr(8)).await
+    run(cx, call, commands, args.array_of_errcodes).await
 }
 
 fn max_ranks(value: i64) -> Result<u32> {
     u32::try_from(value).map_err(|_| MpiError::arg(format!("invalid number of processes {value}")))
 }
 
-fn read_commands(cx: &CallContext<'_>, args: &CallArguments) -> Result<Vec<CommandArguments>> {
-    let count = checked_count(args.int(0), MAX_RANKS as usize, c::MPI_ERR_ARG, "commands")?;
+fn read_commands(
+    cx: &CallContext<'_>,
+    args: MPI_Comm_spawn_multiple,
+) -> Result<Vec<CommandArguments>> {
+    let count = checked_count(args.count.into(), MAX_RANKS as usize, c::MPI_ERR_ARG, "commands")?;
     if count == 0 {
         return error(c::MPI_ERR_ARG, "invalid number of commands: 0");
     }
-    let array = |index| cx.memory().read_array(args.ptr(index), count, false);
-    let argvs = if args.ptr(2) == 0 { vec![0; count] } else { array(2)? };
-    let (commands, sizes, infos) = (array(1)?, array(3)?, array(4)?);
+    let array = |address| cx.memory().read_array(address, count, false);
+    let argvs = if args.array_of_argv == 0 { vec![0; count] } else { array(args.array_of_argv)? };
+    let commands = array(args.array_of_commands)?;
+    let (sizes, infos) = (array(args.array_of_maxprocs)?, array(args.array_of_info)?);
     let command = |at: usize| {
         let (command, argv, info) = (commands[at] as u32, argvs[at] as u32, infos[at] as i32);
         Ok(CommandArguments { command, argv, max_ranks: max_ranks(sizes[at])?, info })

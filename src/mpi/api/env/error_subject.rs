@@ -1,11 +1,12 @@
 //! The objects that have error handlers, and the choice of the one that receives a call's error.
 
 use crate::abi::{AbiFunction, HandleKind};
+use crate::api::context::CallContext;
+use crate::api::rank::{InitPhase, MpiRank};
+use crate::arguments::*;
 use crate::comm::Errhandler;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
 use crate::error::{MpiError, Result};
-use crate::rank::{InitPhase, MpiRank};
 
 /// The handle of an object on which errors are raised.
 #[derive(Debug, Clone, Copy)]
@@ -27,7 +28,7 @@ impl ErrorSubject {
         }
     }
 
-    fn handle(self) -> i32 {
+    pub fn handle(self) -> i32 {
         let (Self::Comm(handle) | Self::Win(handle) | Self::File(handle) | Self::Session(handle)) =
             self;
         handle
@@ -79,8 +80,12 @@ pub fn select_handler(
     args: &CallArguments,
 ) -> (Errhandler, i32) {
     let freed = match function.name {
-        "MPI_Win_free" => cx.memory().read_i32(args.ptr(0)).ok().map(ErrorSubject::Win),
-        "MPI_File_close" => cx.memory().read_i32(args.ptr(0)).ok().map(ErrorSubject::File),
+        "MPI_Win_free" => {
+            cx.memory().read_i32(args.decode::<MPI_Win_free>().win).ok().map(ErrorSubject::Win)
+        }
+        "MPI_File_close" => {
+            cx.memory().read_i32(args.decode::<MPI_File_close>().fh).ok().map(ErrorSubject::File)
+        }
         _ => None,
     };
     let rank = cx.rank();
@@ -109,7 +114,7 @@ fn argument_subjects(
     function: &AbiFunction,
     args: &CallArguments,
 ) -> [Option<ErrorSubject>; 5] {
-    let first = |kind| function.first_handle_index(kind).map(|at| args.i32(at));
+    let first = |kind| args.first_handle(function, kind);
     let active = rank.phase == InitPhase::Active;
     let is_io = function.name.starts_with("MPI_File_") || function.name.contains("_datarep");
     let has_files = is_io && (active || rank.env.sessions.has_any());

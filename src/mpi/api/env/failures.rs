@@ -6,24 +6,25 @@ use faasm_instance::RankEvent;
 
 use crate::agree::{AgreedValue, agree};
 use crate::api::comm::construct;
+use crate::api::context::CallContext;
+use crate::api::handler::{HandlerTable, handlers};
 use crate::api::p2p::RequestEntry;
+use crate::arguments::*;
 use crate::comm::Communicator;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
-use crate::dispatch::{HandlerTable, MpiHandler, waits};
 use crate::engine::{RankRequest, RequestStatus};
 use crate::error::{Result, error};
 use crate::group::ProcessGroup;
 
-pub const TABLE: HandlerTable = &[
-    ("MPIX_Comm_revoke", MpiHandler::Now(revoke)),
-    ("MPIX_Comm_is_revoked", MpiHandler::Now(is_revoked)),
-    ("MPIX_Comm_get_failed", MpiHandler::Now(get_failed)),
-    ("MPIX_Comm_ack_failed", MpiHandler::Now(ack_failed)),
-    ("MPIX_Comm_agree", waits!(agree_flags)),
-    ("MPIX_Comm_iagree", MpiHandler::Now(iagree)),
-    ("MPIX_Comm_shrink", waits!(shrink)),
-];
+pub const TABLE: HandlerTable = handlers! {
+    MPIX_Comm_revoke => Now(revoke),
+    MPIX_Comm_is_revoked => Now(is_revoked),
+    MPIX_Comm_get_failed => Now(get_failed),
+    MPIX_Comm_ack_failed => Now(ack_failed),
+    MPIX_Comm_agree => Wait(agree_flags),
+    MPIX_Comm_iagree => Now(iagree),
+    MPIX_Comm_shrink => Wait(shrink),
+};
 
 /// Reports that the program recovers from rank failures, so that they do not count as failures of
 /// the job.
@@ -33,19 +34,19 @@ fn report_recovery(cx: &mut CallContext<'_>) {
 
 /// Makes all further operations on the communicator fail on all ranks, except for those in this
 /// file.
-fn revoke(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+fn revoke(cx: &mut CallContext<'_>, args: MPIX_Comm_revoke) -> Result<()> {
     report_recovery(cx);
-    let comm = cx.rank().comm(args.i32(0))?;
+    let comm = cx.rank().comm(args.comm)?;
     match cx.rank().endpoint.revoke(comm.context) {
         true => Ok(()),
         false => error(c::MPI_ERR_NO_MEM, "too many communicators have been revoked"),
     }
 }
 
-fn is_revoked(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let comm = cx.rank().comm(args.i32(0))?;
+fn is_revoked(cx: &mut CallContext<'_>, args: MPIX_Comm_is_revoked) -> Result<()> {
+    let comm = cx.rank().comm(args.comm)?;
     let revoked = cx.rank().endpoint.is_revoked(comm.context);
-    cx.memory().write_i32(args.ptr(1), i32::from(revoked))
+    cx.memory().write_i32(args.flag, i32::from(revoked))
 }
 
 /// Returns the failed members of a communicator as world ranks, in ascending order.
@@ -58,9 +59,9 @@ fn failed_members(cx: &mut CallContext<'_>, comm: &Communicator) -> Vec<u32> {
     failed.into_iter().filter(member).collect()
 }
 
-fn get_failed(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+fn get_failed(cx: &mut CallContext<'_>, args: MPIX_Comm_get_failed) -> Result<()> {
     report_recovery(cx);
-    let comm = cx.rank().comm(args.i32(0))?;
+    let comm = cx.rank().comm(args.comm)?;
     let failed = failed_members(cx, &comm);
     let handle = match failed.is_empty() {
         true => c::MPI_GROUP_EMPTY,
@@ -69,14 +70,14 @@ fn get_failed(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
             None => return error(c::MPI_ERR_NO_MEM, "too many groups"),
         },
     };
-    cx.memory().write_i32(args.ptr(1), handle)
+    cx.memory().write_i32(args.failedgrp, handle)
 }
 
 /// Acknowledged failures no longer interrupt a receive from `MPI_ANY_SOURCE`.
-fn ack_failed(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+fn ack_failed(cx: &mut CallContext<'_>, args: MPIX_Comm_ack_failed) -> Result<()> {
     report_recovery(cx);
-    let comm = cx.rank().comm(args.i32(0))?;
-    let Ok(count) = usize::try_from(args.int(1)) else {
+    let comm = cx.rank().comm(args.comm)?;
+    let Ok(count) = usize::try_from(args.num_to_ack) else {
         return error(c::MPI_ERR_ARG, "the number of failures to acknowledge is negative");
     };
     let failed = failed_members(cx, &comm);
@@ -88,7 +89,7 @@ fn ack_failed(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
         *acknowledged = failed.into_iter().take(count).collect();
     }
     let count = i32::try_from(acknowledged.len()).unwrap_or(i32::MAX);
-    cx.memory().write_i32(args.ptr(2), count)
+    cx.memory().write_i32(args.num_acked, count)
 }
 
 fn agreement_contribution(cx: &mut CallContext<'_>, comm: &Communicator, flag: i32) -> AgreedValue {
@@ -105,13 +106,13 @@ fn has_unacknowledged(cx: &mut CallContext<'_>, comm: &Communicator, failed: &[u
 }
 
 /// Writes the agreed flag even if the call then reports an unacknowledged failure.
-async fn agree_flags(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let comm = cx.rank().comm(args.i32(0))?;
-    let flag = cx.memory().read_i32(args.ptr(1))?;
+async fn agree_flags(cx: &mut CallContext<'_>, args: MPIX_Comm_agree) -> Result<()> {
+    let comm = cx.rank().comm(args.comm)?;
+    let flag = cx.memory().read_i32(args.flag)?;
     let (endpoint, contribution) =
         (cx.rank().endpoint.clone(), agreement_contribution(cx, &comm, flag));
     let value = cx.wait(agree(endpoint, comm.clone(), contribution)).await?;
-    cx.memory().write_i32(args.ptr(1), value.flag)?;
+    cx.memory().write_i32(args.flag, value.flag)?;
     match has_unacknowledged(cx, &comm, &value.failed) {
         true => {
             error(c::MPIX_ERR_PROC_FAILED, "a rank has failed, and its failure is not acknowledged")
@@ -120,9 +121,9 @@ async fn agree_flags(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<(
     }
 }
 
-fn iagree(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let comm = cx.rank().comm(args.i32(0))?;
-    let flag_address = args.ptr(1);
+fn iagree(cx: &mut CallContext<'_>, args: MPIX_Comm_iagree) -> Result<()> {
+    let comm = cx.rank().comm(args.comm)?;
+    let flag_address = args.flag;
     let flag = cx.memory().read_i32(flag_address)?;
     let (endpoint, contribution) =
         (cx.rank().endpoint.clone(), agreement_contribution(cx, &comm, flag));
@@ -144,19 +145,19 @@ fn iagree(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
         done.complete(RequestStatus { error, ..RequestStatus::EMPTY }, None);
     });
     let handle = cx.rank().p2p.insert_on(&parent, RequestEntry::Once(request))?;
-    cx.memory().write_i32(args.ptr(2), handle)
+    cx.memory().write_i32(args.request, handle)
 }
 
 /// Creates a communicator of the surviving ranks, in the same order.
-async fn shrink(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let comm = cx.rank().comm(args.i32(0))?;
+async fn shrink(cx: &mut CallContext<'_>, args: MPIX_Comm_shrink) -> Result<()> {
+    let comm = cx.rank().comm(args.comm)?;
     let (endpoint, contribution) =
         (cx.rank().endpoint.clone(), agreement_contribution(cx, &comm, 0));
     let value = cx.wait(agree(endpoint, comm.clone(), contribution)).await?;
     let survivors = comm.group.members().iter().filter(|rank| !value.failed.contains(rank));
     let group = ProcessGroup::new(survivors.copied().collect());
     match construct::ParentComm(comm).create_child(cx, value.context, group, None) {
-        Some(shrunk) => construct::write_comm(cx, args.ptr(1), Some(shrunk)),
+        Some(shrunk) => construct::write_comm(cx, args.newcomm, Some(shrunk)),
         None => error(c::MPIX_ERR_PROC_FAILED, "the other ranks consider this rank to have failed"),
     }
 }

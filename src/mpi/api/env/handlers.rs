@@ -3,39 +3,36 @@
 use faasm_instance::RankEvent;
 use wasmtime::Val;
 
-use super::error_subject::ErrorSubject;
+use super::error_subject::ErrorSubject::{self, Comm, File, Session, Win};
 use crate::abi::{AbiFunction, HandleKind};
+use crate::api::context::{CallContext, terminate_rank};
+use crate::api::handler::{HandlerTable, handlers};
+use crate::api::rank::MpiRank;
+use crate::arguments::*;
 use crate::comm::Errhandler;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext, terminate_rank};
-use crate::dispatch::HandlerTable;
-use crate::dispatch::MpiHandler::{Now, Wait};
 use crate::error::{MpiError, Result, error};
 use crate::handles::HandleTable;
-use crate::rank::MpiRank;
 
-pub const TABLE: HandlerTable = &[
-    ("MPI_Comm_create_errhandler", Now(|cx, args| create(cx, args, HandleKind::Comm))),
-    ("MPI_Win_create_errhandler", Now(|cx, args| create(cx, args, HandleKind::Win))),
-    ("MPI_File_create_errhandler", Now(|cx, args| create(cx, args, HandleKind::File))),
-    ("MPI_Session_create_errhandler", Now(|cx, args| create(cx, args, HandleKind::Session))),
-    ("MPI_Errhandler_free", Now(free)),
-    ("MPI_Comm_set_errhandler", Now(|cx, args| set(cx, args, ErrorSubject::Comm))),
-    ("MPI_Comm_get_errhandler", Now(|cx, args| get(cx, args, ErrorSubject::Comm))),
-    ("MPI_Comm_call_errhandler", Wait(|cx, args| Box::pin(call(cx, args, ErrorSubject::Comm)))),
-    ("MPI_Win_set_errhandler", Now(|cx, args| set(cx, args, ErrorSubject::Win))),
-    ("MPI_Win_get_errhandler", Now(|cx, args| get(cx, args, ErrorSubject::Win))),
-    ("MPI_Win_call_errhandler", Wait(|cx, args| Box::pin(call(cx, args, ErrorSubject::Win)))),
-    ("MPI_File_set_errhandler", Now(|cx, args| set(cx, args, ErrorSubject::File))),
-    ("MPI_File_get_errhandler", Now(|cx, args| get(cx, args, ErrorSubject::File))),
-    ("MPI_File_call_errhandler", Wait(|cx, args| Box::pin(call(cx, args, ErrorSubject::File)))),
-    ("MPI_Session_set_errhandler", Now(|cx, args| set(cx, args, ErrorSubject::Session))),
-    ("MPI_Session_get_errhandler", Now(|cx, args| get(cx, args, ErrorSubject::Session))),
-    (
-        "MPI_Session_call_errhandler",
-        Wait(|cx, args| Box::pin(call(cx, args, ErrorSubject::Session))),
-    ),
-];
+pub const TABLE: HandlerTable = handlers! {
+    MPI_Comm_create_errhandler => Now(|cx, args| create(cx, args, HandleKind::Comm)),
+    MPI_Win_create_errhandler => Now(|cx, args| create(cx, args, HandleKind::Win)),
+    MPI_File_create_errhandler => Now(|cx, args| create(cx, args, HandleKind::File)),
+    MPI_Session_create_errhandler => Now(|cx, args| create(cx, args, HandleKind::Session)),
+    MPI_Errhandler_free => Now(free),
+    MPI_Comm_set_errhandler => Now(|cx, args| set(cx, Comm(args.comm), args.errhandler)),
+    MPI_Comm_get_errhandler => Now(|cx, args| get(cx, Comm(args.comm), args.errhandler)),
+    MPI_Comm_call_errhandler => Wait(|cx, args| call(cx, Comm(args.comm), args.errorcode)),
+    MPI_Win_set_errhandler => Now(|cx, args| set(cx, Win(args.win), args.errhandler)),
+    MPI_Win_get_errhandler => Now(|cx, args| get(cx, Win(args.win), args.errhandler)),
+    MPI_Win_call_errhandler => Wait(|cx, args| call(cx, Win(args.win), args.errorcode)),
+    MPI_File_set_errhandler => Now(|cx, args| set(cx, File(args.file), args.errhandler)),
+    MPI_File_get_errhandler => Now(|cx, args| get(cx, File(args.file), args.errhandler)),
+    MPI_File_call_errhandler => Wait(|cx, args| call(cx, File(args.fh), args.errorcode)),
+    MPI_Session_set_errhandler => Now(|cx, args| set(cx, Session(args.session), args.errhandler)),
+    MPI_Session_get_errhandler => Now(|cx, args| get(cx, Session(args.session), args.errhandler)),
+    MPI_Session_call_errhandler => Wait(|cx, args| call(cx, Session(args.session), args.errorcode)),
+};
 
 #[derive(Debug, Clone, Copy)]
 struct UserErrhandler {
@@ -149,20 +146,24 @@ async fn call_user_handler(
     }
 }
 
-fn create(cx: &mut CallContext<'_>, args: &CallArguments, kind: HandleKind) -> Result<()> {
-    if args.ptr(0) == 0 {
+fn create(
+    cx: &mut CallContext<'_>,
+    args: MPI_Comm_create_errhandler,
+    kind: HandleKind,
+) -> Result<()> {
+    if args.errhandler_fn == 0 {
         return Err(MpiError::arg("the error handler function is a null pointer"));
     }
-    let handler = UserErrhandler { function: args.ptr(0), kind, references: 1 };
+    let handler = UserErrhandler { function: args.errhandler_fn, kind, references: 1 };
     match cx.rank().env.handlers.user_defined.insert(handler) {
-        Some(handle) => cx.memory().write_i32(args.ptr(1), handle),
+        Some(handle) => cx.memory().write_i32(args.errhandler, handle),
         None => error(c::MPI_ERR_NO_MEM, "too many error handlers"),
     }
 }
 
 /// Invalidates only the handle. Objects that use the handler keep it.
-fn free(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let handle = cx.memory().read_i32(args.ptr(0))?;
+fn free(cx: &mut CallContext<'_>, args: MPI_Errhandler_free) -> Result<()> {
+    let handle = cx.memory().read_i32(args.errhandler)?;
     if !(c::MPI_ERRORS_ARE_FATAL..=c::MPI_ERRORS_RETURN).contains(&handle) {
         let handlers = &mut cx.rank().env.handlers.user_defined;
         let Some(found) = handlers.get_mut(handle) else { return invalid_errhandler(handle) };
@@ -171,7 +172,7 @@ fn free(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
             handlers.remove(handle);
         }
     }
-    cx.memory().write_i32(args.ptr(0), c::MPI_ERRHANDLER_NULL)
+    cx.memory().write_i32(args.errhandler, c::MPI_ERRHANDLER_NULL)
 }
 
 fn invalid_errhandler<T>(handle: i32) -> Result<T> {
@@ -215,14 +216,9 @@ fn acquire_handle(rank: &mut MpiRank, handler: Errhandler, kind: HandleKind) -> 
     inserted.ok_or_else(|| MpiError::new(c::MPI_ERR_NO_MEM, "too many error handlers"))
 }
 
-fn set(
-    cx: &mut CallContext<'_>,
-    args: &CallArguments,
-    subject: fn(i32) -> ErrorSubject,
-) -> Result<()> {
-    let subject = subject(args.i32(0));
+fn set(cx: &mut CallContext<'_>, subject: ErrorSubject, errhandler: i32) -> Result<()> {
     subject.errhandler(cx.rank())?;
-    let handler = resolve(cx.rank(), args.i32(1), subject.kind())?;
+    let handler = resolve(cx.rank(), errhandler, subject.kind())?;
     subject.set_errhandler(cx.rank(), handler)?;
     // Errors of files return by default, so a program that asks for that has not prepared for the
     // failure of other ranks.
@@ -234,24 +230,14 @@ fn set(
     Ok(())
 }
 
-fn get(
-    cx: &mut CallContext<'_>,
-    args: &CallArguments,
-    subject: fn(i32) -> ErrorSubject,
-) -> Result<()> {
-    let subject = subject(args.i32(0));
+fn get(cx: &mut CallContext<'_>, subject: ErrorSubject, errhandler: u32) -> Result<()> {
     let handler = subject.errhandler(cx.rank())?;
     let handle = acquire_handle(cx.rank(), handler, subject.kind())?;
-    cx.memory().write_i32(args.ptr(1), handle)
+    cx.memory().write_i32(errhandler, handle)
 }
 
-async fn call(
-    cx: &mut CallContext<'_>,
-    args: &CallArguments,
-    subject: fn(i32) -> ErrorSubject,
-) -> Result<()> {
-    let subject = subject(args.i32(0));
+async fn call(cx: &mut CallContext<'_>, subject: ErrorSubject, errorcode: i32) -> Result<()> {
     let handler = subject.errhandler(cx.rank())?;
     let reason = format!("the program called MPI_{:?}_call_errhandler", subject.kind());
-    invoke_handler(cx, handler, args.i32(0), args.i32(1), &reason).await
+    invoke_handler(cx, handler, subject.handle(), errorcode, &reason).await
 }

@@ -1,26 +1,27 @@
 //! Info objects, which are ordered maps of hints.
 
+use crate::api::context::CallContext;
+use crate::api::handler::{HandlerTable, handlers};
+use crate::api::rank::MpiRank;
+use crate::arguments::*;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
-use crate::dispatch::{HandlerTable, MpiHandler};
 use crate::error::{Result, error};
 use crate::handles::HandleTable;
 pub use crate::hints::InfoHints;
-use crate::rank::MpiRank;
 
-pub const TABLE: HandlerTable = &[
-    ("MPI_Info_create", MpiHandler::Now(create)),
-    ("MPI_Info_create_env", MpiHandler::Now(create_env)),
-    ("MPI_Info_dup", MpiHandler::Now(dup)),
-    ("MPI_Info_free", MpiHandler::Now(free)),
-    ("MPI_Info_set", MpiHandler::Now(set)),
-    ("MPI_Info_delete", MpiHandler::Now(delete)),
-    ("MPI_Info_get", MpiHandler::Now(get)),
-    ("MPI_Info_get_string", MpiHandler::Now(get_string)),
-    ("MPI_Info_get_valuelen", MpiHandler::Now(get_valuelen)),
-    ("MPI_Info_get_nkeys", MpiHandler::Now(get_nkeys)),
-    ("MPI_Info_get_nthkey", MpiHandler::Now(get_nthkey)),
-];
+pub const TABLE: HandlerTable = handlers! {
+    MPI_Info_create => Now(create),
+    MPI_Info_create_env => Now(create_env),
+    MPI_Info_dup => Now(dup),
+    MPI_Info_free => Now(free),
+    MPI_Info_set => Now(set),
+    MPI_Info_delete => Now(delete),
+    MPI_Info_get => Now(get),
+    MPI_Info_get_string => Now(get_string),
+    MPI_Info_get_valuelen => Now(get_valuelen),
+    MPI_Info_get_nkeys => Now(get_nkeys),
+    MPI_Info_get_nthkey => Now(get_nthkey),
+};
 
 /// The maximum number of keys in one info object.
 const MAX_KEYS: usize = 1024;
@@ -43,10 +44,10 @@ pub fn hints(cx: &mut CallContext<'_>, handle: i32) -> Result<InfoHints> {
     }
 }
 
-/// Creates an info object and returns its handle.
-pub fn insert(rank: &mut MpiRank, hints: InfoHints) -> Result<i32> {
-    match rank.env.infos.0.insert(hints) {
-        Some(handle) => Ok(handle),
+/// Creates an info object and writes its handle to `output`.
+pub fn write_info(cx: &mut CallContext<'_>, output: u32, hints: InfoHints) -> Result<()> {
+    match cx.rank().env.infos.0.insert(hints) {
+        Some(handle) => cx.memory().write_i32(output, handle),
         None => error(c::MPI_ERR_NO_MEM, "too many info objects"),
     }
 }
@@ -99,45 +100,42 @@ fn read_key(cx: &CallContext<'_>, address: u32) -> Result<Vec<u8>> {
     }
 }
 
-fn create(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let handle = insert(cx.rank(), InfoHints::new())?;
-    cx.memory().write_i32(args.ptr(0), handle)
+fn create(cx: &mut CallContext<'_>, args: MPI_Info_create) -> Result<()> {
+    write_info(cx, args.info, InfoHints::new())
 }
 
-fn create_env(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+fn create_env(cx: &mut CallContext<'_>, args: MPI_Info_create_env) -> Result<()> {
     let hints = environment_hints(cx);
-    let handle = insert(cx.rank(), hints)?;
-    cx.memory().write_i32(args.ptr(2), handle)
+    write_info(cx, args.info, hints)
 }
 
-fn dup(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let copy = match args.i32(0) {
+fn dup(cx: &mut CallContext<'_>, args: MPI_Info_dup) -> Result<()> {
+    let copy = match args.info {
         c::MPI_INFO_NULL => return error(c::MPI_ERR_INFO, "MPI_INFO_NULL cannot be duplicated"),
         handle => hints(cx, handle)?,
     };
-    let handle = insert(cx.rank(), copy)?;
-    cx.memory().write_i32(args.ptr(1), handle)
+    write_info(cx, args.newinfo, copy)
 }
 
-fn free(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let handle = cx.memory().read_i32(args.ptr(0))?;
+fn free(cx: &mut CallContext<'_>, args: MPI_Info_free) -> Result<()> {
+    let handle = cx.memory().read_i32(args.info)?;
     find(cx.rank(), handle)?;
     cx.rank().env.infos.0.remove(handle);
-    cx.memory().write_i32(args.ptr(0), c::MPI_INFO_NULL)
+    cx.memory().write_i32(args.info, c::MPI_INFO_NULL)
 }
 
-fn set(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    find(cx.rank(), args.i32(0))?;
-    let key = read_key(cx, args.ptr(1))?;
+fn set(cx: &mut CallContext<'_>, args: MPI_Info_set) -> Result<()> {
+    find(cx.rank(), args.info)?;
+    let key = read_key(cx, args.key)?;
     let max = c::MPI_MAX_INFO_VAL.cast_unsigned() as usize - 1;
-    let value = match args.ptr(2) {
+    let value = match args.value {
         0 => return error(c::MPI_ERR_INFO_VALUE, "`value` is a null pointer"),
         address => cx.memory().read_string(address, max)?,
     };
     let Some(value) = value else {
         return error(c::MPI_ERR_INFO_VALUE, format!("the info value is longer than {max} bytes"));
     };
-    let hints = find(cx.rank(), args.i32(0))?;
+    let hints = find(cx.rank(), args.info)?;
     if hints.len() >= MAX_KEYS && !hints.contains_key(&key) {
         return error(c::MPI_ERR_NO_MEM, format!("too many keys (the maximum is {MAX_KEYS})"));
     }
@@ -145,79 +143,78 @@ fn set(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     Ok(())
 }
 
-fn delete(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    find(cx.rank(), args.i32(0))?;
-    let key = read_key(cx, args.ptr(1))?;
-    match find(cx.rank(), args.i32(0))?.shift_remove(&key) {
+fn delete(cx: &mut CallContext<'_>, args: MPI_Info_delete) -> Result<()> {
+    find(cx.rank(), args.info)?;
+    let key = read_key(cx, args.key)?;
+    match find(cx.rank(), args.info)?.shift_remove(&key) {
         Some(_) => Ok(()),
         None => error(c::MPI_ERR_INFO_NOKEY, "the info object has no such key"),
     }
 }
 
-/// Looks up the key in the second argument in the info object in the first.
-fn lookup_value(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<Option<Vec<u8>>> {
-    let hints = info_arg(cx, args)?;
-    let key = read_key(cx, args.ptr(1))?;
+fn lookup_value(cx: &mut CallContext<'_>, info: i32, key: u32) -> Result<Option<Vec<u8>>> {
+    let hints = info_arg(cx, info)?;
+    let key = read_key(cx, key)?;
     Ok(hints.get(&key).cloned())
 }
 
-fn info_arg(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<InfoHints> {
-    match args.i32(0) {
+fn info_arg(cx: &mut CallContext<'_>, info: i32) -> Result<InfoHints> {
+    match info {
         c::MPI_INFO_NULL => error(c::MPI_ERR_INFO, "MPI_INFO_NULL has no keys"),
         handle => hints(cx, handle),
     }
 }
 
 /// `valuelen` excludes the terminating NUL, which is also written.
-fn get(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let value = lookup_value(cx, args)?;
-    let Ok(capacity) = usize::try_from(args.int(2)) else {
+fn get(cx: &mut CallContext<'_>, args: MPI_Info_get) -> Result<()> {
+    let value = lookup_value(cx, args.info, args.key)?;
+    let Ok(capacity) = usize::try_from(args.valuelen) else {
         return error(c::MPI_ERR_ARG, "`valuelen` is negative");
     };
     if let Some(value) = &value {
-        cx.memory().write_string(args.ptr(3), value, capacity + 1)?;
+        cx.memory().write_string(args.value, value, capacity + 1)?;
     }
-    cx.memory().write_i32(args.ptr(4), i32::from(value.is_some()))
+    cx.memory().write_i32(args.flag, i32::from(value.is_some()))
 }
 
 /// `*buflen` includes the terminating NUL. If it is 0, only the required length is returned.
-fn get_string(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let value = lookup_value(cx, args)?;
-    let Ok(capacity) = usize::try_from(cx.memory().read_i32(args.ptr(2))?) else {
+fn get_string(cx: &mut CallContext<'_>, args: MPI_Info_get_string) -> Result<()> {
+    let value = lookup_value(cx, args.info, args.key)?;
+    let Ok(capacity) = usize::try_from(cx.memory().read_i32(args.buflen)?) else {
         return error(c::MPI_ERR_ARG, "`buflen` is negative");
     };
     if let Some(value) = &value {
         if capacity > 0 {
-            cx.memory().write_string(args.ptr(3), value, capacity)?;
+            cx.memory().write_string(args.value, value, capacity)?;
         }
         let needed = i32::try_from(value.len() + 1).unwrap_or(i32::MAX);
-        cx.memory().write_i32(args.ptr(2), needed)?;
+        cx.memory().write_i32(args.buflen, needed)?;
     }
-    cx.memory().write_i32(args.ptr(4), i32::from(value.is_some()))
+    cx.memory().write_i32(args.flag, i32::from(value.is_some()))
 }
 
-fn get_valuelen(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let value = lookup_value(cx, args)?;
+fn get_valuelen(cx: &mut CallContext<'_>, args: MPI_Info_get_valuelen) -> Result<()> {
+    let value = lookup_value(cx, args.info, args.key)?;
     if let Some(value) = &value {
         let len = i32::try_from(value.len()).unwrap_or(i32::MAX);
-        cx.memory().write_i32(args.ptr(2), len)?;
+        cx.memory().write_i32(args.valuelen, len)?;
     }
-    cx.memory().write_i32(args.ptr(3), i32::from(value.is_some()))
+    cx.memory().write_i32(args.flag, i32::from(value.is_some()))
 }
 
-fn get_nkeys(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let keys = info_arg(cx, args)?.len();
-    cx.memory().write_i32(args.ptr(1), i32::try_from(keys).unwrap_or(i32::MAX))
+fn get_nkeys(cx: &mut CallContext<'_>, args: MPI_Info_get_nkeys) -> Result<()> {
+    let keys = info_arg(cx, args.info)?.len();
+    cx.memory().write_i32(args.nkeys, i32::try_from(keys).unwrap_or(i32::MAX))
 }
 
-fn get_nthkey(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let hints = info_arg(cx, args)?;
-    let found = usize::try_from(args.int(1)).ok().and_then(|n| hints.keys().nth(n));
+fn get_nthkey(cx: &mut CallContext<'_>, args: MPI_Info_get_nthkey) -> Result<()> {
+    let hints = info_arg(cx, args.info)?;
+    let found = usize::try_from(args.n).ok().and_then(|n| hints.keys().nth(n));
     match found {
         Some(key) => {
             let capacity = c::MPI_MAX_INFO_KEY.cast_unsigned() as usize;
-            cx.memory().write_string(args.ptr(2), key, capacity)
+            cx.memory().write_string(args.key, key, capacity)
         }
-        None => error(c::MPI_ERR_ARG, format!("invalid key index {}", args.int(1))),
+        None => error(c::MPI_ERR_ARG, format!("invalid key index {}", args.n)),
     }
 }

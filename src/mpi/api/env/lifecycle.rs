@@ -6,25 +6,26 @@ use std::time::Instant;
 use faasm_instance::RankEvent;
 
 use crate::abi::AbiFunction;
+use crate::api::context::CallContext;
+use crate::api::handler::{HandlerTable, handlers};
+use crate::api::rank::InitPhase;
+use crate::arguments::*;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
-use crate::dispatch::{HandlerTable, MpiHandler, waits};
 use crate::error::{Result, error};
-use crate::rank::InitPhase;
 
-pub const TABLE: HandlerTable = &[
-    ("MPI_Init", MpiHandler::Now(init)),
-    ("MPI_Init_thread", MpiHandler::Now(init_thread)),
-    ("MPI_Initialized", MpiHandler::Now(initialized)),
-    ("MPI_Finalize", waits!(finalize)),
-    ("MPI_Finalized", MpiHandler::Now(finalized)),
-    ("MPI_Query_thread", MpiHandler::Now(query_thread)),
-    ("MPI_Is_thread_main", MpiHandler::Now(is_thread_main)),
-    ("MPI_Abort", MpiHandler::Now(abort)),
-    ("MPI_Wtime", MpiHandler::Time(wtime)),
-    ("MPI_Wtick", MpiHandler::Time(wtick)),
-    ("MPI_Pcontrol", MpiHandler::Now(|_, _| Ok(()))),
-];
+pub const TABLE: HandlerTable = handlers! {
+    MPI_Init => Now(init),
+    MPI_Init_thread => Now(init_thread),
+    MPI_Initialized => Now(initialized),
+    MPI_Finalize => Wait(finalize),
+    MPI_Finalized => Now(finalized),
+    MPI_Query_thread => Now(query_thread),
+    MPI_Is_thread_main => Now(is_thread_main),
+    MPI_Abort => Now(abort),
+    MPI_Wtime => Time(wtime),
+    MPI_Wtick => Time(wtick),
+    MPI_Pcontrol => Now(|_, _| Ok(())),
+};
 
 /// Name prefixes of the functions that may be called at any time (section 11.4.1 of the standard).
 const ALWAYS_AVAILABLE: &[&str] = &[
@@ -66,14 +67,14 @@ fn is_always_available(function: &AbiFunction) -> bool {
     errhandlers || ALWAYS_AVAILABLE.iter().any(|prefix| function.name.starts_with(prefix))
 }
 
-fn init(cx: &mut CallContext<'_>, _args: &CallArguments) -> Result<()> {
+fn init(cx: &mut CallContext<'_>, _args: MPI_Init) -> Result<()> {
     initialize(cx, c::MPI_THREAD_SINGLE)
 }
 
 /// A program with threads gets the level that it requests. Any other gets at most
 /// `MPI_THREAD_FUNNELED`.
-fn init_thread(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let required = args.i32(2);
+fn init_thread(cx: &mut CallContext<'_>, args: MPI_Init_thread) -> Result<()> {
+    let required = args.required;
     let levels = [
         c::MPI_THREAD_SINGLE,
         c::MPI_THREAD_FUNNELED,
@@ -84,7 +85,7 @@ fn init_thread(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
         return error(c::MPI_ERR_ARG, format!("invalid thread support level {required}"));
     }
     let provided = required.min(max_thread_level(cx));
-    cx.memory().write_i32(args.ptr(3), provided)?;
+    cx.memory().write_i32(args.provided, provided)?;
     initialize(cx, provided)
 }
 
@@ -109,12 +110,12 @@ fn initialize(cx: &mut CallContext<'_>, thread_level: i32) -> Result<()> {
     }
 }
 
-fn initialized(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+fn initialized(cx: &mut CallContext<'_>, args: MPI_Initialized) -> Result<()> {
     let flag = cx.rank().phase != InitPhase::Uninitialized;
-    cx.memory().write_i32(args.ptr(0), i32::from(flag))
+    cx.memory().write_i32(args.flag, i32::from(flag))
 }
 
-async fn finalize(cx: &mut CallContext<'_>, _args: &CallArguments) -> Result<()> {
+async fn finalize(cx: &mut CallContext<'_>, _args: MPI_Finalize) -> Result<()> {
     crate::api::comm::finalize(cx).await?;
     Box::pin(crate::api::rma::finalize(cx)).await?;
     // This follows the steps above, because they may send messages too.
@@ -131,25 +132,25 @@ async fn finalize(cx: &mut CallContext<'_>, _args: &CallArguments) -> Result<()>
     Ok(())
 }
 
-fn finalized(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+fn finalized(cx: &mut CallContext<'_>, args: MPI_Finalized) -> Result<()> {
     let flag = cx.rank().phase == InitPhase::Finalized;
-    cx.memory().write_i32(args.ptr(0), i32::from(flag))
+    cx.memory().write_i32(args.flag, i32::from(flag))
 }
 
-fn query_thread(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+fn query_thread(cx: &mut CallContext<'_>, args: MPI_Query_thread) -> Result<()> {
     let provided = cx.rank().env.thread_level;
-    cx.memory().write_i32(args.ptr(0), provided)
+    cx.memory().write_i32(args.provided, provided)
 }
 
-fn is_thread_main(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+fn is_thread_main(cx: &mut CallContext<'_>, args: MPI_Is_thread_main) -> Result<()> {
     let is_main = cx.rank().env.main_thread.is_none_or(|main| cx.thread() == Some(main));
-    cx.memory().write_i32(args.ptr(0), is_main.into())
+    cx.memory().write_i32(args.flag, is_main.into())
 }
 
 /// Aborts the whole job, whatever the communicator. The standard allows aborting more than the
 /// communicator's processes.
-fn abort(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let code = args.i32(1);
+fn abort(cx: &mut CallContext<'_>, args: MPI_Abort) -> Result<()> {
+    let code = args.errorcode;
     let rank = cx.rank().endpoint.rank();
     Err(cx.abort(code, &format!("rank {rank} called MPI_Abort with {code}")))
 }

@@ -15,7 +15,7 @@ pub mod session;
 pub use handlers::{Errhandlers, raise};
 pub use lifecycle::check_callable;
 
-use crate::dispatch::HandlerTable;
+use crate::api::handler::HandlerTable;
 
 pub const TABLES: &[HandlerTable] = &[
     errors::TABLE,

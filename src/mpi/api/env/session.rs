@@ -1,25 +1,26 @@
 //! Sessions and process sets.
 
 use crate::abi::HandleKind;
+use crate::api::context::CallContext;
 use crate::api::env::info;
+use crate::api::handler::{HandlerTable, handlers};
 use crate::api::p2p::{self, BufferOwner};
+use crate::api::rank::InitPhase;
+use crate::arguments::*;
 use crate::comm::Errhandler;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
-use crate::dispatch::{HandlerTable, MpiHandler, waits};
 use crate::error::{Result, error};
 use crate::group::ProcessGroup;
 use crate::handles::HandleTable;
-use crate::rank::InitPhase;
 
-pub const TABLE: HandlerTable = &[
-    ("MPI_Session_init", MpiHandler::Now(init)),
-    ("MPI_Session_finalize", waits!(finalize)),
-    ("MPI_Session_get_info", MpiHandler::Now(get_info)),
-    ("MPI_Session_get_num_psets", MpiHandler::Now(num_psets)),
-    ("MPI_Session_get_nth_pset", MpiHandler::Now(nth_pset)),
-    ("MPI_Session_get_pset_info", MpiHandler::Now(pset_info)),
-];
+pub const TABLE: HandlerTable = handlers! {
+    MPI_Session_init => Now(init),
+    MPI_Session_finalize => Wait(finalize),
+    MPI_Session_get_info => Now(get_info),
+    MPI_Session_get_num_psets => Now(num_psets),
+    MPI_Session_get_nth_pset => Now(nth_pset),
+    MPI_Session_get_pset_info => Now(pset_info),
+};
 
 const PROCESS_SETS: [&str; 2] = ["mpi://WORLD", "mpi://SELF"];
 
@@ -71,17 +72,17 @@ pub fn process_set_group(
     }
 }
 
-fn init(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let hints = info::hints(cx, args.i32(0))?;
-    let errhandler = super::handlers::resolve(cx.rank(), args.i32(1), HandleKind::Session)?;
+fn init(cx: &mut CallContext<'_>, args: MPI_Session_init) -> Result<()> {
+    let hints = info::hints(cx, args.info)?;
+    let errhandler = super::handlers::resolve(cx.rank(), args.errhandler, HandleKind::Session)?;
     match cx.rank().env.sessions.0.insert(MpiSession { errhandler, hints }) {
-        Some(handle) => cx.memory().write_i32(args.ptr(2), handle),
+        Some(handle) => cx.memory().write_i32(args.session, handle),
         None => error(c::MPI_ERR_NO_MEM, "too many sessions"),
     }
 }
 
-async fn finalize(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let handle = cx.memory().read_i32(args.ptr(0))?;
+async fn finalize(cx: &mut CallContext<'_>, args: MPI_Session_finalize) -> Result<()> {
+    let handle = cx.memory().read_i32(args.session)?;
     cx.rank().env.sessions.get(handle)?;
     cx.rank().env.sessions.0.remove(handle);
     cx.rank().p2p.release_buffer(BufferOwner::Session(handle));
@@ -89,44 +90,42 @@ async fn finalize(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> 
     if cx.rank().phase != InitPhase::Active && !cx.rank().env.sessions.has_any() {
         p2p::drain(cx).await;
     }
-    cx.memory().write_i32(args.ptr(0), c::MPI_SESSION_NULL)
+    cx.memory().write_i32(args.session, c::MPI_SESSION_NULL)
 }
 
-fn get_info(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let mut hints = cx.rank().env.sessions.get(args.i32(0))?.hints.clone();
+fn get_info(cx: &mut CallContext<'_>, args: MPI_Session_get_info) -> Result<()> {
+    let mut hints = cx.rank().env.sessions.get(args.session)?.hints.clone();
     let level = if cx.thread().is_some() { "MPI_THREAD_MULTIPLE" } else { "MPI_THREAD_SINGLE" };
     hints.insert(b"thread_level".to_vec(), level.into());
-    let handle = info::insert(cx.rank(), hints)?;
-    cx.memory().write_i32(args.ptr(1), handle)
+    info::write_info(cx, args.info_used, hints)
 }
 
-fn num_psets(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    cx.rank().env.sessions.get(args.i32(0))?;
+fn num_psets(cx: &mut CallContext<'_>, args: MPI_Session_get_num_psets) -> Result<()> {
+    cx.rank().env.sessions.get(args.session)?;
     let count = i32::try_from(PROCESS_SETS.len()).unwrap_or(0);
-    cx.memory().write_i32(args.ptr(2), count)
+    cx.memory().write_i32(args.npset_names, count)
 }
 
 /// `*pset_len` includes the terminating NUL. If it is 0, only the required length is returned.
-fn nth_pset(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    cx.rank().env.sessions.get(args.i32(0))?;
-    let name = usize::try_from(args.int(2)).ok().and_then(|n| PROCESS_SETS.get(n));
+fn nth_pset(cx: &mut CallContext<'_>, args: MPI_Session_get_nth_pset) -> Result<()> {
+    cx.rank().env.sessions.get(args.session)?;
+    let name = usize::try_from(args.n).ok().and_then(|n| PROCESS_SETS.get(n));
     let Some(name) = name else {
-        return error(c::MPI_ERR_ARG, format!("invalid process set index {}", args.int(2)));
+        return error(c::MPI_ERR_ARG, format!("invalid process set index {}", args.n));
     };
-    let capacity = usize::try_from(cx.memory().read_i32(args.ptr(3))?).unwrap_or(0);
+    let capacity = usize::try_from(cx.memory().read_i32(args.pset_len)?).unwrap_or(0);
     if capacity > 0 {
-        cx.memory().write_string(args.ptr(4), name.as_bytes(), capacity)?;
+        cx.memory().write_string(args.pset_name, name.as_bytes(), capacity)?;
     }
-    cx.memory().write_i32(args.ptr(3), i32::try_from(name.len() + 1).unwrap_or(0))
+    cx.memory().write_i32(args.pset_len, i32::try_from(name.len() + 1).unwrap_or(0))
 }
 
-fn pset_info(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+fn pset_info(cx: &mut CallContext<'_>, args: MPI_Session_get_pset_info) -> Result<()> {
     let max = c::MPI_MAX_PSET_NAME_LEN.cast_unsigned() as usize;
-    let Some(name) = cx.memory().read_string(args.ptr(1), max)? else {
+    let Some(name) = cx.memory().read_string(args.pset_name, max)? else {
         return error(c::MPI_ERR_ARG, "the process set name is too long");
     };
-    let size = process_set_group(cx, args.i32(0), &name)?.size().to_string();
+    let size = process_set_group(cx, args.session, &name)?.size().to_string();
     let hints = [(b"mpi_size".to_vec(), size.into_bytes())].into();
-    let handle = info::insert(cx.rank(), hints)?;
-    cx.memory().write_i32(args.ptr(2), handle)
+    info::write_info(cx, args.info, hints)
 }

@@ -10,11 +10,12 @@ use futures_util::future::BoxFuture;
 use super::datarep::{self, UserConversion};
 use super::{file_arg, non_negative, publish};
 use crate::api::comm::non_null;
+use crate::api::context::CallContext;
 use crate::api::p2p::status::write_status;
 use crate::api::p2p::{RankTasks, RequestEntry, RequestKind, check_buffer, describe_error};
 use crate::api::types;
+use crate::arguments::*;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
 use crate::engine::{MemorySpan, RankRequest, RequestStatus};
 use crate::error::{MpiError, Result, error};
 use crate::exchange::class_of;
@@ -25,15 +26,18 @@ use crate::io::representation::DataRepresentation;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Positioning {
-    Explicit,
+    /// At this offset.
+    Explicit(i64),
     Individual,
     Shared,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Synchronism {
-    Blocking,
-    Nonblocking,
+    /// Writes a status to this address.
+    Blocking(u32),
+    /// Writes a request to this address.
+    Nonblocking(u32),
     /// The first half of a split collective.
     Split,
 }
@@ -47,11 +51,6 @@ pub struct AccessForm {
 }
 
 impl AccessForm {
-    /// The index of the buffer argument. The count, the datatype and the output follow it.
-    fn buffer_index(self) -> usize {
-        if self.positioning == Positioning::Explicit { 2 } else { 1 }
-    }
-
     fn is_ordered(self) -> bool {
         self.is_collective && self.positioning == Positioning::Shared
     }
@@ -61,8 +60,13 @@ impl AccessForm {
 type AccessWork = BoxFuture<'static, Result<u64>>;
 
 /// Performs or starts an access.
-pub async fn start(cx: &mut CallContext<'_>, args: &CallArguments, form: AccessForm) -> Result<()> {
-    let file = file_arg(cx, args.i32(0))?;
+pub async fn start(
+    cx: &mut CallContext<'_>,
+    fh: i32,
+    buffer: BufferArguments,
+    form: AccessForm,
+) -> Result<()> {
+    let file = file_arg(cx, fh)?;
     let (is_user_defined, is_atomic) = {
         let state = file.state.lock();
         (matches!(state.view.representation, DataRepresentation::User(_)), state.is_atomic)
@@ -76,7 +80,7 @@ pub async fn start(cx: &mut CallContext<'_>, args: &CallArguments, form: AccessF
         false => None,
     };
     let collective = coordinates.then(|| CollectiveAccess::new(&file, has_deferred));
-    let access = match prepare(cx, args, &file, form).await {
+    let access = match prepare(cx, buffer, &file, form).await {
         Ok(access) => access,
         Err(error @ MpiError::Terminate(_)) => return Err(error),
         Err(error) => {
@@ -85,14 +89,14 @@ pub async fn start(cx: &mut CallContext<'_>, args: &CallArguments, form: AccessF
                 let failure = Err(MpiError::Code(class_of(&error)));
                 let work = coordinated(file.clone(), collective, failure, form);
                 let request = enqueue(cx, &file, work, true);
-                if form.synchronism == Synchronism::Blocking {
+                if matches!(form.synchronism, Synchronism::Blocking(_)) {
                     cx.wait(request.done()).await;
                 }
             }
             return Err(error);
         }
     };
-    let datatype = args.i32(form.buffer_index() + 2);
+    let datatype = buffer.datatype;
     let conversion = UserConversion::of(&access.view.representation, form.direction, datatype);
     let work: AccessWork = match (conversion, collective) {
         (Some(conversion), collective) => {
@@ -109,20 +113,18 @@ pub async fn start(cx: &mut CallContext<'_>, args: &CallArguments, form: AccessF
             Box::pin(async move { file.access(&access).await })
         }
     };
-    finish(cx, args, &file, form, work).await
+    finish(cx, &file, form, work).await
 }
 
 /// Waits for the work of a blocking call, or registers that of any other.
 async fn finish(
     cx: &mut CallContext<'_>,
-    args: &CallArguments,
     file: &Arc<MpiFile>,
     form: AccessForm,
     work: AccessWork,
 ) -> Result<()> {
-    let output = args.ptr(form.buffer_index() + 3);
     match form.synchronism {
-        Synchronism::Blocking => {
+        Synchronism::Blocking(output) => {
             let previous = file.state.lock().last_collective.clone().filter(|_| form.is_collective);
             if let Some(previous) = previous {
                 cx.wait(previous.done()).await;
@@ -135,7 +137,7 @@ async fn finish(
                 false,
             )
         }
-        Synchronism::Nonblocking => {
+        Synchronism::Nonblocking(output) => {
             let entry = RequestEntry::Once(enqueue(cx, file, work, form.is_collective));
             // Like a send, an independent access may be cancelled, which has no effect, or freed,
             // in which case `MPI_Finalize` waits for it.
@@ -145,7 +147,7 @@ async fn finish(
         }
         Synchronism::Split => {
             let request = enqueue(cx, file, work, true);
-            file.state.lock().split = Some((split_name(args), request));
+            file.state.lock().split = Some((split_name(cx), request));
             Ok(())
         }
     }
@@ -154,16 +156,16 @@ async fn finish(
 /// Validates an access and advances its file pointer. An ordered access gets its position later.
 async fn prepare(
     cx: &mut CallContext<'_>,
-    args: &CallArguments,
+    buffer: BufferArguments,
     file: &MpiFile,
     form: AccessForm,
 ) -> Result<FileAccess> {
-    let mut access = parse_access(cx, args, file, form).await?;
+    let mut access = parse_access(cx, buffer, file, form).await?;
     let view = access.view.clone();
     let etypes = view.etypes_in(access.len)?;
     access.start = match form.positioning {
-        Positioning::Explicit => {
-            view.stream_start(non_negative(args.int(1), "offset")?, access.len)?
+        Positioning::Explicit(offset) => {
+            view.stream_start(non_negative(offset, "offset")?, access.len)?
         }
         Positioning::Individual => {
             let mut state = file.state.lock();
@@ -182,23 +184,20 @@ async fn prepare(
 
 async fn parse_access(
     cx: &mut CallContext<'_>,
-    args: &CallArguments,
+    buffer: BufferArguments,
     file: &MpiFile,
     form: AccessForm,
 ) -> Result<FileAccess> {
-    let at = form.buffer_index();
-    let (count, handle) = (args.int(at + 1), args.i32(at + 2));
-    let Ok(count) = u64::try_from(count) else {
-        return error(c::MPI_ERR_COUNT, format!("invalid count {count}"));
-    };
+    let BufferArguments { address, count, datatype: handle } = buffer;
+    let count = element_count(count)?;
     let datatype = types::committed_datatype(cx, handle)?;
     file.mode.check_allows(form.direction)?;
     if form.positioning != Positioning::Shared {
         file.mode.check_random_access()?;
     }
     match form.synchronism {
-        Synchronism::Nonblocking => {
-            non_null(args.ptr(at + 3))?;
+        Synchronism::Nonblocking(output) => {
+            non_null(output)?;
             cx.rank().p2p.check_capacity()?;
         }
         Synchronism::Split if file.state.lock().split.is_some() => {
@@ -219,7 +218,7 @@ async fn parse_access(
     let Some(len) = element_size.checked_mul(count).filter(|len| *len <= MAX_FILE_SIZE) else {
         return error(c::MPI_ERR_COUNT, format!("count {count} exceeds the maximum file size"));
     };
-    let (memory, address) = (cx.memory().clone(), u64::from(args.ptr(at)));
+    let (memory, address) = (cx.memory().clone(), u64::from(address));
     let span = MemorySpan { memory, address, count, datatype };
     // A buffer of a predefined datatype is checked in advance, so that nothing of it is written.
     let is_checked =
@@ -290,21 +289,21 @@ fn enqueue(
 }
 
 /// Returns the name that the two halves of a split collective share.
-fn split_name(args: &CallArguments) -> &'static str {
-    args.name.trim_end_matches("_c").trim_end_matches("_begin").trim_end_matches("_end")
+fn split_name(cx: &CallContext<'_>) -> &'static str {
+    cx.function_name().trim_end_matches("_c").trim_end_matches("_begin").trim_end_matches("_end")
 }
 
 /// The second half of any split collective.
-pub async fn end_split(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let file = file_arg(cx, args.i32(0))?;
-    let name = split_name(args);
+pub async fn end_split(cx: &mut CallContext<'_>, args: MPI_File_read_all_end) -> Result<()> {
+    let file = file_arg(cx, args.fh)?;
+    let name = split_name(cx);
     let active = file.state.lock().split.take_if(|(active, _)| *active == name);
     let Some((_, request)) = active else {
         return error(c::MPI_ERR_IO, format!("the file has no active {name}_begin"));
     };
     let status = cx.wait(request.done()).await;
     match status.error {
-        c::MPI_SUCCESS => write_status(cx.memory(), args.ptr(2), &status, false),
+        c::MPI_SUCCESS => write_status(cx.memory(), args.status, &status, false),
         class => error(class, describe_error(class)),
     }
 }

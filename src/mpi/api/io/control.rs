@@ -4,9 +4,10 @@ use bytes::Bytes;
 
 use super::{file_arg, non_negative};
 use crate::api::comm::non_null;
+use crate::api::context::CallContext;
 use crate::api::env::info;
+use crate::arguments::*;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
 use crate::error::{MpiError, Result};
 use crate::group::ProcessGroup;
 use crate::io::agreement::{agree, agree_then, encode_words};
@@ -20,10 +21,9 @@ fn size_arg(file: &MpiFile, size: i64) -> Result<Bytes> {
     Ok(encode_words(&[size]))
 }
 
-/// `MPI_File_set_size`
-pub async fn set_size(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let file = file_arg(cx, args.i32(0))?;
-    let (group, size) = (file.exchange(), args.int(1));
+pub async fn set_size(cx: &mut CallContext<'_>, args: MPI_File_set_size) -> Result<()> {
+    let file = file_arg(cx, args.fh)?;
+    let (group, size) = (file.exchange(), args.size);
     cx.wait(async {
         file.wait_for_pending().await;
         // A node must drop its unflushed writes beyond the size, or they would extend the file
@@ -42,9 +42,9 @@ pub async fn set_size(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<
 }
 
 /// `MPI_File_preallocate`. The new range is a hole, so it does not count towards the quota yet.
-pub async fn preallocate(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let file = file_arg(cx, args.i32(0))?;
-    let (group, size) = (file.exchange(), args.int(1));
+pub async fn preallocate(cx: &mut CallContext<'_>, args: MPI_File_preallocate) -> Result<()> {
+    let file = file_arg(cx, args.fh)?;
+    let (group, size) = (file.exchange(), args.size);
     cx.wait(async {
         file.wait_for_pending().await;
         let grow = async { file.storage.grow(size.cast_unsigned()).await.map(|()| Bytes::new()) };
@@ -54,15 +54,15 @@ pub async fn preallocate(cx: &mut CallContext<'_>, args: &CallArguments) -> Resu
     .await
 }
 
-pub async fn get_size(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let file = file_arg(cx, args.i32(0))?;
+pub async fn get_size(cx: &mut CallContext<'_>, args: MPI_File_get_size) -> Result<()> {
+    let file = file_arg(cx, args.fh)?;
     let size = cx.wait(file.size()).await?;
-    cx.memory().write_i64(args.ptr(1), size.cast_signed())
+    cx.memory().write_i64(args.size, size.cast_signed())
 }
 
 /// `MPI_File_sync`. It includes a barrier, so one call makes the writes of all ranks visible to all.
-pub async fn sync(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let file = file_arg(cx, args.i32(0))?;
+pub async fn sync(cx: &mut CallContext<'_>, args: MPI_File_sync) -> Result<()> {
+    let file = file_arg(cx, args.fh)?;
     let group = file.exchange();
     cx.wait(async {
         file.wait_for_pending().await;
@@ -75,9 +75,9 @@ pub async fn sync(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> 
 
 /// `MPI_File_set_atomicity`. Earlier writes are stored first, so that they cannot replace later
 /// ones from other nodes.
-pub async fn set_atomicity(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let file = file_arg(cx, args.i32(0))?;
-    let (group, is_atomic) = (file.exchange(), args.i32(1) != 0);
+pub async fn set_atomicity(cx: &mut CallContext<'_>, args: MPI_File_set_atomicity) -> Result<()> {
+    let file = file_arg(cx, args.fh)?;
+    let (group, is_atomic) = (file.exchange(), args.flag != 0);
     cx.wait(async {
         file.wait_for_pending().await;
         let flushes = is_atomic && file.spans_nodes();
@@ -90,38 +90,36 @@ pub async fn set_atomicity(cx: &mut CallContext<'_>, args: &CallArguments) -> Re
     Ok(())
 }
 
-pub fn get_atomicity(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let file = file_arg(cx, args.i32(0))?;
+pub fn get_atomicity(cx: &mut CallContext<'_>, args: MPI_File_get_atomicity) -> Result<()> {
+    let file = file_arg(cx, args.fh)?;
     let is_atomic = file.state.lock().is_atomic;
-    cx.memory().write_i32(args.ptr(1), i32::from(is_atomic))
+    cx.memory().write_i32(args.flag, i32::from(is_atomic))
 }
 
-pub fn get_amode(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let file = file_arg(cx, args.i32(0))?;
-    cx.memory().write_i32(args.ptr(1), file.mode.bits())
+pub fn get_amode(cx: &mut CallContext<'_>, args: MPI_File_get_amode) -> Result<()> {
+    let file = file_arg(cx, args.fh)?;
+    cx.memory().write_i32(args.amode, file.mode.bits())
 }
 
-pub fn get_group(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let file = file_arg(cx, args.i32(0))?;
-    let address = non_null(args.ptr(1))?;
+pub fn get_group(cx: &mut CallContext<'_>, args: MPI_File_get_group) -> Result<()> {
+    let file = file_arg(cx, args.fh)?;
+    let address = non_null(args.group)?;
     let group = ProcessGroup::in_session(file.comm.group.members().to_vec(), file.comm.session);
     let handle = cx.rank().groups.insert(group);
     let handle = handle.ok_or_else(|| MpiError::new(c::MPI_ERR_NO_MEM, "too many groups"))?;
     cx.memory().write_i32(address, handle)
 }
 
-/// `MPI_File_set_info`
-pub async fn set_info(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let file = file_arg(cx, args.i32(0))?;
+pub async fn set_info(cx: &mut CallContext<'_>, args: MPI_File_set_info) -> Result<()> {
+    let file = file_arg(cx, args.fh)?;
     let group = file.exchange();
-    let updated = info::hints(cx, args.i32(1)).map(|given| file.state.lock().hints.update(&given));
+    let updated = info::hints(cx, args.info).map(|given| file.state.lock().hints.update(&given));
     cx.wait(agree(&group, updated)).await
 }
 
-pub fn get_info(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let file = file_arg(cx, args.i32(0))?;
-    let address = non_null(args.ptr(1))?;
+pub fn get_info(cx: &mut CallContext<'_>, args: MPI_File_get_info) -> Result<()> {
+    let file = file_arg(cx, args.fh)?;
+    let address = non_null(args.info_used)?;
     let hints = file.state.lock().hints.to_info();
-    let handle = info::insert(cx.rank(), hints)?;
-    cx.memory().write_i32(address, handle)
+    info::write_info(cx, address, hints)
 }

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use wasmtime::Val;
 
+use crate::api::context::CallContext;
+use crate::arguments::*;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
 use crate::engine::MemorySpan;
 use crate::error::{MpiError, Result, error};
 use crate::io::buffer::{ElementCursor, batch_len};
@@ -42,9 +43,8 @@ pub fn find(cx: &mut CallContext<'_>, address: u32) -> Result<DataRepresentation
     })
 }
 
-/// `MPI_Register_datarep`
-pub fn register(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let name = name_arg(cx, args.ptr(0))?;
+pub fn register(cx: &mut CallContext<'_>, args: MPI_Register_datarep) -> Result<()> {
+    let name = name_arg(cx, args.datarep)?;
     if lookup(cx, &name).is_some() {
         let name = String::from_utf8_lossy(&name);
         return error(
@@ -52,7 +52,7 @@ pub fn register(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
             format!("data representation {name:?} already exists"),
         );
     }
-    if args.ptr(3) == 0 {
+    if args.dtype_file_extent_fn == 0 {
         return error(c::MPI_ERR_ARG, "`dtype_file_extent_fn` is a null pointer");
     }
     let datareps = &mut cx.rank().io.datareps;
@@ -62,10 +62,10 @@ pub fn register(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     }
     datareps.push(Arc::new(UserDatarep {
         name,
-        read_function: args.ptr(1),
-        write_function: args.ptr(2),
-        extent_function: args.ptr(3),
-        extra_state: args.ptr(4),
+        read_function: args.read_conversion_fn,
+        write_function: args.write_conversion_fn,
+        extent_function: args.dtype_file_extent_fn,
+        extra_state: args.extra_state,
         large: args.large,
         extents: Mutex::default(),
     }));

@@ -24,11 +24,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 pub use publish::{ConsistencyPoint, publish};
-pub use table::TABLE;
+pub use table::{ACCESS_TABLE, TABLE};
 
+use crate::api::context::CallContext;
 use crate::comm::{Communicator, Errhandler};
 use crate::constants as c;
-use crate::context::CallContext;
 use crate::error::{MpiError, Result};
 use crate::handles::HandleTable;
 use crate::io::file::{MpiFile, RankFileActivity};

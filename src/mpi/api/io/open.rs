@@ -11,10 +11,11 @@ use super::file_arg;
 use super::paths::{NamedFile, file_name_arg, namespace};
 use crate::api::comm::construct::register_members;
 use crate::api::comm::{CommPlan, intracomm, non_null};
+use crate::api::context::CallContext;
 use crate::api::env::info;
+use crate::arguments::*;
 use crate::comm::Communicator;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
 use crate::engine::RankEndpoint;
 use crate::error::{MpiError, Result, error};
 use crate::exchange::{ExchangeGroup, class_of};
@@ -47,8 +48,8 @@ struct FirstOpen {
 }
 
 /// `MPI_File_open`. The first rank opens or creates the file, and then the others open it.
-pub async fn open(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let parent = intracomm(cx, args.i32(0))?;
+pub async fn open(cx: &mut CallContext<'_>, args: MPI_File_open) -> Result<()> {
+    let parent = intracomm(cx, args.comm)?;
     let endpoint = cx.rank().endpoint.clone();
     let group = ExchangeGroup::for_comm(&endpoint, &parent);
     let node_leaders = node_leaders(&endpoint, &parent);
@@ -104,21 +105,21 @@ pub async fn open(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> 
     let io = &mut cx.rank().io;
     let handle = io.files.insert(file.clone()).ok_or_else(too_many_files)?;
     io.recall_servers.extend(RecallServer::start(&file).map(|server| (handle, server)));
-    cx.memory().write_i32(args.ptr(4), handle)
+    cx.memory().write_i32(args.fh, handle)
 }
 
 async fn parse_request(
     cx: &mut CallContext<'_>,
-    args: &CallArguments,
+    args: MPI_File_open,
     nodes: usize,
 ) -> Result<FileOpenRequest> {
-    cx.memory().write_i32(args.ptr(4), c::MPI_FILE_NULL)?;
-    let mode = AccessMode::parse(args.i32(2))?;
-    let given = info::hints(cx, args.i32(3))?;
+    cx.memory().write_i32(args.fh, c::MPI_FILE_NULL)?;
+    let mode = AccessMode::parse(args.amode)?;
+    let given = info::hints(cx, args.info)?;
     if cx.rank().io.files.iter().count() >= MAX_OPEN_FILES {
         return Err(too_many_files());
     }
-    let file = file_name_arg(cx, args.ptr(1)).await?;
+    let file = file_name_arg(cx, args.filename).await?;
     let max_len = c::MPI_MAX_INFO_VAL as usize - 1;
     let mut hints =
         FileHints::new(&file.name.as_bytes()[..file.name.len().min(max_len)], nodes as u64);
@@ -228,8 +229,8 @@ async fn open_everywhere(
 
 /// `MPI_File_close`. The handle is freed even if the call fails. Data that could not be stored is
 /// retried when the rank exits, and fails the job if it is still lost then.
-pub async fn close(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let address = non_null(args.ptr(0))?;
+pub async fn close(cx: &mut CallContext<'_>, args: MPI_File_close) -> Result<()> {
+    let address = non_null(args.fh)?;
     let handle = cx.memory().read_i32(address)?;
     let file = file_arg(cx, handle)?;
     let group = file.exchange();
@@ -265,9 +266,9 @@ pub async fn close(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()>
 }
 
 /// `MPI_File_delete`. As with `unlink`, a file that is open stays usable until it is closed.
-pub async fn delete(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    info::hints(cx, args.i32(1))?;
-    let file = file_name_arg(cx, args.ptr(0)).await?;
+pub async fn delete(cx: &mut CallContext<'_>, args: MPI_File_delete) -> Result<()> {
+    info::hints(cx, args.info)?;
+    let file = file_name_arg(cx, args.filename).await?;
     cx.wait(FileStorage::delete(&file.namespace, &file.absolute_path)).await?;
     cx.state().wasi.forget_unlinked();
     Ok(())

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use faasm_files::MAX_PATH;
 use faasm_instance::files::{FileNamespace, InstanceFiles};
 
+use crate::api::context::CallContext;
 use crate::constants as c;
-use crate::context::CallContext;
 use crate::error::{Result, error};
 use crate::io::storage::data_error;
 

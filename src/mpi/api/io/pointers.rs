@@ -3,8 +3,9 @@
 use bytes::Bytes;
 
 use super::{ConsistencyPoint, file_arg, non_negative, publish};
+use crate::api::context::CallContext;
+use crate::arguments::*;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
 use crate::error::{MpiError, Result, error};
 use crate::io::agreement::{agree_then, encode_words};
 use crate::io::file::MpiFile;
@@ -24,23 +25,21 @@ async fn seek_target(file: &MpiFile, current: u64, offset: i64, whence: i32) -> 
     target.ok_or_else(|| MpiError::arg(format!("offset {offset} leads outside the view")))
 }
 
-/// `MPI_File_seek`
-pub async fn seek(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let file = file_arg(cx, args.i32(0))?;
+pub async fn seek(cx: &mut CallContext<'_>, args: MPI_File_seek) -> Result<()> {
+    let file = file_arg(cx, args.fh)?;
     file.mode.check_random_access()?;
-    if args.i32(2) == c::MPI_SEEK_END {
+    if args.whence == c::MPI_SEEK_END {
         publish(cx, ConsistencyPoint::Acquire).await;
     }
     let current = file.state.lock().position;
-    let target = cx.wait(seek_target(&file, current, args.int(1), args.i32(2))).await?;
+    let target = cx.wait(seek_target(&file, current, args.offset, args.whence)).await?;
     file.state.lock().position = target;
     Ok(())
 }
 
-/// `MPI_File_seek_shared`
-pub async fn seek_shared(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let file = file_arg(cx, args.i32(0))?;
-    let (group, offset, whence) = (file.exchange(), args.int(1), args.i32(2));
+pub async fn seek_shared(cx: &mut CallContext<'_>, args: MPI_File_seek_shared) -> Result<()> {
+    let file = file_arg(cx, args.fh)?;
+    let (group, offset, whence) = (file.exchange(), args.offset, args.whence);
     let words = [offset.cast_unsigned(), u64::from(whence.cast_unsigned())];
     let arguments = file.mode.check_random_access().map(|()| encode_words(&words));
     let seek = async {
@@ -51,22 +50,25 @@ pub async fn seek_shared(cx: &mut CallContext<'_>, args: &CallArguments) -> Resu
     cx.wait(agree_then(&group, arguments, seek)).await.map(drop)
 }
 
-pub fn get_position(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let file = file_arg(cx, args.i32(0))?;
+pub fn get_position(cx: &mut CallContext<'_>, args: MPI_File_get_position) -> Result<()> {
+    let file = file_arg(cx, args.fh)?;
     file.mode.check_random_access()?;
     let position = file.state.lock().position;
-    cx.memory().write_i64(args.ptr(1), position.cast_signed())
+    cx.memory().write_i64(args.offset, position.cast_signed())
 }
 
-pub async fn get_position_shared(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let file = file_arg(cx, args.i32(0))?;
+pub async fn get_position_shared(
+    cx: &mut CallContext<'_>,
+    args: MPI_File_get_position_shared,
+) -> Result<()> {
+    let file = file_arg(cx, args.fh)?;
     file.mode.check_random_access()?;
     let position = cx.wait(file.shared.fetch_add(0)).await?;
-    cx.memory().write_i64(args.ptr(1), position)
+    cx.memory().write_i64(args.offset, position)
 }
 
-pub fn get_byte_offset(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let view = file_arg(cx, args.i32(0))?.view();
-    let offset = view.offset_of(non_negative(args.int(1), "offset")?)?;
-    cx.memory().write_i64(args.ptr(2), offset.cast_signed())
+pub fn get_byte_offset(cx: &mut CallContext<'_>, args: MPI_File_get_byte_offset) -> Result<()> {
+    let view = file_arg(cx, args.fh)?.view();
+    let offset = view.offset_of(non_negative(args.offset, "offset")?)?;
+    cx.memory().write_i64(args.disp, offset.cast_signed())
 }

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::FileApiState;
-use crate::context::CallContext;
+use crate::api::context::CallContext;
 use crate::io::file::MpiFile;
 use crate::io::recall::{recall, wait_for_replies};
 

@@ -7,10 +7,11 @@ use bytes::Bytes;
 
 use super::{datarep, file_arg, non_negative, publish};
 use crate::api::comm::non_null;
+use crate::api::context::CallContext;
 use crate::api::env::info;
 use crate::api::types;
+use crate::arguments::*;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
 use crate::error::{MpiError, Result, error};
 use crate::hints::InfoHints;
 use crate::io::agreement::{agree, agree_then, decode_words, encode_words};
@@ -19,8 +20,8 @@ use crate::io::view::FileView;
 use crate::types::Datatype;
 
 /// `MPI_File_set_view`. It resets both file pointers.
-pub async fn set_view(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let file = file_arg(cx, args.i32(0))?;
+pub async fn set_view(cx: &mut CallContext<'_>, args: MPI_File_set_view) -> Result<()> {
+    let file = file_arg(cx, args.fh)?;
     let may_defer = publish::before_set_view(cx, &file).await;
     let outcome = replace_view(cx, args, &file).await;
     file.activity.deferrals.fetch_add(may_defer.into(), Ordering::Release);
@@ -29,7 +30,7 @@ pub async fn set_view(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<
 
 async fn replace_view(
     cx: &mut CallContext<'_>,
-    args: &CallArguments,
+    args: MPI_File_set_view,
     file: &MpiFile,
 ) -> Result<()> {
     let group = file.exchange();
@@ -58,20 +59,20 @@ async fn replace_view(
 
 async fn parse_view(
     cx: &mut CallContext<'_>,
-    args: &CallArguments,
+    args: MPI_File_set_view,
     file: &MpiFile,
 ) -> Result<(FileView, InfoHints)> {
-    let displacement = args.int(1);
+    let displacement = args.disp;
     if !file.mode.has(c::MPI_MODE_SEQUENTIAL) {
         non_negative(displacement, "displacement")?;
     } else if displacement != i64::from(c::MPI_DISPLACEMENT_CURRENT) {
         return error(c::MPI_ERR_ARG, "MPI_MODE_SEQUENTIAL requires MPI_DISPLACEMENT_CURRENT");
     }
-    let handles = [args.i32(2), args.i32(3)];
+    let handles = [args.etype, args.filetype];
     let etype = types::committed_datatype(cx, handles[0])?;
     let filetype = types::committed_datatype(cx, handles[1])?;
-    let representation = datarep::find(cx, args.ptr(4))?;
-    let hints = info::hints(cx, args.i32(5))?;
+    let representation = datarep::find(cx, args.datarep)?;
+    let hints = info::hints(cx, args.info)?;
     datarep::load_extents(cx, &representation, &etype).await?;
     datarep::load_extents(cx, &representation, &filetype).await?;
     let budget = &cx.rank().io.layout_budget;
@@ -80,19 +81,18 @@ async fn parse_view(
     Ok((view, hints))
 }
 
-/// `MPI_File_get_view`
-pub fn get_view(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let view = file_arg(cx, args.i32(0))?.view();
-    for index in 1..=4 {
-        non_null(args.ptr(index))?;
+pub fn get_view(cx: &mut CallContext<'_>, args: MPI_File_get_view) -> Result<()> {
+    let view = file_arg(cx, args.fh)?.view();
+    for output in [args.disp, args.etype, args.filetype, args.datarep] {
+        non_null(output)?;
     }
-    cx.memory().write_i64(args.ptr(1), view.displacement)?;
+    cx.memory().write_i64(args.disp, view.displacement)?;
     let etype = new_handle(cx, view.handles[0], &view.etype)?;
-    cx.memory().write_i32(args.ptr(2), etype)?;
+    cx.memory().write_i32(args.etype, etype)?;
     let filetype = new_handle(cx, view.handles[1], &view.filetype)?;
-    cx.memory().write_i32(args.ptr(3), filetype)?;
+    cx.memory().write_i32(args.filetype, filetype)?;
     let capacity = c::MPI_MAX_DATAREP_STRING as usize;
-    cx.memory().write_string(args.ptr(4), view.representation.name(), capacity)
+    cx.memory().write_string(args.datarep, view.representation.name(), capacity)
 }
 
 /// Returns the original handle of a predefined datatype, and a new one for a derived datatype.
@@ -101,14 +101,16 @@ fn new_handle(cx: &mut CallContext<'_>, original: i32, datatype: &Datatype) -> R
     types::acquire_handle(cx, if is_predefined { original } else { c::MPI_DATATYPE_NULL }, datatype)
 }
 
-/// `MPI_File_get_type_extent`
-pub async fn get_type_extent(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let view = file_arg(cx, args.i32(0))?.view();
-    let datatype = types::any_datatype(cx, args.i32(1))?;
+pub async fn get_type_extent(
+    cx: &mut CallContext<'_>,
+    args: MPI_File_get_type_extent,
+) -> Result<()> {
+    let view = file_arg(cx, args.fh)?.view();
+    let datatype = types::any_datatype(cx, args.datatype)?;
     datarep::load_extents(cx, &view.representation, &datatype).await?;
     let extent = view.representation.file_layout(&datatype, &cx.rank().io.layout_budget)?.extent();
     match args.large {
-        true => cx.memory().write_i64(args.ptr(2), extent),
-        false => cx.memory().write_i32(args.ptr(2), extent.try_into().unwrap_or(c::MPI_UNDEFINED)),
+        true => cx.memory().write_i64(args.extent, extent),
+        false => cx.memory().write_i32(args.extent, extent.try_into().unwrap_or(c::MPI_UNDEFINED)),
     }
 }

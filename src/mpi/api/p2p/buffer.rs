@@ -8,10 +8,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::api::context::CallContext;
 use crate::api::p2p::tasks::RankTasks;
 use crate::comm::Communicator;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
 use crate::engine::{RankRequest, RequestStatus, SendCompletion, SendPayload};
 use crate::error::{MpiError, Result, error};
 
@@ -158,23 +158,27 @@ async fn wait_all(cx: &mut CallContext<'_>, pending: Vec<Arc<RankRequest>>) {
     }
 }
 
-/// Returns the owner of the buffer that a call refers to, and the index of the next argument.
-fn owner_arg(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<(BufferOwner, usize)> {
-    if args.name.starts_with("MPI_Comm_") {
-        let comm = cx.rank().comm(args.i32(0))?;
-        return Ok((BufferOwner::Comm(comm.context), 1));
+/// The object whose buffer a call refers to.
+#[derive(Clone, Copy)]
+pub enum OwnerHandle {
+    Process,
+    Comm(i32),
+    Session(i32),
+}
+
+fn owner_arg(cx: &mut CallContext<'_>, owner: OwnerHandle) -> Result<BufferOwner> {
+    match owner {
+        OwnerHandle::Process => Ok(BufferOwner::Process),
+        OwnerHandle::Comm(comm) => Ok(BufferOwner::Comm(cx.rank().comm(comm)?.context)),
+        OwnerHandle::Session(session) => {
+            cx.rank().env.sessions.get(session).map(|_| BufferOwner::Session(session))
+        }
     }
-    if args.name.starts_with("MPI_Session_") {
-        cx.rank().env.sessions.get(args.i32(0))?;
-        return Ok((BufferOwner::Session(args.i32(0)), 1));
-    }
-    Ok((BufferOwner::Process, 0))
 }
 
 /// `MPI_Buffer_attach` and its communicator and session variants.
-pub fn attach(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (owner, first) = owner_arg(cx, args)?;
-    let (address, size) = (args.ptr(first), args.int(first + 1));
+pub fn attach(cx: &mut CallContext<'_>, owner: OwnerHandle, address: u32, size: i64) -> Result<()> {
+    let owner = owner_arg(cx, owner)?;
     let Ok(size) = u64::try_from(size) else {
         return error(c::MPI_ERR_ARG, format!("invalid buffer size {size}"));
     };
@@ -190,31 +194,37 @@ pub fn attach(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
 }
 
 /// `MPI_Buffer_detach` and its communicator and session variants.
-pub async fn detach(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (owner, first) = owner_arg(cx, args)?;
-    check_non_null(args.ptr(first), "buffer_addr")?;
-    check_non_null(args.ptr(first + 1), "size")?;
+pub async fn detach(
+    cx: &mut CallContext<'_>,
+    owner: OwnerHandle,
+    buffer_addr: u32,
+    size_addr: u32,
+    large: bool,
+) -> Result<()> {
+    let owner = owner_arg(cx, owner)?;
+    check_non_null(buffer_addr, "buffer_addr")?;
+    check_non_null(size_addr, "size")?;
     let pending = cx.rank().p2p.buffers.get(owner)?.pending_requests();
     wait_all(cx, pending).await;
     let Some(buffer) = cx.rank().p2p.buffers.by_owner.remove(&owner) else { return Ok(()) };
-    cx.memory().write_i32(args.ptr(first), buffer.address.cast_signed())?;
+    cx.memory().write_i32(buffer_addr, buffer.address.cast_signed())?;
     // The size that was passed with `MPI_BUFFER_AUTOMATIC` is ignored.
     let size = if buffer.is_automatic() { 0 } else { buffer.size };
-    write_count(cx, args.ptr(first + 1), Some(size), args.large)
+    write_count(cx, size_addr, Some(size), large)
 }
 
 /// `MPI_Buffer_flush` and its communicator and session variants.
-pub async fn flush(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (owner, _) = owner_arg(cx, args)?;
+pub async fn flush(cx: &mut CallContext<'_>, owner: OwnerHandle) -> Result<()> {
+    let owner = owner_arg(cx, owner)?;
     let pending = cx.rank().p2p.buffers.get(owner)?.pending_requests();
     wait_all(cx, pending).await;
     Ok(())
 }
 
 /// `MPI_Buffer_iflush` and its communicator and session variants.
-pub fn iflush(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (owner, first) = owner_arg(cx, args)?;
-    check_non_null(args.ptr(first), "request")?;
+pub fn iflush(cx: &mut CallContext<'_>, owner: OwnerHandle, output: u32) -> Result<()> {
+    let owner = owner_arg(cx, owner)?;
+    check_non_null(output, "request")?;
     let pending = cx.rank().p2p.buffers.get(owner)?.pending_requests();
     cx.rank().p2p.check_capacity()?;
     let request = RankRequest::pending();
@@ -230,5 +240,5 @@ pub fn iflush(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
         });
     }
     let handle = cx.rank().p2p.insert(RequestEntry::Once(request))?;
-    cx.memory().write_i32(args.ptr(first), handle)
+    cx.memory().write_i32(output, handle)
 }

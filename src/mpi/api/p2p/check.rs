@@ -3,10 +3,11 @@
 
 use std::sync::Arc;
 
+use crate::api::context::CallContext;
 use crate::api::types;
+use crate::arguments::{BufferArguments, element_count};
 use crate::comm::Communicator;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
 use crate::engine::{
     Envelope, MatchPattern, MemorySpan, RankRequest, ReceiveTarget, RequestStatus, SendCompletion,
     SendPayload,
@@ -19,21 +20,6 @@ use super::{TAG_UB, status};
 const FIRST_USER_HANDLE: i32 = 0x1000;
 /// The maximum size of a message in bytes, which is that of a 32-bit memory.
 const MAX_MESSAGE_BYTES: u64 = 1 << 32;
-
-/// The index of each argument in a function's signature.
-#[derive(Debug, Clone, Copy)]
-pub struct ArgumentPositions {
-    pub buffer: usize,
-    pub count: usize,
-    pub datatype: usize,
-    pub peer: usize,
-    pub tag: usize,
-    pub comm: usize,
-}
-
-/// The positions in `MPI_Send`, `MPI_Recv` and most of their variants.
-pub const STANDARD_POSITIONS: ArgumentPositions =
-    ArgumentPositions { buffer: 0, count: 1, datatype: 2, peer: 3, tag: 4, comm: 5 };
 
 /// A validated send. The destination is a world rank, or `None` for `MPI_PROC_NULL`.
 #[derive(Debug, Clone)]
@@ -61,30 +47,33 @@ pub fn check_non_null(address: u32, name: &str) -> Result<()> {
 
 pub fn check_send(
     cx: &mut CallContext<'_>,
-    args: &CallArguments,
-    positions: ArgumentPositions,
+    buffer: BufferArguments,
+    dest: i32,
+    tag: i32,
+    comm: i32,
 ) -> Result<CheckedSend> {
-    let comm = cx.rank().comm(args.i32(positions.comm))?;
-    let span = span_arg(cx, args, positions)?;
-    let destination = world_rank_of(&comm, args.i32(positions.peer))?;
-    let tag = args.i32(positions.tag);
+    let comm = cx.rank().comm(comm)?;
+    let span = span_arg(cx, buffer)?;
+    let destination = world_rank_of(&comm, dest)?;
     if !(0..=TAG_UB).contains(&tag) {
         return error(c::MPI_ERR_TAG, format!("invalid tag {tag}"));
     }
-    check_buffer(&span, args.i32(positions.datatype), true)?;
+    check_buffer(&span, buffer.datatype, true)?;
     let envelope = Envelope { context: comm.context, source: comm.rank, tag };
     Ok(CheckedSend { comm, destination, envelope, span })
 }
 
 pub fn check_receive(
     cx: &mut CallContext<'_>,
-    args: &CallArguments,
-    positions: ArgumentPositions,
+    buffer: BufferArguments,
+    source: i32,
+    tag: i32,
+    comm: i32,
 ) -> Result<CheckedReceive> {
-    let comm = cx.rank().comm(args.i32(positions.comm))?;
-    let span = span_arg(cx, args, positions)?;
-    let pattern = match_pattern(&comm, args.i32(positions.peer), args.i32(positions.tag))?;
-    check_buffer(&span, args.i32(positions.datatype), false)?;
+    let comm = cx.rank().comm(comm)?;
+    let span = span_arg(cx, buffer)?;
+    let pattern = match_pattern(&comm, source, tag)?;
+    check_buffer(&span, buffer.datatype, false)?;
     Ok(CheckedReceive { comm, pattern, span })
 }
 
@@ -117,17 +106,10 @@ pub fn world_rank_of(comm: &Communicator, rank: i32) -> Result<Option<u32>> {
 }
 
 /// Parses the buffer, count and datatype arguments, without validating the address.
-pub fn span_arg(
-    cx: &mut CallContext<'_>,
-    args: &CallArguments,
-    at: ArgumentPositions,
-) -> Result<MemorySpan> {
-    let count = args.int(at.count);
-    let Ok(count) = u64::try_from(count) else {
-        return error(c::MPI_ERR_COUNT, format!("invalid count {count}"));
-    };
-    let datatype = types::committed_datatype(cx, args.i32(at.datatype))?;
-    let (memory, address) = (cx.memory().clone(), u64::from(args.ptr(at.buffer)));
+pub fn span_arg(cx: &mut CallContext<'_>, buffer: BufferArguments) -> Result<MemorySpan> {
+    let count = element_count(buffer.count)?;
+    let datatype = types::committed_datatype(cx, buffer.datatype)?;
+    let (memory, address) = (cx.memory().clone(), u64::from(buffer.address));
     Ok(MemorySpan { memory, address, count, datatype })
 }
 

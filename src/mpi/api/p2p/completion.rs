@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
+use crate::api::context::CallContext;
 use crate::comm::Communicator;
 use crate::constants as c;
-use crate::context::CallContext;
 use crate::engine::RequestStatus;
 use crate::error::{MpiError, Result, error};
 

@@ -3,13 +3,12 @@
 use std::sync::Arc;
 use std::task::{Poll, Waker};
 
+use crate::api::context::CallContext;
 use crate::comm::Communicator;
-use crate::context::CallContext;
 use crate::engine::{RankRequest, RequestStatus};
 use crate::error::Result;
 
 use super::generalized::GeneralizedRequest;
-use super::partitioned::PartitionedOperation;
 
 #[derive(Debug)]
 pub enum RequestEntry {
@@ -39,6 +38,15 @@ pub trait PersistentOperation: std::fmt::Debug + Send + Sync {
     fn partitions(&self) -> Option<&dyn PartitionedOperation> {
         None
     }
+}
+
+/// The per-partition operations of a partitioned request.
+pub trait PartitionedOperation {
+    /// Sends a partition. Fails on a receive request.
+    fn mark_ready(&self, cx: &mut CallContext<'_>, partition: u64) -> Result<()>;
+    /// Whether a partition has arrived. Fails on a send request.
+    fn has_arrived(&self, partition: u64) -> Result<bool>;
+    fn count(&self) -> u64;
 }
 
 /// An entry of a rank's request table.

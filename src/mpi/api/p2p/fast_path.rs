@@ -1,9 +1,6 @@
 //! The fast path of `MPI_Send` and `MPI_Recv`, for small messages of predefined datatypes between
-//! ranks on one node. It creates no request and no [context](crate::context::CallContext),
+//! ranks on one node. It creates no request and no [context](crate::api::context::CallContext),
 //! which would dominate the latency.
-//!
-//! A fast path either performs the whole call and returns `true`, or has no effect and returns
-//! `false`. The regular handler then runs, and reports any error.
 
 use faasm_instance::InstanceState;
 use faasm_instance::host::guest;
@@ -11,39 +8,33 @@ use wasmtime::Caller;
 
 use super::check::{match_pattern, world_rank_of};
 use super::status::{self, WITHOUT_ERROR, encode_status};
-use crate::api::borrowed_rank::with_rank;
+use crate::api::fast_path::{FastPathTable, fast_paths, with_rank};
+use crate::arguments::*;
 use crate::constants as c;
 use crate::engine::{Envelope, MAX_SHORT_MESSAGE};
 use crate::handoff;
 use crate::types::Datatype;
 
-pub type FastPath = fn(&mut Caller<'_, InstanceState>, &[i32]) -> bool;
+pub const FAST_PATHS: FastPathTable = fast_paths! {
+    MPI_Send => |caller, args| send(caller, args),
+    MPI_Recv => |caller, args| receive(caller, args),
+};
 
-/// Returns the fast path of an MPI function, if it has one.
-pub fn find_fast_path(function: &str) -> Option<FastPath> {
-    match function {
-        "MPI_Send" => Some(|caller, args| send(caller, args).is_some()),
-        "MPI_Recv" => Some(|caller, args| receive(caller, args).is_some()),
-        _ => crate::api::rma::find_fast_path(function),
-    }
-}
-
-fn send(caller: &mut Caller<'_, InstanceState>, args: &[i32]) -> Option<()> {
-    let &[address, count, datatype, to, tag @ (0..), comm] = args else { return None };
+fn send(caller: &mut Caller<'_, InstanceState>, args: MPI_Send) -> Option<()> {
+    let MPI_Send { buf: address, dest, tag: tag @ 0.., comm, .. } = args else { return None };
     let mut storage = [0; MAX_SHORT_MESSAGE];
-    let bytes = &mut storage[..small_message_len(address, count, datatype)?];
-    guest::read_into(caller, address.cast_unsigned(), bytes).ok()?;
+    let bytes = &mut storage[..small_message_len(args.typed_buf())?];
+    guest::read_into(caller, address, bytes).ok()?;
     with_rank(caller, |rank, _| {
         let comm = rank.borrow_comm(comm)?;
         let envelope = Envelope { context: comm.context, source: comm.rank, tag };
-        rank.endpoint.send_short(world_rank_of(comm, to).ok()??, envelope, bytes).then_some(())
+        rank.endpoint.send_short(world_rank_of(comm, dest).ok()??, envelope, bytes).then_some(())
     })
 }
 
-fn receive(caller: &mut Caller<'_, InstanceState>, args: &[i32]) -> Option<()> {
-    let &[address, count, datatype, source, tag, comm, status_address] = args else { return None };
-    let capacity = small_message_len(address, count, datatype)?;
-    let (address, status_address) = (address.cast_unsigned(), status_address.cast_unsigned());
+fn receive(caller: &mut Caller<'_, InstanceState>, args: MPI_Recv) -> Option<()> {
+    let MPI_Recv { buf: address, source, tag, comm, status: status_address, .. } = args;
+    let capacity = small_message_len(args.typed_buf())?;
     // Check the bounds first, because nothing may fail after the message has been dequeued.
     let size = guest::memory(caller).ok()?.size;
     if address as usize + capacity > size
@@ -66,11 +57,13 @@ fn receive(caller: &mut Caller<'_, InstanceState>, args: &[i32]) -> Option<()> {
 }
 
 /// Returns the size in bytes of a message, if it is contiguous and small enough for the fast path.
-fn small_message_len(address: i32, count: i32, datatype: i32) -> Option<usize> {
+fn small_message_len(
+    BufferArguments { address, count, datatype }: BufferArguments,
+) -> Option<usize> {
     let (0, len) = Datatype::predefined(datatype)?.contiguous_range(u64::try_from(count).ok()?)?
     else {
         return None;
     };
-    let is_address = len == 0 || address.cast_unsigned() > c::MPI_BUFFER_AUTOMATIC.cast_unsigned();
+    let is_address = len == 0 || address > c::MPI_BUFFER_AUTOMATIC.cast_unsigned();
     usize::try_from(len).ok().filter(|len| is_address && *len <= MAX_SHORT_MESSAGE)
 }

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use crate::api::context::CallContext;
+use crate::arguments::*;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
 use crate::engine::RankRequest;
 use crate::error::{Result, error};
 
@@ -20,9 +21,8 @@ impl PointToPointApiState {
     }
 }
 
-/// `MPI_Request_free`
-pub async fn free(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let reference = RequestRef::read(cx, args.ptr(0))?;
+pub async fn free(cx: &mut CallContext<'_>, args: MPI_Request_free) -> Result<()> {
+    let reference = RequestRef::read(cx, args.request)?;
     let p2p = &mut cx.rank().p2p;
     if let RequestEntry::Generalized(request) = &p2p.request(reference.handle)?.entry {
         let request = request.clone();
@@ -55,9 +55,8 @@ async fn free_generalized(
     }
 }
 
-/// `MPI_Cancel`
-pub async fn cancel(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let reference = RequestRef::read(cx, args.ptr(0))?;
+pub async fn cancel(cx: &mut CallContext<'_>, args: MPI_Cancel) -> Result<()> {
+    let reference = RequestRef::read(cx, args.request)?;
     let registered = cx.rank().p2p.request(reference.handle)?;
     if let RequestEntry::Generalized(request) = &registered.entry {
         let request = request.clone();

@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 
-use crate::context::CallContext;
+use crate::api::context::CallContext;
 use crate::context_ids::AGREEMENTS;
 use crate::engine::{Envelope, MatchPattern, ReceiveTarget, SendCompletion, SendPayload};
 

@@ -6,8 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use wasmtime::Val;
 
+use crate::api::context::CallContext;
+use crate::arguments::*;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
 use crate::engine::{RankRequest, RequestStatus};
 use crate::error::{MpiError, Result, error};
 
@@ -29,26 +30,29 @@ pub struct GeneralizedRequest {
     pub freed: AtomicBool,
 }
 
-/// `MPI_Grequest_start`
-pub fn start(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    for (at, name) in [(0, "query_fn"), (1, "free_fn"), (2, "cancel_fn"), (4, "request")] {
-        check_non_null(args.ptr(at), name)?;
+pub fn start(cx: &mut CallContext<'_>, args: MPI_Grequest_start) -> Result<()> {
+    for (at, name) in [
+        (args.query_fn, "query_fn"),
+        (args.free_fn, "free_fn"),
+        (args.cancel_fn, "cancel_fn"),
+        (args.request, "request"),
+    ] {
+        check_non_null(at, name)?;
     }
     let request = GeneralizedRequest {
-        query: args.ptr(0),
-        free: args.ptr(1),
-        cancel: args.ptr(2),
-        extra_state: args.ptr(3),
+        query: args.query_fn,
+        free: args.free_fn,
+        cancel: args.cancel_fn,
+        extra_state: args.extra_state,
         done: RankRequest::pending(),
         freed: AtomicBool::new(false),
     };
     let handle = cx.rank().p2p.insert(RequestEntry::Generalized(Arc::new(request)))?;
-    cx.memory().write_i32(args.ptr(4), handle)
+    cx.memory().write_i32(args.request, handle)
 }
 
-/// `MPI_Grequest_complete`
-pub async fn complete(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let handle = args.i32(0);
+pub async fn complete(cx: &mut CallContext<'_>, args: MPI_Grequest_complete) -> Result<()> {
+    let handle = args.request;
     let RequestEntry::Generalized(request) = &cx.rank().p2p.request(handle)?.entry else {
         return error(c::MPI_ERR_REQUEST, "the request is not a generalized request");
     };

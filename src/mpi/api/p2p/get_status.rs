@@ -1,7 +1,8 @@
 //! `MPI_Request_get_status` and its variants, which test requests without freeing them.
 
+use crate::api::context::CallContext;
+use crate::arguments::*;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
 use crate::engine::RequestStatus;
 use crate::error::Result;
 
@@ -27,15 +28,14 @@ async fn peek(cx: &mut CallContext<'_>, request: &ResolvedRequest) -> Result<Com
     Ok(CompletedRequest { status, comm, is_user_code: false })
 }
 
-/// `MPI_Request_get_status`
-pub async fn one(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let request = RequestRef { address: 0, handle: args.i32(0) }.resolve(cx)?;
-    check_non_null(args.ptr(1), "flag")?;
+pub async fn one(cx: &mut CallContext<'_>, args: MPI_Request_get_status) -> Result<()> {
+    let request = RequestRef { address: 0, handle: args.request }.resolve(cx)?;
+    check_non_null(args.flag, "flag")?;
     if !request.progress.is_done() {
-        return report_pending(cx, args.ptr(1)).await;
+        return report_pending(cx, args.flag).await;
     }
-    cx.memory().write_i32(args.ptr(1), 1)?;
-    report_one(cx, &request, args.ptr(2)).await
+    cx.memory().write_i32(args.flag, 1)?;
+    report_one(cx, &request, args.status).await
 }
 
 async fn report_one(
@@ -51,27 +51,24 @@ async fn report_one(
     outcome.into_result(cx)
 }
 
-/// `MPI_Request_get_status_any`
-pub async fn any(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+pub async fn any(cx: &mut CallContext<'_>, args: MPI_Request_get_status_any) -> Result<()> {
     match select_done(cx, args).await? {
-        Some(request) => report_one(cx, &request, args.ptr(4)).await,
+        Some(request) => report_one(cx, &request, args.status).await,
         None => Ok(()),
     }
 }
 
-/// `MPI_Request_get_status_all`
-pub async fn all(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let items = read_requests(cx, args.int(0), args.ptr(1))?;
-    check_non_null(args.ptr(2), "flag")?;
+pub async fn all(cx: &mut CallContext<'_>, args: MPI_Request_get_status_all) -> Result<()> {
+    let items = read_requests(cx, args.count.into(), args.array_of_requests)?;
+    check_non_null(args.flag, "flag")?;
     if !items.iter().all(|request| request.progress.is_done()) {
-        return report_pending(cx, args.ptr(2)).await;
+        return report_pending(cx, args.flag).await;
     }
-    cx.memory().write_i32(args.ptr(2), 1)?;
-    report_all(cx, &items, args.ptr(3)).await
+    cx.memory().write_i32(args.flag, 1)?;
+    report_all(cx, &items, args.array_of_statuses).await
 }
 
-/// `MPI_Request_get_status_some`
-pub async fn some(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+pub async fn some(cx: &mut CallContext<'_>, args: MPI_Request_get_status_some) -> Result<()> {
     let Some((items, outputs)) = read_some_args(cx, args)? else { return Ok(()) };
     if first_done(&items).is_none() {
         return report_pending(cx, outputs.count).await;

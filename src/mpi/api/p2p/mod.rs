@@ -43,7 +43,7 @@ use std::sync::Arc;
 pub use buffer::{BufferOwner, drain};
 pub use check::{check_buffer, describe_error};
 pub use entry::{PersistentOperation, RegisteredRequest, RequestEntry, RequestKind};
-pub use fast_path::{FastPath, find_fast_path};
+pub use fast_path::FAST_PATHS;
 pub use freed_receives::wait_for_freed_receives;
 pub use table::TABLE;
 pub use tasks::RankTasks;

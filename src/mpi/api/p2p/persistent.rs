@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
+use crate::api::context::CallContext;
+use crate::arguments::*;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
 use crate::engine::RankRequest;
 use crate::error::{Result, error};
 
-use super::check::{
-    CheckedReceive, CheckedSend, STANDARD_POSITIONS, check_non_null, check_receive, check_send,
-};
+use super::check::{CheckedReceive, CheckedSend, check_non_null, check_receive, check_send};
 use super::completion::{RequestRef, read_handles};
 use super::send::{SendMode, start_send};
 use super::{PersistentOperation, RequestEntry, RequestKind};
@@ -33,35 +32,32 @@ impl PersistentOperation for CheckedReceive {
 }
 
 /// `MPI_Send_init` and its variants for the other send modes.
-pub fn send_init(cx: &mut CallContext<'_>, args: &CallArguments, mode: SendMode) -> Result<()> {
-    let message = check_send(cx, args, STANDARD_POSITIONS)?;
-    check_non_null(args.ptr(6), "request")?;
+pub fn send_init(cx: &mut CallContext<'_>, args: MPI_Send_init, mode: SendMode) -> Result<()> {
+    let message = check_send(cx, args.typed_buf(), args.dest, args.tag, args.comm)?;
+    check_non_null(args.request, "request")?;
     let comm = message.comm.clone();
     let operation = Arc::new(PersistentSend { message, mode });
     let entry = RequestEntry::Persistent { operation, active: None };
     let handle = cx.rank().p2p.insert_message(&comm, entry, RequestKind::Send)?;
-    cx.memory().write_i32(args.ptr(6), handle)
+    cx.memory().write_i32(args.request, handle)
 }
 
-/// `MPI_Recv_init`
-pub fn receive_init(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let message = check_receive(cx, args, STANDARD_POSITIONS)?;
-    check_non_null(args.ptr(6), "request")?;
+pub fn receive_init(cx: &mut CallContext<'_>, args: MPI_Recv_init) -> Result<()> {
+    let message = check_receive(cx, args.typed_buf(), args.source, args.tag, args.comm)?;
+    check_non_null(args.request, "request")?;
     let comm = message.comm.clone();
     let entry = RequestEntry::Persistent { operation: Arc::new(message), active: None };
     let handle = cx.rank().p2p.insert_message(&comm, entry, RequestKind::Receive)?;
-    cx.memory().write_i32(args.ptr(6), handle)
+    cx.memory().write_i32(args.request, handle)
 }
 
-/// `MPI_Start`
-pub fn start(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let reference = RequestRef::read(cx, args.ptr(0))?;
+pub fn start(cx: &mut CallContext<'_>, args: MPI_Start) -> Result<()> {
+    let reference = RequestRef::read(cx, args.request)?;
     start_one(cx, reference.handle)
 }
 
-/// `MPI_Startall`
-pub fn start_all(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let handles = read_handles(cx, args.int(0), args.ptr(1))?;
+pub fn start_all(cx: &mut CallContext<'_>, args: MPI_Startall) -> Result<()> {
+    let handles = read_handles(cx, args.count.into(), args.array_of_requests)?;
     // Validate all requests before starting any.
     handles.iter().try_for_each(|handle| inactive_operation(cx, *handle).map(drop))?;
     handles.iter().try_for_each(|handle| start_one(cx, *handle))

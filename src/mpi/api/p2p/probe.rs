@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
+use crate::api::context::CallContext;
+use crate::arguments::*;
 use crate::comm::Communicator;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
 use crate::engine::{
     MatchPattern, MemorySpan, ProbeResult, ProbedMessage, RankRequest, ReceiveTarget, RequestStatus,
 };
 use crate::error::{Result, error};
 
 use super::check::{
-    ArgumentPositions, check_buffer, check_non_null, describe_error, match_pattern, span_arg,
-    status_result,
+    check_buffer, check_non_null, describe_error, match_pattern, span_arg, status_result,
 };
 use super::status::{PROC_NULL_STATUS, write_status};
 use super::test::report_pending;
@@ -24,10 +24,6 @@ pub struct MatchedMessage {
     message: ProbedMessage,
     comm: Arc<Communicator>,
 }
-
-/// The positions in `MPI_Mrecv` and `MPI_Imrecv`, which have no peer, tag or communicator argument.
-const MRECV_POSITIONS: ArgumentPositions =
-    ArgumentPositions { buffer: 0, count: 1, datatype: 2, peer: 0, tag: 0, comm: 0 };
 
 fn status_of(found: &ProbeResult) -> RequestStatus {
     RequestStatus {
@@ -41,10 +37,12 @@ fn status_of(found: &ProbeResult) -> RequestStatus {
 /// Parses the source, tag and communicator arguments.
 fn probe_args(
     cx: &mut CallContext<'_>,
-    args: &CallArguments,
+    source: i32,
+    tag: i32,
+    comm: i32,
 ) -> Result<(Arc<Communicator>, Option<MatchPattern>)> {
-    let comm = cx.rank().comm(args.i32(2))?;
-    let pattern = match_pattern(&comm, args.i32(0), args.i32(1))?;
+    let comm = cx.rank().comm(comm)?;
+    let pattern = match_pattern(&comm, source, tag)?;
     Ok((comm, pattern))
 }
 
@@ -57,67 +55,63 @@ async fn wait_for_message(cx: &mut CallContext<'_>, pattern: &MatchPattern) -> R
     cx.wait(endpoint.wait_probe(pattern)).await.or_else(|class| error(class, describe_error(class)))
 }
 
-/// `MPI_Probe`
-pub async fn probe(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (_, pattern) = probe_args(cx, args)?;
+pub async fn probe(cx: &mut CallContext<'_>, args: MPI_Probe) -> Result<()> {
+    let (_, pattern) = probe_args(cx, args.source, args.tag, args.comm)?;
     let status = match pattern {
         Some(pattern) => status_of(&wait_for_message(cx, &pattern).await?),
         None => PROC_NULL_STATUS,
     };
-    write_status(cx.memory(), args.ptr(3), &status, false)
+    write_status(cx.memory(), args.status, &status, false)
 }
 
-/// `MPI_Iprobe`
-pub async fn iprobe(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (_, pattern) = probe_args(cx, args)?;
-    check_non_null(args.ptr(3), "flag")?;
+pub async fn iprobe(cx: &mut CallContext<'_>, args: MPI_Iprobe) -> Result<()> {
+    let (_, pattern) = probe_args(cx, args.source, args.tag, args.comm)?;
+    check_non_null(args.flag, "flag")?;
     let status = match pattern {
         Some(pattern) => try_probe(cx, &pattern)?.map(|found| status_of(&found)),
         None => Some(PROC_NULL_STATUS),
     };
     match status {
-        None => report_pending(cx, args.ptr(3)).await,
+        None => report_pending(cx, args.flag).await,
         Some(status) => {
-            cx.memory().write_i32(args.ptr(3), 1)?;
-            write_status(cx.memory(), args.ptr(4), &status, false)
+            cx.memory().write_i32(args.flag, 1)?;
+            write_status(cx.memory(), args.status, &status, false)
         }
     }
 }
 
-/// `MPI_Mprobe`
-pub async fn mprobe(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (comm, pattern) = probe_args(cx, args)?;
-    check_non_null(args.ptr(3), "message")?;
+pub async fn mprobe(cx: &mut CallContext<'_>, args: MPI_Mprobe) -> Result<()> {
+    let (comm, pattern) = probe_args(cx, args.source, args.tag, args.comm)?;
+    check_non_null(args.message, "message")?;
     check_capacity(cx)?;
     let Some(pattern) = pattern else {
-        return write_no_proc(cx, args.ptr(3), args.ptr(4));
+        return write_no_proc(cx, args.message, args.status);
     };
     loop {
         // Another thread or a failure may remove the message after the wait.
         wait_for_message(cx, &pattern).await?;
         if let Some((found, message)) = cx.rank().endpoint.matched_probe(&pattern) {
             let matched = MatchedMessage { message, comm };
-            return write_message(cx, &found, matched, args.ptr(3), args.ptr(4));
+            return write_message(cx, &found, matched, args.message, args.status);
         }
     }
 }
 
-/// `MPI_Improbe`
-pub async fn improbe(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (comm, pattern) = probe_args(cx, args)?;
-    check_non_null(args.ptr(3), "flag")?;
-    check_non_null(args.ptr(4), "message")?;
+pub async fn improbe(cx: &mut CallContext<'_>, args: MPI_Improbe) -> Result<()> {
+    let (comm, pattern) = probe_args(cx, args.source, args.tag, args.comm)?;
+    check_non_null(args.flag, "flag")?;
+    check_non_null(args.message, "message")?;
     check_capacity(cx)?;
     let Some(pattern) = pattern else {
-        cx.memory().write_i32(args.ptr(3), 1)?;
-        return write_no_proc(cx, args.ptr(4), args.ptr(5));
+        cx.memory().write_i32(args.flag, 1)?;
+        return write_no_proc(cx, args.message, args.status);
     };
     try_probe(cx, &pattern)?;
     match cx.rank().endpoint.matched_probe(&pattern) {
-        None => report_pending(cx, args.ptr(3)).await,
+        None => report_pending(cx, args.flag).await,
         Some((found, message)) => {
-            cx.memory().write_i32(args.ptr(3), 1)?;
-            write_message(cx, &found, MatchedMessage { message, comm }, args.ptr(4), args.ptr(5))
+            cx.memory().write_i32(args.flag, 1)?;
+            write_message(cx, &found, MatchedMessage { message, comm }, args.message, args.status)
         }
     }
 }
@@ -151,10 +145,11 @@ fn write_message(
 /// Starts a matched receive, and sets the program's handle to `MPI_MESSAGE_NULL`.
 fn start_receive(
     cx: &mut CallContext<'_>,
-    args: &CallArguments,
+    buffer: BufferArguments,
+    message: u32,
 ) -> Result<(Arc<RankRequest>, Option<Arc<Communicator>>)> {
-    check_non_null(args.ptr(3), "message")?;
-    let handle = cx.memory().read_i32(args.ptr(3))?;
+    check_non_null(message, "message")?;
+    let handle = cx.memory().read_i32(message)?;
     let is_no_proc = handle == c::MPI_MESSAGE_NO_PROC;
     let comm = match cx.rank().p2p.messages.get(handle) {
         Some(matched) => Some(matched.comm.clone()),
@@ -162,11 +157,11 @@ fn start_receive(
         None => return error(c::MPI_ERR_REQUEST, format!("invalid message handle {handle:#x}")),
     };
     cx.rank().p2p.error_comm.clone_from(&comm);
-    let span: MemorySpan = span_arg(cx, args, MRECV_POSITIONS)?;
-    check_buffer(&span, args.i32(2), false)?;
+    let span: MemorySpan = span_arg(cx, buffer)?;
+    check_buffer(&span, buffer.datatype, false)?;
     cx.rank().p2p.check_capacity()?;
     cx.rank().p2p.error_comm = None;
-    cx.memory().write_i32(args.ptr(3), c::MPI_MESSAGE_NULL)?;
+    cx.memory().write_i32(message, c::MPI_MESSAGE_NULL)?;
     let request = match cx.rank().p2p.messages.remove(handle) {
         Some(matched) => {
             cx.rank().endpoint.receive_matched(matched.message, ReceiveTarget::Guest(span))
@@ -176,26 +171,24 @@ fn start_receive(
     Ok((request, comm))
 }
 
-/// `MPI_Mrecv`
-pub async fn mrecv(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (request, comm) = start_receive(cx, args)?;
+pub async fn mrecv(cx: &mut CallContext<'_>, args: MPI_Mrecv) -> Result<()> {
+    let (request, comm) = start_receive(cx, args.typed_buf(), args.message)?;
     let status = cx.wait(request.done()).await;
-    write_status(cx.memory(), args.ptr(4), &status, false)?;
+    write_status(cx.memory(), args.status, &status, false)?;
     if status.error != c::MPI_SUCCESS {
         cx.rank().p2p.error_comm = comm;
     }
     status_result(&status)
 }
 
-/// `MPI_Imrecv`
-pub fn imrecv(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    check_non_null(args.ptr(4), "request")?;
-    let (request, comm) = start_receive(cx, args)?;
+pub fn imrecv(cx: &mut CallContext<'_>, args: MPI_Imrecv) -> Result<()> {
+    check_non_null(args.request, "request")?;
+    let (request, comm) = start_receive(cx, args.typed_buf(), args.message)?;
     let (p2p, entry) = (&mut cx.rank().p2p, RequestEntry::Once(request));
     let handle = match comm {
         // The message is already matched, so cancelling the request has no effect.
         Some(comm) => p2p.insert_message(&comm, entry, RequestKind::Receive)?,
         None => p2p.insert(entry)?,
     };
-    cx.memory().write_i32(args.ptr(4), handle)
+    cx.memory().write_i32(args.request, handle)
 }

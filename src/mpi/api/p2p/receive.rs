@@ -2,36 +2,36 @@
 
 use std::sync::Arc;
 
-use crate::context::{CallArguments, CallContext};
+use crate::api::context::CallContext;
+use crate::arguments::*;
 use crate::engine::{RankRequest, RequestStatus};
 use crate::error::Result;
 
-use super::check::{STANDARD_POSITIONS, check_non_null, check_receive, status_result};
+use super::check::{check_non_null, check_receive, status_result};
 use super::status::write_status;
 use super::{RequestEntry, RequestKind};
 
 /// Starts `MPI_Recv`. The dispatcher waits for the returned request.
-pub fn start_blocking(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<Arc<RankRequest>> {
-    Ok(check_receive(cx, args, STANDARD_POSITIONS)?.start_blocking(cx))
+pub fn start_blocking(cx: &mut CallContext<'_>, args: MPI_Recv) -> Result<Arc<RankRequest>> {
+    Ok(check_receive(cx, args.typed_buf(), args.source, args.tag, args.comm)?.start_blocking(cx))
 }
 
 /// Finishes `MPI_Recv` once its request is complete.
 pub fn finish_blocking(
     cx: &mut CallContext<'_>,
-    args: &CallArguments,
+    args: MPI_Recv,
     status: &RequestStatus,
 ) -> Result<()> {
-    write_status(cx.memory(), args.ptr(6), status, false)?;
+    write_status(cx.memory(), args.status, status, false)?;
     status_result(status)
 }
 
-/// `MPI_Irecv`
-pub fn nonblocking(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let message = check_receive(cx, args, STANDARD_POSITIONS)?;
-    check_non_null(args.ptr(6), "request")?;
+pub fn nonblocking(cx: &mut CallContext<'_>, args: MPI_Irecv) -> Result<()> {
+    let message = check_receive(cx, args.typed_buf(), args.source, args.tag, args.comm)?;
+    check_non_null(args.request, "request")?;
     cx.rank().p2p.check_capacity()?;
     let comm = message.comm.clone();
     let entry = RequestEntry::Once(message.start(cx));
     let handle = cx.rank().p2p.insert_message(&comm, entry, RequestKind::Receive)?;
-    cx.memory().write_i32(args.ptr(6), handle)
+    cx.memory().write_i32(args.request, handle)
 }

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use crate::context::{CallArguments, CallContext};
+use crate::api::context::CallContext;
+use crate::arguments::*;
 use crate::engine::{RankRequest, RequestStatus, SendCompletion};
 use crate::error::Result;
 
-use super::check::{CheckedSend, STANDARD_POSITIONS, check_non_null, check_send, status_result};
+use super::check::{CheckedSend, check_non_null, check_send, status_result};
 use super::{RequestEntry, RequestKind, buffer};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,29 +32,29 @@ pub fn start_send(
 /// Starts `MPI_Send` or a variant. The dispatcher waits for the returned request.
 pub fn start_blocking(
     cx: &mut CallContext<'_>,
-    args: &CallArguments,
+    args: MPI_Send,
     mode: SendMode,
 ) -> Result<Arc<RankRequest>> {
-    let message = check_send(cx, args, STANDARD_POSITIONS)?;
+    let message = check_send(cx, args.typed_buf(), args.dest, args.tag, args.comm)?;
     start_send(cx, message, mode)
 }
 
 /// Finishes a blocking send once its request is complete.
 pub fn finish_blocking(
     _cx: &mut CallContext<'_>,
-    _args: &CallArguments,
+    _args: MPI_Send,
     status: &RequestStatus,
 ) -> Result<()> {
     status_result(status)
 }
 
 /// `MPI_Isend` and its variants.
-pub fn nonblocking(cx: &mut CallContext<'_>, args: &CallArguments, mode: SendMode) -> Result<()> {
-    let message = check_send(cx, args, STANDARD_POSITIONS)?;
-    check_non_null(args.ptr(6), "request")?;
+pub fn nonblocking(cx: &mut CallContext<'_>, args: MPI_Isend, mode: SendMode) -> Result<()> {
+    let message = check_send(cx, args.typed_buf(), args.dest, args.tag, args.comm)?;
+    check_non_null(args.request, "request")?;
     cx.rank().p2p.check_capacity()?;
     let comm = message.comm.clone();
     let entry = RequestEntry::Once(start_send(cx, message, mode)?);
     let handle = cx.rank().p2p.insert_message(&comm, entry, RequestKind::Send)?;
-    cx.memory().write_i32(args.ptr(6), handle)
+    cx.memory().write_i32(args.request, handle)
 }

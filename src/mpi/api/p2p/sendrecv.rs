@@ -2,15 +2,15 @@
 
 use bytes::Bytes;
 
+use crate::api::context::CallContext;
+use crate::arguments::BufferArguments;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
 use crate::engine::{RankRequest, RequestStatus, SendCompletion, SendPayload};
 use crate::error::{Result, error};
 
 use super::RequestEntry;
 use super::check::{
-    ArgumentPositions, CheckedReceive, CheckedSend, check_non_null, check_receive, check_send,
-    status_result,
+    CheckedReceive, CheckedSend, check_non_null, check_receive, check_send, status_result,
 };
 use super::entry::combine_statuses;
 use super::status::write_status;
@@ -19,29 +19,23 @@ use super::status::write_status;
 /// buffered send.
 const MAX_HOST_COPY: u64 = 1 << 30;
 
-/// The send arguments of `MPI_Sendrecv`.
-const SEND_ARGS: ArgumentPositions =
-    ArgumentPositions { buffer: 0, count: 1, datatype: 2, peer: 3, tag: 4, comm: 10 };
-/// The receive arguments of `MPI_Sendrecv`.
-const RECEIVE_ARGS: ArgumentPositions =
-    ArgumentPositions { buffer: 5, count: 6, datatype: 7, peer: 8, tag: 9, comm: 10 };
-/// The send arguments of `MPI_Sendrecv_replace`.
-const REPLACE_SEND_ARGS: ArgumentPositions =
-    ArgumentPositions { buffer: 0, count: 1, datatype: 2, peer: 3, tag: 4, comm: 7 };
-/// The receive arguments of `MPI_Sendrecv_replace`.
-const REPLACE_RECEIVE_ARGS: ArgumentPositions =
-    ArgumentPositions { peer: 5, tag: 6, ..REPLACE_SEND_ARGS };
+#[derive(Clone, Copy)]
+pub struct SendrecvArguments {
+    pub send: BufferArguments,
+    pub dest: i32,
+    pub sendtag: i32,
+    pub receive: BufferArguments,
+    pub source: i32,
+    pub recvtag: i32,
+    pub comm: i32,
+}
 
 fn check_arguments(
     cx: &mut CallContext<'_>,
-    args: &CallArguments,
-    in_place: bool,
+    args: SendrecvArguments,
 ) -> Result<(CheckedSend, CheckedReceive)> {
-    let (send_args, receive_args) = match in_place {
-        true => (REPLACE_SEND_ARGS, REPLACE_RECEIVE_ARGS),
-        false => (SEND_ARGS, RECEIVE_ARGS),
-    };
-    Ok((check_send(cx, args, send_args)?, check_receive(cx, args, receive_args)?))
+    let send = check_send(cx, args.send, args.dest, args.sendtag, args.comm)?;
+    Ok((send, check_receive(cx, args.receive, args.source, args.recvtag, args.comm)?))
 }
 
 type RequestPair = (std::sync::Arc<RankRequest>, std::sync::Arc<RankRequest>);
@@ -83,27 +77,32 @@ pub fn copy_to_host(message: &CheckedSend) -> Result<Bytes> {
 /// `MPI_Sendrecv`, `MPI_Sendrecv_replace`
 pub async fn blocking(
     cx: &mut CallContext<'_>,
-    args: &CallArguments,
+    args: SendrecvArguments,
     in_place: bool,
+    output: u32,
 ) -> Result<()> {
-    let messages = check_arguments(cx, args, in_place)?;
+    let messages = check_arguments(cx, args)?;
     let (send, receive) = start(cx, messages, in_place)?;
     let endpoint = cx.rank().endpoint.clone();
     let completion =
         async { combine_statuses(&send.done().await, endpoint.wait_for_receive(&receive).await) };
     let status = cx.wait(completion).await;
-    write_status(cx.memory(), args.ptr(if in_place { 8 } else { 11 }), &status, false)?;
+    write_status(cx.memory(), output, &status, false)?;
     status_result(&status)
 }
 
 /// `MPI_Isendrecv`, `MPI_Isendrecv_replace`
-pub fn nonblocking(cx: &mut CallContext<'_>, args: &CallArguments, in_place: bool) -> Result<()> {
-    let messages = check_arguments(cx, args, in_place)?;
-    let request_address = args.ptr(if in_place { 8 } else { 11 });
-    check_non_null(request_address, "request")?;
+pub fn nonblocking(
+    cx: &mut CallContext<'_>,
+    args: SendrecvArguments,
+    in_place: bool,
+    output: u32,
+) -> Result<()> {
+    let messages = check_arguments(cx, args)?;
+    check_non_null(output, "request")?;
     cx.rank().p2p.check_capacity()?;
     let comm = messages.0.comm.clone();
     let (send, receive) = start(cx, messages, in_place)?;
     let handle = cx.rank().p2p.insert_on(&comm, RequestEntry::Pair { send, receive })?;
-    cx.memory().write_i32(request_address, handle)
+    cx.memory().write_i32(output, handle)
 }

@@ -3,9 +3,10 @@
 
 use std::ops::Range;
 
+use crate::api::context::CallContext;
 use crate::api::types;
+use crate::arguments::*;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
 use crate::engine::RequestStatus;
 use crate::error::{Result, error};
 use crate::memory::RankMemory;
@@ -87,79 +88,81 @@ pub fn write_count(cx: &CallContext<'_>, at: u32, count: Option<u64>, wide: bool
 
 fn status_and_datatype(
     cx: &mut CallContext<'_>,
-    args: &CallArguments,
+    args: MPI_Get_count,
 ) -> Result<(RequestStatus, Datatype)> {
-    let status = read_status(cx.memory(), args.ptr(0))?;
-    let datatype = types::any_datatype(cx, args.i32(1))?;
-    check_non_null(args.ptr(2), "count")?;
+    let status = read_status(cx.memory(), args.status)?;
+    let datatype = types::any_datatype(cx, args.datatype)?;
+    check_non_null(args.count, "count")?;
     Ok((status, datatype))
 }
 
-/// `MPI_Get_count`
-pub(super) fn get_count(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+pub fn get_count(cx: &mut CallContext<'_>, args: MPI_Get_count) -> Result<()> {
     let (status, datatype) = status_and_datatype(cx, args)?;
-    write_count(cx, args.ptr(2), datatype.count_in(status.bytes), args.large)
+    write_count(cx, args.count, datatype.count_in(status.bytes), args.large)
 }
 
-/// `MPI_Get_elements`
-pub(super) fn get_elements(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+pub fn get_elements(cx: &mut CallContext<'_>, args: MPI_Get_elements) -> Result<()> {
     let (status, datatype) = status_and_datatype(cx, args)?;
-    let wide = args.large || args.name.ends_with("_x");
-    write_count(cx, args.ptr(2), datatype.elements_in(status.bytes), wide)
+    write_count(cx, args.count, datatype.elements_in(status.bytes), args.large)
 }
 
-/// `MPI_Status_set_elements`
-pub(super) fn set_elements(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let mut status = read_status(cx.memory(), args.ptr(0))?;
-    let datatype = types::any_datatype(cx, args.i32(1))?;
-    let count = args.int(2);
-    let Ok(count) = u64::try_from(count) else {
-        return error(c::MPI_ERR_COUNT, format!("invalid count {count}"));
-    };
+pub fn set_elements(cx: &mut CallContext<'_>, args: MPI_Status_set_elements) -> Result<()> {
+    let mut status = read_status(cx.memory(), args.status)?;
+    let datatype = types::any_datatype(cx, args.datatype)?;
+    let count = element_count(args.count)?;
     let Some(bytes) = datatype.bytes_of(count) else {
         return error(c::MPI_ERR_COUNT, format!("count {count} is too large"));
     };
     status.bytes = bytes;
-    write_status(cx.memory(), args.ptr(0), &status, true)
+    write_status(cx.memory(), args.status, &status, true)
 }
 
-/// `MPI_Status_set_cancelled`
-pub(super) fn set_cancelled(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let mut status = read_status(cx.memory(), args.ptr(0))?;
-    status.cancelled = args.i32(1) != 0;
-    write_status(cx.memory(), args.ptr(0), &status, true)
+pub fn set_cancelled(cx: &mut CallContext<'_>, args: MPI_Status_set_cancelled) -> Result<()> {
+    let mut status = read_status(cx.memory(), args.status)?;
+    status.cancelled = args.flag != 0;
+    write_status(cx.memory(), args.status, &status, true)
 }
 
-/// `MPI_Test_cancelled`
-pub(super) fn test_cancelled(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let status = read_status(cx.memory(), args.ptr(0))?;
-    check_non_null(args.ptr(1), "flag")?;
-    cx.memory().write_i32(args.ptr(1), i32::from(status.cancelled))
+pub fn test_cancelled(cx: &mut CallContext<'_>, args: MPI_Test_cancelled) -> Result<()> {
+    let status = read_status(cx.memory(), args.status)?;
+    check_non_null(args.flag, "flag")?;
+    cx.memory().write_i32(args.flag, i32::from(status.cancelled))
 }
 
-fn field_offset(name: &str) -> u64 {
-    match name.rsplit('_').next() {
-        Some("source") => 0,
-        Some("tag") => 4,
-        _ => ERROR_OFFSET,
-    }
+/// A public field of a status. The discriminant is its offset.
+#[derive(Clone, Copy)]
+#[repr(u64)]
+pub enum StatusField {
+    Source = 0,
+    Tag = 4,
+    Error = ERROR_OFFSET,
 }
 
 /// `MPI_Status_get_source`, `_tag` and `_error`
-pub(super) fn get_field(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let status = read_status(cx.memory(), args.ptr(0))?;
-    check_non_null(args.ptr(1), "result")?;
-    let value = match field_offset(args.name) {
-        0 => status.source,
-        4 => status.tag,
-        _ => status.error,
+pub fn get_field(
+    cx: &mut CallContext<'_>,
+    status: u32,
+    output: u32,
+    field: StatusField,
+) -> Result<()> {
+    let status = read_status(cx.memory(), status)?;
+    check_non_null(output, "result")?;
+    let value = match field {
+        StatusField::Source => status.source,
+        StatusField::Tag => status.tag,
+        StatusField::Error => status.error,
     };
-    cx.memory().write_i32(args.ptr(1), value)
+    cx.memory().write_i32(output, value)
 }
 
 /// `MPI_Status_set_source`, `_tag` and `_error`
-pub(super) fn set_field(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    read_status(cx.memory(), args.ptr(0))?;
-    let address = u64::from(args.ptr(0)) + field_offset(args.name);
-    cx.memory().write(address, &args.i32(1).to_le_bytes())
+pub fn set_field(
+    cx: &mut CallContext<'_>,
+    status: u32,
+    value: i32,
+    field: StatusField,
+) -> Result<()> {
+    read_status(cx.memory(), status)?;
+    let address = u64::from(status) + field as u64;
+    cx.memory().write(address, &value.to_le_bytes())
 }

@@ -2,7 +2,7 @@
 
 use tokio::task::AbortHandle;
 
-use crate::context::CallContext;
+use crate::api::context::CallContext;
 
 /// The tasks of one rank, which are aborted when it terminates.
 #[derive(Debug, Default)]

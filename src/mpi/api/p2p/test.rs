@@ -1,8 +1,9 @@
 //! `MPI_Test` and its variants. An unsuccessful test yields to other ranks, because a program that
 //! tests in a loop is waiting for them.
 
+use crate::api::context::CallContext;
+use crate::arguments::*;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
 use crate::engine::RequestStatus;
 use crate::error::Result;
 
@@ -21,24 +22,22 @@ pub async fn report_pending(cx: &mut CallContext<'_>, flag: u32) -> Result<()> {
     Ok(())
 }
 
-/// `MPI_Test`
-pub async fn one(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let request = RequestRef::read(cx, args.ptr(0))?.resolve(cx)?;
-    check_non_null(args.ptr(1), "flag")?;
+pub async fn one(cx: &mut CallContext<'_>, args: MPI_Test) -> Result<()> {
+    let request = RequestRef::read(cx, args.request)?.resolve(cx)?;
+    check_non_null(args.flag, "flag")?;
     if !request.progress.is_done() {
-        return report_pending(cx, args.ptr(1)).await;
+        return report_pending(cx, args.flag).await;
     }
-    cx.memory().write_i32(args.ptr(1), i32::from(!request.progress.is_in_doubt()))?;
+    cx.memory().write_i32(args.flag, i32::from(!request.progress.is_in_doubt()))?;
     if request.progress.is_inactive() {
-        return write_status(cx.memory(), args.ptr(2), &RequestStatus::EMPTY, true);
+        return write_status(cx.memory(), args.status, &RequestStatus::EMPTY, true);
     }
-    complete_one(cx, request.reference, args.ptr(2)).await
+    complete_one(cx, request.reference, args.status).await
 }
 
-/// `MPI_Testany`
-pub async fn any(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+pub async fn any(cx: &mut CallContext<'_>, args: MPI_Testany) -> Result<()> {
     match select_done(cx, args).await? {
-        Some(request) => complete_one(cx, request.reference, args.ptr(4)).await,
+        Some(request) => complete_one(cx, request.reference, args.status).await,
         None => Ok(()),
     }
 }
@@ -47,29 +46,28 @@ pub async fn any(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
 /// status the caller must write.
 pub(super) async fn select_done(
     cx: &mut CallContext<'_>,
-    args: &CallArguments,
+    args: MPI_Testany,
 ) -> Result<Option<ResolvedRequest>> {
-    let mut items = read_requests(cx, args.int(0), args.ptr(1))?;
-    check_non_null(args.ptr(2), "index")?;
-    check_non_null(args.ptr(3), "flag")?;
+    let mut items = read_requests(cx, args.count.into(), args.array_of_requests)?;
+    check_non_null(args.indx, "index")?;
+    check_non_null(args.flag, "flag")?;
     if all_inactive(&items) {
-        cx.memory().write_i32(args.ptr(2), c::MPI_UNDEFINED)?;
-        cx.memory().write_i32(args.ptr(3), 1)?;
-        write_status(cx.memory(), args.ptr(4), &RequestStatus::EMPTY, true)?;
+        cx.memory().write_i32(args.indx, c::MPI_UNDEFINED)?;
+        cx.memory().write_i32(args.flag, 1)?;
+        write_status(cx.memory(), args.status, &RequestStatus::EMPTY, true)?;
         return Ok(None);
     }
     let Some((index, _)) = first_done(&items) else {
-        cx.memory().write_i32(args.ptr(2), c::MPI_UNDEFINED)?;
-        report_pending(cx, args.ptr(3)).await?;
+        cx.memory().write_i32(args.indx, c::MPI_UNDEFINED)?;
+        report_pending(cx, args.flag).await?;
         return Ok(None);
     };
-    cx.memory().write_i32(args.ptr(2), index)?;
-    cx.memory().write_i32(args.ptr(3), 1)?;
+    cx.memory().write_i32(args.indx, index)?;
+    cx.memory().write_i32(args.flag, 1)?;
     Ok(Some(items.swap_remove(usize::try_from(index).unwrap_or(0))))
 }
 
-/// `MPI_Testsome`
-pub async fn some(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+pub async fn some(cx: &mut CallContext<'_>, args: MPI_Testsome) -> Result<()> {
     let Some((items, outputs)) = read_some_args(cx, args)? else { return Ok(()) };
     if first_done(&items).is_none() {
         return report_pending(cx, outputs.count).await;
@@ -77,14 +75,13 @@ pub async fn some(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> 
     complete_some(cx, &items, outputs).await
 }
 
-/// `MPI_Testall`
-pub async fn all(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let items = read_requests(cx, args.int(0), args.ptr(1))?;
-    check_non_null(args.ptr(2), "flag")?;
+pub async fn all(cx: &mut CallContext<'_>, args: MPI_Testall) -> Result<()> {
+    let items = read_requests(cx, args.count.into(), args.array_of_requests)?;
+    check_non_null(args.flag, "flag")?;
     let done = items.iter().all(|request| request.progress.is_done());
     if !done && !items.iter().any(reports_failure) {
-        return report_pending(cx, args.ptr(2)).await;
+        return report_pending(cx, args.flag).await;
     }
-    cx.memory().write_i32(args.ptr(2), i32::from(done))?;
-    complete_all(cx, &items, args.ptr(3)).await
+    cx.memory().write_i32(args.flag, i32::from(done))?;
+    complete_all(cx, &items, args.array_of_statuses).await
 }

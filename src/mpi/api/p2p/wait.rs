@@ -5,8 +5,9 @@ use std::task::Poll;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
+use crate::api::context::CallContext;
+use crate::arguments::*;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
 use crate::engine::{RankRequest, RequestStatus};
 use crate::error::Result;
 
@@ -17,25 +18,23 @@ use super::completion::{
 };
 use super::status::write_status;
 
-/// `MPI_Wait`
-pub async fn one(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let request = RequestRef::read(cx, args.ptr(0))?.resolve(cx)?;
+pub async fn one(cx: &mut CallContext<'_>, args: MPI_Wait) -> Result<()> {
+    let request = RequestRef::read(cx, args.request)?.resolve(cx)?;
     if request.progress.is_inactive() {
-        return write_status(cx.memory(), args.ptr(1), &RequestStatus::EMPTY, true);
+        return write_status(cx.memory(), args.status, &RequestStatus::EMPTY, true);
     }
     if !request.progress.is_done() {
         cx.wait(request.progress.done()).await;
     }
-    complete_one(cx, request.reference, args.ptr(1)).await
+    complete_one(cx, request.reference, args.status).await
 }
 
-/// `MPI_Waitany`
-pub async fn any(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let items = read_requests(cx, args.int(0), args.ptr(1))?;
-    check_non_null(args.ptr(2), "index")?;
+pub async fn any(cx: &mut CallContext<'_>, args: MPI_Waitany) -> Result<()> {
+    let items = read_requests(cx, args.count.into(), args.array_of_requests)?;
+    check_non_null(args.indx, "index")?;
     if all_inactive(&items) {
-        cx.memory().write_i32(args.ptr(2), c::MPI_UNDEFINED)?;
-        return write_status(cx.memory(), args.ptr(3), &RequestStatus::EMPTY, true);
+        cx.memory().write_i32(args.indx, c::MPI_UNDEFINED)?;
+        return write_status(cx.memory(), args.status, &RequestStatus::EMPTY, true);
     }
     let (index, request) = loop {
         cx.wait(any_done(&items)).await;
@@ -44,12 +43,11 @@ pub async fn any(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
             break done;
         }
     };
-    cx.memory().write_i32(args.ptr(2), index)?;
-    complete_one(cx, request.reference, args.ptr(3)).await
+    cx.memory().write_i32(args.indx, index)?;
+    complete_one(cx, request.reference, args.status).await
 }
 
-/// `MPI_Waitsome`
-pub async fn some(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+pub async fn some(cx: &mut CallContext<'_>, args: MPI_Waitsome) -> Result<()> {
     let Some((items, outputs)) = read_some_args(cx, args)? else { return Ok(()) };
     // As in `any`, the condition that ended a wait may no longer hold.
     while first_done(&items).is_none() {
@@ -58,23 +56,22 @@ pub async fn some(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> 
     complete_some(cx, &items, outputs).await
 }
 
-/// `MPI_Waitall`
-pub async fn all(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let items = read_requests(cx, args.int(0), args.ptr(1))?;
+pub async fn all(cx: &mut CallContext<'_>, args: MPI_Waitall) -> Result<()> {
+    let items = read_requests(cx, args.count.into(), args.array_of_requests)?;
     if !items.iter().all(|request| request.progress.is_done()) {
         cx.wait(all_done(&items)).await;
     }
-    complete_all(cx, &items, args.ptr(2)).await
+    complete_all(cx, &items, args.array_of_statuses).await
 }
 
 /// Parses the arguments of the `some` calls. If no request is active, writes `MPI_UNDEFINED` as the
 /// count and returns `None`.
 pub fn read_some_args(
     cx: &mut CallContext<'_>,
-    args: &CallArguments,
+    args: MPI_Testsome,
 ) -> Result<Option<(Vec<ResolvedRequest>, CompletionOutputs)>> {
-    let items = read_requests(cx, args.int(0), args.ptr(1))?;
-    let [count, indices, statuses] = [2, 3, 4].map(|index| args.ptr(index));
+    let items = read_requests(cx, args.incount.into(), args.array_of_requests)?;
+    let [count, indices, statuses] = [args.outcount, args.array_of_indices, args.array_of_statuses];
     check_non_null(count, "outcount")?;
     if all_inactive(&items) {
         return cx.memory().write_i32(count, c::MPI_UNDEFINED).map(|()| None);

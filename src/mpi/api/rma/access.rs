@@ -2,42 +2,36 @@
 
 use std::sync::Arc;
 
-use super::arguments::{self, OperationKind};
+use super::arguments::{self, OperationCall};
+use crate::api::context::CallContext;
+use crate::api::handler::RemainingWork;
 use crate::api::p2p::RequestEntry;
+use crate::api::rank::MpiRank;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
-use crate::dispatch::RemainingWork;
 use crate::engine::{RankRequest, RequestStatus};
 use crate::error::Result;
-use crate::rank::MpiRank;
 use crate::rma::{Link, LocalOperation, wait_for_all};
 
 /// A larger operation within a node yields to other guests while it copies.
 const MAX_UNINTERRUPTED_BYTES: u64 = 8 << 20;
 
 /// `MPI_Put`, `MPI_Get` and the other operations without a request.
-pub fn issue(
-    cx: &mut CallContext<'_>,
-    args: &CallArguments,
-    kind: OperationKind,
-) -> Result<Option<RemainingWork>> {
-    start(cx.rank(), args, kind, &mut None)
+pub fn issue(cx: &mut CallContext<'_>, call: &OperationCall) -> Result<Option<RemainingWork>> {
+    start(cx.rank(), call, &mut None)
 }
 
 /// `MPI_Rput`, `MPI_Rget`, `MPI_Raccumulate` and `MPI_Rget_accumulate`
 pub fn issue_with_request(
     cx: &mut CallContext<'_>,
-    args: &CallArguments,
-    kind: OperationKind,
+    call: &OperationCall,
+    address: u32,
 ) -> Result<Option<RemainingWork>> {
-    let (handle, address) =
-        (args.i32(kind.window_position()), args.ptr(kind.window_position() + 1));
-    let comm = cx.rank().rma.comm(handle)?;
+    let comm = cx.rank().rma.comm(call.target().win)?;
     cx.rank().p2p.check_capacity()?;
     cx.memory().write_i32(address, c::MPI_REQUEST_NULL)?;
     let request = RankRequest::pending();
     let mut unclaimed = Some(request.clone());
-    let work = start(cx.rank(), args, kind, &mut unclaimed)?;
+    let work = start(cx.rank(), call, &mut unclaimed)?;
     if unclaimed.is_some() {
         // The operation is complete by the time that this call returns.
         request.complete(RequestStatus::EMPTY, None);
@@ -50,15 +44,14 @@ pub fn issue_with_request(
 /// Starts an operation. If it continues in the background, it takes `request` and completes it.
 fn start(
     rank: &mut MpiRank,
-    args: &CallArguments,
-    kind: OperationKind,
+    call: &OperationCall,
     request: &mut Option<Arc<RankRequest>>,
 ) -> Result<Option<RemainingWork>> {
-    if matches!(kind, OperationKind::Put | OperationKind::Accumulate) {
+    if matches!(call, OperationCall::Put(_) | OperationCall::Accumulate(_)) {
         rank.rma.spin.reset();
     }
-    let window = rank.rma.window(args.i32(kind.window_position()))?;
-    let Some((target, operation)) = arguments::parse(kind, args, &rank.types, window)? else {
+    let window = rank.rma.window(call.target().win)?;
+    let Some((target, operation)) = arguments::parse(call, &rank.types, window)? else {
         return Ok(None);
     };
     if request.is_some() {

@@ -8,15 +8,16 @@ use bytes::Bytes;
 use super::state::{RankWindow, check_assertion, flush_window};
 use super::storage::Flavor;
 use crate::api::comm::non_null;
+use crate::api::context::CallContext;
+use crate::api::rank::MpiRank;
+use crate::arguments::*;
 use crate::coll::{CollectiveOperation, CollectivePlan};
 use crate::comm::Communicator;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
 use crate::engine::{
     Envelope, MatchPattern, RankEndpoint, RankRequest, ReceiveTarget, SendCompletion, SendPayload,
 };
 use crate::error::{MpiError, Result};
-use crate::rank::MpiRank;
 use crate::rma::{Completion, rma_error};
 
 /// The tag of a target's notification that its exposure epoch has started.
@@ -29,8 +30,8 @@ const FENCE_ASSERTIONS: i32 =
 const POST_ASSERTIONS: i32 = c::MPI_MODE_NOCHECK | c::MPI_MODE_NOSTORE | c::MPI_MODE_NOPUT;
 
 /// `MPI_Win_fence`. A rank whose operations have failed still enters the barrier.
-pub async fn fence(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (assertion, handle) = (args.i32(0), args.i32(1));
+pub async fn fence(cx: &mut CallContext<'_>, args: MPI_Win_fence) -> Result<()> {
+    let (assertion, handle) = (args.assert, args.win);
     let window = cx.rank().rma.window(handle)?;
     check_assertion(assertion, FENCE_ASSERTIONS)?;
     window.epochs.fence(assertion & c::MPI_MODE_NOSUCCEED == 0)?;
@@ -50,13 +51,13 @@ pub async fn barrier(cx: &mut CallContext<'_>, handle: i32) -> Result<()> {
 }
 
 /// `MPI_Win_post`. An origin that has failed is reported by the call that ends the epoch.
-pub fn post(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+pub fn post(cx: &mut CallContext<'_>, args: MPI_Win_post) -> Result<()> {
     let rank = cx.rank();
     let origins = ranks_in_window(rank, args)?;
-    check_assertion(args.i32(1), POST_ASSERTIONS)?;
-    let window = rank.rma.window(args.i32(2))?;
+    check_assertion(args.assert, POST_ASSERTIONS)?;
+    let window = rank.rma.window(args.win)?;
     window.epochs.post()?;
-    if args.i32(1) & c::MPI_MODE_NOCHECK == 0 {
+    if args.assert & c::MPI_MODE_NOCHECK == 0 {
         for origin in &origins {
             notify(&rank.endpoint, &window.comm, *origin, POSTED);
         }
@@ -66,12 +67,12 @@ pub fn post(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
 }
 
 /// `MPI_Win_start`. Waits until all targets have posted, so that operations never have to.
-pub async fn start(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let handle = args.i32(2);
+pub async fn start(cx: &mut CallContext<'_>, args: MPI_Win_start) -> Result<()> {
+    let handle = args.win;
     let targets = ranks_in_window(cx.rank(), args)?;
-    check_assertion(args.i32(1), c::MPI_MODE_NOCHECK)?;
+    check_assertion(args.assert, c::MPI_MODE_NOCHECK)?;
     cx.rank().rma.window(handle)?.epochs.check_can_open()?;
-    if args.i32(1) & c::MPI_MODE_NOCHECK == 0 {
+    if args.assert & c::MPI_MODE_NOCHECK == 0 {
         let (comm, endpoint) = (cx.rank().rma.comm(handle)?, cx.rank().endpoint.clone());
         let receives: Vec<_> =
             targets.iter().map(|target| expect(&endpoint, &comm, *target, POSTED)).collect();
@@ -82,12 +83,12 @@ pub async fn start(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()>
 
 /// `MPI_Win_complete`. A notification follows the operations on the same ordered stream, so they
 /// only need to have left. On a dynamic window, their replies may carry errors.
-pub async fn complete(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let window = cx.rank().rma.window(args.i32(0))?;
+pub async fn complete(cx: &mut CallContext<'_>, args: MPI_Win_complete) -> Result<()> {
+    let window = cx.rank().rma.window(args.win)?;
     let (targets, comm) = (window.epochs.complete()?, window.comm.clone());
     let completion =
         if window.flavor == Flavor::Dynamic { Completion::Remote } else { Completion::Local };
-    let mut result = flush_window(cx, args.i32(0), completion).await;
+    let mut result = flush_window(cx, args.win, completion).await;
     for target in targets {
         let sent = notify(&cx.rank().endpoint, &comm, target, COMPLETED).status();
         if let Some(status) = sent.filter(|status| status.error != c::MPI_SUCCESS) {
@@ -97,24 +98,22 @@ pub async fn complete(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<
     result
 }
 
-/// `MPI_Win_wait`
-pub async fn wait(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+pub async fn wait(cx: &mut CallContext<'_>, args: MPI_Win_wait) -> Result<()> {
     let endpoint = cx.rank().endpoint.clone();
-    let receives = std::mem::take(expect_origins(cx.rank(), args.i32(0))?);
+    let receives = std::mem::take(expect_origins(cx.rank(), args.win)?);
     let result = cx.wait(wait_for_notifications(&endpoint, &receives)).await;
-    cx.rank().rma.window(args.i32(0))?.epochs.end_exposure();
+    cx.rank().rma.window(args.win)?.epochs.end_exposure();
     result
 }
 
-/// `MPI_Win_test`
-pub async fn test(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let is_done = expect_origins(cx.rank(), args.i32(0))?.iter().all(|receive| {
+pub async fn test(cx: &mut CallContext<'_>, args: MPI_Win_test) -> Result<()> {
+    let is_done = expect_origins(cx.rank(), args.win)?.iter().all(|receive| {
         receive.fail_if_source_finalized();
         receive.is_done()
     });
-    cx.memory().write_i32(non_null(args.ptr(1))?, is_done.into())?;
+    cx.memory().write_i32(non_null(args.flag)?, is_done.into())?;
     if is_done {
-        return wait(cx, args).await;
+        return wait(cx, MPI_Win_wait { win: args.win }).await;
     }
     cx.yield_after_miss().await;
     Ok(())
@@ -132,9 +131,9 @@ fn expect_origins(rank: &mut MpiRank, handle: i32) -> Result<&mut Vec<Arc<RankRe
 }
 
 /// Translates the group argument of a post or start to ranks of its window.
-fn ranks_in_window(rank: &mut MpiRank, args: &CallArguments) -> Result<Vec<u32>> {
-    let comm = rank.rma.comm(args.i32(2))?;
-    let group = rank.group(args.i32(0))?;
+fn ranks_in_window(rank: &mut MpiRank, args: MPI_Win_post) -> Result<Vec<u32>> {
+    let comm = rank.rma.comm(args.win)?;
+    let group = rank.group(args.group)?;
     let ranks: Option<_> =
         group.members().iter().map(|member| comm.group.rank_of(*member)).collect();
     ranks.ok_or_else(|| {

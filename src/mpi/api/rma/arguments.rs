@@ -5,55 +5,54 @@ use faasm_wire::rma::RmaAction;
 use super::state::RankWindow;
 use super::storage::Flavor;
 use crate::api::types::DatatypeApiState;
+use crate::arguments::*;
 use crate::constants as c;
-use crate::context::CallArguments;
 use crate::error::{Result, error};
 use crate::memory::RankMemory;
 use crate::ops::ReductionOp;
 use crate::rma::{Operation, TypedBuffer};
 use crate::types::BasicType;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum OperationKind {
-    Put,
-    Get,
-    Accumulate,
-    GetAccumulate,
-    FetchAndOp,
-    CompareAndSwap,
+/// A one-sided operation with its unvalidated arguments.
+pub enum OperationCall {
+    Put(MPI_Put),
+    Get(MPI_Get),
+    Accumulate(MPI_Accumulate),
+    GetAccumulate(MPI_Get_accumulate),
+    FetchAndOp(MPI_Fetch_and_op),
+    CompareAndSwap(MPI_Compare_and_swap),
 }
 
-impl OperationKind {
-    /// Returns the position of the window argument. The request, if any, follows it.
-    pub fn window_position(self) -> usize {
-        match self {
-            Self::FetchAndOp | Self::CompareAndSwap => 6,
-            Self::Put | Self::Get => 7,
-            Self::Accumulate => 8,
-            Self::GetAccumulate => 11,
-        }
-    }
+/// The location that an operation accesses.
+pub struct TargetArguments {
+    pub win: i32,
+    pub rank: i32,
+    displacement: i32,
+}
 
-    /// Returns the position of the target's rank. The displacement follows it.
-    pub fn rank_position(self) -> usize {
-        match self {
-            Self::Put | Self::Get | Self::Accumulate | Self::FetchAndOp => 3,
-            Self::CompareAndSwap => 4,
-            Self::GetAccumulate => 6,
-        }
+impl OperationCall {
+    pub fn target(&self) -> TargetArguments {
+        let (win, rank, displacement) = match self {
+            Self::Put(args) | Self::Get(args) => (args.win, args.target_rank, args.target_disp),
+            Self::Accumulate(args) => (args.win, args.target_rank, args.target_disp),
+            Self::GetAccumulate(args) => (args.win, args.target_rank, args.target_disp),
+            Self::FetchAndOp(args) => (args.win, args.target_rank, args.target_disp),
+            Self::CompareAndSwap(args) => (args.win, args.target_rank, args.target_disp),
+        };
+        TargetArguments { win, rank, displacement }
     }
 }
 
 /// Returns the target and the operation, or `None` if the target is `MPI_PROC_NULL`.
 pub fn parse(
-    kind: OperationKind,
-    args: &CallArguments,
+    call: &OperationCall,
     types: &DatatypeApiState,
     window: &RankWindow,
 ) -> Result<Option<(u32, Operation)>> {
-    let mut operation = parse_data(kind, ArgumentReader { args, types })?;
-    let Some(target) = window.target(args.i32(kind.rank_position()))? else { return Ok(None) };
-    locate_target(&mut operation, window, target, args.i32(kind.rank_position() + 1))?;
+    let mut operation = parse_data(call, types)?;
+    let TargetArguments { rank, displacement, .. } = call.target();
+    let Some(target) = window.target(rank)? else { return Ok(None) };
+    locate_target(&mut operation, window, target, displacement)?;
     if operation.bytes > u64::from(u32::MAX) {
         return error(c::MPI_ERR_COUNT, format!("{} bytes are too many", operation.bytes));
     }
@@ -63,57 +62,56 @@ pub fn parse(
     Ok(Some((target, operation)))
 }
 
-#[derive(Clone, Copy)]
-struct ArgumentReader<'a> {
-    args: &'a CallArguments,
-    types: &'a DatatypeApiState,
+fn parse_buffer(types: &DatatypeApiState, buffer: BufferArguments) -> Result<TypedBuffer> {
+    let count = element_count(buffer.count)?;
+    let datatype = types.get_committed(buffer.datatype)?;
+    Ok(TypedBuffer { address: buffer.address.into(), count, datatype })
 }
 
-impl ArgumentReader<'_> {
-    /// Reads an address, a count and a datatype. For the target, the address is a placeholder.
-    fn buffer(self, at: usize) -> Result<TypedBuffer> {
-        let count = self.args.int(at + 1);
-        let Ok(count) = u64::try_from(count) else {
-            return error(c::MPI_ERR_COUNT, format!("invalid count {count}"));
-        };
-        let datatype = self.types.get_committed(self.args.i32(at + 2))?;
-        Ok(TypedBuffer { address: self.args.ptr(at).into(), count, datatype })
+/// Parses one element of a predefined datatype.
+fn parse_element(types: &DatatypeApiState, address: u32, handle: i32) -> Result<TypedBuffer> {
+    let datatype = types.get_committed(handle)?;
+    if datatype.as_predefined().is_none()
+        && !types.entry(handle).is_some_and(|entry| entry.permanent)
+    {
+        return error(c::MPI_ERR_TYPE, "the datatype must be a predefined one");
     }
-
-    /// Reads the address of one element of a predefined datatype.
-    fn element(self, at: usize, datatype_at: usize) -> Result<TypedBuffer> {
-        let handle = self.args.i32(datatype_at);
-        let datatype = self.types.get_committed(handle)?;
-        if datatype.as_predefined().is_none()
-            && !self.types.entry(handle).is_some_and(|entry| entry.permanent)
-        {
-            return error(c::MPI_ERR_TYPE, "the datatype must be a predefined one");
-        }
-        Ok(TypedBuffer { address: self.args.ptr(at).into(), count: 1, datatype })
-    }
+    Ok(TypedBuffer { address: address.into(), count: 1, datatype })
 }
 
-/// Parses everything but the place of the target's data.
-fn parse_data(kind: OperationKind, read: ArgumentReader<'_>) -> Result<Operation> {
-    let has_operand = |op_at: usize| read.args.i32(op_at) != c::MPI_NO_OP;
-    let (source, compare, result, target) = match kind {
-        OperationKind::Put | OperationKind::Accumulate => {
-            (Some(read.buffer(0)?), None, None, read.buffer(4)?)
+/// Parses everything but the address of the target's data, which [`locate_target`] sets.
+fn parse_data(call: &OperationCall, types: &DatatypeApiState) -> Result<Operation> {
+    let local = |buffer| parse_buffer(types, buffer).map(Some);
+    let remote =
+        |count, datatype| parse_buffer(types, BufferArguments { address: 0, count, datatype });
+    let (source, compare, result, target) = match call {
+        OperationCall::Put(args) => {
+            let source = local(args.typed_origin_addr())?;
+            (source, None, None, remote(args.target_count, args.target_datatype)?)
         }
-        OperationKind::Get => (None, None, Some(read.buffer(0)?), read.buffer(4)?),
-        OperationKind::GetAccumulate => {
-            let source = has_operand(10).then(|| read.buffer(0)).transpose()?;
-            (source, None, Some(read.buffer(3)?), read.buffer(7)?)
+        OperationCall::Accumulate(args) => {
+            let source = local(args.typed_origin_addr())?;
+            (source, None, None, remote(args.target_count, args.target_datatype)?)
         }
-        OperationKind::FetchAndOp => {
-            let result = read.element(1, 2)?;
-            let source = TypedBuffer { address: read.args.ptr(0).into(), ..result.clone() };
-            (has_operand(5).then_some(source), None, Some(result.clone()), result)
+        OperationCall::Get(args) => {
+            let result = local(args.typed_origin_addr())?;
+            (None, None, result, remote(args.target_count, args.target_datatype)?)
         }
-        OperationKind::CompareAndSwap => {
-            let result = read.element(2, 3)?;
-            let at = |at| TypedBuffer { address: read.args.ptr(at).into(), ..result.clone() };
-            (Some(at(0)), Some(at(1)), Some(result.clone()), result)
+        OperationCall::GetAccumulate(args) => {
+            let source =
+                if args.op == c::MPI_NO_OP { None } else { local(args.typed_origin_addr())? };
+            let result = local(args.typed_result_addr())?;
+            (source, None, result, remote(args.target_count, args.target_datatype)?)
+        }
+        OperationCall::FetchAndOp(args) => {
+            let result = parse_element(types, args.result_addr, args.datatype)?;
+            let source = TypedBuffer { address: args.origin_addr.into(), ..result.clone() };
+            ((args.op != c::MPI_NO_OP).then_some(source), None, Some(result.clone()), result)
+        }
+        OperationCall::CompareAndSwap(args) => {
+            let result = parse_element(types, args.result_addr, args.datatype)?;
+            let at = |address: u32| TypedBuffer { address: address.into(), ..result.clone() };
+            (Some(at(args.origin_addr)), Some(at(args.compare_addr)), Some(result.clone()), result)
         }
     };
     // As in a message, the data must fit into the buffer that receives it.
@@ -128,11 +126,13 @@ fn parse_data(kind: OperationKind, read: ArgumentReader<'_>) -> Result<Operation
     let (action, needs_verification) = (RmaAction::Put, false);
     let operation =
         Operation { action, target, bytes, source, compare, result, needs_verification };
-    let action = match kind {
-        OperationKind::Put => RmaAction::Put,
-        OperationKind::Get => RmaAction::Get,
-        OperationKind::CompareAndSwap => compare_and_swap_action(&operation)?,
-        _ => accumulate_action(&operation, read.args.i32(kind.window_position() - 1))?,
+    let action = match call {
+        OperationCall::Put(_) => RmaAction::Put,
+        OperationCall::Get(_) => RmaAction::Get,
+        OperationCall::CompareAndSwap(_) => compare_and_swap_action(&operation)?,
+        OperationCall::Accumulate(args) => accumulate_action(&operation, args.op)?,
+        OperationCall::GetAccumulate(args) => accumulate_action(&operation, args.op)?,
+        OperationCall::FetchAndOp(args) => accumulate_action(&operation, args.op)?,
     };
     Ok(Operation { action, ..operation })
 }

@@ -14,10 +14,11 @@ use super::hints;
 use super::state::{ExposureEpoch, MemberMemory, RankWindow, flush_window};
 use super::storage::{Flavor, MAX_SHARED_ALIGNMENT, SharedLayout, WindowStorage};
 use crate::api::comm::{self, non_null};
+use crate::api::context::CallContext;
 use crate::api::env::info;
+use crate::arguments::*;
 use crate::comm::Communicator;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
 use crate::error::{MpiError, Result, error};
 use crate::exchange::{self, ExchangeGroup};
 use crate::hints::{InfoHints, alignment};
@@ -35,27 +36,21 @@ struct WindowArguments {
 }
 
 impl WindowArguments {
-    /// `at` is the position of the info argument, which the communicator follows.
     fn parse(
         cx: &mut CallContext<'_>,
-        args: &CallArguments,
         flavor: Flavor,
-        at: usize,
+        (size, unit): (i32, i32),
+        (info, comm): (i32, i32),
+        output: u32,
     ) -> Result<Self> {
-        let parent = comm::intracomm(cx, args.i32(at + 1))?;
-        let hints = info::hints(cx, args.i32(at))?;
-        let (size, unit) = match flavor {
-            Flavor::Dynamic => (0, 1),
-            _ => (args.i32(at - 2), args.i32(at - 1)),
-        };
+        let parent = comm::intracomm(cx, comm)?;
+        let hints = info::hints(cx, info)?;
         let Ok(size) = u32::try_from(size) else {
             return error(c::MPI_ERR_SIZE, format!("invalid size {size}"));
         };
         let Ok(displacement_unit @ 1..) = u32::try_from(unit) else {
             return error(c::MPI_ERR_DISP, format!("invalid displacement unit {unit}"));
         };
-        let returns_base = matches!(flavor, Flavor::Allocated | Flavor::Shared);
-        let output = args.ptr(at + 2 + usize::from(returns_base));
         cx.memory().write_i32(output, c::MPI_WIN_NULL)?;
         let memory = MemberMemory { base: 0, size, displacement_unit };
         Ok(Self { flavor, parent, memory, hints, output })
@@ -67,28 +62,30 @@ impl WindowArguments {
     }
 }
 
-/// `MPI_Win_create`
-pub async fn create(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let mut arguments = WindowArguments::parse(cx, args, Flavor::Created, 3)?;
-    arguments.memory.base = args.ptr(0);
+pub async fn create(cx: &mut CallContext<'_>, args: MPI_Win_create) -> Result<()> {
+    let size = (args.size, args.disp_unit);
+    let mut arguments =
+        WindowArguments::parse(cx, Flavor::Created, size, (args.info, args.comm), args.win)?;
+    arguments.memory.base = args.base;
     check_exposable(cx, arguments.memory.base, arguments.memory.size)?;
     build(cx, arguments).await.map(drop)
 }
 
-/// `MPI_Win_create_dynamic`
-pub async fn create_dynamic(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let arguments = WindowArguments::parse(cx, args, Flavor::Dynamic, 0)?;
+pub async fn create_dynamic(cx: &mut CallContext<'_>, args: MPI_Win_create_dynamic) -> Result<()> {
+    let arguments =
+        WindowArguments::parse(cx, Flavor::Dynamic, (0, 1), (args.info, args.comm), args.win)?;
     build(cx, arguments).await.map(drop)
 }
 
 /// `MPI_Win_allocate` and `MPI_Win_allocate_shared`
 pub async fn allocate(
     cx: &mut CallContext<'_>,
-    args: &CallArguments,
+    args: MPI_Win_allocate,
     flavor: Flavor,
 ) -> Result<()> {
-    let arguments = WindowArguments::parse(cx, args, flavor, 2)?;
-    cx.memory().write_i32(args.ptr(4), 0)?;
+    let size = (args.size, args.disp_unit);
+    let arguments = WindowArguments::parse(cx, flavor, size, (args.info, args.comm), args.win)?;
+    cx.memory().write_i32(args.baseptr, 0)?;
     let endpoint = &cx.rank().endpoint;
     let is_local = |rank: &u32| endpoint.node_of(*rank) == endpoint.node_of(endpoint.rank());
     if flavor == Flavor::Shared && !arguments.parent.group.members().iter().all(is_local) {
@@ -97,7 +94,7 @@ pub async fn allocate(
         return error(c::MPI_ERR_RMA_SHARED, reason);
     }
     let base = build(cx, arguments).await?;
-    cx.memory().write_i32(args.ptr(4), base.cast_signed())
+    cx.memory().write_i32(args.baseptr, base.cast_signed())
 }
 
 /// Fails unless a range is within the program's memory.
@@ -239,8 +236,8 @@ async fn allgather<const N: usize>(
 }
 
 /// `MPI_Win_free`. The window is freed even if one of its ranks has failed.
-pub async fn free(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let address = non_null(args.ptr(0))?;
+pub async fn free(cx: &mut CallContext<'_>, args: MPI_Win_free) -> Result<()> {
+    let address = non_null(args.win)?;
     let handle = cx.memory().read_i32(address)?;
     cx.rank().rma.window(handle)?.epochs.check_closed()?;
     comm::delete_window_attributes(cx, handle).await?;

@@ -11,8 +11,9 @@ use faasm_wire::rma::LockKind;
 
 use super::spin;
 use super::state::{RankWindow, check_assertion, flush_window};
+use crate::api::context::CallContext;
+use crate::arguments::*;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
 use crate::engine::RankRequest;
 use crate::error::{Result, error};
 use crate::rma::{Completion, Link, LockState, wait_for_all};
@@ -25,11 +26,10 @@ pub fn lock_kind(lock_type: i32) -> Result<LockKind> {
     }
 }
 
-/// `MPI_Win_lock`
-pub async fn lock(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (assertion, handle) = (args.i32(2), args.i32(3));
+pub async fn lock(cx: &mut CallContext<'_>, args: MPI_Win_lock) -> Result<()> {
+    let (assertion, handle) = (args.assert, args.win);
     let window = cx.rank().rma.window(handle)?;
-    let (kind, target) = (lock_kind(args.i32(0))?, window.target(args.i32(1))?);
+    let (kind, target) = (lock_kind(args.lock_type)?, window.target(args.rank)?);
     check_assertion(assertion, c::MPI_MODE_NOCHECK)?;
     let Some(target) = target else { return Ok(()) };
     if assertion == c::MPI_MODE_NOCHECK {
@@ -70,10 +70,9 @@ async fn acquire_pending_lock(cx: &mut CallContext<'_>) -> Result<()> {
     cx.wait(wait_for_all(request.as_slice())).await
 }
 
-/// `MPI_Win_unlock`
-pub async fn unlock(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (rma, handle) = (&mut cx.rank().rma, args.i32(1));
-    let Some(target) = rma.window(handle)?.target(args.i32(0))? else { return Ok(()) };
+pub async fn unlock(cx: &mut CallContext<'_>, args: MPI_Win_unlock) -> Result<()> {
+    let (rma, handle) = (&mut cx.rank().rma, args.win);
+    let Some(target) = rma.window(handle)?.target(args.rank)? else { return Ok(()) };
     let state = rma.window(handle)?.epochs.unlock(target)?;
     rma.pending_lock.take_if(|pending| *pending == (handle, target));
     let window = rma.window(handle)?;
@@ -87,8 +86,8 @@ pub async fn unlock(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()
 }
 
 /// `MPI_Win_lock_all`. Ranks that have failed are skipped, so that the others remain accessible.
-pub async fn lock_all(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (assertion, handle) = (args.i32(0), args.i32(1));
+pub async fn lock_all(cx: &mut CallContext<'_>, args: MPI_Win_lock_all) -> Result<()> {
+    let (assertion, handle) = (args.assert, args.win);
     let window = cx.rank().rma.window(handle)?;
     check_assertion(assertion, c::MPI_MODE_NOCHECK)?;
     if assertion == c::MPI_MODE_NOCHECK {
@@ -108,9 +107,8 @@ pub async fn lock_all(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<
     locked
 }
 
-/// `MPI_Win_unlock_all`
-pub async fn unlock_all(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let handle = args.i32(0);
+pub async fn unlock_all(cx: &mut CallContext<'_>, args: MPI_Win_unlock_all) -> Result<()> {
+    let handle = args.win;
     let window = cx.rank().rma.window(handle)?;
     let (state, core) = (window.epochs.begin_unlock_all()?, window.core.clone());
     let flushed = flush_window(cx, handle, Completion::Remote).await;
@@ -125,11 +123,11 @@ pub async fn unlock_all(cx: &mut CallContext<'_>, args: &CallArguments) -> Resul
 /// `MPI_Win_flush` and `MPI_Win_flush_local`
 pub async fn flush(
     cx: &mut CallContext<'_>,
-    args: &CallArguments,
+    args: MPI_Win_flush,
     completion: Completion,
 ) -> Result<()> {
-    let (rma, handle) = (&mut cx.rank().rma, args.i32(1));
-    let Some(target) = rma.window(handle)?.target(args.i32(0))? else { return Ok(()) };
+    let (rma, handle) = (&mut cx.rank().rma, args.win);
+    let Some(target) = rma.window(handle)?.target(args.rank)? else { return Ok(()) };
     rma.window(handle)?.epochs.lock_state(target)?;
     let is_pending = |pending: &mut (i32, u32)| *pending == (handle, target);
     let needs_lock =
@@ -141,10 +139,10 @@ pub async fn flush(
 /// `MPI_Win_flush_all` and `MPI_Win_flush_local_all`
 pub async fn flush_all(
     cx: &mut CallContext<'_>,
-    args: &CallArguments,
+    args: MPI_Win_flush_all,
     completion: Completion,
 ) -> Result<()> {
-    let (rma, handle) = (&mut cx.rank().rma, args.i32(0));
+    let (rma, handle) = (&mut cx.rank().rma, args.win);
     rma.window(handle)?.epochs.check_passive()?;
     if completion == Completion::Remote && rma.pending_lock.is_some_and(|lock| lock.0 == handle) {
         acquire_pending_lock(cx).await?;
@@ -155,8 +153,8 @@ pub async fn flush_all(
 }
 
 /// `MPI_Win_sync`. Programs also use it as a memory fence outside passive target epochs.
-pub async fn sync(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    cx.rank().rma.window(args.i32(0))?;
+pub async fn sync(cx: &mut CallContext<'_>, args: MPI_Win_sync) -> Result<()> {
+    cx.rank().rma.window(args.win)?;
     spin::on_poll(cx).await;
     atomic::fence(Ordering::SeqCst);
     Ok(())

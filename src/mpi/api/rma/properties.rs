@@ -5,9 +5,10 @@ use super::hints;
 use super::state::RankWindow;
 use super::storage::{Flavor, WindowStorage};
 use crate::api::comm::{self, non_null};
+use crate::api::context::CallContext;
 use crate::api::env::info;
+use crate::arguments::*;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
 use crate::error::{MpiError, Result, error};
 
 /// The predefined attributes whose values the program receives by pointer, in the order in which
@@ -15,16 +16,15 @@ use crate::error::{MpiError, Result, error};
 const INDIRECT_KEYS: [i32; 4] =
     [c::MPI_WIN_SIZE, c::MPI_WIN_DISP_UNIT, c::MPI_WIN_CREATE_FLAVOR, c::MPI_WIN_MODEL];
 
-/// `MPI_Win_get_attr`
-pub async fn get_attribute(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (handle, key) = (args.i32(0), args.i32(1));
+pub async fn get_attribute(cx: &mut CallContext<'_>, args: MPI_Win_get_attr) -> Result<()> {
+    let (handle, key) = (args.win, args.keyval);
     let value = match INDIRECT_KEYS.iter().position(|known| *known == key) {
         Some(index) => store_attributes(cx, handle).await? + 4 * index as u32,
         None if key == c::MPI_WIN_BASE => cx.rank().rma.window(handle)?.storage.base(),
         None => return comm::get_window_attribute(cx, args),
     };
-    cx.memory().write_i32(args.ptr(2), value.cast_signed())?;
-    cx.memory().write_i32(args.ptr(3), 1)
+    cx.memory().write_i32(args.attribute_val, value.cast_signed())?;
+    cx.memory().write_i32(args.flag, 1)
 }
 
 /// Returns the address of the values of [`INDIRECT_KEYS`], which are stored on first use.
@@ -52,10 +52,9 @@ async fn store_attributes(cx: &mut CallContext<'_>, handle: i32) -> Result<u32> 
     Ok(address)
 }
 
-/// `MPI_Win_get_group`
-pub fn get_group(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let group = cx.rank().rma.window(args.i32(0))?.comm.group.clone();
-    let address = non_null(args.ptr(1))?;
+pub fn get_group(cx: &mut CallContext<'_>, args: MPI_Win_get_group) -> Result<()> {
+    let group = cx.rank().rma.window(args.win)?.comm.group.clone();
+    let address = non_null(args.group)?;
     match cx.rank().groups.insert(group) {
         Some(handle) => cx.memory().write_i32(address, handle),
         None => error(c::MPI_ERR_NO_MEM, "too many groups; free those that are unused"),
@@ -63,42 +62,38 @@ pub fn get_group(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
 }
 
 /// `MPI_Win_set_name`. A name that is too long is truncated.
-pub fn set_name(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let comm = cx.rank().rma.comm(args.i32(0))?;
-    let name = cx.read_object_name(non_null(args.ptr(1))?)?;
+pub fn set_name(cx: &mut CallContext<'_>, args: MPI_Win_set_name) -> Result<()> {
+    let comm = cx.rank().rma.comm(args.win)?;
+    let name = cx.read_object_name(non_null(args.win_name)?)?;
     comm.state.lock().name = name;
     Ok(())
 }
 
-/// `MPI_Win_get_name`
-pub fn get_name(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let name = match args.i32(0) {
+pub fn get_name(cx: &mut CallContext<'_>, args: MPI_Win_get_name) -> Result<()> {
+    let name = match args.win {
         c::MPI_WIN_NULL => b"MPI_WIN_NULL".to_vec(),
         handle => cx.rank().rma.window(handle)?.comm.state.lock().name.clone(),
     };
-    cx.write_string_with_len(args.ptr(1), args.ptr(2), &name, c::MPI_MAX_OBJECT_NAME)
+    cx.write_string_with_len(args.win_name, args.resultlen, &name, c::MPI_MAX_OBJECT_NAME)
 }
 
-/// `MPI_Win_set_info`
-pub fn set_info(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let comm = cx.rank().rma.comm(args.i32(0))?;
-    let given = info::hints(cx, args.i32(1))?;
+pub fn set_info(cx: &mut CallContext<'_>, args: MPI_Win_set_info) -> Result<()> {
+    let comm = cx.rank().rma.comm(args.win)?;
+    let given = info::hints(cx, args.info)?;
     hints::update(&mut comm.state.lock().info, &given);
     Ok(())
 }
 
-/// `MPI_Win_get_info`
-pub fn get_info(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let used = cx.rank().rma.window(args.i32(0))?.comm.state.lock().info.clone();
-    let address = non_null(args.ptr(1))?;
-    let handle = info::insert(cx.rank(), used)?;
-    cx.memory().write_i32(address, handle)
+pub fn get_info(cx: &mut CallContext<'_>, args: MPI_Win_get_info) -> Result<()> {
+    let used = cx.rank().rma.window(args.win)?.comm.state.lock().info.clone();
+    let address = non_null(args.info_used)?;
+    info::write_info(cx, address, used)
 }
 
 /// `MPI_Win_shared_query`. A segment that this rank cannot load from has size 0. Except in a shared
 /// window, that is every segment but its own.
-pub fn shared_query(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let window = &*cx.rank().rma.window(args.i32(0))?;
+pub fn shared_query(cx: &mut CallContext<'_>, args: MPI_Win_shared_query) -> Result<()> {
+    let window = &*cx.rank().rma.window(args.win)?;
     if window.flavor == Flavor::Dynamic {
         return error(c::MPI_ERR_RMA_FLAVOR, "a dynamic window has no segments to query");
     }
@@ -110,28 +105,27 @@ pub fn shared_query(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()
     };
     let size_of = |rank: u32| address_of(rank).map_or(0, |_| window.members[rank as usize].size);
     let first_with_memory = || (0..window.comm.group.size()).find(|rank| size_of(*rank) > 0);
-    let rank = window.target(args.i32(1))?.or_else(first_with_memory).unwrap_or(0);
+    let rank = window.target(args.rank)?.or_else(first_with_memory).unwrap_or(0);
     let unit = window.members[rank as usize].displacement_unit;
     let outputs = [size_of(rank), unit, address_of(rank).unwrap_or(0)];
-    (2..)
+    [args.size, args.disp_unit, args.baseptr]
+        .into_iter()
         .zip(outputs)
-        .try_for_each(|(at, value)| cx.memory().write_i32(args.ptr(at), value.cast_signed()))
+        .try_for_each(|(at, value)| cx.memory().write_i32(at, value.cast_signed()))
 }
 
-/// `MPI_Win_attach`
-pub fn attach(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let core = dynamic_window(cx, args.i32(0))?.core.clone();
-    let Ok(size) = u32::try_from(args.i32(2)) else {
-        return error(c::MPI_ERR_SIZE, format!("invalid size {}", args.i32(2)));
+pub fn attach(cx: &mut CallContext<'_>, args: MPI_Win_attach) -> Result<()> {
+    let core = dynamic_window(cx, args.win)?.core.clone();
+    let Ok(size) = u32::try_from(args.size) else {
+        return error(c::MPI_ERR_SIZE, format!("invalid size {}", args.size));
     };
-    check_exposable(cx, args.ptr(1), size)?;
-    let start = u64::from(args.ptr(1));
+    check_exposable(cx, args.base, size)?;
+    let start = u64::from(args.base);
     core.exposure.regions.write().attach(start..start + u64::from(size))
 }
 
-/// `MPI_Win_detach`
-pub fn detach(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    dynamic_window(cx, args.i32(0))?.core.exposure.regions.write().detach(args.ptr(1).into())
+pub fn detach(cx: &mut CallContext<'_>, args: MPI_Win_detach) -> Result<()> {
+    dynamic_window(cx, args.win)?.core.exposure.regions.write().detach(args.base.into())
 }
 
 fn dynamic_window<'a>(cx: &'a mut CallContext<'_>, handle: i32) -> Result<&'a RankWindow> {

@@ -4,8 +4,8 @@
 
 use faasm_instance::has_waiting_guests;
 
-use crate::context::CallContext;
-use crate::rank::MpiRank;
+use crate::api::context::CallContext;
+use crate::api::rank::MpiRank;
 
 /// After how many polls a rank offers its worker to other guests, and its core to other threads.
 /// Both take several times as long as a poll.

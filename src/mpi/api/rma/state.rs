@@ -6,9 +6,9 @@ use std::sync::atomic::{self, Ordering};
 
 use super::spin::SpinDetector;
 use super::storage::{Flavor, WindowStorage};
+use crate::api::context::CallContext;
 use crate::comm::{Communicator, Errhandler};
 use crate::constants as c;
-use crate::context::CallContext;
 use crate::engine::RankRequest;
 use crate::error::{MpiError, Result, error};
 use crate::handles::HandleTable;

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use faasm_instance::memory::regions::{FileWindow, RegionKind};
 use faasm_util::memfd::{Memfd, PAGE};
 
+use crate::api::context::CallContext;
 use crate::constants as c;
-use crate::context::CallContext;
 use crate::error::{MpiError, Result};
 
 /// The alignment of the segments of a non-contiguous shared window, which is the host's page size.

@@ -3,19 +3,19 @@
 use super::catalog::CONTROL_VARIABLES;
 use super::query::checked_index;
 use super::state;
+use crate::api::context::CallContext;
+use crate::api::handler::{HandlerTable, handlers};
+use crate::arguments::*;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
-use crate::dispatch::HandlerTable;
-use crate::dispatch::MpiHandler::Now;
 use crate::error::{MpiError, Result};
 use crate::handles::HandleTable;
 
-pub const TABLE: HandlerTable = &[
-    ("MPI_T_cvar_handle_alloc", Now(allocate)),
-    ("MPI_T_cvar_handle_free", Now(free)),
-    ("MPI_T_cvar_read", Now(read)),
-    ("MPI_T_cvar_write", Now(write)),
-];
+pub const TABLE: HandlerTable = handlers! {
+    MPI_T_cvar_handle_alloc => Now(allocate),
+    MPI_T_cvar_handle_free => Now(free),
+    MPI_T_cvar_read => Now(read),
+    MPI_T_cvar_write => Now(write),
+};
 
 /// The index of each handle's variable.
 #[derive(Debug)]
@@ -31,27 +31,27 @@ fn variable_index(cx: &mut CallContext<'_>, handle: i32) -> Result<usize> {
     state(cx)?.control.0.get(handle).copied().ok_or(MpiError::Code(c::MPI_T_ERR_INVALID_HANDLE))
 }
 
-fn allocate(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let index = checked_index(cx, CONTROL_VARIABLES, args.i32(0))?;
-    cx.memory().write_i32(args.ptr(2), c::MPI_T_CVAR_HANDLE_NULL)?;
-    cx.memory().write_i32(args.ptr(3), 1)?;
+fn allocate(cx: &mut CallContext<'_>, args: MPI_T_cvar_handle_alloc) -> Result<()> {
+    let index = checked_index(cx, CONTROL_VARIABLES, args.cvar_index)?;
+    cx.memory().write_i32(args.handle, c::MPI_T_CVAR_HANDLE_NULL)?;
+    cx.memory().write_i32(args.count, 1)?;
     let handle = state(cx)?.control.0.insert(index);
-    cx.memory().write_i32(args.ptr(2), handle.ok_or(MpiError::Code(c::MPI_T_ERR_OUT_OF_HANDLES))?)
+    cx.memory().write_i32(args.handle, handle.ok_or(MpiError::Code(c::MPI_T_ERR_OUT_OF_HANDLES))?)
 }
 
-fn free(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+fn free(cx: &mut CallContext<'_>, args: MPI_T_cvar_handle_free) -> Result<()> {
     state(cx)?;
-    let handle = cx.memory().read_i32(args.ptr(0))?;
+    let handle = cx.memory().read_i32(args.handle)?;
     state(cx)?.control.0.remove(handle).ok_or(MpiError::Code(c::MPI_T_ERR_INVALID_HANDLE))?;
-    cx.memory().write_i32(args.ptr(0), c::MPI_T_CVAR_HANDLE_NULL)
+    cx.memory().write_i32(args.handle, c::MPI_T_CVAR_HANDLE_NULL)
 }
 
-fn read(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let value = CONTROL_VARIABLES[variable_index(cx, args.i32(0))?].value;
-    cx.memory().write_i32(args.ptr(1), i32::try_from(value).expect("every limit fits an int"))
+fn read(cx: &mut CallContext<'_>, args: MPI_T_cvar_read) -> Result<()> {
+    let value = CONTROL_VARIABLES[variable_index(cx, args.handle)?].value;
+    cx.memory().write_i32(args.buf, i32::try_from(value).expect("every limit fits an int"))
 }
 
-fn write(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    variable_index(cx, args.i32(0))?;
+fn write(cx: &mut CallContext<'_>, args: MPI_T_cvar_write) -> Result<()> {
+    variable_index(cx, args.handle)?;
     Err(MpiError::Code(c::MPI_T_ERR_CVAR_SET_NEVER))
 }

@@ -15,15 +15,18 @@ mod control;
 mod performance;
 mod query;
 
+use crate::api::context::CallContext;
+use crate::api::handler::{HandlerTable, handlers};
+use crate::arguments::*;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
-use crate::dispatch::HandlerTable;
-use crate::dispatch::MpiHandler::Now;
 use crate::error::{MpiError, Result};
 
 pub const TABLES: &[HandlerTable] = &[TABLE, query::TABLE, control::TABLE, performance::TABLE];
 
-const TABLE: HandlerTable = &[("MPI_T_init_thread", Now(init)), ("MPI_T_finalize", Now(finalize))];
+const TABLE: HandlerTable = handlers! {
+    MPI_T_init_thread => Now(init),
+    MPI_T_finalize => Now(finalize),
+};
 
 /// A rank's state while the interface is initialised.
 #[derive(Debug, Default)]
@@ -34,18 +37,18 @@ pub struct ToolsApiState {
     performance: performance::PerformanceSessions,
 }
 
-fn init(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+fn init(cx: &mut CallContext<'_>, args: MPI_T_init_thread) -> Result<()> {
     let supported = match cx.thread() {
         Some(_) => c::MPI_THREAD_MULTIPLE,
         None => c::MPI_THREAD_FUNNELED,
     };
-    cx.memory().write_i32(args.ptr(1), args.i32(0).clamp(c::MPI_THREAD_SINGLE, supported))?;
+    cx.memory().write_i32(args.provided, args.required.clamp(c::MPI_THREAD_SINGLE, supported))?;
     cx.rank().tools.get_or_insert_default().initializations += 1;
     Ok(())
 }
 
 /// The last finalisation frees all handles.
-fn finalize(cx: &mut CallContext<'_>, _args: &CallArguments) -> Result<()> {
+fn finalize(cx: &mut CallContext<'_>, _args: MPI_T_finalize) -> Result<()> {
     let tools = state(cx)?;
     tools.initializations -= 1;
     if tools.initializations == 0 {

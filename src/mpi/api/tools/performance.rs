@@ -6,27 +6,27 @@
 use super::catalog::{PERFORMANCE_VARIABLES, PerformanceVariable, Quantity};
 use super::query::{checked_index, int};
 use super::state;
+use crate::api::context::CallContext;
+use crate::api::handler::{HandlerTable, handlers};
+use crate::arguments::*;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
-use crate::dispatch::HandlerTable;
-use crate::dispatch::MpiHandler::Now;
 use crate::engine::{RankEndpoint, RankTraffic};
 use crate::error::{MpiError, Result};
 use crate::group::ProcessGroup;
 use crate::handles::HandleTable;
 
-pub const TABLE: HandlerTable = &[
-    ("MPI_T_pvar_session_create", Now(create_session)),
-    ("MPI_T_pvar_session_free", Now(free_session)),
-    ("MPI_T_pvar_handle_alloc", Now(allocate)),
-    ("MPI_T_pvar_handle_free", Now(free)),
-    ("MPI_T_pvar_start", Now(|cx, args| change(cx, args, Change::Start))),
-    ("MPI_T_pvar_stop", Now(|cx, args| change(cx, args, Change::Stop))),
-    ("MPI_T_pvar_reset", Now(|cx, args| change(cx, args, Change::Reset))),
-    ("MPI_T_pvar_read", Now(|cx, args| read(cx, args, false))),
-    ("MPI_T_pvar_readreset", Now(|cx, args| read(cx, args, true))),
-    ("MPI_T_pvar_write", Now(write)),
-];
+pub const TABLE: HandlerTable = handlers! {
+    MPI_T_pvar_session_create => Now(create_session),
+    MPI_T_pvar_session_free => Now(free_session),
+    MPI_T_pvar_handle_alloc => Now(allocate),
+    MPI_T_pvar_handle_free => Now(free),
+    MPI_T_pvar_start => Now(|cx, args| change(cx, args, Change::Start)),
+    MPI_T_pvar_stop => Now(|cx, args| change(cx, args, Change::Stop)),
+    MPI_T_pvar_reset => Now(|cx, args| change(cx, args, Change::Reset)),
+    MPI_T_pvar_read => Now(|cx, args| read(cx, args, false)),
+    MPI_T_pvar_readreset => Now(|cx, args| read(cx, args, true)),
+    MPI_T_pvar_write => Now(write),
+};
 
 /// Bounds the host memory of a rank's handles, each of which has a value for every destination.
 const MAX_MEASUREMENTS: usize = 1024;
@@ -129,59 +129,60 @@ impl Measurement {
     }
 }
 
-fn create_session(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+fn create_session(cx: &mut CallContext<'_>, args: MPI_T_pvar_session_create) -> Result<()> {
     state(cx)?;
-    cx.memory().write_i32(args.ptr(0), c::MPI_T_PVAR_SESSION_NULL)?;
+    cx.memory().write_i32(args.session, c::MPI_T_PVAR_SESSION_NULL)?;
     let session = state(cx)?.performance.sessions.insert(());
-    cx.memory().write_i32(args.ptr(0), session.ok_or(MpiError::Code(c::MPI_T_ERR_OUT_OF_SESSIONS))?)
+    cx.memory()
+        .write_i32(args.session, session.ok_or(MpiError::Code(c::MPI_T_ERR_OUT_OF_SESSIONS))?)
 }
 
-fn free_session(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+fn free_session(cx: &mut CallContext<'_>, args: MPI_T_pvar_session_free) -> Result<()> {
     state(cx)?;
-    let session = cx.memory().read_i32(args.ptr(0))?;
+    let session = cx.memory().read_i32(args.session)?;
     let performance = &mut state(cx)?.performance;
     for handle in performance.handles_in(session)? {
         performance.measurements.remove(handle);
     }
     performance.sessions.remove(session);
-    cx.memory().write_i32(args.ptr(0), c::MPI_T_PVAR_SESSION_NULL)
+    cx.memory().write_i32(args.session, c::MPI_T_PVAR_SESSION_NULL)
 }
 
-fn allocate(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let session = args.i32(0);
+fn allocate(cx: &mut CallContext<'_>, args: MPI_T_pvar_handle_alloc) -> Result<()> {
+    let session = args.session;
     state(cx)?.performance.check_session(session)?;
-    let variable = checked_index(cx, PERFORMANCE_VARIABLES, args.i32(1))?;
+    let variable = checked_index(cx, PERFORMANCE_VARIABLES, args.pvar_index)?;
     let mut destinations = None;
     if PERFORMANCE_VARIABLES[variable].by_destination {
-        let comm = cx.memory().read_i32(args.ptr(2))?;
+        let comm = cx.memory().read_i32(args.obj_handle)?;
         destinations = Some(cx.rank().comm(comm)?.peers().clone());
     }
     let count = destinations.as_ref().map_or(1, |group| group.members().len());
-    cx.memory().write_i32(args.ptr(3), c::MPI_T_PVAR_HANDLE_NULL)?;
-    cx.memory().write_i32(args.ptr(4), int(count))?;
+    cx.memory().write_i32(args.handle, c::MPI_T_PVAR_HANDLE_NULL)?;
+    cx.memory().write_i32(args.count, int(count))?;
     let measurements = &mut state(cx)?.performance.measurements;
     let new =
         Measurement { session, variable, destinations, values: vec![0; count], baseline: None };
     let has_capacity = measurements.iter().count() < MAX_MEASUREMENTS;
     let handle = has_capacity.then(|| measurements.insert(new)).flatten();
-    cx.memory().write_i32(args.ptr(3), handle.ok_or(MpiError::Code(c::MPI_T_ERR_OUT_OF_HANDLES))?)
+    cx.memory().write_i32(args.handle, handle.ok_or(MpiError::Code(c::MPI_T_ERR_OUT_OF_HANDLES))?)
 }
 
-fn free(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+fn free(cx: &mut CallContext<'_>, args: MPI_T_pvar_handle_free) -> Result<()> {
     state(cx)?;
-    let handle = cx.memory().read_i32(args.ptr(1))?;
+    let handle = cx.memory().read_i32(args.handle)?;
     let performance = &mut state(cx)?.performance;
-    performance.measurement(args.i32(0), handle)?;
+    performance.measurement(args.session, handle)?;
     performance.measurements.remove(handle);
-    cx.memory().write_i32(args.ptr(1), c::MPI_T_PVAR_HANDLE_NULL)
+    cx.memory().write_i32(args.handle, c::MPI_T_PVAR_HANDLE_NULL)
 }
 
 /// With `MPI_T_PVAR_ALL_HANDLES`, the handles that cannot be changed are skipped.
-fn change(cx: &mut CallContext<'_>, args: &CallArguments, change: Change) -> Result<()> {
+fn change(cx: &mut CallContext<'_>, args: MPI_T_pvar_stop, change: Change) -> Result<()> {
     let endpoint = cx.rank().endpoint.clone();
     let performance = &mut state(cx)?.performance;
-    let (session, is_all) = (args.i32(0), args.i32(1) == c::MPI_T_PVAR_ALL_HANDLES);
-    for handle in if is_all { performance.handles_in(session)? } else { vec![args.i32(1)] } {
+    let (session, is_all) = (args.session, args.handle == c::MPI_T_PVAR_ALL_HANDLES);
+    for handle in if is_all { performance.handles_in(session)? } else { vec![args.handle] } {
         let measurement = performance.measurement(session, handle)?;
         match (measurement.variable().is_level(), change) {
             (false, _) => measurement.apply(change, &endpoint),
@@ -193,39 +194,39 @@ fn change(cx: &mut CallContext<'_>, args: &CallArguments, change: Change) -> Res
     Ok(())
 }
 
-/// Returns the up-to-date handle of a call that has a buffer as its third argument.
+/// Returns the up-to-date handle of a call that reads or writes a buffer.
 fn updated<'a>(
     cx: &'a mut CallContext<'_>,
-    args: &CallArguments,
+    args: MPI_T_pvar_read,
     writes: bool,
 ) -> Result<&'a mut Measurement> {
     let endpoint = cx.rank().endpoint.clone();
-    let measurement = state(cx)?.performance.measurement(args.i32(0), args.i32(1))?;
+    let measurement = state(cx)?.performance.measurement(args.session, args.handle)?;
     if writes && measurement.variable().is_level() {
         return Err(MpiError::Code(c::MPI_T_ERR_PVAR_NO_WRITE));
     }
-    if args.ptr(2) == 0 {
+    if args.buf == 0 {
         return Err(MpiError::Code(c::MPI_T_ERR_INVALID));
     }
     measurement.update(&endpoint);
     Ok(measurement)
 }
 
-fn read(cx: &mut CallContext<'_>, args: &CallArguments, resets: bool) -> Result<()> {
+fn read(cx: &mut CallContext<'_>, args: MPI_T_pvar_read, resets: bool) -> Result<()> {
     let measurement = updated(cx, args, resets)?;
     let wide = !measurement.variable().is_level();
     let values: Vec<i64> = measurement.values.iter().map(|value| value.cast_signed()).collect();
-    cx.memory().write_array(args.ptr(2), &values, wide)?;
+    cx.memory().write_array(args.buf, &values, wide)?;
     if resets {
-        state(cx)?.performance.measurement(args.i32(0), args.i32(1))?.values.fill(0);
+        state(cx)?.performance.measurement(args.session, args.handle)?.values.fill(0);
     }
     Ok(())
 }
 
-fn write(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+fn write(cx: &mut CallContext<'_>, args: MPI_T_pvar_write) -> Result<()> {
     let count = updated(cx, args, true)?.values.len();
-    let values = cx.memory().read_array(args.ptr(2), count, true)?;
-    let measurement = state(cx)?.performance.measurement(args.i32(0), args.i32(1))?;
+    let values = cx.memory().read_array(args.buf, count, true)?;
+    let measurement = state(cx)?.performance.measurement(args.session, args.handle)?;
     measurement.values = values.into_iter().map(i64::cast_unsigned).collect();
     Ok(())
 }

@@ -7,9 +7,10 @@ use super::{
     non_null, read_ints, write_comm, write_ints,
 };
 use crate::api::comm::split_by_color;
+use crate::api::context::CallContext;
+use crate::arguments::*;
 use crate::comm::Communicator;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
 use crate::error::{MpiError, Result, error};
 use crate::topology::{CartesianGrid, MAX_DIMS, Topology, balanced_factors};
 
@@ -27,11 +28,13 @@ fn grid_of(cx: &mut CallContext<'_>, handle: i32) -> Result<(Arc<Communicator>, 
 /// Parses the grid arguments, and returns the grid and its size.
 fn parse_grid(
     cx: &CallContext<'_>,
-    args: &CallArguments,
+    ndims: i32,
+    dims: u32,
+    periods: u32,
     comm: &Communicator,
 ) -> Result<(CartesianGrid, u32)> {
-    let len = checked_count(args.int(1), MAX_DIMS, c::MPI_ERR_DIMS, "dimensions")?;
-    let (dims, periods) = (read_ints(cx, args.ptr(2), len)?, read_ints(cx, args.ptr(3), len)?);
+    let len = checked_count(ndims.into(), MAX_DIMS, c::MPI_ERR_DIMS, "dimensions")?;
+    let (dims, periods) = (read_ints(cx, dims, len)?, read_ints(cx, periods, len)?);
     let positive = |dim: &i64| u32::try_from(*dim).ok().filter(|dim| *dim > 0);
     let Some(dims) = dims.iter().map(positive).collect::<Option<Vec<u32>>>() else {
         return error(c::MPI_ERR_DIMS, "all grid dimensions must be positive");
@@ -47,36 +50,36 @@ fn parse_grid(
     }
 }
 
-pub async fn create(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let comm = intracomm(cx, args.i32(0))?;
-    clear_handle(cx, args.ptr(5))?;
-    let (cart, size) = parse_grid(cx, args, &comm)?;
+pub async fn create(cx: &mut CallContext<'_>, args: MPI_Cart_create) -> Result<()> {
+    let comm = intracomm(cx, args.comm_old)?;
+    clear_handle(cx, args.comm_cart)?;
+    let (cart, size) = parse_grid(cx, args.ndims, args.dims, args.periods, &comm)?;
     let new_comm = create_with_topology(cx, comm, size, Topology::Cart(cart)).await?;
-    write_comm(cx, args.ptr(5), new_comm)
+    write_comm(cx, args.comm_cart, new_comm)
 }
 
-pub fn map(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let comm = intracomm(cx, args.i32(0))?;
-    let (_, size) = parse_grid(cx, args, &comm)?;
+pub fn map(cx: &mut CallContext<'_>, args: MPI_Cart_map) -> Result<()> {
+    let comm = intracomm(cx, args.comm)?;
+    let (_, size) = parse_grid(cx, args.ndims, args.dims, args.periods, &comm)?;
     let rank = if comm.rank < size { comm.rank.cast_signed() } else { c::MPI_UNDEFINED };
-    cx.memory().write_i32(non_null(args.ptr(4))?, rank)
+    cx.memory().write_i32(non_null(args.newrank)?, rank)
 }
 
-pub async fn sub(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (comm, cart) = grid_of(cx, args.i32(0))?;
-    let remain = read_ints(cx, args.ptr(1), cart.dims.len())?;
-    clear_handle(cx, args.ptr(2))?;
+pub async fn sub(cx: &mut CallContext<'_>, args: MPI_Cart_sub) -> Result<()> {
+    let (comm, cart) = grid_of(cx, args.comm)?;
+    let remain = read_ints(cx, args.remain_dims, cart.dims.len())?;
+    clear_handle(cx, args.newcomm)?;
     let remain: Vec<bool> = remain.iter().map(|remains| *remains != 0).collect();
     let (sub, color, key) = cart.subgrid(&remain, comm.rank);
     let new_comm = split_by_color(cx, comm, color.cast_signed(), key.cast_signed()).await?;
     let new_comm = new_comm.map(|new_comm| new_comm.with_topology(Topology::Cart(sub)));
-    write_comm(cx, args.ptr(2), new_comm)
+    write_comm(cx, args.newcomm, new_comm)
 }
 
-pub fn dim_get(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (_, cart) = grid_of(cx, args.i32(0))?;
+pub fn dim_get(cx: &mut CallContext<'_>, args: MPI_Cartdim_get) -> Result<()> {
+    let (_, cart) = grid_of(cx, args.comm)?;
     let dims = i32::try_from(cart.dims.len()).unwrap_or(i32::MAX);
-    cx.memory().write_i32(non_null(args.ptr(1))?, dims)
+    cx.memory().write_i32(non_null(args.ndims)?, dims)
 }
 
 /// Checks that the program's output arrays have an element for each dimension.
@@ -88,20 +91,20 @@ fn check_maxdims(maxdims: i64, cart: &CartesianGrid) -> Result<()> {
     }
 }
 
-pub fn get(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (comm, cart) = grid_of(cx, args.i32(0))?;
-    check_maxdims(args.int(1), &cart)?;
+pub fn get(cx: &mut CallContext<'_>, args: MPI_Cart_get) -> Result<()> {
+    let (comm, cart) = grid_of(cx, args.comm)?;
+    check_maxdims(args.maxdims.into(), &cart)?;
     let coords = cart.coords(comm.rank);
-    write_ints(cx, args.ptr(2), cart.dims.iter().map(|dim| dim.cast_signed()))?;
-    write_ints(cx, args.ptr(3), cart.periods.iter().map(|periodic| i32::from(*periodic)))?;
-    write_ints(cx, args.ptr(4), coords.iter().map(|coord| coord.cast_signed()))
+    write_ints(cx, args.dims, cart.dims.iter().map(|dim| dim.cast_signed()))?;
+    write_ints(cx, args.periods, cart.periods.iter().map(|periodic| i32::from(*periodic)))?;
+    write_ints(cx, args.coords, coords.iter().map(|coord| coord.cast_signed()))
 }
 
-pub fn rank(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (_, cart) = grid_of(cx, args.i32(0))?;
-    let coords = read_ints(cx, args.ptr(1), cart.dims.len())?;
+pub fn rank(cx: &mut CallContext<'_>, args: MPI_Cart_rank) -> Result<()> {
+    let (_, cart) = grid_of(cx, args.comm)?;
+    let coords = read_ints(cx, args.coords, cart.dims.len())?;
     match cart.rank(&coords) {
-        Some(rank) => cx.memory().write_i32(non_null(args.ptr(2))?, rank.cast_signed()),
+        Some(rank) => cx.memory().write_i32(non_null(args.rank)?, rank.cast_signed()),
         None => {
             let reason = format!("coordinates {coords:?} are outside the grid {:?}", cart.dims);
             Err(MpiError::arg(reason))
@@ -109,36 +112,39 @@ pub fn rank(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     }
 }
 
-pub fn coords(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (comm, cart) = grid_of(cx, args.i32(0))?;
-    let rank = checked_rank(&comm, args.int(1))?;
-    check_maxdims(args.int(2), &cart)?;
+pub fn coords(cx: &mut CallContext<'_>, args: MPI_Cart_coords) -> Result<()> {
+    let (comm, cart) = grid_of(cx, args.comm)?;
+    let rank = checked_rank(&comm, args.rank.into())?;
+    check_maxdims(args.maxdims.into(), &cart)?;
     let coords = cart.coords(rank);
-    write_ints(cx, args.ptr(3), coords.iter().map(|coord| coord.cast_signed()))
+    write_ints(cx, args.coords, coords.iter().map(|coord| coord.cast_signed()))
 }
 
-pub fn shift(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (comm, cart) = grid_of(cx, args.i32(0))?;
-    let direction = usize::try_from(args.int(1)).ok().filter(|at| *at < cart.dims.len());
+pub fn shift(cx: &mut CallContext<'_>, args: MPI_Cart_shift) -> Result<()> {
+    let (comm, cart) = grid_of(cx, args.comm)?;
+    let direction = usize::try_from(args.direction).ok().filter(|at| *at < cart.dims.len());
     let Some(direction) = direction else {
-        let reason =
-            format!("invalid direction {} for a {}-dimensional grid", args.int(1), cart.dims.len());
+        let reason = format!(
+            "invalid direction {} for a {}-dimensional grid",
+            args.direction,
+            cart.dims.len()
+        );
         return error(c::MPI_ERR_DIMS, reason);
     };
     let step = |steps| cart.shift(comm.rank, direction, steps);
-    let (source, destination) = (step(-args.int(2)), step(args.int(2)));
-    cx.memory().write_i32(non_null(args.ptr(3))?, source)?;
-    cx.memory().write_i32(non_null(args.ptr(4))?, destination)
+    let (source, destination) = (step(-i64::from(args.disp)), step(i64::from(args.disp)));
+    cx.memory().write_i32(non_null(args.rank_source)?, source)?;
+    cx.memory().write_i32(non_null(args.rank_dest)?, destination)
 }
 
 /// Fills in the dimensions that are 0, and keeps the others.
-pub fn dims_create(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let len = checked_count(args.int(1), MAX_DIMS, c::MPI_ERR_DIMS, "dimensions")?;
-    let nodes = u32::try_from(args.int(0)).ok().filter(|nodes| *nodes > 0);
+pub fn dims_create(cx: &mut CallContext<'_>, args: MPI_Dims_create) -> Result<()> {
+    let len = checked_count(args.ndims.into(), MAX_DIMS, c::MPI_ERR_DIMS, "dimensions")?;
+    let nodes = u32::try_from(args.nnodes).ok().filter(|nodes| *nodes > 0);
     let Some(nodes) = nodes else {
-        return error(c::MPI_ERR_DIMS, format!("invalid number of ranks: {}", args.int(0)));
+        return error(c::MPI_ERR_DIMS, format!("invalid number of ranks: {}", args.nnodes));
     };
-    let mut dims = read_ints(cx, args.ptr(2), len)?;
+    let mut dims = read_ints(cx, args.dims, len)?;
     if dims.iter().any(|dim| *dim < 0) {
         return error(c::MPI_ERR_DIMS, "a dimension is negative");
     }
@@ -159,5 +165,5 @@ pub fn dims_create(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()>
     for dim in dims.iter_mut().filter(|dim| **dim == 0) {
         *dim = found.next().map_or(1, i64::from);
     }
-    cx.memory().write_array(args.ptr(2), &dims, false)
+    cx.memory().write_array(args.dims, &dims, false)
 }

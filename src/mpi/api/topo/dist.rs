@@ -7,9 +7,10 @@ use super::{
     checked_count, checked_rank, clear_handle, create_with_topology, intracomm, missing_topology,
     non_null, read_ints, write_comm, write_ints,
 };
+use crate::api::context::CallContext;
+use crate::arguments::*;
 use crate::comm::Communicator;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
 use crate::error::{MpiError, Result};
 use crate::exchange::{ExchangeGroup, mismatched_calls};
 use crate::topology::{DistGraph, Topology};
@@ -37,46 +38,49 @@ fn read_ranks(cx: &CallContext<'_>, comm: &Communicator, at: u32, len: usize) ->
     read_ints(cx, at, len)?.into_iter().map(rank).collect()
 }
 
-pub async fn create_adjacent(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let comm = intracomm(cx, args.i32(0))?;
-    clear_handle(cx, args.ptr(9))?;
-    let edges = |at| checked_count(args.int(at), MAX_EDGES, c::MPI_ERR_ARG, "edges");
-    let (indegree, outdegree) = (edges(1)?, edges(4)?);
-    let sources = read_ranks(cx, &comm, args.ptr(2), indegree)?;
-    let destinations = read_ranks(cx, &comm, args.ptr(5), outdegree)?;
+pub async fn create_adjacent(
+    cx: &mut CallContext<'_>,
+    args: MPI_Dist_graph_create_adjacent,
+) -> Result<()> {
+    let comm = intracomm(cx, args.comm_old)?;
+    clear_handle(cx, args.comm_dist_graph)?;
+    let edges = |count: i32| checked_count(count.into(), MAX_EDGES, c::MPI_ERR_ARG, "edges");
+    let (indegree, outdegree) = (edges(args.indegree)?, edges(args.outdegree)?);
+    let sources = read_ranks(cx, &comm, args.sources, indegree)?;
+    let destinations = read_ranks(cx, &comm, args.destinations, outdegree)?;
     // A correct program passes `MPI_UNWEIGHTED` for both directions or for neither.
-    let weights = match is_unweighted(args.ptr(3)) || is_unweighted(args.ptr(6)) {
+    let weights = match is_unweighted(args.sourceweights) || is_unweighted(args.destweights) {
         true => None,
         false => Some((
-            read_weights(cx, args.ptr(3), indegree)?,
-            read_weights(cx, args.ptr(6), outdegree)?,
+            read_weights(cx, args.sourceweights, indegree)?,
+            read_weights(cx, args.destweights, outdegree)?,
         )),
     };
-    super::hints(cx, args.i32(7))?;
+    super::hints(cx, args.info)?;
     let graph = DistGraph { sources, destinations, weights };
     let size = comm.group.size();
     let new_comm = create_with_topology(cx, comm, size, Topology::Dist(graph)).await?;
-    write_comm(cx, args.ptr(9), new_comm)
+    write_comm(cx, args.comm_dist_graph, new_comm)
 }
 
 /// Parses the edges that this rank contributes to `MPI_Dist_graph_create`.
 fn parse_edges(
     cx: &CallContext<'_>,
-    args: &CallArguments,
+    args: MPI_Dist_graph_create,
     comm: &Communicator,
 ) -> Result<Vec<WeightedEdge>> {
-    let nodes = checked_count(args.int(1), MAX_EDGES, c::MPI_ERR_ARG, "nodes")?;
-    let sources = read_ranks(cx, comm, args.ptr(2), nodes)?;
+    let nodes = checked_count(args.n.into(), MAX_EDGES, c::MPI_ERR_ARG, "nodes")?;
+    let sources = read_ranks(cx, comm, args.sources, nodes)?;
     let (mut degrees, mut total) = (Vec::with_capacity(nodes), 0);
-    for degree in read_ints(cx, args.ptr(3), nodes)? {
+    for degree in read_ints(cx, args.degrees, nodes)? {
         let degree = checked_count(degree, MAX_EDGES - total, c::MPI_ERR_ARG, "edges")?;
         total += degree;
         degrees.push(degree);
     }
-    let destinations = read_ranks(cx, comm, args.ptr(4), total)?;
-    let weights = match is_unweighted(args.ptr(5)) {
+    let destinations = read_ranks(cx, comm, args.destinations, total)?;
+    let weights = match is_unweighted(args.weights) {
         true => vec![0; total],
-        false => read_weights(cx, args.ptr(5), total)?,
+        false => read_weights(cx, args.weights, total)?,
     };
     let from =
         sources.iter().zip(degrees).flat_map(|(rank, degree)| std::iter::repeat_n(*rank, degree));
@@ -84,11 +88,11 @@ fn parse_edges(
     Ok(all.map(|((from, to), weight)| [from, to, weight]).collect())
 }
 
-pub async fn create(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let comm = intracomm(cx, args.i32(0))?;
-    clear_handle(cx, args.ptr(8))?;
+pub async fn create(cx: &mut CallContext<'_>, args: MPI_Dist_graph_create) -> Result<()> {
+    let comm = intracomm(cx, args.comm_old)?;
+    clear_handle(cx, args.comm_dist_graph)?;
     let edges = parse_edges(cx, args, &comm)?;
-    super::hints(cx, args.i32(6))?;
+    super::hints(cx, args.info)?;
     let exchange_group = ExchangeGroup::for_comm(&cx.rank().endpoint, &comm);
     let size = comm.group.members().len();
     let sorted = |all: Vec<Bytes>| distribute_edges(size, &all);
@@ -106,11 +110,11 @@ pub async fn create(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()
             destination_weights.push(weight);
         }
     }
-    let weights = (!is_unweighted(args.ptr(5))).then_some((source_weights, destination_weights));
+    let weights = (!is_unweighted(args.weights)).then_some((source_weights, destination_weights));
     let graph = DistGraph { sources, destinations, weights };
     let size = comm.group.size();
     let new_comm = create_with_topology(cx, comm, size, Topology::Dist(graph)).await?;
-    write_comm(cx, args.ptr(8), new_comm)
+    write_comm(cx, args.comm_dist_graph, new_comm)
 }
 
 /// Takes the edges that all ranks contributed, and returns for each rank those that start or end at
@@ -159,25 +163,31 @@ fn dist_graph_of(cx: &mut CallContext<'_>, handle: i32) -> Result<DistGraph> {
     }
 }
 
-pub fn neighbours_count(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let graph = dist_graph_of(cx, args.i32(0))?;
+pub fn neighbours_count(
+    cx: &mut CallContext<'_>,
+    args: MPI_Dist_graph_neighbors_count,
+) -> Result<()> {
+    let graph = dist_graph_of(cx, args.comm)?;
     let len = |all: &[i32]| i32::try_from(all.len()).unwrap_or(i32::MAX);
-    cx.memory().write_i32(non_null(args.ptr(1))?, len(&graph.sources))?;
-    cx.memory().write_i32(non_null(args.ptr(2))?, len(&graph.destinations))?;
-    cx.memory().write_i32(non_null(args.ptr(3))?, graph.weights.is_some().into())
+    cx.memory().write_i32(non_null(args.indegree)?, len(&graph.sources))?;
+    cx.memory().write_i32(non_null(args.outdegree)?, len(&graph.destinations))?;
+    cx.memory().write_i32(non_null(args.weighted)?, graph.weights.is_some().into())
 }
 
 /// Writes no more neighbours than the program's arrays can hold.
-pub fn neighbours(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let graph = dist_graph_of(cx, args.i32(0))?;
-    let max_indegree = checked_count(args.int(1), usize::MAX, c::MPI_ERR_ARG, "sources")?;
-    let max_outdegree = checked_count(args.int(4), usize::MAX, c::MPI_ERR_ARG, "destinations")?;
-    write_ints(cx, args.ptr(2), graph.sources.into_iter().take(max_indegree))?;
-    write_ints(cx, args.ptr(5), graph.destinations.into_iter().take(max_outdegree))?;
+pub fn neighbours(cx: &mut CallContext<'_>, args: MPI_Dist_graph_neighbors) -> Result<()> {
+    let graph = dist_graph_of(cx, args.comm)?;
+    let max_indegree =
+        checked_count(args.maxindegree.into(), usize::MAX, c::MPI_ERR_ARG, "sources")?;
+    let max_outdegree =
+        checked_count(args.maxoutdegree.into(), usize::MAX, c::MPI_ERR_ARG, "destinations")?;
+    write_ints(cx, args.sources, graph.sources.into_iter().take(max_indegree))?;
+    write_ints(cx, args.destinations, graph.destinations.into_iter().take(max_outdegree))?;
     let Some((sources, destinations)) = graph.weights else { return Ok(()) };
-    for (at, weights, capacity) in
-        [(args.ptr(3), sources, max_indegree), (args.ptr(6), destinations, max_outdegree)]
-    {
+    for (at, weights, capacity) in [
+        (args.sourceweights, sources, max_indegree),
+        (args.destweights, destinations, max_outdegree),
+    ] {
         if !is_unweighted(at) && at != c::MPI_WEIGHTS_EMPTY.cast_unsigned() {
             write_ints(cx, at, weights.into_iter().take(capacity))?;
         }

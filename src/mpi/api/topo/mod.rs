@@ -7,10 +7,11 @@ mod graph;
 use std::sync::Arc;
 
 use crate::api::comm::{CommPlan, ParentComm, clear_handle, exchange_plans, intracomm, write_comm};
+use crate::api::context::CallContext;
+use crate::api::handler::{HandlerTable, handlers};
+use crate::arguments::*;
 use crate::comm::Communicator;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
-use crate::dispatch::{HandlerTable, MpiHandler, waits};
 use crate::error::{Result, error};
 use crate::exchange::mismatched_calls;
 use crate::group::ProcessGroup;
@@ -18,33 +19,33 @@ use crate::topology::Topology;
 
 use super::comm::{checked_count, hints, non_null};
 
-pub const TABLE: HandlerTable = &[
-    ("MPI_Topo_test", MpiHandler::Now(test)),
-    ("MPI_Dims_create", MpiHandler::Now(cart::dims_create)),
-    ("MPI_Cart_create", waits!(cart::create)),
-    ("MPI_Cart_sub", waits!(cart::sub)),
-    ("MPI_Cart_map", MpiHandler::Now(cart::map)),
-    ("MPI_Cartdim_get", MpiHandler::Now(cart::dim_get)),
-    ("MPI_Cart_get", MpiHandler::Now(cart::get)),
-    ("MPI_Cart_rank", MpiHandler::Now(cart::rank)),
-    ("MPI_Cart_coords", MpiHandler::Now(cart::coords)),
-    ("MPI_Cart_shift", MpiHandler::Now(cart::shift)),
-    ("MPI_Graph_create", waits!(graph::create)),
-    ("MPI_Graph_map", MpiHandler::Now(graph::map)),
-    ("MPI_Graphdims_get", MpiHandler::Now(graph::dims_get)),
-    ("MPI_Graph_get", MpiHandler::Now(graph::get)),
-    ("MPI_Graph_neighbors_count", MpiHandler::Now(graph::neighbours_count)),
-    ("MPI_Graph_neighbors", MpiHandler::Now(graph::neighbours)),
-    ("MPI_Dist_graph_create", waits!(dist::create)),
-    ("MPI_Dist_graph_create_adjacent", waits!(dist::create_adjacent)),
-    ("MPI_Dist_graph_neighbors_count", MpiHandler::Now(dist::neighbours_count)),
-    ("MPI_Dist_graph_neighbors", MpiHandler::Now(dist::neighbours)),
-];
+pub const TABLE: HandlerTable = handlers! {
+    MPI_Topo_test => Now(test),
+    MPI_Dims_create => Now(cart::dims_create),
+    MPI_Cart_create => Wait(cart::create),
+    MPI_Cart_sub => Wait(cart::sub),
+    MPI_Cart_map => Now(cart::map),
+    MPI_Cartdim_get => Now(cart::dim_get),
+    MPI_Cart_get => Now(cart::get),
+    MPI_Cart_rank => Now(cart::rank),
+    MPI_Cart_coords => Now(cart::coords),
+    MPI_Cart_shift => Now(cart::shift),
+    MPI_Graph_create => Wait(graph::create),
+    MPI_Graph_map => Now(graph::map),
+    MPI_Graphdims_get => Now(graph::dims_get),
+    MPI_Graph_get => Now(graph::get),
+    MPI_Graph_neighbors_count => Now(graph::neighbours_count),
+    MPI_Graph_neighbors => Now(graph::neighbours),
+    MPI_Dist_graph_create => Wait(dist::create),
+    MPI_Dist_graph_create_adjacent => Wait(dist::create_adjacent),
+    MPI_Dist_graph_neighbors_count => Now(dist::neighbours_count),
+    MPI_Dist_graph_neighbors => Now(dist::neighbours),
+};
 
-fn test(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let topology = cx.rank().comm(args.i32(0))?.topology.clone();
+fn test(cx: &mut CallContext<'_>, args: MPI_Topo_test) -> Result<()> {
+    let topology = cx.rank().comm(args.comm)?.topology.clone();
     let kind = topology.map_or(c::MPI_UNDEFINED, |topology| topology.kind());
-    cx.memory().write_i32(non_null(args.ptr(1))?, kind)
+    cx.memory().write_i32(non_null(args.status)?, kind)
 }
 
 /// Creates a communicator with a topology from the first `size` ranks of `comm`. Ranks are never

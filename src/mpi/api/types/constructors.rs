@@ -1,92 +1,109 @@
 //! Handlers for the datatype constructors.
 
 use super::{TypeEntry, write_output};
+use crate::api::context::CallContext;
+use crate::arguments::*;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
 use crate::error::{MpiError, Result, error};
 use crate::types::{
     BasicType, DarrayArgs, Datatype, MAX_STORED_ARGUMENTS, SubarrayArgs, TypeRecipe, find_f90,
 };
 
-pub(super) fn contiguous(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    derive_from_arg(cx, args, TypeRecipe::Contiguous { count: checked_count(args.int(0))? }, 1)
+pub fn contiguous(cx: &mut CallContext<'_>, args: MPI_Type_contiguous) -> Result<()> {
+    let recipe = TypeRecipe::Contiguous { count: checked_count(args.count)? };
+    derive(cx, recipe, args.oldtype, args.newtype, args.large)
 }
 
-pub(super) fn vector(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (count, length, stride) = (checked_count(args.int(0))?, args.int(1), args.int(2));
-    derive_from_arg(cx, args, TypeRecipe::Vector { count, length, stride }, 3)
+pub fn vector(cx: &mut CallContext<'_>, args: MPI_Type_vector) -> Result<()> {
+    let (count, length, stride) = (checked_count(args.count)?, args.blocklength, args.stride);
+    let recipe = TypeRecipe::Vector { count, length, stride };
+    derive(cx, recipe, args.oldtype, args.newtype, args.large)
 }
 
-pub(super) fn hvector(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (count, length, stride) = (checked_count(args.int(0))?, args.int(1), args.int(2));
-    derive_from_arg(cx, args, TypeRecipe::Hvector { count, length, stride }, 3)
+pub fn hvector(cx: &mut CallContext<'_>, args: MPI_Type_create_hvector) -> Result<()> {
+    let (count, length, stride) = (checked_count(args.count)?, args.blocklength, args.stride);
+    let recipe = TypeRecipe::Hvector { count, length, stride };
+    derive(cx, recipe, args.oldtype, args.newtype, args.large)
 }
 
-pub(super) fn indexed(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (lengths, displacements) = (read_counts(cx, args, 1, 0)?, read_counts(cx, args, 2, 0)?);
-    derive_from_arg(cx, args, TypeRecipe::Indexed { lengths, displacements }, 3)
+pub fn indexed(cx: &mut CallContext<'_>, args: MPI_Type_indexed) -> Result<()> {
+    let lengths = read_array(cx, args.array_of_blocklengths, args.count, args.large)?;
+    let displacements = read_array(cx, args.array_of_displacements, args.count, args.large)?;
+    let recipe = TypeRecipe::Indexed { lengths, displacements };
+    derive(cx, recipe, args.oldtype, args.newtype, args.large)
 }
 
-pub(super) fn hindexed(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (lengths, displacements) = (read_counts(cx, args, 1, 0)?, read_counts(cx, args, 2, 0)?);
-    derive_from_arg(cx, args, TypeRecipe::Hindexed { lengths, displacements }, 3)
+pub fn hindexed(cx: &mut CallContext<'_>, args: MPI_Type_create_hindexed) -> Result<()> {
+    let lengths = read_array(cx, args.array_of_blocklengths, args.count, args.large)?;
+    let displacements = read_array(cx, args.array_of_displacements, args.count, args.large)?;
+    let recipe = TypeRecipe::Hindexed { lengths, displacements };
+    derive(cx, recipe, args.oldtype, args.newtype, args.large)
 }
 
-pub(super) fn indexed_block(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (length, displacements) = (args.int(1), read_counts(cx, args, 2, 0)?);
-    derive_from_arg(cx, args, TypeRecipe::IndexedBlock { length, displacements }, 3)
+pub fn indexed_block(cx: &mut CallContext<'_>, args: MPI_Type_create_indexed_block) -> Result<()> {
+    let displacements = read_array(cx, args.array_of_displacements, args.count, args.large)?;
+    let recipe = TypeRecipe::IndexedBlock { length: args.blocklength, displacements };
+    derive(cx, recipe, args.oldtype, args.newtype, args.large)
 }
 
-pub(super) fn hindexed_block(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (length, displacements) = (args.int(1), read_counts(cx, args, 2, 0)?);
-    derive_from_arg(cx, args, TypeRecipe::HindexedBlock { length, displacements }, 3)
+pub fn hindexed_block(
+    cx: &mut CallContext<'_>,
+    args: MPI_Type_create_hindexed_block,
+) -> Result<()> {
+    let displacements = read_array(cx, args.array_of_displacements, args.count, args.large)?;
+    let recipe = TypeRecipe::HindexedBlock { length: args.blocklength, displacements };
+    derive(cx, recipe, args.oldtype, args.newtype, args.large)
 }
 
-pub(super) fn structure(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (lengths, displacements) = (read_counts(cx, args, 1, 0)?, read_counts(cx, args, 2, 0)?);
-    let handles = read_array(cx, args.ptr(3), args.int(0), false)?;
+pub fn structure(cx: &mut CallContext<'_>, args: MPI_Type_create_struct) -> Result<()> {
+    let lengths = read_array(cx, args.array_of_blocklengths, args.count, args.large)?;
+    let displacements = read_array(cx, args.array_of_displacements, args.count, args.large)?;
+    let handles = read_array(cx, args.array_of_types, args.count, false)?;
     let resolve = |handle: &i64| super::any_datatype(cx, i32::try_from(*handle).unwrap_or(0));
     let components = handles.iter().map(resolve).collect::<Result<Vec<_>>>()?;
-    insert(cx, args, TypeRecipe::Struct { lengths, displacements }, components, 4)
+    insert(cx, TypeRecipe::Struct { lengths, displacements }, components, args.newtype, args.large)
 }
 
-pub(super) fn subarray(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let sizes = read_counts(cx, args, 1, 0)?;
-    let (subsizes, starts) = (read_counts(cx, args, 2, 0)?, read_counts(cx, args, 3, 0)?);
-    let array = SubarrayArgs { sizes, subsizes, starts, order: args.i32(4) };
-    derive_from_arg(cx, args, TypeRecipe::Subarray(array), 5)
+pub fn subarray(cx: &mut CallContext<'_>, args: MPI_Type_create_subarray) -> Result<()> {
+    let sizes = read_array(cx, args.array_of_sizes, args.ndims.into(), args.large)?;
+    let subsizes = read_array(cx, args.array_of_subsizes, args.ndims.into(), args.large)?;
+    let starts = read_array(cx, args.array_of_starts, args.ndims.into(), args.large)?;
+    let array = SubarrayArgs { sizes, subsizes, starts, order: args.order };
+    let recipe = TypeRecipe::Subarray(array);
+    derive(cx, recipe, args.oldtype, args.newtype, args.large)
 }
 
-pub(super) fn darray(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let dimensions = args.int(2);
+pub fn darray(cx: &mut CallContext<'_>, args: MPI_Type_create_darray) -> Result<()> {
+    let dimensions = i64::from(args.ndims);
     let array = DarrayArgs {
-        size: args.i32(0),
-        rank: args.i32(1),
-        gsizes: read_counts(cx, args, 3, 2)?,
-        distribs: read_array(cx, args.ptr(4), dimensions, false)?,
-        dargs: read_array(cx, args.ptr(5), dimensions, false)?,
-        psizes: read_array(cx, args.ptr(6), dimensions, false)?,
-        order: args.i32(7),
+        size: args.size,
+        rank: args.rank,
+        gsizes: read_array(cx, args.array_of_gsizes, dimensions, args.large)?,
+        distribs: read_array(cx, args.array_of_distribs, dimensions, false)?,
+        dargs: read_array(cx, args.array_of_dargs, dimensions, false)?,
+        psizes: read_array(cx, args.array_of_psizes, dimensions, false)?,
+        order: args.order,
     };
-    derive_from_arg(cx, args, TypeRecipe::Darray(array), 8)
+    let recipe = TypeRecipe::Darray(array);
+    derive(cx, recipe, args.oldtype, args.newtype, args.large)
 }
 
-pub(super) fn resized(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let component = super::any_datatype(cx, args.i32(0))?;
-    let recipe = TypeRecipe::Resized { lb: args.int(1), extent: args.int(2) };
-    insert(cx, args, recipe, vec![component], 3)
+pub fn resized(cx: &mut CallContext<'_>, args: MPI_Type_create_resized) -> Result<()> {
+    let component = super::any_datatype(cx, args.oldtype)?;
+    let recipe = TypeRecipe::Resized { lb: args.lb, extent: args.extent };
+    insert(cx, recipe, vec![component], args.newtype, args.large)
 }
 
-pub(super) fn f90_real(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    f90_type(cx, TypeRecipe::F90Real { p: args.i32(0), r: args.i32(1) }, args.ptr(2))
+pub fn f90_real(cx: &mut CallContext<'_>, args: MPI_Type_create_f90_real) -> Result<()> {
+    f90_type(cx, TypeRecipe::F90Real { p: args.p, r: args.r }, args.newtype)
 }
 
-pub(super) fn f90_complex(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    f90_type(cx, TypeRecipe::F90Complex { p: args.i32(0), r: args.i32(1) }, args.ptr(2))
+pub fn f90_complex(cx: &mut CallContext<'_>, args: MPI_Type_create_f90_complex) -> Result<()> {
+    f90_type(cx, TypeRecipe::F90Complex { p: args.p, r: args.r }, args.newtype)
 }
 
-pub(super) fn f90_integer(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    f90_type(cx, TypeRecipe::F90Integer { r: args.i32(0) }, args.ptr(1))
+pub fn f90_integer(cx: &mut CallContext<'_>, args: MPI_Type_create_f90_integer) -> Result<()> {
+    f90_type(cx, TypeRecipe::F90Integer { r: args.r }, args.newtype)
 }
 
 /// Repeated calls with the same arguments return the same handle, which cannot be freed.
@@ -113,8 +130,8 @@ fn f90_type(cx: &mut CallContext<'_>, recipe: TypeRecipe, address: u32) -> Resul
     write_output(cx, address, i64::from(handle), false)
 }
 
-pub(super) fn match_size(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let handles: &[i32] = match args.i32(0) {
+pub fn match_size(cx: &mut CallContext<'_>, args: MPI_Type_match_size) -> Result<()> {
+    let handles: &[i32] = match args.typeclass {
         c::MPI_TYPECLASS_INTEGER => {
             &[c::MPI_INTEGER1, c::MPI_INTEGER2, c::MPI_INTEGER4, c::MPI_INTEGER8, c::MPI_INTEGER16]
         }
@@ -124,47 +141,45 @@ pub(super) fn match_size(cx: &mut CallContext<'_>, args: &CallArguments) -> Resu
         }
         class => return error(c::MPI_ERR_ARG, format!("invalid type class {class}")),
     };
-    let size = u64::try_from(args.int(1)).ok();
+    let size = u64::try_from(args.size).ok();
     let fits = |handle: &&i32| BasicType::from_handle(**handle).map(BasicType::size) == size;
     match handles.iter().find(fits) {
-        Some(handle) => write_output(cx, args.ptr(2), i64::from(*handle), false),
-        None => {
-            error(c::MPI_ERR_ARG, format!("no datatype of this class has size {}", args.int(1)))
-        }
+        Some(handle) => write_output(cx, args.datatype, i64::from(*handle), false),
+        None => error(c::MPI_ERR_ARG, format!("no datatype of this class has size {}", args.size)),
     }
 }
 
-pub(super) fn value_index(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let value = super::any_datatype(cx, args.i32(0))?.as_predefined();
-    let index = super::any_datatype(cx, args.i32(1))?.as_predefined();
+pub fn value_index(cx: &mut CallContext<'_>, args: MPI_Type_get_value_index) -> Result<()> {
+    let value = super::any_datatype(cx, args.value_type)?.as_predefined();
+    let index = super::any_datatype(cx, args.index_type)?.as_predefined();
     let pair = value.zip(index).and_then(|(value, index)| BasicType::pair_of(value, index));
     let handle = pair.map_or(c::MPI_DATATYPE_NULL, BasicType::handle);
-    write_output(cx, args.ptr(2), i64::from(handle), false)
+    write_output(cx, args.pair_type, i64::from(handle), false)
 }
 
-/// Derives a datatype from the one at argument `old_index`. The next argument receives the new
-/// handle.
-fn derive_from_arg(
+/// Derives a datatype from `oldtype`, and writes its handle to `newtype`.
+fn derive(
     cx: &mut CallContext<'_>,
-    args: &CallArguments,
     recipe: TypeRecipe,
-    old_index: usize,
+    oldtype: i32,
+    newtype: u32,
+    large: bool,
 ) -> Result<()> {
-    let component = super::any_datatype(cx, args.i32(old_index))?;
-    insert(cx, args, recipe, vec![component], old_index + 1)
+    let component = super::any_datatype(cx, oldtype)?;
+    insert(cx, recipe, vec![component], newtype, large)
 }
 
 fn insert(
     cx: &mut CallContext<'_>,
-    args: &CallArguments,
     recipe: TypeRecipe,
     components: Vec<Datatype>,
-    output_index: usize,
+    newtype: u32,
+    large: bool,
 ) -> Result<()> {
     let types = &mut cx.rank().types;
-    let datatype = Datatype::derive(recipe, components, args.large, &types.budget)?;
+    let datatype = Datatype::derive(recipe, components, large, &types.budget)?;
     let handle = types.insert(TypeEntry::new(datatype, false))?;
-    write_output(cx, args.ptr(output_index), i64::from(handle), false)
+    write_output(cx, newtype, i64::from(handle), false)
 }
 
 fn checked_count(count: i64) -> Result<i64> {
@@ -172,17 +187,6 @@ fn checked_count(count: i64) -> Result<i64> {
         0.. => Ok(count),
         _ => error(c::MPI_ERR_COUNT, format!("invalid count {count}")),
     }
-}
-
-/// Reads an array of counts, whose length is the argument at `len_index`. Its elements have 64 bits
-/// in a large-count function.
-fn read_counts(
-    cx: &CallContext<'_>,
-    args: &CallArguments,
-    index: usize,
-    len_index: usize,
-) -> Result<Vec<i64>> {
-    read_array(cx, args.ptr(index), args.int(len_index), args.large)
 }
 
 fn read_array(cx: &CallContext<'_>, address: u32, len: i64, wide: bool) -> Result<Vec<i64>> {

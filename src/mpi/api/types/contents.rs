@@ -2,57 +2,53 @@
 //! constructed.
 
 use super::{TypeEntry, write_output};
+use crate::api::context::CallContext;
+use crate::arguments::*;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
 use crate::error::{Result, error};
 use crate::types::{Datatype, TypeRecipe};
 
-pub(super) fn envelope(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let datatype = datatype_arg(cx, args)?;
+pub fn envelope(cx: &mut CallContext<'_>, args: MPI_Type_get_envelope) -> Result<()> {
+    let datatype = datatype_arg(cx, args.datatype, args.large)?;
     let numbers = datatype.recipe().contents(datatype.is_large());
-    let components = datatype.components().len();
-    let mut all = vec![numbers.integers.len(), numbers.addresses.len(), components];
-    if args.large {
-        all.insert(2, numbers.counts.len());
+    let outputs = [
+        Some((args.num_integers, numbers.integers.len())),
+        Some((args.num_addresses, numbers.addresses.len())),
+        args.num_large_counts.map(|address| (address, numbers.counts.len())),
+        Some((args.num_datatypes, datatype.components().len())),
+    ];
+    for (address, number) in outputs.into_iter().flatten() {
+        write_output(cx, address, i64::try_from(number).unwrap_or(0), args.large)?;
     }
-    for (index, number) in all.iter().enumerate() {
-        write_output(cx, args.ptr(1 + index), i64::try_from(*number).unwrap_or(0), args.large)?;
-    }
-    let combiner = i64::from(datatype.recipe().combiner());
-    write_output(cx, args.ptr(1 + all.len()), combiner, false)
+    write_output(cx, args.combiner, datatype.recipe().combiner().into(), false)
 }
 
-pub(super) fn contents(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let datatype = datatype_arg(cx, args)?;
+pub fn contents(cx: &mut CallContext<'_>, args: MPI_Type_get_contents) -> Result<()> {
+    let datatype = datatype_arg(cx, args.datatype, args.large)?;
     if *datatype.recipe() == TypeRecipe::Named {
         return error(c::MPI_ERR_TYPE, "a predefined datatype has no contents");
     }
     let numbers = datatype.recipe().contents(datatype.is_large());
-    // The arguments are the capacities of the arrays, followed by the arrays in the same order.
-    let arrays = if args.large { 4 } else { 3 };
     let components = datatype.components();
-    let mut all = vec![
-        (numbers.integers.len(), Some((&numbers.integers, false))),
-        (numbers.addresses.len(), Some((&numbers.addresses, false))),
-        (components.len(), None),
+    let capacities = [
+        Some((args.max_integers, numbers.integers.len())),
+        Some((args.max_addresses, numbers.addresses.len())),
+        args.max_large_counts.map(|capacity| (capacity, numbers.counts.len())),
+        Some((args.max_datatypes, components.len())),
     ];
-    if args.large {
-        all.insert(2, (numbers.counts.len(), Some((&numbers.counts, true))));
-    }
-    for (index, (len, _)) in all.iter().enumerate() {
-        let capacity = args.int(1 + index);
-        if usize::try_from(capacity).map_or(true, |capacity| capacity < *len) {
+    for (capacity, len) in capacities.into_iter().flatten() {
+        if usize::try_from(capacity).map_or(true, |capacity| capacity < len) {
             let reason = format!("an output array has capacity {capacity}, but needs {len}");
             return error(c::MPI_ERR_ARG, reason);
         }
     }
-    for (index, (_, values)) in all.iter().enumerate() {
-        if let Some((values, wide)) = values {
-            cx.memory().write_array(args.ptr(1 + arrays + index), values, *wide)?;
-        }
+    cx.memory().write_array(args.array_of_integers, &numbers.integers, false)?;
+    cx.memory().write_array(args.array_of_addresses, &numbers.addresses, false)?;
+    if let Some(address) = args.array_of_large_counts {
+        cx.memory().write_array(address, &numbers.counts, true)?;
     }
     let handles = create_handles(cx, components)?;
-    cx.memory().write_array(args.ptr(2 * arrays), &handles, false)
+    cx.memory().write_array(args.array_of_datatypes, &handles, false)
 }
 
 /// Returns a handle for each datatype. Derived datatypes get new handles.
@@ -77,10 +73,10 @@ fn create_handles(cx: &mut CallContext<'_>, components: &[Datatype]) -> Result<V
 
 /// Resolves the datatype argument. One that was created by a large-count (`_c`) function can only
 /// be decoded by such a function, because its counts may not fit an `int`.
-fn datatype_arg(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<Datatype> {
-    let datatype = super::any_datatype(cx, args.i32(0))?;
-    if datatype.is_large() && !args.large {
-        let reason = format!("the datatype has large counts; use {}_c", args.name);
+fn datatype_arg(cx: &mut CallContext<'_>, datatype: i32, large: bool) -> Result<Datatype> {
+    let datatype = super::any_datatype(cx, datatype)?;
+    if datatype.is_large() && !large {
+        let reason = format!("the datatype has large counts; use {}_c", cx.function_name());
         return error(c::MPI_ERR_TYPE, reason);
     }
     Ok(datatype)

@@ -2,25 +2,26 @@
 
 use super::{TypeEntry, invalid_datatype, write_output};
 use crate::api::comm::{copy_type_attributes, delete_type_attributes};
+use crate::api::context::CallContext;
+use crate::arguments::*;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
 use crate::error::{Result, error};
 use crate::types::{BasicType, Datatype, TypeRecipe};
 
 /// The maximum length of a name, excluding the terminating NUL.
 const MAX_NAME: usize = c::MPI_MAX_OBJECT_NAME as usize - 1;
 
-pub(super) fn commit(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let handle = cx.memory().read_i32(args.ptr(0))?;
+pub fn commit(cx: &mut CallContext<'_>, args: MPI_Type_commit) -> Result<()> {
+    let handle = cx.memory().read_i32(args.datatype)?;
     if Datatype::predefined(handle).is_none() {
         cx.rank().types.entry_mut(handle)?.committed = true;
     }
     Ok(())
 }
 
-pub(super) async fn dup(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let old = args.i32(0);
-    if args.ptr(1) == 0 {
+pub async fn dup(cx: &mut CallContext<'_>, args: MPI_Type_dup) -> Result<()> {
+    let old = args.oldtype;
+    if args.newtype == 0 {
         return error(c::MPI_ERR_ARG, "`newtype` is a null pointer");
     }
     let types = &mut cx.rank().types;
@@ -30,14 +31,14 @@ pub(super) async fn dup(cx: &mut CallContext<'_>, args: &CallArguments) -> Resul
     let handle = types.insert(TypeEntry::new(datatype, committed))?;
     if let Err(error) = copy_type_attributes(cx, old, handle).await {
         cx.rank().types.derived.remove(handle);
-        write_output(cx, args.ptr(1), i64::from(c::MPI_DATATYPE_NULL), false)?;
+        write_output(cx, args.newtype, i64::from(c::MPI_DATATYPE_NULL), false)?;
         return Err(error);
     }
-    write_output(cx, args.ptr(1), i64::from(handle), false)
+    write_output(cx, args.newtype, i64::from(handle), false)
 }
 
-pub(super) async fn free(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let handle = cx.memory().read_i32(args.ptr(0))?;
+pub async fn free(cx: &mut CallContext<'_>, args: MPI_Type_free) -> Result<()> {
+    let handle = cx.memory().read_i32(args.datatype)?;
     let types = &mut cx.rank().types;
     let permanent = match types.entry(handle) {
         Some(entry) => entry.permanent,
@@ -49,27 +50,27 @@ pub(super) async fn free(cx: &mut CallContext<'_>, args: &CallArguments) -> Resu
     types.get(handle)?;
     delete_type_attributes(cx, handle).await?;
     cx.rank().types.derived.remove(handle).ok_or_else(|| invalid_datatype(handle))?;
-    write_output(cx, args.ptr(0), i64::from(c::MPI_DATATYPE_NULL), false)
+    write_output(cx, args.datatype, i64::from(c::MPI_DATATYPE_NULL), false)
 }
 
-pub(super) fn set_name(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let address = args.ptr(1);
+pub fn set_name(cx: &mut CallContext<'_>, args: MPI_Type_set_name) -> Result<()> {
+    let address = args.type_name;
     if address == 0 {
         return error(c::MPI_ERR_ARG, "`type_name` is a null pointer");
     }
     let name = cx.read_object_name(address)?;
-    cx.rank().types.entry_mut(args.i32(0))?.name = name;
+    cx.rank().types.entry_mut(args.datatype)?.name = name;
     Ok(())
 }
 
-pub(super) fn get_name(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let handle = args.i32(0);
+pub fn get_name(cx: &mut CallContext<'_>, args: MPI_Type_get_name) -> Result<()> {
+    let handle = args.datatype;
     let name = match (cx.rank().types.entry(handle), BasicType::from_handle(handle)) {
         (Some(entry), _) => entry.name.clone(),
         (None, Some(basic)) => basic.name().as_bytes().to_vec(),
         (None, None) if handle == c::MPI_DATATYPE_NULL => b"MPI_DATATYPE_NULL".to_vec(),
         (None, None) => return Err(invalid_datatype(handle)),
     };
-    cx.memory().write_string(args.ptr(1), &name, MAX_NAME + 1)?;
-    write_output(cx, args.ptr(2), i64::try_from(name.len()).unwrap_or(0), false)
+    cx.memory().write_string(args.type_name, &name, MAX_NAME + 1)?;
+    write_output(cx, args.resultlen, i64::try_from(name.len()).unwrap_or(0), false)
 }

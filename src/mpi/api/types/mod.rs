@@ -9,75 +9,62 @@ mod query;
 
 use std::collections::BTreeMap;
 
+use crate::api::context::CallContext;
+use crate::api::handler::{HandlerTable, handlers};
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
-use crate::dispatch::{HandlerTable, MpiHandler, waits};
 use crate::error::{MpiError, Result, error};
 use crate::handles::HandleTable;
 use crate::types::{BasicType, Datatype, TypeBudget};
 
-pub const TABLE: HandlerTable = &[
-    ("MPI_Type_contiguous", MpiHandler::Now(constructors::contiguous)),
-    ("MPI_Type_vector", MpiHandler::Now(constructors::vector)),
-    ("MPI_Type_create_hvector", MpiHandler::Now(constructors::hvector)),
-    ("MPI_Type_indexed", MpiHandler::Now(constructors::indexed)),
-    ("MPI_Type_create_hindexed", MpiHandler::Now(constructors::hindexed)),
-    ("MPI_Type_create_indexed_block", MpiHandler::Now(constructors::indexed_block)),
-    ("MPI_Type_create_hindexed_block", MpiHandler::Now(constructors::hindexed_block)),
-    ("MPI_Type_create_struct", MpiHandler::Now(constructors::structure)),
-    ("MPI_Type_create_subarray", MpiHandler::Now(constructors::subarray)),
-    ("MPI_Type_create_darray", MpiHandler::Now(constructors::darray)),
-    ("MPI_Type_create_resized", MpiHandler::Now(constructors::resized)),
-    ("MPI_Type_create_f90_real", MpiHandler::Now(constructors::f90_real)),
-    ("MPI_Type_create_f90_complex", MpiHandler::Now(constructors::f90_complex)),
-    ("MPI_Type_create_f90_integer", MpiHandler::Now(constructors::f90_integer)),
-    ("MPI_Type_match_size", MpiHandler::Now(constructors::match_size)),
-    ("MPI_Type_get_value_index", MpiHandler::Now(constructors::value_index)),
-    ("MPI_Type_dup", waits!(handles::dup)),
-    ("MPI_Type_commit", MpiHandler::Now(handles::commit)),
-    ("MPI_Type_free", waits!(handles::free)),
-    ("MPI_Type_set_name", MpiHandler::Now(handles::set_name)),
-    ("MPI_Type_get_name", MpiHandler::Now(handles::get_name)),
-    ("MPI_Type_size", MpiHandler::Now(query::size)),
-    ("MPI_Type_size_x", MpiHandler::Now(query::size_x)),
-    ("MPI_Type_get_extent", MpiHandler::Now(query::extent)),
-    ("MPI_Type_get_extent_x", MpiHandler::Now(query::extent_x)),
-    ("MPI_Type_get_true_extent", MpiHandler::Now(query::true_extent)),
-    ("MPI_Type_get_true_extent_x", MpiHandler::Now(query::true_extent_x)),
-    ("MPI_Type_get_envelope", MpiHandler::Now(contents::envelope)),
-    ("MPI_Type_get_contents", MpiHandler::Now(contents::contents)),
-    ("MPI_Pack", MpiHandler::Now(pack::pack)),
-    ("MPI_Unpack", MpiHandler::Now(pack::unpack)),
-    ("MPI_Pack_size", MpiHandler::Now(pack::pack_size)),
-    ("MPI_Pack_external", MpiHandler::Now(pack::pack_external)),
-    ("MPI_Unpack_external", MpiHandler::Now(pack::unpack_external)),
-    ("MPI_Pack_external_size", MpiHandler::Now(pack::pack_external_size)),
-    ("MPI_Get_address", MpiHandler::Now(query::address)),
-    ("MPI_Aint_add", MpiHandler::Value(query::aint_add)),
-    ("MPI_Aint_diff", MpiHandler::Value(query::aint_diff)),
-    ("MPI_Comm_fromint", MpiHandler::Value(identity)),
-    ("MPI_Comm_toint", MpiHandler::Value(identity)),
-    ("MPI_Errhandler_fromint", MpiHandler::Value(identity)),
-    ("MPI_Errhandler_toint", MpiHandler::Value(identity)),
-    ("MPI_File_fromint", MpiHandler::Value(identity)),
-    ("MPI_File_toint", MpiHandler::Value(identity)),
-    ("MPI_Group_fromint", MpiHandler::Value(identity)),
-    ("MPI_Group_toint", MpiHandler::Value(identity)),
-    ("MPI_Info_fromint", MpiHandler::Value(identity)),
-    ("MPI_Info_toint", MpiHandler::Value(identity)),
-    ("MPI_Message_fromint", MpiHandler::Value(identity)),
-    ("MPI_Message_toint", MpiHandler::Value(identity)),
-    ("MPI_Op_fromint", MpiHandler::Value(identity)),
-    ("MPI_Op_toint", MpiHandler::Value(identity)),
-    ("MPI_Request_fromint", MpiHandler::Value(identity)),
-    ("MPI_Request_toint", MpiHandler::Value(identity)),
-    ("MPI_Session_fromint", MpiHandler::Value(identity)),
-    ("MPI_Session_toint", MpiHandler::Value(identity)),
-    ("MPI_Type_fromint", MpiHandler::Value(identity)),
-    ("MPI_Type_toint", MpiHandler::Value(identity)),
-    ("MPI_Win_fromint", MpiHandler::Value(identity)),
-    ("MPI_Win_toint", MpiHandler::Value(identity)),
-];
+pub const TABLE: HandlerTable = handlers! {
+    MPI_Type_contiguous => Now(constructors::contiguous),
+    MPI_Type_vector => Now(constructors::vector),
+    MPI_Type_create_hvector => Now(constructors::hvector),
+    MPI_Type_indexed => Now(constructors::indexed),
+    MPI_Type_create_hindexed => Now(constructors::hindexed),
+    MPI_Type_create_indexed_block => Now(constructors::indexed_block),
+    MPI_Type_create_hindexed_block => Now(constructors::hindexed_block),
+    MPI_Type_create_struct => Now(constructors::structure),
+    MPI_Type_create_subarray => Now(constructors::subarray),
+    MPI_Type_create_darray => Now(constructors::darray),
+    MPI_Type_create_resized => Now(constructors::resized),
+    MPI_Type_create_f90_real => Now(constructors::f90_real),
+    MPI_Type_create_f90_complex => Now(constructors::f90_complex),
+    MPI_Type_create_f90_integer => Now(constructors::f90_integer),
+    MPI_Type_match_size => Now(constructors::match_size),
+    MPI_Type_get_value_index => Now(constructors::value_index),
+    MPI_Type_dup => Wait(handles::dup),
+    MPI_Type_commit => Now(handles::commit),
+    MPI_Type_free => Wait(handles::free),
+    MPI_Type_set_name => Now(handles::set_name),
+    MPI_Type_get_name => Now(handles::get_name),
+    MPI_Type_size => Now(query::size),
+    MPI_Type_get_extent => Now(query::extent),
+    MPI_Type_get_true_extent => Now(query::true_extent),
+    MPI_Type_get_envelope => Now(contents::envelope),
+    MPI_Type_get_contents => Now(contents::contents),
+    MPI_Pack => Now(pack::pack),
+    MPI_Unpack => Now(pack::unpack),
+    MPI_Pack_size => Now(pack::pack_size),
+    MPI_Pack_external => Now(pack::pack_external),
+    MPI_Unpack_external => Now(pack::unpack_external),
+    MPI_Pack_external_size => Now(pack::pack_external_size),
+    MPI_Get_address => Now(query::address),
+    MPI_Aint_add => Value(|_, args| args.base.wrapping_add(args.disp)),
+    MPI_Aint_diff => Value(|_, args| args.addr1.wrapping_sub(args.addr2)),
+    // Handles and integers have the same representation.
+    MPI_Comm_fromint | MPI_Comm_toint => Value(|_, args| args.comm),
+    MPI_Errhandler_fromint | MPI_Errhandler_toint => Value(|_, args| args.errhandler),
+    MPI_File_fromint | MPI_File_toint => Value(|_, args| args.file),
+    MPI_Group_fromint | MPI_Group_toint => Value(|_, args| args.group),
+    MPI_Info_fromint | MPI_Info_toint => Value(|_, args| args.info),
+    MPI_Message_fromint | MPI_Message_toint => Value(|_, args| args.message),
+    MPI_Op_fromint | MPI_Op_toint => Value(|_, args| args.op),
+    MPI_Request_fromint | MPI_Request_toint => Value(|_, args| args.request),
+    MPI_Session_fromint | MPI_Session_toint => Value(|_, args| args.session),
+    MPI_Type_fromint | MPI_Type_toint => Value(|_, args| args.datatype),
+    MPI_Win_fromint | MPI_Win_toint => Value(|_, args| args.win),
+};
 
 /// A rank's datatype handles.
 #[derive(Debug)]
@@ -209,9 +196,4 @@ fn write_output(cx: &CallContext<'_>, address: u32, value: i64, wide: bool) -> R
         return error(c::MPI_ERR_ARG, "an output argument is a null pointer");
     }
     cx.memory().write_array(address, &[value], wide)
-}
-
-/// Converts between handles and integers, which have the same representation.
-fn identity(_cx: &mut CallContext<'_>, args: &CallArguments) -> i64 {
-    args.int(0)
 }

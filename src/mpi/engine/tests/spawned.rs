@@ -1,7 +1,6 @@
 //! Ranks that join a running world.
 
 use bytes::Bytes;
-use faasm_instance::RankProvider;
 use faasm_types::errno::Errno;
 use faasm_types::id::{CallId, NodeId};
 use faasm_wire::mpi::{MAX_RANKS, RankAssignment, WorldId};

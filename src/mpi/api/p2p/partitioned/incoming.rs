@@ -8,9 +8,9 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use parking_lot::Mutex;
 
+use crate::api::context::CallContext;
 use crate::api::p2p::tasks::RankTasks;
 use crate::constants as c;
-use crate::context::CallContext;
 use crate::context_ids::{PARTITIONED_SETUP, PARTITIONS};
 use crate::engine::{
     MatchPattern, MemorySpan, RankEndpoint, RankRequest, ReceiveTarget, RequestStatus,

@@ -10,35 +10,29 @@ mod outgoing;
 
 use std::sync::Arc;
 
+use crate::api::context::CallContext;
+use crate::arguments::*;
 use crate::constants as c;
-use crate::context::{CallArguments, CallContext};
 use crate::engine::MemorySpan;
 use crate::error::{Result, error};
 
-use super::check::{self, ArgumentPositions, check_non_null};
+use super::check::{self, check_non_null};
 use super::completion::read_handles;
+use super::entry::PartitionedOperation;
 use super::test::report_pending;
 use super::{PersistentOperation, RequestEntry};
 
 const MAX_PARTITIONS: u64 = 100_000;
 
-/// The positions in `MPI_Psend_init` and `MPI_Precv_init`.
-const INIT_POSITIONS: ArgumentPositions =
-    ArgumentPositions { buffer: 0, count: 2, datatype: 3, peer: 4, tag: 5, comm: 6 };
-
-/// The per-partition operations of a partitioned request.
-pub trait PartitionedOperation {
-    /// Sends a partition. Fails on a receive request.
-    fn mark_ready(&self, cx: &mut CallContext<'_>, partition: u64) -> Result<()>;
-    /// Whether a partition has arrived. Fails on a send request.
-    fn has_arrived(&self, partition: u64) -> Result<bool>;
-    fn count(&self) -> u64;
+/// Returns the first partition.
+fn partition_arg(args: MPI_Precv_init) -> BufferArguments {
+    BufferArguments { address: args.buf, count: args.count, datatype: args.datatype }
 }
 
-fn partition_count_arg(args: &CallArguments) -> Result<u64> {
-    match u64::try_from(args.i32(1)) {
+fn partition_count_arg(args: MPI_Precv_init) -> Result<u64> {
+    match u64::try_from(args.partitions) {
         Ok(partitions) if partitions <= MAX_PARTITIONS => Ok(partitions),
-        _ => error(c::MPI_ERR_ARG, format!("invalid number of partitions: {}", args.i32(1))),
+        _ => error(c::MPI_ERR_ARG, format!("invalid number of partitions: {}", args.partitions)),
     }
 }
 
@@ -52,38 +46,37 @@ fn whole_message(partition: &MemorySpan, partitions: u64) -> Result<MemorySpan> 
     }
 }
 
-/// `MPI_Psend_init`
-pub fn send_init(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let message = check::check_send(cx, args, INIT_POSITIONS)?;
+pub fn send_init(cx: &mut CallContext<'_>, args: MPI_Psend_init) -> Result<()> {
+    let message = check::check_send(cx, partition_arg(args), args.dest, args.tag, args.comm)?;
     let partitions = partition_count_arg(args)?;
-    check::check_buffer(&whole_message(&message.span, partitions)?, args.i32(3), true)?;
-    check_non_null(args.ptr(8), "request")?;
+    check::check_buffer(&whole_message(&message.span, partitions)?, args.datatype, true)?;
+    check_non_null(args.request, "request")?;
     cx.rank().p2p.check_capacity()?;
     let comm = message.comm.clone();
     let operation = Arc::new(outgoing::PartitionedSend::open(cx, message, partitions));
     let handle =
         cx.rank().p2p.insert_on(&comm, RequestEntry::Persistent { operation, active: None })?;
-    cx.memory().write_i32(args.ptr(8), handle)
+    cx.memory().write_i32(args.request, handle)
 }
 
-/// `MPI_Precv_init`
-pub fn receive_init(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let message = check::check_receive(cx, args, INIT_POSITIONS)?;
-    if args.i32(4) == c::MPI_ANY_SOURCE {
+pub fn receive_init(cx: &mut CallContext<'_>, args: MPI_Precv_init) -> Result<()> {
+    let message = check::check_receive(cx, partition_arg(args), args.dest, args.tag, args.comm)?;
+    // The table of functions names the source `dest`.
+    if args.dest == c::MPI_ANY_SOURCE {
         return error(c::MPI_ERR_RANK, "MPI_ANY_SOURCE is not allowed in a partitioned receive");
     }
-    if args.i32(5) == c::MPI_ANY_TAG {
+    if args.tag == c::MPI_ANY_TAG {
         return error(c::MPI_ERR_TAG, "MPI_ANY_TAG is not allowed in a partitioned receive");
     }
     let partitions = partition_count_arg(args)?;
-    check::check_buffer(&whole_message(&message.span, partitions)?, args.i32(3), false)?;
-    check_non_null(args.ptr(8), "request")?;
+    check::check_buffer(&whole_message(&message.span, partitions)?, args.datatype, false)?;
+    check_non_null(args.request, "request")?;
     cx.rank().p2p.check_capacity()?;
     let comm = message.comm.clone();
     let operation = Arc::new(incoming::PartitionedReceive::open(cx, message, partitions));
     let handle =
         cx.rank().p2p.insert_on(&comm, RequestEntry::Persistent { operation, active: None })?;
-    cx.memory().write_i32(args.ptr(8), handle)
+    cx.memory().write_i32(args.request, handle)
 }
 
 /// Resolves the handle of a partitioned request.
@@ -127,41 +120,37 @@ fn check_partition(partition: i64, count: u64) -> Result<()> {
     }
 }
 
-/// `MPI_Pready`
-pub fn ready(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    mark_all_ready(cx, args.i32(1), std::iter::once(args.int(0)))
+pub fn ready(cx: &mut CallContext<'_>, args: MPI_Pready) -> Result<()> {
+    mark_all_ready(cx, args.request, std::iter::once(i64::from(args.partition)))
 }
 
-/// `MPI_Pready_range`
-pub fn ready_range(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (low, high) = (args.int(0), args.int(1));
+pub fn ready_range(cx: &mut CallContext<'_>, args: MPI_Pready_range) -> Result<()> {
+    let (low, high) = (i64::from(args.partition_low), i64::from(args.partition_high));
     if low > high {
         return error(c::MPI_ERR_ARG, format!("invalid partition range {low} to {high}"));
     }
     // Validation stops at the first invalid partition, so a huge range is cheap.
-    mark_all_ready(cx, args.i32(2), low..=high)
+    mark_all_ready(cx, args.request, low..=high)
 }
 
-/// `MPI_Pready_list`
-pub fn ready_list(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let list = read_handles(cx, args.int(0), args.ptr(1))?;
-    mark_all_ready(cx, args.i32(2), list.iter().map(|partition| i64::from(*partition)))
+pub fn ready_list(cx: &mut CallContext<'_>, args: MPI_Pready_list) -> Result<()> {
+    let list = read_handles(cx, args.length.into(), args.array_of_partitions)?;
+    mark_all_ready(cx, args.request, list.iter().map(|partition| i64::from(*partition)))
 }
 
-/// `MPI_Parrived`
-pub async fn arrived(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    check_non_null(args.ptr(2), "flag")?;
-    if args.i32(0) == c::MPI_REQUEST_NULL {
-        return cx.memory().write_i32(args.ptr(2), 1);
+pub async fn arrived(cx: &mut CallContext<'_>, args: MPI_Parrived) -> Result<()> {
+    check_non_null(args.flag, "flag")?;
+    if args.request == c::MPI_REQUEST_NULL {
+        return cx.memory().write_i32(args.flag, 1);
     }
     let arrived = {
-        let operation = find_partitioned(cx, args.i32(0), false)?;
+        let operation = find_partitioned(cx, args.request, false)?;
         let partitions = operation.partitions().expect("the request was checked to be partitioned");
-        check_partition(args.int(1), partitions.count())?;
-        partitions.has_arrived(args.int(1).cast_unsigned())?
+        check_partition(args.partition.into(), partitions.count())?;
+        partitions.has_arrived(i64::from(args.partition).cast_unsigned())?
     };
     match arrived {
-        true => cx.memory().write_i32(args.ptr(2), 1),
-        false => report_pending(cx, args.ptr(2)).await,
+        true => cx.memory().write_i32(args.flag, 1),
+        false => report_pending(cx, args.flag).await,
     }
 }

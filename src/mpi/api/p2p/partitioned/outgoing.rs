@@ -5,9 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+use crate::api::context::CallContext;
 use crate::api::p2p::tasks::RankTasks;
 use crate::constants as c;
-use crate::context::CallContext;
 use crate::context_ids::{PARTITIONED_SETUP, PARTITIONS};
 use crate::engine::{
     Envelope, MemorySpan, RankRequest, RequestStatus, SendCompletion, SendPayload,

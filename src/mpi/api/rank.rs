@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use super::api;
-use super::comm::Communicator;
-use super::constants as c;
-use super::engine::RankEndpoint;
-use super::error::{MpiError, Result, error};
-use super::group::ProcessGroup;
-use super::handles::HandleTable;
-use super::handoff::HandoffPredictor;
-use super::polling::TestLoopState;
+use crate::api;
+use crate::comm::Communicator;
+use crate::constants as c;
+use crate::engine::RankEndpoint;
+use crate::error::{MpiError, Result, error};
+use crate::group::ProcessGroup;
+use crate::handles::HandleTable;
+use crate::handoff::HandoffPredictor;
+use crate::polling::TestLoopState;
 
 /// Set in the contexts of `MPI_COMM_SELF`.
 const SELF_CONTEXT: u64 = 1 << 60;

@@ -13,9 +13,9 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use rangemap::RangeMap;
 
+use super::MemorySpan;
 use super::cells::CellRegistry;
 use crate::constants as c;
-use crate::engine::MemorySpan;
 use crate::error::{MpiError, Result};
 use crate::group::ProcessGroup;
 use crate::handoff;

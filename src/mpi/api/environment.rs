@@ -4,7 +4,7 @@ use faasm_instance::InstanceState;
 use faasm_instance::host::wasi::environment;
 use wasmtime::Linker;
 
-use super::rank::MpiRank;
+use crate::api::rank::MpiRank;
 
 /// Replaces the two WASI environment imports with versions that know about ranks.
 pub fn link(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {

@@ -1,24 +1,44 @@
 //! The windows of a job's ranks on this node, and the resources that they share.
 
+use std::any::Any;
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
+use bytes::Bytes;
 use faasm_util::budget::{ByteBudget, ByteShare};
 use faasm_util::memfd::Memfd;
-use faasm_wire::rma::MAX_BATCH_BYTES;
+use faasm_wire::MalformedMessage;
+use faasm_wire::rma::{MAX_BATCH_BYTES, RmaMessageKind};
 use parking_lot::{Mutex, RwLock};
-
-use super::window::Window;
 
 /// The credit for batches in flight from this node. It is well below the limit of the network's
 /// send queues, which also hold the replies.
 const BATCH_CREDIT: u64 = 8 << 20;
 
+/// One rank's part of a window, to which the engine delivers messages and failures.
+pub trait RegisteredWindow: Any + Send + Sync {
+    /// Returns the window's context, and that of the communicator on which it was created.
+    fn contexts(&self) -> (u64, u64);
+    /// Handles a message from a world rank on another node.
+    fn on_message(
+        &self,
+        from: u32,
+        message: RmaMessageKind,
+        body: Bytes,
+    ) -> Result<(), MalformedMessage>;
+    /// Fails all pending and future operations from and to this rank.
+    fn fail(&self, class: i32);
+    /// Fails what depends on a world rank that has exited.
+    fn on_rank_exit(&self, rank: u32);
+}
+
+type WeakWindow = Weak<dyn RegisteredWindow>;
+
 #[derive(Debug)]
 pub struct WindowTable {
     /// By window id and world rank. A window removes itself when it is dropped, so no strong
     /// reference may be dropped while this is locked.
-    windows: RwLock<HashMap<(u64, u32), Weak<Window>>>,
+    windows: RwLock<HashMap<(u64, u32), WeakWindow>>,
     /// The memory of shared windows, by window id.
     files: Mutex<HashMap<u64, Weak<Memfd>>>,
     credit: Arc<ByteBudget>,
@@ -33,11 +53,11 @@ impl Default for WindowTable {
 
 impl WindowTable {
     /// Returns a world rank's part of a window.
-    pub fn find(&self, id: u64, rank: u32) -> Option<Arc<Window>> {
+    pub fn find(&self, id: u64, rank: u32) -> Option<Arc<dyn RegisteredWindow>> {
         self.windows.read().get(&(id, rank))?.upgrade()
     }
 
-    pub fn all(&self) -> Vec<Arc<Window>> {
+    pub fn all(&self) -> Vec<Arc<dyn RegisteredWindow>> {
         self.windows.read().values().filter_map(Weak::upgrade).collect()
     }
 
@@ -58,15 +78,15 @@ impl WindowTable {
     }
 
     /// Takes the credit for one batch, if there is any.
-    pub(super) fn batch_credit(&self) -> Option<ByteShare> {
+    pub fn batch_credit(&self) -> Option<ByteShare> {
         self.credit.share(MAX_BATCH_BYTES as u64)
     }
 
-    pub(super) fn insert(&self, id: u64, rank: u32, window: &Arc<Window>) {
-        self.windows.write().insert((id, rank), Arc::downgrade(window));
+    pub fn insert(&self, id: u64, rank: u32, window: &Arc<impl RegisteredWindow>) {
+        self.windows.write().insert((id, rank), Arc::downgrade(window) as WeakWindow);
     }
 
-    pub(super) fn remove(&self, id: u64, rank: u32) {
+    pub fn remove(&self, id: u64, rank: u32) {
         self.windows.write().remove(&(id, rank));
     }
 }

@@ -5,58 +5,17 @@ use std::task::{Context, Poll, Waker};
 
 use faasm_instance::host::{guest, heap, waits};
 use faasm_instance::memory::regions::RegionKind;
-use faasm_instance::ranks::ProcessManager;
-use faasm_instance::{
-    AttachedRank, CallbackValues, GuestStop, GuestThread, InstanceState, skip_busy_poll,
-};
+use faasm_instance::{CallbackValues, GuestStop, GuestThread, InstanceState, skip_busy_poll};
 use faasm_util::coop::yield_now;
-use faasm_wire::mpi::RankAssignment;
 use wasmtime::{Caller, Extern, Ref, Val};
 
-use super::api;
-use super::constants as c;
-use super::engine::{MatchPattern, RankEndpoint, RankRequest, ReceiveTarget};
-use super::error::{MpiError, Result};
-use super::handoff;
-use super::memory::RankMemory;
-use super::rank::MpiRank;
-
-/// An upper bound on the number of arguments of an MPI function.
-const MAX_ARGUMENTS: usize = 16;
-
-/// The arguments of a call, each widened to 64 bits.
-#[derive(Debug, Clone, Copy)]
-pub struct CallArguments {
-    values: [i64; MAX_ARGUMENTS],
-    /// Whether this is the large-count variant, whose counts and count arrays are `MPI_Count`.
-    pub large: bool,
-    /// The function's name, including any `_c` suffix.
-    pub name: &'static str,
-}
-
-impl CallArguments {
-    pub fn new(name: &'static str, large: bool, arguments: impl Iterator<Item = i64>) -> Self {
-        let mut values = [0; MAX_ARGUMENTS];
-        values.iter_mut().zip(arguments).for_each(|(slot, value)| *slot = value);
-        Self { values, large, name }
-    }
-
-    /// Returns an `int`, `MPI_Count`, `MPI_Aint` or `MPI_Offset` argument.
-    pub fn int(&self, index: usize) -> i64 {
-        self.values[index]
-    }
-
-    /// Returns an `int` or handle argument.
-    #[allow(clippy::cast_possible_truncation, reason = "the program passed 32 bits")]
-    pub fn i32(&self, index: usize) -> i32 {
-        self.int(index) as i32
-    }
-
-    /// Returns a pointer argument.
-    pub fn ptr(&self, index: usize) -> u32 {
-        self.i32(index).cast_unsigned()
-    }
-}
+use crate::api;
+use crate::api::rank::MpiRank;
+use crate::constants as c;
+use crate::engine::{MatchPattern, RankEndpoint, RankRequest, ReceiveTarget};
+use crate::error::{MpiError, Result};
+use crate::handoff;
+use crate::memory::RankMemory;
 
 /// What the handler of an MPI call acts on.
 pub struct CallContext<'a> {
@@ -96,6 +55,11 @@ impl<'a> CallContext<'a> {
     /// Returns the calling rank.
     pub fn rank(&mut self) -> &mut MpiRank {
         self.rank.as_mut().expect("the context holds the rank while a handler runs")
+    }
+
+    /// Returns the name of the MPI function, including any `_c` suffix.
+    pub fn function_name(&self) -> &'static str {
+        self.function_name
     }
 
     pub fn memory(&self) -> &RankMemory {
@@ -368,30 +332,4 @@ impl<'a> CallContext<'a> {
 pub fn terminate_rank(reason: &str) -> MpiError {
     let detail = faasm_types::errno::CallError::new(faasm_types::errno::Errno::Failed, reason);
     MpiError::Terminate(wasmtime::Error::new(GuestStop::Fail(detail)))
-}
-
-/// Creates the MPI state for an instance that runs as a rank of a world without a launcher.
-pub fn new_rank_state(endpoint: Arc<RankEndpoint>) -> Box<dyn std::any::Any + Send + Sync> {
-    attached(MpiRank::new(endpoint))
-}
-
-/// Creates the MPI state for an instance that runs as an initial or a spawned rank of a job.
-pub fn job_rank_state(
-    endpoint: Arc<RankEndpoint>,
-    assignment: &RankAssignment,
-    manager: Arc<dyn ProcessManager>,
-) -> Box<AttachedRank> {
-    let first = assignment.job_rank() - assignment.rank;
-    let mut rank = MpiRank::in_world(endpoint, first..first + assignment.nodes.len() as u32);
-    (rank.dynamic.manager, rank.dynamic.universe) = (Some(manager), Some(assignment.universe));
-    if let Some(spawned) = &assignment.spawned {
-        api::dynamic::attach_parents(&mut rank, spawned.clone());
-    }
-    attached(rank)
-}
-
-fn attached(rank: MpiRank) -> Box<AttachedRank> {
-    let local_ranks = u32::try_from(rank.endpoint.local_rank_count()).unwrap_or(u32::MAX);
-    let module_file = rank.dynamic.spawned.as_ref().and_then(|spawned| spawned.process.module);
-    Box::new(AttachedRank { rank: Box::new(rank), local_ranks, module_file })
 }

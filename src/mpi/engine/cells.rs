@@ -16,7 +16,7 @@ use std::task::Waker;
 
 use parking_lot::Mutex;
 
-use crate::engine::CachePadded;
+use super::CachePadded;
 use crate::group::ProcessGroup;
 use crate::handoff;
 

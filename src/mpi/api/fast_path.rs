@@ -1,0 +1,47 @@
+//! Fast paths, which complete a call without a [context](crate::api::context::CallContext).
+//!
+//! A fast path either performs the whole call, or has no visible effect and returns `None`. The
+//! regular handler then runs, and reports any error.
+
+use faasm_instance::InstanceState;
+use wasmtime::Caller;
+
+use crate::api::io::ConsistencyPoint;
+use crate::api::rank::{InitPhase, MpiRank};
+
+/// Returns whether it has completed the call.
+pub type FastPath = fn(&mut Caller<'_, InstanceState>, &[i32]) -> bool;
+
+/// Fast paths by function name. The large-count variants have none.
+pub type FastPathTable = &'static [(&'static str, FastPath)];
+
+/// Builds a [`FastPathTable`] from closures that receive [named arguments](crate::arguments).
+macro_rules! fast_paths {
+    ($($($function:ident)|+ => |$caller:ident, $args:ident| $body:expr,)*) => {
+        &[$($((stringify!($function), |$caller, values| {
+            let $args = $function::decode(values, false);
+            $body.is_some()
+        }),)+)*]
+    };
+}
+pub(crate) use fast_paths;
+
+/// Runs `call` on the rank, provided that MPI is initialised and the program has neither threads
+/// nor user-defined operations. File writes that must precede a signal also need the regular path.
+pub fn with_rank<T>(
+    caller: &mut Caller<'_, InstanceState>,
+    call: impl FnOnce(&mut MpiRank, &tokio::runtime::Handle) -> Option<T>,
+) -> Option<T> {
+    let (rank, workers) = caller.data_mut().single_threaded_rank()?;
+    let rank = rank.downcast_mut::<MpiRank>()?;
+    if rank.phase != InitPhase::Active
+        || rank.coll.queue.is_used()
+        || rank.io.must_publish(ConsistencyPoint::Release)
+    {
+        return None;
+    }
+    rank.handoff.on_call_start();
+    let result = call(rank, workers)?;
+    rank.handoff.on_call_end(workers);
+    Some(result)
+}
