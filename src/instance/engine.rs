@@ -2,6 +2,7 @@
 
 use std::hash::{Hash, Hasher};
 
+use faasm_rewrite::{MAX_WARM_TABLE_ELEMENTS, TRANSFORM_VERSION};
 use faasm_wire::function::FunctionLimits;
 use wasmtime::{
     Config, Enabled, Engine, InstanceAllocationStrategy, OptLevel, PoolingAllocationConfig,
@@ -22,10 +23,8 @@ pub const WARM_SLOTS: usize = 1_024;
 const RESIDENT_TABLE_BYTES: usize = 16 << 10;
 /// The maximum size of a table in a pool. A large C++ program has about 20,000 elements.
 pub const MAX_POOLED_TABLE_ELEMENTS: usize = 1 << 16;
-/// The maximum table size in the warm pool: one page, which is cleared by overwriting it. For a
-/// larger table, wasmtime would scan for dirty pages and miss those that the kernel is swapping out
-/// or migrating.
-pub const MAX_WARM_TABLE_ELEMENTS: usize = WARM_PAGE_SIZE / size_of::<usize>();
+// A table of the warm pool takes exactly the one page that stays resident.
+const _: () = assert!(MAX_WARM_TABLE_ELEMENTS * size_of::<usize>() == WARM_PAGE_SIZE);
 /// The limit on an instance's metadata, in bytes. A large library has tens of thousands of
 /// functions and globals.
 const MAX_INSTANCE_SIZE: usize = 4 << 20;
@@ -71,7 +70,7 @@ pub fn max_map_count() -> usize {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PoolKind {
     /// Slots keep the pages that a small function touches, which `memory::reset` resets. For
-    /// programs that `pool_selection` admits.
+    /// programs that [`faasm_rewrite`] admits.
     Warm,
     /// Slots return all pages to the kernel. For all other programs, and for libraries.
     Cold,
@@ -142,10 +141,6 @@ fn config() -> Config {
         .wasm_bulk_memory(true);
     config
 }
-
-/// The version of the transformations applied before compilation. Increment it when they change, so
-/// that artifacts from older nodes are not reused.
-const TRANSFORM_VERSION: u32 = 9;
 
 /// Identifies the artifacts that this engine produces and accepts. It is equal on nodes with the
 /// same build and CPU.

@@ -9,11 +9,8 @@
 //! | module | responsibility |
 //! |---|---|
 //! | `task`, `ranks` | the traits through which an instance uses calls and MPI; those for state are in [`faasm_state::access`] |
-//! | `engine`, `module`, `deserialize` | compilation, and which native code is trusted |
-//! | `bridges` | calls whose type differs from that of the function |
-//! | `pruning`, `exports` | dead code elimination before compilation |
-//! | `patch`, `appending`, `renumbering`, `validation` | what the transformations of modules share |
-//! | `pool_selection` | which programs may use the warm pool, whose free slots keep pages resident |
+//! | `engine`, `module`, `deserialize` | compilation after [`faasm_rewrite`], and which native code is trusted |
+//! | `bridges` | the host's part in calls whose type differs from that of the function |
 //! | `storage_limits` | the limits on memories and tables, and which modules need the engine without a pool |
 //! | `loader`, `cache`, `artifact`, `eviction` | loading and caching compiled modules |
 //! | `module_file` | modules that MPI ranks spawn from their job's files |
@@ -31,7 +28,6 @@
 //! | `host` | the imports that functions call |
 
 mod actor;
-mod appending;
 mod artifact;
 mod bridges;
 mod cache;
@@ -40,7 +36,6 @@ mod delivery;
 mod deserialize;
 mod engine;
 mod eviction;
-mod exports;
 pub mod files;
 pub mod guest_clock;
 pub mod host;
@@ -54,13 +49,9 @@ mod module;
 pub mod module_file;
 pub mod network;
 mod outputs;
-mod patch;
-mod pool_selection;
 mod preemption;
 mod process_ids;
-mod pruning;
 pub mod ranks;
-mod renumbering;
 mod resources;
 mod run_next;
 mod runner;
@@ -74,7 +65,6 @@ mod termination;
 mod tests;
 mod threads;
 mod time_slicing;
-mod validation;
 pub mod views;
 mod wasm_instance;
 

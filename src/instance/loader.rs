@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_rewrite::{ModuleProperties, rewrite};
 use faasm_types::id::BlobHash;
 use faasm_wire::gc::FreedSpace;
 use faasm_wire::module::{InvalidModule, MAX_MODULE};
@@ -21,17 +22,10 @@ use wasmtime::{Engine, Extern, Linker, Module, StoreContextMut};
 use super::artifact::{ArtifactDirectory, ArtifactFile};
 use super::cache::SizedCache;
 use super::deserialize::TrustedArtifact;
-use super::libraries::{self, LibraryRequirements};
-use super::memory::stack_checks::add_stack_checks;
 use super::metrics::FunctionMetrics;
 use super::module::{ReadyModule, WarmModule, shared_memory};
-use super::snapshots::export_globals;
 use super::state::InstanceState;
-use super::threads::rewrite;
-use super::validation::validate;
-use super::{
-    ModuleError, ModuleSource, bridges, engine, pool_selection, preemption, pruning, storage_limits,
-};
+use super::{ModuleError, ModuleSource, engine, storage_limits};
 
 const FETCH_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -356,32 +350,13 @@ impl ModuleLoader {
         if BlobHash::of(bytes) != wasm {
             return Err(ModuleError::Unavailable("its content does not match its hash".into()));
         }
-        let (start, original) = (Instant::now(), bytes);
+        let start = Instant::now();
         let invalid = |error: wasmtime::Error| ModuleError::Invalid(format!("{error:#}"));
-        // Otherwise pruning could hide an error, and an invalid index could refer to an added item.
-        validate(bytes).map_err(|error| invalid(error.into()))?;
-        let is_library = LibraryRequirements::parse(bytes).is_ok();
-        let repaired = bridges::add_bridges(bytes);
-        let bytes = repaired.as_deref().unwrap_or(bytes);
-        let bound = if is_library { libraries::prepare_for_compilation(bytes) } else { None };
-        let bytes = bound.as_deref().unwrap_or(bytes);
-        let pruned = if is_library { None } else { pruning::prune(bytes) };
-        let bytes = pruned.as_deref().unwrap_or(bytes);
-        let exported = if is_library { None } else { export_globals(bytes).map_err(invalid)? };
-        let bytes = exported.as_deref().unwrap_or(bytes);
-        let checked = add_stack_checks(bytes).map_err(invalid)?;
-        let bytes = checked.as_deref().unwrap_or(bytes);
-        let threaded = rewrite::for_threads(bytes).map_err(invalid)?;
-        if threaded.is_some() && self.threaded.is_none() {
+        let (bytes, ModuleProperties { is_library, uses_threads, allows_warm_pool, .. }) =
+            rewrite(bytes).map_err(|error| invalid(error.into()))?;
+        if uses_threads && self.threaded.is_none() {
             return Err(threads_disabled());
         }
-        let bytes = threaded.as_deref().unwrap_or(bytes);
-        // Decided first, because bridges use GC instructions, although they need no GC heap.
-        let allows_warm_pool = !is_library && pool_selection::is_warm_pool_eligible(bytes);
-        let bridged = bridges::bridge_indirect_calls(original, bytes).map_err(invalid)?;
-        let bytes = bridged.as_deref().unwrap_or(bytes);
-        // This must be last, so that it covers the code that the other steps generate.
-        let bytes = preemption::add_safepoints(bytes).map_err(invalid)?;
         let module = Module::from_binary(self.without_pool.engine(), &bytes).map_err(invalid)?;
         let trusted = TrustedArtifact::from_module(&module, allows_warm_pool).map_err(invalid)?;
         drop(module);

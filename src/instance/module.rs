@@ -3,15 +3,16 @@
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 
+use faasm_rewrite::exports;
 use faasm_types::errno::CallError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use wasmtime::{ExternType, InstancePre, Linker, MemoryType, Module, ModuleExport};
 
+use super::ModuleError;
 use super::memory::reset::InitialPages;
 use super::snapshots::SnapshotExports;
 use super::state::InstanceState;
 use super::termination::unknown_import;
-use super::{ModuleError, exports};
 
 /// The exports that the runtime uses, if the module has them.
 pub struct ModuleExports {
@@ -158,8 +159,8 @@ impl ModuleExports {
             Some(ExternType::Func(_)) => module.get_export_index(name),
             _ => None,
         };
-        let table = match module.get_export("__indirect_function_table") {
-            Some(ExternType::Table(_)) => module.get_export_index("__indirect_function_table"),
+        let table = match module.get_export(exports::FUNCTION_TABLE) {
+            Some(ExternType::Table(_)) => module.get_export_index(exports::FUNCTION_TABLE),
             _ => None,
         };
         let memory = match module.get_export("memory") {

@@ -1,13 +1,13 @@
 //! Converts the way in which a guest terminated into the result of its call. Pure.
 
+use faasm_rewrite::exports::GENERATED_PREFIX;
+use faasm_rewrite::preemption;
 use faasm_types::errno::{CallError, Errno};
 use faasm_wire::function::FunctionLimits;
 use wasmtime::{Trap, UnknownImportError, WasmBacktrace};
 
-use super::exports::GENERATED_PREFIX;
 use super::memory::budget::MemoryDenial;
 use super::memory::native_stack::NativeStackError;
-use super::preemption;
 
 /// The number of stack frames included in a trap's message.
 const MAX_FRAMES: usize = 5;

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::task::Poll;
 
+use faasm_rewrite::exports;
 use faasm_types::errno::{CallError, Errno};
 use faasm_util::quota::MappingPermit;
 use faasm_wire::calls::CallEntry;
@@ -25,7 +26,7 @@ use super::termination::{
     CStack, GuestStop, c_stack_overflow, result_from_error, result_from_exit_code,
 };
 use super::threads::GuestThread;
-use super::{bridges, exports, preemption};
+use super::{bridges, preemption};
 
 /// A store and its instance. Dropping it keeps the pool slot clean by working in this order: finish
 /// copies by other threads, unmap regions, clean the memory, and return it to the pool.

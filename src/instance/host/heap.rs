@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use faasm_rewrite::exports;
 use faasm_types::errno::{CallError, Errno};
 use faasm_util::memfd::PAGE;
 use wasmtime::{AsContextMut, Func, Result, TypedFunc, Val};
@@ -9,7 +10,7 @@ use wasmtime::{AsContextMut, Func, Result, TypedFunc, Val};
 use super::{calls, guest};
 use crate::memory::handle::MemoryHandle;
 use crate::memory::regions::{InstanceRegions, RegionKind};
-use crate::{Guest, exports, threads};
+use crate::{Guest, threads};
 
 /// Allocates memory with the guest's own `malloc`, which returns 0 if it is out of memory. Returns
 /// `FAASM_ENOSYS` if the module does not export `malloc`. The outer error fails the call.

@@ -4,6 +4,8 @@
 
 use std::collections::HashMap;
 
+use faasm_rewrite::exports::FUNCTION_TABLE;
+use faasm_rewrite::libraries::LibraryRequirements;
 use faasm_types::errno::{CallError, Errno};
 use faasm_util::plural::counted;
 use wasmtime::{
@@ -13,7 +15,7 @@ use wasmtime::{
 
 use super::references::{self, LibraryImport, ReferenceKind, SymbolReference};
 use super::symbols::{index_table, table_slot};
-use super::{LibraryRequirements, LibraryResult, SymbolProvider, TABLE_EXPORT, function_table};
+use super::{LibraryResult, SymbolProvider, function_table};
 use crate::host::calls::abort_call;
 use crate::host::heap;
 use crate::{Guest, GuestStop};
@@ -211,7 +213,7 @@ impl LibraryBinder<'_> {
                 return self.got_entry(caller, name, module == "GOT.func", ty).map(Some);
             }
             ("env", ExternType::Memory(_)) => caller.data().memory.map(Extern::Memory),
-            ("env", ExternType::Table(_)) if name == TABLE_EXPORT => {
+            ("env", ExternType::Table(_)) if name == FUNCTION_TABLE => {
                 function_table(caller).ok().map(Extern::Table)
             }
             ("env", ExternType::Global(_)) => match name {

@@ -3,9 +3,6 @@
 //!
 //! | file | responsibility |
 //! |---|---|
-//! | `dylink` | Parsing a library's `dylink` section and data segments |
-//! | `self_imports` | Binding a library's calls to its own functions before compilation |
-//! | `plt` | Making a library's calls interposable before compilation |
 //! | `binding` | Resolving imports and instantiating a library |
 //! | `references` | Binding single references at the guest's request |
 //! | `symbols` | Symbol lookup by name and by address |
@@ -18,10 +15,7 @@
 //! therefore stays loaded, and its data is reset if it is opened again.
 
 mod binding;
-mod dylink;
-mod plt;
 mod references;
-mod self_imports;
 mod symbols;
 
 use std::collections::{HashMap, HashSet};
@@ -29,6 +23,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use faasm_rewrite::exports::FUNCTION_TABLE;
+use faasm_rewrite::libraries::{LibraryRequirements, data_segments};
 use faasm_types::id::BlobHash;
 use faasm_util::budget::ByteBudget;
 use wasmtime::{AsContextMut, Instance, Result, Tag};
@@ -41,7 +37,6 @@ use super::host::waits::block;
 use super::loader::ModuleLoader;
 use super::module::{ReadyModule, shared_memory};
 pub use binding::{BindOptions, bind};
-pub use dylink::LibraryRequirements;
 pub use symbols::{SymbolScope, calling_library, find, symbol_at};
 
 /// The maximum number of libraries per instance. Each also counts towards [`MAX_NODE_LIBRARIES`].
@@ -232,13 +227,6 @@ impl Drop for LoadedLibraries {
     }
 }
 
-/// Prepares a library for compilation. Returns `None` if it cannot be parsed, which the compiler
-/// then reports.
-pub fn prepare_for_compilation(wasm: &[u8]) -> Option<Vec<u8>> {
-    let wasm = plt::add_plt(wasm).ok()?;
-    Some(self_imports::bind_self_imports(&wasm).unwrap_or(wasm))
-}
-
 /// Points a reference, given as a library and an index, at the symbol `name` of `object`. Without
 /// an object, the reference becomes null.
 pub fn resolve(
@@ -259,7 +247,7 @@ pub async fn load(caller: &mut Guest<'_>, bytes: Vec<u8>) -> LibraryResult<usize
     }
     let requirements = match LibraryRequirements::parse(&bytes) {
         Ok(requirements) => requirements,
-        Err(reason) => return Ok(Err(reason)),
+        Err(reason) => return Ok(Err(reason.to_string())),
     };
     let (hash, bytes) = hash_library(caller, bytes).await?;
     let modules = caller.data().libraries.modules.clone();
@@ -318,7 +306,7 @@ pub async fn reset_data(caller: &mut Guest<'_>, library: usize, bytes: Vec<u8>) 
     let existing = caller.data().libraries.loaded.get(library).filter(|it| it.hash == hash);
     let layout = existing.and_then(|it| Some((it.bound?, it.requirements.memory_size)));
     let Some((provider, size)) = layout else { return Ok(false) };
-    let Some(data) = dylink::data_segments(&bytes) else { return Ok(false) };
+    let Some(data) = data_segments(&bytes) else { return Ok(false) };
     guest::fill_zeros(caller, provider.memory_base, size).await?;
     for (offset, segment) in data {
         guest::write_large(caller, provider.memory_base.wrapping_add(offset), segment).await?;
@@ -338,12 +326,8 @@ async fn hash_library(caller: &mut Guest<'_>, bytes: Vec<u8>) -> Result<(BlobHas
 /// Returns the program's function table, which its libraries share.
 fn function_table(caller: &mut Guest<'_>) -> Result<wasmtime::Table, String> {
     let program = caller.data().libraries.program;
-    let table = program.and_then(|it| it.get_table(caller.as_context_mut(), TABLE_EXPORT));
+    let table = program.and_then(|it| it.get_table(caller.as_context_mut(), FUNCTION_TABLE));
     table.ok_or_else(|| {
         "the program does not export its function table; link it with faasm-cc".into()
     })
 }
-
-const TABLE_EXPORT: &str = "__indirect_function_table";
-/// A PLT slot is exported under this prefix and the name of its symbol.
-const SLOT_PREFIX: &str = "faasm.slot.";

@@ -3,10 +3,11 @@
 
 use std::collections::HashMap;
 
+use faasm_rewrite::libraries::SLOT_PREFIX;
 use wasmtime::{AsContextMut, Extern, Func, FuncType, Global, Val};
 
+use super::SymbolProvider;
 use super::symbols::table_slot;
-use super::{SLOT_PREFIX, SymbolProvider};
 use crate::Guest;
 
 /// An upper bound on the size of a [`SymbolReference`] without its name, in bytes.
@@ -19,7 +20,7 @@ pub enum ReferenceKind {
     Data,
     /// A GOT entry with a function pointer.
     Pointer,
-    /// A [PLT](super::plt) slot, and the function that is called while it is 0.
+    /// A PLT slot, and the function that is called while it is 0.
     Call(Func),
 }
 

@@ -1,11 +1,11 @@
 //! Symbol lookup, by name for `dlsym` and by address for `dladdr`.
 
+use faasm_rewrite::exports::HOST_PREFIX;
+use faasm_rewrite::preemption::BUDGET_EXPORT;
 use wasmtime::{AsContextMut, Extern, ExternType, Func, Global, Module, Ref, WasmBacktrace};
 
 use super::{LinkedObject, SymbolProvider, function_table};
 use crate::Guest;
-use crate::exports::HOST_PREFIX;
-use crate::preemption::BUDGET_EXPORT;
 
 /// Where to look up a symbol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -9,7 +9,6 @@
 //! | `resident` | Accounting for the touched pages at the start of the memory |
 //! | `reset`, `touched` | Resetting the memory for the next instance |
 //! | `image`, `image_layout` | The memory of a snapshot |
-//! | `stack_checks` | Overflow checks for the C stack |
 //! | `native_stack` | Accounting for the pages of fiber stacks |
 
 pub(super) mod budget;
@@ -23,6 +22,5 @@ pub(super) mod pins;
 pub mod regions;
 pub(super) mod reset;
 pub(super) mod resident;
-pub(super) mod stack_checks;
 pub(super) mod sync;
 mod touched;

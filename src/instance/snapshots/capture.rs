@@ -3,12 +3,12 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use faasm_rewrite::exports;
 use faasm_wire::function::FunctionLimits;
 use wasmtime::{Global, Instance, Result, Store, Val, bail, format_err};
 
 use super::format::{DecodedSnapshot, append_page};
 use super::obstacles::{self, unrestorable};
-use crate::exports;
 use crate::memory::image::{IMAGE_PAGE, ZERO_PAGE, exclusive_memory};
 use crate::module::ReadyModule;
 use crate::state::InstanceState;

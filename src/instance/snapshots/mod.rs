@@ -10,7 +10,7 @@
 //!
 //! | file | responsibility |
 //! |---|---|
-//! | `exports` | which modules support snapshots, and the host's access to their globals |
+//! | `exports` | the host's access to a module's initializers and globals |
 //! | `format` | the encoding of a snapshot |
 //! | `lifecycle` | which exports an instance calls, and when |
 //! | `capture`, `obstacles` | taking a snapshot, and what prevents it |
@@ -45,7 +45,7 @@ use super::memory::image::{IMAGE_PAGE, MemoryImage};
 use super::memory::image_layout::ImageLayout;
 use super::module::ReadyModule;
 pub use cache::SnapshotCache;
-pub use exports::{SnapshotExports, export_globals};
+pub use exports::SnapshotExports;
 use format::DecodedSnapshot;
 pub use idle::IdleInstances;
 pub use obstacles::unrestorable_reason;

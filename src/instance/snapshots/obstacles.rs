@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use faasm_files::change::{Inode, ROOT};
 use faasm_files::tree::FileTree;
+use faasm_rewrite::exports;
 use faasm_types::errno::{CallError, Errno};
 use wasmtime::Result;
 
 use super::exports::has_initializer;
-use crate::exports;
 use crate::files::synthetic::{DeviceFile, SyntheticEntry};
 use crate::files::{FileNamespace, InodeRef, InstanceFiles};
 use crate::host::wasi::descriptors::{OpenFile, OpenFileKind, PREOPEN_FD};

@@ -4,13 +4,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use faasm_rewrite::threads::HOOK_MODULE;
 use faasm_util::memfd::PAGE;
 use futures_util::future::OptionFuture;
 use wasmtime::{Linker, ResourceLimiter, Result};
 
 use super::futex::{FutexResult, FutexValue};
 use super::group::ThreadGroup;
-use super::rewrite::HOOK_MODULE;
 use crate::host::imports;
 use crate::host::interrupts::next_interrupt;
 use crate::host::wasi::errno;

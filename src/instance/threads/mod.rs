@@ -3,8 +3,7 @@
 //!
 //! | file | responsibility |
 //! |---|---|
-//! | `rewrite` | transforms such a module before compilation |
-//! | `imports` | the imports that the transformed module calls |
+//! | `imports` | the imports that [`faasm_rewrite::threads`] adds |
 //! | `group` | thread creation, termination and shared state |
 //! | `scheduler`, `run_queue` | which thread runs, and on how many workers |
 //! | `lock` | mutual exclusion for the call's resources |
@@ -18,7 +17,6 @@ mod group;
 pub(super) mod imports;
 mod limiter;
 mod lock;
-pub(super) mod rewrite;
 mod run_queue;
 mod scheduler;
 pub(super) mod stacks;

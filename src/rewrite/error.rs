@@ -1,0 +1,24 @@
+//! The error of all passes.
+
+pub type Result<T, E = RewriteError> = std::result::Result<T, E>;
+
+/// Why a module was rejected.
+#[derive(Debug, thiserror::Error)]
+pub enum RewriteError {
+    #[error(transparent)]
+    Invalid(#[from] wasmparser::BinaryReaderError),
+    #[error(transparent)]
+    Overflow(#[from] std::num::TryFromIntError),
+    #[error("unexpected end of module")]
+    Truncated,
+    #[error("index out of range")]
+    IndexOutOfRange,
+    #[error("the functions have too many parameters")]
+    TooManyParameters,
+    #[error("the import module `{0}` is reserved for the host")]
+    ReservedImport(&'static str),
+    #[error("the export `{0}` is reserved for the host")]
+    ReservedExport(&'static str),
+    #[error("a module with threads must import exactly one 32-bit memory and define none")]
+    ThreadMemory,
+}

@@ -1,0 +1,16 @@
+;; Loops, recursion, exceptions and bulk operations, in a program that is not from C.
+(module
+  (memory 1)
+  (tag $error)
+  (table funcref (elem $short $recursive))
+  (func $short)
+  (func $recursive (call $short) (call $recursive) (call_indirect (i32.const 0)) (throw $error))
+  (func (param i32 i64 f32 f64 v128) (result i64 f32 f64 v128)
+    (loop (br_if 0 (local.tee 0 (i32.sub (local.get 0) (i32.const 1)))))
+    (block (loop (loop (br_table 0 1 2 (local.get 0)))))
+    (loop (try_table (catch $error 0) (call $recursive)))
+    (if (local.get 0)
+      (then (memory.copy (i32.const 0) (i32.const 8) (i32.const 128)))
+      (else (memory.copy (i32.const 0) (i32.const 8) (i32.const 129))))
+    (memory.fill (i32.const 0) (i32.const 8) (memory.grow (local.get 0)))
+    (local.get 1) (local.get 2) (local.get 3) (local.get 4)))

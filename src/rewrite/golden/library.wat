@@ -1,0 +1,15 @@
+;; A shared library that imports one of its own functions and has a destructor.
+(module
+  (@dylink.0 (mem-info (memory 16 2) (table 2 0)))
+  (import "env" "memory" (memory 1))
+  (import "env" "__indirect_function_table" (table 2 funcref))
+  (import "env" "__table_base" (global $base i32))
+  (import "env" "__stack_pointer" (global $pointer (mut i32)))
+  (import "env" "inline" (func $inline (param i32) (result i32)))
+  (import "env" "other" (func $other (param i32) (result i32)))
+  (elem (global.get $base) $inline $own)
+  (func (export "inline") (param i32) (result i32) (return_call $other (local.get 0)))
+  (func $own (export "own")
+    (global.set $pointer (call $inline (global.get $pointer)))
+    (call_indirect (global.get $base)))
+  (func (@name ".Lcall_dtors") (call $own)))

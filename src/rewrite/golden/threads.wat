@@ -1,0 +1,18 @@
+;; A program with threads, and with a function index in every section that can hold one.
+(module
+  (import "faasm" "cancel" (func $first (param i32) (result i32)))
+  (import "env" "memory" (memory 1 1 shared))
+  (import "faasm" "thread_exit" (func $exit))
+  (table 3 funcref (ref.func $run))
+  (global funcref (ref.func $run))
+  (start $run)
+  (elem (i32.const 0) $first $run)
+  (elem (i32.const 2) funcref (ref.func $exit))
+  (data $passive "x")
+  (func $run (export "_start")
+    (data.drop $passive)
+    (drop (call $first (memory.grow (i32.const 1))))
+    (drop (memory.atomic.wait32 offset=8 (i32.const 0) (i32.const 0) (i64.const 1)))
+    (drop (memory.atomic.wait64 (i32.const 0) (i64.const 0) (i64.const 1)))
+    (drop (memory.atomic.notify offset=4 (i32.const 0) (i32.const 1)))
+    (return_call $exit)))

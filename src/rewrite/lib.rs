@@ -1,0 +1,42 @@
+//! Rewrites WebAssembly modules before they are compiled. Pure.
+//!
+//! [`rewrite`] validates a module and applies an ordered list of passes. Each pass reads the index
+//! of the module and describes its changes to the editor. The rest of the interface is what the
+//! host must know about the result, such as the names of the added imports and exports.
+//!
+//! | module | responsibility |
+//! |---|---|
+//! | `pipeline` | the order of the passes, and the version of their output |
+//! | `index`, `validation` | reading a module |
+//! | `editor`, `patch` | changing a module |
+//! | `exports` | the exports that the host looks up |
+//! | `bridges`, `signature` | calls whose type differs from that of the function |
+//! | `libraries` | preparing shared libraries for dynamic linking |
+//! | `pruning` | dead code elimination |
+//! | `snapshots` | which programs support snapshots, and access to their globals |
+//! | `stack_checks` | overflow checks for the C stack |
+//! | `threads` | host calls in place of the instructions that block a thread |
+//! | `pool_selection` | which programs may use the warm pool, whose free slots keep pages resident |
+//! | `preemption` | safepoints |
+
+pub mod bridges;
+mod editor;
+mod error;
+pub mod exports;
+mod index;
+pub mod libraries;
+mod patch;
+mod pipeline;
+mod pool_selection;
+pub mod preemption;
+mod pruning;
+mod signature;
+pub mod snapshots;
+mod stack_checks;
+pub mod threads;
+mod validation;
+
+pub use error::RewriteError;
+pub use pipeline::{ModuleProperties, TRANSFORM_VERSION, rewrite};
+pub use pool_selection::MAX_WARM_TABLE_ELEMENTS;
+pub use signature::{Scalar, Signature};

@@ -1,0 +1,10 @@
+//! Validates modules with the features that the engines accept.
+
+use wasmparser::{Result, Validator, WasmFeatures};
+
+/// WebAssembly 3.0, and the instructions for 128-bit sums and products.
+pub const FEATURES: WasmFeatures = WasmFeatures::WASM3.union(WasmFeatures::WIDE_ARITHMETIC);
+
+pub fn validate(wasm: &[u8]) -> Result<()> {
+    Validator::new_with_features(FEATURES).validate_all(wasm).map(drop)
+}
