@@ -1,62 +1,97 @@
-//! An in-memory LRU cache of compiled modules, bounded by size. A running instance keeps its module
-//! alive after eviction.
+//! The cache of modules, layers and snapshots: an LRU cache that is bounded by size, in which
+//! concurrent misses share one load. A running instance keeps its values alive after eviction.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 
 use faasm_types::id::BlobHash;
-use parking_lot::RwLock;
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, Shared};
+use parking_lot::{Mutex, RwLock};
+use tokio::runtime::Handle;
+use tokio::task::JoinError;
 
-use super::module::ReadyModule;
+pub type SharedLoad<T, E> = Shared<BoxFuture<'static, Result<Arc<T>, E>>>;
 
-/// A cache entry, which tracks its own size and last use.
-pub trait CacheValue {
-    /// The size in bytes.
-    fn size(&self) -> usize;
-    /// Records a use at logical time `clock`.
-    fn touch(&self, clock: u64);
-    /// The logical time of the last use.
-    fn last_used(&self) -> u64;
+struct CacheEntry<T> {
+    value: Arc<T>,
+    /// In bytes.
+    size: usize,
+    /// In logical time.
+    last_used: AtomicU64,
 }
 
-impl CacheValue for ReadyModule {
-    fn size(&self) -> usize {
-        self.size
-    }
-    fn touch(&self, clock: u64) {
-        self.last_used.store(clock, Ordering::Relaxed);
-    }
-    fn last_used(&self) -> u64 {
-        self.last_used.load(Ordering::Relaxed)
-    }
-}
-
-pub struct SizedCache<T> {
-    entries: RwLock<HashMap<BlobHash, Arc<T>>>,
+pub struct LoadingCache<T, E> {
+    entries: RwLock<HashMap<BlobHash, CacheEntry<T>>>,
+    /// Includes the values that were evicted but are still in use.
+    loaded: Mutex<HashMap<BlobHash, Weak<T>>>,
+    in_flight: Mutex<HashMap<BlobHash, SharedLoad<T, E>>>,
     clock: AtomicU64,
     limit: usize,
+    runtime: Handle,
+    /// The error of a load that panicked or whose runtime shut down.
+    task_error: fn(JoinError) -> E,
 }
 
-impl<T: CacheValue> SizedCache<T> {
+impl<T: Send + Sync + 'static, E: Clone + Send + Sync + 'static> LoadingCache<T, E> {
     /// Creates a cache of `limit` bytes. A single entry is kept even if it is larger.
-    pub fn new(limit: usize) -> Self {
-        Self { entries: RwLock::default(), clock: AtomicU64::new(0), limit }
+    pub fn new(limit: usize, runtime: Handle, task_error: fn(JoinError) -> E) -> Arc<Self> {
+        let (entries, loaded, in_flight, clock) = Default::default();
+        Arc::new(Self { entries, loaded, in_flight, clock, limit, runtime, task_error })
     }
 
-    /// Returns an entry and marks it as the most recently used.
+    /// Returns a cached value and marks it as the most recently used.
     pub fn get(&self, key: &BlobHash) -> Option<Arc<T>> {
         let entries = self.entries.read();
         let found = entries.get(key)?;
-        found.touch(self.now());
-        Some(found.clone())
+        found.last_used.store(self.now(), Ordering::Relaxed);
+        Some(found.value.clone())
     }
 
-    /// Inserts an entry and evicts the least recently used ones until the rest fit. Returns the
-    /// total size.
-    pub fn put(&self, key: BlobHash, entry: Arc<T>) -> usize {
-        entry.touch(self.now());
-        self.entries.write().insert(key, entry);
+    /// Returns a value that is still in memory, even if it was evicted.
+    pub fn get_loaded(&self, key: &BlobHash) -> Option<Arc<T>> {
+        self.loaded.lock().get(key)?.upgrade()
+    }
+
+    /// All values that are still in memory, and whether each was evicted.
+    pub fn all_loaded(&self) -> Vec<(Arc<T>, bool)> {
+        let (loaded, entries) = (self.loaded.lock(), self.entries.read());
+        loaded
+            .iter()
+            .filter_map(|(key, it)| Some((it.upgrade()?, !entries.contains_key(key))))
+            .collect()
+    }
+
+    /// Runs `fetch`, which must [`put`](Self::put) the value, unless it is cached or in flight.
+    /// Dropping the result does not cancel the load, and a failure is not cached.
+    pub fn load(
+        self: &Arc<Self>,
+        key: BlobHash,
+        fetch: impl Future<Output = Result<Arc<T>, E>> + Send + 'static,
+    ) -> SharedLoad<T, E> {
+        let (cache, task_error) = (self.clone(), self.task_error);
+        let start = || {
+            let task = self.runtime.spawn(async move {
+                let _guard = InFlightLoadGuard { cache: &cache, key };
+                match cache.get(&key) {
+                    Some(value) => Ok(value),
+                    None => fetch.await,
+                }
+            });
+            task.map(move |joined| joined.map_err(task_error)?).boxed().shared()
+        };
+        self.in_flight.lock().entry(key).or_insert_with(start).clone()
+    }
+
+    /// Inserts a value of `size` bytes and evicts the least recently used ones until the rest fit.
+    /// Returns the total size.
+    pub fn put(&self, key: BlobHash, value: Arc<T>, size: usize) -> usize {
+        let mut loaded = self.loaded.lock();
+        loaded.retain(|_, value| value.strong_count() > 0);
+        loaded.insert(key, Arc::downgrade(&value));
+        drop(loaded);
+        self.entries.write().insert(key, CacheEntry { value, size, last_used: self.now().into() });
         self.shrink(self.limit, 1)
     }
 
@@ -67,11 +102,14 @@ impl<T: CacheValue> SizedCache<T> {
 
     fn shrink(&self, limit: usize, min_entries: usize) -> usize {
         let (mut entries, mut evicted) = (self.entries.write(), Vec::new());
-        let mut total: usize = entries.values().map(|e| e.size()).sum();
+        let mut total: usize = entries.values().map(|e| e.size).sum();
         while total > limit && entries.len() > min_entries {
-            let oldest = entries.iter().min_by_key(|(_, e)| e.last_used()).map(|(key, _)| *key);
+            let oldest = entries
+                .iter()
+                .min_by_key(|(_, e)| e.last_used.load(Ordering::Relaxed))
+                .map(|(key, _)| *key);
             let Some(entry) = oldest.and_then(|key| entries.remove(&key)) else { break };
-            total -= entry.size();
+            total -= entry.size;
             evicted.push(entry);
         }
         // Unmapping takes long, and every call needs the lock.
@@ -84,7 +122,7 @@ impl<T: CacheValue> SizedCache<T> {
     pub fn retain(&self, keep: impl Fn(&BlobHash) -> bool) -> usize {
         let mut entries = self.entries.write();
         let evicted: Vec<_> = entries.extract_if(|key, _| !keep(key)).collect();
-        let total = entries.values().map(|entry| entry.size()).sum();
+        let total = entries.values().map(|entry| entry.size).sum();
         // Unmapping takes long, and every call needs the lock.
         drop(entries);
         drop(evicted);
@@ -94,7 +132,8 @@ impl<T: CacheValue> SizedCache<T> {
     /// The keys, most recently used first.
     pub fn keys(&self) -> Vec<BlobHash> {
         let entries = self.entries.read();
-        let mut keys: Vec<_> = entries.iter().map(|(key, e)| (e.last_used(), *key)).collect();
+        let mut keys: Vec<_> =
+            entries.iter().map(|(key, e)| (e.last_used.load(Ordering::Relaxed), *key)).collect();
         keys.sort_by(|a, b| b.cmp(a));
         keys.into_iter().map(|(_, key)| key).collect()
     }
@@ -104,39 +143,34 @@ impl<T: CacheValue> SizedCache<T> {
     }
 }
 
+/// Ends a load even if its task panics, so that the next one retries.
+struct InFlightLoadGuard<'a, T, E> {
+    cache: &'a LoadingCache<T, E>,
+    key: BlobHash,
+}
+
+impl<T, E> Drop for InFlightLoadGuard<'_, T, E> {
+    fn drop(&mut self) {
+        self.cache.in_flight.lock().remove(&self.key);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    struct CacheEntry(usize, AtomicU64);
-
-    impl CacheValue for CacheEntry {
-        fn size(&self) -> usize {
-            self.0
-        }
-        fn touch(&self, clock: u64) {
-            self.1.store(clock, Ordering::Relaxed);
-        }
-        fn last_used(&self) -> u64 {
-            self.1.load(Ordering::Relaxed)
-        }
-    }
-
-    fn entry(size: usize) -> Arc<CacheEntry> {
-        Arc::new(CacheEntry(size, AtomicU64::new(0)))
-    }
-
     #[test]
     fn the_least_recently_used_entry_is_evicted_first() {
         let key = |n| BlobHash([n; 32]);
-        let cache = SizedCache::new(30);
+        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        let cache = LoadingCache::new(30, runtime.handle().clone(), drop);
         for n in 1..=3 {
-            assert_eq!(cache.put(key(n), entry(10)), usize::from(n) * 10);
+            assert_eq!(cache.put(key(n), Arc::new(()), 10), usize::from(n) * 10);
         }
         assert!(cache.get(&key(1)).is_some());
-        assert_eq!(cache.put(key(4), entry(10)), 30);
+        assert_eq!(cache.put(key(4), Arc::new(()), 10), 30);
         assert_eq!(cache.keys(), [key(4), key(1), key(3)]);
-        assert_eq!(cache.put(key(5), entry(100)), 100);
+        assert_eq!(cache.put(key(5), Arc::new(()), 100), 100);
         assert_eq!(cache.keys(), [key(5)]);
     }
 }

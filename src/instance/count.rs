@@ -1,24 +1,15 @@
-//! Counts live instances, and runs the ticker while there are any.
+//! Counts live instances, and wakes the ticker for the first one.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::Thread;
-use std::time::Duration;
 
-use faasm_telemetry::allocator;
 use faasm_util::quota::MappingQuota;
 use metrics::Gauge;
 use parking_lot::Mutex;
 
 use super::engine;
-use super::memory::native_stack;
 use super::metrics::INSTANCES;
-use super::time_slicing::TickClock;
-
-/// The interval between ticks, which is a guest's time slice.
-pub const TICK: Duration = Duration::from_millis(1);
-/// Ticks without an instance before the ticker parks. Unparking it costs a call a few microseconds.
-const IDLE_TICKS: u32 = 100;
 
 /// Mappings are reserved for this many instances at a time. The pool may have used a few more slots
 /// than there are live instances.
@@ -37,8 +28,7 @@ pub struct InstanceCount {
     /// The kernel's limit on mappings, which instances share with the windows of values.
     max_map_count: usize,
     windows: Arc<MappingQuota>,
-    parked: AtomicBool,
-    stop: AtomicBool,
+    pub(super) parked: AtomicBool,
     ticker: Mutex<Option<Thread>>,
 }
 
@@ -52,7 +42,6 @@ impl InstanceCount {
             max_map_count: maps,
             windows: MappingQuota::new(engine::max_windows(RESERVATION_STEP, maps)),
             parked: AtomicBool::new(false),
-            stop: AtomicBool::new(false),
             ticker: Mutex::new(None),
         })
     }
@@ -100,62 +89,25 @@ impl InstanceCount {
         true
     }
 
+    /// Parks the ticker's thread until there is an instance, or it is unparked with `stop` set.
+    pub fn park_while_idle(&self, stop: &AtomicBool) {
+        *self.ticker.lock() = Some(std::thread::current());
+        // `try_acquire` updates the count and then reads `parked`. This side does the reverse, so
+        // at least one of the two sees the other's write.
+        self.parked.store(true, Ordering::SeqCst);
+        while self.parked.load(Ordering::SeqCst)
+            && self.live.load(Ordering::SeqCst) == 0
+            && !stop.load(Ordering::SeqCst)
+        {
+            std::thread::park();
+        }
+        self.parked.store(false, Ordering::SeqCst);
+    }
+
     pub fn release(&self) {
         let previous = self.live.fetch_sub(1, Ordering::SeqCst);
         debug_assert!(previous > 0, "released an instance that was not counted");
         self.gauge.decrement(1.0);
-    }
-}
-
-/// The thread that advances the clock every [`TICK`]. After this is dropped, the thread runs
-/// until the last instance is gone, because a CPU-bound guest would otherwise never notice its
-/// termination.
-pub struct Ticker {
-    count: Arc<InstanceCount>,
-    thread: Thread,
-}
-
-impl Ticker {
-    pub fn start(clock: Arc<TickClock>, count: Arc<InstanceCount>) -> std::io::Result<Self> {
-        let counted = count.clone();
-        let handle = std::thread::Builder::new()
-            .name("faasm-ticker".into())
-            .spawn(move || tick(&clock, &counted))?;
-        let thread = handle.thread().clone();
-        *count.ticker.lock() = Some(thread.clone());
-        Ok(Self { count, thread })
-    }
-}
-
-impl Drop for Ticker {
-    fn drop(&mut self) {
-        self.count.stop.store(true, Ordering::SeqCst);
-        self.thread.unpark();
-    }
-}
-
-fn tick(clock: &TickClock, count: &InstanceCount) {
-    let mut idle = 0;
-    while !(count.stop.load(Ordering::SeqCst) && count.live() == 0) {
-        std::thread::sleep(TICK);
-        native_stack::note_tick();
-        clock.advance();
-        idle = if count.live() == 0 { idle + 1 } else { 0 };
-        allocator::note_activity();
-        if idle < IDLE_TICKS {
-            continue;
-        }
-        // `try_acquire` updates the count and then reads `parked`. This side does the reverse, so
-        // at least one of the two sees the other's write.
-        count.parked.store(true, Ordering::SeqCst);
-        while count.parked.load(Ordering::SeqCst)
-            && count.live.load(Ordering::SeqCst) == 0
-            && !count.stop.load(Ordering::SeqCst)
-        {
-            std::thread::park();
-        }
-        count.parked.store(false, Ordering::SeqCst);
-        idle = 0;
     }
 }
 
@@ -183,24 +135,5 @@ mod tests {
         drop(taken);
         assert!((live..10_000).all(|_| count.try_acquire()));
         assert!(count.windows().try_acquire("alice").is_some());
-    }
-
-    #[test]
-    fn the_ticker_sleeps_without_instances_and_wakes_for_one() {
-        let count = InstanceCount::new(1, 65_530);
-        let _ticker = Ticker::start(Arc::default(), count.clone()).unwrap();
-        wait_until("the ticker parks", || count.parked.load(Ordering::SeqCst));
-        assert!(count.try_acquire());
-        assert!(!count.parked.load(Ordering::SeqCst));
-        count.release();
-        wait_until("the ticker parks again", || count.parked.load(Ordering::SeqCst));
-    }
-
-    fn wait_until(what: &str, reached: impl Fn() -> bool) {
-        let start = std::time::Instant::now();
-        while !reached() {
-            assert!(start.elapsed() < Duration::from_secs(10), "timed out waiting until {what}");
-            std::thread::sleep(TICK);
-        }
     }
 }

@@ -8,7 +8,6 @@ use wasmtime::{
     Config, Enabled, Engine, InstanceAllocationStrategy, OptLevel, PoolingAllocationConfig,
 };
 
-use super::libraries::MAX_NODE_LIBRARIES;
 use super::memory::native_stack::{FIBER_STACK, GUEST_STACK};
 
 /// The host page size that the warm pool requires, in bytes.
@@ -31,6 +30,8 @@ const MAX_INSTANCE_SIZE: usize = 4 << 20;
 /// Stacks in addition to one per instance. A host call that calls back into its guest (for
 /// `malloc`) needs a second stack for a few microseconds.
 const SPARE_STACKS: u32 = 256;
+/// The maximum number of libraries loaded by all instances on a node.
+pub const MAX_NODE_LIBRARIES: u32 = 8_192;
 /// Extra instances for libraries, which leave their budget shortly before they are dropped.
 const SPARE_LIBRARIES: u32 = 1_024;
 /// The maximum number of live instances that can throw exceptions, each of which needs a GC heap.

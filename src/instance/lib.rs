@@ -12,10 +12,12 @@
 //! | `engine`, `module`, `deserialize` | compilation after [`faasm_rewrite`], and which native code is trusted |
 //! | `bridges` | the host's part in calls whose type differs from that of the function |
 //! | `storage_limits` | the limits on memories and tables, and which modules need the engine without a pool |
-//! | `loader`, `cache`, `artifact`, `eviction` | loading and caching compiled modules |
+//! | `loader`, `artifact` | loading compiled modules |
+//! | `cache`, `eviction` | which modules, layers and snapshots stay in memory |
 //! | `module_file` | modules that MPI ranks spawn from their job's files |
 //! | `snapshots` | starting calls from an initialized image |
-//! | `preemption`, `time_slicing`, `count` | preemption and fairness between CPU-bound guests |
+//! | `time_slicing`, `ticker` | preemption and fairness between CPU-bound guests |
+//! | `count` | the limit on live instances |
 //! | `run_next` | what a worker runs when its guest blocks or completes |
 //! | `state`, `resources` | the host's data for an instance and for its call |
 //! | `threads` | guest threads |
@@ -40,7 +42,7 @@ pub mod files;
 pub mod guest_clock;
 pub mod host;
 pub mod layers;
-pub mod libraries;
+mod libraries;
 mod loader;
 mod log;
 pub mod memory;
@@ -49,7 +51,6 @@ mod module;
 pub mod module_file;
 pub mod network;
 mod outputs;
-mod preemption;
 mod process_ids;
 pub mod ranks;
 mod resources;
@@ -64,8 +65,9 @@ mod termination;
 #[cfg(test)]
 mod tests;
 mod threads;
+mod ticker;
 mod time_slicing;
-pub mod views;
+mod views;
 mod wasm_instance;
 
 use std::sync::Arc;
@@ -224,7 +226,7 @@ pub trait ModuleSource: Send + Sync + 'static {
     fn fetch_blob(
         &self,
         hash: BlobHash,
-    ) -> futures_util::future::BoxFuture<'static, Result<bytes::Bytes, String>>;
+    ) -> futures_util::future::BoxFuture<'static, std::io::Result<bytes::Bytes>>;
     /// The artifact hash recorded through Raft for a module and engine.
     fn recorded_artifact(&self, wasm: &BlobHash, engine: u64) -> Option<BlobHash>;
     /// Stores an artifact and records its hash through Raft, in the background.

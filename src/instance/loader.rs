@@ -2,6 +2,7 @@
 //! for a module share one task.
 
 use std::collections::{HashMap, HashSet};
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,8 +12,6 @@ use faasm_rewrite::{ModuleProperties, rewrite};
 use faasm_types::id::BlobHash;
 use faasm_wire::gc::FreedSpace;
 use faasm_wire::module::{InvalidModule, MAX_MODULE};
-use futures_util::FutureExt;
-use futures_util::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
 use rayon::{ThreadPool, ThreadPoolBuildError};
 use tokio::runtime::Handle;
@@ -20,7 +19,7 @@ use tokio::sync::{Semaphore, oneshot};
 use wasmtime::{Engine, Extern, Linker, Module, StoreContextMut};
 
 use super::artifact::{ArtifactDirectory, ArtifactFile};
-use super::cache::SizedCache;
+use super::cache::{LoadingCache, SharedLoad};
 use super::deserialize::TrustedArtifact;
 use super::metrics::FunctionMetrics;
 use super::module::{ReadyModule, WarmModule, shared_memory};
@@ -64,11 +63,10 @@ pub struct ModuleLoader {
     linker: Linker<InstanceState>,
     without_pool: Linker<InstanceState>,
     threaded: Option<Linker<InstanceState>>,
-    cache: SizedCache<ReadyModule>,
+    cache: Arc<LoadingCache<ReadyModule, ModuleError>>,
     artifacts: ArtifactDirectory,
     /// The artifacts that this process compiled, by module. They are trusted.
     compiled_here: Mutex<HashMap<BlobHash, OwnArtifact>>,
-    in_flight: Mutex<HashMap<BlobHash, Shared<BoxFuture<'static, LoadedModule>>>>,
     source: Arc<dyn ModuleSource>,
     compilers: CompilerPoolFactory,
     /// Limits the total size, in bytes, of the modules that are being compiled.
@@ -100,7 +98,7 @@ pub struct ModuleLoaderSetup {
 
 impl ModuleLoader {
     /// Opens the artifact directory. Modules are loaded on demand.
-    pub fn open(setup: ModuleLoaderSetup) -> std::io::Result<Arc<Self>> {
+    pub fn open(setup: ModuleLoaderSetup) -> io::Result<Arc<Self>> {
         let fingerprint = engine::fingerprint(&setup.engine);
         Ok(Arc::new(Self {
             artifacts: ArtifactDirectory::open(setup.dir, fingerprint)?,
@@ -110,9 +108,8 @@ impl ModuleLoader {
             linker: setup.linker,
             without_pool: setup.without_pool,
             threaded: setup.threaded,
-            cache: SizedCache::new(setup.cache),
+            cache: LoadingCache::new(setup.cache, setup.control.clone(), task_error),
             compiled_here: Mutex::default(),
-            in_flight: Mutex::default(),
             source: setup.source,
             compilers: setup.compilers,
             compiling: Semaphore::new(2 * MAX_MODULE),
@@ -158,8 +155,7 @@ impl ModuleLoader {
             let copy = Arc::new(ReadyModule::new(&this.without_pool, &code)?);
             Ok(module.without_pool.get_or_init(|| copy).clone())
         };
-        let failed = |_| ModuleError::Unavailable("the loader task failed".into());
-        self.control.spawn_blocking(copy).await.map_err(failed)?
+        self.control.spawn_blocking(copy).await.map_err(task_error)?
     }
 
     /// Hashes a large buffer without blocking a guest worker.
@@ -172,7 +168,7 @@ impl ModuleLoader {
         self.cache.keys()
     }
 
-    pub fn list_artifacts(&self) -> std::io::Result<Vec<ArtifactFile>> {
+    pub fn list_artifacts(&self) -> io::Result<Vec<ArtifactFile>> {
         self.artifacts.list()
     }
 
@@ -182,7 +178,7 @@ impl ModuleLoader {
         &self,
         files: Vec<ArtifactFile>,
         needed: &HashSet<BlobHash>,
-    ) -> std::io::Result<FreedSpace> {
+    ) -> io::Result<FreedSpace> {
         let is_needed = |wasm: &BlobHash| {
             needed.contains(wasm)
                 || self.compiled_here.lock().get(wasm).is_some_and(|own| own.is_library)
@@ -208,40 +204,23 @@ impl ModuleLoader {
         self: &Arc<Self>,
         wasm: BlobHash,
         bytes: Option<Bytes>,
-    ) -> impl Future<Output = LoadedModule> + Send + 'static {
-        let mut in_flight = self.in_flight.lock();
-        in_flight.entry(wasm).or_insert_with(|| self.clone().start(wasm, bytes)).clone()
-    }
-
-    fn start(
-        self: Arc<Self>,
-        wasm: BlobHash,
-        bytes: Option<Bytes>,
-    ) -> Shared<BoxFuture<'static, LoadedModule>> {
-        let control = self.control.clone();
-        let task = control.spawn(async move {
-            // Remove the entry even if this task panics, so that the next call retries.
-            let _guard = InFlightLoadGuard { modules: &self, wasm };
-            let loaded = self.fetch(wasm, bytes).await;
-            if let Ok(ready) = &loaded {
-                self.metrics.set_cache_bytes(self.cache.put(wasm, ready.clone()));
-            }
-            loaded
-        });
-        let failed = |_| Err(ModuleError::Unavailable("the loader task failed".into()));
-        task.map(move |joined| joined.unwrap_or_else(failed)).boxed().shared()
+    ) -> SharedLoad<ReadyModule, ModuleError> {
+        let this = self.clone();
+        self.cache.load(wasm, async move {
+            let ready = this.fetch(wasm, bytes).await?;
+            this.metrics.set_cache_bytes(this.cache.put(wasm, ready.clone(), ready.size));
+            Ok(ready)
+        })
     }
 
     async fn fetch(self: &Arc<Self>, wasm: BlobHash, bytes: Option<Bytes>) -> LoadedModule {
-        if let Some(ready) = self.cache.get(&wasm) {
-            return Ok(ready);
-        }
         if let Some(ready) = self.load_trusted(wasm).await {
             return Ok(ready);
         }
+        let unavailable = |error: io::Error| ModuleError::Unavailable(error.to_string());
         let bytes = match bytes {
             Some(bytes) => bytes,
-            None => self.fetch_blob(wasm).await.map_err(ModuleError::Unavailable)?,
+            None => self.fetch_blob(wasm).await.map_err(unavailable)?,
         };
         self.compile_in_pool(wasm, bytes).await
     }
@@ -381,11 +360,13 @@ impl ModuleLoader {
         compiled_here.insert(wasm, artifact);
     }
 
-    pub async fn fetch_blob(&self, hash: BlobHash) -> Result<Bytes, String> {
-        match tokio::time::timeout(FETCH_TIMEOUT, self.source.fetch_blob(hash)).await {
-            Ok(fetched) => fetched,
-            Err(_) => Err(format!("the download timed out after {} s", FETCH_TIMEOUT.as_secs())),
-        }
+    pub async fn fetch_blob(&self, hash: BlobHash) -> io::Result<Bytes> {
+        let timed_out = |_| {
+            io::Error::other(format!("the download timed out after {} s", FETCH_TIMEOUT.as_secs()))
+        };
+        tokio::time::timeout(FETCH_TIMEOUT, self.source.fetch_blob(hash))
+            .await
+            .map_err(timed_out)?
     }
 }
 
@@ -395,14 +376,6 @@ fn threads_disabled() -> ModuleError {
     ModuleError::Invalid(reason.to_owned())
 }
 
-/// Removes a module from `in_flight` when dropped.
-struct InFlightLoadGuard<'a> {
-    modules: &'a ModuleLoader,
-    wasm: BlobHash,
-}
-
-impl Drop for InFlightLoadGuard<'_> {
-    fn drop(&mut self) {
-        self.modules.in_flight.lock().remove(&self.wasm);
-    }
+fn task_error(_: tokio::task::JoinError) -> ModuleError {
+    ModuleError::Unavailable("the loader task failed".into())
 }

@@ -1,6 +1,5 @@
 //! A compiled module with its imports resolved and its exports looked up.
 
-use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 
 use faasm_rewrite::exports;
@@ -10,7 +9,7 @@ use wasmtime::{ExternType, InstancePre, Linker, MemoryType, Module, ModuleExport
 
 use super::ModuleError;
 use super::memory::reset::InitialPages;
-use super::snapshots::SnapshotExports;
+use super::snapshots::FunctionSnapshotExports;
 use super::state::InstanceState;
 use super::termination::unknown_import;
 
@@ -37,7 +36,7 @@ pub struct ModuleExports {
     /// `_faasm_stack_size`: the program declares the bounds of its C stack.
     pub has_stack_bounds: bool,
     /// Present if the module supports snapshots.
-    pub snapshot: Option<Box<SnapshotExports>>,
+    pub snapshot: Option<Box<FunctionSnapshotExports>>,
 }
 
 /// A module linked for the warm pool.
@@ -72,8 +71,6 @@ pub struct ReadyModule {
     pub without_pool: OnceLock<Arc<ReadyModule>>,
     /// Bytes of its code and data in memory.
     pub size: usize,
-    /// The module cache's logical time of the last use.
-    pub last_used: AtomicU64,
 }
 
 impl ReadyModule {
@@ -89,7 +86,7 @@ impl ReadyModule {
                 ModuleError::Invalid(format!("failed to link its imports: {error:#}"))
             })?,
         };
-        let (initial_pages, warm, without_pool, last_used) = Default::default();
+        let (initial_pages, warm, without_pool) = Default::default();
         let module = module.clone();
         let extra_memories = module.resources_required().num_memories.saturating_sub(1);
         Ok(Self {
@@ -101,7 +98,6 @@ impl ReadyModule {
             warm,
             without_pool,
             size,
-            last_used,
         })
     }
 
@@ -180,7 +176,7 @@ impl ModuleExports {
             flush: function(exports::FLUSH),
             uses_absolute_paths: module.get_export(exports::BEGINS_IN_PWD).is_some(),
             has_stack_bounds: module.get_export(exports::STACK_SIZE).is_some(),
-            snapshot: SnapshotExports::of(module),
+            snapshot: FunctionSnapshotExports::of(module),
         }
     }
 }

@@ -25,7 +25,7 @@ use super::module::{ModuleImports, ReadyModule};
 use super::network::NodeNetwork;
 use super::outputs::InstanceOutputs;
 use super::run_next::RunNextExecutor;
-use super::snapshots::{IdleInstances, Snapshot, SnapshotLoader};
+use super::snapshots::{FunctionSnapshot, FunctionSnapshotCache, IdleInstances};
 use super::state::InstanceState;
 use super::task::{CallControl, CallHost, CallTask, TaskOutcome};
 use super::threads::ThreadedInstance;
@@ -40,7 +40,7 @@ const LARGE_MEMORY_BYTES: u64 = 12 << 20;
 /// The services that all instances share.
 pub struct InstanceRunner {
     pub modules: Arc<ModuleLoader>,
-    pub snapshots: SnapshotLoader,
+    pub snapshots: Arc<FunctionSnapshotCache>,
     pub idle: Arc<IdleInstances>,
     pub layers: Arc<LayerCache>,
     /// The control runtime, which provides the timers for guests.
@@ -253,15 +253,15 @@ impl InstanceRunner {
         &self,
         entry: &FunctionEntry,
         host: &dyn CallHost,
-    ) -> Result<(Arc<ReadyModule>, Option<Arc<Snapshot>>), CallError> {
+    ) -> Result<(Arc<ReadyModule>, Option<Arc<FunctionSnapshot>>), CallError> {
         let image = entry.settings.image.as_ref().map(|image| &image.hash);
-        let snapshot = match image.map(|hash| (hash, self.snapshots.cached(hash))) {
+        let snapshot = match image.map(|hash| (hash, self.snapshots.get(hash))) {
             None => return Ok((self.load_module(entry.wasm).await?, None)),
             Some((_, Some(snapshot))) => snapshot,
             Some((hash, None)) => {
                 let module = self.load_module(entry.wasm).await?;
                 let image = (*hash, entry.settings.image_key.as_str());
-                Box::pin(self.snapshots.load(image, (entry.wasm, &module))).await?
+                self.snapshots.load(image, (entry.wasm, module)).await?
             }
         };
         // The call that loaded the snapshot may have been cancelled before it got here.

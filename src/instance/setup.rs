@@ -12,17 +12,18 @@ use tokio::sync::Semaphore;
 use wasmtime::{Engine, Linker};
 
 use super::actor::InstanceActors;
-use super::count::{InstanceCount, Ticker};
+use super::count::InstanceCount;
 use super::engine::{self, PoolKind};
 use super::layers::LayerCache;
-use super::libraries::MAX_NODE_LIBRARIES;
 use super::loader::{ModuleLoader, ModuleLoaderSetup, WarmPool};
 use super::memory::native_stack;
 use super::metrics::FunctionMetrics;
 use super::network::NodeNetwork;
+use super::network::rules::InvalidNetworkRule;
 use super::runner::InstanceRunner;
-use super::snapshots::{IdleInstances, SnapshotCache, SnapshotLoader};
+use super::snapshots::{FunctionSnapshotCache, IdleInstances};
 use super::state::InstanceState;
+use super::ticker::Ticker;
 use super::time_slicing::{LongCallGate, TickClock};
 use super::{Functions, ModuleSource, threads};
 use crate::host;
@@ -63,7 +64,7 @@ pub enum FunctionStartError {
     #[error("failed to open the compiled module directory {dir}: {error}")]
     Directory { dir: PathBuf, error: std::io::Error },
     #[error("invalid setting function.network: {0}")]
-    Network(String),
+    Network(InvalidNetworkRule),
     #[error("failed to start the instance supervisor: {0}")]
     Supervisor(#[from] ractor::SpawnErr),
 }
@@ -164,7 +165,7 @@ impl Functions {
         let actors = InstanceActors::start(guests.handle().clone())?;
         let idle_budget = budgets.idle_instances.clone();
         let idle = IdleInstances::new(workers, options.warm_pool, idle_budget, control.clone());
-        let images = SnapshotCache::new(budgets.snapshots.clone(), idle.clone());
+        let images = budgets.snapshots.clone();
         let runner = Arc::new(InstanceRunner {
             layers: LayerCache::new(
                 source.clone(),
@@ -172,7 +173,12 @@ impl Functions {
                 control.clone(),
             ),
             executor: actors.executor.clone(),
-            snapshots: SnapshotLoader::new(modules.clone(), images, control.clone()),
+            snapshots: FunctionSnapshotCache::new(
+                modules.clone(),
+                images,
+                idle.clone(),
+                control.clone(),
+            ),
             idle,
             modules,
             control,
@@ -181,7 +187,7 @@ impl Functions {
             gate: LongCallGate::new(workers),
             budget: budgets.instances.clone(),
             overhead: budgets.overhead.limit(),
-            libraries: ByteBudget::new(MAX_NODE_LIBRARIES.into()),
+            libraries: ByteBudget::new(engine::MAX_NODE_LIBRARIES.into()),
             count,
             metrics,
             network,

@@ -22,6 +22,9 @@ use super::guest_clock::UserClock;
 use super::network::NetworkPolicy;
 use super::ranks::RankEvent;
 
+/// The maximum input of a chained call, in bytes. The input is sent with the call.
+pub(crate) const MAX_INPUT: u32 = 256 << 20;
+
 /// What a call runs. It is created once per node and shared by everything that handles the call.
 #[derive(Debug, Clone)]
 pub struct CallDescription {

@@ -23,6 +23,11 @@ pub enum GuestStop {
     Fail(#[from] CallError),
 }
 
+/// Returns a trap that fails the call with `error`.
+pub fn abort_call(error: CallError) -> wasmtime::Error {
+    wasmtime::Error::new(GuestStop::Fail(error))
+}
+
 /// Terminates one thread while the rest of its call continues.
 #[derive(Debug, thiserror::Error)]
 #[error("the thread exited")]

@@ -8,7 +8,7 @@ use faasm_util::coop::yield_now;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// A call becomes long-running after this many slices of [`TICK`](super::count::TICK) without
+/// A call becomes long-running after this many slices of [`TICK`](super::ticker::TICK) without
 /// blocking. Slices are counted instead of elapsed time, so that queueing does not count.
 const LONG_RUNNING_SLICES: u32 = 20;
 

@@ -14,6 +14,8 @@ use wasmtime::{
     WasmResults,
 };
 
+use super::bridges;
+use super::host::preemption;
 use super::memory::budget::{UNCHARGED_BYTES, UNCHARGED_WITH_STACK_BOUNDS};
 use super::memory::native_stack::NativeStacks;
 use super::memory::reset;
@@ -26,7 +28,6 @@ use super::termination::{
     CStack, GuestStop, c_stack_overflow, result_from_error, result_from_exit_code,
 };
 use super::threads::GuestThread;
-use super::{bridges, preemption};
 
 /// A store and its instance. Dropping it keeps the pool slot clean by working in this order: finish
 /// copies by other threads, unmap regions, clean the memory, and return it to the pool.

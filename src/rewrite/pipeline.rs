@@ -88,7 +88,7 @@ mod tests {
 
     /// The hash of the output for [`INPUTS`] in each version. Replace the last hash only if the
     /// inputs have changed and the passes have not.
-    const GOLDEN_HASHES: &[(u32, &str)] = &[(9, "GOLDEN")];
+    const GOLDEN_HASHES: &[(u32, &str)] = &[(9, "3c6a6c086479bc4b")];
     const INPUTS: [&str; 4] = [
         include_str!("golden/program.wat"),
         include_str!("golden/library.wat"),

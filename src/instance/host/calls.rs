@@ -9,10 +9,10 @@ use wasmtime::{Extern, Linker, Ref};
 
 use super::wasi::{endpoint, stdout};
 use super::{guest, imports};
-use crate::{ChainTarget, Guest, GuestStop, GuestThread, InstanceState};
+use crate::task::MAX_INPUT;
+use crate::termination::abort_call;
+use crate::{ChainTarget, Guest, GuestThread, InstanceState};
 
-/// The maximum input of a chained call, in bytes. The input is sent with the call.
-pub const MAX_INPUT: u32 = 256 << 20;
 /// The maximum number of handles in one `await_any`, which is as many calls as one call may chain.
 const MAX_AWAITED_CALLS: u32 = 100_000;
 
@@ -235,11 +235,6 @@ pub async fn suspend<T>(caller: &mut Guest<'_>, future: impl Future<Output = T>)
     caller.data_mut().acquire_resources().await;
     caller.data_mut().end_wait();
     result
-}
-
-/// Returns a trap that fails the call with `error`.
-pub fn abort_call(error: CallError) -> wasmtime::Error {
-    wasmtime::Error::new(GuestStop::Fail(error))
 }
 
 async fn wait_any(caller: &mut Guest<'_>, ids: u32, n: u32, ms: i64) -> CallCode {

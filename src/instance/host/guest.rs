@@ -6,6 +6,8 @@ use wasmtime::{AsContextMut, Extern, Memory, Result, Trap};
 
 use crate::Guest;
 
+/// The maximum number of buffers in one read or write.
+pub(crate) const IOV_MAX: u32 = 1024;
 /// The bytes copied between yields to the worker's other tasks, about 50 µs of work.
 const COPY_CHUNK: usize = 512 << 10;
 /// The maximum length of a C string, in bytes, excluding its NUL.

@@ -7,9 +7,10 @@ use faasm_types::errno::{CallError, Errno};
 use faasm_util::memfd::PAGE;
 use wasmtime::{AsContextMut, Func, Result, TypedFunc, Val};
 
-use super::{calls, guest};
+use super::guest;
 use crate::memory::handle::MemoryHandle;
 use crate::memory::regions::{InstanceRegions, RegionKind};
+use crate::termination::abort_call;
 use crate::{Guest, threads};
 
 /// Allocates memory with the guest's own `malloc`, which returns 0 if it is out of memory. Returns
@@ -142,7 +143,7 @@ pub fn enter_callback(caller: &mut Guest<'_>) -> Result<()> {
         let permit = thread.group.reserve_mapping(state).ok_or_else(|| {
             let reason = "failed to allocate a stack for a callback: the user has reached the limit \
                        on memory mappings on this node; use fewer threads";
-            calls::abort_call(CallError::new(Errno::Limit, reason))
+            abort_call(CallError::new(Errno::Limit, reason))
         })?;
         state.callback_stacks.push(permit);
     }

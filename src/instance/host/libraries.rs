@@ -6,7 +6,7 @@ use wasmtime::{Linker, Result};
 
 use super::{guest, imports};
 use crate::libraries::{
-    self, BindOptions, LibraryResult, LinkedObject, MAX_LIBRARY_SIZE, SymbolScope,
+    self, BindOptions, LibraryError, LibraryResult, LinkedObject, MAX_LIBRARY_SIZE, SymbolScope,
 };
 use crate::{Guest, InstanceState};
 
@@ -178,11 +178,10 @@ fn describe_address(
 /// the caller must discharge them.
 async fn read_library(caller: &mut Guest<'_>, ptr: u32, len: u32) -> LibraryResult<Vec<u8>> {
     if len as usize > MAX_LIBRARY_SIZE {
-        let reason = format!("the library is larger than the limit of {MAX_LIBRARY_SIZE} bytes");
-        return Ok(Err(reason));
+        return Ok(Err(LibraryError::TooLarge(MAX_LIBRARY_SIZE)));
     }
     if !caller.data_mut().memory_account.charge(len.into()) {
-        return Ok(Err("the node's guest memory budget is exhausted".into()));
+        return Ok(Err(LibraryError::OutOfMemory));
     }
     guest::read_large(caller, ptr, len).await.map(Ok)
 }
@@ -223,12 +222,15 @@ fn write_requirements(caller: &mut Guest<'_>, library: u32, into: u32) -> Result
 }
 
 /// Returns the number, or an error code. The error message is kept for `library_said`.
-fn return_code<T: TryInto<i32>>(caller: &mut Guest<'_>, result: Result<T, String>) -> Result<i32> {
+fn return_code<T: TryInto<i32>>(
+    caller: &mut Guest<'_>,
+    result: Result<T, LibraryError>,
+) -> Result<i32> {
     match result {
         Ok(number) => Ok(number.try_into().unwrap_or(i32::MAX)),
-        Err(mut reason) => {
-            let end = reason.floor_char_boundary(MAX_ERROR_LEN);
-            reason.truncate(end);
+        Err(error) => {
+            let mut reason = error.to_string();
+            reason.truncate(reason.floor_char_boundary(MAX_ERROR_LEN));
             caller.data_mut().libraries.last_error = reason;
             Ok(Errno::Inval.code())
         }

@@ -11,6 +11,7 @@
 //! | `interrupts` | Module `faasm`: what signals and thread cancellation need |
 //! | `faasm_compat` | Module `env`, for existing Faasm functions |
 //! | `libraries`, `mappings` | Module `faasm`: dynamic loading and memory mapping |
+//! | `preemption` | Module `faasm:preemption`: what safepoints call |
 //! | `guest`, `heap`, `waits` | Helpers: guest memory, allocation and blocking |
 //! | `register` | The `imports!` macro, with which each file declares its imports |
 //!
@@ -19,7 +20,7 @@
 //! traps the instance; any other misuse returns an error code.
 
 pub(crate) mod calls;
-pub mod faasm_compat;
+pub(crate) mod faasm_compat;
 mod file_calls;
 pub mod guest;
 pub mod heap;
@@ -27,6 +28,7 @@ mod http_client;
 pub(crate) mod interrupts;
 mod libraries;
 pub(crate) mod mappings;
+pub(crate) mod preemption;
 mod register;
 mod socket_options;
 mod sockets;
@@ -38,7 +40,7 @@ pub mod wasi;
 
 use wasmtime::{Engine, Linker};
 
-use crate::{InstanceState, preemption, threads};
+use crate::{InstanceState, threads};
 pub(crate) use register::imports;
 
 /// Creates a linker with all host imports.
@@ -52,7 +54,7 @@ pub fn linker(engine: &Engine) -> wasmtime::Result<Linker<InstanceState>> {
     http_client::add(&mut linker)?;
     state::add(&mut linker)?;
     threads::imports::add(&mut linker)?;
-    preemption::add_imports(&mut linker)?;
+    preemption::add(&mut linker)?;
     interrupts::add(&mut linker)?;
     file_calls::add(&mut linker)?;
     faasm_compat::calls::add(&mut linker)?;

@@ -1,28 +1,26 @@
 //! Loads layers from the blob store and keeps the recently used ones in memory. Concurrent requests
 //! for a layer share one task, and a layer that running calls still use is never loaded again.
 
-use std::collections::{HashMap, HashSet};
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::collections::HashSet;
+use std::io;
+use std::sync::Arc;
 
 use faasm_types::id::BlobHash;
-use faasm_util::actor::catch_panic;
 use faasm_wire::function::{FunctionSettings, StoredLayer};
-use futures_util::FutureExt;
-use futures_util::future::{BoxFuture, Shared, try_join_all};
-use parking_lot::Mutex;
+use futures_util::TryFutureExt;
+use futures_util::future::try_join_all;
 use tokio::runtime::Handle;
 
 use super::tree::LayerTree;
 use crate::ModuleSource;
-use crate::cache::{CacheValue, SizedCache};
+use crate::cache::LoadingCache;
 
 /// A layer could not be loaded. A retry may succeed.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, thiserror::Error)]
 #[error("failed to load the layer {name}: {reason}")]
 pub struct LayerError {
     name: String,
-    reason: String,
+    reason: Arc<io::Error>,
 }
 
 /// The layers of one function.
@@ -34,36 +32,8 @@ pub struct LayerSet {
     pub working_directory_layer: Option<String>,
 }
 
-struct CachedLayer {
-    tree: Arc<LayerTree>,
-    size: usize,
-    last_used: AtomicU64,
-}
-
-impl CacheValue for CachedLayer {
-    fn size(&self) -> usize {
-        self.size
-    }
-    fn touch(&self, clock: u64) {
-        self.last_used.store(clock, Ordering::Relaxed);
-    }
-    fn last_used(&self) -> u64 {
-        self.last_used.load(Ordering::Relaxed)
-    }
-}
-
-type LayerLoad = Shared<BoxFuture<'static, Result<Arc<LayerTree>, String>>>;
-
-#[derive(Default)]
-struct LayerLoads {
-    in_flight: HashMap<BlobHash, LayerLoad>,
-    /// Includes the layers that were evicted but are still in use.
-    completed: HashMap<BlobHash, Weak<LayerTree>>,
-}
-
 pub struct LayerCache {
-    recent: SizedCache<CachedLayer>,
-    loads: Mutex<LayerLoads>,
+    recent: Arc<LoadingCache<LayerTree, Arc<io::Error>>>,
     source: Arc<dyn ModuleSource>,
     /// The runtime on which layers are fetched and indexed.
     control: Handle,
@@ -72,7 +42,8 @@ pub struct LayerCache {
 impl LayerCache {
     /// Creates a cache of `limit` bytes.
     pub fn new(source: Arc<dyn ModuleSource>, limit: usize, control: Handle) -> Arc<Self> {
-        Arc::new(Self { recent: SizedCache::new(limit), loads: Mutex::default(), source, control })
+        let recent = LoadingCache::new(limit, control.clone(), |it| io::Error::other(it).into());
+        Arc::new(Self { recent, source, control })
     }
 
     /// Evicts all other layers.
@@ -95,46 +66,29 @@ impl LayerCache {
         layer: &StoredLayer,
     ) -> Result<(String, Arc<LayerTree>), LayerError> {
         let (name, hash) = (layer.name.clone(), layer.archive.hash);
-        if let Some(cached) = self.recent.get(&hash) {
-            return Ok((name, cached.tree.clone()));
+        if let Some(tree) = self.recent.get(&hash).or_else(|| self.recent.get_loaded(&hash)) {
+            return Ok((name, tree));
         }
-        let load = {
-            let mut loads = self.loads.lock();
-            if let Some(tree) = loads.completed.get(&hash).and_then(Weak::upgrade) {
-                return Ok((name, tree));
-            }
-            loads.in_flight.entry(hash).or_insert_with(|| self.clone().start(hash)).clone()
-        };
-        match load.await {
+        let fetch = self.clone().fetch(hash).map_err(move |reason| {
+            tracing::warn!(layer = %hash, %reason, "failed to load a layer");
+            Arc::new(reason)
+        });
+        match self.recent.load(hash, fetch).await {
             Ok(tree) => Ok((name, tree)),
             Err(reason) => Err(LayerError { name, reason }),
         }
     }
 
-    fn start(self: Arc<Self>, hash: BlobHash) -> LayerLoad {
-        let control = self.control.clone();
-        let task = control.spawn(async move {
-            let loaded = catch_panic(self.fetch(hash)).await.flatten();
-            let mut loads = self.loads.lock();
-            loads.in_flight.remove(&hash);
-            loads.completed.retain(|_, tree| tree.strong_count() > 0);
-            match &loaded {
-                Ok(tree) => drop(loads.completed.insert(hash, Arc::downgrade(tree))),
-                Err(reason) => tracing::warn!(layer = %hash, reason, "failed to load a layer"),
-            }
-            loaded
-        });
-        task.map(|joined| joined.unwrap_or_else(|error| Err(error.to_string()))).boxed().shared()
-    }
-
-    async fn fetch(&self, hash: BlobHash) -> Result<Arc<LayerTree>, String> {
+    async fn fetch(self: Arc<Self>, hash: BlobHash) -> io::Result<Arc<LayerTree>> {
+        // Another load may have completed since the lookup.
+        if let Some(tree) = self.recent.get_loaded(&hash) {
+            return Ok(tree);
+        }
         let archive = self.source.fetch_blob(hash).await?;
         let len = archive.len();
         let parsed = self.control.spawn_blocking(move || LayerTree::parse(archive)).await;
-        let parsed = parsed.map_err(|error| error.to_string())?;
-        let tree = Arc::new(parsed.map_err(|error| error.to_string())?);
-        let (size, last_used) = (len + tree.index_size(), AtomicU64::new(0));
-        self.recent.put(hash, Arc::new(CachedLayer { tree: tree.clone(), size, last_used }));
+        let tree = Arc::new(parsed.map_err(io::Error::other)?.map_err(io::Error::other)?);
+        self.recent.put(hash, tree.clone(), len + tree.index_size());
         Ok(tree)
     }
 }

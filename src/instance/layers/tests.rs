@@ -89,9 +89,11 @@ fn a_truncated_archive_is_rejected_and_a_damaged_one_never_panics() {
 struct FlakySource(AtomicUsize);
 
 impl ModuleSource for FlakySource {
-    fn fetch_blob(&self, _: BlobHash) -> BoxFuture<'static, Result<Bytes, String>> {
+    fn fetch_blob(&self, _: BlobHash) -> BoxFuture<'static, std::io::Result<Bytes>> {
         let is_first = self.0.fetch_add(1, Ordering::Relaxed) == 0;
-        Box::pin(async move { if is_first { Err("unreachable".into()) } else { Ok(archive(&[])) } })
+        Box::pin(async move {
+            if is_first { Err(std::io::Error::other("unreachable")) } else { Ok(archive(&[])) }
+        })
     }
 
     fn recorded_artifact(&self, _: &BlobHash, _: u64) -> Option<BlobHash> {

@@ -7,7 +7,6 @@ use std::collections::HashMap;
 use faasm_rewrite::exports::FUNCTION_TABLE;
 use faasm_rewrite::libraries::LibraryRequirements;
 use faasm_types::errno::{CallError, Errno};
-use faasm_util::plural::counted;
 use wasmtime::{
     AsContextMut, Extern, ExternType, Func, FuncType, Global, GlobalType, Instance, Module,
     Mutability, Ref, Tag, Val, ValType,
@@ -15,9 +14,9 @@ use wasmtime::{
 
 use super::references::{self, LibraryImport, ReferenceKind, SymbolReference};
 use super::symbols::{index_table, table_slot};
-use super::{LibraryResult, SymbolProvider, function_table};
-use crate::host::calls::abort_call;
+use super::{LibraryError, LibraryResult, SymbolProvider, function_table};
 use crate::host::heap;
+use crate::termination::abort_call;
 use crate::{Guest, GuestStop};
 
 /// The maximum number of globals, tags and stubs that the host creates for one instance's
@@ -82,7 +81,7 @@ pub async fn bind(
         Ok(instance) => instance,
         // This fails the whole call, rather than only the `dlopen`.
         Err(error) if error.is::<GuestStop>() => return Err(error),
-        Err(error) => return Ok(Err(format!("{error:#}"))),
+        Err(error) => return Ok(Err(LibraryError::Engine(error))),
     };
     let own =
         SymbolProvider { instance, memory_base: plan.memory_base, library: Some(plan.library) };
@@ -102,7 +101,7 @@ fn keep_references(
     caller: &mut Guest<'_>,
     own: SymbolProvider,
     plan: LibraryPlan,
-) -> Result<(), String> {
+) -> Result<(), LibraryError> {
     let recorded = references::record(caller, own, plan.got_entries, &plan.function_imports)?;
     caller.data_mut().libraries.loaded[plan.library].references = recorded;
     Ok(())
@@ -122,11 +121,11 @@ struct LibraryPlan {
 }
 
 impl LibraryPlan {
-    fn of(caller: &mut Guest<'_>, options: BindOptions) -> Result<Self, String> {
+    fn of(caller: &mut Guest<'_>, options: BindOptions) -> Result<Self, LibraryError> {
         let BindOptions { library, memory_base, lazy, dependencies, guest_resolves } = options;
         let libraries = &mut caller.data_mut().libraries;
         let new = libraries.loaded.get_mut(library).filter(|it| !it.bind_attempted);
-        let new = new.ok_or("the library is not loaded, or is already bound")?;
+        let new = new.ok_or(LibraryError::NotBindable)?;
         new.dependencies = dependencies;
         let (module, requirements) = (new.module.module.clone(), new.requirements.clone());
         let scope = libraries.scope(Some(library));
@@ -154,7 +153,7 @@ impl LibraryPlan {
         if !missing.is_empty() {
             let listed = missing[..missing.len().min(MAX_REPORTED_SYMBOLS)].join(", ");
             let more = if missing.len() > MAX_REPORTED_SYMBOLS { ", …" } else { "" };
-            return Err(format!("undefined symbol: {listed}{more}"));
+            return Err(LibraryError::Undefined(listed + more));
         }
         let table_range = (table_base, table_base + u64::from(requirements.table_size));
         Ok(Self {
@@ -171,12 +170,16 @@ impl LibraryPlan {
 }
 
 /// Grows the function table by `count` aligned slots, and returns the index of the first.
-fn reserve_table_slots(caller: &mut Guest<'_>, count: u32, align: u32) -> Result<u64, String> {
+fn reserve_table_slots(
+    caller: &mut Guest<'_>,
+    count: u32,
+    align: u32,
+) -> Result<u64, LibraryError> {
     let table = function_table(caller)?;
     let from = table.size(&*caller);
     let first = from.next_multiple_of(align.max(1).into());
     let more = first - from + u64::from(count);
-    let full = |_| format!("failed to grow the function table by {}", counted(count, "slot"));
+    let full = |_| LibraryError::TableGrowth(count);
     table.grow(caller.as_context_mut(), more, Ref::Func(None)).map_err(full)?;
     Ok(first)
 }
@@ -207,7 +210,7 @@ impl LibraryBinder<'_> {
         module: &str,
         name: &str,
         ty: ExternType,
-    ) -> Result<Option<Extern>, String> {
+    ) -> Result<Option<Extern>, LibraryError> {
         let found = match (module, ty) {
             ("GOT.mem" | "GOT.func", ExternType::Global(ty)) => {
                 return self.got_entry(caller, name, module == "GOT.func", ty).map(Some);
@@ -253,7 +256,7 @@ impl LibraryBinder<'_> {
         module: &str,
         name: &str,
         ty: FuncType,
-    ) -> Result<Extern, String> {
+    ) -> Result<Extern, LibraryError> {
         let is_function = |it: &Extern| matches!(it, Extern::Func(_));
         let own = self.module.get_export(name).filter(|_| module == "env");
         if matches!(own, Some(ExternType::Func(_))) {
@@ -301,7 +304,7 @@ impl LibraryBinder<'_> {
         caller: &mut Guest<'_>,
         name: &str,
         ty: FuncType,
-    ) -> Result<Extern, String> {
+    ) -> Result<Extern, LibraryError> {
         if let Some((_, found)) = self.placeholders.iter().find(|it| FuncType::eq(&it.0, &ty)) {
             return Ok(found.clone());
         }
@@ -317,10 +320,10 @@ impl LibraryBinder<'_> {
         name: &str,
         is_function: bool,
         ty: GlobalType,
-    ) -> Result<Extern, String> {
+    ) -> Result<Extern, LibraryError> {
         charge_host_object(caller)?;
         let global = Global::new(caller.as_context_mut(), ty, Val::I32(0));
-        let global = global.map_err(|error| format!("{name}: {error}"))?;
+        let global = global.map_err(|error| LibraryError::Symbol(name.to_owned(), error))?;
         let filter: fn(&Extern) -> bool = match is_function {
             true => |it| matches!(it, Extern::Func(_)),
             false => |it| matches!(it, Extern::Global(_)),
@@ -341,23 +344,23 @@ impl LibraryBinder<'_> {
 }
 
 /// Accounts for one more global, tag or stub.
-fn charge_host_object(caller: &mut Guest<'_>) -> Result<(), String> {
+fn charge_host_object(caller: &mut Guest<'_>) -> Result<(), LibraryError> {
     let state = caller.data_mut();
     state.libraries.host_objects += 1;
     if state.libraries.host_objects > MAX_HOST_OBJECTS {
-        return Err(format!("the function's libraries use more than {MAX_HOST_OBJECTS} symbols"));
+        return Err(LibraryError::TooManySymbols(MAX_HOST_OBJECTS));
     }
     if !state.memory_account.charge(HOST_OBJECT_SIZE) {
-        return Err("the node's guest memory budget is exhausted".into());
+        return Err(LibraryError::OutOfMemory);
     }
     Ok(())
 }
 
-fn const_global(caller: &mut Guest<'_>, value: u64) -> Result<Extern, String> {
+fn const_global(caller: &mut Guest<'_>, value: u64) -> Result<Extern, LibraryError> {
     let ty = GlobalType::new(ValType::I32, Mutability::Const);
     let value = u32::try_from(value).unwrap_or(u32::MAX).cast_signed();
     let created = Global::new(caller.as_context_mut(), ty, Val::I32(value));
-    created.map(Extern::Global).map_err(|error| error.to_string())
+    created.map(Extern::Global).map_err(LibraryError::Engine)
 }
 
 /// Returns an exception tag that the program does not define. All libraries share it.
@@ -365,18 +368,18 @@ fn shared_tag(
     caller: &mut Guest<'_>,
     name: &str,
     ty: &wasmtime::TagType,
-) -> Result<Extern, String> {
+) -> Result<Extern, LibraryError> {
     if let Some(tag) = caller.data().libraries.tags.get(name) {
         return Ok(Extern::Tag(*tag));
     }
     charge_host_object(caller)?;
-    let tag = Tag::new(caller.as_context_mut(), ty).map_err(|error| error.to_string())?;
+    let tag = Tag::new(caller.as_context_mut(), ty).map_err(LibraryError::Engine)?;
     caller.data_mut().libraries.tags.insert(name.to_owned(), tag);
     Ok(Extern::Tag(tag))
 }
 
 /// Creates a function that fails the call if it is called.
-fn undefined_stub(caller: &mut Guest<'_>, name: &str, ty: FuncType) -> Result<Func, String> {
+fn undefined_stub(caller: &mut Guest<'_>, name: &str, ty: FuncType) -> Result<Func, LibraryError> {
     charge_host_object(caller)?;
     let name = &name[..name.floor_char_boundary(MAX_REPORTED_NAME)];
     let detail =
@@ -400,7 +403,7 @@ fn fill_got(
     library: SymbolProvider,
     scope: &[SymbolProvider],
     got_entries: Vec<SymbolReference>,
-) -> Result<(), String> {
+) -> Result<(), LibraryError> {
     for SymbolReference { name, kind, global, .. } in got_entries {
         let is_function = matches!(kind, ReferenceKind::Pointer);
         let mut order = scope.to_vec();
@@ -418,9 +421,9 @@ fn fill_got(
             };
             break;
         }
-        let pointer = pointer.ok_or_else(|| format!("undefined symbol: {name}"))?;
+        let pointer = pointer.ok_or_else(|| LibraryError::Undefined(name.clone()))?;
         let set = global.set(caller.as_context_mut(), Val::I32(pointer.cast_signed()));
-        set.map_err(|error| format!("{name}: {error}"))?;
+        set.map_err(|error| LibraryError::Symbol(name.to_owned(), error))?;
     }
     Ok(())
 }
@@ -428,7 +431,7 @@ fn fill_got(
 fn initializers(
     caller: &mut Guest<'_>,
     own: SymbolProvider,
-) -> Result<LibraryInitializers, String> {
+) -> Result<LibraryInitializers, LibraryError> {
     let mut first = |names: &[&str]| {
         for name in names {
             let Some(Extern::Func(function)) = own.export(caller, name) else { continue };

@@ -15,6 +15,7 @@
 //! therefore stays loaded, and its data is reset if it is opened again.
 
 mod binding;
+mod error;
 mod references;
 mod symbols;
 
@@ -31,30 +32,25 @@ use wasmtime::{AsContextMut, Instance, Result, Tag};
 
 use self::references::{ResolveOutcome, SymbolReference};
 use super::Guest;
+use super::engine::MAX_NODE_LIBRARIES;
 use super::host::calls::suspend;
 use super::host::guest;
 use super::host::waits::block;
 use super::loader::ModuleLoader;
 use super::module::{ReadyModule, shared_memory};
 pub use binding::{BindOptions, bind};
+pub use error::LibraryError;
 pub use symbols::{SymbolScope, calling_library, find, symbol_at};
 
 /// The maximum number of libraries per instance. Each also counts towards [`MAX_NODE_LIBRARIES`].
 const MAX_LIBRARIES: usize = 256;
-/// The maximum number of libraries loaded by all instances on a node.
-pub const MAX_NODE_LIBRARIES: u32 = 8_192;
 /// In bytes.
 pub const MAX_LIBRARY_SIZE: usize = 64 << 20;
 /// Libraries larger than this many bytes are hashed off the guest workers.
 const MAX_INLINE_HASH: usize = 256 << 10;
 
-/// Each thread has its own function table, which would lack the entries that a library adds to
-/// another thread's.
-const THREADS_UNSUPPORTED: &str = "a program built with -pthread or -fopenmp cannot load libraries; \
-                            link the library statically, or build the program without threads";
-
 /// The inner error is the message for `dlerror`; the outer error fails the call.
-pub type LibraryResult<T> = Result<Result<T, String>>;
+pub type LibraryResult<T> = Result<Result<T, LibraryError>>;
 
 /// The libraries of one instance.
 pub struct LoadedLibraries {
@@ -234,8 +230,9 @@ pub fn resolve(
     reference: (usize, usize),
     object: Option<LinkedObject>,
     name: &str,
-) -> Result<ResolveOutcome, String> {
-    let provider = |object| caller.data().libraries.provider(object).ok_or("no such library");
+) -> Result<ResolveOutcome, LibraryError> {
+    let provider =
+        |object| caller.data().libraries.provider(object).ok_or(LibraryError::UnknownLibrary);
     let provider = object.map(provider).transpose()?;
     references::resolve(caller, reference, provider, name)
 }
@@ -243,11 +240,11 @@ pub fn resolve(
 /// Compiles a library unless it is cached, and returns its index. None of its code runs yet.
 pub async fn load(caller: &mut Guest<'_>, bytes: Vec<u8>) -> LibraryResult<usize> {
     if caller.data().thread.is_some() {
-        return Ok(Err(THREADS_UNSUPPORTED.into()));
+        return Ok(Err(LibraryError::ThreadedProgram));
     }
     let requirements = match LibraryRequirements::parse(&bytes) {
         Ok(requirements) => requirements,
-        Err(reason) => return Ok(Err(reason.to_string())),
+        Err(reason) => return Ok(Err(reason.into())),
     };
     let (hash, bytes) = hash_library(caller, bytes).await?;
     let modules = caller.data().libraries.modules.clone();
@@ -255,24 +252,22 @@ pub async fn load(caller: &mut Guest<'_>, bytes: Vec<u8>) -> LibraryResult<usize
         Some(ready) => ready,
         None => match block(caller, modules.load(hash, Some(bytes))).await {
             Ok(ready) => ready,
-            Err(error) => return Ok(Err(error.to_string())),
+            Err(error) => return Ok(Err(error.into())),
         },
     };
     if shared_memory(&module.module).is_some() {
-        return Ok(Err(
-            "the library was built with -pthread or -fopenmp; rebuild it without threads".into(),
-        ));
+        return Ok(Err(LibraryError::ThreadedLibrary));
     }
     let module = match modules.has_pool(caller.engine()) {
         true => module,
         false => match suspend(caller, Box::pin(modules.without_pool(&module))).await {
             Ok(ready) => ready,
-            Err(error) => return Ok(Err(error.to_string())),
+            Err(error) => return Ok(Err(error.into())),
         },
     };
     let resources = module.module.resources_required();
     if resources.num_memories > 0 || resources.num_tables > 0 {
-        return Ok(Err("the library defines its own memory or function table".into()));
+        return Ok(Err(LibraryError::OwnMemoryOrTable));
     }
     let libraries = &mut caller.data_mut().libraries;
     // Reuse the entry of an earlier load that failed before instantiation.
@@ -281,9 +276,10 @@ pub async fn load(caller: &mut Guest<'_>, bytes: Vec<u8>) -> LibraryResult<usize
         return Ok(Ok(existing));
     }
     if !libraries.try_reserve() {
-        return Ok(Err(format!(
-            "too many libraries; the limit is {MAX_LIBRARIES} per call and {MAX_NODE_LIBRARIES} per node"
-        )));
+        return Ok(Err(LibraryError::TooManyLibraries {
+            call: MAX_LIBRARIES,
+            node: MAX_NODE_LIBRARIES,
+        }));
     }
     libraries.loaded.push(LoadedLibrary {
         hash,
@@ -324,10 +320,8 @@ async fn hash_library(caller: &mut Guest<'_>, bytes: Vec<u8>) -> Result<(BlobHas
 }
 
 /// Returns the program's function table, which its libraries share.
-fn function_table(caller: &mut Guest<'_>) -> Result<wasmtime::Table, String> {
+fn function_table(caller: &mut Guest<'_>) -> Result<wasmtime::Table, LibraryError> {
     let program = caller.data().libraries.program;
     let table = program.and_then(|it| it.get_table(caller.as_context_mut(), FUNCTION_TABLE));
-    table.ok_or_else(|| {
-        "the program does not export its function table; link it with faasm-cc".into()
-    })
+    table.ok_or(LibraryError::NoFunctionTable)
 }

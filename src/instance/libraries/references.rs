@@ -6,8 +6,8 @@ use std::collections::HashMap;
 use faasm_rewrite::libraries::SLOT_PREFIX;
 use wasmtime::{AsContextMut, Extern, Func, FuncType, Global, Val};
 
-use super::SymbolProvider;
 use super::symbols::table_slot;
+use super::{LibraryError, SymbolProvider};
 use crate::Guest;
 
 /// An upper bound on the size of a [`SymbolReference`] without its name, in bytes.
@@ -54,7 +54,7 @@ pub fn record(
     own: SymbolProvider,
     mut references: Vec<SymbolReference>,
     imports: &HashMap<String, LibraryImport>,
-) -> Result<Vec<SymbolReference>, String> {
+) -> Result<Vec<SymbolReference>, LibraryError> {
     let module = own.instance.module(&*caller).clone();
     for export in module.exports() {
         let Some(name) = export.name().strip_prefix(SLOT_PREFIX) else { continue };
@@ -69,7 +69,7 @@ pub fn record(
     }
     let size = references.iter().map(|it| REFERENCE_SIZE + it.name.len() as u64).sum();
     if !caller.data_mut().memory_account.charge(size) {
-        return Err("the node's guest memory budget is exhausted".into());
+        return Err(LibraryError::OutOfMemory);
     }
     Ok(references)
 }
@@ -98,10 +98,10 @@ pub fn resolve(
     (library, index): (usize, usize),
     provider: Option<SymbolProvider>,
     name: &str,
-) -> Result<ResolveOutcome, String> {
+) -> Result<ResolveOutcome, LibraryError> {
     let loaded = caller.data().libraries.loaded.get(library);
     let reference = loaded.and_then(|it| it.references.get(index));
-    let reference = reference.ok_or("no such library or symbol reference")?;
+    let reference = reference.ok_or(LibraryError::UnknownReference)?;
     let (kind, global) = (reference.kind, reference.global);
     let (value, resolution) = match provider {
         None => (0, ResolveOutcome::Undefined),
@@ -111,7 +111,7 @@ pub fn resolve(
         },
     };
     let set = global.set(caller.as_context_mut(), Val::I32(value.cast_signed()));
-    set.map_err(|error| format!("{name}: {error}"))?;
+    set.map_err(|error| LibraryError::Symbol(name.to_owned(), error))?;
     Ok(resolution)
 }
 
@@ -121,7 +121,7 @@ fn definition(
     kind: ReferenceKind,
     provider: SymbolProvider,
     name: &str,
-) -> Result<Option<(u32, ResolveOutcome)>, String> {
+) -> Result<Option<(u32, ResolveOutcome)>, LibraryError> {
     let is_program = provider.library.is_none();
     Ok(match (kind, provider.export(caller, name)) {
         (ReferenceKind::Data, Some(Extern::Global(global))) => {

@@ -4,7 +4,7 @@ use faasm_rewrite::exports::HOST_PREFIX;
 use faasm_rewrite::preemption::BUDGET_EXPORT;
 use wasmtime::{AsContextMut, Extern, ExternType, Func, Global, Module, Ref, WasmBacktrace};
 
-use super::{LinkedObject, SymbolProvider, function_table};
+use super::{LibraryError, LinkedObject, SymbolProvider, function_table};
 use crate::Guest;
 
 /// Where to look up a symbol.
@@ -35,7 +35,7 @@ pub fn find(
     caller: &mut Guest<'_>,
     target: SymbolScope,
     name: &str,
-) -> Result<Option<u32>, String> {
+) -> Result<Option<u32>, LibraryError> {
     let libraries = &caller.data().libraries;
     let scope = match target {
         SymbolScope::Global => libraries.scope(None),
@@ -71,7 +71,7 @@ impl SymbolProvider {
     }
 
     /// Returns the pointer of an exported symbol.
-    pub fn pointer(self, caller: &mut Guest<'_>, name: &str) -> Result<Option<u32>, String> {
+    pub fn pointer(self, caller: &mut Guest<'_>, name: &str) -> Result<Option<u32>, LibraryError> {
         match self.export(caller, name) {
             Some(Extern::Func(function)) => {
                 table_slot(caller, function, self.library.is_none()).map(Some)
@@ -95,7 +95,7 @@ pub fn table_slot(
     caller: &mut Guest<'_>,
     function: Func,
     is_from_program: bool,
-) -> Result<u32, String> {
+) -> Result<u32, LibraryError> {
     let table = function_table(caller)?;
     if is_from_program && !caller.data().libraries.is_program_indexed {
         // This also scans the libraries' slots, which are already indexed.
@@ -107,7 +107,7 @@ pub fn table_slot(
     if let Some(slot) = caller.data().libraries.table_slots.get(&key) {
         return Ok(*slot);
     }
-    let full = |_| "the function table is full".to_owned();
+    let full = |_| LibraryError::TableFull;
     let index = table.grow(caller.as_context_mut(), 1, Ref::Func(Some(function))).map_err(full)?;
     let index = u32::try_from(index).unwrap_or(u32::MAX);
     caller.data_mut().libraries.table_slots.insert(key, index);
@@ -115,7 +115,7 @@ pub fn table_slot(
 }
 
 /// Records the table index of each function in `from..end`.
-pub fn index_table(caller: &mut Guest<'_>, from: u64, end: u64) -> Result<(), String> {
+pub fn index_table(caller: &mut Guest<'_>, from: u64, end: u64) -> Result<(), LibraryError> {
     let table = function_table(caller)?;
     for index in from..end {
         let Some(Ref::Func(Some(function))) = table.get(caller.as_context_mut(), index) else {
@@ -130,7 +130,7 @@ pub fn index_table(caller: &mut Guest<'_>, from: u64, end: u64) -> Result<(), St
 
 /// Returns the symbol at an address. An address below the table's size is taken as a function
 /// pointer.
-pub fn symbol_at(caller: &mut Guest<'_>, address: u32) -> Result<Option<SymbolInfo>, String> {
+pub fn symbol_at(caller: &mut Guest<'_>, address: u32) -> Result<Option<SymbolInfo>, LibraryError> {
     let table = function_table(caller)?;
     let libraries = &caller.data().libraries;
     let program = libraries.scope(None).into_iter().filter(|it| it.library.is_none());

@@ -13,6 +13,22 @@ use super::rules::{self, NetworkProtocol, NetworkRule, NetworkTarget};
 /// The maximum number of remembered lookup results. The oldest are evicted first.
 const MAX_RESOLVED: usize = 1024;
 
+/// Whose rules deny an action, and the rule that would allow it.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum AccessDenied {
+    #[error(
+        "{action} denied: the function has no network rule that allows it; add one with `faasm \
+         config {key} --net {rule}`"
+    )]
+    Function { action: String, rule: String, key: String },
+    #[error(
+        "{action} denied: user {user} has no network rule that allows it; an admin can add one \
+         with `faasm user set {user} --net {rule}`, or for all users with the setting \
+         function.network"
+    )]
+    User { action: String, rule: String, user: String },
+}
+
 /// The access rules of one call. A destination must be allowed for both its function and its user.
 #[derive(Clone)]
 pub struct NetworkAccess {
@@ -42,14 +58,14 @@ impl NetworkAccess {
     }
 
     /// Checks whether a name may be resolved. The error explains the denial.
-    pub fn check_name(&self, name: &str) -> Result<(), String> {
+    pub fn check_name(&self, name: &str) -> Result<(), AccessDenied> {
         self.check_host_name(name, "PORT")
     }
 
     /// Like [`Self::check_name`], with the port to suggest in the explanation.
-    pub fn check_host_name(&self, name: &str, port: impl Display) -> Result<(), String> {
+    pub fn check_host_name(&self, name: &str, port: impl Display) -> Result<(), AccessDenied> {
         let allows = |rules: &[NetworkRule]| rules::allows_lookup(rules, name);
-        self.decide(allows, format_args!("lookup of {name} denied"), format_args!("{name}:{port}"))
+        self.decide(allows, format_args!("lookup of {name}"), format_args!("{name}:{port}"))
     }
 
     /// Records the addresses to which a name resolved, so that rules for the name apply to them.
@@ -72,7 +88,7 @@ impl NetworkAccess {
         address: SocketAddr,
         protocol: NetworkProtocol,
         is_local: bool,
-    ) -> Result<(), String> {
+    ) -> Result<(), AccessDenied> {
         let ip = rules::canonical_ip(address.ip());
         let lookups = self.resolved.iter().filter(|(found, _)| *found == ip);
         let names: Vec<&str> = lookups.map(|(_, name)| &**name).collect();
@@ -85,7 +101,7 @@ impl NetworkAccess {
             NetworkProtocol::Tcp => destination.to_string(),
             NetworkProtocol::Udp => format!("{destination}/udp"),
         };
-        self.decide(allows, format_args!("connection to {destination} ({protocol}) denied"), rule)
+        self.decide(allows, format_args!("connection to {destination} ({protocol})"), rule)
     }
 
     /// Checks a TCP connection to `address`, to which `name` resolved. Recorded lookups do not
@@ -95,7 +111,7 @@ impl NetworkAccess {
         name: Option<&str>,
         address: SocketAddr,
         is_local: bool,
-    ) -> Result<(), String> {
+    ) -> Result<(), AccessDenied> {
         let (ip, port) = (rules::canonical_ip(address.ip()), address.port());
         let target = NetworkTarget {
             names: name.as_slice(),
@@ -110,29 +126,22 @@ impl NetworkAccess {
             None => SocketAddr::new(ip, port).to_string(),
         };
         let allows = |rules: &[NetworkRule]| rules::allows(rules, &target);
-        self.decide(allows, format_args!("connection to {rule} (tcp) denied"), &rule)
+        self.decide(allows, format_args!("connection to {rule} (tcp)"), &rule)
     }
 
     fn decide(
         &self,
         allows: impl Fn(&[NetworkRule]) -> bool,
-        denial: impl Display,
+        action: impl Display,
         rule: impl Display,
-    ) -> Result<(), String> {
+    ) -> Result<(), AccessDenied> {
         if !allows(&self.function_rules) {
-            return Err(format!(
-                "{denial}: the function has no network rule that allows it; add one \
-                 with `faasm config {key} --net {rule}`",
-                key = self.key
-            ));
+            let (action, rule) = (action.to_string(), rule.to_string());
+            return Err(AccessDenied::Function { action, rule, key: self.key.to_string() });
         }
         if self.user_rules.as_ref().is_some_and(|rules| !allows(rules)) {
-            return Err(format!(
-                "{denial}: user {user} has no network rule that allows it; an admin can \
-                 add one with `faasm user set {user} --net {rule}`, or for all users with the \
-                 setting function.network",
-                user = self.key.user
-            ));
+            let (action, rule) = (action.to_string(), rule.to_string());
+            return Err(AccessDenied::User { action, rule, user: self.key.user.to_string() });
         }
         Ok(())
     }
@@ -149,16 +158,17 @@ mod tests {
         NetworkAccess::new("alice/f".parse().unwrap(), &function, Some(user), nodes)
     }
 
-    fn tcp(access: &NetworkAccess, address: &str) -> Result<(), String> {
+    fn tcp(access: &NetworkAccess, address: &str) -> Result<(), AccessDenied> {
         access.check(address.parse().unwrap(), NetworkProtocol::Tcp, false)
     }
 
     #[test]
     fn both_the_function_and_its_user_must_be_allowed() {
-        let message = tcp(&access(&[], None), "192.0.2.1:443").unwrap_err();
+        let message = tcp(&access(&[], None), "192.0.2.1:443").unwrap_err().to_string();
         assert!(message.contains("faasm config alice/f --net 192.0.2.1:443`"), "{message}");
         assert_eq!(tcp(&access(&["*:443"], None), "192.0.2.1:443"), Ok(()));
-        let message = tcp(&access(&["*:443"], Some(&["*:80"])), "[2001:db8::1]:443").unwrap_err();
+        let message =
+            tcp(&access(&["*:443"], Some(&["*:80"])), "[2001:db8::1]:443").unwrap_err().to_string();
         assert!(message.contains("faasm user set alice --net [2001:db8::1]:443`"), "{message}");
         assert!(tcp(&access(&["*:443"], Some(&[])), "192.0.2.1:443").is_err());
         let own = access(&["127.0.0.1:80"], None);
@@ -194,9 +204,9 @@ mod tests {
         let name = Some("api.example.org");
         assert_eq!(check(name, "192.0.2.1:443"), Ok(()));
         assert!(check(None, "192.0.2.1:443").is_err());
-        let message = check(name, "192.0.2.1:8443").unwrap_err();
+        let message = check(name, "192.0.2.1:8443").unwrap_err().to_string();
         assert!(message.contains("--net api.example.org:8443`"), "{message}");
-        let message = check(name, "127.0.0.1:443").unwrap_err();
+        let message = check(name, "127.0.0.1:443").unwrap_err().to_string();
         assert!(message.contains("--net 127.0.0.1:443`"), "{message}");
     }
 
@@ -212,7 +222,7 @@ mod tests {
     fn lookups_require_a_matching_rule() {
         let access = access(&["api.example.org:443", "10.0.0.1:1"], None);
         assert_eq!(access.check_name("api.example.org"), Ok(()));
-        let message = access.check_name("secret.evil.net").unwrap_err();
+        let message = access.check_name("secret.evil.net").unwrap_err().to_string();
         assert!(message.contains("--net secret.evil.net:PORT"), "{message}");
     }
 }

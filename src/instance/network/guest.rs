@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use rustix::io::Errno;
 use rustix::net::SocketType;
 
-use super::access::NetworkAccess;
+use super::access::{AccessDenied, NetworkAccess};
 use super::http_client::{CallRequests, HttpConnector, TaskRuntimes};
 use super::local::{effective_destination, is_local};
 use super::rules::NetworkProtocol;
@@ -207,7 +207,7 @@ impl GuestNetwork {
         })
     }
 
-    fn deny(&mut self, reason: String) -> NetworkDenial {
+    fn deny(&mut self, reason: AccessDenied) -> NetworkDenial {
         self.node.metrics.denied.increment(1);
         let log_line = self.should_log_denial().then(|| format!("faasm: {reason}\n"));
         NetworkDenial { error: Errno::ACCESS, log_line }

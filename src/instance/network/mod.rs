@@ -17,16 +17,16 @@
 //! Rules are checked against the exact address that the socket connects to. Names are resolved
 //! once, beforehand, so DNS rebinding cannot bypass a rule.
 
-pub mod access;
-pub mod errors;
-pub mod guest;
-pub mod http_client;
+pub(crate) mod access;
+pub(crate) mod errors;
+pub(crate) mod guest;
+pub(crate) mod http_client;
 mod local;
 mod readiness;
-pub mod resolve;
+pub(crate) mod resolve;
 pub mod rules;
-pub mod socket;
-pub mod usage;
+pub(crate) mod socket;
+pub(crate) mod usage;
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ use faasm_config::FunctionOptions;
 use faasm_util::quota::MappingQuota;
 
 use http_client::HttpClient;
-use rules::NetworkRule;
+use rules::{InvalidNetworkRule, NetworkRule};
 use usage::{NetworkMetrics, UserRateLimiters};
 
 /// The maximum number of concurrent name lookups on a node. Each occupies a thread of the blocking
@@ -67,7 +67,7 @@ pub struct NodeNetwork {
 
 impl NodeNetwork {
     /// Fails if the settings contain an invalid rule.
-    pub fn new(options: &FunctionOptions) -> Result<Arc<Self>, String> {
+    pub fn new(options: &FunctionOptions) -> Result<Arc<Self>, InvalidNetworkRule> {
         let sockets = MappingQuota::new(options.sockets);
         let lookups = MappingQuota::new(MAX_LOOKUPS);
         let metrics = Arc::new(NetworkMetrics::register());

@@ -238,23 +238,27 @@ impl NetworkRule {
     }
 
     /// Parses a list of rules. The error names the first invalid one.
-    pub fn parse_all<T: AsRef<str>>(texts: &[T]) -> Result<Vec<Self>, String> {
+    pub fn parse_all<T: AsRef<str>>(texts: &[T]) -> Result<Vec<Self>, InvalidNetworkRule> {
         texts.iter().map(|text| text.as_ref().parse()).collect()
     }
 }
 
-impl FromStr for NetworkRule {
-    type Err = String;
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "invalid network rule `{text}`: {reason}; expected HOST:PORT, such as api.example.org:443, \
+     *.example.org:443, 10.1.0.0/16:5432/udp, [2001:db8::]/32:* or *:443"
+)]
+pub struct InvalidNetworkRule {
+    text: String,
+    reason: &'static str,
+}
 
-    fn from_str(text: &str) -> Result<Self, String> {
-        let invalid = |reason: &str| {
-            let text: String = text.chars().take(MAX_NAME).collect();
-            format!(
-                "invalid network rule `{text}`: {reason}; expected HOST:PORT, such as \
-                 api.example.org:443, *.example.org:443, 10.1.0.0/16:5432/udp, [2001:db8::]/32:* \
-                 or *:443"
-            )
-        };
+impl FromStr for NetworkRule {
+    type Err = InvalidNetworkRule;
+
+    fn from_str(text: &str) -> Result<Self, InvalidNetworkRule> {
+        let invalid =
+            |reason| InvalidNetworkRule { text: text.chars().take(MAX_NAME).collect(), reason };
         let rule = text.trim().to_ascii_lowercase();
         let (rest, protocol) = match rule.rsplit_once('/') {
             Some((rest, "tcp")) => (rest, Some(NetworkProtocol::Tcp)),

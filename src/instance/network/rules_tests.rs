@@ -260,7 +260,7 @@ fn invalid_rules_are_rejected_with_the_expected_syntax() {
         &long,
     ];
     for text in bad {
-        let reason = text.parse::<NetworkRule>().expect_err(text);
+        let reason = text.parse::<NetworkRule>().expect_err(text).to_string();
         assert!(reason.contains("HOST:PORT"), "{reason}");
     }
 }

@@ -1,49 +1,121 @@
-//! Holds one image for each hash, within the node's budget for snapshots.
+//! Loads snapshots, and holds one image for each hash, within the node's budget for snapshots.
 //!
 //! The guaranteed part of the budget is an LRU cache. Evicting a snapshot drops its idle instances,
 //! so that only running calls keep it. Until they complete, it stays charged and can be found again.
 
-use std::collections::{HashMap, HashSet};
-use std::sync::atomic::Ordering;
-use std::sync::{Arc, Weak};
+use std::collections::HashSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Once};
 
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::BlobHash;
 use faasm_util::budget::{ByteBudget, ByteShare};
+use faasm_wire::cipher::{CipherKey, IMAGE_CONTEXT};
 use parking_lot::Mutex;
+use tokio::runtime::Handle;
 
-use super::Snapshot;
+use super::FunctionSnapshot;
+use super::format::DecodedFunctionSnapshot;
 use super::idle::IdleInstances;
-use crate::cache::SizedCache;
+use crate::cache::{LoadingCache, SharedLoad};
+use crate::loader::ModuleLoader;
+use crate::memory::image::{IMAGE_PAGE, MemoryImage};
+use crate::memory::image_layout::ImageLayout;
+use crate::module::ReadyModule;
 
-/// All methods except [`Self::get`] may block while they free memory.
-pub struct SnapshotCache {
-    recent: SizedCache<Snapshot>,
-    /// Includes the snapshots that were evicted but are still in use.
-    loaded: Mutex<HashMap<BlobHash, Weak<Snapshot>>>,
+/// Each cached snapshot counts as at least this many bytes, which limits the descriptors and
+/// mappings of the cache.
+const MIN_CACHE_WEIGHT: usize = 1 << 20;
+
+/// All methods except [`Self::get`] and [`Self::load`] may block while they free memory.
+pub struct FunctionSnapshotCache {
+    recent: Arc<LoadingCache<FunctionSnapshot, CallError>>,
+    /// Keeps an outdated view of the cache from overwriting a newer one.
+    releasing: Mutex<()>,
+    modules: Arc<ModuleLoader>,
     budget: Arc<ByteBudget>,
     idle: Arc<IdleInstances>,
+    control: Handle,
 }
 
-impl SnapshotCache {
-    pub fn new(budget: Arc<ByteBudget>, idle: Arc<IdleInstances>) -> Arc<Self> {
-        let recent = SizedCache::new(budget.guaranteed() as usize);
-        Arc::new(Self { recent, loaded: Mutex::default(), budget, idle })
+impl FunctionSnapshotCache {
+    pub fn new(
+        modules: Arc<ModuleLoader>,
+        budget: Arc<ByteBudget>,
+        idle: Arc<IdleInstances>,
+        control: Handle,
+    ) -> Arc<Self> {
+        let recent = LoadingCache::new(budget.guaranteed() as usize, control.clone(), failed);
+        Arc::new(Self { recent, releasing: Mutex::default(), modules, budget, idle, control })
     }
 
-    pub(super) fn get(&self, hash: &BlobHash) -> Option<Arc<Snapshot>> {
+    pub fn get(&self, hash: &BlobHash) -> Option<Arc<FunctionSnapshot>> {
         self.recent.get(hash)
     }
 
+    /// Loads a snapshot of `module`, whose hash is `wasm`.
+    pub fn load(
+        self: &Arc<Self>,
+        (hash, image_key): (BlobHash, &str),
+        (wasm, module): (BlobHash, Arc<ReadyModule>),
+    ) -> SharedLoad<FunctionSnapshot, CallError> {
+        let key = (!image_key.is_empty()).then(|| image_key.parse::<CipherKey>().map_err(failed));
+        let (this, control) = (self.clone(), self.control.clone());
+        self.recent.load(hash, async move {
+            let cache = this.clone();
+            let in_use = control.spawn_blocking(move || cache.readmit(hash)).await;
+            if let Some(snapshot) = in_use.map_err(failed)? {
+                return Ok(snapshot);
+            }
+            let bytes = this.modules.fetch_blob(hash).await;
+            let mut bytes = bytes.map_err(|error| load_error(Errno::Unavailable, error))?;
+            let module = this.modules.without_pool(&module).await.map_err(failed)?;
+            let prepare = move || {
+                if let Some(key) = key.transpose()? {
+                    bytes = key.decrypt(IMAGE_CONTEXT, &bytes).map_err(failed)?.into();
+                }
+                this.build(
+                    hash,
+                    DecodedFunctionSnapshot::decode(&bytes, wasm).map_err(failed)?,
+                    module,
+                )
+            };
+            control.spawn_blocking(prepare).await.map_err(failed)?
+        })
+    }
+
+    fn build(
+        &self,
+        hash: BlobHash,
+        decoded: DecodedFunctionSnapshot<'_>,
+        module: Arc<ReadyModule>,
+    ) -> Result<Arc<FunctionSnapshot>, CallError> {
+        let layout = ImageLayout::new(decoded.pages.iter().map(|(index, _)| index * IMAGE_PAGE));
+        let memory = self.reserve(layout.file_size().max(MIN_CACHE_WEIGHT))?;
+        let image = MemoryImage::new(decoded.memory_size, layout, &decoded.pages);
+        let snapshot = Arc::new(FunctionSnapshot {
+            module,
+            monotonic_ns: decoded.monotonic_ns,
+            clock_observed: Once::new(),
+            image: image.map_err(failed)?,
+            globals: decoded.globals,
+            free_ranges: decoded.free_ranges,
+            is_evicted: AtomicBool::new(false),
+            _memory: memory,
+        });
+        self.insert(hash, &snapshot);
+        Ok(snapshot)
+    }
+
     /// Caches an evicted snapshot again, if a call still uses it.
-    pub(super) fn readmit(&self, hash: BlobHash) -> Option<Arc<Snapshot>> {
-        let snapshot = self.loaded.lock().get(&hash)?.upgrade()?;
+    fn readmit(&self, hash: BlobHash) -> Option<Arc<FunctionSnapshot>> {
+        let snapshot = self.recent.get_loaded(&hash)?;
         self.insert(hash, &snapshot);
         Some(snapshot)
     }
 
     /// Reserves the memory for a new image, after evicting the images that it displaces.
-    pub(super) fn reserve(&self, bytes: usize) -> Result<ByteShare, CallError> {
+    fn reserve(&self, bytes: usize) -> Result<ByteShare, CallError> {
         self.recent.evict_for(bytes);
         self.release_evicted();
         self.budget.share(bytes as u64).ok_or_else(|| {
@@ -56,27 +128,31 @@ impl SnapshotCache {
         })
     }
 
-    pub(super) fn insert(&self, hash: BlobHash, snapshot: &Arc<Snapshot>) {
-        self.loaded.lock().insert(hash, Arc::downgrade(snapshot));
-        self.recent.put(hash, snapshot.clone());
+    fn insert(&self, hash: BlobHash, snapshot: &Arc<FunctionSnapshot>) {
+        self.recent.put(hash, snapshot.clone(), snapshot.image.file_size().max(MIN_CACHE_WEIGHT));
         self.release_evicted();
     }
 
     /// Evicts all other snapshots.
-    pub(super) fn retain(&self, needed: &HashSet<BlobHash>) {
+    pub fn retain(&self, needed: &HashSet<BlobHash>) {
         self.recent.retain(|hash| needed.contains(hash));
         self.release_evicted();
     }
 
     /// Must follow every change of `recent`.
     fn release_evicted(&self) {
-        let mut loaded = self.loaded.lock();
-        let cached: HashSet<BlobHash> = self.recent.keys().into_iter().collect();
-        loaded.retain(|hash, snapshot| {
-            let Some(snapshot) = snapshot.upgrade() else { return false };
-            snapshot.is_evicted.store(!cached.contains(hash), Ordering::Relaxed);
-            true
-        });
+        let _releasing = self.releasing.lock();
+        for (snapshot, is_evicted) in self.recent.all_loaded() {
+            snapshot.is_evicted.store(is_evicted, Ordering::Relaxed);
+        }
         self.idle.drop_evicted();
     }
+}
+
+fn load_error(code: Errno, error: impl std::fmt::Display) -> CallError {
+    CallError::new(code, format!("failed to load the function's snapshot: {error}"))
+}
+
+fn failed(error: impl std::fmt::Display) -> CallError {
+    load_error(Errno::Failed, error)
 }

@@ -7,7 +7,7 @@ use faasm_rewrite::exports;
 use faasm_wire::function::FunctionLimits;
 use wasmtime::{Global, Instance, Result, Store, Val, bail, format_err};
 
-use super::format::{DecodedSnapshot, append_page};
+use super::format::{DecodedFunctionSnapshot, append_page};
 use super::obstacles::{self, unrestorable};
 use crate::memory::image::{IMAGE_PAGE, ZERO_PAGE, exclusive_memory};
 use crate::module::ReadyModule;
@@ -43,8 +43,13 @@ pub async fn capture(
         globals.push((index, to_bits(global.get(&mut *store))?));
     }
     let monotonic_ns = store.data().host.clock().monotonic();
-    let header =
-        DecodedSnapshot { monotonic_ns, memory_size, globals, free_ranges, pages: Vec::new() };
+    let header = DecodedFunctionSnapshot {
+        monotonic_ns,
+        memory_size,
+        globals,
+        free_ranges,
+        pages: Vec::new(),
+    };
     let mut bytes = header.encode(store.data().call.entry.wasm);
     for first in (0..size / IMAGE_PAGE).step_by(PAGES_PER_STEP) {
         let pages = exclusive_memory(store)?.as_chunks::<IMAGE_PAGE>().0;

@@ -5,7 +5,7 @@ use faasm_rewrite::snapshots::{GLOBAL_PREFIX, INITIALIZERS, MARKER};
 use wasmtime::{ExternType, ModuleExport};
 
 /// The exports of a module that qualifies.
-pub struct SnapshotExports {
+pub struct FunctionSnapshotExports {
     /// `_faasm_initialize` and `_faasm_main`: the parts of `_start` before and from `main`.
     pub initialize: Option<ModuleExport>,
     pub main: Option<ModuleExport>,
@@ -17,7 +17,7 @@ pub struct SnapshotExports {
     pub globals: Vec<(u32, ModuleExport)>,
 }
 
-impl SnapshotExports {
+impl FunctionSnapshotExports {
     /// Returns `None` if the module does not qualify.
     pub fn of(module: &wasmtime::Module) -> Option<Box<Self>> {
         module.get_export_index(MARKER)?;

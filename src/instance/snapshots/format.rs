@@ -24,7 +24,7 @@ const MAGIC: &[u8; 8] = b"faasmimg";
 const VERSION: u32 = 1;
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub enum SnapshotFormatError {
+pub enum FunctionSnapshotFormatError {
     #[error("it is damaged")]
     Damaged,
     #[error("it has format version {0}, which this node does not support; upgrade the node")]
@@ -34,7 +34,7 @@ pub enum SnapshotFormatError {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub struct DecodedSnapshot<'a> {
+pub struct DecodedFunctionSnapshot<'a> {
     /// The last time that the initialization can have read from the monotonic clock.
     pub monotonic_ns: u64,
     /// In bytes, a multiple of the WebAssembly page size.
@@ -44,7 +44,7 @@ pub struct DecodedSnapshot<'a> {
     pub pages: Vec<(usize, &'a ImagePage)>,
 }
 
-impl<'a> DecodedSnapshot<'a> {
+impl<'a> DecodedFunctionSnapshot<'a> {
     /// Encodes it. Further pages can be added with [`append_page`].
     pub fn encode(&self, wasm: BlobHash) -> Vec<u8> {
         let count = |len: usize| u32::try_from(len).expect("the count fits").to_le_bytes();
@@ -64,15 +64,15 @@ impl<'a> DecodedSnapshot<'a> {
     }
 
     /// Decodes a snapshot of the module `wasm`.
-    pub fn decode(bytes: &'a [u8], wasm: BlobHash) -> Result<Self, SnapshotFormatError> {
+    pub fn decode(bytes: &'a [u8], wasm: BlobHash) -> Result<Self, FunctionSnapshotFormatError> {
         let mut reader = FieldReader(bytes);
         require(reader.take()? == MAGIC)?;
         match reader.u32()? {
             VERSION => {}
-            other => return Err(SnapshotFormatError::Version(other)),
+            other => return Err(FunctionSnapshotFormatError::Version(other)),
         }
         if *reader.take()? != wasm.0 {
-            return Err(SnapshotFormatError::OtherModule);
+            return Err(FunctionSnapshotFormatError::OtherModule);
         }
         let (monotonic_ns, size) = (reader.u64()?, reader.u64()?);
         require(size <= FunctionLimits::MAX_MEMORY && size.is_multiple_of(PAGE))?;
@@ -104,24 +104,25 @@ pub fn append_page(bytes: &mut Vec<u8>, index: usize, page: &ImagePage) {
     bytes.extend_from_slice(page);
 }
 
-fn require(condition: bool) -> Result<(), SnapshotFormatError> {
-    condition.then_some(()).ok_or(SnapshotFormatError::Damaged)
+fn require(condition: bool) -> Result<(), FunctionSnapshotFormatError> {
+    condition.then_some(()).ok_or(FunctionSnapshotFormatError::Damaged)
 }
 
 struct FieldReader<'a>(&'a [u8]);
 
 impl<'a> FieldReader<'a> {
-    fn take<const N: usize>(&mut self) -> Result<&'a [u8; N], SnapshotFormatError> {
-        let (field, rest) = self.0.split_first_chunk().ok_or(SnapshotFormatError::Damaged)?;
+    fn take<const N: usize>(&mut self) -> Result<&'a [u8; N], FunctionSnapshotFormatError> {
+        let (field, rest) =
+            self.0.split_first_chunk().ok_or(FunctionSnapshotFormatError::Damaged)?;
         self.0 = rest;
         Ok(field)
     }
 
-    fn u32(&mut self) -> Result<u32, SnapshotFormatError> {
+    fn u32(&mut self) -> Result<u32, FunctionSnapshotFormatError> {
         Ok(u32::from_le_bytes(*self.take()?))
     }
 
-    fn u64(&mut self) -> Result<u64, SnapshotFormatError> {
+    fn u64(&mut self) -> Result<u64, FunctionSnapshotFormatError> {
         Ok(u64::from_le_bytes(*self.take()?))
     }
 }
@@ -133,8 +134,8 @@ mod tests {
     const WASM: BlobHash = BlobHash([9; 32]);
     const CONTENTS: ImagePage = [7; IMAGE_PAGE];
 
-    fn snapshot() -> DecodedSnapshot<'static> {
-        DecodedSnapshot {
+    fn snapshot() -> DecodedFunctionSnapshot<'static> {
+        DecodedFunctionSnapshot {
             monotonic_ns: 6,
             memory_size: 3 << 16,
             globals: vec![(2, 5)],
@@ -159,19 +160,19 @@ mod tests {
         ]
         .concat();
         assert_eq!(snapshot().encode(WASM), expected);
-        assert_eq!(DecodedSnapshot::decode(&expected, WASM), Ok(snapshot()));
-        let other = DecodedSnapshot::decode(&expected, BlobHash([8; 32]));
-        assert_eq!(other, Err(SnapshotFormatError::OtherModule));
+        assert_eq!(DecodedFunctionSnapshot::decode(&expected, WASM), Ok(snapshot()));
+        let other = DecodedFunctionSnapshot::decode(&expected, BlobHash([8; 32]));
+        assert_eq!(other, Err(FunctionSnapshotFormatError::OtherModule));
     }
 
     #[test]
     fn whatever_is_accepted_lies_within_the_memory() {
         let bytes = snapshot().encode(WASM);
-        assert!(DecodedSnapshot::decode(&bytes[..bytes.len() - 1], WASM).is_err());
+        assert!(DecodedFunctionSnapshot::decode(&bytes[..bytes.len() - 1], WASM).is_err());
         for (at, value) in (0..bytes.len() - IMAGE_PAGE).flat_map(|at| [(at, 0), (at, 0xff)]) {
             let mut changed = bytes.clone();
             changed[at] = value;
-            let Ok(decoded) = DecodedSnapshot::decode(&changed, WASM) else { continue };
+            let Ok(decoded) = DecodedFunctionSnapshot::decode(&changed, WASM) else { continue };
             let size = decoded.memory_size;
             assert!(decoded.pages.iter().all(|(index, _)| (index + 1) * IMAGE_PAGE <= size));
             assert!(decoded.free_ranges.iter().all(|range| range.end <= size as u64));

@@ -14,7 +14,7 @@ use futures_util::future::{BoxFuture, ready};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
-use super::Snapshot;
+use super::FunctionSnapshot;
 use crate::task::{CallDescription, CallHost, ChainTarget};
 use crate::wasm_instance::WasmInstance;
 
@@ -23,7 +23,7 @@ use crate::wasm_instance::WasmInstance;
 const IDLE_PER_WORKER: usize = 16;
 
 struct IdleInstance {
-    snapshot: Arc<Snapshot>,
+    snapshot: Arc<FunctionSnapshot>,
     /// Two users may have the same snapshot, but never the same instance.
     user: Name,
     instance: WasmInstance,
@@ -52,7 +52,7 @@ impl IdleInstances {
         Arc::new(Self { instances: Mutex::default(), limit, budget, control })
     }
 
-    pub fn take(&self, snapshot: &Arc<Snapshot>, user: &Name) -> Option<WasmInstance> {
+    pub fn take(&self, snapshot: &Arc<FunctionSnapshot>, user: &Name) -> Option<WasmInstance> {
         let mut instances = self.instances.lock();
         let matches = |it: &IdleInstance| Arc::ptr_eq(&it.snapshot, snapshot) && it.user == *user;
         let position = instances.iter().rposition(matches)?;

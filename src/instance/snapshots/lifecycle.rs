@@ -11,7 +11,7 @@ use wasmtime::{Instance, ModuleExport, Result};
 use super::capture::capture;
 use super::idle::DetachedHost;
 use super::restore::{RestoredState, map_image};
-use super::{Snapshot, obstacles};
+use super::{FunctionSnapshot, obstacles};
 use crate::module::{ModuleExports, ReadyModule};
 use crate::state::InstanceState;
 use crate::termination::GuestStop;
@@ -64,7 +64,10 @@ impl WasmInstance {
     }
 
     /// Creates an instance in the state of a snapshot.
-    pub(crate) async fn restore(&mut self, snapshot: Arc<Snapshot>) -> Result<Instance, CallError> {
+    pub(crate) async fn restore(
+        &mut self,
+        snapshot: Arc<FunctionSnapshot>,
+    ) -> Result<Instance, CallError> {
         let instance = self.instantiate().await?;
         let restored = map_image(&mut self.store, &snapshot)
             .and_then(|()| RestoredState::new(&mut self.store, snapshot, instance));
@@ -74,7 +77,10 @@ impl WasmInstance {
 
     /// Does the same for the main thread of a call with threads. The image is mapped first, so that
     /// the module finds its memory initialized, as it does for any later thread.
-    pub(crate) async fn restore_thread(&mut self, snapshot: Arc<Snapshot>) -> Result<Instance> {
+    pub(crate) async fn restore_thread(
+        &mut self,
+        snapshot: Arc<FunctionSnapshot>,
+    ) -> Result<Instance> {
         self.store.data_mut().acquire_resources().await;
         let mapped = map_image(&mut self.store, &snapshot);
         self.store.data_mut().release_resources();
@@ -125,7 +131,7 @@ impl WasmInstance {
 
     /// Returns a detached instance to its snapshot. Returns that, the instance's user and its
     /// resident bytes, unless the instance must be dropped.
-    pub(super) fn reset(&mut self) -> Option<(Arc<Snapshot>, Name, u64)> {
+    pub(super) fn reset(&mut self) -> Option<(Arc<FunctionSnapshot>, Name, u64)> {
         let restored = self.restored.as_mut()?;
         let resident = restored.reset(&mut self.store).unwrap_or_else(|error| {
             tracing::warn!(%error, "failed to reset an instance to its snapshot; dropping it");

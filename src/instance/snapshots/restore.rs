@@ -5,7 +5,7 @@ use std::sync::Arc;
 use faasm_util::memfd::PAGE;
 use wasmtime::{Global, Instance, Memory, Result, Store, Val, format_err};
 
-use super::Snapshot;
+use super::FunctionSnapshot;
 use super::capture::{from_bits, mutable_globals};
 use crate::memory::image::exclusive_memory;
 use crate::state::InstanceState;
@@ -20,7 +20,7 @@ const TRIM_INTERVAL: u32 = 64;
 
 /// Grows a new instance's memory and maps the image over it. The caller must hold the call's
 /// resources.
-pub fn map_image(store: &mut Store<InstanceState>, snapshot: &Snapshot) -> Result<()> {
+pub fn map_image(store: &mut Store<InstanceState>, snapshot: &FunctionSnapshot) -> Result<()> {
     let initial = exclusive_memory(store)?.len();
     let mismatch = || format_err!("the snapshot does not fit the module's memory");
     let pages = snapshot.image.size().checked_sub(initial).ok_or_else(mismatch)? as u64 / PAGE;
@@ -37,7 +37,7 @@ pub fn map_image(store: &mut Store<InstanceState>, snapshot: &Snapshot) -> Resul
 }
 
 /// Accounts for the snapshot's memory, of which `charged` bytes are already counted.
-fn charge(state: &mut InstanceState, snapshot: &Snapshot, charged: u64) -> Result<()> {
+fn charge(state: &mut InstanceState, snapshot: &FunctionSnapshot, charged: u64) -> Result<()> {
     let free: u64 = snapshot.free_ranges.iter().map(|range| range.end - range.start).sum();
     let private = (snapshot.image.size() as u64 - free).saturating_sub(charged);
     if !state.memory_account.add_private(private) {
@@ -50,7 +50,7 @@ fn charge(state: &mut InstanceState, snapshot: &Snapshot, charged: u64) -> Resul
 
 /// What an instance needs to return to its snapshot.
 pub struct RestoredState {
-    pub snapshot: Arc<Snapshot>,
+    pub snapshot: Arc<FunctionSnapshot>,
     instance: Instance,
     /// `None` if threads share the memory.
     memory: Option<Memory>,
@@ -63,7 +63,7 @@ impl RestoredState {
     /// Sets the globals of a new instance, after [`map_image`].
     pub fn new(
         store: &mut Store<InstanceState>,
-        snapshot: Arc<Snapshot>,
+        snapshot: Arc<FunctionSnapshot>,
         instance: Instance,
     ) -> Result<Box<Self>> {
         let mut globals = Vec::new();

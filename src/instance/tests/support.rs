@@ -43,11 +43,11 @@ pub struct ModuleFixtures {
 }
 
 impl ModuleSource for ModuleFixtures {
-    fn fetch_blob(&self, hash: BlobHash) -> BoxFuture<'static, Result<Bytes, String>> {
+    fn fetch_blob(&self, hash: BlobHash) -> BoxFuture<'static, std::io::Result<Bytes>> {
         self.fetched.fetch_add(1, Ordering::SeqCst);
         let found = self.blobs.lock().get(&hash).cloned();
         assert!(!self.panics.swap(false, Ordering::SeqCst), "on purpose");
-        async move { found.ok_or_else(|| format!("no blob {hash}")) }.boxed()
+        async move { found.ok_or_else(|| std::io::Error::other(format!("no blob {hash}"))) }.boxed()
     }
 
     fn recorded_artifact(&self, wasm: &BlobHash, _engine: u64) -> Option<BlobHash> {

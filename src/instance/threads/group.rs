@@ -21,7 +21,7 @@ use crate::module::ReadyModule;
 use crate::outputs::InstanceOutputs;
 use crate::resources::CallResources;
 use crate::runner::InstanceRunner;
-use crate::snapshots::Snapshot;
+use crate::snapshots::FunctionSnapshot;
 use crate::state::InstanceState;
 use crate::termination::{ThreadExit, result_from_error, result_from_exit_code};
 use crate::wasm_instance::WasmInstance;
@@ -185,7 +185,7 @@ impl ThreadedInstance {
         runner: &InstanceRunner,
         (module, memory_type): (Arc<ReadyModule>, MemoryType),
         mut state: InstanceState,
-        snapshot: Option<Arc<Snapshot>>,
+        snapshot: Option<Arc<FunctionSnapshot>>,
     ) -> Result<Self, CallError> {
         let initial_bytes = usize::try_from(memory_type.minimum() * PAGE).unwrap_or(usize::MAX);
         let account = &mut state.memory_account;

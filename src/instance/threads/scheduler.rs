@@ -20,10 +20,10 @@ use tokio::sync::Notify;
 use tracing::Instrument;
 
 use super::run_queue::RunQueue;
-use crate::count::TICK;
 use crate::run_next::{RunNextExecutor, has_waiting_guests};
 use crate::runner::InstanceRunner;
 use crate::task::{CallControl, CallHost, monotonic_ns};
+use crate::ticker::TICK;
 use crate::time_slicing::{LongCallGate, LongCallPermit, SliceAction, SliceCounter, WorkerClaim};
 
 /// A lane that has run this long has used its slice. It is half a tick because a CPU-bound thread

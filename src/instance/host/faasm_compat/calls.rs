@@ -7,6 +7,7 @@ use faasm_types::errno::{CallError, Errno};
 use wasmtime::{Linker, Result, WasmBacktrace};
 
 use crate::host::{calls, guest, heap, imports};
+use crate::termination::abort_call;
 use crate::{ChainTarget, Guest, InstanceState};
 
 pub fn add(linker: &mut Linker<InstanceState>) -> Result<()> {
@@ -61,7 +62,7 @@ fn host_interface_test(number: i32) -> Result<()> {
         _ => (Errno::Inval, "is not a known test"),
     };
     let detail = format!("__faasm_host_interface_test({number}) {outcome}");
-    Err(calls::abort_call(CallError::new(code, detail)))
+    Err(abort_call(CallError::new(code, detail)))
 }
 
 fn empty_string(mut caller: Guest<'_>, ptr: u32, len: u32) -> Result<()> {
@@ -99,7 +100,7 @@ async fn await_output(caller: &mut Guest<'_>, call: u32, output: u32, len: u32) 
         Err(_) => {
             let detail = "__faasm_await_call_output requires the module to export `malloc`; \
                           link it with --export=malloc, as faasm-cc does";
-            return Err(calls::abort_call(CallError::new(Errno::NoSys, detail)));
+            return Err(abort_call(CallError::new(Errno::NoSys, detail)));
         }
     };
     guest::check(caller, pointer, size)?;
@@ -126,6 +127,6 @@ fn backtrace(mut caller: Guest<'_>, depth: i32) -> Result<()> {
 pub fn or_abort(import: &str, result: Result<i32, Errno>) -> Result<i32> {
     result.map_err(|error| {
         let detail = format!("__faasm_{import} failed, and this import cannot return an error");
-        calls::abort_call(CallError::new(error, detail))
+        abort_call(CallError::new(error, detail))
     })
 }

@@ -9,9 +9,9 @@ use faasm_types::errno::{CallError, Errno};
 
 use crate::Guest;
 use crate::files::{FileNamespace, InodeRef};
-use crate::host::calls;
 use crate::host::wasi::WasiFailure;
 use crate::host::wasi::files::{mounted_namespace, wait_io};
+use crate::termination::abort_call;
 
 /// The bytes that are read between yields to the worker's other tasks.
 const READ_CHUNK: u32 = 512 << 10;
@@ -106,5 +106,5 @@ pub fn abort_on_file(import: &str, subject: &str, error: FileError) -> wasmtime:
         _ => Errno::Inval,
     };
     let detail = format!("__faasm_{import} failed for {subject}: {error}");
-    calls::abort_call(CallError::new(code, detail))
+    abort_call(CallError::new(code, detail))
 }

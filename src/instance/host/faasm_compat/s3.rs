@@ -14,7 +14,8 @@ use super::buckets::{BucketTree, ObjectPath};
 use super::reading::{abort_on_file, current_namespace};
 use crate::host::wasi::files::wait_io;
 use crate::host::wasi::wasi_state;
-use crate::host::{calls, guest, heap, imports};
+use crate::host::{guest, heap, imports};
+use crate::termination::abort_call;
 use crate::{Guest, InstanceState};
 
 /// The number of different queries whose latest count is remembered.
@@ -100,7 +101,7 @@ fn read_name(caller: &mut Guest<'_>, ptr: u32) -> Result<String> {
     name.ok_or_else(|| {
         let max = guest::MAX_STRING;
         let detail = format!("an S3 bucket, key or prefix must be at most {max} bytes of UTF-8");
-        calls::abort_call(CallError::new(Errno::Inval, detail))
+        abort_call(CallError::new(Errno::Inval, detail))
     })
 }
 
@@ -154,7 +155,7 @@ async fn allocate(caller: &mut Guest<'_>, len: u32, into: ResultPointers) -> Res
         }
         Err(code) => (code, "the S3 imports require the module to export `malloc`".to_owned()),
     };
-    Err(calls::abort_call(CallError::new(code, detail)))
+    Err(abort_call(CallError::new(code, detail)))
 }
 
 /// Reads an object. A missing one, if tolerated, is a null pointer with length 0.

@@ -16,7 +16,8 @@ use super::reading::{WholeFileReader, abort_on_file, current_namespace};
 use crate::files::InodeRef;
 use crate::host::state::{self, ImportOutcome};
 use crate::host::state_key::GuestKey;
-use crate::host::{calls, guest, imports, state_windows};
+use crate::host::{guest, imports, state_windows};
+use crate::termination::abort_call;
 use crate::{Guest, InstanceState};
 
 const MODULE: &str = "env";
@@ -377,7 +378,7 @@ fn or_abort<T>(import: &str, key: Option<&GuestKey>, result: Result<T, Errno>) -
             None => "failed: a key must be 1 to 512 bytes of NUL-terminated UTF-8".to_owned(),
         };
         let detail = format!("__faasm_{import} {cause}; this import cannot return an error");
-        calls::abort_call(CallError::new(error, detail))
+        abort_call(CallError::new(error, detail))
     })
 }
 

@@ -11,7 +11,6 @@ use rustix::io::Errno;
 use rustix::net::Shutdown;
 use wasmtime::Linker;
 
-use super::wasi::streams::IOV_MAX;
 use super::wasi::{WasiFailure, WasiResult, return_errno};
 use super::{guest, imports, socket_options, waits, wasi};
 use crate::network::errors::wasi_errno;
@@ -148,7 +147,7 @@ fn read_iovecs(
     caller: &mut Guest<'_>,
     (table, count): (u32, u32),
 ) -> wasmtime::Result<Result<Vec<(u32, u32)>, Errno>> {
-    if count > IOV_MAX {
+    if count > guest::IOV_MAX {
         return Ok(Err(Errno::INVAL));
     }
     let table = guest::read(caller, table, count * 8)?;

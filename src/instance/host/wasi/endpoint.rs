@@ -5,9 +5,9 @@ use faasm_types::errno::{CallError, Errno};
 
 use super::errors::{WasiFailure, WasiResult};
 use crate::Guest;
-use crate::host::calls::{MAX_INPUT, abort_call};
 use crate::host::{guest, waits};
-use crate::task::EndpointStreams;
+use crate::task::{EndpointStreams, MAX_INPUT};
+use crate::termination::abort_call;
 
 /// The head of the response of a function that sets an output without printing a head.
 const DEFAULT_HEAD: &[u8] = b"Content-Type: application/octet-stream\n\n";

@@ -21,8 +21,6 @@ use crate::host::waits::{self, Interrupted};
 use crate::host::{guest, imports, sockets};
 use crate::{Guest, InstanceState};
 
-/// The maximum number of buffers in one read or write.
-pub const IOV_MAX: u32 = 1024;
 /// The maximum number of bytes in one read or write.
 const MAX_TRANSFER: u32 = i32::MAX as u32;
 /// The bytes copied between yields to the worker's other tasks, about 50 µs of work.
@@ -74,7 +72,7 @@ struct IovecCursor {
 
 impl IovecCursor {
     fn new(caller: &mut Guest<'_>, (table, count): (u32, u32)) -> WasiResult<Self> {
-        if count > IOV_MAX {
+        if count > guest::IOV_MAX {
             return Err(errno::INVAL.into());
         }
         guest::check(caller, table, count * 8)?;

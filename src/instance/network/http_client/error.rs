@@ -7,6 +7,8 @@ use std::time::Duration;
 use faasm_types::errno::Errno;
 use rustls::CertificateError;
 
+use crate::network::access::AccessDenied;
+
 /// The codes that only HTTP requests have, as in `faasm/fetch.h`. They are compiled into guests.
 const EDNS: i32 = -101;
 const ECONNECT: i32 = -102;
@@ -22,7 +24,7 @@ pub enum HttpError {
     Invalid(String),
     /// The network rules do not allow the destination.
     #[error("{0}")]
-    Denied(String),
+    Denied(AccessDenied),
     #[error("failed to resolve {host}: {reason}")]
     Dns { host: String, reason: &'static str },
     #[error("failed to connect to {server}: {reason}; check the address and that the server is up")]

@@ -3,10 +3,10 @@
 use faasm_rewrite::preemption::{BUDGET_EXPORT, CHECK_IMPORT, IMPORT_MODULE, YIELD_IMPORT};
 use wasmtime::{Linker, Result, StoreContextMut, Val};
 
+use super::imports;
 use crate::InstanceState;
-use crate::host::imports;
 
-pub fn add_imports(linker: &mut Linker<InstanceState>) -> Result<()> {
+pub fn add(linker: &mut Linker<InstanceState>) -> Result<()> {
     imports!(linker, IMPORT_MODULE, |caller| {
         sync CHECK_IMPORT() -> i32 => Ok(caller.data().is_slice_over().into());
         async YIELD_IMPORT() -> () => {
