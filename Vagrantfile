@@ -4,7 +4,7 @@
 # The cluster's authority, its file, the admin's token and the binary come from this machine:
 # scripts/hosts.d/vagrant puts them into .vagrant/faasm before a machine starts. The release build is
 # made when there is none.
-# docs/cluster.md describes the variables that choose the box.
+# docs/operations/cluster.md describes the variables that choose the box.
 require_relative "scripts/hosts.d/vagrant_box"
 
 NODES = Integer(ENV.fetch("FAASM_NODES", "3"))

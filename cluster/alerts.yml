@@ -1,4 +1,4 @@
-# Prometheus alert rules for faasm. docs/runbooks.md has a section for each alert, which the
+# Prometheus alert rules for faasm. docs/operations/runbooks.md has a section for each alert, which the
 # annotation `runbook` names. Scrape each cluster as its own job, because the rules group by `job`.
 groups:
   - name: faasm-cluster
@@ -9,7 +9,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "No node of {{ $labels.job }} can reach a majority, so no call starts."
-          runbook: docs/runbooks.md#faasmnoquorum
+          runbook: docs/operations/runbooks.md#faasmnoquorum
 
       # Only nodes with a session know which members are up.
       - alert: FaasmNodeDown
@@ -21,7 +21,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Node {{ $labels.node }} of {{ $labels.job }} is down or cut off."
-          runbook: docs/runbooks.md#faasmnodedown
+          runbook: docs/operations/runbooks.md#faasmnodedown
 
       # The job's name is not known here, so a target counts if its job had faasm's metrics in the last day.
       - alert: FaasmScrapeFailing
@@ -30,7 +30,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Prometheus cannot scrape {{ $labels.instance }}."
-          runbook: docs/runbooks.md#faasmscrapefailing
+          runbook: docs/operations/runbooks.md#faasmscrapefailing
 
       - alert: FaasmClusterUnreachable
         expr: max by (job) (up) == 0 and on (job) last_over_time(faasm_consensus_has_session[1d])
@@ -38,7 +38,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Prometheus cannot scrape any node of {{ $labels.job }}."
-          runbook: docs/runbooks.md#faasmclusterunreachable
+          runbook: docs/operations/runbooks.md#faasmclusterunreachable
 
       - alert: FaasmFrequentElections
         expr: max by (job) (delta(faasm_consensus_term[15m])) > 5
@@ -46,7 +46,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} had more than five Raft elections in 15 minutes."
-          runbook: docs/runbooks.md#faasmfrequentelections
+          runbook: docs/operations/runbooks.md#faasmfrequentelections
 
   - name: faasm-storage
     rules:
@@ -56,7 +56,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Less than 15% of the disk of {{ $labels.instance }} is free."
-          runbook: docs/runbooks.md#faasmdisklow
+          runbook: docs/operations/runbooks.md#faasmdisklow
 
       # Twice the default of blobs.reserve_bytes.
       - alert: FaasmDiskFull
@@ -65,7 +65,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Less than 1 GiB is free on {{ $labels.instance }}, which will soon reject writes."
-          runbook: docs/runbooks.md#faasmdiskfull
+          runbook: docs/operations/runbooks.md#faasmdiskfull
 
       - alert: FaasmUnderReplicated
         expr: max by (job) (faasm_cluster_in_sync) == 0
@@ -73,7 +73,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Data of {{ $labels.job }} lacks replicas, so no node should be stopped."
-          runbook: docs/runbooks.md#faasmunderreplicated
+          runbook: docs/operations/runbooks.md#faasmunderreplicated
 
       - alert: FaasmDataLost
         expr: max by (job, store) (faasm_cluster_lost_items) > 0
@@ -81,7 +81,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }} needs {{ $labels.store }} that no node has."
-          runbook: docs/runbooks.md#faasmdatalost
+          runbook: docs/operations/runbooks.md#faasmdatalost
 
       - alert: FaasmReplicaFailed
         expr: faasm_state_copies_failed > 0
@@ -89,14 +89,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Shard replicas on {{ $labels.instance }} have failed."
-          runbook: docs/runbooks.md#faasmreplicafailed
+          runbook: docs/operations/runbooks.md#faasmreplicafailed
 
       - alert: FaasmBlobCorrupt
         expr: increase(faasm_blob_corrupt_files_total[1h]) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} found a corrupt blob on its disk."
-          runbook: docs/runbooks.md#faasmblobcorrupt
+          runbook: docs/operations/runbooks.md#faasmblobcorrupt
 
       - alert: FaasmGarbageCollectionFailing
         expr: faasm_gc_failing == 1
@@ -104,7 +104,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot collect garbage."
-          runbook: docs/runbooks.md#faasmgarbagecollectionfailing
+          runbook: docs/operations/runbooks.md#faasmgarbagecollectionfailing
 
       # Only the node that served a backup reports it, and only until it restarts.
       - alert: FaasmBackupOverdue
@@ -115,7 +115,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} has had no complete backup for 26 hours."
-          runbook: docs/runbooks.md#faasmbackupoverdue
+          runbook: docs/operations/runbooks.md#faasmbackupoverdue
 
   - name: faasm-calls
     rules:
@@ -128,7 +128,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "More than 10% of the calls of {{ $labels.user }}/{{ $labels.function }} fail."
-          runbook: docs/runbooks.md#faasmfunctionfailing
+          runbook: docs/operations/runbooks.md#faasmfunctionfailing
 
       - alert: FaasmScheduleFailing
         expr: max by (job, user, schedule) (faasm_schedule_last_run_failed) == 1
@@ -136,7 +136,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The last call of the schedule {{ $labels.user }}/{{ $labels.schedule }} failed."
-          runbook: docs/runbooks.md#faasmschedulefailing
+          runbook: docs/operations/runbooks.md#faasmschedulefailing
 
       - alert: FaasmScheduleOverdue
         expr: time() - max by (job, user, schedule) (faasm_schedule_next_run_timestamp_seconds) > 300
@@ -144,7 +144,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The schedule {{ $labels.user }}/{{ $labels.schedule }} did not fire when it was due."
-          runbook: docs/runbooks.md#faasmscheduleoverdue
+          runbook: docs/operations/runbooks.md#faasmscheduleoverdue
 
       - alert: FaasmCallsQueued
         expr: sum by (job) (faasm_scheduler_queued) > 100
@@ -152,7 +152,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "More than 100 calls are waiting for capacity in {{ $labels.job }}."
-          runbook: docs/runbooks.md#faasmcallsqueued
+          runbook: docs/operations/runbooks.md#faasmcallsqueued
 
   - name: faasm-security
     rules:
@@ -161,14 +161,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} rejected more than 20 tokens in 10 minutes."
-          runbook: docs/runbooks.md#faasmtokensrejected
+          runbook: docs/operations/runbooks.md#faasmtokensrejected
 
       - alert: FaasmAuditEventsLost
         expr: increase(faasm_audit_dropped_total[1h]) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} failed to record audit events."
-          runbook: docs/runbooks.md#faasmauditeventslost
+          runbook: docs/operations/runbooks.md#faasmauditeventslost
 
       - alert: FaasmCertificateExpiring
         expr: faasm_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
@@ -176,7 +176,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The {{ $labels.listener }} certificate of {{ $labels.instance }} expires within 14 days."
-          runbook: docs/runbooks.md#faasmcertificateexpiring
+          runbook: docs/operations/runbooks.md#faasmcertificateexpiring
 
       - alert: FaasmCertificateReloadFailed
         expr: faasm_tls_certificate_reload_failed == 1
@@ -184,4 +184,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot load its new {{ $labels.listener }} certificate."
-          runbook: docs/runbooks.md#faasmcertificatereloadfailed
+          runbook: docs/operations/runbooks.md#faasmcertificatereloadfailed

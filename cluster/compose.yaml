@@ -1,4 +1,4 @@
-# Three nodes that form a cluster unattended; see docs/containers.md.
+# Three nodes that form a cluster unattended; see docs/operations/containers.md.
 #
 #   export FAASM_TOKEN=faasm_$(openssl rand -hex 32)    # the admin token; keep it
 #   docker compose -f cluster/compose.yaml up --detach --wait

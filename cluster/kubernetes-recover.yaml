@@ -1,4 +1,4 @@
-# Runs `faasm recover` on the volume of one stopped node; see docs/containers.md.
+# Runs `faasm recover` on the volume of one stopped node; see docs/operations/containers.md.
 apiVersion: v1
 kind: Pod
 metadata:

@@ -1,4 +1,4 @@
-# Three nodes that form a cluster unattended, in any namespace; see docs/containers.md.
+# Three nodes that form a cluster unattended, in any namespace; see docs/operations/containers.md.
 #
 #   kubectl create secret generic faasm --from-literal=admin-token=faasm_$(openssl rand -hex 32)
 #   kubectl apply -f cluster/kubernetes.yaml
@@ -35,7 +35,7 @@ metadata:
   name: faasm
   labels: {app.kubernetes.io/name: faasm}
 data:
-  # See docs/settings.md. Clients in other namespaces need faasm.NAMESPACE.svc in this list.
+  # See docs/reference/settings.md. Clients in other namespaces need faasm.NAMESPACE.svc in this list.
   options.toml: |
     [gateway]
     tls_names = ["faasm"]

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs a faasm node on every node of a Slurm allocation, without root; see docs/containers.md.
+# Runs a faasm node on every node of a Slurm allocation, without root; see docs/operations/containers.md.
 #
 # usage: sbatch --nodes=N cluster/slurm.sbatch [COMMAND...]
 #

@@ -8,13 +8,16 @@
 #![doc(hidden)]
 
 pub use faasm_api as api;
+pub use faasm_backup as backup;
 pub use faasm_blobs as blobs;
 pub use faasm_call_service as call_service;
 pub use faasm_calls as calls;
 pub use faasm_certs as certs;
+pub use faasm_cipher as cipher;
 pub use faasm_cli as cli;
 pub use faasm_config as config;
 pub use faasm_consensus as consensus;
+pub use faasm_deploy as deploy;
 pub use faasm_files as files;
 pub use faasm_gateway as gateway;
 pub use faasm_gc as gc;
@@ -30,6 +33,7 @@ pub use faasm_records as records;
 pub use faasm_redundancy as redundancy;
 pub use faasm_scheduler as scheduler;
 pub use faasm_state as state;
+pub use faasm_tar as tar;
 pub use faasm_telemetry as telemetry;
 pub use faasm_types::{errno, id};
 pub use faasm_util::{

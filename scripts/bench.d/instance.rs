@@ -71,8 +71,8 @@ const BLOCK: &str = r#"(module
 struct NoSource;
 
 impl ModuleSource for NoSource {
-    fn fetch_blob(&self, _: BlobHash) -> BoxFuture<'static, Result<Bytes, String>> {
-        async { Err("not here".to_owned()) }.boxed()
+    fn fetch_blob(&self, _: BlobHash) -> BoxFuture<'static, std::io::Result<Bytes>> {
+        async { Err(std::io::Error::other("not here")) }.boxed()
     }
     fn recorded_artifact(&self, _: &BlobHash, _: u64) -> Option<BlobHash> {
         None

@@ -3,8 +3,7 @@
 use std::fmt::Display;
 
 use faasm_blobs::BlobError;
-use faasm_files::FileError;
-use faasm_files::pin::PinnedReadError;
+use faasm_files::{FileError, PinnedReadError};
 use faasm_handles::ComponentError;
 use faasm_state::global::StateError;
 use faasm_types::errno::{CallError, Errno};

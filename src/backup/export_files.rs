@@ -4,9 +4,10 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use faasm_files::change::Inode;
-use faasm_files::export::{CopyBatch, ExportedEntry, FileCopy, MAX_COPY_CHUNK, TreeExport};
-use faasm_files::pin::PinnedReadError;
-use faasm_files::{FileKind, FileMetadata, FileTrees};
+use faasm_files::{
+    CopyBatch, ExportedEntry, FileCopy, FileKind, FileMetadata, FileTrees, MAX_COPY_CHUNK,
+    PinnedReadError, TreeExport,
+};
 use faasm_handles::{ComponentError, NodeHandles};
 use faasm_types::id::Name;
 use faasm_wire::protocol::PROTOCOL_0_4;

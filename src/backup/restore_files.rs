@@ -7,8 +7,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use faasm_files::change::{Inode, NewEntry, PutCondition, PutFile, ROOT, TreeChange};
-use faasm_files::put::{FileUpload, MAX_INLINE_FILE, PIECE_SIZE, PutParts};
-use faasm_files::{FileError, FileTrees, TreeMount};
+use faasm_files::{
+    FileError, FileTrees, FileUpload, MAX_INLINE_FILE, PIECE_SIZE, PutParts, TreeMount,
+};
 use faasm_handles::NodeHandles;
 use faasm_types::id::Name;
 use faasm_wire::protocol::PROTOCOL_0_4;

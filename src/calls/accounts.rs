@@ -115,7 +115,7 @@ impl CallAccounts {
         let (options, settings) = match &start.details {
             Some(details) => {
                 let settings = FunctionSettings::from_json(&details.settings);
-                let invalid = |reason| CallError::new(Errno::Inval, reason);
+                let invalid = |reason| CallError::new(Errno::Inval, format!("{reason}"));
                 (details.options.clone(), Arc::new(settings.map_err(invalid)?))
             }
             None => Default::default(),

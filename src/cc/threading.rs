@@ -1,4 +1,5 @@
-//! Decides whether a program is linked with threads. `docs/threads.md` has the rules for users.
+//! Decides whether a program is linked with threads. `docs/guides/threads.md` has the rules for
+//! users.
 
 use super::args::{Request, Stage};
 use super::error::{CcError, CcResult};

@@ -2,7 +2,7 @@
 //! file lists only the settings that differ from the defaults.
 //!
 //! The doc comments of the options are user documentation: `scripts/fix` copies them into
-//! `docs/settings.md`.
+//! `docs/reference/settings.md`.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! The settings reference that `faasm settings` prints and `docs/settings.md` contains, derived
-//! from the fields of [`NodeOptions`] and their doc comments.
+//! The settings reference that `faasm settings` prints and `docs/reference/settings.md` contains,
+//! derived from the fields of [`NodeOptions`] and their doc comments.
 
 use schemars::generate::SchemaSettings;
 use serde::Serialize;

@@ -255,7 +255,7 @@ impl StateMachine {
                 let FunctionPut { user, name, mut entry, settings } = *put;
                 match FunctionSettings::from_json(&settings) {
                     Ok(settings) => entry.settings = Arc::new(settings),
-                    Err(reason) => return CommandResponse::Rejected(reason),
+                    Err(reason) => return CommandResponse::Rejected(reason.to_string()),
                 }
                 self.put_function(index, &user, &name, entry, changes)
             }

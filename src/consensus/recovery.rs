@@ -12,8 +12,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
+use faasm_cipher::KeyId;
 use faasm_types::id::{FunctionKey, Incarnation, NodeId};
-use faasm_wire::cipher::KeyId;
 use faasm_wire::consensus::{CommandResponse, ConsensusCommand, LogProposal, RequestId};
 use faasm_wire::function::FunctionEntry;
 use faasm_wire::members::MemberCommand;

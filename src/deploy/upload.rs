@@ -256,7 +256,8 @@ fn check_quota(
     let consensus = &handles.consensus;
     let own = consensus.functions(Some(key.user.as_str()));
     let own = own.iter().map(|(key, entry)| (key, &**entry));
-    check_function_quota(&consensus.users(), own, key, entry).map_err(ComponentError::OverQuota)
+    check_function_quota(&consensus.users(), own, key, entry)
+        .map_err(|error| ComponentError::OverQuota(error.to_string()))
 }
 
 /// Gives a version its snapshot, if it is to have one.

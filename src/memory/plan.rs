@@ -53,7 +53,7 @@ impl MemoryPlan {
     }
 }
 
-/// `docs/memory.md` has the same table.
+/// `docs/operations/memory.md` has the same table.
 fn allowances(limit: u64, options: &NodeOptions) -> MemoryUses<Allowance> {
     let NodeOptions { function, state, calls, gateway, monitor, .. } = options;
     let percent = |percent: u64| limit / 100 * percent;

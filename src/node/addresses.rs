@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use faasm_config::{Host, HostPort, NodeAddress, NodeConfig};
 use faasm_consensus::Consensus;
-use faasm_gateway::operator_certificate::dns_names;
+use faasm_gateway::dns_names;
 use faasm_net::Net;
 use faasm_types::id::NodeId;
 use faasm_wire::consensus::ConsensusCommand;

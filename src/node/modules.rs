@@ -75,7 +75,7 @@ impl RegistryModules {
 }
 
 impl ModuleSource for RegistryModules {
-    fn fetch_blob(&self, hash: BlobHash) -> BoxFuture<'static, Result<Bytes, String>> {
+    fn fetch_blob(&self, hash: BlobHash) -> BoxFuture<'static, std::io::Result<Bytes>> {
         let (blobs, control) = (self.blobs.clone(), self.control.clone());
         let cache = self.cache.clone().filter(|cache| cache.has_found(&hash));
         Box::pin(async move {
@@ -86,7 +86,7 @@ impl ModuleSource for RegistryModules {
                 return Ok(artifact);
             }
             let got = blobs.get(hash, Instant::now() + FETCH_TIMEOUT).await;
-            got.map_err(|error| error.to_string())
+            got.map_err(std::io::Error::other)
         })
     }
 

@@ -1,10 +1,14 @@
 //! What tests report to `scripts/test`, and how they read their settings. The unit tests in `src/`
 //! use this crate too.
 
+mod sim;
+
 use std::fmt::Display;
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+
+pub use sim::{Violation, assert_seeds_pass, catch_violation, first_failure};
 
 /// Set in the child process of [`isolated`], to its directory.
 const ISOLATED: &str = "FAASM_TEST_ISOLATED";

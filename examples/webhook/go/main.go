@@ -1,5 +1,5 @@
 // A webhook: verifies a delivery's signature, forwards it to a service, counts it in the state, and
-// answers with JSON. docs/web-endpoints.md shows how to run it.
+// answers with JSON. docs/guides/serving-http.md shows how to run it.
 package main
 
 import (

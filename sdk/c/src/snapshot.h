@@ -1,4 +1,4 @@
-// What the parts of the SDK do around a snapshot (docs/snapshots.md).
+// What the parts of the SDK do around a snapshot (docs/guides/snapshots.md).
 //
 // snapshot.c refers to these functions weakly, so a program links only those of the parts that it uses. As much as
 // possible is done before the snapshot, because that happens once.

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from model import HANDLES, read_table
 
-# Addresses have 8 bytes, as on the machines for which programs are written. See docs/fortran.md.
+# Addresses have 8 bytes, as on the machines for which programs are written. See docs/guides/fortran.md.
 FORTRAN_CONSTANTS = {
     "MPI_ADDRESS_KIND": 8,
     "MPI_COUNT_KIND": 8,

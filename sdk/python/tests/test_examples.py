@@ -67,7 +67,7 @@ class Tutorial(unittest.TestCase):
         return done.stdout
 
     def test_its_commands_print_what_it_shows(self) -> None:
-        page = (REPOSITORY / "docs/python-tutorial.md").read_text()
+        page = (REPOSITORY / "docs/start/python-tutorial.md").read_text()
         for source, name in re.findall(r"```python\n(# (\S+)\n.*?)```", page, re.DOTALL):
             (self.home / "tutorial" / name).write_text(source)
         steps = re.findall(r"^\$ (.*)\n((?:[^$`].*\n)*)", page, re.MULTILINE)

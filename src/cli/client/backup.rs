@@ -3,8 +3,9 @@
 use std::io::Read;
 use std::time::Duration;
 
-use faasm_api::backup::{BackupKey, BackupStoredView, KEY_HEADER, RestoreStatusView, RestoredView};
+use faasm_api::backup::{BackupStoredView, KEY_HEADER, RestoreStatusView, RestoredView};
 use faasm_api::calls::DeletedView;
+use faasm_backup::format::BackupKey;
 use ureq::SendBody;
 
 use super::ClusterClient;

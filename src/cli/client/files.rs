@@ -5,7 +5,7 @@ use std::time::Duration;
 use faasm_api::calls::DeletedView;
 use faasm_api::files::{FileView, FilesView, UsageView};
 use faasm_api::times::format_timestamp;
-use faasm_wire::tar::TarMember;
+use faasm_tar::TarMember;
 
 use super::ClusterClient;
 use super::file_name::FileName;

@@ -253,7 +253,7 @@ impl FunctionFlags {
 
 #[cfg(test)]
 mod tests {
-    use faasm_gateway::upload;
+    use faasm_deploy::parse_limits;
     use faasm_wire::function::FunctionLimits;
 
     use super::*;
@@ -272,7 +272,7 @@ mod tests {
             "memory = '64MiB'\nrun-time = '10s'\noutput = 'stdout,2MiB'\nlog = 0\ninstances = 5\n\
              policy = 'spread'\nthreads = 3\nretries = 2\npin = ['n1', 3]",
         );
-        let (limits, options) = upload::parse(Some(&upload_query(&request.query()))).unwrap();
+        let (limits, options) = parse_limits(Some(&upload_query(&request.query()))).unwrap();
         let expected = FunctionLimits {
             memory: 64 << 20,
             run_ms: 10_000,

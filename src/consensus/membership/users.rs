@@ -189,7 +189,7 @@ impl UserTable {
     fn restore_user(&mut self, name: Name, user: &UserRestore) -> CommandResponse {
         let settings = match UserSettings::from_json(&user.settings) {
             Ok(settings) => Arc::new(settings),
-            Err(reason) => return CommandResponse::Rejected(reason),
+            Err(reason) => return CommandResponse::Rejected(reason.to_string()),
         };
         let tokens = self.users.remove(&name).map_or_else(Vec::new, |existing| existing.tokens);
         let UserRestore { role, quotas, created_ms, .. } = *user;
@@ -201,7 +201,7 @@ impl UserTable {
         let Some(user) = self.users.get_mut(name) else { return CommandResponse::NotFound };
         match UserSettings::from_json(&put.settings) {
             Ok(settings) => user.settings = Arc::new(settings),
-            Err(reason) => return CommandResponse::Rejected(reason),
+            Err(reason) => return CommandResponse::Rejected(reason.to_string()),
         }
         CommandResponse::Done
     }

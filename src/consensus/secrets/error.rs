@@ -1,7 +1,7 @@
 //! Errors of operations on secrets. None contains a value.
 
+use faasm_cipher::{CipherError, KeyId};
 use faasm_types::errno::{CallError, Errno};
-use faasm_wire::cipher::{CipherError, KeyId};
 use faasm_wire::secrets::InvalidSecret;
 
 use crate::error::ProposeError;

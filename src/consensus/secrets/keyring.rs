@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use faasm_wire::cipher::{CipherKey, KeyId};
+use faasm_cipher::{CipherKey, KeyId};
 use parking_lot::{Mutex, RwLock};
 
 use super::error::SecretError;
@@ -83,7 +83,7 @@ impl Keyring {
 
     /// Decrypts the output of [`CipherKey::encrypt_text`] with the key that it names.
     pub(super) fn decrypt(&self, context: &str, text: &str) -> Result<String, SecretError> {
-        let id = KeyId::of_ciphertext(text).ok_or(faasm_wire::cipher::CipherError::Unauthentic)?;
+        let id = KeyId::of_ciphertext(text).ok_or(faasm_cipher::CipherError::Unauthentic)?;
         Ok(self.get(id).ok_or(SecretError::KeyUnavailable(id))?.decrypt_text(context, text)?)
     }
 }

@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use faasm_cipher::{CipherKey, KeyId};
 use faasm_types::id::NodeId;
 use faasm_util::backoff::Backoff;
-use faasm_wire::cipher::{CipherKey, KeyId};
 use faasm_wire::consensus::{ConsensusRequest, ConsensusResponse};
 use faasm_wire::secrets::SecretCommand;
 use futures_util::StreamExt;

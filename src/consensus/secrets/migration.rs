@@ -95,7 +95,7 @@ impl StateMachine {
         settings.secrets.values_mut().for_each(String::clear);
         // A snapshot's settings are validated when it is restored, so they must be valid here.
         if let Err(reason) = FunctionSettings::from_json(&settings.to_json()) {
-            return CommandResponse::Rejected(reason);
+            return CommandResponse::Rejected(reason.to_string());
         }
         let new = Arc::new(FunctionEntry { settings: Arc::new(settings), ..(*old).clone() });
         if is_current {

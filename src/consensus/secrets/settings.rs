@@ -7,7 +7,7 @@
 //!
 //! Every ciphertext is bound to its user, but not to a version, so that a rollback can copy it.
 
-use faasm_wire::cipher::{CipherKey, KeyId};
+use faasm_cipher::{CipherKey, KeyId};
 use faasm_wire::function::FunctionSettings;
 
 use super::error::SecretError;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use faasm_cipher::KeyId;
 use faasm_types::id::Name;
-use faasm_wire::cipher::KeyId;
 use faasm_wire::function::FunctionSettings;
 use serde::{Deserialize, Serialize};
 

@@ -1,8 +1,8 @@
 use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
 
+use faasm_cipher::{CipherKey, KeyId};
 use faasm_types::id::Name;
-use faasm_wire::cipher::{CipherKey, KeyId};
 use faasm_wire::function::FunctionSettings;
 use faasm_wire::secrets::{InvalidSecret, MAX_SECRET_BYTES, check_value};
 

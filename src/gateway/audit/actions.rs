@@ -153,7 +153,7 @@ mod tests {
     /// A route that is added to the data plane by mistake would cost a Raft entry per request.
     #[test]
     fn every_action_is_documented() {
-        let manual = include_str!("../../../docs/audit.md");
+        let manual = include_str!("../../../docs/operations/audit.md");
         for (method, pattern) in crate::routes::paths() {
             let Some(action) = AuditedRoute::new(method, pattern).action else { continue };
             let (kind, verb) = action.split_once('.').unwrap_or((&action, ""));
@@ -161,7 +161,7 @@ mod tests {
             let is_listed = rows.any(|row| row.contains(&format!(".{verb}`")));
             assert!(
                 is_listed,
-                "{method} {pattern}: list `{action}` in docs/audit.md, or exclude it"
+                "{method} {pattern}: list `{action}` in docs/operations/audit.md, or exclude it"
             );
         }
     }

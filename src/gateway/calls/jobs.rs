@@ -36,10 +36,13 @@ impl JobParameters {
                 let ranks = value.parse().map_err(|_| invalid("expected a number of ranks".into()));
                 self.ranks = Some(ranks?);
             }
-            "map_by" => self.map_by = Some(value.parse().map_err(invalid)?),
+            "map_by" => {
+                self.map_by =
+                    Some(value.parse().map_err(|error| query::invalid_parameter(name, error))?)
+            }
             "hosts" => {
                 let hosts: Result<Vec<HostSpec>, _> = value.split(',').map(str::parse).collect();
-                self.hosts = hosts.map_err(invalid)?;
+                self.hosts = hosts.map_err(|error| query::invalid_parameter(name, error))?;
                 if self.hosts.len() > MAX_HOSTS {
                     return Err(invalid(format!("at most {MAX_HOSTS} hosts are allowed")));
                 }

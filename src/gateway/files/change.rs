@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use faasm_files::change::{Inode, TreeChange};
-use faasm_files::conditional::{ConditionalAction, EntryCondition, EntryGuard};
-use faasm_files::{FileError, FileKind, MAX_PATH, TreeMount};
+use faasm_files::{
+    ConditionalAction, EntryCondition, EntryGuard, FileError, FileKind, MAX_PATH, TreeMount,
+};
 
 use super::commit::{MAX_RECORD_CHANGES, temporary_name};
 use super::params::FilePath;

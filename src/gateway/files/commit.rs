@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use faasm_files::change::{Inode, MAX_INLINE_DATA, NewEntry, PutCondition, PutFile, TreeChange};
-use faasm_files::conditional::{ConditionalAction, EntryCondition, EntryGuard};
-use faasm_files::put::{FileUpload, PutParts};
-use faasm_files::stage::{FileStaging, PackedFile, SparseFile, StagedFile};
-use faasm_files::{FileError, FileKind, TreeMount};
+use faasm_files::{
+    ConditionalAction, EntryCondition, EntryGuard, FileError, FileKind, FileStaging, FileUpload,
+    PackedFile, PutParts, SparseFile, StagedFile, TreeMount,
+};
 
 use super::plan::{
     DirIndex, EntryMetadata, PlanNode, PlannedDir, PlannedEntry, PlannedLeaf, TOP, TreePlan,

@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
-use faasm_files::conditional::{ConditionalAction, EntryCondition, EntryGuard};
-use faasm_files::stage::{FileStaging, StagedFile};
-use faasm_files::stream::FileSnapshot;
-use faasm_files::{FileError, FileKind, FileMetadata, TreeMount, put};
+use faasm_files::{
+    ConditionalAction, EntryCondition, EntryGuard, FileError, FileKind, FileMetadata, FileSnapshot,
+    FileStaging, PIECE_SIZE, StagedFile, TreeMount,
+};
 
 use super::change::resolve_source;
 use super::commit::PlanCommit;
@@ -42,7 +42,7 @@ pub async fn copy(
 
     let staging = FileStaging::new(mount.clone());
     let mut copy = PlannedCopy { mount: mount.clone(), plan: to.plan, staging, dirs: Vec::new() };
-    let buffers = put::PIECE_SIZE + READ_CHUNK_BYTES;
+    let buffers = PIECE_SIZE + READ_CHUNK_BYTES;
     let mut share = budget.reserve(buffers)?;
     let copied = copy.add(&first, to.location).await.map_err(failed)?;
     check(&condition, Some(&copied.ok_or_else(|| api_error(FileError::NotFound, path))?), path)?;

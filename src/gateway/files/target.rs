@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use faasm_files::change::Inode;
-use faasm_files::stage::FileStaging;
-use faasm_files::{FileError, FileKind, FileMetadata, TreeMount};
+use faasm_files::{FileError, FileKind, FileMetadata, FileStaging, TreeMount};
 
 use super::commit::PlanCommit;
 use super::plan::{PathLookup, PlanLocation, TOP, TreePlan};

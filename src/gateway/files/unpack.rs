@@ -6,10 +6,11 @@ use std::sync::Arc;
 use axum::body::Body;
 use bytes::Bytes;
 use faasm_api::files::UsageView;
-use faasm_files::conditional::{ConditionalAction, EntryCondition, EntryGuard};
-use faasm_files::stage::{FileStaging, StagedFile};
 use faasm_files::tree::FileTree;
-use faasm_files::{FileError, MAX_PATH, TreeMount};
+use faasm_files::{
+    ConditionalAction, EntryCondition, EntryGuard, FileError, FileStaging, MAX_PATH, StagedFile,
+    TreeMount,
+};
 use faasm_tar::{TarError, TarEvent, TarKind, TarMember, TarReader, relative};
 use faasm_types::errno::Errno;
 

@@ -5,9 +5,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use faasm_files::change::Inode;
-use faasm_files::stream::FileSnapshot;
 use faasm_files::tree::{EntryKind, FileTree};
-use faasm_files::{FileError, FileKind, FileMetadata, TreeMount};
+use faasm_files::{FileError, FileKind, FileMetadata, FileSnapshot, TreeMount};
 
 use super::time_slice::TimeSlice;
 

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use axum::body::{Body, HttpBody};
 use faasm_config::units::format_size;
 use faasm_files::change::{NewEntry, PutCondition, TreeChange};
-use faasm_files::conditional::EntryCondition;
-use faasm_files::put::{FileUpload, MAX_INLINE_FILE, MAX_PUT_SIZE, PIECE_SIZE, PutDestination};
-use faasm_files::{FileError, FileKind, TreeMount};
+use faasm_files::{
+    EntryCondition, FileError, FileKind, FileUpload, MAX_INLINE_FILE, MAX_PUT_SIZE, PIECE_SIZE,
+    PutDestination, TreeMount,
+};
 use faasm_types::errno::Errno;
 use http::StatusCode;
 

@@ -2,7 +2,7 @@
 //!
 //! Paths, methods and access levels come from the route table, and schemas from the types in
 //! [`api`](faasm_api). The submodules add each route's parameters and responses. Tests compare
-//! them with what the handlers accept and with docs/http.md.
+//! them with what the handlers accept and with docs/reference/http-api.md.
 
 mod audit;
 mod calls;

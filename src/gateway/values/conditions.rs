@@ -6,7 +6,7 @@
 use std::time::UNIX_EPOCH;
 
 use faasm_api::values::etag;
-use faasm_files::conditional::{EntryCondition, VersionSet};
+use faasm_files::{EntryCondition, VersionSet};
 use faasm_wire::state::{ByteExtent, ValueVersion, WriteCondition};
 use http::header::{
     HeaderMap, HeaderName, IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_RANGE,

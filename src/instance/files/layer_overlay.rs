@@ -7,9 +7,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use faasm_files::change::{Inode, NewEntry, PutCondition, ROOT, TreeChange};
-use faasm_files::put::{FileUpload, MAX_INLINE_FILE, PIECE_SIZE, PutDestination};
 use faasm_files::tree::FileTree;
-use faasm_files::{FileError, JobDirectory, TreeMount};
+use faasm_files::{
+    FileError, FileUpload, JobDirectory, MAX_INLINE_FILE, PIECE_SIZE, PutDestination, TreeMount,
+};
 
 use super::layer_mounts::{LayerEntry, LayerListing, components};
 use super::namespace::FileNamespace;

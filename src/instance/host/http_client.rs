@@ -1,4 +1,5 @@
-//! Imports of module `faasm` for outgoing HTTP requests. `docs/http-client.md` specifies them.
+//! Imports of module `faasm` for outgoing HTTP requests. `docs/guides/calling-http-services.md`
+//! specifies them.
 
 use std::sync::Arc;
 use std::time::Duration;

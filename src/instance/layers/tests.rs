@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
+use faasm_tar::{self as tar, TarError, TarKind, TarMember};
 use faasm_types::id::BlobHash;
 use faasm_wire::function::{FunctionSettings, StoredBlob, StoredLayer};
-use faasm_wire::tar::{self, TarError, TarKind, TarMember};
 use futures_util::future::{BoxFuture, join_all};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};

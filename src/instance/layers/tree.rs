@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use faasm_files::tree::{MAX_NAME, MAX_TARGET};
-use faasm_wire::tar::{self, TarError, TarEvent, TarKind, TarMember, TarReader};
+use faasm_tar::{self as tar, TarError, TarEvent, TarKind, TarMember, TarReader};
 
 /// Maximum number of files, directories and links, which bounds the memory of the index.
 const MAX_ENTRIES: usize = 100_000;

@@ -7,10 +7,10 @@ use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Once};
 
+use faasm_cipher::{CipherKey, IMAGE_CONTEXT};
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::BlobHash;
 use faasm_util::budget::{ByteBudget, ByteShare};
-use faasm_wire::cipher::{CipherKey, IMAGE_CONTEXT};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 

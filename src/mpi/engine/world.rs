@@ -161,7 +161,7 @@ impl RankWorld {
         let world = Arc::clone(self);
         async move {
             if let Err(panic) = catch_panic(task).await {
-                world.abort_after_panic(&panic);
+                world.abort_after_panic(&panic.message);
             }
         }
     }

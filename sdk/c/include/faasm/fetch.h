@@ -8,7 +8,7 @@
 //     faasm_fetch_free(r);
 //
 // Each destination must be allowed with `faasm upload --net HOST:PORT`. Any thread may use any
-// request. docs/http-client.md describes redirects, retries, certificates and limits.
+// request. docs/guides/calling-http-services.md describes redirects, retries and certificates.
 #ifndef FAASM_FETCH_H
 #define FAASM_FETCH_H
 

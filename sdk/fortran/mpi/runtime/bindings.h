@@ -1,5 +1,5 @@
 // What the generated bindings of MPI for Fortran share. ../arguments.py says which argument needs
-// which function, and docs/internals/fortran-mpi.md describes the design.
+// which function, and docs/internals/fortran.md describes the design.
 #ifndef FAASM_MPI_BINDINGS_H
 #define FAASM_MPI_BINDINGS_H
 

@@ -23,7 +23,7 @@ import zlib
 import zoneinfo
 from pathlib import Path
 
-# The public modules that docs/python-runtime.md lists as missing, and those of other operating systems.
+# The public modules that docs/reference/python-runtime.md lists as missing, and those of other operating systems.
 MISSING = {"curses", "ensurepip", "idlelib", "readline", "tkinter", "turtle", "turtledemo"}
 FOREIGN = {"msvcrt", "nt", "winreg", "winsound"}
 

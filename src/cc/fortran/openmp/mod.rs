@@ -1,5 +1,5 @@
 //! Repairs what flang translates wrongly or not at all in OpenMP, at three stages of a compilation.
-//! `docs/internals/fortran-openmp.md` lists the repairs.
+//! `docs/internals/fortran.md` lists the repairs.
 //!
 //! | file | stage | responsibility |
 //! |---|---|---|

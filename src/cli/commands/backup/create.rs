@@ -6,7 +6,7 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::Duration;
 
 use clap::Args;
-use faasm_api::backup::{BackupFormatError, BackupKey};
+use faasm_backup::format::{BackupFormatError, BackupKey};
 use serde::Serialize;
 
 use super::location::BackupLocation;

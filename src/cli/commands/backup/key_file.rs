@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-use faasm_api::backup::BackupKey;
+use faasm_backup::format::BackupKey;
 use faasm_config::text;
 use faasm_node::has_started;
 

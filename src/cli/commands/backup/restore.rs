@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
-use faasm_api::backup::{BackupKey, RestoredView};
+use faasm_api::backup::RestoredView;
+use faasm_backup::format::BackupKey;
 use serde::Serialize;
 
 use super::key_file;

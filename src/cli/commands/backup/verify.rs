@@ -4,9 +4,9 @@ use std::io::{self, IsTerminal};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use faasm_api::backup::record::{BackupHeader, BackupRecord, BackupSection, MissingItem};
-use faasm_api::backup::{BackupDecoder, BackupFormatError, BackupKey, BackupTotals};
 use faasm_api::times::format_timestamp;
+use faasm_backup::format::record::{BackupHeader, BackupRecord, BackupSection, MissingItem};
+use faasm_backup::format::{BackupDecoder, BackupFormatError, BackupKey, BackupTotals};
 use faasm_terminal::progress::Progress;
 use faasm_util::plural::counted;
 use serde::Serialize;

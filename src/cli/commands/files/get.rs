@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use faasm_tar::{TarEvent, TarKind, TarMember, TarReader, relative};
 use faasm_terminal::progress::FilesProgress;
-use faasm_wire::tar::{TarEvent, TarKind, TarMember, TarReader, relative};
 
 use super::{is_a_directory_error, print_file};
 use crate::client::transfer::{TempSiblingFile, save};

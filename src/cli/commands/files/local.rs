@@ -5,7 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use faasm_api::files::UsageView;
-use faasm_wire::tar::{TarKind, TarMember};
+use faasm_tar::{TarKind, TarMember};
 
 use crate::exit::{CliError, CliResult, file_error};
 use crate::out;

@@ -5,8 +5,8 @@ use std::io::Read;
 use std::path::Path;
 
 use faasm_api::files::UsageView;
+use faasm_tar::{END, TarKind, padding};
 use faasm_terminal::progress::FilesProgress;
-use faasm_wire::tar::{END, TarKind, padding};
 use parking_lot::Mutex;
 
 use super::is_remote_directory;

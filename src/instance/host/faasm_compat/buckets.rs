@@ -5,9 +5,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use faasm_files::change::{Inode, NewEntry, PutCondition, TreeChange};
-use faasm_files::put::PutDestination;
 use faasm_files::tree::EntryKind;
-use faasm_files::{FileError, TreeMount};
+use faasm_files::{FileError, PutDestination, TreeMount};
 use faasm_util::coop::yield_now;
 
 use super::reading::WholeFileReader;

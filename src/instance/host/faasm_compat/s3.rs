@@ -4,8 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use faasm_files::FileError;
-use faasm_files::put::{FileUpload, MAX_INLINE_FILE, PIECE_SIZE};
+use faasm_files::{FileError, FileUpload, MAX_INLINE_FILE, PIECE_SIZE};
 use faasm_types::errno::{CallError, Errno};
 use faasm_util::coop::yield_now;
 use wasmtime::{Linker, Result};

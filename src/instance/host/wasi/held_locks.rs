@@ -5,8 +5,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Weak};
 
 use faasm_files::change::Inode;
-use faasm_files::locks::LockOwner;
-use faasm_files::{FileError, TreeMount};
+use faasm_files::{FileError, LockOwner, TreeMount};
 use faasm_wire::consensus::SessionId;
 use futures_util::future::join_all;
 

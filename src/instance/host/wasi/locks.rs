@@ -5,8 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use faasm_files::locks::{FLOCK, FileLock, LockOwner, RECORD_LOCKS};
-use faasm_files::{FileError, LockRequest};
+use faasm_files::{FLOCK, FileError, FileLock, LockOwner, LockRequest, RECORD_LOCKS};
 use faasm_wire::consensus::SessionId;
 use wasmtime::Linker;
 

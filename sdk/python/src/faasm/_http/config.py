@@ -1,4 +1,4 @@
-"""Selects a cluster by the rules of `src/cli/named/` and `src/cli/credentials.rs`.
+"""Selects a cluster by the rules of `src/cli/connection/`.
 
 In order of precedence: arguments, the environment, the current named cluster, the local cluster.
 """

@@ -1,4 +1,4 @@
-"""Reads the files that users write by hand, as `src/config/text.rs` and `src/cli/token.rs` do."""
+"""Reads the files that users write by hand, as `src/config/text.rs` and `src/cli/connection/token.rs` do."""
 
 from __future__ import annotations
 
