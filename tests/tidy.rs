@@ -3,12 +3,18 @@
 
 #[path = "tidy/budgets.rs"]
 mod budgets;
-#[path = "tidy/circles.rs"]
-mod circles;
+#[path = "tidy/cycles.rs"]
+mod cycles;
 #[path = "tidy/docs.rs"]
 mod docs;
+#[path = "tidy/errors.rs"]
+mod errors;
+#[path = "tidy/interfaces.rs"]
+mod interfaces;
 #[path = "tidy/runtimes.rs"]
 mod runtimes;
+#[path = "tidy/syntax.rs"]
+mod syntax;
 #[path = "tidy/vocabulary.rs"]
 mod vocabulary;
 
@@ -113,6 +119,7 @@ fn files(folder: &str, endings: &[&str]) -> Vec<Source> {
     }
     let mut paths = Vec::new();
     walk(&Path::new(ROOT).join(folder), &mut paths);
+    assert!(!paths.is_empty(), "a rule refers to {folder}, which has no files");
     paths.sort();
     let fits = |path: &PathBuf| {
         let ending = path.extension().and_then(|end| end.to_str()).unwrap_or_default();
@@ -148,29 +155,33 @@ fn files_are_small() {
     assert!(median <= MAX_MEDIAN, "the median file has {median} lines");
 }
 
+/// An exemption for a file that has moved would apply to the next file of that name.
+#[test]
+fn exempt_files_exist() {
+    let lists = [UNSAFE, SLEEPERS, STDOUT_WRITERS, runtimes::MAY_ASK];
+    let names = lists.concat().into_iter().chain(budgets::EXEMPT.iter().map(|(name, _)| *name));
+    let missing = names.filter(|name| !Path::new(ROOT).join(name).exists());
+    assert_none("exempt from a rule, but missing", &missing.map(String::from).collect::<Vec<_>>());
+}
+
 /// Names that every module may give a type of its own.
 const COMMON_NAMES: &[&str] = &["State", "Error", "Message", "Options", "Handle", "Result"];
 
 #[test]
-fn types_have_names_of_their_own() {
-    let mut places: BTreeMap<String, Vec<String>> = BTreeMap::new();
+fn type_names_are_distinctive() {
+    let mut definitions: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for source in files("src", &["rs"]) {
-        for (at, line) in source.text.lines().enumerate() {
-            let words = line.split_whitespace().skip_while(|word| word.starts_with("pub"));
-            let words: Vec<&str> = words.take(2).collect();
-            let ["struct" | "enum" | "trait", name] = words[..] else { continue };
-            let name = name.split(|c: char| !c.is_alphanumeric()).next().unwrap_or_default();
-            let place = format!("{}:{}", source.name, at + 1);
-            places.entry(name.to_owned()).or_default().push(place);
-        }
+        syntax::for_each_item(&syntax::parse(&source.name), |item| {
+            if let Some(name) = syntax::type_name(item) {
+                let location = format!("{}:{}", source.name, name.span().start().line);
+                definitions.entry(name.to_string()).or_default().push(location);
+            }
+        });
     }
-    places.retain(|name, places| places.len() > 2 && !COMMON_NAMES.contains(&name.as_str()));
+    definitions.retain(|name, all| all.len() > 2 && !COMMON_NAMES.contains(&name.as_str()));
     let found: Vec<_> =
-        places.iter().map(|(name, at)| format!("{name}: {}", at.join(", "))).collect();
-    assert_none(
-        "a type's name says what it is without its folder; these are given too often",
-        &found,
-    );
+        definitions.iter().map(|(name, all)| format!("{name}: {}", all.join(", "))).collect();
+    assert_none("too many types share a name; make it clear without the module path", &found);
 }
 
 #[test]

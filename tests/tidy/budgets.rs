@@ -6,7 +6,7 @@ use super::{assert_none, files};
 const INDEPENDENT: &[&str] = &["ByteBudget::new(", "MemoryUsage::read("];
 
 /// The files that may do that, and why.
-const EXEMPT: &[(&str, &str)] = &[
+pub const EXEMPT: &[(&str, &str)] = &[
     ("src/memory/lib.rs", "creates the pool"),
     ("src/node/memory.rs", "reads the limit"),
     ("src/monitor/usage.rs", "reports the usage"),

@@ -3,12 +3,15 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use super::interfaces::{Command, routes, settings};
 use super::{ROOT, Source, assert_none, files, is_program};
 
 /// What pages name files below.
 const FOLDERS: [&str; 7] = ["src/", "tests/", "scripts/", "sdk/", "examples/", "cluster/", "docs/"];
 /// Requests outside of `/v1/`.
 const WATCHED: [&str; 5] = ["/healthz", "/readyz", "/metrics", "/", "/page/{file}"];
+/// These distinguish a file such as `state.md` from a setting.
+const FILE_EXTENSIONS: &[&str] = &["c", "h", "md", "pem", "py", "rs", "toml", "wasm"];
 
 fn pages() -> Vec<Source> {
     files("", &["md"])
@@ -111,78 +114,6 @@ fn files_in_the_documents_exist() {
     });
 }
 
-/// A command of `faasm`, by its definition for clap.
-struct Command {
-    name: String,
-    options: BTreeSet<String>,
-    /// The text that defines what is below it, if something is.
-    below: Option<String>,
-}
-
-/// The long options that a text defines: `#[arg(long)]` before a field, or `long = "name"`.
-fn options(text: &str) -> BTreeSet<String> {
-    let option = |rest: &str| {
-        let (attribute, field) = rest.split_once(")]")?;
-        if let Some((_, name)) = attribute.split_once("long = \"") {
-            return Some(name.split('"').next()?.to_owned());
-        }
-        let long = attribute.split(|c: char| !c.is_alphanumeric()).any(|word| word == "long");
-        let name = field.split(':').next()?.split_whitespace().last()?;
-        long.then(|| name.replace('_', "-"))
-    };
-    text.split("#[arg(").skip(1).filter_map(option).collect()
-}
-
-/// What is between the braces of `head`, up to the line that closes them.
-fn block<'a>(text: &'a str, head: &str) -> &'a str {
-    let rest = text.split_once(&format!("{head} {{\n")).map_or("", |(_, rest)| rest);
-    rest.split("\n}").next().unwrap_or_default()
-}
-
-/// The options of the structs that these fields flatten, wherever in `all` those are defined.
-fn flattened(fields: &str, all: &str) -> BTreeSet<String> {
-    let mut found = BTreeSet::new();
-    for field in fields.split("#[command(flatten").skip(1).filter_map(|rest| rest.lines().nth(1)) {
-        let name = field.trim_end_matches(',').rsplit([' ', ':']).next().unwrap_or_default();
-        let inner = block(all, &format!("struct {name}"));
-        found.extend(options(inner).into_iter().chain(flattened(inner, all)));
-    }
-    found
-}
-
-/// All commands, the first without a name: what every one of them takes.
-fn commands() -> Vec<Command> {
-    let cli = files("src/cli", &["rs"]);
-    let text = |prefix: &str| -> String {
-        let fits = |source: &&Source| {
-            source.name.strip_prefix(prefix).is_some_and(|rest| rest.starts_with(['.', '/']))
-        };
-        cli.iter().filter(fits).map(|source| source.text.as_str()).collect()
-    };
-    let top = text("src/cli/mod");
-    let mut globals = options(block(&top, "pub struct GlobalArgs"));
-    globals.extend(["help".to_owned(), "version".to_owned()]);
-    let mut commands = vec![Command { name: String::new(), options: globals, below: None }];
-    for line in block(&top, "enum Command").lines() {
-        // As in `Upload(functions::UploadArgs),`
-        let Some((name, path)) = line.trim().trim_end_matches("),").split_once('(') else {
-            continue;
-        };
-        let Some((module, arguments)) = path.rsplit_once("::") else { continue };
-        let module = text(&format!("src/cli/{}", module.replace("::", "/")));
-        let own = block(&module, &format!("struct {arguments}"));
-        let is_whole = !own.contains("#[command(");
-        let mut taken = options(if is_whole { own } else { &module });
-        taken.extend(flattened(own, &text("src/cli")));
-        commands.push(Command {
-            name: name.to_lowercase().replace("cxx", "c++"),
-            options: taken,
-            below: own.contains("#[command(subcommand)]").then_some(module.clone()),
-        });
-    }
-    commands
-}
-
 /// What a line has behind `faasm`, without what follows it.
 fn of_faasm(code: &str) -> Option<Vec<&str>> {
     let code = [" #", " | ", " > ", " -- "]
@@ -200,11 +131,12 @@ fn option(word: &str) -> Option<&str> {
 
 #[test]
 fn commands_and_options_in_the_documents_exist() {
-    let commands = commands();
+    let root = Command::root();
+    let commands = &root.subcommands;
     assert!(commands.len() >= 18, "only {} commands were found", commands.len());
     let page = pages().into_iter().find(|page| page.name == "docs/cli.md");
     let page = page.map(|page| page.text).unwrap_or_default();
-    let names = commands.iter().skip(1).map(|command| format!("faasm {}", command.name));
+    let names = commands.keys().map(|name| format!("faasm {name}"));
     let missing: Vec<_> = names.filter(|name| !page.contains(&format!("`{name}"))).collect();
     assert_none("not in docs/cli.md", &missing);
 
@@ -213,10 +145,7 @@ fn commands_and_options_in_the_documents_exist() {
         .flat_map(|folder| files(folder, &["", "sh"]))
         .map(|source| source.text)
         .collect();
-    let known = |name: &str| {
-        commands.iter().any(|command| command.options.contains(name))
-            || tools.contains(&format!("--{name}"))
-    };
+    let known = |name: &str| root.has_option(name) || tools.contains(&format!("--{name}"));
     check("faasm has no such command or option", |_, code| {
         let Some(line) = of_faasm(code) else {
             // An option by itself, or a script's; those of other programs are theirs.
@@ -229,36 +158,20 @@ fn commands_and_options_in_the_documents_exist() {
         if *name == "help" {
             return None;
         }
-        let Some(command) = commands.iter().find(|command| command.name == *name) else {
+        let Some(command) = commands.get(*name) else {
             return Some(format!("faasm {name}"));
         };
         let sub = line.get(1).filter(|word| word.chars().all(|c| c.is_ascii_lowercase()));
-        if let (Some(below), Some(sub)) = (&command.below, sub) {
-            let variant = format!("\n    {}{}", sub[..1].to_uppercase(), &sub[1..]);
-            let is_one = |end: &str| below.contains(&format!("{variant}{end}"));
-            if !["(", " {", ","].into_iter().any(is_one) {
-                return Some(format!("faasm {name} {sub}"));
-            }
+        if let Some(sub) = sub
+            && !command.subcommands.is_empty()
+            && !command.subcommands.contains_key(*sub)
+        {
+            return Some(format!("faasm {name} {sub}"));
         }
-        let has = |name: &str| [command, &commands[0]].iter().any(|c| c.options.contains(name));
+        let has = |name: &str| command.has_option(name) || root.options.contains(name);
         let unknown = line.iter().filter_map(|word| option(word)).find(|name| !has(name));
         unknown.map(|option| format!("faasm {name} --{option}"))
     });
-}
-
-/// Methods and paths of `src/gateway/routes.rs`, as in `row("GET", "/v1/calls/{id}", …`.
-fn routes() -> Vec<(String, String)> {
-    let routes = files("src/gateway", &["rs"]);
-    let table = routes.iter().find(|source| source.name.ends_with("/routes.rs"));
-    let table = block(
-        table.map_or("", |table| &table.text),
-        "fn table() -> Vec<RouteRow<Arc<GatewayState>>>",
-    );
-    let row = |row: &str| {
-        let mut texts = row.split('"').skip(1).step_by(2).map(str::to_owned);
-        Some((texts.next()?, texts.next()?))
-    };
-    table.lines().filter_map(row).collect()
 }
 
 /// Whether a path, with names or examples in place of its parameters, is one of a route.
@@ -326,19 +239,18 @@ fn variables_metrics_and_settings_in_the_documents_exist() {
     let endings = ["rs", "sh", "h", "c", "cpp", "cmake", "service", "py", "yaml", "sbatch", ""];
     let code = ["src", "tests", "scripts", "sdk", "cluster"].map(|folder| text(folder, &endings));
     let vagrant = std::fs::read_to_string(Path::new(ROOT).join("Vagrantfile")).unwrap_or_default();
-    let settings = text("src", &["rs"]);
-    let parts = block(&settings, "pub struct Options");
+    let settings = settings();
     check("nothing in the code has this name", |_, snippet| {
         let part = |c: char| !(c.is_alphanumeric() || "_.".contains(c));
         let missing = |word: &&str| {
             let ours = word.starts_with("FAASM_") || word.starts_with("faasm_");
             let named = ours && !word.ends_with('_') && !word.contains('.') && word.is_ascii();
             let exists = || code.iter().any(|text| text.contains(*word)) || vagrant.contains(*word);
-            let setting = word.split_once('.').filter(|(component, field)| {
-                let is_field = !field.is_empty() && !["rs", "md", "toml", "pem"].contains(field);
-                is_field && parts.contains(&format!("pub {component}: "))
+            let unknown = word.split_once('.').is_some_and(|(section, rest)| {
+                let field = rest.split('.').next().unwrap_or(rest);
+                let is_field = !field.is_empty() && !FILE_EXTENSIONS.contains(&field);
+                is_field && settings.get(section).is_some_and(|fields| !fields.contains(field))
             });
-            let unknown = setting.is_some_and(|(_, f)| !settings.contains(&format!("pub {f}: ")));
             (named && !exists()) || unknown
         };
         snippet.split(part).find(missing).map(str::to_owned)

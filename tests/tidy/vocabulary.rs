@@ -52,7 +52,7 @@ const ALLOWED: &[&str] = &[
 
 /// The words of a line in lower case, with a space before and after each. Identifiers are split at
 /// underscores and at changes of case.
-fn words(line: &str) -> String {
+pub fn words(line: &str) -> String {
     let mut words = String::from(" ");
     let mut previous = ' ';
     for c in line.chars().chain([' ']) {

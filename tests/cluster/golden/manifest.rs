@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use super::samples::Shape;
-use super::source::{Definitions, Field, TypeDefinition, join};
+use super::source::{Definitions, Field, TypeDefinition, render};
 
 const HEADER: &str = "\
 # The encodings of all messages and stored formats. ./scripts/golden generates this file; see
@@ -41,7 +41,7 @@ pub fn describe(all: &Definitions) -> Encodings {
 
 fn describe_type(all: &Definitions, name: &str, definition: &TypeDefinition, into: &mut Encodings) {
     let shape = definition.is_archived.then(|| Shape::of(all, name));
-    let typed = |field: &Field| format!("{}: {}", field.name, join(&field.kind));
+    let typed = |field: &Field| format!("{}: {}", field.name, render(&field.kind));
     for variant in &definition.variants {
         let path =
             if definition.is_enum { format!("{name}::{}", variant.name) } else { name.into() };
@@ -57,7 +57,7 @@ fn describe_type(all: &Definitions, name: &str, definition: &TypeDefinition, int
         if let Some(attributes) = &definition.json {
             into.insert(format!("json {path}"), format!("[{attributes}] [{}]", variant.serde));
             for field in &variant.fields {
-                let encoding = format!("{} [{}]", join(&field.kind), field.serde);
+                let encoding = format!("{} [{}]", render(&field.kind), field.serde);
                 into.insert(format!("json {path}.{}", field.name), encoding);
             }
         }

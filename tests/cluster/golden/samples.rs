@@ -1,7 +1,7 @@
 //! Derives sample archives from type definitions, by following rkyv's layout rules. Each scalar of
 //! a sample has a different value, so that a field that moves changes the bytes.
 
-use super::source::{Definitions, Tokens, TypeDefinition, group, join, split};
+use super::source::{Definitions, TypeDefinition, render};
 
 /// The structure of an archived type.
 pub enum Shape {
@@ -45,25 +45,27 @@ impl Shape {
         }
     }
 
-    fn parse(all: &Definitions, owner: &TypeDefinition, tokens: &Tokens) -> Self {
-        let parse = |tokens: &Tokens| Self::parse(all, owner, tokens);
-        let list = |tokens: &Tokens| split(group(tokens).0, ",").into_iter().map(parse).collect();
-        if join(tokens) == "Box<str>" {
-            return Self::List(Box::new(Self::Number(1)));
+    fn parse(all: &Definitions, owner: &TypeDefinition, kind: &syn::Type) -> Self {
+        let parse = |kind: &syn::Type| Self::parse(all, owner, kind);
+        let segment = match kind {
+            _ if render(kind) == "Box<str>" => return Self::List(Box::new(Self::Number(1))),
+            syn::Type::Tuple(tuple) => {
+                return Self::Record(String::new(), tuple.elems.iter().map(parse).collect());
+            }
+            syn::Type::Array(array) => {
+                let len = render(&array.len);
+                let len = all.values.get(&len).unwrap_or(&len);
+                let len: usize = len.parse().expect("the length of an array is a number");
+                return Self::Record(String::new(), (0..len).map(|_| parse(&array.elem)).collect());
+            }
+            syn::Type::Path(it) => it.path.segments.last().expect("a path is not empty"),
+            _ => panic!("add the layout of {} to {}", render(kind), file!()),
+        };
+        let name = &*segment.ident.to_string();
+        let mut arguments = Vec::new();
+        if let syn::PathArguments::AngleBracketed(list) = &segment.arguments {
+            arguments.extend(list.args.iter().map(|argument| parse(&syn::parse_quote!(#argument))));
         }
-        if tokens[0] == "(" {
-            return Self::Record(String::new(), list(tokens));
-        }
-        if tokens[0] == "[" {
-            let parts = split(group(tokens).0, ";");
-            let len = join(all.aliases.get(&parts[1][0]).map_or(parts[1], Vec::as_slice));
-            let len: usize = len.parse().expect("the length of an array is a number");
-            return Self::Record(String::new(), (0..len).map(|_| parse(parts[0])).collect());
-        }
-        let open = tokens.iter().position(|token| token == "<").unwrap_or(tokens.len());
-        let name = tokens[open - 1].as_str();
-        let mut arguments: Vec<Self> =
-            if open < tokens.len() { list(&tokens[open..]) } else { Vec::new() };
         let mut next = || arguments.remove(0);
         match name {
             "u8" | "i8" => Self::Number(1),

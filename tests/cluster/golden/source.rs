@@ -1,11 +1,31 @@
-//! Finds the definitions in `src/` that determine an encoding. It understands just enough Rust for
-//! that, and panics on a definition that it does not understand.
+//! Finds the definitions in `src/` that determine an encoding.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use proc_macro2::{Delimiter, TokenTree};
+use quote::ToTokens;
+use syn::parse::ParseStream;
+use syn::punctuated::Punctuated;
+use syn::visit::{self, Visit};
+use syn::{Attribute, Ident, Token};
+
 /// Components that encode nothing for another node or for a later start of a node.
-const LOCAL_COMPONENTS: [&str; 6] = ["api", "cli", "config", "gateway", "instance", "telemetry"];
+const LOCAL_COMPONENTS: &[&str] = &[
+    "api",
+    "cc",
+    "cli",
+    "config",
+    "deploy",
+    "embedded",
+    "gateway",
+    "instance",
+    "rewrite",
+    "telemetry",
+    "terminal",
+];
+/// Crates of unrelated modules, each of which counts as a component, as in `id::NodeId`.
+const COLLECTIONS: [&str; 2] = ["types/", "util/"];
 /// Files that only convert numbers for a guest's memory or for an external service.
 const LOCAL_FILES: [&str; 6] =
     ["monitor/otlp", "mpi/api/env", "mpi/api/p2p/status", "mpi/memory", "mpi/ops", "mpi/types"];
@@ -14,14 +34,14 @@ const BYTE_CONVERSIONS: [&str; 4] = ["_le_bytes", "_be_bytes", "put_u32_le", "pu
 /// A constant whose name has one of these words identifies a format.
 const FORMAT_CONSTANTS: [&str; 4] = ["VERSION", "FORMAT", "MAGIC", "ALPN"];
 
-pub type Tokens = [String];
-
 #[derive(Default)]
 pub struct Definitions {
     /// By `component::Name`.
     pub types: BTreeMap<String, TypeDefinition>,
-    /// The tokens of type aliases and the values of constants, by name.
-    pub aliases: BTreeMap<String, Vec<String>>,
+    /// Type aliases, by name.
+    pub aliases: BTreeMap<String, syn::Type>,
+    /// The values of all constants, by name.
+    pub values: BTreeMap<String, String>,
     /// The constants that identify a format, and the names of snapshot sections.
     pub constants: BTreeMap<String, String>,
     /// The tokens of the functions that convert bytes by hand, by `component::file::name`.
@@ -49,7 +69,7 @@ pub struct Variant {
 pub struct Field {
     /// The position, in a tuple.
     pub name: String,
-    pub kind: Vec<String>,
+    pub kind: syn::Type,
     pub serde: String,
     /// Whether rkyv leaves it out.
     pub is_skipped: bool,
@@ -76,87 +96,119 @@ impl Definitions {
 
     /// Adds the definitions of the file `src/MODULE.rs`.
     pub fn add_file(&mut self, module: &str, text: &str) {
+        let module = COLLECTIONS.iter().find_map(|it| module.strip_prefix(it)).unwrap_or(module);
         let component = module.split('/').next().unwrap_or(module);
-        if LOCAL_COMPONENTS.contains(&component) {
-            return;
-        }
-        let text = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or(text);
-        let (tokens, path) = (tokenize(text), module.replace('/', "::"));
-        for at in 0..tokens.len() {
-            let rest = &tokens[at..];
-            let name = rest.get(1).map_or("", String::as_str);
-            match rest[0].as_str() {
-                "#" if starts_with(rest, &["#", "[", "derive"]) => self.add_type(component, rest),
-                "type" | "const" if name.starts_with(char::is_uppercase) => {
-                    let item = split(rest, ";")[0];
-                    let Some(equals) = item.iter().position(|token| token == "=") else { continue };
-                    let value = &item[equals + 1..];
-                    if is_format_constant(name) {
-                        self.constants.insert(format!("{path}::{name}"), join(value));
-                    }
-                    self.aliases.insert(name.to_owned(), value.to_vec());
-                }
-                "fn" if name != "(" => self.add_function(module, name, rest),
-                "codes" if starts_with(rest, &["codes", "!", "{"]) => self.add_errno(&rest[2..]),
-                _ => {}
-            }
+        if !LOCAL_COMPONENTS.contains(&component) {
+            let file = syn::parse_file(text).unwrap_or_else(|error| panic!("{module}: {error}"));
+            Collector { all: self, module, component }.visit_file(&file);
         }
     }
+}
 
-    fn add_function(&mut self, module: &str, name: &str, tokens: &Tokens) {
-        let signature = split(tokens, ";")[0];
-        let Some(open) = signature.iter().position(|token| token == "{") else { return };
-        let body = group(&tokens[open..]).0;
-        if (module, name) == ("consensus/snapshot", "sections") {
-            for section in body.iter().filter(|token| token.starts_with('"')) {
-                let key = format!("consensus::snapshot::sections::{}", section.trim_matches('"'));
-                self.constants.insert(key, section.clone());
+/// Adds the definitions of one file.
+struct Collector<'a> {
+    all: &'a mut Definitions,
+    module: &'a str,
+    component: &'a str,
+}
+
+impl Visit<'_> for Collector<'_> {
+    fn visit_item(&mut self, item: &syn::Item) {
+        match item {
+            syn::Item::Mod(it) if it.ident == "tests" => return,
+            syn::Item::Const(it) => self.add_constant(&it.ident, &it.expr),
+            syn::Item::Fn(it) => self.add_function(&it.sig.ident, &it.block),
+            syn::Item::Struct(it) => self.add_type(&it.clone().into()),
+            syn::Item::Enum(it) => self.add_type(&it.clone().into()),
+            syn::Item::Macro(it) if it.mac.path.is_ident("codes") => {
+                self.add_type(&it.mac.parse_body_with(parse_errno).expect("invalid error codes"));
             }
+            syn::Item::Macro(it) if it.ident.as_ref().is_none_or(|name| name != "codes") => {
+                let tokens = tokens(&it.mac);
+                let derives = tokens.iter().any(|it| it == "Archive" || it == "Deserialize");
+                let is_encoding = derives || self.converts_bytes(&tokens);
+                assert!(
+                    !is_encoding,
+                    "a macro in {} hides an encoding from this test",
+                    self.module
+                );
+            }
+            syn::Item::Type(it) => {
+                self.all.aliases.insert(it.ident.to_string(), (*it.ty).clone());
+            }
+            _ => {}
         }
+        visit::visit_item(self, item);
+    }
+
+    fn visit_impl_item(&mut self, item: &syn::ImplItem) {
+        match item {
+            syn::ImplItem::Const(it) => self.add_constant(&it.ident, &it.expr),
+            syn::ImplItem::Fn(it) => self.add_function(&it.sig.ident, &it.block),
+            _ => {}
+        }
+        visit::visit_impl_item(self, item);
+    }
+
+    fn visit_trait_item_fn(&mut self, item: &syn::TraitItemFn) {
+        if let Some(body) = &item.default {
+            self.add_function(&item.sig.ident, body);
+        }
+        visit::visit_trait_item_fn(self, item);
+    }
+}
+
+impl Collector<'_> {
+    fn key(&self, name: &Ident) -> String {
+        format!("{}::{name}", self.module.replace('/', "::"))
+    }
+
+    fn converts_bytes(&self, tokens: &[String]) -> bool {
         let converts = |token: &String| BYTE_CONVERSIONS.iter().any(|end| token.ends_with(end));
-        if body.iter().any(converts) && !LOCAL_FILES.iter().any(|file| module.starts_with(file)) {
-            let key = format!("{}::{name}", module.replace('/', "::"));
-            self.functions.entry(key).or_default().extend_from_slice(body);
+        tokens.iter().any(converts) && !LOCAL_FILES.iter().any(|file| self.module.starts_with(file))
+    }
+
+    fn add_constant(&mut self, name: &Ident, value: &syn::Expr) {
+        if is_format_constant(&name.to_string()) {
+            self.all.constants.insert(self.key(name), render(value));
+        }
+        self.all.values.insert(name.to_string(), render(value));
+    }
+
+    fn add_function(&mut self, name: &Ident, body: &syn::Block) {
+        let (key, body) = (self.key(name), tokens(body));
+        if key == "consensus::snapshot::sections" {
+            for section in body.iter().filter(|token| token.starts_with('"')) {
+                let key = format!("{key}::{}", section.trim_matches('"'));
+                self.all.constants.insert(key, section.clone());
+            }
+        }
+        if self.converts_bytes(&body) {
+            self.all.functions.entry(key).or_default().extend(body);
         }
     }
 
-    /// `Errno` is generated by a macro from lines of the form `Name = 1, "TEXT";`.
-    fn add_errno(&mut self, tokens: &Tokens) {
-        let lines = split(group(tokens).0, ";").into_iter();
-        let variants = lines.map(|line| parse_variant(&line[..3], 0)).collect();
-        let component = "errno".to_owned();
-        let errno =
-            TypeDefinition { component, is_enum: true, is_archived: true, json: None, variants };
-        self.types.insert("errno::Errno".to_owned(), errno);
-    }
-
-    fn add_type(&mut self, component: &str, tokens: &Tokens) {
-        let (attributes, rest) = strip_prefixes(tokens);
-        let has = |word: &str| attribute(&attributes, "derive").split(", ").any(|one| one == word);
+    fn add_type(&mut self, item: &syn::DeriveInput) {
+        let derives = arguments(&item.attrs, "derive");
+        let has = |name: &str| derives.split(", ").any(|derive| derive == name);
         let is_archived = has("Archive") || has("rkyv::Archive");
         let is_json = has("serde::Deserialize") || (has("Deserialize") && !is_archived);
         // The network sends the discriminants of these enums, such as service ids.
-        let is_numbered = component == "net" && !attribute(&attributes, "repr").is_empty();
-        if !(is_archived || is_json || is_numbered) || rest[1] == "Errno" {
+        let is_enum = matches!(item.data, syn::Data::Enum(_));
+        let is_numbered =
+            self.component == "net" && is_enum && !arguments(&item.attrs, "repr").is_empty();
+        if !(is_archived || is_json || is_numbered) {
             return;
         }
-        let (is_enum, name) = (rest[0] == "enum", format!("{component}::{}", rest[1]));
-        let body = if rest[2] == "<" { group(&rest[2..]).1 } else { &rest[2..] };
-        let variants = if is_enum {
-            let mut variants: Vec<Variant> = Vec::new();
-            for tokens in split(group(body).0, ",") {
-                variants
-                    .push(parse_variant(tokens, variants.last().map_or(0, |last| last.tag + 1)));
-            }
-            variants
-        } else {
-            let fields = parse_variant(&[&rest[1..2], body].concat(), 0);
-            vec![Variant { name: String::new(), ..fields }]
+        let definition = TypeDefinition {
+            component: self.component.to_owned(),
+            is_enum,
+            is_archived,
+            json: is_json.then(|| arguments(&item.attrs, "serde")),
+            variants: variants(&item.data),
         };
-        let (component, json) =
-            (component.into(), is_json.then(|| attribute(&attributes, "serde")));
-        let definition = TypeDefinition { component, is_enum, is_archived, json, variants };
-        let previous = self.types.insert(name.clone(), definition);
+        let name = format!("{}::{}", self.component, item.ident);
+        let previous = self.all.types.insert(name.clone(), definition);
         assert!(previous.is_none(), "two encoded types are called {name}; rename the new one");
     }
 }
@@ -174,126 +226,85 @@ fn is_product(module: &str) -> bool {
     !module.split('/').any(is_test)
 }
 
-/// Parses `Name`, `Name = 1`, `Name(A, B)` or `Name { a: A }`.
-fn parse_variant(tokens: &Tokens, tag: u8) -> Variant {
-    let (attributes, rest) = strip_prefixes(tokens);
-    let (name, serde) = (rest[0].clone(), attribute(&attributes, "serde"));
-    let shape = rest.get(1).map_or(";", String::as_str);
-    let tag = if shape == "=" { rest[2].parse().expect("a discriminant is a number") } else { tag };
-    let fields = if matches!(shape, "(" | "{") { split(group(&rest[1..]).0, ",") } else { vec![] };
-    let field = |(position, tokens): (usize, &Tokens)| {
-        let (attributes, rest) = strip_prefixes(tokens);
-        let (name, kind) =
-            if shape == "{" { (rest[0].clone(), &rest[2..]) } else { (position.to_string(), rest) };
-        let with = attribute(&attributes, "rkyv");
-        assert!(with.is_empty() || with.ends_with("Skip"), "unsupported rkyv attribute {with}");
-        let serde = attribute(&attributes, "serde");
-        Field { name, kind: kind.to_vec(), serde, is_skipped: !with.is_empty() }
+/// `Errno` is generated by a macro from lines of the form `Name = 1, "TEXT";`.
+fn parse_errno(input: ParseStream<'_>) -> syn::Result<syn::DeriveInput> {
+    let line = |input: ParseStream<'_>| {
+        let variant: syn::Variant = input.parse()?;
+        input.parse::<Token![,]>()?;
+        input.parse::<syn::LitStr>()?;
+        Ok(variant)
     };
-    Variant { name, tag, serde, fields: fields.into_iter().enumerate().map(field).collect() }
+    let variants = input.parse_terminated(line, Token![;])?.into_iter();
+    Ok(syn::parse_quote! { #[derive(Archive)] enum Errno { #(#variants),* } })
 }
 
-/// Separates the attributes from an item, and drops its visibility.
-fn strip_prefixes(mut tokens: &Tokens) -> (Vec<&Tokens>, &Tokens) {
-    let mut attributes = Vec::new();
-    while tokens[0] == "#" {
-        let (attribute, rest) = group(&tokens[1..]);
-        attributes.push(attribute);
-        tokens = rest;
+fn variants(data: &syn::Data) -> Vec<Variant> {
+    let mut all: Vec<Variant> = Vec::new();
+    match data {
+        syn::Data::Struct(data) => {
+            let fields = fields(&data.fields);
+            all.push(Variant { name: String::new(), tag: 0, serde: String::new(), fields });
+        }
+        syn::Data::Enum(data) => {
+            for variant in &data.variants {
+                let tag = match &variant.discriminant {
+                    Some((_, tag)) => render(tag).parse().expect("a discriminant is a number"),
+                    None => all.last().map_or(0, |last| last.tag + 1),
+                };
+                let (name, serde) = (variant.ident.to_string(), arguments(&variant.attrs, "serde"));
+                all.push(Variant { name, tag, serde, fields: fields(&variant.fields) });
+            }
+        }
+        syn::Data::Union(_) => unreachable!("unions are not collected"),
     }
-    if tokens[0] == "pub" {
-        let is_restricted = tokens[1] == "(" && ["crate", "super", "in"].contains(&&*tokens[2]);
-        tokens = if is_restricted { group(&tokens[1..]).1 } else { &tokens[1..] };
-    }
-    (attributes, tokens)
+    all
+}
+
+fn fields(fields: &syn::Fields) -> Vec<Field> {
+    let field = |(field, member): (&syn::Field, syn::Member)| {
+        let with = arguments(&field.attrs, "rkyv");
+        assert!(with.is_empty() || with.ends_with("Skip"), "unsupported rkyv attribute {with}");
+        let serde = arguments(&field.attrs, "serde");
+        Field { name: render(&member), kind: field.ty.clone(), serde, is_skipped: !with.is_empty() }
+    };
+    fields.iter().zip(fields.members()).map(field).collect()
 }
 
 /// The arguments of all attributes with this name.
-fn attribute(attributes: &[&Tokens], name: &str) -> String {
-    let named = attributes.iter().filter(|tokens| tokens[0] == name);
-    let arguments = named.flat_map(|tokens| split(group(&tokens[1..]).0, ","));
-    arguments.map(join).collect::<Vec<_>>().join(", ")
+fn arguments(attributes: &[Attribute], name: &str) -> String {
+    let parser = Punctuated::<syn::Meta, Token![,]>::parse_terminated;
+    let named = attributes.iter().filter(|attribute| attribute.path().is_ident(name));
+    let arguments = named.flat_map(|it| it.parse_args_with(parser).expect("invalid attribute"));
+    arguments.map(|argument| render(&argument)).collect::<Vec<_>>().join(", ")
 }
 
-fn starts_with(tokens: &Tokens, prefix: &[&str]) -> bool {
-    tokens.get(..prefix.len()).is_some_and(|start| start == prefix)
+/// Source text in a form that does not depend on its formatting.
+pub fn render(syntax: &impl ToTokens) -> String {
+    let spaced = |token: String| if token == "," || token == ";" { token + " " } else { token };
+    tokens(syntax).into_iter().map(spaced).collect()
 }
 
-/// Splits tokens that start with a bracket into its contents and what follows it.
-pub fn group(tokens: &Tokens) -> (&Tokens, &Tokens) {
-    let mut depth = 0;
-    for (at, token) in tokens.iter().enumerate() {
-        depth += nesting(token, tokens[0] == "<");
-        if depth == 0 {
-            return (&tokens[1..at], &tokens[at + 1..]);
-        }
-    }
-    panic!("unbalanced brackets in {}", join(tokens));
-}
-
-/// Splits at the separators outside brackets, up to the end of the enclosing brackets.
-pub fn split<'a>(tokens: &'a Tokens, separator: &str) -> Vec<&'a Tokens> {
-    let (mut parts, mut depth, mut start, mut end) = (Vec::new(), 0, 0, tokens.len());
-    for (at, token) in tokens.iter().enumerate() {
-        depth += nesting(token, separator == ",");
-        if depth < 0 {
-            end = at;
-            break;
-        } else if depth == 0 && token == separator {
-            parts.push(&tokens[start..at]);
-            start = at + 1;
-        }
-    }
-    parts.extend(Some(&tokens[start..end]).filter(|last| !last.is_empty()));
-    parts
-}
-
-fn nesting(token: &str, in_type: bool) -> i32 {
-    match token {
-        "(" | "[" | "{" => 1,
-        ")" | "]" | "}" => -1,
-        "<" if in_type => 1,
-        ">" if in_type => -1,
-        _ => 0,
-    }
-}
-
-pub fn join(tokens: &Tokens) -> String {
-    let spaced = |token: &String| match token.as_str() {
-        "," | ";" => format!("{token} "),
-        _ => token.clone(),
-    };
-    tokens.iter().map(spaced).collect()
-}
-
-/// Words, literals and punctuation characters, without comments.
-pub fn tokenize(mut text: &str) -> Vec<String> {
-    let is_word = |c: char| c.is_alphanumeric() || c == '_';
-    let mut tokens = Vec::new();
-    while let Some(first) = text.chars().next() {
-        let after = |from: usize, end: &str| text[from..].find(end).map(|at| from + at + end.len());
-        let len = match first {
-            '/' if text.starts_with("//") => after(0, "\n"),
-            'r' if text.starts_with("r#\"") => after(3, "\"#"),
-            '\'' if text.starts_with("'\\") => after(3, "'"),
-            '\'' if text.chars().nth(2) == Some('\'') => after(1, "'"),
-            '"' => {
-                let mut is_escaped = true;
-                let is_end = |c: char| {
-                    let is_end = c == '"' && !is_escaped;
-                    is_escaped = c == '\\' && !is_escaped;
-                    is_end
-                };
-                text.find(is_end).map(|at| at + 1)
-            }
-            _ if is_word(first) => text.find(|c| !is_word(c)),
-            _ => Some(first.len_utf8()),
+/// Identifiers, literals and punctuation characters, without doc comments.
+fn tokens(syntax: &impl ToTokens) -> Vec<String> {
+    let mut all: Vec<String> = Vec::new();
+    for tree in syntax.to_token_stream() {
+        let TokenTree::Group(group) = tree else {
+            all.push(tree.to_string());
+            continue;
         };
-        let (token, rest) = text.split_at(len.unwrap_or(text.len()));
-        if !first.is_whitespace() && !token.starts_with("//") {
-            tokens.push(token.to_owned());
+        let inner = tokens(&group.stream());
+        if inner.first().is_some_and(|it| it == "doc") && all.pop_if(|it| it == "#").is_some() {
+            continue;
         }
-        text = rest;
+        let (open, close) = match group.delimiter() {
+            Delimiter::Parenthesis => ("(", ")"),
+            Delimiter::Brace => ("{", "}"),
+            Delimiter::Bracket => ("[", "]"),
+            Delimiter::None => ("", ""),
+        };
+        all.push(open.to_owned());
+        all.extend(inner);
+        all.push(close.to_owned());
     }
-    tokens
+    all
 }
