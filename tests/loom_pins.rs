@@ -1,4 +1,4 @@
-//! The pin counter under every order of its threads: nobody copies once the memory is taken away.
+//! Checks the pin counter in every interleaving: no thread copies after the memory is revoked.
 
 mod sync {
     pub mod atomic {
@@ -19,13 +19,13 @@ struct Slot {
     memory: UnsafeCell<u32>,
 }
 
-/// Copies into the memory under a pin, if it gets one. loom fails the test when this can happen
-/// beside, or unordered with, another access.
+/// Copies into the memory if it can be pinned. loom fails the test if this races with another
+/// access.
 fn copy(slot: &Slot) {
     if slot.pins.pin() {
-        // SAFETY: loom checks that no write is beside this read; that is the test.
+        // SAFETY: loom checks that no write races with this read, which is the purpose of the test.
         let seen = slot.memory.with(|memory| unsafe { *memory });
-        assert_eq!(seen, 1, "the memory was taken away");
+        assert_eq!(seen, 1, "the memory was revoked");
         slot.pins.unpin();
     }
 }
@@ -33,7 +33,7 @@ fn copy(slot: &Slot) {
 #[test]
 fn no_pin_outlives_the_wait_for_them() {
     let mut model = loom::model::Builder::new();
-    // All orders with this many switches; the known ways to break the counter need two.
+    // Explores all interleavings with this many preemptions. The known bugs need two.
     model.preemption_bound = Some(3);
     model.check(|| {
         let slot = Arc::new(Slot { pins: PinCount::default(), memory: UnsafeCell::new(1) });

@@ -1,5 +1,5 @@
-//! Malformed input: what reads bytes from peers, users and disk is given mutated ones, and neither
-//! panics nor takes memory without bound. `FAASM_FUZZ=20` does twenty times as many.
+//! The parsers of input from peers, users and disks neither panic nor allocate without bound on
+//! mutated input. `FAASM_FUZZ=20` runs twenty times as many inputs.
 
 #[path = "fuzz/corpus.rs"]
 mod corpus;
@@ -23,23 +23,23 @@ use faasm::consensus::fuzzing as consensus;
 use mutate::Mutator;
 use targets::Verdict;
 
-/// Counts what each thread holds, and the most it held.
+/// Tracks the current and peak allocation of each thread.
 struct Counting;
 
 thread_local! {
     static HELD: Cell<isize> = const { Cell::new(0) };
-    static MOST: Cell<isize> = const { Cell::new(0) };
+    static PEAK: Cell<isize> = const { Cell::new(0) };
 }
 
 fn count(bytes: isize) {
-    // A thread that ends counts no more.
+    // An exiting thread is no longer tracked.
     let _ = HELD.try_with(|held| {
         held.set(held.get() + bytes);
-        let _ = MOST.try_with(|most| most.set(most.get().max(held.get())));
+        let _ = PEAK.try_with(|most| most.set(most.get().max(held.get())));
     });
 }
 
-// SAFETY: it hands every request on to the system's allocator as it is.
+// SAFETY: every request is forwarded unchanged to the system allocator.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         count(layout.size() as isize);
@@ -63,22 +63,22 @@ unsafe impl GlobalAlloc for Counting {
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
 
-/// More than this may not stay behind after all inputs, in bytes.
-const LEFT_BEHIND: isize = 256 << 10;
-/// Longest text of an error: it goes into a log line or an answer.
-const LONGEST_ERROR: usize = 6 << 10;
+/// The most bytes that may remain allocated after all inputs.
+const MAX_LEAK: isize = 256 << 10;
+/// Error messages must fit in a log line or a response.
+const MAX_ERROR_LEN: usize = 6 << 10;
 
-/// How many inputs: so many, or what `FAASM_FUZZ` makes of it.
+/// The number of inputs, multiplied by `FAASM_FUZZ`.
 fn times(usual: usize) -> usize {
     let factor = std::env::var("FAASM_FUZZ").ok().and_then(|text| text.parse::<usize>().ok());
     usual * factor.unwrap_or(1).max(1)
 }
 
-/// What a run came to.
+/// The results of a run.
 #[derive(Default)]
 struct Tally {
     taken: usize,
-    refused: usize,
+    rejected: usize,
     texts: BTreeSet<String>,
 }
 
@@ -88,19 +88,19 @@ impl Tally {
             self.taken += 1;
             return;
         };
-        self.refused += 1;
-        assert!(!text.is_empty(), "{what}: an error without a word");
-        // Those that peers get. Others quote what they are about.
-        let told = ["messages", "frames"].contains(&what) && text.contains("0x7");
-        assert!(!told, "{what}: an address of this process: {text}");
-        assert!(text.len() <= LONGEST_ERROR, "{what}: an error of {} bytes", text.len());
+        self.rejected += 1;
+        assert!(!text.is_empty(), "{what}: empty error message");
+        // This applies to errors that are sent to peers. Others quote their input.
+        let reported = ["messages", "frames"].contains(&what) && text.contains("0x7");
+        assert!(!reported, "{what}: an address of this process: {text}");
+        assert!(text.len() <= MAX_ERROR_LEN, "{what}: an error of {} bytes", text.len());
         if self.texts.len() < 1000 {
             self.texts.insert(text.chars().filter(|c| !c.is_ascii_digit()).take(60).collect());
         }
     }
 }
 
-/// Gives a target `inputs` mutated inputs; one at a time may take `most` bytes of memory.
+/// Runs a target on `inputs` mutated inputs, each of which may allocate `most` bytes.
 fn feed(
     what: &str,
     corpus: Vec<Vec<u8>>,
@@ -109,9 +109,9 @@ fn feed(
     target: fn(&[u8]) -> Verdict,
 ) {
     for input in &corpus {
-        assert_eq!(target(input), Ok(()), "{what}: a valid input is refused: {input:02x?}");
+        assert_eq!(target(input), Ok(()), "{what}: a valid input is rejected: {input:02x?}");
     }
-    let begun = Instant::now();
+    let started = Instant::now();
     let mut tally = Tally::default();
     let mut mutator = Mutator::new(1, corpus, 64 << 10);
     let mut settled = 0;
@@ -121,34 +121,34 @@ fn feed(
             settled = HELD.get();
         }
         let before = HELD.get();
-        MOST.set(before);
+        PEAK.set(before);
         let verdict = catch_unwind(AssertUnwindSafe(|| target(&input)));
-        let took = MOST.get() - before;
+        let took = PEAK.get() - before;
         let verdict = verdict.unwrap_or_else(|_| panic!("{what}: input {number}: {input:02x?}"));
         assert!(took <= most, "{what}: {took} bytes of memory for input {number}: {input:02x?}");
         tally.add(what, verdict);
     }
     let left = HELD.get() - settled;
-    assert!(left < LEFT_BEHIND, "{what}: {left} bytes were left behind");
-    let (taken, refused, kinds) = (tally.taken, tally.refused, tally.texts.len());
-    assert!(taken > 0 && refused > inputs / 20, "{what}: {taken} taken, {refused} refused");
+    assert!(left < MAX_LEAK, "{what}: {left} bytes were leaked");
+    let (taken, rejected, kinds) = (tally.taken, tally.rejected, tally.texts.len());
+    assert!(taken > 0 && rejected > inputs / 20, "{what}: {taken} accepted, {rejected} rejected");
     println!(
-        "{what}: {inputs} in {:?}: {taken} taken, {refused} refused, {kinds} texts",
-        begun.elapsed()
+        "{what}: {inputs} in {:?}: {taken} accepted, {rejected} rejected, {kinds} texts",
+        started.elapsed()
     );
 }
 
-/// Largest archive, what is read of it, and the copies made on the way.
-const OF_A_MESSAGE: isize = 4 << 20;
+/// Allows for the largest archive, its decoded form and temporary copies.
+const MESSAGE_MEMORY: isize = 4 << 20;
 
 #[test]
 fn heads_of_messages() {
-    feed("messages", corpus::messages(), times(100_000), OF_A_MESSAGE, targets::messages);
+    feed("messages", corpus::messages(), times(100_000), MESSAGE_MEMORY, targets::messages);
 }
 
 #[test]
 fn streams_of_frames() {
-    feed("frames", corpus::frames(), times(20_000), OF_A_MESSAGE, targets::frames);
+    feed("frames", corpus::frames(), times(20_000), MESSAGE_MEMORY, targets::frames);
 }
 
 #[test]
@@ -171,24 +171,23 @@ fn configuration_files() {
 }
 
 #[test]
-fn what_was_on_disk() {
-    feed("log entry", corpus::log_entries(), times(100_000), OF_A_MESSAGE, targets::log_entry);
-    feed("image", corpus::images(), times(40_000), OF_A_MESSAGE, targets::image);
+fn stored_formats() {
+    feed("log entry", corpus::log_entries(), times(100_000), MESSAGE_MEMORY, targets::log_entry);
+    feed("image", corpus::images(), times(40_000), MESSAGE_MEMORY, targets::image);
     feed("snapshot file", corpus::snapshot_files(), times(5_000), 1 << 20, targets::snapshot_file);
     feed("blob file", corpus::blob_files(), times(100_000), 1 << 20, targets::blob_file);
 }
 
-/// Modules run on threads of their own, so their memory is not counted here: limits of the
-/// component bound it.
+/// Modules run on other threads, so their memory is not tracked here. The instance limits bound it.
 #[test]
 fn module_bytes() {
     let mut tally = Tally::default();
     let mut mutator = Mutator::new(1, corpus::modules(), 16 << 10);
     for input in corpus::modules() {
         assert_eq!(
-            modules::module_within(&input, modules::PATIENCE),
+            modules::module_within(&input, modules::TIMEOUT),
             Ok(()),
-            "a valid module is refused"
+            "a valid module is rejected"
         );
     }
     for number in 0..times(1_500) {
@@ -196,24 +195,24 @@ fn module_bytes() {
         let verdict = catch_unwind(AssertUnwindSafe(|| modules::module(&input)));
         tally.add("module", verdict.unwrap_or_else(|_| panic!("module {number}: {input:02x?}")));
     }
-    assert!(tally.taken > 0 && tally.refused > 0, "{} and {}", tally.taken, tally.refused);
+    assert!(tally.taken > 0 && tally.rejected > 0, "{} and {}", tally.taken, tally.rejected);
     println!(
-        "modules: {} taken, {} refused, {} texts",
+        "modules: {} accepted, {} rejected, {} texts",
         tally.taken,
-        tally.refused,
+        tally.rejected,
         tally.texts.len()
     );
 }
 
-/// What a function loads while it runs is as hostile as it likes.
+/// A library that a function loads at run time is untrusted.
 #[test]
 fn library_bytes() {
     let mut tally = Tally::default();
     let mut mutator = Mutator::new(1, corpus::libraries(), 16 << 10);
     let loader = corpus::loader();
     for input in corpus::libraries() {
-        let verdict = modules::library(&loader, &input, modules::PATIENCE);
-        assert_eq!(verdict, Ok(()), "a valid one is refused");
+        let verdict = modules::library(&loader, &input, modules::TIMEOUT);
+        assert_eq!(verdict, Ok(()), "a valid one is rejected");
     }
     for number in 0..times(1_500) {
         let input = mutator.input();
@@ -221,17 +220,17 @@ fn library_bytes() {
             catch_unwind(AssertUnwindSafe(|| modules::library(&loader, &input, modules::RUN)));
         tally.add("library", verdict.unwrap_or_else(|_| panic!("library {number}: {input:02x?}")));
     }
-    assert!(tally.taken > 0 && tally.refused > 0, "{} and {}", tally.taken, tally.refused);
+    assert!(tally.taken > 0 && tally.rejected > 0, "{} and {}", tally.taken, tally.rejected);
 }
 
-/// A log whose files have a changed byte or a cut is opened as far as it was synced, or refused.
+/// A log with a corrupt or truncated file is recovered up to its last sync, or rejected.
 #[test]
 fn damaged_logs() {
     use rand::Rng;
-    let whole = tempfile::tempdir().expect("a folder");
+    let whole = tempfile::tempdir().expect("a temporary directory");
     consensus::create_log(whole.path(), 30).expect("a log");
     let log = |dir: &std::path::Path| {
-        let files = std::fs::read_dir(dir.join("log")).expect("its folder").flatten();
+        let files = std::fs::read_dir(dir.join("log")).expect("the directory").flatten();
         let mut files: Vec<_> = files.map(|file| file.path()).filter(|p| p.is_file()).collect();
         files.sort();
         files
@@ -245,8 +244,8 @@ fn damaged_logs() {
     let mut tally = Tally::default();
     let mut mutator = Mutator::new(1, originals.iter().map(|(_, b)| b.clone()).collect(), 1 << 20);
     for _ in 0..times(300) {
-        let dir = tempfile::tempdir().expect("a folder");
-        std::fs::create_dir(dir.path().join("log")).expect("its folder");
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        std::fs::create_dir(dir.path().join("log")).expect("the directory");
         let victim = mutator.rng().random_range(0..originals.len());
         for (at, (name, bytes)) in originals.iter().enumerate() {
             let mut bytes = bytes.clone();
@@ -262,8 +261,8 @@ fn damaged_logs() {
         }
         tally.add("log", consensus::open_log(dir.path()));
     }
-    assert!(tally.taken > 0 && tally.refused > 0, "{} and {}", tally.taken, tally.refused);
-    println!("logs: {} taken, {} refused: {:?}", tally.taken, tally.refused, tally.texts);
+    assert!(tally.taken > 0 && tally.rejected > 0, "{} and {}", tally.taken, tally.rejected);
+    println!("logs: {} accepted, {} rejected: {:?}", tally.taken, tally.rejected, tally.texts);
 }
 
 /// raft-rs panics on some messages: none of those reaches it.
@@ -295,18 +294,19 @@ fn raft_messages() {
                 let from = trail.len().saturating_sub(8);
                 panic!("message {number} to a member that leads: {leads}: {:#?}", &trail[from..])
             });
-            // Some break what the member has to believe of its cluster: it is begun anew.
+            // Some messages violate what the member must assume about its cluster, so it is
+            // recreated.
             if trail.len() >= 60 || verdict.is_err() {
                 member = make().expect("a member");
                 trail.clear();
             }
             tally.add("Raft", verdict);
         }
-        println!("raft, leads {leads}: {} taken, {} refused", tally.taken, tally.refused);
+        println!("raft, leads {leads}: {} accepted, {} rejected", tally.taken, tally.rejected);
     }
 }
 
-/// Whole conversations, of the bytes that the fuzzer mutates.
+/// Whole message sequences, in the fuzzer's input format.
 #[test]
 fn raft_conversations() {
     let mut mutator = Mutator::new(3, corpus::raft(), 4096);
@@ -317,5 +317,5 @@ fn raft_conversations() {
         tally
             .add("Raft", verdict.unwrap_or_else(|_| panic!("conversation {number}: {input:02x?}")));
     }
-    println!("conversations: {} taken, {} refused", tally.taken, tally.refused);
+    println!("conversations: {} accepted, {} rejected", tally.taken, tally.rejected);
 }

@@ -1,5 +1,5 @@
-//! The code's rules, as tests: sizes, banned calls, and that what the
-//! documents name exists.
+//! The coding rules as tests: sizes, banned calls, dependencies, and references in the
+//! documentation.
 
 #[path = "tidy/budgets.rs"]
 mod budgets;
@@ -25,12 +25,12 @@ use std::path::{Path, PathBuf};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
-/// Longest Rust file, in lines.
+/// The maximum length of a Rust file.
 const MAX_LINES: usize = 600;
-/// Largest median of them under `src/`, in lines.
+/// The maximum median length of the files in `src/`.
 const MAX_MEDIAN: usize = 200;
 
-/// Files with `unsafe`: small, each block with the argument why it is sound.
+/// The files that may use `unsafe`. Each block needs a safety argument.
 const UNSAFE: &[&str] = &[
     "src/instance/deserialize.rs",
     "src/instance/memory/mapping.rs",
@@ -51,9 +51,7 @@ const UNSAFE: &[&str] = &[
     "src/telemetry/allocator.rs",
 ];
 
-/// Files whose threads, all their own, sleep: the ticker of time slices, the driver of the shards while inputs
-/// gather for an fsync, what brings stdin to a job that does not read it yet,
-/// what brings files to a job when no node answers, and a node before it runs.
+/// The files that may sleep, because they run on a dedicated thread or before the node starts.
 const SLEEPERS: &[&str] = &[
     "src/cli/upgrade.rs",
     "src/cli/backup/restore.rs",
@@ -67,7 +65,7 @@ const SLEEPERS: &[&str] = &[
     "src/cli/node/listen.rs",
 ];
 
-/// What is banned everywhere. Written in pieces, so that this file does not hold it.
+/// Banned everywhere. The strings are split so that this file does not contain them.
 const BANNED: &[&str] = &[
     concat!("TO", "DO"),
     concat!("FIX", "ME"),
@@ -79,7 +77,7 @@ const BANNED: &[&str] = &[
 ];
 
 struct Source {
-    /// From the root, as in `src/types/id.rs`.
+    /// Relative to the repository, as in `src/types/id.rs`.
     name: String,
     text: String,
 }
@@ -104,10 +102,10 @@ impl Source {
     }
 }
 
-/// All files below a folder with one of these endings, in order.
-fn files(folder: &str, endings: &[&str]) -> Vec<Source> {
-    fn walk(folder: &Path, into: &mut Vec<PathBuf>) {
-        for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+/// All files under a directory that have one of these extensions, sorted.
+fn files(directory: &str, extensions: &[&str]) -> Vec<Source> {
+    fn walk(directory: &Path, into: &mut Vec<PathBuf>) {
+        for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
             let path = entry.path();
             let name = entry.file_name();
             if path.is_dir() && name != "target" && name != ".git" {
@@ -118,12 +116,12 @@ fn files(folder: &str, endings: &[&str]) -> Vec<Source> {
         }
     }
     let mut paths = Vec::new();
-    walk(&Path::new(ROOT).join(folder), &mut paths);
-    assert!(!paths.is_empty(), "a rule refers to {folder}, which has no files");
+    walk(&Path::new(ROOT).join(directory), &mut paths);
+    assert!(!paths.is_empty(), "a rule refers to {directory}, which has no files");
     paths.sort();
     let fits = |path: &PathBuf| {
-        let ending = path.extension().and_then(|end| end.to_str()).unwrap_or_default();
-        endings.contains(&ending)
+        let extension = path.extension().and_then(|end| end.to_str()).unwrap_or_default();
+        extensions.contains(&extension)
     };
     let read = |path: PathBuf| {
         let text = fs::read_to_string(&path).unwrap_or_default();
@@ -134,7 +132,7 @@ fn files(folder: &str, endings: &[&str]) -> Vec<Source> {
 }
 
 fn rust_files() -> Vec<Source> {
-    ["src", "tests"].iter().flat_map(|folder| files(folder, &["rs"])).collect()
+    ["src", "tests"].iter().flat_map(|directory| files(directory, &["rs"])).collect()
 }
 
 fn assert_none(rule: &str, broken: &[String]) {
@@ -146,7 +144,7 @@ fn files_are_small() {
     let sources = rust_files();
     let long = |s: &&Source| s.text.lines().count() > MAX_LINES;
     let broken: Vec<_> = sources.iter().filter(long).map(|s| s.name.clone()).collect();
-    assert_none("longer than 600 lines; split by what happens in it", &broken);
+    assert_none("longer than 600 lines; split it by responsibility", &broken);
 
     let product = sources.iter().filter(|s| s.name.starts_with("src/") && !s.is_test());
     let mut lengths: Vec<_> = product.map(|s| s.text.lines().count()).collect();
@@ -164,7 +162,7 @@ fn exempt_files_exist() {
     assert_none("exempt from a rule, but missing", &missing.map(String::from).collect::<Vec<_>>());
 }
 
-/// Names that every module may give a type of its own.
+/// Type names that any module may use.
 const COMMON_NAMES: &[&str] = &["State", "Error", "Message", "Options", "Handle", "Result"];
 
 #[test]
@@ -214,7 +212,7 @@ fn nothing_banned_is_used() {
 }
 
 #[test]
-fn product_code_neither_prints_nor_sleeps_and_unsafe_is_where_it_is_known() {
+fn printing_sleeping_and_unsafe_are_confined_to_listed_files() {
     let mut broken = Vec::new();
     for source in files("src", &["rs"]) {
         let name = source.name.as_str();

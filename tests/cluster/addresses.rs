@@ -9,8 +9,8 @@ use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
 use faasm::api::calls::NodesView;
-
-use crate::common::processes::{binary, keeper, wait_for};
+use faasm_testkit::commands::{binary, reaper};
+use faasm_testkit::wait::wait_for;
 
 const TOKEN: &str = "faasm_0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -20,7 +20,7 @@ struct Network {
     prefix: String,
     port: u16,
     running: BTreeMap<u8, Child>,
-    keeper: Child,
+    reaper: Child,
     dir: tempfile::TempDir,
 }
 
@@ -30,7 +30,7 @@ impl Network {
         let prefix = format!("127.{}.{}", rand::random_range(1..255), rand::random::<u8>());
         let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         fs::write(dir.path().join("value"), "kept").unwrap();
-        Self { prefix, port, running: BTreeMap::new(), keeper: keeper(dir.path()), dir }
+        Self { prefix, port, running: BTreeMap::new(), reaper: reaper(dir.path()), dir }
     }
 
     /// The address of a host, for both HTTP and QUIC.
@@ -137,8 +137,8 @@ impl Drop for Network {
             self.running.keys().for_each(|disk| eprintln!("--- n{disk}:\n{}", self.log(*disk)));
         }
         self.kill(&self.running.keys().copied().collect::<Vec<_>>());
-        drop(self.keeper.stdin.take());
-        let _status = self.keeper.wait();
+        drop(self.reaper.stdin.take());
+        let _status = self.reaper.wait();
     }
 }
 

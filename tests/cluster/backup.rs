@@ -11,11 +11,11 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
+use faasm_testkit::guests::guest;
+use faasm_testkit::processes::Processes;
+use faasm_testkit::users::User;
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 use serde_json::Value;
-
-use crate::common::guests::guest;
-use crate::common::people::Person;
-use crate::common::processes::{PATIENCE, Processes, wait_for};
 
 const MIB: usize = 1 << 20;
 /// Needs percent-encoding, and is not a valid name in a tar archive or on every file system.
@@ -26,14 +26,14 @@ fn text(path: &Path) -> &str {
 }
 
 /// Sends a request that must succeed.
-fn must(person: &Person<'_>, line: &str, body: &[u8]) -> Vec<u8> {
-    let answer = person.ask(1, line, body);
-    assert!(answer.status < 300, "{line}: {} {}", answer.status, answer.text());
-    answer.body
+fn must(user: &User<'_>, line: &str, body: &[u8]) -> Vec<u8> {
+    let response = user.request(1, line, body);
+    assert!(response.status < 300, "{line}: {} {}", response.status, response.text());
+    response.body
 }
 
-fn json(person: &Person<'_>, line: &str) -> Value {
-    serde_json::from_slice(&must(person, line, b"")).expect("the response is JSON")
+fn json(user: &User<'_>, line: &str) -> Value {
+    serde_json::from_slice(&must(user, line, b"")).expect("the response is JSON")
 }
 
 /// Runs `faasm`, which must fail with this code. Returns its stderr.
@@ -53,13 +53,13 @@ fn pattern(len: usize) -> Vec<u8> {
     (0..len).map(|at| (at % 251) as u8).collect()
 }
 
-fn submit(person: &Person<'_>, query: &str, input: &[u8]) -> String {
-    let accepted = must(person, &format!("POST /v1/functions/alice/f/invoke?async&{query}"), input);
+fn submit(user: &User<'_>, query: &str, input: &[u8]) -> String {
+    let accepted = must(user, &format!("POST /v1/functions/alice/f/invoke?async&{query}"), input);
     let accepted: Value = serde_json::from_slice(&accepted).expect("the response is JSON");
     accepted["call"].as_str().expect("a call id").to_owned()
 }
 
-fn store_data(alice: &Person<'_>) {
+fn store_data(alice: &User<'_>) {
     for (line, body) in [
         (format!("PUT /v1/state/alice/{ODD}"), &b"odd"[..]),
         ("PUT /v1/state/alice/empty".into(), b""),
@@ -87,7 +87,7 @@ fn store_data(alice: &Person<'_>) {
 }
 
 /// Rewrites a value and a file with one repeated byte, until `stop` is set.
-fn rewrite(alice: &Person<'_>, rounds: &AtomicU32, stop: &AtomicBool) {
+fn rewrite(alice: &User<'_>, rounds: &AtomicU32, stop: &AtomicBool) {
     while !stop.load(Ordering::Relaxed) {
         let bytes = vec![rounds.load(Ordering::Relaxed) as u8; 3 * MIB];
         must(alice, "PUT /v1/state/alice/hot", &bytes);
@@ -96,14 +96,14 @@ fn rewrite(alice: &Person<'_>, rounds: &AtomicU32, stop: &AtomicBool) {
     }
 }
 
-fn assert_same_data(old: &Person<'_>, new: &Person<'_>) {
+fn assert_same_data(old: &User<'_>, new: &User<'_>) {
     let values = [ODD, "empty", "large", "queue"].map(|key| format!("GET /v1/state/alice/{key}"));
     // An archive has the names, contents, modes, times and link targets.
     for line in values.iter().map(String::as_str).chain(["GET /v1/files/alice/tree?pack"]) {
         assert!(must(old, line, b"") == must(new, line, b""), "{line}");
     }
     let end =
-        new.ask_with(1, "GET /v1/state/alice/sparse", b"", &[("range", "bytes=68719476735-")]);
+        new.request_with(1, "GET /v1/state/alice/sparse", b"", &[("range", "bytes=68719476735-")]);
     assert_eq!(end.body, b"\0end");
     for line in ["GET /v1/state/alice/hot", "GET /v1/files/alice/hot"] {
         let bytes = must(new, line, b"");
@@ -117,8 +117,8 @@ fn assert_same_data(old: &Person<'_>, new: &Person<'_>) {
 }
 
 /// Uploads two versions of `alice/f`, with both kinds of secret and a pin to n2.
-fn upload_function(cluster: &Processes, alice: &Person<'_>) {
-    cluster.done(&["upload", "alice/f", text(&guest("echo"))]);
+fn upload_function(cluster: &Processes, alice: &User<'_>) {
+    cluster.run_ok(&["upload", "alice/f", text(&guest("echo"))]);
     must(alice, "PUT /v1/secrets/alice/named", b"named-secret");
     let module = guest("backup");
     let options = [
@@ -130,7 +130,7 @@ fn upload_function(cluster: &Processes, alice: &Person<'_>) {
         "--pin",
         "n2",
     ];
-    cluster.done(&[&["upload", "alice/f", text(&module)], &options[..]].concat());
+    cluster.run_ok(&[&["upload", "alice/f", text(&module)], &options[..]].concat());
 }
 
 #[test]
@@ -144,24 +144,25 @@ fn a_backup_under_load_is_restored_into_a_cluster_of_another_size() {
     store_data(&alice);
     must(&old.admin(), "PUT /v1/files/unregistered/file", b"no account");
     let (keyed, key_header) = ("POST /v1/functions/alice/f/invoke", [("idempotency-key", "order")]);
-    assert_eq!(alice.ask_with(1, keyed, b"first", &key_header).text(), "first");
+    assert_eq!(alice.request_with(1, keyed, b"first", &key_header).text(), "first");
     let completed = submit(&alice, "", &pattern(MIB + 1));
     assert_eq!(json(&alice, &format!("GET /v1/calls/{completed}?wait=20s"))["result"], 0);
     let (delayed, running) =
         (submit(&alice, "in=10h", &pattern(MIB)), submit(&alice, "arg=sleep", b""));
-    let phase = |person: &Person<'_>, call: &str| {
-        json(person, &format!("GET /v1/calls/{call}"))["phase"].clone()
-    };
-    wait_for("the call runs", PATIENCE, || (phase(&alice, &running) == "running").then_some(()));
+    let phase =
+        |user: &User<'_>, call: &str| json(user, &format!("GET /v1/calls/{call}"))["phase"].clone();
+    wait_for("the call runs", WAIT_TIMEOUT, || {
+        (phase(&alice, &running) == "running").then_some(())
+    });
     for name in ["active", "paused"] {
-        old.done(&["schedule", "add", name, "0 3 29 2 *", "alice/f"]);
+        old.run_ok(&["schedule", "add", name, "0 3 29 2 *", "alice/f"]);
     }
-    old.done(&["schedule", "pause", "alice/paused"]);
+    old.run_ok(&["schedule", "pause", "alice/paused"]);
 
     let (rounds, stop) = (AtomicU32::new(0), AtomicBool::new(false));
     let output = std::thread::scope(|scope| {
         scope.spawn(|| rewrite(&alice, &rounds, &stop));
-        wait_for("the first rewrite", PATIENCE, || {
+        wait_for("the first rewrite", WAIT_TIMEOUT, || {
             (rounds.load(Ordering::Relaxed) > 0).then_some(())
         });
         let output = old.faasm(&arguments("backup"));
@@ -179,15 +180,15 @@ fn a_backup_under_load_is_restored_into_a_cluster_of_another_size() {
         assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
     }
     assert!(fails(&old, &arguments("restore"), 122).contains("not empty"));
-    assert_eq!(alice.ask(1, "GET /v1/backup", b"").status, 403);
+    assert_eq!(alice.request(1, "GET /v1/backup", b"").status, 403);
 
     let new = Processes::up(1);
     let output = new.faasm(&arguments("restore"));
     let warnings = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success() && warnings.contains("alice/f was pinned"), "{warnings}");
-    let restored = Person { cluster: &new, name: alice.name.clone(), token: alice.token.clone() };
+    let restored = User { cluster: &new, name: alice.name.clone(), token: alice.token.clone() };
     assert_same_data(&alice, &restored);
-    let old_admin = Person { cluster: &new, ..old.admin() };
+    let old_admin = User { cluster: &new, ..old.admin() };
     for admin in [new.admin(), old_admin] {
         assert_eq!(must(&admin, "GET /v1/files/unregistered/file", b""), b"no account");
     }
@@ -200,19 +201,19 @@ fn a_backup_under_load_is_restored_into_a_cluster_of_another_size() {
     ];
     for line in same.map(|path| format!("GET /v1/{path}")) {
         assert_eq!(
-            alice.ask(1, &line, b"").text(),
+            alice.request(1, &line, b"").text(),
             String::from_utf8_lossy(&must(&restored, &line, b""))
         );
     }
     assert!(must(&restored, &format!("GET /v1/calls/{completed}/output"), b"") == pattern(MIB + 1));
-    assert_eq!(restored.ask_with(1, keyed, b"second", &key_header).text(), "first");
+    assert_eq!(restored.request_with(1, keyed, b"second", &key_header).text(), "first");
     assert_eq!(phase(&restored, &delayed), "queued");
     assert_eq!(
         json(&restored, &format!("GET /v1/calls/{running}"))["error"]["code"],
         "FAASM_EHOSTLOST"
     );
-    new.done(&["schedule", "rm", "alice/active"]);
-    new.done(&["rollback", "alice/f", "1"]);
+    new.run_ok(&["schedule", "rm", "alice/active"]);
+    new.run_ok(&["rollback", "alice/f", "1"]);
     assert_eq!(restored.invoke(1, "f", "", b"version 1").text(), "version 1");
     assert!(fails(&new, &arguments("restore"), 122).contains("already been restored"));
 }

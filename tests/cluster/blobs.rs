@@ -9,18 +9,19 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::common::guests::guest;
-use crate::common::harness::{cache_directory, isolated, skip};
-use crate::common::processes::{PATIENCE, Processes, wait_for};
+use faasm_harness::{cache_directory, isolated, skip};
+use faasm_testkit::guests::guest_bytes;
+use faasm_testkit::processes::Processes;
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 
-/// A server of S3's API on loopback. Dropping it ends it.
+/// An S3 server on loopback. Dropping this stops it.
 pub struct Server {
     process: Child,
     pub endpoint: String,
 }
 
 impl Server {
-    /// Starts one on a free port; reports a skip if it is not installed.
+    /// Starts the server on a free port, or reports a skip if it is not installed.
     pub fn start() -> Option<Self> {
         let places = [cache_directory().join("s3-server/bin/moto_server"), "moto_server".into()];
         let works = |path: &PathBuf| {
@@ -36,10 +37,10 @@ impl Server {
             .stdout(Stdio::null())
             .stderr(Stdio::piped())
             .spawn()
-            .expect("it starts");
+            .expect("startup should succeed");
         let stderr = BufReader::new(process.stderr.take().expect("a pipe"));
-        let (tell, told) = std::sync::mpsc::channel();
-        // Reads on to the end, so that the server never waits for a reader.
+        let (tell, reported) = std::sync::mpsc::channel();
+        // Drains the pipe, so that the server never blocks on it.
         std::thread::spawn(move || {
             for line in stderr.lines().map_while(Result::ok) {
                 if let Some((_, url)) = line.split_once("Running on ") {
@@ -47,14 +48,15 @@ impl Server {
                 }
             }
         });
-        let endpoint = told.recv_timeout(PATIENCE).expect("it says where it listens");
+        let endpoint =
+            reported.recv_timeout(WAIT_TIMEOUT).expect("the server should print its address");
         Some(Self { process, endpoint })
     }
 
     pub fn make_bucket(&self, name: &str) {
         let agent: ureq::Agent = ureq::Agent::config_builder().proxy(None).build().new_agent();
         let made = agent.put(format!("{}/{name}", self.endpoint)).send_empty();
-        assert_eq!(made.expect("the bucket is made").status(), 200);
+        assert_eq!(made.expect("the bucket should be created").status(), 200);
     }
 }
 
@@ -66,7 +68,7 @@ impl Drop for Server {
 }
 
 #[test]
-fn nodes_that_keep_blobs_in_a_bucket_work_on_without_it() {
+fn nodes_that_keep_blobs_in_a_bucket_survive_its_outage() {
     if isolated(&[], "export AWS_ACCESS_KEY_ID=id AWS_SECRET_ACCESS_KEY=secret").is_none() {
         return;
     }
@@ -76,47 +78,48 @@ fn nodes_that_keep_blobs_in_a_bucket_work_on_without_it() {
     let s3_options = |bucket: &str| {
         format!("[blobs.s3]\nbucket = \"{bucket}\"\nendpoint = \"{endpoint}\"\nallow_http = true\n")
     };
-    assert_refused(&s3_options("elsewhere"), true, "the bucket does not exist");
-    assert_refused(&s3_options("blobs"), false, "AWS_ACCESS_KEY_ID is not set");
+    assert_rejected(&s3_options("elsewhere"), true, "the bucket does not exist");
+    assert_rejected(&s3_options("blobs"), false, "AWS_ACCESS_KEY_ID is not set");
 
     let cluster = Processes::with_options(3, &s3_options("blobs"));
     cluster.must_upload(1, "echo", "");
     for node in 1..=3 {
-        let answer = cluster.invoke(node, "echo", &format!("node={node}"), b"from the bucket");
-        assert_eq!((answer.status, &*answer.text()), (200, "from the bucket"));
+        let response = cluster.invoke(node, "echo", &format!("node={node}"), b"from the bucket");
+        assert_eq!((response.status, &*response.text()), (200, "from the bucket"));
     }
     for node in 2..=3 {
         let fetched = cluster.metric(node, "faasm_blob_reads_total", "from=\"bucket\"");
         assert!(fetched.is_some_and(|count| count >= 1.0), "n{node}: {fetched:?}");
     }
-    // What the bucket alone has outlives the disks of all nodes.
+    // Blobs in the bucket survive the loss of every node's disk.
     for node in 1..=3 {
         cluster.kill(node);
-        for folder in ["blobs", "compiled"] {
-            fs::remove_dir_all(cluster.dir().join(format!("n{node}/{folder}"))).expect("removed");
+        for directory in ["blobs", "compiled"] {
+            fs::remove_dir_all(cluster.dir().join(format!("n{node}/{directory}")))
+                .expect("removed");
         }
     }
     cluster.restart();
     for node in 1..=3 {
-        let answer = cluster.invoke(node, "echo", &format!("node={node}"), b"again");
-        assert_eq!((answer.status, &*answer.text()), (200, "again"));
+        let response = cluster.invoke(node, "echo", &format!("node={node}"), b"again");
+        assert_eq!((response.status, &*response.text()), (200, "again"));
     }
 
     drop(server);
     for node in 1..=3 {
-        let answer = cluster.invoke(node, "echo", &format!("node={node}"), b"cached");
-        assert_eq!((answer.status, &*answer.text()), (200, "cached"));
+        let response = cluster.invoke(node, "echo", &format!("node={node}"), b"cached");
+        assert_eq!((response.status, &*response.text()), (200, "cached"));
     }
-    let begun = Instant::now();
-    let refused = cluster.upload(2, "args", "");
-    assert_eq!((refused.status, &*refused.code()), (503, "FAASM_EUNAVAILABLE"), "{refused:?}");
-    assert!(refused.text().contains("bucket `blobs` at http://127.0.0.1:"), "{}", refused.text());
-    assert!(begun.elapsed() < Duration::from_secs(20), "{:?}", begun.elapsed());
+    let started = Instant::now();
+    let rejected = cluster.upload(2, "args", "");
+    assert_eq!((rejected.status, &*rejected.code()), (503, "FAASM_EUNAVAILABLE"), "{rejected:?}");
+    assert!(rejected.text().contains("bucket `blobs` at http://127.0.0.1:"), "{}", rejected.text());
+    assert!(started.elapsed() < Duration::from_secs(20), "{:?}", started.elapsed());
 }
 
-/// A node with these options does not start, and says this.
-fn assert_refused(options: &str, keys: bool, why: &str) {
-    let dir = tempfile::tempdir().expect("a folder");
+/// Asserts that a node with these options fails to start with this message.
+fn assert_rejected(options: &str, keys: bool, why: &str) {
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let file = dir.path().join("options.toml");
     fs::write(&file, options).expect("written");
     let mut up = Command::new(env!("CARGO_BIN_EXE_faasm"));
@@ -125,7 +128,7 @@ fn assert_refused(options: &str, keys: bool, why: &str) {
     if !keys {
         up.env_remove("AWS_ACCESS_KEY_ID");
     }
-    let output = up.output().expect("faasm starts");
+    let output = up.output().expect("faasm should start");
     let text = String::from_utf8_lossy(&output.stderr).into_owned();
     let log = fs::read_to_string(dir.path().join("data/n1/node.log")).unwrap_or_default();
     assert!(!output.status.success(), "{text}");
@@ -134,7 +137,7 @@ fn assert_refused(options: &str, keys: bool, why: &str) {
 
 const MIB: u64 = 1 << 20;
 
-/// A module that is `len` bytes longer than it has to be, like no other of that length.
+/// A module with `len` bytes of padding.
 fn padded(wasm: &[u8], seed: u8, len: usize) -> Vec<u8> {
     let mut size = len + 1;
     let mut padded = wasm.to_vec();
@@ -151,7 +154,7 @@ fn padded(wasm: &[u8], seed: u8, len: usize) -> Vec<u8> {
 }
 
 #[test]
-fn a_cluster_whose_disk_is_full_refuses_uploads_and_goes_on() {
+fn a_cluster_with_a_full_disk_rejects_uploads_and_keeps_serving() {
     let setup = r#"mount -t tmpfs -o size=160m none "$DIR" && export TMPDIR="$DIR""#;
     if isolated(&["--map-root-user", "--mount"], setup).is_none() {
         return;
@@ -159,56 +162,56 @@ fn a_cluster_whose_disk_is_full_refuses_uploads_and_goes_on() {
     let reserve = 48 * MIB;
     let cluster = Processes::with_options(3, &format!("[files]\nreserve_bytes = {reserve}\n"));
     cluster.must_upload(1, "echo", "");
-    let wasm = fs::read(guest("echo")).expect("the guest was compiled");
+    let wasm = guest_bytes("echo");
     let upload = |seed: u8| {
         let node = usize::from(seed) % 3 + 1;
         let line = format!("PUT /v1/functions/alice/big{seed}");
-        cluster.ask(node, &line, &padded(&wasm, seed, 8 << 20))
+        cluster.request(node, &line, &padded(&wasm, seed, 8 << 20))
     };
     let mut stored = 0;
-    let refused = loop {
-        let answer = upload(stored);
-        if answer.status != 200 {
-            break answer;
+    let rejected = loop {
+        let response = upload(stored);
+        if response.status != 200 {
+            break response;
         }
         stored += 1;
-        assert!(stored < 20, "it is never full");
+        assert!(stored < 20, "the disk never filled up");
     };
-    assert!(stored >= 1, "{refused:?}");
-    assert_eq!((refused.status, &*refused.code()), (507, "FAASM_EFULL"), "{}", refused.text());
-    assert!(refused.text().contains("blobs.reserve_bytes"), "{}", refused.text());
+    assert!(stored >= 1, "{rejected:?}");
+    assert_eq!((rejected.status, &*rejected.code()), (507, "FAASM_EFULL"), "{}", rejected.text());
+    assert!(rejected.text().contains("blobs.reserve_bytes"), "{}", rejected.text());
     let disk = rustix::fs::statvfs(cluster.dir()).expect("the disk");
     assert!(disk.f_bavail * disk.f_frsize > reserve / 2, "the reserve was used up");
 
-    // Calls of old and new functions, and what Raft has to write, go on.
+    // Calls of old and new functions and writes to the Raft log still succeed.
     for node in 1..=3 {
         let pinned = format!("node={node}");
         assert_eq!(cluster.invoke(node, "echo", &pinned, b"on").text(), "on");
         for seed in 0..stored {
-            let answer = cluster.invoke(node, &format!("big{seed}"), &pinned, b"big");
-            assert_eq!(answer.text(), "big");
+            let response = cluster.invoke(node, &format!("big{seed}"), &pinned, b"big");
+            assert_eq!(response.text(), "big");
         }
         assert_eq!(cluster.ready(node).map(|(status, _)| status), Some(200));
     }
-    let deleted = cluster.ask(2, "DELETE /v1/functions/alice/big0", b"");
+    let deleted = cluster.request(2, "DELETE /v1/functions/alice/big0", b"");
     assert_eq!(deleted.status, 200, "{}", deleted.text());
     let mut left = Vec::new();
     for node in 1..=3 {
         for sub in fs::read_dir(cluster.dir().join(format!("n{node}/blobs"))).expect("listed") {
-            for file in fs::read_dir(sub.expect("a folder").path()).expect("listed") {
+            for file in fs::read_dir(sub.expect("a directory").path()).expect("listed") {
                 left.push(file.expect("a file").file_name().to_string_lossy().into_owned());
             }
         }
     }
-    assert!(left.iter().all(|name| !name.contains('#')), "half a file was left: {left:?}");
-    // Nodes start on such a disk, too.
+    assert!(left.iter().all(|name| !name.contains('#')), "a partial file was left: {left:?}");
+    // Nodes also start on a full disk.
     for node in 1..=3 {
         cluster.kill(node);
     }
     cluster.restart();
-    let again = wait_for("the nodes work again", PATIENCE, || {
-        let answer = cluster.invoke(1, "echo", "", b"after a restart");
-        (answer.status == 200).then_some(answer)
+    let again = wait_for("the nodes work again", WAIT_TIMEOUT, || {
+        let response = cluster.invoke(1, "echo", "", b"after a restart");
+        (response.status == 200).then_some(response)
     });
     assert_eq!(again.text(), "after a restart");
 }

@@ -1,7 +1,7 @@
 //! MPI, which relies on busy-polling the most, also works when the setting turns it off.
 
-use crate::common::guests::guest;
-use crate::common::processes::Processes;
+use faasm_testkit::guests::guest;
+use faasm_testkit::processes::Processes;
 
 #[test]
 fn ranks_exchange_messages_without_busy_polling() {

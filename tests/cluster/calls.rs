@@ -2,30 +2,30 @@
 
 use std::time::{Duration, Instant};
 
-use crate::common::cluster::{Cluster, PATIENCE, request, wait_until};
-use crate::common::guests::guest;
 use faasm::errno::Errno;
 use faasm::id::CallId;
 use faasm::wire::calls::CallPhase;
 use faasm::wire::function::{FunctionLimits, PlacementPolicy, UploadOptions};
+use faasm_testkit::cluster::{CALL_TIMEOUT, Cluster, request, wait_until};
+use faasm_testkit::guests::guest_bytes;
 
 async fn upload(cluster: &Cluster, names: &[&str]) {
     for name in names {
-        let wasm = std::fs::read(guest(name)).expect("the guest was compiled");
+        let wasm = guest_bytes(name);
         cluster.upload(0, name, &wasm, FunctionLimits::default()).await;
     }
 }
 
 async fn upload_as(cluster: &Cluster, guest_name: &str, name: &str, options: UploadOptions) {
-    let wasm = std::fs::read(guest(guest_name)).expect("the guest was compiled");
+    let wasm = guest_bytes(guest_name);
     cluster.upload_with(0, name, &wasm, FunctionLimits::default(), options).await;
 }
 
-/// Nothing is left of any call: no instance, no place, no slot, no outgoing call.
+/// Asserts that no instance, permit, pool slot or outgoing call has leaked.
 async fn assert_nothing_left(cluster: &Cluster, nodes: usize) {
     for at in 0..nodes {
         let handles = cluster.node(at).handles().clone();
-        wait_until("no instance, slot or place is taken", || {
+        wait_until("all instances and permits are released", || {
             let load = handles.scheduler.load();
             handles.functions.live() == 0
                 && load.live == 0
@@ -38,7 +38,7 @@ async fn assert_nothing_left(cluster: &Cluster, nodes: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_call_of_faasm_h_keeps_its_promise() {
+async fn every_function_in_faasm_h_behaves_as_documented() {
     let cluster = Cluster::builder().start().await;
     upload(&cluster, &["children", "echo", "sleep", "exit_code", "trap"]).await;
     let done = cluster.invoke(0, "children", b"", &[]).await.expect("accepted");
@@ -48,7 +48,7 @@ async fn every_call_of_faasm_h_keeps_its_promise() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_function_uploaded_through_one_node_runs_through_any_at_once() {
+async fn an_uploaded_function_runs_immediately_on_every_node() {
     let mut cluster = Cluster::builder().nodes(3).start().await;
     upload(&cluster, &["echo"]).await;
     for at in 0..3 {
@@ -65,7 +65,7 @@ async fn a_function_uploaded_through_one_node_runs_through_any_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn trees_wider_and_deeper_than_all_slots_end_with_every_output_right() {
+async fn call_trees_that_exceed_all_run_permits_complete_correctly() {
     let cluster = Cluster::builder().nodes(3).start().await;
     upload(&cluster, &["tree"]).await;
     for (width, depth) in [("200", "1"), ("2", "8"), ("1", "60"), ("40", "2")] {
@@ -76,7 +76,7 @@ async fn trees_wider_and_deeper_than_all_slots_end_with_every_output_right() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn spread_uses_every_node_and_the_record_tells_who_did_what() {
+async fn spread_uses_every_node_and_the_record_shows_the_placement() {
     let cluster = Cluster::builder().nodes(3).start().await;
     let spread = UploadOptions { policy: PlacementPolicy::Spread, ..UploadOptions::default() };
     upload_as(&cluster, "tree", "tree", spread).await;
@@ -87,17 +87,17 @@ async fn spread_uses_every_node_and_the_record_tells_who_did_what() {
         assert_eq!(record.phase, CallPhase::Done);
         assert_eq!(record.work.iter().map(|w| w.calls).sum::<u64>(), 61, "{:?}", record.work);
         let nodes: std::collections::BTreeSet<_> = record.work.iter().map(|w| w.node).collect();
-        assert_eq!(nodes.len(), 3, "all nodes worked: {:?}", record.work);
+        assert_eq!(nodes.len(), 3, "all nodes should have run calls: {:?}", record.work);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_function_may_have_its_instances_on_every_node() {
     let cluster = Cluster::builder().nodes(3).start().await;
-    let wasm = std::fs::read(guest("tree")).expect("the guest was compiled");
+    let wasm = guest_bytes("tree");
     let two = FunctionLimits { instances: 2, ..FunctionLimits::default() };
     cluster.upload(0, "tree", &wasm, two).await;
-    // Each of six calls awaits the one below: all of them live at once.
+    // Each of six calls awaits its child, so all of them exist at once.
     for at in 0..3 {
         let done = cluster.invoke(at, "tree", b"", &["1", "5"]).await.expect("accepted");
         assert_eq!(done.result, Ok(0));
@@ -111,13 +111,13 @@ async fn calls_pinned_to_another_node_run_there_with_large_inputs_and_outputs() 
     upload(&cluster, &["echo"]).await;
     for size in [0, 1, 64 << 10, (64 << 10) + 1, 5 << 20] {
         let input: Vec<u8> = (0..size).map(|i| (i % 251) as u8).collect();
-        let mut asked = request("echo", &input, &[]);
-        asked.pin = vec![Cluster::id(2)];
-        let done = cluster.node(0).handles().invoker.invoke(asked).await.expect("accepted");
+        let mut requested = request("echo", &input, &[]);
+        requested.pin = vec![Cluster::id(2)];
+        let done = cluster.node(0).handles().invoker.invoke(requested).await.expect("accepted");
         assert_eq!(done.node, Cluster::id(2));
         assert!(done.output == input, "{size} bytes came back as {}", done.output.len());
-        let again = cluster.node(1).handles().records.output(done.call).await.expect("its output");
-        assert!(again == input, "{size} bytes, asked for later through another node");
+        let again = cluster.node(1).handles().records.output(done.call).await.expect("the output");
+        assert!(again == input, "{size} bytes, fetched later through another node");
     }
 }
 
@@ -129,26 +129,26 @@ async fn an_asynchronous_call_is_found_through_every_node() {
     let call = node.invoker.submit(request("args", b"", &["x", "y z"])).await.expect("accepted");
     for at in 0..3 {
         let node = cluster.node(at).handles().call_service();
-        let record = node.records.wait(call, PATIENCE).await.expect("a record");
+        let record = node.records.wait(call, CALL_TIMEOUT).await.expect("a record");
         assert_eq!(record.result, Some(Ok(0)));
         let output = node.records.output(call).await.expect("an output");
         assert_eq!(&output[..], b"args\nx\ny z\n");
         let log = node.records.log(call).await.expect("a log");
         assert_eq!(&log[..], b"3 arguments\nlast: y z\n");
     }
-    let unknown = node.records.record(CallId(7)).await.expect_err("nobody knows it");
+    let unknown = node.records.record(CallId(7)).await.expect_err("the call should be unknown");
     assert_eq!(unknown.code, Errno::NoEnt);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_repeated_request_gets_the_first_ones_result() {
+async fn a_repeated_request_returns_the_original_result() {
     let cluster = Cluster::builder().nodes(3).start().await;
     upload(&cluster, &["echo"]).await;
     let mut ids = Vec::new();
     for at in 0..3 {
-        let mut asked = request("echo", format!("from {at}").as_bytes(), &[]);
-        asked.idempotency = Some("order-17".to_owned());
-        let done = cluster.node(at).handles().invoker.invoke(asked).await.expect("accepted");
+        let mut requested = request("echo", format!("from {at}").as_bytes(), &[]);
+        requested.idempotency = Some("order-17".to_owned());
+        let done = cluster.node(at).handles().invoker.invoke(requested).await.expect("accepted");
         assert_eq!(&done.output[..], b"from 0", "the first request's output");
         ids.push(done.call);
     }
@@ -156,7 +156,7 @@ async fn a_repeated_request_gets_the_first_ones_result() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cancelling_the_root_ends_the_tree_on_all_nodes() {
+async fn cancelling_the_root_aborts_the_tree_on_all_nodes() {
     let cluster = Cluster::builder().nodes(3).start().await;
     let spread = UploadOptions { policy: PlacementPolicy::Spread, ..UploadOptions::default() };
     upload_as(&cluster, "fan", "fan", UploadOptions::default()).await;
@@ -167,7 +167,7 @@ async fn cancelling_the_root_ends_the_tree_on_all_nodes() {
         .submit(request("fan", b"", &["sleep", "30", "60000"]))
         .await
         .expect("accepted");
-    // The root takes some time to make them all.
+    // The root takes some time to chain them all.
     wait_until("the root and its sleepers run, on all nodes", || {
         let live = |at| cluster.node(at).handles().functions.live();
         (0..3).all(|at| live(at) > 0) && (0..3).map(live).sum::<usize>() == 31
@@ -178,38 +178,40 @@ async fn cancelling_the_root_ends_the_tree_on_all_nodes() {
         31
     );
     cluster.node(1).handles().records.cancel(call).await.expect("cancelled through another node");
-    let record = node.records.wait(call, PATIENCE).await.expect("a record");
+    let record = node.records.wait(call, CALL_TIMEOUT).await.expect("a record");
     assert_eq!(record.result.unwrap().unwrap_err().code, Errno::Cancelled);
     assert_nothing_left(&cluster, 3).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_goes_away_cancels_its_tree() {
+async fn a_disconnect_cancels_the_call_tree() {
     let cluster = Cluster::builder().nodes(1).start().await;
     upload(&cluster, &["sleep"]).await;
     let node = cluster.node(0).handles().call_service();
-    let asked = node.invoker.invoke(request("sleep", b"", &["60000"]));
-    tokio::time::timeout(Duration::from_millis(300), asked).await.expect_err("it sleeps");
+    let requested = node.invoker.invoke(request("sleep", b"", &["60000"]));
+    tokio::time::timeout(Duration::from_millis(300), requested)
+        .await
+        .expect_err("the call is sleeping");
     assert_nothing_left(&cluster, 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_deadline_ends_a_call_that_sleeps_and_one_that_loops() {
+async fn a_deadline_aborts_sleeping_and_looping_calls() {
     let cluster = Cluster::builder().nodes(1).start().await;
     upload(&cluster, &["sleep", "loop"]).await;
     for (name, args) in [("sleep", &["60000"][..]), ("loop", &[])] {
-        let mut asked = request(name, b"", args);
-        asked.timeout = Some(Duration::from_millis(200));
-        let begun = Instant::now();
-        let done = cluster.node(0).handles().invoker.invoke(asked).await.expect("accepted");
+        let mut requested = request(name, b"", args);
+        requested.timeout = Some(Duration::from_millis(200));
+        let started = Instant::now();
+        let done = cluster.node(0).handles().invoker.invoke(requested).await.expect("accepted");
         assert_eq!(done.result.unwrap_err().code, Errno::TimedOut, "{name}");
-        assert!(begun.elapsed() < Duration::from_secs(5), "{name} took {:?}", begun.elapsed());
+        assert!(started.elapsed() < Duration::from_secs(5), "{name} took {:?}", started.elapsed());
     }
     assert_nothing_left(&cluster, 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lost_node_ends_its_calls_or_they_run_again() {
+async fn the_calls_of_a_lost_node_fail_or_are_retried() {
     let mut cluster = Cluster::builder().nodes(3).start().await;
     let there = vec![Cluster::id(2), Cluster::id(1)];
     let retried = UploadOptions { retries: 2, pin: there.clone(), ..UploadOptions::default() };
@@ -222,66 +224,74 @@ async fn a_lost_node_ends_its_calls_or_they_run_again() {
     let third = cluster.node(2).handles().functions.clone();
     wait_until("a call runs on the third node", || third.live() > 0).await;
     cluster.stop(2).await;
-    let lost = node.records.wait(first, PATIENCE).await.expect("a record");
+    let lost = node.records.wait(first, CALL_TIMEOUT).await.expect("a record");
     assert_eq!(lost.result.unwrap().unwrap_err().code, Errno::HostLost);
-    let again = node.records.wait(second, PATIENCE).await.expect("a record");
+    let again = node.records.wait(second, CALL_TIMEOUT).await.expect("a record");
     assert_eq!(again.result, Some(Ok(0)));
 }
 
-/// Its function has no retries: to wait for room is no try.
+/// The function has no retries, so waiting for capacity must not count as an attempt.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_accepted_call_that_waits_on_a_node_that_stops_runs_on_another() {
+async fn a_durable_call_queued_on_a_stopping_node_runs_on_another() {
     let mut cluster = Cluster::builder().nodes(3).start().await;
-    let wasm = std::fs::read(guest("sleep")).expect("the guest was compiled");
+    let wasm = guest_bytes("sleep");
     let limits = FunctionLimits { instances: 1, ..FunctionLimits::default() };
     cluster.upload(0, "sleep", &wasm, limits).await;
     for (at, time) in [(0, "3000"), (1, "3000"), (2, "60000")] {
-        let mut asked = request("sleep", b"", &[time]);
-        asked.pin = vec![Cluster::id(at)];
-        cluster.node(at).handles().invoker.submit(asked).await.expect("accepted");
+        let mut requested = request("sleep", b"", &[time]);
+        requested.pin = vec![Cluster::id(at)];
+        cluster.node(at).handles().invoker.submit(requested).await.expect("accepted");
         let functions = cluster.node(at).handles().functions.clone();
         wait_until("the only instance of the node sleeps", || functions.live() == 1).await;
     }
     let node = cluster.node(2).handles().call_service();
     let call = node.invoker.submit(request("sleep", b"", &["1"])).await.expect("accepted");
-    wait_until("it waits there", || cluster.node(2).handles().scheduler.load().queued == 1).await;
+    wait_until("the call is queued on that node", || {
+        cluster.node(2).handles().scheduler.load().queued == 1
+    })
+    .await;
     cluster.stop(2).await;
-    let record = cluster.node(0).handles().records.wait(call, PATIENCE).await.expect("a record");
+    let record =
+        cluster.node(0).handles().records.wait(call, CALL_TIMEOUT).await.expect("a record");
     assert_eq!(record.result, Some(Ok(0)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_majority_calls_are_refused_and_all_works_when_it_returns() {
+async fn calls_are_rejected_until_a_lost_quorum_returns() {
     let mut cluster = Cluster::builder().nodes(3).start().await;
     upload(&cluster, &["echo"]).await;
     cluster.stop(1).await;
     cluster.stop(2).await;
     let session = cluster.node(0).handles().consensus.clone();
-    wait_until("the session lapses", || !session.session_is_live()).await;
-    let refused = cluster.invoke(0, "echo", b"x", &[]).await.expect_err("refused");
-    assert_eq!(refused.code, Errno::Unavailable);
+    wait_until("the session expires", || !session.session_is_live()).await;
+    let rejected = cluster.invoke(0, "echo", b"x", &[]).await.expect_err("rejected");
+    assert_eq!(rejected.code, Errno::Unavailable);
     cluster.start(1).await;
-    wait_until("the session is back", || session.session_is_live()).await;
+    wait_until("the session is renewed", || session.session_is_live()).await;
     let done = cluster.invoke(0, "echo", b"x", &[]).await.expect("accepted");
     assert_eq!(&done.output[..], b"x");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_calls_hold_is_bounded_and_given_back() {
+async fn the_memory_of_calls_is_bounded_and_released() {
     let limits = Cluster::builder()
         .options(|o| (o.calls.held_bytes, o.calls.spill_bytes) = (Some(2_000), 0));
     let cluster = limits.start().await;
     upload(&cluster, &["echo", "fan"]).await;
     for _ in 0..100 {
         let done = cluster.invoke(0, "echo", &[7; 90], &[]).await.expect("accepted");
-        assert_eq!(done.output.len(), 90, "what the calls before held was given back");
+        assert_eq!(done.output.len(), 90, "earlier calls should have released their memory");
     }
-    let refused = cluster.invoke(0, "echo", &[7; 1_001], &[]).await.expect_err("too much");
-    assert_eq!(refused.code, Errno::NoMem);
-    // Each child holds 100 bytes of input and 100 of output until the parent ends: not all fit.
+    let rejected = cluster
+        .invoke(0, "echo", &[7; 1_001], &[])
+        .await
+        .expect_err("the limit should be exceeded");
+    assert_eq!(rejected.code, Errno::NoMem);
+    // Each child holds 100 bytes of input and 100 of output until the parent completes, so not all
+    // fit.
     let input = "x".repeat(100);
     let done = cluster.invoke(0, "fan", b"", &["echo", "50", &input]).await.expect("accepted");
     let well: u32 = String::from_utf8_lossy(&done.output).parse().expect("a number");
-    assert!((1..50).contains(&well), "{well} of 50 children ended well");
+    assert!((1..50).contains(&well), "{well} of 50 children succeeded");
     assert_nothing_left(&cluster, 1).await;
 }

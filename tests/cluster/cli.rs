@@ -9,11 +9,12 @@ use std::io::Write;
 use std::process::{Command, Output, Stdio};
 use std::sync::LazyLock;
 
-use crate::common::guests::guest;
-use crate::common::processes::{PATIENCE, Processes, wait_for};
+use faasm_testkit::guests::guest;
+use faasm_testkit::processes::Processes;
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 use serde_json::Value;
 
-/// The cluster that the tests of this file share; what they upload differs in its user.
+/// The cluster that the tests in this file share. Each test uploads as a different user.
 static CLUSTER: LazyLock<Processes> = LazyLock::new(|| {
     let cluster = Processes::up(1);
     for name in ["echo", "sleep", "args", "exit_code", "trap", "prints_slowly"] {
@@ -30,34 +31,35 @@ fn err(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
-/// Runs a script in the project's folder, in which `faasm` is this binary on the shared cluster.
+/// Runs a script in the repository, with `faasm` connected to the shared cluster.
 fn shell(script: &str) -> Output {
-    let folder = std::path::Path::new(env!("CARGO_BIN_EXE_faasm")).parent().expect("a folder");
+    let directory =
+        std::path::Path::new(env!("CARGO_BIN_EXE_faasm")).parent().expect("a directory");
     let script = format!("PATH=$0:$PATH; unset FAASM_CLUSTER FAASM_TOKEN FAASM_CA; {script}");
     let mut bash = Command::new("bash");
-    bash.args(["-c", &script]).arg(folder).current_dir(env!("CARGO_MANIFEST_DIR"));
-    bash.env("FAASM_DATA_DIR", CLUSTER.dir()).output().expect("bash starts")
+    bash.args(["-c", &script]).arg(directory).current_dir(env!("CARGO_MANIFEST_DIR"));
+    bash.env("FAASM_DATA_DIR", CLUSTER.dir()).output().expect("bash should start")
 }
 
-/// Runs `faasm`, which must succeed; its stdout.
+/// Runs `faasm`, which must succeed, and returns its stdout.
 fn ok(args: &[&str]) -> String {
     let output = CLUSTER.faasm(args);
     assert!(output.status.success(), "faasm {args:?}: {}", err(&output));
     out(&output)
 }
 
-/// Runs `faasm` with `--json`, which must succeed; what it printed.
+/// Runs `faasm --json`, which must succeed, and parses its output.
 fn json(args: &[&str]) -> Value {
     let text = ok(&[&["--json"], args].concat());
     serde_json::from_str(&text).unwrap_or_else(|why| panic!("faasm {args:?}: {why}: {text}"))
 }
 
-/// Runs `faasm`, which must fail with this code and say something of this; its stderr.
+/// Runs `faasm`, which must fail with this code and mention `word`. Returns its stderr.
 fn fails(args: &[&str], code: i32, word: &str) -> String {
     let output = CLUSTER.faasm(args);
     let text = err(&output);
     assert_eq!(output.status.code(), Some(code), "faasm {args:?}: {text}");
-    assert!(text.contains(word), "faasm {args:?}: no word of {word}: {text}");
+    assert!(text.contains(word), "faasm {args:?} does not mention {word}: {text}");
     text
 }
 
@@ -65,8 +67,8 @@ fn fails(args: &[&str], code: i32, word: &str) -> String {
 fn a_function_is_uploaded_listed_called_and_removed() {
     let wasm = guest("args");
     let wasm = wasm.to_str().expect("a path");
-    let said = ok(&["upload", "bob/args", wasm, "--memory", "64MiB", "--policy", "spread"]);
-    assert!(said.starts_with("Uploaded bob/args: version "), "{said}");
+    let message = ok(&["upload", "bob/args", wasm, "--memory", "64MiB", "--policy", "spread"]);
+    assert!(message.starts_with("Uploaded bob/args: version "), "{message}");
     let table = ok(&["functions", "bob"]);
     assert!(table.starts_with("FUNCTION") && table.contains("64MiB"), "{table}");
     assert_eq!(table.lines().count(), 2, "{table}");
@@ -74,15 +76,15 @@ fn a_function_is_uploaded_listed_called_and_removed() {
     let listed = listed["functions"].as_array().expect("a list");
     assert!(listed.iter().any(|f| f["function"] == "bob/args" && f["policy"] == "spread"));
 
-    let said = ok(&["invoke", "bob/args", "--", "--top", "10 %", ""]);
-    assert_eq!(said, "args\n--top\n10 %\n\n");
+    let message = ok(&["invoke", "bob/args", "--", "--top", "10 %", ""]);
+    assert_eq!(message, "args\n--top\n10 %\n\n");
     let again = json(&["upload", "bob/args", wasm]);
     assert_eq!(again["policy"], "bin-pack");
 
     assert_eq!(ok(&["delete", "bob/args"]), "Deleted bob/args\n");
     fails(&["delete", "bob/args"], 122, "FAASM_ENOENT");
-    let said = fails(&["invoke", "bob/args"], 122, "bob/args");
-    assert!(said.starts_with("faasm: error: "), "{said}");
+    let message = fails(&["invoke", "bob/args"], 122, "bob/args");
+    assert!(message.starts_with("faasm: error: "), "{message}");
 }
 
 #[test]
@@ -101,9 +103,9 @@ fn invoke_takes_its_input_from_text_files_and_stdin() {
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
-        .expect("faasm starts");
+        .expect("faasm should start");
     child.stdin.take().expect("stdin").write_all(&bytes).expect("written");
-    let output = child.wait_with_output().expect("it ends");
+    let output = child.wait_with_output().expect("the process should exit");
     assert!(output.status.success() && output.stdout == bytes);
 
     fails(&["invoke", "alice/echo", "--input-file", "/no/such/file"], 125, "/no/such/file");
@@ -126,21 +128,21 @@ fn invoke_exits_with_the_result_of_the_function() {
 
 #[test]
 fn invoke_shows_on_stderr_what_the_function_printed() {
-    let said = |options: &[&str]| {
+    let message = |options: &[&str]| {
         let output = CLUSTER.faasm(&[&["invoke", "alice/args"], options, &["--", "x"]].concat());
         assert!(out(&output).ends_with("x\n"), "{}", out(&output));
         err(&output)
     };
-    let printed = said(&[]);
+    let printed = message(&[]);
     assert!(printed.contains("2 arguments\n") && printed.contains("last: x\n"), "{printed}");
-    assert_eq!(said(&["--quiet"]), "");
+    assert_eq!(message(&["--quiet"]), "");
     fails(&["invoke", "alice/trap"], 123, "about to trap\n");
 }
 
 #[test]
-fn calls_that_end_without_a_result_have_exit_codes_of_their_own() {
-    let said = fails(&["invoke", "alice/trap"], 123, "FAASM_EFAILED");
-    let logs = said.split('`').find(|text| text.starts_with("faasm logs ")).expect("what to do");
+fn calls_without_a_result_have_distinct_exit_codes() {
+    let message = fails(&["invoke", "alice/trap"], 123, "FAASM_EFAILED");
+    let logs = message.split('`').find(|text| text.starts_with("faasm logs ")).expect("a remedy");
     let call = logs.rsplit(' ').next().expect("a call");
     assert_eq!(ok(&["logs", call]), "about to trap\n");
     let sleep = ["invoke", "alice/sleep", "--timeout", "200ms", "--input", "60000"];
@@ -171,10 +173,10 @@ fn an_asynchronous_call_is_followed_from_its_id() {
 }
 
 #[test]
-fn a_call_that_lives_is_listed_and_cancelled() {
+fn a_running_call_is_listed_and_cancelled() {
     let submitted = json(&["invoke", "alice/sleep", "--async", "--input", "60000"]);
     let call = submitted["call"].as_str().expect("an id");
-    wait_for("the call is listed as running", PATIENCE, || {
+    wait_for("the call is listed as running", WAIT_TIMEOUT, || {
         let table = ok(&["ps"]);
         assert!(table.starts_with("CALL "), "{table}");
         table.lines().any(|l| l.starts_with(call) && l.contains("running")).then_some(())
@@ -202,18 +204,18 @@ fn the_cluster_and_its_nodes_are_shown() {
     let table = ok(&["nodes"]);
     assert!(table.contains("leader n1"), "{table}");
     assert_eq!(json(&["nodes"])["nodes"][0]["leader"], true);
-    // The same by URL, from anywhere.
+    // A URL selects the same cluster from any directory.
     let url = CLUSTER.base(1);
     let mut faasm = Command::new(env!("CARGO_BIN_EXE_faasm"));
     faasm.env_remove("FAASM_DATA_DIR").args(["--cluster", url, "nodes", "--json"]);
-    let nodes: Value = serde_json::from_slice(&faasm.output().expect("faasm starts").stdout)
+    let nodes: Value = serde_json::from_slice(&faasm.output().expect("faasm should start").stdout)
         .expect("the nodes as JSON");
     assert_eq!(nodes["answered_by"], "n1");
 }
 
 #[test]
 fn errors_say_what_to_do() {
-    let none = tempfile::tempdir().expect("a folder");
+    let none = tempfile::tempdir().expect("a temporary directory");
     let dir = none.path().to_str().expect("a path");
     fails(&["--data-dir", dir, "ps"], 121, "faasm cluster up --data-dir");
     fails(&["--data-dir", dir, "cluster", "status"], 125, "faasm cluster up --data-dir");
@@ -254,7 +256,7 @@ fn help_has_an_example_of_every_command_and_the_exit_codes() {
 
 #[test]
 fn a_node_listens_where_it_can_be_reached() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let file = dir.path().join("cluster.toml");
     let text = "name = \"open\"\nid = \"00000000000000000000000000000001\"\n[[nodes]]\nid = 1\n\
                 quic = \"127.0.0.1:0\"\nhttp = \"0.0.0.0:0\"\n";
@@ -262,13 +264,13 @@ fn a_node_listens_where_it_can_be_reached() {
     let (file, data) = (file.to_str().expect("a path"), dir.path().join("n1"));
     let data = data.to_str().expect("a path");
     let node = ["node", "--config", file, "--id", "1", "--data-dir", data];
-    let said = fails(&node, 120, "0.0.0.0:0");
-    assert!(said.contains("loopback") || said.contains("127.0.0.1"), "{said}");
+    let message = fails(&node, 120, "0.0.0.0:0");
+    assert!(message.contains("loopback") || message.contains("127.0.0.1"), "{message}");
     fails(&["cluster", "up", "--config", file, "--data-dir", data], 120, "0.0.0.0:0");
 }
 
 #[test]
-fn two_clusters_live_side_by_side_and_down_keeps_the_data() {
+fn two_clusters_coexist_and_down_keeps_the_data() {
     let other = Processes::up(1);
     other.must_upload(1, "echo", "");
     assert_ne!((other.base(1), other.dir()), (CLUSTER.base(1), CLUSTER.dir()));
@@ -293,16 +295,16 @@ fn two_clusters_live_side_by_side_and_down_keeps_the_data() {
 
 #[test]
 fn a_cluster_on_the_addresses_of_another_one_does_not_start() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let file = dir.path().join("cluster.toml");
-    let theirs = std::fs::read_to_string(CLUSTER.dir().join("cluster.toml")).expect("its file");
+    let theirs = std::fs::read_to_string(CLUSTER.dir().join("cluster.toml")).expect("the file");
     let nodes = theirs.split_once("[[nodes]]").expect("nodes").1;
     std::fs::write(&file, format!("name = \"second\"\n[[nodes]]{nodes}")).expect("written");
     let (file, data) = (file.to_str().expect("a path"), dir.path().join("data"));
     let data = data.to_str().expect("a path");
     let taken = format!("is in use by the cluster in {}", CLUSTER.dir().display());
     fails(&["cluster", "up", "--config", file, "--data-dir", data], 125, &taken);
-    // The other one answers there, and is neither taken for this one nor told its token.
+    // Another cluster listens there. It is not mistaken for this one, and never receives the token.
     let status = CLUSTER.faasm(&["cluster", "status", "--data-dir", data]);
     assert_eq!(status.status.code(), Some(121), "{}", out(&status));
     fails(&["ps", "--data-dir", data], 121, "not to cluster");

@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::common::harness::skip;
-use crate::common::processes::{REPORT_PANICS, binary};
+use faasm_harness::skip;
+use faasm_testkit::commands::{REPORT_PANICS, binary};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 const UNSHARE: [&str; 4] = ["--net", "--mount-proc", "--pid", "--kill-child"];

@@ -19,8 +19,9 @@ use std::io::{Read, Seek, Write};
 use std::net::TcpStream;
 use std::process::Command;
 
-use crate::common::guests::guest;
-use crate::common::processes::{PATIENCE, Processes};
+use faasm_testkit::guests::guest;
+use faasm_testkit::processes::Processes;
+use faasm_testkit::wait::WAIT_TIMEOUT;
 
 /// A cluster with web listeners. Requests go to n1.
 struct Site {
@@ -65,7 +66,7 @@ impl Site {
         let options = format!("[web]\naddress = \"127.0.0.1:0\"\n{options}");
         let cluster = Processes::with_options(nodes, &options);
         let status: serde_json::Value =
-            serde_json::from_str(&cluster.done(&["cluster", "status", "--json"])).unwrap();
+            serde_json::from_str(&cluster.run_ok(&["cluster", "status", "--json"])).unwrap();
         let url = status["nodes"][0]["web"].as_str().expect("n1 should have a web URL").to_owned();
         Self { cluster, url }
     }
@@ -74,14 +75,14 @@ impl Site {
     fn upload(&self, function: &str, flags: &[&str]) {
         let module = guest("cgi");
         let command = ["upload", function, module.to_str().unwrap(), "--http"];
-        self.cluster.done(&[&command[..], flags].concat());
+        self.cluster.run_ok(&[&command[..], flags].concat());
     }
 
     /// Uploads `tests/guests/webhook.c` as a public endpoint.
     fn upload_webhook(&self, function: &str, flags: &[&str]) {
         let module = guest("webhook");
         let command = ["upload", function, module.to_str().unwrap(), "--http", "--public"];
-        self.cluster.done(&[&command[..], flags].concat());
+        self.cluster.run_ok(&[&command[..], flags].concat());
     }
 
     /// The URL of a node's web listener.
@@ -117,8 +118,8 @@ impl Site {
     /// Opens a plain connection and sends a request head with these further header lines.
     fn send_head(&self, line: &str, headers: &str) -> TcpStream {
         let mut stream = TcpStream::connect(self.url.trim_start_matches("http://")).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
-        stream.set_write_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
+        stream.set_write_timeout(Some(WAIT_TIMEOUT)).unwrap();
         let head = format!("{line} HTTP/1.1\r\nhost: localhost\r\n{headers}\r\n");
         stream.write_all(head.as_bytes()).unwrap();
         stream

@@ -1,16 +1,15 @@
-//! Functions as people have them: in Faasm's manner, unchanged, and in our own. Each returns what
-//! the comment at its head promises.
+//! Functions written for Faasm's API and for ours. Each must return what its header comment states.
 
-use crate::common::cluster::Cluster;
-use crate::common::guests::guest;
 use faasm::errno::Errno;
 use faasm::records::FinishedCall;
 use faasm::wire::function::FunctionLimits;
+use faasm_testkit::cluster::Cluster;
+use faasm_testkit::guests::guest_bytes;
 
 async fn with(names: &[&str]) -> Cluster {
     let cluster = Cluster::builder().nodes(3).start().await;
     for name in names {
-        let wasm = std::fs::read(guest(name)).expect("the guest was compiled");
+        let wasm = guest_bytes(name);
         cluster.upload(0, name, &wasm, FunctionLimits::default()).await;
     }
     cluster
@@ -21,7 +20,7 @@ async fn log(cluster: &Cluster, done: &FinishedCall) -> String {
     String::from_utf8_lossy(&log).into_owned()
 }
 
-/// Invokes through a node; the function must return 0. Its output.
+/// Invokes a function, which must return 0, and returns its output.
 async fn output(cluster: &Cluster, at: usize, name: &str, input: &str, args: &[&str]) -> String {
     let done = cluster.invoke(at, name, input.as_bytes(), args).await.expect("accepted");
     assert_eq!(done.result, Ok(0), "{name}: {}", log(cluster, &done).await);
@@ -65,13 +64,13 @@ async fn buckets_and_faasm_paths_refer_to_the_users_files() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_not_offered_ends_the_call_with_an_error_that_names_it() {
+async fn an_unsupported_import_fails_the_call_and_is_named() {
     let cluster = with(&["throws"]).await;
     for (name, word) in [("throws", "__cxa_")] {
         let done = cluster.invoke(0, name, b"", &[]).await.expect("accepted");
-        let error = done.result.expect_err("it cannot end well");
+        let error = done.result.expect_err("the call should fail");
         assert_eq!(error.code, Errno::NoSys, "{name}: {}", error.detail);
-        assert!(error.detail.contains(word), "{name}: no word of {word}: {}", error.detail);
+        assert!(error.detail.contains(word), "{name} does not mention {word}: {}", error.detail);
     }
 }
 
@@ -79,9 +78,12 @@ async fn what_is_not_offered_ends_the_call_with_an_error_that_names_it() {
 async fn c_and_cpp_programs_run_as_they_would_anywhere() {
     let cluster = with(&["iostream", "heap", "args", "exit_code", "workstation"]).await;
     let done = cluster.invoke(0, "iostream", b"", &[]).await.expect("accepted");
-    let said = log(&cluster, &done).await;
+    let message = log(&cluster, &done).await;
     assert_eq!((done.result, &done.output[..]), (Ok(0), &b"large 16\nsmall 2.25\n321"[..]));
-    assert_eq!(said, "announcer up\nannouncer down\n", "static objects come and go");
+    assert_eq!(
+        message, "announcer up\nannouncer down\n",
+        "static objects should be constructed and destroyed"
+    );
 
     output(&cluster, 0, "heap", "", &[]).await;
     output(&cluster, 0, "workstation", "", &[]).await;
@@ -89,8 +91,8 @@ async fn c_and_cpp_programs_run_as_they_would_anywhere() {
     let args = ["", "two words", "ä%&="];
     let done = cluster.invoke(1, "args", b"", &args).await.expect("accepted");
     assert_eq!(String::from_utf8_lossy(&done.output), "args\n\ntwo words\nä%&=\n");
-    let said = log(&cluster, &done).await;
-    assert!(said.contains("4 arguments\n") && said.contains("last: ä%&=\n"), "{said}");
+    let message = log(&cluster, &done).await;
+    assert!(message.contains("4 arguments\n") && message.contains("last: ä%&=\n"), "{message}");
 
     for (args, result) in
         [(&[][..], 0), (&["7"], 7), (&["255"], 255), (&["7", "by exit"], 7), (&["0", "by exit"], 0)]
@@ -101,7 +103,7 @@ async fn c_and_cpp_programs_run_as_they_would_anywhere() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_examples_compute_what_they_say() {
+async fn the_examples_compute_their_documented_results() {
     let cluster = with(&["fib", "pointer", "pi", "hello"]).await;
     assert_eq!(output(&cluster, 0, "fib", "10", &[]).await, "55\n");
     assert_eq!(output(&cluster, 1, "pointer", "", &["20"]).await, "1^2 + ... + 20^2 = 2870\n");
@@ -109,12 +111,12 @@ async fn the_examples_compute_what_they_say() {
     let greeted = output(&cluster, 0, "hello", "good morning", &["Ada", "Grace"]).await;
     assert_eq!(greeted, "Hello Ada Grace: good morning\n");
     let done = cluster.invoke(0, "pointer", b"", &["0"]).await.expect("accepted");
-    assert_eq!(done.result, Ok(2), "an argument that it refuses");
+    assert_eq!(done.result, Ok(2), "the argument should be rejected");
 }
 
-/// Files of a user are the same on all nodes, however the call ended that wrote them.
+/// A user's files are the same on all nodes, however the call that wrote them terminated.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_function_writes_every_node_reads() {
+async fn files_written_by_a_function_are_readable_on_every_node() {
     let cluster = with(&["files"]).await;
     output(&cluster, 0, "files", "", &["write", "/b.txt", "one"]).await;
     assert_eq!(output(&cluster, 1, "files", "", &["read", "b.txt"]).await, "one");

@@ -1,10 +1,9 @@
-//! Fencing at the owners of keys: what the lock's own node believes plays no part here. The requests
-//! are those of a holder that lost its lock and does not know it.
+//! Fencing at the primary of a key, independent of the holder's node. The requests simulate a
+//! holder that has lost its lock without noticing.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::common::cluster::{Cluster, wait_until};
 use bytes::Bytes;
 use faasm::consensus::Consensus;
 use faasm::id::CallId;
@@ -14,6 +13,7 @@ use faasm::wire::shards::StateKey;
 use faasm::wire::state::{
     ByteExtent, OpRejection, PullOp, PushOp, ValueOp, WriteCondition, WriteOp,
 };
+use faasm_testkit::cluster::{Cluster, wait_until};
 
 fn key() -> Arc<StateKey> {
     Arc::new(StateKey { user: "alice".into(), key: "fenced".into() })
@@ -42,7 +42,7 @@ async fn push(
     };
     match node.write(to(proof), WriteOp::Push(push), Bytes::from(text)).await {
         Ok(_) => None,
-        Err(StateError::Rejected(refusal)) => Some(refusal),
+        Err(StateError::Rejected(rejection)) => Some(rejection),
         Err(error) => panic!("{error}"),
     }
 }
@@ -59,7 +59,7 @@ async fn lock(node: &Consensus, call: u128, mode: LockMode) -> LockProof {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn owners_refuse_whoever_lost_the_lock_and_whoever_has_none() {
+async fn primaries_reject_stale_lock_holders_and_writers_without_the_lock() {
     let cluster = Cluster::builder().nodes(3).start().await;
     let global = |at: usize| cluster.node(at).handles().state.global();
     let consensus = |at: usize| cluster.node(at).handles().consensus.clone();
@@ -69,32 +69,32 @@ async fn owners_refuse_whoever_lost_the_lock_and_whoever_has_none() {
     let old = lock(&consensus(0), 1, LockMode::Write).await;
     assert_eq!(push(&one, Some(old), "by the first").await, None);
     assert_eq!(push(&two, None, "by nobody").await, Some(OpRejection::Locked));
-    consensus(0).unlock(&key(), LockMode::Write, CallId(1)).expect("it is held");
+    consensus(0).unlock(&key(), LockMode::Write, CallId(1)).expect("the lock should be held");
 
     let new = lock(&consensus(1), 2, LockMode::Write).await;
-    assert!(new.token > old.token, "tokens grow: {old:?}, {new:?}");
-    // Before the new holder did anything: its grant alone is enough, once the owner knows of it.
+    assert!(new.token > old.token, "tokens should increase: {old:?}, {new:?}");
+    // The new holder has not written yet. Its grant suffices, once the primary has learned of it.
     for at in 0..3 {
         let consensus = consensus(at);
         wait_until("the grant is known", || consensus.applied_index() >= new.token).await;
     }
     assert_eq!(push(&one, Some(old), "too late").await, Some(OpRejection::LockLost));
-    assert_eq!(&read(&two, Some(new)).await.expect("it reads")[..], b"by the first");
-    consensus(1).unlock(&key(), LockMode::Write, CallId(2)).expect("it is held");
+    assert_eq!(&read(&two, Some(new)).await.expect("the read should succeed")[..], b"by the first");
+    consensus(1).unlock(&key(), LockMode::Write, CallId(2)).expect("the lock should be held");
 
-    // The lock is free again, and the owner remembers who was there last, by a read alone.
+    // The lock is free again. The primary remembers the last holder's token, even from a read.
     let late = read(&one, Some(old)).await;
     assert_eq!(late, Err(StateError::Rejected(OpRejection::LockLost)));
-    // Nobody took it since the last one, of whom something is still under way.
+    // The lock has not been acquired since, and a request of the last holder is still in flight.
     for at in 0..3 {
         let consensus = consensus(at);
-        wait_until("its end is known", || consensus.write_lock_token(&key()).is_none()).await;
+        wait_until("the release is known", || consensus.write_lock_token(&key()).is_none()).await;
     }
     assert_eq!(push(&two, None, "by nobody").await, None);
     assert_eq!(push(&two, Some(new), "too late").await, Some(OpRejection::LockLost));
-    assert_eq!(&read(&one, None).await.expect("it reads")[..], b"by nobody");
+    assert_eq!(&read(&one, None).await.expect("the read should succeed")[..], b"by nobody");
     let reader = lock(&consensus(2), 3, LockMode::Read).await;
     assert_eq!(push(&global(2), Some(reader), "by a reader").await, Some(OpRejection::ReadLock));
     assert_eq!(push(&one, Some(old), "too late").await, Some(OpRejection::LockLost));
-    assert_eq!(&read(&one, None).await.expect("it reads")[..], b"by nobody");
+    assert_eq!(&read(&one, None).await.expect("the read should succeed")[..], b"by nobody");
 }

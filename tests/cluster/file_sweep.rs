@@ -1,4 +1,6 @@
-//! What was left of trees of files by nodes that were lost is removed, and nothing else.
+//! The sweep removes the garbage that lost nodes left in file trees, and nothing else.
+
+use std::sync::Arc;
 
 use bytes::Bytes;
 use faasm::files::change::{PutCondition, ROOT};
@@ -6,9 +8,7 @@ use faasm::files::put::{FileUpload, PutDestination};
 use faasm::files::{FileTrees, TreeMount};
 use faasm::id::{CallId, Name};
 use faasm::state::tree_sweep::TreeSweep;
-use std::sync::Arc;
-
-use crate::common::cluster::Cluster;
+use faasm_testkit::cluster::Cluster;
 
 fn place(name: &str) -> PutDestination {
     let (mode, modified, only) = (None, None, PutCondition::Any);
@@ -22,14 +22,14 @@ async fn upload(mount: &Arc<TreeMount>) -> FileUpload {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_what_no_tree_needs_is_removed_at_the_second_look() {
+async fn the_second_sweep_removes_only_unreferenced_data() {
     let cluster = Cluster::builder().start().await;
     let trees = cluster.node(0).handles().files.clone();
     let (user, lost, lives) = (Name::new("alice").expect("a name"), CallId(1), CallId(2));
     let home = trees.user_tree(&user);
     home.refresh().await.expect("the tree");
     upload(&home).await.finish(place("kept")).await.expect("a file");
-    // As when the node is lost in between.
+    // Simulates the loss of the node between the two steps.
     std::mem::forget(upload(&home).await);
     for job in [lost, lives] {
         let tree = trees.job_tree(&user, job, 1);
@@ -39,16 +39,16 @@ async fn only_what_no_tree_needs_is_removed_at_the_second_look() {
         Box::pin(std::future::ready(job == lives))
     };
     let mut sweep = TreeSweep::new(trees.clone(), Box::new(knows));
-    assert_eq!(sweep.run_pass().await, 0, "what is new may be needed in a moment");
+    assert_eq!(sweep.run_pass().await, 0, "recent data should survive the first sweep");
     assert_eq!(
         sweep.run_pass().await,
         2,
-        "the piece of no file, and the log of the job that is gone"
+        "the orphaned piece and the log of the deleted job should be removed"
     );
     assert_eq!(sweep.run_pass().await, 0);
     let file =
-        home.with_tree(|tree| tree.directory(ROOT).expect("a folder").get("kept")).expect("it");
+        home.with_tree(|tree| tree.directory(ROOT).expect("a directory").get("kept")).expect("it");
     let (copy, mut bytes) = (home.open_file(file).expect("a file"), vec![0; 300_000]);
-    assert_eq!(home.read_file(&copy, 0, &mut bytes).await.expect("its bytes"), 300_000);
+    assert_eq!(home.read_file(&copy, 0, &mut bytes).await.expect("the content"), 300_000);
     assert!(bytes.iter().all(|byte| *byte == 7));
 }

@@ -1,4 +1,4 @@
-//! Files of users over HTTP and the command line, against three real nodes.
+//! Users' files over HTTP and the command line, on three node processes.
 
 mod archives;
 mod limits;
@@ -8,26 +8,16 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::Path;
 use std::time::Instant;
 
-use crate::common::processes::Processes;
+use faasm_testkit::processes::Processes;
 use serde_json::Value;
 
-/// Runs `faasm` against one node; its stdout, or its exit code and what it said.
-fn at(cluster: &Processes, node: usize, args: &[&str]) -> Result<String, (i32, String)> {
-    let output = cluster.faasm(&[&["--cluster", cluster.base(node)], args].concat());
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    match output.status.success() {
-        true => Ok(text(&output.stdout)),
-        false => Err((output.status.code().unwrap_or(-1), text(&output.stderr))),
-    }
-}
-
 fn ok(cluster: &Processes, node: usize, args: &[&str]) -> String {
-    at(cluster, node, args).unwrap_or_else(|why| panic!("faasm {args:?}: {why:?}"))
+    cluster.try_run(node, args).unwrap_or_else(|why| panic!("faasm {args:?}: {why:?}"))
 }
 
 fn fails(cluster: &Processes, args: &[&str], code: i32, word: &str) {
-    let (found, said) = at(cluster, 1, args).expect_err("it was done");
-    assert!(found == code && said.contains(word), "faasm {args:?}: {found} {said}");
+    let (found, message) = cluster.try_run(1, args).expect_err("the command should fail");
+    assert!(found == code && message.contains(word), "faasm {args:?}: {found} {message}");
 }
 
 /// Runs a script that must succeed in a directory; returns its output.
@@ -40,22 +30,22 @@ fn shell(dir: &Path, script: &str) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// What is below a folder of this machine: path, mode, time, and content or target.
-fn listed(folder: &Path) -> Vec<(String, u32, i64, i64, Vec<u8>)> {
-    let (mut found, mut left) = (Vec::new(), vec![folder.to_owned()]);
+/// Lists a local directory recursively: path, mode, time, and content or link target.
+fn listed(directory: &Path) -> Vec<(String, u32, i64, i64, Vec<u8>)> {
+    let (mut found, mut left) = (Vec::new(), vec![directory.to_owned()]);
     while let Some(path) = left.pop() {
-        let about = path.symlink_metadata().expect("it is there");
-        let name = path.strip_prefix(folder).expect("below").display().to_string();
+        let about = path.symlink_metadata().expect("the entry should exist");
+        let name = path.strip_prefix(directory).expect("below").display().to_string();
         let is_link = about.is_symlink();
         let content = match (about.is_dir(), is_link) {
             (true, _) => {
-                left.extend(path.read_dir().expect("a folder").map(|e| e.expect("one").path()));
+                left.extend(path.read_dir().expect("a directory").map(|e| e.expect("one").path()));
                 Vec::new()
             }
             (_, true) => path.read_link().expect("a link").into_os_string().into_encoded_bytes(),
             _ => std::fs::read(&path).expect("a file"),
         };
-        // Nobody looks at the times of links.
+        // The times of symbolic links are not compared.
         let (seconds, rest) = if is_link { (0, 0) } else { (about.mtime(), about.mtime_nsec()) };
         found.push((name, about.mode(), seconds, rest, content));
     }
@@ -64,22 +54,22 @@ fn listed(folder: &Path) -> Vec<(String, u32, i64, i64, Vec<u8>)> {
 }
 
 #[test]
-fn folders_go_to_the_cluster_and_come_back_as_they_were() {
+fn directories_survive_a_round_trip_through_the_cluster() {
     let cluster = Processes::up(3);
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let (from, to) = (dir.path().join("from"), dir.path().join("to"));
-    std::fs::create_dir_all(from.join("sub/empty")).expect("folders");
+    std::fs::create_dir_all(from.join("sub/empty")).expect("directories");
     let long: Vec<u8> = (0..20_000_003_u32).map(|i| (i / 3) as u8).collect();
     std::fs::write(from.join("long"), &long).expect("a file");
     std::fs::write(from.join("sub/ä b"), "text").expect("a file");
     std::fs::write(from.join("sub/none"), "").expect("a file");
     symlink("sub/ä b", from.join("link")).expect("a link");
     let mode = std::fs::Permissions::from_mode(0o751);
-    std::fs::set_permissions(from.join("sub/ä b"), mode).expect("its mode");
+    std::fs::set_permissions(from.join("sub/ä b"), mode).expect("the mode");
     let (source, target) = (from.to_str().expect("a path"), to.to_str().expect("a path"));
 
-    let said = ok(&cluster, 1, &["files", "put", source, "alice/data/in"]);
-    assert!(said.starts_with("Uploaded 3 files (19.1MiB) "), "{said}");
+    let message = ok(&cluster, 1, &["files", "put", source, "alice/data/in"]);
+    assert!(message.starts_with("Uploaded 3 files (19.1MiB) "), "{message}");
     ok(&cluster, 2, &["files", "get", "-r", "alice/data/in", target]);
     assert!(
         listed(&from) == listed(&to),
@@ -103,7 +93,7 @@ fn folders_go_to_the_cluster_and_come_back_as_they_were() {
     ok(&cluster, 3, &["files", "rm", "-r", "alice/data"]);
     let usage = ok(&cluster, 1, &["files", "du", "alice"]);
     assert_eq!(usage, "19.1MiB in 3 files, 3 directories and 0 links\n");
-    let part = cluster.ask(2, "GET /v1/files/alice/kept/long", b"");
+    let part = cluster.request(2, "GET /v1/files/alice/kept/long", b"");
     assert!(part.body == long && part.header("etag").starts_with('"'));
 
     fails(&cluster, &["files", "cat", "alice/none"], 122, "faasm files ls alice");
@@ -117,21 +107,21 @@ fn folders_go_to_the_cluster_and_come_back_as_they_were() {
 #[test]
 fn thousands_of_small_files_take_seconds() {
     let cluster = Processes::up(3);
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let (from, to) = (dir.path().join("from"), dir.path().join("to"));
     for n in 0..10_000 {
-        let folder = from.join(format!("{}", n % 20));
+        let directory = from.join(format!("{}", n % 20));
         if n < 20 {
-            std::fs::create_dir_all(&folder).expect("a folder");
+            std::fs::create_dir_all(&directory).expect("a directory");
         }
-        std::fs::write(folder.join(format!("f{n}")), vec![n as u8; 1000]).expect("a file");
+        std::fs::write(directory.join(format!("f{n}")), vec![n as u8; 1000]).expect("a file");
     }
-    let begun = Instant::now();
+    let started = Instant::now();
     let (source, target) = (from.to_str().expect("a path"), to.to_str().expect("a path"));
     ok(&cluster, 1, &["files", "put", source, "alice/many"]);
-    let sent = begun.elapsed();
+    let sent = started.elapsed();
     ok(&cluster, 2, &["files", "get", "-r", "alice/many", target]);
-    println!("sent in {sent:?}, brought back in {:?}", begun.elapsed() - sent);
+    println!("sent in {sent:?}, brought back in {:?}", started.elapsed() - sent);
     assert!(listed(&from) == listed(&to));
-    assert!(begun.elapsed().as_secs() < 60, "{:?}", begun.elapsed());
+    assert!(started.elapsed().as_secs() < 60, "{:?}", started.elapsed());
 }

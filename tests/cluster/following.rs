@@ -1,32 +1,34 @@
-//! What a client sees of a call over HTTP while it runs, and of how it ended.
+//! Following the progress and the outcome of a call over HTTP.
 
 use std::io::{BufRead, BufReader};
 
 use faasm::api::calls::CancelledView;
+use faasm_testkit::guests::guest_bytes;
 
-use crate::accepted::CLUSTER;
+use crate::durable_calls::CLUSTER;
 
 #[test]
-fn what_a_call_prints_is_read_while_it_runs_through_every_node() {
+fn the_log_of_a_running_call_is_readable_through_every_node() {
     CLUSTER.must_upload(1, "announce", "");
-    // n1 answers for it, n2 runs it, n3 knows nothing of it.
+    // n1 coordinates the call, n2 runs it, and n3 is not involved.
     let call = CLUSTER.submit(1, "announce", "arg=600000&node=2", b"");
     let followers = [1, 2, 3].map(|node| {
         let mut logs =
             CLUSTER.command(&["logs", "--follow", &call, "--cluster", CLUSTER.base(node)]);
-        let mut logs = logs.stdout(std::process::Stdio::piped()).spawn().expect("faasm starts");
+        let mut logs =
+            logs.stdout(std::process::Stdio::piped()).spawn().expect("faasm should start");
         let mut lines = BufReader::new(logs.stdout.take().expect("a pipe")).lines();
         assert_eq!(lines.next().expect("a line").expect("text"), "before", "n{node}");
         (logs, lines)
     });
     let cancel =
-        || CLUSTER.ask(3, &format!("DELETE /v1/calls/{call}"), b"").json::<CancelledView>();
-    assert_eq!(cancel().ended, None, "it still ran");
+        || CLUSTER.request(3, &format!("DELETE /v1/calls/{call}"), b"").json::<CancelledView>();
+    assert_eq!(cancel().ended, None, "the call should still be running");
     for (mut logs, mut lines) in followers {
         assert!(lines.next().is_none(), "nothing is read twice");
-        logs.wait().expect("it ends with the call");
+        logs.wait().expect("the stream should end with the call");
     }
-    let ended = cancel().ended.expect("it had ended");
+    let ended = cancel().ended.expect("the call should have completed");
     assert_eq!(ended.error.expect("how").code, "FAASM_ECANCELLED");
     for query in ["stream&arg=300&node=1", "stream&arg=300&node=2", "stream"] {
         assert_eq!(CLUSTER.invoke(1, "announce", query, b"").text(), "before\nafter\n", "{query}");
@@ -34,14 +36,14 @@ fn what_a_call_prints_is_read_while_it_runs_through_every_node() {
 }
 
 #[test]
-fn a_result_other_than_0_is_a_502_for_who_asks() {
-    let wasm = std::fs::read(crate::common::guests::guest("exit_code")).expect("it was compiled");
-    assert_eq!(CLUSTER.ask(1, "PUT /v1/functions/alice/returns", &wasm).status, 200);
+fn a_nonzero_result_is_a_502_on_request() {
+    let wasm = guest_bytes("exit_code");
+    assert_eq!(CLUSTER.request(1, "PUT /v1/functions/alice/returns", &wasm).status, 200);
     for (query, status, result) in
         [("arg=7", 200, "7"), ("arg=7&fail=status", 502, "7"), ("arg=0&fail=Status", 200, "0")]
     {
-        let answer = CLUSTER.invoke(1, "returns", query, b"");
-        assert_eq!((answer.status, answer.header("faasm-result")), (status, result), "{query}");
+        let response = CLUSTER.invoke(1, "returns", query, b"");
+        assert_eq!((response.status, response.header("faasm-result")), (status, result), "{query}");
     }
     for query in ["fail=maybe", "fail=status&async"] {
         assert_eq!(CLUSTER.invoke(1, "returns", query, b"").status, 400, "{query}");

@@ -6,11 +6,13 @@ use std::path::PathBuf;
 
 use faasm::api::gc::CollectionView;
 use faasm::id::BlobHash;
+use faasm_testkit::client::agent;
+use faasm_testkit::guests::guest_bytes;
+use faasm_testkit::processes::Processes;
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 use serde_json::Value;
 
 use crate::blobs::Server;
-use crate::common::guests::guest;
-use crate::common::processes::{PATIENCE, Processes, agent, wait_for};
 
 /// A small module that returns `number` modulo 100, and differs for each number.
 fn module(number: u32) -> Vec<u8> {
@@ -26,8 +28,8 @@ fn name_of(module: &[u8]) -> String {
 
 #[track_caller]
 fn request(cluster: &Processes, node: usize, line: &str, body: &[u8]) {
-    let answer = cluster.ask(node, line, body);
-    assert!(answer.status < 300, "{line}: {}", answer.text());
+    let response = cluster.request(node, line, body);
+    assert!(response.status < 300, "{line}: {}", response.text());
 }
 
 #[track_caller]
@@ -42,12 +44,12 @@ fn delete(cluster: &Processes, name: &str) {
 
 /// Collects now, and returns the errors.
 fn collect(cluster: &Processes, node: usize) -> Vec<String> {
-    let collection: CollectionView = cluster.ask(node, "POST /v1/gc", b"").json();
+    let collection: CollectionView = cluster.request(node, "POST /v1/gc", b"").json();
     collection.locations.into_iter().filter_map(|result| result.error).collect()
 }
 
 fn must_collect(cluster: &Processes) {
-    wait_for("a collection without errors", PATIENCE, || {
+    wait_for("a collection without errors", WAIT_TIMEOUT, || {
         collect(cluster, 1).is_empty().then_some(())
     });
 }
@@ -74,7 +76,7 @@ fn is_empty(cluster: &Processes, node: usize) -> bool {
 #[test]
 fn only_retained_versions_and_those_of_running_calls_stay_on_disk() {
     let cluster = Processes::up(3);
-    let sleeper = fs::read(guest("sleep")).unwrap();
+    let sleeper = guest_bytes("sleep");
     upload(&cluster, 1, "f", &sleeper);
     let call = cluster.submit(1, "f", "node=n3", b"290000");
     cluster.running(1, &call);
@@ -86,15 +88,15 @@ fn only_retained_versions_and_those_of_running_calls_stay_on_disk() {
     let mut modules: BTreeSet<String> = (5..=14).map(|number| name_of(&module(number))).collect();
     modules.insert(name_of(&sleeper));
     for node in 1..=3 {
-        wait_for("the periodic collection", PATIENCE, || {
+        wait_for("the periodic collection", WAIT_TIMEOUT, || {
             let stored = blobs(&cluster, node);
             (stored.len() == 11 + 3 && stored.is_superset(&modules)).then_some(())
         });
     }
     must_collect(&cluster);
     assert!((1..=3).all(|node| compiled_files(&cluster, node) <= 3));
-    wait_for("`faasm nodes` to show the disk usage", PATIENCE, || {
-        let listed: Value = serde_json::from_str(&cluster.done(&["nodes", "--json"])).unwrap();
+    wait_for("`faasm nodes` to show the disk usage", WAIT_TIMEOUT, || {
+        let listed: Value = serde_json::from_str(&cluster.run_ok(&["nodes", "--json"])).unwrap();
         let expected = sleeper.len() + (5..=14).map(|number| module(number).len()).sum::<usize>();
         let disk = &listed["nodes"][1]["disk"];
         (disk["modules"] == expected && disk["compiled"].as_u64() > Some(0)).then_some(())
@@ -103,14 +105,14 @@ fn only_retained_versions_and_those_of_running_calls_stay_on_disk() {
     delete(&cluster, "f");
     must_collect(&cluster);
     for node in 1..=3 {
-        wait_for("only the running call's blobs to be left", PATIENCE, || {
+        wait_for("only the running call's blobs to be left", WAIT_TIMEOUT, || {
             let stored = blobs(&cluster, node);
             assert!(stored.contains(&name_of(&sleeper)), "n{node}: {stored:?}");
             (stored.len() == 2).then_some(())
         });
     }
     request(&cluster, 1, &format!("DELETE /v1/calls/{call}"), b"");
-    wait_for("all disks to be empty", PATIENCE, || {
+    wait_for("all disks to be empty", WAIT_TIMEOUT, || {
         (1..=3).all(|node| is_empty(&cluster, node)).then_some(())
     });
 }
@@ -145,10 +147,12 @@ fn a_node_that_is_down_delays_collection_and_its_garbage_does_not_return() {
     let cluster = Processes::up(3);
     upload(&cluster, 1, "old", &module(1));
     upload(&cluster, 1, "kept", &module(2));
-    wait_for("n3 to have all blobs", PATIENCE, || (blobs(&cluster, 3).len() == 4).then_some(()));
+    wait_for("n3 to have all blobs", WAIT_TIMEOUT, || {
+        (blobs(&cluster, 3).len() == 4).then_some(())
+    });
     cluster.kill(3);
-    wait_for("the deletion", PATIENCE, || {
-        let status = cluster.ask(1, "DELETE /v1/functions/alice/old", b"").status;
+    wait_for("the deletion", WAIT_TIMEOUT, || {
+        let status = cluster.request(1, "DELETE /v1/functions/alice/old", b"").status;
         matches!(status, 200 | 404).then_some(())
     });
     let errors = collect(&cluster, 1);
@@ -160,9 +164,9 @@ fn a_node_that_is_down_delays_collection_and_its_garbage_does_not_return() {
             |stored: BTreeSet<_>| stored.len() == 2 && stored.contains(&name_of(&module(2)));
         (1..=last).all(|node| is_clean(blobs(&cluster, node))).then_some(())
     };
-    wait_for("collection without n3", 3 * PATIENCE, || have_only_kept(2));
+    wait_for("collection without n3", 3 * WAIT_TIMEOUT, || have_only_kept(2));
     cluster.restart();
-    wait_for("collection with n3", PATIENCE, || have_only_kept(3));
+    wait_for("collection with n3", WAIT_TIMEOUT, || have_only_kept(3));
     assert_eq!(cluster.invoke(3, "kept", "node=n3", b"").status, 200);
 }
 
@@ -199,7 +203,7 @@ fn a_cluster_collects_only_its_own_objects_in_a_shared_bucket() {
     for number in 1..=12 {
         upload(&first, 1, "f", &module(number));
     }
-    wait_for("the periodic collection", PATIENCE, || {
+    wait_for("the periodic collection", WAIT_TIMEOUT, || {
         (keys(&server).len() == foreign.len() + 10 + 2).then_some(())
     });
     upload_garbage_again(&first, 15, |name| keys(&server).iter().any(|key| key.ends_with(name)));

@@ -1,13 +1,13 @@
-//! Guests that misbehave: each ends with its own clear error, and hurts nobody else.
+//! Each misbehaving guest fails with a specific error and does not affect other calls.
 
 use std::time::{Duration, Instant};
 
-use crate::common::cluster::{Cluster, request, wait_until};
-use crate::common::guests::guest;
 use faasm::errno::Errno;
 use faasm::wire::function::FunctionLimits;
+use faasm_testkit::cluster::{Cluster, request, wait_until};
+use faasm_testkit::guests::guest_bytes;
 
-/// Small limits, so that each is met soon.
+/// Small limits, so that each is reached quickly.
 fn tight() -> FunctionLimits {
     FunctionLimits {
         memory: 256 << 20,
@@ -19,14 +19,14 @@ fn tight() -> FunctionLimits {
 }
 
 async fn upload(cluster: &Cluster, name: &str, limits: FunctionLimits) {
-    let wasm = std::fs::read(guest(name)).expect("the guest was compiled");
+    let wasm = guest_bytes(name);
     cluster.upload(0, name, &wasm, limits).await;
 }
 
-/// Runs a guest; its error's code and text.
+/// Runs a guest that must fail, and returns the error code and message.
 async fn fails(cluster: &Cluster, name: &str, args: &[&str]) -> (Errno, String) {
     let done = cluster.invoke(0, name, b"", args).await.expect("accepted");
-    let error = done.result.expect_err("it cannot end well");
+    let error = done.result.expect_err("the call should fail");
     (error.code, error.detail)
 }
 
@@ -52,12 +52,12 @@ async fn each_misbehaviour_has_its_own_error() {
         upload(&cluster, name, tight()).await;
         let (got, detail) = fails(&cluster, name, args).await;
         assert_eq!(got, code, "{name}: {detail}");
-        assert!(detail.contains(word), "{name}: the error does not speak of {word}: {detail}");
+        assert!(detail.contains(word), "{name}: the error does not mention {word}: {detail}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn memory_ends_at_the_limit_and_the_guest_can_cope() {
+async fn allocation_fails_at_the_memory_limit_and_the_guest_can_recover() {
     let cluster = Cluster::builder().start().await;
     upload(&cluster, "allocate", FunctionLimits { memory: 32 << 20, ..tight() }).await;
     let done = cluster.invoke(0, "allocate", b"", &[]).await.expect("accepted");
@@ -67,7 +67,7 @@ async fn memory_ends_at_the_limit_and_the_guest_can_cope() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn chaining_without_end_stops_at_the_limits() {
+async fn unbounded_chaining_stops_at_the_limits() {
     let cluster = Cluster::builder().options(|o| o.calls.children = 500).start().await;
     upload(
         &cluster,
@@ -83,7 +83,7 @@ async fn chaining_without_end_stops_at_the_limits() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn looping_calls_of_one_user_leave_others_their_latency() {
+async fn looping_calls_of_one_user_do_not_starve_others() {
     let cluster = Cluster::builder().start().await;
     upload(&cluster, "loop", FunctionLimits { run_ms: 60_000, ..FunctionLimits::default() }).await;
     upload(&cluster, "echo", FunctionLimits::default()).await;
@@ -93,18 +93,18 @@ async fn looping_calls_of_one_user_leave_others_their_latency() {
         loops.push(node.invoker.submit(request("loop", b"", &[])).await.expect("accepted"));
     }
     let functions = cluster.node(0).handles().functions.clone();
-    wait_until("all hundred loop", || functions.live() >= 100).await;
+    wait_until("all 100 calls are looping", || functions.live() >= 100).await;
     let mut took = Vec::new();
     for _ in 0..200 {
-        let begun = Instant::now();
+        let started = Instant::now();
         cluster.invoke(0, "echo", b"x", &[]).await.expect("accepted");
-        took.push(begun.elapsed());
+        took.push(started.elapsed());
     }
     took.sort();
-    // The goal is 25 ms, measured by the benchmark; here it is told from starvation.
+    // The benchmark measures the goal of 25 ms. This bound only detects starvation.
     assert!(took[197] < Duration::from_millis(250), "p99 was {:?}", took[197]);
     for call in loops {
         node.records.cancel(call).await.expect("cancelled");
     }
-    wait_until("all loops ended", || functions.live() == 0).await;
+    wait_until("all looping calls have terminated", || functions.live() == 0).await;
 }

@@ -5,14 +5,15 @@ use std::net::TcpStream;
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use crate::common::guests::guest;
-use crate::common::processes::{PATIENCE, Processes, wait_for};
 use faasm::api::calls::{CallView, CallsView, FunctionView, FunctionsView, NodesView, SummaryView};
+use faasm_testkit::guests::guest_bytes;
+use faasm_testkit::processes::Processes;
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 
-/// Largest body that the node takes, in bytes.
+/// The node's limit on request bodies, in bytes.
 const BODY: usize = 4 << 20;
 
-/// The node that all tests of this file share, each with functions of its own user or name.
+/// The node that the tests in this file share. Each uses its own user or function names.
 static NODE: LazyLock<Processes> = LazyLock::new(|| {
     let node = Processes::with_options(1, &format!("[gateway]\nbody_bytes = {BODY}\n"));
     for name in ["echo", "sleep", "args", "exit_code", "trap"] {
@@ -22,25 +23,25 @@ static NODE: LazyLock<Processes> = LazyLock::new(|| {
 });
 
 /// Invokes alice's function at the shared node.
-fn invoke(name: &str, query: &str, input: &[u8]) -> crate::common::processes::Answer {
+fn invoke(name: &str, query: &str, input: &[u8]) -> faasm_testkit::client::Response {
     NODE.invoke(1, name, query, input)
 }
 
-fn get(path: &str) -> crate::common::processes::Answer {
-    NODE.ask(1, &format!("GET {path}"), b"")
+fn get(path: &str) -> faasm_testkit::client::Response {
+    NODE.request(1, &format!("GET {path}"), b"")
 }
 
 #[test]
 fn functions_are_uploaded_listed_shown_and_removed() {
-    let wasm = std::fs::read(guest("echo")).expect("the guest was compiled");
+    let wasm = guest_bytes("echo");
     let line = "PUT /v1/functions/bob/first?memory=64MiB&run_time=10s&policy=spread&retries=2";
-    let put = NODE.ask(1, line, &wasm);
+    let put = NODE.request(1, line, &wasm);
     assert_eq!((put.status, put.header("content-type")), (200, "application/json"));
     let function: FunctionView = put.json();
     assert_eq!((function.function.as_str(), function.size), ("bob/first", wasm.len() as u64));
     assert_eq!((function.limits.memory, function.limits.run_ms), (64 << 20, 10_000));
     assert_eq!((function.policy.as_str(), function.retries), ("spread", 2));
-    let mut newer: FunctionView = NODE.ask(1, "PUT /v1/functions/bob/first", &wasm).json();
+    let mut newer: FunctionView = NODE.request(1, "PUT /v1/functions/bob/first", &wasm).json();
     // Only the response to the upload has this field.
     let dropped = std::mem::take(&mut newer.dropped);
     assert_eq!(dropped, ["memory 64MiB", "run-time 10s", "policy spread", "retries 2"]);
@@ -53,25 +54,25 @@ fn functions_are_uploaded_listed_shown_and_removed() {
     assert!(all.functions.len() > 5 && all.functions.contains(&newer));
     assert_eq!(get("/v1/functions/bob/first").json::<FunctionView>(), newer);
 
-    assert_eq!(NODE.ask(1, "DELETE /v1/functions/bob/first", b"").status, 200);
+    assert_eq!(NODE.request(1, "DELETE /v1/functions/bob/first", b"").status, 200);
     for line in [
         "GET /v1/functions/bob/first",
         "DELETE /v1/functions/bob/first",
         "POST /v1/functions/bob/first/invoke",
     ] {
-        let answer = NODE.ask(1, line, b"");
-        assert_eq!((answer.status, answer.code().as_str()), (404, "FAASM_ENOENT"), "{line}");
-        assert!(answer.text().contains("bob/first"), "{}", answer.text());
+        let response = NODE.request(1, line, b"");
+        assert_eq!((response.status, response.code().as_str()), (404, "FAASM_ENOENT"), "{line}");
+        assert!(response.text().contains("bob/first"), "{}", response.text());
     }
 }
 
 #[test]
-fn a_call_answers_with_its_output_and_says_what_it_was_in_headers() {
-    let answer = invoke("echo", "", b"\0\xffbytes");
-    assert_eq!((answer.status, &answer.body[..]), (200, &b"\0\xffbytes"[..]));
-    assert_eq!(answer.header("content-type"), "application/octet-stream");
-    assert_eq!((answer.header("faasm-result"), answer.node()), ("0", "n1"));
-    let call = answer.header("faasm-call-id");
+fn a_response_has_the_output_in_its_body_and_metadata_in_its_headers() {
+    let response = invoke("echo", "", b"\0\xffbytes");
+    assert_eq!((response.status, &response.body[..]), (200, &b"\0\xffbytes"[..]));
+    assert_eq!(response.header("content-type"), "application/octet-stream");
+    assert_eq!((response.header("faasm-result"), response.node()), ("0", "n1"));
+    let call = response.header("faasm-call-id");
     assert_eq!(call.len(), 32);
     let record: CallView = get(&format!("/v1/calls/{call}")).json();
     assert_eq!((record.call.as_str(), record.phase.as_str()), (call, "done"));
@@ -81,28 +82,28 @@ fn a_call_answers_with_its_output_and_says_what_it_was_in_headers() {
     assert!(times.accepted_us <= times.started_us && times.started_us <= times.ended_us);
     assert_eq!(get(&format!("/v1/calls/{call}/output")).body, b"\0\xffbytes");
 
-    let answer = invoke("exit_code", "arg=77", b"");
-    assert_eq!((answer.status, answer.header("faasm-result")), (200, "77"));
+    let response = invoke("exit_code", "arg=77", b"");
+    assert_eq!((response.status, response.header("faasm-result")), (200, "77"));
 
-    let answer = invoke("args", "arg=a%20b&arg=%C3%A4", b"");
-    assert_eq!(answer.text(), "args\na b\nä\n");
-    let log = get(&format!("/v1/calls/{}/logs", answer.header("faasm-call-id"))).text();
+    let response = invoke("args", "arg=a%20b&arg=%C3%A4", b"");
+    assert_eq!(response.text(), "args\na b\nä\n");
+    let log = get(&format!("/v1/calls/{}/logs", response.header("faasm-call-id"))).text();
     assert!(log.contains("3 arguments\n") && log.contains("last: ä\n"), "{log}");
 
-    let answer = invoke("trap", "", b"");
-    assert_eq!((answer.status, answer.code().as_str()), (500, "FAASM_EFAILED"));
-    let log = get(&format!("/v1/calls/{}/logs", answer.header("faasm-call-id"))).text();
+    let response = invoke("trap", "", b"");
+    assert_eq!((response.status, response.code().as_str()), (500, "FAASM_EFAILED"));
+    let log = get(&format!("/v1/calls/{}/logs", response.header("faasm-call-id"))).text();
     assert_eq!(log, "about to trap\n");
-    let answer = invoke("sleep", "arg=60000&timeout=300ms", b"");
-    assert_eq!((answer.status, answer.code().as_str()), (504, "FAASM_ETIMEDOUT"));
+    let response = invoke("sleep", "arg=60000&timeout=300ms", b"");
+    assert_eq!((response.status, response.code().as_str()), (504, "FAASM_ETIMEDOUT"));
 }
 
 #[test]
-fn an_asynchronous_call_is_found_waited_for_and_listed_while_it_lives() {
+fn a_running_asynchronous_call_can_be_looked_up_awaited_and_listed() {
     let call = NODE.submit(1, "sleep", "arg=500", b"");
     NODE.running(1, &call);
     let calls: CallsView = get("/v1/calls").json();
-    let listed = calls.calls.iter().find(|c| c.call == call).expect("it is listed");
+    let listed = calls.calls.iter().find(|c| c.call == call).expect("the entry is listed");
     assert_eq!((listed.function.as_str(), listed.node.as_str()), ("alice/sleep", "n1"));
     assert_eq!(get(&format!("/v1/calls/{call}/output")).code(), "FAASM_EAGAIN");
     assert_eq!(NODE.record(1, &call, "1ms").phase, "running");
@@ -110,7 +111,7 @@ fn an_asynchronous_call_is_found_waited_for_and_listed_while_it_lives() {
     assert_eq!((record.phase.as_str(), record.result), ("done", Some(0)));
     assert_eq!(get(&format!("/v1/calls/{call}/output")).text(), "500");
     let calls: CallsView = get("/v1/calls").json();
-    assert!(calls.calls.iter().all(|c| c.call != call), "it is over");
+    assert!(calls.calls.iter().all(|c| c.call != call), "the call has completed");
     let unknown = get("/v1/calls/00000000000000000000000000000001");
     assert_eq!((unknown.status, unknown.code().as_str()), (404, "FAASM_ENOENT"));
 }
@@ -120,8 +121,8 @@ fn delete_cancels_a_call() {
     let call = NODE.submit(1, "sleep", "arg=60000", b"");
     NODE.running(1, &call);
     for _again in 0..2 {
-        let answer = NODE.ask(1, &format!("DELETE /v1/calls/{call}"), b"");
-        assert_eq!(answer.status, 200, "{}", answer.text());
+        let response = NODE.request(1, &format!("DELETE /v1/calls/{call}"), b"");
+        assert_eq!(response.status, 200, "{}", response.text());
         let record = NODE.record(1, &call, "10s");
         assert_eq!(record.error.expect("no result").code, "FAASM_ECANCELLED");
     }
@@ -130,28 +131,28 @@ fn delete_cancels_a_call() {
 }
 
 #[test]
-fn a_repeat_with_the_same_idempotency_key_gets_the_first_ones_result() {
-    let ask = |key: &str, name: &str, query: &str, input: &[u8]| {
+fn a_repeated_idempotency_key_returns_the_original_result() {
+    let request = |key: &str, name: &str, query: &str, input: &[u8]| {
         let line = format!("POST /v1/functions/alice/{name}/invoke?{query}");
-        NODE.try_ask_with(1, &line, input, &[("idempotency-key", key)]).expect("answered")
+        NODE.try_request_with(1, &line, input, &[("idempotency-key", key)]).expect("answered")
     };
-    let first = ask("k1", "echo", "", b"first");
-    let again = ask("k1", "echo", "", b"again");
-    let other = ask("k2", "echo", "", b"other");
+    let first = request("k1", "echo", "", b"first");
+    let again = request("k1", "echo", "", b"again");
+    let other = request("k2", "echo", "", b"other");
     assert_eq!((first.text(), again.text()), ("first".into(), "first".into()));
     assert_eq!(first.header("faasm-call-id"), again.header("faasm-call-id"));
     assert_eq!(other.text(), "other");
-    let mistaken = ask("k1", "sleep", "arg=0", b"");
+    let mistaken = request("k1", "sleep", "arg=0", b"");
     assert_eq!((mistaken.status, mistaken.code().as_str()), (409, "FAASM_EEXIST"));
-    // Also while the first one still runs, and asynchronously.
-    let begun = ask("k3", "sleep", "async&arg=400", b"");
-    let waited = ask("k3", "sleep", "arg=400", b"");
-    assert_eq!((begun.status, waited.status), (202, 200));
-    assert!(begun.text().contains(waited.header("faasm-call-id")), "{begun:?} {waited:?}");
+    // This also holds for asynchronous calls, and while the first is still running.
+    let started = request("k3", "sleep", "async&arg=400", b"");
+    let waited = request("k3", "sleep", "arg=400", b"");
+    assert_eq!((started.status, waited.status), (202, 200));
+    assert!(started.text().contains(waited.header("faasm-call-id")), "{started:?} {waited:?}");
 }
 
 #[test]
-fn what_is_too_large_or_wrong_is_refused_with_its_own_status() {
+fn oversized_and_invalid_requests_have_distinct_statuses() {
     let big = vec![b'x'; BODY + 1];
     let fits = invoke("echo", "", &big[..BODY]);
     assert_eq!((fits.status, fits.body.len()), (200, BODY));
@@ -170,15 +171,15 @@ fn what_is_too_large_or_wrong_is_refused_with_its_own_status() {
         ("GET /v1/nothing", b"", 404, "FAASM_ENOENT"),
         ("POST /v1/nodes", b"", 405, "FAASM_ENOSYS"),
     ] {
-        let answer = NODE.ask(1, line, body);
-        assert_eq!((answer.status, answer.code().as_str()), (status, code), "{line}");
+        let response = NODE.request(1, line, body);
+        assert_eq!((response.status, response.code().as_str()), (status, code), "{line}");
     }
-    assert_eq!(get("/v1/functions/alice/bad").status, 404, "nothing of it was kept");
+    assert_eq!(get("/v1/functions/alice/bad").status, 404, "nothing should have been stored");
 }
 
 #[test]
-fn the_node_tells_of_itself_and_the_cluster() {
-    let (status, ready) = NODE.ready(1).expect("it answers");
+fn the_node_reports_its_own_status_and_the_clusters() {
+    let (status, ready) = NODE.ready(1).expect("the node should respond");
     assert_eq!((status, ready.ready, ready.node.as_str()), (200, true, "n1"));
     assert_eq!(get("/healthz").status, 200);
     let nodes: NodesView = get("/v1/nodes").json();
@@ -191,7 +192,7 @@ fn the_node_tells_of_itself_and_the_cluster() {
 
 #[test]
 fn metrics_count_what_happens() {
-    // A node of its own: nobody else's calls are counted.
+    // A separate node, so that the calls of other tests are not counted.
     let node = Processes::up(1);
     for name in ["echo", "trap"] {
         node.must_upload(1, name, "");
@@ -202,7 +203,7 @@ fn metrics_count_what_happens() {
     assert_eq!(node.invoke(1, "trap", "", b"").status, 500);
     assert_eq!(node.invoke(1, "none", "", b"").status, 404);
     let is = |name: &str, label: &str, expected: f64| {
-        wait_for(&format!("{name}{{{label}}} is {expected}"), PATIENCE, || {
+        wait_for(&format!("{name}{{{label}}} is {expected}"), WAIT_TIMEOUT, || {
             (node.metric(1, name, label)? == expected).then_some(())
         });
     };
@@ -224,7 +225,7 @@ fn metrics_count_what_happens() {
         let value = node.metric(1, name, "").unwrap_or_else(|| panic!("no metric {name}"));
         assert!(value >= least, "{name} is {value}");
     };
-    // Modules, and what was compiled of them.
+    // Modules and their compiled code.
     at_least("faasm_blob_puts_total", 2.0);
     at_least("faasm_consensus_term", 1.0);
     at_least("faasm_consensus_applied_index", 3.0);
@@ -232,7 +233,7 @@ fn metrics_count_what_happens() {
     at_least("faasm_scheduler_free_places", 100.0);
     at_least("faasm_module_cache_bytes", 1000.0);
     at_least("faasm_http_connections", 1.0);
-    let text = node.ask(1, "GET /metrics", b"").text();
+    let text = node.request(1, "GET /metrics", b"").text();
     for line in text.lines().filter(|line| !line.starts_with('#') && !line.is_empty()) {
         let value: f64 = line.rsplit(' ').next().and_then(|v| v.parse().ok()).expect(line);
         assert!(value >= 0.0 && value.is_finite(), "{line}");
@@ -244,15 +245,15 @@ fn metrics_count_what_happens() {
 }
 
 #[test]
-fn a_client_that_goes_away_cancels_its_call() {
-    let wasm = std::fs::read(guest("sleep")).expect("the guest was compiled");
-    assert_eq!(NODE.ask(1, "PUT /v1/functions/carol/leaves", &wasm).status, 200);
+fn a_disconnect_cancels_the_call() {
+    let wasm = guest_bytes("sleep");
+    assert_eq!(NODE.request(1, "PUT /v1/functions/carol/leaves", &wasm).status, 200);
     let address = NODE.base(1).trim_start_matches("http://");
     let mut client = TcpStream::connect(address).expect("connected");
     let request = "POST /v1/functions/carol/leaves/invoke?arg=60000 HTTP/1.1\r\nhost: localhost\r\n\
                    content-length: 0\r\n\r\n";
     client.write_all(request.as_bytes()).expect("sent");
-    let call = wait_for("the call runs", PATIENCE, || {
+    let call = wait_for("the call runs", WAIT_TIMEOUT, || {
         let calls = get("/v1/calls").json::<CallsView>().calls;
         let mine = |c: &SummaryView| c.function == "carol/leaves" && c.phase == "running";
         calls.into_iter().find(mine).map(|c| c.call)
@@ -263,7 +264,7 @@ fn a_client_that_goes_away_cancels_its_call() {
     assert!(NODE.metric(1, "faasm_http_requests_abandoned_total", "") >= Some(1.0));
 }
 
-/// One connection, kept alive.
+/// A keep-alive connection.
 struct Client(TcpStream);
 
 impl Client {
@@ -274,7 +275,7 @@ impl Client {
         Self(stream)
     }
 
-    /// Calls echo; gives the body of the answer, whose head must be that of a success.
+    /// Calls `echo`, which must succeed, and returns the response body.
     fn echo(&mut self, input: &str) -> String {
         let length = input.len();
         let request = format!(
@@ -285,7 +286,7 @@ impl Client {
         let mut head = Vec::new();
         while !head.ends_with(b"\r\n\r\n") {
             let mut byte = [0];
-            self.0.read_exact(&mut byte).expect("the connection is kept");
+            self.0.read_exact(&mut byte).expect("the connection should stay open");
             head.push(byte[0]);
         }
         let head = String::from_utf8(head).expect("text").to_lowercase();
@@ -298,7 +299,7 @@ impl Client {
 }
 
 #[test]
-fn sixty_four_clients_at_once_keep_their_connections() {
+fn sixty_four_concurrent_clients_keep_their_connections() {
     std::thread::scope(|scope| {
         for client in 0..64 {
             scope.spawn(move || {

@@ -7,10 +7,10 @@ mod tls;
 use std::io::Write;
 use std::sync::LazyLock;
 
+use faasm_testkit::guests::guest;
+use faasm_testkit::processes::Processes;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
-use crate::common::guests::guest;
-use crate::common::processes::Processes;
 use server::{Exchange, TestServer};
 
 /// The function that most tests call. It may connect to 127.0.0.1.
@@ -28,7 +28,7 @@ static NODE: LazyLock<Processes> = LazyLock::new(|| {
 
 fn upload_to(node: &Processes, function: &str, options: &[&str]) {
     let module = guest("http_client/client");
-    node.done(
+    node.run_ok(
         &[&["upload", function, module.to_str().unwrap(), "--output", "stdout"], options].concat(),
     );
 }
@@ -41,9 +41,9 @@ fn query_of(args: &[&str]) -> String {
 /// Returns what `tests/guests/http_client/client.c` prints.
 fn run(function: &str, args: &[&str]) -> String {
     let line = format!("POST /v1/functions/{function}/invoke?{}", query_of(args));
-    let answer = NODE.ask(1, &line, b"");
-    assert_eq!(answer.status, 200, "{}", answer.text());
-    answer.text()
+    let response = NODE.request(1, &line, b"");
+    assert_eq!(response.status, 200, "{}", response.text());
+    response.text()
 }
 
 fn fetch(args: &[&str]) -> String {
@@ -236,7 +236,7 @@ fn the_trace_context_is_propagated_and_requests_are_counted() {
     let url = TestServer::plain(Exchange::reflect).url("/");
     let line = format!("POST /v1/functions/{CLIENT}/invoke?{}", query_of(&[&url]));
     let parent = format!("{TRACE}00f067aa0ba902b7-01");
-    let output = NODE.admin().ask_with(1, &line, b"", &[("traceparent", &parent)]).text();
+    let output = NODE.admin().request_with(1, &line, b"", &[("traceparent", &parent)]).text();
     assert!(output.contains(&format!("Traceparent: {TRACE}")), "{output}");
     assert!(!output.contains(&parent), "the call's own span should be the parent: {output}");
     assert!(NODE.metric(1, "faasm_fetch_requests_total", "\"ok\"") >= Some(1.0));

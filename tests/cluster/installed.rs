@@ -1,4 +1,4 @@
-//! The binary by itself, outside of the checkout: projects, the SDKs inside of it, and its packages.
+//! The installed binary, outside the checkout: projects, the embedded SDKs and packages.
 
 mod packages;
 mod projects;
@@ -10,7 +10,7 @@ mod webhooks;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use crate::common::processes::binary;
+use faasm_testkit::commands::{binary, succeeds};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
@@ -35,10 +35,10 @@ impl Home {
         let mut command = Command::new(binary());
         command.args(line.split(' ')).current_dir(&self.0).stdin(Stdio::null());
         let real = std::env::home_dir().unwrap_or_default();
-        for (name, folder) in
+        for (name, directory) in
             [("XDG_CACHE_HOME", ".cache"), ("RUSTUP_HOME", ".rustup"), ("CARGO_HOME", ".cargo")]
         {
-            command.env(name, std::env::var_os(name).unwrap_or(real.join(folder).into()));
+            command.env(name, std::env::var_os(name).unwrap_or(real.join(directory).into()));
         }
         for name in [
             "FAASM_DATA_DIR",
@@ -59,16 +59,12 @@ impl Home {
 
     fn fails(&self, line: &str, code: i32, words: &str) {
         let output = self.faasm(line).output().unwrap();
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.code() == Some(code) && said.contains(words), "{line}: {output:?}");
+        let message = String::from_utf8_lossy(&output.stderr);
+        assert!(
+            output.status.code() == Some(code) && message.contains(words),
+            "{line}: {output:?}"
+        );
     }
-}
-
-/// Runs a command that must succeed; its stdout.
-fn succeeds(command: &mut Command) -> String {
-    let output = command.output().unwrap();
-    assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
 fn source(path: &str) -> Vec<u8> {

@@ -1,16 +1,14 @@
-//! MPI jobs on a cluster of real processes: where ranks go, what comes of them, and that nothing is
-//! left of them however they end.
+//! MPI jobs on a cluster of processes: placement, outcomes, and cleanup after every kind of exit.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::common::guests::guest;
-use crate::common::processes::{PATIENCE, Processes, wait_for};
-use crate::common::reordering;
 use faasm::api::calls::{CallsView, FunctionView, FunctionsView, JobView};
-use faasm::net::Reordering;
+use faasm_testkit::guests::guest;
+use faasm_testkit::processes::Processes;
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 
 mod failures;
 mod files;
@@ -21,22 +19,13 @@ mod output;
 mod sharing;
 mod spawn;
 
-/// A job has ended on all nodes within this time after one of its ranks, or a node, failed.
-const ENDS: Duration = Duration::from_secs(5);
-/// The same where the failed node may have led the cluster.
-const ENDS_WITHOUT_LEADER: Duration = Duration::from_secs(8);
+/// A job is aborted on all nodes within this time after a rank or a node fails.
+const ABORT_TIME: Duration = Duration::from_secs(5);
+/// The same bound if the failed node may have been the leader.
+const ABORT_TIME_WITH_ELECTION: Duration = Duration::from_secs(8);
 
-/// The exit code of a wrong command line.
+/// The exit code for a usage error.
 const USAGE: i32 = 120;
-
-impl Processes {
-    /// Starts nodes that delay and reorder some of their messages.
-    fn reordering(nodes: usize, options: &str) -> Self {
-        let Reordering { seed, percent } = reordering::settings(reordering::LIGHT);
-        let variable = ("FAASM_TEST_REORDER", format!("{seed}:{percent}").into());
-        Self::with_environment(nodes, options, vec![variable])
-    }
-}
 
 fn upload(cluster: &Processes, name: &str, options: &[&str]) {
     let module = guest(&format!("mpi/{name}"));
@@ -48,10 +37,10 @@ fn upload(cluster: &Processes, name: &str, options: &[&str]) {
 
 fn mpirun(cluster: &Processes, args: &[&str]) -> Output {
     let mut command = cluster.command(&["mpirun", "--timeout", "60s"]);
-    command.args(args).stdin(Stdio::null()).output().expect("faasm starts")
+    command.args(args).stdin(Stdio::null()).output().expect("faasm should start")
 }
 
-/// A job's standard output, of one that must end with this code.
+/// Runs a job that must exit with this code, and returns its stdout.
 #[track_caller]
 fn prints(cluster: &Processes, code: i32, args: &[&str]) -> String {
     let output = mpirun(cluster, args);
@@ -61,32 +50,32 @@ fn prints(cluster: &Processes, code: i32, args: &[&str]) -> String {
     out.into_owned()
 }
 
-/// Ends and says nothing of a job: no call is left on any node, nor a place kept.
+/// Waits until no node has a call or a reserved permit.
 #[track_caller]
-fn all_is_over(cluster: &Processes, node: usize) {
-    wait_for("no call is left", ENDS, || {
-        let answer = cluster.ask(node, "GET /v1/calls", b"");
-        (answer.status != 503 && answer.json::<CallsView>().calls.is_empty()).then_some(())
+fn wait_until_idle(cluster: &Processes, node: usize) {
+    wait_for("no call is left", ABORT_TIME, || {
+        let response = cluster.request(node, "GET /v1/calls", b"");
+        (response.status != 503 && response.json::<CallsView>().calls.is_empty()).then_some(())
     });
 }
 
 fn job(cluster: &Processes, node: usize, call: &str) -> JobView {
-    cluster.record(node, call, "0s").job.expect("it is a job")
+    cluster.record(node, call, "0s").job.expect("the call should be a job")
 }
 
-/// Starts a job that runs for ever, and waits until all of its ranks run.
+/// Starts an endless job, and waits until all its ranks are running.
 fn forever(cluster: &Processes, ranks: u32, query: &str) -> String {
     let query = format!("mpi={ranks}&{query}&timeout=60s&arg=forever");
     let call = cluster.submit(1, "job", &query, b"");
-    wait_for("all ranks run", PATIENCE, || {
-        let calls: CallsView = cluster.ask(1, "GET /v1/calls", b"").json();
+    wait_for("all ranks run", WAIT_TIMEOUT, || {
+        let calls: CallsView = cluster.request(1, "GET /v1/calls", b"").json();
         let runs = calls.calls.iter().filter(|c| c.rank.is_some() && c.phase == "running");
         (runs.count() == ranks as usize).then_some(())
     });
     call
 }
 
-/// How many ranks said that they were on which node.
+/// The number of ranks that reported each node.
 fn hosts(text: &str) -> BTreeMap<String, usize> {
     let mut nodes = BTreeMap::new();
     for line in text.lines() {
@@ -104,8 +93,8 @@ fn jobs_of_any_size_run_on_one_node_and_on_three() {
         let sum = (ranks * (ranks + 1) / 2).to_string();
         for query in ["map_by=slot", "map_by=node", "hosts=n2", "hosts=n3,n1:8"] {
             let query = format!("mpi={ranks}&{query}&arg=ring&timeout=30s");
-            let answer = cluster.invoke(1 + ranks % 3, "job", &query, b"");
-            assert_eq!((answer.status, answer.text()), (200, sum.clone()), "{query}");
+            let response = cluster.invoke(1 + ranks % 3, "job", &query, b"");
+            assert_eq!((response.status, response.text()), (200, sum.clone()), "{query}");
         }
     }
     let ranks =
@@ -114,34 +103,34 @@ fn jobs_of_any_size_run_on_one_node_and_on_three() {
     assert_eq!(on(&["-n", "6", "--map-by", "node"]), [2, 2, 2]);
     assert_eq!(on(&["-n", "5", "--hosts", "n3:4,n2"]), [1, 4]);
     assert_eq!(on(&["-n", "4", "--hosts", "n2"]), [4]);
-    all_is_over(&cluster, 1);
-    // What cannot be is said at once.
+    wait_until_idle(&cluster, 1);
+    // An impossible placement is rejected immediately.
     for query in ["mpi=0", "mpi=5000", "mpi=3&hosts=n1:2", "mpi=2&hosts=n9", "map_by=node"] {
-        let answer = cluster.invoke(1, "job", query, b"");
-        assert_eq!((answer.status, answer.code()), (400, "FAASM_EINVAL".to_owned()), "{query}");
+        let response = cluster.invoke(1, "job", query, b"");
+        assert_eq!((response.status, response.code()), (400, "FAASM_EINVAL".to_owned()), "{query}");
     }
 }
 
 #[test]
-fn a_job_ends_as_its_ranks_do() {
+fn the_outcome_of_a_job_follows_from_its_ranks() {
     let cluster = Processes::reordering(3, "");
     upload(&cluster, "job", &[]);
     let on_three = ["-n", "5", "--map-by", "node"];
     let ends = |code, args: &[&str]| {
-        let begun = Instant::now();
+        let started = Instant::now();
         let text = prints(&cluster, code, &[&on_three, &["alice/job", "--"][..], args].concat());
-        assert!(begun.elapsed() < ENDS, "{args:?} took {:?}", begun.elapsed());
-        all_is_over(&cluster, 1);
+        assert!(started.elapsed() < ABORT_TIME, "{args:?} took {:?}", started.elapsed());
+        wait_until_idle(&cluster, 1);
         text
     };
     assert_eq!(ends(0, &["exit", "0", "0"]), "");
     assert!(ends(7, &["exit", "7", "3"]).contains("exited with code 7"));
     assert!(ends(3, &["abort", "3", "1"]).contains("rank 1 called MPI_Abort with 3"));
     assert!(ends(9, &["leave", "9", "2"]).contains("rank 2"));
-    // Without MPI_Finalize even 0 is a failure, as a trap is.
+    // Without MPI_Finalize, even the exit code 0 is a failure, like a trap.
     assert!(ends(123, &["leave", "0", "4"]).contains("without MPI_Finalize"));
     assert!(ends(123, &["trap", "0", "1"]).contains("rank 1"));
-    // The others are told of an error, and do not look at it.
+    // The other ranks receive an error and ignore it.
     upload(&cluster, "careless", &[]);
     let text = prints(&cluster, 123, &["-n", "4", "--map-by", "node", "alice/careless"]);
     assert!(text.contains("rank 1 on n"), "{text}");
@@ -150,7 +139,7 @@ fn a_job_ends_as_its_ranks_do() {
 }
 
 #[test]
-fn output_comes_as_it_is_written_and_stdin_goes_to_rank_0() {
+fn output_is_streamed_and_stdin_goes_to_rank_0() {
     let cluster = Processes::reordering(3, "");
     upload(&cluster, "job", &[]);
     let text = prints(&cluster, 0, &["-n", "3", "--tag-output", "alice/job", "--", "lines", "50"]);
@@ -161,77 +150,90 @@ fn output_comes_as_it_is_written_and_stdin_goes_to_rank_0() {
             (0..50).map(|line| format!("[{rank}] line {line} of rank {rank}")).collect();
         assert_eq!(found, expected);
     }
-    let answer = cluster.invoke(2, "job", "mpi=3&map_by=node&stream&arg=stdin", b"a\nb\nc\n");
-    let mut lines: Vec<_> = answer.text().lines().map(str::to_owned).collect();
+    let response = cluster.invoke(2, "job", "mpi=3&map_by=node&stream&arg=stdin", b"a\nb\nc\n");
+    let mut lines: Vec<_> = response.text().lines().map(str::to_owned).collect();
     lines.sort();
     assert_eq!(lines, ["0 lines", "0 lines", "3 lines", "read a", "read b", "read c"]);
 
-    // While the job runs, and by another node than the one that launched it.
+    // Read while the job runs, through a node other than its coordinator.
     let mut following = cluster.command(&["mpirun", "-n", "4", "--map-by", "node", "alice/job"]);
     let following = following.args(["--", "forever"]).stdin(Stdio::null());
-    let mut running = following.stdout(Stdio::piped()).spawn().expect("faasm starts");
+    let mut running = following.stdout(Stdio::piped()).spawn().expect("faasm should start");
     let mut out = BufReader::new(running.stdout.take().expect("a pipe"));
     for _ in 0..4 {
         let mut line = String::new();
-        out.read_line(&mut line).expect("it is read");
+        out.read_line(&mut line).expect("the read should succeed");
         assert_eq!(line, "begun\n");
     }
     let ps = String::from_utf8(cluster.faasm(&["ps"]).stdout).expect("text");
     assert!(ps.contains("4 ranks") && ps.contains("MESSAGES"), "{ps}");
-    let calls: CallsView = cluster.ask(3, "GET /v1/calls", b"").json();
+    let calls: CallsView = cluster.request(3, "GET /v1/calls", b"").json();
     let call = calls.calls.iter().find(|call| call.depth == 0).expect("the job").call.clone();
     let mut follow = cluster.command(&["logs", "--follow", &call, "--cluster", cluster.base(3)]);
-    let mut follow = follow.stdout(Stdio::piped()).spawn().expect("faasm starts");
+    let mut follow = follow.stdout(Stdio::piped()).spawn().expect("faasm should start");
     let mut followed = BufReader::new(follow.stdout.take().expect("a pipe"));
     let mut line = String::new();
-    followed.read_line(&mut line).expect("it is read");
+    followed.read_line(&mut line).expect("the read should succeed");
     assert_eq!(line, "begun\n");
-    // Who watched it is gone: the job ends, on all nodes.
-    running.kill().expect("it runs");
-    running.wait().expect("it ends");
-    followed.read_to_string(&mut line).expect("it comes to its end");
-    assert!(follow.wait().expect("it ends").success());
-    all_is_over(&cluster, 1);
+    // When its client exits, the job is aborted on all nodes.
+    running.kill().expect("the process should be running");
+    running.wait().expect("the process should exit");
+    followed.read_to_string(&mut line).expect("the job completes");
+    assert!(follow.wait().expect("the process should exit").success());
+    wait_until_idle(&cluster, 1);
 }
 
-/// As with another MPI: a program's file, its own options after it, its input files beside it, what
-/// it writes kept. Run again it is not uploaded again.
+/// As in other MPI implementations, `mpirun` takes a program file and its arguments, provides the
+/// input files and keeps the output files. A second run does not upload the program again.
 #[test]
 fn a_program_on_this_machine_runs_with_its_files() {
     let cluster = Processes::reordering(3, "");
-    let folder = tempfile::tempdir().expect("a folder");
-    let program = folder.path().join("port files.x");
-    std::fs::copy(guest("mpi/port_files"), &program).expect("it is copied");
-    std::fs::write(folder.path().join("words.txt"), "one   two three\n").expect("it is written");
-    std::fs::write(folder.path().join("typed"), "typed\n").expect("it is written");
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let program = directory.path().join("port files.x");
+    std::fs::copy(guest("mpi/port_files"), &program).expect("the copy should succeed");
+    std::fs::write(directory.path().join("words.txt"), "one   two three\n")
+        .expect("the write should succeed");
+    std::fs::write(directory.path().join("typed"), "typed\n").expect("the write should succeed");
     let mut versions = Vec::new();
     for _ in 0..2 {
         let mut command = cluster.command(&["mpirun", "-np", "3", "--map-by", "node"]);
         command.args(["--oversubscribe", "--file", "words.txt", "--save", "out"]);
         command.args(["--stdin", "typed", "./port files.x", "-i", "words.txt"]);
-        let output = command.current_dir(&folder).stdin(Stdio::null()).output().expect("it starts");
+        let output = command
+            .current_dir(&directory)
+            .stdin(Stdio::null())
+            .output()
+            .expect("startup should succeed");
         assert!(output.status.success(), "{output:?}");
-        let saved = std::fs::read_to_string(folder.path().join("out/result.txt"));
-        assert_eq!(saved.expect("rank 0 wrote it"), "rank 0\nmore\n");
-        assert!(!folder.path().join("out/words.txt").exists(), "what was given came back");
-        let functions: FunctionsView = cluster.ask(2, "GET /v1/functions", b"").json();
+        let saved = std::fs::read_to_string(directory.path().join("out/result.txt"));
+        assert_eq!(saved.expect("rank 0 should have written the file"), "rank 0\nmore\n");
+        assert!(
+            !directory.path().join("out/words.txt").exists(),
+            "an input file was downloaded again"
+        );
+        let functions: FunctionsView = cluster.request(2, "GET /v1/functions", b"").json();
         let of = |f: &&FunctionView| f.function.ends_with("/port_files.x");
-        versions.push(functions.functions.iter().find(of).expect("its name").version);
+        versions.push(functions.functions.iter().find(of).expect("the name").version);
     }
-    assert_eq!(versions[0], versions[1], "it was uploaded again");
+    assert_eq!(versions[0], versions[1], "the program was uploaded again");
     let output = mpirun(&cluster, &["-n", "2", file!()]);
     assert!(String::from_utf8_lossy(&output.stderr).contains("not a WebAssembly module"));
 
-    // As the builds of others run their tests: what the arguments name goes along, results are here.
+    // This is how build systems run tests: files in the arguments are uploaded, and results are
+    // downloaded.
     let faasm = cluster.command(&[]);
     let mut command = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/sdk/c/bin/mpirun"));
     command.env("FAASM", faasm.get_program()).env("FAASM_DATA_DIR", cluster.dir());
     command.args(["-np", "3", "--bind-to", "core", "--mca", "btl", "self", "--stdin", "typed"]);
-    command.args(["./port files.x", "-i"]).arg(folder.path().join("words.txt"));
-    let output = command.current_dir(&folder).stdin(Stdio::null()).output().expect("it starts");
+    command.args(["./port files.x", "-i"]).arg(directory.path().join("words.txt"));
+    let output = command
+        .current_dir(&directory)
+        .stdin(Stdio::null())
+        .output()
+        .expect("startup should succeed");
     assert!(output.status.success(), "{output:?}");
-    let saved = std::fs::read_to_string(folder.path().join("result.txt"));
-    assert_eq!(saved.expect("rank 0 wrote it"), "rank 0\nmore\n");
+    let saved = std::fs::read_to_string(directory.path().join("result.txt"));
+    assert_eq!(saved.expect("rank 0 should have written the file"), "rank 0\nmore\n");
 }
 
 #[test]
@@ -251,63 +253,63 @@ fn a_record_has_the_traffic_of_each_pair_of_ranks() {
     }
     let shown = cluster.faasm(&["status", &call]);
     assert!(String::from_utf8_lossy(&shown.stdout).contains("FROM \\ TO"));
-    // A function chains one.
-    let answer = cluster.invoke(3, "chainer", "timeout=20s", b"5");
-    assert_eq!((answer.status, answer.text().as_str()), (200, "15"));
+    // A function chains a job.
+    let response = cluster.invoke(3, "chainer", "timeout=20s", b"5");
+    assert_eq!((response.status, response.text().as_str()), (200, "15"));
     assert_eq!(cluster.invoke(3, "chainer", "timeout=20s", b"0").header("faasm-result"), "1");
 }
 
 #[test]
-fn a_job_that_is_cancelled_or_whose_time_is_up_leaves_nothing() {
+fn a_cancelled_or_timed_out_job_leaks_nothing() {
     let cluster = Processes::reordering(3, "");
     upload(&cluster, "job", &[]);
     let call = forever(&cluster, 6, "map_by=node");
-    assert_eq!(cluster.ask(2, &format!("DELETE /v1/calls/{call}"), b"").status, 200);
-    let error = cluster.record(3, &call, "5s").error.expect("it was cancelled");
+    assert_eq!(cluster.request(2, &format!("DELETE /v1/calls/{call}"), b"").status, 200);
+    let error = cluster.record(3, &call, "5s").error.expect("the job should be cancelled");
     assert_eq!(error.code, "FAASM_ECANCELLED");
-    all_is_over(&cluster, 3);
-    let answer = cluster.invoke(1, "job", "mpi=3&map_by=node&timeout=1s&arg=busy", b"");
-    assert_eq!(answer.code(), "FAASM_ETIMEDOUT");
-    all_is_over(&cluster, 2);
+    wait_until_idle(&cluster, 3);
+    let response = cluster.invoke(1, "job", "mpi=3&map_by=node&timeout=1s&arg=busy", b"");
+    assert_eq!(response.code(), "FAASM_ETIMEDOUT");
+    wait_until_idle(&cluster, 2);
 }
 
 #[test]
-fn a_job_whose_ranks_wait_for_ever_ends_at_its_deadline_and_says_where_they_were() {
+fn a_deadlocked_job_times_out_and_reports_where_its_ranks_are_blocked() {
     let cluster = Processes::reordering(2, "");
     upload(&cluster, "stuck", &[]);
     let query = "mpi=4&hosts=n1:2,n2:2&timeout=2s";
-    let said = |text: &str| {
+    let message = |text: &str| {
         let named = ["ranks 0, 2 waited in MPI_Recv", "rank 1 waited in MPI_Barrier"];
         let named = named.iter().chain(&["rank 3 waited in non-MPI code"]);
         named.filter(|named| !text.contains(**named)).copied().collect::<Vec<_>>()
     };
-    let answer = cluster.invoke(1, "stuck", query, b"");
-    assert_eq!(answer.code(), "FAASM_ETIMEDOUT");
-    assert!(said(&answer.text()).is_empty(), "{}", answer.text());
-    all_is_over(&cluster, 1);
-    // Who cancels it hears the same.
+    let response = cluster.invoke(1, "stuck", query, b"");
+    assert_eq!(response.code(), "FAASM_ETIMEDOUT");
+    assert!(message(&response.text()).is_empty(), "{}", response.text());
+    wait_until_idle(&cluster, 1);
+    // The client that cancels it gets the same outcome.
     let call = cluster.submit(2, "stuck", "mpi=4&hosts=n1:2,n2:2&timeout=60s", b"");
-    wait_for("all ranks wait", PATIENCE, || {
-        let calls: CallsView = cluster.ask(1, "GET /v1/calls", b"").json();
+    wait_for("all ranks wait", WAIT_TIMEOUT, || {
+        let calls: CallsView = cluster.request(1, "GET /v1/calls", b"").json();
         let sent = calls.calls.iter().filter_map(|call| call.rank.as_ref());
         (sent.map(|rank| rank.messages).sum::<u64>() >= 4).then_some(())
     });
     std::thread::sleep(Duration::from_millis(200));
-    assert_eq!(cluster.ask(2, &format!("DELETE /v1/calls/{call}"), b"").status, 200);
-    let error = cluster.record(1, &call, "5s").error.expect("it was cancelled");
-    assert!(said(&error.detail).is_empty(), "{}", error.detail);
-    all_is_over(&cluster, 2);
+    assert_eq!(cluster.request(2, &format!("DELETE /v1/calls/{call}"), b"").status, 200);
+    let error = cluster.record(1, &call, "5s").error.expect("the job should be cancelled");
+    assert!(message(&error.detail).is_empty(), "{}", error.detail);
+    wait_until_idle(&cluster, 2);
 }
 
-/// Variables of the environment, files of all ranks, and what is no option.
+/// Environment variables, the files of all ranks, and invalid options.
 #[test]
-fn mpirun_does_what_other_mpiruns_do() {
+fn mpirun_behaves_like_other_launchers() {
     let cluster = Processes::reordering(2, "");
-    let folder = tempfile::tempdir().expect("a folder");
+    let directory = tempfile::tempdir().expect("a temporary directory");
     let run = |args: &[&str], set: &str| {
         let mut command = cluster.command(&["mpirun", "--timeout", "60s"]);
-        command.args(args).current_dir(&folder).env("GIVEN", set).stdin(Stdio::null());
-        command.output().expect("faasm starts")
+        command.args(args).current_dir(&directory).env("GIVEN", set).stdin(Stdio::null());
+        command.output().expect("faasm should start")
     };
     upload(&cluster, "env_files", &[]);
     let args = ["-c", "3", "--map-by", "node", "-x", "A=b c", "-x", "GIVEN", "-x", "PMI_RANK=9"];
@@ -319,10 +321,10 @@ fn mpirun_does_what_other_mpiruns_do() {
     for (name, text) in
         [("mine.0", "0"), ("mine.1", "1"), ("mine.2", "2"), ("of/2", "2"), ("same", "all")]
     {
-        let found = std::fs::read_to_string(folder.path().join("out").join(name));
+        let found = std::fs::read_to_string(directory.path().join("out").join(name));
         assert_eq!(found.expect(name), text);
     }
-    // Options may come after the program, too, if what is its own comes after two dashes.
+    // Options may also follow the program, if its own arguments come after `--`.
     let output =
         run(&["-n", "1", "alice/env_files", "-x", "A=b c", "-x", "GIVEN", "--", "-x"], "2");
     assert!(String::from_utf8_lossy(&output.stdout).contains("b c 2 "), "{output:?}");
@@ -334,16 +336,16 @@ fn mpirun_does_what_other_mpiruns_do() {
     }
 }
 
-/// Lines that depend on the answers before them, whichever node has rank 0; and the same over HTTP,
-/// through a node that did not launch the job.
+/// Interactive input works wherever rank 0 runs, and also over HTTP through a node that is not the
+/// job's coordinator.
 #[test]
-fn rank_0_reads_what_comes_on_stdin_while_it_runs() {
+fn rank_0_reads_stdin_interactively() {
     let cluster = Processes::reordering(2, "");
     upload(&cluster, "job", &[]);
     for host in ["n1", "n2"] {
         let mut command = cluster.command(&["mpirun", "-n", "2", "--hosts", host]);
         command.args(["--timeout", "60s", "alice/job", "--", "stdin"]).stdin(Stdio::piped());
-        let mut running = command.stdout(Stdio::piped()).spawn().expect("faasm starts");
+        let mut running = command.stdout(Stdio::piped()).spawn().expect("faasm should start");
         let mut stdin = running.stdin.take().expect("a pipe");
         let mut out = BufReader::new(running.stdout.take().expect("a pipe"));
         let mut next = || {
@@ -352,110 +354,113 @@ fn rank_0_reads_what_comes_on_stdin_while_it_runs() {
             line
         };
         assert_eq!(next(), "0 lines\n", "rank 1 has no stdin");
-        let mut said = "a\n".to_owned();
+        let mut message = "a\n".to_owned();
         for _ in 0..3 {
-            stdin.write_all(said.as_bytes()).expect("it is read");
-            said = next();
+            stdin.write_all(message.as_bytes()).expect("the read should succeed");
+            message = next();
         }
-        assert_eq!(said, "read read read a\n", "{host}");
+        assert_eq!(message, "read read read a\n", "{host}");
         drop(stdin);
         assert_eq!(next(), "3 lines\n");
-        assert_eq!(running.wait().expect("it ends").code(), Some(0));
+        assert_eq!(running.wait().expect("the process should exit").code(), Some(0));
     }
-    // Who polls hears of what has come, and only then.
+    // `poll` reports input only once it has arrived.
     for host in ["n1", "n2"] {
         let mut command = cluster.command(&["mpirun", "-n", "2", "--hosts", host]);
         command.args(["--timeout", "60s", "alice/job", "--", "poll"]).stdin(Stdio::piped());
-        let mut running = command.stdout(Stdio::piped()).spawn().expect("faasm starts");
+        let mut running = command.stdout(Stdio::piped()).spawn().expect("faasm should start");
         let mut stdin = running.stdin.take().expect("a pipe");
         let mut out = BufReader::new(running.stdout.take().expect("a pipe")).lines();
         let mut next = || out.next().expect("a line").expect("text");
         assert_eq!(next(), "0 0 at first", "{host}");
-        stdin.write_all(b"typed\n").expect("it is read");
+        stdin.write_all(b"typed\n").expect("the read should succeed");
         assert_eq!(next(), "read typed");
         drop(stdin);
         assert_eq!(next(), "1 at the end");
-        assert_eq!(running.wait().expect("it ends").code(), Some(0));
+        assert_eq!(running.wait().expect("the process should exit").code(), Some(0));
     }
     let call = cluster.submit(1, "job", "mpi=1&stdin&arg=stdin", b"first\n");
     for (query, text) in [("at=0", &b"second\n"[..]), ("at=7", b"third\n"), ("at=13&end", b"")] {
-        let answer = cluster.ask(2, &format!("PUT /v1/calls/{call}/stdin?{query}"), text);
-        assert_eq!(answer.status, 200, "{answer:?}");
+        let response = cluster.request(2, &format!("PUT /v1/calls/{call}/stdin?{query}"), text);
+        assert_eq!(response.status, 200, "{response:?}");
     }
     assert_eq!(cluster.record(1, &call, "20s").result, Some(0));
-    let log = cluster.ask(1, &format!("GET /v1/calls/{call}/logs"), b"").body;
+    let log = cluster.request(1, &format!("GET /v1/calls/{call}/logs"), b"").body;
     assert_eq!(String::from_utf8_lossy(&log), "read first\nread second\nread third\n3 lines\n");
-    let late = cluster.ask(2, &format!("PUT /v1/calls/{call}/stdin?at=13"), b"late");
+    let late = cluster.request(2, &format!("PUT /v1/calls/{call}/stdin?at=13"), b"late");
     assert_eq!(late.status, 400, "{late:?}");
 }
 
 #[test]
-fn a_job_waits_in_line_for_room_and_says_so() {
+fn a_job_queues_for_capacity_and_reports_it() {
     let cluster = Processes::reordering(2, "[function]\ninstances = 16\n");
     upload(&cluster, "job", &[]);
-    let places = |node| cluster.metric(node, "faasm_scheduler_free_places", "");
-    let before = (places(1), places(2));
+    let permits = |node| cluster.metric(node, "faasm_scheduler_free_places", "");
+    let before = (permits(1), permits(2));
     let first = forever(&cluster, 20, "map_by=slot");
     let second = cluster.submit(1, "job", "mpi=20&timeout=60s&arg=ring", b"");
     let third = cluster.submit(1, "job", "mpi=2&timeout=60s&arg=ring", b"");
-    wait_for("the second says that it waits", PATIENCE, || {
+    wait_for("the second job reports that it is queued", WAIT_TIMEOUT, || {
         job(&cluster, 2, &second).note.contains("waiting for capacity for 20 ranks").then_some(())
     });
     let ps = String::from_utf8(cluster.faasm(&["ps"]).stdout).expect("text");
     assert!(ps.contains("waiting for capacity for 20 ranks"), "{ps}");
     assert!(
         job(&cluster, 2, &third).note.contains("waiting behind 1 job"),
-        "in the order of asking"
+        "jobs should run in submission order"
     );
     assert_eq!(cluster.record(1, &second, "0s").phase, "queued");
     let late = cluster.invoke(1, "job", "mpi=20&timeout=1s&arg=ring", b"");
     assert!(late.text().contains("waiting"), "{}", late.text());
-    cluster.ask(1, &format!("DELETE /v1/calls/{first}"), b"");
+    cluster.request(1, &format!("DELETE /v1/calls/{first}"), b"");
     for call in [second, third] {
         assert_eq!(cluster.record(2, &call, "20s").result, Some(0));
     }
-    all_is_over(&cluster, 1);
-    wait_for("all places are free", PATIENCE, || ((places(1), places(2)) == before).then_some(()));
+    wait_until_idle(&cluster, 1);
+    wait_for("all permits are free", WAIT_TIMEOUT, || {
+        ((permits(1), permits(2)) == before).then_some(())
+    });
 }
 
-/// Runs a job that needs a place on each of three nodes: it waits until they have told of theirs.
-fn all_have_room(cluster: &Processes) {
-    let answer = cluster.invoke(1, "job", "mpi=3&hosts=n1:1,n2:1,n3:1&arg=ring&timeout=20s", b"");
-    assert_eq!(answer.status, 200, "{}", answer.text());
+/// Runs a job that needs a permit on each of three nodes, and so waits until all have reported
+/// their capacity.
+fn wait_for_capacity(cluster: &Processes) {
+    let response = cluster.invoke(1, "job", "mpi=3&hosts=n1:1,n2:1,n3:1&arg=ring&timeout=20s", b"");
+    assert_eq!(response.status, 200, "{}", response.text());
 }
 
 #[test]
-fn the_end_of_a_node_ends_the_job_and_the_next_one_runs() {
+fn a_node_failure_aborts_the_job_and_the_next_one_runs() {
     let cluster = Processes::reordering(3, "");
     upload(&cluster, "job", &[]);
     for victim in [2, 3] {
         let leader = cluster.leader(1);
-        all_have_room(&cluster);
+        wait_for_capacity(&cluster);
         let call = forever(&cluster, 6, "map_by=node");
         cluster.kill(victim);
-        let begun = Instant::now();
-        let within = if victim == leader { ENDS_WITHOUT_LEADER } else { ENDS };
+        let started = Instant::now();
+        let within = if victim == leader { ABORT_TIME_WITH_ELECTION } else { ABORT_TIME };
         let record = cluster.record(1, &call, "10s");
-        let took = begun.elapsed();
-        assert_eq!(record.error.expect("it failed").code, "FAASM_EHOSTLOST");
+        let took = started.elapsed();
+        assert_eq!(record.error.expect("the job should have failed").code, "FAASM_EHOSTLOST");
         assert!(took < within, "the job ended {took:?} after n{victim}");
-        all_is_over(&cluster, 1);
-        wait_for("the next job runs on the other nodes", PATIENCE, || {
+        wait_until_idle(&cluster, 1);
+        wait_for("the next job runs on the other nodes", WAIT_TIMEOUT, || {
             let query = "mpi=4&map_by=node&arg=ring&timeout=10s";
-            let answer = cluster.invoke(1, "job", query, b"");
-            (answer.status == 200 && answer.text() == "10").then_some(())
+            let response = cluster.invoke(1, "job", query, b"");
+            (response.status == 200 && response.text() == "10").then_some(())
         });
         cluster.restart();
     }
-    // With a retry, the job runs again where there is room.
+    // With a retry, the job runs again on the nodes that have capacity.
     upload(&cluster, "job", &["--retries", "2"]);
-    all_have_room(&cluster);
+    wait_for_capacity(&cluster);
     let call = forever(&cluster, 3, "map_by=node&hosts=n1:2,n2:2,n3:1");
     cluster.kill(3);
-    wait_for("the job is tried again", PATIENCE, || {
+    wait_for("the job is retried", WAIT_TIMEOUT, || {
         let job = job(&cluster, 1, &call);
         (job.epoch == 1 && job.note.is_empty() && job.nodes.len() == 2).then_some(())
     });
-    cluster.ask(1, &format!("DELETE /v1/calls/{call}"), b"");
-    all_is_over(&cluster, 1);
+    cluster.request(1, &format!("DELETE /v1/calls/{call}"), b"");
+    wait_until_idle(&cluster, 1);
 }

@@ -1,6 +1,6 @@
 //! `fd_readdir` with buffers larger than the pieces in which the host fills them.
 
-use crate::common::processes::Processes;
+use faasm_testkit::processes::Processes;
 
 #[test]
 fn a_directory_is_listed_whole_through_a_buffer_of_any_size() {

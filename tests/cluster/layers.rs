@@ -7,10 +7,11 @@ use bytes::Bytes;
 use faasm::api::calls::FunctionView;
 use faasm::id::BlobHash;
 use faasm::wire::package::{Package, PackageDefaults, PackageLayer, PackagePart};
-
-use crate::common::guests::guest;
-use crate::common::harness::skip;
-use crate::common::processes::{Answer, PATIENCE, Processes, wait_for};
+use faasm_harness::skip;
+use faasm_testkit::client::Response;
+use faasm_testkit::guests::guest_bytes;
+use faasm_testkit::processes::Processes;
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 
 /// Creates the tree that `tests/guests/layers.c` examines.
 const TREE: &str = "umask 022; mkdir -p d/e; echo a > a; ln a hard; touch empty tool; chmod +x tool
@@ -40,7 +41,7 @@ fn package(module: Bytes, layers: &[(&str, &Bytes)]) -> Package {
 }
 
 fn program() -> Bytes {
-    std::fs::read(guest("layers")).unwrap().into()
+    guest_bytes("layers").into()
 }
 
 fn empty_program() -> Bytes {
@@ -48,9 +49,9 @@ fn empty_program() -> Bytes {
 }
 
 #[track_caller]
-fn succeeded(answer: Answer) -> Answer {
-    assert_eq!(answer.status, 200, "{}", answer.text());
-    answer
+fn succeeded(response: Response) -> Response {
+    assert_eq!(response.status, 200, "{}", response.text());
+    response
 }
 
 /// Returns the output of a call, which must have the result 0.
@@ -67,7 +68,7 @@ fn a_layer_behaves_like_a_read_only_directory_on_linux() {
     let app = shell(root, &format!("cc '{source}' -o native; mkdir app; cd app; {TREE}; tar -c ."));
     let cluster = Processes::up(1);
     let body = package(program(), &[("app", &app)]).encode();
-    succeeded(cluster.ask(1, "PUT /v1/functions/alice/f", &body));
+    succeeded(cluster.request(1, "PUT /v1/functions/alice/f", &body));
 
     let linux = shell(root, "./native read $(realpath app)");
     assert_eq!(run(&cluster, 1, "arg=read&arg=/opt/app"), String::from_utf8_lossy(&linux));
@@ -87,7 +88,7 @@ fn a_layer_behaves_like_a_read_only_directory_on_linux() {
     for name in ["a", "d/large"] {
         let original = std::fs::read_to_string(root.join("app").join(name)).unwrap();
         run(&cluster, 1, &format!("arg=append&arg={name}"));
-        let copy = succeeded(cluster.ask(1, &format!("GET /v1/files/alice/{name}"), b""));
+        let copy = succeeded(cluster.request(1, &format!("GET /v1/files/alice/{name}"), b""));
         assert!(copy.text() == format!("{original}more\n"), "{name} should be copied up");
         assert!(run(&cluster, 1, &format!("arg=cat&arg=/opt/app/{name}")) == original);
     }
@@ -103,8 +104,8 @@ fn parts_are_shared_but_only_their_user_may_name_them_by_hash() {
     let thin = whole.clone().thin(|_| true).encode();
     assert!(thin.len() < 300);
 
-    succeeded(alice.ask(1, "PUT /v1/functions/alice/a", &whole.encode()));
-    let view: FunctionView = succeeded(alice.ask(1, "PUT /v1/functions/alice/b", &thin)).json();
+    succeeded(alice.request(1, "PUT /v1/functions/alice/a", &whole.encode()));
+    let view: FunctionView = succeeded(alice.request(1, "PUT /v1/functions/alice/b", &thin)).json();
     assert_eq!(view.hash, BlobHash::of(&empty_program()).to_string());
     let layers: Vec<_> = view.layers.iter().map(|it| (it.name.as_str(), it.size)).collect();
     assert_eq!(layers, [("lib", large.len() as u64), ("app", small.len() as u64)]);
@@ -113,15 +114,21 @@ fn parts_are_shared_but_only_their_user_may_name_them_by_hash() {
     let puts = || cluster.metric(1, "faasm_blob_puts_total", "");
     let before = puts();
     let other = package(empty_program(), &[("app", &archive("seq 10000 > data"))]);
-    assert_eq!(alice.ask(1, "PUT /v1/functions/alice/c", &other.encode()).code(), "FAASM_EQUOTA");
-    assert_eq!(bob.ask(1, "PUT /v1/functions/bob/a", &thin).code(), "FAASM_ESTALE");
+    assert_eq!(
+        alice.request(1, "PUT /v1/functions/alice/c", &other.encode()).code(),
+        "FAASM_EQUOTA"
+    );
+    assert_eq!(bob.request(1, "PUT /v1/functions/bob/a", &thin).code(), "FAASM_ESTALE");
     let settings = format!(r#"{{"image":{{"hash":"{}","size":1}}}}"#, view.layers[0].hash);
     let header = [("faasm-settings", settings.as_str())];
-    assert_eq!(bob.ask_with(1, "PUT /v1/functions/bob/a", &empty_program(), &header).status, 400);
+    assert_eq!(
+        bob.request_with(1, "PUT /v1/functions/bob/a", &empty_program(), &header).status,
+        400
+    );
     let damaged = package(empty_program(), &[("app", &large.slice(..5_000))]);
-    let answer = bob.ask(1, "PUT /v1/functions/bob/a", &damaged.encode());
-    assert!(answer.text().contains("layer app: it is truncated"), "{}", answer.text());
-    succeeded(bob.ask(1, "PUT /v1/functions/bob/a", &whole.encode()));
+    let response = bob.request(1, "PUT /v1/functions/bob/a", &damaged.encode());
+    assert!(response.text().contains("layer app: it is truncated"), "{}", response.text());
+    succeeded(bob.request(1, "PUT /v1/functions/bob/a", &whole.encode()));
     assert!(before.is_some() && puts() == before, "nothing more should be stored");
 }
 
@@ -142,9 +149,10 @@ fn a_node_runs_a_version_that_it_does_not_know_with_its_settings() {
     let cluster = Processes::up(2);
     let module = wat::parse_str(INITIALIZER).unwrap().into();
     let body = package(module, &[("app", &archive("touch a"))]).encode();
-    let answer = succeeded(cluster.ask(1, "PUT /v1/functions/alice/f?snapshot&pin=n2", &body));
-    assert!(answer.json::<FunctionView>().snapshot_size.is_some());
-    assert!(!answer.text().contains("image"), "the snapshot's hash should stay secret");
+    let response =
+        succeeded(cluster.request(1, "PUT /v1/functions/alice/f?snapshot&pin=n2", &body));
+    assert!(response.json::<FunctionView>().snapshot_size.is_some());
+    assert!(!response.text().contains("image"), "the snapshot's hash should stay secret");
     assert_eq!(cluster.metric(2, "faasm_calls_started_total", ""), Some(1.0));
 }
 
@@ -152,17 +160,17 @@ fn a_node_runs_a_version_that_it_does_not_know_with_its_settings() {
 fn layers_survive_the_loss_of_the_uploading_node_and_a_restart() {
     let cluster = Processes::up(3);
     let body = package(program(), &[("app", &archive("echo kept > a"))]).encode();
-    succeeded(cluster.ask(1, "PUT /v1/functions/alice/f", &body));
+    succeeded(cluster.request(1, "PUT /v1/functions/alice/f", &body));
     let read_on = |node: usize, query: &str| {
-        wait_for("the call should succeed", PATIENCE, || {
+        wait_for("the call succeeds", WAIT_TIMEOUT, || {
             let query = format!("fail=status&arg=cat&arg=/opt/app/a&{query}");
-            let answer = cluster.invoke(node, "f", &query, b"");
-            (answer.status == 200).then(|| answer.text())
+            let response = cluster.invoke(node, "f", &query, b"");
+            (response.status == 200).then(|| response.text())
         })
     };
     cluster.kill(1);
     assert_eq!(read_on(2, "node=n3"), "kept\n");
-    cluster.done(&["cluster", "down"]);
+    cluster.run_ok(&["cluster", "down"]);
     cluster.restart();
     assert_eq!(read_on(1, "node=n1"), "kept\n");
     // A rank that cannot read the file fails the job.

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use faasm::api::calls::{CallsView, SchedulesView};
+use faasm_testkit::processes::Processes;
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 use serde::de::DeserializeOwned;
-
-use crate::common::processes::{PATIENCE, Processes, wait_for};
 
 /// More than one page.
 const MANY: usize = 1_040;
@@ -20,8 +20,8 @@ fn node_after(line: impl Fn(usize) -> String + Sync) -> Processes {
             let (cluster, line) = (&cluster, &line);
             scope.spawn(move || {
                 for number in (client..MANY).step_by(CLIENTS) {
-                    let answer = cluster.ask(1, &line(number), b"");
-                    assert_eq!(answer.status / 100, 2, "{}", answer.text());
+                    let response = cluster.request(1, &line(number), b"");
+                    assert_eq!(response.status / 100, 2, "{}", response.text());
                 }
             });
         }
@@ -38,12 +38,12 @@ fn printed<T: DeserializeOwned>(cluster: &Processes, args: &[&str]) -> T {
 fn schedules_are_paged_and_a_replacement_does_not_move_one_to_another_page() {
     let put = |number| format!("PUT /v1/schedules/alice/s{number}?function=echo&cron=@yearly");
     let cluster = node_after(put);
-    let first: SchedulesView = cluster.ask(1, "GET /v1/schedules", b"").json();
+    let first: SchedulesView = cluster.request(1, "GET /v1/schedules", b"").json();
     let next = first.next.expect("there should be a second page");
     // This is one of the oldest, which are on the second page.
-    assert_eq!(cluster.ask(1, &put(0), b"").status, 200);
+    assert_eq!(cluster.request(1, &put(0), b"").status, 200);
     let second: SchedulesView =
-        cluster.ask(1, &format!("GET /v1/schedules?after={next}"), b"").json();
+        cluster.request(1, &format!("GET /v1/schedules?after={next}"), b"").json();
     let names: BTreeSet<_> =
         first.schedules.into_iter().chain(second.schedules).map(|it| it.schedule).collect();
     assert_eq!((names.len(), second.next), (MANY, None));
@@ -65,8 +65,8 @@ fn running_calls_are_paged() {
     let submit =
         |at: usize| cluster.submit(1, "sleep", &format!("arg=60000&node={}", at % 2 + 1), b"");
     let made: BTreeSet<String> = (0..7).map(submit).collect();
-    wait_for("all calls to be listed", PATIENCE, || {
-        let all: CallsView = cluster.ask(1, "GET /v1/calls", b"").json();
+    wait_for("all calls to be listed", WAIT_TIMEOUT, || {
+        let all: CallsView = cluster.request(1, "GET /v1/calls", b"").json();
         (all.calls.len() == made.len()).then_some(())
     });
     let mut page: CallsView = printed(&cluster, &["ps", "--limit", "3"]);

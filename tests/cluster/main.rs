@@ -1,7 +1,5 @@
 //! Clusters as users see them: calls, values, jobs, users, the command line and HTTP.
 
-#[path = "../common/mod.rs"]
-mod common;
 #[path = "../fuzz/corpus.rs"]
 #[allow(dead_code)]
 mod corpus;
@@ -12,7 +10,6 @@ mod mutate;
 #[allow(dead_code)]
 mod raft;
 
-mod accepted;
 mod addresses;
 mod audit;
 mod backup;
@@ -21,6 +18,7 @@ mod busy_poll;
 mod calls;
 mod cli;
 mod containers;
+mod durable_calls;
 mod endpoints;
 mod faasm_functions;
 mod fencing;

@@ -2,14 +2,15 @@
 
 use std::os::unix::fs::MetadataExt;
 
-use crate::common::processes::{PATIENCE, Processes, wait_for};
+use faasm_testkit::processes::Processes;
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 
 const MIB: u64 = 1 << 20;
 
 fn upload(cluster: &Processes, name: &str, query: &str, text: &str) {
     let line = format!("PUT /v1/functions/alice/{name}?{query}");
-    let answer = cluster.ask(1, &line, &wat::parse_str(text).unwrap());
-    assert_eq!(answer.status, 200, "{}", answer.text());
+    let response = cluster.request(1, &line, &wat::parse_str(text).unwrap());
+    assert_eq!(response.status, 200, "{}", response.text());
 }
 
 /// Uploads a function whose snapshot has 4 MiB of data, 60 MiB of zeros and another byte of data. A
@@ -34,8 +35,8 @@ fn upload_snapshot(cluster: &Processes, name: &str) {
 }
 
 fn call(cluster: &Processes, name: &str) {
-    let answer = cluster.invoke(1, name, "", b"");
-    assert_eq!(answer.status, 200, "{}", answer.text());
+    let response = cluster.invoke(1, name, "", b"");
+    assert_eq!(response.status, 200, "{}", response.text());
 }
 
 /// The inodes of the images that the node holds, according to the kernel.
@@ -65,7 +66,7 @@ fn only_running_calls_keep_an_evicted_image_and_they_share_it() {
     let cluster = Processes::with_options(1, "function.module_cache = '6MiB'");
     let expect_images = |count| {
         let what = format!("the node holds {count} images");
-        wait_for(&what, PATIENCE, || (images(&cluster).len() == count).then_some(()));
+        wait_for(&what, WAIT_TIMEOUT, || (images(&cluster).len() == count).then_some(()));
     };
     ["a", "b"].into_iter().for_each(|name| upload_snapshot(&cluster, name));
     ["a", "b", "a", "b"].into_iter().for_each(|name| call(&cluster, name));
@@ -80,7 +81,7 @@ fn only_running_calls_keep_an_evicted_image_and_they_share_it() {
     }
     expect_images(2);
     for id in running {
-        cluster.done(&["cancel", &id]);
+        cluster.run_ok(&["cancel", &id]);
     }
     expect_images(1);
 }
@@ -98,19 +99,19 @@ fn budgets_share_one_limit_and_keep_their_guarantees() {
     upload(&cluster, "exhaust", "", EXHAUST);
     // This output is larger than the cache of the node that produces it.
     let large = vec![7; 12 * MIB as usize];
-    let answer = cluster.invoke(1, "echo", "node=2", &large);
-    assert!(answer.status == 200 && answer.body == large, "status {}", answer.status);
+    let response = cluster.invoke(1, "echo", "node=2", &large);
+    assert!(response.status == 200 && response.body == large, "status {}", response.status);
 
     let id = cluster.submit(1, "exhaust", "node=1", b"");
     let for_bodies = || cluster.metric(1, "faasm_memory_budget_bytes", "bodies").unwrap() as u64;
-    wait_for("the pool is exhausted", PATIENCE, || (for_bodies() < 6 * MIB).then_some(()));
+    wait_for("the pool is exhausted", WAIT_TIMEOUT, || (for_bodies() < 6 * MIB).then_some(()));
     assert_eq!(cluster.invoke(1, "echo", "node=1", b"small").text(), "small");
-    assert!(cluster.ask(1, "PUT /v1/state/alice/key", b"small").status < 300);
+    assert!(cluster.request(1, "PUT /v1/state/alice/key", b"small").status < 300);
     // The node may close the connection before the whole body is sent.
-    let rejected = cluster.try_ask(1, "POST /v1/functions/alice/echo/invoke?node=1", &large);
-    assert!(rejected.ok().is_none_or(|answer| answer.status == 429));
+    let rejected = cluster.try_request(1, "POST /v1/functions/alice/echo/invoke?node=1", &large);
+    assert!(rejected.ok().is_none_or(|response| response.status == 429));
 
-    cluster.done(&["cancel", &id]);
-    wait_for("the pool is free", PATIENCE, || (for_bodies() > 100 * MIB).then_some(()));
+    cluster.run_ok(&["cancel", &id]);
+    wait_for("the pool is free", WAIT_TIMEOUT, || (for_bodies() > 100 * MIB).then_some(()));
     assert_eq!(cluster.invoke(1, "echo", "node=1", &large).status, 200);
 }

@@ -1,5 +1,5 @@
-//! What people and their tools watch: trees of calls, `faasm top`, the page, traces, the description
-//! of the API, the dashboard.
+//! Observability: call trees, `faasm top`, the web UI, traces, the OpenAPI document and the
+//! dashboard.
 
 pub mod browser;
 mod metrics;
@@ -14,9 +14,9 @@ use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 use faasm::api::monitor::{ClusterUsageView, SpansView};
+use faasm_testkit::processes::Processes;
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 use serde_json::Value;
-
-use crate::common::processes::{PATIENCE, Processes, wait_for};
 
 /// Three nodes without users, which the tests share.
 static CLUSTER: LazyLock<Processes> = LazyLock::new(|| {
@@ -27,14 +27,14 @@ static CLUSTER: LazyLock<Processes> = LazyLock::new(|| {
 });
 
 fn tree(call: &str, query: &str) -> SpansView {
-    CLUSTER.ask(3, &format!("GET /v1/calls/{call}/tree?{query}"), b"").json()
+    CLUSTER.request(3, &format!("GET /v1/calls/{call}/tree?{query}"), b"").json()
 }
 
 /// Runs a call on n1 that chains three on n2; returns its id.
 fn fan_of_three() -> String {
-    let answer = CLUSTER.invoke(1, "fan", "arg=sleep&arg=3&arg=20", b"");
-    assert_eq!(answer.status, 200, "{}", answer.text());
-    answer.header("faasm-call-id").to_owned()
+    let response = CLUSTER.invoke(1, "fan", "arg=sleep&arg=3&arg=20", b"");
+    assert_eq!(response.status, 200, "{}", response.text());
+    response.header("faasm-call-id").to_owned()
 }
 
 #[test]
@@ -48,22 +48,22 @@ fn a_tree_says_where_and_when_each_call_ran() {
         assert!(child.times.ended_us - child.times.started_us >= 20_000, "{child:?}");
         assert!(child.times.ended_us <= spans[0].times.ended_us, "{spans:?}");
     }
-    assert_eq!(tree(&spans[2].call, "").spans, spans, "a child stands for its tree");
+    assert_eq!(tree(&spans[2].call, "").spans, spans, "a child's id should select its tree");
     let cut = tree(&root, "limit=2");
     assert_eq!((&cut.spans[..], cut.total), (&spans[..2], 4));
 }
 
 #[test]
-fn living_calls_are_in_their_tree_and_then_their_end() {
+fn a_tree_shows_running_calls_and_then_their_outcomes() {
     let root = CLUSTER.submit(1, "fan", "arg=sleep&arg=2&arg=600000", b"");
     CLUSTER.running(1, &root);
     let all_are = |phase: &str| {
         let spans = tree(&root, "").spans;
         (spans.len() == 3 && spans.iter().all(|span| span.phase == phase)).then_some(spans)
     };
-    wait_for("all run", PATIENCE, || all_are("running"));
-    CLUSTER.ask(1, &format!("DELETE /v1/calls/{root}"), b"");
-    for span in wait_for("all have ended", PATIENCE, || all_are("done")) {
+    wait_for("all calls are running", WAIT_TIMEOUT, || all_are("running"));
+    CLUSTER.request(1, &format!("DELETE /v1/calls/{root}"), b"");
+    for span in wait_for("all calls have completed", WAIT_TIMEOUT, || all_are("done")) {
         assert_eq!(span.error.expect("an error").code, "FAASM_ECANCELLED");
     }
 }
@@ -76,15 +76,15 @@ fn users_see_their_own_spans_and_a_lost_node_is_named() {
     assert_eq!(alice.upload(1, "mpi/ring", "ring").status, 200);
     let job = alice.invoke(1, "ring", "mpi=2&map_by=node", b"");
     let line = format!("GET /v1/calls/{}/tree", job.header("faasm-call-id"));
-    for (person, status, jobs) in [(&alice, 200, 1), (&cluster.admin(), 200, 1), (&bob, 404, 0)] {
-        assert_eq!(person.ask(2, &line, b"").status, status, "{}", person.name);
-        assert_eq!(person.ask(2, "GET /v1/jobs", b"").json::<SpansView>().total, jobs);
+    for (user, status, jobs) in [(&alice, 200, 1), (&cluster.admin(), 200, 1), (&bob, 404, 0)] {
+        assert_eq!(user.request(2, &line, b"").status, status, "{}", user.name);
+        assert_eq!(user.request(2, "GET /v1/jobs", b"").json::<SpansView>().total, jobs);
     }
     cluster.kill(2);
-    let rest: SpansView = alice.ask(1, &line, b"").json();
+    let rest: SpansView = alice.request(1, &line, b"").json();
     assert_eq!((rest.spans.len(), rest.silent), (2, vec!["n2".to_owned()]));
-    let nodes = alice.ask(1, "GET /v1/nodes/usage", b"").json::<ClusterUsageView>().nodes;
-    let usage = nodes[0].usage.as_ref().expect("n1 answers");
+    let nodes = alice.request(1, "GET /v1/nodes/usage", b"").json::<ClusterUsageView>().nodes;
+    let usage = nodes[0].usage.as_ref().expect("n1 responds");
     assert!((1..usage.memory_total).contains(&usage.memory_used) && usage.disk_total > 0);
     assert_eq!(nodes[1].usage, None);
 }
@@ -92,17 +92,17 @@ fn users_see_their_own_spans_and_a_lost_node_is_named() {
 #[test]
 fn top_prints_its_views_without_a_terminal() {
     let root = fan_of_three();
-    let all = CLUSTER.done(&["top"]);
+    let all = CLUSTER.run_ok(&["top"]);
     for expected in ["3 of 3 nodes up", "leader", &root, "alice/sleep", "IN SYNC"] {
         assert!(all.contains(expected), "no {expected} in:\n{all}");
     }
-    let one = CLUSTER.done(&["top", &root]);
+    let one = CLUSTER.run_ok(&["top", &root]);
     let is_child = |line: &&str| line.starts_with(" alice/sleep  n2") && line.ends_with('━');
     assert_eq!(one.lines().filter(is_child).count(), 3, "{one}");
 }
 
 #[test]
-fn the_dashboard_asks_for_metrics_and_labels_that_nodes_have() {
+fn the_dashboard_queries_only_existing_metrics_and_labels() {
     fan_of_three();
     let dashboard: Value =
         serde_json::from_str(include_str!("../../cluster/grafana.json")).unwrap();
@@ -123,8 +123,8 @@ fn the_dashboard_asks_for_metrics_and_labels_that_nodes_have() {
                 line.split([' ', '{']).next() == Some(metric)
                     && labels.iter().all(|label| line.contains(&format!("{label}=\"")))
             };
-            wait_for(&format!("n1 has {metric} with {labels:?}"), PATIENCE, || {
-                CLUSTER.ask(1, "GET /metrics", b"").text().lines().any(fits).then_some(())
+            wait_for(&format!("n1 has {metric} with {labels:?}"), WAIT_TIMEOUT, || {
+                CLUSTER.request(1, "GET /metrics", b"").text().lines().any(fits).then_some(())
             });
         }
     }

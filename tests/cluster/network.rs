@@ -1,12 +1,12 @@
-//! Where functions may connect to, as users and admins say it; the server is the test's own, on loopback.
+//! The network rules that users and admins set. The test runs its own server on loopback.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, TcpListener};
 
-use crate::common::guests::guest;
-use crate::common::processes::Processes;
+use faasm_testkit::guests::guest;
+use faasm_testkit::processes::Processes;
 
-/// Answers every request with a page that has its path; on which port.
+/// Starts a server that responds with the path of each request, and returns its port.
 fn web_server() -> u16 {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
     let port = listener.local_addr().expect("an address").port();
@@ -23,7 +23,7 @@ fn web_server() -> u16 {
 }
 
 #[test]
-fn functions_reach_what_their_upload_names_and_their_user_may_name() {
+fn connections_need_both_a_function_rule_and_a_user_rule() {
     let cluster = Processes::up(1);
     let wasm = guest("fetch");
     let wasm = wasm.to_str().expect("a path");
@@ -33,32 +33,32 @@ fn functions_reach_what_their_upload_names_and_their_user_may_name() {
         let output = cluster.faasm(args);
         let text = String::from_utf8_lossy(&output.stderr).into_owned();
         assert_eq!(output.status.code(), Some(code), "faasm {args:?}: {text}");
-        assert!(text.contains(word), "faasm {args:?}: no word of {word}: {text}");
+        assert!(text.contains(word), "faasm {args:?} does not mention {word}: {text}");
     };
 
-    // Until there are users, all is the admin's.
+    // Until a user is added, every request has the admin's rights.
     fails(&["upload", "demo/fetch", wasm, "--net", "127.0.0.1"], 122, "HOST:PORT");
-    cluster.done(&["upload", "demo/fetch", wasm, "--net", &rule]);
+    cluster.run_ok(&["upload", "demo/fetch", wasm, "--net", &rule]);
     let fetch = |user: &str| [format!("{user}/fetch"), "127.0.0.1".into(), port.clone()];
     let [function, host, port] = fetch("demo");
-    let said = cluster.done(&["invoke", &function, "--", &host, &port, "/a"]);
-    assert_eq!(said, "the page /a");
+    let message = cluster.run_ok(&["invoke", &function, "--", &host, &port, "/a"]);
+    assert_eq!(message, "the page /a");
 
     let alice = cluster.add_user("alice", &[]);
     let upload = ["upload", "alice/fetch", wasm, "--net", &rule, "--token", &alice.token];
     fails(&upload, 122, "faasm user set alice --net 127.0.0.1:");
-    let set = cluster.done(&["user", "set", "alice", "--net", "127.0.0.0/8:*", "--net", "*:443"]);
+    let set = cluster.run_ok(&["user", "set", "alice", "--net", "127.0.0.0/8:*", "--net", "*:443"]);
     assert!(set.contains("127.0.0.0/8:*,*:443"), "{set}");
-    cluster.done(&upload);
+    cluster.run_ok(&upload);
     let invoke = ["invoke", "alice/fetch", "--token", &alice.token, "--", &host, &port, "/b"];
-    assert_eq!(cluster.done(&invoke), "the page /b");
+    assert_eq!(cluster.run_ok(&invoke), "the page /b");
 
-    // What she may name now counts, not what she might when she uploaded it.
-    cluster.done(&["user", "set", "alice", "--net", "none"]);
-    let refused = alice.invoke(1, "fetch", &format!("arg={host}&arg={port}&arg=/c"), b"");
-    let call = refused.header("faasm-call-id").to_owned();
-    let log = cluster.done(&["logs", &call]);
+    // The user's current rules apply, not those at the time of the upload.
+    cluster.run_ok(&["user", "set", "alice", "--net", "none"]);
+    let rejected = alice.invoke(1, "fetch", &format!("arg={host}&arg={port}&arg=/c"), b"");
+    let call = rejected.header("faasm-call-id").to_owned();
+    let log = cluster.run_ok(&["logs", &call]);
     assert!(log.contains("Permission denied") && log.contains("faasm user set alice"), "{log}");
-    cluster.done(&["user", "set", "alice", "--net", "default"]);
+    cluster.run_ok(&["user", "set", "alice", "--net", "default"]);
     fails(&upload, 122, "faasm user set alice --net 127.0.0.1:");
 }

@@ -6,12 +6,12 @@ use std::path::Path;
 use std::process::Output;
 use std::sync::Arc;
 
+use faasm_testkit::processes::Processes;
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use rustls::{ClientConfig, ClientConnection, RootCertStore};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, ServerName};
-
-use crate::common::processes::{PATIENCE, Processes, wait_for};
 
 /// A CA of the operator's, and a certificate from it for `names`.
 struct OperatorFiles {
@@ -56,7 +56,7 @@ fn accepts(url: &str, name: &str, ca: &str) -> bool {
     let name = ServerName::try_from(name.to_owned()).unwrap();
     let mut session = ClientConnection::new(Arc::new(config), name).unwrap();
     let mut socket = TcpStream::connect(url.strip_prefix("https://").unwrap()).unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     session.complete_io(&mut socket).is_ok()
 }
 
@@ -73,18 +73,18 @@ fn the_operators_certificate_is_served_and_reloaded_beside_the_clusters() {
     // This and every later command with the data directory trust only the cluster's CA.
     let cluster = Processes::with_options(1, &options);
     let status: serde_json::Value =
-        serde_json::from_str(&cluster.done(&["cluster", "status", "--json"])).unwrap();
+        serde_json::from_str(&cluster.run_ok(&["cluster", "status", "--json"])).unwrap();
     let (api, web) = (cluster.base(1), status["nodes"][0]["web"].as_str().unwrap());
-    let cluster_ca = cluster.done(&["cert", "ca"]);
+    let cluster_ca = cluster.run_ok(&["cert", "ca"]);
     for url in [api, web] {
         assert!(accepts(url, "localhost", &first.ca) && accepts(url, "127.0.0.1", &first.ca));
-        wait_for("the further name is certified", PATIENCE, || {
+        wait_for("the further name is certified", WAIT_TIMEOUT, || {
             accepts(url, "inner.test", &cluster_ca).then_some(())
         });
     }
 
     let (by_name, ca) = (api.replace("127.0.0.1", "localhost"), cluster.dir().join("ca/ca.pem"));
-    cluster.done(&["cert", "ca", "--cluster", &by_name, "--ca", ca.to_str().unwrap()]);
+    cluster.run_ok(&["cert", "ca", "--cluster", &by_name, "--ca", ca.to_str().unwrap()]);
 
     let with_system_roots = |roots: &Path| -> Output {
         let mut command = cluster.command(&["nodes", "--cluster", api, "--token"]);
@@ -98,14 +98,14 @@ fn the_operators_certificate_is_served_and_reloaded_beside_the_clusters() {
     let second = OperatorFiles::new(&["localhost"]);
     let mismatched = OperatorFiles { key: first.key.clone(), ..OperatorFiles::new(&["localhost"]) };
     mismatched.install(root, "2");
-    wait_for("the mismatch is logged", PATIENCE, || {
+    wait_for("the mismatch is logged", WAIT_TIMEOUT, || {
         let log = std::fs::read_to_string(cluster.dir().join("n1/node.log")).unwrap();
         log.contains("not the key of the first certificate").then_some(())
     });
     assert!(accepts(api, "localhost", &first.ca));
     second.install(root, "3");
     for url in [api, web] {
-        wait_for("the certificate is reloaded", PATIENCE, || {
+        wait_for("the certificate is reloaded", WAIT_TIMEOUT, || {
             accepts(url, "localhost", &second.ca).then_some(())
         });
         assert!(accepts(url, "127.0.0.1", &cluster_ca), "the new certificate has no IP address");

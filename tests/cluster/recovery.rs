@@ -2,10 +2,10 @@
 
 use std::process::Output;
 
+use faasm_testkit::commands::binary;
+use faasm_testkit::elastic::ElasticCluster;
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 use serde_json::Value;
-
-use crate::common::members::Growing;
-use crate::common::processes::{PATIENCE, binary, wait_for};
 
 const ECHO: &str = r#"(module
   (import "faasm" "input_read" (func $read (param i32 i32) (result i32)))
@@ -14,13 +14,13 @@ const ECHO: &str = r#"(module
   (func (export "_start")
     (drop (call $write (i32.const 0) (call $read (i32.const 0) (i32.const 1024))))))"#;
 
-fn offline(cluster: &Growing, node: &str, args: &[&str]) -> Output {
+fn offline(cluster: &ElasticCluster, node: &str, args: &[&str]) -> Output {
     let mut command = std::process::Command::new(binary());
-    command.args(args).arg("--data-dir").arg(cluster.folder(node));
+    command.args(args).arg("--data-dir").arg(cluster.directory(node));
     for name in ["FAASM_CLUSTER", "FAASM_TOKEN", "FAASM_CA"] {
         command.env_remove(name);
     }
-    command.output().expect("faasm starts")
+    command.output().expect("faasm should start")
 }
 
 #[track_caller]
@@ -29,15 +29,15 @@ fn assert_fails(output: &Output, expected: &str) {
     assert!(!output.status.success() && error.contains(expected), "{error}");
 }
 
-fn recover(cluster: &Growing, node: &str, option: &str) -> Value {
+fn recover(cluster: &ElasticCluster, node: &str, option: &str) -> Value {
     let output = offline(cluster, node, &["recover", "--json", option]);
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     serde_json::from_slice(&output.stdout).expect("the report is JSON")
 }
 
 /// Stores one of everything, and returns the id of a durable call that is queued.
-fn populate(cluster: &Growing) -> String {
-    cluster.ask(
+fn populate(cluster: &ElasticCluster) -> String {
+    cluster.request(
         "n1",
         "PUT /v1/functions/alice/echo?retries=1",
         &wat::parse_str(ECHO).expect("valid WAT"),
@@ -47,45 +47,45 @@ fn populate(cluster: &Growing) -> String {
         ("PUT /v1/files/alice/file", "content"),
         ("PUT /v1/schedules/alice/yearly?function=echo&cron=@yearly", ""),
     ] {
-        let answer = cluster.try_ask(&cluster.base("n1"), line, body.as_bytes()).expect(line);
-        assert!(matches!(answer.status, 200 | 201), "{line}: {}", answer.text());
+        let response = cluster.try_request(&cluster.base("n1"), line, body.as_bytes()).expect(line);
+        assert!(matches!(response.status, 200 | 201), "{line}: {}", response.text());
     }
     let line = "POST /v1/functions/alice/echo/invoke?in=10s";
-    let queued = cluster.try_ask(&cluster.base("n1"), line, b"queued").expect("n1 responds");
+    let queued = cluster.try_request(&cluster.base("n1"), line, b"queued").expect("n1 responds");
     queued.json::<Value>()["call"].as_str().expect("a call id").to_owned()
 }
 
-fn assert_serves(cluster: &Growing, node: &str, call: &str) {
+fn assert_serves(cluster: &ElasticCluster, node: &str, call: &str) {
     let get = |line: &str, body: &[u8]| {
-        let answer = wait_for(line, PATIENCE, || {
+        let response = wait_for(line, WAIT_TIMEOUT, || {
             cluster
-                .try_ask(&cluster.base(node), line, body)
+                .try_request(&cluster.base(node), line, body)
                 .ok()
                 .filter(|reply| reply.status != 503)
         });
-        assert!(matches!(answer.status, 200 | 201), "{line}: {}", answer.text());
-        answer.text()
+        assert!(matches!(response.status, 200 | 201), "{line}: {}", response.text());
+        response.text()
     };
     assert_eq!(get("POST /v1/functions/alice/echo/invoke", b"hello"), "hello");
     assert_eq!(get("GET /v1/state/alice/key", b""), "value");
     assert_eq!(get("GET /v1/files/alice/file", b""), "content");
     get(&format!("GET /v1/calls/{call}?wait=20s"), b"");
     assert_eq!(get(&format!("GET /v1/calls/{call}/output"), b""), "queued");
-    wait_for("the schedule", PATIENCE, || get("GET /v1/schedules", b"").find("yearly"));
+    wait_for("the schedule", WAIT_TIMEOUT, || get("GET /v1/schedules", b"").find("yearly"));
     get(&format!("PUT /v1/state/alice/through-{node}"), b"new");
 }
 
 #[test]
 fn a_follower_without_the_admin_token_rebuilds_the_cluster() {
-    let cluster = Growing::begin();
-    let token = cluster.done("n1", &["nodes", "token", "--uses", "4"]);
+    let cluster = ElasticCluster::bootstrap();
+    let token = cluster.run_ok("n1", &["nodes", "token", "--uses", "4"]);
     cluster.join("n2", "n1", &token, &[]);
     cluster.join("n3", "n1", &token, &[]);
-    cluster.done("n2", &["upgrade", "wait"]);
+    cluster.run_ok("n2", &["upgrade", "wait"]);
     let call = populate(&cluster);
     assert_fails(&offline(&cluster, "n2", &["recover", "--yes"]), "in use by a running node");
-    wait_for("n2 to have the module", PATIENCE, || {
-        let mut blobs = std::fs::read_dir(cluster.folder("n2").join("blobs")).ok()?.flatten();
+    wait_for("n2 to have the module", WAIT_TIMEOUT, || {
+        let mut blobs = std::fs::read_dir(cluster.directory("n2").join("blobs")).ok()?.flatten();
         blobs.find(|dir| std::fs::read_dir(dir.path()).is_ok_and(|mut all| all.next().is_some()))
     });
     cluster.kill("n1");
@@ -94,7 +94,7 @@ fn a_follower_without_the_admin_token_rebuilds_the_cluster() {
     let base = cluster.base("n2");
     let replace = ["--join", &base, "--token", &token, "--replace", "3"];
     let free = ["--http", "127.0.0.1:0", "--quic", "127.0.0.1:0"];
-    let (status, log) = cluster.ends("replacement", &[&replace[..], &free].concat());
+    let (status, log) = cluster.run_until_exit("replacement", &[&replace[..], &free].concat());
     assert!(!status.success() && log.contains("faasm recover") && !log.contains("is up"), "{log}");
     cluster.kill("n2");
 
@@ -117,7 +117,7 @@ fn a_follower_without_the_admin_token_rebuilds_the_cluster() {
     cluster.kill("n2");
     cluster.start("n2", &[]);
     for old in ["n1", "n3"] {
-        let (_, log) = cluster.ends(old, &[]);
+        let (_, log) = cluster.run_until_exit(old, &[]);
         assert!(log.contains("was removed from the cluster"), "{log}");
     }
 }

@@ -4,22 +4,22 @@ use std::process::{Command, Output};
 
 use faasm::api::upgrade::UpgradeView;
 use faasm::wire::{PROTOCOL_MAX, PROTOCOL_MIN};
+use faasm_testkit::processes::Processes;
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 use rustix::process::Signal;
-
-use crate::common::processes::{PATIENCE, Processes, wait_for};
 
 const OLD: (u16, u16) = (PROTOCOL_MAX, PROTOCOL_MAX);
 const NEW: (u16, u16) = (PROTOCOL_MAX, PROTOCOL_MAX + 1);
 const NEXT: (u16, u16) = (PROTOCOL_MAX + 1, PROTOCOL_MAX + 2);
 
 fn run_as(mut command: Command, (min, max): (u16, u16)) -> Output {
-    command.env("FAASM_TEST_PROTOCOL", format!("{min}-{max}")).output().expect("faasm starts")
+    command.env("FAASM_TEST_PROTOCOL", format!("{min}-{max}")).output().expect("faasm should start")
 }
 
 fn stop(cluster: &Processes, node: usize) {
     let pid = cluster.pid(node);
     cluster.signal(node, Signal::TERM);
-    wait_for("the node to exit", PATIENCE, || rustix::process::test_kill_process(pid).err());
+    wait_for("the node to exit", WAIT_TIMEOUT, || rustix::process::test_kill_process(pid).err());
 }
 
 fn restart_as(cluster: &Processes, node: usize, build: (u16, u16)) {
@@ -29,7 +29,7 @@ fn restart_as(cluster: &Processes, node: usize, build: (u16, u16)) {
 }
 
 fn status(cluster: &Processes) -> UpgradeView {
-    serde_json::from_str(&cluster.done(&["upgrade", "status", "--json"])).expect("valid JSON")
+    serde_json::from_str(&cluster.run_ok(&["upgrade", "status", "--json"])).expect("valid JSON")
 }
 
 #[track_caller]
@@ -39,7 +39,7 @@ fn assert_fails(output: &Output, expected: &str) {
 }
 
 fn join_as(cluster: &Processes, build: (u16, u16)) -> Output {
-    let (token, dir) = (cluster.done(&["nodes", "token"]), cluster.dir().join("joiner"));
+    let (token, dir) = (cluster.run_ok(&["nodes", "token"]), cluster.dir().join("joiner"));
     let mut join = cluster.command(&["node", "--join", cluster.base(1), "--token", token.trim()]);
     join.args(["--http", "127.0.0.1:0", "--quic", "127.0.0.1:0", "--data-dir"]).arg(dir);
     run_as(join, build)
@@ -62,14 +62,14 @@ fn the_previous_build_works_until_the_upgrade_is_finalized() {
     restart_as(&cluster, 2, OLD);
     assert_fails(&cluster.faasm(&["upgrade", "finalize"]), "n2 supports only");
     restart_as(&cluster, 2, NEW);
-    assert!(cluster.done(&["upgrade", "finalize"]).contains("Raised the cluster version"));
+    assert!(cluster.run_ok(&["upgrade", "finalize"]).contains("Raised the cluster version"));
     assert_eq!(status(&cluster).cluster_version, PROTOCOL_MAX + 1);
 
     assert_fails(&join_as(&cluster, OLD), "use a newer build");
     assert_eq!(status(&cluster).nodes.len(), 2, "a rejected node does not become a member");
     let marker = cluster.dir().join("n2/cluster-version");
     let raised = format!("{}\n", PROTOCOL_MAX + 1);
-    wait_for("n2 to record the version", PATIENCE, || {
+    wait_for("n2 to record the version", WAIT_TIMEOUT, || {
         std::fs::read_to_string(&marker).ok().filter(|text| *text == raised)
     });
     stop(&cluster, 2);

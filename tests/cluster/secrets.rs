@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use faasm::api::secrets::SecretsView;
-
-use crate::common::processes::{PATIENCE, Processes, wait_for};
+use faasm_testkit::processes::Processes;
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 
 /// Prints its environment. Its initialization copies the environment into its memory too.
 const ENVIRONMENT: &str = r#"(module
@@ -48,7 +48,7 @@ fn set_secret(cluster: &Processes, name: &str, value: &str) {
 /// Calls alice's function on a node. Returns its variables, or its error.
 fn environment(cluster: &Processes, node: usize) -> String {
     let line = format!("POST /v1/functions/alice/env/invoke?node={node}");
-    cluster.admin().ask(1, &line, b"").text().replace('\0', "|")
+    cluster.admin().request(1, &line, b"").text().replace('\0', "|")
 }
 
 fn key_files(cluster: &Processes, node: usize) -> Vec<PathBuf> {
@@ -58,7 +58,7 @@ fn key_files(cluster: &Processes, node: usize) -> Vec<PathBuf> {
 }
 
 #[test]
-fn a_secret_is_encrypted_reaches_every_node_and_goes_with_its_user() {
+fn a_secret_is_encrypted_replicated_and_deleted_with_its_user() {
     let cluster = Processes::with_options(2, "[consensus]\nsnapshot_after = 8");
     let module = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&module, wat::parse_str(ENVIRONMENT).unwrap()).unwrap();
@@ -69,41 +69,44 @@ fn a_secret_is_encrypted_reaches_every_node_and_goes_with_its_user() {
     let (alice, bob) = (cluster.add_user("alice", &[]), cluster.add_user("bob", &[]));
     assert!(!cluster.faasm(&upload).status.success(), "the secret does not exist yet");
     set_secret(&cluster, "alice/db", "first-value");
-    cluster.done(&upload);
+    cluster.run_ok(&upload);
     for node in 1..=2 {
         let found = environment(&cluster, node);
         assert!(found.contains("|DB=first-value|KEY=inline-value|"), "{found}");
     }
-    assert_eq!(bob.ask(2, "PUT /v1/secrets/alice/db", b"other").status, 403);
-    assert_eq!(bob.ask(2, "GET /v1/secrets", b"").json::<SecretsView>().secrets, []);
-    assert_eq!(alice.ask(1, "PUT /v1/secrets/alice/db", b"second-value").status, 200);
+    assert_eq!(bob.request(2, "PUT /v1/secrets/alice/db", b"other").status, 403);
+    assert_eq!(bob.request(2, "GET /v1/secrets", b"").json::<SecretsView>().secrets, []);
+    assert_eq!(alice.request(1, "PUT /v1/secrets/alice/db", b"second-value").status, 200);
     assert!(environment(&cluster, 2).contains("|DB=second-value|"));
 
     // A node that has lost its key gets it back before any call needs it.
     cluster.kill(2);
     key_files(&cluster, 2).iter().for_each(|file| std::fs::remove_file(file).unwrap());
-    wait_for("n2 is down", PATIENCE, || cluster.try_ask(2, "GET /healthz", b"").err());
+    wait_for("n2 is down", WAIT_TIMEOUT, || cluster.try_request(2, "GET /healthz", b"").err());
     cluster.restart();
-    wait_for("n2 has the key", PATIENCE, || key_files(&cluster, 2).pop());
-    wait_for("a call on n2 gets the secret", PATIENCE, || {
+    wait_for("n2 has the key", WAIT_TIMEOUT, || key_files(&cluster, 2).pop());
+    wait_for("a call on n2 gets the secret", WAIT_TIMEOUT, || {
         environment(&cluster, 2).contains("|DB=second-value|KEY=inline-value|").then_some(())
     });
 
     assert!(!files_containing(cluster.dir(), "plain-value").is_empty(), "the search should work");
-    let shown = cluster.done(&["secret", "ls"]) + &cluster.done(&["functions", "--json"]);
+    let shown = cluster.run_ok(&["secret", "ls"]) + &cluster.run_ok(&["functions", "--json"]);
     for value in ["first-value", "second-value", "inline-value"] {
         assert_eq!(files_containing(cluster.dir(), value), [""; 0].map(PathBuf::from), "{value}");
         assert!(!shown.contains(value), "{shown}");
     }
 
-    let in_use = alice.ask(1, "DELETE /v1/secrets/alice/db", b"");
+    let in_use = alice.request(1, "DELETE /v1/secrets/alice/db", b"");
     assert!(in_use.status == 409 && in_use.text().contains("alice/env"), "{}", in_use.text());
-    cluster.done(&["secret", "rm", "alice/db", "--force"]);
+    cluster.run_ok(&["secret", "rm", "alice/db", "--force"]);
     assert!(environment(&cluster, 2).contains("secret alice/db does not exist"));
     set_secret(&cluster, "alice/db", "third-value");
     assert!(environment(&cluster, 2).contains("|DB=third-value|"));
-    cluster.done(&["user", "rm", "alice"]);
-    assert_eq!(cluster.admin().ask(2, "GET /v1/secrets", b"").json::<SecretsView>().secrets, []);
+    cluster.run_ok(&["user", "rm", "alice"]);
+    assert_eq!(
+        cluster.admin().request(2, "GET /v1/secrets", b"").json::<SecretsView>().secrets,
+        []
+    );
 }
 
 #[test]

@@ -1,22 +1,21 @@
 //! Tokens that are limited to reading, or to invoking named functions.
 
 use faasm::wire::bundle;
+use faasm_testkit::processes::Processes;
+use faasm_testkit::users::User;
 use serde_json::Value;
-
-use crate::common::people::Person;
-use crate::common::processes::Processes;
 
 const EMPTY: &str = r#"(module (memory (export "memory") 1) (func (export "_start")))"#;
 
-fn token<'a>(cluster: &'a Processes, user: &str, scope: &[&str]) -> Person<'a> {
-    let token = cluster.done(&[&["user", "token", user], scope].concat());
-    Person { cluster, name: user.to_owned(), token: token.trim().to_owned() }
+fn token<'a>(cluster: &'a Processes, user: &str, scope: &[&str]) -> User<'a> {
+    let token = cluster.run_ok(&[&["user", "token", user], scope].concat());
+    User { cluster, name: user.to_owned(), token: token.trim().to_owned() }
 }
 
-fn assert_statuses(person: &Person<'_>, expected: u16, requests: &[&str]) {
+fn assert_statuses(user: &User<'_>, expected: u16, requests: &[&str]) {
     for request in requests {
-        let answer = person.ask(1, request, b"");
-        assert_eq!(answer.status, expected, "{request}: {}", answer.text());
+        let response = user.request(1, request, b"");
+        assert_eq!(response.status, expected, "{request}: {}", response.text());
     }
 }
 
@@ -28,7 +27,7 @@ fn scoped_tokens_do_only_what_they_name() {
     for name in ["hook", "other"] {
         let request = format!("PUT /v1/functions/alice/{name}?http");
         let settings = [("faasm-settings", r#"{"environment":{"MODE":"private"}}"#)];
-        assert_eq!(alice.ask_with(1, &request, &module, &settings).status, 200);
+        assert_eq!(alice.request_with(1, &request, &module, &settings).status, 200);
     }
     let hook = token(&cluster, "alice", &["--invoke", "hook"]);
     let admins_hook = token(&cluster, "admin", &["--invoke", "alice/hook"]);
@@ -36,7 +35,7 @@ fn scoped_tokens_do_only_what_they_name() {
     cluster.kill(1);
     cluster.restart();
 
-    let listing = cluster.done(&["user", "ls"]);
+    let listing = cluster.run_ok(&["user", "ls"]);
     assert!(listing.contains("invoke:alice/hook") && listing.contains("read-only"), "{listing}");
     let foreign = cluster.faasm(&["user", "token", "alice", "--invoke", "bob/hook"]);
     assert!(String::from_utf8_lossy(&foreign.stderr).contains("only its own functions"));
@@ -45,20 +44,20 @@ fn scoped_tokens_do_only_what_they_name() {
     for invoker in [&hook, &admins_hook] {
         check_invoker(invoker, &other);
     }
-    cluster.done(&["invoke", "alice/hook", "--token", &hook.token, "--", "argument"]);
+    cluster.run_ok(&["invoke", "alice/hook", "--token", &hook.token, "--", "argument"]);
     check_reader(&reader, &other);
     check_endpoints(&alice, &hook, &reader);
 
     // The admin's scoped tokens could not manage the cluster, and neither could an expired one.
     token(&cluster, "admin", &["--expires", "1ms"]);
-    let me: Value = cluster.admin().ask(1, "GET /v1/whoami", b"").json();
+    let me: Value = cluster.admin().request(1, "GET /v1/whoami", b"").json();
     let revoke = format!("DELETE /v1/users/admin/tokens/{}", me["token"].as_str().unwrap());
     assert_statuses(&cluster.admin(), 409, &[&revoke]);
 }
 
-fn check_invoker(invoker: &Person<'_>, other_call: &str) {
+fn check_invoker(invoker: &User<'_>, other_call: &str) {
     let invoke = "POST /v1/functions/alice/hook/invoke";
-    let submitted: Value = invoker.ask(1, &format!("{invoke}?async"), b"").json();
+    let submitted: Value = invoker.request(1, &format!("{invoke}?async"), b"").json();
     let own = format!("GET /v1/calls/{}", submitted["call"].as_str().unwrap());
     let (wait, output) = (format!("{own}?wait=60s"), format!("{own}/output"));
     assert_statuses(invoker, 200, &[&format!("{invoke}?arg=x"), &wait, &output, "GET /v1/whoami"]);
@@ -81,14 +80,14 @@ fn check_invoker(invoker: &Person<'_>, other_call: &str) {
     assert_statuses(invoker, 403, &denied);
     let mut input = bundle::MAGIC.to_vec();
     bundle::append(&mut input, bundle::ENVIRONMENT, b"MODE=x\0");
-    assert_eq!(invoker.ask(1, &format!("{invoke}?mpi=1"), &input).status, 403);
-    let function = invoker.ask(1, "GET /v1/functions/alice/hook", b"").text();
+    assert_eq!(invoker.request(1, &format!("{invoke}?mpi=1"), &input).status, 403);
+    let function = invoker.request(1, "GET /v1/functions/alice/hook", b"").text();
     assert!(function.contains("limits") && !function.contains("private"), "{function}");
-    let calls = invoker.ask(1, "GET /v1/calls?phase=all", b"").text();
+    let calls = invoker.request(1, "GET /v1/calls?phase=all", b"").text();
     assert!(calls.contains("alice/hook") && !calls.contains("alice/other"), "{calls}");
 }
 
-fn check_reader(reader: &Person<'_>, call: &str) {
+fn check_reader(reader: &User<'_>, call: &str) {
     let call = format!("GET /v1/calls/{call}");
     let allowed = ["GET /v1/functions", "GET /v1/state/alice", "GET /metrics", &call];
     assert_statuses(reader, 200, &allowed);
@@ -103,11 +102,12 @@ fn check_reader(reader: &Person<'_>, call: &str) {
     assert_statuses(reader, 403, &denied);
 }
 
-fn check_endpoints(owner: &Person<'_>, hook: &Person<'_>, reader: &Person<'_>) {
-    let is_denied = |person: &Person<'_>, name: &str| {
-        let function: Value = owner.ask(1, &format!("GET /v1/functions/alice/{name}"), b"").json();
-        let request = crate::common::processes::agent().get(function["url"].as_str().unwrap());
-        let response = request.header("authorization", format!("Bearer {}", person.token)).call();
+fn check_endpoints(owner: &User<'_>, hook: &User<'_>, reader: &User<'_>) {
+    let is_denied = |user: &User<'_>, name: &str| {
+        let function: Value =
+            owner.request(1, &format!("GET /v1/functions/alice/{name}"), b"").json();
+        let request = faasm_testkit::client::agent().get(function["url"].as_str().unwrap());
+        let response = request.header("authorization", format!("Bearer {}", user.token)).call();
         response.unwrap().status() == 403
     };
     assert!(!is_denied(hook, "hook"));

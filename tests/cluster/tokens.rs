@@ -1,39 +1,44 @@
-//! Tokens, TLS and quotas against real nodes: when a token is needed, how the command line finds
-//! it, what is encrypted, and what a user may have.
+//! Tokens, TLS and quotas on node processes: when a token is required, how the command line finds
+//! it, what is encrypted, and what limits a user.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::process::{Command, Output};
 
-use crate::common::guests::guest;
-use crate::common::people::Person;
-use crate::common::processes::{PATIENCE, Processes, wait_for};
 use faasm::id::{ClusterId, NodeId};
 use faasm::net::CertificateAuthority;
+use faasm_testkit::guests::guest;
+use faasm_testkit::processes::Processes;
+use faasm_testkit::users::User;
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 use serde_json::Value;
 
 fn err(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
-/// From the first user on, and until the last is gone, every request needs a token.
+/// While any user exists, every request needs a token.
 #[test]
 fn a_cluster_on_loopback_is_open_until_it_has_a_user() {
     let cluster = Processes::up(1);
     let admin = cluster.admin();
-    assert_eq!(cluster.ask(1, "GET /v1/users", b"").status, 200, "no token is needed yet");
-    let wrong = Person { cluster: &cluster, name: "admin".into(), token: "faasm_00".into() };
-    assert_eq!(wrong.ask(1, "GET /v1/nodes", b"").status, 401, "but a wrong one is wrong");
-    let shown = cluster.done(&["user", "whoami"]);
+    assert_eq!(cluster.request(1, "GET /v1/users", b"").status, 200, "no token is needed yet");
+    let wrong = User { cluster: &cluster, name: "admin".into(), token: "faasm_00".into() };
+    assert_eq!(
+        wrong.request(1, "GET /v1/nodes", b"").status,
+        401,
+        "an invalid token should still be rejected"
+    );
+    let shown = cluster.run_ok(&["user", "whoami"]);
     assert!(shown.starts_with("admin (admin), authenticated by token"), "{shown}");
 
     cluster.add_user("alice", &[]);
-    assert_eq!(cluster.ask(1, "GET /v1/nodes", b"").status, 401);
-    assert_eq!(admin.ask(1, "GET /v1/users", b"").status, 200);
-    let text = cluster.done(&["user", "ls"]);
+    assert_eq!(cluster.request(1, "GET /v1/nodes", b"").status, 401);
+    assert_eq!(admin.request(1, "GET /v1/users", b"").status, 200);
+    let text = cluster.run_ok(&["user", "ls"]);
     assert!(text.contains("alice") && text.contains("made with the cluster"), "{text}");
 
-    // Nobody locks the admins out, by mistake or otherwise.
+    // The admins cannot be locked out.
     for args in [
         &["user", "rm", "admin"][..],
         &["user", "set", "admin", "--role", "user"],
@@ -42,25 +47,29 @@ fn a_cluster_on_loopback_is_open_until_it_has_a_user() {
         let output = cluster.faasm(args);
         assert!(!output.status.success() && err(&output).contains("create another"), "{args:?}");
     }
-    // Tokens that end do.
-    let short = cluster.done(&["user", "token", "alice", "--expires", "1s"]);
-    let short = Person { cluster: &cluster, name: "alice".into(), token: short.trim().into() };
+    // An expired token is rejected.
+    let short = cluster.run_ok(&["user", "token", "alice", "--expires", "1s"]);
+    let short = User { cluster: &cluster, name: "alice".into(), token: short.trim().into() };
     let mut wire = short.connect(1);
-    let mut status = || wire.ask("GET /v1/whoami", "", b"").0;
+    let mut status = || wire.request("GET /v1/whoami", "", b"").0;
     assert_eq!(status(), 200);
-    wait_for("the token ends", PATIENCE, || {
-        (short.ask(1, "GET /v1/whoami", b"").status == 401).then_some(())
+    wait_for("the token expires", WAIT_TIMEOUT, || {
+        (short.request(1, "GET /v1/whoami", b"").status == 401).then_some(())
     });
-    assert_eq!(status(), 401, "on the connection that was open, too");
+    assert_eq!(status(), 401, "an open connection should be rejected too");
 
-    cluster.done(&["user", "rm", "alice"]);
-    assert_eq!(cluster.ask(1, "GET /v1/nodes", b"").status, 200, "it is open again");
+    cluster.run_ok(&["user", "rm", "alice"]);
+    assert_eq!(
+        cluster.request(1, "GET /v1/nodes", b"").status,
+        200,
+        "the cluster should be in open mode again"
+    );
     cluster.restart();
-    assert_eq!(admin.ask(1, "GET /v1/users", b"").status, 200);
+    assert_eq!(admin.request(1, "GET /v1/users", b"").status, 200);
 }
 
 #[test]
-fn a_user_has_what_its_quotas_say_and_the_others_are_not_touched() {
+fn quotas_limit_one_user_without_affecting_others() {
     let cluster = Processes::up(1);
     let size = std::fs::metadata(guest("sleep")).expect("compiled").len();
     let limits = ["--functions", "2", "--bytes", &format!("{}", size * 2 + size / 2)];
@@ -68,77 +77,85 @@ fn a_user_has_what_its_quotas_say_and_the_others_are_not_touched() {
     let erin = cluster.add_user("erin", &[]);
     erin.must_upload("sleep");
 
-    let refused = |answer: &crate::common::processes::Answer, status, word: &str| {
-        assert_eq!((answer.status, answer.code().as_str()), (status, "FAASM_EQUOTA"), "{word}");
-        assert!(answer.text().contains(word), "{}", answer.text());
+    let rejected = |response: &faasm_testkit::client::Response, status, word: &str| {
+        assert_eq!((response.status, response.code().as_str()), (status, "FAASM_EQUOTA"), "{word}");
+        assert!(response.text().contains(word), "{}", response.text());
     };
     dave.must_upload("sleep");
     assert_eq!(dave.upload(1, "sleep", "two").status, 200);
     let third = dave.upload(1, "sleep", "three");
-    refused(&third, 403, "2 functions");
-    assert_eq!(third.header("retry-after"), "", "waiting does not help");
-    assert_eq!(dave.upload(1, "sleep", "two").status, 200, "a new version is no new function");
-    cluster.done(&["user", "set", "dave", "--functions", "0"]);
-    refused(&dave.upload(1, "sleep", "three"), 403, "bytes");
-    assert_eq!(dave.ask(1, "DELETE /v1/functions/dave/two", b"").status, 200);
+    rejected(&third, 403, "2 functions");
+    assert_eq!(third.header("retry-after"), "", "the error should not be retryable");
+    assert_eq!(
+        dave.upload(1, "sleep", "two").status,
+        200,
+        "a new version should not count as a function"
+    );
+    cluster.run_ok(&["user", "set", "dave", "--functions", "0"]);
+    rejected(&dave.upload(1, "sleep", "three"), 403, "bytes");
+    assert_eq!(dave.request(1, "DELETE /v1/functions/dave/two", b"").status, 200);
     assert_eq!(dave.upload(1, "sleep", "three").status, 200);
 
     let running: Vec<String> = (0..3).map(|_| dave.submit(1, "sleep", "arg=600000")).collect();
     let fourth = dave.invoke(1, "sleep", "arg=1", b"");
-    refused(&fourth, 429, "3 concurrent calls");
+    rejected(&fourth, 429, "3 concurrent calls");
     assert_eq!(fourth.header("retry-after"), "1");
     assert_eq!(erin.invoke(1, "sleep", "arg=1", b"").status, 200);
-    cluster.done(&["user", "set", "dave", "--running", "4"]);
-    assert_eq!(dave.invoke(1, "sleep", "arg=1", b"").status, 200, "the new limit holds at once");
+    cluster.run_ok(&["user", "set", "dave", "--running", "4"]);
+    assert_eq!(
+        dave.invoke(1, "sleep", "arg=1", b"").status,
+        200,
+        "the new limit should apply immediately"
+    );
     for call in &running {
-        assert_eq!(dave.ask(1, &format!("DELETE /v1/calls/{call}"), b"").status, 200);
+        assert_eq!(dave.request(1, &format!("DELETE /v1/calls/{call}"), b"").status, 200);
     }
 
-    cluster.done(&["user", "set", "dave", "--requests", "5"]);
+    cluster.run_ok(&["user", "set", "dave", "--requests", "5"]);
     let mut wire = dave.connect(1);
-    let answers: Vec<(u16, String)> =
-        (0..40).map(|_| wire.ask("GET /v1/whoami", "", b"")).collect();
-    let good = answers.iter().filter(|(status, _)| *status == 200).count();
+    let responses: Vec<(u16, String)> =
+        (0..40).map(|_| wire.request("GET /v1/whoami", "", b"")).collect();
+    let good = responses.iter().filter(|(status, _)| *status == 200).count();
     assert!((5..40).contains(&good), "{good} of 40 at once");
-    let (status, text) = answers.iter().find(|(status, _)| *status != 200).expect("too many");
+    let (status, text) = responses.iter().find(|(status, _)| *status != 200).expect("too many");
     assert!(*status == 429 && text.contains("request rate quota (5 per second"), "{status} {text}");
     for _ in 0..20 {
-        assert_eq!(erin.ask(1, "GET /v1/whoami", b"").status, 200);
+        assert_eq!(erin.request(1, "GET /v1/whoami", b"").status, 200);
     }
-    wait_for("dave may ask again", PATIENCE, || {
-        (dave.ask(1, "GET /v1/whoami", b"").status == 200).then_some(())
+    wait_for("dave's requests are admitted again", WAIT_TIMEOUT, || {
+        (dave.request(1, "GET /v1/whoami", b"").status == 200).then_some(())
     });
     let shown: Value = dave_whoami(&cluster, &dave);
     assert_eq!(shown["quotas"]["requests"], 5);
 }
 
-fn dave_whoami(cluster: &Processes, dave: &Person<'_>) -> Value {
-    let text = wait_for("whoami is answered", PATIENCE, || {
+fn dave_whoami(cluster: &Processes, dave: &User<'_>) -> Value {
+    let text = wait_for("whoami succeeds", WAIT_TIMEOUT, || {
         let output =
             cluster.command(&["--json", "user", "whoami", "--token", &dave.token]).output();
-        let output = output.expect("faasm starts");
+        let output = output.expect("faasm should start");
         output.status.success().then_some(output.stdout)
     });
     serde_json::from_slice(&text).expect("JSON")
 }
 
 #[test]
-fn with_tls_the_command_line_knows_the_cluster_and_others_are_told() {
+fn with_tls_the_command_line_trusts_the_cluster_and_other_clients_get_a_hint() {
     let cluster = Processes::with_options(1, "[gateway]\ntls = true\n");
     let base = cluster.base(1);
     assert!(base.starts_with("https://127.0.0.1:"), "{base}");
     let module = guest("echo");
     let module = module.to_str().expect("a path");
-    cluster.done(&["upload", "alice/echo", module]);
-    assert_eq!(cluster.done(&["invoke", "alice/echo", "--input", "over TLS"]), "over TLS");
-    let token = cluster.done(&["user", "add", "alice"]);
+    cluster.run_ok(&["upload", "alice/echo", module]);
+    assert_eq!(cluster.run_ok(&["invoke", "alice/echo", "--input", "over TLS"]), "over TLS");
+    let token = cluster.run_ok(&["user", "add", "alice"]);
     let token = token.trim();
     let ca = cluster.dir().join("ca/ca.pem");
     let ca = ca.to_str().expect("a path");
 
     let elsewhere = |args: &[&str]| {
         let args = [&["--cluster", base], args, &["functions"]].concat();
-        cluster.command(&args).output().expect("faasm starts")
+        cluster.command(&args).output().expect("faasm should start")
     };
     let output = elsewhere(&["--ca", ca, "--token", token]);
     assert!(output.status.success(), "{}", err(&output));
@@ -150,31 +167,31 @@ fn with_tls_the_command_line_knows_the_cluster_and_others_are_told() {
         err(&strange)
     );
     let nobody = elsewhere(&["--ca", ca]);
-    assert!(err(&nobody).contains("--token"), "the local admin's token is not for a URL");
+    assert!(err(&nobody).contains("--token"), "the local admin token should not be sent to a URL");
 
-    // In the clear, a client is told what to do.
+    // A client that sends plain HTTP is told how to connect.
     let mut plain = TcpStream::connect(base.trim_start_matches("https://")).expect("connected");
     plain.write_all(b"GET /v1/nodes HTTP/1.1\r\nhost: n\r\n\r\n").expect("sent");
-    let mut answer = String::new();
-    plain.read_to_string(&mut answer).expect("text");
-    assert!(answer.starts_with("HTTP/1.1 400 ") && answer.contains("https://"), "{answer}");
+    let mut response = String::new();
+    plain.read_to_string(&mut response).expect("text");
+    assert!(response.starts_with("HTTP/1.1 400 ") && response.contains("https://"), "{response}");
 }
 
 #[test]
 fn off_loopback_a_node_without_an_admin_does_not_start() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let port = |bound: std::io::Result<std::net::SocketAddr>| bound.expect("an address").port();
     let quic = port(UdpSocket::bind("127.0.0.1:0").and_then(|socket| socket.local_addr()));
     let http = port(TcpListener::bind("127.0.0.1:0").and_then(|socket| socket.local_addr()));
     let certs = dir.path().join("n1/certs");
-    // Bounded, should it start after all.
+    // The time is limited, in case the node does start.
     let faasm = |args: &[&str]| {
         let args = [&["30", env!("CARGO_BIN_EXE_faasm")], args].concat();
-        Command::new("timeout").args(args).output().expect("faasm starts")
+        Command::new("timeout").args(args).output().expect("faasm should start")
     };
     let text = |path: &std::path::Path| path.to_str().expect("a path").to_owned();
     let id = ClusterId::random();
-    let authority = CertificateAuthority::create(id).expect("an authority");
+    let authority = CertificateAuthority::create(id).expect("a CA");
     let identity = authority.issue(NodeId(1), &["127.0.0.1".parse().unwrap()]);
     identity.and_then(|identity| identity.save(&certs)).expect("saved");
     let file = dir.path().join("cluster.toml");

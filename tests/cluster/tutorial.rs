@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use crate::common::processes::{binary, keeper};
+use faasm_testkit::commands::{binary, reaper};
 
 const TUTORIAL: &str = include_str!("../../docs/tutorial.md");
 
@@ -62,7 +62,7 @@ fn the_commands_of_the_tutorial_print_what_it_shows() {
     let faasm = fs::canonicalize(binary()).unwrap();
     std::os::unix::fs::symlink(faasm, home.join("bin/faasm")).unwrap();
     // Kills the nodes when its stdin is closed, which also happens if an assertion fails.
-    let mut cleanup = keeper(&home.join(".local/share/faasm"));
+    let mut cleanup = reaper(&home.join(".local/share/faasm"));
 
     let mut commands = 0;
     for block in TUTORIAL.split("```").skip(1).step_by(2) {

@@ -1,28 +1,30 @@
-//! Users, as an attacker sees them: alice tries to reach what is bob's by every route, from outside
-//! and from inside functions; and what is revoked is out at once, on every node.
+//! Isolation between users: alice cannot reach bob's resources by any route, from outside or from a
+//! function. A revocation takes effect immediately on every node.
 
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
-use crate::common::people::{Person, Wire};
-use crate::common::processes::{PATIENCE, Processes, wait_for};
+use faasm_testkit::guests::guest_bytes;
+use faasm_testkit::processes::Processes;
+use faasm_testkit::users::{RawConnection, User};
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 use serde_json::Value;
 
-/// What bob's function answers and nobody else may see.
+/// The output of bob's function, which no other user may see.
 const SECRET: &str = "what bob alone knows";
 /// An id that no call has.
 const RANDOM: &str = "5c0ffee5c0ffee5c0ffee5c0ffee5c0f";
 
-/// A cluster of two nodes with alice and bob, and what bob has there.
-struct Cast {
+/// A cluster of two nodes with alice, bob and his resources.
+struct Fixture {
     cluster: Processes,
     alice: String,
     bob: String,
-    /// Calls of bob's: one that ended, one that runs.
+    /// One completed and one running call of bob.
     calls: [String; 2],
 }
 
-static CAST: LazyLock<Cast> = LazyLock::new(|| {
+static FIXTURE: LazyLock<Fixture> = LazyLock::new(|| {
     let cluster = Processes::up(2);
     let (alice, bob) = (cluster.add_user("alice", &[]), cluster.add_user("bob", &[]));
     for name in ["echo", "sleep", "intruder"] {
@@ -30,7 +32,7 @@ static CAST: LazyLock<Cast> = LazyLock::new(|| {
     }
     bob.must_upload("sleep");
     assert_eq!(bob.upload(1, "echo", "secret").status, 200);
-    let ended = bob.ask_with(
+    let ended = bob.request_with(
         1,
         "POST /v1/functions/bob/secret/invoke",
         SECRET.as_bytes(),
@@ -39,23 +41,23 @@ static CAST: LazyLock<Cast> = LazyLock::new(|| {
     assert_eq!(ended.text(), SECRET);
     let calls = [ended.header("faasm-call-id").to_owned(), bob.submit(2, "sleep", "arg=600000")];
     let (alice, bob) = (alice.token, bob.token);
-    Cast { cluster, alice, bob, calls }
+    Fixture { cluster, alice, bob, calls }
 });
 
-fn person(name: &str, token: &str) -> Person<'static> {
-    Person { cluster: &CAST.cluster, name: name.to_owned(), token: token.to_owned() }
+fn user(name: &str, token: &str) -> User<'static> {
+    User { cluster: &FIXTURE.cluster, name: name.to_owned(), token: token.to_owned() }
 }
 
-fn alice() -> Person<'static> {
-    person("alice", &CAST.alice)
+fn alice() -> User<'static> {
+    user("alice", &FIXTURE.alice)
 }
 
-fn bob() -> Person<'static> {
-    person("bob", &CAST.bob)
+fn bob() -> User<'static> {
+    user("bob", &FIXTURE.bob)
 }
 
 #[test]
-fn without_a_valid_token_there_is_nothing_but_health() {
+fn only_health_checks_work_without_a_valid_token() {
     let routes = [
         "GET /v1/functions",
         "GET /v1/functions/bob/secret",
@@ -71,24 +73,25 @@ fn without_a_valid_token_there_is_nothing_but_health() {
         "GET /metrics",
         "GET /nothing",
     ];
-    let cut = &CAST.alice[..CAST.alice.len() - 1];
-    for token in ["", "faasm_", "x", &"0".repeat(5000), cut, &CAST.alice.to_uppercase()] {
+    let cut = &FIXTURE.alice[..FIXTURE.alice.len() - 1];
+    for token in ["", "faasm_", "x", &"0".repeat(5000), cut, &FIXTURE.alice.to_uppercase()] {
         for route in routes {
-            let (status, body) = Wire::new(&CAST.cluster, 1, token).ask(route, "", b"");
+            let (status, body) =
+                RawConnection::new(&FIXTURE.cluster, 1, token).request(route, "", b"");
             assert_eq!(status, 401, "{route} with `{token}`: {body}");
             assert!(body.contains("faasm user token") && !body.contains(SECRET), "{body}");
         }
     }
-    let answer = CAST.cluster.ask(1, "GET /v1/nodes", b"");
-    assert_eq!(answer.header("www-authenticate"), "Bearer realm=\"faasm\"");
+    let response = FIXTURE.cluster.request(1, "GET /v1/nodes", b"");
+    assert_eq!(response.header("www-authenticate"), "Bearer realm=\"faasm\"");
     for open in ["GET /healthz", "GET /readyz"] {
-        assert_eq!(CAST.cluster.ask(2, open, b"").status, 200);
+        assert_eq!(FIXTURE.cluster.request(2, open, b"").status, 200);
     }
 }
 
 #[test]
-fn functions_of_others_are_refused_the_same_whether_they_exist_or_not() {
-    let module = std::fs::read(crate::common::guests::guest("echo")).expect("compiled");
+fn rejections_do_not_reveal_whether_another_users_function_exists() {
+    let module = guest_bytes("echo");
     let alice = alice();
     for (method, end, body) in [
         ("GET", "", &b""[..]),
@@ -97,14 +100,14 @@ fn functions_of_others_are_refused_the_same_whether_they_exist_or_not() {
         ("POST", "/invoke", b"x"),
         ("POST", "/invoke?async", b"x"),
     ] {
-        let ask = |path: &str| {
-            let answer = alice.ask(1, &format!("{method} /v1/functions/{path}{end}"), body);
-            (answer.status, answer.text())
+        let request = |path: &str| {
+            let response = alice.request(1, &format!("{method} /v1/functions/{path}{end}"), body);
+            (response.status, response.text())
         };
-        let there = ask("bob/secret");
+        let there = request("bob/secret");
         assert_eq!(there.0, 403, "{method} {end}: {}", there.1);
         for path in ["bob/none", "nobody/none", "admin/x", "ALICE/secret"] {
-            assert_eq!(ask(path), there, "{method} {path}{end}");
+            assert_eq!(request(path), there, "{method} {path}{end}");
         }
     }
     assert_eq!(bob().invoke(1, "secret", "", b"still here").text(), "still here");
@@ -114,7 +117,7 @@ fn functions_of_others_are_refused_the_same_whether_they_exist_or_not() {
 fn calls_of_others_look_like_calls_that_do_not_exist() {
     let alice = alice();
     for node in [1, 2] {
-        for call in &CAST.calls {
+        for call in &FIXTURE.calls {
             for (method, end) in [
                 ("GET", ""),
                 ("GET", "?wait=30s"),
@@ -122,75 +125,80 @@ fn calls_of_others_look_like_calls_that_do_not_exist() {
                 ("GET", "/logs"),
                 ("DELETE", ""),
             ] {
-                let ask = |id: &str| {
-                    let answer = alice.ask(node, &format!("{method} /v1/calls/{id}{end}"), b"");
-                    (answer.status, answer.text())
+                let request = |id: &str| {
+                    let response =
+                        alice.request(node, &format!("{method} /v1/calls/{id}{end}"), b"");
+                    (response.status, response.text())
                 };
-                let begun = Instant::now();
-                let (theirs, none) = (ask(call), ask(RANDOM));
+                let started = Instant::now();
+                let (theirs, none) = (request(call), request(RANDOM));
                 assert_eq!(theirs, none, "{method} {end} at n{node}");
                 assert_eq!(theirs.0, 404);
-                assert!(begun.elapsed() < Duration::from_secs(10), "it waited for bob's call");
+                assert!(
+                    started.elapsed() < Duration::from_secs(10),
+                    "the request waited for bob's call"
+                );
             }
         }
     }
-    let [ended, running] = &CAST.calls;
+    let [ended, running] = &FIXTURE.calls;
     let bob = bob();
-    assert_eq!(bob.ask(2, &format!("GET /v1/calls/{ended}/output"), b"").text(), SECRET);
-    let record: Value = bob.ask(1, &format!("GET /v1/calls/{running}"), b"").json();
+    assert_eq!(bob.request(2, &format!("GET /v1/calls/{ended}/output"), b"").text(), SECRET);
+    let record: Value = bob.request(1, &format!("GET /v1/calls/{running}"), b"").json();
     assert_eq!(record["phase"], "running", "alice could not cancel it: {record}");
-    let admin = CAST.cluster.admin();
-    assert_eq!(admin.ask(2, &format!("GET /v1/calls/{ended}/output"), b"").text(), SECRET);
+    let admin = FIXTURE.cluster.admin();
+    assert_eq!(admin.request(2, &format!("GET /v1/calls/{ended}/output"), b"").text(), SECRET);
 }
 
-/// How long a lookup takes does not tell whether somebody else has that call.
+/// The latency of a lookup does not reveal whether another user has that call.
 #[test]
-fn looking_for_a_call_of_another_takes_as_long_as_for_none() {
+fn lookup_latency_does_not_reveal_another_users_call() {
     let mut wire = alice().connect(1);
     let mut took = [Vec::new(), Vec::new()];
     for _ in 0..200 {
-        for (times, id) in took.iter_mut().zip([CAST.calls[0].as_str(), RANDOM]) {
-            let begun = Instant::now();
-            assert_eq!(wire.ask(&format!("GET /v1/calls/{id}"), "", b"").0, 404);
-            times.push(begun.elapsed());
+        for (times, id) in took.iter_mut().zip([FIXTURE.calls[0].as_str(), RANDOM]) {
+            let started = Instant::now();
+            assert_eq!(wire.request(&format!("GET /v1/calls/{id}"), "", b"").0, 404);
+            times.push(started.elapsed());
         }
     }
     let [theirs, none] = took.map(|mut times| {
         times.sort();
         times[times.len() / 2]
     });
-    // Asked of one node alone, a hit would take a small part of a miss, which asks the other node.
+    // If a hit were served locally, it would be much faster than a miss, which queries the other
+    // node.
     assert!(theirs < none * 2 && none < theirs * 2, "{theirs:?} and {none:?}");
 }
 
 #[test]
-fn lists_show_ones_own_only() {
-    let (alice, bob, admin) = (alice(), bob(), CAST.cluster.admin());
+fn listings_show_only_the_users_own_resources() {
+    let (alice, bob, admin) = (alice(), bob(), FIXTURE.cluster.admin());
     let mine = alice.submit(1, "sleep", "arg=600000");
     for node in [1, 2] {
-        let functions = |who: &Person<'_>, query: &str| {
-            who.ask(node, &format!("GET /v1/functions{query}"), b"").text()
+        let functions = |who: &User<'_>, query: &str| {
+            who.request(node, &format!("GET /v1/functions{query}"), b"").text()
         };
         let seen = functions(&alice, "");
         assert!(seen.contains("alice/echo") && !seen.contains("bob"), "{seen}");
         assert!(functions(&admin, "").contains("bob/secret"));
         assert!(!functions(&admin, "?user=alice").contains("bob"));
-        let theirs = CAST.calls[1].clone();
+        let theirs = FIXTURE.calls[1].clone();
         assert!(alice.calls(node, "").contains(&mine));
         assert!(!alice.calls(node, "").contains(&theirs));
-        // What others have does not push out one's own.
+        // The calls of other users do not displace a user's own.
         assert_eq!(bob.calls(node, "limit=1"), [theirs.as_str()]);
         assert!(admin.calls(node, "").contains(&mine) && admin.calls(node, "").contains(&theirs));
         assert!(!admin.calls(node, "user=alice").contains(&theirs));
         for route in ["/v1/functions?user=bob", "/v1/calls?user=bob", "/v1/calls?user=nobody"] {
-            assert_eq!(alice.ask(node, &format!("GET {route}"), b"").status, 403, "{route}");
+            assert_eq!(alice.request(node, &format!("GET {route}"), b"").status, 403, "{route}");
         }
     }
-    assert_eq!(alice.ask(2, &format!("DELETE /v1/calls/{mine}"), b"").status, 200);
+    assert_eq!(alice.request(2, &format!("DELETE /v1/calls/{mine}"), b"").status, 200);
 }
 
 #[test]
-fn what_is_for_admins_is_not_for_users() {
+fn admin_routes_reject_ordinary_users() {
     let alice = alice();
     for route in [
         "GET /v1/users",
@@ -205,20 +213,20 @@ fn what_is_for_admins_is_not_for_users() {
         "DELETE /v1/users/bob/tokens/00",
         "GET /metrics",
     ] {
-        let answer = alice.ask(1, route, b"");
-        assert_eq!((answer.status, answer.code().as_str()), (403, "FAASM_EPERM"), "{route}");
+        let response = alice.request(1, route, b"");
+        assert_eq!((response.status, response.code().as_str()), (403, "FAASM_EPERM"), "{route}");
     }
-    let me: Value = alice.ask(1, "GET /v1/whoami", b"").json();
+    let me: Value = alice.request(1, "GET /v1/whoami", b"").json();
     assert_eq!((&me["user"], &me["role"]), (&"alice".into(), &"user".into()));
-    let nodes: Value = alice.ask(1, "GET /v1/nodes", b"").json();
+    let nodes: Value = alice.request(1, "GET /v1/nodes", b"").json();
     assert_eq!(nodes["nodes"].as_array().map(Vec::len), Some(2));
-    let users = CAST.cluster.done(&["user", "ls"]);
+    let users = FIXTURE.cluster.run_ok(&["user", "ls"]);
     assert!(users.contains("alice  user"), "{users}");
-    assert!(!users.contains(&CAST.alice), "a token is shown once");
+    assert!(!users.contains(&FIXTURE.alice), "a token is shown once");
 }
 
 #[test]
-fn tricks_with_paths_and_headers_reach_nothing_of_bobs() {
+fn crafted_paths_and_headers_do_not_reach_another_user() {
     let lines = [
         "POST /v1/functions/alice/../bob/secret/invoke",
         "POST /v1/functions/alice/%2e%2e/bob/secret/invoke",
@@ -255,7 +263,7 @@ fn tricks_with_paths_and_headers_reach_nothing_of_bobs() {
         for headers in headers {
             let mut wire = alice().connect(1);
             wire.send(line, headers, SECRET.as_bytes());
-            // The length in the answer to HEAD is of a body that does not come.
+            // A response to HEAD has a length but no body.
             if line.starts_with("HEAD") {
                 continue;
             }
@@ -264,28 +272,28 @@ fn tricks_with_paths_and_headers_reach_nothing_of_bobs() {
             assert!(!body.contains(SECRET), "{line}: {body}");
         }
     }
-    // Two tokens, in either order, are none.
-    let second = format!("authorization: Bearer {}\r\n", CAST.bob);
-    let (status, _) = alice().connect(1).ask("GET /v1/functions", &second, b"");
+    // Two tokens are rejected, in either order.
+    let second = format!("authorization: Bearer {}\r\n", FIXTURE.bob);
+    let (status, _) = alice().connect(1).request("GET /v1/functions", &second, b"");
     assert_eq!(status, 401);
 }
 
 #[test]
-fn names_and_keys_are_each_users_own() {
+fn names_and_keys_are_scoped_to_their_user() {
     let alice = alice();
     assert_eq!(alice.upload(1, "args", "secret").status, 200);
-    let answer = alice.invoke(2, "secret", "arg=hers", b"");
-    assert!(answer.text().contains("hers"), "her own function of that name: {}", answer.text());
+    let response = alice.invoke(2, "secret", "arg=hers", b"");
+    assert!(response.text().contains("hers"), "her own function of that name: {}", response.text());
     assert_eq!(bob().invoke(2, "secret", "", b"his").text(), "his");
     let line = "POST /v1/functions/alice/echo/invoke";
     for node in [1, 2] {
-        let answer = alice.ask_with(node, line, b"hers", &[("idempotency-key", "bobs key")]);
-        assert_eq!(answer.text(), "hers", "bob's key names bob's call only");
+        let response = alice.request_with(node, line, b"hers", &[("idempotency-key", "bobs key")]);
+        assert_eq!(response.text(), "hers", "bob's key names bob's call only");
     }
 }
 
 #[test]
-fn from_inside_a_function_there_are_only_ones_own_functions_and_calls() {
+fn a_function_reaches_only_its_users_functions_and_calls() {
     let names = [
         "bob/secret",
         "/bob/secret",
@@ -307,9 +315,9 @@ fn from_inside_a_function_there_are_only_ones_own_functions_and_calls() {
         "bob:secret",
     ];
     let query: Vec<_> = names.iter().map(|name| format!("arg={}", encoded(name))).collect();
-    let answer = alice().invoke(1, "intruder", &query.join("&"), b"");
-    assert_eq!(answer.header("faasm-result"), "0", "{}", answer.text());
-    assert_eq!(answer.text(), "kept out");
+    let response = alice().invoke(1, "intruder", &query.join("&"), b"");
+    assert_eq!(response.header("faasm-result"), "0", "{}", response.text());
+    assert_eq!(response.text(), "kept out");
 }
 
 fn encoded(text: &str) -> String {
@@ -317,10 +325,10 @@ fn encoded(text: &str) -> String {
 }
 
 #[test]
-fn a_token_cannot_be_used_for_what_its_user_may_not_by_the_command_line_either() {
+fn a_token_cannot_exceed_its_users_rights_on_the_command_line() {
     let faasm = |args: &[&str]| {
-        let output = CAST.cluster.command(args).env("FAASM_TOKEN", &CAST.alice).output();
-        let output = output.expect("faasm starts");
+        let output = FIXTURE.cluster.command(args).env("FAASM_TOKEN", &FIXTURE.alice).output();
+        let output = output.expect("faasm should start");
         (output.status.code(), String::from_utf8_lossy(&output.stderr).into_owned())
     };
     assert_eq!(faasm(&["functions", "alice"]).0, Some(0));
@@ -328,84 +336,86 @@ fn a_token_cannot_be_used_for_what_its_user_may_not_by_the_command_line_either()
         let (code, error) = faasm(args);
         assert!(code == Some(122) && error.contains("FAASM_EPERM"), "{args:?}: {error}");
     }
-    let (code, error) = faasm(&["output", &CAST.calls[0]]);
+    let (code, error) = faasm(&["output", &FIXTURE.calls[0]]);
     assert!(code == Some(122) && error.contains("FAASM_ENOENT"), "{error}");
 }
 
-/// On three nodes: with a token, everything that hangs on it ends, and nothing else does; with the
-/// user, all that it runs.
+/// On three nodes, revoking a token aborts exactly what depends on it, and removing a user aborts
+/// all of the user's calls.
 #[test]
-fn revoked_tokens_and_removed_users_are_out_at_once_everywhere() {
+fn revocations_and_user_removals_take_effect_immediately_on_every_node() {
     let cluster = Processes::up(3);
     let carol = cluster.add_user("carol", &[]);
     carol.must_upload("sleep");
-    let second = cluster.done(&["user", "token", "carol", "--label", "second"]);
-    let other = Person { cluster: &cluster, name: "carol".into(), token: second.trim().into() };
+    let second = cluster.run_ok(&["user", "token", "carol", "--label", "second"]);
+    let other = User { cluster: &cluster, name: "carol".into(), token: second.trim().into() };
 
-    let mut kept: Vec<Wire> = (1..=3).map(|node| carol.connect(node)).collect();
+    let mut kept: Vec<RawConnection> = (1..=3).map(|node| carol.connect(node)).collect();
     for wire in &mut kept {
-        assert_eq!(wire.ask("GET /v1/whoami", "", b"").0, 200);
+        assert_eq!(wire.request("GET /v1/whoami", "", b"").0, 200);
     }
     let call = other.submit(1, "sleep", "arg=600000&timeout=1h");
-    let mut invokes: Vec<Wire> = (1..=3).map(|node| carol.connect(node)).collect();
+    let mut invokes: Vec<RawConnection> = (1..=3).map(|node| carol.connect(node)).collect();
     for wire in &mut invokes {
         wire.send("POST /v1/functions/carol/sleep/invoke?arg=600000", "", b"");
     }
-    let mut waits: Vec<Wire> = (1..=3).map(|node| carol.connect(node)).collect();
+    let mut waits: Vec<RawConnection> = (1..=3).map(|node| carol.connect(node)).collect();
     for wire in &mut waits {
         wire.send(&format!("GET /v1/calls/{call}?wait=300s"), "", b"");
     }
-    wait_for("four calls run", PATIENCE, || (other.calls(2, "").len() == 4).then_some(()));
+    wait_for("four calls run", WAIT_TIMEOUT, || (other.calls(2, "").len() == 4).then_some(()));
 
-    let listed: Value = serde_json::from_str(&cluster.done(&["--json", "user", "ls"])).unwrap();
+    let listed: Value = serde_json::from_str(&cluster.run_ok(&["--json", "user", "ls"])).unwrap();
     let users = listed["users"].as_array().expect("users");
     let tokens =
         users.iter().find(|user| user["user"] == "carol").expect("carol")["tokens"].clone();
     let first = tokens.as_array().unwrap().iter().find(|token| token["label"] == "first");
     let id = first.expect("the first token")["id"].as_str().unwrap();
-    cluster.done(&["user", "token", "carol", "--revoke", id]);
+    cluster.run_ok(&["user", "token", "carol", "--revoke", id]);
     let revoked = Instant::now();
     for (node, wire) in kept.iter_mut().enumerate() {
-        assert_eq!(wire.ask("GET /v1/whoami", "", b"").0, 401, "kept open to n{}", node + 1);
+        assert_eq!(wire.request("GET /v1/whoami", "", b"").0, 401, "kept open to n{}", node + 1);
     }
     for wire in invokes.iter_mut().chain(&mut waits) {
         let (status, body) = wire.receive();
         assert!(status == 401 && body.contains("revoked"), "{status} {body}");
     }
     assert!(revoked.elapsed() < Duration::from_secs(5), "{:?}", revoked.elapsed());
-    wait_for("the calls of those clients end", PATIENCE, || {
+    wait_for("the calls of those clients are aborted", WAIT_TIMEOUT, || {
         (other.calls(3, "") == [call.as_str()]).then_some(())
     });
 
     let running: Vec<String> =
         (1..=3).map(|node| other.submit(node, "sleep", "arg=600000")).collect();
     for call in &running {
-        wait_for("a call runs", PATIENCE, || {
-            let record: Value = other.ask(1, &format!("GET /v1/calls/{call}"), b"").json();
+        wait_for("a call runs", WAIT_TIMEOUT, || {
+            let record: Value = other.request(1, &format!("GET /v1/calls/{call}"), b"").json();
             (record["phase"] == "running").then_some(())
         });
     }
-    assert_eq!(other.ask(1, "PUT /v1/state/carol/secret", b"of carol").status, 201);
+    assert_eq!(other.request(1, "PUT /v1/state/carol/secret", b"of carol").status, 201);
     let mut wire = other.connect(2);
     wire.send(&format!("GET /v1/calls/{call}?wait=300s"), "", b"");
-    cluster.done(&["user", "rm", "carol"]);
+    cluster.run_ok(&["user", "rm", "carol"]);
     assert_eq!(wire.receive().0, 401);
     let admin = cluster.admin();
     for node in 1..=3 {
-        assert_eq!(other.ask(node, "GET /v1/calls", b"").status, 401);
-        wait_for("no instance is left", PATIENCE, || {
-            let text = admin.ask(node, "GET /metrics", b"").text();
+        assert_eq!(other.request(node, "GET /v1/calls", b"").status, 401);
+        wait_for("no instance is left", WAIT_TIMEOUT, || {
+            let text = admin.request(node, "GET /metrics", b"").text();
             text.lines().any(|line| line == "faasm_instances 0").then_some(())
         });
-        wait_for("no call is left", PATIENCE, || admin.calls(node, "").is_empty().then_some(()));
-        let functions = admin.ask(node, "GET /v1/functions", b"").text();
+        wait_for("no call is left", WAIT_TIMEOUT, || {
+            admin.calls(node, "").is_empty().then_some(())
+        });
+        let functions = admin.request(node, "GET /v1/functions", b"").text();
         assert!(!functions.contains("carol"), "{functions}");
     }
-    // Somebody else of the same name finds nothing of hers.
+    // A new user with the same name inherits nothing.
     let again = cluster.add_user("carol", &[]);
     for call in running.iter().chain([&call]) {
-        assert_eq!(again.ask(1, &format!("GET /v1/calls/{call}"), b"").status, 404);
+        assert_eq!(again.request(1, &format!("GET /v1/calls/{call}"), b"").status, 404);
     }
     assert_eq!(again.invoke(1, "sleep", "arg=1", b"").status, 404);
-    assert_eq!(again.ask(2, "GET /v1/state/carol/secret", b"").status, 404);
+    assert_eq!(again.request(2, "GET /v1/state/carol/secret", b"").status, 404);
 }

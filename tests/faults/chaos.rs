@@ -1,10 +1,10 @@
-//! A cluster of hosts under load while nodes are killed and paused and links cut at random; what
-//! its clients saw is checked afterwards.
+//! Kills and pauses nodes and cuts links at random under load, and then checks the clients'
+//! history.
 //!
-//! `FAASM_CHAOS_SECONDS` says how long (3600 for an hour), `FAASM_CHAOS_SEED` which faults and which
-//! load, `FAASM_CHAOS_NODES` how many nodes, `FAASM_CHAOS_SHAPE` what the faults are like (`plan.rs`);
-//! with `FAASM_CHAOS_STRICT=1` the bounds of time are those of a machine that has nothing else to do.
-//! Skipped, with the reason, where there can be no namespaces.
+//! `FAASM_CHAOS_SECONDS` sets the duration, `FAASM_CHAOS_SEED` the seed of the faults and the load,
+//! `FAASM_CHAOS_NODES` the cluster size, and `FAASM_CHAOS_SHAPE` the mix of faults (`plan.rs`).
+//! `FAASM_CHAOS_STRICT=1` applies the time bounds of an idle machine. The test is skipped if
+//! network namespaces are unavailable.
 
 mod checker;
 mod client;
@@ -18,30 +18,31 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::common::guests::guest;
-use crate::common::harness::{seed, setting, skip};
-use crate::common::netns::{self, Hosts, Request};
-use client::{Client, Run};
-use history::{Fault, History, Sort, What};
+use faasm_harness::{seed, setting, skip};
+use faasm_testkit::guests::guest_bytes;
+use faasm_testkit::netns::{self, Hosts, Request};
 
-/// Faults go on for so many seconds unless told otherwise.
+use client::{Client, Run};
+use history::{CallKind, Fault, History, Status};
+
+/// The default duration of the faults.
 const SECONDS: u64 = 40;
 const NODES: u64 = 5;
 const CLIENTS: u64 = 10;
-/// After healing, all works within this time, of an idle machine.
-const WORKS_AGAIN: Duration = Duration::from_secs(8);
-/// How long to wait for that, so that the message can say how long it took.
-const PATIENCE: Duration = Duration::from_secs(40);
-/// What is bounded in time may take longer by this factor on a machine that is busy with other work.
-const BUSY: u32 = 3;
-/// How long the load goes on after it: errors then have no reason.
-const CALM: Duration = Duration::from_secs(12);
+/// On an idle machine, the cluster recovers within this time after healing.
+const RECOVERY_TIME: Duration = Duration::from_secs(8);
+/// Longer than that bound, so that a failure can report the actual time.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(40);
+/// The factor by which time bounds are relaxed on a busy machine.
+const BUSY_FACTOR: u32 = 3;
+/// How long the load continues after recovery. No fault can explain an error in this period.
+const FAULT_FREE_TIME: Duration = Duration::from_secs(12);
 
 /// The module of a version.
 fn module_of(version: u32) -> Vec<u8> {
-    let mut wasm = std::fs::read(guest("version")).expect("compiled");
+    let mut wasm = guest_bytes("version");
     let mark = b"version=";
-    let at = wasm.windows(mark.len()).position(|bytes| bytes == mark).expect("its version");
+    let at = wasm.windows(mark.len()).position(|bytes| bytes == mark).expect("the version");
     let digits = at + mark.len();
     wasm[digits..digits + 8].copy_from_slice(format!("{version:08}").as_bytes());
     wasm
@@ -57,9 +58,9 @@ fn works(hosts: &Hosts) -> Result<(), String> {
             ("PUT /v1/functions/chaos/probe", upload),
             ("POST /v1/functions/chaos/probe/invoke?timeout=3s", Request::default()),
         ] {
-            match hosts.ask(host, line, request) {
-                Ok(answer) if answer.status == 200 => {}
-                Ok(answer) => return Err(format!("n{host}: {line}: {}", answer.text())),
+            match hosts.request(host, line, request) {
+                Ok(response) if response.status == 200 => {}
+                Ok(response) => return Err(format!("n{host}: {line}: {}", response.text())),
                 Err(error) => return Err(format!("n{host}: {line}: {error}")),
             }
         }
@@ -72,7 +73,7 @@ fn wait_until_works(hosts: &Hosts) -> Result<Duration, String> {
     loop {
         match works(hosts) {
             Ok(()) => return Ok(from.elapsed()),
-            Err(why) if from.elapsed() > PATIENCE => return Err(why),
+            Err(why) if from.elapsed() > WAIT_TIMEOUT => return Err(why),
             Err(_) => std::thread::sleep(Duration::from_millis(20)),
         }
     }
@@ -86,49 +87,54 @@ fn upload_guests(hosts: &Hosts) {
         ("tree", "tree", ""),
         ("sums", "mpi/sums", ""),
     ] {
-        let wasm = std::fs::read(guest(file)).expect("compiled");
-        // Before the run begins nothing is measured.
-        let request = Request { body: &wasm, patience: PATIENCE, ..Request::default() };
+        let wasm = guest_bytes(file);
+        // No time bound applies before the run starts.
+        let request = Request { body: &wasm, timeout: WAIT_TIMEOUT, ..Request::default() };
         let line = format!("PUT /v1/functions/chaos/{name}{options}");
-        let answer = hosts.ask(1, &line, request).expect("n1 answers");
-        assert_eq!(answer.status, 200, "{}", answer.text());
+        let response = hosts.request(1, &line, request).expect("n1 responds");
+        assert_eq!(response.status, 200, "{}", response.text());
     }
 }
 
-/// Performs the plan, and writes down each step in `log`. Gives the faults as they were: on a busy
-/// machine they begin and end later than planned.
+/// Executes the plan, and records each step in `log`. Returns the faults with their actual times,
+/// which are later than planned on a busy machine.
 fn perform(run: &Run, mut faults: Vec<Fault>, log: &Mutex<String>) -> Vec<Fault> {
     for step in plan::steps(&faults) {
         std::thread::sleep(step.at.saturating_sub(run.now()));
         let words: Vec<&str> = step.command.iter().map(String::as_str).collect();
-        let begun = run.now();
+        let started = run.now();
         run.hosts.must(&words);
         let (fault, begins) = (&mut faults[step.of.0], step.of.1);
         if begins {
-            fault.from = begun;
+            fault.from = started;
         } else {
             fault.until = run.now();
         }
-        let mut log = log.lock().expect("nobody failed");
+        let mut log = log.lock().expect("no thread should have panicked");
         writeln!(log, "{:9.3} {}", run.now().as_secs_f64(), words.join(" ")).expect("memory");
     }
     faults.sort_by_key(|fault| fault.from);
     faults
 }
 
-/// The last look at everything, through nodes that all live.
-fn look_again(run: &Run, calls: &mut [history::Call]) {
+/// Reads everything a last time, while all nodes are running.
+fn final_reads(run: &Run, calls: &mut [history::Call]) {
     for (at, call) in calls.iter_mut().enumerate() {
         let Some(id) = call.id.clone() else { continue };
-        call.seen.push(run.look(&id, at % run.hosts.count + 1));
+        call.seen.push(run.poll(&id, at % run.hosts.count + 1));
     }
-    let mut functions: Vec<String> =
-        run.uploads.lock().expect("no client failed").iter().map(|u| u.function.clone()).collect();
+    let mut functions: Vec<String> = run
+        .uploads
+        .lock()
+        .expect("no client should have panicked")
+        .iter()
+        .map(|u| u.function.clone())
+        .collect();
     functions.sort();
     functions.dedup();
     for function in functions {
         let confirmed = |u: &history::Upload| u.function == function && u.confirmed.is_some();
-        if run.uploads.lock().expect("no client failed").iter().any(confirmed) {
+        if run.uploads.lock().expect("no client should have panicked").iter().any(confirmed) {
             for host in 1..=run.hosts.count {
                 run.read(&function, host);
             }
@@ -137,9 +143,9 @@ fn look_again(run: &Run, calls: &mut [history::Call]) {
 }
 
 fn summary(history: &History, healed: Duration) -> String {
-    let count = |sort| history.calls.iter().filter(|c| c.sort == sort).count();
-    let answered = |call: &&history::Call| {
-        call.seen.iter().any(|s| matches!(&s.what, What::Ended(end) if end.result == Ok(0)))
+    let count = |call_kind| history.calls.iter().filter(|c| c.call_kind == call_kind).count();
+    let responded = |call: &&history::Call| {
+        call.seen.iter().any(|s| matches!(&s.what, Status::Completed(end) if end.result == Ok(0)))
     };
     let accepted = history.calls.iter().filter(|c| c.accepted.is_some()).count();
     let confirmed = history.uploads.iter().filter(|u| u.confirmed.is_some()).count();
@@ -149,13 +155,13 @@ fn summary(history: &History, healed: Duration) -> String {
          {} versions read; all worked {healed:.2?} after healing",
         history.faults.len(),
         history.calls.len(),
-        count(Sort::Sync),
-        count(Sort::Tree),
-        count(Sort::Keyed),
-        count(Sort::Patient),
-        count(Sort::Endless),
-        count(Sort::Job),
-        history.calls.iter().filter(answered).count(),
+        count(CallKind::Sync),
+        count(CallKind::Tree),
+        count(CallKind::Keyed),
+        count(CallKind::Retried),
+        count(CallKind::Endless),
+        count(CallKind::Job),
+        history.calls.iter().filter(responded).count(),
         history.calls.iter().filter(|c| c.cancelled.is_some()).count(),
         history.uploads.len(),
         history.reads.len(),
@@ -163,7 +169,7 @@ fn summary(history: &History, healed: Duration) -> String {
 }
 
 #[test]
-fn every_accepted_call_ends_once_and_rightly_while_nodes_die_and_links_are_cut() {
+fn every_durable_call_completes_once_and_correctly_despite_crashes_and_partitions() {
     if let Some(why) = netns::missing() {
         return skip(why);
     }
@@ -176,14 +182,14 @@ fn every_accepted_call_ends_once_and_rightly_while_nodes_die_and_links_are_cut()
          FAASM_CHAOS_SHAPE={shape} scripts/test faults::chaos",
         time.as_secs()
     );
-    let shape = plan::shape(&shape).expect("a shape that there is");
+    let shape = plan::shape(&shape).expect("a known shape");
     println!("replay: {replay}");
     let mut hosts = Hosts::up(nodes);
     let log = Mutex::new(String::new());
     let faults = plan::faults(seed, shape, nodes, time);
     let violations = one_run(&hosts, (seed, time), faults, &log);
     if !violations.is_empty() {
-        let log = log.into_inner().expect("nobody failed");
+        let log = log.into_inner().expect("no thread should have panicked");
         hosts.keep_files();
         let text = format!("{replay}\n{log}\n{}\n", violations.join("\n"));
         std::fs::write(hosts.dir().join("chaos.log"), &text).expect("the log is written");
@@ -196,7 +202,7 @@ fn every_accepted_call_ends_once_and_rightly_while_nodes_die_and_links_are_cut()
     }
 }
 
-/// Load and faults for that time; all violations.
+/// Runs load and faults for that time, and returns all violations.
 fn one_run(
     hosts: &Hosts,
     (seed, time): (u64, Duration),
@@ -229,30 +235,30 @@ fn one_run(
             hosts.must(&["heal"]);
             let again = wait_until_works(hosts).map(|_| healing.elapsed());
             let healed = run.now();
-            std::thread::sleep(CALM);
+            std::thread::sleep(FAULT_FREE_TIME);
             (again, healed, faults)
         });
         let outcome = chaos.join();
         run.stop.store(true, Ordering::SeqCst);
-        outcome.expect("the faults were made")
+        outcome.expect("the faults should have been injected")
     });
-    let mut calls = std::mem::take(&mut *run.calls.lock().expect("no client failed"));
-    look_again(&run, &mut calls);
+    let mut calls = std::mem::take(&mut *run.calls.lock().expect("no client should have panicked"));
+    final_reads(&run, &mut calls);
     let history = History {
         faults,
         calls,
-        uploads: std::mem::take(&mut *run.uploads.lock().expect("no client failed")),
-        reads: std::mem::take(&mut *run.reads.lock().expect("no client failed")),
+        uploads: std::mem::take(&mut *run.uploads.lock().expect("no client should have panicked")),
+        reads: std::mem::take(&mut *run.reads.lock().expect("no client should have panicked")),
         healed,
         nodes: hosts.count,
-        slack: if setting("FAASM_CHAOS_STRICT").unwrap_or(0) > 0 { 1 } else { BUSY },
+        slack: if setting("FAASM_CHAOS_STRICT").unwrap_or(0) > 0 { 1 } else { BUSY_FACTOR },
     };
     let mut found = checker::violations(&history);
     match again {
-        Err(why) => found.push(format!("nothing works {PATIENCE:?} after healing: {why}")),
+        Err(why) => found.push(format!("nothing works {WAIT_TIMEOUT:?} after healing: {why}")),
         Ok(again) => {
             println!("{}", summary(&history, again));
-            if again > history.slack(WORKS_AGAIN) {
+            if again > history.slack(RECOVERY_TIME) {
                 found.push(format!("all worked only {again:?} after healing"));
             }
         }

@@ -5,8 +5,8 @@
 //! | `op.rs` | the operations that the interpreter, `tests/guests/threads/file_ops.c`, understands |
 //! | `session.rs` | runs the interpreter natively, as calls or as an MPI job |
 //! | `generate.rs`, `scripts.rs` | make a program from a seed |
-//! | `oracle.rs`, `lookup.rs` | run it on Linux, which supplies the expected answers |
-//! | `visibility.rs` | decides which answers close-to-open consistency determines |
+//! | `oracle.rs`, `lookup.rs` | run it on Linux, which supplies the expected responses |
+//! | `visibility.rs` | decides which responses close-to-open consistency determines |
 //! | `schedule.rs` | decides which operations run concurrently |
 //! | `compare.rs` | runs it on a cluster, compares, and shrinks a failure |
 //! | `durability.rs` | the second mode: an exhausted quota and killed nodes |
@@ -29,11 +29,11 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use faasm_harness::{announce_seed, setting};
+use faasm_testkit::processes::Processes;
 use parking_lot::Mutex;
 
 use self::session::Launcher;
-use crate::common::harness::{announce_seed, setting};
-use crate::common::processes::Processes;
 
 const NODES: usize = 3;
 /// Programs that run at once. Each has its own user, so that none revalidates another's tree.

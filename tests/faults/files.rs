@@ -1,31 +1,34 @@
-//! Files while nodes are killed, one after the other and all at once: what was acknowledged is there, whole, once.
+//! Acknowledged file writes survive intact and exactly once when nodes are killed, in turn or all
+//! at once.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crate::common::processes::{PATIENCE, Processes, wait_for};
+use faasm_testkit::processes::Processes;
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 
-/// Writers of each node.
+/// Writers per node.
 const WRITERS: usize = 2;
-/// Files of each writer.
+/// Files per writer.
 const FILES: u64 = 4;
 
-/// What a file holds in its `turn`: some are in the log of the tree, some are pieces of their own.
+/// The content of a file in a `turn`. Some are stored in the tree's log, and others in separate
+/// pieces.
 fn content(writer: usize, turn: u64) -> Vec<u8> {
     let len = [100, 9_000, 300_000][turn as usize % 3] + writer;
     let text = format!("{writer}-{turn}\n");
     text.bytes().cycle().take(len).collect()
 }
 
-/// Which turn of a writer a content is of, if it is whole.
+/// The turn in which a content was written, if it is intact.
 fn turn(writer: usize, bytes: &[u8]) -> Option<u64> {
     let line = std::str::from_utf8(bytes.split(|byte| *byte == b'\n').next()?).ok()?;
     let turn = line.strip_prefix(&format!("{writer}-"))?.parse().ok()?;
     (bytes == content(writer, turn)).then_some(turn)
 }
 
-/// Of each file of a writer: the last turn that was acknowledged, and the last that was tried.
+/// For each file of a writer, the last acknowledged turn and the last attempted one.
 type Turns = BTreeMap<String, (Option<u64>, u64)>;
 
 fn write(cluster: &Processes, writer: usize, stop: &AtomicBool) -> Turns {
@@ -38,8 +41,8 @@ fn write(cluster: &Processes, writer: usize, stop: &AtomicBool) -> Turns {
         let line = format!("PUT /v1/files/alice/{name}");
         let known = turns.entry(name).or_default();
         known.1 = turn;
-        let answer = cluster.try_ask(node, &line, &content(writer, turn));
-        match answer.is_ok_and(|answer| (200..300).contains(&answer.status)) {
+        let response = cluster.try_request(node, &line, &content(writer, turn));
+        match response.is_ok_and(|response| (200..300).contains(&response.status)) {
             true => known.0 = Some(turn),
             false => std::thread::sleep(Duration::from_millis(50)),
         }
@@ -48,7 +51,7 @@ fn write(cluster: &Processes, writer: usize, stop: &AtomicBool) -> Turns {
 }
 
 #[test]
-fn what_was_acknowledged_is_there_whole_and_once() {
+fn acknowledged_writes_survive_intact_and_exactly_once() {
     let cluster = Processes::up(3);
     let stop = AtomicBool::new(false);
     let written: Vec<(usize, Turns)> = std::thread::scope(|scope| {
@@ -64,15 +67,18 @@ fn what_was_acknowledged_is_there_whole_and_once() {
         }
         std::thread::sleep(Duration::from_secs(1));
         stop.store(true, Ordering::SeqCst);
-        writers.into_iter().map(|(at, writer)| (at, writer.join().expect("it writes"))).collect()
+        writers
+            .into_iter()
+            .map(|(at, writer)| (at, writer.join().expect("the writer should not panic")))
+            .collect()
     });
     let mut count = 0;
     for (writer, turns) in &written {
         for (name, (acknowledged, tried)) in turns {
             let line = format!("GET /v1/files/alice/{name}");
-            let found = wait_for("the files can be read", PATIENCE, || {
-                let answer = cluster.try_ask(1 + count % 3, &line, b"").ok()?;
-                matches!(answer.status, 200 | 404).then_some(answer)
+            let found = wait_for("the files can be read", WAIT_TIMEOUT, || {
+                let response = cluster.try_request(1 + count % 3, &line, b"").ok()?;
+                matches!(response.status, 200 | 404).then_some(response)
             });
             count += 1;
             if found.status == 404 {
@@ -84,11 +90,11 @@ fn what_was_acknowledged_is_there_whole_and_once() {
                 turn.is_some_and(|turn| acknowledged.is_none_or(|a| a <= turn) && turn <= *tried);
             assert!(
                 fits,
-                "{name}: {turn:?} is there, {acknowledged:?} was acknowledged, {tried} tried"
+                "{name}: found {turn:?}, acknowledged {acknowledged:?}, attempted {tried}"
             );
         }
     }
     let least =
         written.iter().filter_map(|(_, turns)| turns.values().filter_map(|t| t.0).max()).min();
-    assert!(least.is_some_and(|least| least > 10), "a writer came to {least:?} only");
+    assert!(least.is_some_and(|least| least > 10), "a writer reached only {least:?}");
 }

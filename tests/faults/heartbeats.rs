@@ -1,12 +1,12 @@
-//! Whole nodes keep their leader, sessions and connections while their data planes and workers are at
-//! their limits. `FAASM_HEARTBEATS_SECONDS` says for how long.
+//! Nodes keep their leader, sessions and connections while their data planes and workers are
+//! saturated. `FAASM_HEARTBEATS_SECONDS` sets the duration.
 
 use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crate::common::guests::guest;
-use crate::common::processes::Processes;
+use faasm_testkit::guests::guest;
+use faasm_testkit::processes::Processes;
 
 const NODES: [usize; 3] = [1, 2, 3];
 
@@ -18,7 +18,7 @@ fn elections_and_connects(cluster: &Processes) -> [[Option<f64>; 2]; 3] {
 }
 
 #[test]
-fn no_election_and_no_lost_call_while_data_and_guests_take_all_they_can() {
+fn saturation_causes_no_election_and_loses_no_call() {
     let seconds = std::env::var("FAASM_HEARTBEATS_SECONDS").unwrap_or_else(|_| "12".to_owned());
     let cluster = Processes::up(3);
     cluster.must_upload(1, "loop", "");
@@ -37,9 +37,13 @@ fn no_election_and_no_lost_call_while_data_and_guests_take_all_they_can() {
             let (cluster, over, input) = (&cluster, &over, &input);
             threads.spawn(move || {
                 while !over.load(Ordering::Acquire) {
-                    let answer =
+                    let response =
                         cluster.invoke(node, "echo", &format!("node=n{}", node % 3 + 1), input);
-                    assert!(answer.status == 200 && answer.body == *input, "{}", answer.status);
+                    assert!(
+                        response.status == 200 && response.body == *input,
+                        "{}",
+                        response.status
+                    );
                     std::thread::sleep(Duration::from_millis(10));
                 }
             });
@@ -47,7 +51,7 @@ fn no_election_and_no_lost_call_while_data_and_guests_take_all_they_can() {
         let words = ["mpirun", "-n", "6", "--hosts", "n1:2,n2:2,n3:2", "alice/saturate", "--"];
         let job = cluster.command(&words).arg(&seconds).stdin(Stdio::null()).output();
         over.store(true, Ordering::Release);
-        job.expect("faasm starts")
+        job.expect("faasm should start")
     });
 
     assert!(job.status.success(), "{}", String::from_utf8_lossy(&job.stderr));

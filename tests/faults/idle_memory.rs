@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use crate::common::processes::{PATIENCE, Processes, wait_for};
+use faasm_testkit::processes::Processes;
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 
-/// What a node may keep, in KiB. The load moves more than twice as much.
+/// The memory that a node may retain, in KiB. The load transfers more than twice as much.
 const KEPT: u64 = 40 << 10;
 
 #[test]
@@ -13,9 +14,9 @@ fn memory_returns_after_writes_to_all_shards() {
     let heap = || cluster.kib(1, "status", "RssAnon:");
     let (start, value) = (heap(), vec![7; 400 << 10]);
     for key in 0..256 {
-        wait_for("the value is written", PATIENCE, || {
-            let answer = cluster.ask(1, &format!("PUT /v1/state/alice/key{key}"), &value);
-            (answer.status < 300).then_some(())
+        wait_for("the value is written", WAIT_TIMEOUT, || {
+            let response = cluster.request(1, &format!("PUT /v1/state/alice/key{key}"), &value);
+            (response.status < 300).then_some(())
         });
     }
     println!("{start} KiB at the start, {} KiB after the load", heap());

@@ -1,7 +1,5 @@
 //! Clusters of real processes whose nodes, links and disks fail.
 
-#[path = "../common/mod.rs"]
-mod common;
 #[path = "../fuzz/corpus.rs"]
 #[allow(dead_code)]
 mod corpus;
@@ -12,9 +10,9 @@ mod mutate;
 #[allow(dead_code)]
 mod raft;
 
-mod accepted;
 mod chaos;
 mod child_outputs;
+mod durable_calls;
 mod file_model;
 mod files;
 mod heartbeats;

@@ -1,17 +1,18 @@
-//! One user with thousands of clients: it gets its share and clear refusals, another user keeps its
-//! latency, the node's memory stays bounded, and all is well again when the clients are gone.
+//! A user with thousands of clients gets a fair share and clear rejections. Another user's latency
+//! and the node's memory stay bounded, and the node recovers when the clients leave.
 //!
-//! `FAASM_OVERLOAD_CLIENTS=10000` sets the number of clients, `FAASM_OVERLOAD_SECONDS` how long they
-//! stay, `FAASM_TEST_BIN` which binary runs the node.
+//! `FAASM_OVERLOAD_CLIENTS=10000` sets the number of clients, `FAASM_OVERLOAD_SECONDS` the
+//! duration, and `FAASM_TEST_BIN` the node's binary.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use crate::common::people::{Person, Wire};
-use crate::common::processes::{PATIENCE, Processes, wait_for};
 use faasm::api::calls::CallsView;
+use faasm_testkit::processes::Processes;
+use faasm_testkit::users::{RawConnection, User};
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -20,21 +21,21 @@ fn number(name: &str, default: usize) -> usize {
     std::env::var(name).ok().and_then(|value| value.parse().ok()).unwrap_or(default)
 }
 
-/// What the clients were answered: statuses, and 0 for a connection that broke.
+/// Counts the response statuses. 0 stands for a broken connection.
 type Codes = Mutex<BTreeMap<u16, u64>>;
 
-/// The clients of one user, until they are told to go.
-struct Crowd {
+/// The clients of one user, which run until they are told to stop.
+struct Flood {
     address: String,
     request: String,
     codes: Codes,
-    /// Refusals that did not say when to come again.
-    impolite: AtomicU64,
+    /// Rejections without a `Retry-After` header.
+    missing_retry_after: AtomicU64,
     over: AtomicBool,
 }
 
-impl Crowd {
-    /// One client: asks again as soon as it is answered, or when a refusal says.
+impl Flood {
+    /// Sends the next request immediately, or after the delay that a rejection specifies.
     async fn client(self: Arc<Self>) {
         while !self.over.load(Ordering::Acquire) {
             if self.connection().await.is_err() {
@@ -44,20 +45,20 @@ impl Crowd {
         }
     }
 
-    /// Asks on one connection until it closes.
+    /// Sends requests on one connection until it closes.
     async fn connection(&self) -> std::io::Result<()> {
         let mut stream = TcpStream::connect(&self.address).await?;
         stream.set_nodelay(true)?;
         while !self.over.load(Ordering::Acquire) {
             stream.write_all(self.request.as_bytes()).await?;
-            let head = answer(&mut stream).await?;
+            let head = response(&mut stream).await?;
             let status: u16 = head.get(9..12).and_then(|s| s.parse().ok()).unwrap_or(0);
             *self.codes.lock().unwrap().entry(status).or_default() += 1;
             if status != 200 {
                 let wait = head.split("retry-after: ").nth(1).and_then(|rest| rest.lines().next());
                 match wait.and_then(|seconds| seconds.parse().ok()) {
                     Some(seconds) => tokio::time::sleep(Duration::from_secs(seconds)).await,
-                    None => drop(self.impolite.fetch_add(1, Ordering::AcqRel)),
+                    None => drop(self.missing_retry_after.fetch_add(1, Ordering::AcqRel)),
                 }
             }
             if head.contains("connection: close") {
@@ -68,8 +69,8 @@ impl Crowd {
     }
 }
 
-/// Reads a whole answer; gives its head in lower case.
-async fn answer(stream: &mut TcpStream) -> std::io::Result<String> {
+/// Reads a whole response, and returns its head in lower case.
+async fn response(stream: &mut TcpStream) -> std::io::Result<String> {
     let mut text = Vec::with_capacity(1024);
     loop {
         if stream.read_buf(&mut text).await? == 0 {
@@ -88,20 +89,20 @@ async fn answer(stream: &mut TcpStream) -> std::io::Result<String> {
     }
 }
 
-/// The latencies of another user's no-op while `goes_on`: on a connection that is kept, and on new
-/// ones. Every single one must succeed.
-fn latencies(bob: &Person<'_>, goes_on: &dyn Fn(usize) -> bool) -> Vec<Duration> {
+/// Measures another user's no-op calls while `is_running`, on a keep-alive connection and on new
+/// ones. All must succeed.
+fn latencies(bob: &User<'_>, is_running: &dyn Fn(usize) -> bool) -> Vec<Duration> {
     let mut kept = bob.connect(1);
     let mut took = Vec::new();
-    while goes_on(took.len()) {
-        let begun = Instant::now();
+    while is_running(took.len()) {
+        let started = Instant::now();
         let line = "POST /v1/functions/bob/echo/invoke";
         let (status, text) = match took.len() % 5 {
-            0 => Wire::new(bob.cluster, 1, &bob.token).ask(line, "", b"x"),
-            _ => kept.ask(line, "", b"x"),
+            0 => RawConnection::new(bob.cluster, 1, &bob.token).request(line, "", b"x"),
+            _ => kept.request(line, "", b"x"),
         };
-        assert_eq!((status, text.as_str()), (200, "x"), "bob is not touched by alice's clients");
-        took.push(begun.elapsed());
+        assert_eq!((status, text.as_str()), (200, "x"), "alice's clients should not affect bob");
+        took.push(started.elapsed());
     }
     took.sort();
     took
@@ -117,13 +118,13 @@ fn resident(cluster: &Processes) -> u64 {
 }
 
 #[test]
-fn one_users_clients_leave_the_others_their_latency_and_the_node_its_memory() {
+fn one_users_overload_leaves_latency_and_memory_bounded() {
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
     setrlimit(Resource::Nofile, raised).expect("the limit of open files is raised");
     let clients = number("FAASM_OVERLOAD_CLIENTS", 2_000);
     let seconds = number("FAASM_OVERLOAD_SECONDS", 6) as u64;
-    // As many as the node takes in all, so that alice alone could fill it.
+    // This is the node's total limit, so alice alone could exhaust it.
     let options = format!("[gateway]\nrequests = {clients}\nconnections = {clients}\n");
     let cluster = Processes::with_options(1, &options);
     let (alice, bob) = (cluster.add_user("alice", &[]), cluster.add_user("bob", &[]));
@@ -132,7 +133,7 @@ fn one_users_clients_leave_the_others_their_latency_and_the_node_its_memory() {
 
     let calm = |most: usize| latencies(&bob, &|count| count < most);
     let before = (p99(&calm(500)), resident(&cluster));
-    let crowd = Arc::new(Crowd {
+    let flood = Arc::new(Flood {
         address: cluster.base(1).trim_start_matches("http://").to_owned(),
         request: format!(
             "POST /v1/functions/alice/sleep/invoke?arg=2000 HTTP/1.1\r\nhost: n\r\nauthorization: \
@@ -140,7 +141,7 @@ fn one_users_clients_leave_the_others_their_latency_and_the_node_its_memory() {
             alice.token
         ),
         codes: Mutex::default(),
-        impolite: AtomicU64::new(0),
+        missing_retry_after: AtomicU64::new(0),
         over: AtomicBool::new(false),
     });
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -149,40 +150,43 @@ fn one_users_clients_leave_the_others_their_latency_and_the_node_its_memory() {
         .build()
         .expect("a runtime");
     for _ in 0..clients {
-        runtime.spawn(crowd.clone().client());
+        runtime.spawn(flood.clone().client());
     }
-    wait_for("alice is refused", PATIENCE, || crowd.codes.lock().unwrap().get(&429).copied());
-    // All of them come in one rush. Alice may keep half of the connections; this address, which is bob's,
-    // too, has three quarters.
+    wait_for("alice is rejected", WAIT_TIMEOUT, || flood.codes.lock().unwrap().get(&429).copied());
+    // All clients connect at once. Alice may hold half of the connections, and the address that she
+    // shares with bob three quarters.
     let admin = cluster.admin();
     let token = format!("Bearer {}", admin.token);
-    wait_for("those who are refused have gone", PATIENCE, || {
+    wait_for("the rejected clients have disconnected", WAIT_TIMEOUT, || {
         let headers = [("authorization", token.as_str())];
-        let text = cluster.try_ask_with(1, "GET /metrics", b"", &headers).ok()?.text();
+        let text = cluster.try_request_with(1, "GET /metrics", b"", &headers).ok()?.text();
         let open = text.lines().find_map(|line| line.strip_prefix("faasm_http_connections "));
         open?.parse().ok().filter(|open: &usize| *open < clients * 5 / 8)
     });
     let until = Instant::now() + Duration::from_secs(seconds);
     let took = latencies(&bob, &|_| Instant::now() < until);
     let during = (p99(&took), resident(&cluster));
-    // Hers alone: the gauge of living calls counts those of everybody.
+    // Only her calls, because the gauge counts those of all users.
     let share = clients / 5;
     let line = format!("GET /v1/calls?user=alice&limit={}", share + 1);
-    let listed: CallsView = admin.ask(1, &line, b"").json();
+    let listed: CallsView = admin.request(1, &line, b"").json();
     let live = listed.calls.len();
-    assert!((1..=share).contains(&live), "{live} calls of alice are alive, her share is {share}");
-    crowd.over.store(true, Ordering::Release);
+    assert!(
+        (1..=share).contains(&live),
+        "alice has {live} running calls, but her share is {share}"
+    );
+    flood.over.store(true, Ordering::Release);
     runtime.shutdown_timeout(Duration::from_secs(5));
-    // By itself: nothing is left of the crowd, and alice is served again.
-    wait_for("nothing of the crowd is left", PATIENCE, || {
-        let text = admin.ask(1, "GET /metrics", b"").text();
+    // The node recovers by itself, and serves alice again.
+    wait_for("the flood's resources are released", WAIT_TIMEOUT, || {
+        let text = admin.request(1, "GET /metrics", b"").text();
         let zero = |name: &str| text.lines().any(|line| line == format!("{name} 0"));
         (zero("faasm_instances") && zero("faasm_calls_live")).then_some(())
     });
     assert_eq!(alice.invoke(1, "sleep", "arg=1", b"").status, 200);
     let after = (p99(&calm(500)), resident(&cluster));
 
-    let codes = crowd.codes.lock().unwrap().clone();
+    let codes = flood.codes.lock().unwrap().clone();
     let count = |status: u16| codes.get(&status).copied().unwrap_or(0);
     println!(
         "{clients} clients: p99 of the other user before, during ({} calls), after: {:?}, {:?}, \
@@ -198,33 +202,38 @@ fn one_users_clients_leave_the_others_their_latency_and_the_node_its_memory() {
     );
     assert!(count(200) > 0 && count(429) > 0, "{codes:?}");
     assert_eq!(count(500) + count(502) + count(504), 0, "{codes:?}");
-    assert_eq!(crowd.impolite.load(Ordering::Acquire), 0, "a refusal says when to come again");
-    // The goal is 25 ms on an idle machine; here it is told from waiting for alice's clients, each
-    // of which takes two seconds.
+    assert_eq!(
+        flood.missing_retry_after.load(Ordering::Acquire),
+        0,
+        "every rejection should have Retry-After"
+    );
+    // The goal is 25 ms on an idle machine. This bound only detects queueing behind alice's calls,
+    // which take two seconds each.
     assert!(during.0 < Duration::from_millis(1_500), "p99 during the overload was {:?}", during.0);
     let per_client = (during.1.saturating_sub(before.1) << 10) / clients as u64;
-    assert!(per_client < 200, "{per_client} KiB a client");
+    assert!(per_client < 200, "{per_client} KiB per client");
     assert!(after.1 < before.1 + 64 + ((clients as u64 * 64) >> 10), "{} MiB are kept", after.1);
 }
 
-/// Bytes that alice's calls may hold, half of the node's, and an output that is a half of that.
+/// Alice's calls may hold half of the node's bytes, and one output is half of that.
 const HELD: u64 = 32 << 20;
 const OUTPUT: u64 = 16 << 20;
 
-/// Clients that hold what they can get, of each kind so many.
-struct Odd {
+/// Several kinds of client that hold on to resources.
+struct AbusiveClients {
     address: String,
     token: String,
     over: AtomicBool,
-    /// Requests of clients that had closed their half, which count as gone: answered, or ended.
+    /// Requests on half-closed connections, which count as disconnected and are either served or
+    /// aborted.
     halves: AtomicU64,
-    /// Heads that were too long, and were refused.
-    refused: AtomicU64,
-    /// Outputs that nobody reads: sent, and refused.
+    /// Request heads that were rejected as too large.
+    rejected: AtomicU64,
+    /// The numbers of unread outputs that were sent and rejected.
     unread: [AtomicU64; 2],
 }
 
-impl Odd {
+impl AbusiveClients {
     async fn begin(&self, text: String) -> std::io::Result<TcpStream> {
         let mut stream = TcpStream::connect(&self.address).await?;
         stream.write_all(text.as_bytes()).await?;
@@ -239,7 +248,7 @@ impl Odd {
         )
     }
 
-    /// Sends some, and then a byte now and then.
+    /// Sends a prefix, and then an occasional byte.
     async fn slow(self: Arc<Self>, begin: String) -> std::io::Result<()> {
         let mut stream = self.begin(begin).await?;
         while !self.over.load(Ordering::Acquire) {
@@ -249,7 +258,7 @@ impl Odd {
         Ok(())
     }
 
-    /// Sends headers without end.
+    /// Sends headers endlessly.
     async fn long_head(self: Arc<Self>) -> std::io::Result<()> {
         while !self.over.load(Ordering::Acquire) {
             let mut stream = self.begin("GET /healthz HTTP/1.1\r\n".to_owned()).await?;
@@ -260,28 +269,28 @@ impl Odd {
                     break;
                 }
             }
-            let head = answer(&mut stream).await;
+            let head = response(&mut stream).await;
             if sent.is_err() || head.is_ok_and(|head| head.starts_with("http/1.1 431")) {
-                self.refused.fetch_add(1, Ordering::AcqRel);
+                self.rejected.fetch_add(1, Ordering::AcqRel);
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
         Ok(())
     }
 
-    /// Closes its half behind a request.
+    /// Half-closes the connection after a request.
     async fn half_closed(self: Arc<Self>) -> std::io::Result<()> {
         while !self.over.load(Ordering::Acquire) {
             let line = "POST /v1/functions/alice/sleep/invoke?arg=50";
             let mut stream = self.begin(self.head(line, 0)).await?;
             stream.shutdown().await?;
-            let _ = answer(&mut stream).await;
+            let _ = response(&mut stream).await;
             self.halves.fetch_add(1, Ordering::AcqRel);
         }
         Ok(())
     }
 
-    /// Asks for a large output, and reads its first line only.
+    /// Requests a large output, and reads only the status line.
     async fn reads_nothing(self: Arc<Self>) -> std::io::Result<()> {
         let line = format!("POST /v1/functions/alice/big_output/invoke?arg={OUTPUT}");
         let mut stream = self.begin(self.head(&line, 0)).await?;
@@ -296,7 +305,7 @@ impl Odd {
 }
 
 #[test]
-fn clients_that_are_slow_or_never_read_hold_up_nobody_and_little_memory() {
+fn slow_and_stalled_clients_block_nobody_and_hold_little_memory() {
     let each = number("FAASM_ODD_CLIENTS", 4);
     let seconds = number("FAASM_OVERLOAD_SECONDS", 2) as u64;
     let options = format!("[calls]\nheld_bytes = {}\n", 2 * HELD);
@@ -308,12 +317,12 @@ fn clients_that_are_slow_or_never_read_hold_up_nobody_and_little_memory() {
     let large = || alice.invoke(1, "big_output", &format!("arg={OUTPUT}"), b"").status;
     assert_eq!(large(), 200);
     let before = resident(&cluster);
-    let odd = Arc::new(Odd {
+    let abusive = Arc::new(AbusiveClients {
         address: cluster.base(1).trim_start_matches("http://").to_owned(),
         token: alice.token.clone(),
         over: AtomicBool::new(false),
         halves: AtomicU64::new(0),
-        refused: AtomicU64::new(0),
+        rejected: AtomicU64::new(0),
         unread: [AtomicU64::new(0), AtomicU64::new(0)],
     });
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -321,44 +330,44 @@ fn clients_that_are_slow_or_never_read_hold_up_nobody_and_little_memory() {
         .enable_all()
         .build()
         .expect("a runtime");
-    let upload = odd.head("PUT /v1/functions/alice/never", 1 << 20);
+    let upload = abusive.head("PUT /v1/functions/alice/never", 1 << 20);
     for _ in 0..each {
-        runtime.spawn(odd.clone().slow("GET /healthz HTTP/1.1\r\nx: ".to_owned()));
-        runtime.spawn(odd.clone().slow(upload.clone()));
-        runtime.spawn(odd.clone().long_head());
-        runtime.spawn(odd.clone().half_closed());
-        runtime.spawn(odd.clone().reads_nothing());
+        runtime.spawn(abusive.clone().slow("GET /healthz HTTP/1.1\r\nx: ".to_owned()));
+        runtime.spawn(abusive.clone().slow(upload.clone()));
+        runtime.spawn(abusive.clone().long_head());
+        runtime.spawn(abusive.clone().half_closed());
+        runtime.spawn(abusive.clone().reads_nothing());
     }
-    let unread = |which: usize| odd.unread[which].load(Ordering::Acquire);
-    wait_for("all were answered that do not read", PATIENCE, || {
+    let unread = |which: usize| abusive.unread[which].load(Ordering::Acquire);
+    wait_for("all stalled readers have a response", WAIT_TIMEOUT, || {
         (unread(0) + unread(1) == each as u64).then_some(())
     });
     let until = Instant::now() + Duration::from_secs(seconds);
     let took = latencies(&bob, &|_| Instant::now() < until);
     let during = resident(&cluster);
-    odd.over.store(true, Ordering::Release);
+    abusive.over.store(true, Ordering::Release);
     runtime.shutdown_timeout(Duration::from_secs(5));
-    let refused = odd.refused.load(Ordering::Acquire);
-    let halves = odd.halves.load(Ordering::Acquire);
+    let rejected = abusive.rejected.load(Ordering::Acquire);
+    let halves = abusive.halves.load(Ordering::Acquire);
     println!(
         "{each} clients of each kind: p99 of the other user {:?} ({} calls); MiB resident {before}, \
-         {during}; {halves} half-closed over, {refused} long heads refused; unread: {} sent, \
-         {} refused",
+         {during}; {halves} half-closed over, {rejected} long heads rejected; unread: {} sent, \
+         {} rejected",
         p99(&took),
         took.len(),
         unread(0),
         unread(1)
     );
-    // Of few calls one may be slow for the machine's other work.
+    // In a small sample, one call may be slow because the machine is busy.
     let median = took[took.len() / 2];
     assert!(median < Duration::from_millis(500), "median of the other user {median:?}");
-    assert!(halves > 0 && refused > 0, "{halves} half-closed over, {refused} refused");
+    assert!(halves > 0 && rejected > 0, "{halves} half-closed over, {rejected} rejected");
     assert!(unread(0) > 0 && unread(0) <= HELD / OUTPUT, "{} outputs wait for readers", unread(0));
     let admin = cluster.admin();
-    wait_for("none of their calls is left", PATIENCE, || {
-        let text = admin.ask(1, "GET /metrics", b"").text();
+    wait_for("none of their calls is left", WAIT_TIMEOUT, || {
+        let text = admin.request(1, "GET /metrics", b"").text();
         text.lines().any(|line| line == "faasm_calls_live 0").then_some(())
     });
-    // What has been read, or given up, counts no more.
-    wait_for("a large output is sent again", PATIENCE, || (large() == 200).then_some(()));
+    // Outputs that were read or abandoned no longer count.
+    wait_for("a large output is sent again", WAIT_TIMEOUT, || (large() == 200).then_some(()));
 }

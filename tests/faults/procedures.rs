@@ -9,12 +9,12 @@ mod data;
 mod operator;
 mod writers;
 
+use faasm_harness::{isolated, seed, setting};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 
 use self::operator::{Operator, Procedure};
-use crate::common::harness::{isolated, seed, setting};
 
 /// Limits the traffic between all nodes together, which uses UDP, to 25 MB/s. The default queue
 /// would delay packets for longer than a session lasts.

@@ -1,17 +1,18 @@
-//! Certificates are replaced while a cluster works: new keys for all nodes, a new authority, and a
-//! node that was down meanwhile. No call is lost.
+//! Certificate rotation under load loses no call: new node keys, a new CA, and a node that was down
+//! meanwhile.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::common::processes::{PATIENCE, Processes, wait_for};
 use faasm::api::certs::CertsView;
 use faasm::net::CertificateAuthority;
+use faasm_testkit::processes::Processes;
+use faasm_testkit::wait::{StopOnDrop, WAIT_TIMEOUT, wait_for};
 use rustix::process::Signal;
 
 const NODES: usize = 3;
 
-/// Calls that go from node to node, one after the other, each with its answer.
+/// Makes remote calls in sequence, and checks each response.
 fn call(cluster: &Processes, client: usize, stop: &AtomicBool, right: &AtomicU64) {
     for turn in 0.. {
         if stop.load(Ordering::SeqCst) {
@@ -23,8 +24,8 @@ fn call(cluster: &Processes, client: usize, stop: &AtomicBool, right: &AtomicU64
         };
         // The third node is the one that is stopped.
         let line = format!("/v1/functions/alice/{function}/invoke?policy=spread&timeout=20s");
-        let answer = cluster.ask(client % 2 + 1, &format!("POST {line}"), input.as_bytes());
-        assert_eq!((answer.status, answer.text()), (200, input));
+        let response = cluster.request(client % 2 + 1, &format!("POST {line}"), input.as_bytes());
+        assert_eq!((response.status, response.text()), (200, input));
         right.fetch_add(1, Ordering::SeqCst);
     }
 }
@@ -46,11 +47,11 @@ fn keys(view: &CertsView) -> Vec<Vec<String>> {
 }
 
 #[test]
-fn certificates_and_the_authority_are_replaced_under_load_and_a_node_that_was_down_follows() {
+fn certificates_and_the_ca_rotate_under_load_and_a_stopped_node_catches_up() {
     let cluster = Processes::up(NODES);
     cluster.must_upload(1, "echo", "");
     cluster.must_upload(1, "sleep", "");
-    wait_for("the keys of all nodes are registered", PATIENCE, || {
+    wait_for("the keys of all nodes are registered", WAIT_TIMEOUT, || {
         keys(&certs(&cluster)).iter().all(|keys| keys.len() == 1).then_some(())
     });
     let (stop, right) = (AtomicBool::new(false), AtomicU64::new(0));
@@ -59,10 +60,10 @@ fn certificates_and_the_authority_are_replaced_under_load_and_a_node_that_was_do
         for client in 0..2 {
             scope.spawn(move || call(cluster, client, stop, right));
         }
-        let stopping = Stop(stop);
+        let stopping = StopOnDrop(stop);
         let more = || {
             let before = right.load(Ordering::SeqCst);
-            wait_for("20 more calls are right", PATIENCE, || {
+            wait_for("20 more calls have succeeded", WAIT_TIMEOUT, || {
                 (right.load(Ordering::SeqCst) >= before + 20).then_some(())
             });
         };
@@ -83,17 +84,17 @@ fn certificates_and_the_authority_are_replaced_under_load_and_a_node_that_was_do
         assert!(certs(cluster).replacing);
         more();
         cluster.restart();
-        wait_for("n3 has followed, and the authority before is not trusted", PATIENCE, || {
+        wait_for("n3 has caught up, and the old CA is no longer trusted", WAIT_TIMEOUT, || {
             let view = certs(cluster);
             let follows = view.nodes.iter().all(|node| node.generation == Some(3));
             (follows && !view.replacing && keys(&view).iter().all(|keys| keys.len() == 1))
                 .then_some(())
         });
         assert_ne!(faasm(cluster, &["cert", "ca"]), ca);
-        // Also that of n3, which was down: what founders keep of the authority is of the new one.
-        for folder in ["n1/certs", "n2/certs", "n3/certs", "ca"] {
-            let authority = CertificateAuthority::load(&cluster.dir().join(folder));
-            assert!(authority.is_ok(), "{folder}: {:?}", authority.err());
+        // Every founding node stores the new CA, including n3, which was down.
+        for directory in ["n1/certs", "n2/certs", "n3/certs", "ca"] {
+            let authority = CertificateAuthority::load(&cluster.dir().join(directory));
+            assert!(authority.is_ok(), "{directory}: {:?}", authority.err());
         }
         more();
         drop(stopping);
@@ -102,7 +103,7 @@ fn certificates_and_the_authority_are_replaced_under_load_and_a_node_that_was_do
 }
 
 #[test]
-fn clients_over_tls_follow_a_new_authority_or_are_told_and_old_join_tokens_are_void() {
+fn tls_clients_follow_a_ca_rotation_or_get_a_hint_and_old_join_tokens_are_invalid() {
     let cluster = Processes::with_options(1, "[gateway]\ntls = true\n");
     let join_token = faasm(&cluster, &["nodes", "token", "--uses", "2"]);
     let read = |name: &str| std::fs::read_to_string(cluster.dir().join(name)).expect("a file");
@@ -115,7 +116,7 @@ fn clients_over_tls_follow_a_new_authority_or_are_told_and_old_join_tokens_are_v
         let output = cluster.faasm(&[&who, args].concat());
         (output.status.success(), String::from_utf8_lossy(&output.stderr).into_owned())
     };
-    wait_for("the node's key is registered", PATIENCE, || {
+    wait_for("the node's key is registered", WAIT_TIMEOUT, || {
         (keys(&certs(&cluster))[0].len() == 1).then_some(())
     });
 
@@ -124,20 +125,20 @@ fn clients_over_tls_follow_a_new_authority_or_are_told_and_old_join_tokens_are_v
         text.contains("join tokens are no longer valid") && text.contains("faasm cert ca"),
         "{text}"
     );
-    // While the one before vouches for the new one, who only knows that one gets in.
+    // While the old CA cross-signs the new one, a client that trusts only the old one can connect.
     assert_eq!(elsewhere(&["nodes"]), (true, String::new()));
-    wait_for("the authority before is not trusted", PATIENCE, || {
+    wait_for("the old CA is no longer trusted", WAIT_TIMEOUT, || {
         (!certs(&cluster).replacing).then_some(())
     });
     faasm(&cluster, &["cert", "rotate"]);
     assert_ne!(read("ca/ca.pem"), before);
     assert_eq!(faasm(&cluster, &["cert", "ca"]).trim(), read("ca/ca.pem").trim());
-    CertificateAuthority::load(&cluster.dir().join("ca")).expect("its key");
+    CertificateAuthority::load(&cluster.dir().join("ca")).expect("the key");
     let (done, error) = elsewhere(&["nodes"]);
     let advice = error.contains("was replaced") && error.contains("certs/ca.pem");
     assert!(!done && advice && error.contains(old.to_str().expect("UTF-8")), "{error}");
 
-    // Over TLS the new node itself sees it; else the member says so.
+    // Over TLS, the new node detects this itself. Otherwise the member reports it.
     assert!(!faasm(&cluster, &["nodes", "token", "--list"]).contains("in "));
     let home = cluster.dir().with_extension("joiner");
     let joins = ["node", "--join", cluster.base(1), "--token", join_token.trim()];
@@ -148,14 +149,5 @@ fn clients_over_tls_follow_a_new_authority_or_are_told_and_old_join_tokens_are_v
     assert!(!output.status.success() && error.contains("invalidates all join tokens"), "{error}");
     for left in [old, home] {
         let _gone = std::fs::remove_file(&left).or_else(|_| std::fs::remove_dir_all(&left));
-    }
-}
-
-/// Ends the load, also when the test fails.
-struct Stop<'a>(&'a AtomicBool);
-
-impl Drop for Stop<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::SeqCst);
     }
 }

@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use faasm::api::calls::{CallsView, SchedulesView};
-
-use crate::common::processes::{PATIENCE, Processes, wait_for};
+use faasm_testkit::processes::Processes;
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 
 const SCHEDULES: usize = 20;
 
@@ -16,8 +16,8 @@ fn cluster_with_schedules() -> Processes {
     let cluster = Processes::up(3);
     cluster.must_upload(1, "echo", "");
     for name in 0..SCHEDULES {
-        let add = || (cluster.ask(1, &put(name), b"").status == 200).then_some(());
-        wait_for("the schedule to be added", PATIENCE, add);
+        let add = || (cluster.request(1, &put(name), b"").status == 200).then_some(());
+        wait_for("the schedule to be added", WAIT_TIMEOUT, add);
     }
     cluster
 }
@@ -32,17 +32,19 @@ fn no_schedule_is_lost_when_the_node_that_replaces_it_is_killed() {
             // The first one is too large for one record of the log.
             let input = vec![7; if name == 0 { 1_200_000 } else { 10 }];
             scope.spawn(move || {
-                let answers = (0..1_000).map_while(|_| cluster.try_ask(1, &put(name), &input).ok());
-                answers.for_each(|_| _ = replaced.fetch_add(1, Ordering::Relaxed));
+                let responses =
+                    (0..1_000).map_while(|_| cluster.try_request(1, &put(name), &input).ok());
+                responses.for_each(|_| _ = replaced.fetch_add(1, Ordering::Relaxed));
             });
         }
         let is_busy = || (replaced.load(Ordering::Relaxed) > 5 * SCHEDULES).then_some(());
-        wait_for("replacements", PATIENCE, is_busy);
+        wait_for("replacements", WAIT_TIMEOUT, is_busy);
         cluster.kill(1);
     });
     for name in 0..SCHEDULES {
-        let status = wait_for("the schedule's shard", PATIENCE, || {
-            let status = cluster.ask(2, &format!("DELETE /v1/schedules/alice/s{name}"), b"").status;
+        let status = wait_for("the schedule's shard", WAIT_TIMEOUT, || {
+            let status =
+                cluster.request(2, &format!("DELETE /v1/schedules/alice/s{name}"), b"").status;
             (status != 503).then_some(status)
         });
         assert_eq!(status, 200, "s{name} should still exist");
@@ -55,10 +57,10 @@ fn listings_are_complete_or_fail_after_a_node_is_killed() {
     (0..30).for_each(|_| drop(cluster.submit(1, "echo", "in=1h", b"")));
     cluster.kill(3);
     let listing = |line: &str| {
-        wait_for("a listing", PATIENCE, || {
-            let answer = cluster.ask(1, line, b"");
-            assert!(matches!(answer.status, 200 | 503), "{}", answer.text());
-            (answer.status == 200).then_some(answer)
+        wait_for("a listing", WAIT_TIMEOUT, || {
+            let response = cluster.request(1, line, b"");
+            assert!(matches!(response.status, 200 | 503), "{}", response.text());
+            (response.status == 200).then_some(response)
         })
     };
     std::thread::scope(|scope| {

@@ -1,5 +1,5 @@
-//! What the disks of nodes lose is made again from the others, and what a dead owner kept is served by
-//! another node soon: real processes, and a value in each of all shards.
+//! Lost or corrupt data is repaired from other replicas, and a dead primary fails over quickly. The
+//! tests use node processes, with a value in every shard.
 
 mod damage;
 mod full;
@@ -12,17 +12,17 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::common::processes::{PATIENCE, Processes, wait_for};
 use faasm::api::calls::ErrorBody;
 use faasm::wire::shards::{SHARDS, StateKey};
+use faasm_testkit::processes::Processes;
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 
-/// Another node answers for the keys of a dead one within this time, or within that when the dead
-/// one led Raft.
-const TAKEOVER: Duration = Duration::from_secs(5);
-const TAKEOVER_OF_LEADER: Duration = Duration::from_secs(8);
-/// Requests at the same time.
-const AT_ONCE: usize = 8;
-/// Bytes of a value: more than two chunks.
+/// The time limits for a failover, if the dead node was a follower or the Raft leader.
+const FAILOVER: Duration = Duration::from_secs(5);
+const LEADER_FAILOVER: Duration = Duration::from_secs(8);
+/// The number of concurrent requests.
+const CONCURRENCY: usize = 8;
+/// The size of a value, which exceeds two chunks.
 const LEN: usize = 10_000;
 
 /// A key in each shard.
@@ -46,11 +46,11 @@ fn bytes(key: &str, round: u8) -> Vec<u8> {
     key.bytes().chain([round]).cycle().take(LEN).collect()
 }
 
-/// Does something for each key, several at a time.
+/// Runs an action for each key, several at a time.
 fn each(keys: &[String], act: impl Fn(&str) + Sync) {
     let next = AtomicUsize::new(0);
     std::thread::scope(|scope| {
-        for _ in 0..AT_ONCE {
+        for _ in 0..CONCURRENCY {
             scope.spawn(|| {
                 while let Some(key) = keys.get(next.fetch_add(1, Ordering::Relaxed)) {
                     act(key);
@@ -63,31 +63,31 @@ fn each(keys: &[String], act: impl Fn(&str) + Sync) {
 fn put(cluster: &Processes, node: usize, keys: &[String], round: u8) {
     each(keys, |key| {
         let line = format!("PUT /v1/state/alice/{key}");
-        let answer = cluster.ask(node, &line, &bytes(key, round));
-        assert!(matches!(answer.status, 200 | 201), "n{node}, {key}: {}", answer.text());
+        let response = cluster.request(node, &line, &bytes(key, round));
+        assert!(matches!(response.status, 200 | 201), "n{node}, {key}: {}", response.text());
     });
 }
 
-/// Every value is read through the node, and is right.
+/// Reads and verifies every value through a node.
 fn check(cluster: &Processes, node: usize, keys: &[String], round: u8) {
     each(keys, |key| {
-        let answer = cluster.ask(node, &format!("GET /v1/state/alice/{key}"), b"");
-        assert_eq!(answer.status, 200, "n{node}, {key}: {}", answer.text());
-        assert!(answer.body == bytes(key, round), "n{node} gave other bytes for {key}");
+        let response = cluster.request(node, &format!("GET /v1/state/alice/{key}"), b"");
+        assert_eq!(response.status, 200, "n{node}, {key}: {}", response.text());
+        assert!(response.body == bytes(key, round), "n{node} returned wrong bytes for {key}");
     });
 }
 
 /// The shards, as a node knows them.
 fn shards(cluster: &Processes, node: usize) -> Vec<serde_json::Value> {
-    let answer = cluster.ask(node, "GET /v1/shards", b"");
-    assert_eq!(answer.status, 200, "{}", answer.text());
-    let view: serde_json::Value = answer.json();
+    let response = cluster.request(node, "GET /v1/shards", b"");
+    assert_eq!(response.status, 200, "{}", response.text());
+    let view: serde_json::Value = response.json();
     view["shards"].as_array().expect("a list").clone()
 }
 
-/// Waits until all copies of all shards are whole.
+/// Waits until all replicas of all shards are in sync.
 fn wait_in_sync(cluster: &Processes) {
-    wait_for("all copies are whole", PATIENCE, || {
+    wait_for("all replicas are in sync", WAIT_TIMEOUT, || {
         let shards = shards(cluster, 1);
         let whole =
             |shard: &serde_json::Value| shard["in_sync"].as_array().map(Vec::len) == Some(3);
@@ -95,7 +95,7 @@ fn wait_in_sync(cluster: &Processes) {
     });
 }
 
-/// The keys, one for each shard, of the shards that a node owns.
+/// One key for each shard whose primary is this node.
 fn owned(cluster: &Processes, node: usize, keys: &[String]) -> Vec<String> {
     let owner = format!("n{node}");
     let all = shards(cluster, node);
@@ -109,17 +109,17 @@ fn follower(cluster: &Processes) -> usize {
 }
 
 #[test]
-fn a_node_whose_copies_are_gone_makes_them_again_and_serves_nothing_empty() {
+fn a_node_rebuilds_lost_replicas_and_never_serves_empty_ones() {
     let cluster = Processes::up(3);
     let keys = keys();
     put(&cluster, 1, &keys, 1);
     cluster.kill(2);
-    std::fs::remove_dir_all(cluster.dir().join("n2/state")).expect("it is removed");
+    std::fs::remove_dir_all(cluster.dir().join("n2/state")).expect("the file should be removed");
     cluster.restart();
     (1..=3).for_each(|node| check(&cluster, node, &keys, 1));
     wait_in_sync(&cluster);
     values(&cluster, 2);
-    // What the others own must now be served from the copies of the node, or of the third.
+    // The shards of the others must now be served from this node's replicas or the third node's.
     cluster.kill(3);
     check(&cluster, 2, &keys, 1);
     put(&cluster, 2, &keys, 2);
@@ -141,14 +141,14 @@ fn a_cluster_that_is_killed_before_it_wrote_anything_has_owners_for_all_shards()
 fn flip(path: &Path, at: u64) {
     let file = std::fs::OpenOptions::new().read(true).write(true).open(path).expect("a file");
     let mut byte = [0];
-    file.read_exact_at(&mut byte, at).expect("it is that long");
-    file.write_all_at(&[byte[0] ^ 0x10], at).expect("it is written");
+    file.read_exact_at(&mut byte, at).expect("the file should be large enough");
+    file.write_all_at(&[byte[0] ^ 0x10], at).expect("the write should succeed");
 }
 
-/// The files below a folder of which the name is as wanted.
+/// The files under a directory whose names match.
 fn files(dir: &Path, wanted: &dyn Fn(&str) -> bool) -> Vec<PathBuf> {
     let mut found = Vec::new();
-    // A folder may be gone by now: that of a copy that is made again.
+    // The directory of a replica that is being rebuilt may have been removed.
     for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
         let path = entry.path();
         if path.is_dir() {
@@ -163,7 +163,7 @@ fn files(dir: &Path, wanted: &dyn Fn(&str) -> bool) -> Vec<PathBuf> {
 /// The files of all values on a node, once it has them.
 fn values(cluster: &Processes, node: usize) -> Vec<PathBuf> {
     let dir = cluster.dir().join(format!("n{node}/state/values"));
-    wait_for("the node has all values", PATIENCE, || {
+    wait_for("the node has all values", WAIT_TIMEOUT, || {
         let values = files(&dir, &|name| name.starts_with('v'));
         (values.len() >= usize::from(SHARDS)).then_some(values)
     })
@@ -175,15 +175,15 @@ fn damage_values(cluster: &Processes, node: usize) {
 }
 
 #[test]
-fn damaged_values_and_logs_are_found_and_healed_from_the_others() {
+fn corrupt_values_and_logs_are_detected_and_repaired_from_other_replicas() {
     let cluster = Processes::up(3);
     let keys = keys();
     put(&cluster, 1, &keys, 1);
-    // Of a node that runs: whatever it owns would be wrong.
+    // On a running node, every value of which it is the primary is now corrupt.
     damage_values(&cluster, 2);
     (1..=3).for_each(|node| check(&cluster, node, &keys, 1));
 
-    // Of one that is down: its values, and its log, half-way.
+    // On a stopped node, corrupt its values and the middle of its log.
     wait_in_sync(&cluster);
     put(&cluster, 1, &keys, 2);
     let node = follower(&cluster);
@@ -194,13 +194,13 @@ fn damaged_values_and_logs_are_found_and_healed_from_the_others() {
     });
     for log in logs {
         let bytes = std::fs::read(&log).expect("a log");
-        let end = bytes.iter().rposition(|byte| *byte != 0).expect("something is in it");
+        let end = bytes.iter().rposition(|byte| *byte != 0).expect("the file should not be empty");
         flip(&log, end as u64 / 2);
     }
     cluster.restart();
     (1..=3).for_each(|node| check(&cluster, node, &keys, 2));
     wait_in_sync(&cluster);
-    // Its copies are whole again: what it takes over is right, and lasts.
+    // Its replicas are repaired, so the shards that it takes over are correct and durable.
     let other = (1..=3).find(|other| *other != node && *other != cluster.leader(node));
     cluster.kill(other.expect("there are two others"));
     check(&cluster, node, &keys, 2);
@@ -208,9 +208,8 @@ fn damaged_values_and_logs_are_found_and_healed_from_the_others() {
     check(&cluster, node, &keys, 3);
 }
 
-/// Kills a node; how long it takes until each of the others answers for all keys that it owned, and
-/// takes writes.
-fn takeover(cluster: &Processes, victim: usize, round: u8) -> Duration {
+/// Kills a node, and measures the time until the others serve reads and writes of all its keys.
+fn failover(cluster: &Processes, victim: usize, round: u8) -> Duration {
     let keys = owned(cluster, victim, &keys());
     assert!(keys.len() > usize::from(SHARDS) / 5, "n{victim} owns only {}", keys.len());
     put(cluster, victim, &keys, round);
@@ -220,39 +219,42 @@ fn takeover(cluster: &Processes, victim: usize, round: u8) -> Duration {
     for node in (1..=3).filter(|node| *node != victim) {
         each(&keys, |key| {
             let get = format!("GET /v1/state/alice/{key}");
-            wait_for("another node answers", PATIENCE, || {
-                let answer = cluster.ask(node, &get, b"");
-                if answer.status != 200 {
-                    let code = answer.json::<ErrorBody>().error.code;
-                    assert_eq!(code, "FAASM_EUNAVAILABLE", "{}", answer.text());
+            wait_for("another node responds", WAIT_TIMEOUT, || {
+                let response = cluster.request(node, &get, b"");
+                if response.status != 200 {
+                    let code = response.json::<ErrorBody>().error.code;
+                    assert_eq!(code, "FAASM_EUNAVAILABLE", "{}", response.text());
                     return None;
                 }
-                assert!(answer.body == bytes(key, round), "n{node} gave other bytes for {key}");
+                assert!(
+                    response.body == bytes(key, round),
+                    "n{node} returned wrong bytes for {key}"
+                );
                 Some(())
             });
             put(cluster, node, &[key.to_owned()], round);
-            let mut longest = longest.lock().expect("nobody failed");
+            let mut longest = longest.lock().expect("no thread should have panicked");
             *longest = killed.elapsed().max(*longest);
         });
     }
-    longest.into_inner().expect("nobody failed")
+    longest.into_inner().expect("no thread should have panicked")
 }
 
 #[test]
-fn others_answer_for_a_dead_owner_in_time() {
+fn a_dead_primary_fails_over_in_time() {
     let cluster = Processes::up(3);
     wait_in_sync(&cluster);
-    let took = takeover(&cluster, follower(&cluster), 1);
+    let took = failover(&cluster, follower(&cluster), 1);
     println!("after a follower of Raft: {took:.2?}");
-    assert!(took <= TAKEOVER, "it took {took:?}");
+    assert!(took <= FAILOVER, "the failover took {took:?}");
     cluster.restart();
     wait_in_sync(&cluster);
     let leader = cluster.leader(1);
-    wait_for("the leader owns its share again", PATIENCE, || {
+    wait_for("the leader owns its share again", WAIT_TIMEOUT, || {
         let keys = owned(&cluster, leader, &keys());
         (keys.len() > usize::from(SHARDS) / 5).then_some(())
     });
-    let took = takeover(&cluster, leader, 2);
+    let took = failover(&cluster, leader, 2);
     println!("after the leader of Raft: {took:.2?}");
-    assert!(took <= TAKEOVER_OF_LEADER, "it took {took:?}");
+    assert!(took <= LEADER_FAILOVER, "the failover took {took:?}");
 }

@@ -1,6 +1,5 @@
-//! Storms of malformed frames, packets and requests at a real node: it does not stop, its memory
-//! does not grow, and it serves its users and its peers meanwhile. `FAASM_FRAMES=1000000` sends so
-//! many of each instead of a bounded number.
+//! Floods a node with malformed frames, packets and requests. It must keep serving users and peers
+//! without growing. `FAASM_FRAMES=1000000` overrides the number of each.
 
 mod frames;
 mod packets;
@@ -12,29 +11,31 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use crate::common::harness::announce_seed;
-use crate::common::processes::{PATIENCE, Processes, wait_for};
+use faasm_harness::announce_seed;
+use faasm_testkit::guests::guest_bytes;
+use faasm_testkit::processes::Processes;
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 use rustix::process::Signal;
 
-/// What may stay behind in a node after a storm, in KiB: caches of the allocator, and what a first
-/// storm of the same kind did not yet reach.
+/// The allowed memory growth during a storm, in KiB: allocator caches, and paths that the warm-up
+/// missed.
 const GROWTH: u64 = 48 << 10;
 
-/// How many to send: so many, or what `FAASM_FRAMES` says.
+/// The number of inputs, which `FAASM_FRAMES` overrides.
 fn many(usual: usize) -> usize {
     std::env::var("FAASM_FRAMES").ok().and_then(|text| text.parse().ok()).unwrap_or(usual)
 }
 
-/// Nodes 2 and 3 of a cluster of three, whose node 1 is gone and leaves its place to an intruder.
+/// Starts three nodes and takes node 1 down, so that the test can pose as it.
 fn two_of_three() -> Arc<Processes> {
-    // Records are kept, as many as are allowed: so few that a storm brings more.
+    // The limit on retained records is low enough for a storm to reach it.
     let cluster = Processes::with_options(3, "[calls]\nrecords = 500\n");
     cluster.must_upload(2, "echo", "");
     cluster.signal(1, Signal::KILL);
     for node in [2, 3] {
-        wait_for("the two have a leader and sessions", PATIENCE, || {
+        wait_for("the two have a leader and sessions", WAIT_TIMEOUT, || {
             let served =
-                cluster.try_ask(node, "POST /v1/functions/alice/echo/invoke", b"x").ok()?;
+                cluster.try_request(node, "POST /v1/functions/alice/echo/invoke", b"x").ok()?;
             let (status, ready) = cluster.ready(node)?;
             let led = ready.leader.is_some_and(|leader| leader != "n1");
             (served.status == 200 && status == 200 && led).then_some(())
@@ -43,7 +44,7 @@ fn two_of_three() -> Arc<Processes> {
     Arc::new(cluster)
 }
 
-/// Honest users of node 2, and of node 2 through node 3, until the storm is over.
+/// Legitimate clients of node 2, directly and through node 3, for the duration of the storm.
 struct Users {
     over: Arc<AtomicBool>,
     served: Arc<AtomicUsize>,
@@ -58,11 +59,11 @@ impl Users {
             let mut slowest = Duration::ZERO;
             while !ends.load(Ordering::SeqCst) {
                 for (node, query) in [(2, ""), (3, "node=2")] {
-                    let begun = Instant::now();
-                    let answer = cluster.invoke(node, "echo", query, b"hello");
-                    slowest = slowest.max(begun.elapsed());
-                    assert_eq!(answer.status, 200, "through n{node}: {}", answer.text());
-                    assert_eq!(answer.body, b"hello");
+                    let started = Instant::now();
+                    let response = cluster.invoke(node, "echo", query, b"hello");
+                    slowest = slowest.max(started.elapsed());
+                    assert_eq!(response.status, 200, "through n{node}: {}", response.text());
+                    assert_eq!(response.body, b"hello");
                     count.fetch_add(1, Ordering::SeqCst);
                 }
             }
@@ -71,15 +72,15 @@ impl Users {
         Self { over, served, thread }
     }
 
-    /// Ends them; how many calls were served.
+    /// Stops the clients, and returns the number of calls served.
     fn end(self) -> usize {
         self.over.store(true, Ordering::SeqCst);
-        self.thread.join().expect("an honest user was not served");
+        self.thread.join().expect("a legitimate user was not served");
         self.served.load(Ordering::SeqCst)
     }
 }
 
-/// Runs a storm: a first one, which fills caches, then the one that counts.
+/// Runs a warm-up storm that fills the caches, and then the measured one.
 fn storm(
     cluster: &Arc<Processes>,
     what: &str,
@@ -93,10 +94,10 @@ fn storm(
     run(warm, 1);
     settle(cluster);
     let before = cluster.resident(2);
-    let begun = Instant::now();
+    let started = Instant::now();
     announce_seed(2);
     run(count, 2);
-    let took = begun.elapsed();
+    let took = started.elapsed();
     let served = users.end();
     settle(cluster);
     let after = cluster.resident(2);
@@ -104,19 +105,19 @@ fn storm(
         "{what}: {count} in {took:?}; {before} KiB before, {after} after; {served} calls served"
     );
     assert!(served > 0, "nobody was served meanwhile");
-    assert_eq!(cluster.pid(2), pid, "the node was started again");
-    assert!(after < before + GROWTH, "it grew from {before} to {after} KiB");
+    assert_eq!(cluster.pid(2), pid, "the node has restarted");
+    assert!(after < before + GROWTH, "the node grew from {before} to {after} KiB");
     no_panic(cluster, 2);
     no_panic(cluster, 3);
 }
 
-/// Waits until the calls that a storm made have ended.
+/// Waits until the calls that a storm started have terminated.
 fn settle(cluster: &Processes) {
-    wait_for("the storm's calls have ended", PATIENCE * 4, || {
+    wait_for("the storm's calls have ended", WAIT_TIMEOUT * 4, || {
         let live = cluster.metric(2, "faasm_calls_live", "").unwrap_or(0.0);
         (live < 3.0).then_some(())
     });
-    // What was freed is given back by the tasks that end now.
+    // Tasks that are still exiting release their memory.
     std::thread::sleep(Duration::from_millis(500));
 }
 
@@ -139,14 +140,14 @@ fn no_panic(cluster: &Processes, node: usize) {
 }
 
 #[test]
-fn frames_of_a_peer_with_a_certificate() {
+fn a_node_survives_malformed_frames_from_a_peer() {
     let cluster = two_of_three();
     let count = many(20_000);
     storm(&cluster, "frames", count / 5, count, |count, seed| frames::send(&cluster, count, seed));
 }
 
 #[test]
-fn packets_of_programs_without_a_certificate() {
+fn a_node_survives_packets_from_unauthenticated_clients() {
     let cluster = two_of_three();
     let count = many(50_000);
     storm(&cluster, "packets", count / 5, count, |count, seed| {
@@ -155,7 +156,7 @@ fn packets_of_programs_without_a_certificate() {
 }
 
 #[test]
-fn requests_that_are_none() {
+fn a_node_survives_malformed_http_requests() {
     let cluster = two_of_three();
     let count = many(50_000) / 25;
     storm(&cluster, "requests", count / 5, count, |count, seed| {
@@ -166,15 +167,15 @@ fn requests_that_are_none() {
 /// Changes made while a peer claims newer terms.
 const CHANGES: usize = 60;
 
-/// A member that claims a newer term in all it says deposes no leader that the others follow.
+/// A member whose messages all claim a newer term cannot depose a leader that the others follow.
 #[test]
-fn newer_terms_of_a_peer_with_a_certificate() {
+fn a_peer_that_claims_newer_terms_does_not_depose_the_leader() {
     let cluster = two_of_three();
-    // To be deleted one by one: an upload would also wait for the copy that the peer never makes.
-    let wasm = std::fs::read(crate::common::guests::guest("echo")).expect("it was compiled");
+    // The changes are deletions, because an upload would wait for a replica on the fake peer.
+    let wasm = guest_bytes("echo");
     for number in 0..CHANGES {
         let put = format!("PUT /v1/functions/alice/f{number}");
-        assert_eq!(cluster.ask(2, &put, &wasm).status, 200);
+        assert_eq!(cluster.request(2, &put, &wasm).status, 200);
     }
     let term = || cluster.metric(3, "faasm_consensus_term", "");
     let (leader, began) = (cluster.leader(3), term());
@@ -185,8 +186,8 @@ fn newer_terms_of_a_peer_with_a_certificate() {
             let mut made = 0;
             while made < CHANGES && !over.load(Ordering::SeqCst) {
                 let delete = format!("DELETE /v1/functions/alice/f{made}");
-                let answer = cluster.ask(2 + made % 2, &delete, b"");
-                assert!(answer.status < 300, "{} {}", answer.status, answer.text());
+                let response = cluster.request(2 + made % 2, &delete, b"");
+                assert!(response.status < 300, "{} {}", response.status, response.text());
                 made += 1;
                 std::thread::sleep(Duration::from_millis(50));
             }
@@ -195,8 +196,8 @@ fn newer_terms_of_a_peer_with_a_certificate() {
     });
     let claims = terms::claim(&cluster, Duration::from_secs(3));
     over.store(true, Ordering::SeqCst);
-    let made = changes.join().expect("a change was refused");
+    let made = changes.join().expect("a change was rejected");
     println!("{claims} claims, {made} changes made meanwhile");
     assert!(claims > 50 && made > 5, "{claims} claims, {made} changes");
-    assert_eq!((cluster.leader(3), term()), (leader, began), "another term began");
+    assert_eq!((cluster.leader(3), term()), (leader, began), "the term has changed");
 }

@@ -3,7 +3,8 @@
 
 use std::process::Command;
 
-use crate::harness::require;
+use faasm_harness::require;
+
 use crate::toolchain::has_full_toolchain;
 
 const COMPARE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/guests/builds/compare");

@@ -2,28 +2,20 @@
 
 use std::collections::HashMap;
 use std::process::Command;
-use std::sync::{Arc, mpsc};
-use std::time::Duration;
+use std::sync::Arc;
 
-use crate::alone::{Alone, Source};
-use crate::guests::guest;
 use bytes::Bytes;
 use faasm::budget::ByteBudget;
-use faasm::config::FunctionOptions;
 use faasm::files::{FileTrees, TreeMount};
-use faasm::id::{BlobHash, CallId, FunctionKey, Name};
-use faasm::instance::{
-    CallControl, CallDescription, CallTask, FunctionSetup, Functions, TaskOutcome,
-};
-use faasm::memory::NodeMemory;
-use faasm::wire::calls::CallEntry;
-use faasm::wire::function::{FunctionEntry, FunctionLimits, FunctionSettings};
+use faasm::id::{CallId, Name};
+use faasm::instance::{CallDescription, TaskOutcome};
+use faasm::wire::function::FunctionSettings;
+use faasm_testkit::guests::guest_bytes;
+use faasm_testkit::instances::{InstancePool, main_call};
+use faasm_testkit::wait::LOCAL_TIMEOUT;
 use parking_lot::Mutex;
-use tokio::runtime::Runtime;
 
-const PATIENCE: Duration = Duration::from_secs(120);
-
-/// A tree of files for each user, in memory.
+/// An in-memory file tree for each user.
 #[derive(Default)]
 struct Trees(Mutex<HashMap<Name, Arc<TreeMount>>>);
 
@@ -41,29 +33,13 @@ impl FileTrees for Trees {
 }
 
 struct World {
-    functions: Functions,
-    source: Arc<Source>,
+    pool: InstancePool,
     trees: Arc<Trees>,
-    _control: Runtime,
-    _dir: tempfile::TempDir,
 }
 
 impl World {
     fn new() -> Self {
-        let control = Runtime::new().expect("a runtime");
-        let dir = tempfile::tempdir().expect("a folder");
-        let source = Arc::new(Source::default());
-        let options = FunctionOptions { workers: 2, instances: 16, ..FunctionOptions::default() };
-        let setup = FunctionSetup {
-            memory: NodeMemory::with_limit(16 << 30),
-            options,
-            dir: dir.path().to_owned(),
-            source: source.clone(),
-            control: control.handle().clone(),
-            imports: |_| Ok(()),
-        };
-        let functions = Functions::start(setup).expect("it starts");
-        Self { functions, source, trees: Arc::default(), _control: control, _dir: dir }
+        Self { pool: InstancePool::new(16), trees: Arc::default() }
     }
 
     fn run(
@@ -73,42 +49,16 @@ impl World {
         input: &'static [u8],
         settings: FunctionSettings,
     ) -> TaskOutcome {
-        let wasm = Bytes::from(std::fs::read(guest(module)).expect("the guest was compiled"));
-        let (wasm, size, bytes) = (BlobHash::of(&wasm), wasm.len() as u64, wasm);
-        self.source.blobs.lock().insert(wasm, bytes);
-        let entry = FunctionEntry {
-            wasm,
-            size,
-            version: 1,
-            uploaded_ms: 0,
-            limits: FunctionLimits::default(),
-            options: Default::default(),
-            settings: Arc::new(settings),
-            meta: Default::default(),
-        };
-        let (done, outcome) = mpsc::channel();
-        self.functions.run(CallTask {
-            call: Arc::new(CallDescription {
-                call: CallId::random(),
-                key: FunctionKey::new(user, "f").expect("a name"),
-                entry: Arc::new(entry),
-                start: CallEntry::Main,
-                args: args.iter().map(|arg| (*arg).to_owned()).collect(),
-                input: Bytes::from_static(input),
-            }),
-            control: CallControl::new(),
-            host: Arc::new(Alone),
-            state: None,
-            files: Some(self.trees.clone()),
-            job_tree: None,
-            rank: None,
-            span: tracing::Span::none(),
-            done: Box::new(move |outcome| drop(done.send(outcome))),
-        });
-        outcome.recv_timeout(PATIENCE).expect("the call ends")
+        let mut entry = self.pool.register(guest_bytes(module));
+        entry.settings = Arc::new(settings);
+        let call =
+            CallDescription { input: Bytes::from_static(input), ..main_call(user, entry, args) };
+        let (_control, outcome) =
+            self.pool.start(call, |task| task.files = Some(self.trees.clone()));
+        outcome.recv_timeout(LOCAL_TIMEOUT).expect("the call should complete")
     }
 
-    /// Runs what must end well; its output.
+    /// Runs a call that must return 0, and returns its output.
     #[track_caller]
     fn passes(&self, who: (&str, &str), args: &[&str], settings: &FunctionSettings) -> String {
         let outcome = self.run(who, args, b"typed\nmore\n", settings.clone());
@@ -119,14 +69,14 @@ impl World {
 }
 
 #[test]
-fn what_one_call_writes_others_of_the_same_user_read() {
+fn calls_of_the_same_user_share_files() {
     let (world, none) = (World::new(), FunctionSettings::default());
     let alice = ("alice", "files");
     world.passes(alice, &["write", "/b.txt", "first"], &none);
     world.passes(alice, &["append", "b.txt", " second"], &none);
     assert_eq!(world.passes(alice, &["read", "b.txt"], &none), "first second");
     assert!(world.run(("bob", "files"), &["read", "b.txt"], b"", none.clone()).result != Ok(0));
-    // Also what a call had not closed that ended by a trap; and nothing of its temporary files.
+    // Files that were open at a trap are kept. Temporary files are not.
     assert!(world.run(alice, &["trap", "late", "x"], b"", none.clone()).result.is_err());
     assert_eq!(world.passes(alice, &["read", "late"], &none), "x");
     world.passes(alice, &["write", "/tmp/own", "x"], &none);
@@ -134,7 +84,7 @@ fn what_one_call_writes_others_of_the_same_user_read() {
 }
 
 #[test]
-fn files_do_what_posix_says_in_whatever_folder_a_function_begins() {
+fn files_follow_posix_in_any_working_directory() {
     let world = World::new();
     world.passes(("alice", "files"), &[], &FunctionSettings::default());
     let there = FunctionSettings { directory: "data/run".into(), ..FunctionSettings::default() };
@@ -142,7 +92,7 @@ fn files_do_what_posix_says_in_whatever_folder_a_function_begins() {
 }
 
 #[test]
-fn programs_of_other_toolchains_find_what_the_specification_says() {
+fn wasi_calls_follow_the_specification() {
     let world = World::new();
     world.passes(("alice", "wasi"), &[], &FunctionSettings::default());
 }
@@ -157,8 +107,8 @@ fn a_function_has_its_environment_its_input_and_its_directory() {
         ..FunctionSettings::default()
     };
     let world = World::new();
-    let told = world.passes(("alice", "files"), &["environment"], &settings);
-    assert_eq!(told, "b c hidden alice /data/run typed\n");
+    let reported = world.passes(("alice", "files"), &["environment"], &settings);
+    assert_eq!(reported, "b c hidden alice /data/run typed\n");
     world.passes(("alice", "files"), &["write", "here", "1"], &settings);
     let none = FunctionSettings::default();
     assert_eq!(world.passes(("alice", "files"), &["read", "/data/run/here"], &none), "1");

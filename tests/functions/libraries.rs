@@ -7,20 +7,19 @@ use std::sync::OnceLock;
 
 use bytes::Bytes;
 use faasm::wire::bundle;
-
-use crate::ranks::Ranks;
+use faasm_testkit::ranks::Ranks;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
-/// What is made of `tests/guests/libraries`: a folder for each toolchain option.
-struct Made(tempfile::TempDir);
+/// A build directory for `tests/guests/libraries`, with one set of toolchain options.
+struct Build(tempfile::TempDir);
 
-impl Made {
+impl Build {
     fn new() -> Self {
         Self(tempfile::tempdir().unwrap())
     }
 
-    /// Compiles a source with these options, in the folder where the others are.
+    /// Compiles a source with these options in the build directory.
     fn with(self, source: &str, options: &[&str], into: &str) -> Self {
         let source = Path::new(ROOT).join("tests/guests/libraries").join(source);
         let output = Command::new(Path::new(ROOT).join("sdk/c/faasm-cc"))
@@ -45,8 +44,8 @@ impl Made {
     }
 }
 
-/// Runs a module of this folder with these files; its result and what it printed.
-fn run(made: &Made, program: &str, files: &[(&str, Vec<u8>)], args: &[&str]) -> (String, String) {
+/// Runs a built module with these files, and returns its result and output.
+fn run(made: &Build, program: &str, files: &[(&str, Vec<u8>)], args: &[&str]) -> (String, String) {
     let mut archive = bundle::MAGIC.to_vec();
     files.iter().for_each(|(path, content)| bundle::append(&mut archive, path, content));
     bundle::finish(&mut archive);
@@ -57,10 +56,10 @@ fn run(made: &Made, program: &str, files: &[(&str, Vec<u8>)], args: &[&str]) -> 
 }
 
 /// The libraries in C and the program that loads them.
-fn in_c() -> &'static Made {
-    static MADE: OnceLock<Made> = OnceLock::new();
-    MADE.get_or_init(|| {
-        Made::new()
+fn in_c() -> &'static Build {
+    static BUILD: OnceLock<Build> = OnceLock::new();
+    BUILD.get_or_init(|| {
+        Build::new()
             .with("plugin.c", &["-shared"], "libplugin.so")
             .with("needs.c", &["-shared", "-L.", "-lplugin"], "libneeds.so")
             .with("lacks.c", &["-shared"], "liblacks.so")
@@ -71,7 +70,7 @@ fn in_c() -> &'static Made {
 fn files() -> Vec<(&'static str, Vec<u8>)> {
     let made = in_c();
     let plugin = made.read("libplugin.so");
-    // One that says it needs 4 GiB, and one whose data is not within its memory.
+    // One library declares 4 GiB of memory, and another has data outside its memory.
     let large = wat::parse_str(
         r#"(module (@custom "dylink.0" (before first) "\01\08\ff\ff\ff\ff\0f\04\00\00")
         (import "env" "memory" (memory 1)))"#,
@@ -93,8 +92,8 @@ fn files() -> Vec<(&'static str, Vec<u8>)> {
     ]
 }
 
-/// By path, by LD_LIBRARY_PATH, counted, with what they need; functions and data both ways; what is wrong
-/// is said.
+/// Covers paths, LD_LIBRARY_PATH, reference counts, dependencies, symbols in both directions, and
+/// error messages.
 #[test]
 fn a_program_loads_libraries_as_on_a_workstation() {
     let (result, log) = run(in_c(), "program.wasm", &files(), &[]);
@@ -104,7 +103,7 @@ fn a_program_loads_libraries_as_on_a_workstation() {
 }
 
 #[test]
-fn a_missing_function_that_was_to_be_found_late_ends_the_call_and_is_named() {
+fn a_missing_lazily_bound_function_fails_the_call_and_is_named() {
     let (result, log) = run(in_c(), "program.wasm", &files(), &["late"]);
     assert!(result.contains("nobody_has_this"), "{result}\n{log}");
 }
@@ -115,7 +114,7 @@ fn classes_of_a_library_are_used_by_their_base() {
         if !options.is_empty() && !crate::toolchain::has_exceptions() {
             continue;
         }
-        let made = Made::new()
+        let made = Build::new()
             .with("shapes_plugin.cpp", &[options, &["-shared"]].concat(), "libshapes.so")
             .with("shapes.cpp", options, "shapes.wasm");
         let files = [("libshapes.so", made.read("libshapes.so"))];
@@ -127,9 +126,9 @@ fn classes_of_a_library_are_used_by_their_base() {
 
 /// Runs the `// build:` and `// symlink:` lines of a source in `compared`, the last of which builds
 /// `program`. Returns the directory and the paths of the libraries in it.
-fn build_compared(source: &str, compiler: &Path) -> (Made, Vec<String>) {
+fn build_compared(source: &str, compiler: &Path) -> (Build, Vec<String>) {
     let sources = Path::new(ROOT).join("tests/guests/libraries/compared");
-    let (made, mut libraries) = (Made::new(), Vec::new());
+    let (made, mut libraries) = (Build::new(), Vec::new());
     std::fs::copy(sources.join("startup.map"), made.path("startup.map")).unwrap();
     for line in std::fs::read_to_string(sources.join(source)).unwrap().lines() {
         match line.split(' ').collect::<Vec<_>>().as_slice() {

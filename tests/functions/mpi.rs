@@ -1,4 +1,4 @@
-//! Programs of MPI, on ranks that are all in one process: what the standard says, call by call.
+//! Checks each MPI function against the standard, with all ranks in the test process.
 
 mod coll;
 mod comm;

@@ -1,14 +1,14 @@
-//! The SDK: what faasm-cc makes, and what it refuses. Running the functions is for the tests of
-//! whole clusters.
+//! What faasm-cc builds and what it rejects. The cluster tests run the functions.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use crate::guests::guest;
-use crate::ranks::Ranks;
-use crate::toolchain::has_full_toolchain;
+use faasm_testkit::guests::{guest, guest_bytes};
+use faasm_testkit::ranks::Ranks;
 use wasmparser::{Parser, Payload, TypeRef};
+
+use crate::toolchain::has_full_toolchain;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
@@ -16,29 +16,29 @@ fn faasm_cc() -> Command {
     Command::new(Path::new(ROOT).join("sdk/c/faasm-cc"))
 }
 
-fn names_in(folder: &str) -> Vec<String> {
-    let entries = std::fs::read_dir(Path::new(ROOT).join(folder)).unwrap();
+fn names_in(directory: &str) -> Vec<String> {
+    let entries = std::fs::read_dir(Path::new(ROOT).join(directory)).unwrap();
     let paths = entries.map(|entry| entry.unwrap().path());
     let is_source = |p: &PathBuf| p.extension().is_some_and(|end| end == "c" || end == "cpp");
     paths.filter(is_source).map(|p| p.file_stem().unwrap().to_str().unwrap().to_owned()).collect()
 }
 
-/// The module of an import; what MPI offers counts as a module of its own.
-fn door_of(import: &wasmparser::Import<'_>) -> String {
+/// The module of an import. MPI functions count as a separate module.
+fn import_module(import: &wasmparser::Import<'_>) -> String {
     let mpi = ["MPI_", "PMPI_", "MPIX_", "PMPIX_"].iter().any(|it| import.name.starts_with(it));
     (if mpi && import.module == "env" { "mpi" } else { import.module }).to_owned()
 }
 
 /// The modules that a wasm file imports from, and the names that it exports.
-fn doors_of(wasm: &[u8]) -> (BTreeSet<String>, BTreeSet<String>) {
+fn imports_and_exports(wasm: &[u8]) -> (BTreeSet<String>, BTreeSet<String>) {
     let (mut imports, mut exports) = (BTreeSet::new(), BTreeSet::new());
     for payload in Parser::new(0).parse_all(wasm) {
         match payload.unwrap() {
             Payload::ImportSection(section) => {
-                // A program with threads imports its memory, which is nothing that the linker missed.
+                // A program with threads imports its memory, which is not an unresolved symbol.
                 let all = section.into_imports().map(Result::unwrap);
                 imports.extend(
-                    all.filter(|i| !matches!(i.ty, TypeRef::Memory(_))).map(|i| door_of(&i)),
+                    all.filter(|i| !matches!(i.ty, TypeRef::Memory(_))).map(|i| import_module(&i)),
                 );
             }
             Payload::ExportSection(section) => {
@@ -50,13 +50,13 @@ fn doors_of(wasm: &[u8]) -> (BTreeSet<String>, BTreeSet<String>) {
     (imports, exports)
 }
 
-/// Writes a source into a folder of its own and compiles it with these options.
+/// Writes a source to a new directory, and compiles it with these options.
 fn compile(name: &str, source: &str, options: &[&str]) -> (Output, tempfile::TempDir) {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join(name);
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join(name);
     std::fs::write(&path, source).unwrap();
-    let out = folder.path().join("out.wasm");
-    (faasm_cc().args(options).arg(path).arg("-o").arg(out).output().unwrap(), folder)
+    let out = directory.path().join("out.wasm");
+    (faasm_cc().args(options).arg(path).arg("-o").arg(out).output().unwrap(), directory)
 }
 
 fn text_of(output: &Output) -> String {
@@ -66,7 +66,7 @@ fn text_of(output: &Output) -> String {
 #[test]
 fn every_guest_and_example_has_the_exports_and_imports_that_the_runtime_expects() {
     for name in names_in("tests/guests").into_iter().chain(names_in("examples")) {
-        let (imports, exports) = doors_of(&std::fs::read(guest(&name)).unwrap());
+        let (imports, exports) = imports_and_exports(&guest_bytes(&name));
         for needed in [
             "_start",
             "memory",
@@ -85,7 +85,8 @@ fn every_guest_and_example_has_the_exports_and_imports_that_the_runtime_expects(
             let strange = name == "unknown_import" && module == "strange";
             assert!(known || strange, "{name} imports from {module}");
         }
-        // `env` is where names that nobody defines end up: only the existing interface may.
+        // Undefined symbols are imported from `env`, so only the existing interface may appear
+        // there.
         let old = name.starts_with("faasm_") || ["throws", "iostream", "pi"].contains(&&*name);
         assert!(old || !imports.contains("env"), "{name} uses something that is not defined");
     }
@@ -102,10 +103,10 @@ fn instance_of(path: &Path) -> (wasmtime::Store<()>, wasmtime::Instance) {
     (store, instance)
 }
 
-/// Memory that somebody else adds, before the first malloc of main and later, is not handed out by
-/// malloc. Fails when faasm-cc leaves out the constructor that claims the heap.
+/// malloc does not use memory that other code adds, before or after main's first allocation. This
+/// fails if faasm-cc omits the constructor that claims the heap.
 #[test]
-fn the_heap_leaves_alone_what_the_host_maps() {
+fn the_heap_does_not_use_memory_that_the_host_maps() {
     let (mut store, instance) = instance_of(&guest("heap"));
     let mut call = |name: &str| {
         let function = instance.get_func(&mut store, name).unwrap();
@@ -119,8 +120,8 @@ fn the_heap_leaves_alone_what_the_host_maps() {
 
 #[test]
 fn our_header_and_the_existing_ones_can_be_included_together() {
-    let folder = Path::new(ROOT).join("sdk/c/include/faasm");
-    let headers = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().file_name());
+    let directory = Path::new(ROOT).join("sdk/c/include/faasm");
+    let headers = std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().file_name());
     let mut includes: Vec<_> =
         headers.map(|h| format!("#include \"faasm/{}\"\n", h.to_str().unwrap())).collect();
     includes.push("#include <faasm.h>\n".to_owned());
@@ -130,25 +131,25 @@ fn our_header_and_the_existing_ones_can_be_included_together() {
     for source in [forwards, includes.concat()] {
         let source = source + "int main(void) { return await_call(0) + (int)faasmAwaitCall(0); }\n";
         for name in ["all.c", "all.cpp"] {
-            let (output, _folder) = compile(name, &source, &["-Wall", "-Wextra", "-Werror"]);
+            let (output, _directory) = compile(name, &source, &["-Wall", "-Wextra", "-Werror"]);
             assert!(output.status.success(), "{name}: {}", text_of(&output));
         }
     }
 }
 
-/// The host's own headers must not be found behind the libc's: what compiles would be wrong.
+/// The include path must not fall back to the host's headers, which would produce wrong code.
 #[test]
 fn a_header_that_the_libc_lacks_is_an_error() {
-    let (output, _folder) =
+    let (output, _directory) =
         compile("host.c", "#include <sys/epoll.h>\nint main(void) { return 0; }\n", &[]);
-    assert!(!output.status.success(), "a header of the host was taken");
+    assert!(!output.status.success(), "a header of the host was included");
     assert!(text_of(&output).contains("sys/epoll.h"), "{}", text_of(&output));
 }
 
 #[test]
-fn sources_objects_and_options_go_through() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = |name: &str| folder.path().join(name);
+fn sources_objects_and_options_are_forwarded() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name: &str| directory.path().join(name);
     std::fs::create_dir(path("include")).unwrap();
     std::fs::write(path("include/part.h"), "int part(int);\n").unwrap();
     std::fs::write(path("part.c"), "#include <part.h>\nint part(int x) { return x + N; }\n")
@@ -160,7 +161,7 @@ fn sources_objects_and_options_go_through() {
     )
     .unwrap();
     let run = |arguments: &[&str]| {
-        let output = faasm_cc().current_dir(folder.path()).args(arguments).output().unwrap();
+        let output = faasm_cc().current_dir(directory.path()).args(arguments).output().unwrap();
         assert!(output.status.success(), "{arguments:?}: {}", text_of(&output));
     };
     run(&["-c", "-O1", "-DN=3", "-Iinclude", "part.c", "-o", "part.o"]);
@@ -168,7 +169,7 @@ fn sources_objects_and_options_go_through() {
     run(&["-Iinclude", "-D", "N=4", "part.c", "main.cpp", "-o", "job.wasm"]);
     let size = |name: &str| std::fs::metadata(path(name)).unwrap().len();
     assert!(size("with-debug.wasm") > size("job.wasm"), "-g keeps nothing more");
-    let (_, exports) = doors_of(&std::fs::read(path("job.wasm")).unwrap());
+    let (_, exports) = imports_and_exports(&std::fs::read(path("job.wasm")).unwrap());
     assert!(exports.contains("part"));
 }
 
@@ -176,7 +177,7 @@ fn sources_objects_and_options_go_through() {
 fn without_a_toolchain_the_error_says_what_to_do() {
     let tools = tempfile::tempdir().unwrap();
     for tool in ["bash", "dirname", "readlink", "cat", "env"] {
-        let found = ["/usr/bin", "/bin"].map(|folder| Path::new(folder).join(tool));
+        let found = ["/usr/bin", "/bin"].map(|directory| Path::new(directory).join(tool));
         let found = found.iter().find(|path| path.exists()).unwrap();
         std::os::unix::fs::symlink(found, tools.path().join(tool)).unwrap();
     }
@@ -193,15 +194,15 @@ fn without_a_toolchain_the_error_says_what_to_do() {
     assert!(run(Some("/no/such/sdk")).contains("/no/such/sdk/bin/clang"));
 }
 
-/// Makefiles and configure scripts are written for a native mpicc: what only means something there
-/// is passed over, and what does not exist does not link.
+/// Makefiles and configure scripts assume a native mpicc. Options that apply only there are
+/// ignored, and missing functions fail to link.
 #[test]
-fn mpicc_has_the_habits_of_others() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = |name: &str| folder.path().join(name);
+fn mpicc_behaves_like_other_wrappers() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name: &str| directory.path().join(name);
     let mpicc = |arguments: &[&str]| {
         let mut command = Command::new(Path::new(ROOT).join("sdk/c/faasm-mpicc"));
-        command.current_dir(folder.path()).args(arguments).output().unwrap()
+        command.current_dir(directory.path()).args(arguments).output().unwrap()
     };
     let run = |arguments: &[&str]| {
         let output = mpicc(arguments);
@@ -227,7 +228,7 @@ fn mpicc_has_the_habits_of_others() {
     run(&["-fopenmp", "-Wall", "-Werror", "-c", "main.c"]);
     // The libc has a library of this name too, and main may be in one.
     let mut archive = Command::new("ar");
-    archive.current_dir(folder.path()).args(["rcs", "libutil.a", "part.o", "main.o"]);
+    archive.current_dir(directory.path()).args(["rcs", "libutil.a", "part.o", "main.o"]);
     assert!(archive.status().unwrap().success());
     run(&[
         "-static",
@@ -243,7 +244,7 @@ fn mpicc_has_the_habits_of_others() {
         "-o",
         "prog",
     ]);
-    let (imports, _) = doors_of(&std::fs::read(path("prog")).unwrap());
+    let (imports, _) = imports_and_exports(&std::fs::read(path("prog")).unwrap());
     assert!(!imports.contains("env"), "something was not found");
     std::fs::write(path("missing.c"), "char no_such_call(); int main(void) { no_such_call(); }\n")
         .unwrap();
@@ -254,20 +255,20 @@ fn mpicc_has_the_habits_of_others() {
     assert!(shown.trim().ends_with("sdk/c/faasm-cc"), "{shown}");
 }
 
-/// The toolchains that may be used: the newer one where it is, and Debian's.
+/// The available toolchains: the newer one if it is installed, and Debian's.
 const TOOLCHAINS: [&str; 2] = ["", "debian"];
 
-/// Makefiles name optimisations, warnings and processors that only gcc knows, also with `-Werror`.
-/// What would change a program's meaning is an error that names it.
+/// Makefiles use gcc's options for optimisation, warnings and processors, also with `-Werror`. An
+/// option that would change a program's meaning is rejected by name.
 #[test]
-fn options_that_only_gcc_knows_are_passed_over_unless_they_mean_something() {
+fn gcc_only_options_are_ignored_unless_they_change_semantics() {
     let source = "int main(void) { return 0; }\n";
-    let folder = tempfile::tempdir().unwrap();
-    std::fs::write(folder.path().join("main.c"), source).unwrap();
-    std::fs::write(folder.path().join("flags"), "-fopt-info-vec -mfpmath=sse\n").unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::write(directory.path().join("main.c"), source).unwrap();
+    std::fs::write(directory.path().join("flags"), "-fopt-info-vec -mfpmath=sse\n").unwrap();
     let run = |compiler: &str, toolchain: &str, options: &str| {
         let mut command = Command::new(Path::new(ROOT).join("sdk/c").join(compiler));
-        command.current_dir(folder.path()).env("FAASM_TOOLCHAIN", toolchain);
+        command.current_dir(directory.path()).env("FAASM_TOOLCHAIN", toolchain);
         command.args(options.split(' ')).args(["main.c", "-o", "main.wasm"]).output().unwrap()
     };
     let passed = [
@@ -298,12 +299,12 @@ fn options_that_only_gcc_knows_are_passed_over_unless_they_mean_something() {
     }
 }
 
-/// With `-fcommon`, what several files define without a value is one object: of the largest size, with the
-/// value that one of them may give it.
+/// With `-fcommon`, tentative definitions in several files become one object, with the largest size
+/// and any initializer.
 #[test]
-fn common_symbols_of_several_files_are_one() {
-    let folder = tempfile::tempdir().unwrap();
-    let write = |name: &str, text: &str| std::fs::write(folder.path().join(name), text).unwrap();
+fn common_symbols_of_several_files_are_merged() {
+    let directory = tempfile::tempdir().unwrap();
+    let write = |name: &str, text: &str| std::fs::write(directory.path().join(name), text).unwrap();
     write(
         "one.c",
         "int column[2], five, behind;\nint one(void) { return column[0] + five + behind; }\n",
@@ -319,7 +320,7 @@ fn common_symbols_of_several_files_are_one() {
     for toolchain in TOOLCHAINS {
         let run = |arguments: &[&str]| {
             let mut command = faasm_cc();
-            command.current_dir(folder.path()).env("FAASM_TOOLCHAIN", toolchain).args(arguments);
+            command.current_dir(directory.path()).env("FAASM_TOOLCHAIN", toolchain).args(arguments);
             command.output().unwrap()
         };
         let made = |arguments: &[&str]| {
@@ -331,7 +332,7 @@ fn common_symbols_of_several_files_are_one() {
         made(&["one.o", "main.o", "two.o", "-oparts.wasm"]);
         assert!(!run(&["main.c", "two.c", "one.c", "-o", "twice.wasm"]).status.success());
         for module in ["at-once.wasm", "parts.wasm"] {
-            let (mut store, instance) = instance_of(&folder.path().join(module));
+            let (mut store, instance) = instance_of(&directory.path().join(module));
             let mut call = |name| {
                 let function = instance.get_typed_func::<(), i32>(&mut store, name).unwrap();
                 function.call(&mut store, ()).unwrap()
@@ -341,12 +342,12 @@ fn common_symbols_of_several_files_are_one() {
     }
 }
 
-/// What glibc's headers bring beside what POSIX has in them.
+/// The declarations that glibc's headers add to those of POSIX.
 #[test]
-fn headers_bring_what_gnus_bring() {
-    let folder = tempfile::tempdir().unwrap();
+fn headers_declare_what_glibc_declares() {
+    let directory = tempfile::tempdir().unwrap();
     std::fs::write(
-        folder.path().join("names.c"),
+        directory.path().join("names.c"),
         "#include <stdlib.h>\n#include <string.h>\n\
          __int8_t small; __uint64_t large; __off_t place; __pid_t who;\n\
          int status(int it) { return WIFEXITED(it) ? WEXITSTATUS(it) : -1; }\n\
@@ -354,15 +355,15 @@ fn headers_bring_what_gnus_bring() {
          int main(void) { return status(0x300) == 3 && name() == 'b' ? 0 : 1; }\n",
     )
     .unwrap();
-    // A program's own goes before GNU's, as does that of POSIX.
+    // A program's own definition and the POSIX one take precedence over GNU's.
     std::fs::write(
-        folder.path().join("own.c"),
+        directory.path().join("own.c"),
         "#include <string.h>\nstatic char *basename(const char *it) { return (char *)it; }\n\
          int own(void) { return *basename(\"x/y\") == 'x'; }\n",
     )
     .unwrap();
     std::fs::write(
-        folder.path().join("posix.cpp"),
+        directory.path().join("posix.cpp"),
         "#include <string.h>\n#include <libgen.h>\n#include <stdint.h>\n#include <termios.h>\n\
          #include <algorithm>\n\
          int posix(char *it) { char *(*take)(char *) = basename; return *take(it) + *basename(it); }\n\
@@ -373,7 +374,7 @@ fn headers_bring_what_gnus_bring() {
     .unwrap();
     for toolchain in TOOLCHAINS {
         let mut command = faasm_cc();
-        command.current_dir(folder.path()).env("FAASM_TOOLCHAIN", toolchain);
+        command.current_dir(directory.path()).env("FAASM_TOOLCHAIN", toolchain);
         command.args([
             "-Wall",
             "-Wextra",
@@ -386,7 +387,7 @@ fn headers_bring_what_gnus_bring() {
         ]);
         let output = command.output().unwrap();
         assert!(output.status.success(), "{}", text_of(&output));
-        let (mut store, instance) = instance_of(&folder.path().join("out.wasm"));
+        let (mut store, instance) = instance_of(&directory.path().join("out.wasm"));
         let main = instance.get_func(&mut store, "name").unwrap();
         let main = main.typed::<(), i32>(&store).unwrap();
         assert_eq!(main.call(&mut store, ()).unwrap(), i32::from(b'b'));
@@ -396,8 +397,8 @@ fn headers_bring_what_gnus_bring() {
 /// The newer parts of the library, and those for threads, which a libc++ without threads lacks.
 #[test]
 fn programs_of_newer_cplusplus_compile_and_link() {
-    let folder = tempfile::tempdir().unwrap();
-    let out = folder.path().join("out.wasm");
+    let directory = tempfile::tempdir().unwrap();
+    let out = directory.path().join("out.wasm");
     let output = Command::new(Path::new(ROOT).join("sdk/c/faasm-mpicxx"))
         .args(["-std=c++20", "-Wall", "-Werror", "-o"])
         .arg(&out)
@@ -407,7 +408,7 @@ fn programs_of_newer_cplusplus_compile_and_link() {
     assert!(output.status.success(), "{}", text_of(&output));
 }
 
-/// Also without an option for exceptions, since the program catches. Debian's library cannot.
+/// No option is needed, because the program has a `catch`. Debian's library does not support this.
 #[test]
 fn all_that_the_cplusplus_library_throws_can_be_caught() {
     if has_full_toolchain() {
@@ -423,37 +424,37 @@ fn programs_find_what_other_compilers_and_libraries_have() {
     }
 }
 
-/// What fits a long of 64-bit machines and not ours is told, with what to do; what fits is not.
+/// A value that needs a 64-bit long causes a warning with a remedy. Other values do not.
 #[test]
-fn longs_that_are_too_short_are_warned_of() {
-    let said = |body: &str| {
+fn overflowing_longs_cause_a_warning() {
+    let message = |body: &str| {
         let source =
             "#include <stdint.h>\n#include <stdio.h>\n#include <time.h>\n#include <vector>\n";
         let source = format!("{source}void run(int64_t large, FILE *file, long it) {{ {body} }}\n");
-        let (output, _folder) = compile("longs.cpp", &source, &["-c", "-Wall", "-Werror"]);
+        let (output, _directory) = compile("longs.cpp", &source, &["-c", "-Wall", "-Werror"]);
         (output.status.success(), text_of(&output))
     };
     for body in ["it = large * 2;", "it = time(nullptr) * 1000;", "fread(&it, sizeof it, 1, file);"]
     {
-        let (compiles, text) = said(body);
+        let (compiles, text) = message(body);
         assert!(compiles && text.contains("a long has 4 bytes"), "{body}: {text}");
     }
-    let (_, text) = said("it = 5000000000;");
+    let (_, text) = message("it = 5000000000;");
     assert!(text.contains("a long has 4 bytes"), "{text}");
     let fits = "it = time(nullptr); it = std::vector<int>(large).size(); int n = large; \
                 printf(\"%ld %ld %d\", large, it, n); fwrite(&large, sizeof large, 1, file);";
-    assert_eq!(said(fits), (true, String::new()));
+    assert_eq!(message(fits), (true, String::new()));
 }
 
-/// What is there with one toolchain is there with the other: many machines have Debian's alone.
+/// Both toolchains provide the same features, because many machines have only Debian's.
 #[test]
-fn names_of_posix_link_with_debians_toolchain_too() {
-    let folder = tempfile::tempdir().unwrap();
+fn posix_functions_also_link_with_debians_toolchain() {
+    let directory = tempfile::tempdir().unwrap();
     let output = Command::new(Path::new(ROOT).join("sdk/c/faasm-mpicc"))
         .env("FAASM_TOOLCHAIN", "debian")
         .env_remove("WASI_SDK_PATH")
         .args(["-Wall", "-Wextra", "-Wno-unused-parameter", "-Werror", "-o"])
-        .arg(folder.path().join("out.wasm"))
+        .arg(directory.path().join("out.wasm"))
         .arg(Path::new(ROOT).join("tests/guests/mpi/port_names.c"))
         .output()
         .unwrap();

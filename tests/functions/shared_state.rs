@@ -1,108 +1,39 @@
 //! State as guests use it: real instances over a local tier, which has a global tier in memory.
 
 use std::sync::{Arc, mpsc};
-use std::time::{Duration, Instant};
 
-use crate::alone::{Alone, Source};
-use crate::guests::guest;
-use crate::memory::{Locks, Memory};
-use bytes::Bytes;
-use faasm::budget::ByteBudget;
-use faasm::config::FunctionOptions;
 use faasm::errno::Errno;
-use faasm::id::{BlobHash, CallId, FunctionKey, Name};
-use faasm::instance::{
-    CallControl, CallDescription, CallTask, FunctionSetup, Functions, TaskOutcome,
-    TerminationReason,
-};
-use faasm::memory::NodeMemory;
+use faasm::id::{CallId, Name};
+use faasm::instance::{CallControl, TaskOutcome, TerminationReason};
 use faasm::state::access::{
     MissingValue, PullScope, PushContent, StateHost, StateProvider, ValuePart, ValueWriteScope,
 };
-use faasm::state::local::{LocalTier, LocalTierSetup};
-use faasm::wire::calls::CallEntry;
-use faasm::wire::function::{FunctionEntry, FunctionLimits};
+use faasm::state::local::LocalTier;
 use faasm::wire::shards::StateKey;
-use tokio::runtime::Runtime;
-
-const PATIENCE: Duration = Duration::from_secs(60);
+use faasm_testkit::global_tier::Memory;
+use faasm_testkit::guests::guest_bytes;
+use faasm_testkit::instances::{InstancePool, main_call};
+use faasm_testkit::wait::{LOCAL_TIMEOUT, wait_until};
 
 /// One node.
 struct World {
-    functions: Functions,
-    source: Arc<Source>,
-    control: Runtime,
+    pool: InstancePool,
     memory: Arc<Memory>,
     local: LocalTier,
-    _dir: tempfile::TempDir,
 }
 
 impl World {
     fn new(instances: usize) -> Self {
-        let control = Runtime::new().expect("a runtime");
-        let dir = tempfile::tempdir().expect("a folder");
-        let source = Arc::new(Source::default());
-        let options = FunctionOptions { workers: 2, instances, ..FunctionOptions::default() };
-        let setup = FunctionSetup {
-            memory: NodeMemory::with_limit(16 << 30),
-            options,
-            dir: dir.path().to_owned(),
-            source: source.clone(),
-            control: control.handle().clone(),
-            imports: |_| Ok(()),
-        };
-        let functions = Functions::start(setup).expect("it starts");
-        let memory = Memory::new();
-        let local = LocalTier::new(LocalTierSetup {
-            global: memory.clone(),
-            locks: Arc::new(Locks::default()),
-            memory: ByteBudget::new(1 << 30),
-            user_memory: 1 << 30,
-            max_values: 1 << 16,
-            threads: 2,
-            timeout: Duration::from_secs(10),
-            runtime: control.handle().clone(),
-        });
-        Self { functions, source, control, memory, local, _dir: dir }
+        let (pool, memory) = (InstancePool::new(instances), Memory::new());
+        let local = pool.local_tier(memory.clone());
+        Self { pool, memory, local }
     }
 
     fn start(&self, user: &str, module: &str, args: &[&str]) -> Started {
-        let wasm = Bytes::from(std::fs::read(guest(module)).expect("the guest was compiled"));
-        let hash = BlobHash::of(&wasm);
-        let size = wasm.len() as u64;
-        self.source.blobs.lock().insert(hash, wasm);
-        let limits = FunctionLimits { log: 64 << 10, ..FunctionLimits::default() };
-        let options = Default::default();
-        let entry = FunctionEntry {
-            wasm: hash,
-            size,
-            version: 1,
-            uploaded_ms: 0,
-            limits,
-            options,
-            settings: Default::default(),
-            meta: Default::default(),
-        };
-        let (done, outcome) = mpsc::channel();
-        let control = CallControl::new();
-        self.functions.run(CallTask {
-            call: Arc::new(CallDescription {
-                call: CallId::random(),
-                key: FunctionKey::new(user, "f").expect("a name"),
-                entry: Arc::new(entry),
-                start: CallEntry::Main,
-                args: args.iter().map(|arg| (*arg).to_owned()).collect(),
-                input: Bytes::new(),
-            }),
-            control: control.clone(),
-            host: Arc::new(Alone),
-            state: Some(Arc::new(self.local.clone())),
-            files: None,
-            job_tree: None,
-            rank: None,
-            span: tracing::Span::none(),
-            done: Box::new(move |outcome| drop(done.send(outcome))),
-        });
+        let mut entry = self.pool.register(guest_bytes(module));
+        entry.limits.log = 64 << 10;
+        let (call, state) = (main_call(user, entry, args), Arc::new(self.local.clone()));
+        let (control, outcome) = self.pool.start(call, |task| task.state = Some(state));
         Started { control, outcome }
     }
 
@@ -124,7 +55,7 @@ struct Started {
 
 impl Started {
     fn wait(self) -> TaskOutcome {
-        self.outcome.recv_timeout(PATIENCE).expect("a call gave no outcome")
+        self.outcome.recv_timeout(LOCAL_TIMEOUT).expect("the call should complete")
     }
 
     #[track_caller]
@@ -139,16 +70,8 @@ fn key(name: &str) -> StateKey {
     StateKey { user: "tester".into(), key: name.into() }
 }
 
-fn wait_until(what: &str, reached: impl Fn() -> bool) {
-    let begun = Instant::now();
-    while !reached() {
-        assert!(begun.elapsed() < PATIENCE, "waited in vain: {what}");
-        std::thread::sleep(Duration::from_millis(1));
-    }
-}
-
 #[test]
-fn every_call_does_what_its_header_says() {
+fn every_state_function_behaves_as_documented() {
     let world = World::new(4);
     world.succeeds("state", &["values"]);
     world.succeeds("state", &["locks"]);
@@ -175,17 +98,17 @@ fn existing_functions_use_state_unchanged() {
 }
 
 #[test]
-fn what_one_instance_writes_another_reads_without_a_call() {
+fn instances_see_each_others_writes_without_a_host_call() {
     let world = World::new(4);
     let sides = ["a", "b"].map(|side| world.start("tester", "state", &["share", side]));
     sides.into_iter().for_each(Started::succeeds);
-    let asked = world.memory.asked.load(std::sync::atomic::Ordering::SeqCst);
-    assert!(asked <= 4, "{asked} requests went to the owner");
+    let requests = world.memory.requests.load(std::sync::atomic::Ordering::SeqCst);
+    assert!(requests <= 4, "{requests} requests went to the owner");
 }
 
 #[test]
-fn no_later_instance_sees_a_value_however_the_one_before_ended() {
-    // One place, so that each instance has the memory of the one before.
+fn a_reused_slot_never_exposes_a_value_to_the_next_instance() {
+    // The pool has one slot, so each instance reuses the memory of the previous one.
     let world = World::new(1);
     for how in ["end", "trap", "limit", "loop"] {
         let call = world.start("tester", "state", &["keep", how]);
@@ -201,17 +124,17 @@ fn no_later_instance_sees_a_value_however_the_one_before_ended() {
         assert_eq!(world.local.residency(&key("secret")).map(|(_, mapped)| mapped), Some(false));
         world.start("other", "state", &["peek"]).succeeds();
         world.memory.delete(&key("secret"));
-        world.control.block_on(world.host().delete("secret")).unwrap_err();
+        world.pool.control.block_on(world.host().delete("secret")).unwrap_err();
     }
 }
 
 #[test]
-fn a_pointer_to_a_deleted_value_outlives_what_fails_afterwards() {
+fn a_pointer_to_a_deleted_value_survives_later_failures() {
     let world = World::new(4);
     world.memory.put(&key("gone"), &[1; 100]);
     let call = world.start("tester", "state", &["deleted"]);
     let mapped = || world.local.residency(&key("gone")).is_some_and(|(_, mapped)| mapped);
-    wait_until("it is mapped", mapped);
+    wait_until("the value is mapped", mapped);
     world.memory.delete(&key("gone"));
     world.memory.put(&key("go"), b"on");
     assert_eq!(call.wait().result, Ok(0));
@@ -222,9 +145,9 @@ fn a_reader_survives_whatever_happens_to_its_value() {
     let world = World::new(4);
     world.memory.put(&key("changing"), &vec![1; 250_000]);
     let reader = world.start("tester", "state", &["reader"]);
-    wait_until("it has a pointer", || world.memory.bytes(&key("reading")).is_some());
+    wait_until("the guest has a pointer", || world.memory.bytes(&key("reading")).is_some());
     assert!(world.local.residency(&key("changing")).is_some_and(|(_, mapped)| mapped));
-    world.control.block_on(async {
+    world.pool.control.block_on(async {
         for round in 0..50 {
             let host = world.host();
             for len in [1, 300_000, 0, 70_000] {

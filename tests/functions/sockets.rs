@@ -1,45 +1,30 @@
-//! Sockets of functions, to servers that the tests themselves start on loopback.
+//! Functions that connect to servers, which the tests start on loopback.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream, UdpSocket};
 use std::sync::{Arc, LazyLock, mpsc};
-use std::time::Duration;
 
 use bytes::Bytes;
 use faasm::config::FunctionOptions;
 use faasm::errno::Errno;
-use faasm::id::{BlobHash, CallId, FunctionKey};
-use faasm::instance::{
-    CallControl, CallDescription, CallTask, FunctionSetup, Functions, TaskOutcome,
-    TerminationReason,
-};
-use faasm::memory::NodeMemory;
-use faasm::wire::calls::CallEntry;
-use faasm::wire::function::{FunctionEntry, FunctionLimits, FunctionSettings};
-use tokio::runtime::Runtime;
+use faasm::instance::{CallControl, TaskOutcome, TerminationReason};
+use faasm::wire::function::{FunctionEntry, FunctionSettings};
+use faasm_harness::isolated;
+use faasm_testkit::guests::guest_bytes;
+use faasm_testkit::instances::{InstancePool, main_call};
+use faasm_testkit::wait::LOCAL_TIMEOUT;
 
-use crate::alone::{Alone, Source};
-use crate::guests::guest;
-use crate::harness::isolated;
-
-const PATIENCE: Duration = Duration::from_secs(60);
-
-/// A node with one worker: a call that held it while it waits would stop all others.
+/// The node has one worker, so a call that held it while waiting would block all others.
 struct NetworkWorld {
-    functions: Functions,
-    wasm: BlobHash,
-    size: u64,
-    _control: Runtime,
-    _dir: tempfile::TempDir,
+    pool: InstancePool,
+    entry: FunctionEntry,
 }
 
-/// All tests share it, and so the compiled module.
+/// Shared by all tests, so that the module is compiled once.
 static WORLD: LazyLock<NetworkWorld> = LazyLock::new(NetworkWorld::new);
 
 impl NetworkWorld {
     fn new() -> Self {
-        let control = Runtime::new().expect("a runtime");
-        let dir = tempfile::tempdir().expect("a folder");
         let options = FunctionOptions {
             workers: 1,
             instances: 16,
@@ -47,24 +32,14 @@ impl NetworkWorld {
             sockets: 32,
             ..FunctionOptions::default()
         };
-        let source = Arc::new(Source::default());
-        let setup = FunctionSetup {
-            memory: NodeMemory::with_limit(16 << 30),
-            options,
-            dir: dir.path().to_owned(),
-            source: source.clone(),
-            control: control.handle().clone(),
-            imports: |_| Ok(()),
-        };
-        let functions = Functions::start(setup).expect("it starts");
-        let bytes = Bytes::from(std::fs::read(guest("sockets")).expect("the guest was compiled"));
-        let (wasm, size) = (BlobHash::of(&bytes), bytes.len() as u64);
-        source.blobs.lock().insert(wasm, bytes.clone());
-        control.block_on(functions.compile(wasm, bytes)).expect("a module");
-        Self { functions, wasm, size, _control: control, _dir: dir }
+        let pool = InstancePool::with_setup(|setup| setup.options = options);
+        let wasm = Bytes::from(guest_bytes("sockets"));
+        let entry = pool.register(wasm.clone());
+        pool.control.block_on(pool.functions.compile(entry.wasm, wasm)).expect("a module");
+        Self { pool, entry }
     }
 
-    /// Begins a part of `sockets.c` as a function with these rules.
+    /// Starts a scenario of `sockets.c` with these network rules.
     fn start(
         &self,
         rules: &[&str],
@@ -72,44 +47,15 @@ impl NetworkWorld {
     ) -> (Arc<CallControl>, mpsc::Receiver<TaskOutcome>) {
         let network = rules.iter().map(|rule| (*rule).to_owned()).collect();
         let settings = FunctionSettings { network, ..FunctionSettings::default() };
-        let entry = FunctionEntry {
-            wasm: self.wasm,
-            size: self.size,
-            version: 1,
-            uploaded_ms: 0,
-            limits: FunctionLimits::default(),
-            options: Default::default(),
-            settings: Arc::new(settings),
-            meta: Default::default(),
-        };
-        let (done, outcome) = mpsc::channel();
-        let control = CallControl::new();
-        self.functions.run(CallTask {
-            call: Arc::new(CallDescription {
-                call: CallId::random(),
-                key: FunctionKey::new("alice", "f").expect("a name"),
-                entry: Arc::new(entry),
-                start: CallEntry::Main,
-                args: args.iter().map(|arg| (*arg).to_owned()).collect(),
-                input: Bytes::new(),
-            }),
-            control: control.clone(),
-            host: Arc::new(Alone),
-            state: None,
-            files: None,
-            job_tree: None,
-            rank: None,
-            span: tracing::Span::none(),
-            done: Box::new(move |outcome| drop(done.send(outcome))),
-        });
-        (control, outcome)
+        let entry = FunctionEntry { settings: Arc::new(settings), ..self.entry.clone() };
+        self.pool.start(main_call("alice", entry, args), |_| {})
     }
 
-    /// Runs one, which must succeed; its log.
+    /// Runs a scenario that must succeed, and returns its log.
     #[track_caller]
     fn succeeds(&self, rules: &[&str], args: &[&str]) -> String {
         let (_, outcome) = self.start(rules, args);
-        let outcome = outcome.recv_timeout(PATIENCE).expect("a call gave no outcome");
+        let outcome = outcome.recv_timeout(LOCAL_TIMEOUT).expect("the call should complete");
         let log = String::from_utf8_lossy(&outcome.log).into_owned();
         assert_eq!(outcome.result, Ok(0), "{args:?}: {log}");
         log
@@ -125,7 +71,7 @@ fn send_back(mut client: TcpStream) {
     }
 }
 
-/// Sends back what comes over TCP or UDP, until the test's process ends; on which port.
+/// Starts a TCP and UDP echo server for the rest of the test process, and returns its port.
 fn echo_server() -> u16 {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
     let port = listener.local_addr().expect("an address").port();
@@ -158,7 +104,7 @@ fn programs_use_sockets_as_on_a_workstation() {
 }
 
 #[test]
-fn what_was_not_allowed_is_refused_and_the_log_says_what_would_allow_it() {
+fn a_denied_connection_is_logged_with_the_rule_that_would_allow_it() {
     let port = echo_server();
     let elsewhere = format!("127.0.0.1:{}", port ^ 1);
     for rules in [&[][..], &["localhost:*"], &[&elsewhere]] {
@@ -166,7 +112,7 @@ fn what_was_not_allowed_is_refused_and_the_log_says_what_would_allow_it() {
         assert!(log.contains(&format!(" --net 127.0.0.1:{port}`")), "{log}");
         assert!(log.contains("--net secret.invalid:PORT"), "{log}");
     }
-    // The function names it, and its user may not.
+    // The function's rules allow the address, but its user's do not.
     let rule = format!("127.0.0.2:{port}");
     let log = WORLD.succeeds(&[&rule], &["refused", &port.to_string(), "127.0.0.2"]);
     assert!(log.contains(&format!("`faasm user set alice --net {rule}`")), "{log}");
@@ -202,25 +148,25 @@ fn a_call_that_waits_holds_no_thread_and_can_be_cancelled() {
     let ((_, first), (_, second)) = (start(), start());
     let mut clients = [(); 2].map(|()| listener.accept().expect("a client").0);
     let mut bytes = [0; 64];
-    // Both have sent and wait for an answer, which comes only now.
+    // Both calls have sent their data, and get a response only now.
     clients.iter_mut().for_each(|client| client.read_exact(&mut bytes).expect("64 bytes"));
     clients.iter_mut().for_each(|client| client.write_all(&bytes).expect("sent"));
     for outcome in [first, second] {
-        assert_eq!(outcome.recv_timeout(PATIENCE).expect("an outcome").result, Ok(0));
+        assert_eq!(outcome.recv_timeout(LOCAL_TIMEOUT).expect("an outcome").result, Ok(0));
     }
 
     let (control, outcome) = start();
     let mut client = listener.accept().expect("a client").0;
     client.read_exact(&mut bytes).expect("64 bytes");
     control.terminate(TerminationReason::Cancelled);
-    let outcome = outcome.recv_timeout(PATIENCE).expect("an outcome");
+    let outcome = outcome.recv_timeout(LOCAL_TIMEOUT).expect("an outcome");
     assert_eq!(outcome.result.map_err(|error| error.code), Err(Errno::Cancelled));
-    assert_eq!(client.read(&mut bytes).expect("an end"), 0, "its sockets are closed");
+    assert_eq!(client.read(&mut bytes).expect("an end"), 0, "the call's sockets are closed");
 }
 
 #[test]
 fn a_user_has_a_share_of_the_sockets() {
-    // More than once: those of a call that ended are free again.
+    // Repeated, to check that a completed call releases its sockets.
     for _ in 0..3 {
         WORLD.succeeds(&[], &["many", "16"]);
     }

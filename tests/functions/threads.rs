@@ -1,4 +1,4 @@
-//! Threads: what the node does for them, and programs that use them.
+//! The node's support for threads, and programs that use them.
 
 mod host;
 mod host_node;

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::harness::require;
+use faasm_harness::require;
 
 const REMEDY: &str = "run `faasm setup --toolchain clang-22`";
 

@@ -1,4 +1,4 @@
-//! Valid inputs, made of real messages, of which malformed ones are made.
+//! Valid inputs, built from real messages, which the mutator starts from.
 
 use faasm::blobs::fuzzing as files;
 use faasm::consensus::fuzzing as consensus;
@@ -47,14 +47,14 @@ const RUMOR: LoadRumor = LoadRumor {
     accepting: true,
     tags: [1, 2, 0, 0],
 };
-const ROOM: CapacityReport =
+const CAPACITY: CapacityReport =
     CapacityReport { free_run_permits: 4, free_instance_permits: 100, running: 1, live: 2 };
 
 fn bytes<T: WireEncode>(message: &T) -> Vec<u8> {
     encode(message).to_vec()
 }
 
-/// A start with an input of so many bytes.
+/// A start message with an input of this size.
 pub fn start(input_len: u64) -> StartCall {
     StartCall {
         call: CALL,
@@ -85,7 +85,7 @@ pub fn start(input_len: u64) -> StartCall {
     }
 }
 
-fn seat() -> RankAssignment {
+fn assignment() -> RankAssignment {
     RankAssignment::new(CALL, 1, 2, vec![NODE; 4])
 }
 
@@ -94,7 +94,7 @@ fn reserve() -> ReserveRanks {
     ReserveRanks { ticket: 17, user, name, ranks: 4, instances: 100 }
 }
 
-/// The end of a call, its output inline.
+/// The outcome of a call, with inline output.
 pub fn done(output: u64) -> CallDone {
     let work =
         vec![
@@ -115,7 +115,7 @@ pub fn done(output: u64) -> CallDone {
         times: TIMES,
         work,
         clock: 100,
-        capacity: ROOM,
+        capacity: CAPACITY,
         rank: Some(rank_end()),
         children: None,
     }
@@ -264,7 +264,7 @@ pub fn proposals() -> Vec<LogProposal> {
     (1..).zip(commands).map(propose).collect()
 }
 
-/// The heads of messages; the place is the kind that `message` takes.
+/// Message headers, indexed by the kind that `message` takes.
 pub fn heads() -> [Vec<Vec<u8>>; 14] {
     let session = SessionId { node: NODE, incarnation: Incarnation(1), opened: 3 };
     let renewal = RenewalRequest { session, number: 4, applied: 20 };
@@ -279,12 +279,12 @@ pub fn heads() -> [Vec<Vec<u8>>; 14] {
         vec![bytes(&ConsensusRequest::WaitApplied { index: 5, wait_ms: 10 })],
         vec![
             bytes(&CallMessage::Start(start(4))),
-            bytes(&CallMessage::Accepted(CALL, Attempt(0), ROOM)),
+            bytes(&CallMessage::Accepted(CALL, Attempt(0), CAPACITY)),
             bytes(&CallMessage::Rejected(
                 CALL,
                 Attempt(0),
                 CallError::new(Errno::Full, "the node has no slot free"),
-                ROOM,
+                CAPACITY,
             )),
             bytes(&CallMessage::Done(done(4))),
             bytes(&CallMessage::Cancel(CALL, Attempt(0))),
@@ -293,7 +293,7 @@ pub fn heads() -> [Vec<Vec<u8>>; 14] {
             bytes(&CallMessage::StoreRecord(Box::new(record()))),
             bytes(&CallMessage::WaitsForLock(CALL)),
             bytes(&CallMessage::Start(StartCall {
-                rank_assignment: Some((seat(), 17)),
+                rank_assignment: Some((assignment(), 17)),
                 ..start(4)
             })),
             bytes(&CallMessage::Job(CALL, JobMessage::Printed(3))),
@@ -330,7 +330,12 @@ pub fn heads() -> [Vec<Vec<u8>>; 14] {
         vec![bytes(&HaveBlobs(hashes.clone()))],
         vec![bytes(&MissingBlobs(hashes))],
         vec![bytes(&LoadReport {
-            own: NodeLoad { seq: 5, capacity: ROOM, modules: vec![1, 2, 3], ..NodeLoad::default() },
+            own: NodeLoad {
+                seq: 5,
+                capacity: CAPACITY,
+                modules: vec![1, 2, 3],
+                ..NodeLoad::default()
+            },
             rumors: vec![RUMOR],
         })],
         vec![bytes(&ConsensusResponse::Applied(9))],
@@ -400,7 +405,7 @@ pub fn hellos() -> Vec<Vec<u8>> {
 
 /// For the target `certificate`.
 pub fn certificates() -> Vec<Vec<u8>> {
-    let authority = CertificateAuthority::create(ClusterId(77)).expect("an authority");
+    let authority = CertificateAuthority::create(ClusterId(77)).expect("a CA");
     let addrs = ["127.0.0.1".parse().expect("an address")];
     let node = authority.issue(NODE, &addrs).expect("a certificate");
     let der = CertificateDer::from_pem_slice(node.cert_pem.as_bytes());
@@ -421,7 +426,7 @@ pub fn options_files() -> Vec<Vec<u8>> {
 
 /// For the target `identity_file`.
 pub fn identity_files() -> Vec<Vec<u8>> {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let made = faasm::consensus::membership::identity::next_incarnation(
         dir.path(),
         NodeId(1),
@@ -443,10 +448,10 @@ pub fn images() -> Vec<Vec<u8>> {
 
 /// For the target `snapshot_file`.
 pub fn snapshot_files() -> Vec<Vec<u8>> {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     consensus::write_snapshot_file(dir.path(), &images()[0]).expect("a file");
-    let file = std::fs::read_dir(dir.path()).expect("the folder").flatten().next();
-    vec![std::fs::read(file.expect("the file").path()).expect("its bytes")]
+    let file = std::fs::read_dir(dir.path()).expect("the directory").flatten().next();
+    vec![std::fs::read(file.expect("the file").path()).expect("the content")]
 }
 
 /// For the target `blob_file`.
@@ -473,7 +478,7 @@ pub fn connections() -> Vec<Vec<u8>> {
     texts.iter().map(|text| text.as_bytes().to_vec()).collect()
 }
 
-/// For the target `module`: small ones that use most of what a module may have.
+/// For the target `module`: small modules that use most WebAssembly features.
 pub fn modules() -> Vec<Vec<u8>> {
     let texts = [
         r#"(module (memory (export "memory") 1) (func (export "_start")))"#,
@@ -503,8 +508,8 @@ pub fn modules() -> Vec<Vec<u8>> {
     texts.iter().map(|text| wat::parse_str(text).expect("a module")).collect()
 }
 
-/// A program that loads its input as a library, and calls what has to be called first. It ends with 1 if
-/// the library is refused, and with 2 if it cannot be bound.
+/// A program that loads its input as a library and runs its initializers. It returns 1 if the
+/// library is rejected, and 2 if it cannot be bound.
 pub fn loader() -> Vec<u8> {
     let text = r#"(module
     (import "faasm" "input_size" (func $size (result i32)))
@@ -532,7 +537,7 @@ pub fn loader() -> Vec<u8> {
     wat::parse_str(text).expect("a module")
 }
 
-/// Libraries, with what the linker puts into one.
+/// Libraries with the sections that the linker emits.
 pub fn libraries() -> Vec<Vec<u8>> {
     let texts = [
         r#"(module
@@ -563,7 +568,7 @@ pub fn libraries() -> Vec<Vec<u8>> {
     texts.iter().map(|text| wat::parse_str(text).expect("a library")).collect()
 }
 
-/// For the target `raft`: what a member is sent, with ticks between.
+/// For the target `raft`: messages to a member, interleaved with ticks.
 pub fn raft() -> Vec<Vec<u8>> {
     let message = |kind: u8, bytes: &[u8]| {
         let len = u16::try_from(bytes.len()).expect("short").to_le_bytes();

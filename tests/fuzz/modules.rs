@@ -1,5 +1,4 @@
-//! Modules: bytes are checked, compiled and, if they are one, run for a moment, in a running
-//! component with a pool of a few instances.
+//! Validates and compiles bytes as a module, and runs it briefly in a small instance pool.
 
 use std::sync::{Arc, LazyLock, mpsc};
 use std::time::Duration;
@@ -21,17 +20,17 @@ use tokio::runtime::Runtime;
 
 /// How long a module may run.
 pub const RUN: Duration = Duration::from_millis(20);
-/// How long it may take to end when it is told to.
-pub const PATIENCE: Duration = Duration::from_secs(20);
+/// How long a valid or a cancelled call may take to terminate.
+pub const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// What happens here goes nowhere.
-struct Nothing;
+/// A module source and call host that do nothing.
+struct NullHost;
 
-fn alone<T: Send + 'static>() -> BoxFuture<'static, Result<T, Errno>> {
+fn invalid<T: Send + 'static>() -> BoxFuture<'static, Result<T, Errno>> {
     Box::pin(std::future::ready(Err(Errno::Inval)))
 }
 
-impl ModuleSource for Nothing {
+impl ModuleSource for NullHost {
     fn fetch_blob(&self, hash: BlobHash) -> BoxFuture<'static, Result<Bytes, String>> {
         Box::pin(std::future::ready(Err(format!("there is no blob {hash}"))))
     }
@@ -43,21 +42,21 @@ impl ModuleSource for Nothing {
     fn record_artifact(self: Arc<Self>, _: BlobHash, _: u64, _: Bytes) {}
 }
 
-impl CallHost for Nothing {
+impl CallHost for NullHost {
     fn chain(&self, _: ChainTarget<'_>, _: Bytes) -> BoxFuture<'_, Result<u32, CallError>> {
         Box::pin(std::future::ready(Err(CallError::new(Errno::Full, "nothing is chained here"))))
     }
 
     fn wait(&self, _: u32, _: Option<Duration>) -> BoxFuture<'_, Result<u8, Errno>> {
-        alone()
+        invalid()
     }
 
     fn wait_any(&self, _: Vec<u32>, _: Option<Duration>) -> BoxFuture<'_, Result<u32, Errno>> {
-        alone()
+        invalid()
     }
 
     fn output(&self, _: u32) -> BoxFuture<'_, Result<Bytes, Errno>> {
-        alone()
+        invalid()
     }
 
     fn cancel(&self, _: u32) -> Result<(), Errno> {
@@ -86,33 +85,37 @@ static WORLD: LazyLock<World> = LazyLock::new(|| {
         .enable_all()
         .build()
         .expect("a runtime");
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let setup = FunctionSetup {
         memory: NodeMemory::with_limit(1 << 30),
         options: FunctionOptions { workers: 1, instances: 8, ..FunctionOptions::default() },
         dir: dir.path().to_owned(),
-        source: Arc::new(Nothing),
+        source: Arc::new(NullHost),
         imports: faasm::mpi::dispatch::link,
         control: control.handle().clone(),
     };
-    World { functions: Functions::start(setup).expect("it starts"), control, _dir: dir }
+    World {
+        functions: Functions::start(setup).expect("startup should succeed"),
+        control,
+        _dir: dir,
+    }
 });
 
-/// Takes the bytes of a module. `Err` says why it is none, or how its run failed.
+/// Runs a module. An error explains why it is invalid or how it failed.
 pub fn module(input: &[u8]) -> Result<(), String> {
     module_within(input, RUN)
 }
 
-/// Takes the bytes of a library, and a program that loads its input. `Err` says how far it came.
+/// Passes a library to a program that loads its input. An error names the step that failed.
 #[allow(dead_code, reason = "it is no target of its own")]
 pub fn library(loader: &[u8], input: &[u8], limit: Duration) -> Result<(), String> {
     match run(loader, Bytes::copy_from_slice(input), limit)? {
         0 => Ok(()),
-        code => Err(format!("refused with {code}")),
+        code => Err(format!("rejected with {code}")),
     }
 }
 
-/// The same; it may run for `limit`.
+/// Like [`module`], with a time limit.
 pub fn module_within(input: &[u8], limit: Duration) -> Result<(), String> {
     run(input, Bytes::from_static(b"input"), limit).map(drop)
 }
@@ -150,7 +153,7 @@ fn run(input: &[u8], given: Bytes, limit: Duration) -> Result<u8, String> {
             input: given,
         }),
         control: control.clone(),
-        host: Arc::new(Nothing),
+        host: Arc::new(NullHost),
         state: None,
         files: None,
         job_tree: None,
@@ -160,8 +163,8 @@ fn run(input: &[u8], given: Bytes, limit: Duration) -> Result<u8, String> {
     });
     let ended = outcome.recv_timeout(limit).or_else(|_| {
         control.terminate(TerminationReason::Cancelled);
-        outcome.recv_timeout(PATIENCE)
+        outcome.recv_timeout(TIMEOUT)
     });
-    let ended = ended.unwrap_or_else(|_| panic!("it does not end: {input:02x?}"));
+    let ended = ended.unwrap_or_else(|_| panic!("the call does not terminate: {input:02x?}"));
     ended.result.map_err(|error| error.to_string())
 }

@@ -1,9 +1,9 @@
-//! Makes malformed input of valid one: by a seeded generator, so that a failure is seen again.
+//! Mutates valid inputs with a seeded generator, so that failures are reproducible.
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-/// Numbers at which arithmetic goes wrong.
+/// Boundary values for arithmetic.
 const EXTREMES: [u64; 14] = [
     0,
     1,
@@ -29,13 +29,13 @@ pub struct Mutator {
 }
 
 impl Mutator {
-    /// Over `corpus`, which must not be empty; what it makes has at most `longest` bytes.
+    /// `corpus` must not be empty. The mutated inputs have at most `longest` bytes.
     pub fn new(seed: u64, corpus: Vec<Vec<u8>>, longest: usize) -> Self {
-        assert!(!corpus.is_empty(), "there is nothing to change");
+        assert!(!corpus.is_empty(), "the corpus is empty");
         Self { rng: StdRng::seed_from_u64(seed), corpus, longest }
     }
 
-    /// The generator, for choices beside the bytes.
+    /// The random generator, for other choices.
     pub fn rng(&mut self) -> &mut StdRng {
         &mut self.rng
     }
@@ -50,7 +50,7 @@ impl Mutator {
         }
     }
 
-    /// The next input: a valid one with one to six changes, or, now and then, none.
+    /// The next input: a valid one with one to six mutations, or occasionally none.
     pub fn input(&mut self) -> Vec<u8> {
         let mut bytes = self.corpus[self.rng.random_range(0..self.corpus.len())].clone();
         for _ in 0..self.rng.random_range(0..7) {

@@ -6,7 +6,7 @@ use rand::Rng;
 
 use super::mutate::Mutator;
 
-/// What peers send each other; by the last two a leader hands over.
+/// The message types that peers exchange. The last two transfer leadership.
 pub const KINDS: [MessageType; 13] = [
     MessageType::MsgAppend,
     MessageType::MsgAppendResponse,
@@ -23,7 +23,7 @@ pub const KINDS: [MessageType; 13] = [
     MessageType::MsgTransferLeader,
 ];
 
-/// A message as a peer of a member in this term, whose log ends at `last`, may send it.
+/// A valid message to a member in this term, whose log ends at `last`.
 pub fn usual(kind: MessageType, term: u64, last: u64) -> Message {
     let mut message = Message::default();
     message.set_msg_type(kind);
@@ -31,7 +31,7 @@ pub fn usual(kind: MessageType, term: u64, last: u64) -> Message {
     (message.index, message.log_term, message.commit) = (last, term, last);
     match kind {
         MessageType::MsgReadIndex | MessageType::MsgReadIndexResp => {
-            // The name of a question, as member 1 gives it.
+            // The context of a read request from member 1.
             let mut context = vec![2];
             [1_u64, 1, 1].iter().for_each(|part| context.extend_from_slice(&part.to_be_bytes()));
             message.entries = vec![Entry { data: context.into(), ..Entry::default() }].into();
@@ -118,7 +118,7 @@ fn change(mutator: &mut Mutator, message: &mut Message) {
     }
 }
 
-/// The name of a question, of this member's or not.
+/// The context of a read request from this member or another.
 fn context(mutator: &mut Mutator) -> bytes::Bytes {
     let mut context = vec![mutator.rng().random_range(0..4)];
     for _ in 0..mutator.rng().random_range(2..4) {

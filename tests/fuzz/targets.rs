@@ -1,6 +1,5 @@
-//! What is fed: each reader of bytes from outside as a function that takes any, gives an error's
-//! text for those it refuses, and must neither panic nor allocate without bound. The fuzzing
-//! targets and the tests share them.
+//! The targets that the fuzzers and the tests share. Each passes arbitrary bytes to a parser of
+//! untrusted input and returns its error message. None may panic or allocate without bound.
 
 use std::fs;
 use std::path::Path;
@@ -19,20 +18,20 @@ use faasm::wire::mpi::{MpiMessage, MpiPull};
 use faasm::wire::tar::{TarEvent, TarReader};
 use faasm::wire::{decode, encode};
 
-/// Taken, or refused with this text.
+/// Accepted, or rejected with this message.
 pub type Verdict = Result<(), String>;
 
-/// Reads an archive and, if it is one, writes and reads it again: what was taken must be whole.
+/// Decodes an archive, and checks that an accepted one survives a round trip.
 macro_rules! archive {
     ($what:ty, $bytes:expr) => {{
         let read: $what = decode("message", $bytes).map_err(|error| error.to_string())?;
-        let again: $what = decode("message", &encode(&read)).expect("what was written is read");
+        let again: $what =
+            decode("message", &encode(&read)).expect("an encoded value should decode");
         assert!(again == read, "{read:?} became {again:?}");
     }};
 }
 
-/// The head of a message: which kind is in the first byte, which stands where the service and the
-/// kind of frame do on a connection.
+/// A message header. The first byte selects its type, in place of the service and the frame kind.
 pub fn message(kind: u8, head: &[u8]) -> Verdict {
     match kind % 14 {
         0 => archive!(ConsensusMessage, head),
@@ -70,7 +69,7 @@ pub fn frames(input: &[u8]) -> Verdict {
     })
 }
 
-/// A message by itself: the first byte says which.
+/// A single message, whose type the first byte selects.
 pub fn messages(input: &[u8]) -> Verdict {
     let [kind, head @ ..] = input else { return Err("too short".to_owned()) };
     message(*kind, head)
@@ -89,9 +88,8 @@ pub fn certificate(input: &[u8]) -> Verdict {
     CertName::from_der(&input.into()).map(drop).map_err(|error| error.to_string())
 }
 
-/// What a Raft member is sent by a peer: the first byte chooses a follower or a leader; then
-/// messages, each behind its length in two bytes and a byte that says whether it is a Raft message
-/// in itself, or a message of the service.
+/// Input to a Raft member. The first byte selects a follower or a leader. Each message follows a
+/// two-byte length and a byte that marks it as a raw Raft message or a service message.
 pub fn raft(input: &[u8]) -> Verdict {
     let [role, rest @ ..] = input else { return Err("too short".to_owned()) };
     let mut member = match role % 2 {
@@ -121,9 +119,9 @@ pub fn http(input: &[u8]) -> Verdict {
         );
     }
     SERVER.with(|(runtime, readers)| {
-        let answer = runtime.block_on(readers.serve(input));
-        assert_eq!(readers.reserved_bytes(), 0, "a request that is over holds bytes of bodies");
-        let text = String::from_utf8_lossy(&answer).into_owned();
+        let response = runtime.block_on(readers.serve(input));
+        assert_eq!(readers.reserved_bytes(), 0, "a completed request still holds body memory");
+        let text = String::from_utf8_lossy(&response).into_owned();
         match text.contains(" 200 OK\r\n") {
             true => Ok(()),
             false if text.is_empty() => Err("no answer".to_owned()),
@@ -132,13 +130,13 @@ pub fn http(input: &[u8]) -> Verdict {
     })
 }
 
-/// A folder of this thread, on a file system in memory where there is one.
+/// A directory for this thread, on an in-memory file system if there is one.
 fn scratch<T>(work: impl FnOnce(&Path) -> T) -> T {
     thread_local! {
         static DIR: tempfile::TempDir = {
             let shm = Path::new("/dev/shm");
             let dir = if shm.is_dir() { tempfile::tempdir_in(shm) } else { tempfile::tempdir() };
-            dir.expect("a folder")
+            dir.expect("a directory")
         };
     }
     DIR.with(|dir| work(dir.path()))
@@ -166,10 +164,10 @@ pub fn options_file(input: &[u8]) -> Verdict {
     })
 }
 
-/// The file that counts a node's starts.
+/// The file that stores a node's incarnation.
 pub fn identity_file(input: &[u8]) -> Verdict {
     in_file("identity.json", input, |path| {
-        let dir = path.parent().expect("a folder");
+        let dir = path.parent().expect("a directory");
         faasm::consensus::membership::identity::next_incarnation(dir, NodeId(1), ClusterId(1))
             .map(drop)
             .map_err(|error| error.to_string())
@@ -181,18 +179,18 @@ pub fn log_entry(input: &[u8]) -> Verdict {
     consensus::read_entry(input)
 }
 
-/// An image of the state, as a snapshot holds it.
+/// The encoded state in a Raft snapshot.
 pub fn image(input: &[u8]) -> Verdict {
     consensus::read_snapshot(input)
 }
 
-/// A snapshot file: all of it.
+/// A whole snapshot file.
 pub fn snapshot_file(input: &[u8]) -> Verdict {
     scratch(|dir| {
         consensus::write_snapshot_file(dir, b"").expect("a file to replace");
-        let file = fs::read_dir(dir).expect("the folder").flatten().map(|entry| entry.path());
+        let file = fs::read_dir(dir).expect("the directory").flatten().map(|entry| entry.path());
         let mut file = file.filter(|path| path.to_string_lossy().contains("snapshot-"));
-        fs::write(file.next().expect("the file"), input).expect("it is replaced");
+        fs::write(file.next().expect("the file"), input).expect("the file should be replaced");
         consensus::read_snapshot_file(dir)
     })
 }
@@ -200,11 +198,11 @@ pub fn snapshot_file(input: &[u8]) -> Verdict {
 /// A blob's file, under the name of a blob.
 pub fn blob_file(input: &[u8]) -> Verdict {
     let blob = faasm::blobs::fuzzing::open(&BlobHash::of(BLOB), input.to_vec())?;
-    assert_eq!(blob, BLOB, "bytes that are not those of the hash");
+    assert_eq!(blob, BLOB, "the bytes do not match the hash");
     Ok(())
 }
 
-/// The blob that [`blob_file`] wants.
+/// The blob that [`blob_file`] expects.
 pub const BLOB: &[u8] = b"a blob of some bytes";
 
 /// An archive that a client sends to be unpacked, in pieces.

@@ -1,8 +1,8 @@
-//! Uses all of the Rust SDK, and panics where it does not do what it says. It calls itself as `probe`.
+//! Exercises the whole Rust SDK, and panics on undocumented behaviour. It calls itself as `probe`.
 
 use std::time::Duration;
 
-use faasm::{chain, Error, Result, Value};
+use faasm::{Error, Result, Value, chain};
 
 const LOCKED: Value = Value::new("locked");
 const MOMENT: Duration = Duration::from_millis(20);

@@ -64,7 +64,7 @@ fn leaks() {
 #[test]
 fn node_panics() {
     fs::write(file("node.log"), "n1 ERROR faasm::telemetry::log: panic: overflow\n").unwrap();
-    Command::new("tests/common/report-panics").arg(file("")).status().unwrap();
+    Command::new("tests/kit/report-panics").arg(file("")).status().unwrap();
 }
 
 #[test]

@@ -1,4 +1,5 @@
-//! What the pages name exists: links and their anchors, files, commands, options, requests, settings.
+//! Everything that the documentation refers to exists: links, anchors, files, commands, options,
+//! requests and settings.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -6,10 +7,11 @@ use std::path::Path;
 use super::interfaces::{Command, routes, settings};
 use super::{ROOT, Source, assert_none, files, is_program};
 
-/// What pages name files below.
-const FOLDERS: [&str; 7] = ["src/", "tests/", "scripts/", "sdk/", "examples/", "cluster/", "docs/"];
+/// The prefixes that identify a path in the repository.
+const DIRECTORIES: [&str; 7] =
+    ["src/", "tests/", "scripts/", "sdk/", "examples/", "cluster/", "docs/"];
 /// Requests outside of `/v1/`.
-const WATCHED: [&str; 5] = ["/healthz", "/readyz", "/metrics", "/", "/page/{file}"];
+const UNVERSIONED_PATHS: [&str; 5] = ["/healthz", "/readyz", "/metrics", "/", "/page/{file}"];
 /// These distinguish a file such as `state.md` from a setting.
 const FILE_EXTENSIONS: &[&str] = &["c", "h", "md", "pem", "py", "rs", "toml", "wasm"];
 
@@ -17,7 +19,7 @@ fn pages() -> Vec<Source> {
     files("", &["md"])
 }
 
-/// Lines of code blocks, those that end with a backslash with the next one, and spans of code.
+/// Code spans and the lines of code blocks, with continuation lines joined.
 fn code(text: &str) -> Vec<String> {
     let mut found = Vec::new();
     for (at, part) in text.split("```").enumerate() {
@@ -36,7 +38,7 @@ fn words(code: &str) -> impl Iterator<Item = &str> {
         .filter(|word| !word.is_empty())
 }
 
-/// Fails with each piece of code of a page of which `wrong` finds something.
+/// Fails with every problem that `wrong` finds in the code of any page.
 fn check(rule: &str, wrong: impl Fn(&Source, &str) -> Option<String>) {
     let mut broken = Vec::new();
     for page in pages() {
@@ -62,8 +64,8 @@ fn anchors(text: &str) -> BTreeSet<String> {
 fn links_in_the_documents_resolve() {
     let mut broken = Vec::new();
     for page in pages() {
-        let folder = Path::new(ROOT).join(&page.name);
-        let folder = folder.parent().unwrap_or(Path::new(ROOT));
+        let directory = Path::new(ROOT).join(&page.name);
+        let directory = directory.parent().unwrap_or(Path::new(ROOT));
         for (at, line) in page.text.lines().enumerate() {
             for link in line.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
                 let (path, anchor) = link.split_once('#').unwrap_or((link, ""));
@@ -72,8 +74,8 @@ fn links_in_the_documents_resolve() {
                 }
                 let text = match path {
                     "" => Some(page.text.clone()),
-                    path if folder.join(path).is_dir() => Some(String::new()),
-                    path => std::fs::read_to_string(folder.join(path)).ok(),
+                    path if directory.join(path).is_dir() => Some(String::new()),
+                    path => std::fs::read_to_string(directory.join(path)).ok(),
                 };
                 let found = text.is_some_and(|t| anchor.is_empty() || anchors(&t).contains(anchor));
                 if !found {
@@ -82,7 +84,7 @@ fn links_in_the_documents_resolve() {
             }
         }
     }
-    assert_none("a link leads nowhere", &broken);
+    assert_none("broken links", &broken);
 }
 
 #[test]
@@ -104,18 +106,18 @@ fn scripts_in_the_documents_can_be_run() {
 fn files_in_the_documents_exist() {
     check("named in a page, but there is no such file", |page, code| {
         let from_page = Path::new(ROOT).join(&page.name);
-        let folders = [Path::new(ROOT), from_page.parent()?];
-        let mut named = words(code).filter(|word| FOLDERS.iter().any(|f| word.starts_with(f)));
+        let directories = [Path::new(ROOT), from_page.parent()?];
+        let mut named = words(code).filter(|word| DIRECTORIES.iter().any(|f| word.starts_with(f)));
         let missing = named.find(|word| {
             let plain = !word.contains(['*', '…', '<', '{']);
-            plain && !folders.iter().any(|folder| folder.join(word).exists())
+            plain && !directories.iter().any(|directory| directory.join(word).exists())
         });
         missing.map(str::to_owned)
     });
 }
 
-/// What a line has behind `faasm`, without what follows it.
-fn of_faasm(code: &str) -> Option<Vec<&str>> {
+/// The arguments of `faasm` in a command line, up to a comment, pipe, redirection or `--`.
+fn faasm_arguments(code: &str) -> Option<Vec<&str>> {
     let code = [" #", " | ", " > ", " -- "]
         .iter()
         .fold(code, |code, end| code.split(end).next().unwrap_or_default());
@@ -142,13 +144,13 @@ fn commands_and_options_in_the_documents_exist() {
 
     let tools: String = ["scripts", "sdk/c"]
         .iter()
-        .flat_map(|folder| files(folder, &["", "sh"]))
+        .flat_map(|directory| files(directory, &["", "sh"]))
         .map(|source| source.text)
         .collect();
     let known = |name: &str| root.has_option(name) || tools.contains(&format!("--{name}"));
     check("faasm has no such command or option", |_, code| {
-        let Some(line) = of_faasm(code) else {
-            // An option by itself, or a script's; those of other programs are theirs.
+        let Some(line) = faasm_arguments(code) else {
+            // Checks bare options and those of our scripts, but not those of other programs.
             let ours = ["--", "./scripts/", "sdk/c/"].iter().any(|start| code.starts_with(start));
             let own = code.split(" -- ").next().unwrap_or_default();
             let unknown = words(own).filter_map(option).find(|name| !known(name));
@@ -174,8 +176,8 @@ fn commands_and_options_in_the_documents_exist() {
     });
 }
 
-/// Whether a path, with names or examples in place of its parameters, is one of a route.
-fn is_of(path: &str, route: &str) -> bool {
+/// Whether a path, with names or examples as its parameters, matches a route.
+fn matches_route(path: &str, route: &str) -> bool {
     let (mut parts, mut wanted) = (path.split('/'), route.split('/'));
     loop {
         match (parts.next(), wanted.next()) {
@@ -192,7 +194,7 @@ fn is_of(path: &str, route: &str) -> bool {
 fn requests(code: &str) -> Vec<(Option<&str>, &str)> {
     let (mut found, mut before) = (Vec::new(), "");
     for word in words(code) {
-        let begins = word.find("/v1/").or(WATCHED.contains(&word).then_some(0));
+        let begins = word.find("/v1/").or(UNVERSIONED_PATHS.contains(&word).then_some(0));
         if let Some(begins) = begins {
             let path = word[begins..].split(['?', '&']).next().unwrap_or_default();
             let is_method = before.chars().all(|c| c.is_ascii_uppercase()) && !before.is_empty();
@@ -210,7 +212,7 @@ fn requests_in_the_documents_exist_and_all_are_documented() {
     check("no such request", |_, code| {
         let exists = |(method, path): &(Option<&str>, &str)| {
             let is_one = |(of, route): &(String, String)| {
-                method.is_none_or(|method| method == of) && is_of(path, route)
+                method.is_none_or(|method| method == of) && matches_route(path, route)
             };
             routes.iter().any(is_one)
         };
@@ -223,7 +225,7 @@ fn requests_in_the_documents_exist_and_all_are_documented() {
     let named: Vec<_> = spans.iter().flat_map(|code| requests(code)).collect();
     let is_named = |(method, route): &&(String, String)| {
         let shape = |path: &str| path.split('/').map(|p| p.starts_with('{')).collect::<Vec<_>>();
-        let same = |path: &str| is_of(path, route) && shape(path) == shape(route);
+        let same = |path: &str| matches_route(path, route) && shape(path) == shape(route);
         named.iter().any(|(of, path)| *of == Some(method.as_str()) && same(path))
     };
     let missing = routes.iter().filter(|route| !is_named(route));
@@ -233,11 +235,12 @@ fn requests_in_the_documents_exist_and_all_are_documented() {
 
 #[test]
 fn variables_metrics_and_settings_in_the_documents_exist() {
-    let text = |folder, endings: &[&str]| -> String {
-        files(folder, endings).into_iter().map(|source| source.text).collect()
+    let text = |directory, extensions: &[&str]| -> String {
+        files(directory, extensions).into_iter().map(|source| source.text).collect()
     };
-    let endings = ["rs", "sh", "h", "c", "cpp", "cmake", "service", "py", "yaml", "sbatch", ""];
-    let code = ["src", "tests", "scripts", "sdk", "cluster"].map(|folder| text(folder, &endings));
+    let extensions = ["rs", "sh", "h", "c", "cpp", "cmake", "service", "py", "yaml", "sbatch", ""];
+    let code =
+        ["src", "tests", "scripts", "sdk", "cluster"].map(|directory| text(directory, &extensions));
     let vagrant = std::fs::read_to_string(Path::new(ROOT).join("Vagrantfile")).unwrap_or_default();
     let settings = settings();
     check("nothing in the code has this name", |_, snippet| {

@@ -1,6 +1,6 @@
 //! Rejects words that the project has replaced with the established terms of the field.
 
-use super::{Source, assert_none, files};
+use super::{Source, assert_none, files, rust_files};
 
 /// Each retired word or phrase with its inflections, and what to write instead.
 const RETIRED: &[(&[&str], &str)] = &[
@@ -27,6 +27,14 @@ const RETIRED: &[(&[&str], &str)] = &[
     (&["warmth"], "pool selection"),
 ];
 
+/// Retired names of test fixtures. Only these exact identifiers are rejected.
+const RETIRED_NAMES: &[(&str, &str)] = &[
+    ("Answer", "Response"),
+    ("LOOK", "POLL_INTERVAL"),
+    ("PATIENCE", "TIMEOUT"),
+    ("keeper", "reaper"),
+];
+
 /// Released names, standard terms and names in libraries that contain a retired word.
 const ALLOWED: &[&str] = &[
     "--folder",
@@ -40,6 +48,7 @@ const ALLOWED: &[&str] = &[
     "_refused_total",
     "faasm_http_requests_under_way",
     "sqlite/ledger.c",
+    "alice/ledger",
     "Accepted(",
     "onnection refused",
     "ConnectionRefused",
@@ -68,6 +77,12 @@ pub fn words(line: &str) -> String {
     words
 }
 
+/// Removes the string literals without spaces. In a test, those are data, such as a guest's name.
+fn without_data(line: &str) -> String {
+    let parts = line.split('"').enumerate().filter(|(at, part)| at % 2 == 0 || part.contains(' '));
+    parts.map(|(_, part)| part).collect::<Vec<_>>().join("\"")
+}
+
 /// One message for each retired word in a line.
 fn retired_words(line: &str) -> Vec<String> {
     let without = |line: String, allowed: &&str| line.replace(allowed, "");
@@ -80,14 +95,24 @@ fn retired_words(line: &str) -> Vec<String> {
     let message = |(forms, term): &(&[&str], &str)| {
         forms.iter().find(is_used).map(|form| format!("\"{form}\": write {term}"))
     };
-    RETIRED.iter().filter_map(message).collect()
+    let has = |name: &str| {
+        line.contains(name) && line.split(|c: char| !c.is_alphanumeric()).any(|it| it == name)
+    };
+    let names = RETIRED_NAMES.iter().filter(|(name, _)| has(name));
+    let names = names.map(|(name, term)| format!("\"{name}\": write {term}"));
+    RETIRED.iter().filter_map(message).chain(names).collect()
 }
 
 #[test]
 fn retired_words_are_found_in_prose_and_identifiers() {
-    for line in
-        ["a Folder.", "fn make_folder()", "struct JobFolders;", "MAX_FOLDER", "is under way"]
-    {
+    for line in [
+        "a Folder.",
+        "fn make_folder()",
+        "struct JobFolders;",
+        "MAX_FOLDER",
+        "SYNC_PATIENCE",
+        "is under way",
+    ] {
         assert_eq!(retired_words(line).len(), 1, "{line}");
     }
     for line in ["github.com", "amend", "ErrorKind::ConnectionRefused"] {
@@ -99,8 +124,10 @@ fn retired_words_are_found_in_prose_and_identifiers() {
 #[test]
 fn code_and_documents_use_no_retired_words() {
     let mut broken = Vec::new();
-    for Source { name, text } in files("src", &["rs"]).into_iter().chain(files("", &["md"])) {
+    let code = rust_files().into_iter().filter(|source| source.name != file!());
+    for Source { name, text } in code.chain(files("", &["md"])) {
         for (index, line) in text.lines().enumerate() {
+            let line = if name.starts_with("tests/") { &without_data(line) } else { line };
             let found = retired_words(line).into_iter();
             broken.extend(found.map(|message| format!("{name}:{}: {message}", index + 1)));
         }

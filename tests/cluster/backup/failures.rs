@@ -4,11 +4,11 @@ use std::path::{Path, PathBuf};
 
 use faasm::api::backup::record::{BackupRecord, BackupSection};
 use faasm::api::backup::{BackupDecoder, KEY_HEADER};
+use faasm_testkit::processes::Processes;
+use faasm_testkit::users::User;
 
 use super::{MIB, fails, json, must, text};
 use crate::blobs::Server;
-use crate::common::people::Person;
-use crate::common::processes::Processes;
 
 /// The token of carol in `format-1.backup`.
 const CAROL: &str = "faasm_1e02e0e507a618155a38619ca8df545e9e9eb13062bc48d4ac8f4dafe794d904";
@@ -34,7 +34,7 @@ fn interrupted_request(backup: &[u8]) -> Vec<u8> {
 }
 
 fn assert_released_contents(cluster: &Processes) {
-    let carol = Person { cluster, name: "carol".into(), token: CAROL.into() };
+    let carol = User { cluster, name: "carol".into(), token: CAROL.into() };
     for (line, expected) in [
         ("GET /v1/state/carol/greeting", &b"hello"[..]),
         ("GET /v1/state/carol/queue", b"onetwo"),
@@ -48,7 +48,10 @@ fn assert_released_contents(cluster: &Processes) {
         "2020-01-02T03:04:05.000000000Z"
     );
     for line in ["GET /v1/state/carol/sparse", "GET /v1/files/carol/sparse"] {
-        assert_eq!(carol.ask_with(1, line, b"", &[("range", "bytes=1073741823-")]).body, b"\0end");
+        assert_eq!(
+            carol.request_with(1, line, b"", &[("range", "bytes=1073741823-")]).body,
+            b"\0end"
+        );
     }
     assert_eq!(json(&carol, "GET /v1/schedules")["schedules"][0]["schedule"], "carol/yearly");
     assert_eq!(json(&carol, &format!("GET /v1/calls/{DELAYED}"))["function"], "carol/plain");
@@ -73,7 +76,7 @@ fn format_1_is_restored_after_rejected_and_interrupted_attempts() {
 
     let key_text = std::fs::read_to_string(&key).unwrap();
     let (request, header) = (interrupted_request(&bytes), [(KEY_HEADER, key_text.trim())]);
-    assert_eq!(cluster.admin().ask_with(1, "PUT /v1/restore", &request, &header).status, 400);
+    assert_eq!(cluster.admin().request_with(1, "PUT /v1/restore", &request, &header).status, 400);
     assert_eq!(json(&cluster.admin(), "GET /v1/schedules")["schedules"], serde_json::json!([]));
     // A backup of the half-restored cluster fails, and leaves the file that it would replace.
     let error = fails(&cluster, &["backup", text(&other), "--key-file", text(&key)], 122);
@@ -82,10 +85,10 @@ fn format_1_is_restored_after_rejected_and_interrupted_attempts() {
         "{error}"
     );
 
-    let printed = cluster.done(&["restore", text(&file), "--key-file", text(&key)]);
+    let printed = cluster.run_ok(&["restore", text(&file), "--key-file", text(&key)]);
     assert!(printed.starts_with("Completed the interrupted restore"), "{printed}");
     assert_released_contents(&cluster);
-    let environment = cluster.done(&["invoke", "carol/env"]);
+    let environment = cluster.run_ok(&["invoke", "carol/env"]);
     assert!(environment.contains("KEY=opensesame") && environment.contains("NAMED=swordfish"));
 }
 
@@ -112,11 +115,11 @@ fn a_backup_without_its_secrets_goes_through_a_pipe_and_a_bucket() {
     let large = super::pattern(9 * MIB);
     must(&old.admin(), "PUT /v1/files/carol/large", &large);
     fails(&old, &["backup", "s3://missing/key"], 125);
-    old.done(&["backup", "s3://backups/nightly/1"]);
+    old.run_ok(&["backup", "s3://backups/nightly/1"]);
     drop(old);
 
     let new = Processes::with_environment(1, "", environment);
-    new.done(&["restore", "s3://backups/nightly/1"]);
+    new.run_ok(&["restore", "s3://backups/nightly/1"]);
     assert_released_contents(&new);
     assert!(new.faasm(&["files", "cat", "carol/large"]).stdout == large);
 }

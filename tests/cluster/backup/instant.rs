@@ -4,9 +4,10 @@ use std::io::Read;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
+use faasm_testkit::guests::guest;
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
+
 use super::{MIB, cluster_with_key_in, must, text};
-use crate::common::guests::guest;
-use crate::common::processes::{PATIENCE, wait_for};
 
 /// More than all buffers between the node and the reader hold.
 const FILLER_BYTES: usize = 72 * MIB;
@@ -22,14 +23,14 @@ fn a_stalled_backup_has_one_instant_despite_writes_compaction_and_a_failover() {
         must(&admin, &format!("PUT /v1/files/alice/{path}?parents"), bytes)
     };
     let overwrite =
-        |byte| old.done(&["invoke", "alice/f", "--", "overwrite", "/tree/database", "2", byte]);
-    old.done(&["upload", "alice/f", text(&guest("backup"))]);
+        |byte| old.run_ok(&["invoke", "alice/f", "--", "overwrite", "/tree/database", "2", byte]);
+    old.run_ok(&["upload", "alice/f", text(&guest("backup"))]);
     put("filler", &vec![1; FILLER_BYTES]);
     // These keep the files after them from being read ahead.
     (0..40).for_each(|number| drop(put(&format!("empty-{number}"), b"")));
     put("tree/journal", b"stored in the log");
     put("tree/note", &vec![2; MIB]);
-    old.done(&["invoke", "alice/f", "--", "create"]);
+    old.run_ok(&["invoke", "alice/f", "--", "create"]);
     must(&admin, "POST /v1/files/alice/twin?rename=tree/twin", b"");
     overwrite("a");
     let expected = must(&admin, "GET /v1/files/alice/tree?pack", b"");
@@ -54,7 +55,7 @@ fn a_stalled_backup_has_one_instant_despite_writes_compaction_and_a_failover() {
     drop(old);
 
     let new = cluster_with_key_in(dir.path(), 1, "");
-    new.done(&["restore", text(&file)]);
+    new.run_ok(&["restore", text(&file)]);
     assert!(must(&new.admin(), "GET /v1/files/alice/tree?pack", b"") == expected);
 }
 
@@ -63,18 +64,18 @@ fn a_killed_backup_frees_the_storage_that_it_had_pinned() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = cluster_with_key_in(dir.path(), 1, "[state]\nuser_bytes = 104857600\n");
     let admin = cluster.admin();
-    cluster.done(&["upload", "alice/f", text(&guest("backup"))]);
+    cluster.run_ok(&["upload", "alice/f", text(&guest("backup"))]);
     must(&admin, "PUT /v1/files/alice/filler", &vec![1; FILLER_BYTES]);
     let mut backup = cluster.command(&["backup", "-"]).stdout(Stdio::piped()).spawn().unwrap();
     backup.stdout.as_mut().unwrap().read_exact(&mut vec![0; 4 * MIB]).unwrap();
-    cluster.done(&["invoke", "alice/f", "--", "overwrite", "/filler", "16", "b"]);
+    cluster.run_ok(&["invoke", "alice/f", "--", "overwrite", "/filler", "16", "b"]);
     // Without a pin, overwritten data is deleted after a second.
     std::thread::sleep(Duration::from_secs(2));
-    let fits = || admin.ask(1, "PUT /v1/state/alice/value", &vec![1; 16 * MIB]).status < 300;
+    let fits = || admin.request(1, "PUT /v1/state/alice/value", &vec![1; 16 * MIB]).status < 300;
     assert!(!fits(), "the overwritten data should still be stored");
     backup.kill().unwrap();
     backup.wait().unwrap();
-    wait_for("the storage is freed", PATIENCE, || {
+    wait_for("the storage is freed", WAIT_TIMEOUT, || {
         std::thread::sleep(Duration::from_secs(1));
         fits().then_some(())
     });

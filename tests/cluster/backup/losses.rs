@@ -1,10 +1,10 @@
 //! Backups of clusters that have lost data, and the retention of modules.
 
 use faasm::id::BlobHash;
+use faasm_testkit::guests::guest;
+use faasm_testkit::processes::Processes;
 
 use super::{cluster_with_key_in, fails, json, must, text};
-use crate::common::guests::guest;
-use crate::common::processes::Processes;
 
 fn version_numbers(cluster: &Processes, function: &str) -> Vec<u64> {
     let list = json(&cluster.admin(), &format!("GET /v1/functions/{function}/versions"));
@@ -15,8 +15,8 @@ fn version_numbers(cluster: &Processes, function: &str) -> Vec<u64> {
 /// Gives a cluster of one node a function whose module it lacks.
 pub fn lose_a_module(cluster: &Processes) {
     let module = guest("echo");
-    cluster.done(&["upload", "alice/f", text(&module)]);
-    cluster.done(&["cluster", "down"]);
+    cluster.run_ok(&["upload", "alice/f", text(&module)]);
+    cluster.run_ok(&["cluster", "down"]);
     let hash = BlobHash::of(&std::fs::read(&module).unwrap()).to_string();
     std::fs::remove_file(cluster.dir().join("n1/blobs").join(&hash[..1]).join(&hash)).unwrap();
     cluster.restart();
@@ -31,7 +31,7 @@ pub fn incomplete_backup(cluster: &Processes, destination: &str) -> String {
     let location = report["location"].as_str().expect("the report has a location");
     assert_eq!(error.contains("is unchanged"), location != destination, "{error}");
     assert!(!error.contains("is lost"), "{error}");
-    assert!(cluster.done(&["restore", location, "--verify"]).contains("1 item missing"));
+    assert!(cluster.run_ok(&["restore", location, "--verify"]).contains("1 item missing"));
     location.to_owned()
 }
 
@@ -40,7 +40,7 @@ fn an_incomplete_backup_replaces_no_earlier_file() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = cluster_with_key_in(dir.path(), 1, "");
     let [file, absent, empty] = ["backup", "absent", "empty"].map(|name| dir.path().join(name));
-    cluster.done(&["backup", text(&file)]);
+    cluster.run_ok(&["backup", text(&file)]);
     let complete = std::fs::read(&file).unwrap();
     lose_a_module(&cluster);
     let first = incomplete_backup(&cluster, text(&file));
@@ -59,13 +59,13 @@ fn a_backup_names_what_is_lost_and_has_the_rest() {
     let (lost, intact) = (guest("args"), guest("echo"));
     for (function, modules) in [("alice/f", [&lost, &intact]), ("alice/g", [&intact, &lost])] {
         for module in modules {
-            old.done(&["upload", function, text(module)]);
+            old.run_ok(&["upload", function, text(module)]);
         }
     }
-    old.done(&["upload", "alice/h", text(&intact), "--secret", "KEY=inline"]);
+    old.run_ok(&["upload", "alice/h", text(&intact), "--secret", "KEY=inline"]);
     must(&old.admin(), "PUT /v1/secrets/admin/named", b"named");
     must(&old.admin(), "PUT /v1/state/alice/value", b"kept");
-    old.done(&["cluster", "down"]);
+    old.run_ok(&["cluster", "down"]);
     let hash = BlobHash::of(&std::fs::read(&lost).unwrap()).to_string();
     std::fs::remove_file(old.dir().join("n1/blobs").join(&hash[..1]).join(&hash)).unwrap();
     std::fs::remove_dir_all(old.dir().join("n1/keys")).unwrap();
@@ -86,8 +86,8 @@ fn a_backup_names_what_is_lost_and_has_the_rest() {
     assert_eq!(must(&new.admin(), "POST /v1/functions/alice/f/invoke", b"runs"), b"runs");
     assert_eq!(version_numbers(&new, "alice/f"), [2]);
     assert_eq!(version_numbers(&new, "alice/g"), [1, 2], "version 1 must not become current");
-    new.done(&["upload", "alice/g", text(&lost)]);
-    new.done(&["backup", text(&file)]);
+    new.run_ok(&["upload", "alice/g", text(&lost)]);
+    new.run_ok(&["backup", text(&file)]);
 }
 
 #[test]
@@ -95,16 +95,16 @@ fn the_previous_module_survives_changes_of_settings_and_a_restore() {
     let dir = tempfile::tempdir().unwrap();
     let (old, file) = (cluster_with_key_in(dir.path(), 1, ""), dir.path().join("backup"));
     for module in ["echo", "args"] {
-        old.done(&["upload", "alice/f", text(&guest(module))]);
+        old.run_ok(&["upload", "alice/f", text(&guest(module))]);
     }
     for number in 3..=14 {
-        old.done(&["config", "alice/f", "--env", &format!("VERSION={number}")]);
+        old.run_ok(&["config", "alice/f", "--env", &format!("VERSION={number}")]);
     }
-    old.done(&["backup", text(&file)]);
+    old.run_ok(&["backup", text(&file)]);
     let new = cluster_with_key_in(dir.path(), 1, "");
-    new.done(&["restore", text(&file)]);
+    new.run_ok(&["restore", text(&file)]);
     assert_eq!(version_numbers(&new, "alice/f"), Vec::from_iter([1].into_iter().chain(5..=14)));
-    new.done(&["rollback", "alice/f", "1"]);
+    new.run_ok(&["rollback", "alice/f", "1"]);
     assert_eq!(must(&new.admin(), "POST /v1/functions/alice/f/invoke", b"good"), b"good");
 }
 
@@ -112,12 +112,12 @@ fn the_previous_module_survives_changes_of_settings_and_a_restore() {
 fn a_restore_names_what_an_unfinalized_cluster_cannot_store() {
     let dir = tempfile::tempdir().unwrap();
     let (old, file) = (cluster_with_key_in(dir.path(), 1, ""), dir.path().join("backup"));
-    old.done(&["upload", "alice/f", text(&guest("echo"))]);
-    old.done(&["upload", "alice/f", text(&guest("args")), "--http", "--on-disconnect", "finish"]);
+    old.run_ok(&["upload", "alice/f", text(&guest("echo"))]);
+    old.run_ok(&["upload", "alice/f", text(&guest("args")), "--http", "--on-disconnect", "finish"]);
     for number in 3..=11 {
-        old.done(&["config", "alice/f", "--env", &format!("VERSION={number}")]);
+        old.run_ok(&["config", "alice/f", "--env", &format!("VERSION={number}")]);
     }
-    old.done(&["backup", text(&file)]);
+    old.run_ok(&["backup", text(&file)]);
     let environment =
         vec![("XDG_CONFIG_HOME", dir.path().into()), ("FAASM_TEST_PROTOCOL", "12-12".into())];
     let new = Processes::with_environment(1, "", environment);

@@ -5,9 +5,8 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 
+use faasm_testkit::commands::binary;
 use serde_json::{Value, json};
-
-use crate::common::processes::binary;
 
 const BACKUP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/format-1.backup");
 

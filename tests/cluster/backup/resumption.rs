@@ -4,10 +4,11 @@ use std::path::Path;
 
 use faasm::api::backup::record::{BackupHeader, BackupRecord, BackupSection};
 use faasm::api::backup::{BackupDecoder, BackupEncoder, BackupEntry, BackupKey, KEY_HEADER};
+use faasm_testkit::guests::guest;
+use faasm_testkit::processes::Processes;
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 
 use super::{MIB, cluster_with_key_in, fails, json, must, pattern, submit, text};
-use crate::common::guests::guest;
-use crate::common::processes::{PATIENCE, Processes, wait_for};
 
 /// Each record of a backup with its bytes, in the order of a restore.
 fn frames(file: &Path) -> Vec<(BackupEntry, Vec<u8>)> {
@@ -33,8 +34,9 @@ fn frames(file: &Path) -> Vec<(BackupEntry, Vec<u8>)> {
 fn interrupt(cluster: &Processes, dir: &Path, frames: &[(BackupEntry, Vec<u8>)]) {
     let key = std::fs::read_to_string(dir.join("faasm/backup.key")).unwrap();
     let body = Vec::from_iter(frames.iter().map(|(_, bytes)| &bytes[..])).concat();
-    let answer = cluster.admin().ask_with(1, "PUT /v1/restore", &body, &[(KEY_HEADER, key.trim())]);
-    assert!(answer.text().contains("truncated"), "record {}: {}", frames.len(), answer.text());
+    let response =
+        cluster.admin().request_with(1, "PUT /v1/restore", &body, &[(KEY_HEADER, key.trim())]);
+    assert!(response.text().contains("truncated"), "record {}: {}", frames.len(), response.text());
 }
 
 #[test]
@@ -43,7 +45,7 @@ fn a_restore_continues_after_an_interruption_at_every_record() {
     let (old, file) = (cluster_with_key_in(dir.path(), 1, ""), dir.path().join("backup"));
     let (alice, module) = (old.add_user("alice", &[]), guest("backup"));
     for secret in ["KEY=first", "KEY=second"] {
-        old.done(&["upload", "alice/f", text(&module), "--snapshot", "--secret", secret]);
+        old.run_ok(&["upload", "alice/f", text(&module), "--snapshot", "--secret", secret]);
     }
     must(&alice, "PUT /v1/files/alice/tree/note?parents", b"note");
     must(&alice, "POST /v1/functions/alice/f/invoke?arg=create", b"");
@@ -52,12 +54,12 @@ fn a_restore_continues_after_an_interruption_at_every_record() {
     }
     let call = submit(&alice, "", b"output");
     json(&alice, &format!("GET /v1/calls/{call}?wait=20s"));
-    old.done(&["schedule", "add", "rare", "0 3 29 2 *", "alice/f"]);
-    old.done(&["backup", text(&file)]);
+    old.run_ok(&["schedule", "add", "rare", "0 3 29 2 *", "alice/f"]);
+    old.run_ok(&["backup", text(&file)]);
 
     let (new, frames) = (cluster_with_key_in(dir.path(), 1, ""), frames(&file));
     (1..frames.len()).for_each(|count| interrupt(&new, dir.path(), &frames[..count]));
-    new.done(&["restore", text(&file)]);
+    new.run_ok(&["restore", text(&file)]);
     let inspect = "POST /v1/functions/alice/f/invoke?arg=inspect";
     for line in [inspect, "GET /v1/schedules", &format!("GET /v1/calls/{call}/output")] {
         assert_eq!(must(&new.admin(), line, b""), must(&old.admin(), line, b""), "{line}");
@@ -69,7 +71,7 @@ fn a_half_restored_cluster_says_so_and_shows_no_partial_file() {
     let dir = tempfile::tempdir().unwrap();
     let (old, file) = (cluster_with_key_in(dir.path(), 1, ""), dir.path().join("backup"));
     must(&old.admin(), "PUT /v1/files/admin/large", &pattern(2 * MIB));
-    old.done(&["backup", text(&file)]);
+    old.run_ok(&["backup", text(&file)]);
     let frames = frames(&file);
     let data = frames.iter().position(|(it, _)| matches!(it.record, BackupRecord::Data { .. }));
     let unfinalized =
@@ -78,20 +80,20 @@ fn a_half_restored_cluster_says_so_and_shows_no_partial_file() {
         [cluster_with_key_in(dir.path(), 1, ""), Processes::with_environment(1, "", unfinalized)]
     {
         interrupt(&new, dir.path(), &frames[..=data.unwrap()]);
-        assert_eq!(new.admin().ask(1, "GET /v1/files/admin/large", b"").status, 404);
-        let (status, probe) = wait_for("the probe reports the restore", PATIENCE, || {
+        assert_eq!(new.admin().request(1, "GET /v1/files/admin/large", b"").status, 404);
+        let (status, probe) = wait_for("the probe reports the restore", WAIT_TIMEOUT, || {
             new.ready(1).filter(|(_, probe)| probe.restoring)
         });
         assert!(status == 503 && probe.reasons[0].contains("restore is incomplete"), "{probe:?}");
         let warns = |command: &[&str]| fails(&new, command, 0).contains("is incomplete");
         for command in [&["files", "ls", "admin"][..], &["functions"], &["nodes"]] {
-            wait_for("the command warns", PATIENCE, || warns(command).then_some(()));
+            wait_for("the command warns", WAIT_TIMEOUT, || warns(command).then_some(()));
         }
         assert!(!warns(&["restore", text(&file)]) && !warns(&["functions"]));
-        wait_for("the node is ready", PATIENCE, || new.ready(1).filter(|it| it.0 == 200));
+        wait_for("the node is ready", WAIT_TIMEOUT, || new.ready(1).filter(|it| it.0 == 200));
         let all = "GET /v1/files/admin?pack";
         assert!(must(&new.admin(), all, b"") == must(&old.admin(), all, b""));
-        new.done(&["backup", text(&dir.path().join("second"))]);
+        new.run_ok(&["backup", text(&dir.path().join("second"))]);
     }
 }
 
@@ -116,14 +118,14 @@ fn appended_elements_are_restored_in_batches() {
     }
     push(BackupRecord::End, &[]);
     std::fs::write(&file, encoder.take()).unwrap();
-    cluster.done(&["restore", text(&file)]);
+    cluster.run_ok(&["restore", text(&file)]);
 
-    let value = cluster.admin().ask(1, "GET /v1/state/admin/queue", b"");
+    let value = cluster.admin().request(1, "GET /v1/state/admin/queue", b"");
     assert!(value.body == payload);
     // An ETag ends with the position of the last write in the log of the shard.
     let position = value.header("etag").trim_matches('"').rsplit('-').next().unwrap();
     assert!(u64::from_str_radix(position, 16).unwrap() < 1_000, "{position} writes");
-    cluster.done(&["backup", text(&file)]);
+    cluster.run_ok(&["backup", text(&file)]);
     let restored = frames(&file).into_iter().flat_map(|(entry, _)| match entry.record {
         BackupRecord::Elements { lengths, .. } => lengths,
         _ => Vec::new(),

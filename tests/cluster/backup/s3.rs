@@ -5,12 +5,12 @@ use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::sync::Arc;
 
+use faasm_testkit::processes::Processes;
 use parking_lot::Mutex;
 
 use super::losses::{incomplete_backup, lose_a_module};
 use super::{MIB, must, pattern};
 use crate::blobs::Server;
-use crate::common::processes::Processes;
 
 /// Stores one object. It rejects the second part several times, does not respond to the completion,
 /// and cuts every download short.
@@ -85,11 +85,11 @@ fn an_incomplete_backup_replaces_no_object_in_a_bucket() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = cluster_with_s3(&server.endpoint, dir.path());
     let (taken, free) = ("s3://backups/taken", "s3://backups/free");
-    cluster.done(&["backup", taken]);
-    let complete = cluster.done(&["restore", taken, "--verify"]);
+    cluster.run_ok(&["backup", taken]);
+    let complete = cluster.run_ok(&["restore", taken, "--verify"]);
     lose_a_module(&cluster);
     assert!(incomplete_backup(&cluster, taken).starts_with("s3://backups/taken.incomplete-"));
-    assert_eq!(cluster.done(&["restore", taken, "--verify"]), complete);
+    assert_eq!(cluster.run_ok(&["restore", taken, "--verify"]), complete);
     assert_eq!(incomplete_backup(&cluster, free), free);
 }
 
@@ -102,8 +102,8 @@ fn an_upload_and_a_download_continue_after_repeated_failures() {
     std::thread::spawn(move || listener.incoming().for_each(|it| server.lock().serve(it.unwrap())));
     let cluster = cluster_with_s3(&endpoint, dir.path());
     must(&cluster.admin(), "PUT /v1/files/admin/large", &pattern(MIB).repeat(17));
-    cluster.done(&["backup", "s3://bucket/key", "--part-size", "5MiB"]);
+    cluster.run_ok(&["backup", "s3://bucket/key", "--part-size", "5MiB"]);
     let sizes: Vec<usize> = service.lock().parts.iter().map(Vec::len).collect();
     assert_eq!(sizes[..sizes.len() - 1], [5 * MIB; 3]);
-    assert!(cluster.done(&["restore", "s3://bucket/key", "--verify"]).contains("is intact"));
+    assert!(cluster.run_ok(&["restore", "s3://bucket/key", "--verify"]).contains("is intact"));
 }

@@ -2,9 +2,10 @@
 
 use std::process::Output;
 
+use faasm_testkit::modules::padded_module;
+use faasm_testkit::processes::Processes;
+
 use super::Server;
-use crate::common::modules::padded_module;
-use crate::common::processes::Processes;
 
 const SIZE: usize = 1000;
 /// Without a cache, a blob is gone from a disk as soon as the node stops retaining it.
@@ -35,7 +36,7 @@ fn succeeds(output: Output) {
 
 fn upload(cluster: &Processes, node: usize, number: u64) {
     let line = format!("PUT /v1/functions/alice/f{}", number / 10);
-    let response = cluster.ask(node, &line, &padded_module(number, SIZE));
+    let response = cluster.request(node, &line, &padded_module(number, SIZE));
     assert_eq!(response.status, 200, "{}", response.text());
 }
 
@@ -43,7 +44,7 @@ fn check_modules(cluster: &Processes, node: usize, count: u64) {
     for number in 0..count {
         let (function, version) = (number / 10, number % 10 + 1);
         let line = format!("GET /v1/functions/alice/f{function}/module?version_number={version}");
-        let response = cluster.ask(node, &line, b"");
+        let response = cluster.request(node, &line, b"");
         assert!(response.body == padded_module(number, SIZE), "{line}: {}", response.text());
     }
 }

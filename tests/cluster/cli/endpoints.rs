@@ -5,10 +5,12 @@ use std::path::Path;
 use std::process::{Child, Command};
 
 use faasm::api::calls::{FunctionView, FunctionsView};
+use faasm_testkit::client::agent;
+use faasm_testkit::commands::binary;
+use faasm_testkit::guests::{guest, guest_bytes};
+use faasm_testkit::processes::Processes;
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 use rustix::process::{Pid, Signal, kill_process};
-
-use crate::common::guests::guest;
-use crate::common::processes::{PATIENCE, Processes, agent, binary, wait_for};
 
 /// Runs `faasm upload FUNCTION` with the test's module and returns the result, or else stderr.
 fn upload(cluster: &Processes, function: &str, options: &str) -> Result<FunctionView, String> {
@@ -44,7 +46,7 @@ fn a_domain_needs_a_grant_and_belongs_to_one_function() {
     let served = || get(&web, Some("Hooks.Example.org.:443"));
     let claim =
         |function| upload(&cluster, function, "--http --public --domain HOOKS.example.org.");
-    let grant = |user, domain| cluster.done(&["user", "set", user, "--domain", domain]);
+    let grant = |user, domain| cluster.run_ok(&["user", "set", user, "--domain", domain]);
     cluster.add_user("alice", &["--net", "*:443"]);
     cluster.add_user("bob", &["--domain", "hooks.example.org"]);
 
@@ -61,17 +63,17 @@ fn a_domain_needs_a_grant_and_belongs_to_one_function() {
     claim("bob/b").unwrap();
     grant("alice", "hooks.example.org");
     assert_eq!(served().as_deref(), Some("bob/b"), "a restored grant should not take the domain");
-    cluster.done(&["cluster", "down"]);
+    cluster.run_ok(&["cluster", "down"]);
     cluster.restart();
     assert_eq!(served().as_deref(), Some("bob/b"));
-    cluster.done(&["delete", "bob/b"]);
+    cluster.run_ok(&["delete", "bob/b"]);
     assert_eq!(served().as_deref(), Some("alice/a"));
 }
 
 #[test]
 fn listeners_open_only_on_request_and_uploads_report_the_url() {
     let cluster = Processes::up(1);
-    cluster.done(&["cluster", "down"]);
+    cluster.run_ok(&["cluster", "down"]);
     // An earlier release did not create this file.
     fs::remove_file(cluster.dir().join("web.toml")).unwrap();
     cluster.restart();
@@ -81,24 +83,24 @@ fn listeners_open_only_on_request_and_uploads_report_the_url() {
     assert!(output.status.success(), "{output:?}");
     assert!(String::from_utf8_lossy(&output.stderr).contains("cluster up --web"), "{output:?}");
 
-    cluster.done(&["cluster", "down"]);
-    let printed = cluster.done(&["cluster", "up", "--web"]);
+    cluster.run_ok(&["cluster", "down"]);
+    let printed = cluster.run_ok(&["cluster", "up", "--web"]);
     let web = web_url(&cluster, 1).unwrap();
     assert!(printed.contains(&web), "{printed}");
     let url = upload(&cluster, "alice/a", "--http").unwrap().url.unwrap();
     assert_eq!(url, format!("{web}/alice/a/"));
     assert_eq!(upload(&cluster, "alice/plain", "").unwrap().url, None);
     let listed: FunctionsView =
-        serde_json::from_str(&cluster.done(&["functions", "--json"])).unwrap();
+        serde_json::from_str(&cluster.run_ok(&["functions", "--json"])).unwrap();
     assert_eq!(listed.functions[0].url.as_ref(), Some(&url));
 
     assert_eq!(get(&format!("{url}x%20y"), None).as_deref(), Some("alice/a"));
     let is_listed = || {
-        let calls = cluster.done(&["ps", "--all"]);
+        let calls = cluster.run_ok(&["ps", "--all"]);
         calls.lines().any(|line| line.contains("201") && line.contains("GET /alice/a/x%20y"))
     };
-    wait_for("the request is listed", PATIENCE, || is_listed().then_some(()));
-    assert!(cluster.done(&["status", "alice/a"]).contains("GET /alice/a/x%20y"));
+    wait_for("the request is listed", WAIT_TIMEOUT, || is_listed().then_some(()));
+    assert!(cluster.run_ok(&["status", "alice/a"]).contains("GET /alice/a/x%20y"));
 }
 
 #[test]
@@ -107,13 +109,14 @@ fn invalid_endpoint_options_are_rejected_by_the_client_and_the_node() {
     assert_rejected(upload(&cluster, "alice/a", "--public"), "require --http");
     assert_rejected(upload(&cluster, "alice/a", "--http --domain https://a.org"), "without scheme");
     for (query, status) in [("http&public", 200), ("public", 400), ("http&domain=a.org:80", 400)] {
-        let wasm = fs::read(guest("endpoint/named")).unwrap();
-        let answer = cluster.ask(1, &format!("PUT /v1/functions/alice/a?{query}"), &wasm);
-        assert_eq!(answer.status, status, "{query}: {}", answer.text());
+        let wasm = guest_bytes("endpoint/named");
+        let response = cluster.request(1, &format!("PUT /v1/functions/alice/a?{query}"), &wasm);
+        assert_eq!(response.status, status, "{query}: {}", response.text());
     }
     let settings = [("faasm-settings", r#"{"ca_certificates":"text"}"#)];
-    let answer = cluster.try_ask_with(1, "PUT /v1/functions/alice/a", b"", &settings).unwrap();
-    assert!(answer.text().contains("no certificate found"), "{}", answer.text());
+    let response =
+        cluster.try_request_with(1, "PUT /v1/functions/alice/a", b"", &settings).unwrap();
+    assert!(response.text().contains("no certificate found"), "{}", response.text());
 
     let read = |name: &str| fs::read_to_string(cluster.dir().join("ca").join(name)).unwrap();
     let with_ca = |text: String| {
@@ -131,14 +134,14 @@ fn only_the_node_that_receives_an_upload_compiles_it() {
     let cluster = Processes::up(3);
     let compilations = |node| cluster.metric(node, "faasm_module_compile_seconds_count", "");
     let call_without_compiling = |node| {
-        let answer = cluster.invoke(node, "echo", &format!("node=n{node}"), b"x");
-        assert_eq!(answer.text(), "x");
+        let response = cluster.invoke(node, "echo", &format!("node=n{node}"), b"x");
+        assert_eq!(response.text(), "x");
         assert_eq!(compilations(node).unwrap_or(0.0), 0.0, "n{node} compiled the module");
     };
     cluster.must_upload(1, "echo", "");
     call_without_compiling(2);
     assert_eq!(compilations(1), Some(1.0));
-    cluster.done(&["cluster", "down"]);
+    cluster.run_ok(&["cluster", "down"]);
     cluster.restart();
     call_without_compiling(1);
     call_without_compiling(3);
@@ -161,7 +164,7 @@ impl<'a> Serving<'a> {
 
     /// Waits for a line that contains `words`, and returns the rest of that line.
     fn shows(&self, words: &str) -> String {
-        wait_for(words, 4 * PATIENCE, || {
+        wait_for(words, 4 * WAIT_TIMEOUT, || {
             let log = fs::read_to_string(self.project.join("log")).unwrap();
             Some(log.split_once(words)?.1.split_once('\n')?.0.to_owned())
         })
@@ -169,7 +172,10 @@ impl<'a> Serving<'a> {
 
     fn stop(mut self) {
         kill_process(Pid::from_child(&self.child), Signal::TERM).unwrap();
-        assert!(wait_for("it exits", PATIENCE, || self.child.try_wait().unwrap()).success());
+        assert!(
+            wait_for("the process exits", WAIT_TIMEOUT, || self.child.try_wait().unwrap())
+                .success()
+        );
     }
 }
 
@@ -199,7 +205,7 @@ fn run_and_dev_serve_an_endpoint_and_show_its_requests() {
         serving.shows("] GET /admin/hook/one 201");
         if command == "dev" {
             save("second");
-            wait_for("the reload", 4 * PATIENCE, || {
+            wait_for("the reload", 4 * WAIT_TIMEOUT, || {
                 get(&url, None).filter(|body| body == "second")
             });
         }

@@ -5,7 +5,7 @@ use std::process::Stdio;
 
 use super::{CLUSTER, err, ok, out, shell};
 
-/// What a command line writes on a terminal.
+/// Returns the output of a command line on a terminal.
 fn on_terminal(line: &str) -> String {
     let line = shlex::try_quote(line).expect("no NUL");
     out(&shell(&format!("unset NO_COLOR CLICOLOR; TERM=xterm script -qec {line} /dev/null")))
@@ -27,11 +27,11 @@ fn piped_stdin_is_the_input() {
 }
 
 #[test]
-fn the_stdin_of_a_script_neither_hangs_a_call_nor_is_used_up() {
+fn the_stdin_of_a_script_neither_blocks_a_call_nor_is_consumed() {
     let mut command = CLUSTER.command(&["invoke", "alice/echo", "--timeout", "20s"]);
     let mut child = command.stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let _open = child.stdin.take();
-    let output = child.wait_with_output().expect("it ends");
+    let output = child.wait_with_output().expect("the process should exit");
     assert!(output.status.success() && err(&output).contains("no input"), "{}", err(&output));
 
     let each = "while read -r x; do faasm invoke alice/sleep -- $x; done";
@@ -40,22 +40,22 @@ fn the_stdin_of_a_script_neither_hangs_a_call_nor_is_used_up() {
 }
 
 #[test]
-fn prints_come_with_the_id_and_where_the_rest_is() {
+fn logs_are_shown_with_the_call_id_and_a_hint_for_the_rest() {
     let output = CLUSTER.faasm(&["invoke", "alice/prints_slowly", "--", "0"]);
-    let said = err(&output);
-    assert_eq!((output.status.code(), out(&output).as_str()), (Some(7), ""), "{said}");
-    let call = said.lines().next().and_then(|line| line.strip_prefix("faasm: call ")).unwrap();
-    assert!(said.contains("\nbefore\nafter\nfaasm: returned 7 on n1"), "{said}");
-    assert!(said.contains(&format!("`faasm status {call}`")), "{said}");
+    let message = err(&output);
+    assert_eq!((output.status.code(), out(&output).as_str()), (Some(7), ""), "{message}");
+    let call = message.lines().next().and_then(|line| line.strip_prefix("faasm: call ")).unwrap();
+    assert!(message.contains("\nbefore\nafter\nfaasm: returned 7 on n1"), "{message}");
+    assert!(message.contains(&format!("`faasm status {call}`")), "{message}");
 }
 
 #[test]
-fn prints_are_seen_and_followed_while_the_call_runs() {
+fn logs_can_be_read_and_followed_while_the_call_runs() {
     let mut invoke = CLUSTER.command(&["invoke", "alice/prints_slowly", "--", "60"]);
     let mut invoke = invoke.stdin(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
-    let mut said = BufReader::new(invoke.stderr.take().unwrap()).lines().map(Result::unwrap);
-    let call = said.next().unwrap().replace("faasm: call ", "");
-    assert_eq!(said.next().unwrap(), "before");
+    let mut message = BufReader::new(invoke.stderr.take().unwrap()).lines().map(Result::unwrap);
+    let call = message.next().unwrap().replace("faasm: call ", "");
+    assert_eq!(message.next().unwrap(), "before");
     let mut logs = CLUSTER.command(&["logs", "-f", &call]).stdout(Stdio::piped()).spawn().unwrap();
     let mut logged = BufReader::new(logs.stdout.take().unwrap()).lines().map(Result::unwrap);
     assert_eq!(logged.next().unwrap(), "before");
@@ -81,7 +81,7 @@ fn a_guests_escape_sequences_reach_pipes_but_not_terminals() {
     let call = call.trim();
     CLUSTER.record(1, call, "20s");
     for path in ["state/escapes/value", "files/escapes/file"] {
-        assert!(CLUSTER.ask(1, &format!("PUT /v1/{path}"), TEXT.as_bytes()).status < 300);
+        assert!(CLUSTER.request(1, &format!("PUT /v1/{path}"), TEXT.as_bytes()).status < 300);
     }
     for line in [
         format!("faasm invoke alice/args -- '{TEXT}'"),

@@ -1,16 +1,16 @@
-//! What people type and save is taken, or refused with the cause.
+//! Typed arguments and saved files are accepted, or rejected with the cause.
 
 use std::fs;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use faasm::config::NodeOptions;
+use faasm_testkit::guests::guest;
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 
 use super::{CLUSTER, err, fails, json, ok, out, shell};
-use crate::common::guests::guest;
-use crate::common::processes::{PATIENCE, wait_for};
 
-/// A file as PowerShell writes it: UTF-16 with a mark, and CRLF.
+/// A file as PowerShell writes it: UTF-16 with a byte order mark, and CRLF.
 fn from_windows(text: &str) -> tempfile::NamedTempFile {
     let text = format!("\u{feff}{}", text.replace('\n', "\r\n"));
     let file = tempfile::NamedTempFile::new().expect("a file");
@@ -31,8 +31,9 @@ fn sizes_and_times_mean_the_same_in_flags_queries_and_files() {
         assert_eq!(typed["limits"]["memory"], 64 << 20);
         assert_eq!(typed["limits"]["run_ms"], millis);
         let line = format!("PUT /v1/functions/units/y?memory={size}&run_time={time}");
-        let asked: serde_json::Value = CLUSTER.ask(1, &line, &fs::read(&wasm).unwrap()).json();
-        assert_eq!(asked["limits"], typed["limits"]);
+        let requested: serde_json::Value =
+            CLUSTER.request(1, &line, &fs::read(&wasm).unwrap()).json();
+        assert_eq!(requested["limits"], typed["limits"]);
         let file =
             from_windows(&format!("[calls]\nheld_bytes = '{size}'\nrecord_age = '{time}'\n"));
         let calls = NodeOptions::load(file.path()).unwrap().calls;
@@ -56,7 +57,7 @@ fn the_documented_settings_are_those_of_the_code() {
 }
 
 #[test]
-fn a_token_and_an_authority_are_taken_as_windows_saves_them() {
+fn token_and_ca_files_saved_on_windows_are_accepted() {
     let read = |name: &str| fs::read_to_string(CLUSTER.dir().join(name)).unwrap();
     let token = from_windows(&format!("# ours\n{} # admin\n", read("admin.token").trim()));
     let ca = from_windows(&read("ca/ca.pem").replace('\n', "\n  "));
@@ -69,7 +70,7 @@ fn a_token_and_an_authority_are_taken_as_windows_saves_them() {
 }
 
 #[test]
-fn hosts_for_ssh_are_taken_as_windows_saves_them() {
+fn a_hosts_file_saved_on_windows_is_accepted() {
     let file = from_windows("127.0.0.1 SLOTS=4 # big\nme@b, 22, 127.0.0.2\n127.0.0.3, 127.0.0.4");
     let read = shell(&format!(
         "source scripts/lib.sh; source scripts/hosts.d/hosts-file.sh; file={}; read_hosts
@@ -80,7 +81,7 @@ fn hosts_for_ssh_are_taken_as_windows_saves_them() {
 }
 
 #[test]
-fn what_is_too_large_is_refused_by_its_size() {
+fn oversized_files_are_rejected_by_their_size() {
     let file = tempfile::NamedTempFile::new().expect("a file");
     file.as_file().set_len(20 << 30).expect("a sparse file");
     for (line, limit) in [
@@ -89,13 +90,13 @@ fn what_is_too_large_is_refused_by_its_size() {
         ("mpirun -n 1 --stdin % alice/echo", "256MiB"),
         ("state put alice/large %", "16GiB"),
     ] {
-        let said = err(&shell(&format!("faasm {}", line.replace('%', name(&file)))));
-        assert!(said.contains(limit), "{line}: {said}");
+        let message = err(&shell(&format!("faasm {}", line.replace('%', name(&file)))));
+        assert!(message.contains(limit), "{line}: {message}");
     }
 }
 
 #[test]
-fn a_program_that_is_missing_is_called_a_file() {
+fn a_missing_program_is_reported_as_a_missing_file() {
     for (program, code) in [("./nope", 120), ("nope", 120), ("/a/b/c", 120), ("b/x.wasm", 122)] {
         fails(&["mpirun", "-n", "1", program], code, &format!("file {program} not found"));
     }
@@ -106,7 +107,7 @@ fn a_program_that_is_missing_is_called_a_file() {
 }
 
 #[test]
-fn cancelling_what_has_ended_says_how_it_ended() {
+fn cancelling_a_completed_call_reports_its_outcome() {
     let call = ok(&["invoke", "alice/exit_code", "--async", "--", "7"]);
     ok(&["status", &call, "--wait", "20s"]);
     assert!(ok(&["cancel", &call]).ends_with(" has already completed with result 7\n"));
@@ -114,35 +115,41 @@ fn cancelling_what_has_ended_says_how_it_ended() {
 
 #[test]
 fn hints_can_be_pasted() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let link = dir.path().join("it's my $cluster");
     std::os::unix::fs::symlink(CLUSTER.dir(), &link).unwrap();
     // The client writes the first one, a node the second.
     for (function, shown) in [("alice/trap", "FAASM_EFAILED"), ("alice/none", "alice/echo")] {
-        let said = err(&CLUSTER.faasm(&["invoke", function, "--data-dir", link.to_str().unwrap()]));
-        let hint = said.split('`').find(|text| text.starts_with("faasm ")).expect("a hint");
+        let message =
+            err(&CLUSTER.faasm(&["invoke", function, "--data-dir", link.to_str().unwrap()]));
+        let hint = message.split('`').find(|text| text.starts_with("faasm ")).expect("a hint");
         let pasted = shell(&format!("FAASM_DATA_DIR=/nowhere; {hint}"));
         assert!(out(&pasted).contains(shown), "{hint}: {}", err(&pasted));
     }
 }
 
 #[test]
-fn the_directory_of_one_node_says_what_it_is() {
-    let dir = tempfile::tempdir().expect("a folder");
+fn the_data_directory_of_a_single_node_is_identified_as_such() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let dir = dir.path().to_str().expect("a path");
     // `timeout` ends the node even if this test fails.
     let mut node = Command::new("timeout");
     node.args(["60", env!("CARGO_BIN_EXE_faasm"), "node", "--bootstrap", "--data-dir", dir]);
     node.args(["--http", "127.0.0.1:0", "--quic", "127.0.0.1:0"]).stderr(Stdio::null());
-    let mut node = node.spawn().expect("faasm starts");
+    let mut node = node.spawn().expect("faasm should start");
     let cluster = |command| ["cluster", command, "--data-dir", dir];
-    wait_for("it is up", PATIENCE, || {
+    wait_for("the node is running", WAIT_TIMEOUT, || {
         CLUSTER.faasm(&cluster("status")).status.success().then_some(())
     });
     fails(&cluster("up"), 125, "It is running as process");
-    let said = fails(&cluster("down"), 125, "a standalone node");
-    shell(said.split('`').find(|text| text.starts_with("kill ")).expect("how to stop it"));
-    assert!(node.wait().expect("it ends").success());
+    let message = fails(&cluster("down"), 125, "a standalone node");
+    shell(
+        message
+            .split('`')
+            .find(|text| text.starts_with("kill "))
+            .expect("the command that stops the cluster"),
+    );
+    assert!(node.wait().expect("the process should exit").success());
     fails(&cluster("status"), 121, &format!("start it with `faasm node --data-dir {dir}`"));
 
     let whole = CLUSTER.dir().to_str().expect("a path");
@@ -152,7 +159,7 @@ fn the_directory_of_one_node_says_what_it_is() {
 
 #[test]
 fn clusters_are_used_by_name() {
-    let home = tempfile::tempdir().expect("a folder");
+    let home = tempfile::tempdir().expect("a temporary directory");
     let file = home.path().join(".config/faasm/config.toml");
     fs::create_dir_all(file.parent().unwrap()).unwrap();
     fs::copy(from_windows("# mine\n[clusters.Empty]\ndata_dir = '~/none'\n"), &file).unwrap();

@@ -5,11 +5,11 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use faasm::wire::package::{Package, PackageDefaults, PackageLayer, PackagePart};
+use faasm_testkit::commands::{binary, reaper};
+use faasm_testkit::guests::guest;
 use serde_json::{Value, json as value};
 
 use super::{CLUSTER, err, fails, json, ok, out};
-use crate::common::guests::guest;
-use crate::common::processes::{binary, keeper};
 
 /// A module that prints `tag`, followed by its environment.
 fn module(tag: char) -> Vec<u8> {
@@ -54,12 +54,15 @@ fn a_bad_upload_is_rolled_back_with_its_settings() {
     let directory = tempfile::tempdir().unwrap();
     let [good, bad] = ['A', 'B'].map(|tag| write(directory.path(), &tag.to_string(), module(tag)));
     let settings = ["--secret", "KEY=hidden", "--retries", "2", "--output", "stdout"];
-    let said = ok(&[&["upload", "undo", &good], &settings[..]].concat());
-    assert!(said.starts_with("Uploaded admin/undo: version 1, "), "{said}");
+    let message = ok(&[&["upload", "undo", &good], &settings[..]].concat());
+    assert!(message.starts_with("Uploaded admin/undo: version 1, "), "{message}");
     fails(&["rollback", "undo"], 122, "no earlier version");
 
-    let said = notes(&["upload", "undo", &bad]);
-    assert!(said.contains("version 1: --retries 2, --output stdout, --secret KEY\n"), "{said}");
+    let message = notes(&["upload", "undo", &bad]);
+    assert!(
+        message.contains("version 1: --retries 2, --output stdout, --secret KEY\n"),
+        "{message}"
+    );
     assert_eq!(
         ok(&["rollback", "undo"]),
         "Rolled back admin/undo to version 1, which is now version 3\n"
@@ -92,8 +95,8 @@ fn a_download_is_the_file_that_was_uploaded() {
     };
     let uploads = [package.encode(), module('A')];
     for bytes in &uploads {
-        let said = notes(&["upload", "fetched", &write(directory.path(), "in.wasm", bytes)]);
-        assert_eq!(said, "", "a package's default is not a dropped setting");
+        let message = notes(&["upload", "fetched", &write(directory.path(), "in.wasm", bytes)]);
+        assert_eq!(message, "", "a package's default is not a dropped setting");
     }
     assert_eq!(CLUSTER.faasm(&["download", "fetched", "1", "-o", "-"]).stdout, uploads[0]);
     let mut download = CLUSTER.command(&["download", "fetched"]);
@@ -129,9 +132,9 @@ fn run_keeps_settings_except_those_removed_from_the_manifest() {
     };
     ok(&["upload", &manifest("http = true\npublic = true\nenv = { OLD = '1' }")]);
     ok(&["config", "declared", "--secret", "KEY=hidden", "--retries", "2"]);
-    let said = notes(&["run", &manifest("output = 'stdout'")]);
-    assert!(said.contains("kept from version 2: --retries 2, --secret KEY\n"), "{said}");
-    assert!(said.contains("dropped from version 2: --http, --public, --env OLD\n"), "{said}");
+    let message = notes(&["run", &manifest("output = 'stdout'")]);
+    assert!(message.contains("kept from version 2: --retries 2, --secret KEY\n"), "{message}");
+    assert!(message.contains("dropped from version 2: --http, --public, --env OLD\n"), "{message}");
     let settings: Value = value!({ "secrets": { "KEY": "" }, "stdout_is_output": true });
     assert_eq!(json(&["config", "declared"])["settings"], settings);
     ok(&["run", &manifest("output = 'stdout'")]);
@@ -186,7 +189,7 @@ fn the_commands_that_cluster_up_suggests_work_when_pasted() {
     fs::create_dir(home.path().join("bin")).unwrap();
     let faasm = fs::canonicalize(binary()).unwrap();
     std::os::unix::fs::symlink(faasm, home.path().join("bin/faasm")).unwrap();
-    let mut cleanup = keeper(&data);
+    let mut cleanup = reaper(&data);
     let shell = |script: &str| {
         let mut bash = Command::new("bash");
         let script = format!("PATH=$PWD/bin:$PATH; unset FAASM_TOKEN FAASM_CA; {script}");
@@ -195,10 +198,10 @@ fn the_commands_that_cluster_up_suggests_work_when_pasted() {
         assert!(output.status.success(), "{script}: {}", err(&output));
         out(&output)
     };
-    let said = shell("faasm cluster up --nodes 1 --data-dir \"$0\"");
-    let printed = shell(said.split_once("\nNext:\n").unwrap().1);
+    let message = shell("faasm cluster up --nodes 1 --data-dir \"$0\"");
+    let printed = shell(message.split_once("\nNext:\n").unwrap().1);
     assert!(printed.lines().last().unwrap().starts_with('A'), "{printed}");
-    shell(said.split('`').find(|text| text.starts_with("faasm cluster down")).unwrap());
+    shell(message.split('`').find(|text| text.starts_with("faasm cluster down")).unwrap());
     drop(cleanup.stdin.take());
     cleanup.wait().unwrap();
 }

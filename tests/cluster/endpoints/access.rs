@@ -2,8 +2,9 @@
 
 use std::io::Write;
 
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
+
 use super::{Site, read_until};
-use crate::common::processes::{PATIENCE, wait_for};
 
 #[test]
 fn tokens_domains_and_quotas_decide_who_reaches_a_function() {
@@ -41,7 +42,7 @@ fn tokens_domains_and_quotas_decide_who_reaches_a_function() {
     assert_eq!(by_host.variable("SCRIPT_NAME").as_deref(), Some(""));
     assert_eq!(by_host.variable("PATH_INFO").as_deref(), Some("/alice/private"));
 
-    wait_for("bob's quota is reached", PATIENCE, || {
+    wait_for("bob's quota is reached", WAIT_TIMEOUT, || {
         (site.curl("/bob/public/hello", &[]).status == 429).then_some(())
     });
     assert_eq!(site.curl("/alice/public/hello", &[]).status, 200);

@@ -69,7 +69,7 @@ fn the_output_becomes_the_response(site: &Site) {
     let call = created.header(CALL_HEADER).unwrap();
     let http = HttpView { method: "POST".into(), path: "/alice/cgi/raw".into(), status: Some(201) };
     assert_eq!(site.cluster.record(1, call, "20s").http.as_ref(), Some(&http));
-    let listed: CallsView = site.cluster.ask(1, "GET /v1/calls?function=alice/cgi", b"").json();
+    let listed: CallsView = site.cluster.request(1, "GET /v1/calls?function=alice/cgi", b"").json();
     assert!(listed.calls.iter().any(|it| it.call == call && it.http.as_ref() == Some(&http)));
 }
 
@@ -79,7 +79,7 @@ fn failures_are_visible_but_not_explained(site: &Site) {
     let trapped = site.curl("/alice/cgi/trap", &[]);
     assert_eq!(trapped.status, 500);
     assert!(!trapped.text().contains("unreachable"), "{}", trapped.text());
-    let log = site.cluster.done(&["logs", trapped.header(CALL_HEADER).unwrap()]);
+    let log = site.cluster.run_ok(&["logs", trapped.header(CALL_HEADER).unwrap()]);
     assert!(log.contains("unreachable"), "{log}");
     let late = site.curl("/alice/cgi/late-trap", &[]);
     assert_eq!((late.status, late.exit), (200, PARTIAL));

@@ -4,24 +4,26 @@ use std::io::Write;
 
 use faasm::api::calls::{CALL_HEADER, CallsView};
 use faasm::wire::package::{Package, PackageLayer, PackagePart};
+use faasm_testkit::processes::Processes;
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 use serde_json::Value;
 
 use super::streaming::assert_cancelled;
 use super::{Site, header, read_until};
-use crate::common::processes::{PATIENCE, Processes, wait_for};
 
 #[test]
 fn a_call_finishes_after_its_client_has_left() {
     let site = Site::start(2, "");
     let assert_finishes = |call: &str| {
         assert_eq!(site.cluster.record(1, call, "20s").result, Some(0));
-        assert_eq!(site.cluster.done(&["logs", call]), "begin 7\nend 7\n");
+        assert_eq!(site.cluster.run_ok(&["logs", call]), "begin 7\nend 7\n");
     };
     for (function, node) in [("alice/local", "n1"), ("alice/remote", "n2")] {
         site.upload_webhook(function, &["--pin", node, "--on-disconnect", "finish"]);
         let before_head = site.send_head(&format!("POST /{function}/slow?7"), "");
-        let call = wait_for("the call to be listed", PATIENCE, || {
-            let listed = site.cluster.ask(1, &format!("GET /v1/calls?function={function}"), b"");
+        let call = wait_for("the call to be listed", WAIT_TIMEOUT, || {
+            let listed =
+                site.cluster.request(1, &format!("GET /v1/calls?function={function}"), b"");
             listed.json::<CallsView>().calls.pop()
         });
         drop(before_head);
@@ -32,7 +34,7 @@ fn a_call_finishes_after_its_client_has_left() {
             assert_finishes(header(&head, CALL_HEADER).unwrap());
         }
     }
-    site.cluster.done(&["config", "alice/local", "--on-disconnect", "cancel"]);
+    site.cluster.run_ok(&["config", "alice/local", "--on-disconnect", "cancel"]);
     let head = read_until(&mut site.send_head("GET /alice/local/stream", ""), "tick");
     assert_cancelled(&site, &head);
 }
@@ -70,10 +72,10 @@ fn python_endpoints_finish_by_default() {
         ("PATCH", "unset=http", &[], None),
         ("PATCH", "http", &[], Some("finish")),
     ] {
-        let answer = cluster.ask(1, &format!("{method} /v1/functions/alice/f?{query}"), body);
-        let view: Value = answer.json();
+        let response = cluster.request(1, &format!("{method} /v1/functions/alice/f?{query}"), body);
+        let view: Value = response.json();
         assert_eq!(
-            (answer.status, view["on_disconnect"].as_str()),
+            (response.status, view["on_disconnect"].as_str()),
             (200, expected),
             "{query}: {view}"
         );
@@ -81,7 +83,7 @@ fn python_endpoints_finish_by_default() {
     }
     for invalid in ["on_disconnect=finish", "http&on_disconnect=wait"] {
         assert_eq!(
-            cluster.ask(1, &format!("PUT /v1/functions/alice/f?{invalid}"), &other).status,
+            cluster.request(1, &format!("PUT /v1/functions/alice/f?{invalid}"), &other).status,
             400
         );
     }
@@ -92,9 +94,9 @@ fn the_setting_is_not_stored_before_the_upgrade_is_finalized() {
     let cluster = Processes::with_environment(1, "", vec![("FAASM_TEST_PROTOCOL", "12-12".into())]);
     for (query, status) in [("http", 200), ("http&on_disconnect=finish", 400)] {
         let line = format!("PUT /v1/functions/alice/f?{query}");
-        let answer = cluster.ask(1, &line, &package(&["faasm", "python"]));
-        assert_eq!(answer.status, status);
-        assert!(answer.text().contains("faasm upgrade finalize"), "{}", answer.text());
-        assert!(answer.json::<Value>()["on_disconnect"].is_null());
+        let response = cluster.request(1, &line, &package(&["faasm", "python"]));
+        assert_eq!(response.status, status);
+        assert!(response.text().contains("faasm upgrade finalize"), "{}", response.text());
+        assert!(response.json::<Value>()["on_disconnect"].is_null());
     }
 }

@@ -6,11 +6,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use faasm::api::calls::CallsView;
+use faasm_harness::{cache_directory, skip};
+use faasm_testkit::client::agent;
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 use rustix::process::Signal;
 
 use super::{Site, pattern};
-use crate::common::harness::{cache_directory, skip};
-use crate::common::processes::{PATIENCE, agent, wait_for};
 
 const SHIPPED: &str = include_str!("../../../cluster/nginx.conf");
 /// Runs nginx as one process that writes only to its own directory.
@@ -61,7 +62,7 @@ impl ProxiedSite {
         let nginx = Command::new(program).args(["-c", "nginx.conf", "-p"]).arg(dir.path()).spawn();
         site.url = format!("https://{address}");
         let proxied = Self { site, nginx: nginx.unwrap(), nodes, dir };
-        wait_for("nginx to listen", PATIENCE, || TcpStream::connect(address).ok());
+        wait_for("nginx to listen", WAIT_TIMEOUT, || TcpStream::connect(address).ok());
         proxied
     }
 
@@ -100,7 +101,7 @@ impl ProxiedSite {
     }
 
     fn wait_until_unhealthy(&self, node: usize) {
-        wait_for("the health check to fail", PATIENCE, || {
+        wait_for("the health check to fail", WAIT_TIMEOUT, || {
             let response = agent().get(format!("{}/healthz", self.nodes[node - 1])).call();
             (response.expect("the node should still listen").status() == 503).then_some(())
         });
@@ -147,7 +148,7 @@ fn responses_pass_unchanged(proxied: &ProxiedSite) {
     let busy = proxied.post("/alice/cgi/raw", &[], response.as_bytes());
     assert_eq!((busy.status, busy.text().as_str()), (503, "busy"));
     assert_eq!(proxied.post("/alice/cgi/raw", &[], b"Status: 421\n\n").status, 421);
-    let listed: CallsView = proxied.site.cluster.ask(1, "GET /v1/calls?phase=all", b"").json();
+    let listed: CallsView = proxied.site.cluster.request(1, "GET /v1/calls?phase=all", b"").json();
     let requests = listed.calls.into_iter().filter_map(|call| call.http);
     assert_eq!(requests.filter(|http| http.path.ends_with("/raw")).count(), 2, "one was repeated");
 }
@@ -155,7 +156,7 @@ fn responses_pass_unchanged(proxied: &ProxiedSite) {
 /// The open streams keep a node in its grace period.
 fn maintenance_loses_no_request(proxied: &ProxiedSite) {
     let cluster = &proxied.site.cluster;
-    cluster.done(&["nodes", "drain", "n3"]);
+    cluster.run_ok(&["nodes", "drain", "n3"]);
     proxied.assert_delivers();
     let removal = proxied.while_streaming(&proxied.nodes[2], || {
         let removal = cluster.command(&["nodes", "remove", "n3"]).spawn();

@@ -4,8 +4,9 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
+use faasm_testkit::wait::WAIT_TIMEOUT;
+
 use super::{Site, pattern, read_until};
-use crate::common::processes::PATIENCE;
 
 /// The client's address and the URL, as the function sees them. `X-Forwarded-` precedes each header.
 fn origin(site: &Site, peer: &str, forwarded: &[&str]) -> String {
@@ -56,7 +57,7 @@ fn open_mode_excludes_forwarded_requests_and_warns() {
 
 fn get_over_http10(site: &Site, path: &str) -> TcpStream {
     let mut stream = TcpStream::connect(site.url.trim_start_matches("http://")).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     write!(stream, "GET {path} HTTP/1.0\r\n\r\n").unwrap();
     stream
 }
@@ -104,7 +105,7 @@ fn http10_is_served_over_tls() {
 fn a_drained_node_places_calls_elsewhere() {
     let site = Site::start(2, "");
     site.upload("admin/cgi", &["--public", "--domain", "shop.test"]);
-    site.cluster.done(&["nodes", "drain", "n1"]);
+    site.cluster.run_ok(&["nodes", "drain", "n1"]);
     let body = pattern(600_000);
     let echoed = site.post("/admin/cgi/echo", &[], &body);
     assert!(echoed.body == body, "{}", echoed.head);
@@ -113,11 +114,11 @@ fn a_drained_node_places_calls_elsewhere() {
 
     let mut relayed = site.send_head("GET /admin/cgi/sleep", "");
     read_until(&mut relayed, "data: one");
-    site.cluster.done(&["nodes", "drain", "n1", "--timeout", "20s"]);
+    site.cluster.run_ok(&["nodes", "drain", "n1", "--timeout", "20s"]);
 
     let probes = || ["/healthz", "/readyz"].map(|path| site.curl(path, &[]).status);
     assert_eq!(probes(), [200, 503]);
-    site.cluster.done(&["nodes", "undrain", "n1"]);
+    site.cluster.run_ok(&["nodes", "undrain", "n1"]);
     assert_eq!(probes(), [200, 200]);
     let by_domain = site.curl("/healthz", &["-H", "Host: shop.test"]);
     assert_eq!(by_domain.variable("PATH_INFO").as_deref(), Some("/healthz"));

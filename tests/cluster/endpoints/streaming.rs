@@ -41,7 +41,7 @@ fn work_continues_after_the_response(site: &Site, function: &str) {
     let response = site.curl(&format!("/{function}/afterwards"), &[]);
     let call = response.header(CALL_HEADER).unwrap();
     assert_eq!(site.cluster.record(1, call, "20s").result, Some(0));
-    assert_eq!(site.cluster.done(&["logs", call]), "finished\n");
+    assert_eq!(site.cluster.run_ok(&["logs", call]), "finished\n");
 }
 
 fn an_unread_body_does_not_lose_the_response(site: &Site, function: &str) {

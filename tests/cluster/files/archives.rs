@@ -7,9 +7,9 @@ use std::path::Path;
 use faasm::api::files::{FileView, FilesView};
 use faasm::api::times::format_timestamp;
 use faasm::wire::bundle;
+use faasm_testkit::processes::Processes;
 
 use super::shell;
-use crate::common::processes::Processes;
 
 /// Makes `d`, with every kind of entry that all formats can hold.
 const PLAIN: &str = "mkdir -p d/sub d/empty; echo one > d/a; seq 30000 > d/sub/big; : > d/none
@@ -85,17 +85,17 @@ impl Tree {
         let get = |path: &str| {
             let encode = |byte: u8| if byte == b'/' { "/".into() } else { format!("%{byte:02x}") };
             let path: String = path.bytes().map(encode).collect();
-            cluster.ask(1, &format!("GET /v1/files/alice/{root}{path}"), b"")
+            cluster.request(1, &format!("GET /v1/files/alice/{root}{path}"), b"")
         };
         for view in get(dir).json::<FilesView>().files {
-            let (path, is_folder) = (format!("{dir}/{}", view.name), view.is_directory());
+            let (path, is_directory) = (format!("{dir}/{}", view.name), view.is_directory());
             let content = match &view.target {
                 Some(target) => target.clone().into_bytes(),
-                None if is_folder => Vec::new(),
+                None if is_directory => Vec::new(),
                 None => get(&path).body,
             };
             self.add(&path, view, &content);
-            if is_folder {
+            if is_directory {
                 self.add_remote(cluster, root, &path);
             }
         }
@@ -129,13 +129,13 @@ impl Comparison {
         shell(dir.path(), &format!("mkdir out\n{script}\ntar -cf before --format=pax -C out ."));
         let unpack = |file: &str| {
             let archive = std::fs::read(dir.path().join(file)).unwrap();
-            self.cluster.ask(1, &format!("PUT /v1/files/alice/{root}?unpack&parents"), &archive)
+            self.cluster.request(1, &format!("PUT /v1/files/alice/{root}?unpack&parents"), &archive)
         };
         assert_eq!(unpack("before").status, 200);
-        let answer = unpack("a");
+        let response = unpack("a");
         let is_expected = match error {
-            Some(text) => (400..500).contains(&answer.status) && answer.text().contains(text),
-            None => answer.status == 200,
+            Some(text) => (400..500).contains(&response.status) && response.text().contains(text),
+            None => response.status == 200,
         };
         if error.is_none() {
             shell(dir.path(), "tar -xpf a -C out");
@@ -150,7 +150,7 @@ impl Comparison {
             self.failures.push(format!("{name}: {path} is {found:?}, expected {expected:?}"));
         }
         if !is_expected {
-            self.failures.push(format!("{name}: {} {}", answer.status, answer.text()));
+            self.failures.push(format!("{name}: {} {}", response.status, response.text()));
         }
     }
 

@@ -1,17 +1,18 @@
-//! Limits of paths on every way in, partial uploads, and trees that are deep or wide.
+//! Path limits in every interface, partial uploads, and deep or wide trees.
 
 use faasm::api::files::{FilesView, UsageView};
 use faasm::wire::tar::{END, TarKind, TarMember};
+use faasm_testkit::client::Response;
+use faasm_testkit::processes::Processes;
 
 use super::{ok, shell};
-use crate::common::processes::{Answer, Processes};
 
-fn ask(cluster: &Processes, method: &str, path: &str, body: &[u8]) -> Answer {
-    cluster.ask(1, &format!("{method} /v1/files/alice/{path}"), body)
+fn request(cluster: &Processes, method: &str, path: &str, body: &[u8]) -> Response {
+    cluster.request(1, &format!("{method} /v1/files/alice/{path}"), body)
 }
 
 fn usage(cluster: &Processes, path: &str) -> UsageView {
-    ask(cluster, "GET", &format!("{path}?usage"), b"").json()
+    request(cluster, "GET", &format!("{path}?usage"), b"").json()
 }
 
 /// An archive of members without content.
@@ -27,8 +28,8 @@ fn no_request_creates_a_path_beyond_the_limit() {
     // Both are 3,000 bytes long.
     let (deep, other) = (format!("{}/", "d".repeat(249)).repeat(12), "o".repeat(249) + "/");
     let other = other.repeat(12);
-    assert_eq!(ask(&cluster, "PUT", &format!("{deep}f?parents"), b"text").status, 201);
-    assert_eq!(ask(&cluster, "PUT", &format!("link?link={deep}"), b"").status, 201);
+    assert_eq!(request(&cluster, "PUT", &format!("{deep}f?parents"), b"text").status, 201);
+    assert_eq!(request(&cluster, "PUT", &format!("link?link={deep}"), b"").status, 201);
     let (top, before) = (&deep[..249], usage(&cluster, ""));
     let body = archive([(format!("{other}f"), TarKind::File)].into_iter());
     for (method, path) in [
@@ -40,8 +41,8 @@ fn no_request_creates_a_path_beyond_the_limit() {
         ("POST", format!("{top}?parents&copy={other}x")),
         ("POST", format!("{top}?parents&rename={other}x")),
     ] {
-        let answer = ask(&cluster, method, &path, &body);
-        assert!(answer.status == 400 && answer.text().contains("4,096"), "{}", answer.text());
+        let response = request(&cluster, method, &path, &body);
+        assert!(response.status == 400 && response.text().contains("4,096"), "{}", response.text());
         assert_eq!(usage(&cluster, ""), before, "{method} {path}");
     }
 }
@@ -50,14 +51,14 @@ fn no_request_creates_a_path_beyond_the_limit() {
 fn many_long_link_targets_leave_the_tree_readable() {
     let cluster = Processes::up(1);
     let links = (0..600).map(|n| (format!("l{n}"), TarKind::Link("t".repeat(4_000))));
-    assert_eq!(ask(&cluster, "PUT", "d?unpack&parents", &archive(links)).status, 200);
+    assert_eq!(request(&cluster, "PUT", "d?unpack&parents", &archive(links)).status, 200);
     assert_eq!(usage(&cluster, "d").links, 600);
 }
 
 #[test]
 fn a_resumed_upload_is_rejected_on_every_route() {
     let (cluster, dir) = (Processes::up(1), tempfile::tempdir().unwrap());
-    assert_eq!(ask(&cluster, "PUT", "f", b"whole").status, 201);
+    assert_eq!(request(&cluster, "PUT", "f", b"whole").status, 201);
     let call = "0".repeat(32);
     for route in [
         "files/alice/f".to_owned(),
@@ -73,7 +74,7 @@ fn a_resumed_upload_is_rejected_on_every_route() {
         let output = shell(dir.path(), &curl);
         assert!(output.contains("Content-Range") && output.ends_with("400"), "{route}: {output}");
     }
-    assert_eq!(ask(&cluster, "GET", "f", b"").body, b"whole");
+    assert_eq!(request(&cluster, "GET", "f", b"").body, b"whole");
 }
 
 #[test]
@@ -81,8 +82,8 @@ fn put_keeps_links_to_directories_and_get_takes_the_longest_name() {
     let (cluster, dir) = (Processes::up(1), tempfile::tempdir().unwrap());
     let name = "n".repeat(255);
     shell(dir.path(), &format!("mkdir -p from/link; echo text > from/link/{name}"));
-    ask(&cluster, "PUT", "to/real?folder&parents", b"");
-    ask(&cluster, "PUT", "to/link?link=real", b"");
+    request(&cluster, "PUT", "to/real?folder&parents", b"");
+    request(&cluster, "PUT", "to/link?link=real", b"");
     let local = |name| dir.path().join(name).display().to_string();
     ok(&cluster, 1, &["files", "put", &local("from"), "alice/to"]);
     ok(&cluster, 1, &["files", "get", "-r", "alice/to", &local("back")]);
@@ -93,12 +94,12 @@ fn put_keeps_links_to_directories_and_get_takes_the_longest_name() {
 fn large_deep_tree_is_copied_packed_and_deleted() {
     let (cluster, dir) = (Processes::up(1), tempfile::tempdir().unwrap());
     let deep = "d/".repeat(1_900);
-    assert_eq!(ask(&cluster, "PUT", &format!("a/{deep}f?parents"), b"text").status, 201);
-    assert_eq!(ask(&cluster, "POST", "a?copy=b", b"").status, 200);
-    assert_eq!(ask(&cluster, "GET", &format!("b/{deep}f"), b"").body, b"text");
+    assert_eq!(request(&cluster, "PUT", &format!("a/{deep}f?parents"), b"text").status, 201);
+    assert_eq!(request(&cluster, "POST", "a?copy=b", b"").status, 200);
+    assert_eq!(request(&cluster, "GET", &format!("b/{deep}f"), b"").body, b"text");
     let list = format!("curl -fsS '{}/v1/files/alice/b?pack' | tar -t | wc -l", cluster.base(1));
     assert_eq!(shell(dir.path(), &list), "1902\n");
-    assert_eq!(ask(&cluster, "DELETE", "b?recursive", b"").status, 200);
+    assert_eq!(request(&cluster, "DELETE", "b?recursive", b"").status, 200);
     assert_eq!(usage(&cluster, "").directories, 1_902);
 }
 
@@ -107,14 +108,14 @@ fn large_directory_is_listed_completely_and_deleted() {
     let cluster = Processes::up(1);
     let names: Vec<String> = (0..12_000).map(|n| format!("f{n:05}")).collect();
     let files = names.iter().rev().map(|name| (name.clone(), TarKind::File));
-    assert_eq!(ask(&cluster, "PUT", "d?unpack&parents", &archive(files)).status, 200);
+    assert_eq!(request(&cluster, "PUT", "d?unpack&parents", &archive(files)).status, 200);
     let (mut listed, mut next) = (Vec::new(), Some(String::new()));
     while let Some(after) = next {
-        let page: FilesView = ask(&cluster, "GET", &format!("d?after={after}"), b"").json();
+        let page: FilesView = request(&cluster, "GET", &format!("d?after={after}"), b"").json();
         listed.extend(page.files.into_iter().map(|file| file.name));
         next = page.next;
     }
     assert!(listed == names);
-    assert_eq!(ask(&cluster, "DELETE", "d?recursive", b"").status, 200);
+    assert_eq!(request(&cluster, "DELETE", "d?recursive", b"").status, 200);
     assert_eq!(usage(&cluster, "").files, 0);
 }

@@ -1,7 +1,8 @@
-//! Large transfers: the memory that they take, and what clients see when one breaks off.
+//! The memory use of large transfers, and what clients see when one is interrupted.
 
-use super::{at, shell};
-use crate::common::processes::Processes;
+use faasm_testkit::processes::Processes;
+
+use super::shell;
 
 #[test]
 fn large_transfers_take_bounded_memory() {
@@ -28,7 +29,7 @@ fn large_transfers_take_bounded_memory() {
 }
 
 #[test]
-fn large_download_that_breaks_off_fails_in_curl_and_in_the_cli() {
+fn large_interrupted_download_fails_in_curl_and_in_the_cli() {
     let (cluster, dir) = (Processes::up(1), tempfile::tempdir().unwrap());
     let url = format!("{}/v1/files/alice", cluster.base(1));
     // Far more than a client can download before the node is killed, and it takes no space.
@@ -48,11 +49,11 @@ fn large_download_that_breaks_off_fails_in_curl_and_in_the_cli() {
             scope.spawn(move || shell(dir, &curl))
         });
         let cli = scope.spawn(|| {
-            at(&cluster, 1, &["files", "get", "-r", "alice/d", target.to_str().unwrap()])
+            cluster.try_run(1, &["files", "get", "-r", "alice/d", target.to_str().unwrap()])
         });
         let limit = std::time::Duration::from_secs(60);
         let all_begun = || ["pack", "get", "cli"].into_iter().all(has_begun).then_some(());
-        crate::common::processes::wait_for("the downloads", limit, all_begun);
+        faasm_testkit::wait::wait_for("the downloads", limit, all_begun);
         cluster.kill(1);
         clients.into_iter().for_each(|curl| assert_eq!(curl.join().unwrap(), "failed\n"));
         assert!(cli.join().unwrap().unwrap_err().1.contains("download interrupted"));

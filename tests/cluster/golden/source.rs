@@ -13,6 +13,7 @@ use syn::{Attribute, Ident, Token};
 /// Components that encode nothing for another node or for a later start of a node.
 const LOCAL_COMPONENTS: &[&str] = &[
     "api",
+    "backup",
     "cc",
     "cli",
     "config",
@@ -86,9 +87,13 @@ impl Definitions {
         }
         files.sort();
         for path in files {
-            let name = path.strip_prefix(src).expect("it is in src/").to_string_lossy();
+            let name =
+                path.strip_prefix(src).expect("the file should be in src/").to_string_lossy();
             if let Some(module) = name.strip_suffix(".rs").filter(|module| is_product(module)) {
-                all.add_file(module, &std::fs::read_to_string(&path).expect("it is UTF-8"));
+                all.add_file(
+                    module,
+                    &std::fs::read_to_string(&path).expect("the source should be UTF-8"),
+                );
             }
         }
         all

@@ -3,10 +3,11 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Barrier, mpsc};
 
+use faasm_testkit::guests::guest;
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
+
 use super::server::{Exchange, TestServer};
 use super::{NODE, assert_fails, fetch, query_of};
-use crate::common::guests::guest;
-use crate::common::processes::{PATIENCE, wait_for};
 
 /// More than the buffers of the node and of both sockets hold.
 const LARGE: &str = "40000000";
@@ -52,7 +53,7 @@ fn an_upload_continues_after_an_early_success() {
     });
     for mode in ["-b", "-s"] {
         assert_eq!(fetch(&["-X", "POST", mode, LARGE, &server.url("/")]), "202\n");
-        assert_eq!(lengths.recv_timeout(PATIENCE).unwrap().as_deref(), Some(LARGE), "{mode}");
+        assert_eq!(lengths.recv_timeout(WAIT_TIMEOUT).unwrap().as_deref(), Some(LARGE), "{mode}");
     }
 }
 
@@ -89,10 +90,10 @@ fn a_waiting_call_holds_no_worker_and_cancelling_it_aborts_its_request() {
     });
     let has_reached = |count| (events.load(Ordering::SeqCst) == count).then_some(());
     let call = NODE.submit(1, "client", &query_of(&[&server.url("/hang")]), b"");
-    wait_for("the request arrives", PATIENCE, || has_reached(1));
+    wait_for("the request arrives", WAIT_TIMEOUT, || has_reached(1));
     assert_eq!(fetch(&[&server.url("/")]), "200\n");
-    NODE.done(&["cancel", &call]);
-    wait_for("the connection closes", PATIENCE, || has_reached(2));
+    NODE.run_ok(&["cancel", &call]);
+    wait_for("the connection closes", WAIT_TIMEOUT, || has_reached(2));
 }
 
 #[test]
@@ -100,8 +101,8 @@ fn the_threads_of_ranks_share_a_request() {
     let server = TestServer::plain(Exchange::echo_chunks);
     let program = guest("threads/fetch_mpi");
     let rule = server.address.to_string();
-    NODE.done(&["upload", "alice/ranks", program.to_str().unwrap(), "--net", &rule]);
+    NODE.run_ok(&["upload", "alice/ranks", program.to_str().unwrap(), "--net", &rule]);
     let query = format!("mpi=2&fail=status&{}", query_of(&[&server.url("/")]));
-    let answer = NODE.invoke(1, "ranks", &query, b"");
-    assert_eq!(answer.status, 200, "{}", answer.text());
+    let response = NODE.invoke(1, "ranks", &query, b"");
+    assert_eq!(response.status, 200, "{}", response.text());
 }

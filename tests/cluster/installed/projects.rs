@@ -3,10 +3,10 @@
 use std::fs::{self, File};
 use std::process::Child;
 
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::{Home, succeeds};
-use crate::common::processes::{PATIENCE, wait_for};
 
 #[test]
 fn new_projects_run_without_a_cluster() {
@@ -16,7 +16,10 @@ fn new_projects_run_without_a_cluster() {
     home.write("trap.c", "int main(void) { __builtin_trap(); }");
     let trapped = home.faasm("run trap.c").output().unwrap();
     assert_eq!(trapped.status.code(), Some(123));
-    assert!(!String::from_utf8_lossy(&trapped.stderr).contains("faasm status"), "its node is gone");
+    assert!(
+        !String::from_utf8_lossy(&trapped.stderr).contains("faasm status"),
+        "the temporary node has exited"
+    );
     home.fails("new hello --lang mpi", 125, "already exists");
     home.ok("new job --lang mpi");
     assert!(home.ok("run job -n 3").contains("The ranks add up to 3\n"));
@@ -85,7 +88,7 @@ fn dev_follows_saves_through_errors_and_endless_calls() {
     let mut dev = Running(home.faasm("dev p -- own").stderr(log).spawn().unwrap());
     let shows = |words: &str| {
         let read = || fs::read_to_string(home.path("p/log")).ok().filter(|log| log.contains(words));
-        wait_for(words, 4 * PATIENCE, read)
+        wait_for(words, 4 * WAIT_TIMEOUT, read)
     };
     shows("built and uploaded");
     save("misspelt;");
@@ -103,9 +106,9 @@ fn dev_follows_saves_through_errors_and_endless_calls() {
 
     let endless_call_is_over =
         || !succeeds(home.faasm("ps --data-dir").arg(&hint[2])).contains("admin/p");
-    wait_for("no call to be left", PATIENCE, || endless_call_is_over().then_some(()));
+    wait_for("no call to be left", WAIT_TIMEOUT, || endless_call_is_over().then_some(()));
 
     kill_process(Pid::from_child(&dev.0), Signal::TERM).unwrap();
-    assert!(wait_for("its end", PATIENCE, || dev.0.try_wait().unwrap()).success());
-    assert!(!fs::exists(&hint[2]).unwrap(), "the node's folder stays");
+    assert!(wait_for("the process exits", WAIT_TIMEOUT, || dev.0.try_wait().unwrap()).success());
+    assert!(!fs::exists(&hint[2]).unwrap(), "the node's directory was not removed");
 }

@@ -2,11 +2,12 @@
 
 use std::net::{TcpListener, UdpSocket};
 
+use faasm_testkit::processes::Processes;
+
 use super::{Home, source, succeeds};
-use crate::common::processes::Processes;
 
 #[test]
-fn all_of_the_crate_does_what_it_says() {
+fn the_whole_crate_behaves_as_documented() {
     let home = Home::new();
     home.ok("new probe --lang rust");
     home.write("probe/src/main.rs", source("tests/guests/rust_sdk.rs"));
@@ -53,7 +54,7 @@ fn the_examples_work_on_three_nodes() {
     }
     assert_eq!(cluster.invoke(2, "fib", "", b"7").text(), "13");
 
-    let count = |node| cluster.done(&["invoke", "alice/counter", "--node", node]);
+    let count = |node| cluster.run_ok(&["invoke", "alice/counter", "--node", node]);
     let mut counts = std::thread::scope(|scope| {
         let calls = ["1", "2", "3", "1", "2", "3"].map(|node| scope.spawn(move || count(node)));
         calls.map(|call| call.join().unwrap())

@@ -1,13 +1,15 @@
-//! What an upload takes and refuses.
+//! Which uploads are accepted and which are rejected.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
+use faasm_testkit::processes::Processes;
+use faasm_testkit::wait::WAIT_TIMEOUT;
+
 use super::{Home, succeeds};
-use crate::common::processes::{PATIENCE, Processes};
 
 #[test]
-fn what_cannot_be_a_function_is_refused_by_client_and_node_with_what_to_do() {
+fn client_and_node_reject_invalid_modules_with_a_remedy() {
     let home = Home::new();
     let cluster = Processes::up(1);
     let wasm = |text: &str| wat::parse_str(text).unwrap();
@@ -30,17 +32,17 @@ fn what_cannot_be_a_function_is_refused_by_client_and_node_with_what_to_do() {
     ] {
         home.write("a.wasm", &bytes);
         home.fails("upload alice/a a.wasm", 122, words);
-        let answer = cluster.ask(1, "PUT /v1/functions/alice/a", &bytes);
-        assert!(answer.status == 400 && answer.text().contains(words), "{}", answer.text());
+        let response = cluster.request(1, "PUT /v1/functions/alice/a", &bytes);
+        assert!(response.status == 400 && response.text().contains(words), "{}", response.text());
     }
 
     for size in [257_u64 << 20, 20 << 30] {
         std::fs::File::create(home.path("a.wasm")).unwrap().set_len(size).unwrap();
         home.fails("upload alice/a a.wasm", 125, "larger than 128MiB");
-        // The answer comes though no byte of the body does.
+        // The response arrives although no byte of the body was sent.
         let address = cluster.base(1).trim_start_matches("http://");
         let mut node = TcpStream::connect(address).unwrap();
-        node.set_read_timeout(Some(PATIENCE)).unwrap();
+        node.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
         let head = format!("host: {address}\r\ncontent-length: {size}\r\nexpect: 100-continue");
         write!(node, "PUT /v1/functions/alice/a HTTP/1.1\r\n{head}\r\n\r\n").unwrap();
         let mut status = [0; 12];
@@ -70,19 +72,19 @@ fn stdout_can_be_the_output() {
             .env("FAASM_DATA_DIR", cluster.dir()),
     );
     let call = |query: &str, input: &[u8]| {
-        let answer = cluster.invoke(1, "cat", query, input);
-        let call = answer.header(faasm::api::calls::CALL_HEADER);
-        let log = cluster.ask(1, &format!("GET /v1/calls/{call}/logs"), b"");
-        (answer.body, log.text())
+        let response = cluster.invoke(1, "cat", query, input);
+        let call = response.header(faasm::api::calls::CALL_HEADER);
+        let log = cluster.request(1, &format!("GET /v1/calls/{call}/logs"), b"");
+        (response.body, log.text())
     };
     let longer_than_a_log: Vec<u8> = (0..3_000_000).map(|at| (at % 251) as u8).collect();
     assert!(call("", &longer_than_a_log) == (longer_than_a_log, "done".into()));
     assert_eq!(call("arg=x", b"printed "), (b"own".into(), "printed done".into()));
 
     let module = std::fs::read(home.path("cat.wasm")).unwrap();
-    cluster.ask(1, "PUT /v1/functions/alice/cat?output=stdout,4", &module);
+    cluster.request(1, "PUT /v1/functions/alice/cat?output=stdout,4", &module);
     assert_eq!(call("", b"four").0, b"four");
     assert_eq!(cluster.invoke(1, "cat", "", b"seven").code(), "FAASM_ELIMIT");
-    cluster.ask(1, "PUT /v1/functions/alice/cat", &module);
+    cluster.request(1, "PUT /v1/functions/alice/cat", &module);
     assert_eq!(call("", b"printed "), (Vec::new(), "printed done".into()));
 }

@@ -4,12 +4,14 @@ use std::io::{BufRead, BufReader};
 use std::process::Command;
 
 use faasm::api::calls::CALL_HEADER;
+use faasm_harness::{cache_directory, skip};
+use faasm_testkit::client::agent;
+use faasm_testkit::guests::guest;
+use faasm_testkit::processes::Processes;
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 use serde_json::json;
 
 use super::{Home, source, succeeds};
-use crate::common::guests::guest;
-use crate::common::harness::{cache_directory, skip};
-use crate::common::processes::{PATIENCE, Processes, agent, wait_for};
 use crate::monitor::browser::Browser;
 
 /// One node, and a user who deploys to it.
@@ -228,15 +230,17 @@ fn browser_keeps_cookies_and_receives_events() {
                 }
             })()",
         );
-        // The second event answers the browser's reconnection, and its stream stays open.
+        // The second event responses the browser's reconnection, and its stream stays open.
         let expected = json!([["first", "one\ntwo\nthree\n"], ["message", "7"]]);
-        wait_for("both events", PATIENCE, || {
+        wait_for("both events", WAIT_TIMEOUT, || {
             (browser.evaluate("received") == expected).then_some(())
         });
 
         let live_calls = || site.cluster.metric(1, "faasm_calls_live", "");
-        wait_for("the stream's call", PATIENCE, || (live_calls() == Some(1.0)).then_some(()));
+        wait_for("the stream's call", WAIT_TIMEOUT, || (live_calls() == Some(1.0)).then_some(()));
         browser.evaluate("source.close()");
-        wait_for("its cancellation", PATIENCE, || (live_calls() == Some(0.0)).then_some(()));
+        wait_for("the call is cancelled", WAIT_TIMEOUT, || {
+            (live_calls() == Some(0.0)).then_some(())
+        });
     }
 }

@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
+use faasm_testkit::client::agent;
 use serde_json::{Value, json};
 
 use super::ROOT;
 use super::web_sdk::{Site, get, has_go, rule_for};
-use crate::common::processes::agent;
 
 const BODY: &str = r#"{"n":1}"#;
 /// From `printf '{"n":1}' | openssl dgst -sha256 -hmac s3cret`.
@@ -49,7 +49,7 @@ fn check_webhook(language: &str) {
         assert_eq!(deliver(&url, signature, body), (401, json!({ "error": "invalid signature" })));
     }
     assert_eq!(deliver(&url, SIGNATURE, BODY), (202, json!({ "count": 1, "service": 204 })));
-    assert_eq!(site.cluster.done(&["state", "get", "alice/stored"]), BODY);
+    assert_eq!(site.cluster.run_ok(&["state", "get", "alice/stored"]), BODY);
 
     let count = || deliver(&url, SIGNATURE, BODY).1["count"].as_u64();
     let mut counts = std::thread::scope(|scope| {

@@ -5,8 +5,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use crate::common::harness::require;
-use crate::common::processes::{Processes, binary};
+use faasm_harness::require;
+use faasm_testkit::commands::binary;
+use faasm_testkit::processes::Processes;
+
 use crate::fortran::NO_FORTRAN;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");

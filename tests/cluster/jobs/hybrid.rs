@@ -2,9 +2,10 @@
 
 use std::process::{Command, Output, Stdio};
 
+use faasm_testkit::guests::guest;
+use faasm_testkit::processes::Processes;
+
 use super::USAGE;
-use crate::common::guests::guest;
-use crate::common::processes::Processes;
 
 /// Runs the SDK's `mpirun` with `OMP_NUM_THREADS=5` exported.
 fn launch(cluster: &Processes, options: &str) -> Output {

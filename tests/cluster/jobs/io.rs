@@ -5,9 +5,8 @@ use std::path::Path;
 use std::process::{Output, Stdio};
 
 use faasm::net::metrics::FRAMES_RECEIVED;
-
-use crate::common::guests::guest;
-use crate::common::processes::Processes;
+use faasm_testkit::guests::guest;
+use faasm_testkit::processes::Processes;
 
 /// Runs a program in a directory whose files it shares.
 fn run_in(cluster: &Processes, directory: &Path, layout: &[&str], program: &[&str]) -> Output {

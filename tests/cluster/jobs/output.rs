@@ -1,23 +1,24 @@
-//! What ranks write, as whoever started the job sees it.
+//! The output of ranks, as the user who started the job sees it.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Child, ChildStdout, Stdio};
 use std::time::Instant;
 
-use super::{ENDS, all_is_over, upload};
-use crate::common::processes::Processes;
+use faasm_testkit::processes::Processes;
+
+use super::{ABORT_TIME, upload, wait_until_idle};
 
 fn start(cluster: &Processes, host: &str, args: &[&str]) -> (Child, BufReader<ChildStdout>) {
     let mut command = cluster.command(&["mpirun", "-n", "2", "-H", host, "--timeout", "60s"]);
     command.arg("alice/talk").args(args).stdin(Stdio::piped()).stdout(Stdio::piped());
-    let mut running = command.stderr(Stdio::piped()).spawn().expect("faasm starts");
+    let mut running = command.stderr(Stdio::piped()).spawn().expect("faasm should start");
     let out = BufReader::new(running.stdout.take().expect("a pipe"));
     (running, out)
 }
 
-/// Wherever rank 0 is; and nothing is added to what it writes.
+/// This holds wherever rank 0 runs, and nothing is added to its output.
 #[test]
-fn a_question_is_seen_before_it_is_answered() {
+fn a_prompt_appears_before_its_input_is_read() {
     let cluster = Processes::reordering(2, "");
     upload(&cluster, "talk", &[]);
     for host in ["n1", "n2"] {
@@ -25,23 +26,26 @@ fn a_question_is_seen_before_it_is_answered() {
         let mut stdin = running.stdin.take().expect("a pipe");
         let mut next = |bytes: usize| {
             let mut text = vec![0; bytes];
-            out.read_exact(&mut text).expect("it comes");
+            out.read_exact(&mut text).expect("the output should arrive");
             String::from_utf8(text).expect("text")
         };
         assert_eq!(next(7), "Steps? ");
         for _ in 0..3 {
-            stdin.write_all(b"1\n").expect("it is read");
+            stdin.write_all(b"1\n").expect("the read should succeed");
             assert_eq!(next(1), ".", "{host}");
         }
         drop(stdin);
         let mut rest = String::new();
         out.read_to_string(&mut rest).expect("text");
-        assert_eq!((rest.as_str(), running.wait().expect("it ends").code()), (" done", Some(0)));
+        assert_eq!(
+            (rest.as_str(), running.wait().expect("the process should exit").code()),
+            (" done", Some(0))
+        );
     }
 }
 
 #[test]
-fn more_than_the_log_keeps_arrives() {
+fn output_larger_than_the_log_limit_arrives() {
     const LINES: usize = 850_000;
     let cluster = Processes::up(1);
     upload(&cluster, "talk", &[]);
@@ -52,11 +56,11 @@ fn more_than_the_log_keeps_arrives() {
         assert_eq!(line.parse(), Ok(count), "after {count} lines: {line}");
         count += 1;
     }
-    assert_eq!((count, running.wait().expect("it ends").code()), (LINES, Some(0)));
+    assert_eq!((count, running.wait().expect("the process should exit").code()), (LINES, Some(0)));
 }
 
 #[test]
-fn a_job_ends_with_whoever_reads_it() {
+fn a_job_is_aborted_when_its_reader_exits() {
     let cluster = Processes::up(1);
     upload(&cluster, "talk", &[]);
     let (mut running, mut out) = start(&cluster, "n1", &["endless"]);
@@ -64,10 +68,10 @@ fn a_job_ends_with_whoever_reads_it() {
     out.read_line(&mut line).expect("text");
     let left = Instant::now();
     drop(out);
-    let code = running.wait().expect("it ends").code();
-    assert!(left.elapsed() < ENDS, "{:?}", left.elapsed());
-    let mut said = String::new();
-    running.stderr.take().expect("a pipe").read_to_string(&mut said).expect("text");
-    assert_eq!((code, said.as_str()), (Some(0), ""));
-    all_is_over(&cluster, 1);
+    let code = running.wait().expect("the process should exit").code();
+    assert!(left.elapsed() < ABORT_TIME, "{:?}", left.elapsed());
+    let mut message = String::new();
+    running.stderr.take().expect("a pipe").read_to_string(&mut message).expect("text");
+    assert_eq!((code, message.as_str()), (Some(0), ""));
+    wait_until_idle(&cluster, 1);
 }

@@ -3,10 +3,11 @@
 use std::process::Stdio;
 
 use faasm::api::calls::CallsView;
+use faasm_testkit::guests::guest_bytes;
+use faasm_testkit::processes::Processes;
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 
-use super::{all_is_over, hosts, job, mpirun, prints, upload};
-use crate::common::guests::guest;
-use crate::common::processes::{PATIENCE, Processes, wait_for};
+use super::{hosts, job, mpirun, prints, upload, wait_until_idle};
 
 /// The command line of `spawn_job` with one initial rank on n1.
 fn spawn_job<'a>(command: &'a str, host: &'a str, times: &'a str, action: &'a str) -> Vec<&'a str> {
@@ -26,7 +27,7 @@ fn process_creation_works_on_one_node_and_on_three() {
     upload(&cluster, "spawn", &[]);
     prints(&cluster, 0, &["-n", "1", "--hosts", "n2", "alice/spawn"]);
     prints(&cluster, 0, &["-n", "3", "--map-by", "node", "alice/spawn"]);
-    all_is_over(&cluster, 1);
+    wait_until_idle(&cluster, 1);
 }
 
 #[test]
@@ -42,7 +43,7 @@ fn children_determine_the_output_and_the_outcome_of_their_job() {
     let late =
         cluster.invoke(1, "spawn_job", "mpi=1&timeout=2s&arg=spawn_job&arg=n2&arg=1&arg=wait", b"");
     assert_eq!(late.code(), "FAASM_ETIMEDOUT");
-    all_is_over(&cluster, 1);
+    wait_until_idle(&cluster, 1);
 }
 
 #[test]
@@ -51,12 +52,13 @@ fn a_command_is_a_module_in_the_files_of_the_job_or_a_function() {
     upload(&cluster, "spawn_job", &[]);
     let directory = tempfile::tempdir().expect("a directory");
     // A custom section makes it a module that the cluster does not have.
-    let module = std::fs::read(guest("mpi/spawn_job")).expect("the guest was compiled");
+    let module = guest_bytes("mpi/spawn_job");
     let worker = directory.path().join("worker.wasm");
-    std::fs::write(&worker, [&module[..], b"\0\x02\x01x"].concat()).expect("it is writable");
+    std::fs::write(&worker, [&module[..], b"\0\x02\x01x"].concat())
+        .expect("the file should be writable");
     let mut command = cluster.command(&["mpirun", "--timeout", "60s", "--folder", "--in-place"]);
     command.args(spawn_job("./worker", "n2", "2", "write")).current_dir(directory.path());
-    let output = command.stdin(Stdio::null()).output().expect("faasm starts");
+    let output = command.stdin(Stdio::null()).output().expect("faasm should start");
     assert!(output.status.success(), "{output:?}");
     let written = std::fs::read_to_string(directory.path().join("child.txt"));
     assert_eq!(written.expect("the child's file was returned"), "from a child");
@@ -71,13 +73,13 @@ fn the_loss_of_a_node_with_only_children_fails_the_job() {
     upload(&cluster, "spawn_job", &[]);
     let query = "mpi=1&hosts=n1&timeout=60s&arg=spawn_job&arg=n3&arg=1&arg=wait";
     let call = cluster.submit(1, "spawn_job", query, b"");
-    wait_for("the children are listed", PATIENCE, || {
-        let calls: CallsView = cluster.ask(1, "GET /v1/calls", b"").json();
+    wait_for("the children are listed", WAIT_TIMEOUT, || {
+        let calls: CallsView = cluster.request(1, "GET /v1/calls", b"").json();
         let running = calls.calls.iter().filter(|it| it.rank.is_some() && it.phase == "running");
         (running.count() == 3).then_some(())
     });
     cluster.kill(3);
     assert!(cluster.record(1, &call, "30s").error.is_some());
     assert_eq!(job(&cluster, 1, &call).ranks, 3);
-    all_is_over(&cluster, 1);
+    wait_until_idle(&cluster, 1);
 }

@@ -5,18 +5,18 @@ use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use faasm_harness::skip;
+use faasm_testkit::client::agent;
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 use rustix::process::{Pid, Signal, geteuid, kill_process_group};
 use serde_json::{Value, json};
-
-use crate::common::harness::skip;
-use crate::common::processes::{PATIENCE, agent, wait_for};
 
 /// WebDriver's characters for keys.
 pub const ENTER: &str = "\u{e007}";
 pub const TAB: &str = "\u{e004}";
 pub const DOWN: &str = "\u{e015}";
 
-/// With these it connects to nothing but the address that it is given.
+/// These flags keep it from connecting to anything but the given address.
 const FLAGS: [&str; 10] = [
     "--headless",
     "--disable-gpu",
@@ -30,7 +30,7 @@ const FLAGS: [&str; 10] = [
     "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
 ];
 
-/// A browser with one tab. Dropping it ends its processes.
+/// A browser with one tab. Dropping it kills its processes.
 pub struct Browser {
     driver: Child,
     session: String,
@@ -38,17 +38,17 @@ pub struct Browser {
 }
 
 impl Browser {
-    /// Starts one, or says that the test is skipped.
+    /// Starts the browser, or reports a skip.
     pub fn start() -> Option<Self> {
-        let profile = tempfile::tempdir().expect("a folder");
+        let profile = tempfile::tempdir().expect("a temporary directory");
         let mut command = Command::new("chromedriver");
         command.arg("--port=0").env("TMPDIR", profile.path()).process_group(0);
         let Ok(mut driver) = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn() else {
             skip("chromedriver is not installed; run `./scripts/setup --browser`");
             return None;
         };
-        let said = BufReader::new(driver.stdout.as_mut().expect("a pipe")).lines();
-        let port = said.map_while(Result::ok).find_map(|line| {
+        let message = BufReader::new(driver.stdout.as_mut().expect("a pipe")).lines();
+        let port = message.map_while(Result::ok).find_map(|line| {
             line.split_once("successfully on port ")?.1.trim_end_matches('.').parse::<u16>().ok()
         });
         let session = format!("http://127.0.0.1:{}/session", port.expect("chromedriver listens"));
@@ -60,7 +60,7 @@ impl Browser {
             json!({ "acceptInsecureCerts": true, "goog:chromeOptions": { "args": flags } });
         let made = browser.post("", json!({ "capabilities": { "alwaysMatch": wanted } }));
         browser.session += &format!("/{}", made["sessionId"].as_str().expect("a session"));
-        browser.post("/timeouts", json!({ "implicit": PATIENCE.as_millis() }));
+        browser.post("/timeouts", json!({ "implicit": WAIT_TIMEOUT.as_millis() }));
         browser.resize(1200);
         Some(browser)
     }
@@ -73,7 +73,7 @@ impl Browser {
         self.post(&format!("{}/click", self.element(selector)), json!({}));
     }
 
-    /// Gives an element the focus and types; into a field for files, a path.
+    /// Focuses an element and types into it. A file input takes a path.
     pub fn type_into(&self, selector: &str, text: &str) {
         self.post(&format!("{}/value", self.element(selector)), json!({ "text": text }));
     }
@@ -90,7 +90,7 @@ impl Browser {
 
     /// Waits for a dialog, accepts it, and returns its text.
     pub fn confirm(&self) -> String {
-        let text = wait_for("a dialog to open", PATIENCE, || {
+        let text = wait_for("a dialog to open", WAIT_TIMEOUT, || {
             let response = agent().get(format!("{}/alert/text", self.session)).call();
             let mut response = response.expect("chromedriver should respond");
             let body = response.body_mut().read_json::<Value>().expect("JSON");
@@ -110,7 +110,7 @@ impl Browser {
         );
         self.click(selector);
         // The file gets its final name, or its content, only when the download is complete.
-        wait_for("the download to complete", PATIENCE, || {
+        wait_for("the download to complete", WAIT_TIMEOUT, || {
             std::fs::read(directory.join(name)).ok().filter(|bytes| !bytes.is_empty())
         })
     }
@@ -119,11 +119,11 @@ impl Browser {
         self.post("/execute/sync", json!({ "script": format!("return {expression}"), "args": [] }))
     }
 
-    /// Waits until exactly so many of these elements contain a text.
+    /// Waits until exactly this many matching elements contain a text.
     pub fn expect(&self, count: u64, selector: &str, text: &str) {
         let all = format!("[...document.querySelectorAll({})]", json!(selector));
         let counted = format!("{all}.filter(e => e.textContent.includes({})).length", json!(text));
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         while self.evaluate(&counted) != count {
             let page = self.evaluate("document.body.innerText");
             assert!(Instant::now() < deadline, "not {count} of `{selector}` with {text}: {page}");
@@ -142,7 +142,7 @@ impl Browser {
         self.emulate("setEmulatedMedia", json!({ "features": features }));
     }
 
-    /// Exceptions and violations of the security policy; not answers with an error status.
+    /// Exceptions and violations of the security policy, but not error responses.
     pub fn errors(&self) -> Vec<Value> {
         let log = self.post("/se/log", json!({ "type": "browser" }));
         let is_error = |entry: &&Value| entry["level"] == "SEVERE" && entry["source"] != "network";
@@ -164,9 +164,9 @@ impl Browser {
 
     fn post(&self, path: &str, body: Value) -> Value {
         let sent = agent().post(format!("{}{path}", self.session)).send_json(&body);
-        let mut answer = sent.expect("chromedriver answers");
-        let value = answer.body_mut().read_json::<Value>().expect("JSON")["value"].take();
-        assert_eq!(answer.status(), 200, "{path} {body}: {}", value["message"]);
+        let mut response = sent.expect("chromedriver responds");
+        let value = response.body_mut().read_json::<Value>().expect("JSON")["value"].take();
+        assert_eq!(response.status(), 200, "{path} {body}: {}", value["message"]);
         value
     }
 }

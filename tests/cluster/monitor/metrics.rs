@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use faasm::gateway::metrics::{CERTIFICATE_EXPIRY, CERTIFICATE_RELOAD_FAILED, LAST_BACKUP};
+use faasm_testkit::processes::Processes;
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 
 use super::CLUSTER;
-use crate::common::processes::{PATIENCE, Processes, wait_for};
 
 const ALERTS: &str = include_str!("../../../cluster/alerts.yml");
 
@@ -13,7 +14,7 @@ const ALERTS: &str = include_str!("../../../cluster/alerts.yml");
 const CONDITIONAL: [&str; 3] = [LAST_BACKUP, CERTIFICATE_EXPIRY, CERTIFICATE_RELOAD_FAILED];
 
 fn scrape(cluster: &Processes) -> String {
-    (1..=3).map(|node| cluster.ask(node, "GET /metrics", b"").text()).collect()
+    (1..=3).map(|node| cluster.request(node, "GET /metrics", b"").text()).collect()
 }
 
 /// The sum over all nodes of the series that contain `labels`.
@@ -23,8 +24,8 @@ fn total(name: &str, labels: &str) -> Option<f64> {
 
 #[track_caller]
 fn request(line: &str, body: &[u8]) {
-    let answer = CLUSTER.ask(1, line, body);
-    assert!(answer.status < 300, "{line}: {}", answer.text());
+    let response = CLUSTER.request(1, line, body);
+    assert!(response.status < 300, "{line}: {}", response.text());
 }
 
 /// Uploads a function that always traps, and a schedule of the same name that calls it once.
@@ -33,7 +34,7 @@ fn fail_on_schedule(name: &str) {
     request(&format!("PUT /v1/functions/bob/{name}"), &traps);
     request(&format!("PUT /v1/schedules/bob/{name}?function={name}&cron=@yearly"), b"");
     request(&format!("POST /v1/schedules/bob/{name}/run"), b"");
-    wait_for("the schedule's failure", PATIENCE, || {
+    wait_for("the schedule's failure", WAIT_TIMEOUT, || {
         let labels = format!("schedule=\"{name}\"");
         (total("faasm_schedule_last_run_failed", &labels) == Some(1.0)).then_some(())
     });
@@ -61,7 +62,7 @@ fn functions_and_schedules_have_series_until_they_are_deleted() {
     assert_eq!(total("faasm_schedule_runs_total", failed_runs), Some(1.0));
 
     delete("counted");
-    wait_for("the series to disappear", PATIENCE, || {
+    wait_for("the series to disappear", WAIT_TIMEOUT, || {
         (!scrape(&CLUSTER).contains("\"counted\"")).then_some(())
     });
 }
@@ -73,7 +74,7 @@ fn the_alerts_use_metrics_that_exist() {
     let names: BTreeSet<&str> = words.filter(|word| word.starts_with("faasm_")).collect();
     assert!(names.len() >= 15, "{names:?}");
     for name in names.into_iter().filter(|name| !CONDITIONAL.contains(name)) {
-        wait_for(&format!("a node to have {name}"), PATIENCE, || {
+        wait_for(&format!("a node to have {name}"), WAIT_TIMEOUT, || {
             let is_sample = |line: &str| line.split([' ', '{']).next() == Some(name);
             scrape(&CLUSTER).lines().any(is_sample).then_some(())
         });

@@ -1,4 +1,4 @@
-//! The description of the API, against the handlers and against docs/http.md.
+//! Checks the OpenAPI document against the handlers and the manual.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use super::{CLUSTER, fan_of_three};
 const MANUAL: &str = include_str!("../../../docs/http.md");
 
 fn document() -> Value {
-    CLUSTER.ask(1, "GET /v1/openapi.json", b"").json()
+    CLUSTER.request(1, "GET /v1/openapi.json", b"").json()
 }
 
 /// All operations by their request, as in `GET /v1/calls`.
@@ -50,24 +50,24 @@ fn every_route_is_described_and_every_reference_resolves() {
     }
 }
 
-/// A handler names its parameters when it refuses an unknown one.
+/// A handler names its parameters when it rejects an unknown one.
 #[test]
-fn the_described_parameters_are_those_that_handlers_take() {
+fn the_described_parameters_match_the_handlers() {
     let document = document();
     let call = fan_of_three();
     for (request, operation) in operations(&document) {
         let id = if request.contains("/nodes/") { "n99" } else { &call };
         let line = request.replace("{id}", id).replace("{part}", "0.0").replace(['{', '}'], "");
         let mut described = parameters(operation, "query");
-        // These two read the query as another request does, and use a part of it.
+        // These two share the query type of another request, and use only part of it.
         let (required, is_part) = match operation["operationId"].as_str() {
             Some("putSchedule") => ("cron=x&function=f&zone=UTC&", true),
             other => ("", other == Some("putJobFile")),
         };
         described.retain(|name| !required.contains(&format!("{name}=")));
-        let answer = CLUSTER.ask(1, &format!("{line}?{required}unknown"), b"").text();
+        let response = CLUSTER.request(1, &format!("{line}?{required}unknown"), b"").text();
         let named =
-            answer.split_once("`unknown`; allowed parameters: ").map_or("none", |(_, rest)| rest);
+            response.split_once("`unknown`; allowed parameters: ").map_or("none", |(_, rest)| rest);
         let named = named.split('"').next().unwrap().split(", ");
         let taken: BTreeSet<_> = named.filter(|name| *name != "none").collect();
         let agree = if is_part { described.is_subset(&taken) } else { described == taken };
@@ -76,7 +76,7 @@ fn the_described_parameters_are_those_that_handlers_take() {
 }
 
 #[test]
-fn the_headers_of_answers_are_described() {
+fn the_headers_of_responses_are_described() {
     let document = document();
     let everywhere = ["content-type", "content-length", "date", "x-content-type-options"];
     for (method, path) in [
@@ -88,13 +88,13 @@ fn the_headers_of_answers_are_described() {
     ] {
         let filled = path.replace("{user}/{name}", "alice/sleep").replace(['{', '}'], "x");
         let body = if method == "get" { "" } else { "1" };
-        let answer =
-            CLUSTER.ask(1, &format!("{} {filled}", method.to_uppercase()), body.as_bytes());
-        let response = &document["paths"][path][method]["responses"][answer.status.to_string()];
-        assert!(response.is_object(), "{method} {path}: {}", answer.text());
-        for header in answer.headers.keys().filter(|name| !everywhere.contains(&name.as_str())) {
+        let response =
+            CLUSTER.request(1, &format!("{} {filled}", method.to_uppercase()), body.as_bytes());
+        let described = &document["paths"][path][method]["responses"][response.status.to_string()];
+        assert!(described.is_object(), "{method} {path}: {}", response.text());
+        for header in response.headers.keys().filter(|name| !everywhere.contains(&name.as_str())) {
             let is_described =
-                entries(&response["headers"]).any(|(name, _)| header == name.as_str());
+                entries(&described["headers"]).any(|(name, _)| header == name.as_str());
             assert!(is_described, "{method} {path} sends {header}");
         }
     }

@@ -1,4 +1,4 @@
-//! Traces, as a collector gets them.
+//! Traces, as an OTLP collector receives them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -6,17 +6,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use axum::Router;
 use axum::routing::post;
 use bytes::Bytes;
+use faasm_testkit::processes::Processes;
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 use http::StatusCode;
 use parking_lot::Mutex;
 use protobuf::Message;
 use protobuf::well_known_types::Empty;
 
-use crate::common::processes::{PATIENCE, Processes, wait_for};
-
 const TRACE: u128 = 0x4bf9_2f35_77b3_4da6_a3ce_929d_0e0e_4736;
 const CLIENT_SPAN: u64 = 0x00f0_67aa_0ba9_02b7;
 
-/// The values of a field of bytes, text or messages, by the numbers that lead to it.
+/// The values of a length-delimited field, selected by a path of field numbers.
 fn fields(message: &[u8], path: &[u32]) -> Vec<Vec<u8>> {
     let [number, rest @ ..] = path else { return vec![message.to_vec()] };
     let parsed = Empty::parse_from_bytes(message).expect("a message");
@@ -38,19 +38,19 @@ fn a_tree_joins_its_clients_trace_although_the_collector_is_busy_at_first() {
     };
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let listener = runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).expect("a port");
-    let address = listener.local_addr().expect("its address").to_string();
+    let address = listener.local_addr().expect("the local address").to_string();
     let collector = Router::new().route("/v1/traces", post(collect));
     runtime.spawn(axum::serve(listener, collector).into_future());
 
     let cluster = Processes::up(2);
-    cluster.done(&["cluster", "down"]);
-    cluster.done(&["cluster", "up", "--otlp", &address]);
+    cluster.run_ok(&["cluster", "down"]);
+    cluster.run_ok(&["cluster", "up", "--otlp", &address]);
     cluster.must_upload(1, "fan", "pin=n2");
     cluster.must_upload(1, "trap", "pin=n1");
     let line = "POST /v1/functions/alice/fan/invoke?arg=trap&arg=2&arg=x";
     let parent = format!("00-{TRACE:032x}-{CLIENT_SPAN:016x}-01");
-    cluster.try_ask_with(1, line, b"", &[("traceparent", &parent)]).expect("an answer");
-    wait_for("three spans came", PATIENCE, || (spans.lock().len() == 3).then_some(()));
+    cluster.try_request_with(1, line, b"", &[("traceparent", &parent)]).expect("a response");
+    wait_for("three spans have arrived", WAIT_TIMEOUT, || (spans.lock().len() == 3).then_some(()));
 
     let mut tree = spans.lock().clone();
     tree.sort_by_key(|span| fields(span, &[5]));
@@ -64,7 +64,7 @@ fn a_tree_joins_its_clients_trace_although_the_collector_is_busy_at_first() {
     }
 
     cluster.invoke(1, "fan", "arg=trap&arg=20&arg=x", b"");
-    cluster.done(&["cluster", "down"]);
+    cluster.run_ok(&["cluster", "down"]);
     assert_eq!(spans.lock().len(), 3 + 21, "nodes that stop send their last spans");
 }
 
@@ -79,14 +79,14 @@ fn spans_that_the_collector_rejects_count_as_dropped_and_are_not_sent_again() {
     };
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let listener = runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).expect("a port");
-    let address = listener.local_addr().expect("its address");
+    let address = listener.local_addr().expect("the local address");
     let collector = Router::new().route("/v1/traces", post(collect));
     runtime.spawn(axum::serve(listener, collector).into_future());
 
     let cluster = Processes::with_options(1, &format!("[monitor]\notlp = \"{address}\""));
     cluster.must_upload(1, "echo", "");
     assert_eq!(cluster.invoke(1, "echo", "", b"").status, 200);
-    let counts = wait_for("the span was counted", PATIENCE, || {
+    let counts = wait_for("the span was counted", WAIT_TIMEOUT, || {
         let counts = ["faasm_spans_exported_total", "faasm_spans_dropped_total"]
             .map(|name| cluster.metric(1, name, "").unwrap_or(0.0) as u64);
         (counts != [0, 0]).then_some(counts)

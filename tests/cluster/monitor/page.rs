@@ -1,18 +1,19 @@
-//! The page, used in a browser.
+//! The web UI, in a browser.
 
 use faasm::api::query::encode;
+use faasm_testkit::client::agent;
+use faasm_testkit::guests::guest;
+use faasm_testkit::processes::Processes;
 use serde_json::Value;
 
 use super::browser::{Browser, DOWN, ENTER, TAB};
 use super::{CLUSTER, fan_of_three};
-use crate::common::guests::guest;
-use crate::common::processes::{Processes, agent};
 
-/// What would become an element, or another path, if it did not stay text.
+/// Text that would become an element or change a path if it were not escaped.
 pub const MARKUP: &str = "<b id=\"made\">ü&amp; #?%</b>";
 
 #[test]
-fn the_page_shows_and_does_what_a_first_day_needs() {
+fn the_page_supports_the_basic_workflows() {
     let Some(browser) = Browser::start() else { return };
     browser.open(CLUSTER.base(3));
     browser.expect(1, ".tile", "3 of 3");
@@ -83,7 +84,7 @@ fn watch_a_job(browser: &Browser) {
     browser.expect(3, ".span", "MPI_Barrier");
     browser.expect(1, ".matrix [title^='rank 2 to rank 3']", "300 B");
     fits_a_phone(browser);
-    CLUSTER.ask(1, "PUT /v1/state/admin/go", b"now");
+    CLUSTER.request(1, "PUT /v1/state/admin/go", b"now");
     browser.expect(1, ".log", "waiting\nwent");
     browser.expect(1, ".title .badge", "ok");
     browser.expect(1, ".matrix [title^='rank 2 to rank 3']", "300 B");
@@ -92,7 +93,7 @@ fn watch_a_job(browser: &Browser) {
 fn find_who_holds_a_lock(browser: &Browser) {
     let key = encode(MARKUP);
     CLUSTER.must_upload(1, "holder", "");
-    CLUSTER.ask(1, &format!("PUT /v1/state/alice/{key}"), MARKUP.as_bytes());
+    CLUSTER.request(1, &format!("PUT /v1/state/alice/{key}"), MARKUP.as_bytes());
     let lock = |ms: u32| {
         CLUSTER.submit(1, "holder", &format!("arg=line&arg={key}&arg=write&arg={ms}"), b"")
     };
@@ -138,12 +139,12 @@ fn the_page_uploads_an_endpoint_and_shows_its_requests() {
 }
 
 #[test]
-fn over_tls_the_page_asks_for_a_token_and_shows_a_user_only_its_own() {
+fn over_tls_the_page_requires_a_token_and_shows_only_the_users_resources() {
     let Some(browser) = Browser::start() else { return };
     let cluster = Processes::with_options(1, "[gateway]\ntls = true\n");
     let alice = cluster.add_user("alice", &[]);
     for name in ["alice/mine", "admin/other"] {
-        cluster.done(&["upload", name, guest("echo").to_str().expect("a path")]);
+        cluster.run_ok(&["upload", name, guest("echo").to_str().expect("a path")]);
     }
     browser.open(&format!("{}/#/functions", cluster.base(1)));
     browser.type_into("[name=token]", &format!("wrong{ENTER}"));
@@ -151,7 +152,7 @@ fn over_tls_the_page_asks_for_a_token_and_shows_a_user_only_its_own() {
     browser.press(&format!(" {} {ENTER}", alice.token));
     browser.expect(1, "tbody tr", "alice/mine");
     browser.expect(0, "tbody tr", "other");
-    cluster.done(&["user", "rm", "alice"]);
+    cluster.run_ok(&["user", "rm", "alice"]);
     browser.expect(1, "h2", "Sign in");
     assert_eq!(browser.errors(), Vec::<Value>::new());
 }

@@ -1,13 +1,13 @@
 //! Versions, schedules, files and repeated calls in the web UI, used in a browser.
 
 use faasm::api::calls::FunctionView;
+use faasm_testkit::guests::guest;
+use faasm_testkit::processes::Processes;
 use serde_json::Value;
 
 use super::browser::{Browser, ENTER};
 use super::page::{MARKUP, fits_a_phone, upload};
 use super::records::{arguments, upload_outcomes};
-use crate::common::guests::guest;
-use crate::common::processes::Processes;
 
 #[test]
 fn the_page_manages_versions_schedules_and_files() {
@@ -29,10 +29,10 @@ fn open(browser: &Browser, cluster: &Processes, view: &str) {
 }
 
 fn roll_back_an_upload(browser: &Browser, cluster: &Processes) {
-    let current = || cluster.ask(1, "GET /v1/functions/admin/args", b"").json::<FunctionView>();
+    let current = || cluster.request(1, "GET /v1/functions/admin/args", b"").json::<FunctionView>();
     let echo = guest("echo");
     let settings = ["--retries", "2", "--env", "MODE=fast"];
-    cluster.done(&[&["upload", "args", echo.to_str().unwrap()], &settings[..]].concat());
+    cluster.run_ok(&[&["upload", "args", echo.to_str().unwrap()], &settings[..]].concat());
     let first = current();
     upload(browser, "args");
     browser.expect(1, ".report", "Uploaded version 2.\nKept: ");
@@ -50,10 +50,11 @@ fn roll_back_an_upload(browser: &Browser, cluster: &Processes) {
 
 /// The function is `echo` by now, so the output shows which input a call had.
 fn repeat_calls(browser: &Browser, cluster: &Processes) {
-    let get = |call: &str, what: &str| cluster.ask(1, &format!("GET /v1/calls/{call}/{what}"), b"");
+    let get =
+        |call: &str, what: &str| cluster.request(1, &format!("GET /v1/calls/{call}/{what}"), b"");
     for input in [MARKUP.as_bytes(), b"\xef\xbb\xbfa\r\nb", b"\xff\0"] {
         let invoke = "POST /v1/functions/admin/args/invoke?arg=&arg=a%20%22b%27&arg=c%0Ad";
-        let first = cluster.ask(1, invoke, input).header("faasm-call-id").to_owned();
+        let first = cluster.request(1, invoke, input).header("faasm-call-id").to_owned();
         open(browser, cluster, &format!("calls/{first}"));
         browser.expect(1, ".facts div", &format!("ID{first}"));
         browser.expect(1, ".facts div", "Version3");
@@ -71,7 +72,7 @@ fn repeat_calls(browser: &Browser, cluster: &Processes) {
 
 fn see_a_failing_function(browser: &Browser, cluster: &Processes) {
     let traps = wat::parse_str(r#"(module (func (export "_start") unreachable))"#).unwrap();
-    assert_eq!(cluster.ask(1, "PUT /v1/functions/alice/traps", &traps).status, 200);
+    assert_eq!(cluster.request(1, "PUT /v1/functions/alice/traps", &traps).status, 200);
     cluster.invoke(1, "traps", "", b"");
     open(browser, cluster, "functions");
     browser.expect(1, "td .badge", "1 (100%)");
@@ -92,7 +93,7 @@ fn find_a_failed_child(browser: &Browser, cluster: &Processes) {
 }
 
 fn control_a_schedule(browser: &Browser, cluster: &Processes) {
-    cluster.done(&["schedule", "add", "yearly", "@yearly", "alice/f", "--input", "4"]);
+    cluster.run_ok(&["schedule", "add", "yearly", "@yearly", "alice/f", "--input", "4"]);
     browser.press("7");
     browser.click("[name=pause]");
     browser.expect(1, "tbody .badge", "paused");
@@ -137,7 +138,7 @@ fn manage_files(browser: &Browser, cluster: &Processes) {
     assert!(browser.confirm().contains("and everything in it"));
     browser.expect(1, ".empty", "No files");
     assert_eq!(
-        cluster.ask(1, "GET /v1/files/admin", b"").json::<Value>()["files"],
+        cluster.request(1, "GET /v1/files/admin", b"").json::<Value>()["files"],
         Value::Array(vec![])
     );
 }

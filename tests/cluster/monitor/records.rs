@@ -2,15 +2,17 @@
 
 use faasm::api::call_details::{CallRequestView, ChildrenView};
 use faasm::api::calls::CallView;
+use faasm_testkit::guests::guest_bytes;
+use faasm_testkit::processes::Processes;
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 
 use super::CLUSTER;
-use crate::common::guests::guest;
-use crate::common::processes::{PATIENCE, Processes, wait_for};
 
 /// Uploads the guest `outcomes` as a function that is pinned to a node.
 pub fn upload_outcomes(cluster: &Processes, name: &str, node: &str) {
-    let module = std::fs::read(guest("outcomes")).expect("the guest should be compiled");
-    let response = cluster.ask(1, &format!("PUT /v1/functions/alice/{name}?pin={node}"), &module);
+    let module = guest_bytes("outcomes");
+    let response =
+        cluster.request(1, &format!("PUT /v1/functions/alice/{name}?pin={node}"), &module);
     assert_eq!(response.status, 200, "{}", response.text());
 }
 
@@ -39,16 +41,16 @@ fn children_on_other_nodes_are_counted_and_their_failures_can_be_looked_up() {
     let trapped = CLUSTER.record(1, &failures[0].call, "0s");
     assert_eq!((trapped.parent.as_deref(), counts(&trapped)), (Some(root), None));
     assert_eq!(trapped.error.unwrap().code, failures[0].error.as_ref().unwrap().code);
-    let printed = CLUSTER.done(&["status", root]);
+    let printed = CLUSTER.run_ok(&["status", root]);
     for expected in ["30 succeeded, 12 failed\n", &failures[9].call, "returned 7\nand 2 more\n"] {
         assert!(printed.contains(expected), "{expected}: {printed}");
     }
 
     let running = CLUSTER.submit(1, "parent", &arguments("child 2 0 1 1 1 hang"), b"");
-    wait_for("the progress of a running call", PATIENCE, || {
+    wait_for("the progress of a running call", WAIT_TIMEOUT, || {
         (counts(&CLUSTER.record(3, &running, "0s")) == Some((2, 1, 1))).then_some(())
     });
-    CLUSTER.ask(1, &format!("DELETE /v1/calls/{running}"), b"");
+    CLUSTER.request(1, &format!("DELETE /v1/calls/{running}"), b"");
     let (succeeded, failed, unfinished) = counts(&CLUSTER.record(3, &running, "20s")).unwrap();
     assert_eq!((succeeded, failed + unfinished), (2, 2));
 }
@@ -56,7 +58,8 @@ fn children_on_other_nodes_are_counted_and_their_failures_can_be_looked_up() {
 #[test]
 fn small_inputs_and_those_of_failed_durable_calls_are_retained() {
     CLUSTER.must_upload(1, "exit_code", "");
-    let get = |call: &str, what: &str| CLUSTER.ask(2, &format!("GET /v1/calls/{call}/{what}"), b"");
+    let get =
+        |call: &str, what: &str| CLUSTER.request(2, &format!("GET /v1/calls/{call}/{what}"), b"");
     let small = CLUSTER.invoke(1, "exit_code", "arg=0&arg=a%20b", b"\xff\0\r\n");
     let small = small.header("faasm-call-id");
     let request: CallRequestView = get(small, "request").json();

@@ -1,9 +1,10 @@
 //! A stored snapshot is secret, counts towards the quota, and is durable.
 
+use faasm_testkit::processes::Processes;
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 use serde_json::Value;
 
 use super::{PLAIN, RESTORED, Upload, call, value};
-use crate::common::processes::{PATIENCE, Processes, wait_for};
 
 const SECRET: &str = "correct-horse-battery-staple";
 /// The start of an encoded snapshot.
@@ -25,8 +26,8 @@ fn no_route_returns_a_snapshot_and_the_quota_includes_it() {
     assert_eq!(call(&alice, RESTORED, "", ""), (0, String::new()));
 
     let listing = "GET /v1/calls?phase=all";
-    let calls = wait_for("both calls and both initializations are listed", PATIENCE, || {
-        let calls = alice.ask(1, listing, b"").json::<Value>()["calls"].as_array()?.clone();
+    let calls = wait_for("both calls and both initializations are listed", WAIT_TIMEOUT, || {
+        let calls = alice.request(1, listing, b"").json::<Value>()["calls"].as_array()?.clone();
         (calls.len() == 4).then_some(calls)
     });
     let mut requests =
@@ -40,9 +41,9 @@ fn no_route_returns_a_snapshot_and_the_quota_includes_it() {
         requests.extend(parts.map(|part| format!("GET /v1/calls/{id}{part}")));
         requests.push(format!("POST /v1/calls/{id}/retry"));
     }
-    for person in [&alice, &cluster.admin()] {
+    for user in [&alice, &cluster.admin()] {
         for request in &requests {
-            let text = person.ask(1, request, b"").text();
+            let text = user.request(1, request, b"").text();
             assert!(!text.contains(SECRET) && !text.contains(MAGIC), "{request} reveals it");
         }
     }
@@ -54,9 +55,9 @@ fn a_snapshot_survives_the_loss_of_a_node_and_a_restart() {
     let alice = cluster.add_user("alice", &[]);
     Upload::of("snapshots/probe").option("output=stdout").register(&alice, RESTORED);
     let run = |node: usize, query: &str| {
-        wait_for(&format!("n{node} runs the function"), PATIENCE, || {
-            let answer = alice.invoke(node, RESTORED, &format!("node=n{node}&{query}"), b"");
-            (answer.status == 200).then(|| answer.text())
+        wait_for(&format!("n{node} runs the function"), WAIT_TIMEOUT, || {
+            let response = alice.invoke(node, RESTORED, &format!("node=n{node}&{query}"), b"");
+            (response.status == 200).then(|| response.text())
         })
     };
     // The zygote drew this number, so it identifies the snapshot.
@@ -72,14 +73,14 @@ fn a_snapshot_survives_the_loss_of_a_node_and_a_restart() {
     cluster.kill(2);
     cluster.kill(3);
     let is_down = |node| cluster.ready(node).is_none();
-    wait_for("all nodes are down", PATIENCE, || (1..=3).all(is_down).then_some(()));
+    wait_for("all nodes are down", WAIT_TIMEOUT, || (1..=3).all(is_down).then_some(()));
     cluster.restart();
     for node in 1..=3 {
         assert_eq!(identity(node), original);
         assert!(run(node, "").contains("\nlater 1\n"), "the monotonic clock went backwards");
     }
-    wait_for("the state is available", PATIENCE, || {
-        (alice.ask(1, "GET /v1/state/alice/initializations", b"").status == 200).then_some(())
+    wait_for("the state is available", WAIT_TIMEOUT, || {
+        (alice.request(1, "GET /v1/state/alice/initializations", b"").status == 200).then_some(())
     });
     assert_eq!(value(&alice, "initializations"), "s");
 }

@@ -1,7 +1,8 @@
 //! Initializations of which no snapshot can be taken.
 
+use faasm_testkit::processes::Processes;
+
 use super::{PLAIN, RESTORED, Upload, call};
-use crate::common::processes::Processes;
 
 /// What the guest leaves, and how the error names it.
 const OBSTACLES: [(&str, &str); 14] = [

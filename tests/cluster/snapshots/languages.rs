@@ -3,15 +3,16 @@
 use std::path::Path;
 use std::process::Command;
 
+use faasm_harness::skip;
+use faasm_testkit::guests::guest;
+use faasm_testkit::processes::Processes;
+
 use super::{PLAIN, RESTORED, Upload, call, call_both, value};
-use crate::common::guests::guest;
-use crate::common::harness::skip;
-use crate::common::processes::Processes;
 
 /// Has the cluster compile a large module first, which can take longer than the tests' HTTP client
 /// waits for an upload.
 fn compiled(cluster: &Processes, module: &Path) -> Upload {
-    cluster.done(&["upload", "alice/compiled", module.to_str().unwrap()]);
+    cluster.run_ok(&["upload", "alice/compiled", module.to_str().unwrap()]);
     Upload::of_module(module)
 }
 
@@ -36,8 +37,8 @@ fn a_call_can_load_a_library() {
     let paths = ["count.c", "libcount.so"].map(|name| cluster.dir().join(name));
     let [source, library] = paths.each_ref().map(|path| path.to_str().unwrap());
     std::fs::write(source, "int count(void) { static int calls; return ++calls; }").unwrap();
-    cluster.done(&["cc", "-shared", source, "-o", library]);
-    cluster.done(&["files", "put", library, "alice/lib/libcount.so"]);
+    cluster.run_ok(&["cc", "-shared", source, "-o", library]);
+    cluster.run_ok(&["files", "put", library, "alice/lib/libcount.so"]);
     let guest = compiled(&cluster, &guest("snapshots/loading")).option("output=stdout");
     guest.register_both(&alice);
     assert_eq!(call_both(&alice, "", ""), (0, "4 1".into()));
@@ -76,7 +77,7 @@ fn a_rust_initializer_runs_once() {
     let cluster = Processes::up(1);
     let alice = cluster.add_user("alice", &[]);
     let project = cluster.dir().join("probe");
-    cluster.done(&["new", project.to_str().unwrap(), "--lang", "rust"]);
+    cluster.run_ok(&["new", project.to_str().unwrap(), "--lang", "rust"]);
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/guests/snapshots/probe.rs");
     std::fs::copy(source, project.join("src/main.rs")).unwrap();
     let module = project.join("probe.wasm");

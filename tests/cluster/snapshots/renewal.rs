@@ -1,11 +1,13 @@
-//! What belongs to a call is its own, and everything else is as the initialization left it.
+//! Each call gets fresh per-call state. Everything else is as the initialization left it.
 
 use std::collections::HashSet;
 use std::process::Command;
 
+use faasm_testkit::client::agent;
+use faasm_testkit::processes::Processes;
+use faasm_testkit::users::User;
+
 use super::{PLAIN, RESTORED, Upload, call, call_both, value};
-use crate::common::people::Person;
-use crate::common::processes::{Processes, agent};
 
 #[test]
 fn a_call_sees_what_it_would_without_a_snapshot() {
@@ -54,7 +56,7 @@ fn a_call_is_like_a_forked_child_with_its_own_process_id() {
     }
 }
 
-fn randomness_and_the_time_are_fresh(user: &Person<'_>) {
+fn randomness_and_the_time_are_fresh(user: &User<'_>) {
     let outputs: Vec<_> = (0..8).map(|_| call(user, RESTORED, "arg=random", "").1).collect();
     let distinct = |column| {
         let words = outputs.iter().map(|output| output.split(' ').nth(column).expect("a word"));
@@ -64,7 +66,7 @@ fn randomness_and_the_time_are_fresh(user: &Person<'_>) {
     assert_eq!((0..7).map(distinct).collect::<Vec<_>>(), [1, 8, 8, 8, 8, 8, 8], "{outputs:#?}");
 }
 
-fn the_environment_and_the_input_are_the_calls(user: &Person<'_>) {
+fn the_environment_and_the_input_are_the_calls(user: &User<'_>) {
     let own = "arg=a&arg=b&env=OWN=1&env=ADDED=call&env=REPLACED=call&env=REMOVED=call&env=TZ=EST5";
     let (result, report) = call_both(user, own, "first");
     assert_eq!(result, 3);

@@ -5,10 +5,9 @@ use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use faasm_testkit::netns;
+use faasm_testkit::processes::Processes;
 use tempfile::TempDir;
-
-use crate::common::netns;
-use crate::common::processes::Processes;
 
 /// A cluster that runs on a copy of a release's data directory.
 pub(super) struct UpgradedCluster {

@@ -6,12 +6,13 @@ use std::os::unix::fs::MetadataExt;
 use faasm::api::calls::{CallView, SchedulesView};
 use faasm::api::files::{FileView, FilesView};
 use faasm::api::users::UsersView;
+use faasm_testkit::processes::Processes;
+use faasm_testkit::users::User;
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 use jiff::{SignedDuration, Timestamp};
 
 use super::archive::UpgradedCluster;
-use super::{NODES, assert_retention, get, person};
-use crate::common::people::Person;
-use crate::common::processes::{PATIENCE, Processes, wait_for};
+use super::{NODES, assert_retention, get, user};
 
 const ARCHIVE: &str = "v2.tar.xz";
 const CAROL: &str = "faasm_a8b00e69304d0297a2f51cb7c312d96ec7983ba39702339b545208bc2a84ead5";
@@ -21,14 +22,14 @@ const QUEUED: &str = "e45c3e35d4a13d392e6055b6bd86b82a";
 /// The calls' function keeps their records for 3,650 days, until shortly after this time.
 const CALLS_EXPIRE: &str = "2036-12-23T00:00:00Z";
 
-fn user_is_there(carol: &Person<'_>, node: usize) {
-    let users = carol.cluster.admin().ask(node, "GET /v1/users", b"").json::<UsersView>().users;
+fn assert_user(carol: &User<'_>, node: usize) {
+    let users = carol.cluster.admin().request(node, "GET /v1/users", b"").json::<UsersView>().users;
     let user = users.iter().find(|user| user.user == "carol").expect("carol should exist");
     assert_eq!(user.quotas.functions, 20);
     assert_eq!(user.network, Some(vec!["*.example.org:443".to_owned()]));
 }
 
-fn sampler_runs(carol: &Person<'_>, node: usize) {
+fn sampler_runs(carol: &User<'_>, node: usize) {
     // Threads, a file behind a link, a value, a variable and a secret.
     let sampled = carol.invoke(node, "sampler", &format!("node={node}"), b"");
     assert_eq!(sampled.text(), "144|a note|hello|fast|opensesame");
@@ -36,15 +37,16 @@ fn sampler_runs(carol: &Person<'_>, node: usize) {
 
 /// The secret was stored in plain text.
 fn secret_is_erased(cluster: &Processes) {
-    wait_for("no file has the secret", PATIENCE, || {
+    wait_for("no file has the secret", WAIT_TIMEOUT, || {
         crate::secrets::files_containing(cluster.dir(), "opensesame").is_empty().then_some(())
     });
 }
 
-fn files_are_there(carol: &Person<'_>, node: usize) {
+fn assert_files(carol: &User<'_>, node: usize) {
     let line = |path: &str| format!("GET /v1/files/carol/{path}");
-    let info = |path: &str| carol.ask(node, &line(&format!("{path}?info")), b"").json::<FileView>();
-    let list = |path: &str| carol.ask(node, &line(path), b"").json::<FilesView>().files;
+    let info =
+        |path: &str| carol.request(node, &line(&format!("{path}?info")), b"").json::<FileView>();
+    let list = |path: &str| carol.request(node, &line(path), b"").json::<FilesView>().files;
     for path in ["data/note.txt", "data/link.txt", "moved.txt"] {
         assert_eq!(get(carol, node, &line(path)), b"a note", "{path}");
     }
@@ -56,13 +58,13 @@ fn files_are_there(carol: &Person<'_>, node: usize) {
     assert!(large == vec![b'y'; 3_000_000], "{} bytes", large.len());
     assert_eq!((&*info("data/empty").kind, list("data/empty").len()), ("folder", 0));
     for path in ["old.txt", "gone.txt"] {
-        assert_eq!(carol.ask(node, &line(path), b"").status, 404, "{path}");
+        assert_eq!(carol.request(node, &line(path), b"").status, 404, "{path}");
     }
 }
 
-fn calls_are_there(carol: &Person<'_>, node: usize) {
+fn assert_calls(carol: &User<'_>, node: usize) {
     let record = |call: &str, query: &str| {
-        carol.ask(node, &format!("GET /v1/calls/{call}{query}"), b"").json::<CallView>()
+        carol.request(node, &format!("GET /v1/calls/{call}{query}"), b"").json::<CallView>()
     };
     let output = |call: &str| get(carol, node, &format!("GET /v1/calls/{call}/output"));
     assert_eq!(output(SUCCEEDED), b"kept output");
@@ -80,32 +82,32 @@ fn calls_are_there(carol: &Person<'_>, node: usize) {
     }
 
     let line = "POST /v1/functions/carol/sampler/invoke?arg=echo";
-    let repeated = carol.ask_with(node, line, b"second", &[("idempotency-key", "order-1")]);
+    let repeated = carol.request_with(node, line, b"second", &[("idempotency-key", "order-1")]);
     assert_eq!(repeated.text(), "first");
 }
 
-fn schedule_is_there(carol: &Person<'_>, node: usize) {
-    let schedules = carol.ask(node, "GET /v1/schedules", b"").json::<SchedulesView>().schedules;
+fn assert_schedule(carol: &User<'_>, node: usize) {
+    let schedules = carol.request(node, "GET /v1/schedules", b"").json::<SchedulesView>().schedules;
     let found: Vec<_> = schedules.iter().map(|it| [&*it.schedule, &*it.cron, &*it.zone]).collect();
     assert_eq!(found, [["carol/yearly", "0 3 29 2 *", "Europe/Berlin"]]);
 }
 
 #[test]
-fn stored_data_is_there_and_survives_a_restart() {
+fn stored_data_is_intact_and_survives_a_restart() {
     let cluster = UpgradedCluster::start(ARCHIVE);
-    let carol = person(&cluster, "carol", CAROL);
+    let carol = user(&cluster, "carol", CAROL);
     let all_is_there = |node| {
-        user_is_there(&carol, node);
+        assert_user(&carol, node);
         sampler_runs(&carol, node);
-        files_are_there(&carol, node);
-        schedule_is_there(&carol, node);
-        assert_retention((&carol, node), SUCCEEDED, CALLS_EXPIRE, || calls_are_there(&carol, node));
+        assert_files(&carol, node);
+        assert_schedule(&carol, node);
+        assert_retention((&carol, node), SUCCEEDED, CALLS_EXPIRE, || assert_calls(&carol, node));
     };
     NODES.for_each(all_is_there);
     secret_is_erased(&cluster);
 
-    assert!(carol.ask(1, "PUT /v1/files/carol/data/new.txt", b"of this build").status < 300);
-    cluster.done(&["cluster", "down"]);
+    assert!(carol.request(1, "PUT /v1/files/carol/data/new.txt", b"of this build").status < 300);
+    cluster.run_ok(&["cluster", "down"]);
     cluster.restart();
     all_is_there(2);
     assert_eq!(get(&carol, 3, "GET /v1/files/carol/data/new.txt"), b"of this build");
@@ -119,7 +121,10 @@ fn stored_data_is_there_and_survives_a_restart() {
 #[test]
 fn programs_with_libraries_and_mpi_run_without_a_rebuild() {
     let cluster = UpgradedCluster::start(ARCHIVE);
-    assert_eq!(cluster.done(&["invoke", "carol/filters", "--input", "abc", "--", "upper"]), "ABC");
-    let printed = cluster.done(&["mpirun", "-n", "4", "carol/collectives"]);
+    assert_eq!(
+        cluster.run_ok(&["invoke", "carol/filters", "--input", "abc", "--", "upper"]),
+        "ABC"
+    );
+    let printed = cluster.run_ok(&["mpirun", "-n", "4", "carol/collectives"]);
     assert!(printed.contains("ranks 4"), "{printed}");
 }

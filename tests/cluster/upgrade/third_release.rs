@@ -2,10 +2,11 @@
 //! snapshots and a stored secret, an MPI program, a durable call and a paused schedule.
 
 use faasm::api::calls::SchedulesView;
+use faasm_testkit::client::agent;
+use faasm_testkit::processes::Processes;
 
 use super::archive::{UpgradedCluster, unpack};
-use super::{NODES, assert_retention, get, person};
-use crate::common::processes::{Processes, agent};
+use super::{NODES, assert_retention, get, user};
 
 const ARCHIVE: &str = "v3.tar.xz";
 /// A token of dave whose scope is to invoke `dave/sampler`.
@@ -17,12 +18,12 @@ const CALL_EXPIRES: &str = "2027-12-27T00:00:00Z";
 const SAMPLER_OUTPUT: &str = "144|a note|hello|fast|inline";
 
 fn assert_token_keeps_its_scope(cluster: &Processes, node: usize) {
-    let dave = person(cluster, "dave", SCOPED_TOKEN);
+    let dave = user(cluster, "dave", SCOPED_TOKEN);
     let response = dave.invoke(node, "sampler", "", b"");
     assert_eq!((response.status, &*response.text()), (200, SAMPLER_OUTPUT), "n{node}");
 
     let read_value = "GET /v1/state/dave/greeting";
-    assert_eq!(dave.ask(node, read_value, b"").status, 403, "n{node}");
+    assert_eq!(dave.request(node, read_value, b"").status, 403, "n{node}");
     assert_eq!(get(&cluster.admin(), node, read_value), b"hello", "n{node}");
 }
 
@@ -45,7 +46,7 @@ fn assert_call_output_is_retained(cluster: &Processes, node: usize) {
 }
 
 fn assert_schedule_is_paused(cluster: &Processes, node: usize) {
-    let view: SchedulesView = cluster.admin().ask(node, "GET /v1/schedules", b"").json();
+    let view: SchedulesView = cluster.admin().request(node, "GET /v1/schedules", b"").json();
     let found: Vec<_> =
         view.schedules.iter().map(|it| (&*it.schedule, &*it.cron, it.paused)).collect();
     assert_eq!(found, [("dave/paused", "@daily", true)], "n{node}");
@@ -62,15 +63,15 @@ fn assert_contents_on_every_node(cluster: &Processes, greeter_mode: &str) {
 
 /// Checks all contents, then rolls the endpoint back and checks them again after a restart.
 fn exercise(cluster: &Processes) {
-    assert_eq!(cluster.done(&["invoke", "dave/sampler"]), SAMPLER_OUTPUT);
+    assert_eq!(cluster.run_ok(&["invoke", "dave/sampler"]), SAMPLER_OUTPUT);
     assert_contents_on_every_node(cluster, "second");
     // This program uses one-sided communication and MPI-IO.
-    assert_eq!(cluster.done(&["mpirun", "-n", "6", "dave/windows"]).trim_end(), "ok");
+    assert_eq!(cluster.run_ok(&["mpirun", "-n", "6", "dave/windows"]).trim_end(), "ok");
 
-    cluster.done(&["rollback", "dave/greeter"]);
+    cluster.run_ok(&["rollback", "dave/greeter"]);
     assert_public_endpoint_responds(cluster, 1, "first");
 
-    cluster.done(&["cluster", "down"]);
+    cluster.run_ok(&["cluster", "down"]);
     cluster.restart();
     assert_contents_on_every_node(cluster, "first");
 }
@@ -86,6 +87,6 @@ fn restored_backup_is_complete_and_usable() {
     let dir = unpack(ARCHIVE, &["v3.backup", "backup.key"]);
     let path = |name: &str| dir.path().join(name).display().to_string();
     let cluster = Processes::up(NODES.count());
-    cluster.done(&["restore", &path("v3.backup"), "--key-file", &path("backup.key")]);
+    cluster.run_ok(&["restore", &path("v3.backup"), "--key-file", &path("backup.key")]);
     exercise(&cluster);
 }

@@ -1,39 +1,37 @@
-//! Clients: they call, upload and cancel through all nodes, and write down what they saw.
+//! Clients that call, upload and cancel through all nodes, and record their observations.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use faasm::api::calls::{CALL_HEADER, CallView, ErrorBody, RESULT_HEADER, SubmittedView};
+use faasm_testkit::client::Response;
+use faasm_testkit::netns::{Hosts, Request};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::history::{Call, End, Read, Seen, Sort, Upload, What};
-use crate::common::netns::{Hosts, Request};
-use crate::common::processes::Answer;
+use super::history::{Call, CallKind, Observation, Outcome, Read, Status, Upload};
 
 /// The timeout of calls.
 const LIMIT: Duration = Duration::from_secs(5);
-/// How long a client waits for an answer that takes no call's time.
-const PATIENCE: Duration = Duration::from_secs(6);
-/// How long it waits for a call that answers at once: its deadline, and until a lost node is known.
-const SYNC_PATIENCE: Duration = Duration::from_secs(14);
-/// How long it goes on to look for the end of a call past its deadline.
-const LOOKS: Duration = Duration::from_secs(12);
-/// What the names of values begin with.
+/// The timeout of a request that does not wait for a call.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(6);
+/// The timeout of a synchronous call: its deadline, plus the time to detect a lost node.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(14);
+/// How long a client keeps polling a call after its deadline.
+const POLL_TIMEOUT: Duration = Duration::from_secs(12);
+/// The prefix of the keys of values.
 const VALUE: &str = "value-";
 /// A pause between two calls of a client, in milliseconds.
 const PAUSE: std::ops::Range<u64> = 20..200;
 
-/// What the clients share.
+/// The state that the clients share.
 pub struct Run<'a> {
-    /// The cluster.
     pub hosts: &'a Hosts,
-    /// Its begin.
     pub start: Instant,
-    /// Tells the clients to come to an end.
+    /// Tells the clients to stop.
     pub stop: AtomicBool,
-    /// What they saw.
+    /// The calls that they made.
     pub calls: Mutex<Vec<Call>>,
     /// The versions they uploaded.
     pub uploads: Mutex<Vec<Upload>>,
@@ -41,51 +39,50 @@ pub struct Run<'a> {
     pub reads: Mutex<Vec<Read>>,
 }
 
-/// One of them.
 pub struct Client<'a> {
     run: &'a Run<'a>,
     random: StdRng,
     name: String,
     turn: u32,
     version: u32,
-    /// The value that it writes, and how often it has.
+    /// The key that it writes, and the number of its writes.
     value: (u32, u32),
 }
 
 impl Run<'_> {
-    /// The time now.
+    /// The time since the start of the run.
     pub fn now(&self) -> Duration {
         self.start.elapsed()
     }
 
-    /// A look at a call through a node.
-    pub fn look(&self, call: &str, through: usize) -> Seen {
+    /// Polls a call through a node.
+    pub fn poll(&self, call: &str, through: usize) -> Observation {
         let line = format!("GET /v1/calls/{call}?wait=1s");
-        let answer = self.hosts.ask(through, &line, Request::default());
-        let what = match answer {
-            Err(_) => What::Silence,
-            Ok(answer) if answer.status == 404 => What::Unknown,
-            Ok(answer) if answer.status != 200 => What::Refused(answer.code()),
-            Ok(answer) => match answer.json::<CallView>() {
-                record if record.phase != "done" => What::Alive,
-                record => What::Ended(self.end(&record, through)),
+        let response = self.hosts.request(through, &line, Request::default());
+        let what = match response {
+            Err(_) => Status::NoResponse,
+            Ok(response) if response.status == 404 => Status::Unknown,
+            Ok(response) if response.status != 200 => Status::Rejected(response.code()),
+            Ok(response) => match response.json::<CallView>() {
+                record if record.phase != "done" => Status::Pending,
+                record => Status::Completed(self.end(&record, through)),
             },
         };
-        Seen { at: self.now(), through, what }
+        Observation { at: self.now(), through, what }
     }
 
-    fn end(&self, record: &CallView, through: usize) -> End {
+    fn end(&self, record: &CallView, through: usize) -> Outcome {
         let get = |what: &str| {
             let line = format!("GET /v1/calls/{}/{what}", record.call);
-            let answer = self.hosts.ask(through, &line, Request::default()).ok()?;
-            (answer.status == 200).then(|| answer.text())
+            let response = self.hosts.request(through, &line, Request::default()).ok()?;
+            (response.status == 200).then(|| response.text())
         };
         let result = match (&record.error, record.result) {
-            // A rank whose messages do not reach another one's node ends the job itself.
+            // A rank that cannot reach another rank's node aborts the job itself.
             (Some(error), _) if error.detail.contains("was lost with its node") => {
                 Err("FAASM_EHOSTLOST".to_owned())
             }
-            // It is never fine, and says why.
+            // This is always a violation, and the text gives the cause.
             (Some(error), _) if error.code == "FAASM_EFAILED" => {
                 Err(format!("{}: {}", error.code, error.detail))
             }
@@ -94,10 +91,10 @@ impl Run<'_> {
         };
         let output = if result.is_ok() { get("output") } else { None };
         let runs = get("logs").map(|log| log.lines().filter(|l| l.starts_with("ran ")).count());
-        End { result, output, attempt: Some(record.attempt), runs }
+        Outcome { result, output, attempt: Some(record.attempt), runs }
     }
 
-    /// Reads a function or a value through a node; true when it answered.
+    /// Reads a function or a value through a node. Returns whether the node responded.
     pub fn read(&self, name: &str, through: usize) -> bool {
         match name.starts_with(VALUE) {
             true => self.read_value(name, through),
@@ -105,94 +102,98 @@ impl Run<'_> {
         }
     }
 
-    /// Calls a version function through a node; true when it answered.
+    /// Calls a function that prints its version. Returns whether the node responded.
     fn read_version(&self, function: &str, through: usize) -> bool {
-        let begun = self.now();
+        let started = self.now();
         let line = format!("POST /v1/functions/chaos/{function}/invoke?timeout=5s");
-        let request = Request { patience: SYNC_PATIENCE, ..Request::default() };
-        let Ok(answer) = self.hosts.ask(through, &line, request) else { return false };
-        let Some(version) = (answer.status == 200).then(|| answer.text().parse().ok()).flatten()
+        let request = Request { timeout: SYNC_TIMEOUT, ..Request::default() };
+        let Ok(response) = self.hosts.request(through, &line, request) else { return false };
+        let Some(version) =
+            (response.status == 200).then(|| response.text().parse().ok()).flatten()
         else {
             return false;
         };
-        let read = Read { function: function.to_owned(), begun, through, version };
-        self.reads.lock().expect("no client failed").push(read);
+        let read = Read { function: function.to_owned(), started, through, version };
+        self.reads.lock().expect("no client should have panicked").push(read);
         true
     }
 
     fn read_value(&self, key: &str, through: usize) -> bool {
-        let begun = self.now();
-        let answer = self.hosts.ask(through, &format!("GET /v1/state/chaos/{key}"), patient(b""));
-        let version = match answer {
-            Ok(answer) if answer.status == 200 => answer.text().parse().expect("a number"),
-            Ok(answer) if answer.status == 404 => 0,
+        let started = self.now();
+        let response =
+            self.hosts.request(through, &format!("GET /v1/state/chaos/{key}"), slow_request(b""));
+        let version = match response {
+            Ok(response) if response.status == 200 => response.text().parse().expect("a number"),
+            Ok(response) if response.status == 404 => 0,
             _ => return false,
         };
-        let read = Read { function: key.to_owned(), begun, through, version };
-        self.reads.lock().expect("no client failed").push(read);
+        let read = Read { function: key.to_owned(), started, through, version };
+        self.reads.lock().expect("no client should have panicked").push(read);
         true
     }
 
-    /// Writes a value through a node; true when it was confirmed.
+    /// Writes a value through a node. Returns whether the write was acknowledged.
     fn write_value(&self, key: &str, version: u32, through: usize) -> bool {
         let text = version.to_string();
         let line = format!("PUT /v1/state/chaos/{key}");
-        self.change(key, version, || self.hosts.ask(through, &line, patient(text.as_bytes())))
+        self.change(key, version, || {
+            self.hosts.request(through, &line, slow_request(text.as_bytes()))
+        })
     }
 
-    /// Writes a change down, makes it, and writes down whether it was confirmed.
+    /// Records a change, performs it, and records whether it was acknowledged.
     fn change<E>(
         &self,
         name: &str,
         version: u32,
-        make: impl FnOnce() -> Result<Answer, E>,
+        make: impl FnOnce() -> Result<Response, E>,
     ) -> bool {
         let upload = Upload { function: name.to_owned(), version, confirmed: None };
-        // Written down first: others may see it before it is confirmed.
+        // Recorded first, because others may see it before it is acknowledged.
         let at = {
-            let mut uploads = self.uploads.lock().expect("no client failed");
+            let mut uploads = self.uploads.lock().expect("no client should have panicked");
             uploads.push(upload);
             uploads.len() - 1
         };
-        let confirmed = make().is_ok_and(|answer| answer.status / 100 == 2);
+        let confirmed = make().is_ok_and(|response| response.status / 100 == 2);
         if confirmed {
-            let mut uploads = self.uploads.lock().expect("no client failed");
+            let mut uploads = self.uploads.lock().expect("no client should have panicked");
             uploads[at].confirmed = Some(self.now());
         }
         confirmed
     }
 
-    /// Uploads the next version of a function through a node; true when it was confirmed.
+    /// Uploads the next version of a function. Returns whether the upload was acknowledged.
     pub fn upload(&self, function: &str, version: u32, through: usize) -> bool {
         let wasm = super::module_of(version);
         let line = format!("PUT /v1/functions/chaos/{function}");
-        self.change(function, version, || self.hosts.ask(through, &line, patient(&wasm)))
+        self.change(function, version, || self.hosts.request(through, &line, slow_request(&wasm)))
     }
 }
 
 /// A request that may take as long as a call.
-fn patient(body: &[u8]) -> Request<'_> {
-    Request { body, patience: SYNC_PATIENCE, ..Request::default() }
+fn slow_request(body: &[u8]) -> Request<'_> {
+    Request { body, timeout: SYNC_TIMEOUT, ..Request::default() }
 }
 
 impl<'a> Client<'a> {
-    /// The client of this number; of what it does, the seed decides.
+    /// Creates a client whose actions are determined by the seed and its number.
     pub fn new(run: &'a Run<'a>, seed: u64, number: u64) -> Self {
         let random = StdRng::seed_from_u64(seed.wrapping_mul(1_000).wrapping_add(number));
         Self { run, random, name: format!("c{number}"), turn: 0, version: 0, value: (0, 0) }
     }
 
-    /// Works until told to stop.
+    /// Runs until it is told to stop.
     pub fn work(mut self) {
         while !self.run.stop.load(Ordering::SeqCst) {
             self.turn += 1;
             match self.random.random_range(0..100) {
-                0..28 => self.sync(Sort::Sync, "witness"),
-                28..42 => self.sync(Sort::Tree, "tree"),
-                42..59 => self.detached(Sort::Keyed, "witness"),
-                59..68 => self.detached(Sort::Patient, "patient"),
-                68..76 => self.detached(Sort::Endless, "witness"),
-                76..80 => self.detached(Sort::Job, "sums"),
+                0..28 => self.sync(CallKind::Sync, "witness"),
+                28..42 => self.sync(CallKind::Tree, "tree"),
+                42..59 => self.detached(CallKind::Keyed, "witness"),
+                59..68 => self.detached(CallKind::Retried, "patient"),
+                68..76 => self.detached(CallKind::Endless, "witness"),
+                76..80 => self.detached(CallKind::Job, "sums"),
                 80..90 => self.values(),
                 _ => self.versions(),
             }
@@ -204,13 +205,13 @@ impl<'a> Client<'a> {
         self.random.random_range(1..=self.run.hosts.count)
     }
 
-    fn call(&mut self, sort: Sort) -> Call {
+    fn call(&mut self, call_kind: CallKind) -> Call {
         Call {
             name: format!("{}-{}", self.name, self.turn),
             id: None,
-            sort,
+            call_kind,
             through: self.host(),
-            begun: self.run.now(),
+            started: self.run.now(),
             accepted: None,
             limit: LIMIT,
             cancelled: None,
@@ -218,15 +219,15 @@ impl<'a> Client<'a> {
         }
     }
 
-    fn line(&mut self, sort: Sort, function: &str) -> String {
-        let args = match sort {
-            Sort::Sync => format!("arg={}", self.random.random_range(0..300)),
-            Sort::Tree => "arg=3&arg=2&policy=spread".to_owned(),
-            Sort::Keyed | Sort::Patient => {
+    fn line(&mut self, call_kind: CallKind, function: &str) -> String {
+        let args = match call_kind {
+            CallKind::Sync => format!("arg={}", self.random.random_range(0..300)),
+            CallKind::Tree => "arg=3&arg=2&policy=spread".to_owned(),
+            CallKind::Keyed | CallKind::Retried => {
                 format!("async&policy=spread&arg={}", self.random.random_range(0..3_000))
             }
-            Sort::Endless => "async&policy=spread&arg=3600000".to_owned(),
-            Sort::Job => {
+            CallKind::Endless => "async&policy=spread&arg=3600000".to_owned(),
+            CallKind::Job => {
                 format!("async&mpi=3&map_by=node&arg={}", self.random.random_range(0..800))
             }
         };
@@ -234,43 +235,47 @@ impl<'a> Client<'a> {
         format!("POST /v1/functions/chaos/{function}/invoke?timeout={limit}s&{args}")
     }
 
-    fn sync(&mut self, sort: Sort, function: &str) {
-        let mut call = self.call(sort);
-        let line = self.line(sort, function);
+    fn sync(&mut self, call_kind: CallKind, function: &str) {
+        let mut call = self.call(call_kind);
+        let line = self.line(call_kind, function);
         let body = call.name.clone();
         let request =
-            Request { body: body.as_bytes(), patience: SYNC_PATIENCE, ..Request::default() };
-        let answer = self.run.hosts.ask(call.through, &line, request);
-        let what = answer.map_or(What::Silence, |answer| sync_end(&answer));
-        if matches!(what, What::Ended(_)) {
-            call.accepted = Some(call.begun);
+            Request { body: body.as_bytes(), timeout: SYNC_TIMEOUT, ..Request::default() };
+        let response = self.run.hosts.request(call.through, &line, request);
+        let what = response.map_or(Status::NoResponse, |response| sync_end(&response));
+        if matches!(what, Status::Completed(_)) {
+            call.accepted = Some(call.started);
         }
-        call.seen.push(Seen { at: self.run.now(), through: call.through, what });
-        self.run.calls.lock().expect("no client failed").push(call);
+        call.seen.push(Observation { at: self.run.now(), through: call.through, what });
+        self.run.calls.lock().expect("no client should have panicked").push(call);
     }
 
-    /// Begins a call, again through other nodes with the same key while nobody took it, perhaps
-    /// cancels it, and looks at it through all nodes until it ends.
-    fn detached(&mut self, sort: Sort, function: &str) {
-        let mut call = self.call(sort);
-        let line = self.line(sort, function);
+    /// Submits a call, retrying on other nodes with the same key. It may then cancel the call, and
+    /// polls it through all nodes until it completes.
+    fn detached(&mut self, call_kind: CallKind, function: &str) {
+        let mut call = self.call(call_kind);
+        let line = self.line(call_kind, function);
         let body = call.name.clone();
         let mut id = None;
         let mut through = call.through;
         for _ in 0..3 {
             let (body, key) = (body.as_bytes(), Some(&*body));
-            let request = Request { body, key, patience: PATIENCE, ..Request::default() };
-            match self.run.hosts.ask(through, &line, request) {
-                Ok(answer) if answer.status == 202 => {
-                    id = Some(answer.json::<SubmittedView>().call);
+            let request = Request { body, key, timeout: REQUEST_TIMEOUT, ..Request::default() };
+            match self.run.hosts.request(through, &line, request) {
+                Ok(response) if response.status == 202 => {
+                    id = Some(response.json::<SubmittedView>().call);
                     break;
                 }
-                Ok(answer) => {
-                    let what = What::Refused(answer.code());
-                    call.seen.push(Seen { at: self.run.now(), through, what });
+                Ok(response) => {
+                    let what = Status::Rejected(response.code());
+                    call.seen.push(Observation { at: self.run.now(), through, what });
                 }
                 Err(_) => {
-                    call.seen.push(Seen { at: self.run.now(), through, what: What::Silence });
+                    call.seen.push(Observation {
+                        at: self.run.now(),
+                        through,
+                        what: Status::NoResponse,
+                    });
                 }
             }
             through = self.host();
@@ -280,24 +285,24 @@ impl<'a> Client<'a> {
             self.follow(&mut call, &id);
             call.id = Some(id);
         }
-        self.run.calls.lock().expect("no client failed").push(call);
+        self.run.calls.lock().expect("no client should have panicked").push(call);
     }
 
     fn follow(&mut self, call: &mut Call, id: &str) {
-        if call.sort == Sort::Endless && self.random.random_ratio(2, 3) {
+        if call.call_kind == CallKind::Endless && self.random.random_ratio(2, 3) {
             std::thread::sleep(Duration::from_millis(self.random.random_range(0..1_000)));
             let line = format!("DELETE /v1/calls/{id}");
-            let answer = self.run.hosts.ask(self.host(), &line, Request::default());
-            if answer.is_ok_and(|answer| answer.status == 200) {
+            let response = self.run.hosts.request(self.host(), &line, Request::default());
+            if response.is_ok_and(|response| response.status == 200) {
                 call.cancelled = Some(self.run.now());
             }
         }
-        let until = self.run.now() + call.limit + LOOKS;
+        let until = self.run.now() + call.limit + POLL_TIMEOUT;
         let mut ended = 0;
-        // Twice: the second look is through another node, and must see the same.
+        // The second poll goes through another node, and must see the same outcome.
         while ended < 2 && self.run.now() < until {
-            let seen = self.run.look(id, self.host());
-            if matches!(seen.what, What::Ended(_)) {
+            let seen = self.run.poll(id, self.host());
+            if matches!(seen.what, Status::Completed(_)) {
                 ended += 1;
             } else {
                 std::thread::sleep(Duration::from_millis(50));
@@ -329,24 +334,29 @@ impl<'a> Client<'a> {
         } else if self.run.write_value(&key, version + 1, host) {
             self.value.1 += 1;
         } else {
-            // It may still be written, also after the next one: that is another value.
+            // The write may still take effect after the next one, so that uses another key.
             self.value = (number + 1, 0);
         }
     }
 }
 
-/// What the answer to a synchronous call says.
-fn sync_end(answer: &Answer) -> What {
-    if answer.status == 200 {
-        let result = Ok(answer.header(RESULT_HEADER).parse().unwrap_or(u8::MAX));
-        return What::Ended(End { result, output: Some(answer.text()), attempt: None, runs: None });
+/// Interprets the response to a synchronous call.
+fn sync_end(response: &Response) -> Status {
+    if response.status == 200 {
+        let result = Ok(response.header(RESULT_HEADER).parse().unwrap_or(u8::MAX));
+        return Status::Completed(Outcome {
+            result,
+            output: Some(response.text()),
+            attempt: None,
+            runs: None,
+        });
     }
-    let error = answer.json::<ErrorBody>().error;
-    match error.call.is_some() || !answer.header(CALL_HEADER).is_empty() {
-        false => What::Refused(error.code),
+    let error = response.json::<ErrorBody>().error;
+    match error.call.is_some() || !response.header(CALL_HEADER).is_empty() {
+        false => Status::Rejected(error.code),
         true => {
             let result = Err(error.code);
-            What::Ended(End { result, output: None, attempt: None, runs: None })
+            Status::Completed(Outcome { result, output: None, attempt: None, runs: None })
         }
     }
 }

@@ -1,33 +1,30 @@
-//! What happened in a run: the faults, what each client asked and what it saw. Times count from the
-//! run's start.
+//! The history of a run: its faults, and each client's requests and observations. Times are
+//! relative to the start of the run.
 
 use std::time::Duration;
 
 /// One kind of fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// SIGKILL, and a start later.
+    /// SIGKILL, and a restart later.
     Kill,
     /// SIGSTOP, and SIGCONT later.
     Pause,
-    /// No packet from the first host to the second.
+    /// Drops packets from the first host to the second.
     OneWay,
-    /// No packet between two hosts.
+    /// Drops all packets between two hosts.
     TwoWay,
-    /// A host alone.
+    /// Disconnects a host from all others.
     Isolate,
 }
 
-/// A fault, from its begin to its end.
+/// A fault and its duration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fault {
-    /// What.
     pub kind: Kind,
-    /// Whom.
+    /// The affected hosts.
     pub hosts: Vec<usize>,
-    /// From.
     pub from: Duration,
-    /// Until.
     pub until: Duration,
 }
 
@@ -38,85 +35,79 @@ pub struct Call {
     pub name: String,
     /// Its id, once it is known.
     pub id: Option<String>,
-    /// What it is.
-    pub sort: Sort,
-    /// The node that it was first asked of.
+    pub call_kind: CallKind,
+    /// The node that received the first request.
     pub through: usize,
     /// When the first request was sent.
-    pub begun: Duration,
-    /// When it was accepted, if the client knows that it was: the 202, or an end that has a call.
+    pub started: Duration,
+    /// When the client learned that it was accepted, from a 202 or an outcome with a call id.
     pub accepted: Option<Duration>,
-    /// The timeout it asked for.
+    /// The requested timeout.
     pub limit: Duration,
     /// When its cancellation was confirmed.
     pub cancelled: Option<Duration>,
-    /// What the client saw of it, in order.
-    pub seen: Vec<Seen>,
+    /// The client's observations, in order.
+    pub seen: Vec<Observation>,
 }
 
-/// The sorts of calls.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Sort {
-    /// Answered at once; no retries.
+pub enum CallKind {
+    /// Synchronous, without retries.
     Sync,
-    /// A tree of chained calls, answered at once; no retries.
+    /// A synchronous tree of chained calls, without retries.
     Tree,
     /// Asynchronous with an idempotency key; no retries.
     Keyed,
-    /// The same, of a function with retries.
-    Patient,
+    /// Like `Keyed`, for a function with retries.
+    Retried,
     /// An MPI job over several nodes, asynchronous with an idempotency key; no retries.
     Job,
     /// Asynchronous and far longer than its deadline unless it is cancelled; no retries.
     Endless,
 }
 
-/// A look at a call.
+/// The result of polling a call.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Seen {
-    /// When.
+pub struct Observation {
     pub at: Duration,
-    /// Through which node.
+    /// The node that was queried.
     pub through: usize,
-    /// What.
-    pub what: What,
+    pub what: Status,
 }
 
-/// What there was.
+/// The observed status of a call.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum What {
-    /// It waits or runs.
-    Alive,
-    /// It has ended.
-    Ended(End),
+pub enum Status {
+    /// Queued or running.
+    Pending,
+    Completed(Outcome),
     /// The node knows no such call.
     Unknown,
-    /// The request was refused with this code: nothing was said about the call.
-    Refused(String),
-    /// The node did not answer.
-    Silence,
+    /// The request was rejected with this code, which says nothing about the call.
+    Rejected(String),
+    NoResponse,
 }
 
-impl std::fmt::Display for What {
+impl std::fmt::Display for Status {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Ended(end) => write!(f, "{:?}", end.result),
-            Self::Refused(code) => write!(f, "refused by {code}"),
+            Self::Completed(end) => write!(f, "{:?}", end.result),
+            Self::Rejected(code) => write!(f, "rejected by {code}"),
             other => write!(f, "{other:?}"),
         }
     }
 }
 
-/// The end of a call.
+/// The outcome of a call.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct End {
-    /// The function's result, or the code of what stopped it.
+pub struct Outcome {
+    /// The function's result, or an error code.
     pub result: Result<u8, String>,
-    /// Its output, when it was looked at.
+    /// The output, if it was fetched.
     pub output: Option<String>,
-    /// Which try it was, when that was looked at.
+    /// The number of the attempt, if it was fetched.
     pub attempt: Option<u32>,
-    /// How often the log says that it ran, when it was looked at.
+    /// The number of executions according to the log, if that was fetched.
     pub runs: Option<usize>,
 }
 
@@ -126,7 +117,7 @@ pub struct End {
 pub struct Upload {
     /// The function or the value.
     pub function: String,
-    /// The version in it, growing.
+    /// Increases with each upload or write.
     pub version: u32,
     /// When it was confirmed.
     pub confirmed: Option<Duration>,
@@ -137,35 +128,35 @@ pub struct Upload {
 pub struct Read {
     /// The function or the value.
     pub function: String,
-    /// When it was asked for.
-    pub begun: Duration,
-    /// Through which node.
+    /// When the request was sent.
+    pub started: Duration,
+    /// The node that was queried.
     pub through: usize,
-    /// Which version; 0 if there is no such value.
+    /// 0 if the value does not exist.
     pub version: u32,
 }
 
-/// All of it.
+/// Everything that was recorded in a run.
 #[derive(Debug, Clone, Default)]
 pub struct History {
-    /// In the order of their begin.
+    /// Sorted by start time.
     pub faults: Vec<Fault>,
-    /// In no order.
+    /// Unordered.
     pub calls: Vec<Call>,
     /// In the order of each function's versions.
     pub uploads: Vec<Upload>,
-    /// In no order.
+    /// Unordered.
     pub reads: Vec<Read>,
-    /// When all was healed.
+    /// When the last fault was healed.
     pub healed: Duration,
     /// The number of nodes.
     pub nodes: usize,
-    /// By how much more than on an idle machine everything may take; 0 and 1 are none.
+    /// The factor by which time bounds are relaxed. 0 counts as 1.
     pub slack: u32,
 }
 
 impl History {
-    /// A bound on this machine.
+    /// Scales a time bound for this machine.
     pub fn slack(&self, bound: Duration) -> Duration {
         bound * self.slack.max(1)
     }

@@ -1,25 +1,24 @@
-//! What a node holds: before the run, and after it when nobody asks anything of it any more.
+//! Detects leaks by comparing the resources of an idle node before and after the run.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use faasm::api::calls::CallsView;
+use faasm_testkit::netns::{Hosts, Request};
 
-use crate::common::netns::{Hosts, Request};
+/// How long a node may take to release its resources.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(20);
+/// The allowed growth in open files, for reestablished connections.
+const EXTRA_FILES: usize = 20;
+/// The allowed growth in threads, for the idle blocking pool.
+const EXTRA_THREADS: u64 = 16;
+/// The allowed memory growth in a run of one minute, in KiB: records, compiled modules and
+/// allocator caches.
+const EXTRA_MEMORY: u64 = 96 << 10;
+/// The most memory that a call's record retains for ten minutes, in KiB.
+const KIB_PER_CALL: u64 = 4;
 
-/// How long a node gets to let go of what it held.
-const LET_GO: Duration = Duration::from_secs(20);
-/// Open files a node may have more than before: connections that were made anew.
-const MORE_FILES: usize = 20;
-/// Threads it may have more than before: those that wait for more blocking work.
-const MORE_THREADS: u64 = 16;
-/// Memory that it may have more than before: its records, compiled modules, and what the allocator
-/// keeps, for a run of a minute; in KiB.
-const MORE_MEMORY: u64 = 96 << 10;
-/// What it keeps of a call for ten minutes, at most, in KiB.
-const A_CALL: u64 = 4;
-
-/// Gauges that are 0 on a node that does nothing.
+/// Gauges that are 0 on an idle node.
 const IDLE: [&str; 6] = [
     "faasm_instances",
     "faasm_calls_live",
@@ -29,29 +28,31 @@ const IDLE: [&str; 6] = [
     "faasm_consensus_pending_proposals",
 ];
 
-/// What a node holds.
+/// The resources that a node holds.
 #[derive(Debug, Clone)]
-pub struct Held {
+pub struct Resources {
     /// Open files.
     pub files: usize,
     /// Resident memory, in KiB.
     pub memory: u64,
-    /// Threads.
     pub threads: u64,
-    /// Free slots of its scheduler.
+    /// Free run permits.
     pub slots: f64,
 }
 
 /// Measures a node.
-pub fn held(hosts: &Hosts, host: usize) -> Held {
+pub fn held(hosts: &Hosts, host: usize) -> Resources {
     let pid = hosts.pid(host);
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).expect("it lives");
+    let status =
+        std::fs::read_to_string(format!("/proc/{pid}/status")).expect("the node should be running");
     let number = |name: &str| {
         let line = status.lines().find_map(|line| line.strip_prefix(name));
         line.and_then(|line| line.split_whitespace().next()?.parse().ok()).expect("a number")
     };
-    Held {
-        files: std::fs::read_dir(format!("/proc/{pid}/fd")).expect("it lives").count(),
+    Resources {
+        files: std::fs::read_dir(format!("/proc/{pid}/fd"))
+            .expect("the node should be running")
+            .count(),
         memory: number("VmRSS:"),
         threads: number("Threads:"),
         slots: gauge(&metrics(hosts, host), "faasm_scheduler_free_slots").unwrap_or(0.0),
@@ -61,11 +62,11 @@ pub fn held(hosts: &Hosts, host: usize) -> Held {
 /// How many open files a process has of each kind.
 fn kinds(pid: u32) -> BTreeMap<String, usize> {
     let mut kinds = BTreeMap::new();
-    let files = std::fs::read_dir(format!("/proc/{pid}/fd")).expect("it lives");
+    let files = std::fs::read_dir(format!("/proc/{pid}/fd")).expect("the node should be running");
     for target in files.flatten().filter_map(|file| std::fs::read_link(file.path()).ok()) {
-        // Of files, the folder; of all else, what it is.
-        let folder = target.parent().filter(|folder| folder.is_absolute());
-        let text = folder.unwrap_or(&target).to_string_lossy().into_owned();
+        // Files are grouped by directory, and other descriptors by type.
+        let directory = target.parent().filter(|directory| directory.is_absolute());
+        let text = directory.unwrap_or(&target).to_string_lossy().into_owned();
         let kind = text.split(':').next().unwrap_or_default().to_owned();
         *kinds.entry(kind).or_default() += 1;
     }
@@ -73,8 +74,8 @@ fn kinds(pid: u32) -> BTreeMap<String, usize> {
 }
 
 fn metrics(hosts: &Hosts, host: usize) -> String {
-    let answer = hosts.ask(host, "GET /metrics", Request::default());
-    answer.map(|answer| answer.text()).unwrap_or_default()
+    let response = hosts.request(host, "GET /metrics", Request::default());
+    response.map(|response| response.text()).unwrap_or_default()
 }
 
 fn gauge(text: &str, name: &str) -> Option<f64> {
@@ -86,9 +87,9 @@ fn gauge(text: &str, name: &str) -> Option<f64> {
     (!values.is_empty()).then(|| values.iter().sum())
 }
 
-/// What is left on a node that should not be, once it had time: nothing, if all is well.
-pub fn left(hosts: &Hosts, host: usize, before: &Held, calls: usize) -> Vec<String> {
-    let until = Instant::now() + LET_GO;
+/// The resources that a node has failed to release in time.
+pub fn left(hosts: &Hosts, host: usize, before: &Resources, calls: usize) -> Vec<String> {
+    let until = Instant::now() + RELEASE_TIMEOUT;
     loop {
         let left = left_now(hosts, host, before, calls);
         if left.is_empty() || Instant::now() > until {
@@ -98,7 +99,7 @@ pub fn left(hosts: &Hosts, host: usize, before: &Held, calls: usize) -> Vec<Stri
     }
 }
 
-fn left_now(hosts: &Hosts, host: usize, before: &Held, calls: usize) -> Vec<String> {
+fn left_now(hosts: &Hosts, host: usize, before: &Resources, calls: usize) -> Vec<String> {
     let text = metrics(hosts, host);
     let mut left: Vec<String> = IDLE
         .iter()
@@ -111,20 +112,20 @@ fn left_now(hosts: &Hosts, host: usize, before: &Held, calls: usize) -> Vec<Stri
     if records > calls as f64 {
         left.push(format!("{records} records of {calls} calls"));
     }
-    let living = hosts.ask(host, "GET /v1/calls", Request::default());
-    match living.map(|answer| answer.json::<CallsView>().calls) {
+    let living = hosts.request(host, "GET /v1/calls", Request::default());
+    match living.map(|response| response.json::<CallsView>().calls) {
         Ok(calls) if calls.is_empty() => {}
         other => left.push(format!("calls: {other:?}")),
     }
     let now = held(hosts, host);
-    if now.files > before.files + MORE_FILES {
+    if now.files > before.files + EXTRA_FILES {
         let kinds = kinds(hosts.pid(host));
         left.push(format!("{} open files, {} before: {kinds:?}", now.files, before.files));
     }
-    if now.threads > before.threads + MORE_THREADS {
+    if now.threads > before.threads + EXTRA_THREADS {
         left.push(format!("{} threads, {} before", now.threads, before.threads));
     }
-    if now.memory > before.memory + MORE_MEMORY + A_CALL * calls as u64 {
+    if now.memory > before.memory + EXTRA_MEMORY + KIB_PER_CALL * calls as u64 {
         left.push(format!("{} KiB of memory, {} before", now.memory, before.memory));
     }
     if now.slots < before.slots {

@@ -1,5 +1,4 @@
-//! The faults of a run, drawn from its seed before it begins: the same seed gives the same faults
-//! at the same times.
+//! The faults of a run. The seed determines them and their times in advance.
 
 use std::time::Duration;
 
@@ -9,18 +8,19 @@ use rand::{Rng, SeedableRng};
 
 use super::history::{Fault, Kind};
 
-/// Most hosts with a fault at the same time, as a share: two of five. Now and then one more.
+/// The largest share of hosts with simultaneous faults, two in five, which is occasionally exceeded
+/// by one.
 const SHARE: usize = 2;
-/// Of so many faults, one may take the majority away.
+/// One in this many faults may break the quorum.
 const RARE: u32 = 8;
 
-/// What the faults of a run are like.
+/// The mix and timing of the faults in a run.
 #[derive(Debug, Clone, Copy)]
 pub struct Shape {
     name: &'static str,
-    /// The kinds, some more often than others.
+    /// A repeated kind is chosen more often.
     kinds: &'static [Kind],
-    /// Between the begins of two faults, in milliseconds.
+    /// The interval between the starts of two faults, in milliseconds.
     gap: (u64, u64),
     /// How long a fault lasts, in milliseconds.
     lasts: (u64, u64),
@@ -28,7 +28,8 @@ pub struct Shape {
 
 const MIXED: &[Kind] =
     &[Kind::Kill, Kind::Kill, Kind::Pause, Kind::OneWay, Kind::TwoWay, Kind::Isolate];
-/// The first is that of a run that names none: shorter and longer than what makes a peer silent (3 s).
+/// The first is the default. Its faults are both shorter and longer than the failure detector's
+/// timeout (3 s).
 const SHAPES: [Shape; 5] = [
     Shape { name: "mixed", kinds: MIXED, gap: (300, 2_500), lasts: (200, 7_000) },
     Shape {
@@ -42,42 +43,41 @@ const SHAPES: [Shape; 5] = [
     Shape { name: "kills", kinds: &[Kind::Kill], gap: (500, 3_000), lasts: (100, 6_000) },
 ];
 
-/// The shape of this name; those that there are if there is none.
+/// Finds a shape by name. An error lists the valid names.
 pub fn shape(name: &str) -> Result<Shape, String> {
     let found = SHAPES.into_iter().find(|shape| shape.name == name);
     found.ok_or_else(|| SHAPES.map(|shape| shape.name).join(", "))
 }
 
-/// What to do when.
+/// A command and its time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Step {
-    /// When.
     pub at: Duration,
-    /// The words for `scripts/netns`.
+    /// The arguments for `scripts/netns`.
     pub command: Vec<String>,
-    /// Which fault, and whether it begins.
+    /// The index of the fault, and whether this step starts it.
     pub of: (usize, bool),
 }
 
-/// Draws the faults of a run over so many hosts; all end before it does.
+/// Generates the faults of a run. All of them end before the run does.
 pub fn faults(seed: u64, shape: Shape, hosts: usize, time: Duration) -> Vec<Fault> {
     let mut random = StdRng::seed_from_u64(seed);
     let mut faults: Vec<Fault> = Vec::new();
     let mut now = Duration::from_secs(1);
     while now < time {
-        let (begun, busy) = (now, busy(&faults, now));
+        let (started, busy) = (now, busy(&faults, now));
         now += Duration::from_millis(random.random_range(shape.gap.0..shape.gap.1));
         let lasts = random.random_range(shape.lasts.0..shape.lasts.1);
-        let until = begun + Duration::from_millis(lasts);
+        let until = started + Duration::from_millis(lasts);
         let more = usize::from(random.random_ratio(1, RARE));
         let most = hosts * SHARE / 5 + usize::from(hosts < 5) + more;
         let free: Vec<usize> = (1..=hosts).filter(|host| !busy.contains(host)).collect();
-        let kind = *shape.kinds.choose(&mut random).expect("there are some");
+        let kind = *shape.kinds.choose(&mut random).expect("the list should not be empty");
         let wanted = if matches!(kind, Kind::OneWay | Kind::TwoWay) { 2 } else { 1 };
-        // Of two that are cut from each other, one counts as having the fault.
+        // A cut link counts as a fault of one of its two hosts.
         let chosen: Vec<usize> = free.choose_multiple(&mut random, wanted).copied().collect();
         if chosen.len() == wanted && busy.len() < most && until < time {
-            faults.push(Fault { kind, hosts: chosen, from: begun, until });
+            faults.push(Fault { kind, hosts: chosen, from: started, until });
         }
     }
     faults
@@ -89,7 +89,7 @@ fn busy(faults: &[Fault], now: Duration) -> Vec<usize> {
     active.flat_map(|fault| fault.hosts.clone()).collect()
 }
 
-/// The commands that make and undo them, in order.
+/// The commands that inject and heal the faults, in order.
 pub fn steps(faults: &[Fault]) -> Vec<Step> {
     let mut steps = Vec::new();
     for (at, fault) in faults.iter().enumerate() {

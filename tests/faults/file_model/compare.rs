@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use super::generate::Program;
 use super::oracle::{Expectation, Oracle};
 use super::schedule::Phase;
-use super::session::{Launcher, Layout, NO_ANSWER};
+use super::session::{Launcher, Layout, NO_RESPONSE};
 
 /// How long a failing program is shrunk.
 const SHRINK_TIME: Duration = Duration::from_secs(45);
@@ -50,8 +50,8 @@ pub fn check(launcher: &Launcher, layout: &Layout, linux: &Expectation) -> Resul
     let mut session = session.map_err(|error| outside(0, "start", "ok", error))?;
     for (index, phase) in linux.phases.iter().enumerate() {
         std::thread::sleep(Duration::from_millis(phase.pause));
-        let answers = session.run(phase.lines.iter().map(|line| (line.actor, &line.op)));
-        compare_phase(index, phase, &answers)?;
+        let responses = session.run(phase.lines.iter().map(|line| (line.actor, &line.op)));
+        compare_phase(index, phase, &responses)?;
     }
     let all = linux.phases.len();
     let outputs: Result<Vec<Vec<u8>>, String> = session.exit().into_iter().collect();
@@ -64,8 +64,8 @@ pub fn check(launcher: &Launcher, layout: &Layout, linux: &Expectation) -> Resul
             std::fs::read(file).map_err(|error| format!("missing from the job's output: {error}"))
         } else {
             let node = 1 + (index + all) % super::NODES;
-            let answer = launcher.cluster.ask(node, &format!("GET {url}/{path}"), b"");
-            if answer.status == 200 { Ok(answer.body) } else { Err(answer.text()) }
+            let response = launcher.cluster.request(node, &format!("GET {url}/{path}"), b"");
+            if response.status == 200 { Ok(response.body) } else { Err(response.text()) }
         };
         let found = match found {
             Ok(found) if found == *bytes => continue,
@@ -79,9 +79,9 @@ pub fn check(launcher: &Launcher, layout: &Layout, linux: &Expectation) -> Resul
         return Err(outside(all, &format!("download {path}"), &expected, found));
     }
     if !layout.is_job {
-        let answer = launcher.cluster.ask(1, &format!("DELETE {url}?recursive"), b"");
-        if answer.status >= 300 {
-            return Err(outside(all, "DELETE", "ok", answer.text()));
+        let response = launcher.cluster.request(1, &format!("DELETE {url}?recursive"), b"");
+        if response.status >= 300 {
+            return Err(outside(all, "DELETE", "ok", response.text()));
         }
     }
     Ok(())
@@ -101,19 +101,19 @@ fn unpack(output: &[u8]) -> tempfile::TempDir {
     directory
 }
 
-fn compare_phase(index: usize, phase: &Phase, answers: &[String]) -> Result<(), Difference> {
-    let lines = || phase.lines.iter().zip(answers);
+fn compare_phase(index: usize, phase: &Phase, responses: &[String]) -> Result<(), Difference> {
+    let lines = || phase.lines.iter().zip(responses);
     let mut unmatched: Vec<_> = lines().map(|(line, _)| line.masked(&line.expected)).collect();
     let mut surplus = Vec::new();
-    for (at, (line, answer)) in lines().enumerate() {
-        let answer = line.masked(answer);
+    for (at, (line, response)) in lines().enumerate() {
+        let response = line.masked(response);
         let matched = match phase.is_race {
-            true => unmatched.iter().position(|expected| *expected == answer),
-            false => (unmatched[at] == answer).then_some(at),
+            true => unmatched.iter().position(|expected| *expected == response),
+            false => (unmatched[at] == response).then_some(at),
         };
         match matched {
             Some(at) => unmatched[at].clear(),
-            None => surplus.push((line, answer)),
+            None => surplus.push((line, response)),
         }
     }
     unmatched.retain(|expected| !expected.is_empty());
@@ -133,7 +133,7 @@ pub fn shrink(launcher: &Launcher, program: Program, failure: (Expectation, Diff
     let Program { layout, mut steps } = program;
     let (mut smallest, deadline) = (failure, Instant::now() + SHRINK_TIME);
     // Each attempt to repeat a hang would take minutes.
-    let mut chunk = if smallest.1.faasm == NO_ANSWER { 0 } else { steps.len().div_ceil(2) };
+    let mut chunk = if smallest.1.faasm == NO_RESPONSE { 0 } else { steps.len().div_ceil(2) };
     while chunk > 0 {
         let (mut end, before) = (steps.len(), steps.len());
         while end > 0 && Instant::now() < deadline {

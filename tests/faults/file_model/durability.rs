@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
@@ -12,7 +13,6 @@ use super::NODES;
 use super::op::{Actor, FdOp, Lock, LockCommand, LockFamily, LockMode, Op, PathOp};
 use super::op::{Whence, field, is_ok, pattern};
 use super::session::{Launcher, Layout, Session};
-use crate::common::processes::{PATIENCE, wait_for};
 
 /// The user's quota in bytes. Compacting a log of 4 MiB may or may not fit beside the ballast.
 pub const QUOTA: u64 = 10 << 20;
@@ -123,8 +123,8 @@ impl Run<'_> {
     fn put_ballast(&mut self) {
         let written = pattern(0, QUOTA - self.rng.random_range(4 << 20..7 << 20));
         let request = format!("PUT {}?parents", self.url("ballast"));
-        let answer = self.launcher.cluster.ask(1, &request, &written);
-        assert!(answer.status < 300, "the ballast should fit: {}", answer.text());
+        let response = self.launcher.cluster.request(1, &request, &written);
+        assert!(response.status < 300, "the ballast should fit: {}", response.text());
         let durable = Some(written.len());
         let file = FileState { written, durable, is_abandoned: true, history: Vec::new() };
         self.files.insert("ballast".to_owned(), file);
@@ -134,7 +134,7 @@ impl Run<'_> {
         // Nodes that have just restarted may reject calls for a moment.
         let start = || self.launcher.guests(&self.layout, DIRECTORY);
         let attempt = || start().inspect_err(|error| println!("{error}")).ok();
-        wait_for("calls start on all nodes", PATIENCE, attempt)
+        wait_for("calls start on all nodes", WAIT_TIMEOUT, attempt)
     }
 
     /// Runs rounds of transactions in one call on each node. The victims are killed during the
@@ -202,14 +202,14 @@ impl Run<'_> {
         for step in 0..all.iter().map(|one| part(one).len()).max().unwrap_or(0) {
             let next = |at: usize| Some((at, part(&all[at]).get(step).filter(|_| succeeded[at])?));
             let ops: Vec<_> = (0..all.len()).filter_map(next).collect();
-            let answers = session.run(ops.iter().map(|(at, op)| (all[*at].actor, *op)));
-            for ((at, op), answer) in ops.into_iter().zip(answers) {
+            let responses = session.run(ops.iter().map(|(at, op)| (all[*at].actor, *op)));
+            for ((at, op), response) in ops.into_iter().zip(responses) {
                 succeeded[at] = match op {
-                    Op::Fd(_, FdOp::Write { len, .. }) => field(&answer, "count") == Some(*len),
-                    _ => is_ok(&answer),
+                    Op::Fd(_, FdOp::Write { len, .. }) => field(&response, "count") == Some(*len),
+                    _ => is_ok(&response),
                 };
-                if !is_ok(&answer) {
-                    *self.errors.entry(answer).or_default() += 1;
+                if !is_ok(&response) {
+                    *self.errors.entry(response).or_default() += 1;
                 }
             }
         }
@@ -286,10 +286,10 @@ impl Run<'_> {
             return;
         };
         let actor = Actor::main(self.rng.random_range(0..NODES));
-        let answer = session.ask(actor, &Op::Path(path.clone(), PathOp::Unlink));
-        assert_ne!(answer, "EDQUOT", "removing {path} should need no quota");
-        assert_ne!(answer, "ENOENT", "{path} was acknowledged");
-        if is_ok(&answer) {
+        let response = session.request(actor, &Op::Path(path.clone(), PathOp::Unlink));
+        assert_ne!(response, "EDQUOT", "removing {path} should need no quota");
+        assert_ne!(response, "ENOENT", "{path} was acknowledged");
+        if is_ok(&response) {
             self.files.remove(&path);
             self.removed.insert(path);
         } else {
@@ -301,10 +301,13 @@ impl Run<'_> {
     /// The names in the directory, which all nodes must agree on.
     fn list(&self, session: &mut Session) -> BTreeSet<String> {
         let list = Op::Path(".".to_owned(), PathOp::List);
-        let answers = session.run((0..NODES).map(|process| (Actor::main(process), &list)));
-        assert!(is_ok(&answers[0]), "listing failed: {}", answers[0]);
-        assert!(answers.iter().all(|answer| *answer == answers[0]), "nodes differ: {answers:#?}");
-        answers[0]
+        let responses = session.run((0..NODES).map(|process| (Actor::main(process), &list)));
+        assert!(is_ok(&responses[0]), "listing failed: {}", responses[0]);
+        assert!(
+            responses.iter().all(|response| *response == responses[0]),
+            "nodes differ: {responses:#?}"
+        );
+        responses[0]
             .split(' ')
             .skip(1)
             .filter(|name| !name.starts_with('.'))
@@ -325,14 +328,14 @@ impl Run<'_> {
         assert!(names.contains(LOG) || !self.records.values().any(|is| *is), "the log is lost");
         for (index, path) in names.iter().enumerate() {
             let request = format!("GET {}", self.url(path));
-            let answer = self.launcher.cluster.ask(1 + index % NODES, &request, b"");
-            assert_eq!(answer.status, 200, "{path} cannot be read: {}", answer.text());
+            let response = self.launcher.cluster.request(1 + index % NODES, &request, b"");
+            assert_eq!(response.status, 200, "{path} cannot be read: {}", response.text());
             let reader = Actor::main((index + 1) % NODES);
-            let digest = session.ask(reader, &Op::Path(path.clone(), PathOp::Digest));
-            assert_eq!(digest, digest_of(&answer.body), "{reader} and HTTP differ on {path}");
+            let digest = session.request(reader, &Op::Path(path.clone(), PathOp::Digest));
+            assert_eq!(digest, digest_of(&response.body), "{reader} and HTTP differ on {path}");
             match path.trim_end_matches(".new") {
-                LOG => self.verify_log(&answer.body),
-                name => verify_file(path, &self.files[name], &answer.body),
+                LOG => self.verify_log(&response.body),
+                name => verify_file(path, &self.files[name], &response.body),
             }
         }
         assert!(session.exit().iter().all(Result::is_ok), "a call that only reads should succeed");
@@ -353,11 +356,11 @@ impl Run<'_> {
         for (index, path) in self.list(&mut session).into_iter().enumerate() {
             if index % 4 == 3 {
                 let request = format!("DELETE {}", self.url(&path));
-                let answer = self.launcher.cluster.ask(1 + index % NODES, &request, b"");
-                assert!(answer.status < 300, "{path} cannot be deleted: {}", answer.text());
+                let response = self.launcher.cluster.request(1 + index % NODES, &request, b"");
+                assert!(response.status < 300, "{path} cannot be deleted: {}", response.text());
             } else {
                 let unlink = Op::Path(path, PathOp::Unlink);
-                assert_eq!(session.ask(Actor::main(index % NODES), &unlink), "ok", "{unlink}");
+                assert_eq!(session.request(Actor::main(index % NODES), &unlink), "ok", "{unlink}");
             }
         }
         assert_eq!(self.list(&mut session), BTreeSet::new(), "all files were deleted");
@@ -375,7 +378,7 @@ fn verify_file(path: &str, file: &FileState, found: &[u8]) {
     assert!(rest.all(|(a, b)| a == b || *a == 0), "{path} has bytes that nobody wrote: {sizes}");
 }
 
-/// The interpreter's answer to `digest`.
+/// The interpreter's response to `digest`.
 fn digest_of(bytes: &[u8]) -> String {
     let (mut hash, mut zeros) = (2_166_136_261_u32, 0);
     for byte in bytes {

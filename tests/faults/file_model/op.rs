@@ -220,7 +220,7 @@ pub enum Step {
     /// An operation, which is skipped if its effect would depend on timing.
     One(Actor, Op),
     /// Phases on files that no other step uses. The actors of a phase race, and the script is
-    /// written so that the multiset of their answers is the same in every order.
+    /// written so that the multiset of their responses is the same in every order.
     Script(Vec<Vec<(Actor, Op)>>),
     /// Idle time in milliseconds, in which background write-back and read leases take effect.
     Pause(u64),
@@ -238,13 +238,13 @@ pub fn pattern(tag: u32, len: u64) -> Vec<u8> {
     (0..len).map(next).collect()
 }
 
-/// A number in an answer such as `ok count=5`.
-pub fn field(answer: &str, key: &str) -> Option<u64> {
-    answer.split(' ').find_map(|word| word.strip_prefix(key)?.strip_prefix('=')?.parse().ok())
+/// A number in a response such as `ok count=5`.
+pub fn field(response: &str, key: &str) -> Option<u64> {
+    response.split(' ').find_map(|word| word.strip_prefix(key)?.strip_prefix('=')?.parse().ok())
 }
 
-pub fn is_ok(answer: &str) -> bool {
-    answer.split(' ').next() == Some("ok")
+pub fn is_ok(response: &str) -> bool {
+    response.split(' ').next() == Some("ok")
 }
 
 #[test]

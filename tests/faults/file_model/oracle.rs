@@ -1,4 +1,4 @@
-//! Runs steps on Linux, and turns them into phases whose answers a cluster must reproduce.
+//! Runs steps on Linux, and turns them into phases whose responses a cluster must reproduce.
 //!
 //! A change whose effect would depend on timing is skipped. An observation that depends on timing
 //! is kept, because it fills caches, but its undetermined fields are not compared.
@@ -12,7 +12,7 @@ use super::lookup::{self, Lookup};
 use super::op::{Actor, FdOp, Lock, LockCommand, LockFamily, LockMode, Op, PathOp, Span, Step};
 use super::op::{Whence, field, is_ok};
 use super::schedule::{Access, Line, Phase, Resource, Schedule};
-use super::session::{Launcher, Layout, NO_ANSWER, Session};
+use super::session::{Launcher, Layout, NO_RESPONSE, Session};
 use super::visibility::{Change, ChangeKind, Visibility};
 
 /// The fields that describe the bytes of a read.
@@ -139,23 +139,23 @@ impl Oracle {
     }
 
     fn race(&mut self, ops: &[(Actor, Op)]) {
-        let answers = self.session.run(ops.iter().map(|(actor, op)| (*actor, op)));
+        let responses = self.session.run(ops.iter().map(|(actor, op)| (*actor, op)));
         let line = |((actor, op), expected): (&(Actor, Op), String)| {
-            assert_ne!(expected, NO_ANSWER, "the native interpreter should answer `{op}`");
+            assert_ne!(expected, NO_RESPONSE, "the native interpreter should response `{op}`");
             Line { actor: *actor, op: op.clone(), expected, undetermined: Vec::new() }
         };
-        self.schedule.add_race(ops.iter().zip(answers).map(line).collect());
+        self.schedule.add_race(ops.iter().zip(responses).map(line).collect());
     }
 
     fn one(&mut self, actor: Actor, op: &Op) -> bool {
-        let answer = match op {
+        let response = match op {
             Op::Fd(slot, op) => self.on_descriptor(actor, *slot, op),
             Op::Path(path, op) => self.on_path(actor, path, op),
             Op::Text(text) => unreachable!("`{text}` is only allowed in a script"),
         };
         let Footprint { claims, undetermined } = std::mem::take(&mut self.footprint);
-        let Some(expected) = answer else { return false };
-        assert_ne!(expected, NO_ANSWER, "the native interpreter should answer `{op}`");
+        let Some(expected) = response else { return false };
+        assert_ne!(expected, NO_RESPONSE, "the native interpreter should response `{op}`");
         self.schedule.add(Line { actor, op: op.clone(), expected, undetermined }, claims);
         true
     }
@@ -197,16 +197,16 @@ impl Oracle {
 
 /// Operations on descriptors.
 impl Oracle {
-    /// Returns the answer of Linux, or `None` if the operation is skipped.
+    /// Returns the response of Linux, or `None` if the operation is skipped.
     fn on_descriptor(&mut self, actor: Actor, slot: usize, op: &FdOp) -> Option<String> {
         let process = actor.process;
         let (id, size) = (*self.slots.get(&(process, slot))?, self.size(process, slot)?);
         if !self.has_determined_effect(process, id, op) {
             return None;
         }
-        let answer = self.session.ask(actor, &Op::Fd(slot, op.clone()));
+        let response = self.session.request(actor, &Op::Fd(slot, op.clone()));
         let Description { file, offset, .. } = self.descriptions[id];
-        let count = field(&answer, "count").unwrap_or(0);
+        let count = field(&response, "count").unwrap_or(0);
         self.claim(Resource::Slot { process, slot }, Access::Read);
         self.claim(Resource::Cache { file, process }, Access::Read);
         let moves = matches!(op, FdOp::Write { .. } | FdOp::Read { .. } | FdOp::Seek { .. });
@@ -216,9 +216,9 @@ impl Oracle {
             if changes { Access::Exclusive } else { Access::Read },
         );
         match *op {
-            FdOp::Lock(lock) => self.lock(process, id, lock, &answer),
-            FdOp::Seek { whence, .. } => self.seek(process, id, whence, &answer),
-            _ if !is_ok(&answer) => {}
+            FdOp::Lock(lock) => self.lock(process, id, lock, &response),
+            FdOp::Seek { whence, .. } => self.seek(process, id, whence, &response),
+            _ if !is_ok(&response) => {}
             FdOp::Close => self.close(process, slot),
             FdOp::Dup { to } => {
                 self.close(process, to);
@@ -254,7 +254,7 @@ impl Oracle {
             FdOp::Sync { .. } => self.flush(file, |change| change.process == process),
             FdOp::Stat => self.stat(process, file),
         }
-        Some(answer)
+        Some(response)
     }
 
     fn has_determined_effect(&self, process: usize, id: usize, op: &FdOp) -> bool {
@@ -316,7 +316,7 @@ impl Oracle {
         is_known
     }
 
-    fn seek(&mut self, process: usize, id: usize, whence: Whence, answer: &str) {
+    fn seek(&mut self, process: usize, id: usize, whence: Whence, response: &str) {
         let Description { file, offset, .. } = self.descriptions[id];
         let is_known = match whence {
             Whence::Start => true,
@@ -327,8 +327,8 @@ impl Oracle {
             }
         };
         self.mask_unless(is_known, &["offset"]);
-        if is_ok(answer) {
-            self.descriptions[id].offset = field(answer, "offset").filter(|_| is_known);
+        if is_ok(response) {
+            self.descriptions[id].offset = field(response, "offset").filter(|_| is_known);
         }
     }
 
@@ -343,14 +343,14 @@ impl Oracle {
         self.mask_unless(is_known, &["size"]);
     }
 
-    fn lock(&mut self, process: usize, id: usize, lock: Lock, answer: &str) {
+    fn lock(&mut self, process: usize, id: usize, lock: Lock, response: &str) {
         let file = self.descriptions[id].file;
         if lock.command == LockCommand::Test {
             self.claim(Resource::File(file), Access::Read);
             // Any one of several conflicting locks may be reported. One byte has one exclusive
             // lock, or shared locks only.
             let is_unique =
-                field(answer, "exclusive") == Some(1) || self.inode(file).readers.len() < 2;
+                field(response, "exclusive") == Some(1) || self.inode(file).readers.len() < 2;
             self.mask_unless(lock.len == 1, &["exclusive"]);
             return self.mask_unless(lock.len == 1 && is_unique, &["ofd", "start", "length"]);
         }
@@ -360,14 +360,14 @@ impl Oracle {
             LockFamily::Flock => LockOwner::Flock(id),
             LockFamily::Ofd => LockOwner::Ofd(id),
         };
-        if is_ok(answer) && lock.mode != LockMode::Unlock {
+        if is_ok(response) && lock.mode != LockMode::Unlock {
             self.revalidate(process, file);
             let inode = self.inode(file);
             inode.locks.push((owner, lock.span()));
             if lock.mode == LockMode::Shared && !inode.readers.contains(&owner) {
                 inode.readers.push(owner);
             }
-        } else if is_ok(answer) {
+        } else if is_ok(response) {
             self.unlock(process, file, owner, lock.span());
         } else if lock.family == LockFamily::Flock {
             self.inode(file).locks.retain(|(holder, _)| *holder != owner);
@@ -386,7 +386,7 @@ impl Oracle {
 
 /// Operations on paths.
 impl Oracle {
-    /// Returns the answer of Linux, or `None` if the operation is skipped.
+    /// Returns the response of Linux, or `None` if the operation is skipped.
     fn on_path(&mut self, actor: Actor, path: &str, op: &PathOp) -> Option<String> {
         use PathOp::{Digest, List, Open, Stat, Truncate};
         let process = actor.process;
@@ -416,8 +416,8 @@ impl Oracle {
         if let Open { slot, .. } = *op {
             self.claim(Resource::Slot { process, slot }, Access::Exclusive);
         }
-        let answer = self.session.ask(actor, &Op::Path(path.to_owned(), op.clone()));
-        if is_ok(&answer) {
+        let response = self.session.request(actor, &Op::Path(path.to_owned(), op.clone()));
+        if is_ok(&response) {
             if let Some((len, (file, size))) = cut {
                 self.truncate(process, file, size, len);
             }
@@ -426,7 +426,7 @@ impl Oracle {
                 _ => self.record_path(process, op, &found, target.as_ref()),
             }
         }
-        Some(answer)
+        Some(response)
     }
 
     fn record_path(&mut self, process: usize, op: &PathOp, found: &Lookup, to: Option<&Lookup>) {

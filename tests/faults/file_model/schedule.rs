@@ -1,7 +1,7 @@
 //! Divides a sequence of operations into phases, with a barrier only where two actors conflict.
 //!
 //! The operations of different actors in a phase commute, so running them concurrently must give
-//! the answers that Linux gave when it ran them one after the other.
+//! the responses that Linux gave when it ran them one after the other.
 
 use super::op::{Actor, Op, Span};
 
@@ -48,23 +48,23 @@ impl Access {
     }
 }
 
-/// An operation with the answer of Linux.
+/// An operation with the response of Linux.
 pub struct Line {
     pub actor: Actor,
     pub op: Op,
     pub expected: String,
-    /// The fields of the answer that depend on timing.
+    /// The fields of the response that depend on timing.
     pub undetermined: Vec<&'static str>,
 }
 
 impl Line {
-    /// An answer to this operation, with `?` for the value of each undetermined field.
-    pub fn masked(&self, answer: &str) -> String {
+    /// A response to this operation, with `?` for the value of each undetermined field.
+    pub fn masked(&self, response: &str) -> String {
         let mask = |word: &str| match word.split_once('=') {
             Some((key, _)) if self.undetermined.contains(&key) => format!("{key}=?"),
             _ => word.to_owned(),
         };
-        answer.split(' ').map(mask).collect::<Vec<_>>().join(" ")
+        response.split(' ').map(mask).collect::<Vec<_>>().join(" ")
     }
 }
 
@@ -72,7 +72,7 @@ impl Line {
 #[derive(Default)]
 pub struct Phase {
     pub lines: Vec<Line>,
-    /// The actors race, so the answers are compared as a multiset.
+    /// The actors race, so the responses are compared as a multiset.
     pub is_race: bool,
     /// Idle time before the phase, in milliseconds.
     pub pause: u64,

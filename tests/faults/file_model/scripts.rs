@@ -1,4 +1,4 @@
-//! Scripts in which actors race for one file. The multiset of their answers is determined.
+//! Scripts in which actors race for one file. The multiset of their responses is determined.
 
 use rand::Rng;
 use rand::rngs::StdRng;

@@ -13,15 +13,17 @@ use std::sync::OnceLock;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use faasm_testkit::client::agent;
+use faasm_testkit::guests::guest;
+use faasm_testkit::processes::Processes;
+
 use super::op::{Actor, Op};
-use crate::common::guests::guest;
-use crate::common::processes::{Processes, agent};
 
 const SOURCE: &str = "threads/file_ops";
-/// How long an answer may take. It outlasts the retries of a node whose replicas are down.
-const ANSWER_TIME: Duration = Duration::from_secs(150);
-/// Stands for the answer of a thread that has died or hangs.
-pub const NO_ANSWER: &str = "no-answer";
+/// How long a response may take. It outlasts the retries of a node whose replicas are down.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(150);
+/// Stands for the response of a thread that has died or hangs.
+pub const NO_RESPONSE: &str = "no-answer";
 
 /// Where the processes of a program run.
 #[derive(Debug, Clone)]
@@ -60,7 +62,7 @@ impl<'a> Launcher<'a> {
         let module = guest(SOURCE);
         let module = module.to_str().expect("the path should be UTF-8");
         let name = format!("{user}/file_ops");
-        cluster.done(&["upload", &name, module, "--net", &rule, "--threads", "3"]);
+        cluster.run_ok(&["upload", &name, module, "--net", &rule, "--threads", "3"]);
         Self { cluster, user, listener }
     }
 
@@ -114,7 +116,7 @@ impl<'a> Launcher<'a> {
         layout: &Layout,
         mut runs: Vec<JoinHandle<Exit>>,
     ) -> Result<Session, String> {
-        let (mut threads, deadline) = (BTreeMap::new(), Instant::now() + ANSWER_TIME);
+        let (mut threads, deadline) = (BTreeMap::new(), Instant::now() + RESPONSE_TIMEOUT);
         while threads.len() < layout.nodes.len() * layout.threads {
             if let Some(ended) = runs.iter().position(JoinHandle::is_finished) {
                 return Err(format!("a process did not start: {:?}", join(runs.remove(ended))));
@@ -125,9 +127,11 @@ impl<'a> Launcher<'a> {
                 continue;
             };
             stream.set_nodelay(true).expect("the socket option should be accepted");
-            stream.set_read_timeout(Some(ANSWER_TIME)).expect("the timeout should be accepted");
+            stream
+                .set_read_timeout(Some(RESPONSE_TIMEOUT))
+                .expect("the timeout should be accepted");
             let mut stream = BufReader::new(stream);
-            let hello = read_answer(&mut stream).unwrap_or_default();
+            let hello = read_response(&mut stream).unwrap_or_default();
             // Threads of a session that failed to start may still connect.
             if let Some(actor) = hello.strip_prefix(&format!("{id} ")) {
                 let (process, thread) = actor.split_once(' ').expect("a process and a thread");
@@ -146,7 +150,7 @@ pub struct Session {
 }
 
 impl Session {
-    /// Runs a phase: all actors work at once, each in order. Returns an answer for each operation.
+    /// Runs a phase: all actors work at once, each in order. Returns a response for each operation.
     pub fn run<'a>(&mut self, ops: impl IntoIterator<Item = (Actor, &'a Op)>) -> Vec<String> {
         let (mut batches, mut order) = (BTreeMap::<Actor, String>::new(), Vec::new());
         for (actor, op) in ops {
@@ -156,16 +160,16 @@ impl Session {
         for (actor, batch) in batches {
             self.send(actor, &batch);
         }
-        let answer = |actor| {
-            self.threads.get_mut(&actor).and_then(read_answer).unwrap_or_else(|| {
+        let response = |actor| {
+            self.threads.get_mut(&actor).and_then(read_response).unwrap_or_else(|| {
                 self.threads.remove(&actor);
-                NO_ANSWER.to_owned()
+                NO_RESPONSE.to_owned()
             })
         };
-        order.into_iter().map(answer).collect()
+        order.into_iter().map(response).collect()
     }
 
-    pub fn ask(&mut self, actor: Actor, op: &Op) -> String {
+    pub fn request(&mut self, actor: Actor, op: &Op) -> String {
         self.run([(actor, op)]).remove(0)
     }
 
@@ -186,7 +190,7 @@ impl Session {
     }
 }
 
-fn read_answer(stream: &mut BufReader<TcpStream>) -> Option<String> {
+fn read_response(stream: &mut BufReader<TcpStream>) -> Option<String> {
     let mut line = String::new();
     stream.read_line(&mut line).ok()?;
     line.strip_suffix('\n').map(str::to_owned)
@@ -197,7 +201,7 @@ fn join(run: JoinHandle<Exit>) -> Exit {
 }
 
 fn invoke(url: &str) -> Exit {
-    let request = agent().post(url).config().timeout_global(Some(2 * ANSWER_TIME)).build();
+    let request = agent().post(url).config().timeout_global(Some(2 * RESPONSE_TIMEOUT)).build();
     let (head, mut body) = request.send_empty().map_err(|error| error.to_string())?.into_parts();
     let body =
         body.with_config().limit(1 << 30).read_to_vec().map_err(|error| error.to_string())?;

@@ -1,4 +1,4 @@
-//! Clients: each asks one node, about values of one sort, and writes down what it saw.
+//! Each client uses one node and one data type, and records its operations.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::ErrorKind;
@@ -6,47 +6,46 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use faasm_testkit::client::{HttpRequest, Response};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::history::{Entry, Histories, Seen};
-use super::model::{Came, CounterOp, MISSING, RegisterOp};
-use super::place::{Ask, Place, invocation};
-use crate::common::processes::Answer;
+use super::model::{CounterOp, MISSING, PutOutcome, RegisterOp};
+use super::testbed::{Testbed, invocation};
 
 /// New keys are used after this time, so that the history of each stays short.
 const ROUND: Duration = Duration::from_secs(10);
-/// Keys of a sort in a round.
+/// Keys per data type and round.
 const KEYS: u64 = 2;
-/// A reader does not wait for long: another that comes later may see more.
+/// Reads time out early, because a later read may observe more.
 const READ: Duration = Duration::from_millis(900);
-/// A writer waits longer than any pause: else nothing is known of what it did.
+/// Writes outlast any pause, because their outcome would otherwise be indeterminate.
 const WRITE: Duration = Duration::from_secs(12);
-/// A pause after what failed.
+/// The backoff after a failure.
 const PAUSE: Duration = Duration::from_millis(25);
-/// Longest time that a holder of a lock dwells, in milliseconds.
-pub const DWELL: u64 = 500;
-/// Most bytes of a register, in words of 8: more than a chunk.
+/// The longest time that a client holds a lock, in milliseconds.
+pub const MAX_HOLD_MS: u64 = 500;
+/// The largest register, in words of 8 bytes. It exceeds a chunk.
 const WORDS: usize = 1_500;
 
-/// What values are used as.
+/// How a value is used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Sort {
+pub enum DataType {
     Register,
     List,
     Counter,
 }
 
-/// What the clients share.
+/// The state that the clients share.
 pub struct Run<'a> {
-    pub place: &'a dyn Place,
+    pub testbed: &'a dyn Testbed,
     pub start: Instant,
     pub stop: AtomicBool,
     pub ids: AtomicU64,
     pub seen: Mutex<Histories>,
 }
 
-/// One of them.
 pub struct Client<'a> {
     run: &'a Run<'a>,
     number: u32,
@@ -56,19 +55,18 @@ pub struct Client<'a> {
     tag: Option<(String, String)>,
 }
 
-/// What came of a request.
-enum Said {
-    Answer(Answer),
-    /// It was not sent.
-    Nothing,
-    /// Nobody knows.
-    Silence,
+/// The result of a request.
+enum Reply {
+    Response(Response),
+    NotSent,
+    /// It may or may not have taken effect.
+    Indeterminate,
 }
 
 impl<'a> Run<'a> {
-    pub fn new(place: &'a dyn Place) -> Self {
+    pub fn new(testbed: &'a dyn Testbed) -> Self {
         Self {
-            place,
+            testbed,
             start: Instant::now(),
             stop: AtomicBool::new(false),
             ids: AtomicU64::new(MISSING + 1),
@@ -76,15 +74,15 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// The time now.
+    /// The time since the start of the run.
     pub fn now(&self) -> Duration {
         self.start.elapsed()
     }
 
-    /// One of the keys that are used now.
-    pub fn key(&self, sort: Sort, which: u64) -> String {
+    /// A key of the current round.
+    pub fn key(&self, data_type: DataType, which: u64) -> String {
         let round = self.now().as_secs() / ROUND.as_secs();
-        format!("{sort:?}-{round}-{which}").to_lowercase()
+        format!("{data_type:?}-{round}-{which}").to_lowercase()
     }
 
     fn id(&self) -> u64 {
@@ -99,19 +97,19 @@ impl<'a> Client<'a> {
         Self { run, number, node, random, tag: None }
     }
 
-    /// Works until it is told to stop.
-    pub fn work(mut self, sort: Sort) {
+    /// Runs until it is told to stop.
+    pub fn work(mut self, data_type: DataType) {
         while !self.run.stop.load(Ordering::SeqCst) {
             let which = self.random.random_range(0..KEYS);
-            let key = self.run.key(sort, which);
-            let done = match sort {
-                Sort::Register if self.random.random_bool(0.5) => self.get(&key),
-                Sort::Register => self.put(&key),
-                Sort::List if self.random.random_bool(0.75) => self.append(&key),
-                Sort::List => self.list(&key),
-                Sort::Counter if self.random.random_bool(0.1) => self.set(&key),
-                Sort::Counter if self.random.random_bool(0.7) => self.add(&key),
-                Sort::Counter => self.look(&key),
+            let key = self.run.key(data_type, which);
+            let done = match data_type {
+                DataType::Register if self.random.random_bool(0.5) => self.get(&key),
+                DataType::Register => self.put(&key),
+                DataType::List if self.random.random_bool(0.75) => self.append(&key),
+                DataType::List => self.list(&key),
+                DataType::Counter if self.random.random_bool(0.1) => self.set(&key),
+                DataType::Counter if self.random.random_bool(0.7) => self.add(&key),
+                DataType::Counter => self.read_counter(&key),
             };
             if !done {
                 std::thread::sleep(PAUSE);
@@ -119,12 +117,12 @@ impl<'a> Client<'a> {
         }
     }
 
-    /// Reads a value; whether that was done.
-    pub fn read_as(&mut self, sort: Sort, key: &str) -> bool {
-        match sort {
-            Sort::Register => self.get(key),
-            Sort::List => self.list(key),
-            Sort::Counter => self.look(key),
+    /// Reads a value, and returns whether that succeeded.
+    pub fn read_as(&mut self, data_type: DataType, key: &str) -> bool {
+        match data_type {
+            DataType::Register => self.get(key),
+            DataType::List => self.list(key),
+            DataType::Counter => self.read_counter(key),
         }
     }
 
@@ -133,38 +131,40 @@ impl<'a> Client<'a> {
         Entry { client: self.number, called, returned, what }
     }
 
-    fn ask(&self, ask: &Ask<'_>) -> Said {
-        match self.run.place.ask(self.node, ask) {
-            Ok(answer) => Said::Answer(answer),
+    fn request(&self, request: &HttpRequest<'_>) -> Reply {
+        match self.run.testbed.request(self.node, request) {
+            Ok(response) => Reply::Response(response),
             Err(ureq::Error::Io(error)) if error.kind() == ErrorKind::ConnectionRefused => {
-                Said::Nothing
+                Reply::NotSent
             }
-            Err(_) => Said::Silence,
+            Err(_) => Reply::Indeterminate,
         }
     }
 
-    /// Reads a value over HTTP; a value that is not there has no bytes, and no tag.
+    /// Reads a value over HTTP. A missing value is empty and has no tag.
     fn read(&self, key: &str) -> Option<(Vec<u8>, String)> {
         let line = format!("GET /v1/state/alice/{key}");
-        let ask = Ask { line: &line, body: b"", headers: &[], patience: READ };
-        match self.ask(&ask) {
-            Said::Answer(answer) if answer.status == 200 => {
-                let tag = answer.header("etag").to_owned();
-                Some((answer.body, tag))
+        let request = HttpRequest { line: &line, body: b"", headers: &[], timeout: READ };
+        match self.request(&request) {
+            Reply::Response(response) if response.status == 200 => {
+                let tag = response.header("etag").to_owned();
+                Some((response.body, tag))
             }
-            Said::Answer(answer) if answer.status == 404 => Some((Vec::new(), String::new())),
+            Reply::Response(response) if response.status == 404 => {
+                Some((Vec::new(), String::new()))
+            }
             _ => None,
         }
     }
 
-    /// Runs the guest; what it says.
-    fn call(&self, args: &[&str]) -> Said {
+    /// Runs the guest, and returns its reply.
+    fn call(&self, args: &[&str]) -> Reply {
         self.call_within(args, WRITE)
     }
 
-    fn call_within(&self, args: &[&str], patience: Duration) -> Said {
-        let line = invocation(self.node, args, patience - Duration::from_secs(2));
-        self.ask(&Ask { line: &line, body: b"", headers: &[], patience })
+    fn call_within(&self, args: &[&str], timeout: Duration) -> Reply {
+        let line = invocation(self.node, args, timeout - Duration::from_secs(2));
+        self.request(&HttpRequest { line: &line, body: b"", headers: &[], timeout })
     }
 
     fn get(&mut self, key: &str) -> bool {
@@ -173,7 +173,7 @@ impl<'a> Client<'a> {
         let mut words =
             bytes.chunks(8).map(|word| word.try_into().map_or(u64::MAX, u64::from_le_bytes));
         let value = words.next().unwrap_or(MISSING);
-        // What is torn was written by nobody.
+        // A torn value matches no write.
         let value = if words.all(|word| word == value) { value } else { u64::MAX };
         let what = RegisterOp::Get { value, tag: hashed(&tag) };
         self.tag = Some((key.to_owned(), tag)).filter(|(_, tag)| !tag.is_empty());
@@ -183,7 +183,7 @@ impl<'a> Client<'a> {
     }
 
     fn register(&self, key: &str, entry: Entry<RegisterOp>) {
-        let mut seen = self.run.seen.lock().expect("no client failed");
+        let mut seen = self.run.seen.lock().expect("no client should have panicked");
         seen.registers.entry(key.to_owned()).or_default().push(entry);
     }
 
@@ -196,40 +196,45 @@ impl<'a> Client<'a> {
         let headers: Vec<(&str, &str)> = only.iter().map(|tag| ("if-match", &**tag)).collect();
         let line = format!("PUT /v1/state/alice/{key}");
         let called = self.run.now();
-        let said = self.ask(&Ask { line: &line, body: &body, headers: &headers, patience: WRITE });
-        let came = match said {
-            Said::Answer(answer) if matches!(answer.status, 200 | 201) => {
-                let tag = answer.header("etag").to_owned();
-                let came = Came::Done(hashed(&tag));
+        let reply = self.request(&HttpRequest {
+            line: &line,
+            body: &body,
+            headers: &headers,
+            timeout: WRITE,
+        });
+        let outcome = match reply {
+            Reply::Response(response) if matches!(response.status, 200 | 201) => {
+                let tag = response.header("etag").to_owned();
+                let outcome = PutOutcome::Done(hashed(&tag));
                 self.tag = Some((key.to_owned(), tag));
-                came
+                outcome
             }
-            Said::Answer(answer) if answer.status == 412 => Came::Refused,
-            Said::Nothing => return false,
-            Said::Answer(_) | Said::Silence => Came::Unknown,
+            Reply::Response(response) if response.status == 412 => PutOutcome::Rejected,
+            Reply::NotSent => return false,
+            Reply::Response(_) | Reply::Indeterminate => PutOutcome::Unknown,
         };
         let only = only.as_deref().map(hashed);
-        let what = RegisterOp::Put { value, only, came };
-        let entry = self.entry(called, came != Came::Unknown, what);
+        let what = RegisterOp::Put { value, only, outcome };
+        let entry = self.entry(called, outcome != PutOutcome::Unknown, what);
         self.register(key, entry);
-        came != Came::Unknown
+        outcome != PutOutcome::Unknown
     }
 
     fn append(&self, key: &str) -> bool {
         let (id, called) = (self.run.id(), self.run.now());
         let done = match self.call(&["append", key, &id.to_string()]) {
-            Said::Answer(answer) => {
-                said(&answer).is_some_and(|(step, _, _, error)| step == "done" && error == 0)
+            Reply::Response(response) => {
+                reply(&response).is_some_and(|(step, _, _, error)| step == "done" && error == 0)
             }
-            Said::Silence => false,
-            Said::Nothing => return false,
+            Reply::Indeterminate => false,
+            Reply::NotSent => return false,
         };
         self.listed(key, self.entry(called, done, Seen::Append(id)));
         done
     }
 
     fn listed(&self, key: &str, entry: Entry<Seen>) {
-        let mut seen = self.run.seen.lock().expect("no client failed");
+        let mut seen = self.run.seen.lock().expect("no client should have panicked");
         seen.lists.entry(key.to_owned()).or_default().push(entry);
     }
 
@@ -240,8 +245,10 @@ impl<'a> Client<'a> {
             self.read(key).map(|(bytes, _)| bytes)
         } else {
             match self.call(&["elements", key]) {
-                Said::Answer(answer) if answer.status == 200 && said(&answer).is_none() => {
-                    Some(answer.body)
+                Reply::Response(response)
+                    if response.status == 200 && reply(&response).is_none() =>
+                {
+                    Some(response.body)
                 }
                 _ => None,
             }
@@ -254,56 +261,57 @@ impl<'a> Client<'a> {
 
     fn add(&mut self, key: &str) -> bool {
         let dwells = self.random.random_bool(0.2);
-        let dwell = if dwells { self.random.random_range(1..DWELL) } else { 0 };
-        self.add_after(key, dwell)
+        let hold_ms = if dwells { self.random.random_range(1..MAX_HOLD_MS) } else { 0 };
+        self.add_after(key, hold_ms)
     }
 
-    /// Adds to a counter, and dwells for so many milliseconds between reading and writing it.
-    pub fn add_after(&self, key: &str, dwell: u64) -> bool {
+    /// Increments a counter, and sleeps for this many milliseconds between the read and the write.
+    pub fn add_after(&self, key: &str, hold_ms: u64) -> bool {
         let (id, called) = (self.run.id(), self.run.now());
-        // Who dwells for long may be paused as well.
-        let patience = WRITE + Duration::from_millis(10 * dwell);
-        let args = ["add", key, &id.to_string(), &dwell.to_string()];
-        let told = match self.call_within(&args, patience) {
-            Said::Nothing => return false,
-            Said::Silence => None,
-            Said::Answer(answer) => match said(&answer) {
+        // A call that holds the lock for long may also be paused.
+        let timeout = WRITE + Duration::from_millis(10 * hold_ms);
+        let args = ["add", key, &id.to_string(), &hold_ms.to_string()];
+        let reported = match self.call_within(&args, timeout) {
+            Reply::NotSent => return false,
+            Reply::Indeterminate => None,
+            Reply::Response(response) => match reply(&response) {
                 Some(("done", count, before, 0)) => Some((count, before)),
-                // Nothing was sent to the owner.
+                // Nothing was sent to the primary.
                 Some(("lock" | "get", ..)) => return false,
                 _ => None,
             },
         };
-        let what = CounterOp::Add { id, told };
-        self.counted(key, self.entry(called, told.is_some(), what));
-        told.is_some()
+        let what = CounterOp::Add { id, reported };
+        self.counted(key, self.entry(called, reported.is_some(), what));
+        reported.is_some()
     }
 
-    /// Writes a counter over, without its lock.
+    /// Overwrites a counter without its lock.
     fn set(&self, key: &str) -> bool {
         let id = self.run.id();
         let count = id << 20;
         let body = [count.to_le_bytes(), id.to_le_bytes()].concat();
         let line = format!("PUT /v1/state/alice/{key}");
         let called = self.run.now();
-        let said = self.ask(&Ask { line: &line, body: &body, headers: &[], patience: WRITE });
-        let done = match said {
-            Said::Answer(answer) if answer.status == 423 => return false,
-            Said::Nothing => return false,
-            Said::Answer(answer) => matches!(answer.status, 200 | 201),
-            Said::Silence => false,
+        let reply =
+            self.request(&HttpRequest { line: &line, body: &body, headers: &[], timeout: WRITE });
+        let done = match reply {
+            Reply::Response(response) if response.status == 423 => return false,
+            Reply::NotSent => return false,
+            Reply::Response(response) => matches!(response.status, 200 | 201),
+            Reply::Indeterminate => false,
         };
         self.counted(key, self.entry(called, done, CounterOp::Set { id, count }));
         done
     }
 
     fn counted(&self, key: &str, entry: Entry<CounterOp>) {
-        let mut seen = self.run.seen.lock().expect("no client failed");
+        let mut seen = self.run.seen.lock().expect("no client should have panicked");
         seen.counters.entry(key.to_owned()).or_default().push(entry);
     }
 
     /// Reads a counter, over HTTP or under the read lock.
-    fn look(&mut self, key: &str) -> bool {
+    fn read_counter(&mut self, key: &str) -> bool {
         let called = self.run.now();
         let found = if self.random.random_bool(0.6) {
             self.read(key).map(|(bytes, _)| {
@@ -315,7 +323,7 @@ impl<'a> Client<'a> {
             })
         } else {
             match self.call(&["look", key]) {
-                Said::Answer(answer) => match said(&answer) {
+                Reply::Response(response) => match reply(&response) {
                     Some(("done", count, last, 0)) => Some((count, last)),
                     _ => None,
                 },
@@ -323,17 +331,17 @@ impl<'a> Client<'a> {
             }
         };
         let Some((count, last)) = found else { return false };
-        self.counted(key, self.entry(called, true, CounterOp::Look { count, last }));
+        self.counted(key, self.entry(called, true, CounterOp::Read { count, last }));
         true
     }
 }
 
-/// The words of the guest's output, if the call succeeded and these are what it is.
-fn said(answer: &Answer) -> Option<(&str, u64, u64, i64)> {
-    if answer.status != 200 {
+/// The words of the guest's output, if the call succeeded and the output has the expected form.
+fn reply(response: &Response) -> Option<(&str, u64, u64, i64)> {
+    if response.status != 200 {
         return None;
     }
-    let mut words = std::str::from_utf8(&answer.body).ok()?.split(' ');
+    let mut words = std::str::from_utf8(&response.body).ok()?.split(' ');
     let step = words.next()?;
     let (one, two) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
     Some((step, one, two, words.next()?.parse().ok()?))

@@ -1,4 +1,4 @@
-//! What clients saw, by key, and whether one order of operations explains it.
+//! The history of each key, and its linearizability check.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt::Write as _;
@@ -8,10 +8,10 @@ use porcupine_rs::{CheckResult, Model, Operation, check_operations_timeout};
 
 use super::model::{Counter, CounterOp, List, ListOp, Register, RegisterOp, chained};
 
-/// Longest time to check one key. What is not decided then counts as wrong.
+/// The time limit for checking one key. An undecided history counts as a violation.
 const CHECK: Duration = Duration::from_secs(20);
 
-/// An operation of a client: when it was begun, and when it was answered, if it was.
+/// An operation, with the times of its invocation and of its response, if any.
 #[derive(Debug, Clone)]
 pub struct Entry<O> {
     pub client: u32,
@@ -27,7 +27,7 @@ pub enum Seen {
     Read(Vec<u64>),
 }
 
-/// All keys.
+/// The histories of all keys.
 #[derive(Default)]
 pub struct Histories {
     pub registers: BTreeMap<String, Vec<Entry<RegisterOp>>>,
@@ -36,7 +36,7 @@ pub struct Histories {
 }
 
 impl Histories {
-    /// Operations in all, and how many of them stayed without an answer.
+    /// The number of operations, and how many of them got no response.
     pub fn size(&self) -> (usize, usize) {
         fn of<O>(all: &BTreeMap<String, Vec<Entry<O>>>) -> (usize, usize) {
             let open = |entries: &Vec<Entry<O>>| {
@@ -48,7 +48,7 @@ impl Histories {
         (all.iter().map(|(all, _)| all).sum(), all.iter().map(|(_, open)| open).sum())
     }
 
-    /// The keys whose histories no order of operations explains, each with its history.
+    /// The keys that are not linearizable, each with its history.
     pub fn violations(&self) -> Vec<String> {
         let mut found = Vec::new();
         for (key, entries) in &self.registers {
@@ -56,7 +56,7 @@ impl Histories {
         }
         for (key, entries) in &self.lists {
             let violation = judge::<List>(key, appends_resolved(entries));
-            found.extend(violation.map(|text| text + &about_list(entries)));
+            found.extend(violation.map(|text| text + &describe_list(entries)));
         }
         for (key, entries) in &self.counters {
             found.extend(judge::<Counter>(key, adds_resolved(entries)));
@@ -65,7 +65,7 @@ impl Histories {
     }
 }
 
-/// The read that saw most.
+/// The read that returned the most elements.
 fn longest(entries: &[Entry<Seen>]) -> &[u64] {
     let reads = entries.iter().filter_map(|entry| match &entry.what {
         Seen::Read(elements) => Some(elements.as_slice()),
@@ -74,8 +74,8 @@ fn longest(entries: &[Entry<Seen>]) -> &[u64] {
     reads.max_by_key(|elements| elements.len()).unwrap_or_default()
 }
 
-/// For who reads why: what the longest read lacks, or has twice.
-fn about_list(entries: &[Entry<Seen>]) -> String {
+/// For a failure message: the elements that the longest read lacks or duplicates.
+fn describe_list(entries: &[Entry<Seen>]) -> String {
     let longest = longest(entries);
     let lost = entries.iter().filter_map(|entry| match entry.what {
         Seen::Append(id) if entry.returned.is_some() && !longest.contains(&id) => Some(id),
@@ -89,8 +89,8 @@ fn about_list(entries: &[Entry<Seen>]) -> String {
     format!("  the longest read: {longest:?}\n  it lacks {lost:?}, and has twice {doubled:?}\n")
 }
 
-/// Unknown appends that nobody saw might as well never happen: the last read came after all of them.
-/// One that was seen had happened when the first reader that saw it was answered.
+/// An indeterminate append that was never read can be dropped, because the last read follows all
+/// appends. One that was read took effect before its first reader's response.
 fn appends_resolved(entries: &[Entry<Seen>]) -> Vec<Entry<ListOp>> {
     let mut seen: HashMap<u64, Duration> = HashMap::new();
     for entry in entries {
@@ -118,14 +118,15 @@ fn appends_resolved(entries: &[Entry<Seen>]) -> Vec<Entry<ListOp>> {
     resolved.collect()
 }
 
-/// The same for unknown additions, and for what was written over: whoever comes next is told who was before.
+/// Resolves indeterminate increments and overwrites likewise. Each increment returns the previous
+/// writer.
 fn adds_resolved(entries: &[Entry<CounterOp>]) -> Vec<Entry<CounterOp>> {
     let mut seen: HashMap<u64, Duration> = HashMap::new();
     for entry in entries {
         let id = match entry.what {
-            CounterOp::Add { told, .. } => told.map(|(_, before)| before),
+            CounterOp::Add { reported, .. } => reported.map(|(_, before)| before),
             CounterOp::Set { .. } => None,
-            CounterOp::Look { last, .. } => Some(last),
+            CounterOp::Read { last, .. } => Some(last),
         };
         if let (Some(id), Some(at)) = (id, entry.returned) {
             seen.entry(id).and_modify(|first| *first = at.min(*first)).or_insert(at);

@@ -1,4 +1,4 @@
-//! What values may do, one operation after the other, for the checker of linearizability.
+//! Sequential specifications of the data types, for the linearizability checker.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -11,28 +11,28 @@ pub const MISSING: u64 = 0;
 #[derive(Debug, Clone)]
 pub struct Register;
 
-/// What came of a write.
+/// The outcome of a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Came {
-    /// Done; the tag that the value then had.
+pub enum PutOutcome {
+    /// Succeeded, with the value's new tag.
     Done(u64),
-    /// The tag that it asked for was not there.
-    Refused,
-    /// Nobody knows.
+    /// The expected tag did not match.
+    Rejected,
+    /// It may or may not have taken effect.
     Unknown,
 }
 
-/// An operation on a register. Each write has a value of its own.
+/// An operation on a register. Each write has a unique value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RegisterOp {
-    /// Read, with its tag.
+    /// A read, with the tag that it returned.
     Get { value: u64, tag: u64 },
-    /// Written, perhaps only if the tag was this one.
-    Put { value: u64, only: Option<u64>, came: Came },
+    /// A write, which may be conditional on a tag.
+    Put { value: u64, only: Option<u64>, outcome: PutOutcome },
 }
 
 impl Model for Register {
-    /// The value, and its tag if anybody was told.
+    /// The value, and its tag if a client has seen that.
     type State = (u64, Option<u64>);
     type Op = RegisterOp;
     type Metadata = ();
@@ -47,14 +47,14 @@ impl Model for Register {
             RegisterOp::Get { value, tag } => {
                 (value == now && known.is_none_or(|known| known == tag), (value, Some(tag)))
             }
-            RegisterOp::Put { value, only, came } => {
-                // Who names a tag was told it before, so that it is known.
+            RegisterOp::Put { value, only, outcome } => {
+                // A client can only send a tag that it has received, so the tag is known.
                 let fits = only.is_none_or(|only| known == Some(only));
-                match came {
-                    Came::Done(tag) => (fits, (value, Some(tag))),
-                    Came::Refused => (!fits, *state),
-                    Came::Unknown if fits => (true, (value, None)),
-                    Came::Unknown => (true, *state),
+                match outcome {
+                    PutOutcome::Done(tag) => (fits, (value, Some(tag))),
+                    PutOutcome::Rejected => (!fits, *state),
+                    PutOutcome::Unknown if fits => (true, (value, None)),
+                    PutOutcome::Unknown => (true, *state),
                 }
             }
         }
@@ -65,13 +65,13 @@ impl Model for Register {
 #[derive(Debug, Clone)]
 pub struct List;
 
-/// An operation on a list; of what was read, how many elements, and their hash.
+/// An operation on a list. A read is represented by its length and hash.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ListOp {
-    /// Appended; its place, as the longest read has it. Every read that can be is a beginning of
-    /// that one, so this rules out nothing that is right, and saves the search for an order.
+    /// An append, with its position in the longest read. Every valid read is a prefix of that one,
+    /// so this prunes the search without excluding a valid order.
     Append { id: u64, at: Option<usize> },
-    /// All of it read.
+    /// A read of the whole list.
     Read { count: usize, hash: u64 },
 }
 
@@ -94,26 +94,34 @@ impl Model for List {
     }
 }
 
-/// The hash of a list with one element more.
+/// The hash of a list after an append.
 pub fn chained(hash: u64, id: u64) -> u64 {
     let mut hasher = DefaultHasher::new();
     (hash, id).hash(&mut hasher);
     hasher.finish()
 }
 
-/// A count, with who counted last, that is changed under the value's global lock.
+/// A count and its last writer, which are changed under the value's global lock.
 #[derive(Debug, Clone)]
 pub struct Counter;
 
 /// An operation on a counter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CounterOp {
-    /// Added one; if that is known, the count then and who counted before.
-    Add { id: u64, told: Option<(u64, u64)> },
-    /// Written over, by one who has no lock: that is refused while another has the write lock.
-    Set { id: u64, count: u64 },
-    /// Read.
-    Look { count: u64, last: u64 },
+    /// An increment, with the resulting count and the previous writer if those are known.
+    Add {
+        id: u64,
+        reported: Option<(u64, u64)>,
+    },
+    /// An overwrite without the lock, which is rejected while a call holds the write lock.
+    Set {
+        id: u64,
+        count: u64,
+    },
+    Read {
+        count: u64,
+        last: u64,
+    },
 }
 
 impl Model for Counter {
@@ -128,12 +136,12 @@ impl Model for Counter {
     fn step(state: &Self::State, op: &Self::Op) -> (bool, Self::State) {
         let (count, last) = *state;
         match *op {
-            CounterOp::Add { id, told } => {
-                let fits = told.is_none_or(|told| told == (count + 1, last));
+            CounterOp::Add { id, reported } => {
+                let fits = reported.is_none_or(|reported| reported == (count + 1, last));
                 (fits, (count + 1, id))
             }
             CounterOp::Set { id, count } => (true, (count, id)),
-            CounterOp::Look { count: seen, last: who } => ((seen, who) == *state, *state),
+            CounterOp::Read { count: seen, last: who } => ((seen, who) == *state, *state),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The faults of a run, drawn from its seed before it begins.
+//! The faults of a run, which its seed determines in advance.
 
 use std::time::Duration;
 
@@ -6,39 +6,37 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
 
-/// Nodes of the cluster.
+/// The size of the cluster.
 pub const NODES: usize = 3;
-/// Between the end of a fault and the next one, in milliseconds: long enough that all is well
-/// sometimes.
+/// The pause between two faults, in milliseconds. It is sometimes long enough for a full recovery.
 const GAP: std::ops::Range<u64> = 300..1_500;
 
-/// What goes wrong. One at a time: of three nodes only one may be missing.
+/// The kinds of fault. They do not overlap, because three nodes tolerate only one failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// A node is killed.
     Kill,
-    /// A node stands still, and goes on as if nothing had happened.
+    /// A node is paused and later resumed.
     Pause,
-    /// A node on which a call has a lock stands still for longer than its session: another call gets
-    /// the lock and writes before the first one goes on.
+    /// A lock holder's node is paused until its session expires. Another call acquires the lock and
+    /// writes before the first one resumes.
     Usurp,
     /// All nodes are killed at once.
     KillAll,
-    /// The power fails for all: what was not durable is gone.
+    /// All nodes lose power, and with it their unsynced writes.
     PowerCut,
-    /// A node has no link.
+    /// A node is disconnected from all others.
     Isolate,
     /// No packet passes from one node to another.
     OneWay,
     /// No packet passes between two nodes; both reach the third.
-    Apart,
+    TwoWay,
 }
 
-/// One of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Fault {
     pub kind: Kind,
-    /// Who has it, and another node.
+    /// The affected node, and a second one.
     pub node: usize,
     pub other: usize,
     pub from: Duration,
@@ -46,12 +44,12 @@ pub struct Fault {
 }
 
 impl Kind {
-    /// Whether what a call on the node sends may come late: one that has a lock is begun before.
-    pub fn holds_up(self) -> bool {
+    /// Whether the fault can delay a call's messages. If so, a lock holder is started before it.
+    pub fn delays_messages(self) -> bool {
         !matches!(self, Self::Kill | Self::KillAll | Self::PowerCut)
     }
 
-    /// How long it lasts, in milliseconds: half of those that can be long outlast a session (3 s).
+    /// The duration in milliseconds. Half of the faults that can be long outlast a session (3 s).
     fn lasts(self, random: &mut StdRng) -> u64 {
         match self {
             Self::KillAll | Self::PowerCut => 0,
@@ -71,7 +69,7 @@ pub fn faults(seed: u64, kinds: &[Kind], time: Duration) -> Vec<Fault> {
         let mut round = kinds.to_vec();
         round.shuffle(&mut random);
         for kind in round {
-            // Often the one that has just come back: others may be handing shards over to it.
+            // Often the node that has just returned, because shards may be moving to it.
             let last = faults.last().map(|fault: &Fault| fault.node);
             let node = last.filter(|_| random.random_bool(0.5));
             let node = node.unwrap_or_else(|| random.random_range(1..=NODES));
@@ -89,7 +87,7 @@ pub fn faults(seed: u64, kinds: &[Kind], time: Duration) -> Vec<Fault> {
 
 #[test]
 fn a_seed_gives_one_plan_with_one_fault_at_a_time() {
-    let kinds = [Kind::Kill, Kind::Usurp, Kind::KillAll, Kind::PowerCut, Kind::Apart];
+    let kinds = [Kind::Kill, Kind::Usurp, Kind::KillAll, Kind::PowerCut, Kind::TwoWay];
     let time = Duration::from_secs(100);
     let plan = faults(7, &kinds, time);
     assert_eq!(plan, faults(7, &kinds, time));

@@ -1,13 +1,13 @@
-//! The checker finds histories that cannot be, and takes those that can.
+//! The checker rejects histories that are not linearizable, and accepts the others.
 
 use std::time::Duration;
 
 use super::history::{Entry, Histories, Seen};
-use super::model::{Came, CounterOp, RegisterOp};
+use super::model::{CounterOp, PutOutcome, RegisterOp};
 
 fn entry<O>(called: u64, returned: u64, what: O) -> Entry<O> {
     let at = |ms| Duration::from_millis(ms);
-    // 0: it was never answered.
+    // 0 means that there was no response.
     let returned = (returned > 0).then(|| at(returned));
     Entry { client: 0, called: at(called), returned, what }
 }
@@ -27,8 +27,8 @@ fn of_counter(entries: Vec<Entry<CounterOp>>) -> usize {
     Histories { counters, ..Histories::default() }.violations().len()
 }
 
-fn put(value: u64, only: Option<u64>, came: Came) -> RegisterOp {
-    RegisterOp::Put { value, only, came }
+fn put(value: u64, only: Option<u64>, outcome: PutOutcome) -> RegisterOp {
+    RegisterOp::Put { value, only, outcome }
 }
 
 fn get(value: u64, tag: u64) -> RegisterOp {
@@ -36,8 +36,8 @@ fn get(value: u64, tag: u64) -> RegisterOp {
 }
 
 #[test]
-fn a_register_is_read_as_it_was_written_last() {
-    let done = |value, tag| put(value, None, Came::Done(tag));
+fn a_register_returns_its_last_write() {
+    let done = |value, tag| put(value, None, PutOutcome::Done(tag));
     let at_once = vec![entry(0, 10, done(1, 11)), entry(5, 20, get(1, 11))];
     assert_eq!(of_register(at_once), 0);
     let stale =
@@ -48,13 +48,13 @@ fn a_register_is_read_as_it_was_written_last() {
     let other_tag = vec![entry(0, 10, done(1, 11)), entry(20, 30, get(1, 12))];
     assert_eq!(of_register(other_tag), 1);
     let late = vec![
-        entry(0, 0, put(1, None, Came::Unknown)),
+        entry(0, 0, put(1, None, PutOutcome::Unknown)),
         entry(10, 20, get(0, 0)),
         entry(30, 40, get(1, 11)),
     ];
     assert_eq!(of_register(late), 0);
     let gone_again = vec![
-        entry(0, 0, put(1, None, Came::Unknown)),
+        entry(0, 0, put(1, None, PutOutcome::Unknown)),
         entry(10, 20, get(1, 11)),
         entry(30, 40, get(0, 0)),
     ];
@@ -62,22 +62,22 @@ fn a_register_is_read_as_it_was_written_last() {
 }
 
 #[test]
-fn conditions_hold_where_they_say_so() {
-    let first = entry(0, 10, put(1, None, Came::Done(11)));
+fn conditional_writes_respect_their_tags() {
+    let first = entry(0, 10, put(1, None, PutOutcome::Done(11)));
     let both = vec![
         first.clone(),
-        entry(20, 30, put(2, Some(11), Came::Done(12))),
-        entry(20, 30, put(3, Some(11), Came::Done(13))),
+        entry(20, 30, put(2, Some(11), PutOutcome::Done(12))),
+        entry(20, 30, put(3, Some(11), PutOutcome::Done(13))),
     ];
     assert_eq!(of_register(both), 1);
     let one = vec![
         first.clone(),
-        entry(20, 30, put(2, Some(11), Came::Done(12))),
-        entry(20, 30, put(3, Some(11), Came::Refused)),
+        entry(20, 30, put(2, Some(11), PutOutcome::Done(12))),
+        entry(20, 30, put(3, Some(11), PutOutcome::Rejected)),
     ];
     assert_eq!(of_register(one), 0);
-    let refused = vec![first, entry(20, 30, put(2, Some(11), Came::Refused))];
-    assert_eq!(of_register(refused), 1);
+    let rejected = vec![first, entry(20, 30, put(2, Some(11), PutOutcome::Rejected))];
+    assert_eq!(of_register(rejected), 1);
 }
 
 #[test]
@@ -94,12 +94,12 @@ fn appends_are_kept_once_and_in_one_order() {
     assert_eq!(with(&[1, 3, 2, 3]), 1, "doubled");
     assert_eq!(with(&[2, 1]), 1, "reordered");
     assert_eq!(with(&[1]), 1, "lost");
-    assert_eq!(with(&[3, 1, 2]), 1, "before it was begun");
+    assert_eq!(with(&[3, 1, 2]), 1, "a write was seen before it started");
 }
 
 #[test]
 fn counters_lose_nothing_and_count_nothing_twice() {
-    let add = |id, told| CounterOp::Add { id, told };
+    let add = |id, reported| CounterOp::Add { id, reported };
     let one = entry(0, 10, add(1, Some((1, 0))));
     let unknown = entry(15, 0, add(2, None));
     let with =
@@ -108,12 +108,13 @@ fn counters_lose_nothing_and_count_nothing_twice() {
     assert_eq!(with(add(3, Some((3, 2)))), 0);
     assert_eq!(with(add(3, Some((1, 0)))), 1, "lost");
     assert_eq!(with(add(3, Some((3, 1)))), 1, "counted twice");
-    assert_eq!(with(CounterOp::Look { count: 2, last: 2 }), 0);
-    assert_eq!(with(CounterOp::Look { count: 0, last: 0 }), 1, "stale");
+    assert_eq!(with(CounterOp::Read { count: 2, last: 2 }), 0);
+    assert_eq!(with(CounterOp::Read { count: 0, last: 0 }), 1, "stale");
     let set = entry(20, 30, CounterOp::Set { id: 9, count: 90 });
-    let after = |told| of_counter(vec![one.clone(), set.clone(), entry(40, 50, add(3, told))]);
+    let after =
+        |reported| of_counter(vec![one.clone(), set.clone(), entry(40, 50, add(3, reported))]);
     assert_eq!(after(Some((91, 9))), 0);
-    assert_eq!(after(Some((2, 1))), 1, "written over behind a holder's back");
+    assert_eq!(after(Some((2, 1))), 1, "overwritten while the lock was held");
     let late = CounterOp::Set { id: 9, count: 90 };
     let seen = vec![one, entry(15, 0, late), entry(20, 30, add(3, Some((91, 9))))];
     assert_eq!(of_counter(seen), 0);

@@ -1,5 +1,5 @@
-//! Power failures of a whole cluster on one machine: what no node had made durable of its logs is
-//! taken away after a kill -9, which alone takes nothing that was written.
+//! Simulates a power failure of a whole cluster. SIGKILL alone loses no writes, so the unsynced
+//! parts of the logs are erased afterwards.
 
 use std::collections::BTreeMap;
 use std::fs::OpenOptions;
@@ -7,7 +7,7 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Notes what nodes write, by a library that is preloaded into them.
+/// Records the writes of nodes through a preloaded library.
 pub struct Power {
     notes: tempfile::TempDir,
     library: PathBuf,
@@ -16,27 +16,27 @@ pub struct Power {
 /// What was lost.
 #[derive(Debug, Default)]
 pub struct Lost {
-    /// Writes of logs that were noted, and times that a log was made durable.
+    /// The number of recorded log writes and syncs.
     pub writes: usize,
     pub syncs: usize,
-    /// Bytes taken away.
+    /// The number of bytes erased.
     pub bytes: u64,
 }
 
 impl Power {
-    /// Makes the library.
+    /// Builds the library.
     pub fn new() -> Self {
-        let notes = tempfile::tempdir().expect("a folder");
+        let notes = tempfile::tempdir().expect("a temporary directory");
         let library = notes.path().join("power.so");
         let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/faults/histories/power.c");
         let mut cc = Command::new("cc");
         cc.args(["-O1", "-Wall", "-Werror", "-shared", "-fPIC", "-o"]).arg(&library).arg(source);
-        let output = cc.arg("-ldl").output().expect("cc starts");
+        let output = cc.arg("-ldl").output().expect("cc should start");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         Self { notes, library }
     }
 
-    /// What nodes are started with.
+    /// The environment variables for the nodes.
     pub fn environment(&self) -> Vec<(&'static str, PathBuf)> {
         vec![
             ("LD_PRELOAD", self.library.clone()),
@@ -44,37 +44,39 @@ impl Power {
         ]
     }
 
-    /// Zeroes what was not durable in the logs below this folder; all nodes are dead.
+    /// Zeroes the unsynced parts of the logs under this directory. All nodes must have exited.
     pub fn fails(&self, dir: &Path) -> Lost {
         let mut files = BTreeMap::new();
         logs(dir, &mut files);
-        let notes = std::fs::read_dir(self.notes.path()).expect("its folder").flatten();
+        let notes = std::fs::read_dir(self.notes.path()).expect("the directory").flatten();
         let mut notes: Vec<PathBuf> = notes.map(|entry| entry.path()).collect();
         notes.retain(|path| *path != self.library);
         notes.sort();
-        let lives: Vec<Vec<u8>> =
+        let journals: Vec<Vec<u8>> =
             notes.iter().map(|path| std::fs::read(path).expect("notes")).collect();
         let mut lost = Lost::default();
-        for (inode, off, len) in open_writes(&lives, &mut lost) {
+        for (inode, off, len) in open_writes(&journals, &mut lost) {
             let Some(file) = files.get(&inode) else { continue };
             let file = OpenOptions::new().write(true).open(file).expect("a log");
-            let there = file.metadata().expect("its size").len();
+            let there = file.metadata().expect("the size").len();
             let len = len.min(there.saturating_sub(off));
             let zeros = vec![0; usize::try_from(len).expect("small")];
-            file.write_all_at(&zeros, off).expect("it is written");
+            file.write_all_at(&zeros, off).expect("the write should succeed");
             lost.bytes += len;
         }
         // What is left is durable.
-        notes.iter().for_each(|path| std::fs::remove_file(path).expect("it is removed"));
+        notes
+            .iter()
+            .for_each(|path| std::fs::remove_file(path).expect("the file should be removed"));
         lost
     }
 }
 
-/// The writes behind which there was no sync of their file, by the notes of processes in the order
-/// in which these began: what one wrote, a later one may have made durable.
-fn open_writes(lives: &[Vec<u8>], lost: &mut Lost) -> Vec<(u64, u64, u64)> {
+/// The writes that no sync of their file followed. Processes are examined in start order, because a
+/// later one may sync the writes of an earlier one.
+fn open_writes(journals: &[Vec<u8>], lost: &mut Lost) -> Vec<(u64, u64, u64)> {
     let mut open = Vec::new();
-    for (life, notes) in lives.iter().enumerate() {
+    for (life, notes) in journals.iter().enumerate() {
         for record in notes.chunks_exact(40) {
             let numbers: Vec<u64> = record
                 .chunks_exact(8)
@@ -93,9 +95,9 @@ fn open_writes(lives: &[Vec<u8>], lost: &mut Lost) -> Vec<(u64, u64, u64)> {
     open.into_iter().map(|(inode, off, len, _)| (inode, off, len)).collect()
 }
 
-/// The logs below a folder, by their inodes.
+/// The logs below a directory, by their inodes.
 fn logs(dir: &Path, into: &mut BTreeMap<u64, PathBuf>) {
-    for entry in std::fs::read_dir(dir).expect("a folder").flatten() {
+    for entry in std::fs::read_dir(dir).expect("a directory").flatten() {
         let path = entry.path();
         let Ok(data) = entry.metadata() else { continue };
         if data.is_dir() {
@@ -107,7 +109,7 @@ fn logs(dir: &Path, into: &mut BTreeMap<u64, PathBuf>) {
 }
 
 #[test]
-fn what_no_sync_followed_is_lost_and_nothing_else() {
+fn only_unsynced_writes_are_lost() {
     let notes = |records: &[[u64; 5]]| -> Vec<u8> {
         records.iter().flatten().flat_map(|number| number.to_le_bytes()).collect()
     };

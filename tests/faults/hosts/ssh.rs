@@ -1,13 +1,14 @@
-//! Hosts that ssh reaches: sshd in each namespace, and what it takes to get in.
+//! Hosts that are reachable over ssh, with an sshd in each namespace.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use super::{has, root, text};
-use crate::common::netns::{self, Hosts};
+use faasm_testkit::netns::{self, Hosts};
 
-/// sshd on every host, and what it takes to get in.
+use super::{has, root, text};
+
+/// The ssh servers of all hosts, and the credentials for them.
 pub struct Ssh<'a> {
     hosts: &'a Hosts,
     dir: PathBuf,
@@ -19,13 +20,13 @@ impl<'a> Ssh<'a> {
     /// Starts sshd on all of them.
     pub fn on(hosts: &'a Hosts) -> Self {
         let dir = hosts.dir().join("ssh");
-        fs::create_dir_all(&dir).expect("a folder");
+        fs::create_dir_all(&dir).expect("a directory");
         for name in ["host-key", "key"] {
             let made = Command::new("ssh-keygen")
                 .args(["-q", "-t", "ed25519", "-N", "", "-f"])
                 .arg(dir.join(name))
                 .status();
-            assert!(made.expect("ssh-keygen starts").success());
+            assert!(made.expect("ssh-keygen should start").success());
         }
         fs::copy(dir.join("key.pub"), dir.join("authorized")).expect("a copy");
         let client = format!(
@@ -45,7 +46,7 @@ impl<'a> Ssh<'a> {
         Self { hosts, dir, file }
     }
 
-    /// Runs a script of the project on the switch, from where ssh gets to all hosts.
+    /// Runs one of the repository's scripts on the switch, from which ssh reaches all hosts.
     pub fn script(&self, name: &str, options: &[&str]) -> Output {
         let ssh = format!("FAASM_SSH=ssh -F {}", self.dir.join("client").display());
         let script = root().join("scripts").join(name);
@@ -65,14 +66,14 @@ impl<'a> Ssh<'a> {
         self.hosts.run(&[&words[..], options].concat())
     }
 
-    /// Makes the cluster or brings it up; what was printed.
+    /// Creates or restarts the cluster, and returns the script's output.
     pub fn up(&self) -> String {
         let output = self.script("up", &["--binary", env!("CARGO_BIN_EXE_faasm")]);
         assert!(output.status.success(), "{}", text(&output));
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
-    /// The process of a node.
+    /// The process id of a node.
     pub fn pid(&self, host: usize) -> String {
         let file = self.hosts.dir().join(format!("place{host}/node.pid"));
         fs::read_to_string(file).expect("a pid file").trim().to_owned()
@@ -88,12 +89,12 @@ fn start_sshd(hosts: &Hosts, dir: &Path, host: usize) {
     );
     let file = hosts.dir().join(format!("ssh/sshd{host}"));
     fs::write(&file, config).expect("written");
-    fs::create_dir_all("/run/sshd").expect("sshd's own folder");
+    fs::create_dir_all("/run/sshd").expect("sshd's own directory");
     let (file, log) = (file.to_str().unwrap(), log.to_str().unwrap());
     hosts.must(&["exec", &host.to_string(), "/usr/sbin/sshd", "-f", file, "-E", log]);
 }
 
-/// Why there can be no such hosts here; `None` when there can.
+/// The reason why such hosts are unavailable, if they are.
 pub fn missing() -> Option<String> {
     netns::missing().or_else(|| {
         let missing =

@@ -2,8 +2,9 @@
 
 use std::process::Command;
 
+use faasm_harness::require;
+
 use super::{has, root, text};
-use crate::common::harness::require;
 
 /// A provider that only downloads the box.
 const PROVIDER: &str = r#"

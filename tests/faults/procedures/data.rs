@@ -5,12 +5,11 @@ use std::path::Path;
 use std::process::Command;
 
 use faasm::api::calls::SubmittedView;
+use faasm_harness::{cache_directory, require};
+use faasm_testkit::client::Response;
+use faasm_testkit::elastic::ElasticCluster;
+use faasm_testkit::modules::{content, environment_module, padded_module};
 use serde_json::{Value, json};
-
-use crate::common::harness::{cache_directory, require};
-use crate::common::members::Growing;
-use crate::common::modules::{content, environment_module, padded_module};
-use crate::common::processes::Answer;
 
 const SMALL: usize = 32;
 /// Large enough to be stored outside of the file log, and in several chunks.
@@ -39,24 +38,24 @@ pub type Acknowledged = (u64, String);
 
 /// Sends requests to one node.
 pub struct Client<'a> {
-    pub cluster: &'a Growing,
+    pub cluster: &'a ElasticCluster,
     pub base: String,
 }
 
 impl Client<'_> {
-    fn send(&self, line: &str, body: &[u8], headers: &[(&str, &str)]) -> Result<Answer, String> {
-        match self.cluster.try_ask_with(&self.base, line, body, headers) {
+    fn send(&self, line: &str, body: &[u8], headers: &[(&str, &str)]) -> Result<Response, String> {
+        match self.cluster.try_request_with(&self.base, line, body, headers) {
             Ok(it) if it.status < 300 && matches!(it.header("faasm-result"), "" | "0") => Ok(it),
             Ok(response) => Err(format!("{line}: {} {}", response.status, response.text())),
             Err(error) => Err(format!("{line}: {error}")),
         }
     }
 
-    fn put(&self, path: &str, body: &[u8]) -> Result<Answer, String> {
+    fn put(&self, path: &str, body: &[u8]) -> Result<Response, String> {
         self.send(&format!("PUT /v1/{path}"), body, &[])
     }
 
-    fn invoke(&self, function: &str, query: &str, input: &[u8]) -> Result<Answer, String> {
+    fn invoke(&self, function: &str, query: &str, input: &[u8]) -> Result<Response, String> {
         self.send(&format!("POST /v1/functions/alice/{function}/invoke?{query}"), input, &[])
     }
 

@@ -10,13 +10,13 @@ use std::time::{Duration, Instant};
 
 use faasm::api::backup::RestoreStatusView;
 use faasm::api::redundancy::RedundancyView;
+use faasm_testkit::elastic::ElasticCluster;
+use faasm_testkit::guests::guest_bytes;
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 use rand::prelude::*;
 
 use super::data::{Client, Kind};
-use super::writers::{Ledger, Writers};
-use crate::common::guests::guest;
-use crate::common::members::Growing;
-use crate::common::processes::{PATIENCE, wait_for};
+use super::writers::{Acknowledgements, Writers};
 
 /// Slow repair, and frequent compaction of both logs.
 const OPTIONS: &str = "blobs.repair_rate = '1MiB'\nstate.log_bytes = '4MiB'\n\
@@ -56,7 +56,7 @@ impl Procedure {
 
 pub struct Operator {
     writers: Writers,
-    cluster: Arc<Growing>,
+    cluster: Arc<ElasticCluster>,
     /// The name of the data directory of each node that the cluster has had.
     directories: BTreeMap<String, String>,
     random: StdRng,
@@ -66,11 +66,11 @@ pub struct Operator {
 
 impl Operator {
     pub fn start(random: StdRng, scratch: PathBuf, sqlite_function: &[u8]) -> Self {
-        let cluster = Arc::new(Growing::with_options(OPTIONS));
-        let echo = std::fs::read(guest("echo")).expect("the guest should be compiled");
-        cluster.ask("n1", "PUT /v1/functions/alice/echo?retries=10", &echo);
-        cluster.ask("n1", "PUT /v1/functions/alice/entries?output=stdout", sqlite_function);
-        let writers = Writers::start(&cluster, Ledger::new());
+        let cluster = Arc::new(ElasticCluster::with_options(OPTIONS));
+        let echo = guest_bytes("echo");
+        cluster.request("n1", "PUT /v1/functions/alice/echo?retries=10", &echo);
+        cluster.request("n1", "PUT /v1/functions/alice/entries?output=stdout", sqlite_function);
+        let writers = Writers::start(&cluster, Acknowledgements::new());
         let directories = [("n1".to_owned(), "n1".to_owned())].into();
         let mut operator = Self { writers, cluster, directories, random, scratch, moves: 0 };
         operator.resize(MIN_NODES);
@@ -113,13 +113,13 @@ impl Operator {
     /// Checks that the cluster accepts writes, stops the writers, and checks all data.
     pub fn check(&mut self) {
         self.writers.wait_for_progress();
-        let ledger = self.writers.stop();
+        let acknowledgements = self.writers.stop();
         for kind in Kind::ALL {
             let node = self.any_node();
             let client = Client { cluster: &self.cluster, base: self.cluster.base(&node) };
-            kind.check(&client, &ledger[&kind]);
+            kind.check(&client, &acknowledgements[&kind]);
         }
-        println!("  checked {} writes", ledger.values().map(Vec::len).sum::<usize>());
+        println!("  checked {} writes", acknowledgements.values().map(Vec::len).sum::<usize>());
     }
 
     fn shuffled_nodes(&mut self) -> Vec<String> {
@@ -135,7 +135,7 @@ impl Operator {
     fn faasm(&mut self, args: &[&str]) -> String {
         let node = self.any_node();
         println!("  {node}: faasm {}", args.join(" "));
-        self.cluster.done(&node, args)
+        self.cluster.run_ok(&node, args)
     }
 
     fn wait_until_in_sync(&mut self) {
@@ -185,18 +185,18 @@ impl Operator {
     fn recover(&mut self) {
         // In a larger cluster, no node has all data.
         self.resize(MIN_NODES);
-        let replicated = self.writers.ledger();
+        let replicated = self.writers.acknowledgements();
         self.wait_until_in_sync();
         let nodes = self.shuffled_nodes();
         nodes.iter().rev().for_each(|node| self.cluster.kill(node));
-        let mut ledger = self.writers.stop();
-        ledger.extend(replicated.into_iter().filter(|(kind, _)| kind.is_in_registry()));
+        let mut acknowledgements = self.writers.stop();
+        acknowledgements.extend(replicated.into_iter().filter(|(kind, _)| kind.is_in_registry()));
         let survivor = &self.directories[&nodes[0]];
         let mut recover = self.cluster.command(&["recover", "--yes", "--data-dir"]);
-        let status = recover.arg(self.cluster.folder(survivor)).status();
+        let status = recover.arg(self.cluster.directory(survivor)).status();
         assert!(status.expect("faasm should start").success(), "the recovery has failed");
         self.cluster.start(survivor, &[]);
-        self.writers = Writers::start(&self.cluster, ledger);
+        self.writers = Writers::start(&self.cluster, acknowledgements);
         self.resize(MIN_NODES);
         self.wait_until_in_sync();
     }
@@ -209,9 +209,10 @@ impl Operator {
     }
 
     fn back_up_and_restore(&mut self) {
-        let (ledger, node) = (self.writers.ledger(), self.any_node());
+        let (acknowledgements, node) = (self.writers.acknowledgements(), self.any_node());
         // A recovery may have lost the module of an upload that was in flight.
-        let view: RedundancyView = self.cluster.ask(&node, "GET /v1/nodes/redundancy", b"").json();
+        let view: RedundancyView =
+            self.cluster.request(&node, "GET /v1/nodes/redundancy", b"").json();
         let is_whole = view.lost.is_empty();
         let mut backup =
             self.backup_command(&["backup", "-"]).stdout(Stdio::piped()).spawn().unwrap();
@@ -223,13 +224,13 @@ impl Operator {
         assert!(backup.wait().unwrap().success() || !is_whole, "the backup has failed");
         self.check();
 
-        self.cluster = Arc::new(Growing::with_options(OPTIONS));
+        self.cluster = Arc::new(ElasticCluster::with_options(OPTIONS));
         self.directories = [("n1".to_owned(), "n1".to_owned())].into();
         self.resize(MIN_NODES);
         let cluster = self.cluster.clone();
-        let status = || cluster.ask("n1", "GET /v1/restore", b"").json::<RestoreStatusView>();
+        let status = || cluster.request("n1", "GET /v1/restore", b"").json::<RestoreStatusView>();
         let mut restore = self.backup_command(&["restore", "backup"]).spawn().unwrap();
-        wait_for("the restore has begun", PATIENCE, || status().backup);
+        wait_for("the restore has begun", WAIT_TIMEOUT, || status().backup);
         std::thread::sleep(Duration::from_millis(self.random.random_range(0..3000)));
         restore.kill().unwrap();
         restore.wait().unwrap();
@@ -238,6 +239,6 @@ impl Operator {
             let exit = self.backup_command(&["restore", "backup"]).status().unwrap();
             assert!(status().complete, "the second attempt has ended with {exit}");
         }
-        self.writers = Writers::start(&self.cluster, ledger);
+        self.writers = Writers::start(&self.cluster, acknowledgements);
     }
 }

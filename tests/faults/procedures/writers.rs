@@ -1,4 +1,4 @@
-//! One writer for each kind of data, and the ledger of what was acknowledged to them.
+//! One writer for each kind of data, and the record of their acknowledged writes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use faasm_testkit::elastic::ElasticCluster;
 use parking_lot::Mutex;
 
 use super::data::{Acknowledged, Client, Kind};
-use crate::common::members::Growing;
 
 /// The pause between two writes to the shards, and to the registry.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(600), Duration::from_millis(1500));
@@ -20,7 +20,7 @@ const PROGRESS_TIMEOUT: Duration = Duration::from_secs(90);
 /// No number is used twice, even after a restore.
 static NEXT_NUMBER: AtomicU64 = AtomicU64::new(1);
 
-pub type Ledger = BTreeMap<Kind, Vec<Acknowledged>>;
+pub type Acknowledgements = BTreeMap<Kind, Vec<Acknowledged>>;
 
 /// Running writers. Dropping this stops them.
 pub struct Writers {
@@ -30,14 +30,17 @@ pub struct Writers {
 
 #[derive(Default)]
 struct Shared {
-    ledger: Mutex<Ledger>,
+    acknowledgements: Mutex<Acknowledgements>,
     last_errors: Mutex<BTreeMap<Kind, String>>,
     stopping: AtomicBool,
 }
 
 impl Writers {
-    pub fn start(cluster: &Arc<Growing>, ledger: Ledger) -> Self {
-        let shared = Arc::new(Shared { ledger: Mutex::new(ledger), ..Shared::default() });
+    pub fn start(cluster: &Arc<ElasticCluster>, acknowledgements: Acknowledgements) -> Self {
+        let shared = Arc::new(Shared {
+            acknowledgements: Mutex::new(acknowledgements),
+            ..Shared::default()
+        });
         let spawn = |kind| {
             let (cluster, shared) = (cluster.clone(), shared.clone());
             std::thread::spawn(move || write_until_stopped(kind, &cluster, &shared))
@@ -45,15 +48,15 @@ impl Writers {
         Self { threads: Kind::ALL.map(spawn).into(), shared }
     }
 
-    pub fn ledger(&self) -> Ledger {
-        self.shared.ledger.lock().clone()
+    pub fn acknowledgements(&self) -> Acknowledgements {
+        self.shared.acknowledgements.lock().clone()
     }
 
     /// Waits until one more write of every kind has been acknowledged.
     pub fn wait_for_progress(&self) {
-        let (before, deadline) = (self.ledger(), Instant::now() + PROGRESS_TIMEOUT);
+        let (before, deadline) = (self.acknowledgements(), Instant::now() + PROGRESS_TIMEOUT);
         for kind in Kind::ALL {
-            while self.shared.ledger.lock().get(&kind) == before.get(&kind) {
+            while self.shared.acknowledgements.lock().get(&kind) == before.get(&kind) {
                 let error = self.shared.last_errors.lock().get(&kind).cloned();
                 assert!(Instant::now() < deadline, "{kind:?} cannot be written: {error:?}");
                 std::thread::sleep(Duration::from_millis(50));
@@ -61,14 +64,14 @@ impl Writers {
         }
     }
 
-    /// Waits for the writes in flight, and returns the final ledger.
-    pub fn stop(&mut self) -> Ledger {
+    /// Waits for the writes in flight, and returns all that were acknowledged.
+    pub fn stop(&mut self) -> Acknowledgements {
         self.shared.stopping.store(true, Ordering::Relaxed);
         for thread in self.threads.drain(..) {
             thread.thread().unpark();
             assert!(thread.join().is_ok() || std::thread::panicking(), "a writer has panicked");
         }
-        self.ledger()
+        self.acknowledgements()
     }
 }
 
@@ -78,12 +81,12 @@ impl Drop for Writers {
     }
 }
 
-fn write_until_stopped(kind: Kind, cluster: &Growing, shared: &Shared) {
+fn write_until_stopped(kind: Kind, cluster: &ElasticCluster, shared: &Shared) {
     for turn in (0..MAX_WRITES).take_while(|_| !shared.stopping.load(Ordering::Relaxed)) {
         if let Some((_, base)) = cluster.up().into_iter().cycle().nth(turn) {
             let number = NEXT_NUMBER.fetch_add(1, Ordering::Relaxed);
             match kind.write(&Client { cluster, base }, number) {
-                Ok(write) => shared.ledger.lock().entry(kind).or_default().push(write),
+                Ok(write) => shared.acknowledgements.lock().entry(kind).or_default().push(write),
                 Err(error) => drop(shared.last_errors.lock().insert(kind, error)),
             }
         }

@@ -1,22 +1,22 @@
-//! Files of a node are changed by chance while it runs or is down: bits, ends, pages, whole files, of
-//! logs, values, bounds and checkpoints. No node ever gives other bytes than what was acknowledged, and
-//! the copies are made whole from the others. `FAASM_DAMAGE` sets the number of rounds.
+//! Randomly corrupts the logs, values, element bounds and checkpoints of a running or stopped node:
+//! bits, tails, pages and whole files. Reads return only acknowledged bytes, and the replicas are
+//! repaired. `FAASM_DAMAGE` sets the number of rounds.
 
+use faasm_harness::{seed, setting};
+use faasm_testkit::client::Response;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
 use super::*;
-use crate::common::harness::{seed, setting};
-use crate::common::processes::Answer;
 
 /// Files that are damaged in a round.
 const FILES: usize = 40;
-/// A page of a disk.
+/// The size of a disk page.
 const PAGE: u64 = 4_096;
 
-/// Changes a file in one of many ways; which.
-fn spoil(path: &Path, random: &mut StdRng) -> &'static str {
+/// Corrupts a file in a random way, and returns a description.
+fn corrupt_file(path: &Path, random: &mut StdRng) -> &'static str {
     let Ok(file) = std::fs::OpenOptions::new().read(true).write(true).open(path) else {
         return "is gone";
     };
@@ -27,22 +27,22 @@ fn spoil(path: &Path, random: &mut StdRng) -> &'static str {
     let at = random.random_range(0..len);
     match random.random_range(0..10) {
         0 => {
-            file.set_len(at).expect("it is cut");
+            file.set_len(at).expect("the file should be truncated");
             "is cut"
         }
         1 => {
             let page = at / PAGE * PAGE;
             let zeros = vec![0; (len - page).min(PAGE) as usize];
-            file.write_all_at(&zeros, page).expect("it is written");
+            file.write_all_at(&zeros, page).expect("the write should succeed");
             "has a page of zeros"
         }
         2 => {
-            file.write_all_at(&[7; 100], len).expect("it is written");
+            file.write_all_at(&[7; 100], len).expect("the write should succeed");
             "is longer"
         }
         3 => {
             drop(file);
-            std::fs::remove_file(path).expect("it is removed");
+            std::fs::remove_file(path).expect("the file should be removed");
             "is removed"
         }
         _ => {
@@ -52,31 +52,32 @@ fn spoil(path: &Path, random: &mut StdRng) -> &'static str {
     }
 }
 
-/// Asks until it is done; copies that are made whole may let others wait.
-fn ask_surely(cluster: &Processes, node: usize, line: &str, body: &[u8]) -> Answer {
-    wait_for(line, 2 * PATIENCE, || {
-        let answer = cluster.ask(node, line, body);
-        (answer.status != 503).then_some(answer)
+/// Retries until the request succeeds, because a repair may delay it.
+fn request_with_retries(cluster: &Processes, node: usize, line: &str, body: &[u8]) -> Response {
+    wait_for(line, 2 * WAIT_TIMEOUT, || {
+        let response = cluster.request(node, line, body);
+        (response.status != 503).then_some(response)
     })
 }
 
 fn write(cluster: &Processes, node: usize, keys: &[String], round: u8) {
     each(keys, |key| {
         let line = format!("PUT /v1/state/alice/{key}");
-        let answer = ask_surely(cluster, node, &line, &bytes(key, round));
-        assert!(matches!(answer.status, 200 | 201), "n{node}, {key}: {}", answer.text());
+        let response = request_with_retries(cluster, node, &line, &bytes(key, round));
+        assert!(matches!(response.status, 200 | 201), "n{node}, {key}: {}", response.text());
     });
 }
 
 fn read(cluster: &Processes, node: usize, keys: &[String], round: u8) {
     each(keys, |key| {
-        let answer = ask_surely(cluster, node, &format!("GET /v1/state/alice/{key}"), b"");
-        assert_eq!(answer.status, 200, "n{node}, {key}: {}", answer.text());
-        assert!(answer.body == bytes(key, round), "n{node} gave other bytes for {key}");
+        let response =
+            request_with_retries(cluster, node, &format!("GET /v1/state/alice/{key}"), b"");
+        assert_eq!(response.status, 200, "n{node}, {key}: {}", response.text());
+        assert!(response.body == bytes(key, round), "n{node} returned wrong bytes for {key}");
     });
 }
 
-fn spoil_some(cluster: &Processes, node: usize, random: &mut StdRng) {
+fn corrupt_files(cluster: &Processes, node: usize, random: &mut StdRng) {
     let state = cluster.dir().join(format!("n{node}/state"));
     let mut all = files(&state.join("values"), &|_| true);
     let logs = files(&state.join("log"), &|name| !name.contains("LOCK"));
@@ -87,19 +88,19 @@ fn spoil_some(cluster: &Processes, node: usize, random: &mut StdRng) {
         let Some(path) = (if log { &logs } else { &all }).choose(random) else { continue };
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
         let kind = if log { "log" } else { &name[..1] };
-        let how = format!("{kind} {}", spoil(path, random));
+        let how = format!("{kind} {}", corrupt_file(path, random));
         *done.entry(how).or_default() += 1;
     }
     println!("n{node}: {done:?}");
 }
 
 #[test]
-fn whatever_is_damaged_on_one_node_no_node_gives_other_bytes() {
+fn corruption_on_one_node_never_reaches_a_reader() {
     let rounds = setting("FAASM_DAMAGE").unwrap_or(1);
     let seed = seed("FAASM_DAMAGE_SEED");
     println!("replay: FAASM_DAMAGE={rounds} FAASM_SEED={seed}");
     let mut random = StdRng::seed_from_u64(seed);
-    // Checkpoints come often.
+    // Checkpoints are frequent.
     let cluster = Processes::with_options(3, "[state]\nlog_bytes = 1048576\n");
     let keys = keys();
     write(&cluster, 1, &keys, 0);
@@ -111,7 +112,7 @@ fn whatever_is_damaged_on_one_node_no_node_gives_other_bytes() {
         if !runs {
             cluster.kill(node);
         }
-        spoil_some(&cluster, node, &mut random);
+        corrupt_files(&cluster, node, &mut random);
         if runs {
             write(&cluster, 1 + usize::from(round) % 3, &keys, round);
         } else {
@@ -121,7 +122,7 @@ fn whatever_is_damaged_on_one_node_no_node_gives_other_bytes() {
         }
         (1..=3).for_each(|node| read(&cluster, node, &keys, round));
         wait_in_sync(&cluster);
-        // What is left of it is damage that nobody has read: another node is lost.
+        // Another node is lost while some corruption is still undetected.
         let other = node % 3 + 1;
         cluster.kill(other);
         read(&cluster, node, &keys, round);

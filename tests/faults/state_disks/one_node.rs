@@ -4,7 +4,7 @@ use super::*;
 
 fn kill(cluster: &Processes) {
     cluster.kill(1);
-    wait_for("the node is gone", PATIENCE, || cluster.ready(1).is_none().then_some(()));
+    wait_for("the node has exited", WAIT_TIMEOUT, || cluster.ready(1).is_none().then_some(()));
 }
 
 fn node_log(cluster: &Processes) -> String {
@@ -26,7 +26,10 @@ fn a_kill_is_not_reported_as_corruption_and_a_flipped_bit_is() {
     let logs = files(&cluster.dir().join("n1/state/log"), &|name| name.ends_with(".raftlog"));
     let newest = logs.iter().max().expect("the state has a log file");
     let bytes = std::fs::read(newest).expect("the log file is readable");
-    flip(newest, bytes.iter().rposition(|byte| *byte != 0).expect("it is not empty") as u64);
+    flip(
+        newest,
+        bytes.iter().rposition(|byte| *byte != 0).expect("the file should not be empty") as u64,
+    );
     for _ in 0..2 {
         assert!(!cluster.faasm(&["cluster", "up"]).status.success(), "the node should not start");
         let log = node_log(&cluster);
@@ -41,9 +44,9 @@ fn one_corrupt_value_does_not_destroy_the_other_values_of_its_shard() {
     let names = (0..).map(|number| format!("key{number}"));
     let keys: Vec<String> = names.filter(|key| shard(key).0 == 0).take(2).collect();
     let (corrupt, intact) = keys.split_at(1);
-    wait_for("the shard takes writes", PATIENCE, || {
+    wait_for("the shard takes writes", WAIT_TIMEOUT, || {
         let line = format!("PUT /v1/state/alice/{}", corrupt[0]);
-        (cluster.ask(1, &line, &bytes(&corrupt[0], 1)).status < 300).then_some(())
+        (cluster.request(1, &line, &bytes(&corrupt[0], 1)).status < 300).then_some(())
     });
     put(&cluster, 1, intact, 1);
     // A clean stop writes a checkpoint, so the log is not replayed over the flipped bit.
@@ -54,15 +57,15 @@ fn one_corrupt_value_does_not_destroy_the_other_values_of_its_shard() {
     flip(values.iter().find(is_first).expect("the value has a file"), 5_000);
 
     cluster.restart();
-    wait_for("the corruption is found", PATIENCE, || {
-        let answer = cluster.ask(1, &format!("GET /v1/state/alice/{}", corrupt[0]), b"");
-        assert!(answer.status >= 500, "status {}", answer.status);
+    wait_for("the corruption is found", WAIT_TIMEOUT, || {
+        let response = cluster.request(1, &format!("GET /v1/state/alice/{}", corrupt[0]), b"");
+        assert!(response.status >= 500, "status {}", response.status);
         node_log(&cluster).contains("cannot be used").then_some(())
     });
     assert!(cluster.faasm(&["cluster", "down"]).status.success());
     cluster.restart();
-    wait_for("the intact value is served", PATIENCE, || {
-        let answer = cluster.ask(1, &format!("GET /v1/state/alice/{}", intact[0]), b"");
-        (answer.body == bytes(&intact[0], 1)).then_some(())
+    wait_for("the intact value is served", WAIT_TIMEOUT, || {
+        let response = cluster.request(1, &format!("GET /v1/state/alice/{}", intact[0]), b"");
+        (response.body == bytes(&intact[0], 1)).then_some(())
     });
 }

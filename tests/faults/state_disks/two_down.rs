@@ -18,7 +18,7 @@ fn shards_that_lose_two_replicas_take_writes_without_waiting_for_the_nodes() {
     // The nodes are never given up within this test, so only the lost quorum can move a replica.
     let cluster = Processes::with_options(5, "[consensus]\nreplace_after = \"1h\"\n");
     let balanced = || is_balanced(&shards(&cluster, 1)).then_some(());
-    wait_for("the shards are balanced", 3 * PATIENCE, balanced);
+    wait_for("the shards are balanced", 3 * WAIT_TIMEOUT, balanced);
     let keys = keys();
     put(&cluster, 1, &keys, 1);
 
@@ -27,19 +27,19 @@ fn shards_that_lose_two_replicas_take_writes_without_waiting_for_the_nodes() {
     victims.iter().for_each(|node| cluster.kill(*node));
     let killed = Instant::now();
     each(&keys, |key| {
-        let answer = wait_for("the shard is served again", PATIENCE, || {
-            let answer = cluster.ask(1, &format!("GET /v1/state/alice/{key}"), b"");
-            (answer.status == 200).then_some(answer)
+        let response = wait_for("the shard is served again", WAIT_TIMEOUT, || {
+            let response = cluster.request(1, &format!("GET /v1/state/alice/{key}"), b"");
+            (response.status == 200).then_some(response)
         });
-        assert!(answer.body == bytes(key, 1), "{key} has changed");
+        assert!(response.body == bytes(key, 1), "{key} has changed");
         put(&cluster, 1, &[key.to_owned()], 2);
     });
     println!("all shards took a write {:.2?} after the kills", killed.elapsed());
 
     cluster.restart();
     check(&cluster, victims[0], &keys, 2);
-    wait_for("the shards are balanced again", 3 * PATIENCE, balanced);
-    wait_for("the nodes have deleted the replicas that moved", PATIENCE, || {
+    wait_for("the shards are balanced again", 3 * WAIT_TIMEOUT, balanced);
+    wait_for("the nodes have deleted the replicas that moved", WAIT_TIMEOUT, || {
         let shards = shards(&cluster, 1);
         let is_stale = |node: &usize, (id, shard): (usize, &serde_json::Value)| {
             let dir = cluster.dir().join(format!("n{node}/state/values/{id}"));

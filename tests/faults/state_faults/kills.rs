@@ -1,28 +1,29 @@
-//! Many callers append to a few keys while nodes are killed: one, two, all, also while they start.
-//! FAASM_KILLS is how many rounds there are, FAASM_SEED which ones, FAASM_CALLERS how many callers
-//! append on each node.
+//! Many callers append to a few keys while one, two or all nodes are killed, also during startup.
+//! `FAASM_KILLS` sets the number of rounds, `FAASM_SEED` their seed, and `FAASM_CALLERS` the
+//! callers per node.
 
 use std::collections::{BTreeMap, HashMap};
 use std::process::Stdio;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
+use faasm_harness::{seed, setting};
+use faasm_testkit::processes::Processes;
+use faasm_testkit::wait::{StopOnDrop, WAIT_TIMEOUT, wait_for};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use rustix::process::Signal;
 
 use super::{ELEMENT, cluster, number, ready, run};
-use crate::common::harness::{seed, setting};
-use crate::common::processes::{PATIENCE, Processes, wait_for};
 
 const NODES: usize = 3;
 /// Keys that are appended to; each caller has one.
 const KEYS: usize = 3;
-/// Appends of one call.
+/// Appends per call.
 const BURST: u64 = 100;
 
-/// An element: by whom, and the how many-th of theirs.
+/// An element, identified by its caller and a sequence number.
 type Element = (usize, u64);
 
 fn parse(bytes: &[u8]) -> Option<Element> {
@@ -34,9 +35,9 @@ fn parse(bytes: &[u8]) -> Option<Element> {
 /// What is known of one key.
 #[derive(Default)]
 struct List {
-    /// Acknowledged, of each caller, in order.
+    /// The acknowledged elements of each caller, in order.
     acknowledged: BTreeMap<usize, Vec<u64>>,
-    /// As it was read last.
+    /// The result of the last read.
     read: Vec<u8>,
 }
 
@@ -58,15 +59,15 @@ impl Loop {
             let (name, from) = (format!("c{caller}"), turn.to_string());
             let burst = BURST.to_string();
             let args = ["burst", &key, &name, &from, &burst];
-            let done = run(&self.cluster, node, node, &args).map_or(0, |said| number(&said));
+            let done = run(&self.cluster, node, node, &args).map_or(0, |message| number(&message));
             let mut list = self.lists[caller % KEYS].lock();
             list.acknowledged.entry(caller).or_default().extend(turn..turn + done);
-            // What was not acknowledged is in doubt: its name is not used again.
+            // An unacknowledged append is indeterminate, so its name is not reused.
             turn += BURST;
         }
     }
 
-    /// Kills these, and starts them again; perhaps kills them while they start.
+    /// Kills and restarts these nodes, and sometimes kills them again during startup.
     fn kill(&self, nodes: &[usize], random: &mut StdRng) {
         for node in nodes {
             self.cluster.kill(*node);
@@ -77,19 +78,19 @@ impl Loop {
             let mut up = self.cluster.command(&["cluster", "up"]);
             let up = up.stdout(Stdio::null()).stderr(Stdio::null()).spawn();
             pause(random, 100..1_500);
-            // Some may not have begun, or begin just now; all are started below.
+            // Some may not have started yet. All are started below.
             nodes.iter().for_each(|node| self.kill_if_up(*node));
-            let _ = up.expect("faasm starts").wait();
+            let _ = up.expect("faasm should start").wait();
         }
-        // One that was killed while it started may not have noted its process yet: such a node lives,
-        // and a second one in its place cannot.
-        wait_for("all nodes run", PATIENCE, || {
+        // A starting node may not have written its pid file yet. It then survives, and keeps a
+        // second process from starting.
+        wait_for("all nodes run", WAIT_TIMEOUT, || {
             let up = self.cluster.faasm(&["cluster", "up"]);
             up.status.success().then_some(())
         });
     }
 
-    /// Kills a node if it runs: the number in its pid file may be nobody's, or another's.
+    /// Kills a node if it is running. Its pid file may be stale.
     fn kill_if_up(&self, node: usize) {
         let pid = self.cluster.pid(node);
         let path = format!("/proc/{}/cmdline", pid.as_raw_nonzero());
@@ -99,8 +100,8 @@ impl Loop {
         }
     }
 
-    /// Reads all keys: what was acknowledged before is there once, in order, and what was read
-    /// before is still where it was.
+    /// Checks that every acknowledged element appears once and in order, and that earlier reads are
+    /// still a prefix.
     fn verify(&self, round: u64) -> usize {
         (0..KEYS).map(|list| self.verify_list(list, round)).sum()
     }
@@ -108,10 +109,10 @@ impl Loop {
     fn verify_list(&self, list: usize, round: u64) -> usize {
         let acknowledged = self.lists[list].lock().acknowledged.clone();
         let line = format!("GET /v1/state/alice/{}", key(list));
-        let read = wait_for("a value is read", PATIENCE, || {
-            let answer = self.cluster.try_ask(1 + round as usize % NODES, &line, b"").ok()?;
-            let none = answer.status == 404 && acknowledged.is_empty();
-            if none { Some(Vec::new()) } else { (answer.status == 200).then_some(answer.body) }
+        let read = wait_for("a value is read", WAIT_TIMEOUT, || {
+            let response = self.cluster.try_request(1 + round as usize % NODES, &line, b"").ok()?;
+            let none = response.status == 404 && acknowledged.is_empty();
+            if none { Some(Vec::new()) } else { (response.status == 200).then_some(response.body) }
         });
         let elements: Vec<Element> = read
             .chunks(ELEMENT)
@@ -121,14 +122,14 @@ impl Loop {
         let mut places: HashMap<Element, usize> = HashMap::with_capacity(elements.len());
         for (place, element) in elements.iter().enumerate() {
             let before = places.insert(*element, place);
-            assert_eq!(before, None, "round {round}: {element:?} is doubled, again at {place}");
+            assert_eq!(before, None, "round {round}: {element:?} is duplicated at {place}");
         }
         for (caller, turns) in &acknowledged {
             let found = turns.iter().map(|turn| (turn, places.get(&(*caller, *turn))));
             let lost: Vec<_> = found.clone().filter(|(_, place)| place.is_none()).collect();
             assert!(lost.is_empty(), "round {round}, {}: c{caller} lost {lost:?}", key(list));
             let sorted = found.is_sorted_by_key(|(_, place)| place);
-            assert!(sorted, "round {round}: those of c{caller} are out of order");
+            assert!(sorted, "round {round}: the elements of c{caller} are out of order");
         }
         let mut known = self.lists[list].lock();
         assert!(read.starts_with(&known.read), "round {round}: {} changed", key(list));
@@ -141,7 +142,7 @@ fn pause(random: &mut StdRng, ms: std::ops::Range<u64>) {
     std::thread::sleep(Duration::from_millis(random.random_range(ms)));
 }
 
-/// Who is killed in a round.
+/// The nodes to kill in a round.
 fn victims(round: u64, random: &mut StdRng) -> Vec<usize> {
     let mut nodes: Vec<usize> = (1..=NODES).collect();
     rand::seq::SliceRandom::shuffle(&mut nodes[..], random);
@@ -151,7 +152,7 @@ fn victims(round: u64, random: &mut StdRng) -> Vec<usize> {
 }
 
 #[test]
-fn appends_outlast_kills_of_one_node_of_two_and_of_all() {
+fn appends_survive_kills_of_one_two_and_all_nodes() {
     let (rounds, callers) =
         (setting("FAASM_KILLS").unwrap_or(3), setting("FAASM_CALLERS").unwrap_or(2) as usize);
     let seed = seed("FAASM_KILLS_SEED");
@@ -160,14 +161,7 @@ fn appends_outlast_kills_of_one_node_of_two_and_of_all() {
     let mut random = StdRng::seed_from_u64(seed);
     std::thread::scope(|scope| {
         let of = &of;
-        /// Ends the callers, also when something is wrong.
-        struct Stop<'a>(&'a AtomicBool);
-        impl Drop for Stop<'_> {
-            fn drop(&mut self) {
-                self.0.store(true, Ordering::SeqCst);
-            }
-        }
-        let _stop = Stop(&of.stop);
+        let _stop = StopOnDrop(&of.stop);
         for caller in 0..NODES * callers {
             scope.spawn(move || of.append(caller, 1 + caller / callers));
         }

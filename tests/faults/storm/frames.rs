@@ -1,5 +1,5 @@
-//! What a peer with a certificate sends: frames that are whole and say nonsense, frames with
-//! changed bytes, streams without end, and connections that begin and end.
+//! Input from an authenticated peer: well-formed but meaningless frames, mutated frames, endless
+//! streams and connection churn.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,11 +17,11 @@ use faasm::wire::consensus::{
 };
 use faasm::wire::load::{LoadReport, NodeLoad};
 use faasm::wire::{WireEncode, encode};
+use faasm_testkit::processes::Processes;
+use faasm_testkit::raw_peer::{Credentials, RawPeer, close_reason};
 use quinn::Connection;
 use rand::Rng;
 
-use crate::common::intruder::{Intruder, Shows, last_words};
-use crate::common::processes::Processes;
 use crate::mutate::Mutator;
 use crate::{corpus, raft};
 
@@ -29,17 +29,17 @@ const CONSENSUS: u8 = 1;
 const CALLS: u8 = 2;
 const BLOBS: u8 = 3;
 const LOAD: u8 = 4;
-/// Frames with changed bytes, of all: each ends a connection, and connections cost time.
+/// The share of mutated frames. It is small because each one closes a connection.
 const BROKEN_PART: usize = 80;
-/// Frames on a connection before another takes its place.
+/// The frames per connection.
 const LONG: usize = 5_000;
-/// Longest wait for the end of a connection that has to end.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// The time limit for the node to close a connection.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long a connection that may go on is listened to.
+/// How long to watch a connection that may stay open.
 const PAUSE: Duration = Duration::from_millis(25);
 
-/// What was sent and what came of it.
+/// Statistics of the inputs and their results.
 #[derive(Default)]
 struct Count {
     whole: usize,
@@ -54,11 +54,11 @@ pub fn send(cluster: &Processes, count: usize, seed: u64) {
     let term = cluster.metric(2, "faasm_consensus_term", "").unwrap_or(1.0) as u64;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let tally = runtime.expect("a runtime").block_on(async {
-        let intruder = Intruder::new(cluster, Shows::Certificate);
+        let raw_peer = RawPeer::new(cluster, Credentials::Certificate);
         let mut storm = Storm {
             mutator: Mutator::new(seed, corpus::log_entries(), 1024),
             broken: Mutator::new(seed, corpus::frames(), 64 << 10),
-            intruder,
+            raw_peer,
             term,
             tally: Count::default(),
         };
@@ -77,7 +77,7 @@ pub fn send(cluster: &Processes, count: usize, seed: u64) {
 struct Storm {
     mutator: Mutator,
     broken: Mutator,
-    intruder: Intruder,
+    raw_peer: RawPeer,
     term: u64,
     tally: Count,
 }
@@ -88,14 +88,14 @@ impl Storm {
             self.whole(LONG.min(count)).await;
             for _ in 0..LONG.min(count) / BROKEN_PART / 4 {
                 self.broken().await;
-                self.strange().await;
+                self.invalid_streams().await;
                 self.hello().await;
             }
         }
     }
 
     async fn enter(&mut self) -> Option<(Connection, Connection)> {
-        let conn = self.intruder.enter().await;
+        let conn = self.raw_peer.enter().await;
         self.tally.connections += 1;
         if conn.is_none() {
             self.ended("the hello failed".to_owned());
@@ -110,7 +110,7 @@ impl Storm {
         }
     }
 
-    /// Frames that are what they should be, with content that makes no sense.
+    /// Sends well-formed frames with meaningless content.
     async fn whole(&mut self, count: usize) {
         let Some((conn, data)) = self.enter().await else { return };
         let readers = [&conn, &data].map(|conn| tokio::spawn(read_all(conn.clone())));
@@ -139,15 +139,15 @@ impl Storm {
         for (_, stream) in &mut streams {
             let _ = stream.finish();
         }
-        // All of it is to be read, and nothing of it may end the connection.
+        // The node must read all of them without closing the connection.
         let read = async {
             for (_, stream) in &streams {
                 let _ = stream.stopped().await;
             }
         };
-        let _ = tokio::time::timeout(PATIENCE * 10, read).await;
-        let why = last_words(&conn, Duration::ZERO).await;
-        assert!(why.is_none(), "frames that are whole ended the connection: {why:?}");
+        let _ = tokio::time::timeout(CLOSE_TIMEOUT * 10, read).await;
+        let why = close_reason(&conn, Duration::ZERO).await;
+        assert!(why.is_none(), "well-formed frames closed the connection: {why:?}");
         readers.iter().for_each(|reader| reader.abort());
         conn.close(0_u32.into(), b"");
     }
@@ -193,7 +193,7 @@ impl Storm {
             1 => ConsensusMessage::Renewed { session, number },
             2 => {
                 let mut proposals = corpus::proposals();
-                // Of another node: those of one's own are carried out.
+                // They name another node, because the peer's own would be executed.
                 proposals.iter_mut().for_each(|p| p.id.number = number);
                 ConsensusMessage::Propose(proposals)
             }
@@ -205,8 +205,8 @@ impl Storm {
                 let reads = format!("{:?}", message.get_msg_type()).contains("ReadIndex");
                 let leads = ["Append", "Heartbeat", "Snapshot"]
                     .contains(&&format!("{:?}", message.get_msg_type())[3..]);
-                // One that claims later terms for long is believed in the end: that is a test of
-                // its own.
+                // Persistent claims of a later term eventually succeed. A separate test covers
+                // them.
                 message.term = match leads {
                     true => self.term.saturating_sub(1).max(1),
                     false => message.term.clamp(1, self.term.max(1)),
@@ -230,7 +230,7 @@ impl Storm {
         CallId(u128::from(self.mutator.number(5)))
     }
 
-    fn room(&mut self) -> CapacityReport {
+    fn capacity(&mut self) -> CapacityReport {
         let mut number = || u32::try_from(self.mutator.number(1)).unwrap_or(u32::MAX);
         let (free_slots, free_places) = (number(), number());
         CapacityReport {
@@ -243,11 +243,11 @@ impl Storm {
 
     fn load(&mut self) -> NodeLoad {
         let cpu_percent = self.mutator.rng().random();
-        // A node that takes nothing: else honest calls are sent to it.
+        // The peer reports no capacity, so that legitimate calls are not placed on it.
         let accepting = false;
         NodeLoad {
             seq: self.mutator.number(1),
-            capacity: self.room(),
+            capacity: self.capacity(),
             cpu_percent,
             accepting,
             ..NodeLoad::default()
@@ -269,7 +269,7 @@ impl Storm {
 
     fn call(&mut self) -> (Vec<u8>, Vec<u8>) {
         let (call, attempt) = (self.call_id(), Attempt(self.mutator.rng().random_range(0..3)));
-        let room = self.room();
+        let capacity = self.capacity();
         let message = match self.mutator.rng().random_range(0..64) {
             0 => {
                 let mut start = corpus::start(0);
@@ -288,14 +288,14 @@ impl Storm {
                 start.may_queue = self.mutator.rng().random();
                 CallMessage::Start(start)
             }
-            1..12 => CallMessage::Accepted(call, attempt, room),
+            1..12 => CallMessage::Accepted(call, attempt, capacity),
             12..24 => {
                 let error = CallError::new(Errno::Full, "no");
-                CallMessage::Rejected(call, attempt, error, room)
+                CallMessage::Rejected(call, attempt, error, capacity)
             }
             24..36 => {
                 let mut done = corpus::done(0);
-                (done.call, done.attempt, done.capacity) = (call, attempt, room);
+                (done.call, done.attempt, done.capacity) = (call, attempt, capacity);
                 done.clock = self.mutator.number(1);
                 done.times.ended_us = self.mutator.number(1);
                 CallMessage::Done(done)
@@ -322,7 +322,7 @@ impl Storm {
         record
     }
 
-    /// A stream with changed bytes, on a connection of its own.
+    /// Sends a mutated stream on a new connection.
     async fn broken(&mut self) {
         let Some((conn, data)) = self.enter().await else { return };
         let input = self.broken.input();
@@ -333,13 +333,13 @@ impl Storm {
         let _ = stream.write_all(&[&[service], frames.get(1..).unwrap_or_default()].concat()).await;
         self.tally.broken += 1;
         let _ = stream.finish();
-        let end = last_words(&conn, PAUSE).await;
+        let end = close_reason(&conn, PAUSE).await;
         self.ended(end.unwrap_or_else(|| "(taken)".to_owned()));
         conn.close(0_u32.into(), b"");
     }
 
-    /// Streams that are never finished, heads that never come, lengths that cannot be.
-    async fn strange(&mut self) {
+    /// Sends unfinished streams, missing headers and impossible lengths.
+    async fn invalid_streams(&mut self) {
         let Some((conn, data)) = self.enter().await else { return };
         let mut open = Vec::new();
         for _ in 0..40 {
@@ -359,18 +359,18 @@ impl Storm {
         if self.mutator.rng().random() {
             self.tally.others += usize::from(conn.send_datagram(datagram.into()).is_ok());
         }
-        let end = last_words(&conn, PAUSE).await;
+        let end = close_reason(&conn, PAUSE).await;
         self.ended(end.unwrap_or_else(|| "(left open)".to_owned()));
         conn.close(0_u32.into(), b"");
     }
 
-    /// Hellos that lie or are none.
+    /// Sends false or malformed hellos.
     async fn hello(&mut self) {
         self.tally.connections += 1;
         self.tally.others += 1;
-        let Ok(conn) = self.intruder.dial().await else { return };
+        let Ok(conn) = self.raw_peer.dial().await else { return };
         let Ok((mut send, _recv)) = conn.open_bi().await else { return };
-        let mut hello = self.intruder.hello();
+        let mut hello = self.raw_peer.hello();
         match self.mutator.rng().random_range(0..6) {
             0 => hello.node = NodeId(self.mutator.number(3)),
             1 => hello.cluster.0 ^= 1,
@@ -385,13 +385,13 @@ impl Storm {
             hello[at] ^= 1 << self.mutator.rng().random_range(0..8);
         }
         let _ = send.write_all(&hello).await;
-        let end = last_words(&conn, PAUSE).await;
+        let end = close_reason(&conn, PAUSE).await;
         self.ended(end.unwrap_or_else(|| "(no word on a hello)".to_owned()));
         conn.close(0_u32.into(), b"");
     }
 }
 
-/// Reads what the victim answers, and lets it go.
+/// Reads and discards the node's responses.
 async fn read_all(conn: Connection) {
     while let Ok(mut stream) = conn.accept_uni().await {
         tokio::spawn(

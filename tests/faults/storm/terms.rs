@@ -1,4 +1,4 @@
-//! What a peer with a certificate claims of newer terms of Raft, to depose the leader.
+//! An authenticated peer claims newer Raft terms to depose the leader.
 
 use std::time::{Duration, Instant};
 
@@ -7,25 +7,25 @@ use faasm::consensus::fuzzing as consensus;
 use faasm::net::fuzzing as net;
 use faasm::wire::consensus::{ConsensusMessage, RaftFragmentHeader};
 use faasm::wire::encode;
+use faasm_testkit::processes::Processes;
+use faasm_testkit::raw_peer::{Credentials, RawPeer};
 
-use crate::common::intruder::{Intruder, Shows};
-use crate::common::processes::Processes;
 use crate::raft;
 
 /// Pause between two claims.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Claims newer terms at node 2 for so long, in every message that makes Raft believe one. How many
-/// were sent.
+/// Sends node 2 every kind of message that can raise its term, for this long. Returns the number of
+/// messages.
 pub fn claim(cluster: &Processes, length: Duration) -> usize {
     let term = cluster.metric(2, "faasm_consensus_term", "").expect("a term") as u64;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.expect("a runtime").block_on(async {
-        let intruder = Intruder::new(cluster, Shows::Certificate);
+        let raw_peer = RawPeer::new(cluster, Credentials::Certificate);
         let over = Instant::now() + length;
         let mut sent = 0;
         while Instant::now() < over {
-            let Some((conn, _data)) = intruder.enter().await else { continue };
+            let Some((conn, _data)) = raw_peer.enter().await else { continue };
             let Ok(mut stream) = conn.open_uni().await else { continue };
             if stream.write_all(&[1]).await.is_err() {
                 continue;
@@ -53,7 +53,7 @@ fn frame(number: usize, term: u64) -> Vec<u8> {
     (message.from, message.to, message.commit) = (1, 2, 1);
     message.reject = kind == MessageType::MsgRequestPreVoteResponse;
     if kind == MessageType::MsgRequestVote {
-        // With the word that the leader asked for it.
+        // Marked as a leadership transfer.
         message.context = b"CampaignTransfer".as_slice().into();
     }
     let part = ConsensusMessage::Raft(RaftFragmentHeader {

@@ -1,30 +1,30 @@
 //! Collectives.
 
-use crate::ranks::Ranks;
+use faasm_testkit::ranks::Ranks;
 
-/// Few, a power of two, and not one.
+/// Small sizes, a power of two, and a size that is not one.
 const SIZES: [u32; 6] = [1, 2, 3, 5, 8, 17];
 
 #[test]
-fn elements_move_in_all_forms() {
+fn data_movement_collectives_work_in_all_forms() {
     let node = Ranks::new();
     SIZES.iter().for_each(|ranks| node.passes("mpi/coll_moves", *ranks));
 }
 
 #[test]
-fn elements_are_combined_in_all_forms() {
+fn reductions_work_in_all_forms() {
     let node = Ranks::new();
     SIZES.iter().for_each(|ranks| node.passes("mpi/coll_reduce", *ranks));
 }
 
 #[test]
-fn operations_of_the_program_combine_in_the_order_of_ranks() {
+fn user_defined_operations_are_applied_in_rank_order() {
     let node = Ranks::new();
     SIZES.iter().for_each(|ranks| node.passes("mpi/coll_user", *ranks));
 }
 
 #[test]
-fn collectives_are_under_way_and_start_again() {
+fn nonblocking_and_persistent_collectives_work() {
     let node = Ranks::new();
     SIZES.iter().for_each(|ranks| node.passes("mpi/coll_later", *ranks));
 }
@@ -36,42 +36,42 @@ fn errors_are_found_before_anything_is_sent() {
 }
 
 #[test]
-fn derived_types_are_moved_and_combined() {
+fn collectives_support_derived_datatypes() {
     let node = Ranks::new();
     [1, 2, 5, 8].iter().for_each(|ranks| node.passes("mpi/coll_types", *ranks));
 }
 
 #[test]
-fn two_groups_do_it_with_each_other() {
+fn intercommunicator_collectives_work() {
     let node = Ranks::new();
     [2, 3, 8, 17].iter().for_each(|ranks| node.passes("mpi/coll_inter", *ranks));
 }
 
 #[test]
-fn neighbours_do_it_with_each_other() {
+fn neighbourhood_collectives_work() {
     let node = Ranks::new();
     SIZES.iter().for_each(|ranks| node.passes("mpi/coll_neighbour", *ranks));
 }
 
 #[test]
-fn operations_take_the_types_that_the_standard_says() {
+fn operations_accept_the_datatypes_that_the_standard_lists() {
     let node = Ranks::new();
     [1, 3].iter().for_each(|ranks| node.passes("mpi/coll_ops", *ranks));
-    Ranks::apart().passes("mpi/coll_ops", 3);
+    Ranks::without_shared_memory().passes("mpi/coll_ops", 3);
 }
 
 #[test]
-fn every_word_is_moved_and_no_other() {
+fn collectives_write_exactly_their_buffers() {
     let node = Ranks::new();
     [1, 2, 3].iter().for_each(|ranks| node.passes("mpi/coll_every", *ranks));
-    Ranks::apart().passes("mpi/coll_every", 4);
+    Ranks::without_shared_memory().passes("mpi/coll_every", 4);
 }
 
 #[test]
-fn many_are_under_way_at_once_and_a_wrong_length_harms_one() {
+fn a_wrong_length_affects_only_one_of_many_concurrent_collectives() {
     let node = Ranks::new();
     [1, 2, 3, 8].iter().for_each(|ranks| node.passes("mpi/coll_storm", *ranks));
-    let node = Ranks::apart();
+    let node = Ranks::without_shared_memory();
     [2, 4, 7].iter().for_each(|ranks| node.passes("mpi/coll_storm", *ranks));
 }
 
@@ -90,8 +90,8 @@ fn a_revocation_or_an_exit_interrupts_small_collectives() {
 }
 
 #[test]
-fn messages_do_what_memory_does() {
-    let node = Ranks::apart();
+fn collectives_over_messages_match_those_over_shared_memory() {
+    let node = Ranks::without_shared_memory();
     let programs = ["moves", "reduce", "user", "later", "errors", "types", "neighbour"];
     for program in programs.map(|program| format!("mpi/coll_{program}")) {
         [2, 3, 8, 11].iter().for_each(|ranks| node.passes(&program, *ranks));
@@ -99,7 +99,7 @@ fn messages_do_what_memory_does() {
 }
 
 #[test]
-fn a_rank_that_ended_is_not_waited_for() {
+fn collectives_do_not_wait_for_an_exited_rank() {
     let outcomes = Ranks::new().run("mpi/coll_failure", 4, &[]);
     for outcome in &outcomes[..3] {
         assert_eq!(outcome.result, Ok(0), "{}", String::from_utf8_lossy(&outcome.log));

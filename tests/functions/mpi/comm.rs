@@ -1,17 +1,17 @@
 //! Groups, communicators, attributes.
 
-use crate::ranks::Ranks;
+use faasm_testkit::ranks::Ranks;
 
 const SIZES: [u32; 5] = [1, 2, 3, 8, 17];
 
 #[test]
-fn groups_are_made_compared_and_translated() {
+fn groups_are_created_compared_and_translated() {
     let node = Ranks::new();
     SIZES.into_iter().for_each(|ranks| node.passes("mpi/comm_groups", ranks));
 }
 
 #[test]
-fn communicators_are_made_in_every_way_within_a_group() {
+fn all_intracommunicator_constructors_work() {
     let node = Ranks::new();
     SIZES.into_iter().for_each(|ranks| node.passes("mpi/comm_make", ranks));
 }
@@ -23,13 +23,13 @@ fn two_groups_have_an_intercommunicator() {
 }
 
 #[test]
-fn attributes_are_copied_and_deleted_by_the_programs_functions() {
+fn attribute_callbacks_copy_and_delete() {
     let node = Ranks::new();
     [1, 3, 8].into_iter().for_each(|ranks| node.passes("mpi/comm_attributes", ranks));
 }
 
 #[test]
-fn attributes_of_the_own_communicator_are_deleted_when_mpi_ends() {
+fn finalize_deletes_the_attributes_of_comm_self() {
     let node = Ranks::new();
     let outcomes = node.run("mpi/comm_attributes", 2, &[]);
     for outcome in outcomes {
@@ -38,19 +38,19 @@ fn attributes_of_the_own_communicator_are_deleted_when_mpi_ends() {
 }
 
 #[test]
-fn copies_are_complete_later_and_take_over_what_they_should() {
+fn nonblocking_duplicates_inherit_the_right_properties() {
     let node = Ranks::new();
     [1, 2, 3, 8, 17].into_iter().for_each(|ranks| node.passes("mpi/comm_later", ranks));
 }
 
 #[test]
-fn wrong_arguments_and_refusing_callbacks_end_calls_with_their_codes() {
+fn invalid_arguments_and_failing_callbacks_return_their_error_codes() {
     let node = Ranks::new();
     [1, 2, 3, 8].into_iter().for_each(|ranks| node.passes("mpi/comm_errors", ranks));
 }
 
 #[test]
-fn functions_of_attributes_call_mpi_which_calls_others() {
+fn attribute_callbacks_can_reenter_mpi() {
     let node = Ranks::new();
     for ranks in [1, 2, 4] {
         for outcome in node.run("mpi/comm_callbacks", ranks, &[]) {
@@ -61,7 +61,7 @@ fn functions_of_attributes_call_mpi_which_calls_others() {
 }
 
 #[test]
-fn communicators_are_made_and_freed_without_end() {
+fn communicators_can_be_created_and_freed_indefinitely() {
     passes_both("mpi/comm_many", &[1, 2, 3, 4, 8]);
 }
 
@@ -71,18 +71,18 @@ fn messages_and_children_of_intercommunicators() {
 }
 
 #[test]
-fn what_the_standard_says_of_odd_cases_is_so() {
+fn edge_cases_follow_the_standard() {
     passes_both("mpi/comm_edges", &[1, 2, 3, 5, 8]);
 }
 
 #[test]
-fn groups_that_overlap_meet_under_one_tag() {
+fn overlapping_groups_can_use_the_same_tag() {
     passes_both("mpi/comm_overlap", &[1, 2, 3, 4, 8]);
 }
 
-/// With ranks whose collectives are done in memory, and by messages.
+/// Runs a program with collectives over shared memory and over messages.
 fn passes_both(program: &str, ranks: &[u32]) {
-    for node in [Ranks::new(), Ranks::apart()] {
+    for node in [Ranks::new(), Ranks::without_shared_memory()] {
         ranks.iter().for_each(|ranks| node.passes(program, *ranks));
     }
 }

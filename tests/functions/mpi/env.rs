@@ -1,6 +1,7 @@
-//! Environment: errors and their handlers, hints, sessions, what ends a job.
+//! The MPI environment: errors and their handlers, info objects, sessions and aborts.
 
-use crate::ranks::Ranks;
+use faasm_testkit::ranks::Ranks;
+
 use crate::toolchain::has_exceptions;
 
 #[test]
@@ -14,7 +15,7 @@ fn hints_names_and_sessions() {
 }
 
 #[test]
-fn an_error_that_nobody_handles_ends_the_program_and_says_which() {
+fn an_unhandled_error_aborts_the_program_and_is_named() {
     let node = Ranks::new();
     for (how, code, says) in [
         ("abort", 42, "rank 0 called MPI_Abort with 42"),
@@ -30,23 +31,23 @@ fn an_error_that_nobody_handles_ends_the_program_and_says_which() {
     assert_eq!(node.run("mpi/env_fatal", 1, &[]).remove(0).result, Ok(0));
 }
 
-/// What programs for workstations use beside MPI: signals, processes and threads that are refused,
-/// memory, times, names, setjmp; and their own `MPI_Barrier` around ours.
+/// The POSIX features that MPI programs use: signals, unsupported processes and threads, memory,
+/// times, names and setjmp. The program also wraps `MPI_Barrier`.
 #[test]
-fn programs_find_what_they_know_of_a_workstation() {
+fn common_posix_features_are_available() {
     if has_exceptions() {
         Ranks::new().passes("mpi/port", 3);
     }
 }
 
 #[test]
-fn names_of_posix_do_what_they_can_or_say_why_not() {
+fn posix_functions_work_or_report_why_not() {
     Ranks::new().passes("mpi/port_names", 2);
 }
 
-/// Mappings of files, signals that are blocked, paths and time zones.
+/// File mappings, blocked signals, paths and time zones.
 #[test]
-fn programs_find_more_of_what_they_know() {
+fn file_mappings_signal_masks_and_time_zones_are_available() {
     let node = Ranks::new();
     for program in ["mpi/port_mapping", "mpi/port_signals", "mpi/port_places"] {
         node.passes(program, 2);
@@ -58,15 +59,15 @@ fn programs_find_more_of_what_they_know() {
     assert_eq!(node.run("mpi/port_signals", 1, &["term"]).remove(0).result, Ok(128 + 15));
 }
 
-/// Parts of it go back to the node, and past the limit there is none.
+/// Unmapped parts are returned to the node, and mapping fails beyond the limit.
 #[test]
-fn programs_map_memory_over_and_give_it_back_in_parts() {
+fn memory_can_be_remapped_and_partially_unmapped() {
     Ranks::new().passes("mpi/port_memory", 1);
 }
 
-/// The linker would have their calls trap where a type was guessed wrongly.
+/// The linker would otherwise turn calls with a wrongly inferred signature into traps.
 #[test]
-fn programs_without_headers_call_what_they_mean() {
+fn implicitly_declared_functions_are_called_correctly() {
     Ranks::new().passes("mpi/port_old", 2);
 }
 
@@ -83,16 +84,16 @@ fn exceptions_are_caught_and_one_that_is_not_is_named() {
     assert!(log.contains("'Failure'") && log.contains("nobody catches this"), "{log}");
 }
 
-/// Mutexes, futures and the like are there for one thread; making another fails as C++ has it.
+/// Mutexes and futures work in one thread. Starting another fails as C++ specifies.
 #[test]
-fn programs_with_threads_find_one() {
+fn thread_primitives_work_in_a_single_thread() {
     if has_exceptions() {
         Ranks::new().passes("mpi/port_threads", 2);
     }
 }
 
 #[test]
-fn ranks_go_on_without_one_that_failed() {
+fn ranks_continue_after_one_fails() {
     let node = Ranks::new();
     for ranks in [2, 3, 7] {
         node.passes("mpi/env_failures", ranks);
@@ -100,13 +101,13 @@ fn ranks_go_on_without_one_that_failed() {
 }
 
 #[test]
-fn handlers_live_as_long_as_something_has_them_and_may_make_errors_themselves() {
+fn error_handlers_are_reference_counted_and_may_raise_errors() {
     let node = Ranks::new();
     [1, 3].into_iter().for_each(|ranks| node.passes("mpi/env_handlers", ranks));
 }
 
 #[test]
-fn hints_are_kept_as_they_were_given_at_any_time() {
+fn info_objects_preserve_their_values_at_any_time() {
     Ranks::new().passes("mpi/env_hints", 2);
 }
 
@@ -117,7 +118,7 @@ fn sessions_need_no_init_and_have_buffers_and_handlers_of_their_own() {
 }
 
 #[test]
-fn what_may_be_called_when_and_memory_as_aligned_as_is_asked_for() {
+fn calls_are_allowed_in_the_right_phases_and_allocations_are_aligned() {
     let node = Ranks::new();
     [1, 3].into_iter().for_each(|ranks| node.passes("mpi/env_state", ranks));
 }

@@ -11,11 +11,10 @@ use faasm::mpi::engine::{
     Envelope, MatchPattern, RankEndpoint, RankRequest, ReceiveTarget, SendCompletion, SendPayload,
 };
 use faasm::wire::mpi::{RankAssignment, WorldId};
+use faasm_testkit::mpi_nodes::{MpiNode, connect_nodes};
+use faasm_testkit::ranks::Ranks;
+use faasm_testkit::reordering;
 use tokio::time::{Duration, timeout};
-
-use crate::linked::{Linked, linked};
-use crate::ranks::Ranks;
-use crate::reordering;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -31,7 +30,7 @@ fn ranks_may_exit_as_soon_as_their_own_calls_are_complete() {
 }
 
 /// Starts a job with one rank on each node.
-fn start_job<const N: usize>(nodes: &[Linked]) -> [Arc<RankEndpoint>; N] {
+fn start_job<const N: usize>(nodes: &[MpiNode]) -> [Arc<RankEndpoint>; N] {
     let (job, ids) = (CallId::random(), nodes.iter().map(|node| node.id));
     std::array::from_fn(|rank| {
         let assignment = RankAssignment::new(job, 1, rank as u32, ids.clone().collect());
@@ -74,7 +73,7 @@ impl Wake for ExitOnWake {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_acknowledgement_precedes_the_exit_of_the_receiver() {
-    let nodes = linked(2, reordering::settings(100)).await;
+    let nodes = connect_nodes(2, reordering::settings(100)).await;
     for (bytes, capacity) in [(0, 0), (8, 8), (100_000, 0), (100_000, 100_000)] {
         let [sender, endpoint] = start_job(&nodes);
         let received = receive(&endpoint, 0, capacity);
@@ -85,7 +84,7 @@ async fn an_acknowledgement_precedes_the_exit_of_the_receiver() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_abort_reaches_every_node_before_the_exits_that_it_causes() {
-    let nodes = linked(3, reordering::settings(100)).await;
+    let nodes = connect_nodes(3, reordering::settings(100)).await;
     for _ in 0..30 {
         let [initiator, endpoint, observer] = start_job(&nodes);
         observer.set_fault_tolerant(true);
@@ -99,7 +98,7 @@ async fn an_abort_reaches_every_node_before_the_exits_that_it_causes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_revocation_reaches_every_local_rank_before_the_exits_that_it_causes() {
-    let nodes = linked(1, reordering::settings(100)).await;
+    let nodes = connect_nodes(1, reordering::settings(100)).await;
     let job = CallId::random();
     let [endpoint, observer] = [0, 1].map(|rank| {
         let assignment = RankAssignment::new(job, 1, rank, vec![nodes[0].id; 2]);
@@ -113,7 +112,7 @@ async fn a_revocation_reaches_every_local_rank_before_the_exits_that_it_causes()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_payload_arrives_although_the_node_stops_after_its_sender_has_finalized() {
-    let nodes = linked(2, reordering::settings(100)).await;
+    let nodes = connect_nodes(2, reordering::settings(100)).await;
     let [sender, receiver] = start_job(&nodes);
     let received = receive(&receiver, 0, 2 << 20);
     assert_eq!(error_class(&send_to_second(&sender, 2 << 20)).await, 0);
@@ -125,7 +124,7 @@ async fn a_payload_arrives_although_the_node_stops_after_its_sender_has_finalize
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_forget_an_attempt_that_ends_before_all_its_ranks_have_started() {
-    let nodes = linked(2, reordering::settings(100)).await;
+    let nodes = connect_nodes(2, reordering::settings(100)).await;
     let (job, placement) = (CallId::random(), [&nodes[0], &nodes[0], &nodes[1]]);
     let start = |rank: u32| {
         let assignment = RankAssignment::new(job, 1, rank, placement.map(|node| node.id).into());

@@ -1,12 +1,12 @@
-//! Ranks that fail, on one node and on several: what the others can still do.
+//! What the surviving ranks can do after a rank fails, on one node and on several.
 
-use crate::ranks::Ranks;
+use faasm_testkit::ranks::Ranks;
 
-/// The nodes of ranks, of which the second or the last fails: with others of its node, and alone.
+/// The node of each rank. The second or the last rank fails, with or without others on its node.
 const LAYOUTS: [&[u64]; 3] = [&[1, 2, 3], &[1, 2, 2, 1, 3, 3], &[3, 3, 1, 1, 2, 2, 2]];
 
 #[test]
-fn ranks_of_other_nodes_go_on_without_one_that_failed() {
+fn ranks_on_other_nodes_continue_after_one_fails() {
     let mut nodes = Ranks::linked(3);
     for on in LAYOUTS {
         nodes.place(on);
@@ -15,7 +15,7 @@ fn ranks_of_other_nodes_go_on_without_one_that_failed() {
 }
 
 #[test]
-fn a_receive_from_any_source_goes_on_when_the_failure_is_known() {
+fn a_wildcard_receive_continues_once_the_failure_is_known() {
     for ranks in [3, 5] {
         Ranks::new().passes("mpi/env_pending", ranks);
     }
@@ -39,12 +39,12 @@ fn a_collective_fails_at_all_ranks_when_one_has_failed() {
     }
 }
 
-/// As long as the ranks agree on which way it goes: by its length, that is.
+/// This requires the ranks to choose the same algorithm, which depends on the length.
 #[test]
-fn ranks_that_bring_different_lengths_to_a_collective_do_not_wait_for_ever() {
+fn mismatched_lengths_do_not_hang_a_collective() {
     let mut nodes = Ranks::linked(3);
     nodes.place(&[1, 2, 2, 1, 3]);
-    let (together, apart) = (Ranks::new(), Ranks::apart());
+    let (together, apart) = (Ranks::new(), Ranks::without_shared_memory());
     for count in ["40", "6000", "100000"] {
         nodes.passes_with("mpi/coll_lengths", 5, &[count]);
         together.passes_with("mpi/coll_lengths", 4, &[count]);

@@ -1,5 +1,4 @@
-//! A program that calls every function with arguments drawn at random can hurt itself and nobody
-//! else.
+//! A program that calls every function with random arguments can harm only itself.
 
 use std::fmt::Write;
 use std::path::Path;
@@ -10,13 +9,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use faasm::mpi::abi::{AbiFunction, AbiParameter, HandleKind, PassingMode, functions};
+use faasm_testkit::ranks::Ranks;
 
-use crate::ranks::Ranks;
+/// Functions that terminate the rank or free its memory. Other tests cover them.
+const EXCLUDED: &[&str] = &["MPI_Abort", "MPI_Finalize", "MPI_Free_mem"];
 
-/// What ends the rank or gives its memory back: these are tested where they mean something.
-const LEFT_OUT: &[&str] = &["MPI_Abort", "MPI_Finalize", "MPI_Free_mem"];
-
-/// What waits for a message or for other ranks, whatever the size of the world.
+/// Functions that block on a message or on other ranks, in a world of any size.
 const WAITS: &[&str] = &[
     "MPI_Buffer_detach",
     "MPI_Buffer_flush",
@@ -73,7 +71,10 @@ fn argument(parameter: &AbiParameter) -> String {
     ];
     match (parameter.handle, parameter.mode) {
         (Some(kind), _) => {
-            let at = kinds.iter().position(|known| *known == kind).expect("all are there");
+            let at = kinds
+                .iter()
+                .position(|known| *known == kind)
+                .expect("all functions should be listed");
             format!("handle({at})")
         }
         (None, PassingMode::Address) if parameter.name.ends_with("_fn") => {
@@ -85,14 +86,14 @@ fn argument(parameter: &AbiParameter) -> String {
     }
 }
 
-/// The calls, as C: one function that makes the nth.
+/// Generates a C function that makes the nth call.
 fn calls() -> String {
     let called: Vec<&AbiFunction> =
-        functions().iter().filter(|function| !LEFT_OUT.contains(&function.base_name)).collect();
+        functions().iter().filter(|function| !EXCLUDED.contains(&function.base_name)).collect();
     let (mut declared, mut made, mut waits) = (String::new(), String::new(), String::new());
     let names: Vec<_> = called.iter().map(|function| format!("\"{}\"", function.name)).collect();
     for (at, function) in called.iter().enumerate() {
-        // Some by their other name.
+        // Some are called by their profiling name.
         let name = format!("{}{}", ["", "P"][at % 2], function.name);
         let types: Vec<_> = function.parameters.iter().map(|p| c_type(p.mode)).collect();
         let types = if types.is_empty() { "void".to_owned() } else { types.join(", ") };
@@ -104,7 +105,7 @@ fn calls() -> String {
         )
         .unwrap();
         let arguments: Vec<_> = function.parameters.iter().map(argument).collect();
-        // What has no handle that could be wrong is called only where it may wait.
+        // A function without a handle that could be invalid is called only where it may block.
         let handles = function.parameters.iter().any(|parameter| parameter.handle.is_some());
         let may = if handles { "" } else { "if (!wary) " };
         writeln!(
@@ -126,25 +127,25 @@ fn calls() -> String {
     )
 }
 
-/// The module.
+/// Builds the module.
 fn hostile() -> Bytes {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let folder = tempfile::tempdir().expect("a folder");
-    std::fs::write(folder.path().join("calls.h"), calls()).expect("the calls are written");
-    let module = folder.path().join("hostile.wasm");
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    std::fs::write(directory.path().join("calls.h"), calls()).expect("the calls are written");
+    let module = directory.path().join("hostile.wasm");
     let output = Command::new(root.join("sdk/c/faasm-mpicc"))
         .args(["-Wall", "-Werror", "-O1", "-I"])
-        .arg(folder.path())
+        .arg(directory.path())
         .arg("-o")
         .args([&module, &root.join("tests/guests/mpi/hostile.c")])
         .output()
         .expect("faasm-mpicc could not be started");
     let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "it does not compile:\n{errors}");
-    Bytes::from(std::fs::read(module).expect("the module is there"))
+    assert!(output.status.success(), "the program does not compile:\n{errors}");
+    Bytes::from(std::fs::read(module).expect("the module should exist"))
 }
 
-/// Counts panics of threads that are not of a test.
+/// Counts the panics outside test threads.
 fn count_panics() -> Arc<AtomicUsize> {
     let panics = Arc::new(AtomicUsize::new(0));
     let (count, before) = (panics.clone(), std::panic::take_hook());
@@ -159,12 +160,12 @@ fn count_panics() -> Arc<AtomicUsize> {
 }
 
 #[test]
-fn any_arguments_of_any_call_are_answered() {
+fn every_function_handles_arbitrary_arguments() {
     let panics = count_panics();
     let (node, module) = (Ranks::new(), hostile());
     let mut whole = 0;
     for seed in 1..=8_u32 {
-        crate::harness::announce_seed(seed.into());
+        faasm_harness::announce_seed(seed.into());
         let args = [&seed.to_string(), "3000", "0"];
         let ended = node.run_for(&module, 1, &args, Duration::from_secs(20));
         for outcome in ended {
@@ -175,9 +176,9 @@ fn any_arguments_of_any_call_are_answered() {
             whole += usize::from(outcome.result == Ok(0));
         }
     }
-    // The others have hurt themselves: written over their own memory, or named a wrong callback.
+    // The other runs corrupted their own memory or passed an invalid callback.
     assert!(whole >= 3, "only {whole} programs of 8 made all their calls");
-    node.is_empty();
+    node.wait_until_idle();
 }
 
 #[test]
@@ -197,6 +198,6 @@ fn a_hostile_world_does_not_disturb_another() {
         }
     });
     assert_eq!(panics.load(Ordering::Relaxed), 0);
-    node.is_empty();
+    node.wait_until_idle();
     node.passes("mpi/ring", 5);
 }

@@ -1,16 +1,15 @@
-//! The programs of the tests against another MPI: what they expect of ours must hold there too, or
-//! they expect what the standard does not say. Needs MPICH with the standard's ABI, from the folder
-//! that `scripts/setup --tests` installs it in, or whose `mpicc_abi` `FAASM_MPICC` names.
+//! Runs the test programs on MPICH, to check that they expect only what the standard specifies.
+//! Needs MPICH with the standard ABI: either `scripts/setup --tests` installs it, or `FAASM_MPICC`
+//! names its `mpicc_abi`.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::harness::{cache_directory, skip};
+use faasm_harness::{cache_directory, skip};
 
-/// Programs of which nothing is particular to this MPI, and on how many ranks they run there. Left
-/// out is what asks for classes of errors that MPICH gives otherwise, for sends to the own rank
-/// that nobody has asked for yet, and what its builds do wrong.
+/// The portable programs, with their numbers of ranks. The others expect different error classes
+/// than MPICH returns, send to their own rank before a receive is posted, or hit bugs in MPICH.
 const PROGRAMS: &[(&str, u32)] = &[
     ("comm_between", 4),
     ("comm_callbacks", 3),
@@ -36,7 +35,7 @@ const PROGRAMS: &[(&str, u32)] = &[
     ("rma_windows", 2),
     ("tools_catalog", 1),
 ];
-const PATIENCE: Duration = Duration::from_secs(60);
+const RUN_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[test]
 fn the_same_programs_pass_with_another_mpi() {
@@ -45,7 +44,7 @@ fn the_same_programs_pass_with_another_mpi() {
         return;
     };
     let into = Path::new(env!("CARGO_TARGET_TMPDIR")).join("native");
-    std::fs::create_dir_all(&into).expect("the folder could not be made");
+    std::fs::create_dir_all(&into).expect("the directory could not be created");
     for (name, ranks) in PROGRAMS {
         let source =
             Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/guests/mpi/{name}.c"));
@@ -53,18 +52,18 @@ fn the_same_programs_pass_with_another_mpi() {
         let mut compile = Command::new(&compiler);
         compile.args(["-O1", "-w", "-o"]).arg(&program).arg(source);
         let made = run(compile);
-        assert!(made.status.success(), "{name} does not compile:\n{}", said(&made));
+        assert!(made.status.success(), "{name} does not compile:\n{}", message(&made));
         let mut start = Command::new(compiler.with_file_name("mpiexec"));
         start.args(["-iface", "lo", "-n", &ranks.to_string()]).arg(&program);
         let directory = tempfile::tempdir().expect("failed to create a working directory");
         start.current_dir(directory.path());
         let ended = run(start);
         let _ = std::fs::remove_file(&program);
-        assert!(ended.status.success(), "{name} on {ranks} ranks there:\n{}", said(&ended));
+        assert!(ended.status.success(), "{name} on {ranks} ranks with MPICH:\n{}", message(&ended));
     }
 }
 
-/// The compiler of that MPI, if there is one that works.
+/// MPICH's compiler, if a working one is installed.
 fn compiler() -> Option<PathBuf> {
     if let Some(named) = std::env::var_os("FAASM_MPICC") {
         return Some(named.into());
@@ -74,28 +73,28 @@ fn compiler() -> Option<PathBuf> {
     works.is_ok_and(|output| output.status.success()).then_some(installed)
 }
 
-/// Runs something to its end, for so long at most.
+/// Runs a command to completion, with a timeout.
 fn run(mut command: Command) -> Output {
     let what = format!("{command:?}");
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let child = command.spawn().unwrap_or_else(|error| panic!("{what}: {error}"));
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + RUN_TIMEOUT;
     let pid = child.id();
     let (ended, watch) = std::sync::mpsc::channel::<()>();
     let watcher = std::thread::spawn(move || {
         let left = until.saturating_duration_since(Instant::now());
         if watch.recv_timeout(left) == Err(std::sync::mpsc::RecvTimeoutError::Timeout) {
-            // It ends its ranks itself.
+            // The launcher terminates its ranks itself.
             let _ = Command::new("kill").arg(pid.to_string()).status();
         }
     });
-    let output = child.wait_with_output().expect("it ends");
+    let output = child.wait_with_output().expect("the process should exit");
     drop(ended);
-    watcher.join().expect("the watcher ends");
+    watcher.join().expect("the watcher should exit");
     output
 }
 
-fn said(output: &Output) -> String {
+fn message(output: &Output) -> String {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     text(&output.stdout) + &text(&output.stderr)
 }

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use crate::ranks::Ranks;
+use faasm_testkit::ranks::Ranks;
 
-/// The nodes of ranks: two and three nodes, uneven, in order and mixed, up to 17 ranks.
+/// The node of each rank: up to 17 ranks on two or three nodes, unbalanced, contiguous and
+/// interleaved.
 const LAYOUTS: [&[u64]; 7] = [
     &[1, 2],
     &[1, 1, 1, 2],
@@ -26,26 +27,26 @@ fn all_pass(programs: &[&str]) {
 }
 
 #[test]
-fn elements_move_between_any_nodes() {
+fn data_movement_works_with_any_placement() {
     all_pass(&["moves", "types", "neighbour", "inter"]);
 }
 
 #[test]
-fn elements_are_combined_on_any_nodes() {
+fn reductions_work_with_any_placement() {
     all_pass(&["reduce", "user", "later"]);
 }
 
 #[test]
-fn order_lengths_and_progress_are_right_on_any_nodes() {
+fn order_lengths_and_progress_are_correct_with_any_placement() {
     all_pass(&["nodes"]);
     for ranks in [1, 2, 5] {
         Ranks::new().passes("mpi/coll_nodes", ranks);
-        Ranks::apart().passes("mpi/coll_nodes", ranks);
+        Ranks::without_shared_memory().passes("mpi/coll_nodes", ranks);
     }
 }
 
 #[test]
-fn communicators_are_made_on_any_nodes() {
+fn communicators_are_created_with_any_placement() {
     let mut nodes = Ranks::linked(3);
     for on in LAYOUTS {
         nodes.place(on);
@@ -54,9 +55,9 @@ fn communicators_are_made_on_any_nodes() {
     }
 }
 
-/// Each number of ranks, on one to four nodes: in a row, in turns, and as it comes.
+/// Each number of ranks on one to four nodes, with block, round-robin and irregular placement.
 #[test]
-fn any_number_of_ranks_is_on_any_nodes() {
+fn any_number_of_ranks_works_with_any_placement() {
     let mut nodes = Ranks::linked(4);
     let mut chance = 12345_u64;
     for ranks in 1..=17_u64 {
@@ -74,7 +75,7 @@ fn any_number_of_ranks_is_on_any_nodes() {
     }
 }
 
-/// Messages and bytes between nodes, and those inside, of one collective of 8 ranks on two nodes.
+/// The messages and bytes between and within nodes, for one collective of 8 ranks on two nodes.
 fn moved(nodes: &mut Ranks, what: &str, count: &str) -> [(u64, u64); 2] {
     let on = [1, 1, 1, 1, 2, 2, 2, 2];
     nodes.place(&on);
@@ -94,7 +95,7 @@ fn moved(nodes: &mut Ranks, what: &str, count: &str) -> [(u64, u64); 2] {
 fn only_leaders_send_to_other_nodes() {
     let mut nodes = Ranks::linked(2);
     let mut all = |what, count| moved(&mut nodes, what, count);
-    // What goes between the nodes, and what the ranks of each node and its leader take of each other.
+    // The traffic between the nodes, and between each node's ranks and its leader.
     assert_eq!(all("barrier", "1"), [(2, 0), (12, 0)]);
     assert_eq!(all("bcast", "100"), [(1, 800), (6, 4_800)]);
     assert_eq!(all("bcast", "100000"), [(1, 800_000), (6, 4_800_000)]);
@@ -105,12 +106,12 @@ fn only_leaders_send_to_other_nodes() {
     assert_eq!(all("scatter", "100"), [(1, 3_200), (6, 4_800)]);
     assert_eq!(all("allgather", "100")[0], (2, 6_400));
     assert_eq!(all("alltoall", "100")[0], (2, 25_600));
-    // Long blocks go straight.
+    // Large blocks are sent directly.
     assert_eq!(all("alltoall", "10000"), [(32, 32 * 80_000), (24, 24 * 80_000)]);
 }
 
 #[test]
-fn what_is_taken_in_memory_counts() {
+fn shared_memory_transfers_count_as_traffic() {
     let mut nodes = Ranks::linked(1);
     let mut all = |what, count| {
         nodes.place(&[1; 4]);

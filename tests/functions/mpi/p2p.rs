@@ -1,7 +1,7 @@
-//! Point-to-point messages. Each program checks a group of clauses itself, with values that it
-//! computes, and has each rank talk to its neighbours; on one rank to itself.
+//! Point-to-point messages. Each program checks a group of the standard's clauses against computed
+//! values. Each rank communicates with its neighbours, or with itself if it is alone.
 
-use crate::ranks::Ranks;
+use faasm_testkit::ranks::Ranks;
 
 /// Runs a program on one node with each number of ranks, and then across two nodes. With
 /// three, a message could arrive after a later barrier, which the programs do not expect.
@@ -40,22 +40,22 @@ fn messages_do_not_overtake_each_other() {
 }
 
 #[test]
-fn short_messages_behave_as_long_ones() {
+fn small_messages_behave_like_large_ones() {
     passes("mpi/p2p_short", &[1, 2, 3]);
 }
 
 #[test]
-fn waits_and_tests_end_what_is_complete_and_nothing_else() {
+fn wait_and_test_release_only_completed_requests() {
     passes("mpi/p2p_requests", &[1, 2, 5]);
 }
 
 #[test]
-fn a_wrong_argument_gives_its_class_of_error() {
+fn an_invalid_argument_returns_its_error_class() {
     passes("mpi/p2p_errors", &[1, 3]);
 }
 
 #[test]
-fn a_probe_finds_what_a_receive_takes() {
+fn a_probe_matches_the_same_message_as_a_receive() {
     passes("mpi/p2p_probe", &[1, 2, 5, 17]);
 }
 
@@ -65,12 +65,12 @@ fn a_persistent_request_is_started_a_thousand_times() {
 }
 
 #[test]
-fn buffered_sends_take_room_until_they_have_left() {
+fn buffered_sends_occupy_the_buffer_until_they_are_sent() {
     passes("mpi/p2p_buffer", &[1, 2, 3]);
 }
 
 #[test]
-fn what_is_cancelled_does_not_arrive() {
+fn a_cancelled_message_does_not_arrive() {
     passes("mpi/p2p_cancel", &[1, 2, 5]);
 }
 
@@ -80,12 +80,12 @@ fn a_send_and_a_receive_in_one_call() {
 }
 
 #[test]
-fn a_status_says_what_came() {
+fn a_status_describes_the_received_message() {
     passes("mpi/p2p_status", &[1]);
 }
 
 #[test]
-fn parts_of_a_message_come_when_they_are_ready() {
+fn partitions_arrive_when_they_are_ready() {
     passes("mpi/p2p_partitioned", &[1, 2, 5, 17]);
 }
 
@@ -95,32 +95,32 @@ fn generalized_requests_call_the_program_back() {
 }
 
 #[test]
-fn messages_of_made_types() {
+fn messages_support_derived_datatypes() {
     passes("mpi/p2p_types", &[1, 2, 3]);
 }
 
 #[test]
-fn messages_in_communicators_of_the_program() {
+fn messages_work_in_user_created_communicators() {
     passes("mpi/p2p_comms", &[1, 2, 3, 5, 17]);
 }
 
 #[test]
-fn requests_in_odd_uses() {
+fn requests_handle_edge_cases() {
     passes_on_one_node("mpi/p2p_odd", &[1, 2, 3, 8]);
 }
 
 #[test]
-fn many_senders_and_one_who_takes_from_any() {
+fn a_wildcard_receiver_serves_many_senders() {
     passes_on_one_node("mpi/p2p_senders", &[2, 3, 8]);
 }
 
 #[test]
-fn requests_of_the_program_and_messages_in_parts() {
+fn generalized_and_partitioned_requests_work() {
     passes("mpi/p2p_own", &[1, 2, 3, 8]);
 }
 
 #[test]
-fn much_may_be_sent_before_anybody_receives() {
+fn many_messages_may_be_sent_before_a_receive_is_posted() {
     let mut nodes = Ranks::linked(2);
     for on in [&[1, 2][..], &[1, 1], &[2, 1, 1]] {
         nodes.place(on);

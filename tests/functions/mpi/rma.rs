@@ -1,6 +1,6 @@
 //! One-sided communication, on one node and on several.
 
-use crate::ranks::Ranks;
+use faasm_testkit::ranks::Ranks;
 
 /// Runs a program with three ranks on one node, and with four on three nodes.
 fn passes_everywhere(program: &str) {

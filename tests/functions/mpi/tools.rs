@@ -1,6 +1,6 @@
 //! The tool information interface.
 
-use crate::ranks::Ranks;
+use faasm_testkit::ranks::Ranks;
 
 #[test]
 fn variables_and_categories_are_described_at_any_time() {

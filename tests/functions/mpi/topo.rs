@@ -1,9 +1,9 @@
 //! Topologies.
 
-use crate::ranks::Ranks;
+use faasm_testkit::ranks::Ranks;
 
 #[test]
-fn ranks_of_a_grid_know_where_they_are() {
+fn cartesian_ranks_know_their_coordinates() {
     let node = Ranks::new();
     [1, 2, 3, 6, 8, 12, 17].into_iter().for_each(|ranks| node.passes("mpi/topo_cart", ranks));
 }
@@ -15,7 +15,7 @@ fn ranks_of_a_graph_know_their_neighbours() {
 }
 
 #[test]
-fn topologies_that_cannot_be_are_refused() {
+fn invalid_topologies_are_rejected() {
     let node = Ranks::new();
     [1, 3].into_iter().for_each(|ranks| node.passes("mpi/topo_errors", ranks));
 }
@@ -24,14 +24,14 @@ fn topologies_that_cannot_be_are_refused() {
 fn neighbours_exchange_blocks_in_the_order_of_their_edges() {
     let node = Ranks::new();
     [1, 2, 4, 6, 8].into_iter().for_each(|ranks| node.passes("mpi/topo_neighbours", ranks));
-    Ranks::apart().passes("mpi/topo_neighbours", 3);
+    Ranks::without_shared_memory().passes("mpi/topo_neighbours", 3);
 }
 
 #[test]
 fn neighbours_exchange_blocks_in_every_form() {
     let node = Ranks::new();
     [1, 2, 5, 8].into_iter().for_each(|ranks| node.passes("mpi/topo_forms", ranks));
-    Ranks::apart().passes("mpi/topo_forms", 4);
+    Ranks::without_shared_memory().passes("mpi/topo_forms", 4);
     let mut nodes = Ranks::linked(3);
     nodes.place(&[1, 2, 3, 1]);
     nodes.passes("mpi/topo_forms", 4);

@@ -1,19 +1,19 @@
 //! Datatypes.
 
-use crate::ranks::Ranks;
+use faasm_testkit::ranks::Ranks;
 
 #[test]
-fn predefined_types_are_cs_types_and_cannot_be_changed() {
+fn predefined_types_match_c_and_are_immutable() {
     Ranks::new().passes("mpi/types_named", 1);
 }
 
 #[test]
-fn constructors_give_the_standards_bounds_and_tell_their_arguments() {
+fn constructors_have_the_standard_bounds_and_report_their_arguments() {
     Ranks::new().passes("mpi/types_made", 1);
 }
 
 #[test]
-fn large_counts_are_right_or_said_not_to_fit() {
+fn large_counts_are_correct_or_reported_as_overflowing() {
     Ranks::new().passes("mpi/types_large", 1);
 }
 
@@ -23,7 +23,7 @@ fn programs_pack_and_unpack_also_in_the_external_format() {
 }
 
 #[test]
-fn both_sides_of_a_message_may_see_it_in_their_own_way() {
+fn sender_and_receiver_may_use_different_layouts() {
     let node = Ranks::new();
     for ranks in [1, 2, 3, 6, 17] {
         node.passes("mpi/types_send", ranks);
@@ -31,12 +31,12 @@ fn both_sides_of_a_message_may_see_it_in_their_own_way() {
 }
 
 #[test]
-fn what_came_is_counted_by_elements_and_attributes_go_with_types() {
+fn received_elements_are_counted_and_types_have_attributes() {
     Ranks::new().passes("mpi/types_count", 1);
 }
 
 #[test]
-fn types_of_types_are_what_their_type_maps_say() {
+fn nested_types_match_their_type_maps() {
     let node = Ranks::new();
     [1, 2].into_iter().for_each(|ranks| node.passes("mpi/types_model", ranks));
 }

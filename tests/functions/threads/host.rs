@@ -1,4 +1,4 @@
-//! What the node does for threads: waits, ends, limits, shares, and its own calls from every thread.
+//! The node's support for threads: waiting, termination, limits, fairness and host calls.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -6,15 +6,17 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use faasm::errno::Errno;
 use faasm::instance::TaskOutcome;
+use faasm_testkit::guests::guest_bytes;
+use faasm_testkit::ranks::Ranks;
+use faasm_testkit::wait::wait_until;
 
-use super::host_node::{Running, ThreadNode, Upload, wait_until};
-use crate::guests::guest;
-use crate::ranks::Ranks;
+use super::host_node::{Running, ThreadNode, Upload};
 
 const SPIN: &str = "(loop (br 0))";
 const SLEEP: &str = "(drop (memory.atomic.wait32 (i32.const 64) (i32.const 0) (i64.const -1)))";
 
-/// A module whose threads do this with their `$arg`. `$spawn_all` starts so many with one argument.
+/// A module whose threads run this code on their `$arg`. `$spawn_all` starts several with one
+/// argument.
 fn module(main: &str, thread: &str) -> Bytes {
     let text = format!(
         r#"(module
@@ -39,7 +41,7 @@ fn plain(main: &str) -> Bytes {
     wat::parse_str(format!(r#"(module (func (export "_start") {main}))"#)).unwrap().into()
 }
 
-/// Eight threads spin and eight wait for ever; one more does `last`, and the first `main`.
+/// Eight threads spin and eight block forever. One more runs `last`, and the first runs `main`.
 fn crowd(main: &str, last: &str) -> Bytes {
     let main = format!(
         "(call $spawn_all (i32.const 8) (i32.const 0)) (call $spawn_all (i32.const 8) (i32.const 1))
@@ -59,11 +61,13 @@ fn fails(outcome: TaskOutcome, code: Errno, text: &str) {
 }
 
 fn runs_long(call: &Running) {
-    wait_until("it runs long", || call.host.long.load(Ordering::SeqCst) == 1);
+    wait_until("the call is reported as long-running", || {
+        call.host.long.load(Ordering::SeqCst) == 1
+    });
 }
 
 #[test]
-fn waits_end_as_the_instructions_say() {
+fn atomic_waits_follow_the_specification() {
     let main = "
         (call $expect (i32.const 1) (memory.atomic.wait32 (i32.const 0) (i32.const 5) (i64.const -1)))
         (call $expect (i32.const 2) (memory.atomic.wait32 (i32.const 0) (i32.const 0) (i64.const 2000000)))
@@ -103,29 +107,29 @@ fn a_wait_at_a_bad_address_traps() {
 }
 
 #[test]
-fn whatever_ends_a_call_ends_all_of_its_threads() {
+fn terminating_a_call_terminates_all_its_threads() {
     let (node, upload) = (ThreadNode::new(), Upload::default());
     assert_eq!(node.run(&crowd("", SPIN), &upload).result, Ok(0));
     assert_eq!(node.run(&crowd(SLEEP, "(call $exit (i32.const 7))"), &upload).result, Ok(7));
     fails(node.run(&crowd(SPIN, "unreachable"), &upload), Errno::Failed, "in worker");
     let endless = "(call $worker (local.get $id) (local.get $arg))";
     fails(node.run(&crowd(SLEEP, endless), &upload), Errno::Limit, "stack");
-    node.is_empty();
+    node.assert_no_leaks();
     let wasm = crowd(SLEEP, SPIN);
     for pause in 0..40 {
         let call = node.start(&wasm, &upload);
         std::thread::sleep(Duration::from_micros(pause * 300));
         let control = call.control.clone();
         call.cancel();
-        node.is_empty();
+        node.assert_no_leaks();
         let ran = control.run_time();
         std::thread::sleep(Duration::from_millis(3));
-        assert_eq!(control.run_time(), ran, "a thread runs on");
+        assert_eq!(control.run_time(), ran, "a thread is still running");
     }
 }
 
 #[test]
-fn a_call_whose_first_thread_leaves_goes_on_until_its_last_one_does() {
+fn a_call_outlives_its_first_thread_until_the_last_one_exits() {
     let (node, upload) = (ThreadNode::new(), Upload::default());
     let main = "(call $spawn_all (i32.const 1) (i32.const 0)) (call $thread_exit) unreachable";
     let later = "(drop (memory.atomic.wait32 (i32.const 0) (i32.const 0) (i64.const 20000000)))";
@@ -136,7 +140,7 @@ fn a_call_whose_first_thread_leaves_goes_on_until_its_last_one_does() {
 }
 
 #[test]
-fn a_function_may_run_as_many_threads_as_its_upload_says_or_as_it_has_workers() {
+fn the_thread_count_follows_the_upload_or_the_number_of_workers() {
     let (node, wasm) = (ThreadNode::new(), module("(call $exit (call $thread_count))", ""));
     for (threads, count) in [(0, 2), (1, 1), (64, 64)] {
         assert_eq!(node.run(&wasm, &Upload { threads, ..Upload::default() }).result, Ok(count));
@@ -161,13 +165,13 @@ fn the_memory_limit_and_the_budget_hold_for_all_threads_together() {
     fails(node.run(&aborts, &upload), Errno::Limit, "--memory");
     fails(node.run(&aborts, &Upload { memory: Some(1), ..upload }), Errno::Limit, "--memory");
     let call = node.start(&module(&format!("{main} {SLEEP}"), grows), &upload);
-    wait_until("it is charged", || node.functions.memory_used() >= 11 << 20);
+    wait_until("the memory is charged", || node.pool.functions.memory_used() >= 11 << 20);
     call.cancel();
-    node.is_empty();
+    node.assert_no_leaks();
 }
 
 #[test]
-fn threads_end_at_a_limit_that_leaves_other_users_theirs() {
+fn the_thread_limit_reserves_capacity_for_other_users() {
     let node = ThreadNode::new();
     let main = format!(
         "(loop (local.set $n (i32.add (local.get $n) (i32.const 1)))
@@ -176,12 +180,14 @@ fn threads_end_at_a_limit_that_leaves_other_users_theirs() {
         {SLEEP}"
     );
     let greedy = node.start(&module(&main, SLEEP), &Upload::default());
-    wait_until("all wait", || greedy.host.is_waiting() || node.functions.live() == 0);
+    wait_until("all threads are waiting", || {
+        greedy.host.is_waiting() || node.pool.functions.live() == 0
+    });
     let other = Upload { user: Some("other"), ..Upload::default() };
     assert_eq!(node.run(&crowd("", SPIN), &other).result, Ok(0));
     assert_eq!(node.run(&plain(""), &other).result, Ok(0));
     greedy.cancel();
-    node.is_empty();
+    node.assert_no_leaks();
 }
 
 #[test]
@@ -193,20 +199,20 @@ fn a_call_waits_only_while_all_of_its_threads_do() {
     assert_eq!(busy.host.waits.load(Ordering::SeqCst), 0);
     busy.cancel();
     let idle = node.start(&module(&main, SLEEP), &upload);
-    wait_until("it waits", || idle.host.is_waiting());
+    wait_until("the call is waiting", || idle.host.is_waiting());
     idle.cancel();
 }
 
 /// How many workers each call has, on average.
 fn workers_of<const N: usize>(calls: [&Running; N]) -> [f64; N] {
-    let (begun, before) = (Instant::now(), calls.map(|call| call.control.run_time()));
+    let (started, before) = (Instant::now(), calls.map(|call| call.control.run_time()));
     std::thread::sleep(Duration::from_millis(700));
     let ran = std::array::from_fn(|at| calls[at].control.run_time().saturating_sub(before[at]));
-    ran.map(|ran| ran.div_duration_f64(begun.elapsed()))
+    ran.map(|ran| ran.div_duration_f64(started.elapsed()))
 }
 
 #[test]
-fn sixty_four_threads_that_spin_get_their_calls_share_and_no_more() {
+fn sixty_four_spinning_threads_get_only_their_calls_share() {
     let node = ThreadNode::new();
     let spinners = module(&format!("(call $spawn_all (i32.const 64) (i32.const 0)) {SPIN}"), SPIN);
     let narrow = node.start(&spinners, &Upload { threads: 1, ..Upload::default() });
@@ -216,25 +222,25 @@ fn sixty_four_threads_that_spin_get_their_calls_share_and_no_more() {
 
     let wide = node.start(&spinners, &Upload { threads: 64, ..Upload::default() });
     runs_long(&wide);
-    wait_until("it has both workers", || workers_of([&wide])[0] > 1.3);
+    wait_until("the call has both workers", || workers_of([&wide])[0] > 1.3);
     let other = Upload { user: Some("other"), ..Upload::default() };
     let single = node.start(&plain(SPIN), &other);
     runs_long(&single);
-    // By turns of tasks alone it would have twice as much as the other.
-    wait_until("both have the same", || {
+    // With plain round-robin over tasks, it would get twice the other's share.
+    wait_until("both calls have equal shares", || {
         let [wide, single] = workers_of([&wide, &single]);
         wide < single * 1.2
     });
     assert_eq!(node.run(&plain(""), &other).result, Ok(0));
     single.cancel();
-    wait_until("it has both again", || workers_of([&wide])[0] > 1.3);
+    wait_until("the call has both workers again", || workers_of([&wide])[0] > 1.3);
     wide.cancel();
 }
 
 #[test]
 fn state_files_mappings_pipes_and_chained_calls_work_from_every_thread() {
     let node = ThreadNode::new();
-    let wasm = std::fs::read(guest("threads/host_calls")).unwrap().into();
+    let wasm = guest_bytes("threads/host_calls").into();
     for (threads, user) in [(1, "one"), (4, "four")] {
         let outcome = node.run(&wasm, &Upload { threads, user: Some(user), ..Upload::default() });
         assert_eq!(outcome.result, Ok(0), "{}", String::from_utf8_lossy(&outcome.log));
@@ -244,7 +250,7 @@ fn state_files_mappings_pipes_and_chained_calls_work_from_every_thread() {
         let call = node.start(&wasm, &upload);
         std::thread::sleep(Duration::from_millis(pause * 3));
         call.cancel();
-        node.is_empty();
+        node.assert_no_leaks();
     }
 }
 
@@ -256,11 +262,11 @@ fn threads_of_a_rank_call_mpi_while_others_wait_in_it() {
         let threads = format!("\0FAASM_THREADS={threads}");
         node.passes_with("threads/host_mpi", u32::try_from(on.len()).unwrap(), &[&threads]);
     }
-    node.is_empty();
+    node.wait_until_idle();
 }
 
 #[test]
-fn a_module_with_threads_is_told_why_it_loads_no_library_and_which_import_does_not_fit() {
+fn a_threaded_module_gets_clear_errors_for_libraries_and_mismatched_imports() {
     let (node, memory) = (ThreadNode::new(), r#"(import "env" "memory" (memory 1 1 shared))"#);
     let run = |text: String| node.run(&wat::parse_str(text).unwrap().into(), &Upload::default());
     let outcome = run(format!(

@@ -1,38 +1,27 @@
-//! A node of two workers with state, on which calls chain their own functions.
+//! A node with two workers and state, on which calls can chain their own function.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
-use faasm::budget::ByteBudget;
-use faasm::config::FunctionOptions;
 use faasm::errno::{CallError, Errno};
-use faasm::id::{BlobHash, CallId, FunctionKey};
 use faasm::instance::{
-    CallControl, CallDescription, CallHost, CallTask, ChainTarget, FunctionSetup, Functions,
-    TaskOutcome, TerminationReason,
+    CallControl, CallDescription, CallHost, ChainTarget, Functions, TaskOutcome, TerminationReason,
 };
-use faasm::memory::NodeMemory;
-use faasm::state::local::{LocalTier, LocalTierSetup};
+use faasm::state::local::LocalTier;
 use faasm::wire::calls::CallEntry;
-use faasm::wire::function::{FunctionEntry, FunctionLimits, FunctionSettings};
+use faasm::wire::function::FunctionSettings;
+use faasm_testkit::global_tier::Memory;
+use faasm_testkit::instances::{InstancePool, NoChaining, call_task, main_call};
+use faasm_testkit::wait::LOCAL_TIMEOUT;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 
-use crate::alone::{Alone, Source};
-use crate::memory::{Locks, Memory};
-
-const PATIENCE: Duration = Duration::from_secs(120);
-
 pub struct ThreadNode {
-    pub functions: Functions,
-    source: Arc<Source>,
     state: LocalTier,
-    _control: Runtime,
-    _dir: tempfile::TempDir,
+    pub pool: InstancePool,
 }
 
 /// How a module is called.
@@ -44,7 +33,7 @@ pub struct Upload<'a> {
     pub args: &'a [&'a str],
 }
 
-/// A call under way.
+/// A call in flight.
 pub struct Running {
     pub control: Arc<CallControl>,
     pub host: Arc<CountingHost>,
@@ -53,63 +42,28 @@ pub struct Running {
 
 impl ThreadNode {
     pub fn new() -> Self {
-        let (control, dir) = (Runtime::new().unwrap(), tempfile::tempdir().unwrap());
-        let source = Arc::new(Source::default());
-        let functions = Functions::start(FunctionSetup {
-            memory: NodeMemory::with_limit(16 << 30),
-            options: FunctionOptions { workers: 2, instances: 16, ..FunctionOptions::default() },
-            dir: dir.path().to_owned(),
-            source: source.clone(),
-            control: control.handle().clone(),
-            imports: |_| Ok(()),
-        });
-        let state = LocalTier::new(LocalTierSetup {
-            global: Memory::new(),
-            locks: Arc::new(Locks::default()),
-            memory: ByteBudget::new(1 << 30),
-            user_memory: 1 << 30,
-            max_values: 1 << 16,
-            threads: 2,
-            timeout: Duration::from_secs(10),
-            runtime: control.handle().clone(),
-        });
-        Self { functions: functions.unwrap(), source, state, _control: control, _dir: dir }
+        let pool = InstancePool::new(16);
+        Self { state: pool.local_tier(Memory::new()), pool }
     }
 
     pub fn start(&self, wasm: &Bytes, upload: &Upload<'_>) -> Running {
-        let (hash, limits) = (BlobHash::of(wasm), FunctionLimits::default());
-        self.source.blobs.lock().insert(hash, wasm.clone());
-        let entry = FunctionEntry {
-            wasm: hash,
-            size: wasm.len() as u64,
-            version: 1,
-            uploaded_ms: 0,
-            limits: FunctionLimits { memory: upload.memory.unwrap_or(limits.memory), ..limits },
-            options: Default::default(),
-            settings: Arc::new(FunctionSettings { threads: upload.threads, ..Default::default() }),
-            meta: Default::default(),
-        };
-        let call = CallDescription {
-            call: CallId::random(),
-            key: FunctionKey::new(upload.user.unwrap_or("tester"), "f").unwrap(),
-            entry: Arc::new(entry),
-            start: CallEntry::Main,
-            args: upload.args.iter().map(|arg| (*arg).to_owned()).collect(),
-            input: Bytes::new(),
-        };
+        let mut entry = self.pool.register(wasm.clone());
+        entry.limits.memory = upload.memory.unwrap_or(entry.limits.memory);
+        entry.settings =
+            Arc::new(FunctionSettings { threads: upload.threads, ..Default::default() });
+        let call = main_call(upload.user.unwrap_or("tester"), entry, upload.args);
         let host = Arc::new(CountingHost {
-            functions: self.functions.clone(),
+            functions: self.pool.functions.clone(),
             call: call.clone(),
             children: Mutex::default(),
             waits: AtomicUsize::new(0),
             resumes: AtomicUsize::new(0),
             long: AtomicUsize::new(0),
         });
-        let (done, outcome) = mpsc::channel();
-        let mut job = job(call, host.clone(), move |outcome| drop(done.send(outcome)));
-        job.state = Some(Arc::new(self.state.clone()));
-        let control = job.control.clone();
-        self.functions.run(job);
+        let (control, outcome) = self.pool.start(call, |task| {
+            task.host = host.clone();
+            task.state = Some(Arc::new(self.state.clone()));
+        });
         Running { control, host, outcome }
     }
 
@@ -117,34 +71,16 @@ impl ThreadNode {
         self.start(wasm, upload).wait()
     }
 
-    /// Nothing of any call is left.
+    /// Asserts that no instance or memory has leaked.
     #[track_caller]
-    pub fn is_empty(&self) {
-        assert_eq!((self.functions.live(), self.functions.memory_used()), (0, 0));
-    }
-}
-
-fn job(
-    call: CallDescription,
-    host: Arc<dyn CallHost>,
-    done: impl FnOnce(TaskOutcome) + Send + 'static,
-) -> CallTask {
-    CallTask {
-        call: Arc::new(call),
-        control: CallControl::new(),
-        host,
-        state: None,
-        files: None,
-        job_tree: None,
-        rank: None,
-        span: tracing::Span::none(),
-        done: Box::new(done),
+    pub fn assert_no_leaks(&self) {
+        assert_eq!((self.pool.functions.live(), self.pool.functions.memory_used()), (0, 0));
     }
 }
 
 impl Running {
     pub fn wait(self) -> TaskOutcome {
-        self.outcome.recv_timeout(PATIENCE).expect("the call ends")
+        self.outcome.recv_timeout(LOCAL_TIMEOUT).expect("the call should complete")
     }
 
     #[track_caller]
@@ -154,16 +90,7 @@ impl Running {
     }
 }
 
-#[track_caller]
-pub fn wait_until(what: &str, reached: impl Fn() -> bool) {
-    let begun = Instant::now();
-    while !reached() {
-        assert!(begun.elapsed() < PATIENCE, "waited in vain: {what}");
-        std::thread::sleep(Duration::from_millis(1));
-    }
-}
-
-/// Counts what a call tells its node.
+/// Counts the notifications that a call sends to its node.
 pub struct CountingHost {
     functions: Functions,
     call: CallDescription,
@@ -181,10 +108,11 @@ impl CountingHost {
 
 impl CallHost for CountingHost {
     fn chain(&self, to: ChainTarget<'_>, input: Bytes) -> BoxFuture<'_, Result<u32, CallError>> {
-        let ChainTarget::Table(index) = to else { return Alone.chain(to, input) };
+        let ChainTarget::Table(index) = to else { return NoChaining.chain(to, input) };
         let call = CallDescription { start: CallEntry::Table(index), input, ..self.call.clone() };
         let (done, outcome) = oneshot::channel();
-        self.functions.run(job(call, Arc::new(Alone), move |outcome| drop(done.send(outcome))));
+        self.functions
+            .run(call_task(call, Arc::new(NoChaining), move |outcome| drop(done.send(outcome))));
         let mut children = self.children.lock();
         children.push(Some(outcome));
         Box::pin(std::future::ready(Ok(u32::try_from(children.len() - 1).unwrap())))
@@ -194,16 +122,16 @@ impl CallHost for CountingHost {
         Box::pin(async move { outcome.await.unwrap().result.map_err(|error| error.code) })
     }
     fn wait_any(&self, of: Vec<u32>, limit: Option<Duration>) -> BoxFuture<'_, Result<u32, Errno>> {
-        Alone.wait_any(of, limit)
+        NoChaining.wait_any(of, limit)
     }
     fn output(&self, child: u32) -> BoxFuture<'_, Result<Bytes, Errno>> {
-        Alone.output(child)
+        NoChaining.output(child)
     }
     fn cancel(&self, child: u32) -> Result<(), Errno> {
-        Alone.cancel(child)
+        NoChaining.cancel(child)
     }
     fn error_text(&self, child: u32) -> Result<String, Errno> {
-        Alone.error_text(child)
+        NoChaining.error_text(child)
     }
     fn on_blocked(&self) {
         self.waits.fetch_add(1, Ordering::SeqCst);

@@ -5,8 +5,8 @@ use std::process::{Command, Output};
 use std::sync::LazyLock;
 
 use bytes::Bytes;
+use faasm_testkit::ranks::Ranks;
 
-use crate::ranks::Ranks;
 use crate::toolchain::has_full_toolchain;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
@@ -22,10 +22,10 @@ fn succeeds(command: &mut Command) -> Output {
     output
 }
 
-/// Compiles files of the repository; a signature that differs from the runtime's is a warning of the linker.
+/// Compiles files of the repository. The linker warns if a signature differs from the runtime's.
 fn build(name: &str, arguments: &[&str]) -> Bytes {
-    let folder = tempfile::tempdir().unwrap();
-    let module = folder.path().join("a.wasm");
+    let directory = tempfile::tempdir().unwrap();
+    let module = directory.path().join("a.wasm");
     let mut command = compiler(name);
     command.current_dir(ROOT).args(["-Wall", "-Wextra", "-o"]).arg(&module).args(arguments);
     assert_eq!(String::from_utf8_lossy(&succeeds(&mut command).stderr), "");
@@ -40,7 +40,7 @@ static CHECKS: LazyLock<Bytes> = LazyLock::new(|| {
     build("faasm-cc", &arguments)
 });
 
-/// The log of rank 0; all ranks must end well.
+/// Returns the log of rank 0. All ranks must succeed.
 #[track_caller]
 fn log_of(node: &Ranks, module: &Bytes, ranks: u32, args: &[&str]) -> String {
     let outcomes = node.run_module("openmp", module, ranks, args);
@@ -50,7 +50,7 @@ fn log_of(node: &Ranks, module: &Bytes, ranks: u32, args: &[&str]) -> String {
     String::from_utf8_lossy(&outcomes[0].log).into_owned()
 }
 
-/// Runs a part of the checks with these variables, and gives its log.
+/// Runs a group of checks with these variables, and returns its log.
 #[track_caller]
 fn check(node: &Ranks, part: &str, variables: &[&str]) -> String {
     let log = log_of(node, &CHECKS, 1, &[&[part], variables].concat());
@@ -59,7 +59,7 @@ fn check(node: &Ranks, part: &str, variables: &[&str]) -> String {
 }
 
 fn constructs(node: &Ranks) {
-    // Alone, on a core each, and far more than there are cores.
+    // One thread, one per core, and far more threads than cores.
     for threads in ["OMP_NUM_THREADS=1", "OMP_NUM_THREADS=2", "OMP_NUM_THREADS=23"] {
         for part in ["loops", "synchronization", "tasks", "cancellation"] {
             check(node, part, &[threads, "OMP_CANCELLATION=true", "OMP_MAX_TASK_PRIORITY=9"]);
@@ -96,7 +96,7 @@ fn environment(node: &Ranks) {
         assert!(log.contains(&warning) && log.contains(",1 schedule 1,0 "), "{log}");
     }
     check(node, "stacks", &["OMP_STACKSIZE=13 m"]);
-    // The memory has no room for so many stacks.
+    // This many stacks do not fit in memory.
     let log = check(node, "settings", &["OMP_NUM_THREADS=50", "OMP_STACKSIZE=300M"]);
     assert!(log.contains("threads instead of 50"), "{log}");
 }
@@ -124,26 +124,26 @@ fn a_critical_section_in_an_archive_excludes_that_of_the_program() {
     if !has_full_toolchain() {
         return;
     }
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let add = "#include <unistd.h>\nextern int count;\nvoid NAME(void) {\n#pragma omp critical\n\
         { int before = count; usleep(500); count = before + 1; } }\n";
     let main = "int count;\nvoid one(void), other(void);\nint main(void) {\n\
         #pragma omp parallel for num_threads(4)\n\
         for (int i = 0; i < 40; i++) one(), other();\nreturn count != 80; }\n";
-    std::fs::write(folder.path().join("other.c"), add.replace("NAME", "other")).unwrap();
-    std::fs::write(folder.path().join("main.c"), add.replace("NAME", "one") + main).unwrap();
-    succeeds(compiler("faasm-cc").current_dir(&folder).args(["-fopenmp", "-c", "other.c"]));
-    succeeds(Command::new("ar").current_dir(&folder).args(["rcs", "libother.a", "other.o"]));
+    std::fs::write(directory.path().join("other.c"), add.replace("NAME", "other")).unwrap();
+    std::fs::write(directory.path().join("main.c"), add.replace("NAME", "one") + main).unwrap();
+    succeeds(compiler("faasm-cc").current_dir(&directory).args(["-fopenmp", "-c", "other.c"]));
+    succeeds(Command::new("ar").current_dir(&directory).args(["rcs", "libother.a", "other.o"]));
     let link = ["-fopenmp", "main.c", "-L.", "-lother"];
-    succeeds(compiler("faasm-cc").current_dir(&folder).args(link));
-    log_of(&Ranks::new(), &std::fs::read(folder.path().join("a.out")).unwrap().into(), 1, &[]);
+    succeeds(compiler("faasm-cc").current_dir(&directory).args(link));
+    log_of(&Ranks::new(), &std::fs::read(directory.path().join("a.out")).unwrap().into(), 1, &[]);
 }
 
 #[test]
 fn the_examples_compute_what_one_thread_does() {
     let node = Ranks::new();
     let jacobi = "examples/threads/hybrid_jacobi.c";
-    // Without the option the pragmas are passed over, and <omp.h> is that of one thread.
+    // Without the option, the pragmas are ignored and <omp.h> describes one thread.
     let log = log_of(&node, &build("faasm-mpicc", &[jacobi]), 2, &["40", "5"]);
     assert!(log.contains("of 1 threads") && log.contains("the same"), "{log}");
     if !has_full_toolchain() {

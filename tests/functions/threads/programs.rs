@@ -1,19 +1,18 @@
-//! Programs that the SDK builds with threads: its pthreads, its libc, its C++ library, and what the options of
-//! makefiles come to.
+//! Programs that the SDK builds with threads: pthreads, libc, the C++ library and compiler options.
 
 use std::path::Path;
 use std::process::{Command, Output};
 
 use bytes::Bytes;
+use faasm_testkit::ranks::Ranks;
 use tempfile::TempDir;
 use wasmparser::{Parser, Payload, TypeRef};
 
-use crate::ranks::Ranks;
 use crate::toolchain::has_full_toolchain;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
-/// Has a variable for each thread, which an object that is compiled without threads lacks.
+/// Has a thread-local variable, which an object compiled without threads lacks.
 const PART: &str = "_Thread_local int own;\nint count(void) { return ++own; }\n";
 const MAIN: &str = "#include <pthread.h>\n#include <stdio.h>\nint count(void);\n\
     static void *run(void *unused) { count(); return unused; }\n\
@@ -22,9 +21,9 @@ const MAIN: &str = "#include <pthread.h>\n#include <stdio.h>\nint count(void);\n
     return puts(\"one thread\") < 0;\n\
     pthread_join(thread, 0); printf(\"counted %d\", count()); }\n";
 
-/// A folder in which programs are built and run.
+/// A directory in which programs are built and run.
 struct Project {
-    folder: TempDir,
+    directory: TempDir,
     node: Ranks,
 }
 
@@ -35,37 +34,37 @@ impl Project {
     }
 
     fn new() -> Self {
-        let project = Self { folder: tempfile::tempdir().unwrap(), node: Ranks::new() };
+        let project = Self { directory: tempfile::tempdir().unwrap(), node: Ranks::new() };
         project.write("part.c", PART);
         project.write("main.c", MAIN);
         project
     }
 
     fn write(&self, name: &str, text: &str) {
-        std::fs::write(self.folder.path().join(name), text).unwrap();
+        std::fs::write(self.directory.path().join(name), text).unwrap();
     }
 
     fn try_cc(&self, options: &str, environment: &[(&str, &str)]) -> Output {
         let guests = format!("{ROOT}/tests/guests/threads/");
         Command::new(Path::new(ROOT).join("sdk/c/faasm-cc"))
-            .current_dir(self.folder.path())
+            .current_dir(self.directory.path())
             .envs(environment.iter().copied())
             .args(options.split(' ').map(|option| option.replace("guests/", &guests)))
             .output()
             .unwrap()
     }
 
-    /// What the compiler says; it must succeed.
+    /// Runs the compiler, which must succeed, and returns its messages.
     #[track_caller]
     fn cc(&self, options: &str) -> String {
         let output = self.try_cc(options, &[]);
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert!(output.status.success(), "{options}: {said}");
-        said
+        let message = String::from_utf8_lossy(&output.stderr).into_owned();
+        assert!(output.status.success(), "{options}: {message}");
+        message
     }
 
     fn module(&self) -> Bytes {
-        std::fs::read(self.folder.path().join("a.out")).unwrap().into()
+        std::fs::read(self.directory.path().join("a.out")).unwrap().into()
     }
 
     fn shares_memory(&self) -> bool {
@@ -77,7 +76,7 @@ impl Project {
         })
     }
 
-    /// Whether the program ends well, and its log.
+    /// Returns whether the program succeeded, and its log.
     fn run(&self, args: &[&str]) -> (bool, String) {
         let outcome = self.node.run_module("a.out", &self.module(), 1, args).remove(0);
         let error = outcome.result.as_ref().err().map(ToString::to_string).unwrap_or_default();
@@ -86,8 +85,8 @@ impl Project {
 
     #[track_caller]
     fn prints(&self, text: &str) {
-        let (ends_well, log) = self.run(&[]);
-        assert!(ends_well && log.contains(text), "{log}");
+        let (succeeded, log) = self.run(&[]);
+        assert!(succeeded && log.contains(text), "{log}");
     }
 
     #[track_caller]
@@ -98,8 +97,8 @@ impl Project {
 
     #[track_caller]
     fn fails(&self, argument: &str, text: &str) {
-        let (ends_well, log) = self.run(&[argument]);
-        assert!(!ends_well && log.contains(text), "{log}");
+        let (succeeded, log) = self.run(&[argument]);
+        assert!(!succeeded && log.contains(text), "{log}");
     }
 }
 
@@ -110,7 +109,7 @@ fn locks_conditions_and_barriers_hold_under_stress() {
 }
 
 #[test]
-fn threads_end_in_all_ways_and_one_that_overflows_its_stack_is_named() {
+fn threads_exit_in_every_way_and_a_stack_overflow_is_named() {
     let Some(project) = Project::with_threads() else { return };
     project.passes("pthread_life.c");
     project.fails("overflow", "a thread has overflowed its stack");
@@ -144,10 +143,10 @@ fn a_program_that_starts_threads_gets_them_with_or_without_the_option() {
     let Some(project) = Project::with_threads() else { return };
     project.cc("-c main.c part.c");
     let mut archive = Command::new("ar");
-    archive.current_dir(project.folder.path()).args(["rcs", "libpart.a", "part.o"]);
+    archive.current_dir(project.directory.path()).args(["rcs", "libpart.a", "part.o"]);
     assert!(archive.status().unwrap().success());
     // Linking needs no sources.
-    std::fs::remove_file(project.folder.path().join("part.c")).unwrap();
+    std::fs::remove_file(project.directory.path().join("part.c")).unwrap();
     for options in ["main.o -L. -lpart", "main.c part.o -lpthread", "main.o part.o -pthread"] {
         assert_eq!(project.cc(options), "");
         project.prints("counted 1");
@@ -158,13 +157,16 @@ fn a_program_that_starts_threads_gets_them_with_or_without_the_option() {
 fn an_object_without_support_for_threads_is_named() {
     let Some(project) = Project::with_threads() else { return };
     project.cc("-mno-atomics -c part.c");
-    let said = project.cc("main.c part.o");
-    assert!(said.contains("be single-threaded: part.o was compiled without"), "{said}");
+    let message = project.cc("main.c part.o");
+    assert!(message.contains("be single-threaded: part.o was compiled without"), "{message}");
     project.prints("one thread");
 
     let rejected = project.try_cc("main.c part.o", &[("FAASM_CC_THREADS", "yes")]);
-    let said = String::from_utf8_lossy(&rejected.stderr);
-    assert!(!rejected.status.success() && said.contains("part.o was compiled without"), "{said}");
+    let message = String::from_utf8_lossy(&rejected.stderr);
+    assert!(
+        !rejected.status.success() && message.contains("part.o was compiled without"),
+        "{message}"
+    );
 }
 
 #[test]
@@ -184,8 +186,8 @@ fn a_program_that_starts_no_thread_or_asks_for_none_has_one() {
 fn a_program_that_starts_threads_and_loads_libraries_has_threads_only_if_it_asks() {
     let Some(project) = Project::with_threads() else { return };
     project.write("loads.c", "#include <dlfcn.h>\nvoid *load(void) { return dlopen(0, 1); }\n");
-    let said = project.cc("main.c part.c loads.c");
-    assert!(said.contains("single-threaded because it uses dlopen"), "{said}");
+    let message = project.cc("main.c part.c loads.c");
+    assert!(message.contains("single-threaded because it uses dlopen"), "{message}");
     assert!(!project.shares_memory());
     project.cc("-pthread -c main.c");
     assert!(project.cc("main.o part.c loads.c").contains("dlopen fails in a multithreaded"));
@@ -196,8 +198,11 @@ fn a_program_that_starts_threads_and_loads_libraries_has_threads_only_if_it_asks
 fn a_toolchain_without_threads_warns_and_builds_for_one() {
     let project = Project::new();
     let built = project.try_cc("-pthread -fopenmp main.c part.c", &[("FAASM_TOOLCHAIN", "debian")]);
-    let said = String::from_utf8_lossy(&built.stderr);
-    assert!(built.status.success() && said.contains("has no libc with thread support"), "{said}");
+    let message = String::from_utf8_lossy(&built.stderr);
+    assert!(
+        built.status.success() && message.contains("has no libc with thread support"),
+        "{message}"
+    );
     project.prints("one thread");
 }
 
@@ -211,10 +216,10 @@ fn a_program_that_loads_libraries_does_without_the_threads_of_openmp() {
          printf(\"%d and %d\", count, dlopen(0, RTLD_NOW) != 0); }\n",
     );
     assert_eq!(project.cc("-pthread loads.c"), "");
-    assert!(!project.shares_memory(), "it makes no thread");
+    assert!(!project.shares_memory(), "the program starts no thread");
     project.cc("-fopenmp -c loads.c");
-    let said = project.cc("-fopenmp loads.o -ldl");
-    assert!(said.contains("because it uses dlopen"), "{said}");
+    let message = project.cc("-fopenmp loads.o -ldl");
+    assert!(message.contains("because it uses dlopen"), "{message}");
     project.prints("1 and 1");
     assert!(project.try_cc("loads.o", &[("FAASM_CC_THREADS", "yes")]).status.success());
     assert!(project.shares_memory());

@@ -9,7 +9,7 @@ use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|input: &[u8]| {
     let [kind, input @ ..] = input else { return };
-    // A refusal is as good as a success.
+    // A rejection is as good as a success.
     let _ = match kind % 5 {
         0 => targets::log_entry(input),
         1 => targets::image(input),

@@ -1,5 +1,5 @@
-//! A global tier in memory: one copy of each value, changed by one request at a time. For tests of
-//! the local tier. Paths begin with `crate`, so that the crate's own tests can use it too.
+//! An in-memory global tier for tests of the local tier. It has one replica of each value and
+//! serves one request at a time. The unit tests of `faasm-state` include this file too.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -7,12 +7,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
 use bytes::Bytes;
-use futures_util::FutureExt;
-use futures_util::future::BoxFuture;
-use parking_lot::Mutex;
-use tokio::sync::Notify;
-
-use super::global::{Destination, GlobalLocks, GlobalTier, LockError, StateError};
 use faasm_types::id::CallId;
 use faasm_wire::locks::{LockMode, LockProof};
 use faasm_wire::shards::StateKey;
@@ -20,19 +14,24 @@ use faasm_wire::state::{
     ByteExtent, CHUNK, MAX_FRAGMENT, OpRejection, OwnerResponse, PullOp, PulledBytes, PushOp,
     ValueOp, ValueStat, ValueVersion, WriteCondition, WriteOp, WriteOutcome, chunk_hash,
 };
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
 
-/// One value.
-struct Kept {
+use super::global::{Destination, GlobalLocks, GlobalTier, LockError, StateError};
+
+struct FakeValue {
     generation: u64,
     seq: u64,
     bytes: Vec<u8>,
-    /// When each chunk changed last.
+    /// The sequence number of the last change to each chunk.
     changed: Vec<u64>,
-    /// Ends of the elements appended.
+    /// The end offset of each appended element.
     elements: Vec<usize>,
 }
 
-impl Kept {
+impl FakeValue {
     fn version(&self) -> ValueVersion {
         ValueVersion { generation: self.generation, seq: self.seq }
     }
@@ -40,7 +39,7 @@ impl Kept {
     fn resize(&mut self, len: u64) {
         let old = self.bytes.len() as u64;
         if self.bytes.is_empty() {
-            // Memory that nobody touches takes none.
+            // Untouched zero pages use no memory.
             self.bytes = vec![0; len as usize];
         }
         self.bytes.resize(len as usize, 0);
@@ -64,9 +63,9 @@ impl Kept {
 
 #[derive(Default)]
 struct Values {
-    kept: HashMap<StateKey, Kept>,
+    stored: HashMap<StateKey, FakeValue>,
     staged: HashMap<u64, Vec<(ByteExtent, Bytes)>>,
-    /// The highest token seen of each key.
+    /// The highest fencing token seen for each key.
     fences: HashMap<StateKey, u64>,
     seq: u64,
     number: u64,
@@ -76,18 +75,18 @@ struct Values {
 #[derive(Default)]
 pub struct Memory {
     values: Mutex<Values>,
-    /// Bytes that went out and came in.
+    /// The bytes pulled and pushed so far.
     pub pulled: AtomicU64,
     pub pushed: AtomicU64,
-    /// Requests.
-    pub asked: AtomicU64,
-    /// Requests to answer that the version is too old.
-    pub again: AtomicU64,
-    /// While set, there seems to be no value.
+    /// The number of requests.
+    pub requests: AtomicU64,
+    /// The number of pulls that will be rejected as outdated.
+    pub retries: AtomicU64,
+    /// While set, every value appears to be missing.
     pub hidden: AtomicBool,
     /// While set, requests wait.
     pub stopped: AtomicBool,
-    pub goes_on: Notify,
+    pub resumed: Notify,
 }
 
 impl Memory {
@@ -95,68 +94,68 @@ impl Memory {
         Arc::default()
     }
 
-    /// A value as it is.
+    /// The current content of a value.
     pub fn bytes(&self, key: &StateKey) -> Option<Vec<u8>> {
-        self.values.lock().kept.get(key).map(|kept| kept.bytes.clone())
+        self.values.lock().stored.get(key).map(|stored| stored.bytes.clone())
     }
 
-    /// Makes or replaces a value, as another node would.
+    /// Creates or replaces a value, as another node would.
     pub fn put(&self, key: &StateKey, bytes: &[u8]) {
         let mut values = self.values.lock();
         values.seq += 1;
         let seq = values.seq;
         let chunks = (bytes.len() as u64).div_ceil(CHUNK) as usize;
-        let kept = values.kept.entry(key.clone()).or_insert(Kept {
+        let stored = values.stored.entry(key.clone()).or_insert(FakeValue {
             generation: seq,
             seq,
             bytes: Vec::new(),
             changed: Vec::new(),
             elements: Vec::new(),
         });
-        kept.seq = seq;
-        kept.bytes = bytes.to_vec();
-        kept.changed = vec![seq; chunks];
+        stored.seq = seq;
+        stored.bytes = bytes.to_vec();
+        stored.changed = vec![seq; chunks];
     }
 
-    /// Makes a value longer and touches none of its bytes.
+    /// Extends a value without touching its bytes.
     pub fn grow(&self, key: &StateKey, len: u64) {
         let mut values = self.values.lock();
         values.seq += 1;
         let seq = values.seq;
-        if let Some(kept) = values.kept.get_mut(key) {
-            kept.seq = seq;
-            kept.resize(len);
+        if let Some(stored) = values.stored.get_mut(key) {
+            stored.seq = seq;
+            stored.resize(len);
         }
     }
 
     pub fn delete(&self, key: &StateKey) {
-        self.values.lock().kept.remove(key);
+        self.values.lock().stored.remove(key);
     }
 
-    /// Another node took the lock with this token.
+    /// Simulates another node acquiring the lock with this token.
     pub fn fence(&self, key: &StateKey, token: u64) {
         self.values.lock().fences.insert(key.clone(), token);
     }
 
-    /// Bytes pulled and pushed since the last time.
+    /// The bytes pulled and pushed since the previous call.
     pub fn moved(&self) -> (u64, u64) {
         (self.pulled.swap(0, Ordering::SeqCst), self.pushed.swap(0, Ordering::SeqCst))
     }
 
     async fn enter(&self) {
-        self.asked.fetch_add(1, Ordering::SeqCst);
+        self.requests.fetch_add(1, Ordering::SeqCst);
         loop {
-            let goes_on = self.goes_on.notified();
+            let resumed = self.resumed.notified();
             if !self.stopped.load(Ordering::SeqCst) {
                 return;
             }
-            goes_on.await;
+            resumed.await;
         }
     }
 
-    pub fn go_on(&self) {
+    pub fn resume(&self) {
         self.stopped.store(false, Ordering::SeqCst);
-        self.goes_on.notify_waiters();
+        self.resumed.notify_waiters();
     }
 
     fn fenced(values: &mut Values, to: &Destination) -> Result<(), OpRejection> {
@@ -177,26 +176,26 @@ impl Memory {
         let mut values = self.values.lock();
         Self::fenced(&mut values, to)?;
         let hidden = self.hidden.load(Ordering::SeqCst);
-        let kept = values.kept.get(&*to.key).filter(|_| !hidden).ok_or(OpRejection::Missing)?;
+        let stored = values.stored.get(&*to.key).filter(|_| !hidden).ok_or(OpRejection::Missing)?;
         match op {
             ValueOp::Stat | ValueOp::LeasedStat { .. } => Ok((
                 OwnerResponse::Stat(ValueStat {
-                    version: kept.version(),
-                    len: kept.bytes.len() as u64,
-                    appended: kept.elements.len() as u64,
+                    version: stored.version(),
+                    len: stored.bytes.len() as u64,
+                    appended: stored.elements.len() as u64,
                     token: 0,
                 }),
                 Bytes::new(),
             )),
-            ValueOp::Pull(pull) => self.do_pull(kept, pull),
-            ValueOp::Appended { limit: most, off, .. } => {
-                let count = kept.elements.len().min(most as usize);
-                let end = count.checked_sub(1).map_or(0, |last| kept.elements[last]);
+            ValueOp::Pull(pull) => self.do_pull(stored, pull),
+            ValueOp::Appended { limit: max_elements, off, .. } => {
+                let count = stored.elements.len().min(max_elements as usize);
+                let end = count.checked_sub(1).map_or(0, |last| stored.elements[last]);
                 let start = end.min(off as usize);
                 let end = end.min(start + MAX_FRAGMENT);
-                let body = Bytes::copy_from_slice(&kept.bytes[start..end]);
+                let body = Bytes::copy_from_slice(&stored.bytes[start..end]);
                 let extents = vec![ByteExtent { off, len: body.len() as u64 }];
-                let (version, len) = (kept.version(), kept.bytes.len() as u64);
+                let (version, len) = (stored.version(), stored.bytes.len() as u64);
                 Ok((
                     OwnerResponse::Pulled(PulledBytes {
                         version,
@@ -213,21 +212,25 @@ impl Memory {
         }
     }
 
-    fn do_pull(&self, kept: &Kept, pull: PullOp) -> Result<(OwnerResponse, Bytes), OpRejection> {
-        let too_old = pull.at.is_some_and(|at| at != kept.version());
-        let again = self.again.load(Ordering::SeqCst);
-        if too_old || (pull.at.is_some() && again > 0) {
-            self.again.store(again.saturating_sub(1), Ordering::SeqCst);
+    fn do_pull(
+        &self,
+        stored: &FakeValue,
+        pull: PullOp,
+    ) -> Result<(OwnerResponse, Bytes), OpRejection> {
+        let too_old = pull.at.is_some_and(|at| at != stored.version());
+        let retries = self.retries.load(Ordering::SeqCst);
+        if too_old || (pull.at.is_some() && retries > 0) {
+            self.retries.store(retries.saturating_sub(1), Ordering::SeqCst);
             return Err(OpRejection::Retry);
         }
-        let len = kept.bytes.len() as u64;
+        let len = stored.bytes.len() as u64;
         let end = pull.range.end().unwrap_or(u64::MAX).min(len);
         let (mut extents, mut body) = (Vec::<ByteExtent>::new(), Vec::new());
         let mut done = pull.range.off / CHUNK * CHUNK;
         while done < end {
             let chunk = done / CHUNK;
             let newer = pull.since.is_none_or(|since| {
-                since.generation != kept.generation || kept.changed[chunk as usize] > since.seq
+                since.generation != stored.generation || stored.changed[chunk as usize] > since.seq
             });
             let named =
                 pull.extra_chunks.iter().any(|(first, n)| (*first..first + n).contains(&chunk));
@@ -236,7 +239,7 @@ impl Memory {
                 if body.len() as u64 + (to - done) > MAX_FRAGMENT as u64 {
                     break;
                 }
-                body.extend_from_slice(&kept.bytes[done as usize..to as usize]);
+                body.extend_from_slice(&stored.bytes[done as usize..to as usize]);
                 match extents.last_mut() {
                     Some(last) if last.off + last.len == done => last.len += to - done,
                     _ => extents.push(ByteExtent { off: done, len: to - done }),
@@ -246,7 +249,7 @@ impl Memory {
         }
         self.pulled.fetch_add(body.len() as u64, Ordering::SeqCst);
         let done = if done >= end { done.max(pull.range.end().unwrap_or(u64::MAX)) } else { done };
-        let pulled = PulledBytes { version: kept.version(), len, extents, next_offset: done };
+        let pulled = PulledBytes { version: stored.version(), len, extents, next_offset: done };
         Ok((OwnerResponse::Pulled(pulled), body.into()))
     }
 
@@ -276,7 +279,7 @@ impl Memory {
         }
         if let WriteOp::Stage { push, extents } = write {
             let push = if push == 0 { number } else { push };
-            values.staged.entry(push).or_default().extend(cut(&extents, &body));
+            values.staged.entry(push).or_default().extend(split_body(&extents, &body));
             let version = ValueVersion { generation: 0, seq: 0 };
             return Ok((
                 number,
@@ -285,8 +288,8 @@ impl Memory {
         }
         values.seq += 1;
         let seq = values.seq;
-        let there = values.kept.contains_key(&*to.key);
-        let fresh = || Kept {
+        let exists = values.stored.contains_key(&*to.key);
+        let fresh = || FakeValue {
             generation: seq,
             seq,
             bytes: Vec::new(),
@@ -294,45 +297,45 @@ impl Memory {
             elements: Vec::new(),
         };
         match &write {
-            WriteOp::Create { .. } if there => return Err(OpRejection::Exists),
-            WriteOp::Push(push) if !there && !push.create => return Err(OpRejection::Missing),
-            WriteOp::Delete { .. } if !there => return Err(OpRejection::Missing),
+            WriteOp::Create { .. } if exists => return Err(OpRejection::Exists),
+            WriteOp::Push(push) if !exists && !push.create => return Err(OpRejection::Missing),
+            WriteOp::Delete { .. } if !exists => return Err(OpRejection::Missing),
             _ => {}
         }
-        let kept = values.kept.entry((*to.key).clone()).or_insert_with(fresh);
+        let stored = values.stored.entry((*to.key).clone()).or_insert_with(fresh);
         if let WriteOp::Push(PushOp { condition: WriteCondition::Generation(generation), .. }) =
             write
-            && generation != kept.generation
+            && generation != stored.generation
         {
             return Err(OpRejection::Stale);
         }
-        kept.seq = seq;
+        stored.seq = seq;
         let (mut at, mut parts) = (0, Vec::new());
         match write {
-            WriteOp::Create { len } => kept.resize(len),
+            WriteOp::Create { len } => stored.resize(len),
             WriteOp::Push(push) => {
                 let mut all =
                     push.staged.and_then(|n| values.staged.remove(&n)).unwrap_or_default();
-                all.extend(cut(&push.extents, &body));
-                parts = apply(kept, &push, all);
+                all.extend(split_body(&push.extents, &body));
+                parts = apply(stored, &push, all);
             }
             WriteOp::Append | WriteOp::AppendUnmetered => {
-                at = kept.bytes.len() as u64;
+                at = stored.bytes.len() as u64;
                 let len = at + body.len() as u64;
-                kept.resize(len);
-                kept.write(ByteExtent { off: at, len: body.len() as u64 }, &body);
-                kept.elements.push(len as usize);
+                stored.resize(len);
+                stored.write(ByteExtent { off: at, len: body.len() as u64 }, &body);
+                stored.elements.push(len as usize);
             }
             WriteOp::AppendBatch { .. } => unreachable!("only a restore appends in batches"),
             WriteOp::ClearAppended => {
-                kept.resize(0);
-                kept.elements.clear();
+                stored.resize(0);
+                stored.elements.clear();
             }
             WriteOp::Delete { .. } | WriteOp::Stage { .. } | WriteOp::Unstage { .. } => {}
         }
         let written = WriteOutcome {
-            version: kept.version(),
-            len: kept.bytes.len() as u64,
+            version: stored.version(),
+            len: stored.bytes.len() as u64,
             offset: at,
             partial_chunks: parts,
         };
@@ -340,17 +343,17 @@ impl Memory {
     }
 }
 
-fn apply(kept: &mut Kept, push: &PushOp, all: Vec<(ByteExtent, Bytes)>) -> Vec<(u64, u128)> {
+fn apply(stored: &mut FakeValue, push: &PushOp, all: Vec<(ByteExtent, Bytes)>) -> Vec<(u64, u128)> {
     let needs = all.iter().map(|(extent, _)| extent.off + extent.len).max().unwrap_or(0);
     if push.replace {
-        kept.resize(0);
+        stored.resize(0);
     }
-    let was = kept.bytes.len() as u64;
-    let least = if push.create { was } else { 0 };
-    kept.resize(push.len.map_or(was.max(needs), |len| len.max(least)));
+    let was = stored.bytes.len() as u64;
+    let min_len = if push.create { was } else { 0 };
+    stored.resize(push.len.map_or(was.max(needs), |len| len.max(min_len)));
     let mut parts = Vec::new();
     for (extent, bytes) in &all {
-        kept.write(*extent, bytes);
+        stored.write(*extent, bytes);
         let end = extent.off + extent.len;
         for (edge, chunk) in
             [(extent.off, extent.off / CHUNK), (end, end.saturating_sub(1) / CHUNK)]
@@ -364,13 +367,13 @@ fn apply(kept: &mut Kept, push: &PushOp, all: Vec<(ByteExtent, Bytes)>) -> Vec<(
     parts.dedup();
     let hash = |chunk: u64| {
         let start = (chunk * CHUNK) as usize;
-        let end = kept.bytes.len().min(start + CHUNK as usize);
-        (chunk, chunk_hash(&kept.bytes[start..end]))
+        let end = stored.bytes.len().min(start + CHUNK as usize);
+        (chunk, chunk_hash(&stored.bytes[start..end]))
     };
     parts.into_iter().map(hash).collect()
 }
 
-fn cut(extents: &[ByteExtent], body: &Bytes) -> Vec<(ByteExtent, Bytes)> {
+fn split_body(extents: &[ByteExtent], body: &Bytes) -> Vec<(ByteExtent, Bytes)> {
     let mut at = 0;
     let piece = |extent: &ByteExtent| {
         let end = at + extent.len as usize;
@@ -417,7 +420,7 @@ impl GlobalTier for Memory {
     }
 }
 
-/// Locks of the cluster, without waiting: a lock that is held is refused at once.
+/// Global locks that never wait: a request for a held lock fails immediately.
 #[derive(Default)]
 pub struct Locks {
     held: Mutex<HashMap<StateKey, (CallId, LockProof)>>,
@@ -425,7 +428,7 @@ pub struct Locks {
 }
 
 impl Locks {
-    /// The session in which a lock was held is over; another may take it.
+    /// Simulates the expiry of the holder's session.
     pub fn lose(&self, key: &StateKey) {
         self.held.lock().remove(key);
     }

@@ -1,4 +1,4 @@
-//! Nodes of one process that are connected, with nothing on them but MPI.
+//! Connected nodes in the test process that run only the MPI engine.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -8,34 +8,31 @@ use faasm::id::{ClusterId, Incarnation, NodeId};
 use faasm::mpi::engine::Worlds;
 use faasm::net::{CertificateAuthority, Net, NetSetup, PeerSpec, Reordering};
 
-/// One.
-pub struct Linked {
-    /// Its number.
+/// A node's network and MPI engine.
+pub struct MpiNode {
     pub id: NodeId,
-    /// Its connections.
     pub net: Net,
-    /// Its jobs.
     pub worlds: Worlds,
 }
 
-/// So many, numbered from 1 on, once all are connected to each other.
-pub async fn linked(count: u64, reordering: Reordering) -> Vec<Linked> {
-    let authority = CertificateAuthority::create(ClusterId::random()).expect("an authority");
-    let nowhere = SocketAddr::from(([127, 0, 0, 1], 0));
+/// Starts `count` nodes, numbered from 1, and waits until all are connected.
+pub async fn connect_nodes(count: u64, reordering: Reordering) -> Vec<MpiNode> {
+    let ca = CertificateAuthority::create(ClusterId::random()).expect("a CA");
+    let any_port = SocketAddr::from(([127, 0, 0, 1], 0));
     let node = |id: u64| {
         let setup = NetSetup {
             me: NodeId(id),
             incarnation: Incarnation(1),
-            cluster: authority.cluster(),
-            listen: nowhere,
-            peers: (1..=count).map(|peer| PeerSpec::new(NodeId(peer), nowhere)).collect(),
-            identity: authority.issue(NodeId(id), &[]).expect("a certificate"),
+            cluster: ca.cluster(),
+            listen: any_port,
+            peers: (1..=count).map(|peer| PeerSpec::new(NodeId(peer), any_port)).collect(),
+            identity: ca.issue(NodeId(id), &[]).expect("a certificate"),
             options: NetOptions::default(),
         };
-        let net = Net::start(setup).expect("it starts");
+        let net = Net::start(setup).expect("startup should succeed");
         net.reorder_messages(reordering);
         let worlds = Worlds::start(NodeId(id), &net, 2);
-        Linked { id: NodeId(id), net, worlds }
+        MpiNode { id: NodeId(id), net, worlds }
     };
     let all: Vec<_> = (1..=count).map(node).collect();
     for one in &all {
@@ -48,7 +45,7 @@ pub async fn linked(count: u64, reordering: Reordering) -> Vec<Linked> {
         let mut peers = one.net.peers();
         let up = peers.wait_for(|table| table.values().all(|status| status.up.is_some()));
         let up = tokio::time::timeout(Duration::from_secs(20), up).await;
-        up.expect("they connect").expect("the node runs");
+        up.expect("the nodes should connect").expect("the node should be running");
     }
     all
 }

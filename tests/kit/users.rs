@@ -6,116 +6,106 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::guests::guest;
-use super::processes::{Answer, Processes};
+use crate::client::Response;
+use crate::guests::guest_bytes;
+use crate::processes::Processes;
 
-/// A user, at a node of a cluster.
-pub struct Person<'a> {
-    /// Where.
+/// A client that authenticates as one user.
+pub struct User<'a> {
     pub cluster: &'a Processes,
-    /// Its name.
     pub name: String,
-    /// Its token.
     pub token: String,
 }
 
 impl Processes {
-    /// The admin, with the token that the cluster was made with.
-    pub fn admin(&self) -> Person<'_> {
+    /// The admin, with the cluster's initial token.
+    pub fn admin(&self) -> User<'_> {
         let token = std::fs::read_to_string(self.dir().join("admin.token")).expect("a token");
         let (name, token) = ("admin".to_owned(), token.trim().to_owned());
-        Person { cluster: self, name, token }
+        User { cluster: self, name, token }
     }
 
-    /// Makes a user with `faasm user add`.
-    pub fn add_user(&self, name: &str, limits: &[&str]) -> Person<'_> {
-        let token = self.done(&[&["user", "add", name], limits].concat());
+    /// Creates a user with `faasm user add`.
+    pub fn add_user(&self, name: &str, limits: &[&str]) -> User<'_> {
+        let token = self.run_ok(&[&["user", "add", name], limits].concat());
         let (name, token) = (name.to_owned(), token.trim().to_owned());
         assert!(token.starts_with("faasm_") && token.len() == 70, "{token}");
-        Person { cluster: self, name, token }
-    }
-
-    /// Runs `faasm`, which must succeed; its stdout.
-    pub fn done(&self, args: &[&str]) -> String {
-        let output = self.faasm(args);
-        let error = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "faasm {args:?}: {error}");
-        String::from_utf8_lossy(&output.stdout).into_owned()
+        User { cluster: self, name, token }
     }
 }
 
-impl Person<'_> {
-    /// Asks a node.
-    pub fn ask(&self, node: usize, line: &str, body: &[u8]) -> Answer {
-        self.ask_with(node, line, body, &[])
+impl User<'_> {
+    /// Sends a request to a node.
+    pub fn request(&self, node: usize, line: &str, body: &[u8]) -> Response {
+        self.request_with(node, line, body, &[])
     }
 
-    /// The same, with headers.
-    pub fn ask_with(
+    /// Sends a request with additional headers.
+    pub fn request_with(
         &self,
         node: usize,
         line: &str,
         body: &[u8],
         headers: &[(&str, &str)],
-    ) -> Answer {
+    ) -> Response {
         let bearer = format!("Bearer {}", self.token);
         let headers = [headers, &[("authorization", &*bearer)]].concat();
-        let answer = self.cluster.try_ask_with(node, line, body, &headers);
-        answer.unwrap_or_else(|error| panic!("n{node}: {line}: {error}"))
+        let response = self.cluster.try_request_with(node, line, body, &headers);
+        response.unwrap_or_else(|error| panic!("n{node}: {line}: {error}"))
     }
 
     /// Uploads a guest under a name.
-    pub fn upload(&self, node: usize, source: &str, name: &str) -> Answer {
-        let wasm = std::fs::read(guest(source)).expect("the guest was compiled");
-        self.ask(node, &format!("PUT /v1/functions/{}/{name}", self.name), &wasm)
+    pub fn upload(&self, node: usize, source: &str, name: &str) -> Response {
+        let wasm = guest_bytes(source);
+        self.request(node, &format!("PUT /v1/functions/{}/{name}", self.name), &wasm)
     }
 
-    /// Uploads a guest; it must succeed.
+    /// Uploads a guest, and asserts success.
     pub fn must_upload(&self, name: &str) {
-        let answer = self.upload(1, name, name);
-        assert_eq!(answer.status, 200, "{}", answer.text());
+        let response = self.upload(1, name, name);
+        assert_eq!(response.status, 200, "{}", response.text());
     }
 
-    /// Invokes a function of its own.
-    pub fn invoke(&self, node: usize, name: &str, query: &str, input: &[u8]) -> Answer {
+    /// Invokes one of the user's functions.
+    pub fn invoke(&self, node: usize, name: &str, query: &str, input: &[u8]) -> Response {
         let line = format!("POST /v1/functions/{}/{name}/invoke?{query}", self.name);
-        self.ask(node, &line, input)
+        self.request(node, &line, input)
     }
 
-    /// Begins a call of its own; its id.
+    /// Submits a durable call, and returns its id.
     pub fn submit(&self, node: usize, name: &str, query: &str) -> String {
-        let answer = self.invoke(node, name, &format!("async&{query}"), b"");
-        assert_eq!(answer.status, 202, "{}", answer.text());
-        answer.json::<Value>()["call"].as_str().expect("an id").to_owned()
+        let response = self.invoke(node, name, &format!("async&{query}"), b"");
+        assert_eq!(response.status, 202, "{}", response.text());
+        response.json::<Value>()["call"].as_str().expect("an id").to_owned()
     }
 
-    /// The ids of the living calls that it is shown.
+    /// The ids of the running calls that the user can see.
     pub fn calls(&self, node: usize, query: &str) -> Vec<String> {
-        let view: Value = self.ask(node, &format!("GET /v1/calls?{query}"), b"").json();
+        let view: Value = self.request(node, &format!("GET /v1/calls?{query}"), b"").json();
         let calls = view["calls"].as_array().expect("a list");
         calls.iter().map(|call| call["call"].as_str().expect("an id").to_owned()).collect()
     }
 
-    /// A connection to a node, kept open.
-    pub fn connect(&self, node: usize) -> Wire {
-        Wire::new(self.cluster, node, &self.token)
+    /// Opens a keep-alive connection to a node.
+    pub fn connect(&self, node: usize) -> RawConnection {
+        RawConnection::new(self.cluster, node, &self.token)
     }
 }
 
-/// One connection, on which requests go exactly as they are written.
-pub struct Wire {
+/// An HTTP connection that sends requests verbatim.
+pub struct RawConnection {
     stream: TcpStream,
     token: String,
     closes: bool,
 }
 
-impl Wire {
+impl RawConnection {
     /// Connects to a node; an empty token is not sent.
     pub fn new(cluster: &Processes, node: usize, token: &str) -> Self {
         Self::try_new(cluster, node, token).expect("connected")
     }
 
-    /// The same with a node that may be down.
+    /// Like [`new`](Self::new), for a node that may be down.
     pub fn try_new(cluster: &Processes, node: usize, token: &str) -> std::io::Result<Self> {
         let address = cluster.base(node).trim_start_matches("http://");
         let stream = TcpStream::connect(address)?;
@@ -124,7 +114,7 @@ impl Wire {
         Ok(Self { stream, token: token.to_owned(), closes: false })
     }
 
-    /// Whether the node has closed it, or has said that it will: nothing is to be sent then.
+    /// Whether the node has closed the connection, or has announced that it will.
     pub fn is_closed(&self) -> bool {
         self.stream.set_nonblocking(true).expect("set");
         let open = self.stream.peek(&mut [0]).is_err_and(|e| e.kind() == ErrorKind::WouldBlock);
@@ -132,7 +122,7 @@ impl Wire {
         self.closes || !open
     }
 
-    /// Sends a request: its first line without the version, and headers, each with its line's end.
+    /// Sends a request. `line` omits the HTTP version, and each header ends with CRLF.
     pub fn send(&mut self, line: &str, headers: &str, body: &[u8]) {
         let token = match self.token.as_str() {
             "" => String::new(),
@@ -142,7 +132,7 @@ impl Wire {
         let head = format!(
             "{line} HTTP/1.1\r\nhost: localhost\r\n{token}{headers}content-length: {length}\r\n\r\n"
         );
-        // Who is refused early is told so while it still sends: the answer is what counts.
+        // The node may reject a request before it is sent completely. Only the response matters.
         let sent =
             self.stream.write_all(head.as_bytes()).and_then(|()| self.stream.write_all(body));
         let closed = [ErrorKind::BrokenPipe, ErrorKind::ConnectionReset];
@@ -170,8 +160,8 @@ impl Wire {
         (status, String::from_utf8_lossy(&body).into_owned())
     }
 
-    /// Both.
-    pub fn ask(&mut self, line: &str, headers: &str, body: &[u8]) -> (u16, String) {
+    /// Sends a request, and reads its response.
+    pub fn request(&mut self, line: &str, headers: &str, body: &[u8]) -> (u16, String) {
         self.send(line, headers, body);
         self.receive()
     }

@@ -1,8 +1,7 @@
 //! The settings with which the MPI tests delay and reorder the messages between nodes.
 
 use faasm::net::Reordering;
-
-use super::harness::{seed, setting};
+use faasm_harness::{seed, setting};
 
 /// The share of time that keeps the cost of the delays small in every test.
 pub const LIGHT: u32 = 5;

@@ -5,39 +5,48 @@ use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::SystemTime;
 
-/// The module made of `tests/guests/NAME.c` (or `.cpp`; a name may have a folder), or of the example of that name.
+/// Returns the path of the module for `tests/guests/NAME.c` or `.cpp`, or for the example of that
+/// name. The name may include a directory.
 ///
 /// # Panics
-/// When there is no such source, or it does not compile without a warning.
+/// If there is no such source, or it does not compile without warnings.
 pub fn guest(name: &str) -> PathBuf {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let root = faasm_harness::repository();
     let source = source_of(root, name);
-    let into = Path::new(env!("CARGO_TARGET_TMPDIR")).join("guests");
+    let into = crate::commands::profile_directory().with_file_name("tmp").join("guests");
     let module = into.join(format!("{name}.wasm"));
-    let folder = module.parent().unwrap_or(&into);
-    std::fs::create_dir_all(folder).expect("the guests' folder could not be made");
+    let directory = module.parent().unwrap_or(&into);
+    std::fs::create_dir_all(directory).expect("the guests' directory could not be created");
     let inputs: [&Path; 3] =
         [&root.join("sdk/c"), &root.join("src/cc"), source.parent().unwrap_or(root)];
-    if inputs.into_iter().any(|input| changed(&module) < newest_in(input)) {
+    if inputs.into_iter().any(|input| modified(&module) < newest_in(input)) {
         compile(root, &source, &module);
     }
     module
 }
 
+/// The contents of [`guest`].
+pub fn guest_bytes(name: &str) -> Vec<u8> {
+    let module = guest(name);
+    std::fs::read(module).expect("the compiled guest should be readable")
+}
+
 fn source_of(root: &Path, name: &str) -> PathBuf {
     ["tests/guests", "examples"]
         .iter()
-        .flat_map(|folder| ["c", "cpp"].map(|end| root.join(folder).join(format!("{name}.{end}"))))
+        .flat_map(|directory| {
+            ["c", "cpp"].map(|end| root.join(directory).join(format!("{name}.{end}")))
+        })
         .find(|path| path.is_file())
         .unwrap_or_else(|| panic!("no guest and no example is called {name}"))
 }
 
-/// Compiles aside and moves into place: other tests may want the same guest now.
+/// Renames a temporary file into place, because other tests may need the same guest concurrently.
 fn compile(root: &Path, source: &Path, module: &Path) {
-    static MADE: AtomicU32 = AtomicU32::new(0);
-    let number = MADE.fetch_add(1, Ordering::Relaxed);
-    let aside = module.with_extension(format!("{}.{number}.part", std::process::id()));
-    let is_in = |name| source.parent().is_some_and(|folder| folder.ends_with(name));
+    static NEXT_NUMBER: AtomicU32 = AtomicU32::new(0);
+    let number = NEXT_NUMBER.fetch_add(1, Ordering::Relaxed);
+    let temporary = module.with_extension(format!("{}.{number}.part", std::process::id()));
+    let is_in = |name| source.parent().is_some_and(|directory| directory.ends_with(name));
     let name = source.file_name().unwrap_or_default().to_string_lossy();
     let mpi = is_in("mpi") || (is_in("threads") && name.contains("mpi"));
     let threads = if name.starts_with("omp_") { "-fopenmp" } else { "-pthread" };
@@ -48,24 +57,24 @@ fn compile(root: &Path, source: &Path, module: &Path) {
         .envs(is_single_threaded.then_some(("FAASM_CC_THREADS", "no")))
         .args(is_in("threads").then_some(threads))
         .args(["-Wall", "-Wextra", "-Wno-unused-parameter", "-Werror", "-o"])
-        .args([&aside, source])
+        .args([&temporary, source])
         .output()
         .expect("faasm-cc could not be started");
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{} does not compile:\n{errors}", source.display());
-    std::fs::rename(&aside, module).expect("the module could not be moved into place");
+    std::fs::rename(&temporary, module).expect("the module could not be moved into place");
 }
 
-/// When a file last changed; long ago if there is none.
-fn changed(path: &Path) -> SystemTime {
+/// The modification time of a file, or the epoch if it is missing.
+fn modified(path: &Path) -> SystemTime {
     path.metadata().and_then(|m| m.modified()).unwrap_or(SystemTime::UNIX_EPOCH)
 }
 
-fn newest_in(folder: &Path) -> SystemTime {
-    let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
+fn newest_in(directory: &Path) -> SystemTime {
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
     entries
         .map(|entry| entry.path())
-        .map(|path| if path.is_dir() { newest_in(&path) } else { changed(&path) })
+        .map(|path| if path.is_dir() { newest_in(&path) } else { modified(&path) })
         .max()
         .unwrap_or(SystemTime::UNIX_EPOCH)
 }

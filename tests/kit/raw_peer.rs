@@ -1,5 +1,4 @@
-//! A program that speaks QUIC to a node: with a certificate of its cluster, one of its own making,
-//! or none.
+//! A QUIC client that poses as a peer, with a valid certificate, a foreign one or none.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,21 +14,21 @@ use quinn::{ClientConfig, Connection, ConnectionError, Endpoint};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 
-use super::processes::Processes;
+use crate::processes::Processes;
 
-/// What it shows.
+/// The certificate that the peer presents.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Shows {
+pub enum Credentials {
     /// The certificate of a node of the cluster.
     Certificate,
-    /// A certificate with the same name, of an authority of its own.
-    SelfMade,
-    /// Nothing.
+    /// A certificate with the same name from another CA.
+    ForeignCa,
+    /// No certificate.
     Nothing,
 }
 
-/// The intruder: it has the place of node 1, which is down, and looks at node 2.
-pub struct Intruder {
+/// Poses as node 1, which must be down, and connects to node 2.
+pub struct RawPeer {
     endpoint: Endpoint,
     config: ClientConfig,
     victim: SocketAddr,
@@ -37,48 +36,48 @@ pub struct Intruder {
     name: String,
 }
 
-impl Intruder {
-    /// With the data of a cluster of processes. Needs a tokio runtime.
-    pub fn new(cluster: &Processes, shows: Shows) -> Self {
+impl RawPeer {
+    /// Reads the addresses and keys of a cluster. Needs a tokio runtime.
+    pub fn new(cluster: &Processes, credentials: Credentials) -> Self {
         let file = std::fs::read_to_string(cluster.dir().join("cluster.toml")).expect("a cluster");
         let config: ClusterConfig = toml::from_str(&file).expect("a cluster file");
         let id = config.cluster_id().expect("an id");
         let victim =
-            config.node(NodeId(2)).expect("node 2").quic.resolve().expect("its address")[0];
-        let of_one =
-            NodeIdentity::load(&cluster.dir().join("n1").join(TLS_DIR)).expect("its identity");
-        let identity = match shows {
-            Shows::Certificate => Some(of_one.clone()),
-            Shows::Nothing => None,
-            Shows::SelfMade => {
-                let authority = CertificateAuthority::create(id).expect("an authority");
-                Some(authority.issue(NodeId(1), &[]).expect("a certificate"))
+            config.node(NodeId(2)).expect("node 2").quic.resolve().expect("the local address")[0];
+        let first_node = NodeIdentity::load(&cluster.dir().join("n1").join(TLS_DIR))
+            .expect("the node's identity");
+        let identity = match credentials {
+            Credentials::Certificate => Some(first_node.clone()),
+            Credentials::Nothing => None,
+            Credentials::ForeignCa => {
+                let ca = CertificateAuthority::create(id).expect("a CA");
+                Some(ca.issue(NodeId(1), &[]).expect("a certificate"))
             }
         };
         let any = SocketAddr::from(([127, 0, 0, 1], 0));
         let mut endpoint = Endpoint::client(any).expect("a socket");
-        let config = client(&of_one.ca_pem, identity.as_ref());
+        let config = client(&first_node.ca_pem, identity.as_ref());
         endpoint.set_default_client_config(config.clone());
         let name = CertName { node: NodeId(2), cluster: id }.to_string();
         Self { endpoint, config, victim, cluster: id, name }
     }
 
-    /// Where the victim listens.
+    /// The address of node 2.
     pub fn victim(&self) -> SocketAddr {
         self.victim
     }
 
-    /// A hello of node 1, in a life that never was.
+    /// A hello from an incarnation of node 1 that never existed.
     pub fn hello(&self) -> HelloMessage {
         HelloMessage::new(self.cluster, NodeId(1), Incarnation(1_000))
     }
 
-    /// A connection before its hello.
+    /// Connects without sending a hello.
     pub async fn dial(&self) -> Result<Connection, ConnectionError> {
         self.endpoint.connect(self.victim, &self.name).expect("a name").await
     }
 
-    /// The control and the data connection of a peer.
+    /// Completes the handshake, and returns the control and data connections.
     pub async fn enter(&self) -> Option<(Connection, Connection)> {
         let conn = self.dial().await.ok()?;
         let (mut send, mut recv) = conn.open_bi().await.ok()?;
@@ -93,9 +92,9 @@ impl Intruder {
     }
 }
 
-/// What the other end said at the end of a connection, if it ends in time.
-pub async fn last_words(conn: &Connection, patience: Duration) -> Option<String> {
-    match tokio::time::timeout(patience, conn.closed()).await.ok()? {
+/// The reason for which a connection was closed, if that happens within the timeout.
+pub async fn close_reason(conn: &Connection, timeout: Duration) -> Option<String> {
+    match tokio::time::timeout(timeout, conn.closed()).await.ok()? {
         ConnectionError::ApplicationClosed(close) => {
             Some(String::from_utf8_lossy(&close.reason).into_owned())
         }
@@ -106,7 +105,7 @@ pub async fn last_words(conn: &Connection, patience: Duration) -> Option<String>
 fn client(ca_pem: &str, identity: Option<&NodeIdentity>) -> ClientConfig {
     let mut roots = rustls::RootCertStore::empty();
     let ca = CertificateDer::from_pem_slice(ca_pem.as_bytes()).expect("PEM");
-    roots.add(ca).expect("an authority");
+    roots.add(ca).expect("a CA");
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = rustls::ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])

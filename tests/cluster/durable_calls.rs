@@ -1,11 +1,12 @@
-//! Calls that were accepted: what their records promise, of three real nodes.
+//! The guarantees of durable calls, on three node processes.
 
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
-use crate::common::guests::guest;
-use crate::common::processes::{PATIENCE, Processes, wait_for};
 use faasm::api::calls::{CallsView, SETTINGS_HEADER, ScheduleView, SchedulesView, SubmittedView};
+use faasm_testkit::guests::guest_bytes;
+use faasm_testkit::processes::Processes;
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 
 pub static CLUSTER: LazyLock<Processes> = LazyLock::new(|| {
     let cluster = Processes::up(3);
@@ -15,43 +16,46 @@ pub static CLUSTER: LazyLock<Processes> = LazyLock::new(|| {
     cluster
 });
 
-/// Uploads the function that fails at first, with these settings.
+/// Uploads the function whose first attempts fail, with these settings.
 fn upload_flaky(name: &str, retries: u32, settings: &str) {
-    let wasm = std::fs::read(guest("flaky")).expect("the guest was compiled");
+    let wasm = guest_bytes("flaky");
     let line = format!("PUT /v1/functions/alice/{name}?retries={retries}");
-    let answer = CLUSTER.try_ask_with(1, &line, &wasm, &[(SETTINGS_HEADER, settings)]);
-    assert_eq!(answer.expect("the node answers").status, 200);
+    let response = CLUSTER.try_request_with(1, &line, &wasm, &[(SETTINGS_HEADER, settings)]);
+    assert_eq!(response.expect("the node responds").status, 200);
 }
 
 fn list(node: usize, query: &str) -> CallsView {
-    CLUSTER.ask(node, &format!("GET /v1/calls?{query}"), b"").json()
+    CLUSTER.request(node, &format!("GET /v1/calls?{query}"), b"").json()
 }
 
 #[test]
-fn a_call_that_fails_is_tried_again_as_its_function_says() {
+fn a_failed_call_is_retried_according_to_its_functions_settings() {
     upload_flaky("patient", 3, r#"{"retry_on":["failure"],"backoff_ms":100}"#);
-    let begun = Instant::now();
+    let started = Instant::now();
     let call = CLUSTER.submit(1, "patient", "arg=2&arg=tries-a", b"");
     let record = CLUSTER.record(2, &call, "30s");
     assert_eq!((record.phase.as_str(), record.result), ("done", Some(0)));
-    assert_eq!(CLUSTER.ask(3, &format!("GET /v1/calls/{call}/output"), b"").text(), "3");
-    assert!(begun.elapsed() >= Duration::from_millis(300), "it waits 100 ms, then 200");
+    assert_eq!(CLUSTER.request(3, &format!("GET /v1/calls/{call}/output"), b"").text(), "3");
+    assert!(
+        started.elapsed() >= Duration::from_millis(300),
+        "the backoff should be 100 ms, then 200 ms"
+    );
 
-    // Its client waits for the last try; without an Idempotency-Key there is one.
+    // The client waits for the last attempt. Without an Idempotency-Key, there is only one.
     let line = "POST /v1/functions/alice/patient/invoke?arg=1&arg=tries-b";
     let headers = [("idempotency-key", "patience")];
-    let answer = CLUSTER.try_ask_with(1, line, b"", &headers).expect("the node answers");
-    assert_eq!((answer.text().as_str(), answer.header("faasm-result")), ("2", "0"));
-    let answer = CLUSTER.invoke(1, "patient", "arg=1&arg=tries-c", b"");
-    assert_eq!((answer.text().as_str(), answer.header("faasm-result")), ("1", "5"));
+    let response = CLUSTER.try_request_with(1, line, b"", &headers).expect("the node responds");
+    assert_eq!((response.text().as_str(), response.header("faasm-result")), ("2", "0"));
+    let response = CLUSTER.invoke(1, "patient", "arg=1&arg=tries-c", b"");
+    assert_eq!((response.text().as_str(), response.header("faasm-result")), ("1", "5"));
 
     let call = CLUSTER.submit(1, "patient", "arg=9&arg=tries-d", b"");
     assert_eq!(CLUSTER.record(2, &call, "30s").result, Some(5));
-    assert_eq!(CLUSTER.ask(1, &format!("GET /v1/calls/{call}/output"), b"").text(), "4");
+    assert_eq!(CLUSTER.request(1, &format!("GET /v1/calls/{call}/output"), b"").text(), "4");
 }
 
 #[test]
-fn ended_calls_are_listed_through_every_node_newest_first_and_failed_ones_run_again() {
+fn completed_calls_are_listed_newest_first_on_every_node_and_failed_ones_can_be_rerun() {
     let mut made: Vec<String> = (0..7)
         .map(|code| CLUSTER.submit(code % 3 + 1, "exit_code", &format!("arg={}", code % 2), b""))
         .collect();
@@ -70,11 +74,11 @@ fn ended_calls_are_listed_through_every_node_newest_first_and_failed_ones_run_ag
     let failed = list(1, "function=alice/exit_code&phase=failed").calls;
     assert!(failed.len() == 3 && failed.iter().all(|call| call.result == Some(1)), "{failed:?}");
 
-    let again = CLUSTER.ask(2, &format!("POST /v1/calls/{}/retry", failed[0].call), b"");
+    let again = CLUSTER.request(2, &format!("POST /v1/calls/{}/retry", failed[0].call), b"");
     let again: SubmittedView = again.json();
     assert_ne!(again.call, failed[0].call);
     assert_eq!(CLUSTER.record(1, &again.call, "20s").result, Some(1));
-    let did_well = CLUSTER.ask(2, &format!("POST /v1/calls/{}/retry", made[0]), b"");
+    let did_well = CLUSTER.request(2, &format!("POST /v1/calls/{}/retry", made[0]), b"");
     assert_eq!((did_well.status, did_well.code().as_str()), (400, "FAASM_EINVAL"));
 }
 
@@ -84,85 +88,88 @@ fn inputs_and_outputs_of_any_size_are_kept_with_the_record() {
     assert_eq!(CLUSTER.record(2, &call, "20s").output_bytes, 5_000_000);
     let expected: Vec<u8> = (0..5_000_000_u32).map(|i| (i * 31 + 7) as u8).collect();
     for node in 1..=3 {
-        let output = CLUSTER.ask(node, &format!("GET /v1/calls/{call}/output"), b"").body;
+        let output = CLUSTER.request(node, &format!("GET /v1/calls/{call}/output"), b"").body;
         assert!(output == expected, "n{node}: {} bytes", output.len());
     }
     let call = CLUSTER.submit(3, "echo", "", &expected[..3_000_000]);
     assert_eq!(CLUSTER.record(1, &call, "20s").output_bytes, 3_000_000);
-    let output = CLUSTER.ask(2, &format!("GET /v1/calls/{call}/output"), b"").body;
+    let output = CLUSTER.request(2, &format!("GET /v1/calls/{call}/output"), b"").body;
     assert!(output == expected[..3_000_000]);
 }
 
 #[test]
-fn a_call_begins_when_it_is_due_and_can_be_cancelled_before() {
+fn a_delayed_call_starts_when_it_is_due_and_can_be_cancelled_before() {
     let call = CLUSTER.submit(1, "echo", "in=1500ms", b"later");
     let waits = CLUSTER.record(2, &call, "0s");
     assert_eq!((waits.phase.as_str(), waits.result), ("queued", None));
     assert_eq!(CLUSTER.record(3, &call, "20s").result, Some(0));
-    assert_eq!(CLUSTER.ask(1, &format!("GET /v1/calls/{call}/output"), b"").text(), "later");
+    assert_eq!(CLUSTER.request(1, &format!("GET /v1/calls/{call}/output"), b"").text(), "later");
 
     let call = CLUSTER.submit(1, "echo", "in=1h", b"never");
-    assert_eq!(CLUSTER.ask(2, &format!("DELETE /v1/calls/{call}"), b"").status, 200);
+    assert_eq!(CLUSTER.request(2, &format!("DELETE /v1/calls/{call}"), b"").status, 200);
     let record = CLUSTER.record(3, &call, "5s");
-    let error = record.error.expect("it did not run");
+    let error = record.error.expect("the call should not have run");
     assert_eq!((record.phase.as_str(), error.code.as_str()), ("done", "FAASM_ECANCELLED"));
 }
 
 #[test]
-fn a_schedule_makes_one_call_at_each_time_until_it_is_removed() {
-    // Six fields: the first is of seconds.
+fn a_schedule_fires_once_per_due_time_until_it_is_removed() {
+    // With six fields, the first is the second of the minute.
     let line = "PUT /v1/schedules/alice/often?function=echo&cron=*/2%20*%20*%20*%20*%20*";
-    let added: ScheduleView = CLUSTER.ask(1, line, b"tick").json();
+    let added: ScheduleView = CLUSTER.request(1, line, b"tick").json();
     assert_eq!((added.schedule.as_str(), added.zone.as_str()), ("alice/often", "UTC"));
-    let listed: SchedulesView = CLUSTER.ask(2, "GET /v1/schedules?user=alice", b"").json();
+    let listed: SchedulesView = CLUSTER.request(2, "GET /v1/schedules?user=alice", b"").json();
     assert_eq!(listed.schedules.len(), 1);
     let made = || {
         let all = list(3, "function=alice/echo&phase=done").calls;
-        // They were requested at the full second that they are due at.
+        // Their request time is the whole second at which they were due.
         let due = all.into_iter().filter(|call| call.since_us.is_multiple_of(2_000_000));
         let times: Vec<u64> = due.map(|call| call.since_us / 1_000_000).collect();
         (times.len() >= 3).then_some(times)
     };
-    let times = wait_for("three calls", PATIENCE, made);
-    assert!(times.windows(2).all(|pair| pair[0] == pair[1] + 2), "each time once: {times:?}");
-    assert_eq!(CLUSTER.ask(3, "DELETE /v1/schedules/alice/often", b"").status, 200);
-    assert_eq!(CLUSTER.ask(1, "DELETE /v1/schedules/alice/often", b"").status, 404);
+    let times = wait_for("three calls", WAIT_TIMEOUT, made);
+    assert!(
+        times.windows(2).all(|pair| pair[0] == pair[1] + 2),
+        "each time should fire once: {times:?}"
+    );
+    assert_eq!(CLUSTER.request(3, "DELETE /v1/schedules/alice/often", b"").status, 200);
+    assert_eq!(CLUSTER.request(1, "DELETE /v1/schedules/alice/often", b"").status, 404);
     for bad in ["cron=x&function=echo", "function=echo", "cron=@daily&function=echo&zone=Mars"] {
-        let answer = CLUSTER.ask(1, &format!("PUT /v1/schedules/alice/bad?{bad}"), b"");
-        assert_eq!(answer.status, 400, "{bad}: {}", answer.text());
+        let response = CLUSTER.request(1, &format!("PUT /v1/schedules/alice/bad?{bad}"), b"");
+        assert_eq!(response.status, 400, "{bad}: {}", response.text());
     }
 }
 
 #[test]
-fn records_are_kept_as_long_as_the_function_says() {
+fn records_expire_after_their_functions_retention_period() {
     upload_flaky("brief", 0, r#"{"keep_s":1}"#);
     let call = CLUSTER.submit(1, "brief", "arg=0&arg=tries-e", b"");
     assert_eq!(CLUSTER.record(2, &call, "20s").result, Some(0));
     let gone = || {
-        let answer = CLUSTER.ask(3, &format!("GET /v1/calls/{call}"), b"");
-        (answer.status == 404).then_some(())
+        let response = CLUSTER.request(3, &format!("GET /v1/calls/{call}"), b"");
+        (response.status == 404).then_some(())
     };
-    wait_for("the record to go", PATIENCE, gone);
+    wait_for("the record is deleted", WAIT_TIMEOUT, gone);
 }
 
 #[test]
-fn the_records_and_schedules_of_a_removed_user_go_with_it() {
+fn removing_a_user_deletes_its_records_and_schedules() {
     let cluster = Processes::up(1);
     let dora = cluster.add_user("dora", &[]);
     dora.must_upload("echo");
     dora.submit(1, "echo", "");
     dora.submit(1, "echo", "in=1h");
     assert_eq!(
-        dora.ask(1, "PUT /v1/schedules/dora/daily?function=echo&cron=@daily", b"").status,
+        dora.request(1, "PUT /v1/schedules/dora/daily?function=echo&cron=@daily", b"").status,
         200
     );
     let admin = cluster.admin();
     let kept = || {
-        let calls: CallsView = admin.ask(1, "GET /v1/calls?user=dora&phase=all", b"").json();
-        let all: SchedulesView = admin.ask(1, "GET /v1/schedules", b"").json();
+        let calls: CallsView = admin.request(1, "GET /v1/calls?user=dora&phase=all", b"").json();
+        let all: SchedulesView = admin.request(1, "GET /v1/schedules", b"").json();
         (calls.calls.len(), all.schedules.len())
     };
     assert_eq!(kept(), (2, 1));
-    assert_eq!(admin.ask(1, "DELETE /v1/users/dora", b"").status, 200);
-    wait_for("all rows to go", PATIENCE, || (kept() == (0, 0)).then_some(()));
+    assert_eq!(admin.request(1, "DELETE /v1/users/dora", b"").status, 200);
+    wait_for("all rows are deleted", WAIT_TIMEOUT, || (kept() == (0, 0)).then_some(()));
 }

@@ -1,4 +1,5 @@
-//! A cluster in this process: real nodes on loopback, each with folders of its own.
+//! A cluster in the test process. Its nodes communicate over loopback and have separate
+//! directories.
 
 use std::net::{SocketAddr, UdpSocket};
 use std::path::Path;
@@ -14,8 +15,8 @@ use faasm::records::{FinishedCall, InvokeRequest};
 use faasm::wire::consensus::ConsensusCommand;
 use faasm::wire::function::{FunctionEntry, FunctionLimits, UploadOptions as FunctionOptions};
 
-/// How long anything here may take before the test fails and says what it waited for.
-pub const PATIENCE: Duration = Duration::from_secs(20);
+/// The limit for every call, upload and wait on this cluster.
+pub const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A running cluster.
 pub struct Cluster {
@@ -25,14 +26,14 @@ pub struct Cluster {
     dir: tempfile::TempDir,
 }
 
-/// How a cluster is to be.
+/// The size and options of a cluster.
 pub struct Builder {
     nodes: usize,
     options: NodeOptions,
 }
 
 impl Cluster {
-    /// A cluster of one node, unless told otherwise.
+    /// The default is one node.
     pub fn builder() -> Builder {
         let mut options = NodeOptions::default();
         // Several pools share this process's address space.
@@ -41,49 +42,49 @@ impl Cluster {
         Builder { nodes: 1, options }
     }
 
-    /// The node at this position.
-    pub fn node(&self, at: usize) -> &Node {
-        self.nodes[at].as_ref().expect("the node was stopped")
+    /// The node with this index, counted from 0.
+    pub fn node(&self, index: usize) -> &Node {
+        self.nodes[index].as_ref().expect("the node was stopped")
     }
 
-    /// Its id.
-    pub fn id(at: usize) -> NodeId {
-        NodeId(at as u64 + 1)
+    /// The id of the node with this index.
+    pub fn id(index: usize) -> NodeId {
+        NodeId(index as u64 + 1)
     }
 
     /// Stops a node, as abruptly as one process allows.
-    pub async fn stop(&mut self, at: usize) {
-        if let Some(node) = self.nodes[at].take() {
+    pub async fn stop(&mut self, index: usize) {
+        if let Some(node) = self.nodes[index].take() {
             node.stop(Duration::ZERO).await;
         }
     }
 
-    /// Starts a stopped node again, on its data.
-    pub async fn start(&mut self, at: usize) {
-        let config = node_config(&self.config, &self.options, self.dir.path(), at);
-        self.nodes[at] = Some(Node::start(config).await.expect("the node starts again"));
+    /// Restarts a stopped node on its data directory.
+    pub async fn start(&mut self, index: usize) {
+        let config = node_config(&self.config, &self.options, self.dir.path(), index);
+        self.nodes[index] = Some(Node::start(config).await.expect("the node should restart"));
     }
 
     /// Uploads a module through a node.
-    pub async fn upload(&self, at: usize, name: &str, wasm: &[u8], limits: FunctionLimits) {
-        self.upload_with(at, name, wasm, limits, FunctionOptions::default()).await;
+    pub async fn upload(&self, index: usize, name: &str, wasm: &[u8], limits: FunctionLimits) {
+        self.upload_with(index, name, wasm, limits, FunctionOptions::default()).await;
     }
 
     /// Uploads a module with placement options.
     pub async fn upload_with(
         &self,
-        at: usize,
+        index: usize,
         name: &str,
         wasm: &[u8],
         limits: FunctionLimits,
         options: FunctionOptions,
     ) {
-        let handles = self.node(at).handles();
-        let deadline = Instant::now() + PATIENCE;
+        let handles = self.node(index).handles();
+        let deadline = Instant::now() + CALL_TIMEOUT;
         let bytes = Bytes::copy_from_slice(wasm);
         let hash = BlobHash::of(wasm);
-        handles.functions.compile(hash, bytes.clone()).await.expect("it compiles");
-        handles.blobs.put(bytes, deadline).await.expect("it is stored");
+        handles.functions.compile(hash, bytes.clone()).await.expect("the module should compile");
+        handles.blobs.put(bytes, deadline).await.expect("the module should be stored");
         handles.functions.wait_for_artifact(&hash).await;
         let key = FunctionKey::new("alice", name).expect("a valid name");
         let size = wasm.len() as u64;
@@ -102,22 +103,26 @@ impl Cluster {
             name: key.name.to_string(),
             entry,
         };
-        let applied = handles.consensus.propose(command, deadline).await.expect("it is registered");
+        let applied = handles
+            .consensus
+            .propose(command, deadline)
+            .await
+            .expect("the function should be registered");
         let everywhere = handles.consensus.wait_applied_everywhere(applied.index, deadline);
-        everywhere.await.expect("all nodes know it");
+        everywhere.await.expect("all nodes should apply the upload");
     }
 
     /// Invokes a function of alice through a node.
     pub async fn invoke(
         &self,
-        at: usize,
+        index: usize,
         name: &str,
         input: &[u8],
         args: &[&str],
     ) -> Result<FinishedCall, CallError> {
         let request = request(name, input, args);
-        let invoked = self.node(at).handles().invoker.invoke(request);
-        tokio::time::timeout(PATIENCE, invoked).await.expect("the call ends")
+        let invoked = self.node(index).handles().invoker.invoke(request);
+        tokio::time::timeout(CALL_TIMEOUT, invoked).await.expect("the call should complete")
     }
 }
 
@@ -127,7 +132,7 @@ pub fn request(name: &str, input: &[u8], args: &[&str]) -> InvokeRequest {
         key: FunctionKey::new("alice", name).expect("a valid name"),
         input: Bytes::copy_from_slice(input),
         args: args.iter().map(|arg| (*arg).to_owned()).collect(),
-        timeout: Some(PATIENCE),
+        timeout: Some(CALL_TIMEOUT),
         policy: None,
         pin: Vec::new(),
         idempotency: None,
@@ -138,7 +143,7 @@ pub fn request(name: &str, input: &[u8], args: &[&str]) -> InvokeRequest {
 }
 
 impl Builder {
-    /// So many nodes.
+    /// Sets the number of nodes.
     pub fn nodes(mut self, nodes: usize) -> Self {
         self.nodes = nodes;
         self
@@ -152,7 +157,7 @@ impl Builder {
 
     /// Starts the nodes and waits until each has a session.
     pub async fn start(self) -> Cluster {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a temporary directory");
         let id = ClusterId::random();
         let nodes = (1..=self.nodes as u64).map(|id| NodeAddress {
             id,
@@ -166,19 +171,19 @@ impl Builder {
             founders: Vec::new(),
             nodes: nodes.collect(),
         };
-        let ca = CertificateAuthority::create(id).expect("an authority");
+        let ca = CertificateAuthority::create(id).expect("a CA");
         let mut started = Vec::new();
-        for at in 0..self.nodes {
-            let node = node_config(&config, &self.options, dir.path(), at);
+        for index in 0..self.nodes {
+            let node = node_config(&config, &self.options, dir.path(), index);
             let identity = ca.issue(node.node, &["127.0.0.1".parse().expect("an address")]);
             identity.expect("a certificate").save(&node.data_dir.join(TLS_DIR)).expect("saved");
-            started.push(Some(Node::start(node).await.expect("the node starts")));
+            started.push(Some(Node::start(node).await.expect("the node should start")));
         }
         let cluster = Cluster { nodes: started, config, options: self.options, dir };
-        for at in 0..self.nodes {
-            let consensus = cluster.node(at).handles().consensus.clone();
+        for index in 0..self.nodes {
+            let consensus = cluster.node(index).handles().consensus.clone();
             let all = self.nodes;
-            wait_until("every node has a session that all know", || {
+            wait_until("every node knows all sessions", || {
                 let sessions = consensus.members().iter().filter(|m| m.session.is_some()).count();
                 consensus.session_is_live() && sessions == all
             })
@@ -192,9 +197,9 @@ fn node_config(
     cluster: &ClusterConfig,
     options: &NodeOptions,
     dir: &Path,
-    at: usize,
+    index: usize,
 ) -> NodeConfig {
-    let node = Cluster::id(at);
+    let node = Cluster::id(index);
     NodeConfig {
         cluster: cluster.clone(),
         node,
@@ -205,14 +210,14 @@ fn node_config(
 
 fn free_udp() -> SocketAddr {
     let socket = UdpSocket::bind("127.0.0.1:0").expect("a port");
-    socket.local_addr().expect("its address")
+    socket.local_addr().expect("the local address")
 }
 
-/// Waits until something holds; fails, saying what it waited for.
-pub async fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
-    let until = Instant::now() + PATIENCE;
-    while !holds() {
-        assert!(Instant::now() < until, "waited {PATIENCE:?} in vain until {what}");
+/// Polls a condition without blocking the runtime. Panics with `what` after [`CALL_TIMEOUT`].
+pub async fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
+    let deadline = Instant::now() + CALL_TIMEOUT;
+    while !condition() {
+        assert!(Instant::now() < deadline, "timed out after {CALL_TIMEOUT:?} waiting until {what}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }

@@ -1,17 +1,17 @@
-//! Accepted calls while nodes stop, die, or all lose their power at once.
+//! Durable calls while nodes stop, crash, or all lose power at once.
 
 use std::time::Duration;
 
 use faasm::api::calls::{CALL_HEADER, CallView};
+use faasm_testkit::processes::Processes;
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 use rustix::process::Signal;
 
-use crate::common::processes::{PATIENCE, Processes, wait_for};
-
-/// Calls under way when the power fails.
+/// The calls in flight when the power fails.
 const CALLS: usize = 1_000;
 
 #[test]
-fn a_power_failure_of_all_nodes_loses_no_accepted_call() {
+fn a_power_failure_of_all_nodes_loses_no_durable_call() {
     let cluster = Processes::up(3);
     cluster.must_upload(1, "sleep", "retries=3");
     cluster.must_upload(1, "echo", "");
@@ -28,45 +28,47 @@ fn a_power_failure_of_all_nodes_loses_no_accepted_call() {
     let calls: Vec<String> = submitted.concat();
     (1..=3).for_each(|node| cluster.kill(node));
     cluster.restart();
-    // Most of them had not ended: they run again.
-    let limit = PATIENCE.max(Duration::from_secs(120));
+    // Most of them had not completed, so they run again.
+    let limit = WAIT_TIMEOUT.max(Duration::from_secs(120));
     for (at, call) in calls.iter().enumerate() {
         let node = at % 3 + 1;
-        let record = wait_for("the end of an accepted call", limit, || {
+        let record = wait_for("the durable call completes", limit, || {
             let record = cluster.record(node, call, "20s");
             (record.phase == "done").then_some(record)
         });
         assert_eq!(record.result, Some(0), "{record:?}");
-        let output = cluster.ask(node, &format!("GET /v1/calls/{call}/output"), b"");
+        let output = cluster.request(node, &format!("GET /v1/calls/{call}/output"), b"");
         assert_eq!(output.text(), "1000");
     }
-    let before = cluster.ask(2, &format!("GET /v1/calls/{done}/output"), b"");
+    let before = cluster.request(2, &format!("GET /v1/calls/{done}/output"), b"");
     assert_eq!(before.text(), "before");
 }
 
 #[test]
-fn a_job_runs_again_when_its_home_dies_and_large_outputs_outlive_a_node_that_stops() {
+fn a_job_is_retried_when_its_coordinator_dies_and_large_outputs_survive_a_node_stop() {
     let cluster = Processes::up(3);
     cluster.must_upload(1, "announce", "retries=1");
     cluster.must_upload(1, "big_output", "");
     let job = cluster.submit(1, "announce", "mpi=3&map_by=node&arg=2000", b"");
     cluster.running(1, &job);
     cluster.kill(1);
-    let record = wait_for("the end of the job", PATIENCE, || {
-        let answer = cluster.ask(2, &format!("GET /v1/calls/{job}?wait=20s"), b"");
-        (answer.status == 200).then(|| answer.json::<CallView>()).filter(|it| it.phase == "done")
+    let record = wait_for("the job completes", WAIT_TIMEOUT, || {
+        let response = cluster.request(2, &format!("GET /v1/calls/{job}?wait=20s"), b"");
+        (response.status == 200)
+            .then(|| response.json::<CallView>())
+            .filter(|it| it.phase == "done")
     });
     assert_eq!((record.result, record.attempt), (Some(0), 1), "{record:?}");
-    let log = cluster.ask(3, &format!("GET /v1/calls/{job}/logs"), b"").text();
+    let log = cluster.request(3, &format!("GET /v1/calls/{job}/logs"), b"").text();
     assert_eq!(log.matches("after").count(), 3, "{log}");
 
     cluster.restart();
     let made = cluster.invoke(3, "big_output", "arg=3000000&node=3", b"");
     cluster.signal(3, Signal::TERM);
-    wait_for("n3 to stop", PATIENCE, || cluster.ready(3).is_none().then_some(()));
+    wait_for("n3 to stop", WAIT_TIMEOUT, || cluster.ready(3).is_none().then_some(()));
     let line = format!("GET /v1/calls/{}/output", made.header(CALL_HEADER));
     for node in [1, 2] {
-        assert!(cluster.ask(node, &line, b"").body == made.body, "n{node}");
+        assert!(cluster.request(node, &line, b"").body == made.body, "n{node}");
     }
 }
 
@@ -78,13 +80,13 @@ fn a_retry_counts_although_the_coordinator_that_made_it_is_killed() {
     let job = cluster.submit(1, "sleep", "arg=600000&mpi=2&hosts=n2,n3&map_by=node", b"");
     let first = if cluster.running(1, &call) == "n2" { 2 } else { 3 };
     let job_runs = |epoch| {
-        let job = cluster.record(1, &job, "0s").job.expect("it is a job");
+        let job = cluster.record(1, &job, "0s").job.expect("the call should be a job");
         job.epoch == epoch && job.note.is_empty() && !job.nodes.is_empty()
     };
-    wait_for("the job to start", PATIENCE, || job_runs(0).then_some(()));
+    wait_for("the job to start", WAIT_TIMEOUT, || job_runs(0).then_some(()));
     cluster.kill(first);
     cluster.restart();
-    wait_for("both retries to start", PATIENCE, || {
+    wait_for("both retries to start", WAIT_TIMEOUT, || {
         let retried = cluster.record(1, &call, "0s");
         (retried.attempt == 1 && retried.node.as_deref() != Some("n1") && job_runs(1)).then_some(())
     });
