@@ -47,7 +47,7 @@ const RUMOR: LoadRumor = LoadRumor {
     accepting: true,
     tags: [1, 2, 0, 0],
 };
-const CAPACITY: CapacityReport =
+const LOAD: CapacityReport =
     CapacityReport { free_run_permits: 4, free_instance_permits: 100, running: 1, live: 2 };
 
 fn bytes<T: WireEncode>(message: &T) -> Vec<u8> {
@@ -115,7 +115,7 @@ pub fn done(output: u64) -> CallDone {
         times: TIMES,
         work,
         clock: 100,
-        capacity: CAPACITY,
+        capacity: LOAD,
         rank: Some(rank_end()),
         children: None,
     }
@@ -279,12 +279,12 @@ pub fn heads() -> [Vec<Vec<u8>>; 14] {
         vec![bytes(&ConsensusRequest::WaitApplied { index: 5, wait_ms: 10 })],
         vec![
             bytes(&CallMessage::Start(start(4))),
-            bytes(&CallMessage::Accepted(CALL, Attempt(0), CAPACITY)),
+            bytes(&CallMessage::Accepted(CALL, Attempt(0), LOAD)),
             bytes(&CallMessage::Rejected(
                 CALL,
                 Attempt(0),
                 CallError::new(Errno::Full, "the node has no slot free"),
-                CAPACITY,
+                LOAD,
             )),
             bytes(&CallMessage::Done(done(4))),
             bytes(&CallMessage::Cancel(CALL, Attempt(0))),
@@ -330,12 +330,7 @@ pub fn heads() -> [Vec<Vec<u8>>; 14] {
         vec![bytes(&HaveBlobs(hashes.clone()))],
         vec![bytes(&MissingBlobs(hashes))],
         vec![bytes(&LoadReport {
-            own: NodeLoad {
-                seq: 5,
-                capacity: CAPACITY,
-                modules: vec![1, 2, 3],
-                ..NodeLoad::default()
-            },
+            own: NodeLoad { seq: 5, capacity: LOAD, modules: vec![1, 2, 3], ..NodeLoad::default() },
             rumors: vec![RUMOR],
         })],
         vec![bytes(&ConsensusResponse::Applied(9))],

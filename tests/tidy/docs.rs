@@ -13,7 +13,18 @@ const DIRECTORIES: [&str; 7] =
 /// Requests outside of `/v1/`.
 const UNVERSIONED_PATHS: [&str; 5] = ["/healthz", "/readyz", "/metrics", "/", "/page/{file}"];
 /// These distinguish a file such as `state.md` from a setting.
-const FILE_EXTENSIONS: &[&str] = &["c", "h", "md", "pem", "py", "rs", "toml", "wasm"];
+const FILE_EXTENSIONS: &[&str] = &["c", "h", "key", "md", "pem", "py", "rs", "toml", "wasm"];
+/// Prefixes of names that only look like settings.
+const NOT_SETTINGS: &[&[&str]] = &[
+    // Actions in the audit log.
+    &["function.config", "function.download", "function.rollback", "function.upload"],
+    // WebAssembly instructions.
+    &["memory.atomic", "memory.copy", "memory.fill", "memory.grow", "memory.init"],
+    // Files of a cgroup.
+    &["memory.high", "memory.limit_in_bytes", "memory.max"],
+    // The Python API.
+    &["state.buffer", "state.keys", "state.update"],
+];
 
 fn pages() -> Vec<Source> {
     files("", &["md"])
@@ -254,7 +265,8 @@ fn variables_metrics_and_settings_in_the_documents_exist() {
                 let is_field = !field.is_empty() && !FILE_EXTENSIONS.contains(&field);
                 is_field && settings.get(section).is_some_and(|fields| !fields.contains(field))
             });
-            (named && !exists()) || unknown
+            let is_other = || NOT_SETTINGS.concat().iter().any(|prefix| word.starts_with(prefix));
+            (named && !exists()) || (unknown && !is_other())
         };
         snippet.split(part).find(missing).map(str::to_owned)
     });

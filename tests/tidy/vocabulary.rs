@@ -50,6 +50,7 @@ const ALLOWED: &[&str] = &[
     "sqlite/ledger.c",
     "alice/ledger",
     "Accepted(",
+    "call.accepted",
     "onnection refused",
     "ConnectionRefused",
     "incoming.refuse()",

@@ -32,6 +32,8 @@ pub fn describe(all: &Definitions) -> Encodings {
     for (name, tokens) in &all.functions {
         // FNV-1a. Commas and braces are left out, because they depend on the formatting.
         let significant = tokens.iter().filter(|token| !matches!(token.as_str(), "," | "{" | "}"));
+        // `wire::encode` and `faasm_wire::encode` are the same function.
+        let significant = significant.map(|token| token.strip_prefix("faasm_").unwrap_or(token));
         let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
         let hash = significant.flat_map(|token| token.bytes()).fold(0xcbf2_9ce4_8422_2325, step);
         encodings.insert(format!("{CODE} {name}"), format!("{hash:016x}"));

@@ -126,12 +126,12 @@ fn shared_memory_transfers_count_as_traffic() {
     assert_eq!(pairs(&all("gather", "10")), [(0, 3, 3, 240), (1, 3, 3, 240), (2, 3, 3, 240)]);
     assert_eq!(pairs(&all("reduce", "10")), [(0, 3, 3, 240), (1, 3, 3, 240), (2, 3, 3, 240)]);
     assert_eq!(pairs(&all("scan", "10")), [(0, 1, 3, 240), (1, 2, 3, 240), (2, 3, 3, 240)]);
-    let to_hub = |bytes| {
+    let via_root = |bytes| {
         let up = (1..4).map(move |rank| (rank, 0, 3, bytes));
         (1..4).map(move |rank| (0, rank, 3, bytes)).chain(up).collect::<Vec<_>>()
     };
-    assert_eq!(pairs(&all("barrier", "1")), to_hub(0));
-    assert_eq!(pairs(&all("allreduce", "10")), to_hub(240));
+    assert_eq!(pairs(&all("barrier", "1")), via_root(0));
+    assert_eq!(pairs(&all("allreduce", "10")), via_root(240));
     assert_eq!(all("alltoall", "10").len(), 12);
     assert!(all("allgather", "10").iter().all(|pair| pair.bytes == 240));
 }
