@@ -356,7 +356,7 @@ fn rank_0_reads_stdin_interactively() {
         assert_eq!(next(), "0 lines\n", "rank 1 has no stdin");
         let mut message = "a\n".to_owned();
         for _ in 0..3 {
-            stdin.write_all(message.as_bytes()).expect("the read should succeed");
+            stdin.write_all(message.as_bytes()).expect("the write should succeed");
             message = next();
         }
         assert_eq!(message, "read read read a\n", "{host}");
@@ -373,7 +373,7 @@ fn rank_0_reads_stdin_interactively() {
         let mut out = BufReader::new(running.stdout.take().expect("a pipe")).lines();
         let mut next = || out.next().expect("a line").expect("text");
         assert_eq!(next(), "0 0 at first", "{host}");
-        stdin.write_all(b"typed\n").expect("the read should succeed");
+        stdin.write_all(b"typed\n").expect("the write should succeed");
         assert_eq!(next(), "read typed");
         drop(stdin);
         assert_eq!(next(), "1 at the end");

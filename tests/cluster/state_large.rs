@@ -56,7 +56,7 @@ fn a_value_of_any_size_streams_in_and_out_of_a_cluster() {
     for off in (0..size).step_by(MIB) {
         fill(&mut block, off);
         let len = usize::try_from(size - off).expect("the size should fit").min(MIB);
-        stdin.write_all(&block[..len]).expect("the read should succeed");
+        stdin.write_all(&block[..len]).expect("the write should succeed");
     }
     let sent = started.elapsed();
     drop(stdin);

@@ -105,7 +105,7 @@ fn put(cluster: &Processes, node: usize, args: &[&str], input: &[u8]) -> Result<
         .stdout(Stdio::null())
         .spawn()
         .expect("faasm should run");
-    child.stdin.take().expect("a pipe").write_all(input).expect("the read should succeed");
+    child.stdin.take().expect("a pipe").write_all(input).expect("the write should succeed");
     let output = child.wait_with_output().expect("the process should exit");
     if output.status.success() { Ok(()) } else { Err(text(&output.stderr)) }
 }

@@ -174,7 +174,7 @@ fn a_paused_lock_holder_is_fenced() {
         let took = must(cluster, &["take", "value"]);
         assert!(took.starts_with("took 1 error 0"), "{took}");
         cluster.signal(frozen, Signal::CONT);
-        let held = holder.join().expect("the process should exit");
+        let held = holder.join().expect("the thread should not panic");
         assert!(held.as_deref().is_none_or(|message| !message.ends_with("error 0")), "{held:?}");
     });
     let value = cluster.request(1, "GET /v1/state/alice/value", b"");

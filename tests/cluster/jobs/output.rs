@@ -31,7 +31,7 @@ fn a_prompt_appears_before_its_input_is_read() {
         };
         assert_eq!(next(7), "Steps? ");
         for _ in 0..3 {
-            stdin.write_all(b"1\n").expect("the read should succeed");
+            stdin.write_all(b"1\n").expect("the write should succeed");
             assert_eq!(next(1), ".", "{host}");
         }
         drop(stdin);
