@@ -259,7 +259,7 @@ fn damaged_logs() {
             }
             std::fs::write(dir.path().join("log").join(name), bytes).expect("a file");
         }
-        tally.add("log", consensus::open_log(dir.path()));
+        tally.add("log", consensus::open_log(dir.path()).map_err(|error| error.to_string()));
     }
     assert!(tally.taken > 0 && tally.rejected > 0, "{} and {}", tally.taken, tally.rejected);
     println!("logs: {} accepted, {} rejected: {:?}", tally.taken, tally.rejected, tally.texts);
@@ -287,8 +287,8 @@ fn raft_messages() {
             shown.entries.iter_mut().for_each(|entry| entry.data.clear());
             trail.push(format!("{shown:?} {:?}", message.get_snapshot().get_metadata()));
             let step = || {
-                member.receive_raft(&bytes)?;
-                if tick { member.tick() } else { Ok(()) }
+                member.receive_raft(&bytes).map_err(|error| error.to_string())?;
+                if tick { member.tick().map_err(|error| error.to_string()) } else { Ok(()) }
             };
             let verdict = catch_unwind(AssertUnwindSafe(step)).unwrap_or_else(|_| {
                 let from = trail.len().saturating_sub(8);

@@ -41,7 +41,7 @@ const UNSAFE: &[&str] = &[
     "src/instance/memory/copying.rs",
     "src/instance/memory/handle.rs",
     "src/instance/memory/regions.rs",
-    "src/gateway/listening.rs",
+    "src/gateway/server/listening.rs",
     "src/net/port/steering.rs",
     "src/instance/host/guest.rs",
     "src/instance/host/heap.rs",
@@ -53,16 +53,17 @@ const UNSAFE: &[&str] = &[
 
 /// The files that may sleep, because they run on a dedicated thread or before the node starts.
 const SLEEPERS: &[&str] = &[
-    "src/cli/upgrade.rs",
-    "src/cli/backup/restore.rs",
-    "src/instance/count.rs",
+    "src/cli/commands/upgrade.rs",
+    "src/cli/commands/backup/restore.rs",
+    "src/instance/ticker.rs",
     "src/state/driver.rs",
     // Simulates the preemption of a sender in tests.
     "src/net/reordering.rs",
-    "src/cli/stdin.rs",
-    "src/cli/lazy_upload.rs",
-    "src/cli/calls/function_logs.rs",
-    "src/cli/node/listen.rs",
+    "src/cli/commands/mpirun/stdin.rs",
+    "src/cli/commands/mpirun/lazy_upload.rs",
+    "src/cli/commands/calls/function_logs.rs",
+    "src/node/setup/listen.rs",
+    "src/cli/commands/node/embedded.rs",
 ];
 
 /// Banned everywhere. The strings are split so that this file does not contain them.
@@ -236,7 +237,7 @@ fn printing_sleeping_and_unsafe_are_confined_to_listed_files() {
 
 /// Files of the command line that write to stdout: the one that filters escape sequences, and the
 /// screen of `faasm top`, whose lines have no control characters.
-const STDOUT_WRITERS: &[&str] = &["src/terminal/out.rs", "src/cli/top/terminal.rs"];
+const STDOUT_WRITERS: &[&str] = &["src/terminal/out.rs", "src/cli/commands/top/terminal.rs"];
 
 #[test]
 fn the_command_line_prints_through_its_filter() {

@@ -49,7 +49,7 @@ run_quick_start() {
     faasm upload
     expect_output 'Hello, Grace!' faasm invoke admin/hello --input Grace
     faasm cluster down
-    "$repo/tests/common/report-panics" "$FAASM_DATA_DIR"
+    "$repo/tests/kit/report-panics" "$FAASM_DATA_DIR"
     cd ..
 }
 
@@ -69,5 +69,5 @@ run_python_example() {
     faasm cluster up --nodes 3
     expect_output $sum_of_squares venv/bin/python3 example.py
     faasm cluster down
-    "$repo/tests/common/report-panics" "$FAASM_DATA_DIR"
+    "$repo/tests/kit/report-panics" "$FAASM_DATA_DIR"
 }

@@ -35,7 +35,7 @@ TEMPORARY_BYTES_PER_CORE = 3 << 30
 # These two are written by tests/harness/lib.rs.
 SKIP = re.compile(r"skipped\b:?\s*(.*)", re.IGNORECASE)
 SEED = re.compile(r"seed: (\d+)")
-# Written by tests/common/report-panics, possibly after the test has exited.
+# Written by tests/kit/report-panics, possibly after the test has exited.
 NODE_PANIC = "a node panicked"
 PRODUCT_PANIC = re.compile(r"thread '.* panicked at src/")
 SUMMARY = re.compile(r"test result: \w+\. (\d+) passed; (\d+) failed; (\d+) ignored")

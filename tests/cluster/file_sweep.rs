@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use faasm::files::change::{PutCondition, ROOT};
-use faasm::files::put::{FileUpload, PutDestination};
-use faasm::files::{FileTrees, TreeMount};
+use faasm::files::{FileTrees, FileUpload, PutDestination, TreeMount};
 use faasm::id::{CallId, Name};
 use faasm::state::tree_sweep::TreeSweep;
 use faasm_testkit::cluster::Cluster;

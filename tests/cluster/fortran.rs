@@ -6,8 +6,8 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
-use crate::common::harness::require;
-use crate::common::processes::binary;
+use faasm_harness::require;
+use faasm_testkit::commands::binary;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 /// `run` gives the command line of a native program to a module on a temporary node.

@@ -103,7 +103,7 @@ fn hand_encoded(all: &Definitions) -> Encodings {
         ("blob-file", hex(&blobs::fuzzing::file(&data))),
         ("shard-record", hex(&change.encode(&data))),
         ("tree-record", hex(&tree.encode(std::slice::from_ref(&data)))),
-        ("mpi-list", hex(&mpi::exchange::encode_list(&[data, Bytes::new()]))),
+        ("mpi-list", hex(&mpi::encode_list(&[data, Bytes::new()]))),
         ("shard-of-key", key.shard().to_string()),
         ("shard-of-call", wire::records::row_shard(call).to_string()),
         ("rendezvous", faasm::rendezvous::weight(b"key", node).to_string()),

@@ -1,4 +1,4 @@
-//! The HTTP API of one real node, as docs/http.md lists it.
+//! The HTTP API of one real node, as docs/reference/http-api.md lists it.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

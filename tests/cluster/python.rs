@@ -2,8 +2,8 @@
 
 use std::process::{Command, Stdio};
 
-use crate::common::harness::cache_directory;
-use crate::common::processes::binary;
+use faasm_harness::cache_directory;
+use faasm_testkit::commands::binary;
 
 const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/sdk/python/tests");
 
@@ -54,7 +54,7 @@ pub fn unittest(directory: &str, module: &str) {
     // This environment has the optional packages, such as numpy and ipykernel.
     let python = cache_directory().join("python-tests/bin/python3");
     let status = Command::new(if python.exists() { python } else { "python3".into() })
-        .args(["-B", concat!(env!("CARGO_MANIFEST_DIR"), "/tests/common/run_unittest.py"), module])
+        .args(["-B", concat!(env!("CARGO_MANIFEST_DIR"), "/tests/kit/run_unittest.py"), module])
         .current_dir(directory)
         .env("FAASM", binary())
         .stdin(Stdio::null())

@@ -1,5 +1,5 @@
-//! Follows docs/tutorial.md in an empty directory: saves its C files, runs its commands, and compares
-//! their stdout with the page.
+//! Follows README.md and docs/start/tutorial.md in an empty directory: saves their C files, runs
+//! their console sessions, and compares the stdout of each command with the page.
 
 use std::fs;
 use std::path::Path;
@@ -7,7 +7,9 @@ use std::process::{Command, Stdio};
 
 use faasm_testkit::commands::{binary, reaper};
 
-const TUTORIAL: &str = include_str!("../../docs/tutorial.md");
+const README: &str = include_str!("../../README.md");
+const README_PROGRAM: &str = include_str!("../../examples/squares.c");
+const TUTORIAL: &str = include_str!("../../docs/start/tutorial.md");
 
 /// Commands that print ports, process ids, versions or hashes. Only the first two words of each of
 /// their lines are compared, unless they are numbers.
@@ -53,11 +55,11 @@ fn stable_words<'a>(command: &str, output: &'a str) -> Vec<Vec<&'a str>> {
         .collect()
 }
 
-#[test]
-fn the_commands_of_the_tutorial_print_what_it_shows() {
+/// Follows a page, and returns the number of commands that it ran.
+fn follow(page: &str) -> usize {
     let directory = tempfile::tempdir().unwrap();
     let home = directory.path();
-    fs::create_dir(home.join("tutorial")).unwrap();
+    fs::create_dir_all(home.join("tutorial/examples")).unwrap();
     fs::create_dir(home.join("bin")).unwrap();
     let faasm = fs::canonicalize(binary()).unwrap();
     std::os::unix::fs::symlink(faasm, home.join("bin/faasm")).unwrap();
@@ -65,7 +67,7 @@ fn the_commands_of_the_tutorial_print_what_it_shows() {
     let mut cleanup = reaper(&home.join(".local/share/faasm"));
 
     let mut commands = 0;
-    for block in TUTORIAL.split("```").skip(1).step_by(2) {
+    for block in page.split("```").skip(1).step_by(2) {
         if let Some(source) = block.strip_prefix("c\n") {
             let name = source.lines().next().and_then(|line| line.strip_prefix("// "));
             let name = name.expect("a C listing should begin with its file name");
@@ -79,7 +81,20 @@ fn the_commands_of_the_tutorial_print_what_it_shows() {
             }
         }
     }
-    assert!(commands >= 10, "only {commands} commands were found in the tutorial");
     drop(cleanup.stdin.take());
     assert!(cleanup.wait().unwrap().success());
+    commands
+}
+
+#[test]
+fn the_commands_of_the_tutorial_print_what_it_shows() {
+    let commands = follow(TUTORIAL);
+    assert!(commands >= 10, "only {commands} commands were found in the tutorial");
+}
+
+#[test]
+fn the_program_in_the_readme_is_the_example_and_prints_what_it_shows() {
+    let listing = format!("```c\n{README_PROGRAM}```");
+    assert!(README.contains(&listing), "README.md should list examples/squares.c unchanged");
+    assert_eq!(follow(README), 1, "README.md should run its program");
 }

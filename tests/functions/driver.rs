@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
+use faasm_harness::skip;
+use faasm_testkit::ranks::Ranks;
 use wasmparser::{Parser, Payload};
 
-use crate::harness::skip;
-use crate::ranks::Ranks;
 use crate::toolchain::has_full_toolchain;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");

@@ -5,6 +5,7 @@ use faasm::consensus::fuzzing as consensus;
 use faasm::errno::{CallError, Errno};
 use faasm::id::{Attempt, BlobHash, CallId, ClusterId, Incarnation, NodeId};
 use faasm::net::{CertificateAuthority, fuzzing as net};
+use faasm::tar::{END, TarKind, TarMember, padding};
 use faasm::wire::blobs::{BlobBulk, BulkReply, HaveBlobs, MissingBlobs};
 use faasm::wire::calls::{
     CallBulk, CallDone, CallEntry, CallMessage, CallPhase, CallRecord, CallReply, CallRequest,
@@ -27,7 +28,6 @@ use faasm::wire::mpi::{
     MpiEnvelope, MpiMessage, MpiMessageKind, MpiPull, RankAssignment, RankRoute, WorldId,
 };
 use faasm::wire::records::{CallRow, ListRows, RowPhase};
-use faasm::wire::tar::{END, TarKind, TarMember, padding};
 use faasm::wire::users::UserCommand;
 use faasm::wire::{WireEncode, encode};
 use rustls_pki_types::CertificateDer;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use faasm::config::FunctionOptions;
+use faasm::deploy::check_module;
 use faasm::errno::{CallError, Errno};
-use faasm::gateway::upload::check_module;
 use faasm::id::{BlobHash, CallId, FunctionKey};
 use faasm::instance::{
     CallControl, CallDescription, CallHost, CallTask, ChainTarget, FunctionSetup, Functions,
@@ -31,8 +31,8 @@ fn invalid<T: Send + 'static>() -> BoxFuture<'static, Result<T, Errno>> {
 }
 
 impl ModuleSource for NullHost {
-    fn fetch_blob(&self, hash: BlobHash) -> BoxFuture<'static, Result<Bytes, String>> {
-        Box::pin(std::future::ready(Err(format!("there is no blob {hash}"))))
+    fn fetch_blob(&self, hash: BlobHash) -> BoxFuture<'static, std::io::Result<Bytes>> {
+        Box::pin(std::future::ready(Err(std::io::Error::other(format!("there is no blob {hash}")))))
     }
 
     fn recorded_artifact(&self, _: &BlobHash, _: u64) -> Option<BlobHash> {
@@ -121,7 +121,7 @@ pub fn module_within(input: &[u8], limit: Duration) -> Result<(), String> {
 }
 
 fn run(input: &[u8], given: Bytes, limit: Duration) -> Result<u8, String> {
-    check_module(input).map_err(|error| error.error().detail.clone())?;
+    check_module(input).map_err(|error| error.to_string())?;
     let (bytes, hash) = (Bytes::copy_from_slice(input), BlobHash::of(input));
     let compiled = WORLD.control.block_on(WORLD.functions.compile(hash, bytes));
     compiled.map_err(|error| error.to_string())?;

@@ -9,13 +9,13 @@ use faasm::config::{ClusterConfig, NodeOptions};
 use faasm::consensus::fuzzing as consensus;
 use faasm::id::{BlobHash, ClusterId, NodeId};
 use faasm::net::{CertName, fuzzing as net};
+use faasm::tar::{TarEvent, TarReader};
 use faasm::wire::blobs::{BlobBulk, BulkReply, HaveBlobs, MissingBlobs};
 use faasm::wire::calls::{CallBulk, CallMessage, CallReply, CallRequest};
 use faasm::wire::consensus::{ConsensusMessage, ConsensusRequest, ConsensusResponse};
 use faasm::wire::hello::{HelloMessage, PREFIX_LEN};
 use faasm::wire::load::LoadReport;
 use faasm::wire::mpi::{MpiMessage, MpiPull};
-use faasm::wire::tar::{TarEvent, TarReader};
 use faasm::wire::{decode, encode};
 
 /// Accepted, or rejected with this message.
@@ -67,6 +67,7 @@ pub fn frames(input: &[u8]) -> Verdict {
         (_, 3) => message(9, head),
         _ => message(8, head),
     })
+    .map_err(|error| error.to_string())
 }
 
 /// A single message, whose type the first byte selects.
@@ -93,17 +94,17 @@ pub fn certificate(input: &[u8]) -> Verdict {
 pub fn raft(input: &[u8]) -> Verdict {
     let [role, rest @ ..] = input else { return Err("too short".to_owned()) };
     let mut member = match role % 2 {
-        0 => consensus::FuzzedMember::new()?,
-        _ => consensus::FuzzedMember::elected()?,
+        0 => consensus::FuzzedMember::new().map_err(|error| error.to_string())?,
+        _ => consensus::FuzzedMember::elected().map_err(|error| error.to_string())?,
     };
     let mut rest = rest;
     while let [low, high, kind, after @ ..] = rest {
         let len = usize::from(u16::from_le_bytes([*low, *high])).min(after.len());
         let (one, others) = after.split_at(len);
         match kind % 3 {
-            0 => member.receive_raft(one)?,
-            1 => member.receive(one, Bytes::new())?,
-            _ => member.tick()?,
+            0 => member.receive_raft(one).map_err(|error| error.to_string())?,
+            1 => member.receive(one, Bytes::new()).map_err(|error| error.to_string())?,
+            _ => member.tick().map_err(|error| error.to_string())?,
         }
         rest = others;
     }
@@ -176,12 +177,12 @@ pub fn identity_file(input: &[u8]) -> Verdict {
 
 /// A log entry.
 pub fn log_entry(input: &[u8]) -> Verdict {
-    consensus::read_entry(input)
+    consensus::read_entry(input).map_err(|error| error.to_string())
 }
 
 /// The encoded state in a Raft snapshot.
 pub fn image(input: &[u8]) -> Verdict {
-    consensus::read_snapshot(input)
+    consensus::read_snapshot(input).map_err(|error| error.to_string())
 }
 
 /// A whole snapshot file.
@@ -191,13 +192,14 @@ pub fn snapshot_file(input: &[u8]) -> Verdict {
         let file = fs::read_dir(dir).expect("the directory").flatten().map(|entry| entry.path());
         let mut file = file.filter(|path| path.to_string_lossy().contains("snapshot-"));
         fs::write(file.next().expect("the file"), input).expect("the file should be replaced");
-        consensus::read_snapshot_file(dir)
+        consensus::read_snapshot_file(dir).map_err(|error| error.to_string())
     })
 }
 
 /// A blob's file, under the name of a blob.
 pub fn blob_file(input: &[u8]) -> Verdict {
-    let blob = faasm::blobs::fuzzing::open(&BlobHash::of(BLOB), input.to_vec())?;
+    let blob = faasm::blobs::fuzzing::open(&BlobHash::of(BLOB), input.to_vec())
+        .map_err(|error| error.to_string())?;
     assert_eq!(blob, BLOB, "the bytes do not match the hash");
     Ok(())
 }

@@ -144,9 +144,11 @@ struct MemorySource {
 }
 
 impl ModuleSource for MemorySource {
-    fn fetch_blob(&self, hash: BlobHash) -> BoxFuture<'static, Result<Bytes, String>> {
+    fn fetch_blob(&self, hash: BlobHash) -> BoxFuture<'static, std::io::Result<Bytes>> {
         let found = self.blobs.lock().get(&hash).cloned();
-        Box::pin(std::future::ready(found.ok_or_else(|| format!("no blob {hash}"))))
+        Box::pin(std::future::ready(
+            found.ok_or_else(|| std::io::Error::other(format!("no blob {hash}"))),
+        ))
     }
 
     fn recorded_artifact(&self, _: &BlobHash, _: u64) -> Option<BlobHash> {

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use faasm::id::{CallId, NodeId};
 use faasm::instance::{CallControl, CallDescription, TaskOutcome, TerminationReason};
-use faasm::mpi::context;
 use faasm::mpi::engine::{RankEndpoint, RankTraffic, RankWorld};
+use faasm::mpi::new_rank_state;
 use faasm::wire::mpi::RankAssignment;
 use parking_lot::Mutex;
 
@@ -102,7 +102,7 @@ impl Ranks {
                 ..main_call("tester", entry.clone(), args)
             };
             self.pool.start(call, |task| {
-                task.rank = Some(context::new_rank_state(endpoint(rank, &task.control)));
+                task.rank = Some(new_rank_state(endpoint(rank, &task.control)));
             })
         };
         (0..ranks).map(start).collect()

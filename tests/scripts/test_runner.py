@@ -127,7 +127,7 @@ class PythonModuleTest(unittest.TestCase):
     def run_module(self, body):
         with tempfile.TemporaryDirectory() as directory:
             Path(directory, "sample.py").write_text(f"import unittest\nclass Sample(unittest.TestCase):\n    {body}")
-            command = [sys.executable, HERE.parent / "common/run_unittest.py", "sample"]
+            command = [sys.executable, HERE.parent / "kit/run_unittest.py", "sample"]
             done = subprocess.run(command, cwd=directory, capture_output=True, text=True, check=False)
         return done.returncode, done.stdout
 

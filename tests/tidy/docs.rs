@@ -147,11 +147,11 @@ fn commands_and_options_in_the_documents_exist() {
     let root = Command::root();
     let commands = &root.subcommands;
     assert!(commands.len() >= 18, "only {} commands were found", commands.len());
-    let page = pages().into_iter().find(|page| page.name == "docs/cli.md");
+    let page = pages().into_iter().find(|page| page.name == "docs/reference/cli.md");
     let page = page.map(|page| page.text).unwrap_or_default();
     let names = commands.keys().map(|name| format!("faasm {name}"));
     let missing: Vec<_> = names.filter(|name| !page.contains(&format!("`{name}"))).collect();
-    assert_none("not in docs/cli.md", &missing);
+    assert_none("not in docs/reference/cli.md", &missing);
 
     let tools: String = ["scripts", "sdk/c"]
         .iter()
@@ -231,7 +231,7 @@ fn requests_in_the_documents_exist_and_all_are_documented() {
         unknown.map(|(method, path)| format!("{} {path}", method.unwrap_or_default()))
     });
 
-    let page = pages().into_iter().find(|page| page.name == "docs/http.md");
+    let page = pages().into_iter().find(|page| page.name == "docs/reference/http-api.md");
     let spans = code(&page.map(|page| page.text).unwrap_or_default());
     let named: Vec<_> = spans.iter().flat_map(|code| requests(code)).collect();
     let is_named = |(method, route): &&(String, String)| {
@@ -241,7 +241,7 @@ fn requests_in_the_documents_exist_and_all_are_documented() {
     };
     let missing = routes.iter().filter(|route| !is_named(route));
     let missing: Vec<_> = missing.map(|(method, route)| format!("{method} {route}")).collect();
-    assert_none("not in docs/http.md", &missing);
+    assert_none("not in docs/reference/http-api.md", &missing);
 }
 
 #[test]

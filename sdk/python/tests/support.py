@@ -110,7 +110,7 @@ class Cluster:
         if self._previous:
             os.environ["FAASM_DATA_DIR"] = self._previous
         try:
-            _run([REPOSITORY / "tests/common/report-panics", self.data_dir], True, {})
+            _run([REPOSITORY / "tests/kit/report-panics", self.data_dir], True, {})
         finally:
             shutil.rmtree(self.directory, ignore_errors=True)
 

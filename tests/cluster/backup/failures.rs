@@ -2,8 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use faasm::api::backup::record::{BackupRecord, BackupSection};
-use faasm::api::backup::{BackupDecoder, KEY_HEADER};
+use faasm::api::backup::KEY_HEADER;
+use faasm::backup::format::BackupDecoder;
+use faasm::backup::format::record::{BackupRecord, BackupSection};
 use faasm_testkit::processes::Processes;
 use faasm_testkit::users::User;
 

@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
-use faasm::api::backup::record::{BackupHeader, BackupRecord, BackupSection};
-use faasm::api::backup::{BackupDecoder, BackupEncoder, BackupEntry, BackupKey, KEY_HEADER};
+use faasm::api::backup::KEY_HEADER;
+use faasm::backup::format::record::{BackupHeader, BackupRecord, BackupSection};
+use faasm::backup::format::{BackupDecoder, BackupEncoder, BackupEntry, BackupKey};
 use faasm_testkit::guests::guest;
 use faasm_testkit::processes::Processes;
 use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};

@@ -46,7 +46,7 @@ fn sizes_and_times_mean_the_same_in_flags_queries_and_files() {
 
 #[test]
 fn the_documented_settings_are_those_of_the_code() {
-    let page = include_str!("../../../docs/settings.md");
+    let page = include_str!("../../../docs/reference/settings.md");
     assert!(page.ends_with(&ok(&["settings", "--markdown"])), "run scripts/fix");
     let printed = ok(&["settings"]);
     assert!(printed.contains("# net.silence = \"3s\"") && printed.contains("# blobs.s3.keys_file"));

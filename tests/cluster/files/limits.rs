@@ -1,7 +1,7 @@
 //! Path limits in every interface, partial uploads, and deep or wide trees.
 
 use faasm::api::files::{FilesView, UsageView};
-use faasm::wire::tar::{END, TarKind, TarMember};
+use faasm::tar::{END, TarKind, TarMember};
 use faasm_testkit::client::Response;
 use faasm_testkit::processes::Processes;
 

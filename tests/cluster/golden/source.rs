@@ -10,7 +10,8 @@ use syn::punctuated::Punctuated;
 use syn::visit::{self, Visit};
 use syn::{Attribute, Ident, Token};
 
-/// Components that encode nothing for another node or for a later start of a node.
+/// Components that encode nothing for another node or for a later start of a node. Backups have a
+/// format version of their own.
 const LOCAL_COMPONENTS: &[&str] = &[
     "api",
     "backup",

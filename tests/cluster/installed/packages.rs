@@ -4,8 +4,9 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use faasm_testkit::commands::binary;
+
 use super::{Home, ROOT, succeeds};
-use crate::common::processes::binary;
 
 #[test]
 fn the_sdk_unpacks_as_it_is_in_the_checkout_and_all_of_it_is_in_the_crate() {

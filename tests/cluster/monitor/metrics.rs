@@ -84,13 +84,13 @@ fn the_alerts_use_metrics_that_exist() {
 
 #[test]
 fn every_alert_has_a_runbook_and_a_unit_test() {
-    let runbooks = include_str!("../../../docs/runbooks.md");
+    let runbooks = include_str!("../../../docs/operations/runbooks.md");
     let sections: BTreeSet<&str> =
         runbooks.lines().filter_map(|it| it.strip_prefix("## ")).collect();
     let rules = ALERTS.split("- alert: ").skip(1).map(|rule| rule.split_once('\n').unwrap());
     let mut alerts = BTreeSet::new();
     for (name, rule) in rules {
-        let link = format!("runbook: docs/runbooks.md#{}\n", name.to_lowercase());
+        let link = format!("runbook: docs/operations/runbooks.md#{}\n", name.to_lowercase());
         assert!(rule.contains(&link), "{name} lacks `{link}`");
         assert!(include_str!("../../alerts/rules.yml").contains(name), "{name} has no unit test");
         alerts.insert(name);

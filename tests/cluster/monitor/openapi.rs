@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::{CLUSTER, fan_of_three};
 
-const MANUAL: &str = include_str!("../../../docs/http.md");
+const MANUAL: &str = include_str!("../../../docs/reference/http-api.md");
 
 fn document() -> Value {
     CLUSTER.request(1, "GET /v1/openapi.json", b"").json()
@@ -121,5 +121,5 @@ fn the_manual_has_all_parameters_and_headers() {
         missing
             .extend(headers.map(|name| format!("`{name}`")).filter(|name| !MANUAL.contains(name)));
     }
-    assert!(missing.is_empty(), "not in docs/http.md: {missing:#?}");
+    assert!(missing.is_empty(), "not in docs/reference/http-api.md: {missing:#?}");
 }

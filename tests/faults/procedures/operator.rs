@@ -1,4 +1,5 @@
-//! The procedures of docs/cluster.md, docs/backup.md and docs/recovery.md.
+//! The procedures of docs/operations/cluster.md, docs/operations/backup.md and
+//! docs/operations/recovery.md.
 
 use std::collections::BTreeMap;
 use std::fs::File;

@@ -130,7 +130,7 @@ class Case:
 
     @property
     def is_unsupported(self) -> bool:
-        """Whether docs/fortran-openmp.md lists the combination as a compile error."""
+        """Whether docs/guides/openmp.md lists the combination as a compile error."""
         v = self.variable
         if "reduction" in self.clause and v.storage == "equivalence" and v.shape == "from1":
             return True

@@ -298,13 +298,13 @@ async fn a_first_pull_is_of_one_version() {
     assert!((&mut pulled).now_or_never().is_none());
     let changes = async {
         for byte in 2..20 {
-            world.memory.go_on();
+            world.memory.resume();
             tokio::task::yield_now().await;
             world.memory.stopped.store(true, std::sync::atomic::Ordering::SeqCst);
             put(byte);
             tokio::task::yield_now().await;
         }
-        world.memory.go_on();
+        world.memory.resume();
     };
     let (pulled, ()) = tokio::join!(pulled, changes);
     if pulled.is_ok() {

@@ -109,7 +109,7 @@ async fn a_cancelled_operation_leaves_the_cached_value_unchanged() {
     assert!(host.push("k", PushContent::ChangedChunks).now_or_never().is_none());
     assert!(host.push("k", PushContent::Flagged).now_or_never().is_none());
     assert!(host.pull("k", PullScope::All).now_or_never().is_none());
-    world.memory.go_on();
+    world.memory.resume();
     world.memory.moved();
     host.push("k", PushContent::Flagged).await.unwrap();
     assert_eq!(world.memory.moved().1, 7, "what was flagged is forgotten");

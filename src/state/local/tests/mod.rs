@@ -4,7 +4,7 @@ mod concurrent_changes;
 mod first_pulls;
 mod limits;
 mod locks;
-#[path = "../../../../tests/common/global.rs"]
+#[path = "../../../../tests/kit/global_tier.rs"]
 mod memory;
 mod model;
 mod transfers;

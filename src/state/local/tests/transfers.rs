@@ -54,12 +54,12 @@ async fn a_pull_restarts_when_its_version_expires() {
     world.memory.put(&key("k"), &bytes);
     let node = world.node();
     let host = call(&node);
-    world.memory.again.store(3, std::sync::atomic::Ordering::SeqCst);
+    world.memory.retries.store(3, std::sync::atomic::Ordering::SeqCst);
     assert!(MappedValue::get(&host, "k").await.unwrap().peek() == bytes);
     world.memory.put(&key("k"), &pattern(2 * MIB));
-    world.memory.again.store(1_000, std::sync::atomic::Ordering::SeqCst);
+    world.memory.retries.store(1_000, std::sync::atomic::Ordering::SeqCst);
     assert_eq!(host.pull("k", PullScope::All).await, Err(Errno::Again), "it may not try for ever");
-    world.memory.again.store(0, std::sync::atomic::Ordering::SeqCst);
+    world.memory.retries.store(0, std::sync::atomic::Ordering::SeqCst);
     host.pull("k", PullScope::All).await.unwrap();
     assert_eq!(host.size("k").await, Ok(2 * MIB as u64));
 }
