@@ -90,7 +90,7 @@ impl BodyBudget {
 #[derive(Debug)]
 pub struct BufferedBody {
     pub bytes: Bytes,
-    reservation: BodyReservation,
+    _reservation: BodyReservation,
 }
 
 /// Bytes reserved from the budget, released on drop.
@@ -127,12 +127,6 @@ impl Drop for BodyReservation {
     }
 }
 
-impl BufferedBody {
-    pub fn reserved_bytes(&self) -> usize {
-        self.reservation.bytes
-    }
-}
-
 /// Reads a body of at most `limit` bytes. A body with a larger declared length is rejected without
 /// being read.
 pub async fn read(
@@ -165,7 +159,7 @@ pub async fn read(
         rest.extend_from_slice(&data);
     }
     let bytes = if rest.is_empty() { first } else { rest.freeze() };
-    Ok(BufferedBody { bytes, reservation })
+    Ok(BufferedBody { bytes, _reservation: reservation })
 }
 
 /// Reads a body of any size in chunks. Only the chunks in memory are charged to the budget.
@@ -212,7 +206,7 @@ impl BodyChunks {
             more.extend_from_slice(&data);
         }
         let bytes = if more.is_empty() { first } else { more.freeze() };
-        Ok((!bytes.is_empty()).then_some(BufferedBody { bytes, reservation }))
+        Ok((!bytes.is_empty()).then_some(BufferedBody { bytes, _reservation: reservation }))
     }
 
     async fn frame(&mut self) -> Result<Option<Bytes>, ApiError> {
@@ -283,7 +277,7 @@ mod tests {
         let budget = BodyBudget::new(100);
         let held = read(pieces(&[b"one ", b"", b"two ", b"three"]), 50, &budget).await.unwrap();
         assert_eq!(
-            (&held.bytes[..], held.reserved_bytes(), budget.available()),
+            (&held.bytes[..], held._reservation.bytes, budget.available()),
             (&b"one two three"[..], 13, 87)
         );
         drop(held);
@@ -354,7 +348,7 @@ mod tests {
         let mut body = BodyChunks::new(pieces(&[b"0123", b"456789ab", b"cdef"]), &budget);
         let mut got = Vec::new();
         while let Some(held) = body.next(6).await.unwrap() {
-            assert!(held.reserved_bytes() == held.bytes.len() && held.reserved_bytes() <= 6);
+            assert!(held._reservation.bytes == held.bytes.len() && held._reservation.bytes <= 6);
             got.push(held.bytes.to_vec());
         }
         assert_eq!(got, [&b"012345"[..], b"6789ab", b"cdef"]);

@@ -1,7 +1,7 @@
 //! Packs the input bundle of an MPI job.
 
 use std::env::VarError;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use faasm_wire::bundle;
 
@@ -114,7 +114,7 @@ mod tests {
         let given = InputSelection { named: &paths, include_workdir: false, returns_files: false };
         let input = pack_input(&[], (&given, &mut directory), b"typed".to_vec()).unwrap().bytes;
         let to = dir.path().join("back");
-        let no_fetch = |name: &str, _: &Path| panic!("{name} should be in the bundle");
+        let no_fetch = |name: &str, _: &std::path::Path| panic!("{name} should be in the bundle");
         assert_eq!(save(input, &to, &no_fetch).unwrap(), 2);
         // What is above the root of the ranks' files is that root.
         let there = to.join(from.strip_prefix("/").unwrap());
