@@ -21,10 +21,9 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
-use super::BlobError;
-use super::rendezvous;
 use super::repair::{ROUND_INTERVAL, RepairEffect, RepairEvent, RepairPlan, RepairTask};
 use super::round::RepairRounds;
+use super::{BlobError, rendezvous};
 
 /// How often the actor polls the membership, for which there are no change notifications.
 const MEMBERSHIP_POLL_INTERVAL: Duration = Duration::from_millis(250);

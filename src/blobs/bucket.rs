@@ -22,11 +22,10 @@ use tokio::runtime::Handle;
 
 use super::blocking::blocking;
 use super::credentials::S3Credentials;
-use super::format;
 use super::marker::BucketMarker;
 use super::s3::{self, to_single_line};
 use super::transfer::{self, TransferBudget};
-use super::{BlobError, MAX_BLOB};
+use super::{BlobError, MAX_BLOB, format};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long the service may be silent during a response. It does not apply to uploads, where the

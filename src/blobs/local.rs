@@ -12,13 +12,12 @@ use faasm_wire::function::StoredBlob;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
-use super::BlobError;
 use super::disk::{BlobDisk, BlobReadResult, VerifiedFile, WriteDurability};
 use super::format::BlobFormatError;
 use super::index::{BlobIndex, BlobRole};
 use super::locks::BlobLocks;
-use super::metrics;
 use super::space::{SpaceReservation, SpaceResult};
+use super::{BlobError, metrics};
 
 /// Lost blobs beyond this number are left to the repair rounds of the nodes that have them.
 const MAX_LOST_BLOBS: usize = 10_000;

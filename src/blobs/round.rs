@@ -9,11 +9,9 @@ use faasm_wire::blobs::MAX_HAVE_HASHES;
 
 use super::local::LocalBlobs;
 use super::members::BlobMembers;
-use super::metrics;
 use super::remote::RemoteBlobs;
-use super::rendezvous;
-use super::transfer;
 use super::transfer_error::TransferError;
+use super::{metrics, rendezvous, transfer};
 
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// A task skips a peer after it has rejected this many blobs. One rejection is not enough, because

@@ -1,5 +1,5 @@
 //! What the garbage collector needs from the blob store: pins, listings and deletion. The store
-//! does not know which blobs are in use; [`faasm_gc`] decides that.
+//! does not know which blobs are in use; `faasm_gc` decides that.
 
 use std::collections::HashSet;
 use std::time::{Duration, Instant};

@@ -11,16 +11,15 @@ use faasm_util::clock;
 use faasm_wire::calls::{CallMessage, INLINE_MAX};
 use tokio::sync::oneshot;
 
-use super::Calls;
 use super::accounts::CallPermit;
 use super::completion::{CallOutcome, Completion, PendingCall};
 use super::guest_host::GuestHost;
 use super::live::LiveCall;
 use super::ports::no_session_error;
 use super::role::CallRole;
-use super::secrets;
 use super::spec::CallSpec;
 use super::tree::{CallOrigin, CallRoute, TreeEvent, UnplacedCall};
+use super::{Calls, secrets};
 
 impl Calls {
     /// Creates a call. `permit` is the result of

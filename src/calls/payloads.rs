@@ -8,8 +8,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{Attempt, CallId, NodeId};
-use faasm_util::clock;
-use faasm_util::rendezvous;
+use faasm_util::{clock, rendezvous};
 use faasm_wire::calls::{
     CallBulk, CallReply, CallRequest, INLINE_MAX, OutputReader, PayloadKey, PayloadKind,
     PayloadLocation, PayloadRef,

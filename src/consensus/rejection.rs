@@ -5,6 +5,7 @@ use std::error::Error;
 
 use faasm_types::id::{FunctionKey, IdError, Name, NodeId};
 use faasm_util::plural::counted;
+use faasm_wire::InvalidSettings;
 use faasm_wire::consensus::CommandResponse;
 use faasm_wire::shards::{SHARD_REPLICAS, SHARDS, ShardId};
 
@@ -96,7 +97,7 @@ pub enum InvalidMetadata {
     #[error(transparent)]
     Name(#[from] IdError),
     #[error(transparent)]
-    Settings(Box<dyn Error + Send + Sync>),
+    Settings(#[from] InvalidSettings),
     #[error("invalid {0}: {1}")]
     Section(&'static str, serde_json::Error),
     #[error("invalid function version at column {column}")]
@@ -110,10 +111,6 @@ pub enum InvalidMetadata {
 }
 
 impl InvalidMetadata {
-    pub fn settings(error: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
-        Self::Settings(error.into())
-    }
-
     /// Omits serde's message, which could quote a secret.
     pub fn version(error: serde_json::Error) -> Self {
         Self::Version { column: error.column() }

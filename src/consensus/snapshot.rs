@@ -197,7 +197,7 @@ impl StateMachine {
         for (user, name, mut entry) in v1.functions {
             let key = FunctionKey::new(&user, &name).map_err(|e| malformed(e.into()))?;
             if let Some(text) = settings.remove(&(user, name)) {
-                let parsed = FunctionSettings::from_json(&text).map_err(InvalidMetadata::settings);
+                let parsed = FunctionSettings::from_json(&text).map_err(InvalidMetadata::Settings);
                 entry.settings = Arc::new(parsed.map_err(malformed)?);
             }
             machine.registry_bytes += registry_bytes(&key, &entry);

@@ -157,8 +157,7 @@ fn parse(put: &VersionPut) -> Result<(FunctionKey, PutCondition, FunctionEntry),
     let NewVersion { condition, mut version } =
         serde_json::from_str(&put.json).map_err(InvalidMetadata::version)?;
     // A snapshot's settings are validated when it is restored, so they must be valid here.
-    version.settings = FunctionSettings::from_json(&version.settings.to_json())
-        .map_err(InvalidMetadata::settings)?;
+    version.settings = FunctionSettings::from_json(&version.settings.to_json())?;
     Ok((key, condition, version.into_entry()))
 }
 

@@ -10,13 +10,12 @@ use tokio::task::{AbortHandle, JoinHandle};
 use tracing::Instrument;
 
 use crate::error::{CloseCode, ProtocolFault};
-use crate::handshake;
 use crate::link::PeerLink;
 use crate::peer::{PeerCore, PeerEffect, PeerEvent};
 use crate::peer_message::{EstablishedConnection, PeerMsg};
 use crate::shared::NetShared;
 use crate::slots::PeerSlot;
-use crate::{Peer, serving};
+use crate::{Peer, handshake, serving};
 
 pub(super) struct PeerActor;
 

@@ -37,7 +37,7 @@
 //! | `lookup`, `inspection`, `listing`, [`follow`] | [`Records`] answers queries about any call, on any node |
 //! | [`transfer`] | Export and import, for backups |
 //! | `stored`, `table`, `failures`, `in_memory` | Records, and their storage in memory |
-//! | `call_store`, `encoding` | The call store's client and encoding; [`faasm_state::values::row_rules`] defines each request |
+//! | `call_store`, `encoding` | The call store's client and encoding; `faasm_state::values::row_rules` defines each request |
 
 mod adoption;
 mod attempt_log;

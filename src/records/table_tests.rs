@@ -1,33 +1,19 @@
 //! Eviction and updates of the record table.
 
 use bytes::Bytes;
-use faasm_types::id::{Attempt, Incarnation, NodeId};
-use faasm_wire::calls::{CallPhase, CallRecord, CallTimes, PayloadRef};
+use faasm_types::id::{Incarnation, NodeId};
+use faasm_wire::calls::{CallPhase, CallRecord, PayloadRef};
 
 use super::*;
+use crate::stored::empty_record;
 
 fn stored(call: u128, phase: CallPhase, output: &'static [u8]) -> StoredRecord {
     let record = CallRecord {
-        call: CallId(call),
-        user: "u".into(),
-        name: "f".into(),
-        parent: None,
-        coordinator: NodeId(1),
         coordinator_incarnation: Incarnation(1),
         coordinator_session: 1,
-        node: None,
-        attempt: Attempt(0),
         phase,
-        result: None,
         output: PayloadRef::Inline(output.len() as u64),
-        log: PayloadRef::Inline(0),
-        times: CallTimes::default(),
-        requested_us: 0,
-        work: Vec::new(),
-        trace: 0,
-        job: None,
-        http: None,
-        details: Default::default(),
+        ..empty_record(CallId(call), "u", "f", NodeId(1))
     };
     StoredRecord { record, output: Bytes::from_static(output), log: Bytes::new() }
 }

@@ -25,15 +25,14 @@ use crate::credentials::S3Credentials;
 
 /// A node over a bucket that is in memory.
 async fn node(bucket: &Arc<InMemory>) -> (Arc<BucketStore>, TempDir) {
-    let dir = tempfile::tempdir().unwrap();
     let bucket = BlobBucket::from_store(bucket.clone(), "bucket `b`".to_owned(), "some/prefix");
-    let shared = BucketStore::start(
-        bucket,
-        dir.path().to_owned(),
-        &BlobOptions::default(),
-        Handle::current(),
-    )
-    .await;
+    start_store(bucket).await
+}
+
+async fn start_store(bucket: BlobBucket) -> (Arc<BucketStore>, TempDir) {
+    let dir = tempfile::tempdir().unwrap();
+    let (path, options) = (dir.path().to_owned(), BlobOptions::default());
+    let shared = BucketStore::start(bucket, path, &options, Handle::current()).await;
     (Arc::new(shared.unwrap()), dir)
 }
 
@@ -100,15 +99,7 @@ async fn an_unreachable_service_is_named_and_the_deadline_is_kept() {
     let keys = S3Credentials::from_static("id", "secret");
     let bucket = BlobBucket::open(&options, &keys).unwrap();
     assert_eq!(bucket.probe().await, Ok(()), "a node starts without it");
-    let dir = tempfile::tempdir().unwrap();
-    let shared = BucketStore::start(
-        bucket,
-        dir.path().to_owned(),
-        &BlobOptions::default(),
-        Handle::current(),
-    )
-    .await;
-    let shared = Arc::new(shared.unwrap());
+    let (shared, _dir) = start_store(bucket).await;
     let error = shared.put(blob(1, 10), soon()).await.unwrap_err();
     let BlobError::Unavailable(reason) = &error else { panic!("{error}") };
     assert!(reason.contains("`blobs` at http://127.0.0.1:"), "{reason}");

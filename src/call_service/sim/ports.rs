@@ -22,12 +22,11 @@ use faasm_wire::function::FunctionEntry;
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
-use super::functions;
 use super::guests::{self, GuestProgram};
-use super::locks;
 use super::network::CallPacketBody;
 use super::process::SimNodeProcess;
 use super::world::{CallFault, CallSimWorld};
+use super::{functions, locks};
 
 struct SimPorts {
     world: Arc<CallSimWorld>,

@@ -21,10 +21,9 @@ use super::call_store::{SimCallStore, SimRows};
 use super::invariants::CallInvariants;
 use super::locks::SimLocks;
 use super::network::{CallNetwork, CallPacket, CallPacketBody};
-use super::now;
-use super::ports;
 use super::process::SimNodeProcess;
 use super::sessions::SimSessions;
+use super::{now, ports};
 use crate::CallService;
 use crate::actor::CallMaintenance;
 

@@ -313,8 +313,7 @@ impl UserTable {
         let mut users = Self::default();
         for (name, mut user) in snapshot {
             if let Some(text) = settings(&name) {
-                user.settings =
-                    Arc::new(UserSettings::from_json(&text).map_err(InvalidMetadata::settings)?);
+                user.settings = Arc::new(UserSettings::from_json(&text)?);
             }
             let name = Name::new(&name)?;
             users.tokens.extend(user.tokens.iter().map(|token| (token.hash, name.clone())));

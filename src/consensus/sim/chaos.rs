@@ -4,10 +4,9 @@ use faasm_harness::{Violation, violation};
 use faasm_types::id::NodeId;
 use rand::Rng;
 
-use super::lockers;
 use super::network::RaftNetwork;
-use super::operator;
 use super::world::ConsensusSimWorld;
+use super::{lockers, operator};
 use crate::testnet;
 
 const SECOND: u64 = 1_000_000;

@@ -8,9 +8,8 @@ use std::sync::atomic::Ordering;
 
 use faasm_wire::shards::ShardId;
 
-use super::checkpoint_file;
 use super::log::LogStep;
-use super::{ShardStore, StoreError};
+use super::{ShardStore, StoreError, checkpoint_file};
 use crate::values::FileId;
 
 /// A checkpoint file is appended to until it exceeds both this size and twice its last full size.

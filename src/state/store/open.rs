@@ -8,12 +8,11 @@ use std::sync::atomic::AtomicU64;
 use faasm_wire::shards::{SHARDS, ShardId};
 use parking_lot::Mutex;
 
-use super::checkpoint_file;
 use super::error::ShardLoadError;
 use super::files::{ReplacedChunks, ShardFiles, io_fault};
 use super::log::{CONFIRMED_FILE, LogStep, ShardLog, ShardLogMetadata};
 use super::shard::{OpenedShard, ShardLogState, StoredShard};
-use super::{ShardStore, StoreError, StoreOptions};
+use super::{ShardStore, StoreError, StoreOptions, checkpoint_file};
 use crate::values::{ApplyFault, FIRST_IMPORTED_FILE, FileId};
 
 /// The log metadata of a replica that must be rebuilt.
