@@ -23,6 +23,7 @@ const PATCH_PARAMETERS: &str = "memory, run_time, output, log, instances, thread
                                 retries, pin, http, public, domain, snapshot, unset, on_disconnect";
 
 /// A validated change, which can be applied to any version.
+#[derive(Default)]
 pub struct ConfigChange {
     parameters: Vec<(String, String)>,
     /// The fields of the settings header.
@@ -50,16 +51,7 @@ impl ConfigChange {
 
     /// Parses the query string of an upload, and the JSON of its settings header.
     pub fn parse(query: Option<&str>, header: Option<&[u8]>) -> Result<Self, SettingsError> {
-        let mut change = Self {
-            parameters: query::parse(query)?,
-            fields: serde_json::Map::new(),
-            has_mpi_preset: false,
-            keeps_settings: false,
-            is_only_if_changed: false,
-            unset: Vec::new(),
-            declared: None,
-            alone: FunctionConfig::default(),
-        };
+        let mut change = Self { parameters: query::parse(query)?, ..Self::default() };
         for (name, value) in &change.parameters {
             let setting =
                 || value.parse::<SettingName>().map_err(|why| QueryError::invalid(name, why));
@@ -115,8 +107,9 @@ impl ConfigChange {
         if self.has_mpi_preset {
             apply_mpi_preset(&mut config.limits);
         }
+        parameters::apply_limits(&self.parameters, &mut config)?;
         config.settings = self.merge_fields(&config.settings)?;
-        parameters::apply(&self.parameters, &mut config)?;
+        parameters::apply_settings(&self.parameters, &mut config.settings)?;
         let settings = &mut config.settings;
         if was_endpoint && !settings.http {
             settings.public = self.alone.settings.public;

@@ -34,25 +34,23 @@ const ALLOWED_PARAMETERS: &str = "memory, run_time, output, log, instances, thre
 /// Parses the limits and placement of an upload. Omitted parameters take their defaults.
 pub fn parse_limits(query: Option<&str>) -> Result<(FunctionLimits, UploadOptions), QueryError> {
     let mut config = FunctionConfig::default();
-    apply(&query::parse(query)?, &mut config)?;
+    apply_limits(&query::parse(query)?, &mut config)?;
     Ok((config.limits, config.options))
 }
 
-/// Overrides a configuration with the parameters of a query.
-pub fn apply(
+/// Overrides the limits and placement with the parameters of a query, and rejects unknown ones.
+pub fn apply_limits(
     parameters: &[(String, String)],
     config: &mut FunctionConfig,
 ) -> Result<(), QueryError> {
-    let FunctionConfig { limits, options, settings } = config;
-    for (index, (name, value)) in parameters.iter().enumerate() {
-        let is_overridden = || parameters[index + 1..].iter().any(|(later, _)| later == name);
+    let FunctionConfig { limits, options, .. } = config;
+    for (name, value) in parameters {
         match name.as_str() {
             "memory" => limits.memory = size_in_range(name, value, &MEMORY_RANGE)?,
-            "output" if is_stdout(value) => settings.stdout_is_output = true,
+            "output" if is_stdout(value) => {}
             "output" => {
                 let rest: Vec<_> = value.split(',').filter(|part| !is_stdout(part)).collect();
                 limits.output = size_in_range(name, &rest.join(","), &OUTPUT_RANGE)?;
-                settings.stdout_is_output |= value.split(',').any(is_stdout);
             }
             "log" => limits.log = size_in_range(name, value, &LOG_RANGE)?,
             "run_time" => limits.run_ms = parse_run_time(value)?,
@@ -60,9 +58,30 @@ pub fn apply(
             "retries" => options.retries = count_in_range(name, value, &RETRIES_RANGE)?,
             "policy" => options.policy = parse_policy(value)?,
             "pin" => options.pin = parse_pins(name, value)?,
-            "threads" | "snapshot" if is_overridden() => {}
-            "threads" => settings.threads = count_in_range(name, value, &THREADS_RANGE)?,
-            "snapshot" => settings.snapshot = Some(query::parse_bool(name, value)?),
+            "threads" | "http" | "public" | "domain" | "on_disconnect" | "snapshot" => {}
+            // These say how the change is applied.
+            "keep_settings" | "if_changed" | "unset" | "declared" | "preset" => {}
+            _ => return Err(QueryError::Unknown(name.clone(), ALLOWED_PARAMETERS.into())),
+        }
+    }
+    Ok(())
+}
+
+/// Overrides settings with the parameters of a query.
+pub fn apply_settings(
+    parameters: &[(String, String)],
+    settings: &mut FunctionSettings,
+) -> Result<(), QueryError> {
+    let last = |wanted: &str| parameters.iter().rfind(|(name, _)| name == wanted);
+    if let Some((name, value)) = last("threads") {
+        settings.threads = count_in_range(name, value, &THREADS_RANGE)?;
+    }
+    if let Some((name, value)) = last("snapshot") {
+        settings.snapshot = Some(query::parse_bool(name, value)?);
+    }
+    for (name, value) in parameters {
+        match name.as_str() {
+            "output" => settings.stdout_is_output |= value.split(',').any(is_stdout),
             "http" => settings.http = query::parse_bool(name, value)?,
             "public" => settings.public = query::parse_bool(name, value)?,
             "on_disconnect" => {
@@ -70,9 +89,7 @@ pub fn apply(
                 settings.on_disconnect = Some(action);
             }
             "domain" => settings.domains.extend(value.split(',').map(str::to_owned)),
-            // These say how the change is applied.
-            "keep_settings" | "if_changed" | "unset" | "declared" | "preset" => {}
-            _ => return Err(QueryError::Unknown(name.clone(), ALLOWED_PARAMETERS.into())),
+            _ => {}
         }
     }
     settings.normalize_domains().map_err(|reason| QueryError::invalid("domain", reason))
