@@ -9,7 +9,7 @@ use faasm_wire::calls::{CallPhase, CallRecord, CallTimes, FunctionWork, PayloadR
 use faasm_wire::jobs::{JobRecord, JobTraffic};
 use faasm_wire::records::{CallRow, RowPhase};
 
-use crate::error::BackupError;
+use crate::error::{BackupError, invalid_record};
 use crate::format::record::{BackupCall, BackupCallState, BackupJob, BackupOutcome, BackupResult};
 
 /// Returns the record, and the input, output and log.
@@ -55,7 +55,7 @@ pub fn from_backup(
 ) -> Result<TransferredCall, BackupError> {
     let is_completed = call.state == BackupCallState::Completed;
     if is_completed != call.outcome.is_some() || (!is_completed && call.spec.is_none()) {
-        return Err(BackupError::InvalidRecord("it lacks its parameters or its outcome".into()));
+        return Err(invalid_record("it lacks its parameters or its outcome"));
     }
     let row = CallRow {
         call: call.id.parse()?,
@@ -80,8 +80,7 @@ pub fn from_backup(
         outcome_len: 0,
     };
     let spec = call.spec.map(serde_json::from_value).transpose();
-    let spec =
-        spec.map_err(|error| BackupError::InvalidRecord(format!("invalid parameters: {error}")))?;
+    let spec = spec.map_err(|error| invalid_record(format!("invalid parameters: {error}")))?;
     let record = call.outcome.map(|outcome| record_of(&row, outcome)).transpose()?;
     let (spec, outcome) = (spec.map(|spec| (spec, input)), record.map(|it| (it, output, log)));
     Ok(TransferredCall { row, spec, outcome })
@@ -128,9 +127,8 @@ fn record_of(row: &CallRow, outcome: BackupOutcome) -> Result<CallRecord, Backup
         BackupResult::Returned(code) => Ok(code),
         BackupResult::Error { code, detail } => {
             let known = Errno::ALL.iter().find(|errno| errno.name() == code);
-            let known = known.ok_or_else(|| {
-                BackupError::InvalidRecord(format!("unknown error code {code:?}"))
-            })?;
+            let known =
+                known.ok_or_else(|| invalid_record(format!("unknown error code {code:?}")))?;
             Err(CallError::new(*known, detail))
         }
     };
@@ -167,7 +165,7 @@ fn record_of(row: &CallRow, outcome: BackupOutcome) -> Result<CallRecord, Backup
         times: CallTimes { accepted_us, started_us, ended_us },
         requested_us: row.requested_us,
         work: work.collect(),
-        trace: trace.map_err(|_| BackupError::InvalidRecord("invalid trace id".into()))?,
+        trace: trace.map_err(|_| invalid_record("invalid trace id"))?,
         job,
         http: None,
         details: outcome.details,

@@ -10,7 +10,7 @@ use faasm_wire::records::{CallRow, ListRows, MAX_ROWS, RowPhase};
 use futures_util::future::try_join_all;
 
 use crate::call_format::{from_backup, to_backup};
-use crate::error::{BackupError, about};
+use crate::error::{BackupError, about, invalid_record};
 use crate::format::MAX_PAYLOAD;
 use crate::format::record::BackupRecord;
 use crate::shared::{LIST_ATTEMPTS, WritePool, retain_members};
@@ -149,9 +149,7 @@ fn unpin(handles: &NodeHandles, spec: &mut StoredSpec) -> bool {
 
 async fn read_payload(source: &mut RecordSource, len: u64) -> Result<Bytes, BackupError> {
     if len > 2 * FunctionLimits::MAX_OUTPUT {
-        return Err(BackupError::InvalidRecord(format!(
-            "the backup has a call with {len} bytes of data"
-        )));
+        return Err(invalid_record(format!("the backup has a call with {len} bytes of data")));
     }
     let mut bytes = BytesMut::new();
     while (bytes.len() as u64) < len {

@@ -106,6 +106,10 @@ pub fn about(what: impl Display, error: impl Into<BackupError>) -> BackupError {
     BackupError::About(what.to_string(), Box::new(error.into()))
 }
 
+pub fn invalid_record(reason: impl Into<String>) -> BackupError {
+    BackupError::InvalidRecord(reason.into())
+}
+
 pub fn state_error(what: impl Display, error: &StateError) -> BackupError {
     about(what, BackupError::State(error.clone()))
 }

@@ -16,7 +16,7 @@ use faasm_wire::function::{FunctionEntry, StoredBlob};
 use faasm_wire::protocol::PROTOCOL_0_4;
 use faasm_wire::versions::{StoredVersion, import_command};
 
-use crate::error::{BackupError, about};
+use crate::error::{BackupError, about, invalid_record};
 use crate::format::record::{BackupRecord, MissingItem, VersionSecrets};
 use crate::format::{BackupEntry, MAX_PAYLOAD};
 use crate::shared::{STEP_TIMEOUT, catch_up, commit, retain_members};
@@ -213,8 +213,8 @@ fn adapt(
     match &secrets {
         Some(json) if json.is_empty() => {}
         Some(json) => {
-            let parsed = serde_json::from_slice(json)
-                .map_err(|_| BackupError::InvalidRecord("invalid secrets".into()))?;
+            let parsed =
+                serde_json::from_slice(json).map_err(|_| invalid_record("invalid secrets"))?;
             VersionSecrets { secrets: settings.secrets, image_key: settings.image_key } = parsed;
         }
         None => changes.push("lacks its secrets; set them with `faasm config`"),
@@ -226,7 +226,7 @@ fn adapt(
     let mut blobs = settings.layers.iter().map(|layer| layer.archive).chain([version.module]);
     if let Some(blob) = blobs.find(|blob| !stored.contains(&blob.hash)) {
         if !lost.contains(&blob.hash) {
-            return Err(BackupError::InvalidRecord(format!("the backup lacks blob {}", blob.hash)));
+            return Err(invalid_record(format!("the backup lacks blob {}", blob.hash)));
         }
         changes.push("lacks its code, and its calls fail until it is uploaded again");
     }

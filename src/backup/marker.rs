@@ -203,9 +203,7 @@ pub async fn wait_for_takeover(handles: &NodeHandles, owner: u64) -> BackupError
         tokio::time::sleep(OWNER_CHECK_INTERVAL).await;
         match StoredMarker::load(handles).await.map(|stored| stored.marker) {
             Ok(Some(marker)) if marker.owner == owner => {}
-            Ok(_) => {
-                return BackupError::TakenOver;
-            }
+            Ok(_) => return BackupError::TakenOver,
             Err(error) => return error,
         }
     }

@@ -13,7 +13,7 @@ use faasm_wire::shards::StateKey;
 use faasm_wire::state::{ByteExtent, MAX_EXTENTS, PushOp, WriteCondition, WriteOp};
 use futures_util::future::try_join_all;
 
-use crate::error::{BackupError, state_error};
+use crate::error::{BackupError, invalid_record, state_error};
 use crate::format::record::BackupRecord;
 use crate::format::{BackupEntry, MAX_PAYLOAD};
 use crate::shared::WritePool;
@@ -35,8 +35,7 @@ impl RestoredValue {
     pub fn new(handles: &NodeHandles, user: String, key: String) -> Result<Self, BackupError> {
         Name::new(&user)?;
         let key = Some(StateKey { user, key }).filter(StateKey::is_valid);
-        let key =
-            key.ok_or_else(|| BackupError::InvalidRecord("the backup has an invalid key".into()))?;
+        let key = key.ok_or_else(|| invalid_record("the backup has an invalid key"))?;
         let can_batch = handles.consensus.cluster_version().allows(PROTOCOL_0_4);
         Ok(Self { global: handles.state.global(), key: Arc::new(key), can_batch })
     }

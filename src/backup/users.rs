@@ -8,7 +8,7 @@ use faasm_wire::consensus::ConsensusCommand;
 use faasm_wire::members::TokenHash;
 use faasm_wire::users::{UserCommand, UserRestore, UserRole, UserSettings, UserToken};
 
-use crate::error::{BackupError, about};
+use crate::error::{BackupError, about, invalid_record};
 use crate::format::record::{BackupRecord, BackupToken, BackupUser, MissingItem};
 use crate::shared::commit;
 use crate::sink::RecordSink;
@@ -72,8 +72,7 @@ pub async fn restore(
             BackupRecord::Secret { user, name, updated_ms } => {
                 let what = format!("secret {user}/{name}");
                 let value = String::from_utf8(entry.payload.into());
-                let value = value
-                    .map_err(|_| BackupError::InvalidRecord(format!("{what} is not UTF-8")))?;
+                let value = value.map_err(|_| invalid_record(format!("{what} is not UTF-8")))?;
                 let secret = PlainSecret { user, name, value, updated_ms };
                 handles.consensus.put_secret(&secret).await.map_err(|error| about(what, error))?;
             }
@@ -111,8 +110,7 @@ async fn restore_user(
         ));
     }
     for BackupToken { hash, label, created_ms, expires_ms, scope } in tokens.split_off(surplus) {
-        let hash = TokenHash::parse(&hash)
-            .ok_or_else(|| BackupError::InvalidRecord("invalid token hash".into()))?;
+        let hash = TokenHash::parse(&hash).ok_or_else(|| invalid_record("invalid token hash"))?;
         let token = UserToken { hash, label, created_ms, expires_ms };
         let put = UserCommand::put_token(name.clone(), token, scope.as_ref());
         commit(handles, ConsensusCommand::User(put)).await?;

@@ -216,8 +216,7 @@ async fn not_found(uri: Uri) -> Response {
 mod tests {
     use axum::body::Body;
     use faasm_api::calls::ErrorBody;
-    use faasm_types::id::Name;
-    use faasm_wire::users::{UserQuotas, UserRole};
+    use faasm_wire::users::UserRole;
     use http::{Request, StatusCode};
     use http_body_util::BodyExt;
     use tokio::sync::watch;
@@ -238,17 +237,7 @@ mod tests {
 
     async fn ask(role: Option<UserRole>, method: &str, path: &str) -> Response {
         let mut request = Request::builder().method(method).uri(path).body(Body::empty()).unwrap();
-        let known = role.map(|role| {
-            let (name, quotas) = (Name::new("alice").unwrap(), UserQuotas::default());
-            RequestPrincipal {
-                name,
-                role,
-                quotas,
-                since_ms: 0,
-                bearer_token_hash: None,
-                scope: None,
-            }
-        });
+        let known = role.map(|role| RequestPrincipal::for_test("alice", role));
         let caller = known.ok_or_else(|| unauthorized("the request has no token"));
         request.extensions_mut().insert(RequestCaller(caller));
         routed().oneshot(request).await.unwrap()
@@ -363,15 +352,10 @@ mod tests {
         let hold = row("GET", "/wait", RouteAccess::User, std::future::pending::<()>);
         let router: Router = build(vec![hold], Arc::new(UserDirectory::new(known, true)));
         let mut request = Request::get("/wait").body(Body::empty()).unwrap();
-        let (name, quotas) = (Name::new("alice").unwrap(), UserQuotas::default());
         let token = Some(faasm_wire::members::TokenHash::of("x"));
         let caller = RequestPrincipal {
-            name,
-            role: UserRole::User,
-            quotas,
-            since_ms: 0,
             bearer_token_hash: token,
-            scope: None,
+            ..RequestPrincipal::for_test("alice", UserRole::User)
         };
         request.extensions_mut().insert(RequestCaller(Ok(caller)));
         let response = router.oneshot(request).await.unwrap();

@@ -390,5 +390,15 @@ pub fn unauthorized(reason: &str) -> ApiError {
 }
 
 #[cfg(test)]
+impl RequestPrincipal {
+    /// A user with the default quotas and no token.
+    pub fn for_test(name: &str, role: UserRole) -> Self {
+        let name = Name::new(name).expect("the name should be valid");
+        let quotas = UserQuotas::default();
+        Self { name, role, quotas, since_ms: 0, bearer_token_hash: None, scope: None }
+    }
+}
+
+#[cfg(test)]
 #[path = "access_tests.rs"]
 mod tests;

@@ -182,14 +182,7 @@ mod tests {
 
     fn user(name: &str, requests: u32) -> RequestPrincipal {
         let quotas = UserQuotas { requests, ..UserQuotas::default() };
-        RequestPrincipal {
-            name: Name::new(name).unwrap(),
-            role: UserRole::User,
-            quotas,
-            since_ms: 0,
-            bearer_token_hash: None,
-            scope: None,
-        }
+        RequestPrincipal { quotas, ..RequestPrincipal::for_test(name, UserRole::User) }
     }
 
     fn user_limits(requests: usize, connections: usize) -> UserLimits {

@@ -12,7 +12,7 @@ use faasm_api::files::{FileView, FilesView, UsageView};
 use faasm_state::fake::{MemoryPrimary, tree_log};
 use faasm_types::id::{CallId, Name};
 use faasm_util::budget::ByteBudget;
-use faasm_wire::users::{UserQuotas, UserRole};
+use faasm_wire::users::UserRole;
 use http::header::{HeaderName, IF_MATCH, IF_NONE_MATCH, RANGE};
 use http_body_util::BodyExt;
 use parking_lot::Mutex;
@@ -97,15 +97,7 @@ impl FilesFixture {
             request = request.header(name, *value);
         }
         let mut request = request.body(body.into()).unwrap();
-        let (name, quotas) = (Name::new("alice").unwrap(), UserQuotas::default());
-        let caller = RequestPrincipal {
-            name,
-            role: UserRole::User,
-            quotas,
-            since_ms: 0,
-            bearer_token_hash: None,
-            scope: None,
-        };
+        let caller = RequestPrincipal::for_test("alice", UserRole::User);
         request.extensions_mut().insert(RequestCaller(Ok(caller)));
         self.router.clone().oneshot(request).await.unwrap()
     }

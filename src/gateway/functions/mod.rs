@@ -46,11 +46,8 @@ pub async fn show(
     _: EmptyQuery,
     headers: HeaderMap,
 ) -> HandlerResult {
-    let entry = gateway
-        .handles
-        .consensus
-        .function(&key)
-        .ok_or_else(|| DeployError::NotFound(key.clone()))?;
+    let entry = gateway.handles.consensus.function(&key);
+    let entry = entry.ok_or_else(|| DeployError::NotFound(key.clone()))?;
     let mut view = view(&gateway, &headers, &key, &entry);
     if principal.function_filter().is_some() {
         // A token for invoking needs the limits, but must not learn the environment.

@@ -15,8 +15,8 @@ use http::Uri;
 
 use crate::admission::access::RequestPrincipal;
 use crate::calls::request;
+use crate::input::body;
 use crate::input::extract::{EmptyQuery, FunctionPath};
-use crate::input::{body, query};
 use crate::state::{self, Gateway, HandlerResult};
 
 /// `GET /v1/secrets`: lists the caller's secrets, or all secrets for an admin.
@@ -57,9 +57,8 @@ pub async fn put(
 
 /// `DELETE /v1/secrets/{user}/{name}`
 pub async fn delete(gateway: Gateway, FunctionPath(key): FunctionPath, uri: Uri) -> HandlerResult {
-    let force =
-        query::parse_single(uri.query(), "force", |value| Ok(query::parse_bool("force", value)?))?;
-    let index = gateway.handles.consensus.remove_secret(&key, force == Some(true)).await?;
+    let force = request::parse_flag(uri.query(), "force")?;
+    let index = gateway.handles.consensus.remove_secret(&key, force).await?;
     gateway.handles.wait_for_propagation(index, &format!("the removal of secret {key}")).await?;
     state::json_ok(&DeletedView { deleted: key.to_string() })
 }

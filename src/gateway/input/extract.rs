@@ -129,7 +129,7 @@ mod tests {
     use axum::body::Body;
     use axum::routing::get;
     use faasm_api::calls::ErrorBody;
-    use faasm_wire::users::{UserQuotas, UserRole};
+    use faasm_wire::users::UserRole;
     use http::Request;
     use http_body_util::BodyExt;
     use tower::ServiceExt;
@@ -159,15 +159,7 @@ mod tests {
                 get(|AnyCallPath(call): AnyCallPath| async move { call.to_string() }),
             );
         let mut request = Request::get(path).body(Body::empty()).unwrap();
-        let (name, quotas) = (Name::new("alice").unwrap(), UserQuotas::default());
-        let caller = RequestPrincipal {
-            name,
-            role,
-            quotas,
-            since_ms: 0,
-            bearer_token_hash: None,
-            scope: None,
-        };
+        let caller = RequestPrincipal::for_test("alice", role);
         request.extensions_mut().insert(RequestCaller(Ok(caller)));
         let response = router.oneshot(request).await.unwrap();
         let status = response.status().as_u16();

@@ -217,10 +217,8 @@ async fn commit_change(
             return Err(ApiError::new(Errno::Exist, reason));
         }
     }
-    Ok(gateway
-        .handles
-        .wait_for_propagation(applied.index, &format!("the change to user {name}"))
-        .await?)
+    let change = format!("the change to user {name}");
+    Ok(gateway.handles.wait_for_propagation(applied.index, &change).await?)
 }
 
 fn user_not_found(name: &Name) -> ApiError {

@@ -5,12 +5,12 @@ use bytes::Bytes;
 use faasm_consensus::locks::table;
 use faasm_state::fake::MemoryPrimary;
 use faasm_state::overview::{CachedValueInfo, ShardRows};
-use faasm_types::id::{CallId, Incarnation, Name, NodeId};
+use faasm_types::id::{CallId, Incarnation, NodeId};
 use faasm_wire::consensus::SessionId;
 use faasm_wire::locks::{LockMode, LockOwner};
 use faasm_wire::shards::{ShardEntry, ShardId};
 use faasm_wire::state::{ListedValue, MAX_FRAGMENT};
-use faasm_wire::users::{UserQuotas, UserRole};
+use faasm_wire::users::UserRole;
 use futures_util::future::BoxFuture;
 use futures_util::stream;
 use http::header::{AUTHORIZATION, IF_MATCH, IF_NONE_MATCH, RANGE};
@@ -99,15 +99,7 @@ impl ValuesFixture {
 
     async fn send(&self, role: UserRole, mut request: http::Request<Body>) -> ValuesTestResponse {
         use tower::ServiceExt;
-        let (name, quotas) = (Name::new("alice").unwrap(), UserQuotas::default());
-        let caller = RequestPrincipal {
-            name,
-            role,
-            quotas,
-            since_ms: 0,
-            bearer_token_hash: None,
-            scope: None,
-        };
+        let caller = RequestPrincipal::for_test("alice", role);
         request.extensions_mut().insert(RequestCaller(Ok(caller)));
         let response = self.router.clone().oneshot(request).await.unwrap();
         let (head, body) = response.into_parts();
@@ -399,17 +391,8 @@ async fn a_body_that_breaks_off_changes_nothing() {
 async fn losing_the_version_mid_read_aborts_the_response() {
     let fixture = ValuesFixture::new(64 << 20);
     fixture.put(K, &vec![1; 12 * MAX_FRAGMENT]).await;
-    let request = http::Request::get(K).body(Body::empty()).unwrap();
-    let (name, quotas) = (Name::new("alice").unwrap(), UserQuotas::default());
-    let caller = RequestPrincipal {
-        name,
-        role: UserRole::User,
-        quotas,
-        since_ms: 0,
-        bearer_token_hash: None,
-        scope: None,
-    };
-    let mut request = request;
+    let mut request = http::Request::get(K).body(Body::empty()).unwrap();
+    let caller = RequestPrincipal::for_test("alice", UserRole::User);
     request.extensions_mut().insert(RequestCaller(Ok(caller)));
     let response = tower::ServiceExt::oneshot(fixture.router.clone(), request).await.unwrap();
     assert_eq!(response.status(), 200);

@@ -14,6 +14,7 @@ use faasm_util::plural::{counted, counted_as};
 use crate::client::transfer::save;
 use crate::client::{ClusterClient, FileName};
 use crate::exit::{CliError, CliResult};
+use crate::function::request::has_code;
 use crate::out::table::{TextTable, size};
 use crate::{GlobalArgs, out};
 
@@ -174,7 +175,7 @@ pub fn run(globals: &GlobalArgs, args: FilesArgs) -> CliResult<()> {
             out::report(globals, &sent, text)
         }
         FilesCliCommand::Rm { paths, recursive, force } => {
-            let is_ignored = |error: &CliError| force && has_error_code(error, "FAASM_ENOENT");
+            let is_ignored = |error: &CliError| force && has_code(error, "FAASM_ENOENT");
             for path in paths {
                 match client.delete_file(&path, recursive) {
                     Err(error) if is_ignored(&error) => {}
@@ -229,10 +230,6 @@ pub fn run(globals: &GlobalArgs, args: FilesArgs) -> CliResult<()> {
     }
 }
 
-fn has_error_code(error: &CliError, code: &str) -> bool {
-    error.response.as_ref().is_some_and(|response| response.code == code)
-}
-
 fn is_a_directory_error(path: &FileName) -> CliError {
     CliError::usage(format!("{path} is a directory; use -r to include its contents"))
 }
@@ -241,8 +238,8 @@ fn is_a_directory_error(path: &FileName) -> CliError {
 fn is_remote_directory(client: &ClusterClient, path: &FileName) -> CliResult<bool> {
     match client.file_info(&path.as_directory()) {
         Ok(metadata) => Ok(metadata.is_directory()),
-        Err(error) if has_error_code(&error, "FAASM_ENOENT") => Ok(false),
-        Err(error) if has_error_code(&error, "FAASM_EEXIST") => Ok(false),
+        Err(error) if has_code(&error, "FAASM_ENOENT") => Ok(false),
+        Err(error) if has_code(&error, "FAASM_EEXIST") => Ok(false),
         Err(error) => Err(error),
     }
 }

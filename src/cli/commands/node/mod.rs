@@ -49,6 +49,7 @@ c form a cluster unattended.
 The log is written to stderr and filtered by FAASM_LOG, for example FAASM_LOG=info,faasm::calls=debug.
 SIGTERM or SIGINT stops the node, giving running calls 10 s to complete. A second signal stops it
 immediately.")]
+#[cfg_attr(test, derive(Default))]
 pub struct NodeArgs {
     /// Cluster file that lists all nodes.
     #[arg(long, value_name = "FILE", requires = "id", conflicts_with_all = ["bootstrap", "join"])]
@@ -337,22 +338,10 @@ mod tests {
 
     fn args(config: &Path, id: u64) -> NodeArgs {
         NodeArgs {
-            otlp: None,
-            web: None,
             config: Some(config.to_owned()),
             id: Some(NodeId(id)),
-            bootstrap: false,
             name: "faasm".to_owned(),
-            join: None,
-            initial_nodes: Vec::new(),
-            peer: Vec::new(),
-            replace: None,
-            listen: ListenArgs::default(),
-            log: LogFormat::Human,
-            options: None,
-            temporary: false,
-            artifact_cache: None,
-            detach: false,
+            ..NodeArgs::default()
         }
     }
 
