@@ -7,6 +7,7 @@ use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::MAX_NAME_LEN;
 use wasmtime::{Extern, Linker, Ref};
 
+use super::waits::suspend;
 use super::wasi::{endpoint, stdout};
 use super::{guest, imports};
 use crate::task::MAX_INPUT;
@@ -217,23 +218,6 @@ async fn wait_for_child<T>(
     if let Some(state) = &state {
         state.set_awaited_child(None);
     }
-    result
-}
-
-/// Awaits a future. If it is not ready at once, the call gives up its turn among long-running calls
-/// and its compute accounting restarts. Its other threads can use the call's resources meanwhile.
-///
-/// Unlike [`block`](super::waits::block), this does not itself release the run permit.
-pub async fn suspend<T>(caller: &mut Guest<'_>, future: impl Future<Output = T>) -> T {
-    let mut future = std::pin::pin!(future);
-    if let std::task::Poll::Ready(result) = futures_util::poll!(future.as_mut()) {
-        return result;
-    }
-    caller.data_mut().begin_wait();
-    caller.data_mut().release_resources();
-    let result = future.await;
-    caller.data_mut().acquire_resources().await;
-    caller.data_mut().end_wait();
     result
 }
 

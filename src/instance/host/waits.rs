@@ -1,9 +1,9 @@
-//! Blocking a guest, which releases its run permit.
+//! Suspending a guest, and blocking it, which also releases its run permit.
 
 use std::sync::Arc;
 use std::task::Poll;
 
-use super::{calls, interrupts};
+use super::interrupts;
 use crate::{CallHost, Guest, InstanceState};
 
 /// A wait was abandoned so that the guest can handle a signal or a thread cancellation.
@@ -26,13 +26,30 @@ impl Drop for BlockedGuard {
     }
 }
 
+/// Awaits a future. If it is not ready at once, the call gives up its turn among long-running calls
+/// and its compute accounting restarts. Its other threads can use the call's resources meanwhile.
+///
+/// Unlike [`block`], this does not itself release the run permit.
+pub async fn suspend<T>(caller: &mut Guest<'_>, future: impl Future<Output = T>) -> T {
+    let mut future = std::pin::pin!(future);
+    if let Poll::Ready(result) = futures_util::poll!(future.as_mut()) {
+        return result;
+    }
+    caller.data_mut().begin_wait();
+    caller.data_mut().release_resources();
+    let result = future.await;
+    caller.data_mut().acquire_resources().await;
+    caller.data_mut().end_wait();
+    result
+}
+
 /// Awaits a future that is expected to block. Meanwhile the call's run permit is released, and its
 /// other threads can use its resources.
 pub async fn block<T>(caller: &mut Guest<'_>, future: impl Future<Output = T>) -> T {
     // For a guest thread, only the thread scheduler knows when the whole call is blocked.
     let is_unthreaded = caller.data().thread.is_none();
     let _guard = is_unthreaded.then(|| BlockedGuard::begin(caller.data().host.clone()));
-    calls::suspend(caller, future).await
+    suspend(caller, future).await
 }
 
 /// Like [`block`], but drops the future if the guest's thread is interrupted before it is ready.
