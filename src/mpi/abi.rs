@@ -82,13 +82,17 @@ pub fn functions() -> &'static [AbiFunction] {
     })
 }
 
-fn parse_table(table: &'static str) -> impl Iterator<Item = AbiFunction> {
+/// Returns the rows of a table, without its comments and its header.
+pub(crate) fn rows(table: &str) -> impl Iterator<Item = [&str; 3]> {
     let lines = table.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).skip(1);
     lines.map(|line| {
         let columns: Vec<_> = line.split('\t').collect();
-        let [name, result, parameters] = columns[..] else {
-            panic!("a row of the built-in function table should have three columns: {line}");
-        };
+        columns.try_into().expect("a row of a built-in table should have three columns")
+    })
+}
+
+fn parse_table(table: &'static str) -> impl Iterator<Item = AbiFunction> {
+    rows(table).map(|[name, result, parameters]| {
         let result = parse_type(result).0;
         let parameters = parameters.split(';').map(str::trim);
         let parameters = parameters

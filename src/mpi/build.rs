@@ -1,4 +1,4 @@
-//! Generates the argument structs that `arguments.rs` includes and describes.
+//! Generates the code that `arguments.rs` and `constants.rs` include and describe.
 
 #[allow(dead_code, reason = "the library uses the rest")]
 mod abi;
@@ -25,8 +25,24 @@ struct Signature {
 }
 
 fn main() {
-    // Cargo also rebuilds and reruns this script when `abi.rs` or a table that it includes changes.
+    // Cargo also rebuilds and reruns this script when `abi.rs` or an included table changes.
     println!("cargo::rerun-if-changed=build.rs");
+    let directory = PathBuf::from(std::env::var_os("OUT_DIR").expect("cargo sets OUT_DIR"));
+    for (file, code) in [("arguments.rs", arguments()), ("constants.rs", constants())] {
+        std::fs::write(directory.join(file), code).expect("OUT_DIR should be writable");
+    }
+}
+
+fn constants() -> String {
+    let standard = abi::rows(include_str!("constants.tsv")).filter(|[_, kind, _]| *kind != "alias");
+    let mut code = String::new();
+    for [name, _, value] in standard.chain(abi::rows(include_str!("extension-errors.tsv"))) {
+        code += &format!("pub const {name}: i32 = {value};\n");
+    }
+    code
+}
+
+fn arguments() -> String {
     let regular = abi::functions().iter().filter(|function| !function.large);
     let signatures: Vec<_> = regular.map(Signature::of).collect();
     let (mut code, mut structs) = (String::new(), HashMap::new());
@@ -46,8 +62,7 @@ fn main() {
             code += &signature.conversion(blocking, fields);
         }
     }
-    let directory = PathBuf::from(std::env::var_os("OUT_DIR").expect("cargo sets OUT_DIR"));
-    std::fs::write(directory.join("arguments.rs"), code).expect("OUT_DIR should be writable");
+    code
 }
 
 impl Signature {

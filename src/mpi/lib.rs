@@ -33,9 +33,8 @@ mod arguments;
 mod attach;
 mod attributes;
 mod coll;
-#[rustfmt::skip]
-pub mod constants;
 mod comm;
+pub mod constants;
 mod context_ids;
 pub mod engine;
 mod error;
