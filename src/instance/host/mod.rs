@@ -13,7 +13,7 @@
 //! | `libraries`, `mappings` | Module `faasm`: dynamic loading and memory mapping |
 //! | `preemption` | Module `faasm:preemption`: what safepoints call |
 //! | `guest`, `heap`, `waits` | Helpers: guest memory, allocation and blocking |
-//! | `register` | The `imports!` macro, with which each file declares its imports |
+//! | `register` | The macros `imports!`, which declares imports, and `try_errno!` |
 //!
 //! An import is async if it can ever block, and sync otherwise. No host call occupies a guest
 //! worker for more than 100 µs, so large copies are split into chunks. An out-of-bounds pointer
@@ -41,7 +41,7 @@ pub mod wasi;
 use wasmtime::{Engine, Linker};
 
 use crate::{InstanceState, threads};
-pub(crate) use register::imports;
+pub(crate) use register::{imports, try_errno};
 
 /// Creates a linker with all host imports.
 pub fn linker(engine: &Engine) -> wasmtime::Result<Linker<InstanceState>> {

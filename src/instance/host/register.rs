@@ -1,4 +1,4 @@
-//! The macro that registers host imports with a linker.
+//! The macros that register host imports with a linker, and return their errors.
 
 /// Registers imports of one wasm module, and returns from the enclosing function if that fails.
 ///
@@ -49,3 +49,15 @@ macro_rules! imports {
     };
 }
 pub(crate) use imports;
+
+/// Like `?`, for the inner error of a function that returns `wasmtime::Result<Result<_, _>>`. That
+/// error is returned to the guest, whereas the outer one traps it.
+macro_rules! try_errno {
+    ($result:expr) => {
+        match $result {
+            Ok(value) => value,
+            Err(errno) => return Ok(Err(errno)),
+        }
+    };
+}
+pub(crate) use try_errno;

@@ -15,7 +15,7 @@ use wasmtime::Linker;
 
 use super::state_key::GuestKey;
 use super::state_windows::{get, get_all, release};
-use super::{guest, imports, waits};
+use super::{guest, imports, try_errno, waits};
 use crate::{Guest, InstanceState};
 
 /// Flag of `state_get`: fetch changes even if the value is already cached.
@@ -177,14 +177,8 @@ pub async fn set(
     len: u32,
 ) -> ImportOutcome<()> {
     guest::check(caller, ptr, len)?;
-    let host = match state_host(caller) {
-        Ok(host) => host,
-        Err(error) => return Ok(Err(error)),
-    };
-    let mut writer = match block_if_pending(caller, host.begin_write(key, write)).await {
-        Ok(writer) => writer,
-        Err(error) => return Ok(Err(error)),
-    };
+    let host = try_errno!(state_host(caller));
+    let mut writer = try_errno!(block_if_pending(caller, host.begin_write(key, write)).await);
     let mut done = 0;
     while done < len {
         if done > 0 {
@@ -192,9 +186,7 @@ pub async fn set(
         }
         let chunk = COPY_CHUNK.min(len - done);
         let bytes = guest::read(caller, ptr + done, chunk)?;
-        if let Err(error) = writer.write(off + u64::from(done), &bytes) {
-            return Ok(Err(error));
-        }
+        try_errno!(writer.write(off + u64::from(done), &bytes));
         done += chunk;
     }
     writer.finish();
@@ -209,16 +201,10 @@ async fn read_whole(
     ptr: u32,
     capacity: u32,
 ) -> ImportOutcome<u32> {
-    let host = match state_host(caller) {
-        Ok(host) => host,
-        Err(error) => return Ok(Err(error)),
-    };
+    let host = try_errno!(state_host(caller));
     let hint = Some(ValuePart { off: 0, len: u64::from(capacity) });
     let opened = block_if_pending(caller, host.open_value(key, MissingValue::Fail, hint)).await;
-    let value = match opened {
-        Ok(value) => value,
-        Err(error) => return Ok(Err(error)),
-    };
+    let value = try_errno!(opened);
     let Ok(size) = u32::try_from(value.size()) else { return Ok(Err(Errno::TooBig)) };
     if size > capacity {
         return Ok(Ok(size));
@@ -247,15 +233,11 @@ pub async fn read(
         }
         if generation != Some(value.invalidation_count()) {
             generation = Some(value.invalidation_count());
-            if let Err(error) = block_if_pending(caller, value.fill(part, false)).await {
-                return Ok(Err(error));
-            }
+            try_errno!(block_if_pending(caller, value.fill(part, false)).await);
         }
         let chunk = COPY_CHUNK.min(len - done);
         let bytes = &mut buffer[..chunk as usize];
-        if let Err(error) = value.read(off + u64::from(done), bytes) {
-            return Ok(Err(error));
-        }
+        try_errno!(value.read(off + u64::from(done), bytes));
         if generation != Some(value.invalidation_count()) {
             // The bytes may have been evicted during the read, so fetch them again.
             continue;
@@ -289,10 +271,7 @@ pub async fn append(caller: &mut Guest<'_>, key: &str, ptr: u32, len: u32) -> Im
         return Ok(Err(Errno::TooBig));
     }
     let bytes = Bytes::from(guest::read_large(caller, ptr, len).await?);
-    let host = match state_host(caller) {
-        Ok(host) => host,
-        Err(error) => return Ok(Err(error)),
-    };
+    let host = try_errno!(state_host(caller));
     Ok(block_if_pending(caller, host.append(key, bytes)).await)
 }
 
@@ -306,15 +285,9 @@ pub async fn read_appended(
     len: u32,
 ) -> ImportOutcome<u32> {
     guest::check(caller, ptr, len)?;
-    let host = match state_host(caller) {
-        Ok(host) => host,
-        Err(error) => return Ok(Err(error)),
-    };
+    let host = try_errno!(state_host(caller));
     let read = host.read_appended(key, elements, u64::from(len));
-    let fragments = match block_if_pending(caller, read).await {
-        Ok(fragments) => fragments,
-        Err(error) => return Ok(Err(error)),
-    };
+    let fragments = try_errno!(block_if_pending(caller, read).await);
     let mut done = 0;
     for chunk in fragments {
         guest::write_large(caller, ptr + done, &chunk).await?;

@@ -8,7 +8,7 @@ use faasm_types::errno::Errno;
 use faasm_util::memfd::PAGE;
 
 use super::state::{CREATE, ImportOutcome, PULL, block_if_pending, state_host};
-use super::{guest, heap};
+use super::{guest, heap, try_errno};
 use crate::Guest;
 use crate::memory::regions::{FileWindow, RegionKind};
 
@@ -31,10 +31,7 @@ pub async fn get_all(
             MissingValue::Create(u64::from_le_bytes(bytes))
         }
     };
-    let (pointer, size) = match get(caller, key, None, missing, flags & PULL).await? {
-        Ok(result) => result,
-        Err(error) => return Ok(Err(error)),
-    };
+    let (pointer, size) = try_errno!(get(caller, key, None, missing, flags & PULL).await?);
     if size_ptr != 0 {
         guest::write(caller, size_ptr, &size.to_le_bytes())?;
     }
@@ -90,32 +87,20 @@ async fn get_once(
     {
         return Ok(Ok(found));
     }
-    let host = match state_host(caller) {
-        Ok(host) => host,
-        Err(error) => return Ok(Err(error)),
-    };
+    let host = try_errno!(state_host(caller));
     let hint = part.unwrap_or(ValuePart { off: 0, len: u64::MAX });
-    let value = match block_if_pending(caller, host.open_value(key, missing, Some(hint))).await {
-        Ok(value) => value,
-        Err(error) => return Ok(Err(error)),
-    };
+    let value =
+        try_errno!(block_if_pending(caller, host.open_value(key, missing, Some(hint))).await);
     let pulled = flags & PULL != 0 && part.is_none();
     if pulled {
         // The size may have changed, and must be known before the value is mapped.
         let all = ValuePart { off: 0, len: u64::MAX };
-        if let Err(error) = block_if_pending(caller, value.fill(all, true)).await {
-            return Ok(Err(error));
-        }
+        try_errno!(block_if_pending(caller, value.fill(all, true)).await);
     }
     let is_range = part.is_some();
     let part = part.unwrap_or(ValuePart { off: 0, len: value.size() });
-    if let Err(error) = ensure_range(caller, &value, part).await {
-        return Ok(Err(error));
-    }
-    let (mapped, is_new) = match map(caller, key, &value, part).await? {
-        Ok(mapped) => mapped,
-        Err(error) => return Ok(Err(error)),
-    };
+    try_errno!(ensure_range(caller, &value, part).await);
+    let (mapped, is_new) = try_errno!(map(caller, key, &value, part).await?);
     let filled = block_if_pending(caller, value.fill(part, flags & PULL != 0 && !pulled)).await;
     // The fetch may have revealed that the value has shrunk.
     let is_out_of_range = is_range && part.end().is_ok_and(|end| end > value.size());
@@ -150,10 +135,8 @@ async fn map(
         return Ok(Err(Errno::TooBig));
     };
     let window = ValuePart { off, len };
-    let guard = match block_if_pending(caller, value.map(window)).await {
-        Ok(guard) => Box::new((guard, permit)),
-        Err(error) => return Ok(Err(error)),
-    };
+    let guard = try_errno!(block_if_pending(caller, value.map(window)).await);
+    let guard = Box::new((guard, permit));
     let file = value.file().clone();
     let kind = RegionKind::Window(Arc::new(FileWindow { file, off, len, guard }));
     let address = match heap::map(caller, len, kind).await? {

@@ -16,11 +16,44 @@ use super::reading::{WholeFileReader, abort_on_file, current_namespace};
 use crate::files::InodeRef;
 use crate::host::state::{self, ImportOutcome};
 use crate::host::state_key::GuestKey;
-use crate::host::{guest, imports, state_windows};
+use crate::host::{guest, imports, state_windows, try_errno};
 use crate::termination::abort_call;
 use crate::{Guest, InstanceState};
 
 const MODULE: &str = "env";
+
+/// The key that was passed to an import. These imports cannot return an error, so they fail the
+/// call with a message that names the import, the key and the cause.
+struct KeyArgument {
+    import: &'static str,
+    key: GuestKey,
+}
+
+impl KeyArgument {
+    fn read(caller: &mut Guest<'_>, import: &'static str, ptr: u32) -> Result<Self> {
+        let Some(key) = GuestKey::read_c_string(caller, ptr)? else {
+            let cause = "failed: a key must be 1 to 512 bytes of NUL-terminated UTF-8";
+            return Err(abort_import(import, Errno::Inval, cause));
+        };
+        Ok(Self { import, key })
+    }
+
+    fn as_str(&self) -> &str {
+        self.key.as_str()
+    }
+
+    fn or_abort<T>(&self, result: Result<T, Errno>) -> Result<T> {
+        result.map_err(|error| {
+            let cause = format!("failed for key {}: {}", self.as_str(), describe_error(error));
+            abort_import(self.import, error, &cause)
+        })
+    }
+}
+
+fn abort_import(import: &str, error: Errno, cause: &str) -> wasmtime::Error {
+    let detail = format!("__faasm_{import} {cause}; this import cannot return an error");
+    abort_call(CallError::new(error, detail))
+}
 
 pub fn add(linker: &mut Linker<InstanceState>) -> Result<()> {
     add_reads(linker)?;
@@ -32,44 +65,31 @@ pub fn add(linker: &mut Linker<InstanceState>) -> Result<()> {
 fn add_reads(linker: &mut Linker<InstanceState>) -> Result<()> {
     imports!(linker, MODULE, |caller| {
         async "__faasm_read_state"(key: u32, into: u32, len: i32) -> i32 => {
-            let key = GuestKey::read_c_string(&mut caller, key)?;
-            let read = read_state(&mut caller, key.as_ref(), into, len).await?;
-            or_abort("read_state", key.as_ref(), read)
+            let key = KeyArgument::read(&mut caller, "read_state", key)?;
+            key.or_abort(read_state(&mut caller, key.as_str(), into, len).await?)
         };
         async "__faasm_read_state_offset"(
             key: u32, total: i32, off: i32, into: u32, len: i32,
         ) -> () => {
-            let key = GuestKey::read_c_string(&mut caller, key)?;
-            let read = match (value_range(off, len), length(total)) {
-                (Ok(part), Ok(total)) => {
-                    read_part(&mut caller, key.as_ref(), part, total, into).await?
-                }
-                (Err(error), _) | (_, Err(error)) => Err(error),
-            };
-            or_abort("read_state_offset", key.as_ref(), read)
+            let key = KeyArgument::read(&mut caller, "read_state_offset", key)?;
+            let part = key.or_abort(value_range(off, len))?;
+            let total = key.or_abort(length(total))?;
+            key.or_abort(read_part(&mut caller, key.as_str(), part, total, into).await?)
         };
         async "__faasm_read_state_ptr"(key: u32, total: i32) -> u32 => {
-            let key = GuestKey::read_c_string(&mut caller, key)?;
-            let got = map_value(&mut caller, key.as_ref(), total, None).await?;
-            or_abort("read_state_ptr", key.as_ref(), got)
+            let key = KeyArgument::read(&mut caller, "read_state_ptr", key)?;
+            key.or_abort(map_value(&mut caller, key.as_str(), total, None).await?)
         };
         async "__faasm_read_state_offset_ptr"(key: u32, total: i32, off: i32, len: i32) -> u32 => {
-            let key = GuestKey::read_c_string(&mut caller, key)?;
-            let got = match value_range(off, len) {
-                Ok(part) => map_value(&mut caller, key.as_ref(), total, Some(part)).await?,
-                Err(error) => Err(error),
-            };
-            or_abort("read_state_offset_ptr", key.as_ref(), got)
+            let key = KeyArgument::read(&mut caller, "read_state_offset_ptr", key)?;
+            let part = key.or_abort(value_range(off, len))?;
+            key.or_abort(map_value(&mut caller, key.as_str(), total, Some(part)).await?)
         };
         async "__faasm_read_appended_state"(key: u32, at: u32, len: u32, elements: i32) -> () => {
-            let key = GuestKey::read_c_string(&mut caller, key)?;
-            let read = match (&key, u64::try_from(elements)) {
-                (Some(key), Ok(elements)) => {
-                    state::read_appended(&mut caller, key.as_str(), elements, at, len).await?
-                }
-                _ => Err(Errno::Inval),
-            };
-            or_abort("read_appended_state", key.as_ref(), read).map(drop)
+            let key = KeyArgument::read(&mut caller, "read_appended_state", key)?;
+            let elements = key.or_abort(length(elements))?;
+            let read = state::read_appended(&mut caller, key.as_str(), elements, at, len).await?;
+            key.or_abort(read).map(drop)
         };
     });
     Ok(())
@@ -78,54 +98,32 @@ fn add_reads(linker: &mut Linker<InstanceState>) -> Result<()> {
 fn add_writes(linker: &mut Linker<InstanceState>) -> Result<()> {
     imports!(linker, MODULE, |caller| {
         async "__faasm_write_state"(key: u32, at: u32, len: u32) -> () => {
-            let key = GuestKey::read_c_string(&mut caller, key)?;
-            let set = match &key {
-                Some(key) => {
-                    let what = ValueWriteScope::All(u64::from(len));
-                    state::set(&mut caller, key.as_str(), what, 0, at, len).await?
-                }
-                None => Err(Errno::Inval),
-            };
-            or_abort("write_state", key.as_ref(), set)
+            let key = KeyArgument::read(&mut caller, "write_state", key)?;
+            let scope = ValueWriteScope::All(u64::from(len));
+            key.or_abort(state::set(&mut caller, key.as_str(), scope, 0, at, len).await?)
         };
         async "__faasm_write_state_offset"(
             key: u32, total: i32, off: i32, at: u32, len: i32,
         ) -> () => {
-            let key = GuestKey::read_c_string(&mut caller, key)?;
-            let set = match (&key, value_range(off, len), create_on_push(total)) {
-                (Some(key), Ok(part), Ok(missing)) => {
-                    let what = ValueWriteScope::Part(part, missing);
-                    let len = len.cast_unsigned();
-                    state::set(&mut caller, key.as_str(), what, part.off, at, len).await?
-                }
-                _ => Err(Errno::Inval),
-            };
-            or_abort("write_state_offset", key.as_ref(), set)
+            let key = KeyArgument::read(&mut caller, "write_state_offset", key)?;
+            let part = key.or_abort(value_range(off, len))?;
+            let scope = ValueWriteScope::Part(part, key.or_abort(create_on_push(total))?);
+            let len = len.cast_unsigned();
+            key.or_abort(state::set(&mut caller, key.as_str(), scope, part.off, at, len).await?)
         };
         async "__faasm_write_state_from_file"(key: u32, path: u32) -> u32 => {
-            let key = GuestKey::read_c_string(&mut caller, key)?;
-            let written = write_from_file(&mut caller, key.as_ref(), path).await?;
-            or_abort("write_state_from_file", key.as_ref(), written)
+            let path = guest::read_string(&mut caller, path)?;
+            let key = KeyArgument::read(&mut caller, "write_state_from_file", key)?;
+            key.or_abort(write_from_file(&mut caller, key.as_str(), path).await?)
         };
         async "__faasm_append_state"(key: u32, at: u32, len: u32) -> () => {
-            let key = GuestKey::read_c_string(&mut caller, key)?;
-            let appended = match &key {
-                Some(key) => state::append(&mut caller, key.as_str(), at, len).await?,
-                None => Err(Errno::Inval),
-            };
-            or_abort("append_state", key.as_ref(), appended)
+            let key = KeyArgument::read(&mut caller, "append_state", key)?;
+            key.or_abort(state::append(&mut caller, key.as_str(), at, len).await?)
         };
         async "__faasm_clear_appended_state"(key: u32) -> () => {
-            let key = GuestKey::read_c_string(&mut caller, key)?;
-            let cleared = match &key {
-                Some(key) => match state::clear_appended(&mut caller, key.as_str()).await {
-                    // Programs clear a key in case an earlier run left elements in it.
-                    Err(Errno::NoEnt) => Ok(()),
-                    cleared => cleared,
-                },
-                None => Err(Errno::Inval),
-            };
-            or_abort("clear_appended_state", key.as_ref(), cleared)
+            let key = KeyArgument::read(&mut caller, "clear_appended_state", key)?;
+            // Programs clear a key in case an earlier run left elements in it.
+            key.or_abort(allow_missing(state::clear_appended(&mut caller, key.as_str()).await))
         };
     });
     Ok(())
@@ -134,31 +132,25 @@ fn add_writes(linker: &mut Linker<InstanceState>) -> Result<()> {
 fn add_push_and_pull(linker: &mut Linker<InstanceState>) -> Result<()> {
     imports!(linker, MODULE, |caller| {
         async "__faasm_flag_state_dirty"(key: u32, total: i32) -> () => {
-            let key = GuestKey::read_c_string(&mut caller, key)?;
-            let flagged = flag_dirty(&mut caller, key.as_ref(), total, value_range(0, total)).await;
-            or_abort("flag_state_dirty", key.as_ref(), flagged)
+            let key = KeyArgument::read(&mut caller, "flag_state_dirty", key)?;
+            key.or_abort(flag_dirty(&mut caller, key.as_str(), total, value_range(0, total)).await)
         };
         async "__faasm_flag_state_offset_dirty"(key: u32, total: i32, off: i32, len: i32) -> () => {
-            let key = GuestKey::read_c_string(&mut caller, key)?;
-            let flagged = flag_dirty(&mut caller, key.as_ref(), total, value_range(off, len)).await;
-            or_abort("flag_state_offset_dirty", key.as_ref(), flagged)
+            let key = KeyArgument::read(&mut caller, "flag_state_offset_dirty", key)?;
+            key.or_abort(flag_dirty(&mut caller, key.as_str(), total, value_range(off, len)).await)
         };
         async "__faasm_push_state_partial_mask"(key: u32, mask: u32) -> () => {
-            let key = GuestKey::read_c_string(&mut caller, key)?;
             let mask = GuestKey::read_c_string(&mut caller, mask)?;
-            let pushed = match (&key, mask) {
-                (Some(key), Some(mask)) => {
-                    let what = PushContent::Masked(mask.as_str().to_owned());
-                    state::push(&mut caller, key.as_str(), what).await
-                }
-                _ => Err(Errno::Inval),
-            };
-            or_abort("push_state_partial_mask", key.as_ref(), pushed)
+            let key = KeyArgument::read(&mut caller, "push_state_partial_mask", key)?;
+            let mask = key.or_abort(mask.ok_or(Errno::Inval))?.as_str().to_owned();
+            key.or_abort(state::push(&mut caller, key.as_str(), PushContent::Masked(mask)).await)
         };
         async "__faasm_pull_state"(key: u32, total: i32) -> () => {
-            let key = GuestKey::read_c_string(&mut caller, key)?;
-            let pulled = pull(&mut caller, key.as_ref(), total).await;
-            or_abort("pull_state", key.as_ref(), pulled)
+            let key = KeyArgument::read(&mut caller, "pull_state", key)?;
+            key.or_abort(length(total))?;
+            // A value that has not been pushed yet is left unchanged.
+            let pulled = state::pull(&mut caller, key.as_str(), PullScope::All).await;
+            key.or_abort(allow_missing(pulled))
         };
     });
     for (name, flagged) in [("push_state", false), ("push_state_partial", true)] {
@@ -166,16 +158,9 @@ fn add_push_and_pull(linker: &mut Linker<InstanceState>) -> Result<()> {
         imports!(linker, MODULE, |caller| {
             async import(key: u32) -> () => {
                 let what = if flagged { PushContent::Flagged } else { PushContent::ChangedChunks };
-                let key = GuestKey::read_c_string(&mut caller, key)?;
-                let pushed = match &key {
-                    Some(key) => match state::push(&mut caller, key.as_str(), what).await {
-                        // Nothing was written, so there is nothing to push.
-                        Err(Errno::NoEnt) => Ok(()),
-                        pushed => pushed,
-                    },
-                    None => Err(Errno::Inval),
-                };
-                or_abort(name, key.as_ref(), pushed)
+                let key = KeyArgument::read(&mut caller, name, key)?;
+                // If nothing was written, there is nothing to push.
+                key.or_abort(allow_missing(state::push(&mut caller, key.as_str(), what).await))
             };
         });
     }
@@ -193,17 +178,13 @@ fn add_locks(linker: &mut Linker<InstanceState>) -> Result<()> {
         let import = &format!("__faasm_{name}");
         imports!(linker, MODULE, |caller| {
             async import(key: u32) -> () => {
-                let key = GuestKey::read_c_string(&mut caller, key)?;
-                let done = match &key {
-                    None => Err(Errno::Inval),
-                    Some(key) if take => {
-                        state::lock(&mut caller, key.as_str(), StateLockScope::Node, mode, None).await
-                    }
-                    Some(key) => {
-                        state::unlock(&mut caller, key.as_str(), StateLockScope::Node, mode).await
-                    }
+                let key = KeyArgument::read(&mut caller, name, key)?;
+                let scope = StateLockScope::Node;
+                let done = match take {
+                    true => state::lock(&mut caller, key.as_str(), scope, mode, None).await,
+                    false => state::unlock(&mut caller, key.as_str(), scope, mode).await,
                 };
-                or_abort(name, key.as_ref(), done)
+                key.or_abort(done)
             };
         });
     }
@@ -213,11 +194,9 @@ fn add_locks(linker: &mut Linker<InstanceState>) -> Result<()> {
 /// Replaces the cached value with the contents of a file, and returns their size.
 async fn write_from_file(
     caller: &mut Guest<'_>,
-    key: Option<&GuestKey>,
-    path: u32,
+    key: &str,
+    path: Option<Vec<u8>>,
 ) -> ImportOutcome<u32> {
-    let path = guest::read_string(caller, path)?;
-    let Some(key) = key else { return Ok(Err(Errno::Inval)) };
     let failed = |path: &str, error| abort_on_file("write_state_from_file", path, error);
     let path = path.and_then(|bytes| String::from_utf8(bytes).ok());
     let path = path.ok_or_else(|| failed("its path", FileError::Invalid))?;
@@ -228,48 +207,32 @@ async fn write_from_file(
         WholeFileReader::open_in(&namespace, inode)
     });
     let mut reader = reader.map_err(|error| failed(&path, error))?;
-    let host = match state::state_host(caller) {
-        Ok(host) => host,
-        Err(error) => return Ok(Err(error)),
-    };
-    let begin = host.begin_write(key.as_str(), ValueWriteScope::All(reader.len.into()));
-    let mut writer = match state::block_if_pending(caller, begin).await {
-        Ok(writer) => writer,
-        Err(error) => return Ok(Err(error)),
-    };
+    let host = try_errno!(state::state_host(caller));
+    let begin = host.begin_write(key, ValueWriteScope::All(reader.len.into()));
+    let mut writer = try_errno!(state::block_if_pending(caller, begin).await);
     while let Some((offset, chunk)) =
         reader.next_chunk(caller).await.map_err(|error| failed(&path, error))?
     {
-        if let Err(error) = writer.write(offset.into(), &chunk) {
-            return Ok(Err(error));
-        }
+        try_errno!(writer.write(offset.into(), &chunk));
     }
     writer.finish();
     Ok(Ok(reader.len))
 }
 
-/// Updates the cached value. A value that has not been pushed yet is left unchanged.
-async fn pull(caller: &mut Guest<'_>, key: Option<&GuestKey>, total: i32) -> Result<(), Errno> {
-    let key = key.ok_or(Errno::Inval)?;
-    create_on_push(total)?;
-    match state::pull(caller, key.as_str(), PullScope::All).await {
+fn allow_missing(result: Result<(), Errno>) -> Result<(), Errno> {
+    match result {
         Err(Errno::NoEnt) => Ok(()),
-        pulled => pulled,
+        result => result,
     }
 }
 
 /// Copies up to `len` bytes of a value and returns the number copied, or returns the value's size
 /// if `len` is 0. A missing value has size 0 and reads as zeros.
-async fn read_state(
-    caller: &mut Guest<'_>,
-    key: Option<&GuestKey>,
-    ptr: u32,
-    len: i32,
-) -> ImportOutcome<i32> {
-    let (Some(key), Ok(len)) = (key, u32::try_from(len)) else { return Ok(Err(Errno::Inval)) };
+async fn read_state(caller: &mut Guest<'_>, key: &str, ptr: u32, len: i32) -> ImportOutcome<i32> {
+    let Ok(len) = u32::try_from(len) else { return Ok(Err(Errno::Inval)) };
     let to_i32 = |bytes: u64| i32::try_from(bytes).map_err(|_| Errno::TooBig);
     if len == 0 {
-        return Ok(match state::size(caller, key.as_str()).await {
+        return Ok(match state::size(caller, key).await {
             Err(Errno::NoEnt) => Ok(0),
             size => size.and_then(to_i32),
         });
@@ -293,12 +256,12 @@ async fn read_state(
 /// Copies a range of a value. A missing value reads as `total` zeros.
 async fn read_part(
     caller: &mut Guest<'_>,
-    key: Option<&GuestKey>,
+    key: &str,
     part: ValuePart,
     total: u64,
     ptr: u32,
 ) -> ImportOutcome<()> {
-    let (Some(key), Ok(end)) = (key, part.end()) else { return Ok(Err(Errno::Inval)) };
+    let Ok(end) = part.end() else { return Ok(Err(Errno::Inval)) };
     let len = u32::try_from(part.len).unwrap_or(u32::MAX);
     let value = match open(caller, key, MissingValue::Fail).await {
         Err(Errno::NoEnt) if end <= total => {
@@ -308,78 +271,56 @@ async fn read_part(
         Ok(value) => value,
         Err(error) => return Ok(Err(error)),
     };
-    if let Err(error) = state_windows::ensure_range(caller, &value, part).await {
-        return Ok(Err(error));
-    }
+    try_errno!(state_windows::ensure_range(caller, &value, part).await);
     state::read(caller, &value, part.off, ptr, len).await
 }
 
 async fn map_value(
     caller: &mut Guest<'_>,
-    key: Option<&GuestKey>,
+    key: &str,
     total: i32,
     part: Option<ValuePart>,
 ) -> ImportOutcome<u32> {
-    let (Some(key), Ok(missing)) = (key, create_on_push(total)) else {
-        return Ok(Err(Errno::Inval));
-    };
-    let (pointer, size) = match state_windows::get(caller, key.as_str(), part, missing, 0).await? {
-        Ok(result) => result,
-        Err(error) => return Ok(Err(error)),
-    };
+    let missing = try_errno!(create_on_push(total));
+    let (pointer, size) = try_errno!(state_windows::get(caller, key, part, missing, 0).await?);
     // The guest will access `total` bytes, so the value must be at least that large.
     if part.is_some() || size >= u64::from(total.cast_unsigned()) {
         return Ok(Ok(pointer));
     }
-    if let Err(error) = refresh_size(caller, key, total).await {
-        return Ok(Err(error));
-    }
-    let result = state_windows::get(caller, key.as_str(), part, missing, 0).await?;
+    try_errno!(refresh_size(caller, key, total).await);
+    let result = state_windows::get(caller, key, part, missing, 0).await?;
     Ok(result.map(|(pointer, _)| pointer))
 }
 
 /// Fails unless the value has at least `total` bytes, in case another node has extended it.
-async fn refresh_size(caller: &mut Guest<'_>, key: &GuestKey, total: i32) -> Result<(), Errno> {
+async fn refresh_size(caller: &mut Guest<'_>, key: &str, total: i32) -> Result<(), Errno> {
     let value = open(caller, key, MissingValue::Fail).await?;
     state_windows::ensure_range(caller, &value, value_range(0, total)?).await
 }
 
 async fn flag_dirty(
     caller: &mut Guest<'_>,
-    key: Option<&GuestKey>,
+    key: &str,
     total: i32,
     part: Result<ValuePart, Errno>,
 ) -> Result<(), Errno> {
-    let (key, part) = (key.ok_or(Errno::Inval)?, part?);
-    let flagged = caller.data_mut().views.host()?.flag_dirty(key.as_str(), Some(part));
+    let part = part?;
+    let flagged = caller.data_mut().views.host()?.flag_dirty(key, Some(part));
     if !matches!(flagged, Err(Errno::NoEnt | Errno::Inval)) {
         return flagged;
     }
     let value = open(caller, key, create_on_push(total)?).await?;
     state_windows::ensure_range(caller, &value, part).await?;
-    caller.data_mut().views.host()?.flag_dirty(key.as_str(), Some(part))
+    caller.data_mut().views.host()?.flag_dirty(key, Some(part))
 }
 
 async fn open(
     caller: &mut Guest<'_>,
-    key: &GuestKey,
+    key: &str,
     missing: MissingValue,
 ) -> Result<Arc<dyn CachedValueHandle>, Errno> {
     let host = state::state_host(caller)?;
-    state::block_if_pending(caller, host.open_value(key.as_str(), missing, None)).await
-}
-
-/// Fails the call on an error, for imports that cannot return one. The message names the key and
-/// the cause.
-fn or_abort<T>(import: &str, key: Option<&GuestKey>, result: Result<T, Errno>) -> Result<T> {
-    result.map_err(|error| {
-        let cause = match key {
-            Some(key) => format!("failed for key {}: {}", key.as_str(), describe_error(error)),
-            None => "failed: a key must be 1 to 512 bytes of NUL-terminated UTF-8".to_owned(),
-        };
-        let detail = format!("__faasm_{import} {cause}; this import cannot return an error");
-        abort_call(CallError::new(error, detail))
-    })
+    state::block_if_pending(caller, host.open_value(key, missing, None)).await
 }
 
 fn describe_error(error: Errno) -> &'static str {

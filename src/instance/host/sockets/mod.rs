@@ -12,7 +12,7 @@ use rustix::net::Shutdown;
 use wasmtime::Linker;
 
 use super::wasi::{WasiFailure, WasiResult, return_errno};
-use super::{guest, imports, socket_options, waits, wasi};
+use super::{guest, imports, socket_options, try_errno, waits, wasi};
 use crate::network::errors::wasi_errno;
 use crate::network::guest::{NameLookup, NetworkDenial};
 use crate::network::resolve;
@@ -267,10 +267,7 @@ async fn send(
     flags: u32,
     to: Option<SocketAddr>,
 ) -> wasmtime::Result<Result<u32, Errno>> {
-    let buffers = match read_iovecs(caller, iovecs)? {
-        Ok(buffers) => buffers,
-        Err(error) => return Ok(Err(error)),
-    };
+    let buffers = try_errno!(read_iovecs(caller, iovecs)?);
     let to = match to.filter(|_| socket.protocol == NetworkProtocol::Udp) {
         None => None,
         Some(to) => match caller.data_mut().network.check(to, socket.protocol) {
@@ -335,10 +332,7 @@ async fn receive(
     flags: u32,
     from: u32,
 ) -> wasmtime::Result<Result<u32, Errno>> {
-    let buffers = match read_iovecs(caller, iovecs)? {
-        Ok(buffers) => buffers,
-        Err(error) => return Ok(Err(error)),
-    };
+    let buffers = try_errno!(read_iovecs(caller, iovecs)?);
     let capacity = total_len(&buffers);
     let blocking = flags & DONT_WAIT == 0 && !socket.settings().nonblocking;
     let peek = flags & PEEK != 0;
