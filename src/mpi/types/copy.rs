@@ -247,11 +247,8 @@ struct GatherCopy<'a, 'b> {
 impl<'b> GatherCopy<'_, 'b> {
     fn take_chunk(&mut self, len: u64) -> Result<&'b mut [u8]> {
         let len = usize::try_from(len).unwrap_or(usize::MAX);
-        match std::mem::take(&mut self.out).split_at_mut_checked(len) {
-            Some((chunk, rest)) => {
-                self.out = rest;
-                Ok(chunk)
-            }
+        match self.out.split_off_mut(..len) {
+            Some(chunk) => Ok(chunk),
             None => error(c::MPI_ERR_INTERN, "the layout has more bytes than the output buffer"),
         }
     }
@@ -276,11 +273,7 @@ impl LayoutVisitor for GatherCopy<'_, '_> {
         let each = usize::try_from(len).unwrap_or(usize::MAX);
         let step = isize::try_from(stride).unwrap_or(0);
         self.window.for_each_group(at, stride, len, count, |pin, place, runs| {
-            let Some((chunk, rest)) = std::mem::take(&mut out).split_at_mut_checked(runs * each)
-            else {
-                return false;
-            };
-            out = rest;
+            let Some(chunk) = out.split_off_mut(..runs * each) else { return false };
             pin.gather(place, step, each, chunk)
         })
     }
@@ -296,11 +289,8 @@ struct ScatterCopy<'a, 'b> {
 impl<'b> ScatterCopy<'_, 'b> {
     fn take_chunk(&mut self, len: u64) -> Result<&'b [u8]> {
         let len = usize::try_from(len).unwrap_or(usize::MAX);
-        match self.bytes.split_at_checked(len) {
-            Some((chunk, rest)) => {
-                self.bytes = rest;
-                Ok(chunk)
-            }
+        match self.bytes.split_off(..len) {
+            Some(chunk) => Ok(chunk),
             None => error(c::MPI_ERR_INTERN, "the layout has more bytes than the input buffer"),
         }
     }
@@ -325,8 +315,7 @@ impl LayoutVisitor for ScatterCopy<'_, '_> {
         let each = usize::try_from(len).unwrap_or(usize::MAX);
         let step = isize::try_from(stride).unwrap_or(0);
         self.window.for_each_group(at, stride, len, count, |pin, place, runs| {
-            let Some((chunk, rest)) = bytes.split_at_checked(runs * each) else { return false };
-            bytes = rest;
+            let Some(chunk) = bytes.split_off(..runs * each) else { return false };
             pin.scatter(place, step, each, chunk)
         })
     }
