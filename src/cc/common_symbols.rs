@@ -8,10 +8,11 @@
 use std::path::Path;
 
 use wasm_encoder::{CustomSection, Section};
-use wasmparser::{KnownCustom, Linking, Parser, Payload, Segment, SymbolFlags, SymbolInfo};
+use wasmparser::{Parser, SymbolFlags, SymbolInfo};
 
 use super::error::CcResult;
-use super::objects::symbols::{COMMON_SECTION, ObjectSymbols, SymbolBinding, sections};
+use super::objects::symbols::{COMMON_SECTION, ObjectSymbols};
+use super::objects::tables::ObjectTables;
 use super::objects::{self, bitcode};
 use super::process::{Invocation, read_file, write_file};
 
@@ -35,8 +36,8 @@ pub fn record_common_blocks(path: &Path) -> CcResult<()> {
         return Ok(());
     }
     let symbols = ObjectSymbols::read(&object).map_err(objects::invalid(path.display()))?;
-    let variables = symbols.definitions.into_iter().filter(|it| it.is_variable);
-    let blocks = variables.filter(|it| it.binding != SymbolBinding::Strong);
+    let blocks =
+        symbols.definitions.into_iter().filter(|it| it.data_size.is_some() && it.is_weak());
     // The compiler's own constants and type descriptors are weak too.
     record(blocks.map(|it| it.name).filter(|name| !name.starts_with("_Q")), &mut object);
     write_file(path, object)
@@ -52,33 +53,16 @@ fn record(names: impl Iterator<Item = String>, object: &mut Vec<u8>) {
 
 /// Makes the global, zero-initialized variables of an object weak.
 pub fn weaken(object: &mut [u8]) -> wasmparser::Result<()> {
-    let (mut variables, mut segments) = (Vec::new(), Vec::<Segment<'_>>::new());
-    for payload in sections(object) {
-        let Payload::CustomSection(section) = payload? else { continue };
-        let KnownCustom::Linking(linking) = section.as_known() else { continue };
-        for subsection in linking {
-            match subsection? {
-                Linking::SegmentInfo(table) => {
-                    segments = table.into_iter().collect::<Result<_, _>>()?
-                }
-                Linking::SymbolTable(table) => {
-                    for entry in table.into_iter_with_offsets() {
-                        if let (offset, SymbolInfo::Data { flags, symbol: Some(symbol), .. }) =
-                            entry?
-                            && !flags.contains(SymbolFlags::BINDING_LOCAL)
-                        {
-                            variables.push((offset, symbol.index as usize));
-                        }
-                    }
-                }
-                _ => {}
-            }
+    let (tables, mut offsets) = (ObjectTables::parse(object)?, Vec::new());
+    for &(offset, symbol) in &tables.symbols {
+        if let SymbolInfo::Data { flags, symbol: Some(symbol), .. } = symbol
+            && !flags.contains(SymbolFlags::BINDING_LOCAL)
+            && tables.bss_segment(symbol.index).is_some()
+        {
+            offsets.push(offset);
         }
     }
-    variables
-        .retain(|(_, index)| segments.get(*index).is_some_and(|it| it.name.starts_with(".bss")));
-    for (offset, _) in variables {
-        // An entry begins with its kind and its flags.
+    for offset in offsets {
         object[offset + 1] |= SymbolFlags::BINDING_WEAK.bits() as u8;
     }
     Ok(())

@@ -7,14 +7,15 @@ use std::path::{Path, PathBuf};
 
 use super::args::{Stage, response_file};
 use super::common_symbols;
-use super::dynamic::{self, LinkInputs};
+use super::dynamic;
 use super::error::{CcError, CcResult};
 use super::flags::BuildContext;
 use super::fortran;
 use super::library::{LibraryVariant, ObjectGroup, SdkLibrary};
 use super::lto;
 use super::math;
-use super::objects::symbols::{self, ObjectSymbols};
+use super::objects::symbols::ObjectSymbols;
+use super::objects::tables::ObjectTables;
 use super::objects::{self, LinkerInputs, ThreadLocals, archive};
 use super::process::{Invocation, joined, read_file, write_file};
 use super::threading::{OPENMP_PREFIX, ThreadFacts};
@@ -334,23 +335,17 @@ impl<'a> LinkStep<'a> {
         names.retain(|name| !PRIVATE_SYMBOLS.contains(&name.as_str()));
 
         system.extend(archives);
-        let glue = self.with_dynamic_inputs(|inputs| {
-            dynamic::program_glue(inputs, &system, &self.context.temporary)
-        })?;
+        let glue = dynamic::program_glue(
+            &self.inputs,
+            &request.elf_options,
+            &system,
+            &self.context.temporary,
+        )
+        .map_err(CcError::DynamicLinking)?;
         self.add_generated(&glue.assembly);
         self.add(glue.objects);
         names.extend(glue.undefined);
         Ok(names)
-    }
-
-    fn with_dynamic_inputs<T>(
-        &self,
-        operation: impl FnOnce(&LinkInputs<'_>) -> anyhow::Result<T>,
-    ) -> CcResult<T> {
-        let (objects, libraries) = (self.inputs.object_paths(), self.inputs.shared_libraries());
-        let options = &self.context.request.elf_options;
-        operation(&LinkInputs { options, objects: &objects, libraries: &libraries })
-            .map_err(CcError::DynamicLinking)
     }
 
     pub fn run(&self) -> CcResult<()> {
@@ -371,7 +366,8 @@ impl<'a> LinkStep<'a> {
             return output.report();
         }
         if self.context.request.stage == Stage::SharedLibrary {
-            self.with_dynamic_inputs(|inputs| dynamic::describe_library(inputs, module))?;
+            dynamic::describe_library(&self.inputs, &self.context.request.elf_options, module)
+                .map_err(CcError::DynamicLinking)?;
         } else if self.has_undefined_functions(module)? {
             // The linker names them, with the objects that need them, only if it does not import them.
             let linker = self.linker.clone().without(IMPORT_UNDEFINED);
@@ -384,8 +380,10 @@ impl<'a> LinkStep<'a> {
     fn has_undefined_functions(&self, module: &Path) -> CcResult<bool> {
         let Some(expected) = &self.expected_imports else { return Ok(false) };
         let bytes = read_file(module)?;
-        let imports = symbols::env_imports(&bytes).map_err(objects::invalid(module.display()))?;
-        Ok(imports.into_iter().any(|name| !expected.contains(name)))
+        let tables = ObjectTables::parse(&bytes).map_err(objects::invalid(module.display()))?;
+        // Undefined functions are imported from `env`.
+        let mut imports = tables.imported_functions.iter();
+        Ok(imports.any(|it| it.module == "env" && !expected.contains(it.name)))
     }
 }
 

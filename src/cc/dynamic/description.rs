@@ -1,8 +1,8 @@
 //! The description of a program or library: a list of NUL-terminated entries, each of which starts
 //! with a tag.
 
-use super::SharedLibrary;
 use super::options::{DynamicOptions, SymbolicBinding};
+use crate::objects::SharedLibrary;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]

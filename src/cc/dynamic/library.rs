@@ -2,46 +2,44 @@
 //! against it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::io::Read;
 use std::path::Path;
 
 use anyhow::{Context, Result};
 use wasm_encoder::{CustomSection, Encode, Section};
 use wasmparser::{
-    BinaryReader, CustomSectionReader, Dylink0Subsection, ExternalKind, FuncType, KnownCustom,
-    Operator, Parser, Payload, TypeRef,
+    BinaryReader, Dylink0Subsection, ExternalKind, FuncType, KnownCustom, Operator, TypeRef,
 };
 
 use super::description::{DescriptionTag, DynamicDescription};
 use super::options::DynamicOptions;
-use super::symbols::{UserDefinition, UserSymbols};
-use super::{LinkInputs, SharedLibrary, read_file, write_file};
+use super::symbols::UserSymbols;
+use super::{read_file, write_file};
+use crate::objects::symbols::SymbolDefinition;
+use crate::objects::tables::ObjectTables;
+use crate::objects::{LinkerInputs, SharedLibrary, is_shared_library};
 
 const DESCRIPTION_SECTION: &str = "faasm.dynamic";
 /// The name and size of each exported variable, for programs that need a copy of it.
 const SIZES_SECTION: &str = "faasm.sizes";
 
-/// Whether a file is a module whose first section is `dylink` or `dylink.0`.
-pub fn is_shared_library(path: &Path) -> bool {
-    let mut start = Vec::new();
-    let read = std::fs::File::open(path).and_then(|file| file.take(32).read_to_end(&mut start));
-    read.is_ok() && Parser::is_core_wasm(&start) && start.windows(6).any(|it| it == b"dylink")
-}
-
 /// Appends the description to the library that wasm-ld has linked from these inputs.
-pub fn describe_library(inputs: &LinkInputs<'_>, output: &Path) -> Result<()> {
+pub fn describe_library(
+    inputs: &LinkerInputs,
+    elf_options: &[String],
+    output: &Path,
+) -> Result<()> {
     // The output may be /dev/null.
     if !is_shared_library(output) {
         return Ok(());
     }
-    let options = DynamicOptions::parse(inputs.options)?;
-    let symbols = UserSymbols::read(inputs.objects, &options)?;
+    let options = DynamicOptions::parse(elf_options)?;
+    let symbols = UserSymbols::new(inputs, &options);
     let mut description = DynamicDescription::new(&options);
-    read_needed(inputs.libraries, &mut description)?;
+    read_needed(&inputs.shared_libraries(), &mut description)?;
     let (interface, mut sizes) = (LibraryInterface::read(output)?, Vec::new());
     for name in interface.exports.keys() {
         let Some(definition) = symbols.defined.get(name) else { continue };
-        if let Some(tag) = attribute(name, *definition) {
+        if let Some(tag) = attribute(name, definition) {
             description.add(tag, name);
         }
         if let Some(size) = definition.data_size {
@@ -70,18 +68,19 @@ pub fn read_needed(
     Ok(interfaces)
 }
 
-fn attribute(name: &str, definition: UserDefinition) -> Option<DescriptionTag> {
+fn attribute(name: &str, definition: &SymbolDefinition) -> Option<DescriptionTag> {
     // gcc makes the data of templates and inline functions unique, except for vtables and type
     // information. A unique symbol prevents unloading, which must not depend on the internals of
     // the C++ library.
     let is_standard = name.starts_with("_Z")
         && name.trim_start_matches(['_', 'Z', 'G', 'V', 'N', 'K']).starts_with("St");
+    let is_inline_data = definition.is_comdat && definition.data_size.is_some();
     if definition.is_hidden {
         Some(DescriptionTag::Local)
-    } else if definition.is_comdat && !name.starts_with("_ZT") && !is_standard {
+    } else if is_inline_data && !name.starts_with("_ZT") && !is_standard {
         Some(DescriptionTag::Unique)
     } else {
-        definition.is_weak.then_some(DescriptionTag::Weak)
+        definition.is_weak().then_some(DescriptionTag::Weak)
     }
 }
 
@@ -99,119 +98,59 @@ pub struct LibraryInterface {
 
 impl LibraryInterface {
     fn read(path: &Path) -> Result<Self> {
-        let wasm = read_file(path)?;
-        let interface = LibrarySections::parse(&wasm).and_then(|it| it.interface());
+        let interface = Self::parse(&read_file(path)?);
         interface.with_context(|| format!("{} is not a valid shared library", path.display()))
     }
-}
 
-#[derive(Default)]
-struct LibrarySections<'a> {
-    types: Vec<FuncType>,
-    /// The type index of each function, imports first.
-    functions: Vec<u32>,
-    /// The constant value of each global, imports first. That of an exported one is an offset.
-    globals: Vec<Option<u32>>,
-    imports: Vec<String>,
-    exports: Vec<wasmparser::Export<'a>>,
-    data_size: u32,
-    alignment_log2: u32,
-    description: DynamicDescription,
-    sizes: HashMap<&'a str, u32>,
-}
-
-impl<'a> LibrarySections<'a> {
-    fn parse(wasm: &'a [u8]) -> Result<Self> {
-        let mut sections = Self::default();
-        for payload in Parser::new(0).parse_all(wasm) {
-            sections.add(payload?)?;
-        }
-        Ok(sections)
-    }
-
-    fn add(&mut self, payload: Payload<'a>) -> Result<()> {
-        match payload {
-            Payload::TypeSection(types) => {
-                self.types =
-                    types.into_iter_err_on_gc_types().collect::<wasmparser::Result<_>>()?;
-            }
-            Payload::ImportSection(imports) => {
-                for import in imports.into_imports() {
-                    let import = import?;
-                    self.imports.push(import.name.to_owned());
-                    match import.ty {
-                        TypeRef::Func(ty) => self.functions.push(ty),
-                        TypeRef::Global(_) => self.globals.push(None),
-                        _ => {}
+    fn parse(wasm: &[u8]) -> Result<Self> {
+        let tables = ObjectTables::parse(wasm)?;
+        let (mut description, mut sizes) = (DynamicDescription::default(), HashMap::new());
+        let (mut data_size, mut alignment_log2) = (0, 0);
+        for custom in &tables.custom_sections {
+            let mut reader = BinaryReader::new(custom.data(), 0);
+            match (custom.name(), custom.as_known()) {
+                (DESCRIPTION_SECTION, _) => description.bytes = custom.data().to_vec(),
+                (SIZES_SECTION, _) => {
+                    while !reader.eof() {
+                        sizes.insert(reader.read_unlimited_string()?, reader.read_var_u32()?);
                     }
                 }
-            }
-            Payload::FunctionSection(functions) => {
-                for ty in functions {
-                    self.functions.push(ty?);
-                }
-            }
-            Payload::GlobalSection(globals) => {
-                for global in globals {
-                    let value = match global?.init_expr.get_operators_reader().read()? {
-                        Operator::I32Const { value } => Some(value.cast_unsigned()),
-                        _ => None,
-                    };
-                    self.globals.push(value);
-                }
-            }
-            Payload::ExportSection(exports) => {
-                self.exports = exports.into_iter().collect::<wasmparser::Result<_>>()?;
-            }
-            Payload::CustomSection(custom) => self.add_custom(&custom)?,
-            _ => {}
-        }
-        Ok(())
-    }
-
-    fn add_custom(&mut self, custom: &CustomSectionReader<'a>) -> Result<()> {
-        let mut reader = BinaryReader::new(custom.data(), 0);
-        match (custom.name(), custom.as_known()) {
-            (DESCRIPTION_SECTION, _) => self.description.bytes = custom.data().to_vec(),
-            (SIZES_SECTION, _) => {
-                while !reader.eof() {
-                    self.sizes.insert(reader.read_unlimited_string()?, reader.read_var_u32()?);
-                }
-            }
-            (_, KnownCustom::Dylink0(subsections)) => {
-                for subsection in subsections {
-                    if let Dylink0Subsection::MemInfo(info) = subsection? {
-                        self.data_size = info.memory_size;
-                        self.alignment_log2 = info.memory_alignment;
+                (_, KnownCustom::Dylink0(subsections)) => {
+                    for subsection in subsections {
+                        if let Dylink0Subsection::MemInfo(info) = subsection? {
+                            data_size = info.memory_size;
+                            alignment_log2 = info.memory_alignment;
+                        }
                     }
                 }
+                _ => {}
             }
-            _ => {}
         }
-        Ok(())
-    }
-
-    fn offset_of(&self, export: &wasmparser::Export<'_>) -> Option<u32> {
-        let offset = self.globals.get(export.index as usize).copied().flatten();
-        offset.filter(|_| export.kind == ExternalKind::Global)
-    }
-
-    fn interface(&self) -> Result<LibraryInterface> {
-        let offsets: BTreeSet<u32> =
-            self.exports.iter().filter_map(|it| self.offset_of(it)).collect();
+        // The constant value of each global, imports first. That of an exported one is an offset.
+        let imported = tables.other_imports.iter().filter(|it| matches!(it.ty, TypeRef::Global(_)));
+        let mut globals = vec![None; imported.count()];
+        for global in &tables.globals {
+            globals.push(match global.init_expr.get_operators_reader().read()? {
+                Operator::I32Const { value } => Some(value.cast_unsigned()),
+                _ => None,
+            });
+        }
+        let offset_of = |export: &wasmparser::Export<'_>| {
+            globals.get(export.index as usize)?.filter(|_| export.kind == ExternalKind::Global)
+        };
+        let offsets: BTreeSet<u32> = tables.exports.iter().filter_map(offset_of).collect();
         let mut exports = BTreeMap::new();
-        for export in &self.exports {
+        for export in &tables.exports {
             let found = if export.kind == ExternalKind::Func {
-                let ty = self.functions.get(export.index as usize);
-                let ty = ty.and_then(|ty| self.types.get(*ty as usize));
+                let ty = tables.function_type(export.index);
                 LibraryExport::Function(ty.context("an exported function has no type")?.clone())
-            } else if let Some(offset) = self.offset_of(export) {
+            } else if let Some(offset) = offset_of(export) {
                 // Libraries from earlier SDKs record no sizes, so the next variable bounds this one.
-                let next = offsets.range(offset..).nth(1).copied().unwrap_or(self.data_size);
-                let size = self.sizes.get(export.name).copied();
+                let next = offsets.range(offset..).nth(1).copied().unwrap_or(data_size);
+                let size = sizes.get(export.name).copied();
                 LibraryExport::Data {
                     size: size.unwrap_or(next.saturating_sub(offset)),
-                    alignment_log2: self.alignment_log2.min(offset.trailing_zeros()),
+                    alignment_log2: alignment_log2.min(offset.trailing_zeros()),
                 }
             } else {
                 continue;
@@ -220,10 +159,11 @@ impl<'a> LibrarySections<'a> {
                 exports.insert(export.name.to_owned(), found);
             }
         }
-        for name in self.description.entries(DescriptionTag::Local) {
+        for name in description.entries(DescriptionTag::Local) {
             exports.remove(name);
         }
-        let soname = self.description.entries(DescriptionTag::Soname).next().map(str::to_owned);
-        Ok(LibraryInterface { soname, exports, imports: self.imports.clone() })
+        let soname = description.entries(DescriptionTag::Soname).next().map(str::to_owned);
+        let imports = tables.imported_functions.iter().chain(&tables.other_imports);
+        Ok(Self { soname, exports, imports: imports.map(|it| it.name.to_owned()).collect() })
     }
 }

@@ -10,8 +10,10 @@ use super::assembly::{FIND_FUNCTION, GlueAssembly, ProgramSymbol, ProgramSymbolK
 use super::description::DynamicDescription;
 use super::library::{LibraryExport, read_needed};
 use super::options::DynamicOptions;
-use super::symbols::{UserDefinition, UserSymbols, global_symbols, rename_symbols, split_objects};
-use super::{LinkInputs, read_file, write_file};
+use super::symbols::{UserSymbols, rename_symbols, split_objects};
+use super::{read_file, write_file};
+use crate::objects::LinkerInputs;
+use crate::objects::symbols::{ObjectSymbols, SymbolDefinition};
 
 /// The functions that the system libraries call in whichever object defines them.
 const ENTRY_POINTS: [&str; 4] = ["main", "__main_void", "__main_argc_argv", "_faasm_zygote"];
@@ -36,20 +38,21 @@ pub struct ProgramGlue {
 /// Writes the glue into `directory`. `system` has the archives of the SDK and the toolchain, in the
 /// order in which they are linked.
 pub fn program_glue(
-    inputs: &LinkInputs<'_>,
+    inputs: &LinkerInputs,
+    elf_options: &[String],
     system: &[PathBuf],
     directory: &Path,
 ) -> Result<ProgramGlue> {
-    let options = DynamicOptions::parse(inputs.options)?;
-    let user = UserSymbols::read(inputs.objects, &options)?;
+    let options = DynamicOptions::parse(elf_options)?;
+    let user = UserSymbols::new(inputs, &options);
     let archives: Vec<_> = system.iter().map(|path| read_file(path)).collect::<Result<_>>()?;
     let system = SystemSymbols::read(&archives).context("failed to read the system libraries")?;
     let mut description = DynamicDescription::new(&options);
-    let libraries = read_needed(inputs.libraries, &mut description)?;
+    let libraries = read_needed(&inputs.shared_libraries(), &mut description)?;
 
     let mut symbols = BTreeMap::new();
     for (name, definition) in &user.defined {
-        if let Some(kind) = own_kind(name, *definition, &options, &system) {
+        if let Some(kind) = own_kind(name, definition, &options, &system) {
             symbols.insert(name.clone(), ProgramSymbol { kind, system_name: None });
         }
     }
@@ -72,12 +75,12 @@ pub fn program_glue(
 /// Returns `None` for the many hidden inline functions, to which no library can refer.
 fn own_kind(
     name: &str,
-    definition: UserDefinition,
+    definition: &SymbolDefinition,
     options: &DynamicOptions,
     system: &SystemSymbols<'_>,
 ) -> Option<ProgramSymbolKind> {
     if definition.is_hidden {
-        let is_inline = definition.is_weak && definition.data_size.is_none();
+        let is_inline = definition.is_weak() && definition.data_size.is_none();
         return (!is_inline).then_some(ProgramSymbolKind::Hidden);
     }
     // An ELF linker also exports the symbols that override those of the libc.
@@ -124,7 +127,7 @@ struct SystemDefinition {
 #[derive(Default)]
 struct SystemSymbols<'a> {
     objects: Vec<&'a [u8]>,
-    definitions: HashMap<&'a str, SystemDefinition>,
+    definitions: HashMap<String, SystemDefinition>,
 }
 
 impl<'a> SystemSymbols<'a> {
@@ -133,9 +136,9 @@ impl<'a> SystemSymbols<'a> {
         for archive in archives {
             system.objects.extend(split_objects(archive)?);
         }
+        system.objects.retain(|bytes| wasmparser::Parser::is_core_wasm(bytes));
         for (object, &bytes) in system.objects.iter().enumerate() {
-            let symbols = global_symbols(bytes)?.into_iter().flatten();
-            for symbol in symbols.filter(|it| it.is_defined()) {
+            for symbol in ObjectSymbols::read(bytes)?.definitions {
                 let is_function = symbol.data_size.is_none();
                 let definition = SystemDefinition { object, is_function };
                 system.definitions.entry(symbol.name).or_insert(definition);

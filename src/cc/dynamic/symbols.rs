@@ -1,38 +1,17 @@
-//! Reads the symbol tables of objects and archives, and renames symbols.
+//! Collects the symbols of the user's objects, and renames symbols.
 
 use std::collections::{BTreeMap, HashSet};
-use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use wasm_encoder::{CustomSection, Encode, Module, RawSection};
-use wasmparser::{
-    BinaryReader, ComdatSymbolKind, KnownCustom, Linking, LinkingSectionReader, Parser, Payload,
-    SymbolFlags, SymbolInfo, SymbolInfoMap, TypeRef,
-};
+use wasmparser::{BinaryReader, Parser, Payload, SymbolFlags, SymbolInfo, SymbolInfoMap};
 
 use super::options::DynamicOptions;
-use super::read_file;
-use crate::objects::archive;
+use crate::objects::symbols::SymbolDefinition;
+use crate::objects::{LinkerInputs, archive};
 
 /// The id of the symbol table among the subsections of the `linking` section.
 const SYMBOL_TABLE: u8 = 8;
-
-/// A function or variable that other objects can refer to.
-#[derive(Debug, Clone, Copy)]
-pub struct GlobalSymbol<'a> {
-    pub name: &'a str,
-    pub flags: SymbolFlags,
-    /// `None` for a function and for an undefined symbol.
-    pub data_size: Option<u32>,
-    /// Whether it is data in a COMDAT group, like a C++ inline variable.
-    pub is_comdat: bool,
-}
-
-impl GlobalSymbol<'_> {
-    pub fn is_defined(&self) -> bool {
-        !self.flags.contains(SymbolFlags::UNDEFINED)
-    }
-}
 
 /// Returns the members of an archive, or else the file itself. Those of a thin archive are empty.
 pub fn split_objects(file: &[u8]) -> Result<Vec<&[u8]>> {
@@ -42,139 +21,31 @@ pub fn split_objects(file: &[u8]) -> Result<Vec<&[u8]>> {
     Ok(archive::parse(file)?.members.into_iter().map(|member| &file[member.range]).collect())
 }
 
-/// Returns `None` for another format than WebAssembly, such as LLVM bitcode.
-pub fn global_symbols(object: &[u8]) -> Result<Option<Vec<GlobalSymbol<'_>>>> {
-    if !Parser::is_core_wasm(object) {
-        return Ok(None);
-    }
-    let mut imported = Vec::new();
-    for payload in Parser::new(0).parse_all(object) {
-        match payload? {
-            Payload::ImportSection(imports) => {
-                for import in imports.into_imports() {
-                    let import = import?;
-                    if let TypeRef::Func(_) = import.ty {
-                        imported.push(import.name);
-                    }
-                }
-            }
-            Payload::CustomSection(custom) => {
-                if let KnownCustom::Linking(linking) = custom.as_known() {
-                    return read_linking(&linking, &imported).map(Some);
-                }
-            }
-            _ => {}
-        }
-    }
-    Ok(Some(Vec::new()))
-}
-
-fn read_linking<'a>(
-    linking: &LinkingSectionReader<'a>,
-    imported: &[&'a str],
-) -> Result<Vec<GlobalSymbol<'a>>> {
-    let (mut table, mut comdat_segments) = (Vec::new(), HashSet::new());
-    for subsection in linking.subsections() {
-        match subsection? {
-            Linking::SymbolTable(symbols) => {
-                table = symbols.into_iter().collect::<wasmparser::Result<_>>()?;
-            }
-            Linking::ComdatInfo(groups) => {
-                for group in groups {
-                    for member in group?.symbols {
-                        let member = member?;
-                        if member.kind == ComdatSymbolKind::Data {
-                            comdat_segments.insert(member.index);
-                        }
-                    }
-                }
-            }
-            _ => {}
-        }
-    }
-    let symbols = table.into_iter().filter_map(|info: SymbolInfo<'a>| match info {
-        SymbolInfo::Func { flags, index, name } => {
-            let name = name.or_else(|| imported.get(index as usize).copied())?;
-            Some(GlobalSymbol { name, flags, data_size: None, is_comdat: false })
-        }
-        SymbolInfo::Data { flags, name, symbol } => {
-            let is_comdat = symbol.is_some_and(|it| comdat_segments.contains(&it.index));
-            Some(GlobalSymbol { name, flags, data_size: symbol.map(|it| it.size), is_comdat })
-        }
-        _ => None,
-    });
-    Ok(symbols.filter(|it| !it.flags.contains(SymbolFlags::BINDING_LOCAL)).collect())
-}
-
-/// The definition of a symbol that the linker chooses among the user's objects.
-#[derive(Debug, Clone, Copy)]
-pub struct UserDefinition {
-    pub is_weak: bool,
-    /// By its visibility, a version script or `--exclude-libs`.
-    pub is_hidden: bool,
-    pub is_comdat: bool,
-    pub data_size: Option<u32>,
-}
-
 /// The symbols of the user's objects, including archive members that the linker will not need.
 #[derive(Debug, Default)]
 pub struct UserSymbols {
-    pub defined: BTreeMap<String, UserDefinition>,
+    /// The definitions that the linker chooses. A version script or `--exclude-libs` may hide them.
+    pub defined: BTreeMap<String, SymbolDefinition>,
     pub referenced: HashSet<String>,
     /// Whether the symbols of some objects are unknown.
     pub is_incomplete: bool,
 }
 
 impl UserSymbols {
-    pub fn read(paths: &[PathBuf], options: &DynamicOptions) -> Result<Self> {
-        let mut symbols = Self::default();
-        for path in paths {
-            let added = symbols.add_file(path, options);
-            added.with_context(|| format!("failed to read the symbols of {}", path.display()))?;
+    pub fn new(inputs: &LinkerInputs, options: &DynamicOptions) -> Self {
+        let mut user = Self { is_incomplete: inputs.any(|it| it.is_bitcode), ..Self::default() };
+        for (object, archive) in inputs.symbols().filter(|(it, _)| !it.is_bitcode) {
+            let is_excluded = archive.is_some_and(|path| options.excludes(path));
+            user.referenced
+                .extend(object.references.iter().chain(&object.weak_references).cloned());
+            for mut new in object.definitions.iter().cloned() {
+                if user.defined.get(&new.name).is_none_or(|old| old.is_weak() && !new.is_weak()) {
+                    new.is_hidden |= is_excluded || options.version_script.is_local(&new.name);
+                    user.defined.insert(new.name.clone(), new);
+                }
+            }
         }
-        for (name, definition) in &mut symbols.defined {
-            definition.is_hidden |= options.version_script.is_local(name);
-        }
-        Ok(symbols)
-    }
-
-    fn add_file(&mut self, path: &Path, options: &DynamicOptions) -> Result<()> {
-        let file = read_file(path)?;
-        let is_excluded = archive::is_archive(&file) && options.excludes(path);
-        if !archive::is_thin(&file) {
-            let mut objects = split_objects(&file)?.into_iter();
-            return objects.try_for_each(|object| self.add_object(object, is_excluded));
-        }
-        for member in archive::parse(&file)?.members {
-            self.add_object(&read_file(&path.with_file_name(member.name))?, is_excluded)?;
-        }
-        Ok(())
-    }
-
-    fn add_object(&mut self, object: &[u8], is_excluded: bool) -> Result<()> {
-        let symbols = global_symbols(object)?;
-        self.is_incomplete |= symbols.is_none();
-        for symbol in symbols.into_iter().flatten() {
-            self.add(symbol, is_excluded);
-        }
-        Ok(())
-    }
-
-    fn add(&mut self, symbol: GlobalSymbol<'_>, is_excluded: bool) {
-        if !symbol.is_defined() {
-            self.referenced.insert(symbol.name.to_owned());
-            return;
-        }
-        let definition = UserDefinition {
-            is_weak: symbol.flags.contains(SymbolFlags::BINDING_WEAK),
-            is_hidden: is_excluded || symbol.flags.contains(SymbolFlags::VISIBILITY_HIDDEN),
-            is_comdat: symbol.is_comdat,
-            data_size: symbol.data_size,
-        };
-        let chosen = self.defined.entry(symbol.name.to_owned()).or_insert(definition);
-        if chosen.is_weak && !definition.is_weak {
-            *chosen = definition;
-        }
+        user
     }
 }
 

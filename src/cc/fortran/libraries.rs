@@ -10,13 +10,14 @@ use std::process::Command;
 
 use faasm_embedded::files::this_program;
 use faasm_terminal::out;
-use wasmparser::{KnownCustom, Linking, Payload, SymbolFlags, SymbolInfo, TypeRef, ValType};
+use wasmparser::{SymbolFlags, SymbolInfo, ValType};
 use xxhash_rust::xxh3::Xxh3;
 
 use super::super::SDK_VARIABLE;
 use super::super::error::{CcError, CcResult};
 use super::super::library::{hash_files, sorted_entries};
-use super::super::objects::{archive, invalid, symbols};
+use super::super::objects::tables::ObjectTables;
+use super::super::objects::{archive, invalid};
 use super::super::process::{read_file, write_file};
 use super::super::toolchain::Toolchain;
 use super::ir::RuntimeSignatures;
@@ -155,38 +156,12 @@ fn object_signatures(object: &[u8]) -> wasmparser::Result<Vec<String>> {
         _ => '?',
     };
     let letters = |values: &[ValType]| values.iter().map(letter).collect::<String>();
-    let (mut types, mut functions, mut symbols) = (Vec::new(), Vec::new(), Vec::new());
-    for payload in symbols::sections(object) {
-        match payload? {
-            Payload::TypeSection(section) => {
-                types = section.into_iter_err_on_gc_types().collect::<Result<_, _>>()?;
-            }
-            Payload::ImportSection(section) => {
-                for import in section.into_imports() {
-                    if let TypeRef::Func(index) = import?.ty {
-                        functions.push(index);
-                    }
-                }
-            }
-            Payload::FunctionSection(section) => {
-                functions.extend(section.into_iter().collect::<Result<Vec<_>, _>>()?);
-            }
-            Payload::CustomSection(section) => {
-                let KnownCustom::Linking(linking) = section.as_known() else { continue };
-                for subsection in linking {
-                    if let Linking::SymbolTable(table) = subsection? {
-                        symbols = table.into_iter().collect::<Result<_, _>>()?;
-                    }
-                }
-            }
-            _ => {}
-        }
-    }
+    let tables = ObjectTables::parse(object)?;
     let line = |symbol| {
         let SymbolInfo::Func { flags, index, name: Some(name) } = symbol else { return None };
-        let ty = types.get(*functions.get(index as usize)? as usize)?;
+        let ty = tables.function_type(index)?;
         (name.starts_with("_Fortran") && !flags.contains(SymbolFlags::UNDEFINED))
             .then(|| format!("{name}:{}:{}\n", letters(ty.params()), letters(ty.results())))
     };
-    Ok(symbols.into_iter().filter_map(line).collect())
+    Ok(tables.symbols.iter().filter_map(|it| line(it.1)).collect())
 }

@@ -3,6 +3,7 @@
 //! | file | responsibility |
 //! |---|---|
 //! | `archive` | The members of static libraries |
+//! | `tables` | Parsing an object or a module |
 //! | `symbols`, `bitcode` | What an object defines and needs |
 //! | `resolve` | Which objects the linker will include |
 //! | `extract` | Taking members out of archives, and replacing bitcode |
@@ -14,8 +15,10 @@ mod extract;
 mod patch;
 mod resolve;
 pub mod symbols;
+pub mod tables;
 
 use std::ffi::{OsStr, OsString};
+use std::io::Read;
 use std::ops::Range;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
@@ -26,9 +29,9 @@ pub use patch::ThreadLocals;
 use resolve::LinkCandidate;
 pub use resolve::SymbolResolution;
 use symbols::ObjectSymbols;
+use wasmparser::Parser;
 
 use super::args::{LinkArg, Request};
-use super::dynamic::{self, SharedLibrary};
 use super::error::{CcError, CcResult};
 use super::process::{joined, read_file, write_file};
 
@@ -46,6 +49,14 @@ enum LinkerInput {
     Pending(usize),
     Objects(ObjectFile),
     Shared(SharedLibrary),
+}
+
+/// A shared library on the command line.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SharedLibrary {
+    pub path: PathBuf,
+    /// Whether it was named by its path rather than with `-l`.
+    pub by_path: bool,
 }
 
 /// An object file or an archive.
@@ -104,7 +115,7 @@ impl LinkerInputs {
     }
 
     fn add_file(&mut self, path: &Path, by_path: bool, is_whole_archive: bool) -> CcResult<()> {
-        if dynamic::is_shared_library(path) {
+        if is_shared_library(path) {
             self.0.push(LinkerInput::Shared(SharedLibrary { path: path.to_owned(), by_path }));
             return Ok(());
         }
@@ -144,13 +155,6 @@ impl LinkerInputs {
         Ok(())
     }
 
-    fn files(&self) -> impl Iterator<Item = &ObjectFile> {
-        self.0.iter().filter_map(|input| match input {
-            LinkerInput::Objects(file) => Some(file),
-            _ => None,
-        })
-    }
-
     /// All objects, each with the index of its input and its file.
     fn objects(&self) -> impl Iterator<Item = (usize, &ObjectFile, &InputObject)> {
         let files = self.0.iter().enumerate().filter_map(|(position, input)| match input {
@@ -160,9 +164,11 @@ impl LinkerInputs {
         files.flat_map(|(position, file)| file.objects.iter().map(move |it| (position, file, it)))
     }
 
-    /// The paths of the objects and archives.
-    pub fn object_paths(&self) -> Vec<PathBuf> {
-        self.files().map(|file| file.path.clone()).collect()
+    /// The symbols of all objects, each with the path of its archive.
+    pub fn symbols(&self) -> impl Iterator<Item = (&ObjectSymbols, Option<&Path>)> {
+        self.objects().map(|(_, file, object)| {
+            (&object.symbols, archive::is_archive(&file.bytes).then_some(&*file.path))
+        })
     }
 
     pub fn shared_libraries(&self) -> Vec<SharedLibrary> {
@@ -175,7 +181,7 @@ impl LinkerInputs {
 
     /// Whether any object has a property, whether or not it will be included.
     pub fn any(&self, property: impl Fn(&ObjectSymbols) -> bool) -> bool {
-        self.files().flat_map(|file| &file.objects).any(|object| property(&object.symbols))
+        self.objects().any(|(_, _, object)| property(&object.symbols))
     }
 
     pub fn resolve<'a>(&'a self, request: &'a Request) -> SymbolResolution<'a> {
@@ -274,6 +280,13 @@ impl ObjectFile {
     }
 }
 
+/// Whether a file is a module whose first section is `dylink` or `dylink.0`.
+pub fn is_shared_library(path: &Path) -> bool {
+    let mut start = Vec::new();
+    let read = std::fs::File::open(path).and_then(|file| file.take(32).read_to_end(&mut start));
+    read.is_ok() && Parser::is_core_wasm(&start) && start.windows(6).any(|it| it == b"dylink")
+}
+
 /// Searches the user's directories for the library that `-l` names.
 fn find_library(name: &OsStr, directories: &[PathBuf], prefers_static: bool) -> Option<PathBuf> {
     let with_extension = |directory: &Path, extension: &str| {
@@ -288,7 +301,7 @@ fn find_library(name: &OsStr, directories: &[PathBuf], prefers_static: bool) -> 
     directories.iter().find_map(|directory| match name.as_bytes().strip_prefix(b":") {
         Some(file) => Some(directory.join(OsStr::from_bytes(file))).filter(|path| path.is_file()),
         None => Some(with_extension(directory, ".so"))
-            .filter(|path| dynamic::is_shared_library(path))
+            .filter(|path| is_shared_library(path))
             .or_else(|| Some(with_extension(directory, ".a")).filter(|path| path.is_file())),
     })
 }

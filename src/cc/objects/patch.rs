@@ -6,14 +6,13 @@
 //! without threads, and it does not relocate `__tls_base` in a shared library. So all thread-local
 //! variables become ordinary ones. `__tls_base` is then 0, and the offset becomes the address.
 
-use std::ops::Range;
-
 use wasmparser::{
-    BinaryReader, KnownCustom, Linking, LinkingSectionReader, Payload, RelocSectionReader,
-    RelocationType, SegmentFlags, SymbolFlags, SymbolInfo,
+    BinaryReader, KnownCustom, RelocSectionReader, RelocationType, SegmentFlags, SymbolFlags,
+    SymbolInfo,
 };
 
-use super::symbols::{CRITICAL_LOCK_PREFIX, sections};
+use super::symbols::CRITICAL_LOCK_PREFIX;
+use super::tables::ObjectTables;
 
 const GLOBAL_GET: u8 = 0x23;
 const I32_CONST: u8 = 0x41;
@@ -41,18 +40,11 @@ pub enum PatchError {
 /// Returns the bytes to overwrite, with their offsets.
 pub fn patches(object: &[u8], thread_locals: ThreadLocals) -> Result<Vec<(usize, u8)>, PatchError> {
     let mut patcher = ObjectPatcher { object, thread_locals, patches: Vec::new() };
-    let mut code = 0..0;
-    for payload in sections(object) {
-        match payload? {
-            Payload::CodeSectionStart { range, .. } => code = range,
-            Payload::CustomSection(section) => match section.as_known() {
-                KnownCustom::Linking(linking) => patcher.linking(linking)?,
-                KnownCustom::Reloc(relocations) if section.name() == "reloc.CODE" => {
-                    patcher.relocations(&relocations, &code)?;
-                }
-                _ => {}
-            },
-            _ => {}
+    let tables = ObjectTables::parse(object)?;
+    patcher.linking(&tables)?;
+    for section in tables.custom_sections.iter().filter(|it| it.name() == "reloc.CODE") {
+        if let KnownCustom::Reloc(relocations) = section.as_known() {
+            patcher.relocations(&relocations, tables.code_offset)?;
         }
     }
     Ok(patcher.patches)
@@ -74,35 +66,22 @@ impl<'a> ObjectPatcher<'a> {
         BinaryReader::new(&self.object[offset..], offset)
     }
 
-    fn linking(&mut self, linking: LinkingSectionReader<'_>) -> Result<(), PatchError> {
+    fn linking(&mut self, tables: &ObjectTables<'_>) -> Result<(), PatchError> {
         let lowers = self.thread_locals != ThreadLocals::Keep;
-        for subsection in linking {
-            match subsection? {
-                Linking::SymbolTable(table) => {
-                    for entry in table.into_iter_with_offsets() {
-                        // An entry begins with its kind and its flags.
-                        let (offset, SymbolInfo::Data { flags, name, symbol }) = entry? else {
-                            continue;
-                        };
-                        if lowers && flags.contains(SymbolFlags::TLS) {
-                            let bit = (SymbolFlags::TLS.bits() >> 7) as u8;
-                            self.update(offset + 2, |byte| byte & !bit);
-                        }
-                        if symbol.is_some() && name.starts_with(CRITICAL_LOCK_PREFIX) {
-                            let weak = SymbolFlags::BINDING_WEAK | SymbolFlags::VISIBILITY_HIDDEN;
-                            self.update(offset + 1, |byte| byte & !0x07 | weak.bits() as u8);
-                        }
-                    }
-                }
-                Linking::SegmentInfo(table) if lowers => {
-                    for entry in table.into_iter_with_offsets() {
-                        let (offset, segment) = entry?;
-                        if segment.flags.contains(SegmentFlags::TLS) {
-                            self.lower_segment(offset)?;
-                        }
-                    }
-                }
-                _ => {}
+        for &(offset, symbol) in &tables.symbols {
+            let SymbolInfo::Data { flags, name, symbol } = symbol else { continue };
+            if lowers && flags.contains(SymbolFlags::TLS) {
+                let bit = (SymbolFlags::TLS.bits() >> 7) as u8;
+                self.update(offset + 2, |byte| byte & !bit);
+            }
+            if symbol.is_some() && name.starts_with(CRITICAL_LOCK_PREFIX) {
+                let weak = SymbolFlags::BINDING_WEAK | SymbolFlags::VISIBILITY_HIDDEN;
+                self.update(offset + 1, |byte| byte & !0x07 | weak.bits() as u8);
+            }
+        }
+        for (offset, segment) in &tables.segments {
+            if lowers && segment.flags.contains(SegmentFlags::TLS) {
+                self.lower_segment(*offset)?;
             }
         }
         Ok(())
@@ -127,7 +106,7 @@ impl<'a> ObjectPatcher<'a> {
     fn relocations(
         &mut self,
         relocations: &RelocSectionReader<'_>,
-        code: &Range<usize>,
+        code_offset: usize,
     ) -> Result<(), PatchError> {
         for entry in relocations.entries().into_iter_with_offsets() {
             let (offset, relocation) = entry?;
@@ -140,7 +119,7 @@ impl<'a> ObjectPatcher<'a> {
                     self.update(offset, |_| RelocationType::MemoryAddrSleb as u8);
                 }
                 ThreadLocals::GlobalOffsetTable => {
-                    let opcode = (code.start + relocation.offset as usize).saturating_sub(1);
+                    let opcode = (code_offset + relocation.offset as usize).saturating_sub(1);
                     if relocation.addend != 0 || self.object.get(opcode) != Some(&I32_CONST) {
                         return Err(PatchError::NotPositionIndependent);
                     }

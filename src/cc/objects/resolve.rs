@@ -47,7 +47,7 @@ impl<'a> SymbolResolution<'a> {
             for definition in &symbols.definitions {
                 is_needed |= resolution.undefined.contains(&*definition.name);
                 resolution.providers.entry(&definition.name).or_insert(index);
-                if definition.is_variable && definition.binding == SymbolBinding::Strong {
+                if definition.data_size.is_some() && !definition.is_weak() {
                     variables.entry(&definition.name).or_insert(index);
                 }
             }
@@ -142,11 +142,7 @@ mod tests {
     use super::*;
 
     fn object(defines: &[&str], references: &[&str]) -> ObjectSymbols {
-        let strong = |name: &&str| SymbolDefinition {
-            name: (*name).into(),
-            binding: SymbolBinding::Strong,
-            is_variable: false,
-        };
+        let strong = |name: &&str| SymbolDefinition { name: (*name).into(), ..Default::default() };
         ObjectSymbols {
             definitions: defines.iter().map(strong).collect(),
             references: references.iter().map(|&name| name.into()).collect(),

@@ -48,18 +48,18 @@ pub fn check(module: &Module) -> Result<(), Untranslatable> {
     // Procedures come first, so that a message names one if possible.
     for function in &module.functions {
         for line in std::iter::once(&function.header).chain(&function.body) {
-            check_line(&tokens(line)).map_err(|it| Untranslatable::new(&function.name, it))?;
+            check_line(&function.name, &tokens(line))?;
         }
     }
     for line in module.globals.iter().filter(|line| !line.starts_with('!')) {
         let tokens = tokens(line);
-        check_line(&tokens).map_err(|it| Untranslatable::new(symbol(&tokens), it))?;
+        check_line(symbol(&tokens), &tokens)?;
     }
     Ok(())
 }
 
-/// The error describes the construct.
-fn check_line(tokens: &[&str]) -> Result<(), String> {
+fn check_line(symbol: &str, tokens: &[&str]) -> Result<(), Untranslatable> {
+    let reject = |construct: String| Err(Untranslatable::new(symbol, construct));
     let is_in = |list: &str, word: &str| list.split(' ').any(|known| known == word);
     for (index, token) in tokens.iter().enumerate() {
         // Labels end with a colon, and string constants with a quote.
@@ -68,18 +68,18 @@ fn check_line(tokens: &[&str]) -> Result<(), String> {
         let is_attribute =
             tokens[0] == "attributes" && token.starts_with('"') && tokens[index - 1] != "=";
         if is_keyword && !KEYWORD_SET.contains(token) {
-            return Err(describe(token));
+            return reject(describe(token));
         } else if *token == "@_FortranAfetestexcept" {
-            return Err("reading the floating-point exception flags (`ieee_get_flag`)".into());
+            return reject("reading the floating-point exception flags (`ieee_get_flag`)".into());
         } else if is_attribute
             && !token.ends_with(FAST_MATH_SUFFIX)
             && !is_in(NAMED_ATTRIBUTES, token.trim_matches('"'))
         {
-            return Err(format!("the LLVM attribute {token}"));
+            return reject(format!("the LLVM attribute {token}"));
         } else if let Some(name) = token.strip_prefix("@llvm.")
             && !is_in(INTRINSICS, without_types(name))
         {
-            return Err(format!("the LLVM intrinsic `llvm.{name}`"));
+            return reject(format!("the LLVM intrinsic `llvm.{name}`"));
         }
     }
     Ok(())

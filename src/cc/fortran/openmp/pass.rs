@@ -58,12 +58,12 @@ impl RewriteContext {
     }
 
     /// Returns the code to insert before the operation, or the name of the rejected operation.
-    fn visit(
+    fn visit<'n>(
         &mut self,
         operation: &mut Operation,
-        names: &[&str],
+        names: &[&'n str],
         rewrite: Rewrite,
-    ) -> Result<String, String> {
+    ) -> Result<String, &'n str> {
         let before = match names.iter().find(|name| **name == operation.name()) {
             Some(name) => rewrite(operation, self).ok_or(*name)?,
             None => String::new(),
