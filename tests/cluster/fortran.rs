@@ -257,7 +257,8 @@ fn a_makefile_compiles_with_gfortrans_options_and_links_with_the_c_compiler() {
         "#include \"size.h\"\nmodule grid\nreal :: cells(SIZE*FACTOR)\nend module\n",
     );
     let long_line = format!("print '(3i2)',{:60}size(cells), kind(cells), kind(1)", "");
-    workspace.write("main.f", &format!("      use grid\n      {long_line}\n      end\n"));
+    workspace.write("uses.inc", "      use grid\n");
+    workspace.write("main.f", &format!("      include 'uses.inc'\n      {long_line}\n      end\n"));
     let output = workspace.shell(
         "options='-O2 -Wall -std=f2008 -march=native -mcmodel=medium -fPIC -fcheck=all -fbacktrace
             -fallow-argument-mismatch -ffree-line-length-none -ffixed-line-length-132 -cpp -MMD
@@ -271,7 +272,8 @@ fn a_makefile_compiles_with_gfortrans_options_and_links_with_the_c_compiler() {
         cat grid.d main.d
         run program.wasm",
     );
-    let rules = "modules/grid.mod grid.o: grid.F90 size.h\nmain.o: main.f modules/grid.mod\n";
+    let rules =
+        "modules/grid.mod grid.o: grid.F90 size.h\nmain.o: main.f modules/grid.mod uses.inc\n";
     assert_eq!(output, format!("{rules} 6 8 8\n"));
 }
 
@@ -294,6 +296,8 @@ fn what_cannot_be_translated_is_a_compile_error() {
             "",
             "ieee_get_flag",
         ),
+        ("real x(2_8**31, 2_8**30); read *, x(1, :9)", "", "in `x`: an array of 4 GiB"),
+        ("common n, x(2_8**31, 2_8**31); read *, x(1, :9)", "", "in `x`: an array of 4 GiB"),
         (wrap, "wrap.c", "the result of wrap in different ways"),
         ("call old", "old.o", "old.o was compiled with flang 19"),
         ("call missing", "", "undefined symbol: missing_"),

@@ -13,7 +13,7 @@ use super::super::process::{Invocation, ToolOutput, joined, read_file, write_fil
 use super::dependencies::{self, DependencyRule};
 use super::extensions::{MissingExtensions, PreprocessedSource};
 use super::libraries::FortranToolchain;
-use super::{Untranslatable, fir, ir, openmp, options};
+use super::{Untranslatable, fir, ir, openmp, options, overflow, repairs};
 
 /// A target of flang whose types have the sizes and alignments of wasm32's.
 const STAND_IN: &str = "i686-w64-windows-gnu";
@@ -48,7 +48,7 @@ pub struct FortranStep<'a> {
     source: &'a SourceFile,
     /// A directory for this step's temporary files.
     directory: PathBuf,
-    /// A copy with edits for GNU extensions or array bounds, which replaces the source.
+    /// A copy with edits for GNU extensions or repairs, which replaces the source.
     edited: Option<PathBuf>,
     /// The object or assembly file, if the step produces one.
     pub output: Option<PathBuf>,
@@ -144,7 +144,7 @@ impl<'a> FortranStep<'a> {
             return Ok((flang, false));
         }
         // If this fails, so does the compilation, which reports the cause.
-        let source = flang.clone().without("-P").args(["-E", "-w"]).capture()?.stdout;
+        let source = self.preprocess()?.stdout;
         if let Some(text) = openmp::rewrite_directives(&source).map_err(|it| self.rejection(it))? {
             let path = self.directory.join("rewritten");
             write_file(&path, text)?;
@@ -218,36 +218,51 @@ impl<'a> FortranStep<'a> {
         Ok(ToolOutput { code: clang.code, ..messages })
     }
 
-    /// This step, with an edited source if it has an array that flang would not initialize.
-    fn with_repaired_bounds(&self) -> CcResult<Self> {
+    fn preprocess(&self) -> CcResult<ToolOutput> {
+        self.front_end().without("-P").args(["-E", "-w", "-fpreprocess-include-lines"]).capture()
+    }
+
+    /// This step, with an edited source if it needs [`repairs`].
+    fn with_repairs(&self) -> CcResult<Self> {
         let (mut step, original) = (self.clone(), &self.source.path);
-        // A trial on the original text spares other sources a run of the preprocessor.
-        if original.is_file() && PreprocessedSource::parse(&read_file(original)?).repair_bounds() {
-            let preprocessed = self.front_end().without("-P").args(["-E", "-w"]).capture()?;
-            preprocessed.report()?;
+        if self.source.is_stdin() || original.is_file() && repairs::may_apply(&read_file(original)?)
+        {
+            // If this fails, so does the compilation, which reports the cause.
+            let preprocessed = self.preprocess()?;
             let mut source = PreprocessedSource::parse(&preprocessed.stdout);
-            source.repair_bounds();
-            let path = self.directory.join("bounds");
-            write_file(&path, source.text())?;
-            step.edited = Some(path);
+            if preprocessed.code == 0 && repairs::apply(&mut source) {
+                let path = self.directory.join("repaired");
+                write_file(&path, source.text())?;
+                step.edited = Some(path);
+            }
         }
         Ok(step)
     }
 
-    /// Runs flang, and repeats that on an edited source if it needs GNU extensions.
+    /// Runs flang, and repeats that on an edited source if it needs GNU extensions. Also checks
+    /// for an [`overflow`].
     fn with_extensions(
         &self,
         attempt: impl Fn(&Self) -> CcResult<ToolOutput>,
     ) -> CcResult<ToolOutput> {
-        let mut step = self.with_repaired_bounds()?;
+        let mut step = self.with_repairs()?;
         let mut messages = attempt(&step)?;
         // Errors about undeclared functions hide what only the IR reveals, so there may be two edits.
         for name in ["edited-1", "edited-2"] {
             let has_ir = messages.code == 0 && self.output.is_some();
             let ir = if has_ir { read_file(&self.directory.join("flang.ll"))? } else { Vec::new() };
             let [stderr, ir] = [&messages.stderr, &ir].map(|it| String::from_utf8_lossy(it));
+            if has_ir && overflow::is_suspected(&stderr, &ir) {
+                let flang = step.prepared_front_end()?.0.args(["-fdebug-dump-symbols", "-w"]);
+                let symbols = flang.capture()?;
+                if symbols.code != 0 {
+                    return Ok(symbols);
+                }
+                overflow::check(&String::from_utf8_lossy(&symbols.stdout))
+                    .map_err(|it| self.rejection(it))?;
+            }
             let Some(missing) = MissingExtensions::find(&stderr, &ir) else { break };
-            let preprocessed = step.front_end().without("-P").args(["-E", "-w"]).capture()?;
+            let preprocessed = step.preprocess()?;
             preprocessed.report()?;
             let mut source = PreprocessedSource::parse(&preprocessed.stdout);
             let path = self.directory.join(name);
@@ -314,7 +329,7 @@ impl<'a> FortranStep<'a> {
             module_directory: request.fortran.module_directory.as_deref().unwrap_or(Path::new("")),
             search_path: &self.search_path(),
         };
-        let preprocessed = self.front_end().without("-P").args(["-E", "-w"]).capture()?;
+        let preprocessed = self.preprocess()?;
         preprocessed.report()?;
         let rule = rule.format(&String::from_utf8_lossy(&preprocessed.stdout));
         let default = match is_only_output {

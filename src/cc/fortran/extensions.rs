@@ -4,8 +4,6 @@
 //! `sdk/fortran/support/gnu_extensions.f90`. Flang's own name resolution finds them: it compiles a
 //! probe without implicit typing, and reports each undeclared name. The argument of `chdir` gets a
 //! terminating null character, because flang passes no length.
-//!
-//! The same copy serves to repair the bounds of automatic arrays.
 
 use std::collections::BTreeSet;
 
@@ -61,15 +59,15 @@ fn is_undeclared(messages: &str, name: &str) -> bool {
 }
 
 /// A line with its continuations.
-struct SourceLine {
+pub struct SourceLine {
     /// The `#line` directive for its original position.
     origin: String,
-    text: Vec<u8>,
+    pub text: Vec<u8>,
 }
 
 impl SourceLine {
     /// The characters outside strings in lower case and without blanks, and their offsets.
-    fn code(&self) -> (String, Vec<usize>) {
+    pub fn code(&self) -> (String, Vec<usize>) {
         let mut quote = None;
         let is_code = |(_, byte): &(usize, &u8)| {
             match (quote, **byte) {
@@ -84,7 +82,7 @@ impl SourceLine {
     }
 
     /// The first statement without its label and the contents of its parentheses.
-    fn outline(&self) -> String {
+    pub fn outline(&self) -> String {
         let (code, mut depth) = (self.code().0, 0);
         let statement = code.chars().skip_while(char::is_ascii_digit).take_while(|c| *c != ';');
         let is_outside = |c: &char| {
@@ -94,38 +92,8 @@ impl SourceLine {
         statement.filter(is_outside).collect()
     }
 
-    fn insert(&mut self, offset: usize, text: &str) {
+    pub fn insert(&mut self, offset: usize, text: &str) {
         self.text.splice(offset..offset, text.bytes());
-    }
-
-    /// Flang omits the default initialization of an array if only its lower bounds vary. This turns
-    /// `type(t) v(n:4)` into `type(t) v(n:4+(n)-(n))`, and returns whether the line has changed.
-    fn repair_bounds(&mut self) -> bool {
-        let outline = self.outline();
-        if !outline.starts_with("type)") || outline.matches(['=', '!']).next() == Some("=") {
-            return false;
-        }
-        let (code, offsets) = self.code();
-        let (mut start, mut depth, mut edits) = (0, 0, Vec::new());
-        for (index, c) in code.char_indices().take_while(|(_, c)| !";!".contains(*c)) {
-            if depth == 1
-                && matches!(c, ',' | ')')
-                && let Some((lower, upper)) = code[start..index].rsplit_once(':')
-                && lower.contains(char::is_alphabetic)
-                && !lower.contains(['"', '\''])
-                && upper.parse::<i64>().is_ok()
-            {
-                edits.push((offsets[index], format!("+({lower})-({lower})")));
-            }
-            depth += i32::from(c == '(') - i32::from(c == ')');
-            if depth == 1 && matches!(c, '(' | ',') {
-                start = index + 1;
-            }
-        }
-        for (offset, text) in edits.iter().rev() {
-            self.insert(*offset, text);
-        }
-        !edits.is_empty()
     }
 
     fn terminate_chdir_arguments(&mut self) {
@@ -155,7 +123,7 @@ fn starts_with_any(outline: &str, keywords: &[&str]) -> bool {
     !outline.contains(['=', ':']) && keywords.iter().any(|keyword| outline.starts_with(keyword))
 }
 
-fn is_procedure_header(outline: &str) -> bool {
+pub fn is_procedure_header(outline: &str) -> bool {
     let mut rest = outline;
     while let Some(tail) = PREFIXES.split(' ').find_map(|prefix| rest.strip_prefix(prefix)) {
         rest = tail.trim_start_matches(|c: char| c.is_ascii_digit() || "*)".contains(c));
@@ -166,7 +134,7 @@ fn is_procedure_header(outline: &str) -> bool {
 }
 
 /// The output of `flang -E`. Its lines have no length limit.
-pub struct PreprocessedSource(Vec<SourceLine>);
+pub struct PreprocessedSource(pub Vec<SourceLine>);
 
 impl PreprocessedSource {
     pub fn parse(output: &[u8]) -> Self {
@@ -229,15 +197,6 @@ impl PreprocessedSource {
         if missing.calls_chdir {
             self.0.iter_mut().for_each(SourceLine::terminate_chdir_arguments);
         }
-    }
-
-    /// Returns whether any declaration has changed.
-    pub fn repair_bounds(&mut self) -> bool {
-        let mut has_changed = false;
-        for line in &mut self.0 {
-            has_changed |= line.repair_bounds();
-        }
-        has_changed
     }
 
     pub fn text(&self) -> Vec<u8> {

@@ -6,6 +6,8 @@
 //! | `options` | Suffixes, and the options of gfortran and flang |
 //! | `compile` | Compiling one source |
 //! | `extensions` | Editing a source for the GNU intrinsics that flang lacks |
+//! | `repairs` | Editing a source for what flang gets wrong |
+//! | `overflow` | Arrays whose size overflows in flang |
 //! | `fir` | Working around what flang cannot generate for the stand-in |
 //! | `ir` | The translation |
 //! | `openmp` | Repairing flang's OpenMP |
@@ -23,6 +25,8 @@ pub mod libraries;
 pub mod link;
 mod openmp;
 pub mod options;
+mod overflow;
+mod repairs;
 pub mod units;
 
 pub use ir::Untranslatable;

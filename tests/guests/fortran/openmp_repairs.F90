@@ -90,6 +90,64 @@ contains
     print row, 'teams', a(1:, 1:3), total
   end subroutine
 
+  subroutine final_values(n)
+    integer, parameter :: two = 2
+    integer :: n, i, j, last, a(n, n)
+    !$omp parallel do collapse(2) lastprivate(i, j, last) schedule(dynamic, 2)
+    do i = n, 1, -3
+      do j = 2, n, 2
+        last = 10*i + j
+      end do
+    end do
+    print row, 'collapsed lastprivate', i, j, last
+    !$omp teams distribute simd num_teams(2)
+    do i = 2, n, 3
+      a(i, 1) = i
+    end do
+    !$omp teams num_teams(2)
+    !$omp distribute simd
+    do j = n, 2, -2
+      a(j, 1) = j
+    end do
+    !$omp end teams
+    print row, 'distribute simd', i, j
+    !$omp target teams distribute parallel do simd collapse(two)
+    do i = 1, n - 1
+      do j = 1, 4
+        a(i, j) = i
+      end do
+    end do
+    print row, 'combined target', i, j
+    !$omp target map(i)
+    !$omp teams distribute simd
+    do i = 1, 3
+      a(i, 1) = i
+    end do
+    !$omp end target
+    print row, 'separate target', i
+    !$omp parallel loop collapse(two)
+    do i = 1, 5
+      do j = 1, 6
+        a(i, j) = j
+      end do
+    end do
+    print row, 'loop', i, j
+    !$omp taskloop simd collapse(two)
+    do i = 1, n
+      do j = 1, 2
+        a(i, j) = j
+      end do
+    end do
+    print row, 'taskloop simd', i, j
+    !$omp parallel do simd collapse(two)
+    do i = 1, 2
+      do j = 1, n
+        a(i, j) = j
+      end do
+    end do
+    print row, 'do simd', i, j
+  end subroutine
+
   subroutine fill_later(n, explicit, assumed, value)
     integer :: n, explicit(n), assumed(0:), value
     !$omp task shared(explicit, assumed)
@@ -97,6 +155,10 @@ contains
     assumed = value
     assumed(0) = -value
     !$omp end task
+    ! With gfortran 12, a task that outlives this call may read its stack frame.
+#ifndef __flang__
+    !$omp taskwait
+#endif
   end subroutine
 
   recursive subroutine count_nodes(depth, total)
@@ -215,6 +277,7 @@ program main
   grid = 1
   call long_simd_reduction(64, 0d0, grid, grid, grid)
   call loops(9)
+  call final_values(9)
   call tasks
   call atomics
   call allocators

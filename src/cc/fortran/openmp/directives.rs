@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use super::super::ir::Untranslatable;
+use super::mlir::items;
 use super::source::{Directive, Statement, is_in_name, statements, wrapped};
 
 /// These only permit or suggest optimizations.
@@ -21,7 +22,7 @@ pub fn rewrite_directives(source: &[u8]) -> Result<Option<Vec<u8>>, Untranslatab
         let Some(original) = &statement.directive else { continue };
         let mut directive = original.clone();
         simplify_clauses(&mut directive);
-        simplify_loop(&mut directive, &statements[at + 1..]);
+        let defines_variables = simplify_loop(&mut directive) && !directive.has("end");
         limit_collapse(&mut directive, &statements[at + 1..]);
         if directive.starts_with("atomic") {
             let count = if directive.has("capture") { 2 } else { 1 };
@@ -32,6 +33,18 @@ pub fn rewrite_directives(source: &[u8]) -> Result<Option<Vec<u8>>, Untranslatab
             replacements.extend(texts.into_iter().map(|(offset, text)| (at + offset, text)));
         } else if directive != *original {
             replacements.entry(at).or_insert_with(|| directive.to_string());
+        }
+        if defines_variables {
+            // No statement may stand between `target` and `teams`.
+            let outer = statements[..at].last().and_then(|it| it.directive.as_ref());
+            let target = outer.filter(|it| {
+                it.starts_with("target")
+                    && !it.has("data update teams parallel")
+                    && original.starts_with("teams")
+            });
+            let text = final_values(original, target, &statements[at + 1..])?;
+            let entry = replacements.entry(at - usize::from(target.is_some()));
+            entry.or_insert_with(|| target.unwrap_or(&directive).to_string()).insert_str(0, &text);
         }
     }
     let text = || with_replacements(&statements, &replacements);
@@ -101,28 +114,56 @@ fn simplify_clauses(directive: &mut Directive) {
 }
 
 /// Flang lacks `parallel loop` and `taskloop simd`, and loses clauses of `distribute` with `simd`.
-fn simplify_loop(directive: &mut Directive, following: &[Statement]) {
+/// Returns whether the directive has changed.
+fn simplify_loop(directive: &mut Directive) -> bool {
     if directive.has("parallel") && directive.has("loop") {
         directive.replace("loop", "do");
         directive.remove("bind");
     } else if directive.has("taskloop distribute") && directive.has("simd") {
         directive.remove("simd simdlen safelen");
     } else {
-        return;
+        return false;
     }
-    if directive.has("end distribute") {
-        return;
-    }
-    // The original constructs define the loop variables after the loop.
-    let depth = directive.argument("collapse").and_then(|it| it.parse().ok()).unwrap_or(1);
-    let code = following.iter().flat_map(|it| it.code.split(';'));
-    for (variable, _) in code.take(depth).map_while(loop_control) {
-        let mut names =
-            directive.0.iter().flat_map(|it| &it.1).flat_map(|it| it.split(|c| !is_in_name(c)));
-        if !names.any(|name| name.eq_ignore_ascii_case(&variable)) {
-            directive.add("lastprivate", &variable);
+    true
+}
+
+/// Unlike their replacements, `simd` and `loop` define the loop variables after the loop. The loop
+/// itself uses private copies, so these assignments of the final values can precede it.
+fn final_values(
+    directive: &Directive,
+    target: Option<&Directive>,
+    following: &[Statement],
+) -> Result<String, Untranslatable> {
+    let depth = directive.argument("collapse").unwrap_or("1");
+    let loops = code(following).take(depth.parse().unwrap_or(usize::MAX)).map_while(loop_control);
+    let (mut last, mut beyond, mut all_bounds) = (String::new(), String::new(), String::new());
+    for (level, (name, bounds)) in loops.enumerate() {
+        let is_in =
+            |text: &str| text.split(|c| !is_in_name(c)).any(|it| it.eq_ignore_ascii_case(&name));
+        let is_listed = |it: &Directive| it.0.iter().flat_map(|it| &it.1).any(|it| is_in(it));
+        all_bounds += &format!("{bounds},");
+        // A variable with an explicit clause follows that. `target` copies a scalar by default.
+        if is_listed(directive) || target.is_some_and(|it| !is_listed(it) && !it.has("defaultmap"))
+        {
+            continue;
         }
+        let (lower, upper, step) = match items(&bounds)[..] {
+            [lower, upper] if !is_in(&all_bounds) => (lower, upper, "1"),
+            [lower, upper, step] if !is_in(&all_bounds) => (lower, upper, step),
+            _ => return Err(Untranslatable::new(&name, "an OpenMP loop with these bounds")),
+        };
+        let assign = |value: String| wrapped("", &format!("if({level}<({depth})){name}={value}"));
+        // The bounds of an inner loop may depend on the last iteration of this one.
+        last += &assign(format!("{lower}+({upper}-({lower}))/({step})*({step})"));
+        beyond += &assign(format!("{name}+({step})"));
     }
+    Ok(last + &beyond)
+}
+
+/// The single statements, without directives.
+fn code(statements: &[Statement]) -> impl Iterator<Item = &str> {
+    let lines = statements.iter().filter(|it| !it.code.starts_with('!'));
+    lines.flat_map(|it| it.code.split(';')).filter(|it| !it.trim().is_empty())
 }
 
 /// Flang evaluates all bounds before a collapsed nest, so a loop whose bounds depend on an outer
@@ -131,9 +172,7 @@ fn limit_collapse(directive: &mut Directive, following: &[Statement]) {
     let Some(argument) = directive.argument("collapse") else { return };
     let asked = argument.parse::<usize>().ok();
     let mut variables: Vec<String> = Vec::new();
-    let code = following.iter().filter(|it| !it.code.starts_with('!')).map(|it| &it.code);
-    let code = code.flat_map(|it| it.split(';')).filter(|it| !it.trim().is_empty());
-    for statement in code.take(asked.unwrap_or(usize::MAX)) {
+    for statement in code(following).take(asked.unwrap_or(usize::MAX)) {
         let is_outer = |name: &str| variables.iter().any(|variable| variable == name);
         match loop_control(statement) {
             Some((variable, bounds)) if !bounds.split(|c| !is_in_name(c)).any(is_outer) => {
@@ -153,7 +192,9 @@ fn limit_collapse(directive: &mut Directive, following: &[Statement]) {
 /// The variable and the bounds of a `do` statement, which may have labels and a name.
 fn loop_control(statement: &str) -> Option<(String, String)> {
     let statement = statement.replace(' ', "").to_ascii_lowercase();
-    let (start, bounds) = statement.split_once('=').filter(|it| it.1.contains(','))?;
+    let is_list = |text: &str| items(&text.replace(['<', '>'], "")).len() > 1;
+    let (start, bounds) =
+        statement.split_once('=').filter(|it| !it.0.contains('(') && is_list(it.1))?;
     let is_label = |c: char| c.is_ascii_digit() || c == ',';
     let start = start.rsplit(':').next()?.trim_start_matches(is_label);
     Some((start.strip_prefix("do")?.trim_start_matches(is_label).into(), bounds.into()))

@@ -1,0 +1,1 @@
+type(cell) included(n:upper)
