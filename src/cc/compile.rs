@@ -1,5 +1,5 @@
 //! Compiles one source file. This takes a single run of clang, unless the file may need the
-//! corrections of [`longs`].
+//! corrections of [`longs`], or its object shows that it needs other options.
 
 use std::ffi::OsString;
 use std::io::IsTerminal;
@@ -12,7 +12,7 @@ use super::diagnostics::{self, Diagnostic};
 use super::error::{CcError, CcResult};
 use super::flags::BuildContext;
 use super::longs::{self, LongHints};
-use super::math;
+use super::math::{ERRNO_OPTION, MathErrno};
 use super::objects::symbols::PTHREAD_SECTION;
 use super::process::{Invocation, ToolOutput, read_file, write_file};
 use super::{common_symbols, objects, process, wide_arithmetic};
@@ -36,6 +36,7 @@ pub struct CompileStep<'a> {
     source: &'a SourceFile,
     /// Clang with all options except those for outputs.
     compiler: Invocation,
+    errno: MathErrno,
     output_options: Vec<OsString>,
     /// The object file, if the step produces one.
     pub object: Option<PathBuf>,
@@ -76,8 +77,9 @@ impl<'a> CompileStep<'a> {
         };
         // In C, exceptions only implement `setjmp`, and cost nothing without it.
         let compiler = context.compiler(exceptions || source.language != SourceLanguage::Cxx);
-        let compiler = compiler.args(math::errno_option(context, &source.path));
-        Self { context, source, compiler, output_options, object, directory }
+        let errno = MathErrno::new(context, &source.path);
+        let compiler = compiler.args_if(errno.is_enabled, &[ERRNO_OPTION]);
+        Self { context, source, compiler, errno, output_options, object, directory }
     }
 
     /// The command that compiles the source if it needs no correction.
@@ -108,7 +110,7 @@ impl<'a> CompileStep<'a> {
         let request = &self.context.request;
         std::fs::create_dir(&self.directory).map_err(CcError::file(&self.directory))?;
         let has_colours = request.options.iter().any(|it| it.to_string_lossy().contains("color"));
-        let clang = self
+        let mut clang = self
             .invocation()
             .args_if(!has_colours && std::io::stderr().is_terminal(), &["-fcolor-diagnostics"]);
         let is_analysed = self.source.language != SourceLanguage::Other
@@ -118,6 +120,14 @@ impl<'a> CompileStep<'a> {
             if is_analysed { self.run_analysed(clang) } else { clang.capture_stderr() }
         };
         let mut output = compile(clang.clone())?;
+        let mut errno = self.errno;
+        if output.code == 0
+            && let Some(object) = &self.object
+            && errno.must_recompile(object)?
+        {
+            (errno.is_enabled, clang) = (true, clang.arg(ERRNO_OPTION));
+            output = compile(clang.clone())?;
+        }
         if output.code == 0
             && let Some(object) = self.wide_object()
             && wide_arithmetic::must_recompile(object)?
@@ -125,7 +135,7 @@ impl<'a> CompileStep<'a> {
             output = compile(clang.arg(wide_arithmetic::DISABLE))?;
         }
         if output.code == 0 {
-            self.finish_object()?;
+            self.finish_object(errno)?;
         }
         Ok(output)
     }
@@ -221,11 +231,14 @@ impl<'a> CompileStep<'a> {
     }
 
     /// Applies the options that clang does not implement for WebAssembly objects.
-    fn finish_object(&self) -> CcResult<()> {
+    fn finish_object(&self, errno: MathErrno) -> CcResult<()> {
         let request = &self.context.request;
         let has_commons = request.common_symbols && self.source.language == SourceLanguage::C;
+        // With this, `-pthread` takes effect even if the link step does not get it.
         let records_threads = request.asks_for_threads && !request.links();
-        let path = self.object.as_deref().filter(|_| has_commons || records_threads);
+        let marks: Vec<_> =
+            errno.sections().chain(records_threads.then_some(PTHREAD_SECTION)).collect();
+        let path = self.object.as_deref().filter(|_| has_commons || !marks.is_empty());
         let Some(path) = path.filter(|path| path.is_file()) else { return Ok(()) };
         let mut object = read_file(path)?;
         if !wasmparser::Parser::is_core_wasm(&object) {
@@ -236,10 +249,8 @@ impl<'a> CompileStep<'a> {
             let clang = self.with_source(self.compiler.clone());
             common_symbols::record_tentative_definitions(clang, &mut object)?;
         }
-        // With this, `-pthread` takes effect even if the link step does not get it.
-        if records_threads {
-            CustomSection { name: PTHREAD_SECTION.into(), data: [][..].into() }
-                .append_to(&mut object);
+        for name in marks {
+            CustomSection { name: name.into(), data: [][..].into() }.append_to(&mut object);
         }
         write_file(path, object)
     }

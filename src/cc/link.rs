@@ -105,6 +105,12 @@ impl<'a> LinkStep<'a> {
                 .decide()?;
         decision.warning.inspect(|warning| context.warn(warning));
         math::warn_about_symbols(context, &objects, has_fortran);
+        for (variable, object) in &objects.uninitialized {
+            context.warn(format_args!(
+                "{variable} is weak in {object}, so it is zero although a library initializes it; \
+                 if an earlier version of faasm compiled that file with -fcommon, recompile it"
+            ));
+        }
         let threaded = decision.threaded;
         let mode = LinkMode {
             threaded,

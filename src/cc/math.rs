@@ -4,8 +4,11 @@
 use std::ffi::OsString;
 use std::path::Path;
 
+use super::error::CcResult;
 use super::flags::BuildContext;
 use super::objects::SymbolResolution;
+use super::objects::symbols::{EDOM_SECTION, SILENT_SQRT_SECTION, is_object};
+use super::process::read_file;
 
 /// The `long double` functions that an unmodified wasi-libc computes in double precision or
 /// wrongly, and those that depend on them.
@@ -39,18 +42,58 @@ const WAIVES_ERRNO: [&str; 4] = ["-fno-math-errno", "-ffast-math", "-Ofast", "-f
 const ERRNO_WARNING: &str = "most mathematical functions do not set errno with this toolchain; \
     run `faasm setup` to install one that does";
 
-/// Returns the option with which a source sees `errno`, and warns if the libc does not set it.
-pub fn errno_option(context: &BuildContext, source: &Path) -> Option<&'static str> {
-    // A pipe cannot be read twice, and clang reports a file that is unreadable.
-    let text = source.is_file().then(|| std::fs::read(source).ok()).flatten();
-    let options = &context.request.options;
-    if !context.toolchain.has_accurate_math {
-        if text.is_some_and(|text| checks_errors(&text)) {
-            context.warn(format_args!("{}: {ERRNO_WARNING}", source.display()));
+pub const ERRNO_OPTION: &str = "-fmath-errno";
+
+/// Whether the mathematical functions in one source set `errno`.
+#[derive(Clone, Copy, Default)]
+pub struct MathErrno {
+    /// Whether the source is compiled with [`ERRNO_OPTION`].
+    pub is_enabled: bool,
+    /// Whether the driver decides that, because no option does.
+    is_automatic: bool,
+    has_sqrt: bool,
+    tests_edom: bool,
+}
+
+impl MathErrno {
+    /// Decides from the text, and warns if the libc does not set `errno`.
+    pub fn new(context: &BuildContext, source: &Path) -> Self {
+        // A pipe cannot be read twice, and clang reports a file that is unreadable.
+        let text = source.is_file().then(|| std::fs::read(source).ok()).flatten();
+        let options = &context.request.options;
+        if !context.toolchain.has_accurate_math {
+            if text.as_deref().is_some_and(checks_errors) {
+                context.warn(format_args!("{}: {ERRNO_WARNING}", source.display()));
+            }
+            return Self::default();
         }
-        return None;
+        let has = |names| text.as_deref().is_some_and(|text| mentions(text, names));
+        Self {
+            is_enabled: needs_errno(text.as_deref(), options),
+            is_automatic: needs_errno(None, options)
+                && !context.request.has_option(&[ERRNO_OPTION]),
+            has_sqrt: has(&["sqrt", "sqrtf"]),
+            tests_edom: has(&["EDOM"]),
+        }
     }
-    needs_errno(text.as_deref(), options).then_some("-fmath-errno")
+
+    /// Whether the source must be compiled again, because it uses `errno` through a header.
+    pub fn must_recompile(self, path: &Path) -> CcResult<bool> {
+        if self.is_enabled || !self.is_automatic || !path.is_file() {
+            return Ok(false);
+        }
+        let object = read_file(path)?;
+        Ok(memchr::memmem::find(&object, b"__errno_location").is_some() && is_object(&object))
+    }
+
+    /// The custom sections from which a link learns that one file checks `errno` for another.
+    pub fn sections(self) -> impl Iterator<Item = &'static str> {
+        let is_silent = self.has_sqrt && self.is_automatic && !self.is_enabled;
+        is_silent
+            .then_some(SILENT_SQRT_SECTION)
+            .into_iter()
+            .chain(self.tests_edom.then_some(EDOM_SECTION))
+    }
 }
 
 /// Warns about the functions that the objects of a link need.
@@ -64,6 +107,14 @@ pub fn warn_about_symbols(
         if objects.needs_any(&[symbol]) && !has_fortran {
             context.warn(warning);
         }
+    }
+    if let Some(tester) = objects.find(|it| it.tests_edom)
+        && let Some(silent) = objects.find(|it| it.has_silent_sqrt)
+    {
+        context.warn(format_args!(
+            "{tester} uses EDOM, but sqrt does not set errno in {silent}; compile that with \
+             {ERRNO_OPTION}, or with -fno-math-errno if this is intended"
+        ));
     }
     if !context.toolchain.has_accurate_math {
         accuracy_warning(objects).inspect(|warning| context.warn(warning));

@@ -103,6 +103,34 @@ fn thread_local_variables_and_errno_work_without_threads() {
 }
 
 #[test]
+fn sqrt_sets_errno_for_a_header_and_causes_a_warning_for_another_file() {
+    if !has_full_toolchain() {
+        return;
+    }
+    let check = "#include <errno.h>\nint failed(void) { return errno == EDOM; }\n";
+    let main = "#include <math.h>\n#include <stdio.h>\nint failed(void); volatile double x = -1;\n\
+                int main(void) { x = sqrt(x); printf(\"%d\\n\", failed()); }\n";
+    let build = Build::with(&[("check.c", check), ("main.c", main)]);
+    build.agrees_with_gcc("cc -include check.c main.c -lm");
+    assert!(build.shell("cc check.c main.c").contains("sqrt does not set errno in main.c"));
+    assert_eq!(build.shell("cc -fmath-errno check.c main.c"), "");
+}
+
+#[test]
+fn a_common_symbol_from_an_earlier_sdk_is_initialized_or_named() {
+    if !has_full_toolchain() {
+        return;
+    }
+    // Earlier SDKs made common symbols weak without listing them, and flang 19 named no compiler.
+    let main = "__attribute__((weak)) int block_; int main(void) { return block_ != 3; }";
+    let build = Build::with(&[("main.c", main), ("data.c", "int block_ = 3;")]);
+    let messages = build.shell("cc -c data.c; ar rcsT data.a data.o; cc main.c data.a");
+    assert!(messages.contains("block_ is weak in main.c"), "{messages}");
+    assert_eq!(build.shell("cc -fno-ident main.c data.a"), "");
+    assert_eq!(build.run().0, "Ok(0)");
+}
+
+#[test]
 fn formats_for_a_64_bit_long_print_what_they_do_on_linux() {
     let header = "static void show(int64_t it) { printf(\"%12ld %lx\\n\", it, (uint64_t)it); }\n";
     let main = "#include <stdint.h>\n#include <stdio.h>\n#include \"show.h\"\n\

@@ -24,6 +24,8 @@ pub struct SymbolResolution<'a> {
     pub included_indices: HashSet<usize>,
     /// The indices of those that are included only because they initialize a common symbol.
     pub initializers: HashSet<usize>,
+    /// Each possible common symbol whose initializer is not included, and the object that has it.
+    pub uninitialized: Vec<(&'a str, &'a str)>,
     /// The first candidate that defines each symbol.
     providers: HashMap<&'a str, usize>,
     defined: HashMap<&'a str, SymbolBinding>,
@@ -65,6 +67,13 @@ impl<'a> SymbolResolution<'a> {
                 {
                     resolution.initializers.insert(index);
                     resolution.include_with_dependencies(candidates, index);
+                }
+            }
+        }
+        for object in &resolution.included {
+            for name in object.symbols.common_candidates().filter(|it| variables.contains_key(it)) {
+                if resolution.defined[name] != SymbolBinding::Strong {
+                    resolution.uninitialized.push((name, object.name));
                 }
             }
         }

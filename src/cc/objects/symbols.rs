@@ -9,6 +9,10 @@ use super::tables::ObjectTables;
 pub const COMMON_SECTION: &str = "faasm.common";
 /// A custom section that the driver appends to objects that were compiled with `-pthread`.
 pub const PTHREAD_SECTION: &str = "faasm.pthread";
+/// Marks an object whose source tests for `EDOM`.
+pub const EDOM_SECTION: &str = "faasm.edom";
+/// Marks an object in which `sqrt` does not set `errno`, although the user has not waived that.
+pub const SILENT_SQRT_SECTION: &str = "faasm.silent-sqrt";
 /// The prefix of the lock of an `omp critical` section. On other targets it is a common symbol.
 /// Here each file defines its own, so they are made weak, and the linker keeps one of each name.
 pub const CRITICAL_LOCK_PREFIX: &str = ".gomp_critical_user_";
@@ -31,6 +35,8 @@ pub struct ObjectSymbols {
     /// Whether the compiler replaced a call through a cast with a stub that traps.
     pub has_invalid_calls: bool,
     pub was_compiled_with_pthread: bool,
+    pub tests_edom: bool,
+    pub has_silent_sqrt: bool,
     /// Whether the compiler replaced thread-local variables, atomics or the guards of static
     /// variables with plain ones.
     pub is_single_threaded: bool,
@@ -94,6 +100,8 @@ impl ObjectSymbols {
         for section in &tables.custom_sections {
             match (section.as_known(), section.name()) {
                 (_, PTHREAD_SECTION) => object.was_compiled_with_pthread = true,
+                (_, EDOM_SECTION) => object.tests_edom = true,
+                (_, SILENT_SQRT_SECTION) => object.has_silent_sqrt = true,
                 (_, COMMON_SECTION) => {
                     let names = String::from_utf8_lossy(section.data());
                     object.common_symbols.extend(names.lines().map(str::to_owned));
@@ -114,8 +122,20 @@ impl ObjectSymbols {
                 _ => {}
             }
         }
+        // Flang 19 recorded neither its name nor its common blocks.
+        let old =
+            object.common_candidates().filter(|it| !object.names_compiler && it.ends_with('_'));
+        let old: Vec<_> = old.map(str::to_owned).collect();
+        object.common_symbols.extend(old);
         object.is_single_threaded &= !has_atomics;
         Ok(object)
+    }
+
+    /// The variables that are common symbols if an earlier SDK, which listed none, compiled them.
+    pub fn common_candidates(&self) -> impl Iterator<Item = &str> {
+        let weak =
+            self.definitions.iter().filter(|it| matches!(it.binding, SymbolBinding::Common { .. }));
+        weak.filter(|_| self.common_symbols.is_empty()).map(|it| &*it.name)
     }
 
     /// The linker rebuilds a missing symbol table, and reports a damaged file.
