@@ -32,10 +32,8 @@ const EMIT_HLFIR: [&str; 4] = ["-mmlir", "-mlir-print-debuginfo", "-emit-hlfir",
 /// not on the stack. The number counts elements.
 const HEAP_ARRAYS: [&str; 4] =
     ["-mmlir", "-fdynamic-heap-array", "-mmlir", "-fstack-array-size=65536"];
-/// For reading the output of `-E`.
-const PREPROCESSED: [&str; 2] = ["-nocpp", "-ffixed-line-length=72"];
-/// For reading a [`PreprocessedSource`].
-const JOINED_LINES: [&str; 2] = ["-nocpp", "-ffixed-line-length=none"];
+/// For reading a [`PreprocessedSource`]. The preprocessor has doubled the backslashes in strings.
+const PREPROCESSED: [&str; 3] = ["-nocpp", "-ffixed-line-length=none", "-fbackslash"];
 /// Makes `idate` and `itime` in `sdk/fortran/support/extensions.c` store integers of 8 bytes.
 const WIDE_INTEGERS: &str = "@faasm_fortran_wide_integers = weak constant i8 1\n";
 const MACROS: [&str; 5] =
@@ -120,7 +118,7 @@ impl<'a> FortranStep<'a> {
     /// Flang with the source, and all options except those for outputs.
     fn front_end(&self) -> Invocation {
         match &self.edited {
-            Some(path) => self.front_end_for(path).args(JOINED_LINES),
+            Some(path) => self.front_end_for(path).args(PREPROCESSED),
             None => self.front_end_for(&self.source.path),
         }
     }
@@ -147,7 +145,7 @@ impl<'a> FortranStep<'a> {
         let source = self.preprocess()?.stdout;
         if let Some(text) = openmp::rewrite_directives(&source).map_err(|it| self.rejection(it))? {
             let path = self.directory.join("rewritten");
-            write_file(&path, text)?;
+            write_file(&path, PreprocessedSource::parse(&text).text())?;
             flang = self.front_end_for(&path).args(PREPROCESSED);
         }
         let flang = flang.args_if(self.has_default_openmp(), &openmp::ACCEPTED_VERSION);

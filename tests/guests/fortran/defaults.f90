@@ -12,6 +12,7 @@ program defaults
   call itime(now)
   print '(*(l2))', today >= 1 .and. today <= [31, 12, 9999], now >= 0 .and. now <= 60
   print '(f9.6, i12)', rand(0_4), irand(0_4)
+  print '(a)', 'an edited source keeps its \n and \'
 contains
   subroutine reset(n, argument)
     integer, intent(in) :: n

@@ -282,4 +282,5 @@ program main
   call atomics
   call allocators
   call fixed_form
+  print row, 'a rewritten source keeps its \n'
 end program

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use super::super::ir::Untranslatable;
 use super::mlir::items;
-use super::source::{Directive, Statement, is_in_name, statements, wrapped};
+use super::source::{Directive, Statement, is_in_name, statements};
 
 /// These only permit or suggest optimizations.
 const HINT_DIRECTIVES: [&str; 7] =
@@ -12,7 +12,8 @@ const HINT_DIRECTIVES: [&str; 7] =
 const HINT_CLAUSES: &str = "aligned nontemporal order affinity hint";
 const INDENT: &str = "      ";
 
-/// Returns the new text of a preprocessed source, unless it needs no change.
+/// Returns the new text of a preprocessed source, unless it needs no change. Its lines have no
+/// length limit.
 pub fn rewrite_directives(source: &[u8]) -> Result<Option<Vec<u8>>, Untranslatable> {
     // Strings may have any encoding, so each byte stands for itself.
     let statements = statements(&source.iter().copied().map(char::from).collect::<String>());
@@ -152,7 +153,7 @@ fn final_values(
             [lower, upper, step] if !is_in(&all_bounds) => (lower, upper, step),
             _ => return Err(Untranslatable::new(&name, "an OpenMP loop with these bounds")),
         };
-        let assign = |value: String| wrapped("", &format!("if({level}<({depth})){name}={value}"));
+        let assign = |value: String| format!("{INDENT}if({level}<({depth})){name}={value}\n");
         // The bounds of an inner loop may depend on the last iteration of this one.
         last += &assign(format!("{lower}+({upper}-({lower}))/({step})*({step})"));
         beyond += &assign(format!("{name}+({step})"));
@@ -210,7 +211,7 @@ fn group_terms(statement: &str) -> Option<String> {
         depth += i32::from(c == '(') - i32::from(c == ')');
         depth == 0 && "+-".contains(c)
     });
-    has_several.then(|| wrapped("", &format!("{variable}={variable}+({terms})")))
+    has_several.then(|| format!("{INDENT}{variable}={variable}+({terms})\n"))
 }
 
 /// The new texts of statements by their index. The first statement is the directive's.

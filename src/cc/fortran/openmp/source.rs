@@ -4,8 +4,6 @@
 use std::fmt;
 
 const SENTINEL: &str = "!$omp";
-/// The width of a line in fixed form, after the sentinel and the column for continuation marks.
-const LINE_WIDTH: usize = 66;
 /// The words of directives' names that may be written without spaces.
 const KEYWORDS: &str = "end parallel do simd sections single ordered taskloop target teams distribute declare reduction";
 
@@ -124,13 +122,6 @@ impl fmt::Display for Directive {
             None => word.clone(),
         };
         let text = self.0.iter().map(item).collect::<Vec<_>>().join(" ");
-        if text.is_empty() { Ok(()) } else { f.write_str(&wrapped(SENTINEL, &text)) }
+        if text.is_empty() { Ok(()) } else { writeln!(f, "{SENTINEL} {text}") }
     }
-}
-
-/// The lines of a statement, with `margin` in the first five columns.
-pub fn wrapped(margin: &str, text: &str) -> String {
-    let characters: Vec<_> = text.chars().collect();
-    let lines: Vec<_> = characters.chunks(LINE_WIDTH).map(String::from_iter).collect();
-    format!("{margin:5} {}\n", lines.join(&format!("&\n{margin:5}&")))
 }
