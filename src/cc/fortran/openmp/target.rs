@@ -5,6 +5,10 @@ use super::pass::RewriteContext;
 
 /// Passes the bounds of a loop into `target` as variables, since `host_eval` allows no arithmetic.
 pub fn map_host_values(target: &mut Operation, context: &mut RewriteContext) -> Option<String> {
+    // If the region has no other construct, flang looks for the bounds in `host_eval` and crashes.
+    if target.any(&|it| it.is_construct("omp.distribute")) {
+        target.prepend("omp.flush");
+    }
     let mut before = String::new();
     let Some(argument) = target.take_clause("host_eval") else { return Some(before) };
     let (list, types) = argument.split_once(" : ")?;
