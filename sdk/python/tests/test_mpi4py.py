@@ -56,15 +56,19 @@ class Jobs(unittest.TestCase):
         self.assertEqual(done.returncode, 1)
         self.assertIn("KeyError: 'lost'", done.stdout)
 
-    def test_pairs_with_a_64_bit_integer_are_rejected(self) -> None:
+    def test_long_int_describes_packed_records_and_int32_arrays(self) -> None:
         script = cluster.write("pairs.py", """
             import numpy as np
             from mpi4py import MPI
-            pair = np.zeros(1, np.dtype("l,i", align=True))
-            MPI.COMM_WORLD.Allreduce(MPI.IN_PLACE, [pair, MPI.LONG_INT], MPI.MAXLOC)
+            rank = MPI.COMM_WORLD.rank
+            for dtype in ("l,i", "i"):
+                pairs = np.array([(5 + rank, rank), (-rank, rank)], dtype)
+                MPI.COMM_WORLD.Allreduce(MPI.IN_PLACE, [pairs, MPI.LONG_INT], MPI.MAXLOC)
+                if rank == 0:
+                    print(pairs.tolist())
         """)
-        done = cluster.run("mpirun", "-n", "1", "--hosts", "n1", script, check=False)
-        self.assertIn("MPI.LONG_INT cannot hold 64-bit integers", done.stdout)
+        done = cluster.run("mpirun", "-n", "2", "--hosts", "n1", script)
+        self.assertEqual(done.stdout, "[(6, 1), (0, 0)]\n[[6, 1], [0, 0]]\n")
 
     def test_ranks_have_arguments_input_files_and_their_own_random_numbers(self) -> None:
         cluster.write("ranks.py", """

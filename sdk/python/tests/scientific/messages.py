@@ -78,6 +78,13 @@ def wide_integers() -> Results:
     narrow = np.zeros(6, np.int32)
     world.Allreduce([counts.astype("i"), MPI.INT], narrow)
     yield "MPI.INT", narrow
+    wide = counts << 40
+    world.Bcast([wide, 1, MPI.AINT.Create_vector(2, 1, 3).Commit()], root=3)
+    yield "derived from MPI.AINT", (wide, MPI.AINT.size, dtlib.to_numpy_dtype(MPI.AINT))
+    for operation in (MPI.MINLOC, MPI.MAXLOC):
+        pairs = np.array([(2**60 + rank % 3, rank), (-rank << 40, rank)], np.dtype("l,i", align=True))
+        world.Allreduce(MPI.IN_PLACE, [pairs, MPI.LONG_INT], operation)
+        yield "MPI.LONG_INT", (pairs.tolist(), MPI.LONG_INT.size, MPI.LONG_INT.extent)
 
 
 def datatypes() -> Results:
