@@ -98,8 +98,8 @@ class Drivers(unittest.TestCase):
         done = cluster.python("""
             import os, pickle, faasm
             def call(num_returns, function, *args):
-                context, parcel = ("", "", "", "", False, ("data",)), (pickle.dumps(function), [], [])
-                request = pickle.dumps((1, context, num_returns, None, parcel, args, {}))
+                context, pickled = ("", "", "", "", False, ("data",)), (pickle.dumps(function), [], [])
+                request = pickle.dumps((1, context, num_returns, None, pickled, args, {}))
                 item, _extras = pickle.loads(faasm.invoke("old", request).output)
                 return item
             print(pickle.loads(call(2, divmod, 7, 2)[0]), call(1, os.readlink, "/tmp/data"))

@@ -90,9 +90,14 @@ class NonzeroResultError(CallFailedError):
 
 
 class LimitExceededError(FaasmError):
-    """The call exceeded a limit of its function, such as memory or run time."""
+    """The call exceeded a limit of its function, such as memory or run time.
+
+    Attributes:
+        limit: On a driver, `"run-time"` if that was the limit. Otherwise None.
+    """
 
     code, errno = "FAASM_ELIMIT", -10
+    limit: str | None = None
 
 
 class QuotaExceededError(FaasmError):

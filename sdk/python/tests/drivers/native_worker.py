@@ -42,10 +42,12 @@ class Backend:
     def wait(self, is_done, timeout=None):
         return is_done()
 
-    def prepare(self, variant, needs):
-        return "", "", ""
+    def prepare(self, variant, dependencies):
+        from faasm._tasks.protocol import Deployment
 
-    def start(self, place, data, options, events):
+        return Deployment("")
+
+    def start(self, deployment, data, options, events):
         pickle.dump(data, self.worker.stdin)
         self.worker.stdin.flush()
         events.on_done(types.SimpleNamespace(output=pickle.load(self.worker.stdout), result=0))

@@ -6,7 +6,7 @@ import json
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-from ..errors import FaasmError, NodeLostError, UnavailableError, from_code
+from ..errors import FaasmError, LimitExceededError, NodeLostError, UnavailableError, from_code
 
 # Nodes never ask for a longer wait.
 MAX_RETRY_AFTER = 30.0
@@ -29,8 +29,11 @@ class Response(NamedTuple):
     def error(self) -> FaasmError:
         """Converts an error response to an exception."""
         try:
-            error = json.loads(self.body)["error"]
-            return from_code(error["code"], error["detail"], error.get("call"))
+            fields = json.loads(self.body)["error"]
+            error = from_code(fields["code"], fields["detail"], fields.get("call"))
+            if isinstance(error, LimitExceededError):
+                error.limit = fields.get("limit")
+            return error
         except (ValueError, KeyError, TypeError):
             # A proxy wrote this, and may have forwarded the request.
             kind = NodeLostError if self.status >= 500 else FaasmError

@@ -1,12 +1,22 @@
 """Tasks: Python functions that a driver, or another task, runs in the cluster.
 
-- `remote_function`, `mapping`, `executor`, `actors` and `refs` are the public API.
-- `runner`, `current`, `target` and `protocol` submit tasks; `worker` and `output` run them.
-- `encoder`, `parcels`, `reducers` and `store` serialize values.
-- `functions`, `classes`, `source` and `captures` send functions and classes by value.
-- `deployer`, `project`, `modules` and `distributions` deploy what tasks import, and `sessions` deletes it.
-- `loaded_code` finds the source that the driver loaded.
-- `overrides` and `module_syntax` send the module variables that the driver has changed.
+`remote_function`, `mapping`, `executor`, `actors` and `refs` are the public API. A task takes these steps:
+
+1. `runner.Runner.submit` builds a `protocol.Request`; `current` has the runner of this process.
+2. `encoder` serializes the function and the arguments into `values`, and collects their `dependencies`.
+3. A `target` provides a deployment with those. On a driver that is `deployer`, which uploads a `project`.
+4. `variables` adds the `overrides` for the module variables that the driver has changed.
+5. Once its arguments are ready, `runner.Task.start` calls the deployment with the request.
+6. In the cluster, `worker.main` adopts the driver's context, calls the function, and returns a `protocol.Reply`.
+7. `runner.Task.on_done` retries the task, or completes its `refs.ObjectRef`.
+
+The other modules serve one step each:
+
+- Step 2: `functions`, `classes`, `source`, `loaded_code` and `captures` send code by value; `reducers` pickles
+  standard objects, and `store` keeps large values in the state.
+- Step 3: `modules` and `distributions` find what tasks import, and `sessions` deletes unused deployments.
+- Step 4: `module_syntax` and `process_inputs` find what an import has computed from other values.
+- Step 6: `output` forwards what a task prints, and `protocol_v1` serves the client of release 0.3.
 """
 
 from .actors import kill

@@ -14,7 +14,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from ..errors import NotFoundError, NotSupportedError
-from . import classes, parcels
+from . import classes, values
 from .current import runner
 from .encoder import Encoder
 from .options import Options, Variant
@@ -30,10 +30,10 @@ def _save(key: str, instance: object) -> None:
     current = runner()
     encoder = Encoder(current.definitions)
     encoder.origin = classes.token_of(type(instance))  # Every call brings this class with its handle.
-    item = encoder.encode(instance)
-    for stored in parcels.stored_in(item):
+    serialized = encoder.encode(instance)
+    for stored in values.stored_in(serialized):
         stored.owner = None  # Later calls need it, so it stays until the driver exits.
-    current.backend.state_set(key, pickle.dumps(item, 5))
+    current.backend.state_set(key, pickle.dumps(serialized, 5))
 
 
 def _construct(key: str, cls: type, /, *args: Any, **kwargs: Any) -> None:
@@ -46,7 +46,7 @@ def _call(handle: ActorHandle, name: str, /, *args: Any, **kwargs: Any) -> Any:
     backend.lock(key, False, False, None)
     try:
         try:
-            instance = parcels.load(pickle.loads(backend.state_get(key, 0, None)))
+            instance = values.load(pickle.loads(backend.state_get(key, 0, None)))
         except NotFoundError:
             raise NotFoundError(f"the actor {handle._class.__name__} was killed, or its driver has exited") from None
         try:

@@ -7,15 +7,16 @@ import threading
 from typing import Any, TypeVar
 
 from .. import _session
-from .parcels import ValueRef
-from .protocol import Context
+from .protocol import Context, Deployment
 from .refs import ObjectRef
 from .runner import Runner
 from .target import NestedTarget
+from .values import ValueRef
 
 T = TypeVar("T")
 
-# In a task: its context.
+# In a task: what its nested tasks inherit.
+deployment: Deployment | None = None
 context: Context | None = None
 existing: Runner | None = None
 _lock = threading.Lock()
@@ -31,7 +32,7 @@ def runner() -> Runner:
     with _lock:
         if existing is None or existing.backend is not backend:
             if _session.INSIDE:
-                existing = Runner(backend, NestedTarget(backend, context))
+                existing = Runner(backend, NestedTarget(backend, deployment))
                 existing.parent = context
                 atexit.register(_finish, existing)
             else:
@@ -66,5 +67,5 @@ def put(value: T) -> ObjectRef[T]:
     Later changes to the value have no effect. It is deleted when nothing refers to the future.
     """
     encoder = runner().encoder()
-    item = encoder.encode_stored(value)
-    return ValueRef(item, encoder.needs, encoder.names)
+    serialized = encoder.encode_stored(value)
+    return ValueRef(serialized, encoder.dependencies, encoder.names)

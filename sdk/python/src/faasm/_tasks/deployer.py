@@ -22,20 +22,20 @@ from typing import TYPE_CHECKING, Any
 
 from ..errors import FaasmError, NotFoundError
 from . import progress
+from .dependencies import COMMON_MODULES, THREADS, Dependencies, declared_variants
 from .errors import DeploymentError
 from .modules import Modules, standard_modules_of_main
-from .needs import COMMON_MODULES, THREADS, Needs, declared_variants
 from .options import Options, Variant, parse_variant, variant_id
-from .overrides import ModuleVariables
 from .project import Project
+from .protocol import Deployment
 from .sessions import Session
+from .variables import ModuleVariables
 
 if TYPE_CHECKING:
     from .._backend import RunningCall
     from .._driver_files.server import FileServer
-    from .parcels import Definition
     from .store import Store
-    from .target import Place
+    from .values import Definition
 
 # A definition is moved into the snapshot after this many loads that took this long in total.
 _PRELOAD_AFTER_LOADS = 3
@@ -44,13 +44,15 @@ _MAX_PRELOADED = 4
 
 
 class _Environment:
-    """A project, the needs that it meets, and those of its functions that exist."""
+    """A project, the dependencies that it provides, and those of its functions that exist."""
 
-    def __init__(self, project: Project, needs: Needs, definitions: list[Definition], defaults: Variant) -> None:
+    def __init__(
+        self, project: Project, dependencies: Dependencies, definitions: list[Definition], defaults: Variant
+    ) -> None:
         self.project = project
-        self.needs = needs
+        self.dependencies = dependencies
         self.definitions = definitions
-        self.places: dict[Variant, Place] = {}
+        self.deployments: dict[Variant, Deployment] = {}
         self._specs = [(name, _spec(name)) for name in project.modules.project]
         records = project.modules.loaded()
         self.variables = ModuleVariables(records, defaults) if records else None
@@ -70,7 +72,7 @@ class Deployer:
     def __init__(self, backend: Any, file_server: FileServer | None) -> None:
         # Returns the tasks in flight, whose functions must not be collected.
         self.running: Callable[[], Iterable[Any]] = list
-        self.recent: Callable[[Needs], list[Definition]] = lambda needs: []
+        self.recent: Callable[[Dependencies], list[Definition]] = lambda dependencies: []
         self._backend = backend
         self._defaults = parse_variant({"runtime_env": getattr(backend, "runtime_env", None)})
         self._session = Session(backend)
@@ -91,26 +93,26 @@ class Deployer:
     def cores(self) -> int:
         return int(self._backend.capacity())
 
-    def prepare(self, variant: Variant, needs: Needs) -> Place:
+    def prepare(self, variant: Variant, dependencies: Dependencies) -> Deployment:
         current = self._current
-        if current is not None and needs <= current.needs and not current.is_reloaded():
-            place = current.places.get(variant)
-            if place is not None:
-                return place
+        if current is not None and dependencies <= current.dependencies and not current.is_reloaded():
+            deployment = current.deployments.get(variant)
+            if deployment is not None:
+                return deployment
         with self._lock:
             current = self._current
-            return self._extend(needs | {variant}, current.definitions if current else []).places[variant]
+            return self._extend(dependencies | {variant}, current.definitions if current else []).deployments[variant]
 
-    def start(self, place: Place, data: bytes, options: Options, events: Any) -> RunningCall:
-        call: RunningCall = self._backend.start(
-            f"{place[1]}-{place[2]}", data, options.call, events.on_done, events.on_log
-        )
+    def start(self, deployment: Deployment, data: bytes, options: Options, events: Any) -> RunningCall:
+        call: RunningCall = self._backend.start(deployment.function, data, options.call, events.on_done, events.on_log)
         return call
 
-    def forget(self, place: Place) -> bool:
+    def forget(self, deployment: Deployment) -> bool:
         current = self._current
         if current is not None:
-            current.places = {variant: other for variant, other in current.places.items() if other[1] != place[1]}
+            current.deployments = {
+                variant: other for variant, other in current.deployments.items() if other.project != deployment.project
+            }
         return True
 
     def observe(self, definition: Definition, seconds: float, variant: Variant, may_block: bool) -> None:
@@ -131,30 +133,36 @@ class Deployer:
         with self._lock, contextlib.suppress(FaasmError):
             current = self._current
             if current is not None and all(other.digest != definition.digest for other in current.definitions):
-                variants: Needs = {variant, *(task.options.variant for task in self.running())}
+                variants: Dependencies = {variant, *(task.options.variant for task in self.running())}
                 self._extend(variants, [*current.definitions, definition][-_MAX_PRELOADED:], is_quiet=True)
 
-    def _extend(self, needs: Needs, definitions: list[Definition], is_quiet: bool = False) -> _Environment:
-        """Makes an environment current that meets these needs too."""
+    def _extend(
+        self, dependencies: Dependencies, definitions: list[Definition], is_quiet: bool = False
+    ) -> _Environment:
+        """Makes an environment current that provides these dependencies too."""
         current = self._current
-        all_needs = needs | (current.needs if current else {*COMMON_MODULES, *standard_modules_of_main()})
-        names = {need for need in all_needs if isinstance(need, str)}
+        all_dependencies = dependencies | (
+            current.dependencies if current else {*COMMON_MODULES, *standard_modules_of_main()}
+        )
+        names = {entry for entry in all_dependencies if isinstance(entry, str)}
         modules = Modules.resolve(names - {THREADS} - COMMON_MODULES)
-        variants = {need for need in needs if isinstance(need, Variant)}
+        variants = {entry for entry in dependencies if isinstance(entry, Variant)}
         variants.update(*(declared_variants.get(name, ()) for name in modules.project))
         all_variants = variants | self._variants
         project = Project(modules, THREADS in names, definitions, self._defaults, all_variants)
-        project.extra_definitions = self.recent(all_needs)
+        project.extra_definitions = self.recent(all_dependencies)
         environment = _Environment(project, set(names), definitions, self._defaults)
-        in_use = {task.place[1] for task in self.running()} | ({current.project.name} if current else set())
+        in_use = {task.request.deployment.project for task in self.running()} | (
+            {current.project.name} if current else set()
+        )
         self._claim(project, in_use)
         if current is not None and current.project.name == project.name and not current.is_reloaded():
-            environment.places = dict(current.places)
+            environment.deployments = dict(current.deployments)
         is_changed = False
-        for variant in variants - environment.places.keys():
+        for variant in variants - environment.deployments.keys():
             is_changed |= self._deploy(project, variant, is_quiet)
-            environment.places[variant] = (self._session.store.prefix, project.name, variant_id(variant))
-        environment.needs.update(environment.places)
+            environment.deployments[variant] = Deployment(self._session.store.prefix, project.name, variant_id(variant))
+        environment.dependencies.update(environment.deployments)
         self._current, self._variants = environment, all_variants
         if is_changed or current is None:
             try:

@@ -1,4 +1,4 @@
-"""Turns values into the items that `parcels` describes."""
+"""Serializes values into the types of `values`."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ from .._future import Future
 from .._imports import is_replaced
 from . import classes, reducers
 from .captures import Captures
+from .dependencies import Dependencies
 from .errors import SerializationError
 from .functions import Call, FunctionReducer
-from .needs import Needs
-from .parcels import Definition, Failure, Item, ValueRef, definition_at, part_at, reference_at
 from .refs import ObjectRef, SerializedResult
 from .source import CodeTable
 from .store import LARGE, Store, Stored
+from .values import Definition, Failure, Pickled, Serialized, ValueRef, definition_at, part_at, reference_at
 
 # Large values beyond this total go through the state, to keep a call well below the limit on its input.
 _MAX_INLINE_BYTES = 64 << 20
@@ -76,7 +76,7 @@ class _Pickler(pickle.Pickler):
         super().__init__(self.buffer, 5)
         self.encoder = encoder
         self.definitions: list[Definition] = []
-        self.refs: list[Item] = []
+        self.refs: list[Serialized] = []
         self._ordinary_types: set[type] = set()
 
     def by_value(self, value: Any) -> Any:
@@ -90,21 +90,21 @@ class _Pickler(pickle.Pickler):
         kind = type(value)
         if kind in self._ordinary_types:
             return NotImplemented
-        needs = self.encoder.needs
+        dependencies = self.encoder.dependencies
         is_class = issubclass(kind, type)  # Unlike `isinstance`, this excludes `list[int]` in Python 3.10.
         if is_class or kind is FunctionType or kind is reducers.LRU_CACHE_TYPE:
             if is_importable(value):
-                needs.add(value.__module__)
+                dependencies.add(value.__module__)
                 self.encoder.names.update(value.__qualname__.split("."))
                 return NotImplemented
             return (is_class and reducers.reduce_builtin_type(value)) or self.by_value(value)
         if isinstance(value, ModuleType):
-            needs.add(value.__name__)
+            dependencies.add(value.__name__)
             kind = ModuleType
         reducer = reducers.REDUCERS.get(kind)
         if reducer is not None:
             if isinstance(getattr(value, "__self__", None), ModuleType):
-                needs.add(value.__self__.__name__)
+                dependencies.add(value.__self__.__name__)
             return reducer(value)
         if isinstance(value, Future):
             self.encoder.append_outcome(self.refs, value)
@@ -114,11 +114,11 @@ class _Pickler(pickle.Pickler):
         if value is sys.stdout or value is sys.stderr:
             return getattr, (sys, "stdout" if value is sys.stdout else "stderr")
         if hasattr(kind, "_faasm_variant"):
-            needs.add(value._faasm_variant)
+            dependencies.add(value._faasm_variant)
         elif not isinstance(value, io.IOBase):
             self._ordinary_types.add(kind)
             if is_importable(kind):
-                needs.add(kind.__module__)
+                dependencies.add(kind.__module__)
         return NotImplemented
 
 
@@ -128,7 +128,7 @@ class _DefinitionPickler(_Pickler):
     def __init__(self, encoder: Encoder) -> None:
         super().__init__(encoder)
         self.captures = Captures()
-        self.functions = FunctionReducer(encoder.needs, self.captures, encoder.definitions.has_driver_files)
+        self.functions = FunctionReducer(encoder.dependencies, self.captures, encoder.definitions.has_driver_files)
 
     def by_value(self, value: Any) -> Any:
         if isinstance(value, type):
@@ -143,12 +143,12 @@ class _DefinitionPickler(_Pickler):
 class _Entry:
     """A cached definition."""
 
-    __slots__ = ("_comparison_seconds", "captures", "definition", "load_estimate", "names", "needs", "size")
+    __slots__ = ("_comparison_seconds", "captures", "definition", "dependencies", "load_estimate", "names", "size")
 
     def __init__(self, definition: Definition, pickler: _DefinitionPickler, size: int, dump_seconds: float) -> None:
         self.definition = definition
         self.captures = pickler.captures
-        self.needs = pickler.encoder.needs
+        self.dependencies = pickler.encoder.dependencies
         self.names = pickler.encoder.names.union(*(source.names for _, source in pickler.functions.codes))
         self.size = size
         self.load_estimate = dump_seconds * _LOAD_TO_DUMP_RATIO
@@ -200,11 +200,13 @@ class Definitions:
                 self._size -= self._entries.popitem(last=False)[1].size
         return entry
 
-    def recent(self, needs: Needs) -> list[Definition]:
-        """Returns the latest small, self-contained definitions that need no more than this."""
+    def recent(self, dependencies: Dependencies) -> list[Definition]:
+        """Returns the latest small, self-contained definitions that have no other dependencies."""
         with self._lock:
             entries = list(self._entries.values())[-_RECENT_DEFINITIONS:]
-        return [e.definition for e in entries if e.size < LARGE and not e.definition.refs and e.needs <= needs]
+        return [
+            e.definition for e in entries if e.size < LARGE and not e.definition.refs and e.dependencies <= dependencies
+        ]
 
     def _define(self, value: Any) -> _Entry:
         pickler = _DefinitionPickler(Encoder(self))
@@ -248,19 +250,28 @@ class Definitions:
 class Encoded:
     """A value that was encoded once for many messages."""
 
-    item: Item
+    serialized: Serialized
     encoder: Encoder
 
 
-class Encoder:
-    """Encodes the values of one message, and collects what its receiver needs."""
+@dataclasses.dataclass
+class PendingValue:
+    """A future whose outcome is stored in `container[key]` before the message is sent."""
 
-    __slots__ = ("_inline_bytes", "definitions", "entries", "names", "needs", "origin", "pending", "shares")
+    future: Future[Any]
+    container: Any
+    key: int | str
+
+
+class Encoder:
+    """Encodes the values of one message, and collects their dependencies."""
+
+    __slots__ = ("_inline_bytes", "definitions", "dependencies", "entries", "names", "origin", "pending", "shares")
 
     def __init__(self, definitions: Definitions) -> None:
         self.definitions = definitions
         self._inline_bytes = 0
-        self.needs: Needs = set()
+        self.dependencies: Dependencies = set()
         # The global and attribute names through which the receiver may reach the variables of modules.
         self.names: set[str] = set()
         self.entries: list[_Entry] = []
@@ -268,33 +279,33 @@ class Encoder:
         self.origin = ""
         # Whether large values may go through the state.
         self.shares = False
-        # If not None, incomplete futures are recorded here with the place of their outcome, instead of awaited.
-        self.pending: list[tuple[Any, Any, Future[Any]]] | None = None
+        # If not None, incomplete futures are recorded here instead of awaited.
+        self.pending: list[PendingValue] | None = None
 
     def define(self, value: Any) -> Definition:
         """Returns the definition of a function or class."""
         entry = self.definitions.entry(value)
-        self.needs |= entry.needs
+        self.dependencies |= entry.dependencies
         self.names |= entry.names
         self.entries.append(entry)
         return entry.definition
 
-    def include(self, encoded: Encoded) -> Item:
-        """Returns the item of a value that another encoder has encoded."""
-        self.needs |= encoded.encoder.needs
+    def include(self, encoded: Encoded) -> Serialized:
+        """Adds a value that another encoder has serialized to this message."""
+        self.dependencies |= encoded.encoder.dependencies
         self.names |= encoded.encoder.names
         self.entries += encoded.encoder.entries
-        return encoded.item
+        return encoded.serialized
 
-    def encode(self, value: Any) -> Item:
-        """Returns the item for a value."""
+    def encode(self, value: Any) -> Serialized:
+        """Serializes a value."""
         kind = type(value)
         if kind in _SCALARS or (kind is str and (len(value) < LARGE or not self.shares)):
             return value
         if kind is bytes:
             return self._payload(value)
         if kind is FunctionType and not is_importable(value):
-            return None, (self.define(value),), ()
+            return self.define(value)
         pickler = _Pickler(self)
         if self.shares and kind in (tuple, dict) and 1 < len(value) <= _MAX_GROUP:
             value = self._detach_large_members(value, pickler.refs)
@@ -304,9 +315,9 @@ class Encoder:
             raise
         except _PICKLING_ERRORS as error:
             raise SerializationError(f"cannot send a value of type {kind.__qualname__}: {error}") from error
-        return self._payload(pickler.buffer.getvalue()), pickler.definitions, pickler.refs
+        return Pickled(self._payload(pickler.buffer.getvalue()), pickler.definitions, pickler.refs)
 
-    def _detach_large_members(self, group: Any, refs: list[Item]) -> Any:
+    def _detach_large_members(self, group: Any, refs: list[Serialized]) -> Any:
         """Encodes the large members of a tuple or dictionary separately, so that tasks can share them."""
         members = list(group.values() if type(group) is dict else group)
         # Separate pickles cannot share objects, so a container is detached only if nothing else could refer into it.
@@ -321,15 +332,15 @@ class Encoder:
         members = [parts.get(id(member), member) for member in members]
         return dict(zip(group, members, strict=True)) if type(group) is dict else tuple(members)
 
-    def encode_stored(self, value: Any) -> Item:
-        """Returns the item for a value. If the value is large, it is stored in the state."""
+    def encode_stored(self, value: Any) -> Serialized:
+        """Serializes a value. If the value is large, it is stored in the state."""
         self.shares = False
-        item = (pickle.dumps(value, 5), (), ()) if type(value) is str else self.encode(value)
-        data = item[0] if type(item) is tuple else item
+        serialized = Pickled(pickle.dumps(value, 5)) if type(value) is str else self.encode(value)
+        data = serialized.data if type(serialized) is Pickled else serialized
         if type(data) is not bytes or len(data) < LARGE:
-            return item
+            return serialized
         stored = self.definitions.store().add(data)
-        return (stored, *item[1:]) if type(item) is tuple else stored
+        return dataclasses.replace(serialized, data=stored) if type(serialized) is Pickled else stored
 
     def _payload(self, data: bytes) -> bytes | Stored:
         if len(data) < LARGE or not self.shares:
@@ -337,20 +348,20 @@ class Encoder:
         self._inline_bytes += len(data)
         return self.definitions.store().share(data, may_inline=self._inline_bytes <= _MAX_INLINE_BYTES)
 
-    def append_outcome(self, items: list[Item], future: Future[Any]) -> None:
-        """Appends the item of a future's outcome, or reserves its place."""
+    def append_outcome(self, refs: list[Serialized], future: Future[Any]) -> None:
+        """Appends a future's outcome, or a placeholder for it."""
         if self.pending is not None and not future.done():
-            self.pending.append((items, len(items), future))
-            items.append(None)
+            self.pending.append(PendingValue(future, refs, len(refs)))
+            refs.append(None)
         else:
-            items.append(self.outcome(future))
+            refs.append(self.outcome(future))
 
-    def outcome(self, future: Future[Any]) -> Item:
-        """Waits for a future, and returns the item of its result or its exception."""
+    def outcome(self, future: Future[Any]) -> Serialized:
+        """Waits for a future, and serializes its result or its exception."""
         if isinstance(future, ValueRef):
-            self.needs |= future.needs
+            self.dependencies |= future.dependencies
             self.names.update(future.names)
-            return future.item
+            return future.serialized
         future._backend.wait(future.done)
         try:
             error = future.exception()
@@ -365,12 +376,12 @@ class Encoder:
             return self.encode(value)
 
     def failure(self, error: BaseException) -> Failure:
-        """Returns the item for an exception."""
+        """Serializes an exception."""
         text = "".join(traceback.format_exception(error))
         summary = "".join(traceback.format_exception_only(error)).strip()
         try:
             # Re-raising `SystemExit` or `KeyboardInterrupt` would silently end the receiver.
-            item = self.encode(error) if isinstance(error, Exception) else None
+            serialized = self.encode(error) if isinstance(error, Exception) else None
         except Exception as cause:  # noqa: BLE001 - Pickling runs the user's code.
-            item, summary = None, f"{summary} (the exception could not be sent: {cause})"
-        return Failure(item, summary, text)
+            serialized, summary = None, f"{summary} (the exception could not be sent: {cause})"
+        return Failure(serialized, summary, text)

@@ -13,7 +13,7 @@ from typing import Any
 from .._session import INSIDE
 from .captures import Captures
 from .classes import annotations_of
-from .needs import THREADS, Needs
+from .dependencies import THREADS, Dependencies
 from .reducers import Reduction
 from .source import Source, find_source, missing_source
 
@@ -70,10 +70,10 @@ def _path_in_cluster(namespace: dict[str, Any]) -> str:
 class FunctionReducer:
     """Reduces the functions of one definition, which share globals and cells as the originals do."""
 
-    def __init__(self, needs: Needs, captures: Captures, has_driver_files: bool) -> None:
+    def __init__(self, dependencies: Dependencies, captures: Captures, has_driver_files: bool) -> None:
         self._keeps_paths = INSIDE or has_driver_files
         self.codes: list[tuple[CodeType, Source]] = []
-        self._needs = needs
+        self._dependencies = dependencies
         self._captures = captures
         self._namespaces: dict[int, dict[str, Any]] = {}
         self._cells: dict[int, Call] = {}
@@ -115,8 +115,8 @@ class FunctionReducer:
     def _record_imports(self, source: Source, package: str | None) -> None:
         for name in source.imports:
             if not name.startswith("."):
-                self._needs.add(name)
+                self._dependencies.add(name)
             elif package:
-                self._needs.add(importlib.util.resolve_name(name, package))
+                self._dependencies.add(importlib.util.resolve_name(name, package))
         if not _THREAD_NAMES.isdisjoint(source.names):
-            self._needs.add(THREADS)
+            self._dependencies.add(THREADS)

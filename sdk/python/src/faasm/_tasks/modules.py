@@ -13,10 +13,10 @@ from importlib.machinery import ModuleSpec
 from pathlib import Path
 
 from .._imports import ModuleRecord, records, source_of, sources
+from .dependencies import COMMON_MODULES
 from .distributions import Distribution, find_distribution
 from .errors import DeploymentError
 from .loaded_code import edited_function, parse
-from .needs import COMMON_MODULES
 
 _PROVIDED = {"faasm", "pyfaasm", "__main__", "__mp_main__", "__future__"}
 # These are part of the numpy runtime, whatever version the driver has.

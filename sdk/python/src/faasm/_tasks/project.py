@@ -20,7 +20,7 @@ from .distributions import choose_requirements, read_requirements
 from .errors import DeploymentError
 from .modules import Modules, directory_files
 from .options import MAX_SECONDS, Variant
-from .parcels import Definition
+from .values import Definition
 
 if TYPE_CHECKING:
     from .._driver_files.server import FileServer

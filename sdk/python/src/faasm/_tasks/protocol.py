@@ -1,89 +1,84 @@
-"""The messages between a task and its caller. Both are pickled tuples.
-
-    request: VERSION, context, num_returns, digest, function, [argument...], {name: argument}
-    reply:   outcome, extras
-
-The function, the arguments and the outcome are items, as in `parcels`; for `digest`, see
-`parcels.pack_function`. `extras` is None or a
-dictionary with these optional keys:
-
-    exited      True if the task raised `SystemExit`
-    scratch     the entries that the task left in its private /tmp, on a temporary node
-    log         what a nested task printed
-    objects     the keys of the stored objects that the caller now owns
-    bytecode    code tables that the task had to compile, by their sources
-    load_times  the digest and duration of slow loads of definitions
-"""
+"""The messages of a task: its call's input is a pickled `Request`, and the output is a pickled `Reply`."""
 
 from __future__ import annotations
 
 import dataclasses
-import functools
-import importlib
-from typing import Any, NamedTuple
+import pickle
+from collections.abc import Sequence
+from typing import Any, cast
+
+from .values import Definition, Serialized, find_preloaded, load
 
 # Increment this with any change to the messages, or to a function that their pickles name.
 VERSION = 2
-# Workers also serve release 0.3, whose context ends with `links`, and which expects several results as one item.
-OLDEST_VERSION = 1
-# Where a driver of that release copies the files from its /tmp.
-MIRRORED_TMP = "/.driver-tmp"
 WORKER = "faasm._tasks.worker:main"
 
 
-class Context(NamedTuple):
-    """Where a task runs, and for whom."""
+@dataclasses.dataclass(frozen=True)
+class Deployment:
+    """The uploaded function that runs a task."""
 
-    prefix: str  # Of the session's state keys.
-    environment: str  # The function's name without its variant. Empty if it is not a task deployment.
-    variant: str
-    origin: str  # The caller's `classes.origin`.
-    is_nested: bool
-    links: tuple[str, ...] = ()  # The entries of /tmp that link to `MIRRORED_TMP`.
-    task: int = 0  # Identifies the driver's task that this one is, or descends from.
-    directory: str | None = None  # The driver's working directory, if the task sees the driver's files.
-    overrides: Any = None  # The item of a list of `Override`.
+    key_prefix: str  # Of the state keys of the driver's session.
+    project: str = ""  # Empty for a function that the user uploaded, which runs its tasks itself.
+    variant: str = ""  # The `variant_id` of its upload options.
+
+    @property
+    def function(self) -> str:
+        """The function's name."""
+        return f"{self.project}-{self.variant}"
 
 
 @dataclasses.dataclass
-class Override:
-    """The driver's value of a variable in one of the user's modules."""
+class Context:
+    """The state of the driver's process at the submission, which a task and its nested tasks inherit."""
 
-    module: str
-    path: tuple[str, ...]  # The variable's name, after those of the classes or the function that it belongs to.
-    value: Any
-    is_deleted: bool = False
-    is_in_place: bool = False  # The object was mutated, so other references to it must see the change too.
-
-    def apply(self) -> None:
-        """Changes the variable in this process."""
-        *owners, name = self.path
-        try:
-            module = importlib.import_module(self.module)
-        except ImportError:
-            return  # If the task imports the module, it gets the same error.
-        owner = functools.reduce(getattr, owners, module)
-        if self.is_deleted:
-            if name in vars(owner):
-                delattr(owner, name)
-        elif not (self.is_in_place and _update(vars(owner).get(name), self.value)):
-            setattr(owner, name, self.value)
+    overrides: Serialized = None  # A list of `Override`.
+    # If tasks see the driver's files: its working directory, and its file server's number for the task.
+    directory: str | None = None
+    task_number: int = 0
+    tmp_links: Sequence[str] = ()  # Only for `protocol_v1`.
 
 
-def _update(target: Any, value: Any) -> bool:
-    """Gives an object the contents of another, and returns whether that was possible."""
-    kind = type(value)
-    if target is value:
-        return True
-    if type(target) is not kind:
-        return False
-    if kind in (dict, set):
-        target.clear()
-        target.update(value)
-    elif kind in (list, bytearray):
-        target[:] = value
-    elif kind.__new__ is object.__new__ and hasattr(value, "__dict__") and not getattr(kind, "__slots__", ()):
-        _update(vars(target), vars(value))
-    else:
-        return False
-    return True
+@dataclasses.dataclass
+class Request:
+    """A function to call, and its arguments."""
+
+    function: Serialized
+    args: list[Serialized]
+    kwargs: dict[str, Serialized]
+    context: Context
+    deployment: Deployment = Deployment("")
+    num_returns: int = 1
+    origin: str = ""  # The caller's `classes.origin`.
+    is_nested: bool = False
+    # If set, `function` is the pickle of the definition with this digest, so that a snapshot that has it can skip it.
+    digest: bytes | None = None
+    version: int = VERSION
+
+    def encode(self) -> bytes:
+        """Returns the input of the call."""
+        if type(self.function) is not Definition:
+            return pickle.dumps(self, 5)
+        return dataclasses.replace(self, digest=self.function.digest, function=pickle.dumps(self.function, 5)).encode()
+
+    def load_function(self) -> Any:
+        """Returns the function to call."""
+        if self.digest is None:
+            return load(self.function)
+        function = find_preloaded(self.digest)
+        return load(pickle.loads(cast(bytes, self.function))) if function is None else function
+
+
+@dataclasses.dataclass
+class Reply:
+    """The outcome of a task."""
+
+    outcome: Serialized  # The result, a list of `num_returns` results, or a `Failure`.
+    has_exited: bool = False  # The task raised `SystemExit`.
+    log: bytes = b""  # What a nested task printed.
+    scratch_files: Sequence[str] = ()  # What the task left in its private /tmp, on a temporary node.
+    owned_keys: Sequence[str] = ()  # The stored objects that the caller now owns.
+    # The code tables that the task had to compile, by their sources.
+    bytecode: dict[bytes, bytes] = dataclasses.field(default_factory=dict)
+    # The seconds that slow definitions took to load, by their digests.
+    load_times: dict[bytes, float] = dataclasses.field(default_factory=dict)

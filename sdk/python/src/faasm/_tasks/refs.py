@@ -26,9 +26,9 @@ class GetTimeoutError(TimedOutError, *{concurrent.futures.TimeoutError} - {Timeo
 class SerializedResult:
     """A task's result, of which every reader gets its own copy."""
 
-    def __init__(self, item: Any, load: Callable[[Any], Any], value: Any) -> None:
+    def __init__(self, serialized: Any, load: Callable[[Any], Any], value: Any) -> None:
         """`value` is a copy that is already loaded, and goes to the first reader."""
-        self._item = item
+        self._serialized = serialized
         self._load = load
         self._unused = [value]
 
@@ -37,7 +37,7 @@ class SerializedResult:
         try:
             return self._unused.pop()
         except IndexError:
-            return self._load(self._item)
+            return self._load(self._serialized)
 
     @contextlib.contextmanager
     def borrow(self) -> Iterator[Any]:
@@ -48,7 +48,9 @@ class SerializedResult:
 
     def split(self) -> list[SerializedResult]:
         """Returns the results of a task that has several."""
-        return [SerializedResult(item, self._load, value) for item, value in zip(self._item, self.copy(), strict=True)]
+        return [
+            SerializedResult(part, self._load, value) for part, value in zip(self._serialized, self.copy(), strict=True)
+        ]
 
 
 class ObjectRef(Future[T]):

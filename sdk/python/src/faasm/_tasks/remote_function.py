@@ -12,8 +12,8 @@ from .._session import INSIDE
 from . import progress as bars
 from .actors import ActorClass
 from .current import runner
+from .dependencies import declared_variants
 from .mapping import MapOptions, start_map
-from .needs import declared_variants
 from .options import RAY_DEFAULTS, Options, Variant
 from .refs import ObjectRef, split
 from .runner import Batch

@@ -9,6 +9,7 @@ import itertools
 import os
 import pickle
 import threading
+import time
 import warnings
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
@@ -17,10 +18,11 @@ from .._fingerprint import ATOMS
 from .._future import Future
 from .._session import INSIDE
 from ..errors import CallFailedError, LimitExceededError, NodeLostError, NotFoundError, TimedOutError
-from . import classes, parcels, protocol
-from .encoder import Definitions, Encoded, Encoder
+from . import classes, values
+from .encoder import Definitions, Encoded, Encoder, PendingValue
 from .errors import SerializationError
 from .output import LogPrinter
+from .protocol import Context, Reply, Request
 from .refs import ObjectRef, SerializedResult
 from .store import LARGE, handle
 
@@ -29,8 +31,8 @@ if TYPE_CHECKING:
     from .._call import CallResult
     from .._driver_files.server import FileServer
     from .options import Options
-    from .overrides import ModuleVariables
     from .target import Target
+    from .variables import ModuleVariables
 
 # Each call in flight takes a connection or an instance. Further tasks wait here.
 _MIN_IN_FLIGHT = 512
@@ -56,15 +58,10 @@ class Task:
     _printer: LogPrinter | None = None
     _attempts = 0
     _redeployments = 0
-    _has_exited = False
-    # These are as in `protocol.Context`.
-    number = 0
-    directory: str | None = None
-    overrides: parcels.Item = None
-    place = ("", "", "")
+    _started_at = 0.0
     call: RunningCall | None = None
 
-    def __init__(self, runner: Runner, options: Options, encoder: Encoder, request: tuple[Any, ...]) -> None:
+    def __init__(self, runner: Runner, options: Options, encoder: Encoder, request: Request) -> None:
         self.future: ObjectRef[Any] = ObjectRef(runner.backend)
         self.future._call = self
         self.options = options
@@ -78,7 +75,7 @@ class Task:
         if call is not None:
             call.cancel()
             if self._runner.file_server is not None:
-                self._runner.file_server.cancel(self.number)
+                self._runner.file_server.cancel(self.request.context.task_number)
         if self._printer is not None:
             self._printer.finish()
         self._runner.release(self)
@@ -89,13 +86,12 @@ class Task:
         try:
             if encoder.pending:
                 self._fill_arguments()
-            self.place = target.prepare(self.options.variant, encoder.needs)
-            links = self._runner.parent.links if self._runner.parent else ()
-            context = (*self.place, classes.origin, INSIDE, links, self.number, self.directory, self.overrides)
-            count, function, args, kwargs = self.request
-            data = pickle.dumps((protocol.VERSION, context, count, *parcels.pack_function(function), args, kwargs), 5)
+            self.request.deployment = target.prepare(self.options.variant, encoder.dependencies)
+            self.request.origin = classes.origin
+            data = self.request.encode()
+            self._started_at = time.monotonic()
             self.future._is_started = True
-            self.call = target.start(self.place, data, self.options, self)
+            self.call = target.start(self.request.deployment, data, self.options, self)
         except BaseException as error:
             if isinstance(error, Exception) and not isinstance(error, concurrent.futures.CancelledError):
                 self.future._reject(error)
@@ -115,11 +111,11 @@ class Task:
         encoder = self.encoder
         pending, encoder.pending = encoder.pending or [], None
         self.future._upstream = ()
-        _, _, args, kwargs = self.request
-        for items, index, future in pending:
-            if (items is args or items is kwargs) and future.exception() is not None:
-                future.result()  # A failed argument fails the task.
-            items[index] = encoder.outcome(future)
+        for value in pending:
+            is_argument = value.container is self.request.args or value.container is self.request.kwargs
+            if is_argument and value.future.exception() is not None:
+                value.future.result()  # A failed argument fails the task.
+            value.container[value.key] = encoder.outcome(value.future)
 
     def on_log(self, data: bytes) -> None:
         """Receives a piece of the call's log."""
@@ -132,20 +128,20 @@ class Task:
         value, error, is_retried = None, None, False
         try:
             if self._runner.file_server is not None:
-                self._runner.file_server.write_back(self.number)
+                self._runner.file_server.write_back(self.request.context.task_number)
             if not isinstance(outcome, Exception) and (outcome.result or not outcome.output):
                 message = f"the task exited with status {outcome.result} before it returned"
                 outcome = CallFailedError(message, outcome.call_id)
             if isinstance(outcome, Exception):
                 error, is_retried = self._call_error(outcome)
             else:
-                item = self._read_reply(outcome)
-                if type(item) is parcels.Failure:
-                    error = self._task_error(item)
-                    is_retryable = self._has_exited or isinstance(error, self.options.retry_exceptions)
+                reply = self._read_reply(outcome)
+                if type(reply.outcome) is values.Failure:
+                    error = self._task_error(reply.outcome)
+                    is_retryable = reply.has_exited or isinstance(error, self.options.retry_exceptions)
                     is_retried = is_retryable and self._count_retry()
                 else:
-                    value = _load_result(item)
+                    value = _load_result(reply.outcome)
         except Exception as cause:  # noqa: BLE001 - The future reports it.
             error = cause
         except BaseException:
@@ -173,15 +169,23 @@ class Task:
         """Returns the error of a call that failed, and whether to retry it."""
         if isinstance(error, NotFoundError) and self._redeployments < _MAX_REDEPLOYMENTS:
             self._redeployments += 1
-            return error, self._runner.target.forget(self.place)
-        if isinstance(error, LimitExceededError) and "run-time limit" in error.detail:
-            limit = self.options.given.get("timeout")
+            return error, self._runner.target.forget(self.request.deployment)
+        if isinstance(error, LimitExceededError) and self._is_timeout(error):
+            limit, cause = self.options.given.get("timeout"), error
             error = TimedOutError(f"the task exceeded timeout={limit!r}" if limit else error.detail, error.call_id)
+            error.__cause__ = cause
         # Outside a function, the backend has already retried after the loss of a node.
         is_retryable = isinstance(error, CallFailedError) or (INSIDE and isinstance(error, NodeLostError))
         return error, is_retryable and self._count_retry()
 
-    def _task_error(self, failure: parcels.Failure) -> BaseException:
+    def _is_timeout(self, error: LimitExceededError) -> bool:
+        if not INSIDE:
+            return error.limit == "run-time"
+        # The error of a chained call does not identify the limit.
+        timeout = self.options.variant.timeout
+        return timeout is not None and time.monotonic() - self._started_at >= timeout
+
+    def _task_error(self, failure: values.Failure) -> BaseException:
         error = failure.exception()
         is_local_file = isinstance(error, FileNotFoundError) and isinstance(error.filename, str | os.PathLike)
         if is_local_file and not INSIDE and os.path.exists(error.filename):  # type: ignore[attr-defined]
@@ -190,28 +194,29 @@ class Task:
             )
         return error
 
-    def _read_reply(self, outcome: CallResult) -> parcels.Item:
-        item, extras = pickle.loads(outcome.output)
-        self._has_exited = extras is not None and "exited" in extras
-        if extras is not None:
-            target = self._runner.target
-            if "log" in extras:
-                self.on_log(extras["log"])
-            if extras.get("scratch"):
-                self._runner.warn_about_scratch(extras["scratch"][0])
-            for key in extras.get("objects", ()):
-                handle(key).owner = target.store()
-            parcels.cache_bytecode(extras.get("bytecode", {}))
-            for digest, seconds in extras.get("load_times", ()):
-                for entry in self.encoder.entries:
-                    if entry.definition.digest == digest:
-                        target.observe(entry.definition, seconds, self.options.variant, may_block=False)
-        return item
+    def _read_reply(self, result: CallResult) -> Reply:
+        reply: Reply = pickle.loads(result.output)
+        target = self._runner.target
+        if reply.log:
+            self.on_log(reply.log)
+        if reply.scratch_files:
+            self._runner.warn_about_scratch(reply.scratch_files[0])
+        for key in reply.owned_keys:
+            handle(key).owner = target.store()
+        values.cache_bytecode(reply.bytecode)
+        for entry in self.encoder.entries:
+            if seconds := reply.load_times.get(entry.definition.digest):
+                target.observe(entry.definition, seconds, self.options.variant, may_block=False)
+        return reply
 
 
-def _load_result(item: parcels.Item) -> Any:
+def _load_result(serialized: values.Serialized) -> Any:
     try:
-        return item if type(item) in ATOMS else SerializedResult(item, parcels.load, parcels.load(item))
+        return (
+            serialized
+            if type(serialized) in ATOMS
+            else SerializedResult(serialized, values.load, values.load(serialized))
+        )
     except ImportError as error:
         raise SerializationError(
             f"cannot load the task's result, which needs a module on the driver: {error}"
@@ -228,7 +233,7 @@ class Runner:
         self.file_server: FileServer | None = None
         self.module_variables: Callable[[], ModuleVariables | None] = lambda: None
         # In a task: its context, which nested tasks inherit.
-        self.parent: protocol.Context | None = None
+        self.parent: Context | None = None
         self._numbers = itertools.count(1)
         self._has_warned_about_scratch = False
         self._max_in_flight = max(_MIN_IN_FLIGHT, _IN_FLIGHT_PER_CORE * target.cores())
@@ -256,66 +261,65 @@ class Runner:
         """Submits a task, which starts once its arguments and `after` are done. The values are read now."""
         encoder = self.encoder()
         pending = encoder.pending = []
-        items: list[Any] = [None] * len(args)
-        named: dict[str, Any] = dict.fromkeys(kwargs)
-        for container, values in ((items, enumerate(args)), (named, kwargs.items())):
-            for index, value in values:
+        request = Request(None, [None] * len(args), dict.fromkeys(kwargs), self._context(), is_nested=INSIDE)
+        for container, arguments in ((request.args, enumerate(args)), (request.kwargs, kwargs.items())):
+            for key, value in arguments:
                 if isinstance(value, Future):
-                    pending.append((container, index, value))
+                    pending.append(PendingValue(value, container, key))
                 else:
-                    container[index] = encoder.encode(value)  # type: ignore[index]
-        task = Task(
-            self, options, encoder, (options.num_returns, self._encode_function(function, encoder), items, named)
-        )
-        future = task.future
+                    container[key] = encoder.encode(value)  # type: ignore[index]
+        request.function, request.num_returns = self._encode_function(function, encoder), options.num_returns
+        task = Task(self, options, encoder, request)
+        upstream = [value.future for value in pending]
+        for future in upstream:
+            # Its result may be an object whose methods read variables.
+            encoder.names.update(getattr(future, "names", ()))
+            if isinstance(future, values.ValueRef):
+                encoder.dependencies |= future.dependencies
         # Deploying here reports errors to the submitter, and keeps it off the thread that delivers results.
-        for _, _, upstream in pending:
-            if isinstance(upstream, parcels.ValueRef):
-                encoder.needs |= upstream.needs
-        self.target.prepare(options.variant, encoder.needs)
-        self._set_context(task, function if type(function) is Batch else None)
+        self.target.prepare(options.variant, encoder.dependencies)
+        if self.module_variables() is not None:
+            self._add_overrides(task, function if type(function) is Batch else None)
         for entry in encoder.entries:
             if entry.size >= LARGE:
                 # Hundreds of tasks could start before the first one reports its load time.
                 self.target.observe(entry.definition, entry.load_estimate, options.variant, may_block=True)
         if pending or after is not None:
-            self._block(task, [upstream for _, _, upstream in pending], after)
+            self._block(task, upstream, after)
         else:
             self._queue.append(task)
             self._start_queued()
-        return future
+        return task.future
 
-    def _encode_function(self, function: Any, encoder: Encoder) -> parcels.Item:
+    def _encode_function(self, function: Any, encoder: Encoder) -> values.Serialized:
         if type(function) is not Batch:
             return encoder.encode(function)
         if function.encoded is None:
             own = self.encoder()
             own.pending = []
-            item = own.encode_stored(function.function)
+            serialized = own.encode_stored(function.function)
             if own.pending:  # Each task has to wait for these futures.
                 return encoder.encode(function.function)
-            function.encoded = Encoded(item, own)
+            function.encoded = Encoded(serialized, own)
         return encoder.include(function.encoded)
 
-    def _set_context(self, task: Task, batch: Batch | None) -> None:
-        """Gives a task the driver's working directory and module variables, as they are now."""
-        if self.parent is not None:
-            task.number, task.directory, task.overrides = self.parent.task, self.parent.directory, self.parent.overrides
-        elif self.file_server is not None:
-            task.number, task.directory = next(self._numbers), os.getcwd()
-        if self.module_variables() is None:
-            return
-        encoder = task.encoder
-        for _, _, upstream in encoder.pending or ():
-            # Its result may be an object whose methods read variables.
-            encoder.names.update(getattr(upstream, "names", ()))
-        names = task.future.names = frozenset(encoder.names)
+    def _context(self) -> Context:
+        if INSIDE:
+            return self.parent or Context()
+        context = Context()
+        if self.file_server is not None:
+            context.task_number, context.directory = next(self._numbers), os.getcwd()
+        return context
+
+    def _add_overrides(self, task: Task, batch: Batch | None) -> None:
+        """Gives a task the driver's module variables, as they are now."""
+        names = task.future.names = frozenset(task.encoder.names)
         known = {} if batch is None else batch.overrides
         if names not in known:
             starts_batch = batch is not None or all(other.future.done() for other in self.running())
             known[names] = self._overrides(names, task.options, starts_batch)
         if (overrides := known[names]) is not None:
-            task.overrides = encoder.include(overrides)
+            task.request.context.overrides = task.encoder.include(overrides)
 
     def _overrides(self, names: frozenset[str], options: Options, starts_batch: bool) -> Encoded | None:
         overrides = previous = None
@@ -323,7 +327,7 @@ class Runner:
         while (variables := self.module_variables()) is not None and variables is not previous:
             overrides, previous = variables.overrides(names, options.variant, self.encoder, starts_batch), variables
             if overrides is not None:
-                self.target.prepare(options.variant, overrides.encoder.needs)
+                self.target.prepare(options.variant, overrides.encoder.dependencies)
         return overrides
 
     def warn_about_scratch(self, name: str) -> None:
@@ -357,7 +361,7 @@ class Runner:
             future.add_done_callback(_Once(unblock))
 
     def release(self, task: Task, requeue: bool = False) -> None:
-        """Frees the place of a task whose attempt is over."""
+        """Lets another task start after an attempt has completed."""
         with self._lock:
             self._running.discard(task)
             self._blocked.pop(task, None)

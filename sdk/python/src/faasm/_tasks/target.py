@@ -7,17 +7,14 @@ from typing import TYPE_CHECKING, Any, Protocol
 from .._call import CallOptions
 from ..errors import NotSupportedError
 from .options import Variant, variant_id
-from .protocol import WORKER, Context
+from .protocol import WORKER, Deployment
 from .store import Store, new_prefix
 
 if TYPE_CHECKING:
     from .._backend import RunningCall
-    from .needs import Needs
+    from .dependencies import Dependencies
     from .options import Options
-    from .parcels import Definition
-
-# The first three fields of a `Context`.
-Place = tuple[str, str, str]
+    from .values import Definition
 
 _NO_OPTIONS = CallOptions()
 
@@ -31,13 +28,13 @@ class Target(Protocol):
     def cores(self) -> int:
         """Returns the number of cores in the cluster, or 1 if it is unknown."""
 
-    def prepare(self, variant: Variant, needs: Needs) -> Place:
-        """Returns a function that meets the needs, deploying it if necessary."""
+    def prepare(self, variant: Variant, dependencies: Dependencies) -> Deployment:
+        """Returns a function that has the dependencies, deploying it if necessary."""
 
-    def start(self, place: Place, data: bytes, options: Options, events: Any) -> RunningCall:
+    def start(self, deployment: Deployment, data: bytes, options: Options, events: Any) -> RunningCall:
         """Starts a call of the function that `prepare` chose. `events` has the methods `on_done` and `on_log`."""
 
-    def forget(self, place: Place) -> bool:
+    def forget(self, deployment: Deployment) -> bool:
         """Notes that a function does not exist. Returns whether `prepare` can replace it."""
 
     def observe(self, definition: Definition, seconds: float, variant: Variant, may_block: bool) -> None:
@@ -47,10 +44,10 @@ class Target(Protocol):
 class NestedTarget:
     """Runs tasks as chained calls. A function cannot upload, so it uses itself or what the driver deployed."""
 
-    def __init__(self, backend: Any, context: Context | None) -> None:
+    def __init__(self, backend: Any, own: Deployment | None) -> None:
         self._backend = backend
-        self._context = context or Context(new_prefix(), "", "", "", False)
-        self._store = Store(backend, self._context.prefix)
+        self._own = own or Deployment(new_prefix())
+        self._store = Store(backend, self._own.key_prefix)
         self._missing: set[str] = set()
 
     def store(self) -> Store:
@@ -59,30 +56,28 @@ class NestedTarget:
     def cores(self) -> int:
         return 1
 
-    def prepare(self, variant: Variant, needs: Needs) -> Place:
-        prefix, environment, own = self._context[:3]
-        wanted = variant_id(variant) if environment else own
-        if wanted not in self._missing:
-            return prefix, environment, wanted
-        if variant == Variant():
-            return prefix, environment, own
+    def prepare(self, variant: Variant, dependencies: Dependencies) -> Deployment:
+        own = self._own
+        if own.project and variant_id(variant) not in self._missing:
+            return Deployment(own.key_prefix, own.project, variant_id(variant))
+        if not own.project or variant == Variant():
+            return own
         raise NotSupportedError(
             "a task cannot deploy a function with other options, such as memory= or timeout=; "
             "set them in the decorator of the nested task, outside any task"
         )
 
-    def start(self, place: Place, data: bytes, options: Options, events: Any) -> RunningCall:
-        _, environment, variant = place
-        if not environment:
+    def start(self, deployment: Deployment, data: bytes, options: Options, events: Any) -> RunningCall:
+        if not deployment.project:
             call: RunningCall = self._backend.start_entry(WORKER, data, events.on_done)
         else:
-            call = self._backend.start(f"{environment}-{variant}", data, _NO_OPTIONS, events.on_done)
+            call = self._backend.start(deployment.function, data, _NO_OPTIONS, events.on_done)
         return call
 
-    def forget(self, place: Place) -> bool:
-        if place[2] != self._context.variant:
-            self._missing.add(place[2])
-        return place[2] in self._missing
+    def forget(self, deployment: Deployment) -> bool:
+        if deployment.variant != self._own.variant:
+            self._missing.add(deployment.variant)
+        return deployment.variant in self._missing
 
     def observe(self, definition: Definition, seconds: float, variant: Variant, may_block: bool) -> None:
         pass

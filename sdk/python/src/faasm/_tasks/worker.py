@@ -15,10 +15,12 @@ from typing import TYPE_CHECKING, Any
 
 from .. import _session
 from .._fingerprint import ATOMS
-from . import classes, current, output, parcels, protocol
+from . import classes, current, output, protocol, protocol_v1, values
+from .dependencies import COMMON_MODULES
 from .encoder import Definitions, Encoder
 from .errors import DeploymentError
-from .needs import COMMON_MODULES
+from .overrides import Override
+from .protocol import Context, Reply, Request
 
 if TYPE_CHECKING:
     from .._driver_files.client import FileClient
@@ -58,36 +60,35 @@ def prepare_snapshot(
     _preload(pickle.loads(definitions))
     _warm_up()
     atexit.unregister(logging.shutdown)  # `main` registers it again if there is something to flush.
-    parcels.load_times.clear()
-    parcels.compiled.clear()
-    current.existing = current.context = None
+    values.load_times.clear()
+    values.compiled.clear()
+    current.existing = current.deployment = current.context = None
 
 
-def _preload(definitions: list[parcels.Definition]) -> None:
+def _preload(definitions: list[values.Definition]) -> None:
     fills: dict[bytes, dict[type, Any]] = {}
     for definition in definitions:
         classes.recorded_fills = fills.setdefault(definition.digest, {})
         with contextlib.suppress(Exception):
-            parcels.preloaded[definition.digest] = definition.load()
+            values.preloaded[definition.digest] = definition.load()
         classes.filled.clear()
     classes.recorded_fills = None
     # The driver may have changed a class between two definitions that use it.
     counts = collections.Counter(cls for filled in fills.values() for cls in filled)
     for digest, filled in fills.items():
         if shared := {cls: state for cls, state in filled.items() if counts[cls] > 1}:
-            parcels.shared_classes[digest] = shared
+            values.shared_classes[digest] = shared
 
 
 def _warm_up() -> None:
     """Runs a task, so that the snapshot has the specialized bytecode and the caches that each call would build."""
 
-    def task(*values: object) -> object:
-        return values
+    def task(*arguments: object) -> object:
+        return arguments
 
     encoder = Encoder(_definitions)
     function, args = encoder.encode(task), [encoder.encode(value) for value in (1, [_Sample()])]
-    context = protocol.Context("", "", "", "", False)
-    request = pickle.dumps((protocol.VERSION, tuple(context), 1, *parcels.pack_function(function), args, {}), 5)
+    request = Request(function, args, {}, Context()).encode()
     for _ in range(_WARM_UP_RUNS):
         _serve(request)
 
@@ -96,31 +97,25 @@ class _Sample:
     """An argument for `_warm_up`."""
 
 
-def _enter(context: protocol.Context) -> None:
+def _enter(context: Context) -> None:
     """Adopts the driver's working directory and module variables."""
-    for name in context.links:
-        os.symlink(f"{protocol.MIRRORED_TMP}/{name}", f"/tmp/{name}")
+    protocol_v1.link_tmp(context.tmp_links)
     if _driver_files is not None and context.directory is not None:
-        _driver_files.start_task(context.task, context.directory)
+        _driver_files.start_task(context.task_number, context.directory)
     if _directory is not None:
         os.chdir(_directory)
-    if context.overrides is not None:
-        for override in parcels.load(context.overrides):
-            override.apply()
+    overrides: list[Override] = values.load(context.overrides) or []
+    for override in overrides:
+        override.apply()
 
 
-def _run(request: tuple[Any, ...], context: protocol.Context) -> Any:
-    if not protocol.OLDEST_VERSION <= request[0] <= protocol.VERSION:
+def _run(request: Request) -> values.Serialized:
+    if request.version not in (protocol.VERSION, protocol_v1.VERSION):
         raise DeploymentError("the faasm package and the faasm command are from different releases; update the older")
-    version, _, num_returns, digest, packed, args, kwargs = request
-    _enter(context)
-    load = parcels.load
-    function = parcels.find_preloaded(digest)
-    if function is None:
-        function = load(packed if digest is None else pickle.loads(packed))
-    if kwargs:
-        kwargs = {name: load(item) for name, item in kwargs.items()}
-    result = function(*[load(item) for item in args], **kwargs)
+    _enter(request.context)
+    function, num_returns = request.load_function(), request.num_returns
+    kwargs = {name: values.load(value) for name, value in request.kwargs.items()}
+    result = function(*[values.load(value) for value in request.args], **kwargs)
     if type(result) is types.CoroutineType:
         import asyncio
 
@@ -129,28 +124,26 @@ def _run(request: tuple[Any, ...], context: protocol.Context) -> Any:
         result = list(result)
         if num_returns not in (1, len(result)):
             raise ValueError(f"the task returned {len(result)} values, but num_returns={num_returns}")
-    if num_returns > 1 and version > protocol.OLDEST_VERSION:
-        return [_encoder(context.origin).encode(value) for value in result]
-    return result if type(result) in ATOMS else _encoder(context.origin).encode(result)
+    if num_returns > 1 and request.version != protocol_v1.VERSION:
+        return [_encoder(request.origin).encode(value) for value in result]
+    return result if type(result) in ATOMS else _encoder(request.origin).encode(result)
 
 
-def _extras(item: parcels.Item, has_exited: bool) -> dict[str, Any] | None:
-    extras: dict[str, Any] = {"exited": True} if has_exited else {}
+def _report_side_effects(reply: Reply) -> None:
     if _driver_files is not None and _driver_files.uses_tmp:
-        extras["scratch"] = _driver_files.scratch_entries()
+        reply.scratch_files = _driver_files.scratch_entries()
     if output.captured is not None:
         sys.stdout.flush()
         sys.stderr.flush()
-        extras["log"] = bytes(output.captured)
+        reply.log = bytes(output.captured)
     if current.existing is not None:
-        owned = [stored for stored in parcels.stored_in(item) if stored.owner is not None]
-        extras["objects"] = [stored.key for stored in owned]
+        owned = [stored for stored in values.stored_in(reply.outcome) if stored.owner is not None]
+        reply.owned_keys = [stored.key for stored in owned]
         for stored in owned:
             stored.owner = None
-    if parcels.load_times:
-        extras["bytecode"] = parcels.compiled
-        extras["load_times"] = [entry for entry in parcels.load_times if entry[1] > _SLOW_LOAD_SECONDS]
-    return extras if any(extras.values()) else None
+    if values.load_times:
+        reply.bytecode = values.compiled
+        reply.load_times = {key: seconds for key, seconds in values.load_times.items() if seconds > _SLOW_LOAD_SECONDS}
 
 
 def _encoder(origin: str) -> Encoder:
@@ -162,20 +155,22 @@ def _encoder(origin: str) -> Encoder:
 def _serve(data: bytes) -> bytes:
     request = pickle.loads(data)
     del data
-    context = current.context = protocol.Context(*request[1])
-    has_exited = False
-    if context.is_nested:
+    if type(request) is tuple:
+        request = protocol_v1.upgrade_request(request)
+    current.deployment, current.context = request.deployment, request.context
+    if request.is_nested:
         output.captured = bytearray()
     try:
-        item = _run(request, context)
+        reply = Reply(_run(request))
     except BaseException as error:  # noqa: BLE001 - The caller re-raises it.
-        has_exited = isinstance(error, SystemExit)
         # The traceback starts at the task's function.
         frames = error.__traceback__
         while frames is not None and frames.tb_next is not None and frames.tb_frame.f_globals is globals():
             frames = frames.tb_next
-        item = _encoder(context.origin).failure(error.with_traceback(frames))
-    return pickle.dumps((item, _extras(item, has_exited)), 5)
+        failure = _encoder(request.origin).failure(error.with_traceback(frames))
+        reply = Reply(failure, has_exited=isinstance(error, SystemExit))
+    _report_side_effects(reply)
+    return pickle.dumps(protocol_v1.downgrade_reply(reply) if request.version == protocol_v1.VERSION else reply, 5)
 
 
 def main() -> bytes:

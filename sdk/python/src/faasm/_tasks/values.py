@@ -1,19 +1,14 @@
-"""The serialized form of values, and how it is loaded.
-
-An *item* is a small atom, which stands for itself, a `Failure`, or a *parcel*. A parcel is a tuple
-of a pickle, the definitions that it uses, and the items of the futures and detached members inside it. A *definition* is
-a function or class by value. It is separate so that it is pickled once for many tasks. A task with
-several results returns a list of items.
-"""
+"""The serialized form of arguments, results and functions, and how it is loaded. `encoder` produces it."""
 
 from __future__ import annotations
 
+import dataclasses
 import io
 import pickle
 import sys
 import time
 from types import CodeType
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
 from .. import _session
 from . import classes
@@ -23,12 +18,13 @@ from .source import CodeTable
 from .store import Stored
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Sequence
 
-    from .needs import Needs
+    from .dependencies import Dependencies
 
 T = TypeVar("T")
-Item = Any
+# A number, a string or None stands for itself. A list has the results of a task with several.
+Serialized: TypeAlias = "complex | str | bytes | Stored | Pickled | Definition | Failure | list[Serialized] | None"
 
 # Modules that exist under another name in some Python or numpy versions.
 _RENAMED_MODULES = {"pathlib._local": "pathlib", "numpy._core": "numpy.core"}
@@ -40,8 +36,8 @@ preloaded: dict[bytes, Any] = {}
 shared_classes: dict[bytes, dict[type, Any]] = {}
 # The cluster's bytecode for code tables, by their sources.
 bytecode_cache: dict[bytes, bytes] = {}
-# In a function: the digest and duration of each load, and the tables that had to be compiled.
-load_times: list[tuple[bytes, float]] = []
+# In a function: the duration of each load by digest, and the tables that had to be compiled.
+load_times: dict[bytes, float] = {}
 compiled: dict[bytes, bytes] = {}
 
 
@@ -59,12 +55,24 @@ def find_preloaded(digest: bytes) -> Any:
     return preloaded.get(digest)
 
 
+@dataclasses.dataclass
+class Pickled:
+    """A pickle, with the objects that it refers to by index."""
+
+    data: bytes | Stored
+    definitions: Sequence[Definition] = ()
+    # The outcomes of the futures inside the value, and the large members that were serialized separately.
+    refs: Sequence[Serialized] = ()
+
+
 class Definition:
-    """A function or class, with everything that it refers to."""
+    """A function or class by value, with everything that it refers to. It is pickled once for many tasks."""
 
     __slots__ = ("code", "data", "digest", "load_times", "refs", "value")
 
-    def __init__(self, digest: bytes, code: tuple[bytes, bytes | None], data: bytes | Stored, refs: list[Item]) -> None:
+    def __init__(
+        self, digest: bytes, code: tuple[bytes, bytes | None], data: bytes | Stored, refs: list[Serialized]
+    ) -> None:
         self.digest = digest
         self.code = CodeTable(*code)
         self.data = data
@@ -85,26 +93,21 @@ class Definition:
         if self.value is None:
             start = time.perf_counter()
             had_bytecode = self.code.bytecode is not None
-            self.value = _Unpickler(self.data, (), self.refs, self.code.load()).load()
+            self.value = _Unpickler(Pickled(self.data, refs=self.refs), self.code.load()).load()
             if _session.INSIDE:
-                load_times.append((self.digest, time.perf_counter() - start))
+                load_times[self.digest] = time.perf_counter() - start
                 if not had_bytecode and self.code.bytecode is not None:
                     compiled[self.code.sources] = self.code.bytecode
         return self.value
 
 
+@dataclasses.dataclass
 class Failure:
     """An exception, with a description in case the receiver cannot load it."""
 
-    __slots__ = ("error", "summary", "traceback")
-
-    def __init__(self, error: Item, summary: str, traceback: str) -> None:
-        self.error = error
-        self.summary = summary
-        self.traceback = traceback
-
-    def __reduce__(self) -> tuple[Any, ...]:
-        return Failure, (self.error, self.summary, self.traceback)
+    error: Serialized
+    summary: str
+    traceback: str
 
     def exception(self) -> BaseException:
         """Returns the exception, with its remote traceback as its cause."""
@@ -121,28 +124,30 @@ class Failure:
 class ValueRef(ObjectRef[T]):
     """A completed future that holds its value in serialized form. Each `result()` returns a new copy."""
 
-    def __init__(self, item: Item, needs: Needs | None = None, names: set[str] | None = None) -> None:
+    def __init__(
+        self, serialized: Serialized, dependencies: Dependencies | None = None, names: set[str] | None = None
+    ) -> None:
         super().__init__(_session.backend())
-        self.item = item
-        self.needs = needs or set()
+        self.serialized = serialized
+        self.dependencies = dependencies or set()
         self.names = names or set()
-        if type(item) is Failure:
-            self.set_exception(item.exception())
+        if type(serialized) is Failure:
+            self.set_exception(serialized.exception())
         else:
             self.set_result(None)  # type: ignore[arg-type]
 
     def result(self, timeout: float | None = None) -> T:
         """Returns the value."""
-        return load(self.item)  # type: ignore[no-any-return]
+        return load(self.serialized)  # type: ignore[no-any-return]
 
 
 def definition_at(index: int) -> Any:
-    """Stands for one of a parcel's definitions. The unpickler substitutes its own lookup."""
+    """Stands for one of `Pickled.definitions`. The unpickler substitutes its own lookup."""
     raise NotImplementedError
 
 
 def reference_at(index: int) -> Any:
-    """Stands for one of a parcel's futures. The unpickler substitutes its own lookup."""
+    """Stands for a future in `Pickled.refs`. The unpickler substitutes its own lookup."""
     raise NotImplementedError
 
 
@@ -152,14 +157,15 @@ def part_at(index: int) -> Any:
 
 
 class _Unpickler(pickle.Unpickler):
-    def __init__(self, data: bytes | Stored, definitions: Any, refs: list[Item], codes: list[CodeType]) -> None:
+    def __init__(self, pickled: Pickled, codes: list[CodeType]) -> None:
+        data = pickled.data
         super().__init__(io.BytesIO(data.read() if isinstance(data, Stored) else data))
         # None of these may refer to the unpickler, or its memo would form a cycle with the data.
         self._lookups = {
             "code_at": codes.__getitem__,
-            "definition_at": lambda index: definitions[index].load(),
-            "part_at": lambda index: load(refs[index]),
-            "reference_at": lambda index: ValueRef(refs[index]),
+            "definition_at": lambda index: pickled.definitions[index].load(),
+            "part_at": lambda index: load(pickled.refs[index]),
+            "reference_at": lambda index: ValueRef(pickled.refs[index]),
         }
 
     def find_class(self, module: str, name: str) -> Any:
@@ -190,37 +196,30 @@ def _is_importable(module: str) -> bool:
     return True
 
 
-def load(item: Item) -> Any:
-    """Returns the value of an item, or raises its exception."""
-    if type(item) is not tuple:
-        if type(item) is Failure:
-            raise item.exception()
-        if type(item) is list:
-            return [load(part) for part in item]
-        return item.read() if type(item) is Stored else item
-    data, definitions, refs = item
-    return definitions[0].load() if data is None else _Unpickler(data, definitions, refs, []).load()
+def load(serialized: Serialized) -> Any:
+    """Returns the value, or raises the exception of a `Failure`."""
+    if type(serialized) is Pickled:
+        return _Unpickler(serialized, []).load()
+    if type(serialized) is Definition:
+        return serialized.load()
+    if type(serialized) is Failure:
+        raise serialized.exception()
+    if type(serialized) is list:
+        return [load(part) for part in serialized]
+    return serialized.read() if type(serialized) is Stored else serialized
 
 
-def pack_function(item: Item) -> tuple[bytes | None, Item]:
-    """If a task's function is a definition, returns its digest and its pickle, which a snapshot makes unnecessary."""
-    if type(item) is tuple and item[0] is None:
-        return item[1][0].digest, pickle.dumps(item, 5)
-    return None, item
-
-
-def stored_in(item: Item) -> Iterator[Stored]:
-    """Yields the stored objects that an item refers to."""
-    parts: list[Any] = []
-    if type(item) is Stored:
-        yield item
-    elif type(item) is Failure:
-        parts = [item.error]
-    elif type(item) is Definition:
-        parts = [item.data, *item.refs]
-    elif type(item) is list:
-        parts = item
-    elif type(item) is tuple:
-        parts = [item[0], *item[1], *item[2]]
+def stored_in(*parts: Serialized) -> Iterator[Stored]:
+    """Yields the stored objects that values refer to."""
     for part in parts:
-        yield from stored_in(part)
+        match part:
+            case Stored():
+                yield part
+            case Pickled():
+                yield from stored_in(part.data, *part.definitions, *part.refs)
+            case Definition():
+                yield from stored_in(part.data, *part.refs)
+            case Failure():
+                yield from stored_in(part.error)
+            case list():
+                yield from stored_in(*part)

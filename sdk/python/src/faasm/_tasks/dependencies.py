@@ -1,4 +1,4 @@
-"""What a pickle needs in the function that loads it."""
+"""The dependencies of a pickle: what must be deployed before a task can load it."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ if TYPE_CHECKING:
     from .options import Variant
 
     # Dotted names of modules or their members, `THREADS`, and the variants of the tasks that it may submit.
-    Needs = set[str | Variant]
+    Dependencies = set[str | Variant]
 else:
-    Needs = set
+    Dependencies = set
 
 THREADS = "<threads>"
 # Every deployment imports these, so that most scripts share one.

@@ -1,0 +1,270 @@
+"""Sends the module variables that the driver has changed, as in `config.RATE = 2`.
+
+A task imports the user's modules itself, and then applies an *override* for each variable that
+differs from the record of the driver's import. Only the variables that the task's code can reach by
+name are compared, so the driver's own data costs nothing.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import functools
+import sys
+import time
+import types
+import warnings
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import Any
+
+from .. import _imports
+from .._imports import ModuleRecord, Variable
+from .encoder import Encoded, Encoder
+from .errors import SerializationError
+from .loaded_code import walk
+from .module_syntax import ModuleSyntax, analyze
+from .options import Variant
+from .overrides import Override
+from .process_inputs import ProcessInputs
+
+_MISSING = object()
+# Code with one of these names may read any variable.
+_REFLECTION = frozenset({"getattr", "vars", "globals", "eval", "exec", "__dict__", "attrgetter", "getmembers"})
+# Comparing a value with this many members takes about as long as two submissions.
+_LARGE_MEMBERS = 20_000
+# Once an unchanged large value has taken this long to compare, it is compared only at the start of a batch of tasks,
+# when a process pool would copy it.
+_COMPARISON_BUDGET_SECONDS = 2.0
+_CACHED_SELECTIONS = 256
+# The attributes through which callables refer to other code.
+_CODE_ATTRIBUTES = {
+    types.FunctionType: ("__defaults__", "__kwdefaults__", "__closure__", "__dict__"),
+    types.CellType: ("cell_contents",),
+    types.MethodType: ("__func__", "__self__"),
+    staticmethod: ("__func__",),
+    classmethod: ("__func__",),
+    property: ("fget", "fset"),
+    functools.partial: ("func", "args", "keywords"),
+}
+
+
+def _names_in(variable: Variable, seen: dict[int, object]) -> Iterator[str]:
+    """Yields the names in the user's code that a value refers to."""
+    for leaf in variable.fingerprint.leaves if variable.fingerprint else ():
+        if id(leaf) in seen:
+            continue
+        seen[id(leaf)] = leaf
+        kind = type(leaf)
+        parts = [_attribute(leaf, name) for name in _CODE_ATTRIBUTES.get(kind, ())]
+        if kind is types.FunctionType and leaf.__code__.co_filename in _imports.sources:
+            yield from (name for code in walk(leaf.__code__) for name in code.co_names)
+        elif issubclass(kind, type):
+            if leaf.__module__ in _imports.records:
+                yield from vars(leaf)
+                parts = [*leaf.__bases__, *vars(leaf).values()]
+        elif kind is types.MappingProxyType:
+            parts = list(leaf.values())
+        elif not parts and kind is not types.ModuleType:
+            # A library's decorator keeps the function in an attribute.
+            parts = [value for value in (_attribute(leaf, "__dict__") or {}).values() if callable(value)]
+        yield from _names_in(Variable(parts), seen)
+
+
+def _attribute(value: object, name: str) -> Any:
+    try:
+        return object.__getattribute__(value, name)
+    except (AttributeError, ValueError):
+        return None
+
+
+@dataclasses.dataclass
+class _Watch:
+    """A variable that tasks may read."""
+
+    record: ModuleRecord
+    owner: str
+    name: str
+    namespace: Mapping[str, Any]
+    imported: Variable
+    current: Variable
+    is_changed: bool
+    comparison_seconds: float = 0.0
+
+    @classmethod
+    def of(cls, record: ModuleRecord, owner: str, name: str) -> _Watch:
+        namespace = vars(record.owners[owner])
+        imported = record.variables.get((owner, name)) or Variable(_MISSING)
+        value = namespace.get(name, _MISSING)
+        is_changed = imported.is_rebound(value) or imported.is_mutated()
+        watch = cls(record, owner, name, namespace, imported, Variable(value) if is_changed else imported, is_changed)
+        if isinstance(value, types.ModuleType) and value.__name__ == f"{record.spec.name}.{name}":
+            watch.is_changed = False  # Importing a submodule binds it in its package.
+        elif record.is_late and not is_changed:
+            watch.is_changed = watch._was_changed_before_record()
+        return watch
+
+    @property
+    def full_name(self) -> str:
+        return ".".join(filter(None, [self.record.spec.name, self.owner, self.name]))
+
+    @property
+    def syntax(self) -> ModuleSyntax:
+        return analyze(_imports.source_of(self.record.spec.origin))
+
+    def _was_changed_before_record(self) -> bool:
+        if not self.owner and self.name in self.syntax.literals:
+            return repr(self.syntax.literals[self.name]) != repr(self.current.value)
+        main = vars(sys.modules["__main__"])
+        script = analyze(_imports.sources.get(main.get("__file__", ""), b""))
+        return any(
+            name == self.name and (base == self.owner or main.get(base) is self.record.owners[self.owner])
+            for base, name in script.assigned_attributes
+        )
+
+    def is_current(self, starts_batch: bool) -> bool:
+        if self.current.is_rebound(self.namespace.get(self.name, _MISSING)):
+            return False
+        fingerprint = self.current.fingerprint
+        if fingerprint is None or fingerprint.size < _LARGE_MEMBERS or starts_batch or self.is_changed:
+            return not self.current.is_mutated()
+        if self.comparison_seconds > _COMPARISON_BUDGET_SECONDS:
+            return True
+        start = time.thread_time()
+        is_mutated = fingerprint.is_changed()
+        self.comparison_seconds += time.thread_time() - start
+        if self.comparison_seconds > _COMPARISON_BUDGET_SECONDS and not is_mutated:
+            warnings.warn(
+                f"{self.full_name} is too large to check at every submission; "
+                "from now on, a change inside it is noticed only by map, or while no task is running",
+                RuntimeWarning,
+                stacklevel=1,
+            )
+        return not is_mutated
+
+    def overrides(self) -> list[Override]:
+        module, value = self.record.spec.name, self.current.value
+        path = (*filter(None, self.owner.split(".")), self.name)
+        if value is _MISSING:
+            return [Override(module, path, None, is_deleted=True)]
+        is_same = not self.imported.is_rebound(value)
+        if is_same and isinstance(value, types.FunctionType) and value.__name__ == self.name:
+            return [Override(module, (*path, key), getattr(value, key)) for key in ("__defaults__", "__kwdefaults__")]
+        return [Override(module, path, value, is_in_place=is_same and self.is_changed)]
+
+
+class _Selection:
+    """The variables that code with certain names can reach, and their overrides."""
+
+    def __init__(
+        self,
+        records: list[ModuleRecord],
+        names: Iterable[str],
+        new_encoder: Callable[[], Encoder],
+        keys: frozenset[str],
+    ) -> None:
+        self._inputs = ProcessInputs(records, keys)
+        self._records = records
+        self._new_encoder = new_encoder
+        self._namespaces = [vars(owner) for record in records for owner in record.owners.values()]
+        self._names = set(names)
+        # Without the names that only imports read, such as that of an argument parser.
+        self._used = set(names)
+        self._watches: dict[tuple[str, str, str], _Watch] = {}
+        self._seen: dict[int, object] = {}
+        self.encoded: Encoded | None = None
+        # An override may be a function, which reaches further variables.
+        while self._watch_reachable():
+            overrides = [item for watch in self._changed() if self._can_send(watch) for item in watch.overrides()]
+            if overrides:
+                encoder = new_encoder()
+                self.encoded = Encoded(encoder.encode_stored(overrides), encoder)
+                self._names |= encoder.names
+                self._used |= encoder.names
+        self._lengths = list(map(len, self._namespaces))
+
+    def _watch_reachable(self) -> bool:
+        """Watches the variables with the known names, and those that they lead to. Returns whether any is new."""
+        count = len(self._watches)
+        while found := list(self._unwatched()):
+            for record, owner, name in found:
+                watch = self._watches[record.spec.name, owner, name] = _Watch.of(record, owner, name)
+                used = set(_names_in(watch.current, self._seen))
+                self._used |= used
+                self._names.update(used, watch.syntax.inputs.get(name, ()))
+        return len(self._watches) > count
+
+    def _unwatched(self) -> Iterator[tuple[ModuleRecord, str, str]]:
+        is_dynamic = not _REFLECTION.isdisjoint(self._names)
+        for record in self._records:
+            present = [(path, name) for path, owner in record.owners.items() for name in list(vars(owner))]
+            for owner, name in dict.fromkeys([*record.variables, *(key for key in present if key[1][:2] != "__")]):
+                # Enumerations keep their caches in attributes such as `_value2member_map_`.
+                is_internal = owner and name[:1] == name[-1:] == "_" and name[:2] != "__"
+                is_reachable = not is_internal and (is_dynamic or name in self._names)
+                if is_reachable and (record.spec.name, owner, name) not in self._watches:
+                    yield record, owner, name
+
+    def _changed(self) -> list[_Watch]:
+        """Also returns the variables that imports may have computed from changed ones, or from `ProcessInputs`."""
+        changed = {key: watch for key, watch in self._watches.items() if watch.is_changed}
+        pending = list(changed.values())
+        while pending:
+            cause = pending.pop()
+            for key, watch in self._watches.items():
+                if key in changed or (cause.is_changed and watch.record is cause.record):
+                    continue
+                inputs = watch.syntax.inputs
+                if cause.name in inputs.get(watch.name, [watch.name] if "*" in inputs else ()):
+                    changed[key] = watch
+                    pending.append(watch)
+        for key, watch in self._watches.items():
+            is_used = watch.name in self._used or not _REFLECTION.isdisjoint(self._used)
+            if key not in changed and is_used and self._inputs.decide(watch.record, *key[1:]):
+                changed[key] = watch
+        return list(changed.values())
+
+    def _can_send(self, watch: _Watch) -> bool:
+        encoder = self._new_encoder()
+        encoder.shares, encoder.pending = False, []
+        try:
+            encoder.encode(watch.overrides())
+            if encoder.pending:
+                raise SerializationError("it contains the future of an incomplete task")
+        except SerializationError as error:
+            verb = "has changed" if watch.is_changed else "may have another value of"
+            message = f"the driver {verb} {watch.full_name}, which cannot be sent to tasks ({error})"
+            # A module may cache a connection or a lock on first use, and then does so again in the task.
+            may_be_cache = watch.current.value is watch.imported.value or watch.name in watch.syntax.globals
+            if watch.name in self._names and not may_be_cache and watch.imported.value is not None:
+                raise SerializationError(f"{message}; set it inside the task") from error
+            warnings.warn(f"{message}; they get its value after the import", RuntimeWarning, stacklevel=1)
+            return False
+        return True
+
+    def is_current(self, starts_batch: bool) -> bool:
+        """Tells whether `encoded` still has the values of the variables."""
+        return (
+            self._lengths == list(map(len, self._namespaces))
+            and all(watch.is_current(starts_batch) for watch in self._watches.values())
+            and (self.encoded is None or all(entry.is_current() for entry in self.encoded.encoder.entries))
+        )
+
+
+class ModuleVariables:
+    """The variables of the user's modules in one deployment."""
+
+    def __init__(self, records: list[ModuleRecord], defaults: Variant) -> None:
+        self._defaults = defaults
+        self._records = records
+        self._selections: dict[tuple[frozenset[str], Variant], _Selection] = {}
+
+    def overrides(
+        self, names: frozenset[str], variant: Variant, new_encoder: Callable[[], Encoder], starts_batch: bool
+    ) -> Encoded | None:
+        """Returns the list of overrides for a task whose code has these names, unless it is empty."""
+        selection = self._selections.get((names, variant))
+        if selection is None or not selection.is_current(starts_batch):
+            if len(self._selections) >= _CACHED_SELECTIONS:
+                self._selections.clear()
+            keys = frozenset(dict(self._defaults.env + variant.env))
+            selection = self._selections[names, variant] = _Selection(self._records, names, new_encoder, keys)
+        return selection.encoded
