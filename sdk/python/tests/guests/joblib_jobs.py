@@ -1,6 +1,8 @@
 """Prints the results of `joblib.Parallel` with each backend, for comparison with native Python."""
 
 import math
+import multiprocessing
+import time
 
 from joblib import Parallel, delayed, parallel_config
 
@@ -21,3 +23,8 @@ if __name__ == "__main__":
     with parallel_config(n_jobs=2), Parallel(return_as="generator") as parallel:
         for _ in range(2):
             print(list(parallel(delayed(lambda x: math.sqrt(x))(number) for number in (4, 9))))
+    print(Parallel(n_jobs=2, timeout=600)([delayed(abs)(-1)]))
+    try:
+        Parallel(n_jobs=2, timeout=0.1)([delayed(time.sleep)(3600)])
+    except multiprocessing.TimeoutError:
+        print("timed out")

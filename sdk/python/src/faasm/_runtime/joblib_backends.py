@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import sys
+import time
 
 import _faasm
 
@@ -13,6 +14,8 @@ if TYPE_CHECKING:
 
 # joblib's default for `max_nbytes`: its workers get a larger array as a read-only mapping.
 _MAX_COPIED_ARRAY_BYTES = 1 << 20
+# No call runs longer, and a timer rejects an infinite timeout.
+_MAX_TIMER_SECONDS = 86_400
 
 
 def _copy_job(job: object, pickler_class: Any) -> Any:
@@ -49,6 +52,42 @@ def _shared_at(index: int) -> NoReturn:
     raise NotImplementedError
 
 
+class _Expired(BaseException):
+    """Passes through the job's own exception handlers."""
+
+
+def _run_with_timeout(job: Any, seconds: float) -> object:
+    """Raises joblib's error if the job takes too long. The timer interrupts waits, but not computation."""
+    import multiprocessing
+    import signal
+    import threading
+
+    def expire(*_: object) -> NoReturn:
+        raise _Expired
+
+    function, args, kwargs = job
+    deadline = time.monotonic() + seconds
+    has_timer = threading.current_thread() is threading.main_thread() and not signal.getitimer(signal.ITIMER_REAL)[0]
+    previous = signal.signal(signal.SIGALRM, expire) if has_timer else None
+    try:
+        try:
+            if has_timer:
+                signal.setitimer(signal.ITIMER_REAL, min(seconds, _MAX_TIMER_SECONDS))
+            result = function(*args, **kwargs)
+        finally:
+            if has_timer:
+                signal.setitimer(signal.ITIMER_REAL, 0)
+        if time.monotonic() <= deadline:
+            return result
+    except _Expired:
+        if not has_timer:
+            raise  # The timer is that of an enclosing job.
+    finally:
+        if has_timer:
+            signal.signal(signal.SIGALRM, previous)
+    raise multiprocessing.TimeoutError(f"a job exceeded timeout={seconds}")
+
+
 def patch(module: Any) -> None:
     """Patches `joblib.parallel`."""
     import pickle
@@ -62,6 +101,7 @@ def patch(module: Any) -> None:
                 raise ValueError("n_jobs == 0 in Parallel has no meaning")
             sequential = module.SequentialBackend(nesting_level=self.nesting_level)
             sequential.copies_jobs = is_isolated and n_jobs not in (1, None)
+            sequential.supports_timeout = sequential.times_jobs = n_jobs not in (1, None)
             raise module.FallbackToBackend(sequential)
 
         backend.configure = configure
@@ -75,7 +115,11 @@ def patch(module: Any) -> None:
     def call(self: Any, iterable: Any) -> Any:
         def prepare(job: object) -> object:
             # The backend is chosen only after the call has begun.
-            return _copy_job(job, cloudpickle.Pickler) if getattr(self._backend, "copies_jobs", False) else job
+            if getattr(self._backend, "copies_jobs", False):
+                job = _copy_job(job, cloudpickle.Pickler)
+            if self.timeout is not None and getattr(self._backend, "times_jobs", False):
+                return _run_with_timeout, (job, self.timeout), {}
+            return job
 
         return original(self, map(prepare, iterable))
 
