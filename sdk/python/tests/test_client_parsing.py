@@ -33,6 +33,11 @@ def chunked(*chunks: bytes) -> bytes:
 
 
 class Responses(unittest.TestCase):
+    def test_an_error_identifies_the_exceeded_limit(self) -> None:
+        body = b'{"error": {"code": "FAASM_ELIMIT", "detail": ""%b}}'
+        self.assertEqual(Response(422, {}, body % b', "limit": "run-time"').error().limit, "run-time")
+        self.assertIsNone(Response(422, {}, body % b"").error().limit)
+
     def test_a_body_may_be_split_anywhere(self) -> None:
         body = b"\r\n\r\n0\r\n\r\n"
         for framing in (

@@ -96,15 +96,20 @@ class Drivers(unittest.TestCase):
         """)  # fmt: skip
         cluster.run("upload", "admin/old", cluster.directory / "old")
         done = cluster.python("""
-            import os, pickle, faasm
+            import os, pickle, sys, faasm
             def call(num_returns, function, *args):
                 context, pickled = ("", "", "", "", False, ("data",)), (pickle.dumps(function), [], [])
                 request = pickle.dumps((1, context, num_returns, None, pickled, args, {}))
                 item, _extras = pickle.loads(faasm.invoke("old", request).output)
                 return item
             print(pickle.loads(call(2, divmod, 7, 2)[0]), call(1, os.readlink, "/tmp/data"))
+            class Failure:
+                def __init__(self, error, summary, traceback):
+                    print(type(pickle.loads(error[0])).__name__)
+            sys.modules["faasm._tasks.parcels"] = sys.modules[__name__]
+            call(1, divmod, 1, 0)
         """)
-        self.assertEqual(done.stdout, "[3, 1] /.driver-tmp/data\n")
+        self.assertEqual(done.stdout, "[3, 1] /.driver-tmp/data\nZeroDivisionError\n")
 
     def test_serialization(self):
         self.run_driver(SDK / "tests/drivers/serialization.py")
@@ -290,11 +295,31 @@ class Modules(unittest.TestCase):
         cluster.write("keys.py", "from os import environ\nA = environ.get('A')\nB = environ.get('B')")
         done = cluster.python("""
             import os, faasm
-            os.environ.update(A="driver", B="driver")
+            from os import environ
+            os.environ.update(B="driver", API_TOKEN="secret", DATABASE="sql://me:secret@host")
             import keys
-            print(*faasm.function(lambda: (keys.A, keys.B, "A" in keys.environ), env={"B": "task"}).remote().result())
-        """)
-        self.assertEqual((done.stdout, done.stderr), ("driver task False\n", ""))
+            task = faasm.function(lambda: (keys.A, keys.B, environ["B"], "A" in list(environ)), env={"B": "task"})
+            print(*task.remote().result())
+            for name in ("A", "API_TOKEN", "DATABASE"):
+                error = faasm.function(lambda: os.getenv(name), env={"B": "task"}).remote().exception()
+                assert f"variable {name} is not sent" in str(error), error
+        """, env={**os.environ, "A": "driver"})  # fmt: skip
+        self.assertEqual((done.stdout, done.stderr), ("driver task task False\n", ""))
+
+    def test_tasks_do_not_truncate_a_modules_log_in_the_cluster(self):
+        for delay in (True, False):
+            cluster.write("logs.py", f"""
+                import logging
+                logging.root.addHandler(logging.FileHandler("tasks.log", "w", delay={delay}))
+                def log(text):
+                    logging.error(text)
+            """)  # fmt: skip
+            done = cluster.python("""
+                import faasm, logs
+                faasm.function(logs.log).for_each("abc")
+                print(*sorted(faasm.files.read("tasks.log").decode().split()))
+            """)
+            self.assertEqual(done.stdout, "a b c\n")
 
     def test_a_driver_in_the_directory_of_deployed_projects(self):
         try:
@@ -347,6 +372,16 @@ class Modules(unittest.TestCase):
         self.assertEqual(done.stdout, "one!\nchanged!\ntwo!\n")
         self.assertIn("deleted with it: '/result.txt'.", done.stderr)
         self.assertIn("deleted with its private /tmp", done.stderr)
+
+    def test_a_temporary_node_has_included_files_in_any_working_directory(self):
+        cluster.write("extra/a.txt", "included")
+        done = cluster.python("""
+            import faasm, os
+            os.chdir("extra")
+            faasm.init(temporary=True)
+            print(*faasm.function(os.access, include="extra").map(["extra/a.txt", "extra/b.txt"], [os.R_OK] * 2))
+        """)
+        self.assertEqual(done.stdout, "True False\n")
 
     def test_a_temporary_node_keeps_uploaded_files_apart_from_the_drivers(self):
         original = cluster.write("both/a.txt", "local")

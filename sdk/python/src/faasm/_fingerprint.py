@@ -6,19 +6,22 @@ This module is loaded with the package, so it imports only built-in modules.
 from __future__ import annotations
 
 from _operator import is_
-from itertools import chain
+from itertools import chain, repeat
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
+    from collections.abc import Callable, Iterable, Iterator, Sequence
     from typing import Any
 
 ATOMS = frozenset({type(None), bool, int, float, complex, str, bytes})
+MISSING = object()
 
 _CONTAINERS = frozenset({list, tuple, set, frozenset, dict})
 # Given by name, because their modules may not be loaded.
 _COLLECTIONS = frozenset(f"collections.{name}" for name in ("Counter", "OrderedDict", "defaultdict", "deque"))
 _BUFFERS = frozenset({"builtins.bytearray", "array.array", "numpy.ndarray"})
+# These keep their identity, so only their contents are compared.
+_FIXED_ATTRIBUTES = frozenset({"__class__", "__dict__", "__closure__", "__func__", "__self__", "__wrapped__"})
 # A larger buffer is compared by its checksum, which is slower than a copy but takes no memory.
 _MAX_COPIED_BYTES = 64 << 20
 # Comparing this many bytes of a buffer takes about as long as comparing one member of a container.
@@ -57,31 +60,36 @@ class _Buffer:
         return self._contents != current or self._layout != self._current_layout()
 
 
-class _Slots:
-    """A live view of the values in an object's slots."""
+def attribute(value: object, name: str) -> Any:
+    """Reads an attribute without the object's `__getattr__`. An empty slot or cell is `MISSING`."""
+    try:
+        return object.__getattribute__(value, name)
+    except (AttributeError, ValueError):
+        return MISSING
 
-    def __init__(self, value: object) -> None:
+
+class _Attributes:
+    """A live view of some attributes of an object."""
+
+    def __init__(self, value: object, names: Sequence[str]) -> None:
         self._value = value
-        attributes = [item for base in type(value).__mro__ if "__slots__" in vars(base) for item in vars(base).values()]
-        self._slots = [item for item in attributes if type(item).__name__ == "member_descriptor"]
+        self._names = names
 
     def __len__(self) -> int:
-        return len(self._slots)
+        return len(self._names)
 
     def __iter__(self) -> Iterator[object]:
-        for slot in self._slots:
-            try:
-                yield slot.__get__(self._value)
-            except AttributeError:
-                yield slot  # It is empty.
+        return map(attribute, repeat(self._value), self._names)
 
 
 class Fingerprint:
     """The contents of the containers and buffers that some values refer to, directly or indirectly."""
 
-    def __init__(self, values: Iterable[object], is_record: Callable[[type], bool] = lambda kind: False) -> None:
-        """`is_record` selects the classes whose instances are compared by their attributes."""
-        # The objects whose contents are not compared, and the classes of the records.
+    def __init__(
+        self, values: Iterable[object], state_of: Callable[[object], Sequence[str]] = lambda value: ()
+    ) -> None:
+        """`state_of` names the attributes by which any other object is compared."""
+        # The objects that are neither containers nor buffers.
         self.leaves: list[Any] = []
         self._views: list[Any] = []
         self._buffers: list[_Buffer] = []
@@ -91,7 +99,7 @@ class Fingerprint:
             value = stack.pop()
             if id(value) not in seen:
                 seen.add(id(value))
-                for view in self._open(value, is_record):
+                for view in self._open(value, state_of):
                     if type(view) not in (tuple, frozenset):
                         self._views.append(view)
                     if not ATOMS.issuperset(map(type, view)):
@@ -101,7 +109,7 @@ class Fingerprint:
         # Proportional to the duration of a comparison.
         self.size = len(self._members) + sum(buffer.size for buffer in self._buffers) // _BYTES_PER_MEMBER
 
-    def _open(self, value: Any, is_record: Callable[[type], bool]) -> list[Any]:
+    def _open(self, value: Any, state_of: Callable[[object], Sequence[str]]) -> list[Any]:
         """Returns live views of a value's members."""
         kind = type(value)
         if kind in _CONTAINERS or type_name(kind) in _COLLECTIONS:
@@ -109,15 +117,16 @@ class Fingerprint:
         if type_name(kind) in _BUFFERS and not (hasattr(value, "dtype") and value.dtype.hasobject):
             self._buffers.append(_Buffer(value))
             return []
-        if issubclass(kind, type) or not is_record(kind):
-            self.leaves.append(value)
+        self.leaves.append(value)
+        if not (names := state_of(value)):
             return []
-        views: list[Any] = [(kind, object.__getattribute__(value, "__dict__") if kind.__dictoffset__ else None)]
+        attributes = _Attributes(value, names)
+        views: list[Any] = [tuple(attributes) if _FIXED_ATTRIBUTES.issuperset(names) else attributes]
         if issubclass(kind, dict):
             views += [dict.keys(value), dict.values(value)]
         elif issubclass(kind, (list, set, tuple)):
             views.append(value)
-        return [*views, _Slots(value)] if hasattr(kind, "__slots__") else views
+        return views
 
     def is_changed(self) -> bool:
         """Tells whether a member was added, removed or replaced, or a buffer was written."""

@@ -12,27 +12,74 @@ import sys
 from _frozen_importlib import ModuleSpec
 from _frozen_importlib_external import PathFinder
 
-from ._fingerprint import ATOMS, Fingerprint, type_name
+from ._fingerprint import ATOMS, MISSING, Fingerprint, attribute, type_name
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterator, Sequence
     from typing import Any
+
+    # Attribute names, and the keys or indices of dictionaries and tuples.
+    AccessPath = tuple[str | int, ...]
 
 _LIBRARIES = (os.path.dirname(os.__file__) + "/", os.path.dirname(__file__) + "/")
 # The classes of the standard library that commonly hold settings.
 _RECORD_TYPES = ("types.SimpleNamespace", "argparse.Namespace", "configparser.", "collections.")
 _FunctionType = type(lambda: None)
+# The attributes through which callables refer to their state, and to other code.
+CALLABLE_STATE = {
+    "builtins.function": ("__defaults__", "__kwdefaults__", "__closure__", "__dict__"),
+    "builtins.cell": ("cell_contents",),
+    "builtins.method": ("__func__", "__self__"),
+    "builtins.staticmethod": ("__func__",),
+    "builtins.classmethod": ("__func__",),
+    "builtins.property": ("fget", "fset"),
+    "functools.partial": ("func", "args", "keywords"),
+    "functools._lru_cache_wrapper": ("__wrapped__",),
+    "faasm._tasks.remote_function.RemoteFunction": ("__wrapped__",),
+}
+# Those of them that only group values.
+_GROUPS = (*CALLABLE_STATE["builtins.function"], "args", "keywords")
 
 # The contents of source files, by path, as they were imported or first deployed.
 sources: dict[str, bytes] = {}
 # By module name.
 records: dict[str, ModuleRecord] = {}
+# The environment with which the process started.
+inherited_environment: dict[bytes, bytes] = {}
 
 
-def _is_record(kind: type) -> bool:
+def _state_of(value: Any) -> Sequence[str]:
+    """Names the attributes that hold the user's state. The internals of libraries are not compared."""
+    kind, name = type(value), type_name(type(value))
+    if kind is _FunctionType and value.__code__.co_filename not in sources:
+        return ("__wrapped__",)
+    if kind is _FunctionType and not (value.__defaults__ or value.__kwdefaults__):
+        return "__closure__", "__dict__"  # These are much faster to compare.
+    if name in CALLABLE_STATE:
+        return CALLABLE_STATE[name]
     module = sys.modules.get(getattr(kind, "__module__", ""))
-    return getattr(module, "__file__", None) in sources or type_name(kind).startswith(_RECORD_TYPES)
+    if issubclass(kind, type) or not (getattr(module, "__file__", None) in sources or name.startswith(_RECORD_TYPES)):
+        return ()
+    if not hasattr(kind, "__slots__"):
+        return "__class__", "__dict__"
+    members = [item for base in kind.__mro__ if "__slots__" in vars(base) for item in vars(base).values()]
+    return ["__class__", "__dict__", *(item.__name__ for item in members if type(item).__name__ == "member_descriptor")]
+
+
+def callable_state(value: Any, path: AccessPath = (), seen: Any = None) -> Iterator[tuple[AccessPath, object, bool]]:
+    """Yields a value and, if it is a callable, its parts from the outside in, each with whether it is plain data."""
+    seen = set() if seen is None else seen
+    parts: Any = None
+    if type_name(type(value)) in CALLABLE_STATE:
+        parts = [(name, attribute(value, name)) for name in _state_of(value) if id(value) not in seen]
+        seen.add(id(value))
+    elif path and path[-1] in _GROUPS and type(value) in (tuple, dict):
+        parts = list(value.items() if type(value) is dict else enumerate(value))
+    yield path, value, parts is None
+    for step, part in parts or ():
+        if part is not MISSING:
+            yield from callable_state(part, (*path, step), seen)
 
 
 def _code_of(value: Any) -> object:
@@ -45,9 +92,9 @@ class Variable:
 
     __slots__ = ("_code", "fingerprint", "value")
 
-    def __init__(self, value: object) -> None:
+    def __init__(self, value: object, is_compared: bool = True) -> None:
         self.value = value
-        self.fingerprint = None if type(value) in ATOMS else Fingerprint([value], _is_record)
+        self.fingerprint = Fingerprint([value], _state_of) if is_compared and type(value) not in ATOMS else None
         self._code = _code_of(value)
 
     def is_rebound(self, current: object) -> bool:
@@ -71,6 +118,8 @@ class ModuleRecord:
         self.owners: dict[str, Any] = {}
         # By owner and name.
         self.variables: dict[tuple[str, str], Variable] = {}
+        # For the variables that are callables: their closure variables, defaults and attributes.
+        self.parts: dict[tuple[str, str], dict[AccessPath, Variable]] = {}
         self._add("", module)
 
     def _add(self, path: str, owner: Any) -> None:
@@ -79,6 +128,8 @@ class ModuleRecord:
             if name.startswith("__") and name.endswith("__") and type(value) is not _FunctionType:
                 continue
             self.variables[path, name] = Variable(value)
+            if type_name(type(value)) in CALLABLE_STATE:
+                self.parts[path, name] = {key: Variable(part, is_data) for key, part, is_data in callable_state(value)}
             qualified = f"{path}.{name}" if path else name
             if issubclass(type(value), type) and type_name(value) == f"{self.spec.name}.{qualified}":
                 self._add(qualified, value)
@@ -163,8 +214,20 @@ class _RecordingFinder:
         return spec
 
 
+def _record_environment() -> None:
+    try:
+        with open("/proc/self/environ", "rb") as file:
+            inherited_environment.update(entry.partition(b"=")[::2] for entry in file.read().split(b"\0"))
+    except OSError:
+        pass
+    # There may be no /proc, and `setproctitle` overwrites the original.
+    if b"PATH" not in inherited_environment:
+        inherited_environment.update(os.environb)
+
+
 def install() -> None:
-    """Records the script and the modules that are already loaded, and observes later imports."""
+    """Records the environment, the script and the modules that are already loaded, and observes later imports."""
+    _record_environment()
     script = getattr(sys.modules.get("__main__"), "__file__", None)
     if script and os.path.isfile(script):
         _record_source(script)

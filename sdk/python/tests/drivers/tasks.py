@@ -189,6 +189,8 @@ class Options(unittest.TestCase):
         limited = faasm.function(timeout=0.1)
         self.assertRaises(TimeoutError, faasm.get, limited(time.sleep).remote(PATIENCE))
         self.assertRaises(TimeoutError, faasm.get, limited(lambda: [_ for _ in itertools.count() if not _]).remote())
+        nested = limited(time.sleep)
+        self.assertRaises(TimeoutError, faasm.get, faasm.function(lambda: nested.remote(PATIENCE).result()).remote())
         limited = faasm.function(memory="128MiB")
         self.assertRaises((MemoryError, faasm.FaasmError), faasm.get, limited(lambda: bytearray(256 << 20)).remote())
 

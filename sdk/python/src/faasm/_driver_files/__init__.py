@@ -6,6 +6,6 @@ the task completes, not when it closes the file.
 
 - `redirect` replaces the file functions of a task, and `client` sends their requests.
 - `server` receives the requests on the driver, `operations` performs them, and `cache` keeps the copies.
-- `replay` keeps a repeated import from changing files again.
+- `replay` imports the user's modules again, without repeating their changes to files.
 - `protocol` defines the messages.
 """

@@ -38,21 +38,21 @@ def _conflict(path: str) -> OSError:
     return OSError(errno.ESTALE, "The file changed on the driver while a task had it open for writing", path)
 
 
+def own_writers(path: str) -> Iterator[int]:
+    """Yields the descriptors through which the driver writes a file. Another thread may close them at any time."""
+    for descriptor in map(int, os.listdir("/dev/fd")):
+        with contextlib.suppress(OSError):
+            is_writable = fcntl.fcntl(descriptor, fcntl.F_GETFL) & os.O_ACCMODE != os.O_RDONLY
+            if is_writable and os.path.samefile(descriptor, path):
+                yield descriptor
+
+
 def _open_to_append(path: str, flags: int) -> int:
     """Shares the offset of the driver's own descriptor, as a fork does, or its next write would overwrite ours."""
-    with contextlib.suppress(FileNotFoundError):
-        status = os.stat(path)
-        for descriptor in map(int, os.listdir("/dev/fd")):
-            with contextlib.suppress(OSError):  # Another thread may close or reuse it at any time.
-                if (
-                    os.path.samestat(status, os.fstat(descriptor))
-                    and fcntl.fcntl(descriptor, fcntl.F_GETFL) & os.O_ACCMODE != os.O_RDONLY
-                    and os.lseek(descriptor, 0, os.SEEK_CUR) >= status.st_size
-                ):
-                    shared = os.dup(descriptor)
-                    if os.path.samestat(status, os.fstat(shared)):
-                        return shared
-                    os.close(shared)
+    for descriptor in own_writers(path):
+        with contextlib.suppress(OSError), open(os.dup(descriptor), "wb", buffering=0) as shared:
+            if os.path.samefile(shared.fileno(), path) and shared.tell() >= os.path.getsize(path):
+                return os.dup(shared.fileno())
     return os.open(path, flags, 0o666)
 
 
@@ -73,6 +73,9 @@ class _Copy:
     # The incomplete tasks that have opened it for writing, and whether all of them only append.
     writers: set[int] = dataclasses.field(default_factory=set)
     is_append_only: bool = True
+
+    def is_changed_on_node(self, info: files.FileInfo) -> bool:
+        return self.node_version != _node_version(info)
 
     def record_transfer(self, path: str, info: files.FileInfo) -> None:
         status = os.stat(path)
@@ -134,7 +137,7 @@ class FileCache:
         self._make_directory(os.path.dirname(node_path))
         return node_path
 
-    def open(self, path: str) -> str:
+    def open(self, path: str, is_read_only: bool) -> str:
         """Returns the path of a current copy."""
         copy = self._copies.get(path) or _Copy(self._allocate(path))
         version = _local_version(path)
@@ -142,6 +145,14 @@ class FileCache:
             if copy.writers != {IMPORTS}:
                 raise _conflict(path)
             copy.writers.clear()
+        if copy.writers and copy.is_append_only and is_read_only:
+            self.write_back(path)
+            if copy.local_version != _local_version(path) or copy.size != os.path.getsize(path):
+                # The writers' copy lacks what the driver has written meanwhile.
+                merged = f"{_OUTSIDE}/{os.getpid()}-merged{path}"
+                self._make_directory(os.path.dirname(merged))
+                files.upload(path, merged)
+                return merged
         is_current = not copy.may_be_stale and copy.local_version == version
         # Replacing a copy would detach the descriptors of its writers. The user may have removed it.
         if not copy.writers and not (is_current and files.exists(copy.node_path)):
@@ -174,7 +185,7 @@ class FileCache:
             return
         copy = self._copies[path]
         info = files.stat(copy.node_path)
-        if _node_version(info) == copy.node_version:
+        if not copy.is_changed_on_node(info):
             return
         is_append = copy.is_append_only and info.size >= copy.size
         has_diverged = copy.local_version != _local_version(path)
@@ -238,7 +249,5 @@ class FileCache:
             path = os.path.join(directory, entry.name)
             if entry.kind == "directory":
                 yield from self.files_only_on_node(path) if path != _OUTSIDE else ()
-            elif path not in self._originals or self._copies[self._originals[path]].node_version != _node_version(
-                entry
-            ):
+            elif not (copy := self._copies.get(self._originals.get(path, ""))) or copy.is_changed_on_node(entry):
                 yield path

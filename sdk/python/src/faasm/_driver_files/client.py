@@ -28,8 +28,6 @@ class FileClient:
     """A task's view of the driver's file system."""
 
     def __init__(self, port: int, token: str, directory: str, project: str) -> None:
-        # The path of the deployed files.
-        self.project = project
         self._node_paths = (*_NODE_PATHS, f"{project}/")
         self._port, self._token = port, token
         # Threads and finalizers may send requests at any time, so each request takes a connection for itself.
@@ -56,6 +54,10 @@ class FileClient:
     def scratch_entries(self) -> list[str]:
         """Returns the names in the task's private /tmp."""
         return sorted(os.listdir(f"{NODE_ROOT}/tmp"))
+
+    def is_open_on_driver(self, path: str) -> bool:
+        """Tells whether the driver has a file open for writing, which a forked process would inherit."""
+        return bool(self.request("is_open", [path], [path]).value)
 
     def resolve(self, path: Any, dir_fd: int | None = None) -> str | None:
         """Returns the absolute path on the driver, or None if the path cannot be the driver's."""

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import os
 import stat
+from collections.abc import Iterator
+from contextlib import AbstractContextManager
 from typing import Any
 
 _FILE_TYPES = {"file": stat.S_IFREG, "directory": stat.S_IFDIR, "link": stat.S_IFLNK}
@@ -51,20 +53,14 @@ class DirectoryEntry:
         return os.stat(self.path, dir_fd=self._dir_fd, follow_symlinks=follow_symlinks)
 
 
-class DirectoryIterator:
+class DirectoryIterator(Iterator[DirectoryEntry], AbstractContextManager):
     """An iterator over entries that is also a context manager."""
 
     def __init__(self, entries: list[DirectoryEntry]) -> None:
         self._entries = iter(entries)
 
-    def __iter__(self) -> DirectoryIterator:
-        return self
-
     def __next__(self) -> DirectoryEntry:
         return next(self._entries)
-
-    def __enter__(self) -> DirectoryIterator:  # noqa: PYI034 - Python 3.10 has no `Self`.
-        return self
 
     def __exit__(self, *_: object) -> None:
         self.close()

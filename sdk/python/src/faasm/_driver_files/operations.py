@@ -7,12 +7,12 @@ import os
 from typing import Any
 
 from .. import files
-from .cache import FileCache
+from . import protocol
+from .cache import FileCache, own_writers
 from .protocol import Request, Response
 
-_QUERIES = ("stat", "list", "access", "readlink")
 # These need nothing from the cache.
-_DIRECT = ("access", "readlink", "rmdir", "chmod", "chown")
+_DIRECT = ("readlink", "rmdir", "chmod", "chown")
 
 
 def _entry_path(path: str) -> str:
@@ -46,9 +46,10 @@ def _open(cache: FileCache, request: Request) -> dict[str, Any]:
     os.close(os.open(given, flags & ~os.O_TRUNC if cache.has_writers(path) else flags, request.arguments["mode"]))
     if os.path.isdir(path):
         return {"path": cache.open_directory(path), "is_directory": True}
-    node_path = cache.open(path)
+    node_path = cache.open(path, is_read_only="O_RDONLY" in names)
     if "O_RDONLY" not in names:
-        cache.add_writer(path, request.task, "O_APPEND" in names and "O_TRUNC" not in names)
+        truncates_copy = "O_TRUNC" in names and cache.has_writers(path)
+        cache.add_writer(path, request.task, "O_APPEND" in names and not truncates_copy)
     return {"path": node_path, "is_directory": False}
 
 
@@ -74,6 +75,8 @@ def _perform_locally(cache: FileCache, request: Request) -> Any:
             return _stat(cache, path, **arguments)
         case "list":
             return _list(cache, path, request.node_paths[0])
+        case "is_open":
+            return bool(list(own_writers(path)))
         case "mkdir":
             os.mkdir(path, **arguments)
             cache.open_directory(os.path.realpath(path))
@@ -95,6 +98,9 @@ def _perform_locally(cache: FileCache, request: Request) -> Any:
             options: Any = {key: tuple(value) if type(value) is list else value for key, value in arguments.items()}
             os.utime(path, **options)
             cache.note_local_change(os.path.realpath(path))
+        case "access":
+            os.lstat(path)  # The error makes the task look among its deployed files.
+            return os.access(path, **arguments)
         case name if name in _DIRECT:
             return getattr(os, name)(path, **arguments)
         case name:
@@ -104,8 +110,7 @@ def _perform_locally(cache: FileCache, request: Request) -> Any:
 
 def perform(cache: FileCache, request: Request, is_repeated: bool) -> Response:
     """Performs a request, unless its paths belong to the node or it repeats a change."""
-    flags = request.arguments.get("flags", ())
-    is_query = request.operation in _QUERIES or ("O_RDONLY" in flags and {"O_CREAT", "O_TRUNC"}.isdisjoint(flags))
+    is_query = protocol.is_query(request.operation, request.arguments)
     # A listing combines the entries of both sides.
     if not (request.operation == "list" and request.paths != ["/"] and os.path.isdir(request.paths[0])):
         sides = {_is_on_node(cache, *pair, is_query) for pair in zip(request.paths, request.node_paths, strict=True)}

@@ -40,6 +40,13 @@ class Response:
     is_skipped: bool = False  # The request is a change by a repeated import.
 
 
+def is_query(operation: str, arguments: dict[str, Any]) -> bool:
+    """Tells whether an operation changes nothing."""
+    if operation == "open":
+        return "O_RDONLY" in arguments["flags"] and {"O_CREAT", "O_TRUNC"}.isdisjoint(arguments["flags"])
+    return operation in ("stat", "list", "access", "readlink", "is_open")
+
+
 def encode(message: Request | Response) -> bytes:
     """Returns the line for a message."""
     return json.dumps(vars(message)).encode() + b"\n"

@@ -14,11 +14,11 @@ import sys
 import tokenize
 import types
 from collections.abc import Callable, Sequence
-from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
+from importlib.machinery import PathFinder
 from typing import Any
 
 from .. import files
-from . import replay
+from . import protocol, replay
 from .client import FileClient
 from .entries import DirectoryEntry, DirectoryIterator
 from .protocol import NODE_ROOT, OPEN_FLAGS, PROJECT
@@ -43,7 +43,7 @@ def _route(operation: str, path: Any, dir_fd: int | None, arguments: dict[str, A
     resolved = _client.resolve(path, dir_fd)
     if resolved is None:
         return path, None
-    is_query = operation in ("stat", "list") or "O_RDONLY" in arguments.get("flags", ())
+    is_query = protocol.is_query(operation, arguments)
     imports = replay.current()
     if imports and is_query and (stand_in := imports.stand_ins.get(os.path.normpath(resolved))):
         return stand_in, None
@@ -104,6 +104,13 @@ def _stat(path: Any, *, dir_fd: int | None = None, follow_symlinks: bool = True)
         return _native.stat(node_path, dir_fd=dir_fd, follow_symlinks=follow_symlinks)
     named = {name: field for name, field in value["named"].items() if hasattr(os.stat_result, name)}
     return os.stat_result(value["fields"], named)
+
+
+def _access(path: Any, mode: int, **options: Any) -> Any:
+    try:
+        return _forward("access", ["mode"])(path, mode, **options)
+    except OSError:
+        return False
 
 
 def _listdir(path: Any = None) -> Any:
@@ -180,12 +187,6 @@ class _FileIO(io.FileIO, metaclass=_FileIOType):  # type: ignore[metaclass]
         super().__init__(file, mode, closefd, opener or _opener)
 
 
-def _copy_of(path: Any, flags: int) -> Any:
-    """Returns the path under which C code can open a file."""
-    node_path, copy = _route_open(path, flags)
-    return copy["path"] if node_path is None else node_path
-
-
 def _connect(database: Any, *args: Any, **options: Any) -> Any:
     from urllib.parse import quote, unquote, urlsplit
 
@@ -196,7 +197,8 @@ def _connect(database: Any, *args: Any, **options: Any) -> Any:
         is_read_only = "mode=ro" in parameters or (os.path.exists(path) and not os.access(path, os.W_OK))
         flags = os.O_RDONLY if is_read_only else os.O_RDWR | (0 if "mode=rw" in parameters else os.O_CREAT)
         try:
-            database = _copy_of(path, flags)
+            node_path, copy = _route_open(path, flags)
+            database = node_path or copy["path"]
         except replay.Skipped as skipped:
             with replay.importing():
                 connection = _connect(database, *args, **options)
@@ -227,32 +229,10 @@ def _chdir(path: Any) -> None:
         raise NotADirectoryError(errno.ENOTDIR, os.strerror(errno.ENOTDIR), path)
 
 
-class _DeployedModuleLoader(SourceFileLoader):
-    def exec_module(self, module: types.ModuleType) -> None:
-        with replay.importing(self.name):
-            super().exec_module(module)
-
-
-class _DeployedModuleFinder:
-    """Imports the deployed source of the user's modules, but gives each the `__file__` that it has on the driver."""
-
-    def __init__(self, origins: dict[str, str]) -> None:
-        self._origins = origins
-
-    def find_spec(self, name: str, path: Sequence[str] | None = None, target: object = None) -> ModuleSpec | None:
-        base = name.replace(".", "/")
-        origin = self._origins.get(f"{base}/__init__.py") or self._origins.get(f"{base}.py")
-        spec = PathFinder.find_spec(name, [os.path.dirname(f"{_client.project}/{base}")]) if origin else None
-        if spec is not None:
-            spec.loader = _DeployedModuleLoader(name, str(spec.origin))
-            spec.origin = origin
-        return spec
-
-
 def _os_functions() -> dict[str, Callable[..., Any]]:
     return {
         **{name: _forward(name, parameters) for name, parameters in _FORWARDED.items()},
-        "access": _forward("access", ["mode"]),
+        "access": _access,
         "chdir": _chdir,
         "close": _close,
         "fchdir": lambda fd: _chdir(fd),
@@ -304,5 +284,5 @@ def install(port: int, token: str, directory: str, origins: dict[str, str], proj
     vars(tokenize)["_builtin_open"] = _io_open
     files._root = NODE_ROOT
     sys.dont_write_bytecode = True
-    sys.meta_path.insert(sys.meta_path.index(PathFinder), _DeployedModuleFinder(origins))
+    sys.meta_path.insert(sys.meta_path.index(PathFinder), replay.DeployedModuleFinder(origins, project))
     return _client

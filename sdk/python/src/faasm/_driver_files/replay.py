@@ -10,8 +10,10 @@ import _sqlite3
 import _thread
 import contextlib
 import os
+import types
 import weakref
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from typing import Any
 
 from .protocol import NODE_ROOT
@@ -132,3 +134,26 @@ def importing(module: str = "") -> Iterator[None]:
         if outer is None:
             del _by_thread[_thread.get_ident()]
             replay.finish()
+
+
+class _DeployedModuleLoader(SourceFileLoader):
+    def exec_module(self, module: types.ModuleType) -> None:
+        with importing(self.name):
+            super().exec_module(module)
+
+
+class DeployedModuleFinder:
+    """Imports the deployed source of the user's modules, but gives each the `__file__` that it has on the driver."""
+
+    def __init__(self, origins: dict[str, str], project: str) -> None:
+        self._project = project
+        self._origins = origins
+
+    def find_spec(self, name: str, path: Sequence[str] | None = None, target: object = None) -> ModuleSpec | None:
+        base = name.replace(".", "/")
+        origin = self._origins.get(f"{base}/__init__.py") or self._origins.get(f"{base}.py")
+        spec = PathFinder.find_spec(name, [os.path.dirname(f"{self._project}/{base}")]) if origin else None
+        if spec is not None:
+            spec.loader = _DeployedModuleLoader(name, str(spec.origin))
+            spec.origin = origin
+        return spec

@@ -5,7 +5,8 @@
 1. `runner.Runner.submit` builds a `protocol.Request`; `current` has the runner of this process.
 2. `encoder` serializes the function and the arguments into `values`, and collects their `dependencies`.
 3. A `target` provides a deployment with those. On a driver that is `deployer`, which uploads a `project`.
-4. `variables` adds the `overrides` for the module variables that the driver has changed.
+4. `variables` adds the `overrides` for the module variables that the driver has changed, and `environment` does
+   the same for `os.environ`.
 5. Once its arguments are ready, `runner.Task.start` calls the deployment with the request.
 6. In the cluster, `worker.main` adopts the driver's context, calls the function, and returns a `protocol.Reply`.
 7. `runner.Task.on_done` retries the task, or completes its `refs.ObjectRef`.
@@ -16,7 +17,8 @@ The other modules serve one step each:
   standard objects, and `store` keeps large values in the state.
 - Step 3: `modules` and `distributions` find what tasks import, and `sessions` deletes unused deployments.
 - Step 4: `module_syntax` and `process_inputs` find what an import has computed from other values.
-- Step 6: `output` forwards what a task prints, and `protocol_v1` serves the client of release 0.3.
+- Step 6: `output` forwards what a task prints, `log_files` keeps it from truncating a shared log, and
+  `protocol_v1` serves the client of release 0.3.
 """
 
 from .actors import kill

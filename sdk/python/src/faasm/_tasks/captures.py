@@ -11,11 +11,10 @@ import types
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from .._fingerprint import ATOMS, Fingerprint
+from .._fingerprint import ATOMS, MISSING, Fingerprint, attribute
 from .reducers import LRU_CACHE_TYPE, REDUCERS
 from .refs import ObjectRef
 
-_MISSING = object()
 # These are immutable or sent by name, or else their own variables are watched.
 _OPAQUE = (
     *REDUCERS.keys() - {types.MethodType, types.MappingProxyType, memoryview},
@@ -34,13 +33,6 @@ def _is_constant(value: object) -> bool:
     if type(value) in ATOMS or isinstance(value, _OPAQUE) or hasattr(type(value), "_faasm_variant"):
         return True
     return type(value) in (tuple, frozenset) and all(map(_is_constant, value))  # type: ignore[call-overload]
-
-
-def _contents(cell: types.CellType) -> object:
-    try:
-        return cell.cell_contents
-    except ValueError:
-        return _MISSING
 
 
 def _parts(function: types.FunctionType) -> tuple[object, ...]:
@@ -91,9 +83,9 @@ class Captures:
         """Returns those of the variables that exist, and watches all of them."""
         values = {}
         for name in names:
-            value = namespace.get(name, _MISSING)
+            value = namespace.get(name, MISSING)
             self._bindings.append((namespace, name, value))
-            if value is not _MISSING:
+            if value is not MISSING:
                 values[name] = value
                 self.watch(owner, name, value)
         return values
@@ -102,9 +94,9 @@ class Captures:
         """Does the same for the cells of a closure."""
         values = {}
         for name, cell in cells.items():
-            value = _contents(cell)
+            value = attribute(cell, "cell_contents")
             self._cells.append((cell, value))
-            if value is not _MISSING:
+            if value is not MISSING:
                 values[name] = value
                 self.watch(owner, name, value)
         return values
@@ -119,7 +111,7 @@ class Captures:
     def is_rebound(self) -> bool:
         """Tells whether a variable refers to another object now."""
         for namespace, name, value in self._bindings:
-            if namespace.get(name, _MISSING) is not value:
+            if namespace.get(name, MISSING) is not value:
                 return True
         for function, parts in self._functions:
             current = _parts(function)
@@ -127,7 +119,7 @@ class Captures:
                 return True
         if self._classes and not all(names.issuperset(vars(cls)) for cls, names in self._classes):
             return True
-        return bool(self._cells) and any(_contents(cell) is not value for cell, value in self._cells)
+        return bool(self._cells) and any(attribute(cell, "cell_contents") is not value for cell, value in self._cells)
 
     def is_mutated(self) -> bool:
         """Tells whether a value may have changed in place. The cost is proportional to the size of the values."""

@@ -141,9 +141,8 @@ class Deployer:
     ) -> _Environment:
         """Makes an environment current that provides these dependencies too."""
         current = self._current
-        all_dependencies = dependencies | (
-            current.dependencies if current else {*COMMON_MODULES, *standard_modules_of_main()}
-        )
+        provided = current.dependencies if current else {*COMMON_MODULES, *standard_modules_of_main()}
+        all_dependencies = dependencies | provided
         names = {entry for entry in all_dependencies if isinstance(entry, str)}
         modules = Modules.resolve(names - {THREADS} - COMMON_MODULES)
         variants = {entry for entry in dependencies if isinstance(entry, Variant)}
@@ -152,9 +151,8 @@ class Deployer:
         project = Project(modules, THREADS in names, definitions, self._defaults, all_variants)
         project.extra_definitions = self.recent(all_dependencies)
         environment = _Environment(project, set(names), definitions, self._defaults)
-        in_use = {task.request.deployment.project for task in self.running()} | (
-            {current.project.name} if current else set()
-        )
+        in_use = {task.request.deployment.project for task in self.running()}
+        in_use |= {current.project.name} if current else set()
         self._claim(project, in_use)
         if current is not None and current.project.name == project.name and not current.is_reloaded():
             environment.deployments = dict(current.deployments)

@@ -7,6 +7,7 @@ import concurrent.futures
 import dataclasses
 import hashlib
 import io
+import os
 import pickle
 import sys
 import threading
@@ -20,6 +21,7 @@ from typing import Any
 from .._fingerprint import ATOMS
 from .._future import Future
 from .._imports import is_replaced
+from .._session import INSIDE
 from . import classes, reducers
 from .captures import Captures
 from .dependencies import Dependencies
@@ -113,6 +115,8 @@ class _Pickler(pickle.Pickler):
             return reducers.reduce_exception(value)
         if value is sys.stdout or value is sys.stderr:
             return getattr, (sys, "stdout" if value is sys.stdout else "stderr")
+        if not INSIDE and (value is os.environ or value is os.environb):  # A copy would have the driver's secrets.
+            return getattr, (os, "environ" if value is os.environ else "environb")
         if hasattr(kind, "_faasm_variant"):
             dependencies.add(value._faasm_variant)
         elif not isinstance(value, io.IOBase):
@@ -204,9 +208,8 @@ class Definitions:
         """Returns the latest small, self-contained definitions that have no other dependencies."""
         with self._lock:
             entries = list(self._entries.values())[-_RECENT_DEFINITIONS:]
-        return [
-            e.definition for e in entries if e.size < LARGE and not e.definition.refs and e.dependencies <= dependencies
-        ]
+        small = (entry for entry in entries if entry.size < LARGE and not entry.definition.refs)
+        return [entry.definition for entry in small if entry.dependencies <= dependencies]
 
     def _define(self, value: Any) -> _Entry:
         pickler = _DefinitionPickler(Encoder(self))

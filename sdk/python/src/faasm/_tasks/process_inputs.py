@@ -17,8 +17,15 @@ def _is_surroundings(value: object) -> bool:
     return isinstance(value, types.ModuleType | type(os.environ))
 
 
-def _is_replaceable(value: object) -> bool:
+def is_defined_as(value: object, name: str) -> bool:
+    """Tells whether a variable has the function of a `def` with its name, as opposed to one that was computed."""
+    return isinstance(value, types.FunctionType) and value.__name__ == name and "<locals>" not in value.__qualname__
+
+
+def _is_replaceable(value: object, name: str) -> bool:
     if isinstance(value, types.FunctionType):
+        if not is_defined_as(value, name):
+            return True
         # A sentinel would lose its identity.
         kinds = list(map(type, [*(value.__defaults__ or ()), *(value.__kwdefaults__ or {}).values()]))
         return bool(kinds) and not any(kind is object or kind.__module__ == "dataclasses" for kind in kinds)
@@ -43,7 +50,7 @@ class ProcessInputs:
     def decide(self, record: ModuleRecord, owner: str, name: str) -> bool:
         """Tells whether tasks need the driver's value of a variable."""
         variable, holder = record.variables.get((owner, name)), record.owners[owner]
-        if variable is None or not _is_replaceable(variable.value) or isinstance(holder, enum.EnumMeta):
+        if variable is None or not _is_replaceable(variable.value, name) or isinstance(holder, enum.EnumMeta):
             return False
         syntax = analyze(source_of(record.spec.origin))
         pending = set(syntax.inputs.get(name, [name] if "*" in syntax.inputs else ()))

@@ -1,4 +1,7 @@
-"""The messages of a task: its call's input is a pickled `Request`, and the output is a pickled `Reply`."""
+"""The messages of a task: its call's input is a `Request`, and the output is a `Reply`.
+
+Each is pickled as the list of its fields, because looking up classes would take longer than the rest of a small task.
+"""
 
 from __future__ import annotations
 
@@ -7,11 +10,16 @@ import pickle
 from collections.abc import Sequence
 from typing import Any, cast
 
+from .errors import DeploymentError
 from .values import Definition, Serialized, find_preloaded, load
 
 # Increment this with any change to the messages, or to a function that their pickles name.
 VERSION = 2
 WORKER = "faasm._tasks.worker:main"
+
+
+def _fields(message: object) -> list[Any]:
+    return [*vars(message).values()]
 
 
 @dataclasses.dataclass(frozen=True)
@@ -32,6 +40,8 @@ class Deployment:
 class Context:
     """The state of the driver's process at the submission, which a task and its nested tasks inherit."""
 
+    environment: dict[str, str] = dataclasses.field(default_factory=dict)
+    withheld_names: str = ""  # Of the other environment variables, separated by "=".
     overrides: Serialized = None  # A list of `Override`.
     # If tasks see the driver's files: its working directory, and its file server's number for the task.
     directory: str | None = None
@@ -53,13 +63,24 @@ class Request:
     is_nested: bool = False
     # If set, `function` is the pickle of the definition with this digest, so that a snapshot that has it can skip it.
     digest: bytes | None = None
-    version: int = VERSION
+    version: int = VERSION  # Stays the last field.
 
     def encode(self) -> bytes:
         """Returns the input of the call."""
-        if type(self.function) is not Definition:
-            return pickle.dumps(self, 5)
-        return dataclasses.replace(self, digest=self.function.digest, function=pickle.dumps(self.function, 5)).encode()
+        fields = {**vars(self), "context": _fields(self.context), "deployment": _fields(self.deployment)}
+        if type(self.function) is Definition:
+            fields.update(digest=self.function.digest, function=pickle.dumps(self.function, 5))
+        return pickle.dumps([*fields.values()], 5)
+
+    @classmethod
+    def from_fields(cls, fields: list[Any]) -> Request:
+        """Converts the unpickled input of a call."""
+        function, args, kwargs, context, deployment, *others, version = fields
+        if version != VERSION:
+            raise DeploymentError(
+                "the faasm package and the faasm command are from different releases; update the older"
+            )
+        return cls(function, args, kwargs, Context(*context), Deployment(*deployment), *others)
 
     def load_function(self) -> Any:
         """Returns the function to call."""
@@ -82,3 +103,12 @@ class Reply:
     bytecode: dict[bytes, bytes] = dataclasses.field(default_factory=dict)
     # The seconds that slow definitions took to load, by their digests.
     load_times: dict[bytes, float] = dataclasses.field(default_factory=dict)
+
+    def encode(self) -> bytes:
+        """Returns the output of the call."""
+        return pickle.dumps(_fields(self), 5)
+
+    @classmethod
+    def decode(cls, output: bytes) -> Reply:
+        """Is the inverse of `encode`."""
+        return cls(*pickle.loads(output))

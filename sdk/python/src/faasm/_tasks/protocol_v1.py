@@ -73,11 +73,11 @@ def upgrade_request(message: tuple[Any, ...]) -> Request:
     )
 
 
-def downgrade_reply(reply: Reply) -> object:
-    """Converts a reply for pickling."""
+def encode_reply(reply: Reply) -> bytes:
+    """Returns the output of the call."""
     load_times = list(reply.load_times.items())
     extras = {"log": reply.log, "objects": reply.owned_keys, "bytecode": reply.bytecode, "load_times": load_times}
-    return _downgrade(reply.outcome), {key: value for key, value in extras.items() if value} or None
+    return pickle.dumps((_downgrade(reply.outcome), {key: value for key, value in extras.items() if value} or None), 5)
 
 
 def link_tmp(names: Iterable[str]) -> None:

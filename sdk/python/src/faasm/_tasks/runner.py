@@ -7,7 +7,6 @@ import concurrent.futures
 import dataclasses
 import itertools
 import os
-import pickle
 import threading
 import time
 import warnings
@@ -20,6 +19,7 @@ from .._session import INSIDE
 from ..errors import CallFailedError, LimitExceededError, NodeLostError, NotFoundError, TimedOutError
 from . import classes, values
 from .encoder import Definitions, Encoded, Encoder, PendingValue
+from .environment import DriverEnvironment
 from .errors import SerializationError
 from .output import LogPrinter
 from .protocol import Context, Reply, Request
@@ -195,7 +195,7 @@ class Task:
         return error
 
     def _read_reply(self, result: CallResult) -> Reply:
-        reply: Reply = pickle.loads(result.output)
+        reply = Reply.decode(result.output)
         target = self._runner.target
         if reply.log:
             self.on_log(reply.log)
@@ -211,12 +211,10 @@ class Task:
 
 
 def _load_result(serialized: values.Serialized) -> Any:
+    if type(serialized) in ATOMS:
+        return serialized
     try:
-        return (
-            serialized
-            if type(serialized) in ATOMS
-            else SerializedResult(serialized, values.load, values.load(serialized))
-        )
+        return SerializedResult(serialized, values.load, values.load(serialized))
     except ImportError as error:
         raise SerializationError(
             f"cannot load the task's result, which needs a module on the driver: {error}"
@@ -234,6 +232,7 @@ class Runner:
         self.module_variables: Callable[[], ModuleVariables | None] = lambda: None
         # In a task: its context, which nested tasks inherit.
         self.parent: Context | None = None
+        self._environment = DriverEnvironment()
         self._numbers = itertools.count(1)
         self._has_warned_about_scratch = False
         self._max_in_flight = max(_MIN_IN_FLIGHT, _IN_FLIGHT_PER_CORE * target.cores())
@@ -306,7 +305,7 @@ class Runner:
     def _context(self) -> Context:
         if INSIDE:
             return self.parent or Context()
-        context = Context()
+        context = self._environment.new_context()
         if self.file_server is not None:
             context.task_number, context.directory = next(self._numbers), os.getcwd()
         return context

@@ -64,6 +64,9 @@ class Pickled:
     # The outcomes of the futures inside the value, and the large members that were serialized separately.
     refs: Sequence[Serialized] = ()
 
+    def __reduce__(self) -> tuple[Any, ...]:
+        return Pickled, (self.data, self.definitions, self.refs)
+
 
 class Definition:
     """A function or class by value, with everything that it refers to. It is pickled once for many tasks."""

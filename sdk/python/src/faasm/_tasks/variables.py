@@ -8,7 +8,6 @@ name are compared, so the driver's own data costs nothing.
 from __future__ import annotations
 
 import dataclasses
-import functools
 import sys
 import time
 import types
@@ -17,16 +16,16 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
 from .. import _imports
-from .._imports import ModuleRecord, Variable
+from .._fingerprint import ATOMS, MISSING, attribute, type_name
+from .._imports import CALLABLE_STATE, ModuleRecord, Variable, callable_state
 from .encoder import Encoded, Encoder
 from .errors import SerializationError
 from .loaded_code import walk
 from .module_syntax import ModuleSyntax, analyze
 from .options import Variant
 from .overrides import Override
-from .process_inputs import ProcessInputs
+from .process_inputs import ProcessInputs, is_defined_as
 
-_MISSING = object()
 # Code with one of these names may read any variable.
 _REFLECTION = frozenset({"getattr", "vars", "globals", "eval", "exec", "__dict__", "attrgetter", "getmembers"})
 # Comparing a value with this many members takes about as long as two submissions.
@@ -35,16 +34,6 @@ _LARGE_MEMBERS = 20_000
 # when a process pool would copy it.
 _COMPARISON_BUDGET_SECONDS = 2.0
 _CACHED_SELECTIONS = 256
-# The attributes through which callables refer to other code.
-_CODE_ATTRIBUTES = {
-    types.FunctionType: ("__defaults__", "__kwdefaults__", "__closure__", "__dict__"),
-    types.CellType: ("cell_contents",),
-    types.MethodType: ("__func__", "__self__"),
-    staticmethod: ("__func__",),
-    classmethod: ("__func__",),
-    property: ("fget", "fset"),
-    functools.partial: ("func", "args", "keywords"),
-}
 
 
 def _names_in(variable: Variable, seen: dict[int, object]) -> Iterator[str]:
@@ -54,7 +43,7 @@ def _names_in(variable: Variable, seen: dict[int, object]) -> Iterator[str]:
             continue
         seen[id(leaf)] = leaf
         kind = type(leaf)
-        parts = [_attribute(leaf, name) for name in _CODE_ATTRIBUTES.get(kind, ())]
+        parts: list[object] = []
         if kind is types.FunctionType and leaf.__code__.co_filename in _imports.sources:
             yield from (name for code in walk(leaf.__code__) for name in code.co_names)
         elif issubclass(kind, type):
@@ -63,17 +52,13 @@ def _names_in(variable: Variable, seen: dict[int, object]) -> Iterator[str]:
                 parts = [*leaf.__bases__, *vars(leaf).values()]
         elif kind is types.MappingProxyType:
             parts = list(leaf.values())
-        elif not parts and kind is not types.ModuleType:
-            # A library's decorator keeps the function in an attribute.
-            parts = [value for value in (_attribute(leaf, "__dict__") or {}).values() if callable(value)]
-        yield from _names_in(Variable(parts), seen)
-
-
-def _attribute(value: object, name: str) -> Any:
-    try:
-        return object.__getattribute__(value, name)
-    except (AttributeError, ValueError):
-        return None
+        elif kind is types.FunctionType:
+            # A library's decorator keeps the function in a closure, or else in an attribute.
+            parts = [attribute(leaf, name) for name in CALLABLE_STATE[type_name(kind)]]
+        elif kind is not types.ModuleType and type(attributes := attribute(leaf, "__dict__")) is dict:
+            parts = [value for value in attributes.values() if callable(value) and id(value) not in seen]
+        if parts:
+            yield from _names_in(Variable(parts), seen)
 
 
 @dataclasses.dataclass
@@ -92,8 +77,8 @@ class _Watch:
     @classmethod
     def of(cls, record: ModuleRecord, owner: str, name: str) -> _Watch:
         namespace = vars(record.owners[owner])
-        imported = record.variables.get((owner, name)) or Variable(_MISSING)
-        value = namespace.get(name, _MISSING)
+        imported = record.variables.get((owner, name)) or Variable(MISSING)
+        value = namespace.get(name, MISSING)
         is_changed = imported.is_rebound(value) or imported.is_mutated()
         watch = cls(record, owner, name, namespace, imported, Variable(value) if is_changed else imported, is_changed)
         if isinstance(value, types.ModuleType) and value.__name__ == f"{record.spec.name}.{name}":
@@ -113,6 +98,8 @@ class _Watch:
     def _was_changed_before_record(self) -> bool:
         if not self.owner and self.name in self.syntax.literals:
             return repr(self.syntax.literals[self.name]) != repr(self.current.value)
+        if not self.owner and self.name in self.syntax.globals and type(self.current.value) in ATOMS:
+            return True  # The program may have called a function that assigns it.
         main = vars(sys.modules["__main__"])
         script = analyze(_imports.sources.get(main.get("__file__", ""), b""))
         return any(
@@ -120,16 +107,18 @@ class _Watch:
             for base, name in script.assigned_attributes
         )
 
-    def is_current(self, starts_batch: bool) -> bool:
-        if self.current.is_rebound(self.namespace.get(self.name, _MISSING)):
-            return False
-        fingerprint = self.current.fingerprint
-        if fingerprint is None or fingerprint.size < _LARGE_MEMBERS or starts_batch or self.is_changed:
+    @property
+    def is_large(self) -> bool:
+        return self.current.fingerprint is not None and self.current.fingerprint.size >= _LARGE_MEMBERS
+
+    def is_unmutated(self, starts_batch: bool) -> bool:
+        """Compares a large value, within the budget."""
+        if starts_batch or self.is_changed:
             return not self.current.is_mutated()
         if self.comparison_seconds > _COMPARISON_BUDGET_SECONDS:
             return True
         start = time.thread_time()
-        is_mutated = fingerprint.is_changed()
+        is_mutated = self.current.is_mutated()
         self.comparison_seconds += time.thread_time() - start
         if self.comparison_seconds > _COMPARISON_BUDGET_SECONDS and not is_mutated:
             warnings.warn(
@@ -143,12 +132,28 @@ class _Watch:
     def overrides(self) -> list[Override]:
         module, value = self.record.spec.name, self.current.value
         path = (*filter(None, self.owner.split(".")), self.name)
-        if value is _MISSING:
+        if value is MISSING:
             return [Override(module, path, None, is_deleted=True)]
         is_same = not self.imported.is_rebound(value)
-        if is_same and isinstance(value, types.FunctionType) and value.__name__ == self.name:
+        if is_same and self.imported.is_mutated() and (self.owner, self.name) in self.record.parts:
+            return list(self._changed_parts(path))
+        if is_same and is_defined_as(value, self.name):
             return [Override(module, (*path, key), getattr(value, key)) for key in ("__defaults__", "__kwdefaults__")]
         return [Override(module, path, value, is_in_place=is_same and self.is_changed)]
+
+    def _changed_parts(self, path: tuple[str, ...]) -> Iterator[Override]:
+        """Updates a callable in place, because others may share its closure."""
+        module, imported = self.record.spec.name, self.record.parts[self.owner, self.name]
+        kept = set()
+        for key, part, _ in callable_state(self.current.value):
+            if key and key[:-1] not in kept:
+                continue
+            if key not in imported or imported[key].is_rebound(part):
+                yield Override(module, path + key, part)
+            elif imported[key].is_mutated():
+                yield Override(module, path + key, part, is_in_place=True)
+            else:
+                kept.add(key)
 
 
 class _Selection:
@@ -180,6 +185,9 @@ class _Selection:
                 self._names |= encoder.names
                 self._used |= encoder.names
         self._lengths = list(map(len, self._namespaces))
+        self._large = [watch for watch in self._watches.values() if watch.is_large]
+        # One comparison for all of these is faster than one for each.
+        self._small = Variable(tuple(watch.current.value for watch in self._watches.values() if not watch.is_large))
 
     def _watch_reachable(self) -> bool:
         """Watches the variables with the known names, and those that they lead to. Returns whether any is new."""
@@ -244,7 +252,9 @@ class _Selection:
         """Tells whether `encoded` still has the values of the variables."""
         return (
             self._lengths == list(map(len, self._namespaces))
-            and all(watch.is_current(starts_batch) for watch in self._watches.values())
+            and not any(it.current.is_rebound(it.namespace.get(it.name, MISSING)) for it in self._watches.values())
+            and not self._small.is_mutated()
+            and all(watch.is_unmutated(starts_batch) for watch in self._large)
             and (self.encoded is None or all(entry.is_current() for entry in self.encoded.encoder.entries))
         )
 

@@ -15,10 +15,9 @@ from typing import TYPE_CHECKING, Any
 
 from .. import _session
 from .._fingerprint import ATOMS
-from . import classes, current, output, protocol, protocol_v1, values
+from . import classes, current, environment, log_files, output, protocol_v1, values
 from .dependencies import COMMON_MODULES
 from .encoder import Definitions, Encoder
-from .errors import DeploymentError
 from .overrides import Override
 from .protocol import Context, Reply, Request
 
@@ -46,6 +45,7 @@ def prepare_snapshot(
     _directory, _driver_files, _is_prepared = directory, files, True
     output.install()
     shutdown.install()  # Registers the new streams, which would otherwise be finalized in every call.
+    log_files.install(files)
     if directory is not None:
         os.chdir(directory)
     package = sys.modules[__name__.partition(".")[0]]
@@ -98,20 +98,21 @@ class _Sample:
 
 
 def _enter(context: Context) -> None:
-    """Adopts the driver's working directory and module variables."""
+    """Adopts the driver's working directory, environment and module variables."""
     protocol_v1.link_tmp(context.tmp_links)
     if _driver_files is not None and context.directory is not None:
         _driver_files.start_task(context.task_number, context.directory)
     if _directory is not None:
         os.chdir(_directory)
+    environment.adopt(context)
     overrides: list[Override] = values.load(context.overrides) or []
     for override in overrides:
         override.apply()
+    # The imports for the overrides may read withheld variables, because the overrides replace what they compute.
+    environment.guard(context)
 
 
 def _run(request: Request) -> values.Serialized:
-    if request.version not in (protocol.VERSION, protocol_v1.VERSION):
-        raise DeploymentError("the faasm package and the faasm command are from different releases; update the older")
     _enter(request.context)
     function, num_returns = request.load_function(), request.num_returns
     kwargs = {name: values.load(value) for name, value in request.kwargs.items()}
@@ -153,10 +154,9 @@ def _encoder(origin: str) -> Encoder:
 
 
 def _serve(data: bytes) -> bytes:
-    request = pickle.loads(data)
+    fields = pickle.loads(data)
     del data
-    if type(request) is tuple:
-        request = protocol_v1.upgrade_request(request)
+    request = protocol_v1.upgrade_request(fields) if type(fields) is tuple else Request.from_fields(fields)
     current.deployment, current.context = request.deployment, request.context
     if request.is_nested:
         output.captured = bytearray()
@@ -170,7 +170,7 @@ def _serve(data: bytes) -> bytes:
         failure = _encoder(request.origin).failure(error.with_traceback(frames))
         reply = Reply(failure, has_exited=isinstance(error, SystemExit))
     _report_side_effects(reply)
-    return pickle.dumps(protocol_v1.downgrade_reply(reply) if request.version == protocol_v1.VERSION else reply, 5)
+    return protocol_v1.encode_reply(reply) if request.version == protocol_v1.VERSION else reply.encode()
 
 
 def main() -> bytes:

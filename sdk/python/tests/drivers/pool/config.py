@@ -13,6 +13,7 @@ OPTIONS = {"depth": 1}
 TABLE = list(range(50_000))
 OBSOLETE = True
 _scale = 1
+LABEL = ""
 
 
 @dataclasses.dataclass(slots=True)
@@ -46,3 +47,8 @@ def set_scale(value):
 
 def scale():
     return _scale
+
+
+def set_label(text):
+    global LABEL
+    LABEL = text

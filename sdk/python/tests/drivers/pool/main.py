@@ -24,7 +24,10 @@ os.environ["POOL_SEED"] = "7"
 import config
 
 config.OFFSET = 5
+config.set_label("early")
 
+import closures
+import delayed_logs
 import journal
 import model
 import outputs
@@ -105,6 +108,25 @@ class Modules(unittest.TestCase):
     def test_variables_from_the_environment_and_the_command_line(self):
         self.assertEqual(run(process_inputs), (8, 7, sys.argv[0]))
 
+    def test_a_change_by_a_function_before_faasm_was_imported(self):
+        self.assertEqual(run(read_config, "LABEL"), "early")
+
+    def test_changes_to_closures_defaults_and_attributes_of_functions(self):
+        self.assertEqual(run(closures.describe), (1, -1, 0, 7, 0, [], None))
+        for value in (2, 3):
+            for change in (closures.set_rate, closures.TOTALS["a"], closures.remember, closures.swap):
+                change(value)
+            history = [2, 3][: value - 1]
+            self.assertEqual(run(closures.describe), (value, -value, sum(history), 7, len(history), history, value))
+
+    def test_changes_to_the_environment(self):
+        self.assertEqual(run(os.getenv, "POOL_SEED"), "7")
+        for value in "ab":
+            os.environ["POOL_MODE"] = value
+            self.assertEqual(run(os.getenv, "POOL_MODE"), value)
+        del os.environ["POOL_MODE"]
+        self.assertIsNone(run(os.getenv, "POOL_MODE"))
+
     def test_added_and_deleted_variables(self):
         self.assertTrue(run(read_config, "OBSOLETE"))
         del config.OBSOLETE
@@ -154,6 +176,10 @@ def reorganize():
     os.chdir("final")
     Path("../last.txt").write_text("last")
     return os.path.getsize("../last.txt")
+
+
+def read(path):
+    return Path(path).read_text()
 
 
 def append(number):
@@ -225,6 +251,15 @@ class Files(unittest.TestCase):
 class WritingImports(unittest.TestCase):
     """Runs last, because an open log rules out a snapshot."""
 
+    def test_a_delayed_log_is_truncated_once(self):
+        Path("tasks.log").write_text("stale\n")
+        delayed_logs.log("shared", "driver")
+        with Pool(1) as pool:
+            list(pool.map(delayed_logs.log, ["tasks", "shared"] * 2, "abcd"))
+        delayed_logs.log("shared", "end")
+        self.assertEqual(Path("tasks.log").read_text().split(), ["a", "c"])
+        self.assertEqual(Path("shared.log").read_text().split(), ["driver", "b", "d", "end"])
+
     def test_changes_to_files_are_not_repeated(self):
         outputs.record("driver")
         Path("status").write_text("running")
@@ -240,6 +275,7 @@ class WritingImports(unittest.TestCase):
             [["header", *names], ["running"], ["run"], ["import", "task", "driver", "task", "driver"]],
         )
         self.assertEqual(glob.glob("*.old") + glob.glob("*.tmp"), [])
+        self.assertEqual(run(read, "journal.log"), read("journal.log"))
 
 
 unittest.main()

@@ -1,0 +1,93 @@
+"""Gives tasks the environment variables that the driver's program has set.
+
+Credentials, and the variables that the driver inherited, stay on its machine. A task gets only their
+names, so that reading one is an error instead of a different result.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import sys
+import time
+from typing import Any
+
+from .._imports import inherited_environment
+from ..errors import NotSupportedError
+from .protocol import Context
+
+# These describe a machine, so the driver's values would be wrong in a task.
+_MACHINE = (
+    r"(FAASM|PYTHON|LD_|LC_|XDG_|SSL_CERT_).*|.*_CA_BUNDLE|"
+    r"PATH|HOME|USER|LOGNAME|HOSTNAME|PWD|SHELL|TERM|LANG|TMPDIR|TE?MP|TZDIR"
+)
+# Matches `NAME=value` by its name, or by a password in a URL.
+_CREDENTIAL = r"(?i)[^=]*(SECRET|PASSW|CREDENTIAL|(TOKEN|KEY|PASS|PWD|AUTH)[_=])|.*://[^/]*@"
+# These read variables on behalf of their caller.
+_ACCESSOR_MODULES = ("os", "posixpath", "collections.abc")
+_LIBRARIES = ("/opt/python/", "/opt/packages/", "/opt/numpy/", "<frozen ")
+
+# In a function: the variables from its `env` option, which take precedence.
+_own = frozenset(os.environ)
+_withheld = ""
+
+
+class DriverEnvironment:
+    """Divides the driver's variables into those that are sent and those that are withheld."""
+
+    def __init__(self) -> None:
+        self._seen: dict[bytes, bytes] = {}
+        self._context = Context()
+
+    def new_context(self) -> Context:
+        """Returns a context with the variables as they are now."""
+        raw = vars(os.environb)["_data"]  # Decoding them would take longer than the rest of a submission.
+        if raw != self._seen:
+            raw, sent, withheld = dict(raw), {}, []
+            for key, data in raw.items():
+                name, value = os.fsdecode(key), os.fsdecode(data)
+                if re.fullmatch(_MACHINE, name):
+                    continue
+                if inherited_environment.get(key) == data or re.match(_CREDENTIAL, f"{name}={value}"):
+                    withheld.append(name)
+                else:
+                    sent[name] = value
+            self._context, self._seen = Context(sent, "=".join(withheld)), raw
+        return Context(self._context.environment, self._context.withheld_names)
+
+
+class _GuardedEnviron(os._Environ):
+    def __getitem__(self, key: str) -> Any:
+        try:
+            return super().__getitem__(key)
+        except KeyError:
+            if f"={key}=" not in _withheld or _is_read_by_library():
+                raise
+        raise NotSupportedError(
+            f"the driver's environment variable {key} is not sent to tasks, because it is inherited or may be a "
+            f"credential; pass env={{{key!r}: os.environ[{key!r}]}}"
+        )
+
+
+def _is_read_by_library() -> bool:
+    """Libraries probe for many optional settings of the machine, such as proxies."""
+    frame = sys._getframe(2)
+    while frame.f_back is not None and frame.f_globals.get("__name__") in _ACCESSOR_MODULES:
+        frame = frame.f_back
+    return frame.f_code.co_filename.startswith(_LIBRARIES)
+
+
+def adopt(context: Context) -> None:
+    """Sets the driver's variables in a task."""
+    for name, value in context.environment.items():
+        if name not in _own:
+            os.environ[name] = value
+    if "TZ" in context.environment:
+        time.tzset()
+
+
+def guard(context: Context) -> None:
+    """Makes it an error for the user's code to read a withheld variable."""
+    global _withheld
+    _withheld = f"={context.withheld_names}="
+    os.environ.__class__ = _GuardedEnviron
