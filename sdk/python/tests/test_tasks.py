@@ -432,6 +432,20 @@ class Modules(unittest.TestCase):
         """)
         self.assertEqual(done.stdout, "True\n3\n")
 
+    @needs_numpy
+    @unittest.skipUnless(importlib.util.find_spec("numpy"), "numpy is not installed")
+    def test_numpy_reports_what_differs_in_the_cluster(self):
+        done = cluster.python("""
+            import faasm, numpy as np
+            for function, argument in ((float, np.longdouble(3)), (lambda x: np.longdouble(x), 3)):
+                try:
+                    assert faasm.function(function).remote(argument).result() == 3
+                except faasm.SerializationError as error:
+                    assert "longdouble has another format" in str(error)
+            faasm.function(lambda: np.seterr(divide="raise")).remote().result()
+        """)
+        self.assertIn("cannot detect floating-point errors", done.stderr)
+
 
 @needs_runtime
 class Failover(unittest.TestCase):

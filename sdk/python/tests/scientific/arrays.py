@@ -204,7 +204,7 @@ def miscellaneous() -> Results:
     }
     for name, failure in failures.items():
         try:
-            with np.errstate(all="raise"):
+            with warnings.catch_warnings(action="ignore"), np.errstate(all="raise"):
                 failure()
         except (ArithmeticError, IndexError, TypeError, ValueError) as error:
             yield name, type(error).__name__

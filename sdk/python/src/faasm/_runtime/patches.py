@@ -47,6 +47,7 @@ def install() -> None:
     _patches["flask.testing"] = frameworks.patch_flask_testing
     _patches["django.test.client"] = frameworks.patch_django_testing
     _patches["joblib.parallel"] = joblib_backends.patch
+    _patches["numpy._core._ufunc_config"] = _warn_about_error_modes
     if not _faasm.HAS_THREADS:
         for name in ("start_new", "start_new_thread", "start_joinable_thread"):
             setattr(_thread, name, _reject_thread)
@@ -94,6 +95,22 @@ def _run_anyio_inline(to_thread: Any) -> None:
 
     __import__("anyio.lowlevel")
     to_thread.run_sync = run_sync
+
+
+def _warn_about_error_modes(config: Any) -> None:
+    """Tells a program that relies on `np.errstate` or `np.seterr` that they apply only to integers."""
+    import warnings
+
+    original = config._make_extobj
+
+    def make_extobj(**modes: object) -> object:
+        is_checked = "raise" in modes.values() or "call" in modes.values()
+        if is_checked and not sys._getframe(2).f_globals.get("__name__", "").startswith("numpy."):
+            message = "numpy cannot detect floating-point errors in WebAssembly; test results with np.isfinite"
+            warnings.warn(message, RuntimeWarning, stacklevel=3)
+        return original(**modes)
+
+    config._make_extobj = make_extobj
 
 
 def _trust_net_ca(ssl: Any) -> None:

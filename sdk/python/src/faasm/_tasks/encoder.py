@@ -30,7 +30,17 @@ from .functions import Call, FunctionReducer
 from .refs import ObjectRef, SerializedResult
 from .source import CodeTable
 from .store import LARGE, Store, Stored
-from .values import Definition, Failure, Pickled, Serialized, ValueRef, definition_at, part_at, reference_at
+from .values import (
+    Definition,
+    Failure,
+    Pickled,
+    Serialized,
+    ValueRef,
+    definition_at,
+    part_at,
+    portable_dtype,
+    reference_at,
+)
 
 # Large values beyond this total go through the state, to keep a call well below the limit on its input.
 _MAX_INLINE_BYTES = 64 << 20
@@ -117,6 +127,8 @@ class _Pickler(pickle.Pickler):
             return getattr, (sys, "stdout" if value is sys.stdout else "stderr")
         if not INSIDE and (value is os.environ or value is os.environb):  # A copy would have the driver's secrets.
             return getattr, (os, "environ" if value is os.environ else "environb")
+        if not INSIDE and kind.__name__ in ("LongDoubleDType", "CLongDoubleDType"):
+            portable_dtype(value)
         if hasattr(kind, "_faasm_variant"):
             dependencies.add(value._faasm_variant)
         elif not isinstance(value, io.IOBase):

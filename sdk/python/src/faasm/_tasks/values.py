@@ -29,6 +29,8 @@ Serialized: TypeAlias = "complex | str | bytes | Stored | Pickled | Definition |
 # Modules that exist under another name in some Python or numpy versions.
 _RENAMED_MODULES = {"pathlib._local": "pathlib", "numpy._core": "numpy.core"}
 _CACHED_TABLES = 1024
+# The cluster has IEEE binary128, whereas x86-64 pads its 80-bit format to the same size.
+_LONG_DOUBLE_MANTISSA_BITS = 112
 
 # The definitions in this function's snapshot, by digest.
 preloaded: dict[bytes, Any] = {}
@@ -176,6 +178,9 @@ class _Unpickler(pickle.Unpickler):
             return self._lookups[name]
         if module == "__main__" and _session.INSIDE:
             raise SerializationError(f"__main__.{name} is pickled by name, but tasks do not run the driver's script")
+        if name == "dtype" and module == "numpy" and not _session.INSIDE:
+            constructor = super().find_class(module, name)
+            return lambda *args: portable_dtype(constructor(*args))
         if name == "_frombuffer" and module.startswith("numpy."):
             return _array_from_buffer
         if module not in sys.modules:
@@ -183,6 +188,13 @@ class _Unpickler(pickle.Unpickler):
                 if module.startswith(new) and not _is_importable(module):
                     module = old + module.removeprefix(new)
         return super().find_class(module, name)
+
+
+def portable_dtype(dtype: Any) -> Any:
+    """Returns a numpy dtype, unless its bytes mean something else in the cluster."""
+    if dtype.char in "gG" and sys.modules["numpy"].finfo(dtype).nmant != _LONG_DOUBLE_MANTISSA_BITS:
+        raise SerializationError("numpy's longdouble has another format in the cluster; convert it to float64")
+    return dtype
 
 
 def _array_from_buffer(buffer: Any, dtype: Any, shape: Any, order: str, axes: Any = None) -> Any:
