@@ -15,11 +15,15 @@ pub struct ErrorView {
     /// The id of the failed call; absent if no call was started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub call: Option<String>,
+    /// `run-time` if the call exceeded that limit of its function; otherwise absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub limit: Option<String>,
 }
 
 impl From<&CallError> for ErrorView {
     fn from(error: &CallError) -> Self {
-        Self { code: error.code.name().to_owned(), detail: error.detail.clone(), call: None }
+        let limit = (*error == CallError::run_time_limit()).then(|| "run-time".to_owned());
+        Self { code: error.code.name().to_owned(), detail: error.detail.clone(), call: None, limit }
     }
 }
 
@@ -30,6 +34,6 @@ pub fn split_result(result: &BriefResult) -> (Option<u8>, Option<ErrorView>) {
     }
     // A later build may have stored a code that this one does not know.
     let known = Errno::ALL.iter().copied().find(|errno| errno.code() == result.code);
-    let code = known.unwrap_or(Errno::Failed).name().to_owned();
-    (None, Some(ErrorView { code, detail: result.detail.clone(), call: None }))
+    let error = CallError::new(known.unwrap_or(Errno::Failed), result.detail.as_str());
+    (None, Some(ErrorView::from(&error)))
 }

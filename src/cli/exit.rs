@@ -150,7 +150,7 @@ mod tests {
 
     fn exit_code(code: &str, call: Option<&str>) -> ExitCodes {
         let (code, call) = (code.to_owned(), call.map(str::to_owned));
-        CliError::from_response(&ErrorView { code, detail: "x".into(), call }).exit
+        CliError::from_response(&ErrorView { code, detail: "x".into(), call, limit: None }).exit
     }
 
     #[test]

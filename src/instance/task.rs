@@ -197,11 +197,7 @@ impl TerminationReason {
             Self::TimedOut => {
                 (Errno::TimedOut, "the call's deadline passed; extend it with --timeout")
             }
-            Self::RunLimit => (
-                Errno::Limit,
-                "the function exceeded its run-time limit; raise it with --run-time when \
-                 uploading",
-            ),
+            Self::RunLimit => return CallError::run_time_limit(),
             Self::ParentLost => (Errno::Cancelled, "the node running the call's parent was lost"),
             Self::Stopping => (Errno::HostLost, "the node running the call is stopping"),
             Self::SessionLapsed => {

@@ -106,6 +106,13 @@ impl CallError {
         }
         Self { code, detail }
     }
+
+    /// The error of a call that exceeded its function's run-time limit.
+    pub fn run_time_limit() -> Self {
+        let detail =
+            "the function exceeded its run-time limit; raise it with --run-time when uploading";
+        Self::new(Errno::Limit, detail)
+    }
 }
 
 #[cfg(test)]

@@ -373,6 +373,6 @@ pub fn is_unsent(error: &ureq::Error) -> bool {
 pub fn parse_error_body(status: u16, body: &[u8]) -> ErrorView {
     serde_json::from_slice::<ErrorBody>(body).map(|body| body.error).unwrap_or_else(|_| {
         let detail = String::from_utf8_lossy(body).chars().take(200).collect();
-        ErrorView { code: format!("HTTP {status}"), detail, call: None }
+        ErrorView { code: format!("HTTP {status}"), detail, call: None, limit: None }
     })
 }

@@ -37,7 +37,7 @@ pub fn read_module(path: &Path) -> CliResult<Bytes> {
             // Use a node's error, so that scripts need not care which side detected the problem.
             _ => {
                 let code = "FAASM_EINVAL".into();
-                CliError::from_response(&ErrorView { code, detail, call: None })
+                CliError::from_response(&ErrorView { code, detail, call: None, limit: None })
             }
         }
     };

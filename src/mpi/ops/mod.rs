@@ -116,6 +116,7 @@ impl ReductionOp {
             ElementLayout::F64I32 => self.apply_located::<LocatedValue<f64, i32>>(input, inout),
             ElementLayout::I32I32 => self.apply_located::<LocatedValue<i32, i32>>(input, inout),
             ElementLayout::I16I32 => self.apply_located::<LocatedValue<i16, i32>>(input, inout),
+            ElementLayout::I64I32 => self.apply_located::<LocatedValue<i64, i32>>(input, inout),
             ElementLayout::F128I32 => {
                 self.apply_located::<LocatedValue<QuadFloat, i32>>(input, inout)
             }

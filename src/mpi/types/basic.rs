@@ -92,7 +92,15 @@ const RESIZED_IN_EXTERNAL32: &[BasicTypeRow] = &[
     BasicTypeRow { external: 2, ..plain![MPI_WCHAR 4][0] },
 ];
 
-const ROWS: [&[BasicTypeRow]; 5] = [PLAIN, COMPLEX, PAIRS, FORTRAN_AINT, RESIZED_IN_EXTERNAL32];
+/// `MPI_LONG_INT` as mpi4py names it. Python's `long` has 8 bytes, unlike C's. The standard's ABI
+/// does not use this handle.
+const LONG_LONG_PAIR: &[BasicTypeRow] = &[BasicTypeRow {
+    handle: BasicType::LONG_LONG_PAIR,
+    ..pairs![MPI_LONG_INT 12 8 (MPI_LONG_LONG_INT MPI_INT)][0]
+}];
+
+const ROWS: [&[BasicTypeRow]; 6] =
+    [PLAIN, COMPLEX, PAIRS, FORTRAN_AINT, LONG_LONG_PAIR, RESIZED_IN_EXTERNAL32];
 
 fn row(handle: i32) -> Option<&'static BasicTypeRow> {
     static ALL: OnceLock<Vec<Option<BasicTypeRow>>> = OnceLock::new();
@@ -113,6 +121,8 @@ fn row(handle: i32) -> Option<&'static BasicTypeRow> {
 impl BasicType {
     /// The handle that `sdk/fortran/mpi` gives to `MPI_AINT`.
     pub const FORTRAN_AINT: i32 = 0x204;
+    /// The handle that mpi4py gives to `MPI_LONG_INT`.
+    pub const LONG_LONG_PAIR: i32 = 0x22e;
 
     pub fn from_handle(handle: i32) -> Option<Self> {
         row(handle).map(|_| Self(handle))
@@ -187,7 +197,10 @@ mod tests {
     #[test]
     fn every_standard_datatype_exists_with_its_name() {
         let named = named();
-        assert_eq!(named.len() + FORTRAN_AINT.len(), BasicType::all().count());
+        assert_eq!(
+            named.len() + FORTRAN_AINT.len() + LONG_LONG_PAIR.len(),
+            BasicType::all().count()
+        );
         for (name, handle) in named {
             let basic =
                 BasicType::from_handle(handle).unwrap_or_else(|| panic!("{name} is not there"));
@@ -209,6 +222,7 @@ mod tests {
         let sizes = [
             (c::MPI_AINT, 4),
             (BasicType::FORTRAN_AINT, 8),
+            (BasicType::LONG_LONG_PAIR, 12),
             (c::MPI_LONG, 4),
             (c::MPI_UNSIGNED_LONG, 4),
             (c::MPI_LONG_DOUBLE, 16),
