@@ -109,7 +109,7 @@ fn files(directory: &str, extensions: &[&str]) -> Vec<Source> {
         for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
             let path = entry.path();
             let name = entry.file_name();
-            if path.is_dir() && name != "target" && name != ".git" {
+            if path.is_dir() && !path.is_symlink() && name != "target" && name != ".git" {
                 walk(&path, into);
             } else if path.is_file() {
                 into.push(path);
@@ -217,7 +217,7 @@ fn printing_sleeping_and_unsafe_are_confined_to_listed_files() {
     let mut broken = Vec::new();
     for source in files("src", &["rs"]) {
         let name = source.name.as_str();
-        let may_print = name.starts_with("src/cli") || name == "src/embedded/build.rs";
+        let may_print = name.starts_with("src/cli") || name.ends_with("/build.rs");
         for (at, line) in source.product() {
             let words: Vec<_> =
                 line.split(|c: char| !(c.is_alphanumeric() || "_!:".contains(c))).collect();

@@ -18,7 +18,7 @@
 //! | `lto`, `profiling` | Link-time optimization, and the options for profiles and coverage |
 //! | `objects` | Reading, resolving and patching the linker's inputs |
 //! | `link`, `dynamic` | Linking programs and shared libraries |
-//! | `library` | Building and caching the SDK library |
+//! | `library`, `inputs` | Building and caching the SDK library |
 //! | `process`, `error` | Running tools, and errors |
 //!
 //! There is one kind of object file. It always has atomic instructions and thread-local storage if
@@ -33,6 +33,7 @@ mod error;
 mod exceptions;
 mod flags;
 mod fortran;
+mod inputs;
 mod library;
 mod link;
 mod longs;

@@ -13,6 +13,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::error::{CcError, CcResult};
 use super::flags::BuildContext;
+use super::inputs::{hash_files, sorted_entries};
 use super::process::{Invocation, read_file, write_file};
 use super::wide_arithmetic;
 
@@ -227,14 +228,6 @@ fn matching_files(root: &Path, pattern: &str) -> CcResult<Vec<PathBuf>> {
     Ok(files)
 }
 
-pub fn sorted_entries(directory: &Path) -> CcResult<Vec<PathBuf>> {
-    let entries = fs::read_dir(directory).and_then(Iterator::collect::<Result<Vec<_>, _>>);
-    let mut paths: Vec<_> =
-        entries.map_err(CcError::file(directory))?.iter().map(|e| e.path()).collect();
-    paths.sort();
-    Ok(paths)
-}
-
 /// Hashes all that the library depends on. The location of the SDK is left out, so that copies of
 /// it share a library.
 fn cache_key(context: &BuildContext, objects: &[LibraryObject]) -> CcResult<u128> {
@@ -250,21 +243,6 @@ fn cache_key(context: &BuildContext, objects: &[LibraryObject]) -> CcResult<u128
     objects.iter().for_each(|object| hasher.update(object.name.as_bytes()));
     hash_files(&mut hasher, vec![context.sdk.join("src"), context.sdk.join("include")])?;
     Ok(hasher.digest128())
-}
-
-/// Hashes the names and contents of files, and of all source files in directories.
-pub fn hash_files(hasher: &mut Xxh3, mut paths: Vec<PathBuf>) -> CcResult<()> {
-    while let Some(path) = paths.pop() {
-        if path.is_dir() {
-            paths.extend(
-                sorted_entries(&path)?.into_iter().filter(|it| !it.ends_with("__pycache__")),
-            );
-        } else {
-            hasher.update(path.file_name().unwrap_or(path.as_os_str()).as_encoded_bytes());
-            hasher.update(&read_file(&path)?);
-        }
-    }
-    Ok(())
 }
 
 fn host_names(context: &BuildContext) -> CcResult<String> {

@@ -15,7 +15,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::super::SDK_VARIABLE;
 use super::super::error::{CcError, CcResult};
-use super::super::library::{hash_files, sorted_entries};
+use super::super::inputs::{hash_files, sorted_entries};
 use super::super::objects::tables::ObjectTables;
 use super::super::objects::{archive, invalid};
 use super::super::process::{read_file, write_file};

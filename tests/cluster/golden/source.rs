@@ -83,7 +83,11 @@ impl Definitions {
         while let Some(directory) = directories.pop() {
             for entry in std::fs::read_dir(directory).expect("src/ is readable") {
                 let path = entry.expect("src/ is readable").path();
-                if path.is_dir() { directories.push(path) } else { files.push(path) }
+                if path.is_dir() && !path.is_symlink() {
+                    directories.push(path)
+                } else {
+                    files.push(path)
+                }
             }
         }
         files.sort();
