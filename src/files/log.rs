@@ -41,6 +41,9 @@ pub enum TreePinChange {
 /// Stores the logs and pieces of one tree. Positions continue from one log to the next, and a log
 /// is identified by its starting position. Every operation has a timeout.
 pub trait TreeLog: Send + Sync + 'static {
+    /// The size in bytes below which the log is not compacted for its growth alone.
+    fn min_compaction_size(&self) -> u64;
+
     /// The newest known log. If there is a newer one, this log ends with a seal.
     fn newest(&self) -> BoxFuture<'_, Result<u64, FileError>>;
 

@@ -188,6 +188,11 @@ fn concatenate(parts: Vec<Bytes>) -> Vec<Bytes> {
 }
 
 impl TreeLog for StoredTreeLog {
+    fn min_compaction_size(&self) -> u64 {
+        // The simulation writes little, and must compact often.
+        if cfg!(test) { 16 << 10 } else { 4 << 20 }
+    }
+
     fn newest(&self) -> BoxFuture<'_, Result<u64, FileError>> {
         Box::pin(async move { self.read_newest().await.map(|(log, _)| log) })
     }

@@ -15,8 +15,7 @@ use crate::error::FileError;
 use crate::tree::FileTree;
 use crate::tree::extents::FileExtent;
 
-/// A log is compacted at this size, if it is also [`GROWTH_FACTOR`] times as large as its snapshot.
-const MIN_LOG_SIZE: u64 = if cfg!(test) { 16 << 10 } else { 4 << 20 };
+/// A large log is compacted once it is this many times as large as its snapshot.
 const GROWTH_FACTOR: u64 = 4;
 /// A log is also compacted to free at least this many bytes and a quarter of what it rewrites.
 const MIN_GARBAGE: u64 = 32 << 10;
@@ -40,7 +39,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 impl TreeMount {
     pub(crate) async fn compact_if_large(&self) {
         let (snapshot, log_size) = self.state.lock().replay.sizes();
-        if log_size >= MIN_LOG_SIZE.max(snapshot.saturating_mul(GROWTH_FACTOR)) {
+        let is_large = self.log.as_ref().is_some_and(|log| log_size >= log.min_compaction_size());
+        if is_large && log_size >= snapshot.saturating_mul(GROWTH_FACTOR) {
             self.compact().await;
         }
     }
