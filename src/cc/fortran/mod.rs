@@ -7,6 +7,7 @@
 //! | `compile` | Compiling one source |
 //! | `extensions` | Editing a source for the GNU intrinsics that flang lacks |
 //! | `repairs` | Editing a source for what flang gets wrong |
+//! | `backslashes` | The repair of backslashes in formats and Hollerith constants |
 //! | `overflow` | Arrays whose size overflows in flang |
 //! | `fir` | Working around what flang cannot generate for the stand-in |
 //! | `ir` | The translation |
@@ -16,6 +17,7 @@
 //! | `libraries` | Finding the compiler, and building the libraries in `sdk/fortran` |
 //! | `link` | What a link needs for Fortran |
 
+mod backslashes;
 pub mod compile;
 mod dependencies;
 mod extensions;

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use super::backslashes;
 use super::extensions::{PreprocessedSource, SourceLine, is_procedure_header};
 
 const SUPPORT_ROUNDING: &str = "ieee_support_rounding";
@@ -15,7 +16,7 @@ type Insertions = Vec<(usize, String)>;
 /// A test on the original text, which spares other sources a run of the preprocessor.
 pub fn may_apply(source: &[u8]) -> bool {
     let text = String::from_utf8_lossy(source).to_ascii_lowercase();
-    ["type", "include", "ieee_"].iter().any(|word| text.contains(word))
+    ["type", "include", "ieee_", "\\"].iter().any(|word| text.contains(word))
 }
 
 /// Returns whether the source has changed.
@@ -34,6 +35,11 @@ pub fn apply(source: &mut PreprocessedSource) -> bool {
     }
     let mut has_changed = false;
     for line in &mut source.0 {
+        if line.text.contains(&b'\\') {
+            let text = backslashes::repair(&line.text);
+            has_changed |= text != line.text;
+            line.text = text;
+        }
         let mut insertions = if has_types { vary_upper_bounds(line) } else { Vec::new() };
         insertions.extend(limit_inquiries(line, &inquiries));
         insertions.sort();
@@ -46,9 +52,9 @@ pub fn apply(source: &mut PreprocessedSource) -> bool {
 }
 
 /// Splits code at a separator outside of brackets, up to an unmatched closing bracket.
-fn split(code: &str, range: Range<usize>, separator: char) -> Vec<Range<usize>> {
+pub fn split(code: &str, range: Range<usize>, separator: char) -> Vec<Range<usize>> {
     let (mut parts, mut rest, mut depth) = (Vec::new(), range.clone(), 0);
-    for (index, c) in range.clone().zip(code[range].chars()) {
+    for (index, c) in range.clone().zip(code[range].bytes().map(char::from)) {
         depth += i32::from("([".contains(c)) - i32::from(")]".contains(c));
         if depth < 0 {
             rest.end = index;

@@ -16,12 +16,15 @@ C     FORTRAN 77 AS IT IS WRITTEN, WITH LEGACY_LIBRARY.F.
       POINTER (IP, OVER)
       DIMENSION OVER(2)
       DATA C /(1,2),(3,4)/, Z /(1,2),(3,4)/, IWORK /4*0/                SEQ00010
+      DATA ISLASH /4Ha\bc/
       SQUARE(X) = X*X
       GUARD = 1
       SMALL = 2
       CALL FILL
       WRITE (*,100) T, SMALL, GUARD, SQUARE(3D0)
   100 FORMAT (1X,5HVALUE,5F8.2)
+      WRITE (*,110) ISLASH
+  110 FORMAT ('$\alpha$ & ',A4,2H'=," \\",3H\\n,'\''\')
       WRITE (*,'(I5)') N
       DO 10 I = 1, 3
         CALL BRANCH(I, *20, *30)

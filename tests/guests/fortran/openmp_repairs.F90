@@ -139,6 +139,21 @@ contains
       end do
     end do
     print row, 'taskloop simd', i, j
+    block
+      type bound
+        integer :: i = 3
+      end type
+      type(bound) :: upper
+      !$omp taskloop simd
+      do i = 1, upper%i
+        a(i, 1) = 1
+      end do
+      !$omp taskloop simd
+      do j = 1, merge(3, 1, n > 0), 2
+        a(1, j) = j
+      end do
+    end block
+    print row, 'bounds', i, j
     !$omp parallel do simd collapse(two)
     do i = 1, 2
       do j = 1, n

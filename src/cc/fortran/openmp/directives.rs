@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use super::super::ir::Untranslatable;
-use super::mlir::items;
+use super::super::repairs::split;
 use super::source::{Directive, Statement, is_in_name, statements};
 
 /// These only permit or suggest optimizations.
@@ -139,8 +139,7 @@ fn final_values(
     let loops = code(following).take(depth.parse().unwrap_or(usize::MAX)).map_while(loop_control);
     let (mut last, mut beyond, mut all_bounds) = (String::new(), String::new(), String::new());
     for (level, (name, bounds)) in loops.enumerate() {
-        let is_in =
-            |text: &str| text.split(|c| !is_in_name(c)).any(|it| it.eq_ignore_ascii_case(&name));
+        let is_in = |text: &str| names(text).any(|it| it.eq_ignore_ascii_case(&name));
         let is_listed = |it: &Directive| it.0.iter().flat_map(|it| &it.1).any(|it| is_in(it));
         all_bounds += &format!("{bounds},");
         // A variable with an explicit clause follows that. `target` copies a scalar by default.
@@ -161,6 +160,15 @@ fn final_values(
     Ok(last + &beyond)
 }
 
+/// The names in an expression, except those of components.
+fn names(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|c| !is_in_name(c) && c != '%').filter_map(|it| it.split('%').next())
+}
+
+fn items(list: &str) -> Vec<&str> {
+    split(list, 0..list.len(), ',').into_iter().map(|it| &list[it]).collect()
+}
+
 /// The single statements, without directives.
 fn code(statements: &[Statement]) -> impl Iterator<Item = &str> {
     let lines = statements.iter().filter(|it| !it.code.starts_with('!'));
@@ -176,7 +184,7 @@ fn limit_collapse(directive: &mut Directive, following: &[Statement]) {
     for statement in code(following).take(asked.unwrap_or(usize::MAX)) {
         let is_outer = |name: &str| variables.iter().any(|variable| variable == name);
         match loop_control(statement) {
-            Some((variable, bounds)) if !bounds.split(|c| !is_in_name(c)).any(is_outer) => {
+            Some((variable, bounds)) if !names(&bounds).any(is_outer) => {
                 variables.push(variable);
             }
             None if asked.is_none() || variables.is_empty() => return,
@@ -193,9 +201,8 @@ fn limit_collapse(directive: &mut Directive, following: &[Statement]) {
 /// The variable and the bounds of a `do` statement, which may have labels and a name.
 fn loop_control(statement: &str) -> Option<(String, String)> {
     let statement = statement.replace(' ', "").to_ascii_lowercase();
-    let is_list = |text: &str| items(&text.replace(['<', '>'], "")).len() > 1;
     let (start, bounds) =
-        statement.split_once('=').filter(|it| !it.0.contains('(') && is_list(it.1))?;
+        statement.split_once('=').filter(|it| !it.0.contains('(') && items(it.1).len() > 1)?;
     let is_label = |c: char| c.is_ascii_digit() || c == ',';
     let start = start.rsplit(':').next()?.trim_start_matches(is_label);
     Some((start.strip_prefix("do")?.trim_start_matches(is_label).into(), bounds.into()))
