@@ -68,6 +68,13 @@ class _GuardedEnviron(os._Environ):
             f"credential; pass env={{{key!r}: os.environ[{key!r}]}}"
         )
 
+    def __delitem__(self, key: str) -> None:
+        global _withheld
+        if f"={key}=" in _withheld:
+            _withheld = _withheld.replace(f"={key}=", "=")
+            self[key] = ""
+        super().__delitem__(key)
+
 
 def _is_read_by_library() -> bool:
     """Libraries probe for many optional settings of the machine, such as proxies."""

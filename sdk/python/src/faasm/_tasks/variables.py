@@ -18,7 +18,7 @@ from typing import Any
 from .. import _imports
 from .._fingerprint import ATOMS, MISSING, attribute, type_name
 from .._imports import CALLABLE_STATE, ModuleRecord, Variable, callable_state
-from .encoder import Encoded, Encoder
+from .encoder import Encoded, Encoder, is_importable
 from .errors import SerializationError
 from .loaded_code import walk
 from .module_syntax import ModuleSyntax, analyze
@@ -180,6 +180,7 @@ class _Selection:
         while self._watch_reachable():
             overrides = [item for watch in self._changed() if self._can_send(watch) for item in watch.overrides()]
             if overrides:
+                overrides += self._hidden_classes(overrides)
                 encoder = new_encoder()
                 self.encoded = Encoded(encoder.encode_stored(overrides), encoder)
                 self._names |= encoder.names
@@ -229,6 +230,19 @@ class _Selection:
             if key not in changed and is_used and self._inputs.decide(watch.record, *key[1:]):
                 changed[key] = watch
         return list(changed.values())
+
+    def _hidden_classes(self, overrides: list[Override]) -> list[Override]:
+        """A class behind a decorator such as `@singleton` is sent as a copy, which the closure must then use too."""
+        hidden = [
+            Override(module, (name, *key), part)
+            for (module, owner, name), watch in self._watches.items()
+            if not owner and not watch.imported.is_rebound(watch.current.value)
+            for key, part, _ in callable_state(watch.current.value)
+            if key[-1:] == ("cell_contents",) and issubclass(type(part), type) and not is_importable(part)
+        ]
+        fingerprint = Variable([override.value for override in overrides]).fingerprint if hidden else None
+        sent = set(map(id, fingerprint.leaves)) if fingerprint else set()
+        return [override for override in hidden if id(override.value) in sent]
 
     def _can_send(self, watch: _Watch) -> bool:
         encoder = self._new_encoder()

@@ -46,6 +46,20 @@ def remember(value=_UNSET, history=[]):  # noqa: B006
     return history
 
 
+def singleton(cls):
+    instances = {}
+    return lambda: instances.setdefault(cls, cls())
+
+
+@singleton
+class Settings:
+    depth = 1
+
+
+def depth():
+    return Settings().depth
+
+
 class Box:
     __slots__ = ("value",)
 

@@ -93,6 +93,11 @@ class Values(unittest.TestCase):
         self.assertRaises(ZeroDivisionError, run, divmod, 1, 0)
 
 
+def unset(name):
+    del os.environ[name]
+    return os.getenv(name)
+
+
 class Modules(unittest.TestCase):
     def test_tasks_see_what_the_driver_changed(self):
         self.assertEqual(run(model.describe), (1, 1, 1, "red", 1, 5, 3))
@@ -118,6 +123,15 @@ class Modules(unittest.TestCase):
                 change(value)
             history = [2, 3][: value - 1]
             self.assertEqual(run(closures.describe), (value, -value, sum(history), 7, len(history), history, value))
+
+    def test_changes_to_a_singleton(self):
+        for value in (2, 3):
+            closures.Settings().depth = value
+            self.assertEqual(run(closures.depth), value)
+
+    def test_a_task_deletes_a_credential(self):
+        os.environ["POOL_TOKEN"] = "secret"
+        self.assertIsNone(run(unset, "POOL_TOKEN"))
 
     def test_changes_to_the_environment(self):
         self.assertEqual(run(os.getenv, "POOL_SEED"), "7")
