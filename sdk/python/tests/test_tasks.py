@@ -316,7 +316,8 @@ class Modules(unittest.TestCase):
             """)  # fmt: skip
             done = cluster.python("""
                 import faasm, logs
-                faasm.function(logs.log).for_each("abc")
+                faasm.function(logs.log).for_each("ab")
+                faasm.function(logs.log, memory="256MiB").for_each("c")
                 print(*sorted(faasm.files.read("tasks.log").decode().split()))
             """)
             self.assertEqual(done.stdout, "a b c\n")

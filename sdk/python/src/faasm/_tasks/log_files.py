@@ -45,7 +45,8 @@ def install(files: FileClient | None) -> None:
             return original(self, filename, mode, encoding, delay, errors)
         original(self, filename, mode, encoding, True, errors)
         self._builtin_open, self.delay = functools.partial(open, opener=functools.partial(_open, files)), delay
-        if not delay:
+        # A deployment cannot tell whether earlier tasks have written a log in the cluster, so it leaves that to a task.
+        if not delay and (files or current.deployment):
             self.stream = self._open()
 
     logging.FileHandler.__init__ = init  # type: ignore[method-assign]
