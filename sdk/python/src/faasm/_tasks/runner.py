@@ -8,7 +8,6 @@ import dataclasses
 import itertools
 import os
 import threading
-import time
 import warnings
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
@@ -58,7 +57,6 @@ class Task:
     _printer: LogPrinter | None = None
     _attempts = 0
     _redeployments = 0
-    _started_at = 0.0
     call: RunningCall | None = None
 
     def __init__(self, runner: Runner, options: Options, encoder: Encoder, request: Request) -> None:
@@ -89,7 +87,6 @@ class Task:
             self.request.deployment = target.prepare(self.options.variant, encoder.dependencies)
             self.request.origin = classes.origin
             data = self.request.encode()
-            self._started_at = time.monotonic()
             self.future._is_started = True
             self.call = target.start(self.request.deployment, data, self.options, self)
         except BaseException as error:
@@ -170,20 +167,13 @@ class Task:
         if isinstance(error, NotFoundError) and self._redeployments < _MAX_REDEPLOYMENTS:
             self._redeployments += 1
             return error, self._runner.target.forget(self.request.deployment)
-        if isinstance(error, LimitExceededError) and self._is_timeout(error):
+        if isinstance(error, LimitExceededError) and _is_timeout(error):
             limit, cause = self.options.given.get("timeout"), error
             error = TimedOutError(f"the task exceeded timeout={limit!r}" if limit else error.detail, error.call_id)
             error.__cause__ = cause
         # Outside a function, the backend has already retried after the loss of a node.
         is_retryable = isinstance(error, CallFailedError) or (INSIDE and isinstance(error, NodeLostError))
         return error, is_retryable and self._count_retry()
-
-    def _is_timeout(self, error: LimitExceededError) -> bool:
-        if not INSIDE:
-            return error.limit == "run-time"
-        # The error of a chained call does not identify the limit.
-        timeout = self.options.variant.timeout
-        return timeout is not None and time.monotonic() - self._started_at >= timeout
 
     def _task_error(self, failure: values.Failure) -> BaseException:
         error = failure.exception()
@@ -208,6 +198,11 @@ class Task:
             if seconds := reply.load_times.get(entry.definition.digest):
                 target.observe(entry.definition, seconds, self.options.variant, may_block=False)
         return reply
+
+
+def _is_timeout(error: LimitExceededError) -> bool:
+    # Chained calls and the nodes of release 0.3 name the limit only in their message.
+    return error.limit == "run-time" if error.limit else "run-time limit" in error.detail
 
 
 def _load_result(serialized: values.Serialized) -> Any:
