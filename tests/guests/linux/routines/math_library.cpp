@@ -1,5 +1,6 @@
 // What the sweep in tests/guests/math does not cover: std::complex, errno in optimized code, and exact results.
 #include <cerrno>
+#include <cfloat>
 #include <cmath>
 #include <complex>
 #include <cstdio>
@@ -37,7 +38,10 @@ int main()
     std::printf("%d\n", math_errhandling & MATH_ERRNO);
 
     std::printf("%.17Lg %.1Lf\n", expl(1000 * one), powl(3 * one, 39));
-    std::printf("%d %d %d\n", tgammal(5 * one) == 24, log10l(1000 * one) == 3, log2l(1024 * one) == 10);
+    // glibc computes log10l with an x87 instruction, which is off by one ulp on AMD's processors.
+    const long double tolerance = LDBL_MANT_DIG == 64 ? 2 * LDBL_EPSILON : 0;
+    std::printf("%d %d %d\n", tgammal(5 * one) == 24, fabsl(log10l(1000 * one) - 3) <= tolerance,
+                log2l(1024 * one) == 10);
     // Rounding to a double first would produce a tie between two subnormal numbers.
     std::printf("%a\n", fmaf(0x1.000002p-75f * (float)one, 0x1.fffffcp-76f, 0x1.000004p-127f));
 }
