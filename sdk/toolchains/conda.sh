@@ -30,7 +30,7 @@ conda_commands() {
     case $1 in
     llvm) echo clang-22 llvm-ar-22 wasm-ld-22:wasm-ld ;;
     cc) echo cc:x86_64-conda-linux-gnu-gcc ;;
-    ar) echo ar:x86_64-conda-linux-gnu-ar ranlib:x86_64-conda-linux-gnu-ranlib ;;
+    ar) echo ar:x86_64-conda-linux-gnu-ar ld:x86_64-conda-linux-gnu-ld ranlib:x86_64-conda-linux-gnu-ranlib ;;
     *) echo "$1" ;;
     esac
 }
