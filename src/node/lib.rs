@@ -301,6 +301,8 @@ fn sweep_trees(handles: &NodeHandles) -> impl Future<Output = ()> + use<> {
 async fn sync_gateway_certificate(net: Net, tls: Option<ClientTls>) {
     let Some(tls) = tls else { return };
     let mut identity = net.identity();
+    // The certificate may have been reissued since the gateway started.
+    identity.mark_changed();
     while identity.changed().await.is_ok() {
         let current = identity.borrow_and_update().clone();
         if let Err(error) = tls.set_identity(&current) {
