@@ -55,7 +55,7 @@ impl MemoryPlan {
 
 /// `docs/operations/memory.md` has the same table.
 fn allowances(limit: u64, options: &NodeOptions) -> MemoryUses<Allowance> {
-    let NodeOptions { function, state, calls, gateway, monitor, .. } = options;
+    let NodeOptions { function, state, objects, calls, gateway, monitor, .. } = options;
     let percent = |percent: u64| limit / 100 * percent;
     // Enough for small requests to succeed while the pool is exhausted.
     let minimum = percent(2).min(128 * MIB);
@@ -68,6 +68,7 @@ fn allowances(limit: u64, options: &NodeOptions) -> MemoryUses<Allowance> {
         instances: Allowance::pooled(percent(10), percent(70), instances),
         idle_instances: Allowance::pooled(0, percent(5), None),
         values: Allowance::pooled(minimum, percent(25), values),
+        objects: Allowance::pooled(0, percent(25), objects.memory_bytes),
         files: Allowance::pooled(minimum, limit / 8, None),
         calls: Allowance::pooled(minimum, percent(50).min(4 * GIB), calls.held_bytes),
         unfetched_outputs: Allowance::pooled(0, percent(25).min(GIB), None),

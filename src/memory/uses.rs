@@ -9,6 +9,8 @@ pub struct MemoryUses<T> {
     pub idle_instances: T,
     /// Cached values.
     pub values: T,
+    /// Objects, and the cached chunks of other nodes' objects.
+    pub objects: T,
     /// Cached and unflushed file contents.
     pub files: T,
     /// The inputs and outputs of calls, outside their instances.
@@ -44,6 +46,7 @@ impl<T> MemoryUses<T> {
             instances: convert("instances", &self.instances),
             idle_instances: convert("idle_instances", &self.idle_instances),
             values: convert("values", &self.values),
+            objects: convert("objects", &self.objects),
             files: convert("files", &self.files),
             calls: convert("calls", &self.calls),
             unfetched_outputs: convert("unfetched_outputs", &self.unfetched_outputs),
@@ -61,11 +64,12 @@ impl<T> MemoryUses<T> {
     }
 
     /// The uses that reserve their bytes from their budget, with their names.
-    pub fn pooled(&self) -> [(&'static str, &T); 9] {
+    pub fn pooled(&self) -> [(&'static str, &T); 10] {
         let Self {
             instances,
             idle_instances,
             values,
+            objects,
             files,
             calls,
             unfetched_outputs,
@@ -84,6 +88,7 @@ impl<T> MemoryUses<T> {
             ("instances", instances),
             ("idle_instances", idle_instances),
             ("values", values),
+            ("objects", objects),
             ("files", files),
             ("calls", calls),
             ("unfetched_outputs", unfetched_outputs),

@@ -45,6 +45,12 @@ impl ByteBudget {
         self.used().max(self.guaranteed).saturating_add(spare).min(self.limit)
     }
 
+    /// The effective limit if the other children of the ancestors held nothing.
+    pub fn max_capacity(&self) -> u64 {
+        let spare = self.parent.as_ref().map_or(0, |parent| parent.max_capacity());
+        self.guaranteed.saturating_add(spare).min(self.limit)
+    }
+
     /// The largest reservation that would succeed now.
     pub fn available(&self) -> u64 {
         self.capacity().saturating_sub(self.used())
@@ -128,6 +134,14 @@ pub struct ByteShare {
     bytes: u64,
 }
 
+impl ByteShare {
+    /// Returns the reserved bytes, which the caller must then [release](ByteBudget::release).
+    #[must_use]
+    pub fn into_bytes(mut self) -> u64 {
+        std::mem::take(&mut self.bytes)
+    }
+}
+
 impl Drop for ByteShare {
     fn drop(&mut self) {
         self.budget.release(self.bytes);
@@ -170,6 +184,7 @@ mod tests {
         let [first, second] = [3, 2].map(|bytes| ByteBudget::with_guarantee(&pool, bytes, 100));
         assert!(first.try_acquire(13));
         assert_eq!((first.capacity(), second.available()), (13, 2));
+        assert_eq!(second.max_capacity(), 12);
         assert!(second.try_acquire(2) && !second.take_starved());
         assert!(!second.try_acquire(1) && second.take_starved());
         first.release(11);
