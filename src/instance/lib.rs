@@ -16,7 +16,8 @@
 //! | `cache`, `eviction` | which modules, layers and snapshots stay in memory |
 //! | `module_file` | modules that MPI ranks spawn from their job's files |
 //! | `snapshots` | starting calls from an initialized image |
-//! | `time_slicing`, `ticker` | preemption and fairness between CPU-bound guests |
+//! | `time_slicing`, `turn_queue`, `ticker` | preemption and fairness between CPU-bound guests |
+//! | `activity` | what a call waits for, and whether it may be spinning |
 //! | `count` | the limit on live instances |
 //! | `run_next` | what a worker runs when its guest blocks or completes |
 //! | `state`, `resources` | the host's data for an instance and for its call |
@@ -25,10 +26,11 @@
 //! | `files`, `layers` | the guest's file system, and the read-only trees in it |
 //! | `guest_clock`, `process_ids` | the guest's clocks and its process id |
 //! | `libraries` | dynamic linking |
-//! | `memory` | mappings in guest memory, and access to it from other threads |
+//! | `memory` | limits on guest memory, waits for it, mappings in it, and access to it from other threads |
 //! | `network` | network rules and sockets |
 //! | `host` | the imports that functions call |
 
+mod activity;
 mod actor;
 mod artifact;
 mod bridges;
@@ -67,6 +69,7 @@ mod tests;
 mod threads;
 mod ticker;
 mod time_slicing;
+mod turn_queue;
 mod views;
 mod wasm_instance;
 
@@ -77,6 +80,7 @@ use faasm_types::id::BlobHash;
 use faasm_util::plural::counted;
 use tracing::Instrument;
 
+pub use activity::WaitKind;
 pub use bridges::CallbackValues;
 use delivery::{RunningTask, failure};
 use network::NetworkPolicy;
@@ -88,7 +92,8 @@ pub use setup::{FunctionSetup, FunctionStartError};
 pub use snapshots::unrestorable_reason;
 pub use state::{ENV_ARG_PREFIX, Guest, InstanceState};
 pub use task::{
-    CallControl, CallDescription, CallHost, CallTask, ChainTarget, TaskOutcome, TerminationReason,
+    CallControl, CallDescription, CallHost, CallTask, ChainTarget, MemoryNeeds, TaskOutcome,
+    TerminationReason,
 };
 pub use termination::GuestStop;
 pub use threads::GuestThread;
@@ -217,6 +222,21 @@ impl Functions {
     /// Bytes of private guest memory charged to the node's budget.
     pub fn memory_used(&self) -> u64 {
         self.inner.runner.budget.used()
+    }
+
+    /// The bytes of that budget that are free now.
+    pub fn memory_available(&self) -> u64 {
+        self.inner.runner.budget.available()
+    }
+
+    /// The most bytes that the budget can hold, when the node's caches are empty.
+    pub fn memory_capacity(&self) -> u64 {
+        self.inner.runner.budget.max_capacity()
+    }
+
+    /// The number of started calls that wait for memory.
+    pub fn memory_waiters(&self) -> usize {
+        self.inner.runner.arbiter.waiters()
     }
 }
 

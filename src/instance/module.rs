@@ -4,6 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use faasm_rewrite::exports;
 use faasm_types::errno::CallError;
+use faasm_util::memfd::PAGE;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use wasmtime::{ExternType, InstancePre, Linker, MemoryType, Module, ModuleExport};
 
@@ -61,6 +62,8 @@ pub struct ReadyModule {
     pub imports: ModuleImports,
     pub module: Module,
     pub exports: ModuleExports,
+    /// The initial size of the largest memory, in bytes.
+    pub initial_bytes: u64,
     /// The number of memories after the first.
     pub extra_memories: u32,
     /// The initial memory contents, in the warm pool, where instances must clean their memory.
@@ -88,11 +91,17 @@ impl ReadyModule {
         };
         let (initial_pages, warm, without_pool) = Default::default();
         let module = module.clone();
-        let extra_memories = module.resources_required().num_memories.saturating_sub(1);
+        let resources = module.resources_required();
+        let extra_memories = resources.num_memories.saturating_sub(1);
+        let pages = match &imports {
+            ModuleImports::Threaded(_, memory) => memory.minimum(),
+            _ => resources.max_initial_memory_size.unwrap_or(0),
+        };
         Ok(Self {
             imports,
             module,
             exports,
+            initial_bytes: pages.saturating_mul(PAGE),
             extra_memories,
             initial_pages,
             warm,

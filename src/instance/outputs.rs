@@ -11,6 +11,7 @@ use futures_util::future::join_all;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
+use super::activity::WaitKind;
 use super::files::{PrivateRankFiles, RegularFile};
 use super::host::waits::BlockedGuard;
 use super::host::wasi::HeldLocks;
@@ -44,7 +45,7 @@ impl InstanceOutputs {
     ) -> Result<(), CallError> {
         let (unflushed, locks) = (std::mem::take(&mut self.unflushed), self.locks.take());
         if !unflushed.is_empty() || locks.is_some() {
-            let _blocked = BlockedGuard::begin(host.clone());
+            let _blocked = BlockedGuard::begin(host.clone(), WaitKind::Other);
             // The work continues even if this future is dropped.
             let stored = control.spawn(close_all(unflushed, locks, control.clone())).await;
             stored.unwrap_or(Err(FileError::Unavailable)).map_err(persist_error)?;

@@ -20,6 +20,7 @@ use super::delivery::RunningTask;
 use super::files::{self, FileNamespace, FileSource, InstanceFiles, PathMode, PrivateRankFiles};
 use super::layers::LayerCache;
 use super::loader::ModuleLoader;
+use super::memory::arbiter::MemoryArbiter;
 use super::metrics::FunctionMetrics;
 use super::module::{ModuleImports, ReadyModule};
 use super::network::NodeNetwork;
@@ -52,6 +53,7 @@ pub struct InstanceRunner {
     pub gate: Arc<LongCallGate>,
     /// The node's budget for guest memory.
     pub budget: Arc<ByteBudget>,
+    pub arbiter: Arc<MemoryArbiter>,
     /// The node's allowance for uncounted memory, in bytes.
     pub overhead: u64,
     /// The node's budget for the number of loaded libraries.
@@ -160,7 +162,7 @@ impl InstanceRunner {
         let (module, snapshot) = self.load(&task.call.entry, &*task.host).await?;
         task.control.set_started_us(now_us());
         task.host.on_started();
-        let timed = self.metrics.started().then(Instant::now);
+        let is_timed = self.metrics.started();
         let path_mode = match (module.exports.uses_absolute_paths, task.rank.is_some()) {
             (true, _) => PathMode::Absolute,
             (false, true) => PathMode::Ambiguous,
@@ -174,6 +176,9 @@ impl InstanceRunner {
         if module.exports.has_stack_bounds {
             state.memory_account.exempt_main_stack();
         }
+        let initial = snapshot.as_ref().map_or(module.initial_bytes, |it| it.private_bytes());
+        state.wait_for_initial_memory(initial).await?;
+        let timed = is_timed.then(Instant::now);
         if let ModuleImports::Threaded(_, memory) = &module.imports {
             let shared = (module.clone(), memory.clone());
             let started = ThreadedInstance::start(self, shared, state, snapshot)?;

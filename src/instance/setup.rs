@@ -16,6 +16,7 @@ use super::count::InstanceCount;
 use super::engine::{self, PoolKind};
 use super::layers::LayerCache;
 use super::loader::{ModuleLoader, ModuleLoaderSetup, WarmPool};
+use super::memory::arbiter::MemoryArbiter;
 use super::memory::native_stack;
 use super::metrics::FunctionMetrics;
 use super::network::NodeNetwork;
@@ -177,6 +178,11 @@ impl Functions {
                 modules.clone(),
                 images,
                 idle.clone(),
+                control.clone(),
+            ),
+            arbiter: MemoryArbiter::new(
+                budgets.instances.clone(),
+                idle.reclaimer(),
                 control.clone(),
             ),
             idle,

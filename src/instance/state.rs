@@ -19,6 +19,7 @@ use super::files::InstanceFiles;
 use super::guest_clock::UserClock;
 use super::libraries::LoadedLibraries;
 use super::log::GuestLog;
+use super::memory::arbiter::MemoryArbiter;
 use super::memory::budget::MemoryAccount;
 use super::memory::regions::InstanceRegions;
 use super::memory::resident;
@@ -65,6 +66,10 @@ pub struct InstanceState {
     /// If this instance's resident pages are measured, the bytes that are exempt and the budget for
     /// the rest.
     pub(super) resident_budget: Option<(u64, Arc<ByteBudget>)>,
+    pub(super) arbiter: Arc<MemoryArbiter>,
+    pub(super) is_rank: bool,
+    /// Why this thread's last chained call with options could not be created.
+    pub(super) chain_error: Option<Box<CallError>>,
     resources: Option<Box<CallResources>>,
     /// The number of the job's ranks on this node; 1 for an ordinary function.
     local_ranks: u32,
@@ -73,7 +78,7 @@ pub struct InstanceState {
     /// The tick at which the current time slice started.
     slice_start: u32,
     /// Created when the call becomes long-running.
-    long_running: Option<(Arc<LongCallPermit>, WorkerClaim)>,
+    long_running: Option<(LongCallPermit, WorkerClaim)>,
     gate: Arc<LongCallGate>,
 }
 
@@ -145,6 +150,9 @@ impl InstanceState {
             interrupt_deadline: None,
             resident_budget: resident::exempt_bytes(runner.count.live(), runner.overhead)
                 .map(|exempt| (exempt, runner.budget.clone())),
+            arbiter: runner.arbiter.clone(),
+            is_rank: local_ranks.is_some(),
+            chain_error: None,
             resources: Some(Box::new(resources)),
             local_ranks: local_ranks.unwrap_or(1),
             slices: SliceCounter::default(),
@@ -172,6 +180,9 @@ impl InstanceState {
             thread: None,
             interrupt_deadline: None,
             resident_budget: None,
+            arbiter: self.arbiter.clone(),
+            is_rank: self.is_rank,
+            chain_error: None,
             resources: None,
             local_ranks: self.local_ranks,
             slices: SliceCounter::default(),
@@ -309,8 +320,22 @@ impl InstanceState {
         self.ticks.now() != self.slice_start
     }
 
+    /// Records that the guest has looked at something that another call can change.
+    pub(super) fn note_poll(&self) {
+        self.control.activity.note_poll();
+    }
+
+    /// Tells the host if the guest keeps polling. The time since the last check counts as `slices`.
+    pub(super) fn check_spinning(&self, slices: u32) {
+        if self.control.activity.end_period(slices) {
+            self.host.on_may_spin();
+        }
+    }
+
     /// Yields to other guests at the end of a time slice, and starts the next one.
     pub(super) async fn end_slice(&mut self) {
+        self.host.on_slice_end();
+        self.check_spinning(1);
         // A thread's lane decides what runs after each slice.
         let is_thread = self.thread.is_some();
         match if is_thread { SliceAction::Yield } else { self.slices.on_slice_end() } {
@@ -320,10 +345,13 @@ impl InstanceState {
                     self.host.on_long_running();
                 }
                 let (permit, claim) = self.long_running.get_or_insert_with(|| {
-                    (Arc::default(), WorkerClaim::new(self.gate.clone(), 0))
+                    (
+                        LongCallPermit::default(),
+                        WorkerClaim::new(self.gate.user(&self.call.key.user), 0),
+                    )
                 });
                 claim.set(1);
-                permit.clone().requeue(self.gate.clone()).await;
+                permit.requeue(&claim.user).await;
             }
         }
         self.start_slice();

@@ -8,16 +8,20 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use faasm_files::{FileTrees, TreeMount};
+use faasm_objects::ObjectClient;
 use faasm_state::access::StateProvider;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, FunctionKey, NodeId};
 use faasm_wire::calls::{CallEntry, CallTimes};
 use faasm_wire::endpoint::EndpointRequest;
 use faasm_wire::function::FunctionEntry;
+use faasm_wire::objects::ObjectRef;
+use faasm_wire::scheduling::SchedulingOptions;
 use futures_util::future::BoxFuture;
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 
+use super::activity::{CallActivity, WaitKind};
 use super::guest_clock::UserClock;
 use super::network::NetworkPolicy;
 use super::ranks::RankEvent;
@@ -84,6 +88,15 @@ pub enum ChainTarget<'a> {
     Table(u32),
 }
 
+/// What the node knows about a call's use of memory before it starts.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct MemoryNeeds {
+    /// The bytes to reserve in addition to the initial memory or the snapshot.
+    pub reserved: u64,
+    /// The depth in the call tree. Calls of one function at one depth are expected to be alike.
+    pub depth: u32,
+}
+
 /// The node's services for a running call. A child call is identified by a small handle that is
 /// valid only in the instance that chained it. Dropping a returned future abandons the wait but
 /// does not cancel the child.
@@ -91,6 +104,16 @@ pub trait CallHost: Send + Sync {
     /// Chains a call and returns its handle. Waits only if this node has no capacity for it.
     fn chain(&self, target: ChainTarget<'_>, input: Bytes)
     -> BoxFuture<'_, Result<u32, CallError>>;
+    /// Like `chain`, with options for the scheduler.
+    fn chain_with(
+        &self,
+        _target: ChainTarget<'_>,
+        _input: Bytes,
+        _options: SchedulingOptions,
+    ) -> BoxFuture<'_, Result<u32, CallError>> {
+        let error = CallError::new(Errno::NoSys, "scheduling options require a cluster");
+        Box::pin(std::future::ready(Err(error)))
+    }
     /// Waits for a child's exit code or error. Without a timeout, it waits until the tree's
     /// deadline. The run permit is released during the wait.
     fn wait(&self, child: u32, timeout: Option<Duration>) -> BoxFuture<'_, Result<u8, Errno>>;
@@ -107,12 +130,25 @@ pub trait CallHost: Send + Sync {
     fn cancel(&self, child: u32) -> Result<(), Errno>;
     /// A child's error message, which is empty unless the child has failed.
     fn error_text(&self, child: u32) -> Result<String, Errno>;
+    /// A child's error, if it has failed.
+    fn child_error(&self, _child: u32) -> Result<Option<CallError>, Errno> {
+        Err(Errno::NoSys)
+    }
+    /// What a child waits for, if it is queued.
+    fn child_wait_reason(&self, _child: u32) -> Result<Option<String>, Errno> {
+        Err(Errno::NoSys)
+    }
     /// The id of the call behind a handle, if it is known.
     fn child_id(&self, _child: u32) -> Option<CallId> {
         None
     }
     /// The call blocks on something other than a child, such as a sleep. `on_resumed` follows.
     fn on_blocked(&self);
+    /// Like `on_blocked`, with the kind of the wait. For a call with threads, it is repeated
+    /// without `on_resumed` if the kind changes.
+    fn on_blocked_for(&self, _kind: WaitKind) {
+        self.on_blocked();
+    }
     /// The wait reported by `on_blocked` is over.
     fn on_resumed(&self);
     /// The call uses threads. From now on only `on_blocked` means that the call is blocked, because
@@ -121,6 +157,19 @@ pub trait CallHost: Send + Sync {
     /// Called once, when the call has run for 20 ms without blocking. It then no longer counts as
     /// starting.
     fn on_long_running(&self);
+    /// The call, or one of its threads, has used up a time slice.
+    fn on_slice_end(&self) {}
+    /// The number of workers that the call's threads can use has changed. It starts at 1.
+    fn on_runnable_threads(&self, _count: u32) {}
+    /// Called once, when the call may be waiting for another one without blocking: it keeps a value
+    /// mapped, or keeps polling the state, a file, a socket or a child.
+    fn on_may_spin(&self) {}
+    /// The bytes that the call holds of the node's budget have changed. They include its
+    /// reservation. Small calls hold none.
+    fn on_memory(&self, _bytes: u64) {}
+    fn memory_needs(&self) -> MemoryNeeds {
+        MemoryNeeds::default()
+    }
     /// The module is loaded and the call starts to execute.
     fn on_started(&self);
     /// Receives log text as the call writes it.
@@ -133,6 +182,23 @@ pub trait CallHost: Send + Sync {
     /// The request and the response, if the call serves HTTP.
     fn endpoint(&self) -> Option<&dyn EndpointStreams> {
         None
+    }
+    /// The user's objects. There are none outside a cluster, or in the initialization before a
+    /// snapshot.
+    fn objects(&self) -> Option<ObjectClient> {
+        None
+    }
+    /// The nodes that probably have a copy of an object.
+    fn object_holders(&self, _object: &ObjectRef) -> Vec<NodeId> {
+        Vec::new()
+    }
+    /// The cluster's protocol version, once it allows objects and scheduling options.
+    fn cluster_protocol(&self) -> Option<u32> {
+        None
+    }
+    /// The total number of workers of the live nodes.
+    fn cluster_cores(&self) -> u32 {
+        1
     }
     /// The cluster's network policy for this user.
     fn network_policy(&self) -> NetworkPolicy {
@@ -236,6 +302,7 @@ pub struct CallControl {
     polled_at: AtomicU64,
     /// The call's log, until the call completes.
     pub(super) log_text: Mutex<Vec<u8>>,
+    pub(super) activity: CallActivity,
 }
 
 /// Nanoseconds since an arbitrary instant in this process; never 0.
@@ -296,6 +363,11 @@ impl CallControl {
         let log = self.log_text.lock();
         let rest = log.get(offset..).unwrap_or_default();
         Bytes::copy_from_slice(&rest[..rest.len().min(max_len)])
+    }
+
+    /// The bytes for which the call is waiting, if the node's memory is full.
+    pub fn awaited_memory(&self) -> Option<u64> {
+        self.activity.awaited_memory()
     }
 
     /// Runs `poll` and counts its duration as run time.

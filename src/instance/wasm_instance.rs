@@ -51,15 +51,13 @@ impl WasmInstance {
         warm: Option<OwnedSemaphorePermit>,
         state: InstanceState,
     ) -> Self {
-        let mut store = new_store(&module, state);
-        store.limiter(|state| &mut state.memory_account);
+        let store = new_store(&module, state);
         Self { module, store, restored: None, _warm: warm, mappings: Vec::new(), is_thread: false }
     }
 
     /// Creates the store for one thread. Its lane decides what runs after each time slice.
     pub fn for_thread(module: Arc<ReadyModule>, state: InstanceState) -> Self {
-        let mut store = new_store(&module, state);
-        store.limiter_async(|state| state);
+        let store = new_store(&module, state);
         Self { module, store, restored: None, _warm: None, mappings: Vec::new(), is_thread: true }
     }
 
@@ -419,9 +417,10 @@ impl Drop for WasmInstance {
     }
 }
 
-/// Creates a store whose native stacks and time in host calls are accounted for.
+/// Creates a store whose memory, native stacks and time in host calls are accounted for.
 fn new_store(module: &ReadyModule, state: InstanceState) -> Store<InstanceState> {
     let mut store = Store::new(module.module.engine(), state);
+    store.limiter_async(|state| state);
     let mut stacks = NativeStacks::default();
     store.call_hook(move |mut context, transition| {
         if matches!(transition, CallHook::ReturningFromHost) && context.data().is_slice_over() {

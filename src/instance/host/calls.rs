@@ -5,21 +5,28 @@ use std::time::Duration;
 use bytes::Bytes;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::MAX_NAME_LEN;
+use faasm_wire::scheduling::SchedulingOptions;
 use wasmtime::{Extern, Linker, Ref};
 
-use super::waits::suspend;
+use super::waits::{self, WaitScope, suspend};
 use super::wasi::{endpoint, stdout};
-use super::{guest, imports};
+use super::{chain_options, guest, imports};
 use crate::task::MAX_INPUT;
 use crate::termination::abort_call;
-use crate::{ChainTarget, Guest, GuestThread, InstanceState};
+use crate::{ChainTarget, Guest, GuestThread, InstanceState, WaitKind};
 
 /// The maximum number of handles in one `await_any`, which is as many calls as one call may chain.
 const MAX_AWAITED_CALLS: u32 = 100_000;
+/// In place of a handle, this asks `error_size` and `error_read` why a call could not be chained.
+const LAST_CHAIN: u32 = u32::MAX;
+/// In place of a handle, this asks `output_size` for the cluster's protocol version. Version 0.3
+/// returns `FAASM_EINVAL`, whereas an import that it lacks would trap.
+const PROTOCOL_PROBE: u32 = 1 << 31;
 
 type CallCode = wasmtime::Result<i32>;
 
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
+    add_scheduling(linker)?;
     imports!(linker, "faasm", |caller| {
         sync "process_id"() -> u32 => Ok(caller.data_mut().process_id());
         async "input_size"() -> i32 => input_size(&mut caller).await;
@@ -48,29 +55,80 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
         async "await"(call: u32, ms: i64) -> i32 => Ok(wait(&mut caller, call, ms).await);
         async "await_any"(ids: u32, n: u32, ms: i64) -> i32 =>
             wait_any(&mut caller, ids, n, ms).await;
-        async "output_size"(call: u32) -> i64 => match output(&mut caller, call).await {
-            Ok(bytes) => Ok(i64::try_from(bytes.len()).unwrap_or(i64::MAX)),
-            Err(error) => Ok(i64::from(error.code())),
-        };
+        async "output_size"(call: u32) -> i64 => Ok(output_size(&mut caller, call).await);
         async "output_read"(call: u32, at: u32, len: u32) -> i32 =>
             match output(&mut caller, call).await {
                 Ok(bytes) => copy_out(&mut caller, &bytes, at, len).await,
                 Err(error) => Ok(error.code()),
             };
         sync "error_size"(call: u32) -> i32 =>
-            Ok(caller.data().host.error_text(call).map_or_else(Errno::code, |it| saturating_i32(it.len())));
-        sync "error_read"(call: u32, at: u32, len: u32) -> i32 => error_read(caller, call, at, len);
+            Ok(error_text(caller.data(), call).map_or_else(Errno::code, |it| saturating_i32(it.len())));
+        sync "error_read"(call: u32, at: u32, len: u32) -> i32 => {
+            let text = error_text(caller.data(), call);
+            write_text(&mut caller, text, at, len)
+        };
     });
     Ok(())
 }
 
-fn error_read(mut caller: Guest<'_>, call: u32, ptr: u32, len: u32) -> CallCode {
-    let text = match caller.data().host.error_text(call) {
+/// Registers the imports with which a guest directs and observes the scheduling of its children.
+fn add_scheduling(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
+    imports!(linker, "faasm", |caller| {
+        async "chain_name_with"(
+            name: u32, name_len: u32, input: u32, len: u32, options: u32,
+        ) -> i32 => {
+            // The host rejects a name that is too long or not ASCII, with a message.
+            let name = guest::read(&mut caller, name, name_len.min(MAX_NAME_LEN as u32 + 1))?;
+            let name = String::from_utf8_lossy(&name);
+            chain_with(&mut caller, ChainTarget::Name(&name), (input, len), options).await
+        };
+        async "chain_ptr_with"(index: u32, input: u32, len: u32, options: u32) -> i32 =>
+            chain_with(&mut caller, ChainTarget::Table(index), (input, len), options).await;
+        // Returns 1 if the child exceeded its run-time limit.
+        sync "call_limit"(call: u32) -> i32 => Ok(match caller.data().host.child_error(call) {
+            Ok(error) => i32::from(error == Some(CallError::run_time_limit())),
+            Err(error) => error.code(),
+        });
+        sync "call_wait_reason"(call: u32, at: u32, len: u32) -> i32 => {
+            let reason = caller.data().host.child_wait_reason(call);
+            write_text(&mut caller, reason.map(Option::unwrap_or_default), at, len)
+        };
+        // Sleeps between two polls for the result of a call that is not a child.
+        async "await_external"(ms: u32) -> i32 => {
+            let _scope = WaitScope::begin(caller.data(), WaitKind::Child);
+            let sleep = tokio::time::sleep(Duration::from_millis(ms.into()));
+            match waits::interruptible(&mut caller, sleep).await {
+                Ok(()) | Err(waits::Interrupted) => Ok(0),
+            }
+        };
+        sync "cluster_cores"() -> u32 => Ok(caller.data().host.cluster_cores());
+    });
+    Ok(())
+}
+
+async fn output_size(caller: &mut Guest<'_>, call: u32) -> i64 {
+    let size = match call {
+        PROTOCOL_PROBE => caller.data().host.cluster_protocol().map(i64::from).ok_or(Errno::Inval),
+        _ => output(caller, call).await.map(|it| i64::try_from(it.len()).unwrap_or(i64::MAX)),
+    };
+    size.unwrap_or_else(|error| error.code().into())
+}
+
+fn error_text(state: &InstanceState, call: u32) -> Result<String, Errno> {
+    match &state.chain_error {
+        Some(error) if call == LAST_CHAIN => Ok(error.to_string()),
+        _ => state.host.error_text(call),
+    }
+}
+
+/// Copies up to `len` bytes of a text to the guest, and returns the number copied.
+fn write_text(caller: &mut Guest<'_>, text: Result<String, Errno>, ptr: u32, len: u32) -> CallCode {
+    let text = match text {
         Ok(text) => text,
         Err(error) => return Ok(error.code()),
     };
     let count = text.len().min(len as usize);
-    guest::write(&mut caller, ptr, &text.as_bytes()[..count])?;
+    guest::write(caller, ptr, &text.as_bytes()[..count])?;
     Ok(saturating_i32(count))
 }
 
@@ -108,11 +166,13 @@ pub async fn output_write(
     let before = state.output.len() as u64;
     state.memory_account.discharge(before);
     state.output = Bytes::new();
-    if !state.memory_account.charge(u64::from(len)) {
+    if !state.charge_memory(u64::from(len)).await {
         return Ok(Err(Errno::NoMem));
     }
     let bytes = guest::read_large(caller, ptr, len).await?;
-    caller.data_mut().output = Bytes::from(bytes);
+    // Another thread may have written an output during a wait for memory.
+    let replaced = std::mem::replace(&mut caller.data_mut().output, Bytes::from(bytes));
+    caller.data_mut().memory_account.discharge(replaced.len() as u64);
     Ok(Ok(0))
 }
 
@@ -134,22 +194,63 @@ pub async fn chain(
     input: u32,
     len: u32,
 ) -> wasmtime::Result<Result<i32, Errno>> {
+    Ok(create_child(caller, target, (input, len), None).await?.map_err(|error| error.code))
+}
+
+/// Like [`chain`], with the address of the options. The reason for a failure is kept and logged.
+async fn chain_with(
+    caller: &mut Guest<'_>,
+    target: ChainTarget<'_>,
+    input: (u32, u32),
+    options: u32,
+) -> CallCode {
+    let chained = match chain_options::read(caller, options)? {
+        Ok(options) => create_child(caller, target, input, Some(Box::new(options))).await?,
+        Err(error) => Err(error),
+    };
+    Ok(chained.unwrap_or_else(|error| {
+        let state = caller.data_mut();
+        // A guest may retry after backpressure, which must not fill its log.
+        let is_backpressure = matches!(error.code, Errno::Full | Errno::Quota);
+        if !is_backpressure && state.chain_error.as_deref() != Some(&error) {
+            state.log_host_message(&format!("faasm: failed to chain a call: {error}\n"));
+        }
+        state.chain_error.insert(Box::new(error)).code.code()
+    }))
+}
+
+async fn create_child(
+    caller: &mut Guest<'_>,
+    target: ChainTarget<'_>,
+    (input, len): (u32, u32),
+    options: Option<Box<SchedulingOptions>>,
+) -> wasmtime::Result<Result<i32, CallError>> {
     guest::check(caller, input, len)?;
     if len > MAX_INPUT {
-        return Ok(Err(Errno::TooBig));
+        let detail = format!("the input of {len} bytes exceeds the limit of {MAX_INPUT} bytes");
+        return Ok(Err(CallError::new(Errno::TooBig, detail)));
     }
     if let ChainTarget::Table(index) = target
         && !is_chainable(caller, index)
     {
-        return Ok(Err(Errno::Inval));
+        let detail = format!("function pointer {index} is not a function of type int (*)(void)");
+        return Ok(Err(CallError::new(Errno::Inval, detail)));
     }
     let input = Bytes::from(guest::read_large(caller, input, len).await?);
     let host = caller.data().host.clone();
-    let chained = suspend(caller, host.chain(target, input)).await;
-    Ok(match chained {
-        Ok(call) => i32::try_from(call).map_err(|_| Errno::Full),
-        Err(error) => Err(error.code),
-    })
+    let chained = match options {
+        Some(options) => host.chain_with(target, input, *options),
+        None => host.chain(target, input),
+    };
+    let exhausted = |_| CallError::new(Errno::Full, "the call has no more handles for children");
+    let handle = suspend_for_child(caller, chained).await;
+    Ok(handle.and_then(|handle| i32::try_from(handle).map_err(exhausted)))
+}
+
+/// Awaits a future of the [`CallHost`](crate::CallHost), which itself knows that the call blocks.
+async fn suspend_for_child<T>(caller: &mut Guest<'_>, future: impl Future<Output = T>) -> T {
+    let _scope = WaitScope::begin(caller.data(), WaitKind::Child);
+    suspend(caller, future).await
 }
 
 /// Whether the caller's table has a function of the right type at `index`. An entry that was added
@@ -164,12 +265,12 @@ fn is_chainable(caller: &mut Guest<'_>, index: u32) -> bool {
 /// Waits for a child, and returns its result or an error code. A negative `ms` waits until the call
 /// tree's deadline.
 pub async fn wait(caller: &mut Guest<'_>, call: u32, ms: i64) -> i32 {
-    let (host, limit) = (caller.data().host.clone(), timeout_from_ms(ms));
+    let (host, limit) = (caller.data().host.clone(), wait_timeout(caller, ms));
     let wait = host.wait(call, limit);
     // A wait with a timeout cannot deadlock, so it is not reported to the lock manager.
     let outcome = match limit {
         None => wait_for_child(caller, call, wait).await,
-        Some(_) => suspend(caller, wait).await,
+        Some(_) => suspend_for_child(caller, wait).await,
     };
     match outcome {
         Ok(result) => i32::from(result),
@@ -214,7 +315,7 @@ async fn wait_for_child<T>(
     if let Some(state) = &state {
         state.set_awaited_child(child_id);
     }
-    let result = suspend(caller, future).await;
+    let result = suspend_for_child(caller, future).await;
     if let Some(state) = &state {
         state.set_awaited_child(None);
     }
@@ -227,10 +328,10 @@ async fn wait_any(caller: &mut Guest<'_>, ids: u32, n: u32, ms: i64) -> CallCode
     }
     let bytes = guest::read(caller, ids, n * 4)?;
     let ids: Vec<_> = bytes.as_chunks::<4>().0.iter().map(|id| u32::from_le_bytes(*id)).collect();
-    let (host, limit) = (caller.data().host.clone(), timeout_from_ms(ms));
+    let (host, limit) = (caller.data().host.clone(), wait_timeout(caller, ms));
     let first = match (&ids[..], limit) {
         ([only], None) => wait_for_child(caller, *only, host.wait_any(vec![*only], None)).await,
-        _ => suspend(caller, host.wait_any(ids, limit)).await,
+        _ => suspend_for_child(caller, host.wait_any(ids, limit)).await,
     };
     Ok(first.map_or_else(Errno::code, |call| i32::try_from(call).unwrap_or(i32::MAX)))
 }
@@ -241,7 +342,11 @@ async fn copy_out(caller: &mut Guest<'_>, bytes: &[u8], ptr: u32, len: u32) -> C
     Ok(saturating_i32(count))
 }
 
-fn timeout_from_ms(ms: i64) -> Option<Duration> {
+/// A negative `ms` means no timeout, and 0 makes the wait a poll.
+fn wait_timeout(caller: &Guest<'_>, ms: i64) -> Option<Duration> {
+    if ms == 0 {
+        caller.data().note_poll();
+    }
     u64::try_from(ms).ok().map(Duration::from_millis)
 }
 

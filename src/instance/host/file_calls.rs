@@ -21,6 +21,7 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     imports!(linker, "faasm", |caller| {
         async "file_version"(fd: u32) -> i64 => {
             let Ok(file) = regular_file(&mut caller, fd) else { return Ok(Errno::Inval.code().into()) };
+            caller.data().note_poll();
             Ok(version_or_error(wait_io(&mut caller, file.mount.version(file.cached.inode)).await))
         };
         async "file_write_if"(fd: u32, version: u64, parts: u32, count: u32, len: u64) -> i64 => {

@@ -43,7 +43,7 @@ pub async fn map(
         }
         caller.data_mut().is_heap_initialized = true;
     }
-    if !grow(caller, bytes)? {
+    if !grow(caller, bytes).await? {
         return Ok(Err(Errno::NoMem));
     }
     Ok(try_map(caller, bytes, &kind)?.unwrap_or(Err(Errno::NoMem)))
@@ -95,14 +95,15 @@ fn try_map(
 }
 
 /// Grows the memory and adds the new range to the host's regions. Returns `false` on failure.
-fn grow(caller: &mut Guest<'_>, bytes: u64) -> Result<bool> {
+/// It never waits, because the range is not charged.
+async fn grow(caller: &mut Guest<'_>, bytes: u64) -> Result<bool> {
     let Some(len) = InstanceRegions::round_to_pages(bytes) else { return Ok(false) };
     let unshared =
         caller.data().thread.is_none().then(|| guest::unshared_memory(caller)).transpose()?;
     caller.data_mut().memory_account.set_growing_for_region(true);
     let grown = match unshared {
-        Some(memory) => memory.grow(caller.as_context_mut(), len / PAGE).ok(),
-        None => threads::imports::grow(caller.data_mut(), len / PAGE),
+        Some(memory) => memory.grow_async(caller.as_context_mut(), len / PAGE).await.ok(),
+        None => threads::imports::grow(caller.data_mut(), len / PAGE).await,
     };
     caller.data_mut().memory_account.set_growing_for_region(false);
     let Some(pages) = grown else { return Ok(false) };

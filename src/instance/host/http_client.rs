@@ -228,6 +228,9 @@ async fn poll(caller: &mut Guest<'_>, ptr: u32, count: u32, ms: i64) -> HttpCode
             None => return Ok(Errno::Inval.code()),
         }
     }
+    if ms == 0 {
+        caller.data().note_poll();
+    }
     let mut ready = events.iter().position(|(request, event)| request.is_ready(*event));
     if ready.is_none() && ms != 0 {
         let limit = u64::try_from(ms).map_or(Duration::MAX, Duration::from_millis);

@@ -180,7 +180,7 @@ async fn read_library(caller: &mut Guest<'_>, ptr: u32, len: u32) -> LibraryResu
     if len as usize > MAX_LIBRARY_SIZE {
         return Ok(Err(LibraryError::TooLarge(MAX_LIBRARY_SIZE)));
     }
-    if !caller.data_mut().memory_account.charge(len.into()) {
+    if !caller.data_mut().charge_memory(len.into()).await {
         return Ok(Err(LibraryError::OutOfMemory));
     }
     guest::read_large(caller, ptr, len).await.map(Ok)

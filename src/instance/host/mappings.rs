@@ -56,7 +56,8 @@ async fn map_private(caller: &mut Guest<'_>, len: u32) -> wasmtime::Result<i64> 
     let Some(bytes) = InstanceRegions::round_to_pages(len.into()) else {
         return Ok(Errno::NoMem.code().into());
     };
-    if !caller.data_mut().memory_account.add_private(bytes) {
+    let state = caller.data_mut();
+    if !(state.wait_for_growth(bytes).await && state.memory_account.add_private(bytes)) {
         return Ok(Errno::NoMem.code().into());
     }
     let mapped = map(caller, bytes, RegionKind::Private).await?;
@@ -115,6 +116,12 @@ async fn move_break(caller: &mut Guest<'_>, to: u64) -> wasmtime::Result<Result<
     if !(current.start..=current.end).contains(&to) {
         return Ok(Err(Errno::NoMem));
     }
+    if !caller.data_mut().wait_for_growth(to.saturating_sub(current.current)).await {
+        return Ok(Err(Errno::NoMem));
+    }
+    // Another thread may have moved the break during the wait.
+    let latest = caller.data().program_break.filter(|latest| latest.start == current.start);
+    let Some(current) = latest else { return Ok(Err(Errno::NoMem)) };
     if to > current.current && !caller.data_mut().memory_account.add_private(to - current.current) {
         return Ok(Err(Errno::NoMem));
     }

@@ -2,8 +2,9 @@
 //!
 //! | file or directory | imports |
 //! |---|---|
-//! | `calls` | Module `faasm`: input, output and chained calls |
+//! | `calls`, `chain_options` | Module `faasm`: input, output and chained calls |
 //! | `state`, `state_key`, `state_windows` | Module `faasm`: shared state |
+//! | `objects` | Module `faasm`: immutable objects |
 //! | `sockets`, `socket_options` | Module `faasm`: networking |
 //! | `http_client` | Module `faasm`: outgoing HTTP requests |
 //! | `wasi` | WASI preview 1 |
@@ -20,6 +21,7 @@
 //! traps the instance; any other misuse returns an error code.
 
 pub(crate) mod calls;
+mod chain_options;
 pub(crate) mod faasm_compat;
 mod file_calls;
 pub mod guest;
@@ -28,6 +30,7 @@ mod http_client;
 pub(crate) mod interrupts;
 mod libraries;
 pub(crate) mod mappings;
+mod objects;
 pub(crate) mod preemption;
 mod register;
 mod socket_options;
@@ -53,6 +56,7 @@ pub fn linker(engine: &Engine) -> wasmtime::Result<Linker<InstanceState>> {
     sockets::add(&mut linker)?;
     http_client::add(&mut linker)?;
     state::add(&mut linker)?;
+    objects::add(&mut linker)?;
     threads::imports::add(&mut linker)?;
     preemption::add(&mut linker)?;
     interrupts::add(&mut linker)?;

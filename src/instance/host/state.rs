@@ -16,7 +16,7 @@ use wasmtime::Linker;
 use super::state_key::GuestKey;
 use super::state_windows::{get, get_all, release};
 use super::{guest, imports, try_errno, waits};
-use crate::{Guest, InstanceState};
+use crate::{Guest, InstanceState, WaitKind};
 
 /// Flag of `state_get`: fetch changes even if the value is already cached.
 pub const PULL: u32 = 1;
@@ -167,6 +167,16 @@ pub async fn block_if_pending<T>(caller: &mut Guest<'_>, future: impl Future<Out
     waits::block(caller, future).await
 }
 
+/// Like [`block_if_pending`], for a read of `bytes` from the state; 0 if the size is unknown.
+pub fn fetch<T>(
+    caller: &mut Guest<'_>,
+    bytes: u64,
+    future: impl Future<Output = T>,
+) -> impl Future<Output = T> {
+    caller.data().note_poll();
+    waits::block_state(caller.data_mut(), move |call| call.activity.classify_fetch(bytes), future)
+}
+
 /// Copies guest memory into the cached value, without pushing it.
 pub async fn set(
     caller: &mut Guest<'_>,
@@ -203,7 +213,7 @@ async fn read_whole(
 ) -> ImportOutcome<u32> {
     let host = try_errno!(state_host(caller));
     let hint = Some(ValuePart { off: 0, len: u64::from(capacity) });
-    let opened = block_if_pending(caller, host.open_value(key, MissingValue::Fail, hint)).await;
+    let opened = fetch(caller, 0, host.open_value(key, MissingValue::Fail, hint)).await;
     let value = try_errno!(opened);
     let Ok(size) = u32::try_from(value.size()) else { return Ok(Err(Errno::TooBig)) };
     if size > capacity {
@@ -233,7 +243,7 @@ pub async fn read(
         }
         if generation != Some(value.invalidation_count()) {
             generation = Some(value.invalidation_count());
-            try_errno!(block_if_pending(caller, value.fill(part, false)).await);
+            try_errno!(fetch(caller, part.len, value.fill(part, false)).await);
         }
         let chunk = COPY_CHUNK.min(len - done);
         let bytes = &mut buffer[..chunk as usize];
@@ -257,12 +267,13 @@ pub async fn push(caller: &mut Guest<'_>, key: &str, content: PushContent) -> Re
 /// Updates the cached value from its primary.
 pub async fn pull(caller: &mut Guest<'_>, key: &str, request: PullScope) -> Result<(), Errno> {
     let host = state_host(caller)?;
-    block_if_pending(caller, host.pull(key, request)).await
+    let bytes = if let PullScope::Part(part) = &request { part.len } else { 0 };
+    fetch(caller, bytes, host.pull(key, request)).await
 }
 
 pub async fn size(caller: &mut Guest<'_>, key: &str) -> Result<u64, Errno> {
     let host = state_host(caller)?;
-    block_if_pending(caller, host.size(key)).await
+    fetch(caller, 0, host.size(key)).await
 }
 
 pub async fn append(caller: &mut Guest<'_>, key: &str, ptr: u32, len: u32) -> ImportOutcome<()> {
@@ -287,7 +298,7 @@ pub async fn read_appended(
     guest::check(caller, ptr, len)?;
     let host = try_errno!(state_host(caller));
     let read = host.read_appended(key, elements, u64::from(len));
-    let fragments = try_errno!(block_if_pending(caller, read).await);
+    let fragments = try_errno!(fetch(caller, 0, read).await);
     let mut done = 0;
     for chunk in fragments {
         guest::write_large(caller, ptr + done, &chunk).await?;
@@ -310,10 +321,13 @@ pub async fn lock(
     mode: LockMode,
     timeout: Option<Duration>,
 ) -> Result<(), Errno> {
+    if timeout.is_some() {
+        caller.data().note_poll();
+    }
     if let Some(thread) = &caller.data().thread {
         let (group, id, host) = (thread.group.clone(), thread.id, state_host(caller)?);
         let acquired = group.state_locks.lock(&*host, (key, scope), (mode, id), timeout);
-        return block_if_pending(caller, Box::pin(acquired)).await;
+        return waits::block_for(caller, WaitKind::Lock, Box::pin(acquired)).await;
     }
     if scope == StateLockScope::Node
         && let Some(acquired) = caller.data_mut().views.host()?.try_lock_local(key, mode)
@@ -321,7 +335,7 @@ pub async fn lock(
         return acquired;
     }
     let host = state_host(caller)?;
-    block_if_pending(caller, host.lock(key, scope, mode, timeout)).await
+    waits::block_for(caller, WaitKind::Lock, host.lock(key, scope, mode, timeout)).await
 }
 
 pub async fn unlock(

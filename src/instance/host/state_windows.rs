@@ -7,7 +7,7 @@ use faasm_state::access::{CachedValueHandle, MissingValue, ValuePart};
 use faasm_types::errno::Errno;
 use faasm_util::memfd::PAGE;
 
-use super::state::{CREATE, ImportOutcome, PULL, block_if_pending, state_host};
+use super::state::{CREATE, ImportOutcome, PULL, block_if_pending, fetch, state_host};
 use super::{guest, heap, try_errno};
 use crate::Guest;
 use crate::memory::regions::{FileWindow, RegionKind};
@@ -66,7 +66,7 @@ pub async fn ensure_range(
     let (size, end) = (value.size(), part.end()?);
     if end > size {
         let extension = ValuePart { off: size, len: end - size };
-        match block_if_pending(caller, value.fill(extension, true)).await {
+        match fetch(caller, extension.len, value.fill(extension, true)).await {
             // The value exists only on this node, so it cannot have grown.
             Err(Errno::NoEnt) => return Err(Errno::Inval),
             filled => filled?,
@@ -89,19 +89,18 @@ async fn get_once(
     }
     let host = try_errno!(state_host(caller));
     let hint = part.unwrap_or(ValuePart { off: 0, len: u64::MAX });
-    let value =
-        try_errno!(block_if_pending(caller, host.open_value(key, missing, Some(hint))).await);
+    let value = try_errno!(fetch(caller, 0, host.open_value(key, missing, Some(hint))).await);
     let pulled = flags & PULL != 0 && part.is_none();
     if pulled {
         // The size may have changed, and must be known before the value is mapped.
         let all = ValuePart { off: 0, len: u64::MAX };
-        try_errno!(block_if_pending(caller, value.fill(all, true)).await);
+        try_errno!(fetch(caller, value.size(), value.fill(all, true)).await);
     }
     let is_range = part.is_some();
     let part = part.unwrap_or(ValuePart { off: 0, len: value.size() });
     try_errno!(ensure_range(caller, &value, part).await);
     let (mapped, is_new) = try_errno!(map(caller, key, &value, part).await?);
-    let filled = block_if_pending(caller, value.fill(part, flags & PULL != 0 && !pulled)).await;
+    let filled = fetch(caller, part.len, value.fill(part, flags & PULL != 0 && !pulled)).await;
     // The fetch may have revealed that the value has shrunk.
     let is_out_of_range = is_range && part.end().is_ok_and(|end| end > value.size());
     if let Err(error) = filled.and(if is_out_of_range { Err(Errno::Inval) } else { Ok(()) }) {
@@ -147,6 +146,7 @@ async fn map(
     };
     let views = &mut caller.data_mut().views;
     let pointer = views.add(key, value.clone(), window, address, part).ok_or(Errno::TooBig);
+    caller.data().control.activity.set_has_mapped_value(true);
     Ok(pointer.map(|pointer| (pointer, true)))
 }
 
@@ -155,6 +155,8 @@ pub fn release(caller: &mut Guest<'_>, pointer: u32) -> i32 {
     match caller.data_mut().views.release(pointer) {
         Ok(Some(address)) => {
             heap::unmap(caller, address);
+            let state = caller.data();
+            state.control.activity.set_has_mapped_value(state.views.mapped_keys().next().is_some());
             0
         }
         Ok(None) => 0,

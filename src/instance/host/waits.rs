@@ -1,10 +1,14 @@
 //! Suspending a guest, and blocking it, which also releases its run permit.
+//!
+//! A call keeps its core during every wait that it does not report, so a host call must wait
+//! through [`block`] or one of its variants.
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
 
 use super::interrupts;
-use crate::{CallHost, Guest, InstanceState};
+use crate::{CallControl, CallHost, Guest, InstanceState, WaitKind};
 
 /// A wait was abandoned so that the guest can handle a signal or a thread cancellation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -14,8 +18,8 @@ pub struct Interrupted;
 pub struct BlockedGuard(Arc<dyn CallHost>);
 
 impl BlockedGuard {
-    pub fn begin(host: Arc<dyn CallHost>) -> Self {
-        host.on_blocked();
+    pub fn begin(host: Arc<dyn CallHost>, kind: WaitKind) -> Self {
+        host.on_blocked_for(kind);
         Self(host)
     }
 }
@@ -23,6 +27,23 @@ impl BlockedGuard {
 impl Drop for BlockedGuard {
     fn drop(&mut self) {
         self.0.on_resumed();
+    }
+}
+
+/// Gives a kind to the waits of a thread until it is dropped. Without one, they are
+/// [`WaitKind::Other`].
+pub struct WaitScope(Arc<CallControl>, WaitKind);
+
+impl WaitScope {
+    pub fn begin(state: &InstanceState, kind: WaitKind) -> Self {
+        state.control.activity.begin_wait(kind);
+        Self(state.control.clone(), kind)
+    }
+}
+
+impl Drop for WaitScope {
+    fn drop(&mut self) {
+        self.0.activity.end_wait(self.1);
     }
 }
 
@@ -35,21 +56,56 @@ pub async fn suspend<T>(caller: &mut Guest<'_>, future: impl Future<Output = T>)
     if let Poll::Ready(result) = futures_util::poll!(future.as_mut()) {
         return result;
     }
-    caller.data_mut().begin_wait();
-    caller.data_mut().release_resources();
+    await_pending(caller.data_mut(), future).await
+}
+
+async fn await_pending<T>(
+    state: &mut InstanceState,
+    future: Pin<&mut impl Future<Output = T>>,
+) -> T {
+    state.begin_wait();
+    state.release_resources();
     let result = future.await;
-    caller.data_mut().acquire_resources().await;
-    caller.data_mut().end_wait();
+    state.acquire_resources().await;
+    state.end_wait();
     result
 }
 
 /// Awaits a future that is expected to block. Meanwhile the call's run permit is released, and its
 /// other threads can use its resources.
 pub async fn block<T>(caller: &mut Guest<'_>, future: impl Future<Output = T>) -> T {
-    // For a guest thread, only the thread scheduler knows when the whole call is blocked.
-    let is_unthreaded = caller.data().thread.is_none();
-    let _guard = is_unthreaded.then(|| BlockedGuard::begin(caller.data().host.clone()));
+    let _guard = report_blocked(caller.data());
     suspend(caller, future).await
+}
+
+/// For a guest thread, only the thread scheduler knows when the whole call is blocked.
+fn report_blocked(state: &InstanceState) -> Option<BlockedGuard> {
+    let begin = || BlockedGuard::begin(state.host.clone(), state.control.activity.wait_kind());
+    state.thread.is_none().then(begin)
+}
+
+/// Like [`block`] for a wait of this kind, but reports nothing if the future is ready at once.
+pub fn block_for<T>(
+    caller: &mut Guest<'_>,
+    kind: WaitKind,
+    future: impl Future<Output = T>,
+) -> impl Future<Output = T> {
+    block_state(caller.data_mut(), move |_| kind, future)
+}
+
+/// Like [`block_for`], but `kind` is called only if the future has to wait.
+pub(crate) async fn block_state<T>(
+    state: &mut InstanceState,
+    kind: impl FnOnce(&CallControl) -> WaitKind,
+    future: impl Future<Output = T>,
+) -> T {
+    let mut future = std::pin::pin!(future);
+    if let Poll::Ready(result) = futures_util::poll!(future.as_mut()) {
+        return result;
+    }
+    let _scope = WaitScope::begin(state, kind(&state.control));
+    let _guard = report_blocked(state);
+    await_pending(state, future).await
 }
 
 /// Like [`block`], but drops the future if the guest's thread is interrupted before it is ready.

@@ -14,7 +14,7 @@ use wasmtime::{
 
 use super::references::{self, LibraryImport, ReferenceKind, SymbolReference};
 use super::symbols::{index_table, table_slot};
-use super::{LibraryError, LibraryResult, SymbolProvider, function_table};
+use super::{LibraryError, LibraryResult, SymbolProvider, function_table, grow_table};
 use crate::host::heap;
 use crate::termination::abort_call;
 use crate::{Guest, GuestStop};
@@ -180,7 +180,7 @@ fn reserve_table_slots(
     let first = from.next_multiple_of(align.max(1).into());
     let more = first - from + u64::from(count);
     let full = |_| LibraryError::TableGrowth(count);
-    table.grow(caller.as_context_mut(), more, Ref::Func(None)).map_err(full)?;
+    grow_table(caller, table, more, Ref::Func(None)).map_err(full)?;
     Ok(first)
 }
 

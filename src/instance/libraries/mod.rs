@@ -28,13 +28,15 @@ use faasm_rewrite::exports::FUNCTION_TABLE;
 use faasm_rewrite::libraries::{LibraryRequirements, data_segments};
 use faasm_types::id::BlobHash;
 use faasm_util::budget::ByteBudget;
-use wasmtime::{AsContextMut, Instance, Result, Tag};
+use futures_util::FutureExt;
+use wasmtime::{AsContextMut, Instance, Ref, Result, Table, Tag};
 
 use self::references::{ResolveOutcome, SymbolReference};
 use super::Guest;
+use super::activity::WaitKind;
 use super::engine::MAX_NODE_LIBRARIES;
 use super::host::guest;
-use super::host::waits::{block, suspend};
+use super::host::waits::{block_for, suspend};
 use super::loader::ModuleLoader;
 use super::module::{ReadyModule, shared_memory};
 pub use binding::{BindOptions, bind};
@@ -249,7 +251,7 @@ pub async fn load(caller: &mut Guest<'_>, bytes: Vec<u8>) -> LibraryResult<usize
     let modules = caller.data().libraries.modules.clone();
     let module = match modules.cached(&hash) {
         Some(ready) => ready,
-        None => match block(caller, modules.load(hash, Some(bytes))).await {
+        None => match block_for(caller, WaitKind::Data, modules.load(hash, Some(bytes))).await {
             Ok(ready) => ready,
             Err(error) => return Ok(Err(error.into())),
         },
@@ -319,8 +321,14 @@ async fn hash_library(caller: &mut Guest<'_>, bytes: Vec<u8>) -> Result<(BlobHas
 }
 
 /// Returns the program's function table, which its libraries share.
-fn function_table(caller: &mut Guest<'_>) -> Result<wasmtime::Table, LibraryError> {
+fn function_table(caller: &mut Guest<'_>) -> Result<Table, LibraryError> {
     let program = caller.data().libraries.program;
     let table = program.and_then(|it| it.get_table(caller.as_context_mut(), FUNCTION_TABLE));
     table.ok_or(LibraryError::NoFunctionTable)
+}
+
+/// Adds `count` slots to a table, and returns the index of the first.
+fn grow_table(caller: &mut Guest<'_>, table: Table, count: u64, value: Ref) -> Result<u64> {
+    let grown = table.grow_async(caller.as_context_mut(), count, value).now_or_never();
+    grown.expect("the limiter never makes a table wait")
 }

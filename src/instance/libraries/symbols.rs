@@ -4,7 +4,7 @@ use faasm_rewrite::exports::HOST_PREFIX;
 use faasm_rewrite::preemption::BUDGET_EXPORT;
 use wasmtime::{AsContextMut, Extern, ExternType, Func, Global, Module, Ref, WasmBacktrace};
 
-use super::{LibraryError, LinkedObject, SymbolProvider, function_table};
+use super::{LibraryError, LinkedObject, SymbolProvider, function_table, grow_table};
 use crate::Guest;
 
 /// Where to look up a symbol.
@@ -108,7 +108,7 @@ pub fn table_slot(
         return Ok(*slot);
     }
     let full = |_| LibraryError::TableFull;
-    let index = table.grow(caller.as_context_mut(), 1, Ref::Func(Some(function))).map_err(full)?;
+    let index = grow_table(caller, table, 1, Ref::Func(Some(function))).map_err(full)?;
     let index = u32::try_from(index).unwrap_or(u32::MAX);
     caller.data_mut().libraries.table_slots.insert(key, index);
     Ok(index)

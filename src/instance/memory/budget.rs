@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use faasm_types::errno::{CallError, Errno};
-use faasm_util::budget::ByteBudget;
+use faasm_util::budget::{ByteBudget, ByteShare};
 use faasm_wire::function::FunctionLimits;
-use wasmtime::ResourceLimiter;
 
+use super::arbiter::MemoryTicket;
 use crate::engine::MAX_POOLED_TABLE_ELEMENTS;
 use crate::storage_limits::MAX_TABLE_ELEMENTS;
 
@@ -29,6 +29,8 @@ pub enum MemoryDenial {
     Function(u64),
     /// The node's budget, in bytes.
     Node(u64),
+    /// The call would not fit even if it were alone on the node. Both sizes are in bytes.
+    TooLarge { needed: u64, capacity: u64 },
 }
 
 impl MemoryDenial {
@@ -46,6 +48,13 @@ impl MemoryDenial {
                 Errno::NoMem,
                 format!("the node's guest memory budget of {limit} bytes is exhausted"),
             ),
+            Self::TooLarge { needed, capacity } => CallError::new(
+                Errno::NoMem,
+                format!(
+                    "the call needs {needed} bytes of memory, but the node's guest memory budget \
+                     is at most {capacity} bytes; use less memory, or a node with more"
+                ),
+            ),
         }
     }
 }
@@ -60,6 +69,12 @@ pub struct MemoryAccount {
     /// The part of `private` that is not charged to `budget`.
     uncharged: u64,
     charged: u64,
+    /// The bytes acquired from `budget`. What exceeds `charged` is credit for later charges.
+    held: u64,
+    /// The part of `held` that is kept until the call completes.
+    reserved: u64,
+    /// Set once the call has requested memory from the node's arbiter.
+    pub(super) ticket: Option<Arc<MemoryTicket>>,
     /// The total size of the tables. What exceeds a slot of the pool counts as private memory.
     table_elements: usize,
     budget: Arc<ByteBudget>,
@@ -77,6 +92,9 @@ impl MemoryAccount {
             private: 0,
             uncharged: UNCHARGED_BYTES,
             charged: 0,
+            held: 0,
+            reserved: 0,
+            ticket: None,
             table_elements: 0,
             budget,
             last_denial: None,
@@ -131,8 +149,13 @@ impl MemoryAccount {
     /// denies it.
     pub fn add_private(&mut self, bytes: u64) -> bool {
         let taken = self.grow(bytes);
-        self.last_denial = taken.err().or(self.last_denial);
-        taken.is_ok()
+        self.record(taken)
+    }
+
+    /// Remembers a denial, and returns whether there was none.
+    pub(super) fn record(&mut self, outcome: Result<(), MemoryDenial>) -> bool {
+        self.last_denial = outcome.err().or(self.last_denial);
+        outcome.is_ok()
     }
 
     /// Reverses [`add_private`](Self::add_private).
@@ -145,60 +168,105 @@ impl MemoryAccount {
     /// Charges the node's budget for bytes that the host holds for the guest. Returns `false` if
     /// the budget is exhausted.
     pub fn charge(&mut self, bytes: u64) -> bool {
-        let taken = self.budget.try_acquire(bytes);
-        self.charged += if taken { bytes } else { 0 };
+        let shortfall = self.shortfall(bytes);
+        let taken = shortfall == 0 || self.budget.try_acquire(shortfall);
+        if taken {
+            self.charged += bytes;
+            self.held += shortfall;
+        }
         taken
     }
 
     /// Reverses [`charge`](Self::charge).
     pub fn discharge(&mut self, bytes: u64) {
-        let bytes = bytes.min(self.charged);
-        self.charged -= bytes;
-        self.budget.release(bytes);
+        self.charged -= bytes.min(self.charged);
+        let surplus = self.held - self.charged.max(self.reserved);
+        if surplus > 0 {
+            self.held -= surplus;
+            self.budget.release(surplus);
+            self.report_size();
+        }
     }
 
-    fn grow(&mut self, bytes: u64) -> Result<(), MemoryDenial> {
+    /// The part of a charge that the account's credit does not cover.
+    pub(super) fn shortfall(&self, bytes: u64) -> u64 {
+        bytes.saturating_sub(self.held - self.charged)
+    }
+
+    /// Adds a share of the node's budget, on which later charges draw.
+    pub(super) fn credit(&mut self, share: ByteShare) {
+        self.held += share.into_bytes();
+        self.report_size();
+    }
+
+    /// Keeps the current credit until the call completes, even while it is not used.
+    pub(super) fn reserve_credit(&mut self) {
+        self.reserved = self.held;
+    }
+
+    fn report_size(&self) {
+        if let Some(ticket) = &self.ticket {
+            ticket.set_size(self.held);
+        }
+    }
+
+    /// Fails if the node could never hold another `bytes` for this call.
+    pub(super) fn check_capacity(&self, bytes: u64) -> Result<(), MemoryDenial> {
+        let (needed, capacity) = (self.held.saturating_add(bytes), self.budget.max_capacity());
+        if needed > capacity { Err(MemoryDenial::TooLarge { needed, capacity }) } else { Ok(()) }
+    }
+
+    /// The charge for another `bytes` of private memory, if the function's limit allows them.
+    pub(super) fn growth_charge(&self, bytes: u64) -> Result<u64, MemoryDenial> {
         let private = self.private.saturating_add(bytes);
         if private.saturating_sub(self.main_stack + self.thread_stacks) > self.limit {
             return Err(MemoryDenial::Function(self.limit));
         }
-        let before = self.private.max(self.uncharged);
-        let chargeable = private.saturating_sub(before);
-        if !self.charge(chargeable) {
+        Ok(private.saturating_sub(self.private.max(self.uncharged)))
+    }
+
+    fn grow(&mut self, bytes: u64) -> Result<(), MemoryDenial> {
+        if !self.charge(self.growth_charge(bytes)?) {
             return Err(MemoryDenial::Node(self.budget.capacity()));
         }
-        self.private = private;
+        self.private += bytes;
         Ok(())
     }
-}
 
-impl ResourceLimiter for MemoryAccount {
-    fn memory_growing(
-        &mut self,
+    /// The private bytes that the growth of a memory adds, or `None` if it exceeds a maximum.
+    /// wasmtime rejects such growth only after calling the limiter, so it must not be charged.
+    pub fn private_growth(
+        &self,
         current: usize,
         desired: usize,
         maximum: Option<usize>,
-    ) -> wasmtime::Result<bool> {
-        // wasmtime rejects such growth only after calling the limiter, so do not charge for it.
-        // Growth that the kernel rejects stays charged until the call completes, within the
-        // function's limit.
+    ) -> Option<u64> {
         if maximum.is_some_and(|max| desired > max) || desired as u64 > FunctionLimits::MAX_MEMORY {
-            return Ok(false);
+            return None;
         }
-        if self.is_growing_for_region {
-            return Ok(true);
-        }
-        Ok(self.add_private(u64::try_from(desired.saturating_sub(current)).unwrap_or(u64::MAX)))
+        Some(if self.is_growing_for_region { 0 } else { desired.saturating_sub(current) as u64 })
     }
 
-    fn table_growing(
+    /// Accounts for the growth of a memory without waiting, and returns whether it is allowed.
+    /// Growth that the kernel then rejects stays charged until the call completes.
+    pub fn memory_growing(
         &mut self,
         current: usize,
         desired: usize,
         maximum: Option<usize>,
-    ) -> wasmtime::Result<bool> {
+    ) -> bool {
+        self.private_growth(current, desired, maximum).is_some_and(|bytes| self.add_private(bytes))
+    }
+
+    /// The same for a table.
+    pub fn table_growing(
+        &mut self,
+        current: usize,
+        desired: usize,
+        maximum: Option<usize>,
+    ) -> bool {
         if maximum.is_some_and(|max| desired > max) || desired as u64 > MAX_TABLE_ELEMENTS {
-            return Ok(false);
+            return false;
         }
         let total = self.table_elements + desired.saturating_sub(current);
         let excess = total.saturating_sub(self.table_elements.max(MAX_POOLED_TABLE_ELEMENTS));
@@ -206,13 +274,13 @@ impl ResourceLimiter for MemoryAccount {
         if grows {
             self.table_elements = total;
         }
-        Ok(grows)
+        grows
     }
 }
 
 impl Drop for MemoryAccount {
     fn drop(&mut self) {
-        self.budget.release(self.charged);
+        self.budget.release(self.held);
     }
 }
 
@@ -266,10 +334,26 @@ mod tests {
     }
 
     #[test]
+    fn growth_draws_on_a_reservation_which_is_kept_when_the_call_shrinks() {
+        let budget = ByteBudget::new(100 * MIB);
+        let mut account = MemoryAccount::new(100 * MIB, budget.clone());
+        account.credit(budget.share(10 * MIB).unwrap());
+        account.reserve_credit();
+        assert!(account.add_private(UNCHARGED_BYTES + 8 * MIB));
+        assert_eq!(budget.used(), 10 * MIB);
+        assert!(account.add_private(4 * MIB));
+        assert_eq!(budget.used(), 12 * MIB);
+        account.remove_private(9 * MIB);
+        assert_eq!(budget.used(), 10 * MIB);
+        drop(account);
+        assert_eq!(budget.used(), 0);
+    }
+
+    #[test]
     fn growth_past_the_modules_own_maximum_is_not_charged() {
         let budget = ByteBudget::new(100 * MIB);
         let mut account = MemoryAccount::new(100 * MIB, budget.clone());
-        assert!(!account.memory_growing(0, 9 << 20, Some(8 << 20)).unwrap());
+        assert!(!account.memory_growing(0, 9 << 20, Some(8 << 20)));
         assert_eq!((budget.used(), account.last_denial()), (0, None));
     }
 
@@ -277,7 +361,7 @@ mod tests {
     fn growth_for_regions_is_not_private() {
         let mut account = MemoryAccount::new(MIB, ByteBudget::new(MIB));
         account.set_growing_for_region(true);
-        assert!(account.memory_growing(0, 1 << 30, None).unwrap());
+        assert!(account.memory_growing(0, 1 << 30, None));
         assert_eq!(account.last_denial(), None);
     }
 }

@@ -6,19 +6,23 @@
 //! | `handle`, `pins` | Access from other threads, which is safe while the instance terminates |
 //! | `copying` | Large copies between two memories |
 //! | `budget` | Limits on growth |
+//! | `growth`, `arbiter`, `queue` | Waiting for the node's memory, and which call gets it |
 //! | `resident` | Accounting for the touched pages at the start of the memory |
 //! | `reset`, `touched` | Resetting the memory for the next instance |
 //! | `image`, `image_layout` | The memory of a snapshot |
 //! | `native_stack` | Accounting for the pages of fiber stacks |
 
+pub(super) mod arbiter;
 pub(super) mod budget;
 mod copying;
+mod growth;
 pub mod handle;
 pub(super) mod image;
 pub(super) mod image_layout;
 pub(super) mod mapping;
 pub(super) mod native_stack;
 pub(super) mod pins;
+mod queue;
 pub mod regions;
 pub(super) mod reset;
 pub(super) mod resident;

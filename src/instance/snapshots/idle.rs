@@ -64,6 +64,20 @@ impl IdleInstances {
         self.retain_where(|idle| keep(&idle.instance.store.data().call));
     }
 
+    /// Returns a function that frees the budget of all instances, and drops them in the background.
+    pub fn reclaimer(self: &Arc<Self>) -> Box<dyn Fn() + Send + Sync> {
+        // An instance refers to the function's owner.
+        let weak = Arc::downgrade(self);
+        Box::new(move || {
+            let Some(idle) = weak.upgrade() else { return };
+            let taken = std::mem::take(&mut *idle.instances.lock());
+            let instances: Vec<_> = taken.into_iter().map(|it| it.instance).collect();
+            if !instances.is_empty() {
+                idle.control.spawn_blocking(move || drop(instances));
+            }
+        })
+    }
+
     /// Drops the instances whose snapshot has left the cache.
     pub(super) fn drop_evicted(&self) {
         self.retain_where(|idle| !idle.snapshot.is_evicted.load(Ordering::Relaxed));

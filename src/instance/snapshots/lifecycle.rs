@@ -70,6 +70,7 @@ impl WasmInstance {
     ) -> Result<Instance, CallError> {
         let instance = self.instantiate().await?;
         let restored = map_image(&mut self.store, &snapshot)
+            .await
             .and_then(|()| RestoredState::new(&mut self.store, snapshot, instance));
         self.restored = Some(restored.map_err(|error| self.instantiation_error(&error))?);
         Ok(instance)
@@ -82,7 +83,7 @@ impl WasmInstance {
         snapshot: Arc<FunctionSnapshot>,
     ) -> Result<Instance> {
         self.store.data_mut().acquire_resources().await;
-        let mapped = map_image(&mut self.store, &snapshot);
+        let mapped = map_image(&mut self.store, &snapshot).await;
         self.store.data_mut().release_resources();
         mapped?;
         let instance = self.instantiate_thread().await?;

@@ -59,3 +59,11 @@ pub struct FunctionSnapshot {
     is_evicted: AtomicBool,
     _memory: ByteShare,
 }
+
+impl FunctionSnapshot {
+    /// The bytes that count as the private memory of each call.
+    pub fn private_bytes(&self) -> u64 {
+        let free: u64 = self.free_ranges.iter().map(|range| range.end - range.start).sum();
+        self.image.size() as u64 - free
+    }
+}

@@ -20,7 +20,10 @@ const TRIM_INTERVAL: u32 = 64;
 
 /// Grows a new instance's memory and maps the image over it. The caller must hold the call's
 /// resources.
-pub fn map_image(store: &mut Store<InstanceState>, snapshot: &FunctionSnapshot) -> Result<()> {
+pub async fn map_image(
+    store: &mut Store<InstanceState>,
+    snapshot: &FunctionSnapshot,
+) -> Result<()> {
     let initial = exclusive_memory(store)?.len();
     let mismatch = || format_err!("the snapshot does not fit the module's memory");
     let pages = snapshot.image.size().checked_sub(initial).ok_or_else(mismatch)? as u64 / PAGE;
@@ -28,8 +31,8 @@ pub fn map_image(store: &mut Store<InstanceState>, snapshot: &FunctionSnapshot) 
     // The private part is already charged.
     store.data_mut().memory_account.set_growing_for_region(true);
     let grown = match store.data().memory {
-        Some(memory) => memory.grow(&mut *store, pages).ok(),
-        None => threads::imports::grow(store.data_mut(), pages),
+        Some(memory) => memory.grow_async(&mut *store, pages).await.ok(),
+        None => threads::imports::grow(store.data_mut(), pages).await,
     };
     store.data_mut().memory_account.set_growing_for_region(false);
     grown.ok_or_else(mismatch)?;
@@ -38,8 +41,7 @@ pub fn map_image(store: &mut Store<InstanceState>, snapshot: &FunctionSnapshot) 
 
 /// Accounts for the snapshot's memory, of which `charged` bytes are already counted.
 fn charge(state: &mut InstanceState, snapshot: &FunctionSnapshot, charged: u64) -> Result<()> {
-    let free: u64 = snapshot.free_ranges.iter().map(|range| range.end - range.start).sum();
-    let private = (snapshot.image.size() as u64 - free).saturating_sub(charged);
+    let private = snapshot.private_bytes().saturating_sub(charged);
     if !state.memory_account.add_private(private) {
         let denial = state.memory_account.last_denial().expect("a failure records its denial");
         return Err(GuestStop::Fail(denial.error()).into());

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use faasm_config::FunctionOptions;
 use faasm_types::errno::Errno;
 
 use super::support::{FakeHost, FunctionFixture, TestCall, options, wait_until};
@@ -66,6 +67,31 @@ fn a_short_computation_does_not_queue_behind_a_hundred_loops() {
         call.control.terminate(TerminationReason::Cancelled);
     }
     loops.into_iter().for_each(|call| drop(call.wait()));
+}
+
+#[test]
+fn users_get_equal_turns_however_many_calls_they_have() {
+    // With one worker, the order of the turns does not depend on the kernel.
+    let world = FunctionFixture::with(FunctionOptions { workers: 1, ..options(32) }, |_| Ok(()));
+    let threaded = LOOP.replace("(func", r#"(import "env" "memory" (memory 1 1 shared)) (func"#);
+    let modules = [world.module(LOOP), world.module(&threaded)];
+    let mut calls = Vec::new();
+    let hosts = [("alice", 2), ("bob", 12)].map(|(user, count)| {
+        let host = Arc::new(FakeHost::default());
+        for module in modules.iter().cycle().take(count) {
+            let call = TestCall { user, ..TestCall::main(module.clone()) };
+            calls.push(world.start(call.host(host.clone())));
+        }
+        wait_until("they run long", || host.long.load(Ordering::SeqCst) == count);
+        host
+    });
+    hosts.iter().for_each(|host| host.slices.store(0, Ordering::SeqCst));
+    let slices = || hosts.each_ref().map(|host| host.slices.load(Ordering::SeqCst));
+    wait_until("they have had many turns", || slices()[1] >= 200);
+    let [few, many] = slices();
+    assert!(few * 100 >= (few + many) * 40, "{few} slices against {many}");
+    calls.iter().for_each(|call| call.control.terminate(TerminationReason::Cancelled));
+    calls.into_iter().for_each(|call| drop(call.wait()));
 }
 
 #[test]

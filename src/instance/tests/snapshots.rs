@@ -41,7 +41,7 @@ const PROGRAM: &str = r#"(module
             (drop (memory.grow (i32.const 1))))))"#;
 
 /// Runs the initialization, and returns the function with its snapshot.
-fn with_snapshot(world: &FunctionFixture, entry: &Arc<FunctionEntry>) -> Arc<FunctionEntry> {
+pub fn with_snapshot(world: &FunctionFixture, entry: &Arc<FunctionEntry>) -> Arc<FunctionEntry> {
     let outcome = world.run(initialization(entry));
     assert_eq!(outcome.result, Ok(0));
     let image =

@@ -1,7 +1,8 @@
 //! A running component, a source of modules in memory, and a fake of the calls component.
 
+use std::any::Any;
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak, mpsc};
 use std::time::{Duration, Instant};
 
@@ -10,9 +11,11 @@ use faasm_config::{FunctionOptions, NodeOptions};
 use faasm_memory::NodeMemory;
 use faasm_state::access::StateProvider;
 use faasm_types::errno::{CallError, Errno};
-use faasm_types::id::{BlobHash, CallId, FunctionKey};
+use faasm_types::id::{BlobHash, CallId, FunctionKey, NodeId};
 use faasm_wire::calls::CallEntry;
 use faasm_wire::function::{FunctionEntry, FunctionLimits};
+use faasm_wire::objects::ObjectRef;
+use faasm_wire::scheduling::SchedulingOptions;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
@@ -23,7 +26,7 @@ use wasmtime::Linker;
 use crate::setup::FunctionSetup;
 use crate::{
     CallControl, CallDescription, CallHost, CallTask, ChainTarget, Functions, InstanceState,
-    ModuleSource, TaskOutcome,
+    MemoryNeeds, ModuleSource, TaskOutcome, TerminationReason, WaitKind,
 };
 
 /// The longest that a test waits for an event.
@@ -161,6 +164,8 @@ pub struct TestCall {
     pub input: Bytes,
     pub host: Arc<dyn CallHost>,
     pub state: Option<Arc<dyn StateProvider>>,
+    pub user: &'static str,
+    pub rank: Option<Box<dyn Any + Send + Sync>>,
 }
 
 impl TestCall {
@@ -173,6 +178,8 @@ impl TestCall {
             input: Bytes::new(),
             host,
             state: None,
+            user: "tester",
+            rank: None,
         }
     }
 
@@ -223,7 +230,7 @@ pub fn start_call(functions: &Functions, call: TestCall) -> TestCallRun {
     functions.run(CallTask {
         call: Arc::new(CallDescription {
             call: CallId::random(),
-            key: FunctionKey::new("tester", "function").unwrap(),
+            key: FunctionKey::new(call.user, "function").unwrap(),
             entry: call.entry,
             start: call.start,
             args: call.args,
@@ -234,7 +241,7 @@ pub fn start_call(functions: &Functions, call: TestCall) -> TestCallRun {
         state: call.state,
         files: None,
         job_tree: None,
-        rank: None,
+        rank: call.rank,
         span: tracing::Span::none(),
         done: Box::new(move |outcome| {
             drop(token);
@@ -274,9 +281,26 @@ pub struct FakeHost {
     pub resumes: AtomicUsize,
     pub long: AtomicUsize,
     pub starts: AtomicUsize,
+    pub slices: AtomicUsize,
+    pub runnable: AtomicU32,
+    pub may_spin: AtomicBool,
+    pub peak_memory: AtomicU64,
+    pub wait_kinds: Mutex<Vec<WaitKind>>,
+    /// The options of chained calls. Such calls do not run.
+    pub options: Mutex<Vec<SchedulingOptions>>,
+    needs: MemoryNeeds,
 }
 
 impl FakeHost {
+    /// The host of a child that reserves memory.
+    pub fn reserving(reserved: u64) -> Arc<Self> {
+        Arc::new(Self { needs: MemoryNeeds { reserved, depth: 1 }, ..Self::default() })
+    }
+
+    pub fn terminate_children(&self, reason: TerminationReason) {
+        self.children.lock().iter().for_each(|(control, _)| control.terminate(reason));
+    }
+
     /// One whose calls can chain `module` by pointer, and these functions by name.
     pub fn chaining(
         functions: &Functions,
@@ -387,7 +411,7 @@ impl CallHost for FakeHost {
     fn cancel(&self, child: u32) -> Result<(), Errno> {
         let children = self.children.lock();
         let (control, _) = children.get(child as usize).ok_or(Errno::Inval)?;
-        control.terminate(crate::TerminationReason::Cancelled);
+        control.terminate(TerminationReason::Cancelled);
         Ok(())
     }
 
@@ -397,6 +421,50 @@ impl CallHost for FakeHost {
             Some(outcome) => outcome?.result.err().map(|e| e.to_string()).unwrap_or_default(),
             None => String::new(),
         })
+    }
+
+    fn chain_with(
+        &self,
+        _: ChainTarget<'_>,
+        _: Bytes,
+        options: SchedulingOptions,
+    ) -> BoxFuture<'_, Result<u32, CallError>> {
+        self.options.lock().push(options);
+        async { Ok(0) }.boxed()
+    }
+
+    fn child_error(&self, child: u32) -> Result<Option<CallError>, Errno> {
+        let outcome = Self::outcome(self.child(child)).now_or_never().transpose()?;
+        Ok(outcome.and_then(|outcome| outcome.result.err()))
+    }
+
+    fn object_holders(&self, _: &ObjectRef) -> Vec<NodeId> {
+        vec![NodeId(1)]
+    }
+
+    fn memory_needs(&self) -> MemoryNeeds {
+        self.needs
+    }
+
+    fn on_memory(&self, bytes: u64) {
+        self.peak_memory.fetch_max(bytes, Ordering::SeqCst);
+    }
+
+    fn on_slice_end(&self) {
+        self.slices.fetch_add(1, Ordering::SeqCst);
+    }
+
+    fn on_runnable_threads(&self, count: u32) {
+        self.runnable.store(count, Ordering::SeqCst);
+    }
+
+    fn on_may_spin(&self) {
+        self.may_spin.store(true, Ordering::SeqCst);
+    }
+
+    fn on_blocked_for(&self, kind: WaitKind) {
+        self.wait_kinds.lock().push(kind);
+        self.on_blocked();
     }
 
     fn on_blocked(&self) {

@@ -11,7 +11,7 @@ use faasm_util::quota::{MappingPermit, MappingQuota};
 use faasm_wire::function::{FunctionLimits, FunctionSettings};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use wasmtime::{MemoryType, ResourceLimiter, SharedMemory};
+use wasmtime::{MemoryType, SharedMemory};
 
 use super::futex::{FutexTable, FutexValue};
 use super::lock::ResourceLock;
@@ -189,7 +189,7 @@ impl ThreadedInstance {
     ) -> Result<Self, CallError> {
         let initial_bytes = usize::try_from(memory_type.minimum() * PAGE).unwrap_or(usize::MAX);
         let account = &mut state.memory_account;
-        if !account.memory_growing(0, initial_bytes, None).unwrap_or(false) {
+        if !account.memory_growing(0, initial_bytes, None) {
             let too_large = || CallError::new(Errno::Limit, "the module's memory is too large");
             return Err(account.last_denial().map_or_else(too_large, |denial| denial.error()));
         }
@@ -210,7 +210,7 @@ impl ThreadedInstance {
                 state.limits.memory.max(FunctionLimits::MAX_STACK),
             ),
             resources: ResourceLock::new(None),
-            scheduler: ThreadScheduler::new(runner, call, count),
+            scheduler: ThreadScheduler::new(runner, call, state.call.key.user.clone(), count),
             module: module.clone(),
             instances: Mutex::default(),
             mappings: runner.count.windows().clone(),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use faasm_rewrite::threads::HOOK_MODULE;
 use faasm_util::memfd::PAGE;
 use futures_util::future::OptionFuture;
-use wasmtime::{Linker, ResourceLimiter, Result};
+use wasmtime::{Linker, Result};
 
 use super::futex::{FutexResult, FutexValue};
 use super::group::ThreadGroup;
@@ -57,7 +57,7 @@ pub fn add_hooks(linker: &mut Linker<InstanceState>) -> Result<()> {
         async "grow"(pages: u32) -> i32 => {
             let state = caller.data_mut();
             state.acquire_resources().await;
-            let before = grow(state, pages.into());
+            let before = grow(state, pages.into()).await;
             state.release_resources();
             Ok(before.and_then(|pages| i32::try_from(pages).ok()).unwrap_or(-1))
         };
@@ -73,14 +73,18 @@ pub fn add_hooks(linker: &mut Linker<InstanceState>) -> Result<()> {
 }
 
 /// Grows the shared memory within the call's limits, and returns its previous size in pages. The
-/// thread must hold the call's resources.
-pub fn grow(state: &mut InstanceState, pages: u64) -> Option<u64> {
+/// thread must hold the call's resources, which it releases while it waits for memory.
+pub async fn grow(state: &mut InstanceState, pages: u64) -> Option<u64> {
     let memory = state.thread.as_ref()?.group.memory.clone();
     let bytes = |pages: u64| usize::try_from(pages.checked_mul(PAGE)?).ok();
     let (current, maximum) = (memory.data_size(), memory.ty().maximum().and_then(bytes));
     let desired = current.checked_add(bytes(pages)?)?;
-    let is_allowed = state.memory_account.memory_growing(current, desired, maximum).ok()?;
-    is_allowed.then(|| memory.grow(pages).ok())?
+    let private = state.memory_account.private_growth(current, desired, maximum)?;
+    if !(state.wait_for_growth(private).await && state.memory_account.add_private(private)) {
+        return None;
+    }
+    // Another thread may have grown the memory to its maximum during the wait.
+    memory.grow(pages).inspect_err(|_| state.memory_account.remove_private(private)).ok()
 }
 
 async fn wait(mut caller: Guest<'_>, expected: (u64, FutexValue), ns: i64) -> Result<i32> {

@@ -8,14 +8,12 @@
 //! | `scheduler`, `run_queue` | which thread runs, and on how many workers |
 //! | `lock` | mutual exclusion for the call's resources |
 //! | `futex` | wait queues for addresses |
-//! | `limiter` | limits on the growth of threads' heaps and tables |
 //! | `stacks` | the exemption of threads' C stacks from the memory limit |
 //! | `state_locks` | which thread holds each of the call's state locks |
 
 mod futex;
 mod group;
 pub(super) mod imports;
-mod limiter;
 mod lock;
 mod run_queue;
 mod scheduler;

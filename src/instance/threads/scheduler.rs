@@ -11,6 +11,7 @@ use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, Instant};
 
+use faasm_types::id::Name;
 use faasm_util::busy_poll::BusyPoll;
 use faasm_util::coop::yield_now;
 use futures_util::future::BoxFuture;
@@ -20,6 +21,7 @@ use tokio::sync::Notify;
 use tracing::Instrument;
 
 use super::run_queue::RunQueue;
+use crate::activity::WaitKind;
 use crate::run_next::{RunNextExecutor, has_waiting_guests};
 use crate::runner::InstanceRunner;
 use crate::task::{CallControl, CallHost, monotonic_ns};
@@ -70,13 +72,21 @@ pub struct ThreadScheduler {
     /// Notified when the call has a result, and then as its remaining threads stop.
     changed: Notify,
     max_lanes: usize,
-    /// The host, until the call terminates, and whether it was last told that the call is blocked.
-    host: Mutex<Option<(Arc<dyn CallHost>, bool)>>,
+    /// The host, until the call terminates.
+    host: Mutex<Option<HostReports>>,
+    user: Name,
     control: Arc<CallControl>,
     gate: Arc<LongCallGate>,
     executor: Arc<RunNextExecutor>,
     timers: Handle,
     span: tracing::Span,
+}
+
+/// What the host was last told about the call.
+struct HostReports {
+    host: Arc<dyn CallHost>,
+    wait: Option<WaitKind>,
+    runnable: usize,
 }
 
 #[derive(Default)]
@@ -116,6 +126,7 @@ impl ThreadScheduler {
     pub fn new(
         runner: &InstanceRunner,
         (host, control): (Arc<dyn CallHost>, Arc<CallControl>),
+        user: Name,
         threads: u32,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -123,7 +134,8 @@ impl ThreadScheduler {
             has_ready: AtomicBool::new(false),
             changed: Notify::new(),
             max_lanes: runner.gate.workers().min(threads as usize),
-            host: Mutex::new(Some((host, false))),
+            host: Mutex::new(Some(HostReports { host, wait: None, runnable: 1 })),
+            user,
             control,
             gate: runner.gate.clone(),
             executor: runner.executor.clone(),
@@ -221,7 +233,7 @@ impl ThreadScheduler {
     /// Runs a lane. It starts out searching, having already `used` part of its slice.
     async fn run_lane(self: Arc<Self>, mut used: Duration) {
         self.report_blocked();
-        let permit = Arc::new(LongCallPermit::default());
+        let permit = LongCallPermit::default();
         let mut last = None;
         while let Some((id, task)) = self.search(last, &mut used) {
             last = Some(id);
@@ -314,8 +326,8 @@ impl ThreadScheduler {
 
     /// Yields at the end of a slice. Returns `false` if the lane has exited because the call
     /// stopped or exceeds its share.
-    async fn on_slice_end(&self, permit: &Arc<LongCallPermit>) -> bool {
-        let action = {
+    async fn on_slice_end(&self, permit: &LongCallPermit) -> bool {
+        let (action, user, runnable) = {
             let mut state = self.state.lock();
             if state.stopped || !self.allows_lanes(&state, state.queue.lanes) {
                 state.end_lane(Duration::ZERO);
@@ -323,18 +335,22 @@ impl ThreadScheduler {
             }
             let action = state.slices.on_slice_end();
             if action == SliceAction::BecomeLongRunning {
-                state.claim = Some(WorkerClaim::new(self.gate.clone(), state.queue.lanes));
+                state.claim = Some(WorkerClaim::new(self.gate.user(&self.user), state.queue.lanes));
             }
-            action
+            let runnable = (state.queue.ready() + state.queue.running()).clamp(1, self.max_lanes);
+            (action, state.claim.as_ref().map(|claim| claim.user.clone()), runnable)
         };
-        if action == SliceAction::BecomeLongRunning
-            && let Some((host, _)) = &*self.host.lock()
-        {
-            host.on_long_running();
+        if let Some(reports) = &mut *self.host.lock() {
+            if std::mem::replace(&mut reports.runnable, runnable) != runnable {
+                reports.host.on_runnable_threads(runnable as u32);
+            }
+            if action == SliceAction::BecomeLongRunning {
+                reports.host.on_long_running();
+            }
         }
-        match action {
-            SliceAction::Yield => yield_now().await,
-            _ => permit.clone().requeue(self.gate.clone()).await,
+        match user {
+            Some(long_running) => permit.requeue(&long_running).await,
+            None => yield_now().await,
         }
         true
     }
@@ -343,15 +359,18 @@ impl ThreadScheduler {
     /// this under the scheduler's lock, because the host may wake a thread.
     fn report_blocked(&self) {
         let mut guard = self.host.lock();
-        let Some((host, was_blocked)) = &mut *guard else { return };
+        let Some(reports) = &mut *guard else { return };
         let is_blocked = {
             let state = self.state.lock();
             state.queue.lanes == 0 && !state.stopped
         };
-        match (std::mem::replace(was_blocked, is_blocked), is_blocked) {
-            (false, true) => host.on_blocked(),
-            (true, false) => host.on_resumed(),
-            _ => {}
+        self.control.activity.set_has_lanes(!is_blocked);
+        let wait = is_blocked.then(|| self.control.activity.wait_kind());
+        if std::mem::replace(&mut reports.wait, wait) != wait {
+            match wait {
+                Some(kind) => reports.host.on_blocked_for(kind),
+                None => reports.host.on_resumed(),
+            }
         }
     }
 }

@@ -320,7 +320,7 @@ async fn open(
     missing: MissingValue,
 ) -> Result<Arc<dyn CachedValueHandle>, Errno> {
     let host = state::state_host(caller)?;
-    state::block_if_pending(caller, host.open_value(key, missing, None)).await
+    state::fetch(caller, 0, host.open_value(key, missing, None)).await
 }
 
 fn describe_error(error: Errno) -> &'static str {

@@ -340,6 +340,7 @@ async fn receive(
     if is_stream && capacity == 0 {
         return Ok(Ok(0));
     }
+    caller.data().note_poll();
     let wait_all = is_stream && blocking && !peek && flags & WAIT_ALL != 0;
     let mut total = 0;
     loop {

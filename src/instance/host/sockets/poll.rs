@@ -97,6 +97,9 @@ async fn wait_for_events(
         }
         let count = entries.iter().filter(|entry| !entry.occurred.is_empty()).count();
         let remaining = timeout.map_or(MAX_SLEEP, |limit| limit.saturating_sub(started.elapsed()));
+        if count == 0 && remaining.is_zero() {
+            caller.data().note_poll();
+        }
         if count > 0 || remaining.is_zero() {
             return Ok(count as u32);
         }

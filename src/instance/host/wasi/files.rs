@@ -16,7 +16,7 @@ use crate::files::{FileNamespace, FileSource, InodeRef, InstanceFiles};
 use crate::host::{guest, imports, waits};
 use crate::network::rules::NetworkProtocol;
 use crate::network::socket::GuestSocket;
-use crate::{Guest, InstanceState};
+use crate::{Guest, InstanceState, WaitKind};
 
 /// The bytes of directory entries collected at a time, which bounds host memory and the time
 /// between yields.
@@ -53,13 +53,19 @@ pub async fn wait_io<T>(caller: &mut Guest<'_>, future: impl Future<Output = T>)
     }
 }
 
+/// Like [`wait_io`], for data that the call needs before it can compute. It keeps its core.
+pub async fn wait_for_data<T>(caller: &mut Guest<'_>, future: impl Future<Output = T>) -> T {
+    let _scope = waits::WaitScope::begin(caller.data(), WaitKind::Data);
+    wait_io(caller, std::pin::pin!(future)).await
+}
+
 /// Returns the caller's file namespace, mounting it on first use.
 pub async fn mounted_namespace(caller: &mut Guest<'_>) -> WasiResult<Arc<FileNamespace>> {
     let source = match &wasi_state(caller).files {
         InstanceFiles::Mounted(namespace) => return Ok(namespace.clone()),
         InstanceFiles::Unmounted(source) => source.clone(),
     };
-    let namespace = wait_io(caller, source.mount()).await?;
+    let namespace = wait_for_data(caller, source.mount()).await?;
     wasi_state(caller).files = InstanceFiles::Mounted(namespace.clone());
     Ok(namespace)
 }
@@ -73,7 +79,7 @@ pub async fn layer_namespace(caller: &mut Guest<'_>) -> WasiResult<Arc<FileNames
         }
         InstanceFiles::Unmounted(source) => source.clone(),
     };
-    let namespace = wait_io(caller, Box::pin(source.mount_layers())).await?;
+    let namespace = wait_for_data(caller, Box::pin(source.mount_layers())).await?;
     if let InstanceFiles::Unmounted(source) = &mut wasi_state(caller).files {
         source.layers_only = Some(namespace.clone());
     }
@@ -284,6 +290,7 @@ async fn filestat(caller: &mut Guest<'_>, fd: u32, into: u32) -> WasiResult<()> 
             Stat { kind: kind_of_socket(socket), mode: 0o777, owner: USER_ID, ..Stat::default() }
         }
         OpenFileKind::File(file) => {
+            caller.data().note_poll();
             wait_io(caller, file.mount.refresh()).await?;
             Stat::of(file.inode, &file.mount.metadata(file.cached.inode)?)
         }
@@ -300,6 +307,7 @@ async fn filestat(caller: &mut Guest<'_>, fd: u32, into: u32) -> WasiResult<()> 
         }
         OpenFileKind::Directory(inode) => {
             let namespace = mounted_namespace(caller).await?;
+            caller.data().note_poll();
             wait_io(caller, namespace.refresh()).await?;
             stat_of(&namespace, *inode).or_else(|_| Stat::removed_directory(&namespace, *inode))?
         }
@@ -464,6 +472,7 @@ async fn read_directory(
         return Err(errno::ACCES.into());
     }
     if cookie == 0 && !is_layer {
+        caller.data().note_poll();
         wait_io(caller, namespace.refresh()).await?;
     }
     // Only the end of the directory may leave the buffer partly filled: that is how a guest detects it.

@@ -19,7 +19,7 @@ use crate::files::InodeRef;
 use crate::host::state::block_if_pending;
 use crate::host::waits::{self, Interrupted};
 use crate::host::{guest, imports};
-use crate::{Guest, InstanceState};
+use crate::{Guest, InstanceState, WaitKind};
 
 /// The lock types of `fcntl`.
 const READ: i32 = 0;
@@ -217,6 +217,9 @@ async fn acquire(
     request: &LockRequest,
     timeout: Duration,
 ) -> Result<Result<SessionId, FileError>, Interrupted> {
+    if timeout.is_zero() {
+        caller.data().note_poll();
+    }
     let deadline = Instant::now() + timeout;
     loop {
         let attempt = target.mount.lock_file(request, Instant::now());
@@ -224,6 +227,7 @@ async fn acquire(
             Err(FileError::Locked) if !timeout.is_zero() => {}
             result => return Ok(result),
         }
+        let _scope = waits::WaitScope::begin(caller.data(), WaitKind::Lock);
         let unlocked = target.mount.wait_for_unlock(request, deadline);
         if let Err(error) = waits::interruptible(caller, unlocked).await? {
             return Ok(Err(error));

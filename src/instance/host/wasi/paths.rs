@@ -57,6 +57,7 @@ pub(super) async fn prepare_lookup(
 ) -> WasiResult<(Arc<FileNamespace>, PathStart)> {
     let start = start_directory(caller, fd, right)?;
     let namespace = mounted_namespace(caller).await?;
+    caller.data().note_poll();
     wait_io(caller, namespace.refresh()).await?;
     Ok((namespace, start))
 }

@@ -11,6 +11,7 @@ use super::errors::{WasiFailure, WasiResult, errno, return_errno};
 use super::pipes::PipeEnd;
 use super::process::clock;
 use super::{MODULE, streams, wasi_state};
+use crate::activity::SLICES_PER_SLEEP;
 use crate::files::synthetic::DeviceFile;
 use crate::host::waits::{self, Interrupted};
 use crate::host::{guest, imports};
@@ -107,6 +108,7 @@ async fn wait_for_streams(
     loop {
         let remaining = deadline.saturating_duration_since(tokio::time::Instant::now());
         if remaining.is_zero() {
+            caller.data().note_poll();
             return Ok(false);
         }
         let interval = if wait_set.stdin { remaining.min(STDIN_POLL_INTERVAL) } else { remaining };
@@ -123,6 +125,7 @@ async fn wait_for_streams(
 
 /// Sleeps without holding the run permit.
 async fn sleep(caller: &mut Guest<'_>, time: Duration) -> Result<(), Interrupted> {
+    caller.data().check_spinning(SLICES_PER_SLEEP);
     // This uses the control runtime's timer, because the guest runtime has none.
     waits::interruptible(caller, tokio::time::sleep(time.min(MAX_SLEEP))).await
 }

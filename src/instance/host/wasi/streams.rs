@@ -11,7 +11,7 @@ use wasmtime::Linker;
 
 use super::descriptors::{OpenFile, OpenFileKind, flags, rights};
 use super::errors::{WasiFailure, WasiResult, errno, return_errno};
-use super::files::wait_io;
+use super::files::{wait_for_data, wait_io};
 use super::pipes::PipeEnd;
 use super::poll::MAX_SLEEP;
 use super::{MODULE, StdinPrefetch, endpoint, stdout, wasi_state};
@@ -183,10 +183,15 @@ async fn read_chunk(
 ) -> WasiResult<usize> {
     Ok(match &open.kind {
         OpenFileKind::File(RegularFile { mount, cached, .. }) => {
-            match cached.try_read_cached(offset, into) {
+            // A call that polls a file reads its start again, or waits at its end.
+            let count = match cached.try_read_cached(offset, into) {
                 Some(count) => count,
-                None => wait_io(caller, mount.read_file(cached, offset, into)).await?,
+                None => wait_for_data(caller, mount.read_file(cached, offset, into)).await?,
+            };
+            if offset == 0 || count == 0 {
+                caller.data().note_poll();
             }
+            count
         }
         OpenFileKind::Synthetic(_, text) => {
             let rest = usize::try_from(offset).ok().and_then(|offset| text.get(offset..));
