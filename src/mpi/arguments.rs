@@ -80,6 +80,22 @@ pub fn element_count(count: i64) -> Result<u64> {
     u64::try_from(count).or_else(|_| error(c::MPI_ERR_COUNT, format!("invalid count {count}")))
 }
 
+pub fn non_null(address: u32) -> Result<u32> {
+    match address {
+        0 => error(c::MPI_ERR_ARG, "a pointer argument is null"),
+        address => Ok(address),
+    }
+}
+
+/// Checks that `value` is in `0..=max`. An error has the given class, and `what` is a plural noun.
+pub fn checked_count(value: i64, max: usize, class: i32, what: &str) -> Result<usize> {
+    match usize::try_from(value) {
+        Ok(count) if count <= max => Ok(count),
+        Ok(count) => error(class, format!("too many {what}: {count} (the maximum is {max})")),
+        Err(_) => error(class, format!("invalid number of {what}: {value}")),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -21,6 +21,11 @@ pub fn error<T>(class: i32, reason: impl Into<String>) -> Result<T> {
     Err(MpiError::Mpi(class, reason.into()))
 }
 
+/// Turns the code that a callback returned into a result.
+pub fn callback_result(code: i32) -> Result<()> {
+    if code == c::MPI_SUCCESS { Ok(()) } else { Err(MpiError::Code(code)) }
+}
+
 impl MpiError {
     pub fn new(class: i32, reason: impl Into<String>) -> Self {
         Self::Mpi(class, reason.into())

@@ -10,20 +10,26 @@ const GENERATION_BITS: u32 = 7;
 /// The maximum number of live objects of one kind.
 pub const MAX_HANDLES: usize = (1 << INDEX_BITS) - FIRST_HANDLE as usize - 1;
 
-/// The objects of one kind, by handle.
+/// The objects of one kind, by handle. `KIND` must be below 16 and different for each table of a
+/// rank.
 #[derive(Debug)]
-pub struct HandleTable<T> {
-    kind: u32,
+pub struct HandleTable<T, const KIND: u32> {
     /// The generation and the object of each slot.
     slots: Vec<(u32, Option<T>)>,
     free: Vec<u32>,
 }
 
-impl<T> HandleTable<T> {
-    /// Creates an empty table. `kind` must be below 16 and different for each table of a rank.
-    pub fn new(kind: u32) -> Self {
-        debug_assert!(kind < 16, "the kind must fit into the top bits of a positive handle");
-        Self { kind, slots: Vec::new(), free: Vec::new() }
+impl<T, const KIND: u32> Default for HandleTable<T, KIND> {
+    fn default() -> Self {
+        const { assert!(KIND < 16, "the kind must fit into the top bits of a positive handle") };
+        Self { slots: Vec::new(), free: Vec::new() }
+    }
+}
+
+impl<T, const KIND: u32> HandleTable<T, KIND> {
+    /// The number of objects.
+    pub fn count(&self) -> usize {
+        self.slots.len() - self.free.len()
     }
 
     /// Adds an object and returns its handle, or `None` if the table is full.
@@ -72,7 +78,7 @@ impl<T> HandleTable<T> {
 
     fn encode_handle(&self, index: u32) -> i32 {
         let generation = self.slots[index as usize].0;
-        let number = (self.kind << (INDEX_BITS + GENERATION_BITS))
+        let number = (KIND << (INDEX_BITS + GENERATION_BITS))
             | (generation << INDEX_BITS)
             | (index + FIRST_HANDLE);
         number.cast_signed()
@@ -84,7 +90,7 @@ impl<T> HandleTable<T> {
         let generation = (handle >> INDEX_BITS) & ((1 << GENERATION_BITS) - 1);
         let kind = handle >> (INDEX_BITS + GENERATION_BITS);
         let slot = self.slots.get(index as usize)?;
-        (kind == self.kind && generation == slot.0).then_some(index as usize)
+        (kind == KIND && generation == slot.0).then_some(index as usize)
     }
 }
 
@@ -94,12 +100,13 @@ mod tests {
 
     #[test]
     fn a_handle_names_one_object_of_one_kind_until_it_is_removed() {
-        let (mut a, mut b) = (HandleTable::new(1), HandleTable::new(2));
+        let (mut a, mut b) = (HandleTable::<_, 1>::default(), HandleTable::<_, 2>::default());
         let first = a.insert("a").unwrap();
         let other = b.insert("b").unwrap();
         assert!(first > 0x1000 && first != other);
         assert_eq!((a.get(first), a.get(other), b.get(other)), (Some(&"a"), None, Some(&"b")));
         assert_eq!(a.remove(first), Some("a"));
+        assert_eq!((a.count(), b.count()), (0, 1));
         let second = a.insert("c").unwrap();
         assert_ne!(first, second);
         assert_eq!((a.get(first), a.get(second)), (None, Some(&"c")));

@@ -146,7 +146,7 @@ impl<'a> CallContext<'a> {
             });
             match self.suspend(either).await {
                 Ok(done) => return done,
-                Err(task) => api::coll::apply_queued_op(self, task).await,
+                Err(task) => api::user_ops::apply_queued_op(self, task).await,
             }
         }
     }

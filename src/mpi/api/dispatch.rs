@@ -36,6 +36,8 @@ const TABLES: &[HandlerTable] = &[
     api::rma::TABLE,
     api::io::TABLE,
     api::io::ACCESS_TABLE,
+    api::failures::TABLE,
+    api::lifecycle::TABLE,
 ];
 
 fn all_handlers() -> impl Iterator<Item = &'static (&'static str, MpiHandler)> {
@@ -219,7 +221,7 @@ impl MpiImport {
     fn start(&self, cx: &mut CallContext<'_>, args: &CallArguments) -> Result<CallProgress> {
         // A function that returns a value cannot report an error.
         if !matches!(self.handler, MpiHandler::Value(_)) {
-            api::env::check_callable(cx, self.function)?;
+            api::lifecycle::check_callable(cx, self.function)?;
         }
         Ok(match self.handler {
             MpiHandler::Now(call) => call(cx, args).map(|()| CallProgress::Done(0))?,
@@ -241,7 +243,7 @@ impl MpiImport {
         progress: Option<CallProgress>,
     ) -> wasmtime::Result<i32> {
         if progress.is_none() && cx.rank().coll.queue.is_used() {
-            Box::pin(api::coll::apply_queued_ops(&mut cx)).await;
+            Box::pin(api::user_ops::apply_queued_ops(&mut cx)).await;
         }
         if progress.is_none()
             && self.must_publish(&mut cx)

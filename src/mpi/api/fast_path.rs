@@ -6,7 +6,6 @@
 use faasm_instance::InstanceState;
 use wasmtime::Caller;
 
-use crate::api::io::ConsistencyPoint;
 use crate::api::rank::{InitPhase, MpiRank};
 
 /// Returns whether it has completed the call.
@@ -34,10 +33,7 @@ pub fn with_rank<T>(
 ) -> Option<T> {
     let (rank, workers) = caller.data_mut().single_threaded_rank()?;
     let rank = rank.downcast_mut::<MpiRank>()?;
-    if rank.phase != InitPhase::Active
-        || rank.coll.queue.is_used()
-        || rank.io.must_publish(ConsistencyPoint::Release)
-    {
+    if rank.phase != InitPhase::Active || rank.coll.queue.is_used() || rank.io.must_release() {
         return None;
     }
     rank.handoff.on_call_start();

@@ -11,7 +11,18 @@
 //! | [`context`] | What a handler acts on: the calling instance, its memory and its rank |
 //! | [`rank`] | A rank's objects, with one field for the state of each section |
 //! | [`environment`] | A rank's environment variables |
+//! | [`attributes`], [`user_ops`] | The program's callbacks, which several sections run |
+//! | [`lifecycle`], [`failures`] | Initialisation, finalisation and fault tolerance |
+//!
+//! Every section uses `context`, through which it reaches the state of the others. Apart from that,
+//! a section imports only from those before it:
+//!
+//! ```text
+//! attributes ◄ types ◄ user_ops ◄ p2p ◄ env, coll, tools ◄ comm
+//!   ◄ topo, dynamic, rma, io, failures ◄ lifecycle ◄ dispatch
+//! ```
 
+mod attributes;
 pub mod coll;
 pub mod comm;
 pub mod context;
@@ -19,12 +30,15 @@ pub mod dispatch;
 pub mod dynamic;
 pub mod env;
 mod environment;
+mod failures;
 mod fast_path;
 mod handler;
 pub mod io;
+mod lifecycle;
 pub mod p2p;
 pub mod rank;
 pub mod rma;
 pub mod tools;
 pub mod topo;
 pub mod types;
+mod user_ops;

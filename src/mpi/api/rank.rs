@@ -37,8 +37,8 @@ pub struct MpiRank {
     /// `MPI_COMM_SELF`.
     pub comm_self: Arc<Communicator>,
     /// The communicators that the program created.
-    pub comms: HandleTable<Arc<Communicator>>,
-    pub groups: HandleTable<ProcessGroup>,
+    pub comms: HandleTable<Arc<Communicator>, 1>,
+    pub groups: HandleTable<ProcessGroup, 2>,
     /// Error handlers and classes, info objects and sessions.
     pub env: api::env::EnvironmentApiState,
     /// Requests and messages.
@@ -46,7 +46,8 @@ pub struct MpiRank {
     pub types: api::types::DatatypeApiState,
     /// User-defined reduction operations.
     pub coll: api::coll::CollectiveApiState,
-    /// Attribute keys and topologies.
+    pub attributes: api::attributes::AttributeApiState,
+    /// Context ids and predefined attributes.
     pub comm: api::comm::CommApiState,
     /// The parents, and the channel to the launcher.
     pub dynamic: api::dynamic::DynamicApiState,
@@ -88,12 +89,13 @@ impl MpiRank {
             polling: TestLoopState::default(),
             world: Arc::new(world),
             comm_self: Arc::new(comm_self),
-            comms: HandleTable::new(1),
-            groups: HandleTable::new(2),
+            comms: HandleTable::default(),
+            groups: HandleTable::default(),
             env: api::env::EnvironmentApiState::default(),
             p2p: api::p2p::PointToPointApiState::default(),
             types: api::types::DatatypeApiState::default(),
             coll: api::coll::CollectiveApiState::default(),
+            attributes: api::attributes::AttributeApiState::default(),
             comm: api::comm::CommApiState::default(),
             dynamic: api::dynamic::DynamicApiState::default(),
             rma: api::rma::OneSidedApiState::default(),

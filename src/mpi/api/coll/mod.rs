@@ -6,7 +6,6 @@ mod data_movement;
 mod neighbours;
 mod ops;
 mod reductions;
-mod user_ops;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -14,11 +13,10 @@ use std::task::{Context, Waker};
 
 use futures_util::FutureExt;
 
-pub use user_ops::{UserOpWaiters, apply_queued_op, apply_queued_ops};
-
 use super::p2p::{PersistentOperation, RankTasks, RequestEntry};
 use crate::api::context::CallContext;
 use crate::api::handler::{HandlerTable, RemainingWork, handlers};
+use crate::api::user_ops::UserOpWaiters;
 use crate::coll::combine::UserOp;
 use crate::coll::queue::UserOpQueue;
 use crate::coll::{CollectiveOperation, CollectivePlan};
@@ -82,23 +80,16 @@ pub const OP_TABLE: HandlerTable = handlers! {
 };
 
 /// A rank's user-defined operations.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct CollectiveApiState {
     /// User-defined operations, from `MPI_Op_create`.
-    pub ops: HandleTable<UserOp>,
+    pub ops: HandleTable<UserOp, 6>,
     /// Requests from collectives to apply a user-defined operation.
     pub queue: Arc<UserOpQueue>,
     /// The threads that wait on `queue`.
     pub waiters: Arc<UserOpWaiters>,
     /// Set when a user-defined operation traps or exits. The rank then terminates with this error.
     pub fatal_error: Option<MpiError>,
-}
-
-impl Default for CollectiveApiState {
-    fn default() -> Self {
-        let (queue, waiters) = (Arc::default(), Arc::default());
-        Self { ops: HandleTable::new(6), queue, waiters, fatal_error: None }
-    }
 }
 
 impl Drop for CollectiveApiState {

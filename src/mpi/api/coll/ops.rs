@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use super::args::{check_not_aliased, checked_span};
-use super::user_ops;
 use crate::api::context::CallContext;
-use crate::api::types;
+use crate::api::{types, user_ops};
 use crate::arguments::*;
 use crate::coll::combine::{BoundUserOp, Combiner, UserOp};
 use crate::constants as c;

@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use super::attributes::{self, AttributeHolder};
-use super::non_null;
+use crate::api::attributes::{self, AttributeHolder};
 use crate::api::context::CallContext;
 use crate::api::p2p;
 use crate::api::rank::MpiRank;

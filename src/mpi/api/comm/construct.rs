@@ -8,8 +8,9 @@ use std::sync::Arc;
 
 use bytes::{BufMut, Bytes};
 
-use super::{non_null, too_many_handles};
+use super::too_many_handles;
 use crate::api::context::CallContext;
+use crate::arguments::non_null;
 use crate::comm::Communicator;
 use crate::constants as c;
 use crate::engine::RankEndpoint;

@@ -1,8 +1,9 @@
 //! Creates communicators from groups.
 
 use super::construct::{CommPlan, ParentComm, clear_handle, exchange_plans, write_comm};
-use super::support;
+use crate::abi::HandleKind;
 use crate::api::context::CallContext;
+use crate::api::env::{handlers, info};
 use crate::arguments::*;
 use crate::constants as c;
 use crate::context_ids::STRING_TAGGED;
@@ -68,8 +69,8 @@ pub async fn create_from_group(
 ) -> Result<()> {
     let group = cx.rank().group(args.group)?;
     let channel = hash_string_tag(cx, args.stringtag)?;
-    let info = support::hints(cx, args.info)?;
-    let errhandler = support::errhandler(cx, args.errhandler)?;
+    let info = info::hints(cx, args.info)?;
+    let errhandler = handlers::resolve(cx.rank(), args.errhandler, HandleKind::Comm)?;
     clear_handle(cx, args.newcomm)?;
     let Some(context) = agree_on_context(cx, &group, channel).await? else {
         return match group.size() {
@@ -106,7 +107,7 @@ async fn agree_on_context(
 /// Hashes a string tag to the context and tag on which its users communicate.
 pub fn hash_string_tag(cx: &mut CallContext<'_>, address: u32) -> Result<(u64, i32)> {
     let max = c::MPI_MAX_STRINGTAG_LEN.cast_unsigned() as usize;
-    let Some(name) = cx.memory().read_string(super::non_null(address)?, max)? else {
+    let Some(name) = cx.memory().read_string(non_null(address)?, max)? else {
         return Err(MpiError::arg(format!("the string tag is longer than {max} bytes")));
     };
     // FNV-1a. The context and the tag are different bits of the hash.

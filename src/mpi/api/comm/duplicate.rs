@@ -2,10 +2,10 @@
 
 use std::sync::{Arc, OnceLock};
 
-use super::attributes::{self, AttributeHolder, CopiedAttributes};
 use super::construct::{self, CommPlan, CommPlans, clear_handle, exchange_plans, insert};
-use super::support::{self, InfoHints};
+use crate::api::attributes::{self, AttributeHolder, CopiedAttributes};
 use crate::api::context::CallContext;
+use crate::api::env::info::{self, InfoHints};
 use crate::api::p2p::RequestEntry;
 use crate::arguments::*;
 use crate::attributes::AttributeValues;
@@ -19,7 +19,7 @@ pub async fn dup(cx: &mut CallContext<'_>, args: MPI_Comm_dup) -> Result<()> {
 }
 
 pub async fn dup_with_info(cx: &mut CallContext<'_>, args: MPI_Comm_dup_with_info) -> Result<()> {
-    let info = support::hints(cx, args.info)?;
+    let info = info::hints(cx, args.info)?;
     duplicate(cx, args.comm, info, args.newcomm).await
 }
 
@@ -77,7 +77,7 @@ pub async fn idup(cx: &mut CallContext<'_>, args: MPI_Comm_idup) -> Result<()> {
 }
 
 pub async fn idup_with_info(cx: &mut CallContext<'_>, args: MPI_Comm_idup_with_info) -> Result<()> {
-    let info = support::hints(cx, args.info)?;
+    let info = info::hints(cx, args.info)?;
     start_duplicate(cx, args.comm, info, args.newcomm, args.request).await
 }
 
@@ -91,7 +91,7 @@ async fn start_duplicate(
 ) -> Result<()> {
     let comm = cx.rank().comm(handle)?;
     clear_handle(cx, address)?;
-    super::non_null(request_address)?;
+    non_null(request_address)?;
     cx.rank().p2p.check_capacity()?;
     let copied = attributes::copy_all(cx, &AttributeHolder::Comm(comm.clone(), handle)).await;
     let (values, contribution, failed) = match copied {

@@ -1,6 +1,6 @@
 //! Group accessors, constructors and destructors.
 
-use super::{checked_count, non_null, too_many_handles};
+use super::too_many_handles;
 use crate::api::context::CallContext;
 use crate::api::env::session;
 use crate::arguments::*;

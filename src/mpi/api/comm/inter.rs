@@ -4,8 +4,9 @@ use bytes::Bytes;
 
 use super::construct::{CommPlan, ParentComm, clear_handle, exchange_plans, intracomm, write_comm};
 use super::create::hash_string_tag;
-use super::support;
+use crate::abi::HandleKind;
 use crate::api::context::CallContext;
+use crate::api::env::{handlers, info};
 use crate::arguments::*;
 use crate::constants as c;
 use crate::error::{Result, error};
@@ -55,8 +56,8 @@ pub async fn create_from_groups(
 ) -> Result<()> {
     let group = cx.rank().group(args.local_group)?;
     let channel = hash_string_tag(cx, args.stringtag)?;
-    let info = support::hints(cx, args.info)?;
-    let errhandler = support::errhandler(cx, args.errhandler)?;
+    let info = info::hints(cx, args.info)?;
+    let errhandler = handlers::resolve(cx.rank(), args.errhandler, HandleKind::Comm)?;
     clear_handle(cx, args.newintercomm)?;
     let Some(rank) = group.rank_of(cx.rank().endpoint.rank()) else {
         return error(c::MPI_ERR_GROUP, "the calling rank is not in the local group");

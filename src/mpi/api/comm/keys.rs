@@ -1,6 +1,5 @@
 //! Creates and frees attribute keys.
 
-use super::non_null;
 use crate::api::context::{CallContext, terminate_rank};
 use crate::arguments::*;
 use crate::attributes::AttributeOwner;
@@ -20,7 +19,7 @@ pub fn create(
              MPI_COMM_DUP_FN; link with --table-base=16, as faasm-mpicc does",
         ));
     }
-    match cx.rank().comm.keys.create(owner, args.copy_fn, args.delete_fn, args.extra_state) {
+    match cx.rank().attributes.keys.create(owner, args.copy_fn, args.delete_fn, args.extra_state) {
         Some(number) => cx.memory().write_i32(address, number),
         None => error(c::MPI_ERR_NO_MEM, "too many attribute keys; free those that are unused"),
     }
@@ -29,7 +28,7 @@ pub fn create(
 pub fn free(cx: &mut CallContext<'_>, keyval: u32, owner: AttributeOwner) -> Result<()> {
     let address = non_null(keyval)?;
     let number = cx.memory().read_i32(address)?;
-    match cx.rank().comm.keys.free(owner, number) {
+    match cx.rank().attributes.keys.free(owner, number) {
         true => cx.memory().write_i32(address, c::MPI_KEYVAL_INVALID),
         false => {
             error(c::MPI_ERR_KEYVAL, format!("attribute key {number} is invalid or predefined"))

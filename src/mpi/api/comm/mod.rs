@@ -1,6 +1,5 @@
 //! Groups, communicators and attribute caching.
 
-mod attributes;
 mod basics;
 pub mod construct;
 mod create;
@@ -11,24 +10,15 @@ mod keys;
 mod names;
 mod predefined;
 mod split;
-mod support;
 
-use std::collections::BTreeMap;
-
-pub use attributes::{copy_type_attributes, delete_type_attributes};
-pub use attributes::{
-    delete_window_attribute, delete_window_attributes, get_window_attribute, set_window_attribute,
-};
 pub use construct::{CommPlan, ParentComm, clear_handle, exchange_plans, intracomm, write_comm};
 pub use split::split_by_color;
-pub(in crate::api) use support::hints;
 
-use crate::api::context::CallContext;
+use crate::api::attributes;
 use crate::api::handler::{HandlerTable, handlers};
 use crate::attributes::AttributeOwner::{Comm, Type, Win};
-use crate::attributes::{AttributeKeys, AttributeValues};
 use crate::constants as c;
-use crate::error::{MpiError, Result, error};
+use crate::error::MpiError;
 use crate::group::ProcessGroup;
 
 pub const TABLE: HandlerTable = handlers! {
@@ -80,7 +70,7 @@ pub const TABLE: HandlerTable = handlers! {
     MPI_Keyval_free => Now(|cx, args| keys::free(cx, args.keyval, Comm)),
     MPI_Comm_set_attr | MPI_Attr_put => Wait(attributes::set_comm),
     MPI_Type_set_attr => Wait(attributes::set_type),
-    MPI_Comm_get_attr | MPI_Attr_get => Wait(attributes::get_comm),
+    MPI_Comm_get_attr | MPI_Attr_get => Wait(predefined::get_attribute),
     MPI_Type_get_attr => Wait(attributes::get_type),
     MPI_Comm_delete_attr | MPI_Attr_delete => Wait(attributes::delete_comm),
     MPI_Type_delete_attr => Wait(attributes::delete_type),
@@ -91,9 +81,6 @@ pub const TABLE: HandlerTable = handlers! {
 pub struct CommApiState {
     /// The number of contexts that this rank has allocated.
     allocated_contexts: u64,
-    keys: AttributeKeys,
-    /// Attributes of datatypes, by datatype handle.
-    types: BTreeMap<i32, AttributeValues>,
     /// The address of the guest memory that holds the values of the predefined attributes.
     predefined: Option<u32>,
 }
@@ -114,37 +101,6 @@ fn context_base(world_rank: u32) -> u64 {
 /// Returns the context of the `MPI_COMM_WORLD` that starts at this world rank. No rank allocates it.
 pub fn world_context(first: u32) -> u64 {
     if first == 0 { 0 } else { context_base(first) }
-}
-
-/// Deletes the attributes of `MPI_COMM_SELF` in reverse order of creation, as `MPI_Finalize`
-/// requires. Then deletes those of `MPI_COMM_WORLD`, which the standard does not require but
-/// programs rely on.
-pub async fn finalize(cx: &mut CallContext<'_>) -> Result<()> {
-    let (itself, world) = (cx.rank().comm_self.clone(), cx.rank().world.clone());
-    attributes::delete_all(cx, &attributes::AttributeHolder::Comm(itself, c::MPI_COMM_SELF))
-        .await?;
-    attributes::delete_all(cx, &attributes::AttributeHolder::Comm(world, c::MPI_COMM_WORLD)).await
-}
-
-pub(in crate::api) fn non_null(address: u32) -> Result<u32> {
-    match address {
-        0 => error(c::MPI_ERR_ARG, "a pointer argument is null"),
-        address => Ok(address),
-    }
-}
-
-/// Checks that `value` is in `0..=max`. An error has the given class, and `what` is a plural noun.
-pub(in crate::api) fn checked_count(
-    value: i64,
-    max: usize,
-    class: i32,
-    what: &str,
-) -> Result<usize> {
-    match usize::try_from(value) {
-        Ok(count) if count <= max => Ok(count),
-        Ok(count) => error(class, format!("too many {what}: {count} (the maximum is {max})")),
-        Err(_) => error(class, format!("invalid number of {what}: {value}")),
-    }
 }
 
 fn too_many_handles() -> MpiError {

@@ -1,7 +1,7 @@
 //! Names and info hints of communicators.
 
-use super::{non_null, support};
 use crate::api::context::CallContext;
+use crate::api::env::info;
 use crate::arguments::*;
 use crate::constants as c;
 use crate::error::Result;
@@ -26,7 +26,7 @@ pub fn get_name(cx: &mut CallContext<'_>, args: MPI_Comm_get_name) -> Result<()>
 /// Merges the given hints into the existing ones.
 pub fn set_info(cx: &mut CallContext<'_>, args: MPI_Comm_set_info) -> Result<()> {
     let comm = cx.rank().comm(args.comm)?;
-    let info = support::hints(cx, args.info)?;
+    let info = info::hints(cx, args.info)?;
     comm.state.lock().info.extend(info);
     Ok(())
 }
@@ -34,5 +34,5 @@ pub fn set_info(cx: &mut CallContext<'_>, args: MPI_Comm_set_info) -> Result<()>
 pub fn get_info(cx: &mut CallContext<'_>, args: MPI_Comm_get_info) -> Result<()> {
     let info = cx.rank().comm(args.comm)?.state.lock().info.clone();
     let address = non_null(args.info_used)?;
-    support::write_info(cx, address, info)
+    info::write_info(cx, address, info)
 }

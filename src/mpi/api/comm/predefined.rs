@@ -1,7 +1,7 @@
 //! The predefined attributes of communicators. As the standard requires, the program receives a
 //! pointer to each value.
 
-use super::non_null;
+use crate::api::attributes::{self, AttributeHolder};
 use crate::api::context::CallContext;
 use crate::api::p2p::TAG_UB;
 use crate::arguments::*;
@@ -20,7 +20,7 @@ const KEYS: [i32; 7] = [
 ];
 
 /// Returns the value of a predefined attribute, or `None` for any other key.
-pub fn value(cx: &mut CallContext<'_>, key: i32) -> Option<i32> {
+fn value(cx: &mut CallContext<'_>, key: i32) -> Option<i32> {
     Some(match key {
         c::MPI_TAG_UB => TAG_UB,
         // Every rank can do I/O.
@@ -40,7 +40,7 @@ pub fn value(cx: &mut CallContext<'_>, key: i32) -> Option<i32> {
 }
 
 /// Stores the value in guest memory, and writes its address to the output argument.
-pub async fn get(cx: &mut CallContext<'_>, args: MPI_Comm_get_attr, value: i32) -> Result<()> {
+async fn get(cx: &mut CallContext<'_>, args: MPI_Comm_get_attr, value: i32) -> Result<()> {
     let (output, flag) = (non_null(args.attribute_val)?, non_null(args.flag)?);
     let block = match cx.rank().comm.predefined {
         Some(block) => block,
@@ -59,4 +59,12 @@ pub async fn get(cx: &mut CallContext<'_>, args: MPI_Comm_get_attr, value: i32) 
     cx.memory().write_i32(value_address, value)?;
     cx.memory().write_i32(output, value_address.cast_signed())?;
     cx.memory().write_i32(flag, 1)
+}
+
+pub async fn get_attribute(cx: &mut CallContext<'_>, args: MPI_Comm_get_attr) -> Result<()> {
+    let object = AttributeHolder::comm(cx, args.comm)?;
+    match value(cx, args.keyval) {
+        Some(value) => get(cx, args, value).await,
+        None => attributes::get(cx, &object, args.keyval, args.attribute_val, args.flag),
+    }
 }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::construct::{CommPlan, CommPlans, ParentComm, clear_handle, exchange_plans, write_comm};
-use super::support::{self, InfoHints};
 use crate::api::context::CallContext;
+use crate::api::env::info::{self, InfoHints};
 use crate::arguments::*;
 use crate::comm::Communicator;
 use crate::constants as c;
@@ -97,7 +97,7 @@ fn guided_scope(kind: i32, info: &InfoHints) -> SplitScope {
 pub async fn split_type(cx: &mut CallContext<'_>, args: MPI_Comm_split_type) -> Result<()> {
     let comm = cx.rank().comm(args.comm)?;
     let (kind, key) = (args.split_type, args.key);
-    let info = support::hints(cx, args.info)?;
+    let info = info::hints(cx, args.info)?;
     clear_handle(cx, args.newcomm)?;
     let scope = match kind {
         c::MPI_UNDEFINED => SplitScope::None,
@@ -108,8 +108,7 @@ pub async fn split_type(cx: &mut CallContext<'_>, args: MPI_Comm_split_type) -> 
     };
     // Both groups of an intercommunicator must compute the same color for a node.
     let remote = comm.remote.as_ref().map_or(&[][..], ProcessGroup::members);
-    let (first, is_single_node) =
-        support::lowest_local_rank(cx, &[comm.group.members(), remote].concat());
+    let (first, is_single_node) = lowest_local_rank(cx, &[comm.group.members(), remote].concat());
     let color = match scope {
         SplitScope::None => c::MPI_UNDEFINED,
         SplitScope::NodeIfStrictSubset if is_single_node => c::MPI_UNDEFINED,
@@ -123,8 +122,18 @@ pub async fn split_type(cx: &mut CallContext<'_>, args: MPI_Comm_split_type) -> 
         new_comm.state.lock().info.insert(RESOURCE_TYPE_KEY.to_vec(), SHARED_MEMORY.to_vec());
         // An unguided split reports the resource that it chose in the program's info object.
         if kind == c::MPI_COMM_TYPE_HW_UNGUIDED {
-            support::set_hint(cx.rank(), args.info, RESOURCE_TYPE_KEY, SHARED_MEMORY);
+            info::set_hint(cx.rank(), args.info, RESOURCE_TYPE_KEY, SHARED_MEMORY);
         }
     }
     write_comm(cx, args.newcomm, new_comm)
+}
+
+/// Returns the lowest of these world ranks that is on this node, and whether all of them are on
+/// this node.
+fn lowest_local_rank(cx: &mut CallContext<'_>, ranks: &[u32]) -> (u32, bool) {
+    let endpoint = &cx.rank().endpoint;
+    let this_node = endpoint.node_of(endpoint.rank());
+    let local_ranks: Vec<_> =
+        ranks.iter().filter(|rank| endpoint.node_of(**rank) == this_node).collect();
+    (local_ranks.iter().copied().min().copied().unwrap_or(0), local_ranks.len() == ranks.len())
 }

@@ -6,8 +6,9 @@ use faasm_types::id::Name;
 use faasm_wire::processes::{ModuleFile, ProcessOptions, SpawnCommand};
 
 use super::keys;
-use crate::api::comm::{hints, non_null};
 use crate::api::context::CallContext;
+use crate::api::env::info::hints;
+use crate::arguments::non_null;
 use crate::constants as c;
 use crate::error::{MpiError, Result, error};
 use crate::hints::InfoHints;

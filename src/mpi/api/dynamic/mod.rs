@@ -20,7 +20,7 @@ use bytes::Bytes;
 use faasm_instance::ranks::ProcessManager;
 use faasm_wire::processes::{GroupOffer, ProcessError, ProcessReply, ProcessRequest, SpawnedRank};
 
-use super::comm::{CommPlan, ParentComm, intracomm, non_null, write_comm};
+use super::comm::{CommPlan, ParentComm, intracomm, write_comm};
 use crate::api::context::CallContext;
 use crate::api::handler::{HandlerTable, handlers};
 use crate::api::rank::MpiRank;

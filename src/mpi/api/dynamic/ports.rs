@@ -7,8 +7,9 @@ use faasm_instance::host::wasi::descriptors::OpenFileKind;
 use faasm_wire::processes::{MAX_SERVICE_NAME, PortRequest, ProcessReply, ProcessRequest};
 
 use super::{RootedCall, keys, request, unexpected_reply};
-use crate::api::comm::{CommPlan, hints, non_null};
+use crate::api::comm::CommPlan;
 use crate::api::context::CallContext;
+use crate::api::env::info::hints;
 use crate::arguments::*;
 use crate::constants as c;
 use crate::error::{MpiError, Result, error};

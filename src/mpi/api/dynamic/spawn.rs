@@ -7,8 +7,9 @@ use faasm_wire::processes::{ProcessError, ProcessReply, ProcessRequest, SpawnReq
 
 use super::command::{self, CommandArguments, MAX_SPAWN_BYTES};
 use super::{RootedCall, keys, request, unexpected_reply};
-use crate::api::comm::{CommPlan, checked_count, hints};
+use crate::api::comm::CommPlan;
 use crate::api::context::CallContext;
+use crate::api::env::info::hints;
 use crate::arguments::*;
 use crate::constants as c;
 use crate::error::{MpiError, Result, error};

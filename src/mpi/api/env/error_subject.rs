@@ -36,32 +36,28 @@ impl ErrorSubject {
 
     /// Fails if the handle is invalid.
     pub fn errhandler(self, rank: &mut MpiRank) -> Result<Errhandler> {
-        match self {
-            Self::Comm(handle) => Ok(rank.comm(handle)?.state.lock().errhandler),
-            Self::Win(handle) => rank.rma.errhandler(handle).ok_or_else(|| invalid_window(handle)),
-            Self::File(c::MPI_FILE_NULL) => Ok(rank.env.handlers.file),
-            Self::File(handle) => rank.io.errhandler(handle).ok_or_else(|| invalid_file(handle)),
-            Self::Session(handle) => Ok(rank.env.sessions.get(handle)?.errhandler),
-        }
+        self.with_errhandler(rank, |handler| *handler)
     }
 
     pub fn set_errhandler(self, rank: &mut MpiRank, handler: Errhandler) -> Result<()> {
-        match self {
-            Self::Comm(handle) => rank.comm(handle)?.state.lock().errhandler = handler,
-            Self::Win(handle) => {
-                if !rank.rma.set_errhandler(handle, handler) {
-                    return Err(invalid_window(handle));
-                }
+        self.with_errhandler(rank, |current| *current = handler)
+    }
+
+    fn with_errhandler<T>(
+        self,
+        rank: &mut MpiRank,
+        access: impl FnOnce(&mut Errhandler) -> T,
+    ) -> Result<T> {
+        let comm = match self {
+            Self::Comm(handle) => rank.comm(handle)?,
+            Self::Win(handle) => rank.rma.comm(handle).map_err(|_| invalid_window(handle))?,
+            Self::File(c::MPI_FILE_NULL) => return Ok(access(&mut rank.env.handlers.file)),
+            Self::File(handle) => rank.io.comm(handle).ok_or_else(|| invalid_file(handle))?,
+            Self::Session(handle) => {
+                return Ok(access(&mut rank.env.sessions.get(handle)?.errhandler));
             }
-            Self::File(c::MPI_FILE_NULL) => rank.env.handlers.file = handler,
-            Self::File(handle) => {
-                if !rank.io.set_errhandler(handle, handler) {
-                    return Err(invalid_file(handle));
-                }
-            }
-            Self::Session(handle) => rank.env.sessions.get(handle)?.errhandler = handler,
-        }
-        Ok(())
+        };
+        Ok(access(&mut comm.state.lock().errhandler))
     }
 }
 

@@ -45,7 +45,7 @@ struct UserErrhandler {
 /// The user-defined error handlers of a rank.
 #[derive(Debug)]
 pub struct Errhandlers {
-    user_defined: HandleTable<UserErrhandler>,
+    user_defined: HandleTable<UserErrhandler, 7>,
     /// The handler of `MPI_FILE_NULL`, which newly opened files inherit.
     pub file: Errhandler,
     /// Guest memory for a handler's arguments, which is reused. `None` while it is in use.
@@ -54,7 +54,7 @@ pub struct Errhandlers {
 
 impl Default for Errhandlers {
     fn default() -> Self {
-        Self { user_defined: HandleTable::new(7), file: Errhandler::Return, scratch: None }
+        Self { user_defined: HandleTable::default(), file: Errhandler::Return, scratch: None }
     }
 }
 

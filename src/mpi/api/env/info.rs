@@ -26,14 +26,7 @@ pub const TABLE: HandlerTable = handlers! {
 /// The maximum number of keys in one info object.
 const MAX_KEYS: usize = 1024;
 
-#[derive(Debug)]
-pub struct InfoObjects(HandleTable<InfoHints>);
-
-impl Default for InfoObjects {
-    fn default() -> Self {
-        Self(HandleTable::new(8))
-    }
-}
+pub type InfoObjects = HandleTable<InfoHints, 8>;
 
 /// Returns a copy of an info object's hints. `MPI_INFO_NULL` has none.
 pub fn hints(cx: &mut CallContext<'_>, handle: i32) -> Result<InfoHints> {
@@ -46,7 +39,7 @@ pub fn hints(cx: &mut CallContext<'_>, handle: i32) -> Result<InfoHints> {
 
 /// Creates an info object and writes its handle to `output`.
 pub fn write_info(cx: &mut CallContext<'_>, output: u32, hints: InfoHints) -> Result<()> {
-    match cx.rank().env.infos.0.insert(hints) {
+    match cx.rank().env.infos.insert(hints) {
         Some(handle) => cx.memory().write_i32(output, handle),
         None => error(c::MPI_ERR_NO_MEM, "too many info objects"),
     }
@@ -80,13 +73,13 @@ fn environment_hints(cx: &mut CallContext<'_>) -> InfoHints {
 
 /// Sets a hint in an info object that the program passed. Does nothing for a predefined handle.
 pub fn set_hint(rank: &mut MpiRank, handle: i32, key: &[u8], value: &[u8]) {
-    if let Some(hints) = rank.env.infos.0.get_mut(handle) {
+    if let Some(hints) = rank.env.infos.get_mut(handle) {
         hints.insert(key.to_vec(), value.to_vec());
     }
 }
 
 fn find(rank: &mut MpiRank, handle: i32) -> Result<&mut InfoHints> {
-    match rank.env.infos.0.get_mut(handle) {
+    match rank.env.infos.get_mut(handle) {
         Some(hints) => Ok(hints),
         None => error(c::MPI_ERR_INFO, format!("info object {handle:#x} is invalid or predefined")),
     }
@@ -120,7 +113,7 @@ fn dup(cx: &mut CallContext<'_>, args: MPI_Info_dup) -> Result<()> {
 fn free(cx: &mut CallContext<'_>, args: MPI_Info_free) -> Result<()> {
     let handle = cx.memory().read_i32(args.info)?;
     find(cx.rank(), handle)?;
-    cx.rank().env.infos.0.remove(handle);
+    cx.rank().env.infos.remove(handle);
     cx.memory().write_i32(args.info, c::MPI_INFO_NULL)
 }
 

@@ -1,32 +1,21 @@
-//! The MPI environment: initialisation and finalisation, error handling, fault tolerance, info
-//! objects, sessions, memory allocation and version queries.
+//! The MPI environment: error handling, info objects, sessions, memory allocation and version
+//! queries.
 
 pub mod classes;
 mod error_subject;
 mod errors;
-mod failures;
 pub mod handlers;
 pub mod info;
-mod lifecycle;
 mod memory;
 mod names;
 pub mod session;
 
 pub use handlers::{Errhandlers, raise};
-pub use lifecycle::check_callable;
 
 use crate::api::handler::HandlerTable;
 
-pub const TABLES: &[HandlerTable] = &[
-    errors::TABLE,
-    failures::TABLE,
-    handlers::TABLE,
-    info::TABLE,
-    memory::TABLE,
-    names::TABLE,
-    session::TABLE,
-    lifecycle::TABLE,
-];
+pub const TABLES: &[HandlerTable] =
+    &[errors::TABLE, handlers::TABLE, info::TABLE, memory::TABLE, names::TABLE, session::TABLE];
 
 /// A rank's state for the functions of this section.
 #[derive(Debug, Default)]

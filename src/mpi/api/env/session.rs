@@ -31,18 +31,12 @@ pub struct MpiSession {
 }
 
 /// The open sessions of a rank.
-#[derive(Debug)]
-pub struct MpiSessions(HandleTable<MpiSession>);
-
-impl Default for MpiSessions {
-    fn default() -> Self {
-        Self(HandleTable::new(9))
-    }
-}
+#[derive(Debug, Default)]
+pub struct MpiSessions(HandleTable<MpiSession, 9>);
 
 impl MpiSessions {
     pub fn has_any(&self) -> bool {
-        self.0.iter().next().is_some()
+        self.0.count() > 0
     }
 
     pub fn first(&self) -> Option<i32> {

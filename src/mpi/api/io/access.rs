@@ -9,7 +9,6 @@ use futures_util::future::BoxFuture;
 
 use super::datarep::{self, UserConversion};
 use super::{file_arg, non_negative, publish};
-use crate::api::comm::non_null;
 use crate::api::context::CallContext;
 use crate::api::p2p::status::write_status;
 use crate::api::p2p::{RankTasks, RequestEntry, RequestKind, check_buffer, describe_error};

@@ -3,7 +3,6 @@
 use bytes::Bytes;
 
 use super::{file_arg, non_negative};
-use crate::api::comm::non_null;
 use crate::api::context::CallContext;
 use crate::api::env::info;
 use crate::arguments::*;

@@ -27,7 +27,7 @@ pub use publish::{ConsistencyPoint, publish};
 pub use table::{ACCESS_TABLE, TABLE};
 
 use crate::api::context::CallContext;
-use crate::comm::{Communicator, Errhandler};
+use crate::comm::Communicator;
 use crate::constants as c;
 use crate::error::{MpiError, Result};
 use crate::handles::HandleTable;
@@ -37,8 +37,9 @@ use crate::io::representation::UserDatarep;
 use crate::types::TypeBudget;
 
 /// A rank's files and data representations.
+#[derive(Default)]
 pub struct FileApiState {
-    files: HandleTable<Arc<MpiFile>>,
+    files: HandleTable<Arc<MpiFile>, 11>,
     datareps: Vec<Arc<UserDatarep>>,
     /// Limits the datatypes that describe the layouts of files.
     layout_budget: TypeBudget,
@@ -49,30 +50,10 @@ pub struct FileApiState {
     recall_servers: HashMap<i32, RecallServer>,
 }
 
-impl Default for FileApiState {
-    fn default() -> Self {
-        Self {
-            files: HandleTable::new(11),
-            datareps: Vec::new(),
-            layout_budget: TypeBudget::default(),
-            activity: Arc::default(),
-            published: Default::default(),
-            recall_servers: HashMap::new(),
-        }
-    }
-}
-
 impl FileApiState {
-    /// Returns the error handler of a file, or `None` if the handle is invalid.
-    pub fn errhandler(&self, handle: i32) -> Option<Errhandler> {
-        self.files.get(handle).map(|file| file.comm.state.lock().errhandler)
-    }
-
-    /// Returns whether the handle is valid.
-    pub fn set_errhandler(&mut self, handle: i32, handler: Errhandler) -> bool {
-        let Some(file) = self.files.get(handle) else { return false };
-        file.comm.state.lock().errhandler = handler;
-        true
+    /// Returns a file's private communicator, which holds its error handler.
+    pub fn comm(&self, handle: i32) -> Option<Arc<Communicator>> {
+        self.files.get(handle).map(|file| file.comm.clone())
     }
 
     /// Returns the file whose private communicator this is. The errors of requests that were

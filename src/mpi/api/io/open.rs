@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use super::file_arg;
 use super::paths::{NamedFile, file_name_arg, namespace};
 use crate::api::comm::construct::register_members;
-use crate::api::comm::{CommPlan, intracomm, non_null};
+use crate::api::comm::{CommPlan, intracomm};
 use crate::api::context::CallContext;
 use crate::api::env::info;
 use crate::arguments::*;
@@ -116,7 +116,7 @@ async fn parse_request(
     cx.memory().write_i32(args.fh, c::MPI_FILE_NULL)?;
     let mode = AccessMode::parse(args.amode)?;
     let given = info::hints(cx, args.info)?;
-    if cx.rank().io.files.iter().count() >= MAX_OPEN_FILES {
+    if cx.rank().io.files.count() >= MAX_OPEN_FILES {
         return Err(too_many_files());
     }
     let file = file_name_arg(cx, args.filename).await?;

@@ -96,8 +96,13 @@ impl FileApiState {
     pub fn must_publish(&self, point: ConsistencyPoint) -> bool {
         match point {
             ConsistencyPoint::Acquire => self.counts().deferrals != self.published.deferrals,
-            ConsistencyPoint::Release => self.counts() != self.published,
+            ConsistencyPoint::Release => self.must_release(),
         }
+    }
+
+    /// Whether a call that may signal another rank must [`publish`] first.
+    pub fn must_release(&self) -> bool {
+        self.counts() != self.published
     }
 
     fn counts(&self) -> FileActivityCounts {

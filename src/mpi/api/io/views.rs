@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 
 use super::{datarep, file_arg, non_negative, publish};
-use crate::api::comm::non_null;
 use crate::api::context::CallContext;
 use crate::api::env::info;
 use crate::api::types;

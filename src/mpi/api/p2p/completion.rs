@@ -112,12 +112,14 @@ pub async fn complete(cx: &mut CallContext<'_>, reference: RequestRef) -> Result
         }
         RequestEntry::Generalized(request) => {
             let request = request.clone();
-            p2p.remove(reference.handle);
+            p2p.requests.remove(reference.handle);
             cx.memory().write_i32(reference.address, c::MPI_REQUEST_NULL)?;
             let status = generalized::finish(cx, &request).await?;
             return Ok(CompletedRequest { status, comm, is_user_code: true });
         }
-        RequestEntry::Once(_) | RequestEntry::Pair { .. } => drop(p2p.remove(reference.handle)),
+        RequestEntry::Once(_) | RequestEntry::Pair { .. } => {
+            drop(p2p.requests.remove(reference.handle))
+        }
     }
     cx.memory().write_i32(reference.address, c::MPI_REQUEST_NULL)?;
     Ok(CompletedRequest { status, comm, is_user_code: false })

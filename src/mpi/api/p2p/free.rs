@@ -28,7 +28,7 @@ pub async fn free(cx: &mut CallContext<'_>, args: MPI_Request_free) -> Result<()
         let request = request.clone();
         return free_generalized(cx, reference, &request).await;
     }
-    let freed = p2p.remove(reference.handle);
+    let freed = p2p.requests.remove(reference.handle);
     cx.rank().dynamic.track_freed(freed.iter().flat_map(RegisteredRequest::in_flight));
     let pending_send = freed.and_then(|freed| match freed.progress() {
         RequestProgress::Single(request) if freed.kind == RequestKind::Send => Some(request),

@@ -10,7 +10,7 @@ use crate::api::context::CallContext;
 use crate::arguments::*;
 use crate::constants as c;
 use crate::engine::{RankRequest, RequestStatus};
-use crate::error::{MpiError, Result, error};
+use crate::error::{Result, callback_result, error};
 
 use super::RequestEntry;
 use super::check::check_non_null;
@@ -101,7 +101,7 @@ pub async fn release(
     handle: i32,
     request: &GeneralizedRequest,
 ) -> Result<()> {
-    cx.rank().p2p.remove(handle);
+    cx.rank().p2p.requests.remove(handle);
     callback_result(call(cx, request.free, &[request.extra_state]).await?)
 }
 
@@ -114,11 +114,4 @@ pub async fn cancel(cx: &mut CallContext<'_>, request: &GeneralizedRequest) -> R
 async fn call(cx: &mut CallContext<'_>, function: u32, args: &[u32]) -> Result<i32> {
     let args: Vec<Val> = args.iter().map(|arg| Val::I32(arg.cast_signed())).collect();
     Ok(cx.call_guest(function, &args, true).await?.unwrap_or(c::MPI_SUCCESS))
-}
-
-fn callback_result(code: i32) -> Result<()> {
-    match code {
-        c::MPI_SUCCESS => Ok(()),
-        code => Err(MpiError::Code(code)),
-    }
 }

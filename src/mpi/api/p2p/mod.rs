@@ -62,12 +62,11 @@ pub const TAG_UB: i32 = i32::MAX;
 pub const MAX_REQUESTS: usize = 100_000;
 
 /// A rank's requests, matched messages and attached buffers.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct PointToPointApiState {
-    requests: HandleTable<RegisteredRequest>,
-    request_count: usize,
+    requests: HandleTable<RegisteredRequest, 3>,
     /// Messages that a matching probe has removed from the queue.
-    messages: HandleTable<probe::MatchedMessage>,
+    messages: HandleTable<probe::MatchedMessage, 4>,
     buffers: buffer::AttachedBuffers,
     /// Sends whose requests were freed before they were complete.
     orphans: Vec<Arc<RankRequest>>,
@@ -78,21 +77,6 @@ pub struct PointToPointApiState {
     /// belongs to a request. It is set just before the error is returned, and cleared when it is
     /// read.
     pub error_comm: Option<Arc<Communicator>>,
-}
-
-impl Default for PointToPointApiState {
-    fn default() -> Self {
-        Self {
-            requests: HandleTable::new(3),
-            request_count: 0,
-            messages: HandleTable::new(4),
-            buffers: buffer::AttachedBuffers::default(),
-            orphans: Vec::new(),
-            tasks: RankTasks::default(),
-            channels: 0,
-            error_comm: None,
-        }
-    }
 }
 
 impl PointToPointApiState {
@@ -119,7 +103,7 @@ impl PointToPointApiState {
     /// Fails if the rank is at its request limit. Call it before starting an operation, which
     /// cannot be undone.
     pub fn check_capacity(&self) -> Result<()> {
-        match self.request_count < MAX_REQUESTS {
+        match self.requests.count() < MAX_REQUESTS {
             true => Ok(()),
             false => Err(too_many_requests()),
         }
@@ -127,9 +111,7 @@ impl PointToPointApiState {
 
     fn register(&mut self, registered: RegisteredRequest) -> Result<i32> {
         self.check_capacity()?;
-        let handle = self.requests.insert(registered).ok_or_else(too_many_requests)?;
-        self.request_count += 1;
-        Ok(handle)
+        self.requests.insert(registered).ok_or_else(too_many_requests)
     }
 
     pub fn request(&self, handle: i32) -> Result<&RegisteredRequest> {
@@ -138,12 +120,6 @@ impl PointToPointApiState {
 
     fn request_mut(&mut self, handle: i32) -> Result<&mut RegisteredRequest> {
         self.requests.get_mut(handle).ok_or_else(|| invalid_request(handle))
-    }
-
-    fn remove(&mut self, handle: i32) -> Option<RegisteredRequest> {
-        let registered = self.requests.remove(handle)?;
-        self.request_count -= 1;
-        Some(registered)
     }
 
     /// Detaches the buffer of a communicator or session that is freed. Its pending messages are

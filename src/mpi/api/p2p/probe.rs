@@ -117,9 +117,9 @@ pub async fn improbe(cx: &mut CallContext<'_>, args: MPI_Improbe) -> Result<()> 
 }
 
 fn check_capacity(cx: &mut CallContext<'_>) -> Result<()> {
-    match cx.rank().p2p.messages.iter().nth(MAX_REQUESTS - 1) {
-        None => Ok(()),
-        Some(_) => error(c::MPI_ERR_OTHER, "too many matched messages have not been received"),
+    match cx.rank().p2p.messages.count() < MAX_REQUESTS {
+        true => Ok(()),
+        false => error(c::MPI_ERR_OTHER, "too many matched messages have not been received"),
     }
 }
 

@@ -17,7 +17,7 @@ use super::wait::{all_inactive, first_done, read_some_args, reports_failure};
 /// Writes 0 to `flag`, applies queued user-defined operations, and yields.
 pub async fn report_pending(cx: &mut CallContext<'_>, flag: u32) -> Result<()> {
     cx.memory().write_i32(flag, 0)?;
-    super::super::coll::apply_queued_ops(cx).await;
+    crate::api::user_ops::apply_queued_ops(cx).await;
     cx.yield_after_miss().await;
     Ok(())
 }

@@ -7,7 +7,6 @@ use bytes::Bytes;
 
 use super::state::{RankWindow, check_assertion, flush_window};
 use super::storage::Flavor;
-use crate::api::comm::non_null;
 use crate::api::context::CallContext;
 use crate::api::rank::MpiRank;
 use crate::arguments::*;

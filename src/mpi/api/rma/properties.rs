@@ -4,7 +4,7 @@ use super::create::check_exposable;
 use super::hints;
 use super::state::RankWindow;
 use super::storage::{Flavor, WindowStorage};
-use crate::api::comm::{self, non_null};
+use crate::api::attributes;
 use crate::api::context::CallContext;
 use crate::api::env::info;
 use crate::arguments::*;
@@ -21,7 +21,7 @@ pub async fn get_attribute(cx: &mut CallContext<'_>, args: MPI_Win_get_attr) -> 
     let value = match INDIRECT_KEYS.iter().position(|known| *known == key) {
         Some(index) => store_attributes(cx, handle).await? + 4 * index as u32,
         None if key == c::MPI_WIN_BASE => cx.rank().rma.window(handle)?.storage.base(),
-        None => return comm::get_window_attribute(cx, args),
+        None => return attributes::get_window_attribute(cx, args),
     };
     cx.memory().write_i32(args.attribute_val, value.cast_signed())?;
     cx.memory().write_i32(args.flag, 1)

@@ -7,7 +7,7 @@ use std::sync::atomic::{self, Ordering};
 use super::spin::SpinDetector;
 use super::storage::{Flavor, WindowStorage};
 use crate::api::context::CallContext;
-use crate::comm::{Communicator, Errhandler};
+use crate::comm::Communicator;
 use crate::constants as c;
 use crate::engine::RankRequest;
 use crate::error::{MpiError, Result, error};
@@ -17,10 +17,9 @@ use crate::rma::{Completion, Epochs, Link, Window, wait_for_all};
 /// The most windows that a rank may have at once. Each takes about 40 bytes for each of its ranks.
 const MAX_WINDOWS: usize = 4096;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct OneSidedApiState {
-    windows: HandleTable<Box<RankWindow>>,
-    window_count: usize,
+    windows: HandleTable<Box<RankWindow>, 10>,
     /// The window and target of the lock that `MPI_Win_lock` has returned without waiting for.
     pub(super) pending_lock: Option<(i32, u32)>,
     pub(super) spin: SpinDetector,
@@ -62,26 +61,7 @@ pub struct RankWindow {
     pub attribute_values: Option<u32>,
 }
 
-impl Default for OneSidedApiState {
-    fn default() -> Self {
-        let (windows, spin) = (HandleTable::new(10), SpinDetector::default());
-        Self { windows, window_count: 0, pending_lock: None, spin }
-    }
-}
-
 impl OneSidedApiState {
-    /// Returns the error handler of a window, or `None` if the handle is invalid.
-    pub fn errhandler(&self, handle: i32) -> Option<Errhandler> {
-        Some(self.windows.get(handle)?.comm.state.lock().errhandler)
-    }
-
-    /// Returns whether the handle is valid.
-    pub fn set_errhandler(&mut self, handle: i32, handler: Errhandler) -> bool {
-        let Some(window) = self.windows.get(handle) else { return false };
-        window.comm.state.lock().errhandler = handler;
-        true
-    }
-
     /// Returns the window whose private communicator this is. The errors of requests that were
     /// registered with that communicator go to the window's error handler.
     pub fn handle_of(&self, comm: &Arc<Communicator>) -> Option<i32> {
@@ -104,22 +84,18 @@ impl OneSidedApiState {
     }
 
     pub(super) fn check_capacity(&self) -> Result<()> {
-        match self.window_count < MAX_WINDOWS {
+        match self.windows.count() < MAX_WINDOWS {
             true => Ok(()),
             false => Err(too_many_windows()),
         }
     }
 
     pub(super) fn insert(&mut self, window: RankWindow) -> Result<i32> {
-        let handle = self.windows.insert(Box::new(window)).ok_or_else(too_many_windows)?;
-        self.window_count += 1;
-        Ok(handle)
+        self.windows.insert(Box::new(window)).ok_or_else(too_many_windows)
     }
 
     pub(super) fn remove(&mut self, handle: i32) -> Result<Box<RankWindow>> {
-        let window = self.windows.remove(handle).ok_or_else(|| invalid_window(handle))?;
-        self.window_count -= 1;
-        Ok(window)
+        self.windows.remove(handle).ok_or_else(|| invalid_window(handle))
     }
 
     /// Returns all handles, in an order that is the same on all ranks.

@@ -18,31 +18,24 @@ pub const TABLE: HandlerTable = handlers! {
 };
 
 /// The index of each handle's variable.
-#[derive(Debug)]
-pub struct ControlHandles(HandleTable<usize>);
-
-impl Default for ControlHandles {
-    fn default() -> Self {
-        Self(HandleTable::new(12))
-    }
-}
+pub type ControlHandles = HandleTable<usize, 12>;
 
 fn variable_index(cx: &mut CallContext<'_>, handle: i32) -> Result<usize> {
-    state(cx)?.control.0.get(handle).copied().ok_or(MpiError::Code(c::MPI_T_ERR_INVALID_HANDLE))
+    state(cx)?.control.get(handle).copied().ok_or(MpiError::Code(c::MPI_T_ERR_INVALID_HANDLE))
 }
 
 fn allocate(cx: &mut CallContext<'_>, args: MPI_T_cvar_handle_alloc) -> Result<()> {
     let index = checked_index(cx, CONTROL_VARIABLES, args.cvar_index)?;
     cx.memory().write_i32(args.handle, c::MPI_T_CVAR_HANDLE_NULL)?;
     cx.memory().write_i32(args.count, 1)?;
-    let handle = state(cx)?.control.0.insert(index);
+    let handle = state(cx)?.control.insert(index);
     cx.memory().write_i32(args.handle, handle.ok_or(MpiError::Code(c::MPI_T_ERR_OUT_OF_HANDLES))?)
 }
 
 fn free(cx: &mut CallContext<'_>, args: MPI_T_cvar_handle_free) -> Result<()> {
     state(cx)?;
     let handle = cx.memory().read_i32(args.handle)?;
-    state(cx)?.control.0.remove(handle).ok_or(MpiError::Code(c::MPI_T_ERR_INVALID_HANDLE))?;
+    state(cx)?.control.remove(handle).ok_or(MpiError::Code(c::MPI_T_ERR_INVALID_HANDLE))?;
     cx.memory().write_i32(args.handle, c::MPI_T_CVAR_HANDLE_NULL)
 }
 

@@ -31,16 +31,10 @@ pub const TABLE: HandlerTable = handlers! {
 /// Bounds the host memory of a rank's handles, each of which has a value for every destination.
 const MAX_MEASUREMENTS: usize = 1024;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct PerformanceSessions {
-    sessions: HandleTable<()>,
-    measurements: HandleTable<Measurement>,
-}
-
-impl Default for PerformanceSessions {
-    fn default() -> Self {
-        Self { sessions: HandleTable::new(13), measurements: HandleTable::new(14) }
-    }
+    sessions: HandleTable<(), 13>,
+    measurements: HandleTable<Measurement, 14>,
 }
 
 impl PerformanceSessions {
@@ -163,7 +157,7 @@ fn allocate(cx: &mut CallContext<'_>, args: MPI_T_pvar_handle_alloc) -> Result<(
     let measurements = &mut state(cx)?.performance.measurements;
     let new =
         Measurement { session, variable, destinations, values: vec![0; count], baseline: None };
-    let has_capacity = measurements.iter().count() < MAX_MEASUREMENTS;
+    let has_capacity = measurements.count() < MAX_MEASUREMENTS;
     let handle = has_capacity.then(|| measurements.insert(new)).flatten();
     cx.memory().write_i32(args.handle, handle.ok_or(MpiError::Code(c::MPI_T_ERR_OUT_OF_HANDLES))?)
 }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::{
-    checked_count, checked_rank, clear_handle, create_with_topology, intracomm, missing_topology,
-    non_null, read_ints, write_comm, write_ints,
+    checked_rank, clear_handle, create_with_topology, intracomm, missing_topology, read_ints,
+    write_comm, write_ints,
 };
 use crate::api::comm::split_by_color;
 use crate::api::context::CallContext;

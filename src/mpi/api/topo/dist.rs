@@ -4,10 +4,11 @@ use bytes::{BufMut, Bytes};
 
 use super::graph::MAX_EDGES;
 use super::{
-    checked_count, checked_rank, clear_handle, create_with_topology, intracomm, missing_topology,
-    non_null, read_ints, write_comm, write_ints,
+    checked_rank, clear_handle, create_with_topology, intracomm, missing_topology, read_ints,
+    write_comm, write_ints,
 };
 use crate::api::context::CallContext;
+use crate::api::env::info::hints;
 use crate::arguments::*;
 use crate::comm::Communicator;
 use crate::constants as c;
@@ -56,7 +57,7 @@ pub async fn create_adjacent(
             read_weights(cx, args.destweights, outdegree)?,
         )),
     };
-    super::hints(cx, args.info)?;
+    hints(cx, args.info)?;
     let graph = DistGraph { sources, destinations, weights };
     let size = comm.group.size();
     let new_comm = create_with_topology(cx, comm, size, Topology::Dist(graph)).await?;
@@ -92,7 +93,7 @@ pub async fn create(cx: &mut CallContext<'_>, args: MPI_Dist_graph_create) -> Re
     let comm = intracomm(cx, args.comm_old)?;
     clear_handle(cx, args.comm_dist_graph)?;
     let edges = parse_edges(cx, args, &comm)?;
-    super::hints(cx, args.info)?;
+    hints(cx, args.info)?;
     let exchange_group = ExchangeGroup::for_comm(&cx.rank().endpoint, &comm);
     let size = comm.group.members().len();
     let sorted = |all: Vec<Bytes>| distribute_edges(size, &all);

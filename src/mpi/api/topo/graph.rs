@@ -1,8 +1,8 @@
 //! Handlers for graph topologies, in which every rank stores the whole graph.
 
 use super::{
-    checked_count, checked_rank, clear_handle, create_with_topology, intracomm, missing_topology,
-    non_null, read_ints, write_comm, write_ints,
+    checked_rank, clear_handle, create_with_topology, intracomm, missing_topology, read_ints,
+    write_comm, write_ints,
 };
 use crate::api::context::CallContext;
 use crate::arguments::*;

@@ -17,8 +17,6 @@ use crate::exchange::mismatched_calls;
 use crate::group::ProcessGroup;
 use crate::topology::Topology;
 
-use super::comm::{checked_count, hints, non_null};
-
 pub const TABLE: HandlerTable = handlers! {
     MPI_Topo_test => Now(test),
     MPI_Dims_create => Now(cart::dims_create),

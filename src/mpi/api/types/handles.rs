@@ -1,7 +1,7 @@
 //! Commits, duplicates, frees and names datatypes.
 
 use super::{TypeEntry, invalid_datatype, write_output};
-use crate::api::comm::{copy_type_attributes, delete_type_attributes};
+use crate::api::attributes::{copy_type_attributes, delete_type_attributes};
 use crate::api::context::CallContext;
 use crate::arguments::*;
 use crate::constants as c;

@@ -67,9 +67,9 @@ pub const TABLE: HandlerTable = handlers! {
 };
 
 /// A rank's datatype handles.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct DatatypeApiState {
-    derived: HandleTable<TypeEntry>,
+    derived: HandleTable<TypeEntry, 5>,
     /// Entries for the predefined datatypes that the program has modified, such as by renaming
     /// them.
     predefined: BTreeMap<i32, TypeEntry>,
@@ -88,17 +88,6 @@ pub struct TypeEntry {
     pub permanent: bool,
     /// Excludes the terminating NUL.
     pub name: Vec<u8>,
-}
-
-impl Default for DatatypeApiState {
-    fn default() -> Self {
-        Self {
-            derived: HandleTable::new(5),
-            predefined: BTreeMap::new(),
-            f90: BTreeMap::new(),
-            budget: TypeBudget::default(),
-        }
-    }
 }
 
 impl TypeEntry {

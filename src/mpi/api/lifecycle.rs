@@ -116,7 +116,7 @@ fn initialized(cx: &mut CallContext<'_>, args: MPI_Initialized) -> Result<()> {
 }
 
 async fn finalize(cx: &mut CallContext<'_>, _args: MPI_Finalize) -> Result<()> {
-    crate::api::comm::finalize(cx).await?;
+    crate::api::attributes::finalize(cx).await?;
     Box::pin(crate::api::rma::finalize(cx)).await?;
     // This follows the steps above, because they may send messages too.
     crate::api::p2p::drain(cx).await;

@@ -1,16 +1,23 @@
 //! Attribute caching on communicators, datatypes and windows, with the copy and delete callbacks.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use wasmtime::Val;
 
-use super::{non_null, predefined};
 use crate::api::context::CallContext;
 use crate::arguments::*;
-use crate::attributes::{AttributeKey, AttributeOwner, AttributeValues};
+use crate::attributes::{AttributeKey, AttributeKeys, AttributeOwner, AttributeValues};
 use crate::comm::Communicator;
 use crate::constants as c;
-use crate::error::{MpiError, Result, error};
+use crate::error::{MpiError, Result, callback_result, error};
+
+#[derive(Debug, Default)]
+pub struct AttributeApiState {
+    pub keys: AttributeKeys,
+    /// Attributes of datatypes, by datatype handle.
+    types: BTreeMap<i32, AttributeValues>,
+}
 
 /// Attribute values that have been copied but not yet attached to the new object.
 pub type CopiedAttributes = Vec<(Arc<AttributeKey>, u32)>;
@@ -25,7 +32,7 @@ pub enum AttributeHolder {
 }
 
 impl AttributeHolder {
-    fn comm(cx: &mut CallContext<'_>, handle: i32) -> Result<Self> {
+    pub fn comm(cx: &mut CallContext<'_>, handle: i32) -> Result<Self> {
         Ok(Self::Comm(cx.rank().comm(handle)?, handle))
     }
 
@@ -60,7 +67,7 @@ impl AttributeHolder {
         match self {
             Self::Comm(comm, _) | Self::Win(comm, _) => change(&mut comm.state.lock().attributes),
             Self::Type(handle) => {
-                let types = &mut cx.rank().comm.types;
+                let types = &mut cx.rank().attributes.types;
                 let result = change(types.entry(*handle).or_default());
                 if types.get(handle).is_some_and(|attributes| attributes.last().is_none()) {
                     types.remove(handle);
@@ -76,17 +83,10 @@ fn find_key(
     object: &AttributeHolder,
     number: i32,
 ) -> Result<Arc<AttributeKey>> {
-    cx.rank().comm.keys.find(object.owner(), number).ok_or_else(|| {
+    cx.rank().attributes.keys.find(object.owner(), number).ok_or_else(|| {
         let reason = format!("invalid attribute key {number} for this kind of object");
         MpiError::new(c::MPI_ERR_KEYVAL, reason)
     })
-}
-
-fn callback_result(code: Option<i32>) -> Result<()> {
-    match code.unwrap_or(c::MPI_SUCCESS) {
-        c::MPI_SUCCESS => Ok(()),
-        code => Err(MpiError::Code(code)),
-    }
 }
 
 async fn set(
@@ -106,7 +106,7 @@ async fn set(
     }
 }
 
-fn get(
+pub fn get(
     cx: &mut CallContext<'_>,
     object: &AttributeHolder,
     keyval: i32,
@@ -144,7 +144,7 @@ async fn call_delete(
     }
     let args =
         [handle, key.number, value.cast_signed(), key.extra_state.cast_signed()].map(Val::I32);
-    callback_result(cx.call_guest(key.delete, &args, true).await?)
+    callback_result(cx.call_guest(key.delete, &args, true).await?.unwrap_or(c::MPI_SUCCESS))
 }
 
 /// Deletes all attributes of an object, in reverse order of creation. If a delete callback fails,
@@ -208,7 +208,7 @@ async fn call_copy(
     let [extra, value, value_at, flag_at] =
         [key.extra_state, value, scratch, flag].map(u32::cast_signed);
     let args = [handle, key.number, extra, value, value_at, flag_at].map(Val::I32);
-    callback_result(cx.call_guest(key.copy, &args, true).await?)?;
+    callback_result(cx.call_guest(key.copy, &args, true).await?.unwrap_or(c::MPI_SUCCESS))?;
     match cx.memory().read_i32(flag)? {
         0 => Ok(None),
         _ => Ok(Some(cx.memory().read_i32(scratch)?.cast_unsigned())),
@@ -260,14 +260,6 @@ pub async fn set_type(cx: &mut CallContext<'_>, args: MPI_Type_set_attr) -> Resu
     set(cx, object, args.keyval, args.attribute_val).await
 }
 
-pub async fn get_comm(cx: &mut CallContext<'_>, args: MPI_Comm_get_attr) -> Result<()> {
-    let object = AttributeHolder::comm(cx, args.comm)?;
-    match predefined::value(cx, args.keyval) {
-        Some(value) => predefined::get(cx, args, value).await,
-        None => get(cx, &object, args.keyval, args.attribute_val, args.flag),
-    }
-}
-
 pub async fn get_type(cx: &mut CallContext<'_>, args: MPI_Type_get_attr) -> Result<()> {
     let object = AttributeHolder::datatype(cx, args.datatype)?;
     get(cx, &object, args.keyval, args.attribute_val, args.flag)
@@ -305,4 +297,13 @@ pub async fn delete_window_attribute(
 pub async fn delete_window_attributes(cx: &mut CallContext<'_>, handle: i32) -> Result<()> {
     let object = AttributeHolder::window(cx, handle)?;
     delete_all(cx, &object).await
+}
+
+/// Deletes the attributes of `MPI_COMM_SELF` in reverse order of creation, as `MPI_Finalize`
+/// requires. Then deletes those of `MPI_COMM_WORLD`, which the standard does not require but
+/// programs rely on.
+pub async fn finalize(cx: &mut CallContext<'_>) -> Result<()> {
+    let (itself, world) = (cx.rank().comm_self.clone(), cx.rank().world.clone());
+    delete_all(cx, &AttributeHolder::Comm(itself, c::MPI_COMM_SELF)).await?;
+    delete_all(cx, &AttributeHolder::Comm(world, c::MPI_COMM_WORLD)).await
 }
