@@ -7,19 +7,19 @@ use std::hint::black_box;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
-use faasm::id::{BlobHash, Incarnation, NodeId};
-use faasm::net::Peer;
-use faasm::scheduler::{PlacementConstraints, Scheduler, SchedulerParts, module_tag};
-use faasm::wire::calls::CapacityReport;
+use faasm::id::{BlobHash, Incarnation, Name, NodeId};
+use faasm::net::{Peer, ServiceId};
+use faasm::scheduler::{
+    CallRequirements, PlacementConstraints, RunPermit, Scheduler, SchedulerParts, module_tag,
+};
 use faasm::wire::function::PlacementPolicy;
+use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 /// UDP, IP and QUIC around each datagram, in bytes, and the byte that names the service.
 const OVERHEAD: usize = 61;
-const SLOTS: usize = 16;
-const CAPACITY: usize = 12_000;
+const WORKERS: usize = 4;
 /// Nodes whose ticks fall together.
 const STEP: Duration = Duration::from_millis(10);
 const STEPS_PER_PERIOD: u64 = 10;
@@ -29,48 +29,51 @@ const PERIODS: u64 = 80;
 const DECISIONS: usize = 20_000;
 const SAMPLE: usize = 50;
 
+type Datagram = (Peer, NodeId, ServiceId, Vec<u8>);
+
 struct Node {
     scheduler: Scheduler,
-    room: CapacityReport,
+    calls: Vec<RunPermit>,
     busy: bool,
 }
 
 struct Cluster {
     nodes: Vec<Node>,
-    flying: Vec<(usize, Peer, Bytes)>,
+    in_flight: Arc<Mutex<Vec<Datagram>>>,
     rng: StdRng,
     sent: usize,
 }
 
 impl Cluster {
     fn new(count: usize, busy: bool) -> Self {
+        let in_flight = Arc::new(Mutex::new(Vec::new()));
         let node = |at: usize| {
             let modules = (0..20).map(|m| module_tag(&module(at + m))).collect::<Vec<_>>();
+            let me = Peer { node: NodeId(at as u64 + 1), incarnation: Incarnation(1), link: 1 };
+            let network = in_flight.clone();
             let scheduler = Scheduler::new(SchedulerParts {
-                me: NodeId(at as u64 + 1),
-                run_permits: SLOTS,
-                capacity: CAPACITY,
-                queue_per_user: 10_000,
                 modules: Arc::new(move || modules.clone()),
-                accepting: Arc::new(|| true),
+                send: Arc::new(move |to, service, bytes| {
+                    network.lock().push((me, to, service, bytes.to_vec()))
+                }),
+                ..SchedulerParts::standalone(me.node, WORKERS)
             });
-            let room = CapacityReport {
-                free_run_permits: 8,
-                free_instance_permits: 10_000,
-                running: 8,
-                live: 8,
-            };
-            Node { scheduler, room, busy }
+            Node { scheduler, calls: Vec::new(), busy }
         };
         let nodes = (0..count).map(node).collect();
-        Self { nodes, flying: Vec::new(), rng: StdRng::seed_from_u64(7), sent: 0 }
+        Self { nodes, in_flight, rng: StdRng::seed_from_u64(7), sent: 0 }
     }
 
     async fn run(&mut self, periods: u64) {
         for step in 0..periods * STEPS_PER_PERIOD {
             tokio::time::advance(STEP).await;
-            for (to, from, bytes) in std::mem::take(&mut self.flying) {
-                self.nodes[to].scheduler.handle_report(from, &bytes).expect("an honest report");
+            let datagrams = std::mem::take(&mut *self.in_flight.lock());
+            for (from, to, service, bytes) in datagrams {
+                self.sent += bytes.len() + OVERHEAD;
+                if self.rng.random_range(0..100) > 0 {
+                    let scheduler = &self.nodes[to.0 as usize - 1].scheduler;
+                    scheduler.handle_datagram(from, service, &bytes).expect("a valid report");
+                }
             }
             let count = self.nodes.len();
             let turn = |at: &usize| *at as u64 % STEPS_PER_PERIOD == step % STEPS_PER_PERIOD;
@@ -83,22 +86,15 @@ impl Cluster {
     fn tick(&mut self, at: usize) {
         let count = self.nodes.len() as u64;
         let node = &mut self.nodes[at];
-        node.room.free_run_permits = self.rng.random_range(0..SLOTS as u32);
-        node.room.running = SLOTS as u32 - node.room.free_run_permits;
-        let mut load = node.scheduler.load();
         if node.busy {
-            (load.capacity, load.live) = (node.room, node.room.running + 1);
+            let call = requirements(PlacementPolicy::BinPack, at);
+            let admit = || node.scheduler.admit(&call, None).expect("a free run permit");
+            node.calls.resize_with(self.rng.random_range(1..=2 * WORKERS), admit);
         }
         let me = NodeId(at as u64 + 1);
         let others = (1..=count).map(NodeId).filter(|node| *node != me);
         let up = others.map(|node| (node, Incarnation(1))).collect();
-        for (to, bytes) in node.scheduler.tick(load, up) {
-            self.sent += bytes.len() + OVERHEAD;
-            if self.rng.random_range(0..100) > 0 {
-                let from = Peer { node: me, incarnation: Incarnation(1), link: 1 };
-                self.flying.push((to.0 as usize - 1, from, bytes));
-            }
-        }
+        node.scheduler.tick(up);
     }
 
     /// Bytes that a node sent each second, on average, since the last time.
@@ -112,18 +108,14 @@ impl Cluster {
         for decision in 0..DECISIONS {
             let policies =
                 [PlacementPolicy::BinPack, PlacementPolicy::Spread, PlacementPolicy::Locality];
-            let needs = PlacementConstraints {
-                policy: policies[decision % policies.len()],
-                pin: Vec::new(),
-                wasm: module(self.rng.random_range(0..self.nodes.len() + 20)),
-            };
+            let needs = requirements(
+                policies[decision % policies.len()],
+                self.rng.random_range(0..self.nodes.len() + 20),
+            );
             let at = self.rng.random_range(0..self.nodes.len());
             let scheduler = &self.nodes[at].scheduler;
-            // Half of the calls may not stay where they are made.
-            let tried = [NodeId(at as u64 + 1)];
-            let tried = if decision % 2 == 0 { &tried[..] } else { &[] };
             let began = Instant::now();
-            black_box(scheduler.choose(black_box(&needs), tried));
+            black_box(scheduler.place(black_box(&needs), &[]));
             times.push(began.elapsed());
         }
         times.sort_unstable();
@@ -144,6 +136,11 @@ impl Cluster {
 
 fn module(number: usize) -> BlobHash {
     BlobHash::of(&number.to_le_bytes())
+}
+
+fn requirements(policy: PlacementPolicy, function: usize) -> CallRequirements {
+    let constraints = PlacementConstraints { policy, pin: Vec::new(), wasm: module(function) };
+    CallRequirements::new(Name::new("bench").expect("a valid name"), constraints, Arc::default())
 }
 
 fn percentile(sorted: &[Duration], percent: usize) -> Duration {

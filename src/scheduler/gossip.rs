@@ -7,7 +7,7 @@
 use std::time::Instant;
 
 use faasm_types::id::NodeId;
-use faasm_wire::load::{LoadReport, MAX_MODULES_WITH_RUMORS, MAX_RUMORS, NodeLoad};
+use faasm_wire::load::{MAX_MODULES_WITH_RUMORS, MAX_RESOURCE_RUMORS, ResourceRumor};
 
 use super::views::NodeViews;
 
@@ -33,55 +33,64 @@ impl LoadGossip {
     }
 
     /// A pseudorandom number below `bound`, or 0 if `bound` is 0.
-    pub fn random_below(&mut self, bound: usize) -> usize {
+    fn random_below(&mut self, bound: usize) -> usize {
         // A linear congruential generator with Knuth's constants. Its low bits are not random.
         let (factor, increment) = (6_364_136_223_846_793_005, 1_442_695_040_888_963_407);
         self.rng_state = self.rng_state.wrapping_mul(factor).wrapping_add(increment);
         (self.rng_state >> 33).checked_rem(bound as u64).unwrap_or(0) as usize
     }
 
-    /// Advances by one period, and returns the recipients, chosen from `up`, and their report.
+    /// Advances by one period. `modules` are the tags of this node's modules.
     pub fn tick(
         &mut self,
-        mut own: NodeLoad,
-        up: &[NodeId],
+        idle: bool,
+        mut modules: Vec<u64>,
         views: &NodeViews,
         now: Instant,
-    ) -> (Vec<NodeId>, LoadReport) {
+    ) -> GossipRound {
         self.periods += 1;
-        let idle = own.live == 0 && own.queued == 0 && own.accepting;
+        let up = views.connected();
         let small = up.len() <= MAX_BROADCAST_PEERS;
         let every = if small { IDLE_REPORT_PERIODS.0 } else { IDLE_REPORT_PERIODS.1 };
         let skip = idle && self.was_idle && !self.periods.is_multiple_of(every);
         self.was_idle = idle;
         if skip {
-            return (Vec::new(), LoadReport::default());
+            return GossipRound::default();
         }
         if small {
-            return (up.to_vec(), LoadReport { own, rumors: Vec::new() });
+            let recipients = up.iter().map(|(node, _)| *node).collect();
+            return GossipRound { recipients, modules, rumors: Vec::new() };
         }
-        own.modules.truncate(MAX_MODULES_WITH_RUMORS);
+        modules.truncate(MAX_MODULES_WITH_RUMORS);
         let mut recipients = Vec::with_capacity(FANOUT);
         while recipients.len() < FANOUT {
-            let node = up[self.random_below(up.len())];
+            let (node, _) = up[self.random_below(up.len())];
             if !recipients.contains(&node) {
                 recipients.push(node);
             }
         }
-        (recipients, LoadReport { own, rumors: views.freshest(MAX_RUMORS, now) })
+        GossipRound { recipients, modules, rumors: views.freshest(MAX_RESOURCE_RUMORS, now) }
     }
+}
+
+/// Who receives this period's report, and what it contains besides this node's resources.
+#[derive(Debug, Default)]
+pub struct GossipRound {
+    pub recipients: Vec<NodeId>,
+    pub modules: Vec<u64>,
+    pub rumors: Vec<ResourceRumor>,
 }
 
 #[cfg(test)]
 mod tests {
+    use faasm_types::id::Incarnation;
+
     use super::*;
 
-    fn busy() -> NodeLoad {
-        NodeLoad { live: 1, accepting: true, modules: vec![1; 20], ..NodeLoad::default() }
-    }
-
-    fn idle() -> NodeLoad {
-        NodeLoad { live: 0, ..busy() }
+    fn tick(gossip: &mut LoadGossip, idle: bool, up: &[NodeId]) -> GossipRound {
+        let mut views = NodeViews::default();
+        views.set_connected(&up.iter().map(|node| (*node, Incarnation(1))).collect::<Vec<_>>());
+        gossip.tick(idle, vec![1; 20], &views, Instant::now())
     }
 
     fn nodes(count: u64) -> Vec<NodeId> {
@@ -92,9 +101,8 @@ mod tests {
     fn in_a_small_cluster_all_are_told_each_period() {
         let (mut gossip, up) = (LoadGossip::new(NodeId(1)), nodes(MAX_BROADCAST_PEERS as u64));
         for _ in 0..3 {
-            let (recipients, report) =
-                gossip.tick(busy(), &up, &NodeViews::default(), Instant::now());
-            assert_eq!((recipients, report.own.modules.len()), (up.clone(), 20));
+            let GossipRound { recipients, modules, .. } = tick(&mut gossip, false, &up);
+            assert_eq!((recipients, modules.len()), (up.clone(), 20));
         }
     }
 
@@ -103,12 +111,8 @@ mod tests {
         let (mut gossip, up) = (LoadGossip::new(NodeId(1)), nodes(50));
         let mut all = std::collections::BTreeSet::new();
         for _ in 0..200 {
-            let (recipients, report) =
-                gossip.tick(busy(), &up, &NodeViews::default(), Instant::now());
-            assert_eq!(
-                (recipients.len(), report.own.modules.len()),
-                (FANOUT, MAX_MODULES_WITH_RUMORS)
-            );
+            let GossipRound { recipients, modules, .. } = tick(&mut gossip, false, &up);
+            assert_eq!((recipients.len(), modules.len()), (FANOUT, MAX_MODULES_WITH_RUMORS));
             all.extend(recipients);
         }
         assert_eq!(all.len(), 50);
@@ -117,10 +121,9 @@ mod tests {
     #[test]
     fn an_idle_node_reports_less_often_until_it_is_busy() {
         let (mut gossip, up) = (LoadGossip::new(NodeId(1)), nodes(2));
-        let mut spoke =
-            |load| !gossip.tick(load, &up, &NodeViews::default(), Instant::now()).0.is_empty();
-        assert!(spoke(idle()), "that it became idle is told at once");
-        assert_eq!((0..10).filter(|_| spoke(idle())).count(), 2);
-        assert!(spoke(busy()));
+        let mut spoke = |idle| !tick(&mut gossip, idle, &up).recipients.is_empty();
+        assert!(spoke(true), "that it became idle is told at once");
+        assert_eq!((0..10).filter(|_| spoke(true)).count(), 2);
+        assert!(spoke(false));
     }
 }

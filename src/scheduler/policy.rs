@@ -1,22 +1,24 @@
 //! The placement policies, which choose a call's node from the load reports of all nodes.
 
 use faasm_types::id::NodeId;
-use faasm_wire::calls::CapacityReport;
 use faasm_wire::function::PlacementPolicy;
+use faasm_wire::load::ResourceReport;
+
+use super::claim::has_permits;
 
 /// A node that might run a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NodeCandidate {
     pub node: NodeId,
-    pub capacity: CapacityReport,
+    pub resources: ResourceReport,
     /// Whether the node has compiled the call's module.
     pub has_module: bool,
 }
 
 impl NodeCandidate {
-    /// Whether the node can start a call immediately.
+    /// Whether the node has the permits to start a call.
     pub fn has_capacity(&self) -> bool {
-        self.capacity.free_run_permits > 0 && self.capacity.free_instance_permits > 0
+        has_permits(&self.resources)
     }
 }
 
@@ -40,15 +42,16 @@ pub fn choose(
     best.map(|candidate| candidate.node)
 }
 
+/// The order of the nodes breaks ties. It is random, so that origins make different choices.
 fn most_loaded(nodes: impl Iterator<Item = NodeCandidate>) -> Option<NodeCandidate> {
-    nodes.max_by_key(|c| (c.has_module, c.capacity.running, std::cmp::Reverse(c.node)))
+    nodes.max_by_key(|c| (c.has_module, c.resources.capacity.running))
 }
 
 fn least_loaded(nodes: impl Iterator<Item = NodeCandidate>) -> Option<NodeCandidate> {
     nodes.min_by_key(|c| {
         // Waiting and sleeping calls count too, because all of them may resume at any moment.
-        let free = std::cmp::Reverse(c.capacity.free_run_permits);
-        (c.capacity.live, c.capacity.running, free, !c.has_module, c.node)
+        let free = std::cmp::Reverse(c.resources.capacity.free_run_permits);
+        (c.resources.capacity.live, c.resources.capacity.running, free, !c.has_module, c.node)
     })
 }
 
@@ -64,12 +67,15 @@ fn prefer_module_locality(
 
 #[cfg(test)]
 mod tests {
+    use faasm_wire::calls::CapacityReport;
+
     use super::*;
 
     fn node(node: u64, free_run_permits: u32, running: u32, has_module: bool) -> NodeCandidate {
         let capacity =
             CapacityReport { free_run_permits, free_instance_permits: 10, running, live: running };
-        NodeCandidate { node: NodeId(node), capacity, has_module }
+        let resources = ResourceReport { capacity, ..ResourceReport::default() };
+        NodeCandidate { node: NodeId(node), resources, has_module }
     }
 
     fn pick(policy: PlacementPolicy, here: NodeCandidate, others: &[NodeCandidate]) -> Option<u64> {
@@ -93,8 +99,9 @@ mod tests {
     #[test]
     fn spread_counts_sleeping_calls() {
         let holds = |id: u64, calls: u32| {
-            let idle = node(id, 8, 0, true);
-            NodeCandidate { capacity: CapacityReport { live: calls, ..idle.capacity }, ..idle }
+            let mut idle = node(id, 8, 0, true);
+            idle.resources.capacity.live = calls;
+            idle
         };
         let others = [holds(2, 1), NodeCandidate { has_module: false, ..holds(3, 0) }];
         assert_eq!(pick(PlacementPolicy::Spread, holds(1, 1), &others), Some(3));
@@ -112,10 +119,8 @@ mod tests {
     #[test]
     fn no_node_is_chosen_without_capacity() {
         let full = node(2, 0, 8, true);
-        let no_instance_permit = NodeCandidate {
-            capacity: CapacityReport { free_instance_permits: 0, ..node(3, 4, 0, true).capacity },
-            ..node(3, 4, 0, true)
-        };
+        let mut no_instance_permit = node(3, 4, 0, true);
+        no_instance_permit.resources.capacity.free_instance_permits = 0;
         for policy in [PlacementPolicy::BinPack, PlacementPolicy::Spread, PlacementPolicy::Locality]
         {
             assert_eq!(

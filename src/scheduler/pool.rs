@@ -1,5 +1,5 @@
-//! A non-blocking counting semaphore for run permits and instance permits. It is lock-free, because
-//! every call acquires and releases permits.
+//! A non-blocking counting semaphore for instance permits. It is lock-free, because every call
+//! acquires and releases one.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -31,10 +31,6 @@ impl PermitPool {
 
     pub fn taken(&self) -> usize {
         self.taken.load(Ordering::SeqCst)
-    }
-
-    pub fn total(&self) -> usize {
-        self.total
     }
 }
 

@@ -1,140 +1,194 @@
-//! The exchange of load reports, and the offloading of queued calls to nodes with free capacity.
+//! The handle's side of load reports: their encoding in both protocols, and what they say about
+//! the other nodes.
 
-use std::cell::Cell;
-use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::cmp::Reverse;
+use std::time::Duration;
 
-use bytes::Bytes;
-use faasm_net::Peer;
+use faasm_net::{Peer, ServiceId};
 use faasm_types::id::{Incarnation, NodeId};
 use faasm_util::clock;
-use faasm_wire::load::{LoadReport, MAX_MODULES, MAX_RUMORS, NodeLoad};
+use faasm_wire::calls::CapacityReport;
+use faasm_wire::load::{
+    LoadReport, MAX_ACTIVITIES, MAX_MODULES, MAX_RUMORS, NodeLoad, ResourceReport, SchedulerMessage,
+};
+use faasm_wire::protocol::PROTOCOL_0_4;
 use faasm_wire::{MalformedMessage, decode, encode};
 
-use super::views::NodeViews;
-use super::{MAX_CANDIDATES, QueuedStart, Scheduler, StartTarget, module_tag, policy, saturate};
+use super::claim::{is_large_enough, saturate};
+use super::requirements::{CallRequirements, PlacementConstraints};
+use super::{Scheduler, legacy};
+
+/// A node's capacity for the ranks of a job.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct NodeCapacity {
+    pub node: NodeId,
+    /// The number of free instance permits.
+    pub free: u32,
+    /// The number of its guest workers.
+    pub cores: u32,
+}
 
 impl Scheduler {
-    /// This node's load, with the next sequence number.
+    /// This node's load in the form of protocol 12, with the next sequence number.
     pub fn load(&self) -> NodeLoad {
-        let inner = &self.inner;
-        NodeLoad {
-            seq: inner.seq.fetch_add(1, Ordering::SeqCst) + 1,
-            capacity: self.capacity(),
-            run_permits: saturate(inner.run_permits.total()),
-            queued: saturate(self.queue_len()),
-            live: saturate(inner.instance_permits.taken()),
-            cpu_percent: 0,
-            memory_percent: 0,
-            accepting: self.accepts_remote_calls(),
-            modules: (inner.modules)(),
-        }
+        let parts = &self.inner.parts;
+        self.legacy_load(self.resources_for(parts.me), (parts.modules)())
     }
 
-    /// Runs one period, and returns the datagrams to send. `up` must be sorted by node id.
-    pub fn tick(&self, load: NodeLoad, up: Vec<(NodeId, Incarnation)>) -> Vec<(NodeId, Bytes)> {
-        let nodes: Vec<_> = up.iter().map(|(node, _)| *node).collect();
-        let (recipients, report) = {
-            let mut views = self.inner.views.lock();
-            views.set_connected(up);
-            self.inner.gossip.lock().tick(load, &nodes, &views, clock::now())
+    /// This node's free capacity, excluding the reserved run permits.
+    pub fn capacity(&self) -> CapacityReport {
+        self.lock().resources().capacity
+    }
+
+    /// This node's resources, for a reply to `origin`.
+    pub fn resources_for(&self, origin: NodeId) -> ResourceReport {
+        self.lock_for_report().report_for(origin)
+    }
+
+    /// Runs one report period. `up` must be sorted by node id.
+    pub fn tick(&self, up: Vec<(NodeId, Incarnation)>) {
+        let modules = (self.inner.parts.modules)();
+        let mut state = self.lock_for_report();
+        state.set_connected(&up);
+        state.on_report_period(modules);
+        self.perform_effects(state);
+    }
+
+    /// Handles a datagram of [`ServiceId::Load`] or [`ServiceId::Scheduler`].
+    pub fn handle_datagram(
+        &self,
+        from: Peer,
+        service: ServiceId,
+        bytes: &[u8],
+    ) -> Result<(), MalformedMessage> {
+        let message = match service {
+            ServiceId::Load => self.upgrade(decode("load report", bytes)?),
+            _ => decode("scheduler message", bytes)?,
         };
-        self.offload_queued();
-        if recipients.is_empty() {
-            return Vec::new();
-        }
-        let datagram = Bytes::from(encode(&report).to_vec());
-        recipients.into_iter().map(|node| (node, datagram.clone())).collect()
-    }
-
-    /// Handles a datagram with a peer's own load and the reports that it relays.
-    pub fn handle_report(&self, from: Peer, bytes: &[u8]) -> Result<(), MalformedMessage> {
-        let report: LoadReport = decode("load report", bytes)?;
-        if report.rumors.len() > MAX_RUMORS {
-            return Err(oversized_report());
-        }
-        self.record_load(from, report.own)?;
-        {
-            let (mut views, now) = (self.inner.views.lock(), clock::now());
-            for rumor in report.rumors.iter().filter(|r| u64::from(r.node) != self.inner.me.0) {
-                views.record_rumor(rumor, now);
-            }
-        }
-        self.offload_queued();
-        Ok(())
+        self.handle_message(from, message)
     }
 
     /// Records a peer's own load.
-    pub fn record_load(&self, from: Peer, load: NodeLoad) -> Result<(), MalformedMessage> {
-        if load.modules.len() > MAX_MODULES {
-            return Err(oversized_report());
-        }
-        self.inner.views.lock().record_report(from.node, from.incarnation, load, clock::now());
-        Ok(())
+    pub fn record_load(&self, from: Peer, own: NodeLoad) -> Result<(), MalformedMessage> {
+        self.handle_message(from, self.upgrade(LoadReport { own, rumors: Vec::new() }))
+    }
+
+    /// Records the resources that a node reported in a reply.
+    pub fn record_resources(&self, node: NodeId, report: ResourceReport) {
+        self.lock().record_reply(node, report);
+    }
+
+    /// Records the capacity that a node reported in a reply of protocol 12.
+    pub fn record_capacity(&self, node: NodeId, capacity: CapacityReport) {
+        self.lock().record_capacity(node, capacity);
+    }
+
+    /// Records that a call could not be sent to a node. The node counts as full until its next
+    /// report; otherwise queued calls would be sent to it repeatedly.
+    pub fn mark_unreachable(&self, node: NodeId) {
+        self.record_capacity(node, CapacityReport::default());
+    }
+
+    /// Forgets the load of a node that was lost.
+    pub fn forget_node(&self, node: NodeId) {
+        self.inner.state.lock().views.remove(node);
     }
 
     /// The age of each other node's latest report, in ascending order.
     pub fn view_ages(&self) -> Vec<Duration> {
-        self.inner.views.lock().ages(clock::now())
+        self.inner.state.lock().views.ages(clock::now())
     }
 
-    /// The permits and counters that are still held, for leak checks.
-    pub fn outstanding(&self) -> [(&'static str, usize); 6] {
-        let inner = &self.inner;
-        [
-            ("run permits", inner.run_permits.taken()),
-            ("instance permits", inner.instance_permits.taken()),
-            ("running calls", inner.running.load(Ordering::SeqCst)),
-            ("live calls", inner.live.load(Ordering::SeqCst)),
-            ("waiting starts", inner.queue.lock().len().max(self.queue_len())),
-            ("unanswered starts", inner.views.lock().in_flight()),
-        ]
+    /// The other nodes that reported free instance permits, in descending order of their number and
+    /// regardless of their load. Used for a call that gets no instance permit on this node.
+    pub fn nodes_with_instance_permits(&self, call: &CallRequirements) -> Vec<NodeId> {
+        let state = self.inner.state.lock();
+        let mut nodes: Vec<_> = state
+            .views
+            .candidates(0, 0, clock::now())
+            .filter(|it| call.constraints.allows(it.node) && is_large_enough(&it.resources, call))
+            .map(|it| (Reverse(it.resources.capacity.free_instance_permits), it.node))
+            .filter(|(free, _)| free.0 > 0)
+            .collect();
+        nodes.sort_unstable();
+        nodes.into_iter().map(|(_, node)| node).collect()
     }
 
-    /// Sends queued calls to other nodes that have free capacity.
-    pub fn offload_queued(&self) {
-        let inner = &self.inner;
-        while inner.queued.load(Ordering::SeqCst) > 0 {
-            let target = Cell::new(None);
-            let popped = {
-                let views = inner.views.lock();
-                let now = clock::now();
-                if !views.any_has_capacity(now) {
-                    return;
-                }
-                let first = inner.first_candidate(&views);
-                let mut queue = inner.queue.lock();
-                let popped = queue.pop(|(_, start)| {
-                    let node = match start.movable {
-                        true => choose_remote_node(&views, start, first, now),
-                        false => None,
-                    };
-                    target.set(node);
-                    node.is_some()
-                });
-                inner.queued.store(queue.len(), Ordering::SeqCst);
-                popped
-            };
-            let (Some((_, start)), Some(node)) = (popped, target.get()) else { return };
-            (start.on_placed)(StartTarget::Remote(self.remote_permit(node)));
+    /// The capacity of each allowed node that accepts calls: this one, and then the others by id.
+    pub fn node_capacities(&self, constraints: &PlacementConstraints) -> Vec<NodeCapacity> {
+        let (state, me) = (self.lock_for_report(), self.inner.parts.me);
+        let others = state.views.candidates(0, 0, clock::now()).map(|it| (it.node, it.resources));
+        let mut nodes: Vec<_> = others
+            .chain([(me, state.resources())])
+            .filter(|(node, report)| report.accepting && constraints.allows(*node))
+            .map(|(node, report)| NodeCapacity {
+                node,
+                free: report.capacity.free_instance_permits,
+                cores: report.workers.max(1),
+            })
+            .collect();
+        nodes.sort_by_key(|it| (it.node != me, it.node));
+        nodes
+    }
+
+    /// Until the upgrade is finalized, only periodic reports are sent, in their old form.
+    pub(super) fn send(&self, to: NodeId, message: SchedulerMessage) {
+        let parts = &self.inner.parts;
+        if parts.version.allows(PROTOCOL_0_4) {
+            (parts.send)(to, ServiceId::Scheduler, &encode(&message));
+        } else if let SchedulerMessage::Load { own, modules, rumors } = message {
+            let rumors = rumors.into_iter().map(|rumor| rumor.load).collect();
+            let report = LoadReport { own: self.legacy_load(own, modules), rumors };
+            (parts.send)(to, ServiceId::Load, &encode(&report));
         }
     }
-}
 
-fn oversized_report() -> MalformedMessage {
-    let reason = "too many modules or nodes".to_owned();
-    MalformedMessage { what: "load report", reason }
-}
+    fn handle_message(
+        &self,
+        from: Peer,
+        message: SchedulerMessage,
+    ) -> Result<(), MalformedMessage> {
+        let is_oversized = match &message {
+            SchedulerMessage::Load { modules, rumors, .. } => {
+                modules.len() > MAX_MODULES || rumors.len() > MAX_RUMORS
+            }
+            SchedulerMessage::Activity(_, calls) => calls.len() > MAX_ACTIVITIES,
+            SchedulerMessage::Probe | SchedulerMessage::Offer(_) => false,
+        };
+        if is_oversized {
+            let reason = "too many modules, nodes or calls".to_owned();
+            return Err(MalformedMessage { what: "load report", reason });
+        }
+        let mut state = self.lock_for_report();
+        state.on_message(from.node, from.incarnation, message);
+        self.perform_effects(state);
+        Ok(())
+    }
 
-fn choose_remote_node(
-    views: &NodeViews,
-    start: &QueuedStart,
-    first: usize,
-    now: Instant,
-) -> Option<NodeId> {
-    let (constraints, full) = (&start.constraints, start.function.full(now));
-    let others = views.candidates(module_tag(&constraints.wasm), first, now);
-    let others = others
-        .filter(|c| c.has_capacity() && constraints.allows(c.node) && !full.contains(&c.node));
-    policy::choose(constraints.policy, None, others.take(MAX_CANDIDATES))
+    fn legacy_load(&self, own: ResourceReport, modules: Vec<u64>) -> NodeLoad {
+        NodeLoad {
+            seq: own.seq,
+            capacity: own.capacity,
+            run_permits: saturate(self.inner.parts.run_permits),
+            queued: saturate(self.queue_len()),
+            live: saturate(self.inner.instance_permits.taken()),
+            // No release reads these.
+            cpu_percent: 0,
+            memory_percent: 0,
+            accepting: own.accepting,
+            modules,
+        }
+    }
+
+    /// Converts a report of protocol 12. A node known only from rumors is taken to be like this one.
+    fn upgrade(&self, report: LoadReport) -> SchedulerMessage {
+        let (parts, state) = (&self.inner.parts, self.inner.state.lock());
+        let rumors = report.rumors.into_iter().map(|rumor| {
+            let known = state.views.last_report(NodeId(rumor.node.into()));
+            legacy::rumor(rumor, known.map_or(saturate(parts.workers), |known| known.workers))
+        });
+        let own =
+            legacy::resources(&report.own, saturate(parts.run_permits / parts.workers.max(1)));
+        SchedulerMessage::Load { own, modules: report.own.modules, rumors: rumors.collect() }
+    }
 }

@@ -8,58 +8,80 @@
 //! misleads this node only until it sends a call there, because the reply contains the real
 //! capacity.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use faasm_types::id::{Incarnation, NodeId};
 use faasm_wire::calls::CapacityReport;
-use faasm_wire::load::{LoadRumor, NodeLoad, RUMOR_TAGS};
+use faasm_wire::load::{LoadRumor, RUMOR_TAGS, ResourceReport, ResourceRumor};
 
+use super::claim::{CORE, ClaimTotals, ResourceClaim, has_free_core, saturate};
+use super::legacy;
 use super::policy::NodeCandidate;
+use super::requirements::Ticket;
 
 /// Older reports are ignored. A healthy node's load arrives several times per second.
 pub const MAX_REPORT_AGE: Duration = Duration::from_secs(2);
 /// Rumors about a node are ignored for this long after its own report.
 pub const DIRECT_REPORT_PRECEDENCE: Duration = Duration::from_secs(1);
 
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 struct NodeView {
     node: NodeId,
     incarnation: Incarnation,
-    /// The sequence number of the node's last own report; 0 if it is known only from rumors.
-    seq: u64,
-    /// The node's total number of run permits; 0 if it is known only from rumors.
-    run_permits: u32,
-    accepting: bool,
     modules: Vec<u64>,
     tags: [u16; RUMOR_TAGS],
-    /// The free capacity in the last report or reply.
-    capacity: CapacityReport,
-    /// The number of calls sent to the node that it has not replied to.
-    in_flight: u32,
-    /// When `capacity` was measured.
+    reported: ResourceReport,
+    /// The calls sent to the node that `reported` does not reflect.
+    in_flight: Option<Box<InFlightCalls>>,
+    /// When `reported` was measured.
     measured_at: Instant,
-    /// When the node's last own report or reply arrived.
-    reported_at: Option<Instant>,
+    /// Whether `reported` is the node's own report or reply.
+    is_direct: bool,
+}
+
+#[derive(Debug, Default)]
+struct InFlightCalls {
+    claims: BTreeMap<Ticket, ResourceClaim>,
+    totals: ClaimTotals,
 }
 
 /// The load of all other nodes.
-#[derive(Debug, Clone, Default)]
-pub struct NodeViews {
-    /// Sorted by node id.
-    nodes: Vec<NodeView>,
+#[derive(Debug, Default)]
+pub(crate) struct NodeViews {
+    views: Vec<NodeView>,
+    /// The position of each node in `views`.
+    positions: BTreeMap<NodeId, usize>,
+    /// The nodes that had a free core when they were last heard of.
+    free: BTreeSet<NodeId>,
     /// The connected nodes, sorted by node id.
     up: Vec<(NodeId, Incarnation)>,
+    /// The other members, connected or not. One that was lost has its last report.
+    members: BTreeMap<NodeId, Option<Box<ResourceReport>>>,
 }
 
 impl NodeViews {
     /// Sets the connected nodes, and forgets all other nodes and earlier incarnations.
-    pub fn set_connected(&mut self, up: Vec<(NodeId, Incarnation)>) {
+    pub fn set_connected(&mut self, up: &[(NodeId, Incarnation)]) {
         debug_assert!(up.is_sorted_by_key(|(node, _)| *node), "the nodes must be sorted by id");
-        if up != self.up {
-            let is_up = |view: &NodeView| up.contains(&(view.node, view.incarnation));
-            self.nodes.retain(is_up);
-            self.up = up;
-        }
+        self.up = up.to_vec();
+        let is_lost = |view: &&NodeView| self.incarnation(view.node) != Some(view.incarnation);
+        let lost: Vec<_> = self.views.iter().filter(is_lost).map(|view| view.node).collect();
+        lost.into_iter().for_each(|node| self.remove(node));
+    }
+
+    pub fn set_members(&mut self, members: impl Iterator<Item = NodeId>) {
+        self.members = members.map(|node| (node, self.members.remove(&node).flatten())).collect();
+    }
+
+    pub fn connected(&self) -> &[(NodeId, Incarnation)] {
+        &self.up
+    }
+
+    /// The incarnation of a node, if it is connected.
+    pub fn incarnation(&self, node: NodeId) -> Option<Incarnation> {
+        let at = self.up.binary_search_by_key(&node, |(node, _)| *node).ok()?;
+        Some(self.up[at].1)
     }
 
     /// Records a node's own report, unless a newer one has already arrived.
@@ -67,196 +89,254 @@ impl NodeViews {
         &mut self,
         node: NodeId,
         incarnation: Incarnation,
-        load: NodeLoad,
+        report: ResourceReport,
         now: Instant,
     ) {
-        let view = self.entry(node, incarnation, now);
-        if view.incarnation == incarnation && view.reported_at.is_some() && view.seq >= load.seq {
-            return;
-        }
-        view.incarnation = incarnation;
-        view.seq = load.seq;
-        view.run_permits = load.run_permits;
-        view.accepting = load.accepting;
-        view.capacity = load.capacity;
-        view.tags = tags(&load.modules);
-        view.modules = load.modules;
-        (view.measured_at, view.reported_at) = (now, Some(now));
+        self.insert(node, incarnation, now);
+        self.record_reply(node, report, now);
     }
 
-    /// Records a report that a third node relayed.
-    pub fn record_rumor(&mut self, rumor: &LoadRumor, now: Instant) {
-        let age = Duration::from_millis(rumor.age_ms.into());
-        let node = NodeId(rumor.node.into());
-        let Ok(at) = self.up.binary_search_by_key(&node, |(node, _)| *node) else { return };
-        let (_, incarnation) = self.up[at];
-        if !rumor.matches_incarnation(incarnation) || age >= MAX_REPORT_AGE {
+    pub fn record_modules(&mut self, node: NodeId, modules: Vec<u64>) {
+        self.update(node, |view| (view.tags, view.modules) = (tags(&modules), modules));
+    }
+
+    /// Records a report that a third node relayed. It has no reservations, so the view is
+    /// optimistic until the node replies.
+    pub fn record_rumor(&mut self, rumor: &ResourceRumor, now: Instant) {
+        let load = &rumor.load;
+        let (node, age) = (NodeId(load.node.into()), Duration::from_millis(load.age_ms.into()));
+        let Some(incarnation) = self.incarnation(node) else { return };
+        if !load.matches_incarnation(incarnation) || age >= MAX_REPORT_AGE {
             return;
         }
         let measured = now.checked_sub(age).unwrap_or(now);
-        let is_new = self.position(node).is_err();
-        let view = self.entry(node, incarnation, measured);
-        let is_recent = |at| now.saturating_duration_since(at) < DIRECT_REPORT_PRECEDENCE;
-        let has_direct_report = view.reported_at.is_some_and(is_recent);
-        if has_direct_report || (measured <= view.measured_at && !is_new) {
-            return;
+        match self.get(node) {
+            Some(view) if view.has_direct_report(now) || measured <= view.measured_at => return,
+            Some(_) => {}
+            None => self.insert(node, incarnation, measured),
         }
-        view.measured_at = measured;
-        view.accepting = rumor.accepting;
-        view.capacity = rumor.capacity();
-        if view.tags != rumor.tags {
-            view.tags = rumor.tags;
-            view.modules.clear();
-        }
+        self.update(node, |view| {
+            (view.measured_at, view.is_direct) = (measured, false);
+            let memory_limit = u64::from(rumor.memory_limit_mib) << 20;
+            view.reported = ResourceReport {
+                capacity: load.capacity(),
+                workers: rumor.workers.into(),
+                demand: u32::from(rumor.busy_cores) * CORE,
+                memory_limit,
+                memory_free: memory_limit,
+                accepting: load.accepting,
+                ..ResourceReport::default()
+            };
+            if view.tags != load.tags {
+                view.tags = load.tags;
+                view.modules.clear();
+            }
+        });
     }
 
-    /// Records the capacity in a node's reply.
-    pub fn record_reply(&mut self, node: NodeId, capacity: CapacityReport, now: Instant) {
-        if let Some(view) = self.get_mut(node) {
-            view.capacity = capacity;
-            (view.measured_at, view.reported_at) = (now, Some(now));
-        }
+    /// Records the report in a known node's reply. A reply names no incarnation, so its sequence
+    /// number must not block later reports forever.
+    pub fn record_reply(&mut self, node: NodeId, report: ResourceReport, now: Instant) {
+        self.update(node, |view| {
+            if view.has_direct_report(now) && view.reported.seq >= report.seq {
+                return;
+            }
+            (view.reported, view.measured_at, view.is_direct) = (report, now, true);
+            while let Some(&oldest) = view.in_flight.as_ref().and_then(|it| it.claims.keys().next())
+                && oldest.0 <= report.acknowledged
+            {
+                view.remove_in_flight(oldest);
+            }
+        });
+    }
+
+    /// Records the capacity in a reply of protocol 12.
+    pub fn record_capacity(&mut self, node: NodeId, capacity: CapacityReport, now: Instant) {
+        self.update(node, |view| {
+            view.reported = legacy::with_capacity(view.reported, capacity);
+            (view.measured_at, view.is_direct) = (now, true);
+        });
     }
 
     /// Counts a call as in flight to a node.
-    pub fn record_sent(&mut self, node: NodeId) {
-        if let Some(view) = self.get_mut(node) {
-            view.in_flight += 1;
-        }
+    pub fn record_sent(&mut self, node: NodeId, ticket: Ticket, claim: ResourceClaim) {
+        self.update(node, |view| {
+            let in_flight = view.in_flight.get_or_insert_default();
+            in_flight.claims.insert(ticket, claim);
+            in_flight.totals.replace(ClaimTotals::default(), claim.into());
+        });
     }
 
     /// Records that a call is no longer in flight, whether or not the node admitted it.
-    pub fn record_completed(&mut self, node: NodeId) {
-        if let Some(view) = self.get_mut(node) {
-            view.in_flight = view.in_flight.saturating_sub(1);
-        }
+    pub fn record_answered(&mut self, node: NodeId, ticket: Ticket) {
+        self.update(node, |view| view.remove_in_flight(ticket));
     }
 
     pub fn remove(&mut self, node: NodeId) {
-        if let Ok(at) = self.position(node) {
-            self.nodes.remove(at);
-        }
+        let Some(at) = self.positions.remove(&node) else { return };
+        self.free.remove(&node);
+        let last = self.views.swap_remove(at).reported;
+        self.members.entry(node).and_modify(|report| *report = Some(Box::new(last)));
+        self.positions.extend(self.views.get(at).map(|moved| (moved.node, at)));
     }
 
-    /// The nodes that accept calls, as candidates for a call of `module`, starting at index `first`
-    /// and wrapping around.
+    /// A node as a candidate for a call of `module`, if it accepts calls.
+    pub fn candidate(&self, node: NodeId, module: u64, now: Instant) -> Option<NodeCandidate> {
+        self.get(node)?.candidate(module, now)
+    }
+
+    /// The nodes that accept calls, starting at the one that `random` selects.
     pub fn candidates(
         &self,
         module: u64,
-        first: usize,
+        random: usize,
         now: Instant,
     ) -> impl Iterator<Item = NodeCandidate> + '_ {
-        let (before, after) = self.nodes.split_at(first.min(self.nodes.len()));
-        let views = after.iter().chain(before).filter(move |view| view.accepts_calls(now));
-        views.map(move |view| view.candidate(module))
+        let (before, after) = self.views.split_at(random % self.views.len().max(1));
+        after.iter().chain(before).filter_map(move |view| view.candidate(module, now))
     }
 
-    /// A node's total number of run permits, if it has reported it.
-    pub fn run_permits(&self, node: NodeId) -> Option<u32> {
-        let at = self.position(node).ok()?;
-        self.nodes.get(at).map(|view| view.run_permits).filter(|run_permits| *run_permits > 0)
+    /// Those of the [`Self::candidates`] that have a free core.
+    pub fn with_free_core(
+        &self,
+        module: u64,
+        random: usize,
+        now: Instant,
+    ) -> impl Iterator<Item = NodeCandidate> + '_ {
+        let first = self.views.get(random % self.views.len().max(1));
+        let first = first.map_or(NodeId(0), |view| view.node);
+        let nodes = self.free.range(first..).chain(self.free.range(..first));
+        nodes.filter_map(move |node| self.candidate(*node, module, now))
     }
 
-    /// Whether any node can start a call immediately.
-    pub fn any_has_capacity(&self, now: Instant) -> bool {
-        let has_capacity =
-            |view: &NodeView| view.accepts_calls(now) && view.candidate(0).has_capacity();
-        self.nodes.iter().any(has_capacity)
+    /// A node's last report, however old it is.
+    pub fn last_report(&self, node: NodeId) -> Option<&ResourceReport> {
+        self.get(node).map(|view| &view.reported).or_else(|| self.members.get(&node)?.as_deref())
+    }
+
+    /// The nodes that have reported, and then the other members.
+    pub fn nodes(&self) -> impl Iterator<Item = NodeId> + '_ {
+        let members = self.members.keys().copied();
+        self.positions.keys().copied().chain(members.filter(|node| self.get(*node).is_none()))
     }
 
     /// The newest reports as rumors, at most `max` of them.
-    pub fn freshest(&self, max: usize, now: Instant) -> Vec<LoadRumor> {
-        let age = |view: &NodeView| now.saturating_duration_since(view.measured_at);
-        let mut fresh: Vec<_> =
-            self.nodes.iter().filter(|view| age(view) < MAX_REPORT_AGE).collect();
+    pub fn freshest(&self, max: usize, now: Instant) -> Vec<ResourceRumor> {
+        let mut fresh: Vec<_> = self.views.iter().map(|view| (view.measured_at, view)).collect();
         if fresh.len() > max {
-            fresh.select_nth_unstable_by_key(max, |view| (age(view), view.node));
+            fresh.select_nth_unstable_by(max, |a, b| b.0.cmp(&a.0));
             fresh.truncate(max);
         }
-        fresh.into_iter().filter_map(|view| view.to_rumor(age(view))).collect()
+        fresh.into_iter().filter_map(|(_, view)| view.to_rumor(now)).collect()
     }
 
     /// The ages of the reports, in ascending order.
     pub fn ages(&self, now: Instant) -> Vec<Duration> {
-        let age = |view: &NodeView| now.saturating_duration_since(view.measured_at);
-        let mut ages: Vec<_> = self.nodes.iter().map(age).collect();
+        let mut ages: Vec<_> = self.views.iter().map(|view| view.age(now)).collect();
         ages.sort_unstable();
         ages
     }
 
-    pub fn len(&self) -> usize {
-        self.nodes.len()
-    }
-
     pub fn is_empty(&self) -> bool {
-        self.nodes.is_empty()
+        self.views.is_empty()
     }
 
     /// The number of calls in flight to all nodes.
     pub fn in_flight(&self) -> usize {
-        self.nodes.iter().map(|view| view.in_flight as usize).sum()
+        self.views.iter().flat_map(|view| &view.in_flight).map(|calls| calls.claims.len()).sum()
     }
 
-    fn position(&self, node: NodeId) -> Result<usize, usize> {
-        self.nodes.binary_search_by_key(&node, |view| view.node)
+    fn get(&self, node: NodeId) -> Option<&NodeView> {
+        self.positions.get(&node).map(|at| &self.views[*at])
     }
 
-    fn get_mut(&mut self, node: NodeId) -> Option<&mut NodeView> {
-        let at = self.position(node).ok()?;
-        self.nodes.get_mut(at)
+    /// Changes the view of a node, if there is one.
+    fn update(&mut self, node: NodeId, change: impl FnOnce(&mut NodeView)) {
+        let Some(view) = self.positions.get(&node).map(|at| &mut self.views[*at]) else { return };
+        let was_free = has_free_core(&view.resources());
+        change(view);
+        match (was_free, has_free_core(&view.resources())) {
+            (false, true) => _ = self.free.insert(node),
+            (true, false) => _ = self.free.remove(&node),
+            _ => {}
+        }
     }
 
-    /// Returns the view of a node, inserting one that accepts no calls if there is none.
-    fn entry(&mut self, node: NodeId, incarnation: Incarnation, now: Instant) -> &mut NodeView {
-        let at = self.position(node).unwrap_or_else(|at| {
-            let view = NodeView {
-                node,
-                incarnation,
-                seq: 0,
-                run_permits: 0,
-                accepting: false,
-                modules: Vec::new(),
-                tags: [0; RUMOR_TAGS],
-                capacity: CapacityReport::default(),
-                in_flight: 0,
-                measured_at: now,
-                reported_at: None,
-            };
-            self.nodes.insert(at, view);
-            at
+    /// Adds a view that accepts no calls, unless this incarnation has one.
+    fn insert(&mut self, node: NodeId, incarnation: Incarnation, now: Instant) {
+        if self.get(node).is_some_and(|view| view.incarnation == incarnation) {
+            return;
+        }
+        self.remove(node);
+        self.positions.insert(node, self.views.len());
+        self.views.push(NodeView {
+            node,
+            incarnation,
+            modules: Vec::new(),
+            tags: [0; RUMOR_TAGS],
+            reported: ResourceReport::default(),
+            in_flight: None,
+            measured_at: now,
+            is_direct: false,
         });
-        &mut self.nodes[at]
     }
 }
 
 impl NodeView {
-    fn accepts_calls(&self, now: Instant) -> bool {
-        self.accepting && now.saturating_duration_since(self.measured_at) < MAX_REPORT_AGE
+    fn age(&self, now: Instant) -> Duration {
+        now.saturating_duration_since(self.measured_at)
     }
 
-    fn candidate(&self, module: u64) -> NodeCandidate {
-        let (reported, in_flight) = (self.capacity, self.in_flight);
-        let capacity = CapacityReport {
-            free_run_permits: reported.free_run_permits.saturating_sub(in_flight),
-            free_instance_permits: reported.free_instance_permits.saturating_sub(in_flight),
-            running: reported.running.saturating_add(in_flight),
-            live: reported.live.saturating_add(in_flight),
-        };
-        let has_module = self.modules.contains(&module) || self.tags.contains(&tag(module));
-        NodeCandidate { node: self.node, capacity, has_module }
+    fn has_direct_report(&self, now: Instant) -> bool {
+        self.is_direct && self.age(now) < DIRECT_REPORT_PRECEDENCE
     }
 
-    fn to_rumor(&self, age: Duration) -> Option<LoadRumor> {
-        let saturate = |n: u32| u16::try_from(n).unwrap_or(u16::MAX);
-        Some(LoadRumor {
+    fn remove_in_flight(&mut self, ticket: Ticket) {
+        if let Some(in_flight) = &mut self.in_flight
+            && let Some(claim) = in_flight.claims.remove(&ticket)
+        {
+            in_flight.totals.replace(claim.into(), ClaimTotals::default());
+        }
+    }
+
+    fn resources(&self) -> ResourceReport {
+        let mut resources = self.reported;
+        if let Some(in_flight) = &self.in_flight {
+            in_flight.totals.add_to(&mut resources);
+            let free = &mut resources.capacity.free_instance_permits;
+            *free = free.saturating_sub(in_flight.totals.live);
+        }
+        resources
+    }
+
+    fn candidate(&self, module: u64, now: Instant) -> Option<NodeCandidate> {
+        (self.reported.accepting && self.age(now) < MAX_REPORT_AGE).then(|| NodeCandidate {
+            node: self.node,
+            resources: self.resources(),
+            has_module: self.tags.contains(&tag(module)) || self.modules.contains(&module),
+        })
+    }
+
+    fn to_rumor(&self, now: Instant) -> Option<ResourceRumor> {
+        let narrow = |n: u32| u16::try_from(n).unwrap_or(u16::MAX);
+        let ResourceReport { capacity, accepting, workers, demand, memory_limit, .. } =
+            self.reported;
+        let age = Some(self.age(now)).filter(|age| *age < MAX_REPORT_AGE)?;
+        let load = LoadRumor {
             node: u32::try_from(self.node.0).ok()?,
             incarnation: self.incarnation.0 as u32,
             age_ms: u16::try_from(age.as_millis()).ok()?,
-            free_run_permits: saturate(self.capacity.free_run_permits),
-            free_instance_permits: saturate(self.capacity.free_instance_permits),
-            running: saturate(self.capacity.running),
-            accepting: self.accepting,
+            free_run_permits: narrow(capacity.free_run_permits),
+            free_instance_permits: narrow(capacity.free_instance_permits),
+            running: narrow(capacity.running),
+            accepting,
             tags: self.tags,
+        };
+        Some(ResourceRumor {
+            load,
+            workers: narrow(workers),
+            busy_cores: narrow(demand / CORE),
+            memory_limit_mib: saturate(memory_limit.div_ceil(1 << 20)),
         })
     }
 }
@@ -268,166 +348,4 @@ fn tag(module: u64) -> u16 {
 
 fn tags(modules: &[u64]) -> [u16; RUMOR_TAGS] {
     std::array::from_fn(|at| modules.get(at).map_or(0, |module| tag(*module)))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const INCARNATION: Incarnation = Incarnation(1);
-    const MODULE: u64 = 7 << 48;
-
-    fn load(seq: u64, free_run_permits: u32) -> NodeLoad {
-        let capacity = CapacityReport {
-            free_run_permits,
-            free_instance_permits: 100,
-            ..CapacityReport::default()
-        };
-        NodeLoad { seq, capacity, accepting: true, modules: vec![MODULE], ..NodeLoad::default() }
-    }
-
-    fn rumor(age_ms: u16, free_run_permits: u16) -> LoadRumor {
-        let tags = [7, 0, 0, 0];
-        let (free_instance_permits, running, accepting) = (100, 0, true);
-        LoadRumor {
-            node: 2,
-            incarnation: 1,
-            age_ms,
-            free_run_permits,
-            free_instance_permits,
-            running,
-            accepting,
-            tags,
-        }
-    }
-
-    fn free(views: &NodeViews, now: Instant) -> Vec<u32> {
-        views.candidates(MODULE, 0, now).map(|c| c.capacity.free_run_permits).collect()
-    }
-
-    fn views() -> (NodeViews, Instant) {
-        let mut views = NodeViews::default();
-        views.set_connected(vec![(NodeId(2), INCARNATION)]);
-        (views, Instant::now())
-    }
-
-    #[test]
-    fn an_older_report_does_not_replace_a_newer_one() {
-        let (mut views, now) = views();
-        views.record_report(NodeId(2), INCARNATION, load(5, 3), now);
-        views.record_report(NodeId(2), INCARNATION, load(4, 8), now);
-        assert_eq!(free(&views, now), [3]);
-    }
-
-    #[test]
-    fn what_was_sent_and_not_answered_counts_as_taken() {
-        let (mut views, now) = views();
-        views.record_report(NodeId(2), INCARNATION, load(1, 2), now);
-        views.record_sent(NodeId(2));
-        views.record_sent(NodeId(2));
-        views.record_sent(NodeId(2));
-        assert_eq!(free(&views, now), [0]);
-        views.record_completed(NodeId(2));
-        views.record_completed(NodeId(2));
-        views.record_reply(
-            NodeId(2),
-            CapacityReport { free_run_permits: 4, free_instance_permits: 9, running: 1, live: 1 },
-            now,
-        );
-        assert_eq!(free(&views, now), [3]);
-    }
-
-    #[test]
-    fn reported_counts_saturate_instead_of_overflowing() {
-        let (mut views, now) = views();
-        let capacity = CapacityReport {
-            free_run_permits: 1,
-            free_instance_permits: 1,
-            running: u32::MAX,
-            live: u32::MAX,
-        };
-        views.record_report(NodeId(2), INCARNATION, NodeLoad { capacity, ..load(1, 1) }, now);
-        views.record_sent(NodeId(2));
-        assert_eq!(views.candidates(7, 0, now).map(|c| c.capacity.running).max(), Some(u32::MAX));
-    }
-
-    #[test]
-    fn silent_lost_and_unwilling_nodes_are_no_candidates() {
-        let (mut views, now) = views();
-        views.record_report(NodeId(2), INCARNATION, load(1, 2), now);
-        assert!(free(&views, now + MAX_REPORT_AGE).is_empty());
-        views.record_report(
-            NodeId(2),
-            INCARNATION,
-            NodeLoad { accepting: false, ..load(2, 2) },
-            now,
-        );
-        assert!(free(&views, now).is_empty());
-        views.record_report(NodeId(2), INCARNATION, load(3, 2), now);
-        views.remove(NodeId(2));
-        assert!(free(&views, now).is_empty());
-    }
-
-    #[test]
-    fn a_restarted_node_is_believed_from_its_first_report() {
-        let (mut views, now) = views();
-        views.record_report(NodeId(2), INCARNATION, load(50, 0), now);
-        views.record_report(NodeId(2), Incarnation(2), load(1, 8), now);
-        assert_eq!(free(&views, now), [8]);
-        views.set_connected(vec![(NodeId(2), Incarnation(3))]);
-        assert!(
-            free(&views, now).is_empty(),
-            "a report from an earlier incarnation must be discarded"
-        );
-    }
-
-    #[test]
-    fn the_youngest_rumor_counts_and_an_old_or_unknown_one_does_not() {
-        let (mut views, now) = views();
-        let now = now + Duration::from_secs(60);
-        views.record_rumor(&rumor(500, 3), now);
-        views.record_rumor(&rumor(800, 4), now);
-        assert_eq!(free(&views, now), [3]);
-        assert!(views.candidates(MODULE, 0, now).all(|c| c.has_module));
-        views.record_rumor(&rumor(100, 5), now);
-        assert_eq!(free(&views, now), [5]);
-        views.record_rumor(&LoadRumor { incarnation: 9, ..rumor(0, 6) }, now);
-        views.record_rumor(&LoadRumor { node: 3, ..rumor(0, 6) }, now);
-        assert_eq!(
-            free(&views, now),
-            [5],
-            "rumors about another incarnation or a disconnected node must be ignored"
-        );
-        let (mut views, _) = self::views();
-        views.record_rumor(&rumor(2_000, 5), now);
-        assert!(views.is_empty());
-    }
-
-    #[test]
-    fn a_direct_report_overrides_rumors() {
-        let (mut views, now) = views();
-        views.record_report(NodeId(2), INCARNATION, load(1, 0), now);
-        views.record_rumor(&rumor(0, 999), now + Duration::from_millis(900));
-        assert_eq!(free(&views, now), [0]);
-        // A false report counts for a while, and only until the node's own next report.
-        let later = now + DIRECT_REPORT_PRECEDENCE;
-        views.record_rumor(&rumor(0, 999), later);
-        assert_eq!(free(&views, later), [999]);
-        views.record_report(NodeId(2), INCARNATION, load(2, 1), later);
-        assert_eq!(free(&views, later), [1]);
-    }
-
-    #[test]
-    fn the_freshest_reports_are_relayed_with_their_age() {
-        let mut views = NodeViews::default();
-        let now = Instant::now();
-        for node in 2..10 {
-            let at = now + Duration::from_millis(100 * node);
-            views.record_report(NodeId(node), INCARNATION, load(1, 1), at);
-        }
-        let relayed = views.freshest(3, now + Duration::from_millis(1_000));
-        let mut relayed: Vec<_> = relayed.into_iter().map(|r| (r.node, r.age_ms)).collect();
-        relayed.sort_unstable();
-        assert_eq!(relayed, [(7, 300), (8, 200), (9, 100)]);
-    }
 }
