@@ -40,8 +40,10 @@
 //! | `mount` | One node's handle of a tree, which it keeps in step with the log |
 //! | `io` | Reads, writes and locks of open files |
 //! | `transfer` | Uploads, downloads and exports |
+//! | [`bulk`] | Walks and planned changes of many entries |
 //! | `job` | The working directory of an MPI job, and its results |
 
+pub mod bulk;
 mod cache;
 pub mod change;
 mod conditional;

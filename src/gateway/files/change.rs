@@ -2,17 +2,15 @@
 
 use std::sync::Arc;
 
+use faasm_files::bulk::{MAX_RECORD_CHANGES, PathLookup, TreeWalk, temporary_name};
 use faasm_files::change::{Inode, TreeChange};
 use faasm_files::{
     ConditionalAction, EntryCondition, EntryGuard, FileError, FileKind, MAX_PATH, TreeMount,
 };
 
-use super::commit::{MAX_RECORD_CHANGES, temporary_name};
 use super::params::FilePath;
-use super::plan::PathLookup;
 use super::responses::{api_error, check, conditional_api_error};
 use super::target::PathTarget;
-use super::walk::TreeWalk;
 use crate::error::ApiError;
 
 /// How many times a recursive removal empties a directory that others keep adding files to.

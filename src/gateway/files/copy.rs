@@ -3,21 +3,20 @@
 
 use std::sync::Arc;
 
+use faasm_files::bulk::{
+    DirIndex, EntryMetadata, PathLookup, PlanCommit, PlanLocation, PlanNode, PlannedLeaf, TreePlan,
+    TreeWalk, WalkedEntry,
+};
 use faasm_files::{
     ConditionalAction, EntryCondition, EntryGuard, FileError, FileKind, FileMetadata, FileSnapshot,
     FileStaging, PIECE_SIZE, StagedFile, TreeMount,
 };
 
 use super::change::resolve_source;
-use super::commit::PlanCommit;
 use super::params::FilePath;
-use super::plan::{
-    DirIndex, EntryMetadata, PathLookup, PlanLocation, PlanNode, PlannedLeaf, TreePlan,
-};
 use super::read::{READ_CHUNK_BYTES, ranges};
 use super::responses::{api_error, check, conditional_api_error, interrupted};
 use super::target::PathTarget;
-use super::walk::{TreeWalk, WalkedEntry};
 use crate::error::ApiError;
 use crate::input::body::BodyBudget;
 

@@ -15,26 +15,20 @@
 //! | `jobs` | the files of running and recently finished jobs |
 //! | `lazy_upload` | lazy upload of a job's files when ranks read them |
 //! | `change`, `copy` | removes, moves and copies entries |
-//! | `plan`, `commit` | many changes that are checked first and applied afterwards |
 //! | `target` | the entry that a changing request names, and its missing parents |
-//! | `walk`, `time_slice` | visiting a large directory without holding up other requests |
 
 mod change;
-mod commit;
 mod copy;
 mod gzip;
 pub mod jobs;
 pub mod lazy_upload;
 mod pack;
 mod params;
-mod plan;
 mod read;
 mod responses;
 mod target;
-mod time_slice;
 mod unpack;
 pub mod views;
-mod walk;
 mod write;
 
 use std::sync::Arc;
@@ -42,13 +36,13 @@ use std::sync::Arc;
 use axum::extract::{FromRef, Request, State};
 use faasm_api::calls::DeletedView;
 use faasm_api::files::FileView;
+use faasm_files::bulk::WalkedEntry;
 use faasm_files::change::ROOT;
 use faasm_files::{FileError, FileKind, FileTrees, TreeMount};
 use http::{HeaderMap, Method, Uri};
 
 use self::params::{FilePath, FilePostAction, FilePutKind, FileReadKind};
 use self::responses::{api_error, view};
-use self::walk::WalkedEntry;
 use crate::admission::access::RequestPrincipal;
 use crate::calls::request;
 use crate::input::body::BodyBudget;

@@ -8,6 +8,7 @@ use std::future::ready;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use faasm_files::bulk::{TreeWalk, WalkedEntry};
 use faasm_files::{FileError, FileKind, TreeMount};
 use faasm_tar::{END, TarKind, TarMember, padding};
 use futures_util::StreamExt;
@@ -17,7 +18,6 @@ use http::header::{CONTENT_TYPE, HeaderValue};
 use super::params::FilePath;
 use super::read::{self, FileChunkStream, READ_CHUNK_BYTES};
 use super::responses::api_error;
-use super::walk::{TreeWalk, WalkedEntry};
 use crate::input::body::BodyBudget;
 use crate::state::HandlerResult;
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use faasm_api::files::{FileView, FilesView, UsageView};
 use faasm_api::times::format_timestamp;
 use faasm_api::values::etag;
+use faasm_files::bulk::TreeWalk;
 use faasm_files::change::Inode;
 use faasm_files::tree::{EntryKind, FileTree};
 use faasm_files::{EntryCondition, FileError, FileKind, FileMetadata, TreeMount};
@@ -14,7 +15,6 @@ use faasm_wire::state::ValueVersion;
 use http::StatusCode;
 
 use super::params::FilePath;
-use super::walk::TreeWalk;
 use crate::error::ApiError;
 
 /// The version of a file's content: its inode number and the log position of its last change.

@@ -2,11 +2,9 @@
 
 use std::sync::Arc;
 
+use faasm_files::bulk::{PathLookup, PlanCommit, PlanLocation, TOP, TreePlan};
 use faasm_files::change::Inode;
 use faasm_files::{FileError, FileKind, FileMetadata, FileStaging, TreeMount};
-
-use super::commit::PlanCommit;
-use super::plan::{PathLookup, PlanLocation, TOP, TreePlan};
 
 /// A resolved path.
 pub struct PathTarget {

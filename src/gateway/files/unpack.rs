@@ -6,6 +6,9 @@ use std::sync::Arc;
 use axum::body::Body;
 use bytes::Bytes;
 use faasm_api::files::UsageView;
+use faasm_files::bulk::{
+    DirIndex, EntryMetadata, PathLookup, PlanCommit, PlanNode, PlannedLeaf, TimeSlice, TreePlan,
+};
 use faasm_files::tree::FileTree;
 use faasm_files::{
     ConditionalAction, EntryCondition, EntryGuard, FileError, FileStaging, MAX_PATH, StagedFile,
@@ -14,13 +17,10 @@ use faasm_files::{
 use faasm_tar::{TarError, TarEvent, TarKind, TarMember, TarReader, relative};
 use faasm_types::errno::Errno;
 
-use super::commit::PlanCommit;
 use super::gzip::GzipFilter;
 use super::params::FilePath;
-use super::plan::{DirIndex, EntryMetadata, PathLookup, PlanNode, PlannedLeaf, TreePlan};
 use super::responses::{api_error, check, conditional_api_error, interrupted};
 use super::target::PathTarget;
-use super::time_slice::TimeSlice;
 use crate::error::ApiError;
 use crate::input::body::{BodyBudget, BodyChunks};
 use crate::state::{self, HandlerResult};

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use axum::body::{Body, HttpBody};
 use faasm_config::units::format_size;
+use faasm_files::bulk::{DIRECTORY_MODE, PathLookup, check_target};
 use faasm_files::change::{NewEntry, PutCondition, TreeChange};
 use faasm_files::{
     EntryCondition, FileError, FileKind, FileUpload, MAX_INLINE_FILE, MAX_PUT_SIZE, PIECE_SIZE,
@@ -12,9 +13,7 @@ use faasm_files::{
 use faasm_types::errno::Errno;
 use http::StatusCode;
 
-use super::commit::DIRECTORY_MODE;
 use super::params::{FilePath, FilePutKind, FilePutMetadata, FilePutOptions};
-use super::plan::{PathLookup, check_target};
 use super::responses::{api_error, check, conditional_api_error, version, view};
 use super::target::PathTarget;
 use crate::error::ApiError;

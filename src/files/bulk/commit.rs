@@ -4,17 +4,16 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use faasm_files::change::{Inode, MAX_INLINE_DATA, NewEntry, PutCondition, PutFile, TreeChange};
-use faasm_files::{
-    ConditionalAction, EntryCondition, EntryGuard, FileError, FileKind, FileStaging, FileUpload,
-    PackedFile, PutParts, SparseFile, StagedFile, TreeMount,
-};
 
 use super::plan::{
     DirIndex, EntryMetadata, PlanNode, PlannedDir, PlannedEntry, PlannedLeaf, TOP, TreePlan,
 };
 use super::time_slice::TimeSlice;
-use crate::input::body::BodyReservation;
+use crate::change::{Inode, MAX_INLINE_DATA, NewEntry, PutCondition, PutFile, TreeChange};
+use crate::{
+    ConditionalAction, EntryCondition, EntryGuard, FileError, FileKind, FileStaging, FileUpload,
+    PackedFile, PutParts, SparseFile, StagedFile, TreeMount,
+};
 
 /// The maximum number of changes per record, because every node applies a record without yielding.
 pub const MAX_RECORD_CHANGES: usize = 1_000;
@@ -96,9 +95,9 @@ impl PlanCommit {
         self.dirs[dir].inode.ok_or(FileError::NotFound)
     }
 
-    /// Like [`run`](Self::run), but continues if the request is dropped. The plan's memory is
-    /// charged until it finishes.
-    pub async fn run_to_end(mut self, share: BodyReservation) -> Result<(), FileError> {
+    /// Like [`run`](Self::run), but continues if the request is dropped. `share` accounts for
+    /// the plan's memory, and is dropped at the end.
+    pub async fn run_to_end(mut self, share: impl Send + 'static) -> Result<(), FileError> {
         let mount = self.mount.clone();
         let changes = async move {
             let result = self.run().await;

@@ -4,9 +4,9 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use faasm_files::change::{Inode, ROOT};
-use faasm_files::tree::{EntryKind, FileTree, MAX_ENTRIES, MAX_NAME, MAX_TARGET};
-use faasm_files::{FileError, FileKind, MAX_PATH, StagedFile};
+use crate::change::{Inode, ROOT};
+use crate::tree::{EntryKind, FileTree, MAX_ENTRIES, MAX_NAME, MAX_TARGET};
+use crate::{FileError, FileKind, MAX_PATH, StagedFile};
 
 /// Symbolic links that are followed for one path, as on Linux.
 const MAX_LINKS: usize = 40;

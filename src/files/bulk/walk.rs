@@ -4,11 +4,10 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use faasm_files::change::Inode;
-use faasm_files::tree::{EntryKind, FileTree};
-use faasm_files::{FileError, FileKind, FileMetadata, FileSnapshot, TreeMount};
-
 use super::time_slice::TimeSlice;
+use crate::change::Inode;
+use crate::tree::{EntryKind, FileTree};
+use crate::{FileError, FileKind, FileMetadata, FileSnapshot, TreeMount};
 
 /// Entries that are read under one lock.
 const BATCH: usize = 256;
