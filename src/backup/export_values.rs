@@ -1,8 +1,9 @@
 //! Writes one version of each value to a backup.
 
 use faasm_handles::{ComponentError, NodeHandles};
-use faasm_state::export::{ValueExport, WrittenParts};
+use faasm_state::export::WrittenParts;
 use faasm_state::global::StateError;
+use faasm_state::stream::GlobalValue;
 use faasm_wire::shards::StateKey;
 use faasm_wire::state::{ByteExtent, ListedValue, MAX_VALUE, OpRejection, ValueVersion};
 use futures_util::{StreamExt, stream};
@@ -18,21 +19,12 @@ const CONCURRENT_READS: usize = 16;
 /// How often a value is started again because its primary has lost the version.
 const MAX_ATTEMPTS: usize = 10;
 
+#[derive(Debug, thiserror::Error)]
 enum CopyError {
-    Read(StateError),
-    Write(BackupError),
-}
-
-impl From<StateError> for CopyError {
-    fn from(error: StateError) -> Self {
-        Self::Read(error)
-    }
-}
-
-impl From<BackupError> for CopyError {
-    fn from(error: BackupError) -> Self {
-        Self::Write(error)
-    }
+    #[error(transparent)]
+    Read(#[from] StateError),
+    #[error(transparent)]
+    Write(#[from] BackupError),
 }
 
 pub async fn export(handles: &NodeHandles, sink: &mut RecordSink) -> Result<(), BackupError> {
@@ -43,13 +35,13 @@ pub async fn export(handles: &NodeHandles, sink: &mut RecordSink) -> Result<(), 
         after = Some(last.key.clone());
         let (global, runtime) = (handles.state.global(), handles.net.runtime().clone());
         let reads = stream::iter(page).map(move |ListedValue { key, stat }| {
-            let value = ValueExport::new(global.clone(), key);
+            let value = GlobalValue::new(global.clone(), key);
             // A task, so that no read stays in flight while the client is stalled.
             runtime.spawn(async move {
                 // The listing shows that a value has no elements only for the version it lists.
                 // After an error, the general path reads the value again and reports it.
                 let first = match stat.appended {
-                    0 => value.read((0, MAX_VALUE), None).await.ok(),
+                    0 => value.read_written((0, MAX_VALUE), None).await.ok(),
                     _ => None,
                 };
                 (value, first.filter(|first| first.version == stat.version))
@@ -65,7 +57,7 @@ pub async fn export(handles: &NodeHandles, sink: &mut RecordSink) -> Result<(), 
 
 /// `first` is the start of a version without elements, if that has been read.
 async fn export_value(
-    value: &ValueExport,
+    value: &GlobalValue,
     mut first: Option<WrittenParts>,
     sink: &mut RecordSink,
 ) -> Result<(), BackupError> {
@@ -93,7 +85,7 @@ async fn export_value(
 
 /// One attempt to copy a value.
 struct ValueCopy<'a> {
-    value: &'a ValueExport,
+    value: &'a GlobalValue,
     sink: &'a mut RecordSink,
     /// Whether the backup has the beginning of the value.
     is_open: bool,
@@ -107,7 +99,9 @@ impl ValueCopy<'_> {
         let mut page = self.value.elements(0, None).await?;
         let (version, count) = (page.version, page.count);
         if count == 0 {
-            return self.copy_plain(self.value.read((0, MAX_VALUE), Some(version)).await?).await;
+            return self
+                .copy_plain(self.value.read_written((0, MAX_VALUE), Some(version)).await?)
+                .await;
         }
         let (mut copied, mut offset) = (0, 0);
         loop {
@@ -123,7 +117,7 @@ impl ValueCopy<'_> {
                 return Err(StateError::Rejected(OpRejection::Retry).into());
             }
         }
-        self.copy_rest(self.value.read((offset, MAX_VALUE), Some(version)).await?).await
+        self.copy_rest(self.value.read_written((offset, MAX_VALUE), Some(version)).await?).await
     }
 
     /// Copies a value without elements, as one record if it is small.
@@ -134,7 +128,7 @@ impl ValueCopy<'_> {
             [(0, bytes)] => bytes,
             _ => return self.copy_rest(first).await,
         };
-        let StateKey { user, key } = self.value.key().clone();
+        let StateKey { user, key } = StateKey::clone(self.value.key());
         Ok(self.sink.push(BackupRecord::Value { user, key, size: first.len }, payload).await?)
     }
 
@@ -154,7 +148,7 @@ impl ValueCopy<'_> {
         at: ValueVersion,
     ) -> Result<(), CopyError> {
         while from < end {
-            let read = self.value.read((from, end), Some(at)).await?;
+            let read = self.value.read_written((from, end), Some(at)).await?;
             for (offset, bytes) in &read.parts {
                 self.push(BackupRecord::Data { offset: *offset }, bytes).await?;
             }
@@ -174,7 +168,7 @@ impl ValueCopy<'_> {
         self.copy_range(from, offset, at).await?;
         let (mut payload, mut next) = (vec![0; len as usize], offset);
         while next < offset + len {
-            let read = self.value.read((next, offset + len), Some(at)).await?;
+            let read = self.value.read_written((next, offset + len), Some(at)).await?;
             for (start, bytes) in &read.parts {
                 payload[(start - offset) as usize..][..bytes.len()].copy_from_slice(bytes);
             }
@@ -188,7 +182,7 @@ impl ValueCopy<'_> {
     /// Writes a record, and opens the value before the first.
     async fn push(&mut self, record: BackupRecord, payload: &[u8]) -> Result<(), CopyError> {
         if !std::mem::replace(&mut self.is_open, true) {
-            let StateKey { user, key } = self.value.key().clone();
+            let StateKey { user, key } = StateKey::clone(self.value.key());
             self.sink.push(BackupRecord::OpenValue { user, key }, &[]).await?;
         }
         Ok(self.sink.push(record, payload).await?)

@@ -1,12 +1,8 @@
 //! Restores values. A large one is written in place, since no function can read it yet.
 
-use std::sync::Arc;
-use std::time::Instant;
-
 use bytes::Bytes;
 use faasm_handles::NodeHandles;
-use faasm_state::global::{Destination, GlobalTier};
-use faasm_state::stream::FRAGMENT_TIMEOUT;
+use faasm_state::stream::GlobalValue;
 use faasm_types::id::Name;
 use faasm_wire::protocol::PROTOCOL_0_4;
 use faasm_wire::shards::StateKey;
@@ -25,8 +21,7 @@ const CONCURRENT_APPENDS: usize = 64;
 
 #[derive(Clone)]
 pub struct RestoredValue {
-    global: Arc<dyn GlobalTier>,
-    key: Arc<StateKey>,
+    value: GlobalValue,
     /// Whether the cluster version allows [`WriteOp::AppendBatch`].
     can_batch: bool,
 }
@@ -37,7 +32,7 @@ impl RestoredValue {
         let key = Some(StateKey { user, key }).filter(StateKey::is_valid);
         let key = key.ok_or_else(|| invalid_record("the backup has an invalid key"))?;
         let can_batch = handles.consensus.cluster_version().allows(PROTOCOL_0_4);
-        Ok(Self { global: handles.state.global(), key: Arc::new(key), can_batch })
+        Ok(Self { value: GlobalValue::new(handles.state.global(), key), can_batch })
     }
 
     /// Replaces the value with `bytes`, followed by zeros up to `size`.
@@ -164,10 +159,10 @@ impl RestoredValue {
     }
 
     async fn write(self, op: WriteOp, bytes: Bytes) -> Result<(), BackupError> {
-        let deadline = Instant::now() + FRAGMENT_TIMEOUT;
-        let to = Destination { key: self.key.clone(), proof: None, deadline };
-        let written = self.global.write(to, op, bytes).await.map(drop);
-        written.map_err(|error| state_error(format!("value {:?}", self.key.to_string()), &error))
+        let written = self.value.write(op, bytes).await.map(drop);
+        written.map_err(|error| {
+            state_error(format!("value {:?}", self.value.key().to_string()), &error)
+        })
     }
 }
 

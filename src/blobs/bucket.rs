@@ -112,19 +112,15 @@ impl BlobBucket {
     }
 
     pub fn from_store(store: Arc<dyn ObjectStore>, name: String, prefix: &str) -> Self {
-        let (download_budget, upload_store) =
-            (Arc::new(TransferBudget::new(u64::MAX)), store.clone());
-        let prefix = Path::from(prefix);
-        let (credential_source, shared_prefix) = ("".into(), None);
         Self {
+            upload_store: store.clone(),
             single_delete_store: store.clone(),
             store,
-            upload_store,
             name,
-            credential_source,
-            prefix,
-            shared_prefix,
-            download_budget,
+            credential_source: "".into(),
+            prefix: Path::from(prefix),
+            shared_prefix: None,
+            download_budget: Arc::new(TransferBudget::new(u64::MAX)),
         }
     }
 
@@ -143,15 +139,14 @@ impl BlobBucket {
     /// back by the time it is needed.
     pub async fn probe(&self) -> Result<(), BlobError> {
         let object = self.object_path(&BlobHash([0; 32]));
-        let mut found = self.with_timeout(PROBE_TIMEOUT, self.store.get_range(&object, 0..1)).await;
+        let read = || self.with_timeout(PROBE_TIMEOUT, self.store.get_range(&object, 0..1));
+        let mut found = read().await;
         if let Err(BucketFailure::Denied(_)) = found {
             // Without permission to list the bucket, a missing object is also reported as access
             // denied. Create the object to distinguish the two cases.
             let put = self.upload_store.put(&object, PutPayload::from_static(b"?"));
             found = match self.with_timeout(PROBE_TIMEOUT, put).await {
-                Ok(_) => {
-                    self.with_timeout(PROBE_TIMEOUT, self.store.get_range(&object, 0..1)).await
-                }
+                Ok(_) => read().await,
                 Err(failure) => Err(failure),
             };
         }

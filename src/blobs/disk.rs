@@ -214,7 +214,7 @@ impl VerifyingReader {
         // Drop the cached pages, so that the disk itself is checked. If the advice is not
         // supported, corruption is detected only after the file has left the page cache.
         let _ = fadvise(&file, 0, None, Advice::DontNeed);
-        Ok(Self { file, verifier: BlobVerifier::new(), buffer: vec![0; size], len: 0 })
+        Ok(Self { file, verifier: BlobVerifier::default(), buffer: vec![0; size], len: 0 })
     }
 
     /// Reads the next chunk and returns its length, which is 0 at the end of the file.

@@ -46,7 +46,7 @@ pub fn blob_len(file_len: u64) -> Option<u64> {
 /// Verifies the header, length and hash of a file, and returns the blob in it. Hashing takes about
 /// 1 ms per megabyte.
 pub fn decode(hash: &BlobHash, file: &Bytes) -> Result<Bytes, BlobFormatError> {
-    let mut verifier = BlobVerifier::new();
+    let mut verifier = BlobVerifier::default();
     verifier.update(file);
     verifier.finish(hash)?;
     Ok(file.slice(HEADER_LEN..))
@@ -61,10 +61,6 @@ pub struct BlobVerifier {
 }
 
 impl BlobVerifier {
-    pub fn new() -> Self {
-        Self::default()
-    }
-
     pub fn update(&mut self, chunk: &[u8]) {
         let (head, body) = chunk.split_at(chunk.len().min(HEADER_LEN - self.header.len()));
         self.header.extend_from_slice(head);
@@ -141,7 +137,7 @@ mod tests {
         let blob = [7; 100];
         let file = file(&blob);
         for size in 1..=file.len() {
-            let mut verifier = BlobVerifier::new();
+            let mut verifier = BlobVerifier::default();
             file.chunks(size).for_each(|chunk| verifier.update(chunk));
             assert_eq!(verifier.finish(&BlobHash::of(&blob)), Ok(()), "pieces of {size}");
         }

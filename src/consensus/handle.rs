@@ -10,6 +10,7 @@ use faasm_wire::consensus::{
     ArtifactRecord, CommandResponse, ConsensusCommand, ConsensusRequest, ConsensusResponse,
     SessionId,
 };
+use faasm_wire::domain;
 use faasm_wire::function::FunctionEntry;
 use faasm_wire::members::{ClusterMember, KeyHash};
 use futures_util::future::try_join_all;
@@ -223,12 +224,13 @@ impl Consensus {
 
     /// The retained versions of a function, oldest first. The last is the current one.
     pub fn function_versions(&self, key: &FunctionKey) -> Vec<Arc<FunctionEntry>> {
-        self.inner.shared.function_versions(key)
+        self.inner.shared.versions.lock().get(key).map_or_else(Vec::new, Vec::clone)
     }
 
     /// The retained versions of all functions at one instant, sorted by key.
     pub fn all_function_versions(&self) -> Vec<(FunctionKey, Vec<Arc<FunctionEntry>>)> {
-        self.inner.shared.all_function_versions()
+        let versions = self.inner.shared.versions.lock();
+        versions.iter().map(|(key, list)| (key.clone(), list.clone())).collect()
     }
 
     /// The modules, layers and snapshots of all retained versions.
@@ -240,12 +242,16 @@ impl Consensus {
 
     /// Subscribes to changes of functions and of their retained versions.
     pub fn watch_functions(&self) -> watch::Receiver<()> {
-        self.inner.shared.watch_functions()
+        self.inner.shared.functions_changed.subscribe()
     }
 
     /// The endpoint that serves the domain in a `Host` header, if any. Takes no lock.
     pub fn function_for_host(&self, host: &str) -> Option<FunctionKey> {
-        self.inner.shared.function_for_host(host)
+        let domains = self.inner.shared.domains.load();
+        if domains.is_empty() {
+            return None;
+        }
+        domains.get(&domain::from_host(host)).cloned()
     }
 
     /// All functions, or those of `user`, sorted by key.
@@ -255,12 +261,13 @@ impl Consensus {
 
     /// The artifact hash recorded for a module and an engine.
     pub fn artifact(&self, wasm: &BlobHash, engine: u64) -> Option<BlobHash> {
-        self.inner.shared.artifact(wasm, engine)
+        self.inner.shared.artifacts.get(&(*wasm, engine)).map(|artifact| *artifact)
     }
 
     /// All recorded artifacts, in no particular order.
     pub fn artifacts(&self) -> Vec<ArtifactRecord> {
-        self.inner.shared.artifacts()
+        let all = self.inner.shared.artifacts.iter().map(|record| (*record.key(), *record.value()));
+        all.map(|((wasm, engine), artifact)| ArtifactRecord { wasm, engine, artifact }).collect()
     }
 
     /// The function versions that this node has handed out.
@@ -319,25 +326,25 @@ impl Consensus {
 
     /// The local replica of the member table. It is empty until the first leader bootstraps it.
     pub fn membership(&self) -> Arc<MemberTable> {
-        self.inner.shared.members().borrow().clone()
+        self.inner.shared.members.borrow().clone()
     }
 
     pub fn watch_membership(&self) -> watch::Receiver<Arc<MemberTable>> {
-        self.inner.shared.members()
+        self.inner.shared.members.subscribe()
     }
 
     /// Sets the public key with which this node opens its next session.
     pub fn set_key(&self, key: KeyHash) {
-        self.inner.shared.set_key(key);
+        *self.inner.shared.key.lock() = Some(key);
     }
 
     /// The local replica of the user table.
     pub fn users(&self) -> Arc<UserTable> {
-        self.inner.shared.users().borrow().clone()
+        self.inner.shared.users.borrow().clone()
     }
 
     pub fn watch_users(&self) -> watch::Receiver<Arc<UserTable>> {
-        self.inner.shared.users()
+        self.inner.shared.users.subscribe()
     }
 
     /// Whether this node holds an unexpired session lease. Without one, a node starts no calls and
@@ -363,7 +370,7 @@ impl Consensus {
     }
 
     pub fn status(&self) -> RaftStatus {
-        self.inner.shared.status()
+        RaftStatus::clone(&self.inner.shared.status.load())
     }
 
     /// The fatal error that stopped consensus on this node, such as a disk failure or a lost log.

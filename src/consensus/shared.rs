@@ -9,12 +9,9 @@ use std::time::{Duration, Instant};
 use arc_swap::ArcSwap;
 use dashmap::DashMap;
 use faasm_types::id::{BlobHash, FunctionKey, NodeId};
-use faasm_wire::consensus::ArtifactRecord;
-use faasm_wire::domain;
 use faasm_wire::function::FunctionEntry;
 use faasm_wire::members::KeyHash;
 use faasm_wire::protocol::ClusterVersion;
-use faasm_wire::shards::{ShardEntry, ShardId};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -33,25 +30,25 @@ use super::shards::table::ShardTable;
 pub struct LocalReplica {
     functions: DashMap<FunctionKey, Arc<FunctionEntry>>,
     /// The retained versions of each function, oldest first, including the current one.
-    versions: Mutex<BTreeMap<FunctionKey, Vec<Arc<FunctionEntry>>>>,
-    functions_changed: watch::Sender<()>,
+    pub versions: Mutex<BTreeMap<FunctionKey, Vec<Arc<FunctionEntry>>>>,
+    pub functions_changed: watch::Sender<()>,
     /// Derived from the functions and the users.
-    domains: ArcSwap<DomainTable>,
-    artifacts: DashMap<(BlobHash, u64), BlobHash>,
+    pub domains: ArcSwap<DomainTable>,
+    pub artifacts: DashMap<(BlobHash, u64), BlobHash>,
     sessions: ArcSwap<BTreeMap<NodeId, LiveSession>>,
-    members: watch::Sender<Arc<MemberTable>>,
-    users: watch::Sender<Arc<UserTable>>,
-    shards: watch::Sender<Arc<ShardTable>>,
-    status: ArcSwap<RaftStatus>,
+    pub members: watch::Sender<Arc<MemberTable>>,
+    pub users: watch::Sender<Arc<UserTable>>,
+    pub shards: watch::Sender<Arc<ShardTable>>,
+    pub status: ArcSwap<RaftStatus>,
     pub protocol: watch::Sender<Arc<ProtocolTable>>,
     pub cluster_version: ClusterVersion,
-    applied: watch::Sender<u64>,
+    pub applied: watch::Sender<u64>,
     created: Instant,
     /// The lease expiry in nanoseconds after `created`, or 0 if there is no lease.
     live_until: AtomicU64,
     is_stopping: AtomicBool,
     failure: Mutex<Option<String>>,
-    key: Mutex<Option<KeyHash>>,
+    pub key: Mutex<Option<KeyHash>>,
     pub locks: LocalLockTable,
     pub secrets: LocalSecrets,
     pub published: PublishedVersions,
@@ -91,10 +88,6 @@ impl LocalReplica {
         *self.key.lock()
     }
 
-    pub fn set_key(&self, key: KeyHash) {
-        *self.key.lock() = Some(key);
-    }
-
     pub fn function(&self, key: &FunctionKey) -> Option<Arc<FunctionEntry>> {
         self.functions.get(key).map(|entry| entry.value().clone())
     }
@@ -107,14 +100,6 @@ impl LocalReplica {
         list
     }
 
-    pub fn function_versions(&self, key: &FunctionKey) -> Vec<Arc<FunctionEntry>> {
-        self.versions.lock().get(key).map_or_else(Vec::new, Vec::clone)
-    }
-
-    pub fn all_function_versions(&self) -> Vec<(FunctionKey, Vec<Arc<FunctionEntry>>)> {
-        self.versions.lock().iter().map(|(key, list)| (key.clone(), list.clone())).collect()
-    }
-
     /// Replaces or removes the version of `key` that has `number`.
     fn set_version(&self, key: &FunctionKey, number: u64, new: Option<Arc<FunctionEntry>>) {
         new.iter().for_each(|entry| self.published.track(entry));
@@ -125,53 +110,8 @@ impl LocalReplica {
         list.sort_by_key(|entry| entry.meta.number);
     }
 
-    pub fn watch_functions(&self) -> watch::Receiver<()> {
-        self.functions_changed.subscribe()
-    }
-
-    pub fn function_for_host(&self, host: &str) -> Option<FunctionKey> {
-        let domains = self.domains.load();
-        if domains.is_empty() {
-            return None;
-        }
-        domains.get(&domain::from_host(host)).cloned()
-    }
-
-    pub fn artifact(&self, wasm: &BlobHash, engine: u64) -> Option<BlobHash> {
-        self.artifacts.get(&(*wasm, engine)).map(|artifact| *artifact)
-    }
-
-    pub fn artifacts(&self) -> Vec<ArtifactRecord> {
-        let all = self.artifacts.iter().map(|record| (*record.key(), *record.value()));
-        all.map(|((wasm, engine), artifact)| ArtifactRecord { wasm, engine, artifact }).collect()
-    }
-
     pub fn sessions(&self) -> Arc<BTreeMap<NodeId, LiveSession>> {
         self.sessions.load_full()
-    }
-
-    pub fn members(&self) -> watch::Receiver<Arc<MemberTable>> {
-        self.members.subscribe()
-    }
-
-    pub fn users(&self) -> watch::Receiver<Arc<UserTable>> {
-        self.users.subscribe()
-    }
-
-    pub fn shards(&self) -> watch::Receiver<Arc<ShardTable>> {
-        self.shards.subscribe()
-    }
-
-    pub fn shard(&self, id: ShardId) -> Option<Arc<ShardEntry>> {
-        self.shards.borrow().get(id).cloned()
-    }
-
-    pub fn status(&self) -> RaftStatus {
-        RaftStatus::clone(&self.status.load())
-    }
-
-    pub fn applied_index(&self) -> u64 {
-        *self.applied.borrow()
     }
 
     pub fn applied(&self) -> watch::Receiver<u64> {

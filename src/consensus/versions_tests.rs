@@ -44,7 +44,8 @@ impl Registry {
         assert_eq!(StateMachine::restore(&self.machine.snapshot()).unwrap(), self.machine);
         let own = self.machine.retained_versions().filter(|(other, _)| **other == key(name));
         let versions: Vec<_> = own.map(|(_, entry)| entry.clone()).collect();
-        assert_eq!(self.replica.function_versions(&key(name)), versions);
+        let published = self.replica.versions.lock().get(&key(name)).cloned();
+        assert_eq!(published.unwrap_or_default(), versions);
         versions.iter().map(|entry| entry.meta.number).collect()
     }
 }

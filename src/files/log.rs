@@ -13,6 +13,9 @@ use serde::{Deserialize, Serialize};
 use crate::change::PieceId;
 use crate::error::FileError;
 
+/// An operation on the storage of a tree.
+pub type StorageFuture<'a, T> = BoxFuture<'a, Result<T, FileError>>;
+
 /// The length of a log and, if a read lease was granted, the time at which the lease expires. No
 /// append is acknowledged before then.
 pub type LeasedLogLength = (u64, Option<Instant>);
@@ -45,57 +48,41 @@ pub trait TreeLog: Send + Sync + 'static {
     fn min_compaction_size(&self) -> u64;
 
     /// The newest known log. If there is a newer one, this log ends with a seal.
-    fn newest(&self) -> BoxFuture<'_, Result<u64, FileError>>;
+    fn newest(&self) -> StorageFuture<'_, u64>;
 
     /// The length of a log, or `None` if it does not exist.
-    fn len(&self, log: u64) -> BoxFuture<'_, Result<Option<u64>, FileError>>;
+    fn len(&self, log: u64) -> StorageFuture<'_, Option<u64>>;
 
     /// Like [`len`](Self::len), but also requests a read lease.
-    fn len_with_lease(&self, log: u64)
-    -> BoxFuture<'_, Result<Option<LeasedLogLength>, FileError>>;
+    fn len_with_lease(&self, log: u64) -> StorageFuture<'_, Option<LeasedLogLength>>;
 
     /// Reads up to `max` bytes of a log; at least one, unless the offset is at the end.
-    fn read(&self, log: u64, off: u64, max: u64) -> BoxFuture<'_, Result<Bytes, FileError>>;
+    fn read(&self, log: u64, off: u64, max: u64) -> StorageFuture<'_, Bytes>;
 
     /// Durably appends a record and returns its offset, or `None` if the log no longer exists. The
     /// user's quota can reject only a metered record.
-    fn append(
-        &self,
-        log: u64,
-        record: Bytes,
-        is_metered: bool,
-    ) -> BoxFuture<'_, Result<Option<u64>, FileError>>;
+    fn append(&self, log: u64, record: Bytes, is_metered: bool) -> StorageFuture<'_, Option<u64>>;
 
     /// Atomically creates the log that follows a sealed one, and deletes the old one after a delay.
     /// Returns false if another node has created it first.
-    fn create_next(
-        &self,
-        old: u64,
-        new: u64,
-        snapshot: Vec<Bytes>,
-    ) -> BoxFuture<'_, Result<bool, FileError>>;
+    fn create_next(&self, old: u64, new: u64, snapshot: Vec<Bytes>) -> StorageFuture<'_, bool>;
 
     /// Stores a new piece.
-    fn put_piece(&self, piece: PieceId, bytes: Vec<Bytes>) -> BoxFuture<'_, Result<(), FileError>>;
+    fn put_piece(&self, piece: PieceId, bytes: Vec<Bytes>) -> StorageFuture<'_, ()>;
 
     /// Reads up to `max` bytes of a piece; at least one, unless the offset is at the end.
-    fn read_piece(
-        &self,
-        piece: PieceId,
-        off: u64,
-        max: u64,
-    ) -> BoxFuture<'_, Result<Bytes, FileError>>;
+    fn read_piece(&self, piece: PieceId, off: u64, max: u64) -> StorageFuture<'_, Bytes>;
 
     /// Deletes pieces in the background, once no pin keeps them. A reader that misses one refreshes
     /// its tree.
     fn delete_pieces(&self, pieces: Vec<PieceId>);
 
     /// Durably changes a pin. Any node that knows its id may do so, and the quota does not apply.
-    fn change_pin(&self, id: u64, change: TreePinChange) -> BoxFuture<'_, Result<(), FileError>>;
+    fn change_pin(&self, id: u64, change: TreePinChange) -> StorageFuture<'_, ()>;
 
     /// Expires pins, and deletes the unused storage that no pin keeps any more. At least `elapsed`
     /// must have passed since the previous call.
-    fn collect_unpinned(&self, elapsed: Duration) -> BoxFuture<'_, Result<(), FileError>>;
+    fn collect_unpinned(&self, elapsed: Duration) -> StorageFuture<'_, ()>;
 
     /// Whether [`collect_unpinned`](Self::collect_unpinned) may have anything to do.
     fn may_have_pins(&self) -> bool;
@@ -115,21 +102,12 @@ pub trait TreeLog: Send + Sync + 'static {
 /// neither read the entries nor detect them.
 pub trait ContentCache: Send + Sync + 'static {
     /// Stores data and returns its name, or `None` if the cache is full.
-    fn insert(
-        &self,
-        hash: BlobHash,
-        bytes: Bytes,
-    ) -> BoxFuture<'_, Result<Option<String>, FileError>>;
+    fn insert(&self, hash: BlobHash, bytes: Bytes) -> StorageFuture<'_, Option<String>>;
 
     /// The name of the data with this hash, if it is cached.
-    fn find(&self, hash: BlobHash) -> BoxFuture<'_, Result<Option<String>, FileError>>;
+    fn find(&self, hash: BlobHash) -> StorageFuture<'_, Option<String>>;
 
     /// Reads up to `max` bytes; at least one, unless the offset is at the end. Fails with
     /// [`FileError::NotFound`] if the entry has expired.
-    fn read<'a>(
-        &'a self,
-        name: &'a str,
-        off: u64,
-        max: u64,
-    ) -> BoxFuture<'a, Result<Bytes, FileError>>;
+    fn read<'a>(&'a self, name: &'a str, off: u64, max: u64) -> StorageFuture<'a, Bytes>;
 }

@@ -13,12 +13,11 @@ use faasm_wire::state::{
     OpRejection, OwnerRequest, OwnerResponse, PullOp, StateNodeRequest, StateNodeResponse, ValueOp,
     ValueVersion, WriteOp, WriteOutcome,
 };
-use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
 use tokio::time::{sleep_until, timeout_at};
 
 use super::driver::ShardDriverHandle;
-use super::global::{Destination, GlobalTier, StateError};
+use super::global::{Destination, GlobalTier, StateError, StateFuture};
 use super::write_ids::{WriteNumber, WriteNumbers};
 
 /// The delay before a retry, unless the shard table changes first.
@@ -233,19 +232,11 @@ impl GlobalTier for StateClient {
         self.net.runtime().clone()
     }
 
-    fn read(
-        &self,
-        to: Destination,
-        op: ValueOp,
-    ) -> BoxFuture<'_, Result<(OwnerResponse, Bytes), StateError>> {
+    fn read(&self, to: Destination, op: ValueOp) -> StateFuture<'_, (OwnerResponse, Bytes)> {
         Box::pin(async move { self.request(&to, op, Bytes::new()).await })
     }
 
-    fn pull(
-        &self,
-        to: Destination,
-        op: PullOp,
-    ) -> BoxFuture<'_, Result<(OwnerResponse, ReplyBody), StateError>> {
+    fn pull(&self, to: Destination, op: PullOp) -> StateFuture<'_, (OwnerResponse, ReplyBody)> {
         Box::pin(async move { self.request_head(&to, &ValueOp::Pull(op), &Bytes::new()).await })
     }
 
@@ -267,7 +258,7 @@ impl GlobalTier for StateClient {
         to: Destination,
         write: WriteOp,
         body: Bytes,
-    ) -> BoxFuture<'_, Result<(u64, WriteOutcome), StateError>> {
+    ) -> StateFuture<'_, (u64, WriteOutcome)> {
         Box::pin(async move {
             let shard = to.key.shard();
             let at_capacity =

@@ -7,12 +7,11 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use faasm_files::FileError;
-use faasm_files::log::ContentCache;
+use faasm_files::log::{ContentCache, StorageFuture};
 use faasm_types::id::BlobHash;
 use faasm_util::clock::now_ms;
 use faasm_wire::shards::{FILE_KEY_PREFIX, StateKey};
 use faasm_wire::state::{ByteExtent, ListValues, OpRejection, WriteCondition};
-use futures_util::future::BoxFuture;
 use tokio::sync::Mutex;
 
 use super::global::StateError;
@@ -122,11 +121,7 @@ fn is_entry_name(name: &str) -> bool {
 }
 
 impl ContentCache for StoredContentCache {
-    fn insert(
-        &self,
-        hash: BlobHash,
-        bytes: Bytes,
-    ) -> BoxFuture<'_, Result<Option<String>, FileError>> {
+    fn insert(&self, hash: BlobHash, bytes: Bytes) -> StorageFuture<'_, Option<String>> {
         Box::pin(async move {
             if !self.try_reserve(bytes.len() as u64).await {
                 return Ok(None);
@@ -147,7 +142,7 @@ impl ContentCache for StoredContentCache {
         })
     }
 
-    fn find(&self, hash: BlobHash) -> BoxFuture<'_, Result<Option<String>, FileError>> {
+    fn find(&self, hash: BlobHash) -> StorageFuture<'_, Option<String>> {
         Box::pin(async move {
             let now = current_period();
             for period in [now, now.saturating_sub(1)] {
@@ -162,12 +157,7 @@ impl ContentCache for StoredContentCache {
         })
     }
 
-    fn read<'a>(
-        &'a self,
-        name: &'a str,
-        off: u64,
-        max: u64,
-    ) -> BoxFuture<'a, Result<Bytes, FileError>> {
+    fn read<'a>(&'a self, name: &'a str, off: u64, max: u64) -> StorageFuture<'a, Bytes> {
         Box::pin(async move {
             if !is_entry_name(name) {
                 return Err(FileError::NotFound);

@@ -1,22 +1,13 @@
 //! Reads one version of a value for a backup: its written chunks, and the bounds of its elements.
-
-use std::sync::Arc;
-use std::time::Instant;
+//!
+//! Each read renews the primary's pin of its version. If the version is lost nevertheless, as in a
+//! failover, a read fails with [`Retry`](faasm_wire::state::OpRejection::Retry).
 
 use bytes::Bytes;
-use faasm_wire::shards::StateKey;
 use faasm_wire::state::{ByteExtent, OwnerResponse, PullOp, PulledBytes, ValueOp, ValueVersion};
 
-use super::global::{Destination, GlobalTier, StateError};
-use super::stream::FRAGMENT_TIMEOUT;
-
-/// Each read renews the primary's pin of its version. If the version is lost nevertheless, as in a
-/// failover, a read fails with [`Retry`](faasm_wire::state::OpRejection::Retry).
-#[derive(Clone)]
-pub struct ValueExport {
-    global: Arc<dyn GlobalTier>,
-    key: Arc<StateKey>,
-}
+use super::global::StateError;
+use super::stream::GlobalValue;
 
 /// The data at the start of a range. Bytes before `next_offset` that no part covers are zero.
 #[derive(Debug)]
@@ -39,17 +30,9 @@ pub struct ElementPage {
     pub elements: Vec<ByteExtent>,
 }
 
-impl ValueExport {
-    pub fn new(global: Arc<dyn GlobalTier>, key: StateKey) -> Self {
-        Self { global, key: Arc::new(key) }
-    }
-
-    pub fn key(&self) -> &StateKey {
-        &self.key
-    }
-
+impl GlobalValue {
     /// Reads as much of `start..end` as fits into one response, by default at the current version.
-    pub async fn read(
+    pub async fn read_written(
         &self,
         (start, end): (u64, u64),
         at: Option<ValueVersion>,
@@ -88,9 +71,7 @@ impl ValueExport {
     }
 
     async fn request(&self, op: ValueOp) -> Result<(PulledBytes, Bytes), StateError> {
-        let deadline = Instant::now() + FRAGMENT_TIMEOUT;
-        let to = Destination { key: self.key.clone(), proof: None, deadline };
-        match self.global.read(to, op).await? {
+        match self.global.read(self.destination(), op).await? {
             (OwnerResponse::Pulled(pulled), body) => Ok((pulled, body)),
             _ => Err(invalid_reply()),
         }

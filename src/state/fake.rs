@@ -14,10 +14,9 @@ use faasm_wire::state::{
     ByteExtent, CHUNK, MAX_FRAGMENT, OpRejection, OwnerResponse, PullOp, PulledBytes, PushOp,
     ValueOp, ValueStat, ValueVersion, WriteCondition, WriteOp, WriteOutcome,
 };
-use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
-use super::global::{Destination, GlobalTier, StateError};
+use super::global::{Destination, GlobalTier, StateError, StateFuture};
 use super::tree_log::{NodeSessions, StoredTreeLog};
 
 pub struct MemoryPrimary {
@@ -205,11 +204,7 @@ impl GlobalTier for MemoryPrimary {
         tokio::runtime::Handle::current()
     }
 
-    fn read(
-        &self,
-        to: Destination,
-        op: ValueOp,
-    ) -> BoxFuture<'_, Result<(OwnerResponse, Bytes), StateError>> {
+    fn read(&self, to: Destination, op: ValueOp) -> StateFuture<'_, (OwnerResponse, Bytes)> {
         Box::pin(async move {
             self.enter().await?;
             match op {
@@ -234,7 +229,7 @@ impl GlobalTier for MemoryPrimary {
         to: Destination,
         write: WriteOp,
         body: Bytes,
-    ) -> BoxFuture<'_, Result<(u64, WriteOutcome), StateError>> {
+    ) -> StateFuture<'_, (u64, WriteOutcome)> {
         Box::pin(async move {
             self.enter().await?;
             assert!(body.len() <= MAX_FRAGMENT, "{} bytes in one message", body.len());

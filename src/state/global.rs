@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+pub use faasm_consensus::LockError;
 use faasm_net::ReplyBody;
 use faasm_types::errno::Errno;
 use faasm_types::id::CallId;
@@ -17,6 +18,9 @@ use faasm_wire::state::{
 };
 use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
+
+/// An operation on the global tier.
+pub type StateFuture<'a, T> = BoxFuture<'a, Result<T, StateError>>;
 
 /// The target and context of an operation.
 #[derive(Debug, Clone)]
@@ -88,19 +92,11 @@ pub trait GlobalTier: Send + Sync + 'static {
 
     /// Performs any [`ValueOp`] except a write, and returns the reply and its body. A rejection is
     /// returned as an error.
-    fn read(
-        &self,
-        to: Destination,
-        op: ValueOp,
-    ) -> BoxFuture<'_, Result<(OwnerResponse, Bytes), StateError>>;
+    fn read(&self, to: Destination, op: ValueOp) -> StateFuture<'_, (OwnerResponse, Bytes)>;
 
     /// Starts a pull. It may return before the body has arrived, so reading the body can still
     /// fail.
-    fn pull(
-        &self,
-        to: Destination,
-        op: PullOp,
-    ) -> BoxFuture<'_, Result<(OwnerResponse, ReplyBody), StateError>> {
+    fn pull(&self, to: Destination, op: PullOp) -> StateFuture<'_, (OwnerResponse, ReplyBody)> {
         let read = self.read(to, ValueOp::Pull(op));
         Box::pin(async { read.await.map(|(reply, bytes)| (reply, bytes.into())) })
     }
@@ -128,39 +124,18 @@ pub trait GlobalTier: Send + Sync + 'static {
         to: Destination,
         write: WriteOp,
         body: Bytes,
-    ) -> BoxFuture<'_, Result<(u64, WriteOutcome), StateError>>;
+    ) -> StateFuture<'_, (u64, WriteOutcome)>;
 }
 
-/// Why a global lock could not be acquired or released.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum LockError {
-    #[error("timed out waiting for the lock")]
-    TimedOut,
-    /// The wait would form a cycle, or the call already holds the lock.
-    #[error("waiting for the lock would deadlock")]
-    Deadlock,
-    #[error("the call does not hold the lock")]
-    NotHeld,
-    #[error("too many locks or waiters")]
-    Full,
-    /// The session in which the lock was held has expired.
-    #[error("the lock was lost")]
-    Lost,
-    #[error("cannot reach a majority of the nodes")]
-    Unavailable,
-}
-
-impl LockError {
-    /// The error code for a guest.
-    pub fn errno(self) -> Errno {
-        match self {
-            Self::TimedOut => Errno::TimedOut,
-            Self::Deadlock => Errno::DeadLk,
-            Self::NotHeld => Errno::Perm,
-            Self::Full => Errno::Full,
-            Self::Lost => Errno::LockLost,
-            Self::Unavailable => Errno::Unavailable,
-        }
+/// The error code that a guest sees for a failed lock operation.
+pub(crate) fn lock_errno(error: LockError) -> Errno {
+    match error {
+        LockError::TimedOut => Errno::TimedOut,
+        LockError::Deadlock => Errno::DeadLk,
+        LockError::NotHeld => Errno::Perm,
+        LockError::Full => Errno::Full,
+        LockError::Lost => Errno::LockLost,
+        LockError::Invalid(_) | LockError::Unavailable(_) => Errno::Unavailable,
     }
 }
 

@@ -12,15 +12,7 @@ use futures_util::future::{BoxFuture, ready};
 
 use super::global::{GlobalLocks, LockError};
 
-pub struct LockGrants {
-    consensus: Consensus,
-}
-
-impl LockGrants {
-    pub fn new(consensus: Consensus) -> Self {
-        Self { consensus }
-    }
-}
+pub struct LockGrants(pub Consensus);
 
 impl GlobalLocks for LockGrants {
     fn lock(
@@ -31,8 +23,7 @@ impl GlobalLocks for LockGrants {
         deadline: Instant,
     ) -> BoxFuture<'_, Result<LockProof, LockError>> {
         Box::pin(async move {
-            let granted = self.consensus.lock(&key, mode, call, deadline).await;
-            let grant = granted.map_err(to_state_error)?;
+            let grant = self.0.lock(&key, mode, call, deadline).await?;
             Ok(LockProof { token: grant.token, mode, epoch: grant.epoch })
         })
     }
@@ -44,29 +35,16 @@ impl GlobalLocks for LockGrants {
         call: CallId,
         _deadline: Instant,
     ) -> BoxFuture<'_, Result<(), LockError>> {
-        Box::pin(ready(self.consensus.unlock(&key, mode, call).map_err(to_state_error)))
+        Box::pin(ready(self.0.unlock(&key, mode, call)))
     }
 
     fn find_cycle(&self, waits: BTreeMap<CallId, Vec<CallId>>) -> BoxFuture<'_, Vec<CallId>> {
-        Box::pin(self.consensus.find_deadlock(waits))
+        Box::pin(self.0.find_deadlock(waits))
     }
 
     fn is_held(&self, _key: &StateKey, _call: CallId, proof: LockProof) -> bool {
         // A grant is valid only in the session in which it was made.
-        let session = self.consensus.session().filter(|_| self.consensus.session_is_live());
+        let session = self.0.session().filter(|_| self.0.session_is_live());
         session.is_some_and(|opened| opened < proof.token)
-    }
-}
-
-fn to_state_error(error: faasm_consensus::LockError) -> LockError {
-    match error {
-        faasm_consensus::LockError::Deadlock => LockError::Deadlock,
-        faasm_consensus::LockError::NotHeld => LockError::NotHeld,
-        faasm_consensus::LockError::Full => LockError::Full,
-        faasm_consensus::LockError::TimedOut => LockError::TimedOut,
-        faasm_consensus::LockError::Lost => LockError::Lost,
-        faasm_consensus::LockError::Invalid(_) | faasm_consensus::LockError::Unavailable(_) => {
-            LockError::Unavailable
-        }
     }
 }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use faasm_types::id::NodeId;
 use faasm_util::plural::counted;
 use faasm_wire::MalformedMessage;
@@ -72,14 +72,9 @@ impl OpenFrame {
         if frame.batch.messages.is_empty() {
             return;
         }
-        let mut bodies = frame.bodies.into_iter();
-        let body = match (bodies.len(), bodies.next()) {
-            (1, Some(only)) => only,
-            (_, first) => {
-                let mut body = BytesMut::with_capacity(frame.bytes);
-                first.into_iter().chain(bodies).for_each(|one| body.extend_from_slice(&one));
-                body.freeze()
-            }
+        let body = match <[Bytes; 1]>::try_from(frame.bodies) {
+            Ok([only]) => only,
+            Err(bodies) => bodies.concat().into(),
         };
         send(to, &frame.batch, body);
     }

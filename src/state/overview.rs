@@ -11,7 +11,7 @@ use faasm_wire::state::{ListValues, ListedValue};
 use futures_util::future::BoxFuture;
 
 use super::State;
-use super::global::StateError;
+use super::global::{StateError, StateFuture};
 
 /// How long a listing waits for shards that are not being served.
 const UNSERVED_SHARD_TIMEOUT: Duration = Duration::from_secs(3);
@@ -34,11 +34,7 @@ pub type ShardRows = Vec<(ShardId, Arc<ShardEntry>)>;
 
 pub trait StateOverview: Send + Sync + 'static {
     /// Lists values in key order. Fails unless every shard is covered.
-    fn list(
-        &self,
-        list: ListValues,
-        deadline: Instant,
-    ) -> BoxFuture<'_, Result<Vec<ListedValue>, StateError>>;
+    fn list(&self, list: ListValues, deadline: Instant) -> StateFuture<'_, Vec<ListedValue>>;
 
     /// Lists the nodes that cache a value. Nodes that do not reply in time are omitted.
     fn cached_on(
@@ -48,10 +44,10 @@ pub trait StateOverview: Send + Sync + 'static {
     ) -> BoxFuture<'_, Vec<CachedValueInfo>>;
 
     /// The shard table, which is empty until it is initialised.
-    fn shards(&self, deadline: Instant) -> BoxFuture<'_, Result<ShardRows, StateError>>;
+    fn shards(&self, deadline: Instant) -> StateFuture<'_, ShardRows>;
 
     /// Lists the global locks in key order.
-    fn locks(&self, deadline: Instant) -> BoxFuture<'_, Result<Vec<LockStatus>, StateError>>;
+    fn locks(&self, deadline: Instant) -> StateFuture<'_, Vec<LockStatus>>;
 }
 
 /// Implements [`StateOverview`] by querying the other nodes.
@@ -74,11 +70,7 @@ impl NodeOverview {
 }
 
 impl StateOverview for NodeOverview {
-    fn list(
-        &self,
-        list: ListValues,
-        deadline: Instant,
-    ) -> BoxFuture<'_, Result<Vec<ListedValue>, StateError>> {
+    fn list(&self, list: ListValues, deadline: Instant) -> StateFuture<'_, Vec<ListedValue>> {
         Box::pin(async move {
             // After a start or a failover, some shards are served only a moment later.
             let retry_until = deadline.min(Instant::now() + UNSERVED_SHARD_TIMEOUT);
@@ -105,14 +97,14 @@ impl StateOverview for NodeOverview {
         })
     }
 
-    fn shards(&self, deadline: Instant) -> BoxFuture<'_, Result<ShardRows, StateError>> {
+    fn shards(&self, deadline: Instant) -> StateFuture<'_, ShardRows> {
         Box::pin(async move {
             self.catch_up("failed to list shards", deadline).await?;
             Ok(self.consensus.shards().iter().map(|(id, shard)| (id, shard.clone())).collect())
         })
     }
 
-    fn locks(&self, deadline: Instant) -> BoxFuture<'_, Result<Vec<LockStatus>, StateError>> {
+    fn locks(&self, deadline: Instant) -> StateFuture<'_, Vec<LockStatus>> {
         Box::pin(async move {
             self.catch_up("failed to list locks", deadline).await?;
             let locks = self.consensus.locks(MAX_LOCKS, deadline).await;

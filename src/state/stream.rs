@@ -25,7 +25,7 @@ pub const FRAGMENT_TIMEOUT: Duration = Duration::from_secs(20);
 /// A handle to a value in the global tier, which bypasses the cache.
 #[derive(Clone)]
 pub struct GlobalValue {
-    global: Arc<dyn GlobalTier>,
+    pub(super) global: Arc<dyn GlobalTier>,
     key: Arc<StateKey>,
 }
 
@@ -38,7 +38,7 @@ impl GlobalValue {
         &self.key
     }
 
-    fn destination(&self) -> Destination {
+    pub(super) fn destination(&self) -> Destination {
         let deadline = Instant::now() + FRAGMENT_TIMEOUT;
         Destination { key: self.key.clone(), proof: None, deadline }
     }
@@ -70,15 +70,17 @@ impl GlobalValue {
     }
 
     pub async fn delete(&self, condition: WriteCondition) -> Result<WriteOutcome, StateError> {
-        let delete = WriteOp::Delete { condition };
-        let deleted = self.global.write(self.destination(), delete, Bytes::new()).await;
-        deleted.map(|(_, written)| written)
+        self.write(WriteOp::Delete { condition }, Bytes::new()).await
+    }
+
+    /// Performs one write, whose body has at most [`MAX_FRAGMENT`] bytes.
+    pub async fn write(&self, op: WriteOp, body: Bytes) -> Result<WriteOutcome, StateError> {
+        self.global.write(self.destination(), op, body).await.map(|(_, written)| written)
     }
 
     /// Appends one element of at most [`MAX_FRAGMENT`] bytes, creating the value if necessary.
     pub async fn append(&self, element: Bytes) -> Result<WriteOutcome, StateError> {
-        let appended = self.global.write(self.destination(), WriteOp::Append, element).await;
-        appended.map(|(_, written)| written)
+        self.write(WriteOp::Append, element).await
     }
 
     /// Reads the first fragment of a range, at the value's current version.
@@ -254,8 +256,7 @@ impl<G: Send + 'static> ValueWriter<G> {
             self.wait_for_one().await?;
         }
         let stage = async move {
-            let stage = WriteOp::Stage { push, extents };
-            let staged = value.global.write(value.destination(), stage, previous).await;
+            let staged = value.write(WriteOp::Stage { push, extents }, previous).await;
             drop(guard);
             staged.map(|_| ())
         };
@@ -278,7 +279,7 @@ impl<G: Send + 'static> ValueWriter<G> {
     pub async fn keep_alive(&self) -> Result<(), StateError> {
         let Some(push) = self.push else { return Ok(()) };
         let stage = WriteOp::Stage { push, extents: Vec::new() };
-        self.value.global.write(self.value.destination(), stage, Bytes::new()).await.map(drop)
+        self.value.write(stage, Bytes::new()).await.map(drop)
     }
 
     pub fn bytes_written(&self) -> u64 {

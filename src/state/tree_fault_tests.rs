@@ -2,6 +2,7 @@
 //! virtual time.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Instant;
 
 use faasm_files::change::{Inode, NewEntry, PutCondition, ROOT, TreeChange, TreeRecord};
 use faasm_files::{
@@ -11,11 +12,13 @@ use faasm_types::id::Name;
 use faasm_util::budget::ByteBudget;
 use faasm_wire::shards::{FILE_KEY_PREFIX, StateKey};
 use faasm_wire::state::{OwnerResponse, ValueOp, WriteOutcome};
+use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 
 use super::*;
 use crate::fake::{MemoryPrimary, tree_log};
+use crate::global::Destination;
 
 #[path = "tree_pin_tests.rs"]
 mod pins;

@@ -4,22 +4,21 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use faasm_consensus::Consensus;
 use faasm_files::FileError;
 use faasm_files::change::PieceId;
-use faasm_files::log::{LeasedLogLength, TreeLog, TreePinChange};
+use faasm_files::log::{LeasedLogLength, StorageFuture, TreeLog, TreePinChange};
 use faasm_wire::consensus::SessionId;
 use faasm_wire::state::{
     ByteExtent, MAX_FRAGMENT, OpRejection, ValueVersion, WriteCondition, WriteOp,
 };
-use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
-use super::global::{Destination, GlobalTier, StateError};
-use super::stream::{FRAGMENT_TIMEOUT, GlobalValue, ValueCommit, ValueWriter};
+use super::global::{GlobalTier, StateError};
+use super::stream::{GlobalValue, ValueCommit, ValueWriter};
 use super::tree_pins::StoredTreePins;
 use super::tree_values::{HOME, TreeValue, TreeValues};
 
@@ -193,11 +192,11 @@ impl TreeLog for StoredTreeLog {
         if cfg!(test) { 16 << 10 } else { 4 << 20 }
     }
 
-    fn newest(&self) -> BoxFuture<'_, Result<u64, FileError>> {
+    fn newest(&self) -> StorageFuture<'_, u64> {
         Box::pin(async move { self.read_newest().await.map(|(log, _)| log) })
     }
 
-    fn len(&self, log: u64) -> BoxFuture<'_, Result<Option<u64>, FileError>> {
+    fn len(&self, log: u64) -> StorageFuture<'_, Option<u64>> {
         Box::pin(async move {
             let found = self.log(log).stat().await.map_err(|error| to_file_error(&error))?;
             let Some(stat) = found else { return Ok(None) };
@@ -205,10 +204,7 @@ impl TreeLog for StoredTreeLog {
         })
     }
 
-    fn len_with_lease(
-        &self,
-        log: u64,
-    ) -> BoxFuture<'_, Result<Option<LeasedLogLength>, FileError>> {
+    fn len_with_lease(&self, log: u64) -> StorageFuture<'_, Option<LeasedLogLength>> {
         Box::pin(async move {
             let Some(session) = self.session() else {
                 return Ok(self.len(log).await?.map(|len| (len, None)));
@@ -220,7 +216,7 @@ impl TreeLog for StoredTreeLog {
         })
     }
 
-    fn read(&self, log: u64, off: u64, max: u64) -> BoxFuture<'_, Result<Bytes, FileError>> {
+    fn read(&self, log: u64, off: u64, max: u64) -> StorageFuture<'_, Bytes> {
         Box::pin(async move {
             let read = self.log(log).read_first(ByteExtent { off, len: max }).await;
             let piece = read.map_err(|error| to_file_error(&error))?;
@@ -230,19 +226,12 @@ impl TreeLog for StoredTreeLog {
         })
     }
 
-    fn append(
-        &self,
-        log: u64,
-        record: Bytes,
-        is_metered: bool,
-    ) -> BoxFuture<'_, Result<Option<u64>, FileError>> {
+    fn append(&self, log: u64, record: Bytes, is_metered: bool) -> StorageFuture<'_, Option<u64>> {
         Box::pin(async move {
             let value = self.log(log);
-            let deadline = Instant::now() + FRAGMENT_TIMEOUT;
-            let to = Destination { key: value.key().clone(), proof: None, deadline };
             let append = if is_metered { WriteOp::Append } else { WriteOp::AppendUnmetered };
-            let appended = self.values.global().write(to, append, record).await;
-            let (_, written) = appended.map_err(|error| to_file_error(&error))?;
+            let written =
+                value.write(append, record).await.map_err(|error| to_file_error(&error))?;
             // The append created the value, so the log had been deleted, unless the tree is new.
             if written.version.is_first() && (log > 0 || self.read_newest().await?.0 > 0) {
                 let created = WriteCondition::Generation(written.version.generation);
@@ -256,12 +245,7 @@ impl TreeLog for StoredTreeLog {
         })
     }
 
-    fn create_next(
-        &self,
-        old: u64,
-        new: u64,
-        snapshot: Vec<Bytes>,
-    ) -> BoxFuture<'_, Result<bool, FileError>> {
+    fn create_next(&self, old: u64, new: u64, snapshot: Vec<Bytes>) -> StorageFuture<'_, bool> {
         Box::pin(async move {
             let created =
                 Self::write_value(self.log(new), concatenate(snapshot), WriteCondition::Missing);
@@ -299,7 +283,7 @@ impl TreeLog for StoredTreeLog {
         })
     }
 
-    fn put_piece(&self, piece: PieceId, bytes: Vec<Bytes>) -> BoxFuture<'_, Result<(), FileError>> {
+    fn put_piece(&self, piece: PieceId, bytes: Vec<Bytes>) -> StorageFuture<'_, ()> {
         Box::pin(async move {
             let value = self.value(TreeValue::Piece(piece));
             let put = Self::write_value(value, concatenate(bytes), WriteCondition::Missing).await;
@@ -307,12 +291,7 @@ impl TreeLog for StoredTreeLog {
         })
     }
 
-    fn read_piece(
-        &self,
-        piece: PieceId,
-        off: u64,
-        max: u64,
-    ) -> BoxFuture<'_, Result<Bytes, FileError>> {
+    fn read_piece(&self, piece: PieceId, off: u64, max: u64) -> StorageFuture<'_, Bytes> {
         Box::pin(async move {
             let read =
                 self.value(TreeValue::Piece(piece)).read_first(ByteExtent { off, len: max }).await;
@@ -333,11 +312,11 @@ impl TreeLog for StoredTreeLog {
         self.delete_later(PIECE_RETENTION, values);
     }
 
-    fn change_pin(&self, id: u64, change: TreePinChange) -> BoxFuture<'_, Result<(), FileError>> {
+    fn change_pin(&self, id: u64, change: TreePinChange) -> StorageFuture<'_, ()> {
         Box::pin(async move { self.pins.change(id, change).await.map_err(|it| to_file_error(&it)) })
     }
 
-    fn collect_unpinned(&self, elapsed: Duration) -> BoxFuture<'_, Result<(), FileError>> {
+    fn collect_unpinned(&self, elapsed: Duration) -> StorageFuture<'_, ()> {
         Box::pin(async move { self.pins.collect(elapsed).await.map_err(|it| to_file_error(&it)) })
     }
 

@@ -1,4 +1,5 @@
 use std::collections::BTreeMap;
+use std::time::Instant;
 
 use faasm_files::change::{Inode, NewEntry, ROOT, TreeChange};
 use faasm_files::{LockOwner, LockRequest, TreeMount};

@@ -11,7 +11,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use faasm_files::log::{PinnedStorage, TreePinChange};
@@ -19,8 +19,8 @@ use faasm_wire::state::{ByteExtent, MAX_FRAGMENT, OpRejection, WriteCondition, W
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use super::global::{Destination, StateError};
-use super::stream::{FRAGMENT_TIMEOUT, GlobalValue, ValueCommit, ValueWriter};
+use super::global::StateError;
+use super::stream::{GlobalValue, ValueCommit, ValueWriter};
 use super::tree_values::{TreeValue, TreeValues};
 
 const PINS: &str = "pins";
@@ -151,10 +151,8 @@ impl StoredTreePins {
         let (kept, garbage): (Vec<_>, Vec<_>) = unused.into_iter().partition(|it| table.keeps(*it));
         let mut failed = self.values.delete(garbage).await;
         for values in kept.chunks(NAMES_PER_APPEND) {
-            let key = self.values.named(DEFERRED).key().clone();
-            let to = Destination { key, proof: None, deadline: Instant::now() + FRAGMENT_TIMEOUT };
             let names = lines(values).into();
-            if self.values.global().write(to, WriteOp::AppendUnmetered, names).await.is_err() {
+            if self.values.named(DEFERRED).write(WriteOp::AppendUnmetered, names).await.is_err() {
                 failed.extend(values);
             }
         }

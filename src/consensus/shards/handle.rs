@@ -15,7 +15,7 @@ use crate::{AppliedCommand, ProposeError};
 impl Consensus {
     /// A shard's entry in this node's replica of the table, or `None` before the shard is created.
     pub fn shard(&self, id: ShardId) -> Option<Arc<ShardEntry>> {
-        self.inner.shared.shard(id)
+        self.inner.shared.shards.borrow().get(id).cloned()
     }
 
     /// Whether this node may serve a shard as its primary in this epoch: its session is live, and
@@ -30,12 +30,12 @@ impl Consensus {
 
     /// This node's replica of the shard table.
     pub fn shards(&self) -> Arc<ShardTable> {
-        self.inner.shared.shards().borrow().clone()
+        self.inner.shared.shards.borrow().clone()
     }
 
     /// Watches the shard table. [`ShardTable::changed_since`] tells which shards have changed.
     pub fn watch_shards(&self) -> watch::Receiver<Arc<ShardTable>> {
-        self.inner.shared.shards()
+        self.inner.shared.shards.subscribe()
     }
 
     /// Proposes shard changes; see [`Consensus::propose`]. If any change is rejected, the response
@@ -56,7 +56,7 @@ impl Consensus {
     /// The log index that this node has applied. It is cheap to read, because every operation under
     /// a lock needs it.
     pub fn applied_index(&self) -> u64 {
-        self.inner.shared.applied_index()
+        *self.inner.shared.applied.borrow()
     }
 
     /// Waits until this node has applied a log index. Returns false if the deadline passes first.

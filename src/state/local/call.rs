@@ -21,7 +21,7 @@ use crate::access::{
     CachedValueHandle, CachedValueWriter, LockMode, MissingValue, PullScope, PushContent,
     StateHost, StateLockScope, ValuePart, ValueWriteScope,
 };
-use crate::global::Destination;
+use crate::global::{Destination, lock_errno};
 
 /// The timeout of a wait that has none. It is longer than any call runs.
 const MAX_LOCK_WAIT: Duration = Duration::from_secs(7 * 24 * 3600);
@@ -252,14 +252,14 @@ impl CallStateResources {
         }
         let deadline = Instant::now() + timeout.unwrap_or(MAX_LOCK_WAIT).min(MAX_LOCK_WAIT);
         let locked = self.shared.locks.lock(to.key, mode, self.call, deadline).await;
-        self.record_lock(key, locked.map_err(|error| error.errno())?)
+        self.record_lock(key, locked.map_err(lock_errno)?)
     }
 
     async fn unlock_global(&self, key: &str, mode: LockMode) -> Result<(), Errno> {
         let to = self.destination(key)?;
         self.record_unlock(key, mode)?;
         let unlocked = self.shared.locks.unlock(to.key, mode, self.call, to.deadline).await;
-        self.check_result(key, None, unlocked.map_err(|error| error.errno()))
+        self.check_result(key, None, unlocked.map_err(lock_errno))
     }
 }
 

@@ -290,21 +290,17 @@ async fn request_segment(
         extra_chunks: also.copied().collect(),
         at,
     };
-    match shared.global.pull(to.clone(), op).await {
-        Ok((OwnerResponse::Pulled(pulled), body)) => {
-            let bytes = pulled.extents.iter().try_fold(0u64, |sum, extent| {
-                extent.end()?;
-                sum.checked_add(extent.len)
-            });
-            if bytes != Some(body.remaining() as u64) {
-                return Err(Errno::Io);
-            }
-            shared.metrics.add_pulled(body.remaining());
-            Ok((pulled, body))
-        }
-        Ok(_) => Err(Errno::Io),
-        Err(error) => Err(error.errno()),
+    let reply = shared.global.pull(to.clone(), op).await.map_err(|error| error.errno())?;
+    let (OwnerResponse::Pulled(pulled), body) = reply else { return Err(Errno::Io) };
+    let bytes = pulled.extents.iter().try_fold(0u64, |sum, extent| {
+        extent.end()?;
+        sum.checked_add(extent.len)
+    });
+    if bytes != Some(body.remaining() as u64) {
+        return Err(Errno::Io);
     }
+    shared.metrics.add_pulled(body.remaining());
+    Ok((pulled, body))
 }
 
 /// Adopts the primary's generation and length. A pull that only fills gaps does not extend the

@@ -426,21 +426,13 @@ fn partition_point(
     Ok(low)
 }
 
+#[derive(Debug, thiserror::Error)]
 enum StoreReadError {
     /// The version is no longer available, so the reader must restart.
+    #[error("the version has expired")]
     Expired,
-    Fault(ApplyFault),
-    Store(StoreError),
-}
-
-impl From<ApplyFault> for StoreReadError {
-    fn from(fault: ApplyFault) -> Self {
-        Self::Fault(fault)
-    }
-}
-
-impl From<StoreError> for StoreReadError {
-    fn from(error: StoreError) -> Self {
-        Self::Store(error)
-    }
+    #[error(transparent)]
+    Fault(#[from] ApplyFault),
+    #[error(transparent)]
+    Store(#[from] StoreError),
 }
