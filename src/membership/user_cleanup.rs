@@ -10,17 +10,16 @@ use faasm_state::local::LocalTier;
 use faasm_types::id::Name;
 use tokio::sync::watch;
 
-use crate::admission::middleware::AdmittedRoutes;
-
 /// Delays between repeated cleanups after a removal, which catch calls that were in transit between
 /// nodes.
 const CLEANUP_DELAYS: [Duration; 3] =
     [Duration::from_millis(100), Duration::from_secs(1), Duration::from_secs(3)];
 
-/// Applies each change of the user table until the channel closes.
+/// Applies each change of the user table until the channel closes. `on_removal` drops what the
+/// caller keeps for a user.
 pub async fn apply_user_changes(
     mut users: watch::Receiver<Arc<UserTable>>,
-    routes: Arc<AdmittedRoutes>,
+    on_removal: impl Fn(&Name),
     service: CallService,
     local_tier: LocalTier,
 ) {
@@ -30,7 +29,7 @@ pub async fn apply_user_changes(
         service.calls.accounts.update_quotas();
         for name in removed_users(&previous, &current) {
             service.records.remove_user(&name);
-            routes.user_limits.remove_user(&name);
+            on_removal(&name);
             local_tier.forget_user(&name);
             let cleanup = repeat_cleanup(users.clone(), name, service.clone(), local_tier.clone());
             service.calls.node.spawn(cleanup);

@@ -1,0 +1,106 @@
+//! Changes the user table through Raft, and deletes what a removed user has stored.
+
+use std::time::{Duration, Instant};
+
+use faasm_handles::NodeHandles;
+use faasm_state::global::StateError;
+use faasm_state::overview::{NodeOverview, StateOverview};
+use faasm_state::stream::GlobalValue;
+use faasm_types::id::Name;
+use faasm_util::clock::{now_ms, now_us};
+use faasm_wire::consensus::{CommandResponse, ConsensusCommand};
+use faasm_wire::shards::FILE_KEY_PREFIX;
+use faasm_wire::state::{ListValues, OpRejection, WriteCondition};
+use faasm_wire::users::UserCommand;
+use futures_util::{StreamExt, TryStreamExt};
+use tokio::time::timeout;
+
+use crate::error::MembershipError;
+
+/// Much longer than a leader election.
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout for deleting a removed user's schedules and delayed calls.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(20);
+/// Timeout for deleting all values of a removed user.
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(60);
+/// Timeout for listing values across all shards.
+const LIST_TIMEOUT: Duration = Duration::from_secs(15);
+/// The page size for listing the values of a removed user.
+const REMOVAL_PAGE_SIZE: u32 = 1_000;
+const MAX_CONCURRENT_DELETES: usize = 64;
+
+/// Commits a change of the user table and waits until every live node has applied it.
+/// `has_open_mode` is whether requests need no token while the first admin is the only user.
+pub async fn change_user(
+    handles: &NodeHandles,
+    name: &Name,
+    command: UserCommand,
+    has_open_mode: bool,
+) -> Result<(), MembershipError> {
+    if handles.consensus.users().would_lock_out(&command, now_ms(), has_open_mode) {
+        return Err(MembershipError::AdminLockout);
+    }
+    let (command, deadline) = (ConsensusCommand::User(command), Instant::now() + PROPOSAL_TIMEOUT);
+    let applied = handles.consensus.propose(command, deadline).await?;
+    match applied.response {
+        CommandResponse::Done
+        | CommandResponse::Joined(_)
+        | CommandResponse::Lock(_)
+        | CommandResponse::Version(_) => {}
+        CommandResponse::NotFound => return Err(MembershipError::UserNotFound(name.clone())),
+        CommandResponse::Rejected(reason) | CommandResponse::OverQuota(reason) => {
+            return Err(MembershipError::UserConflict(reason));
+        }
+    }
+    let change = format!("the change to user {name}");
+    Ok(handles.wait_for_propagation(applied.index, &change).await?)
+}
+
+/// Removes a user with its tokens, functions, running calls and values. See [`change_user`].
+pub async fn remove_user(
+    handles: &NodeHandles,
+    name: &Name,
+    has_open_mode: bool,
+) -> Result<(), MembershipError> {
+    let remove = UserCommand::Remove { name: name.to_string() };
+    change_user(handles, name, remove, has_open_mode).await?;
+    tracing::info!(user = %name, "user removed");
+    let pending = timeout(CLEANUP_TIMEOUT, handles.records.delete_pending(name, now_us()));
+    let values = timeout(REMOVAL_TIMEOUT, delete_values(handles, name));
+    let (pending, values) = tokio::join!(pending, values);
+    let values = values.unwrap_or_else(|_| Err(StateError::Unavailable("timed out".into())));
+    values.map_err(|error| MembershipError::ValuesRemain(name.clone(), error))?;
+    let reason = match pending {
+        Ok(Ok(_)) => return Ok(()),
+        Ok(Err(error)) => error.detail,
+        Err(_) => "timed out".to_owned(),
+    };
+    Err(MembershipError::CallsRemain(name.clone(), reason))
+}
+
+/// Deletes all values of a removed user, so that a later user of the same name does not inherit
+/// them.
+async fn delete_values(handles: &NodeHandles, user: &Name) -> Result<(), StateError> {
+    let overview = NodeOverview::new(handles.state.clone(), handles.consensus.clone());
+    // The values that store files are hidden from normal listings, and are deleted last.
+    let mut prefixes = vec![FILE_KEY_PREFIX.to_string(), String::new()];
+    loop {
+        let Some(prefix) = prefixes.last().cloned() else { return Ok(()) };
+        let (user, limit) = (user.to_string(), REMOVAL_PAGE_SIZE);
+        let list = ListValues { user, prefix, after: None, limit };
+        let page = overview.list(list, Instant::now() + LIST_TIMEOUT).await?;
+        if page.is_empty() {
+            prefixes.pop();
+            continue;
+        }
+        let all = page.into_iter().map(|one| GlobalValue::new(handles.state.global(), one.key));
+        let deletes = all.map(|value| async move {
+            match value.delete(WriteCondition::Any).await {
+                Ok(_) | Err(StateError::Rejected(OpRejection::Missing)) => Ok(()),
+                Err(error) => Err(error),
+            }
+        });
+        let all = futures_util::stream::iter(deletes).buffer_unordered(MAX_CONCURRENT_DELETES);
+        all.try_collect::<()>().await?;
+    }
+}
