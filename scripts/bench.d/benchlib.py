@@ -1,4 +1,4 @@
-"""What the benchmarks share: clusters of the release build, load by wrk, medians, tables."""
+"""What the benchmarks share: clusters of the `dist` build, load by wrk, medians, tables."""
 import json
 import os
 import re
@@ -10,7 +10,9 @@ import tempfile
 import time
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-FAASM = os.environ.get("FAASM_BIN", os.path.join(ROOT, "target", "release", "faasm"))
+TARGET = os.path.join(ROOT, os.environ.get("CARGO_TARGET_DIR", "target"))
+FAASM = os.environ.get("FAASM_BIN", os.path.join(TARGET, "dist", "faasm"))
+CARGO_BENCH = ["cargo", "bench", "--quiet", "--profile", "dist"]
 HERE = os.path.dirname(os.path.abspath(__file__))
 POST = 'wrk.method = "POST"\nwrk.body = ""\n'
 
@@ -18,10 +20,13 @@ POST = 'wrk.method = "POST"\nwrk.body = ""\n'
 class Cluster:
     """Nodes of their own in a folder of their own."""
 
-    def __init__(self, nodes):
+    def __init__(self, nodes, settings=""):
         self.dir = tempfile.mkdtemp(prefix="faasm-bench-")
-        begun = time.monotonic()
-        self.run("cluster", "up", "--nodes", str(nodes))
+        with tempfile.NamedTemporaryFile("w", suffix=".toml") as options:
+            options.write(settings)
+            options.flush()
+            begun = time.monotonic()
+            self.run("cluster", "up", "--nodes", str(nodes), "--options", options.name)
         self.up_seconds = time.monotonic() - begun
         self.nodes = json.loads(self.run("cluster", "status", "--json"))["nodes"]
 

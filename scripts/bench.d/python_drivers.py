@@ -1,0 +1,75 @@
+"""Runs one Python driver script on faasm or on Ray.
+
+Ray runs in a network namespace with only loopback, because it probes cloud metadata services otherwise.
+"""
+
+import json
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+from benchlib import FAASM, HERE, ROOT
+
+RAY_VERSION = "2.61.0"
+CACHE = Path(os.environ.get("FAASM_CACHE") or Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "faasm"))
+ISOLATED = ["unshare", "--map-root-user", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
+# An older binary in FAASM_BIN needs the package of its own release.
+PACKAGE = os.path.abspath(os.environ.get("FAASM_BENCH_PYTHONPATH", f"{ROOT}/sdk/python/src"))
+
+Figures = dict[str, float]
+
+
+def install_ray() -> Path:
+    """Returns an interpreter that has Ray."""
+    environment = CACHE / f"ray-{RAY_VERSION}-python{sys.version_info[0]}.{sys.version_info[1]}"
+    python, marker = environment / "bin/python", environment / "installed"
+    if not marker.exists():
+        print(f"Installing Ray {RAY_VERSION} in {environment}", file=sys.stderr)
+        subprocess.run([sys.executable, "-m", "venv", "--clear", environment], check=True)
+        subprocess.run([python, "-m", "pip", "install", "--quiet", f"ray=={RAY_VERSION}"], check=True)
+        marker.touch()
+    return python
+
+
+def drive(command: list[str], name: str, system: str, *arguments: str) -> Figures:
+    """Runs a driver in a new directory, without a default cluster. Its last line has the figures as JSON."""
+    with tempfile.TemporaryDirectory(prefix="faasm-bench-") as directory:
+        script = shutil.copy(Path(HERE, name), directory)
+        environment = {
+            name: value for name, value in os.environ.items() if name not in ("FAASM_CLUSTER", "FAASM_DATA_DIR")
+        }
+        environment.update(
+            FAASM=FAASM,
+            # The default cluster is in the home directory.
+            HOME=f"{directory}/no-cluster",
+            FAASM_CACHE=str(CACHE),
+            XDG_CONFIG_HOME=f"{directory}/no-configuration",
+            PYTHONPATH=PACKAGE,
+            RAY_USAGE_STATS_ENABLED="0",
+        )
+        done = subprocess.run(
+            [*command, script, system, *arguments],
+            cwd=directory,
+            env=environment,
+            capture_output=True,
+            text=True,
+            timeout=1800,
+            check=False,
+        )
+    if done.returncode:
+        sys.exit(f"the driver for {system} failed:\n{done.stdout}{done.stderr}")
+    figures: Figures = json.loads(done.stdout.splitlines()[-1])
+    return figures
+
+
+def interpreters() -> dict[str, list[str]]:
+    """Returns the command that runs a driver, for each system that is available."""
+    commands = {"faasm": [sys.executable]}
+    if shutil.which("unshare") and subprocess.run([*ISOLATED, "true"], check=False).returncode == 0:
+        commands["ray"] = [*ISOLATED, str(install_ray())]
+    else:
+        print("Skipping Ray: cannot create a network namespace with unshare and ip", file=sys.stderr)
+    return commands
