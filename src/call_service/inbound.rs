@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use faasm_calls::ReceivedStart;
 use faasm_calls::tree::{CancelScope, TreeEvent};
 use faasm_net::{BulkStream, Inbound, Peer, Replier};
 use faasm_records::StoredRecord;
@@ -61,21 +62,46 @@ impl CallService {
         body: Bytes,
     ) -> Result<(), MalformedMessage> {
         let calls = &self.calls;
+        let scheduler = &calls.node.scheduler;
         match message {
-            CallMessage::Start(start) => calls.on_start(from, start, None, body)?,
-            CallMessage::StartEndpoint(start, request) => {
-                calls.on_start(from, *start, Some(*request), body)?;
+            CallMessage::Start(start) => {
+                calls.on_start(
+                    from,
+                    ReceivedStart { start, scheduling: None, http: None },
+                    body,
+                )?;
+            }
+            CallMessage::StartEndpoint(start, http) => {
+                let start = ReceivedStart { start: *start, scheduling: None, http: Some(*http) };
+                calls.on_start(from, start, body)?;
+            }
+            CallMessage::ScheduledStart(start, scheduling, http) => {
+                let (scheduling, http) = (Some(*scheduling), http.map(|http| *http));
+                calls.on_start(from, ReceivedStart { start: *start, scheduling, http }, body)?;
             }
             CallMessage::Endpoint(call, attempt, message) => {
                 calls.on_endpoint_message(from.node, (call, attempt), message, body);
             }
             CallMessage::Accepted(call, attempt, capacity) => {
-                calls.on_start_response(from.node, (call, attempt), Ok(()), capacity);
+                scheduler.record_capacity(from.node, capacity);
+                calls.on_start_response(from.node, (call, attempt), None);
             }
             CallMessage::Rejected(call, attempt, error, capacity) => {
-                calls.on_start_response(from.node, (call, attempt), Err(error), capacity);
+                scheduler.record_capacity(from.node, capacity);
+                calls.on_start_response(from.node, (call, attempt), Some(error));
             }
-            CallMessage::Done(done) => calls.on_report(from.node, done, body)?,
+            CallMessage::ScheduledResponse(call, attempt, error, resources) => {
+                scheduler.record_resources(from.node, *resources);
+                calls.on_start_response(from.node, (call, attempt), error);
+            }
+            CallMessage::Done(done) => {
+                scheduler.record_capacity(from.node, done.capacity);
+                calls.on_report(from.node, done, 0, body)?;
+            }
+            CallMessage::ScheduledDone(done, resources, peak_memory) => {
+                scheduler.record_resources(from.node, *resources);
+                calls.on_report(from.node, *done, peak_memory, body)?;
+            }
             CallMessage::Cancel(call, at) => calls.handle(TreeEvent::Withdrawn((call, at))),
             CallMessage::CancelTree(id, token) => calls.cancel_here(CancelScope::Tree(id, token)),
             CallMessage::CancelDescendants(id) => calls.cancel_here(CancelScope::Descendants(id)),

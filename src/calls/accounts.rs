@@ -18,6 +18,10 @@ use super::ports::{CallPorts, no_session_error};
 use super::spec::CallSpec;
 pub use super::user_account::UserAccount;
 
+/// A large fan-out leaves this fraction of its user's limits to retries and to the calls that its
+/// children chain.
+const HEADROOM_DIVISOR: u64 = 8;
+
 /// A version of a function, with its accounting on this node.
 #[derive(Debug, Clone)]
 pub struct LocalFunction {
@@ -208,7 +212,12 @@ impl CallAccounts {
             return permit.map(Some);
         }
         match self.check_queue(user).ok().and_then(|()| self.try_local_permit(user)) {
-            None if self.node.scheduler.nodes_with_instance_permits(&spec.needs).is_empty() => {
+            None if self
+                .node
+                .scheduler
+                .nodes_with_instance_permits(&spec.requirements())
+                .is_empty() =>
+            {
                 Err(self.no_capacity_error(user))
             }
             permit => Ok(permit),
@@ -218,6 +227,12 @@ impl CallAccounts {
     /// Acquires a permit if the node has a free instance permit and the user is within its limit.
     pub fn try_local_permit(&self, user: &Arc<UserAccount>) -> Option<CallPermit> {
         user.try_acquire(Some(self.node.scheduler.try_instance_permit()?))
+    }
+
+    /// Whether the user has almost as many calls here as it may have, or as its queue can hold.
+    pub(super) fn is_near_limit(&self, user: &UserAccount) -> bool {
+        let limit = user.live.limit().min(self.node.scheduler.queue_per_user() as u64);
+        user.live.used() >= limit - limit / HEADROOM_DIVISOR
     }
 
     /// Fails with `FAASM_EFULL` if the user's queue on this node is full.

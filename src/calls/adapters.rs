@@ -14,6 +14,8 @@ use faasm_types::id::{CallId, FunctionKey, Incarnation, Name, NodeId};
 use faasm_wire::calls::{CallBulk, CallMessage, CallReply, CallRequest};
 use faasm_wire::decode;
 use faasm_wire::function::FunctionEntry;
+use faasm_wire::protocol::ClusterVersion;
+use faasm_wire::shards::ShardId;
 use faasm_wire::users::UserRole;
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
@@ -90,6 +92,14 @@ impl ConsensusView for Consensus {
         entry: &'a Arc<FunctionEntry>,
     ) -> BoxFuture<'a, Result<Arc<FunctionEntry>, CallError>> {
         Box::pin(async move { Ok(Consensus::fetch_and_resolve_secrets(self, key, entry).await?) })
+    }
+
+    fn cluster_version(&self) -> &ClusterVersion {
+        Consensus::cluster_version(self)
+    }
+
+    fn primary_of(&self, shard: ShardId) -> Option<NodeId> {
+        self.shard(shard).map(|entry| entry.owner)
     }
 
     fn session_is_live(&self) -> bool {

@@ -6,13 +6,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use faasm_instance::TerminationReason::ParentLost;
 use faasm_net::Peer;
-use faasm_scheduler::RunPermit;
+use faasm_scheduler::{BlockedOn, CallSignal, RunPermit};
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{FunctionKey, NodeId};
 use faasm_util::actor::catch_panic;
 use faasm_util::clock;
 use faasm_wire::MalformedMessage;
-use faasm_wire::calls::{CallBulk, CallMessage, CapacityReport, INLINE_MAX, StartCall};
+use faasm_wire::calls::{CallBulk, CallMessage, INLINE_MAX, StartCall, StartScheduling};
 use faasm_wire::endpoint::EndpointRequest;
 
 use super::Calls;
@@ -22,11 +22,18 @@ use super::live::LiveCall;
 use super::pinned_outputs::StoredPayload;
 use super::role::CallRole;
 use super::spec::CallSpec;
-use super::tree::{CancelScope, TreeEvent};
+use super::tree::{CancelScope, TreeEvent, busy_error};
 
 /// The largest input that another node may send, in bytes.
 const MAX_INPUT_BYTES: u64 = 1 << 30;
 const INPUT_FETCH_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The contents of any of the messages that start a call.
+pub struct ReceivedStart {
+    pub start: StartCall,
+    pub scheduling: Option<StartScheduling>,
+    pub http: Option<EndpointRequest>,
+}
 
 impl Calls {
     /// Admits or rejects a call that another node sent. A large input is fetched only after the
@@ -34,8 +41,7 @@ impl Calls {
     pub fn on_start(
         self: &Arc<Self>,
         from: Peer,
-        start: StartCall,
-        http: Option<EndpointRequest>,
+        ReceivedStart { start, scheduling, http }: ReceivedStart,
         input: Bytes,
     ) -> Result<(), MalformedMessage> {
         let key = validate_start(&start, &input)?;
@@ -43,6 +49,9 @@ impl Calls {
         self.clock.observe(start.tree.clock);
         let admitted = self.accounts.begin_admission().and_then(|admission| {
             let mut spec = CallSpec::from_wire(&self.accounts, key, start, input)?;
+            if let Some(scheduling) = scheduling {
+                spec.scheduling_from_wire(from.node, scheduling);
+            }
             if let Some(request) = http {
                 spec.role = CallRole::Endpoint(Arc::new(request), None);
             }
@@ -50,14 +59,17 @@ impl Calls {
             Ok((admission, spec, permit, run_permit))
         });
         match admitted {
-            Err(error) => self.send_rejection(from.node, (call, attempt), error),
+            Err(error) => self.respond(from.node, (call, attempt), Some(error)),
             Ok((_admission, spec, permit, run_permit)) if input_len <= INLINE_MAX as u64 => {
                 let live =
                     LiveCall::new(Arc::new(spec), attempt, Some(from), Some(permit), run_permit);
                 self.admit(from, live, may_queue);
             }
-            // Release the run permit while the input is being fetched.
-            Ok((admission, mut spec, permit, _)) => {
+            // The call keeps its core meanwhile. Otherwise this node would admit a whole batch.
+            Ok((admission, mut spec, permit, run_permit)) => {
+                if let Some(held) = &run_permit {
+                    self.node.scheduler.signal(held.ticket(), CallSignal::Blocked(BlockedOn::Data));
+                }
                 let calls = self.clone();
                 self.node.spawn(async move {
                     let _admission = admission;
@@ -69,10 +81,13 @@ impl Calls {
                         Err(reason) => {
                             let detail = format!("failed to fetch the call's input: {reason}");
                             let error = CallError::new(Errno::HostLost, detail);
-                            return calls.send_rejection(from.node, (call, attempt), error);
+                            drop((permit, run_permit));
+                            return calls.respond(from.node, (call, attempt), Some(error));
                         }
                     }
-                    let run_permit = calls.node.scheduler.try_run_permit(&spec.user.run_permits);
+                    if let Some(held) = &run_permit {
+                        calls.node.scheduler.signal(held.ticket(), CallSignal::Resumed);
+                    }
                     let spec = Arc::new(spec);
                     let live = LiveCall::new(spec, attempt, Some(from), Some(permit), run_permit);
                     calls.admit(from, live, true);
@@ -103,9 +118,9 @@ impl Calls {
                 CallError::new(Errno::Full, "the node has no capacity for another call")
             })?,
         };
-        let run_permit = self.node.scheduler.try_run_permit(&spec.user.run_permits);
+        let run_permit = self.node.scheduler.admit(&spec.requirements(), spec.scheduling.remote);
         match run_permit {
-            None if !may_queue => return Err(CallError::new(Errno::Full, "no run permit is free")),
+            None if !may_queue && !spec.is_prefetched() => return Err(busy_error()),
             None if !spec.role.is_rank() => self.accounts.check_queue(&spec.user)?,
             _ => {}
         }
@@ -122,23 +137,32 @@ impl Calls {
         }
     }
 
-    pub(super) fn send_rejection(&self, to: NodeId, (call, attempt): AttemptId, error: CallError) {
-        let capacity = self.node.scheduler.capacity();
-        self.node.notify(to, &CallMessage::Rejected(call, attempt, error, capacity));
+    /// Confirms another node's call, or rejects it with an error.
+    #[inline(never)]
+    pub(super) fn respond(&self, to: NodeId, (call, attempt): AttemptId, error: Option<CallError>) {
+        let scheduler = &self.node.scheduler;
+        let response = match error {
+            _ if self.node.allows_reservations() => {
+                let resources = Box::new(scheduler.resources_for(to));
+                CallMessage::ScheduledResponse(call, attempt, error, resources)
+            }
+            Some(error) => CallMessage::Rejected(call, attempt, error, scheduler.capacity()),
+            None => CallMessage::Accepted(call, attempt, scheduler.capacity()),
+        };
+        self.node.notify(to, &response);
     }
 
-    /// Handles another node's confirmation or rejection of a call that was sent to it.
+    /// Handles another node's confirmation or rejection of a call that was sent to it. The scheduler
+    /// must already have the load that came with it.
     pub fn on_start_response(
         self: &Arc<Self>,
         node: NodeId,
         id: AttemptId,
-        response: Result<(), CallError>,
-        capacity: CapacityReport,
+        error: Option<CallError>,
     ) {
-        self.node.scheduler.record_capacity(node, capacity);
-        match response {
-            Ok(()) => self.handle(TreeEvent::Confirmed(node, id)),
-            Err(error) => {
+        match error {
+            None => self.handle(TreeEvent::Confirmed(node, id)),
+            Some(error) => {
                 // The capacity report does not reflect these causes, so without this the call would
                 // be sent straight back to the same node.
                 if matches!(error.code, Errno::Limit | Errno::NoMem)
@@ -150,7 +174,7 @@ impl Calls {
                 self.handle(TreeEvent::Rejected(node, id, error));
             }
         }
-        self.node.scheduler.offload_queued();
+        self.node.scheduler.dispatch();
     }
 
     /// Returns the input, output or log that another node requests, if it is here.

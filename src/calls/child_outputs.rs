@@ -11,6 +11,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use faasm_spill::SpillError;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, Name, NodeId};
 use faasm_wire::calls::{CallReply, CallRequest, OutputReader, PayloadKey, PayloadKind};
@@ -21,7 +22,6 @@ use super::accounts::UserAccount;
 use super::completion::{CallOutcome, CallPayload};
 use super::pinned_outputs::{PinnedOutput, StoredPayload};
 use super::spec::CallSpec;
-use super::spill::SpillError;
 
 /// Limits a request to 160 kB.
 const MAX_PARENTS_PER_REQUEST: usize = 10_000;

@@ -1,13 +1,12 @@
-//! Dispatches a call: it runs here at once, waits here for a run permit, or goes to another node.
+//! Dispatches a call: it runs here at once, waits here for a core or memory, or goes to another node.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use faasm_instance::{CallDescription, CallTask, TerminationReason};
-use faasm_scheduler::{QueuedStart, RemotePermit, RunPermit, StartTarget};
+use faasm_scheduler::{NotPlaced, QueuedStart, RemotePermit, RunPermit, StartTarget};
 use faasm_types::errno::{CallError, Errno};
-use faasm_types::id::{Attempt, NodeId};
-use faasm_util::clock;
+use faasm_types::id::Attempt;
 use faasm_wire::calls::{CallMessage, INLINE_MAX};
 use tokio::sync::oneshot;
 
@@ -18,7 +17,7 @@ use super::live::LiveCall;
 use super::ports::no_session_error;
 use super::role::CallRole;
 use super::spec::CallSpec;
-use super::tree::{CallOrigin, CallRoute, TreeEvent, UnplacedCall};
+use super::tree::{CallOrigin, CallRoute, OutgoingStart, TreeEvent, UnplacedCall};
 use super::{Calls, secrets};
 
 impl Calls {
@@ -53,6 +52,9 @@ impl Calls {
             }
         };
         let live = LiveCall::new(call.spec, call.attempt, None, call.permit, run_permit);
+        if !call.rejected_by.is_empty() {
+            live.set_rejected();
+        }
         self.handle(TreeEvent::Admitted(live, false));
     }
 
@@ -69,10 +71,13 @@ impl Calls {
     }
 
     /// Chooses where a call starts. Returns `None` if it stays here without a run permit.
+    #[inline(never)]
     fn choose_placement(&self, call: &mut UnplacedCall) -> Result<Option<StartTarget>, CallError> {
         let spec = &call.spec;
         let scheduler = &self.node.scheduler;
-        let remote_start = |node| Some(StartTarget::Remote(scheduler.remote_permit(node)));
+        let requirements = spec.requirements();
+        let remote_start =
+            |node| Some(StartTarget::Remote(scheduler.remote_permit(node, &requirements)));
         match &spec.role {
             CallRole::Job(_) => Ok(None),
             CallRole::Rank(assignment, ticket) => {
@@ -81,7 +86,7 @@ impl Calls {
                     me => {
                         call.permit =
                             Some(self.jobs()?.take_reserved_permit(me, assignment, *ticket)?);
-                        Ok(scheduler.try_run_permit(&spec.user.run_permits).map(StartTarget::Local))
+                        Ok(scheduler.admit(&requirements, None).map(StartTarget::Local))
                     }
                 }
             }
@@ -90,15 +95,13 @@ impl Calls {
                     call.permit = self.accounts.acquire_permit(spec)?;
                 }
                 if call.permit.is_none() {
-                    let mut others = scheduler.nodes_with_instance_permits(&spec.needs).into_iter();
+                    let mut others =
+                        scheduler.nodes_with_instance_permits(&requirements).into_iter();
                     let next = others.find(|node| !call.rejected_by.contains(node));
                     let no_capacity = || self.accounts.no_capacity_error(&spec.user);
                     return next.map(remote_start).ok_or_else(no_capacity);
                 }
-                let mut excluded = spec.usage.full(clock::now());
-                excluded.extend(spec.is_at_instance_limit().then_some(self.node.me));
-                excluded.extend(&call.rejected_by);
-                Ok(scheduler.place(&spec.needs, &spec.user.run_permits, &excluded))
+                Ok(scheduler.place(&requirements, &call.rejected_by))
             }
         }
     }
@@ -113,20 +116,21 @@ impl Calls {
 
     /// Sends an attempt to a node. A large input stays here until that node fetches it.
     #[inline(never)]
-    pub(super) fn send(
-        self: &Arc<Self>,
-        node: NodeId,
-        spec: &CallSpec,
-        attempt: Attempt,
-        may_queue: bool,
-    ) {
+    pub(super) fn send(self: &Arc<Self>, start: &OutgoingStart) {
+        let OutgoingStart { node, ref spec, attempt, may_queue, terms } = *start;
         tracing::debug!(call = %spec.call, root = %spec.tree.root, to = %node, "sending call");
         let start = spec.to_wire(attempt, self.clock.timestamp(), may_queue);
-        let start = match &spec.role {
-            CallRole::Endpoint(request, _) => {
-                CallMessage::StartEndpoint(Box::new(start), Box::new(request.as_ref().clone()))
+        let http = match &spec.role {
+            CallRole::Endpoint(request, _) => Some(Box::new(request.as_ref().clone())),
+            _ => None,
+        };
+        let start = match http {
+            _ if self.node.allows_reservations() => {
+                let scheduling = Box::new(spec.scheduling_to_wire(terms));
+                CallMessage::ScheduledStart(Box::new(start), scheduling, http)
             }
-            _ => CallMessage::Start(start),
+            Some(request) => CallMessage::StartEndpoint(Box::new(start), request),
+            None => CallMessage::Start(start),
         };
         let input = if spec.input.len() <= INLINE_MAX { spec.input.clone() } else { Bytes::new() };
         if let Err(error) = self.node.net.send(node, &start, input) {
@@ -144,35 +148,40 @@ impl Calls {
         }
     }
 
+    #[inline(never)]
     fn enqueue(self: &Arc<Self>, live: &Arc<LiveCall>) {
         let spec = &live.spec;
-        let is_rank = spec.role.is_rank();
         let (calls, queued) = (self.clone(), live.clone());
         let waiting = QueuedStart {
             call: spec.call,
-            user: spec.key.user.clone(),
-            user_permits: spec.user.run_permits.clone(),
-            constraints: spec.needs.clone(),
-            movable: live.caller.is_none() && !is_rank,
-            reserved: is_rank,
-            function: spec.usage.clone(),
-            on_placed: Box::new(move |placement| match placement {
-                StartTarget::Local(run_permit) => calls.run(queued, run_permit),
-                StartTarget::Remote(remote) => {
-                    let (spec, attempt) = (queued.spec.clone(), queued.attempt);
-                    let (permit, rejected_by) = (queued.take_permit(), Vec::new());
-                    calls.route(UnplacedCall { spec, attempt, permit, rejected_by }, remote);
-                }
-            }),
+            requirements: spec.requirements(),
+            remote: spec.scheduling.remote,
+            movable: live.caller.is_none() && !spec.role.is_rank(),
+            // Their callers consider these calls admitted, and their permits bound their number.
+            reserved: spec.tree.depth > 0 || live.caller.is_some(),
+            was_rejected: live.was_rejected(),
+            on_placed: Box::new(move |placement| calls.on_placed(queued, placement)),
         };
-        // A rank's reserved permit already counts as an instance of its function.
-        let instances = if is_rank { u32::MAX } else { spec.entry.limits.instances };
         live.set_enqueued();
-        if !self.node.scheduler.enqueue(waiting, instances) {
+        if !self.node.scheduler.enqueue(waiting) {
             self.finish_unstarted(live, self.accounts.queue_full_error());
         } else if let Some(reason) = live.control.termination_reason() {
             // The call was aborted before it entered the queue.
             self.dequeue(live, reason.error());
+        }
+    }
+
+    /// Handles a call that has left the scheduler's queue.
+    fn on_placed(self: &Arc<Self>, live: Arc<LiveCall>, placement: Result<StartTarget, NotPlaced>) {
+        match placement {
+            Ok(StartTarget::Local(run_permit)) => self.run(live, run_permit),
+            Ok(StartTarget::Remote(remote)) => {
+                let (spec, attempt) = (live.spec.clone(), live.attempt);
+                let (permit, rejected_by) = (live.take_permit(), Vec::new());
+                self.route(UnplacedCall { spec, attempt, permit, rejected_by }, remote);
+            }
+            Err(NotPlaced::Returned) => self.handle(TreeEvent::Returned(live.id())),
+            Err(NotPlaced::Infeasible(error)) => self.finish_unstarted(&live, error),
         }
     }
 
@@ -191,7 +200,7 @@ impl Calls {
 
     /// Fails a call with `error` if it is still queued.
     pub(super) fn dequeue(self: &Arc<Self>, live: &Arc<LiveCall>, error: CallError) {
-        if live.is_queued() && self.node.scheduler.take_queued(live.spec.call).is_some() {
+        if live.is_queued() && self.node.scheduler.take_queued(live.spec.call) {
             self.finish_unstarted(live, error);
         }
     }

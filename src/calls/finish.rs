@@ -2,6 +2,7 @@
 //! origin if that is another node, and *completes* on its origin.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use faasm_instance::{TaskOutcome, TerminationReason};
@@ -9,7 +10,9 @@ use faasm_types::errno::Errno;
 use faasm_types::id::NodeId;
 use faasm_util::clock;
 use faasm_wire::MalformedMessage;
-use faasm_wire::calls::{CallDone, CallMessage, CallTimes, FunctionWork, INLINE_MAX, OutputReader};
+use faasm_wire::calls::{
+    CallDone, CallMessage, CallTimes, CapacityReport, FunctionWork, INLINE_MAX, OutputReader,
+};
 use faasm_wire::endpoint::is_server_error;
 
 use super::child_outputs::output_dropped_error;
@@ -141,7 +144,7 @@ impl Calls {
             times: outcome.times,
             work: outcome.work,
             clock: self.clock.timestamp(),
-            capacity: self.node.scheduler.capacity(),
+            capacity: CapacityReport::default(),
             rank: outcome.rank,
             children: outcome.children,
         };
@@ -156,7 +159,8 @@ impl Calls {
             true => output_bytes,
             false => [output_bytes, log_bytes].concat().into(),
         };
-        if let Err(error) = self.node.net.send(to, &CallMessage::Done(done), body) {
+        let message = self.done_message(to, done, live.peak_memory.load(Ordering::Relaxed));
+        if let Err(error) = self.node.net.send(to, &message, body) {
             tracing::debug!(call = %live.spec.call, %error, "failed to report a call's result");
         }
     }
@@ -164,16 +168,28 @@ impl Calls {
     /// Sends the reports that were deferred while this node had no session.
     pub(super) fn send_deferred_reports(&self) {
         for (node, done) in std::mem::take(&mut *self.deferred_reports.lock()) {
-            let done = CallDone { capacity: self.node.scheduler.capacity(), ..done };
-            self.node.notify(node, &CallMessage::Done(done));
+            self.node.notify(node, &self.done_message(node, done, 0));
         }
     }
 
-    /// Handles another node's report of a call's outcome.
+    /// Adds this node's current load to a report.
+    fn done_message(&self, to: NodeId, done: CallDone, peak_memory: u64) -> CallMessage {
+        let scheduler = &self.node.scheduler;
+        if !self.node.allows_reservations() {
+            return CallMessage::Done(CallDone { capacity: scheduler.capacity(), ..done });
+        }
+        let resources = Box::new(scheduler.resources_for(to));
+        let done = Box::new(CallDone { capacity: resources.capacity, ..done });
+        CallMessage::ScheduledDone(done, resources, peak_memory)
+    }
+
+    /// Handles another node's report of a call's outcome. The scheduler must already have the load
+    /// that came with it, because the parent may chain its next call as soon as it wakes.
     pub fn on_report(
         self: &Arc<Self>,
         node: NodeId,
         done: CallDone,
+        peak_memory: u64,
         mut body: Bytes,
     ) -> Result<(), MalformedMessage> {
         let CallDone { call, attempt, result, times, work, rank, children, .. } = done;
@@ -184,8 +200,6 @@ impl Calls {
             return Err(MalformedMessage { what: "call result", reason });
         };
         self.clock.observe(done.clock);
-        // Update the capacity first: the parent may chain its next call as soon as it wakes.
-        self.node.scheduler.record_capacity(node, done.capacity);
         let never_started = times.started_us == 0;
         let outcome = CallOutcome {
             result,
@@ -199,8 +213,8 @@ impl Calls {
             rank,
             children,
         };
-        self.handle(TreeEvent::Reported(call, Box::new(outcome)));
-        self.node.scheduler.offload_queued();
+        self.handle(TreeEvent::Reported(call, Box::new(outcome), peak_memory));
+        self.node.scheduler.dispatch();
         Ok(())
     }
 

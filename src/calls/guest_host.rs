@@ -11,16 +11,21 @@ use bytes::Bytes;
 use faasm_instance::guest_clock::UserClock;
 use faasm_instance::network::NetworkPolicy;
 use faasm_instance::task::EndpointStreams;
-use faasm_instance::{CallHost, ChainTarget, RankEvent};
+use faasm_instance::{CallHost, ChainTarget, MemoryNeeds, RankEvent, WaitKind};
 use faasm_monitor::span_id;
+use faasm_objects::ObjectClient;
+use faasm_scheduler::{BlockedOn, CallSignal, PlacementConstraints};
 use faasm_types::errno::{CallError, Errno};
-use faasm_types::id::{Attempt, CallId, FunctionKey, Name, NodeId};
+use faasm_types::id::{CallId, NodeId};
 use faasm_util::plural::counted;
 use faasm_wire::calls::{CallEntry, PayloadKind};
+use faasm_wire::objects::{ObjectOwner, ObjectRef};
+use faasm_wire::protocol::PROTOCOL_0_4;
+use faasm_wire::scheduling::SchedulingOptions;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
-use super::completion::{CallOutcome, Completion, PendingCall};
+use super::completion::{CallOutcome, Completion};
 use super::live::LiveCall;
 use super::{Calls, locks};
 
@@ -36,36 +41,38 @@ pub(super) struct GuestHost {
     /// The last error in fetching the output of a successful child, by handle.
     fetch_errors: Mutex<BTreeMap<u32, CallError>>,
     has_threads: AtomicBool,
+    /// Whether a wait for the current backlog of its children has timed out.
+    is_backlog_stalled: AtomicBool,
 }
 
 impl GuestHost {
     pub fn new(calls: Arc<Calls>, live: Arc<LiveCall>) -> Arc<Self> {
-        let (children, fetch_errors, has_threads) = Default::default();
-        Arc::new(Self { calls, live, children, fetch_errors, has_threads })
+        let (children, fetch_errors, has_threads, is_backlog_stalled) = Default::default();
+        Arc::new(Self { calls, live, children, fetch_errors, has_threads, is_backlog_stalled })
     }
 
-    /// Releases the run permit for the duration of a wait, unless the call has other threads that
-    /// may keep running.
+    fn signal(&self, signal: CallSignal) {
+        let ticket = self.live.ticket().expect("only a started call has a host");
+        self.calls.node.scheduler.signal(ticket, signal);
+    }
+
+    /// Releases the core for the duration of a wait for a child, unless the call has other threads
+    /// that may keep running.
     fn begin_wait(&self) -> Option<WaitGuard<'_>> {
         if self.has_threads.load(Ordering::Relaxed) {
             return None;
         }
-        self.live.set_waiting(true);
-        Some(WaitGuard(&self.live))
+        self.on_blocked_for(WaitKind::Child);
+        Some(WaitGuard(self))
     }
 
     fn child(&self, handle: u32) -> Result<ChildCall, Errno> {
         self.children.lock().get(handle as usize).cloned().ok_or(Errno::Inval)
     }
 
-    fn create_child(
-        &self,
-        target: ChainTarget<'_>,
-        input: Bytes,
-    ) -> Result<(CallId, PendingCall), CallError> {
-        let Self { calls, live, .. } = self;
-        let options = &calls.node.options;
-        if live.spec.tree.depth >= options.depth {
+    fn check_chain_limits(&self) -> Result<(), CallError> {
+        let options = &self.calls.node.options;
+        if self.live.spec.tree.depth >= options.depth {
             let detail = format!("chained calls exceed the depth limit of {}", options.depth);
             return Err(CallError::new(Errno::Limit, detail));
         }
@@ -75,24 +82,18 @@ impl GuestHost {
                 format!("chained call limit exceeded: a call may chain at most {max_calls}");
             return Err(CallError::new(Errno::Limit, detail));
         }
-        let (function, start) = match target {
-            ChainTarget::Table(index) => (live.spec.function(), CallEntry::Table(index)),
-            ChainTarget::Name(name) | ChainTarget::Ranks(name, _) => {
-                let name = Name::new(name)
-                    .map_err(|error| CallError::new(Errno::Inval, error.to_string()))?;
-                let key = FunctionKey { user: live.spec.key.user.clone(), name };
-                (calls.accounts.function(&key)?, CallEntry::Main)
-            }
-        };
-        let call = CallId(calls.node.random_u128());
-        let share = calls.accounts.budget.reserve(&live.spec.user, input.len())?;
-        let mut spec = live.child_spec(call, function, start, input);
-        spec.share = Some(share);
-        if let ChainTarget::Ranks(_, ranks) = target {
-            spec.role = calls.jobs()?.chained_job_role(&spec, ranks)?;
+        Ok(())
+    }
+
+    /// Waits while the guest's queued children keep its user close to the node's limits.
+    async fn apply_backpressure(&self) {
+        let latest = self.children.lock().last().map(|(call, _)| *call);
+        let latest = latest.filter(|_| !self.is_backlog_stalled.load(Ordering::Relaxed));
+        if let Some(latest) = latest.filter(|call| self.calls.has_backlog(*call)) {
+            let _waiting = self.begin_wait();
+            let has_shrunk = self.calls.wait_for_backlog(latest).await;
+            self.is_backlog_stalled.store(!has_shrunk, Ordering::Relaxed);
         }
-        let permit = calls.accounts.acquire_permit(&spec)?;
-        Ok((call, calls.create(Arc::new(spec), Attempt(0), permit, Some(live.clone()))))
     }
 
     /// Waits until one of `children` completes, and returns its index and outcome.
@@ -106,7 +107,12 @@ impl GuestHost {
             return Ok(first);
         }
         let _waiting = self.begin_wait();
+        let mut expedite = match children {
+            [(child, _)] => self.calls.expedite_later(*child),
+            _ => None,
+        };
         let first = poll_fn(|cx| {
+            expedite.take_if(|timer| timer.as_mut().poll(cx).is_ready());
             let mut polled =
                 completions().map(|(at, cell)| cell.poll(cx.waker()).map(|outcome| (at, outcome)));
             polled.find(Poll::is_ready).unwrap_or(Poll::Pending)
@@ -128,9 +134,27 @@ impl CallHost for GuestHost {
         target: ChainTarget<'_>,
         input: Bytes,
     ) -> BoxFuture<'_, Result<u32, CallError>> {
-        let created = self.create_child(target, input);
+        self.chain_with(target, input, SchedulingOptions::default())
+    }
+
+    fn chain_with(
+        &self,
+        target: ChainTarget<'_>,
+        input: Bytes,
+        options: SchedulingOptions,
+    ) -> BoxFuture<'_, Result<u32, CallError>> {
+        let Self { calls, live, .. } = self;
+        let spec = self
+            .check_chain_limits()
+            .and_then(|()| calls.chained_spec(live, target, input, options));
         Box::pin(async move {
-            let (call, mut pending) = created?;
+            let spec = spec?;
+            match calls.accounts.is_near_limit(&spec.user) {
+                true => Box::pin(self.apply_backpressure()).await,
+                false => self.is_backlog_stalled.store(false, Ordering::Relaxed),
+            }
+            let call = spec.call;
+            let mut pending = calls.create_child(live, spec)?;
             if pending.rejection.is_some() {
                 let _waiting = self.begin_wait();
                 pending.wait_admitted().await?;
@@ -180,9 +204,17 @@ impl CallHost for GuestHost {
         self.child(child).map(|(call, _)| self.calls.cancel_branch(call))
     }
 
+    fn child_error(&self, child: u32) -> Result<Option<CallError>, Errno> {
+        Ok(self.child(child)?.1.outcome().and_then(|outcome| outcome.result.clone().err()))
+    }
+
+    fn child_wait_reason(&self, child: u32) -> Result<Option<String>, Errno> {
+        let live = self.calls.live(self.child(child)?.0);
+        Ok(live.and_then(|live| live.wait_reason(&self.calls.node)))
+    }
+
     fn error_text(&self, child: u32) -> Result<String, Errno> {
-        let failed =
-            self.child(child)?.1.outcome().and_then(|outcome| outcome.result.clone().err());
+        let failed = self.child_error(child)?;
         let failed = failed.or_else(|| self.fetch_errors.lock().get(&child).cloned());
         Ok(failed.map(|error| error.to_string()).unwrap_or_default())
     }
@@ -191,12 +223,71 @@ impl CallHost for GuestHost {
         self.child(child).ok().map(|(call, _)| call)
     }
 
+    fn objects(&self) -> Option<ObjectClient> {
+        let spec = &self.live.spec;
+        let objects = self.calls.node.objects.as_ref()?;
+        // A snapshot would outlive the objects that it refers to.
+        (spec.start != CallEntry::Initialize)
+            .then(|| objects.client(&spec.key.user, ObjectOwner::Tree(spec.tree.root)))
+    }
+
+    fn object_holders(&self, object: &ObjectRef) -> Vec<NodeId> {
+        self.calls.node.objects.as_ref().map_or_else(Vec::new, |it| it.likely_holders(object))
+    }
+
+    fn cluster_protocol(&self) -> Option<u32> {
+        let version = self.calls.node.consensus.cluster_version();
+        version.allows(PROTOCOL_0_4).then(|| version.get().into())
+    }
+
+    fn cluster_cores(&self) -> u32 {
+        let anywhere = PlacementConstraints { pin: Vec::new(), ..self.live.spec.needs };
+        let nodes = self.calls.node.scheduler.node_capacities(&anywhere);
+        nodes.iter().map(|node| node.cores).fold(0, u32::saturating_add).max(1)
+    }
+
+    fn memory_needs(&self) -> MemoryNeeds {
+        let (_, reserved) = self.live.spec.reservation();
+        MemoryNeeds { reserved, depth: self.live.spec.tree.depth }
+    }
+
     fn on_blocked(&self) {
-        self.live.set_waiting(true);
+        self.on_blocked_for(WaitKind::Other);
+    }
+
+    fn on_blocked_for(&self, kind: WaitKind) {
+        self.signal(CallSignal::Blocked(match kind {
+            WaitKind::Child => BlockedOn::Child,
+            // A rank keeps its core, because a delay after each message would slow its whole job.
+            _ if self.live.spec.role.is_rank() => BlockedOn::Data,
+            WaitKind::Data => BlockedOn::Data,
+            WaitKind::Memory => BlockedOn::Memory,
+            WaitKind::Lock | WaitKind::Other => BlockedOn::Other,
+        }));
+        if let Some(endpoint) = self.live.endpoint.get() {
+            endpoint.on_blocked();
+        }
     }
 
     fn on_resumed(&self) {
-        self.live.set_waiting(false);
+        self.signal(CallSignal::Resumed);
+    }
+
+    fn on_runnable_threads(&self, count: u32) {
+        self.signal(CallSignal::Threads(count));
+    }
+
+    fn on_slice_end(&self) {
+        self.signal(CallSignal::SliceEnded);
+    }
+
+    fn on_may_spin(&self) {
+        self.signal(CallSignal::MaySpin);
+    }
+
+    fn on_memory(&self, bytes: u64) {
+        self.live.peak_memory.fetch_max(bytes, Ordering::Relaxed);
+        self.signal(CallSignal::Memory(bytes));
     }
 
     fn on_threaded(&self) {
@@ -204,7 +295,7 @@ impl CallHost for GuestHost {
     }
 
     fn on_long_running(&self) {
-        drop(self.live.take_run_permit());
+        self.signal(CallSignal::LongRunning);
         if let Some(endpoint) = self.live.endpoint.get() {
             endpoint.on_long_running();
         }
@@ -256,12 +347,12 @@ impl CallHost for GuestHost {
     }
 }
 
-/// Marks a call as blocked, and so without a run permit, until it is dropped.
-struct WaitGuard<'a>(&'a LiveCall);
+/// Marks a call as blocked, and so without a core, until it is dropped.
+struct WaitGuard<'a>(&'a GuestHost);
 
 impl Drop for WaitGuard<'_> {
     fn drop(&mut self) {
-        self.0.set_waiting(false);
+        self.0.on_resumed();
     }
 }
 

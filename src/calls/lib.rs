@@ -7,15 +7,15 @@
 //!
 //! | File | Purpose |
 //! |---|---|
-//! | [`spec`], [`role`] | The description of a call |
+//! | [`spec`], [`role`], `requirements` | The description of a call, and what it asks of the scheduler |
 //! | [`tree`] | The state machine that decides the effects of each event |
 //! | `dispatch`, `admission` | Dispatch to the scheduler, another node or an instance |
 //! | `finish`, [`completion`], `child_totals` | Delivery of the outcome, and its summary in the parent |
-//! | [`live`], `guest_host`, `locks`, `secrets` | An attempt on the node that runs it, and its host calls |
+//! | [`live`], `guest_host`, `chaining`, `locks`, `secrets` | An attempt on the node that runs it, and its host calls |
 //! | [`endpoint`], `endpoint_routing` | The request and response bodies of a call that serves HTTP |
 //! | [`accounts`], `user_account`, [`budget`] | Per-user and per-function limits on calls and bytes |
 //! | [`payloads`], `output_store`, [`recent_outcomes`], `spans` | Data retained for later readers |
-//! | `child_outputs`, [`pinned_outputs`], [`spill`] | Outputs retained for running parents |
+//! | `child_outputs`, [`pinned_outputs`] | Outputs retained for running parents |
 //! | `unfetched_outputs` | Outputs retained for the coordinator of a root call |
 //! | [`metrics`], [`function_metrics`] | Metrics of the node, and by function |
 //! | [`session_watch`] | Events from timers, connections and sessions |
@@ -25,6 +25,7 @@ pub mod accounts;
 mod adapters;
 mod admission;
 pub mod budget;
+mod chaining;
 mod child_outputs;
 mod child_totals;
 pub mod completion;
@@ -42,16 +43,17 @@ mod payloads;
 pub mod pinned_outputs;
 pub mod ports;
 pub mod recent_outcomes;
+mod requirements;
 pub mod role;
 mod secrets;
 pub mod session_watch;
 mod spans;
 pub mod spec;
-pub mod spill;
 pub mod tree;
 mod unfetched_outputs;
 mod user_account;
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -66,6 +68,7 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use accounts::CallAccounts;
+pub use admission::ReceivedStart;
 use live::LiveCall;
 pub use locks::CallLockListener;
 use payloads::PayloadStore;
@@ -144,22 +147,17 @@ impl Calls {
             match effect {
                 TreeEffect::Place(call) => self.place(call),
                 TreeEffect::RecordRetry(call) => self.record_retry(call),
-                TreeEffect::Send(node, spec, attempt, may_queue) => {
-                    self.send(node, &spec, attempt, may_queue);
-                }
+                TreeEffect::Send(start) => self.send(&start),
                 TreeEffect::Start(live) => self.start(live),
                 TreeEffect::Abort(live, reason) => {
                     live.abort(reason);
                     self.dequeue(&live, reason.error());
                 }
-                TreeEffect::Confirm(node, (call, attempt)) => {
-                    let capacity = self.node.scheduler.capacity();
-                    self.node.notify(node, &CallMessage::Accepted(call, attempt, capacity));
-                }
+                TreeEffect::Confirm(node, id) => self.respond(node, id, None),
                 TreeEffect::Reject(live, error) => {
                     live.release();
                     if let Some(peer) = live.caller {
-                        self.send_rejection(peer.node, live.id(), error);
+                        self.respond(peer.node, live.id(), Some(error));
                     }
                 }
                 TreeEffect::Report(node, live, outcome) => self.report(node, &live, outcome),
@@ -179,6 +177,22 @@ impl Calls {
     /// Returns the attempt of a call that is queued or running on this node.
     pub fn live(&self, call: CallId) -> Option<Arc<LiveCall>> {
         self.read(|tree| tree.live(call).cloned())
+    }
+
+    /// Returns those of `roots` whose trees have a call that this node hosts or awaits.
+    pub fn active_trees(&self, mut roots: Vec<CallId>) -> Vec<CallId> {
+        let mut unseen: BTreeSet<_> = roots.iter().copied().collect();
+        self.read(|tree| {
+            unseen.retain(|root| tree.originated(*root).is_none() && tree.live(*root).is_none());
+            for spec in tree.specs() {
+                if unseen.is_empty() {
+                    break;
+                }
+                unseen.remove(&spec.tree.root);
+            }
+        });
+        roots.retain(|root| !unseen.contains(root));
+        roots
     }
 
     /// Cancels the calls in `scope` that are on this node or were sent from it.

@@ -1,13 +1,13 @@
 //! An attempt on the node that runs it, and the resources that it holds there.
 
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use faasm_instance::{CallControl, CallDescription, TerminationReason};
 use faasm_net::Peer;
-use faasm_scheduler::{CallLoadGuard, RunPermit};
+use faasm_scheduler::{RunPermit, Ticket};
 use faasm_types::id::{Attempt, CallId, NodeId};
 use faasm_util::clock::{self, now_us};
 use faasm_wire::calls::{CallEntry, CallPhase, CallSummary, FunctionWork, OutputReader};
@@ -20,6 +20,7 @@ use super::accounts::{CallPermit, LocalFunction};
 use super::child_totals::{ChildTotals, add_work, summarise};
 use super::completion::{AttemptId, CallOutcome};
 use super::endpoint::EndpointAttempt;
+use super::ports::CallPorts;
 use super::role::{CallRole, RankCall};
 use super::spec::{CallSpec, TreeSpec};
 
@@ -46,6 +47,10 @@ pub struct LiveCall {
     /// Allocated when the first child completes, to keep blocked calls small.
     totals: Mutex<Option<Box<ChildTotals>>>,
     started_at: OnceLock<Instant>,
+    /// Identifies it to the scheduler, once it has started.
+    ticket: OnceLock<Ticket>,
+    /// The most memory that its instance has reported, in bytes.
+    pub(super) peak_memory: AtomicU64,
 }
 
 /// Releasing a permit can start other calls, so permits are never dropped under the lock.
@@ -54,9 +59,10 @@ struct CallResources {
     /// The scheduler's queue is keyed by call, so only the attempt that enqueued the entry may
     /// remove it.
     enqueued: bool,
+    /// Whether it had its turn before, and came back from another node.
+    was_rejected: bool,
     permit: Option<CallPermit>,
     run_permit: Option<RunPermit>,
-    load_permit: Option<CallLoadGuard>,
 }
 
 impl LiveCall {
@@ -67,8 +73,8 @@ impl LiveCall {
         permit: Option<CallPermit>,
         run_permit: Option<RunPermit>,
     ) -> Arc<Self> {
-        let (phase, load_permit) = (CallPhase::Queued, None);
-        let resources = CallResources { phase, enqueued: false, permit, run_permit, load_permit };
+        let (phase, enqueued, was_rejected) = (CallPhase::Queued, false, false);
+        let resources = CallResources { phase, enqueued, was_rejected, permit, run_permit };
         Arc::new(Self {
             spec,
             attempt,
@@ -83,6 +89,8 @@ impl LiveCall {
             chained: AtomicU32::new(0),
             totals: Mutex::default(),
             started_at: OnceLock::new(),
+            ticket: OnceLock::new(),
+            peak_memory: AtomicU64::new(0),
         })
     }
 
@@ -131,22 +139,38 @@ impl LiveCall {
         self.control.started_us().max(self.accepted_us)
     }
 
-    /// Describes the call for `faasm ps`. `node` is this node.
-    pub fn summary(&self, node: NodeId) -> CallSummary {
+    /// Says why the call has not started, or how much memory it is suspended for.
+    pub fn wait_reason(&self, node: &CallPorts) -> Option<String> {
+        match (self.phase(), self.spec.role.job()) {
+            (CallPhase::Queued, Some(job)) => Some(job.status()).filter(|it| !it.is_empty()),
+            (CallPhase::Queued, None) => {
+                node.scheduler.wait_reason(self.spec.call).map(|status| status.to_string())
+            }
+            _ => self.control.awaited_memory().map(|bytes| {
+                format!("waiting for {} MiB of memory to continue", bytes.div_ceil(1 << 20))
+            }),
+        }
+    }
+
+    /// Describes the call for `faasm ps`.
+    pub fn summary(&self, node: &CallPorts) -> CallSummary {
         let sent = self.rank.get().map(|rank| rank.sent_traffic()).unwrap_or_default();
         CallSummary {
             call: self.spec.call,
             root: self.spec.tree.root,
             user: self.spec.key.user.to_string(),
             name: self.spec.label(),
-            node,
+            node: node.me,
             depth: self.spec.tree.depth,
             phase: self.phase(),
             since_us: self.since_us(),
             note: match &self.spec.role {
                 CallRole::Job(job) => job.status(),
-                CallRole::Endpoint(request, _) => format!("{} {}", request.method, request.path),
-                CallRole::Plain | CallRole::Rank(..) => String::new(),
+                CallRole::Endpoint(request, _) => {
+                    let reason = self.wait_reason(node).map(|reason| format!(": {reason}"));
+                    format!("{} {}{}", request.method, request.path, reason.unwrap_or_default())
+                }
+                CallRole::Plain | CallRole::Rank(..) => self.wait_reason(node).unwrap_or_default(),
             },
             rank: match &self.spec.role {
                 CallRole::Rank(assignment, _) => Some(RankSummary {
@@ -169,7 +193,7 @@ impl LiveCall {
             return false;
         }
         resources.phase = CallPhase::Running;
-        resources.load_permit = Some(run_permit.start_call());
+        self.ticket.get_or_init(|| run_permit.ticket());
         resources.run_permit = Some(run_permit);
         true
     }
@@ -179,18 +203,16 @@ impl LiveCall {
         self.started_at.get_or_init(clock::now);
     }
 
-    /// A call releases its run permit when it blocks, and does not need one to resume.
-    pub(super) fn set_waiting(&self, waiting: bool) {
-        let mut resources = self.resources.lock();
-        if let Some(run) = &mut resources.load_permit {
-            run.set_running(!waiting);
-        }
-        let run_permit = resources.run_permit.take_if(|_| waiting);
-        drop(resources);
-        drop(run_permit);
-        if let Some(endpoint) = self.endpoint.get().filter(|_| waiting) {
-            endpoint.on_blocked();
-        }
+    pub(super) fn ticket(&self) -> Option<Ticket> {
+        self.ticket.get().copied()
+    }
+
+    pub(super) fn set_rejected(&self) {
+        self.resources.lock().was_rejected = true;
+    }
+
+    pub(super) fn was_rejected(&self) -> bool {
+        self.resources.lock().was_rejected
     }
 
     pub(super) fn set_enqueued(&self) {
@@ -215,8 +237,7 @@ impl LiveCall {
     pub(super) fn release(&self) {
         let mut resources = self.resources.lock();
         resources.phase = CallPhase::Done;
-        let permits =
-            (resources.permit.take(), resources.load_permit.take(), resources.run_permit.take());
+        let permits = (resources.permit.take(), resources.run_permit.take());
         drop(resources);
         drop(permits);
     }

@@ -4,10 +4,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use faasm_spill::SpillFile;
 use faasm_types::id::{CallId, NodeId};
 use faasm_wire::calls::{OutputReader, PayloadKey};
-
-use super::spill::SpillFile;
 
 /// An input, output or log on this node.
 #[derive(Debug, Clone)]

@@ -13,7 +13,9 @@ use faasm_instance::network::NetworkPolicy;
 use faasm_memory::NodeMemory;
 use faasm_monitor::SpanLog;
 use faasm_net::{Peer, PeerTable, RequestError, SendError};
+use faasm_objects::Objects;
 use faasm_scheduler::Scheduler;
+use faasm_spill::SpillDirectory;
 use faasm_state::access::StateProvider;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, FunctionKey, Incarnation, Name, NodeId};
@@ -22,10 +24,10 @@ use faasm_util::backoff::Backoff;
 use faasm_util::clock;
 use faasm_wire::calls::{CallBulk, CallMessage, CallReply, CallRequest};
 use faasm_wire::function::FunctionEntry;
+use faasm_wire::protocol::{ClusterVersion, PROTOCOL_0_4};
+use faasm_wire::shards::ShardId;
 use futures_util::future::{BoxFuture, join_all};
 use tokio::sync::watch;
-
-use super::spill::SpillDirectory;
 
 /// How long another node may take to respond to a request about a call.
 pub const CALL_REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
@@ -88,6 +90,9 @@ pub trait ConsensusView: Send + Sync {
         key: &'a FunctionKey,
         entry: &'a Arc<FunctionEntry>,
     ) -> BoxFuture<'a, Result<Arc<FunctionEntry>, CallError>>;
+    fn cluster_version(&self) -> &ClusterVersion;
+    /// `None` until the shard has been created.
+    fn primary_of(&self, shard: ShardId) -> Option<NodeId>;
     /// Whether this node may start calls.
     fn session_is_live(&self) -> bool;
     /// The nodes with a live session.
@@ -132,13 +137,14 @@ pub struct CallPorts {
     pub net: Arc<dyn CallTransport>,
     pub consensus: Arc<dyn ConsensusView>,
     pub instances: Arc<dyn InstanceHost>,
-    /// `None` in simulations, as are `files`, `spans` and `spill`.
+    /// `None` in simulations, as are `files`, `objects`, `spans` and `spill`.
     pub state: Option<Arc<dyn StateProvider>>,
     pub files: Option<Arc<dyn FileTrees>>,
+    pub objects: Option<Objects>,
     /// Receives the span of each call that finishes here.
     pub spans: Option<Arc<SpanLog>>,
     /// Holds the outputs that do not fit in memory.
-    pub spill: Option<SpillDirectory>,
+    pub spill: Option<Arc<SpillDirectory>>,
     pub spawner: Box<dyn Fn(BoxFuture<'static, ()>) + Send + Sync>,
     pub random: Box<dyn Fn() -> u128 + Send + Sync>,
 }
@@ -147,6 +153,11 @@ impl CallPorts {
     /// Runs a task on the control runtime.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         (self.spawner)(Box::pin(task));
+    }
+
+    /// Whether all nodes understand reservations, and the start message that carries them.
+    pub(super) fn allows_reservations(&self) -> bool {
+        self.consensus.cluster_version().allows(PROTOCOL_0_4)
     }
 
     pub fn random_u128(&self) -> u128 {

@@ -6,12 +6,15 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use faasm_instance::CallDescription;
-use faasm_scheduler::{FunctionUsage, PlacementConstraints};
+use faasm_scheduler::{
+    BatchId, FunctionUsage, PlacementConstraints, PreferredNodes, RemoteStart, Ticket,
+};
 use faasm_types::errno::CallError;
 use faasm_types::id::{Attempt, CallId, FunctionKey, NodeId};
 use faasm_util::clock;
-use faasm_wire::calls::{CallEntry, FunctionDetails, StartCall, TreeContext};
-use faasm_wire::function::{FunctionSettings, UploadOptions};
+use faasm_wire::calls::{CallEntry, FunctionDetails, StartCall, StartScheduling, TreeContext};
+use faasm_wire::function::{FunctionSettings, PlacementPolicy, UploadOptions};
+use faasm_wire::load::{StartMode, StartTerms};
 use futures_util::future::BoxFuture;
 
 use super::MAX_DEADLINE;
@@ -35,6 +38,8 @@ pub struct TreeSpec {
     pub trace: u128,
     /// The client's span above the root, from `traceparent`; 0 for none.
     pub caller_span: u64,
+    /// The client's placement policy, which overrides those of the functions.
+    pub policy: Option<PlacementPolicy>,
 }
 
 impl TreeSpec {
@@ -51,6 +56,21 @@ pub trait AttemptLog: Send + Sync {
     fn record(&self, attempt: Attempt) -> BoxFuture<'_, bool>;
 }
 
+/// A call's scheduling options, as its origin has resolved them.
+#[derive(Default)]
+pub(super) struct CallScheduling {
+    /// In thousandths. `None` stands for the function's setting, as it does in `reserve_memory`.
+    pub cpus: Option<u32>,
+    pub reserve_memory: Option<u64>,
+    pub memory_estimate: u64,
+    pub batch: Option<BatchId>,
+    /// Known only on the origin, as is `near`.
+    pub parent: Option<Ticket>,
+    pub near: Option<Arc<PreferredNodes>>,
+    /// Set if another node sent the call with [`StartScheduling`].
+    pub remote: Option<RemoteStart>,
+}
+
 /// One call in its tree. Dereferences to its description, which its instance shares.
 pub struct CallSpec {
     pub description: Arc<CallDescription>,
@@ -65,6 +85,7 @@ pub struct CallSpec {
     pub ancestors: Arc<[CallId]>,
     /// The requirements for placement.
     pub needs: PlacementConstraints,
+    pub(super) scheduling: CallScheduling,
     pub role: CallRole,
     /// Where retries are recorded; only the root of a durable call has one, on its coordinator.
     pub attempt_log: Option<Arc<dyn AttemptLog>>,
@@ -88,8 +109,10 @@ impl CallSpec {
     ) -> Self {
         let entry = &description.entry;
         let pin = entry.options.pin.clone();
+        let policy = tree.policy.unwrap_or(entry.options.policy);
         Self {
-            needs: PlacementConstraints { policy: entry.options.policy, pin, wasm: entry.wasm },
+            needs: PlacementConstraints { policy, pin, wasm: entry.wasm },
+            scheduling: CallScheduling::default(),
             description: Arc::new(description),
             usage,
             user,
@@ -112,8 +135,16 @@ impl CallSpec {
             start.tree;
         let remaining = Duration::from_millis(start.tree.remaining_ms);
         let deadline = clock::now() + remaining.min(MAX_DEADLINE);
-        let tree =
-            TreeSpec { root, coordinator, fencing_token, deadline, depth, trace, caller_span };
+        let tree = TreeSpec {
+            root,
+            coordinator,
+            fencing_token,
+            deadline,
+            depth,
+            trace,
+            caller_span,
+            policy: None,
+        };
         let user = accounts.user(&key.user);
         let LocalFunction { key, entry, usage } = accounts.requested_version(key, &start)?;
         let StartCall { call, args, rank_assignment: assignment, ancestors, .. } = start;
@@ -126,6 +157,32 @@ impl CallSpec {
         // The sender has chosen this node.
         spec.needs.pin.clear();
         Ok(spec)
+    }
+
+    /// Completes [`Self::from_wire`] with the part of the message that protocol version 13 adds.
+    pub(super) fn scheduling_from_wire(&mut self, from: NodeId, scheduling: StartScheduling) {
+        let StartScheduling { terms, cpus, reserve_memory, policy } = scheduling;
+        self.tree.policy = policy;
+        self.needs.policy = policy.unwrap_or(self.needs.policy);
+        self.scheduling = CallScheduling {
+            cpus,
+            reserve_memory,
+            memory_estimate: terms.memory_estimate,
+            batch: terms.batch.map(BatchId),
+            parent: None,
+            near: None,
+            remote: Some(RemoteStart { from, terms }),
+        };
+    }
+
+    pub(super) fn scheduling_to_wire(&self, terms: StartTerms) -> StartScheduling {
+        let CallScheduling { cpus, reserve_memory, .. } = self.scheduling;
+        StartScheduling { terms, cpus, reserve_memory, policy: self.tree.policy }
+    }
+
+    /// Whether another node sent the call to wait here briefly, and takes it back after that.
+    pub(super) fn is_prefetched(&self) -> bool {
+        self.scheduling.remote.is_some_and(|remote| remote.terms.mode == StartMode::Prefetch)
     }
 
     /// The version of the function that it runs.

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use faasm_scheduler::UserRunPermits;
 use faasm_types::id::Name;
 use faasm_util::budget::ByteBudget;
 
@@ -11,8 +10,6 @@ use faasm_util::budget::ByteBudget;
 #[derive(Debug)]
 pub struct UserAccount {
     pub name: Name,
-    /// The run permits that the user's calls hold.
-    pub run_permits: Arc<UserRunPermits>,
     /// Bytes of inputs, outputs and logs in memory.
     pub memory: Arc<ByteBudget>,
     /// Bytes in spill files.
@@ -27,7 +24,6 @@ impl UserAccount {
     pub fn new(name: Name, limit: usize, quota: usize) -> Arc<Self> {
         Arc::new(Self {
             name,
-            run_permits: Arc::default(),
             memory: ByteBudget::new(u64::MAX),
             spilled: ByteBudget::new(u64::MAX),
             live: ByteBudget::new(limit as u64),

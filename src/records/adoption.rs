@@ -84,13 +84,16 @@ async fn adopt(invoker: &Invoker, row: &CallRow) -> Result<(), CallError> {
         Err(CallError::new(Errno::HostLost, detail))
     } else {
         let next = CallRow { fencing_token: row.fencing_token + 1, prior_attempts, ..row.clone() };
-        stored_spec.into_request(row, input).and_then(|request| invoker.admit(request, Some(&next)))
+        let request = stored_spec.into_request(&invoker.records.calls.node, row, input);
+        request.and_then(|request| invoker.admit(request, Some(&next)))
     };
     match admitted {
         Ok(call) => AdmittedCall { schedule, ..call }.take_over().await,
         Err(error) => match error.code {
             // Transient errors: this node or another one tries again in a later round.
             Errno::Unavailable | Errno::NoMem | Errno::Full | Errno::Quota => return Err(error),
+            // This node has yet to learn that the upgrade was finalized.
+            Errno::NoSys => return Err(error),
             _ => _ = invoker.records.fail_row(row, error).await?,
         },
     }

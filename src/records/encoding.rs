@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use faasm_calls::ports::CallPorts;
 use faasm_calls::spec::CallSpec;
 use faasm_jobs::JobSpec;
 use faasm_types::errno::{CallError, Errno};
@@ -13,6 +14,7 @@ use faasm_wire::calls::{CallRecord, INLINE_MAX, PayloadRef, RecordedBytes};
 use faasm_wire::function::PlacementPolicy;
 use faasm_wire::record_details::{BriefResult, RecordDetails, call_id};
 use faasm_wire::records::CallRow;
+use faasm_wire::scheduling::SchedulingOptions;
 use serde::{Deserialize, Serialize};
 
 use super::cron::ScheduleRule;
@@ -38,6 +40,12 @@ pub struct StoredSpec {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub default_timeout: bool,
     pub policy: PlacementPolicy,
+    /// Whether the request chose `policy`, so that children inherit it. Version 0.3 omits this.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub explicit_policy: Option<bool>,
+    /// Until an upgrade is finalized, it has only hints, which version 0.3 ignores.
+    #[serde(skip_serializing_if = "SchedulingOptions::is_default")]
+    pub scheduling: SchedulingOptions,
     /// The only nodes that may run it; empty means all.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub pin: Vec<u64>,
@@ -95,14 +103,21 @@ impl LastRun {
 }
 
 impl StoredSpec {
-    /// Captures a call that is about to start, with the job and the timeout from its request.
-    pub fn from_spec(spec: &CallSpec, ranks: Option<JobSpec>, timeout: Option<Duration>) -> Self {
+    /// Captures a call that is about to start, with the job, timeout and options from its request.
+    pub fn from_spec(
+        spec: &CallSpec,
+        ranks: Option<JobSpec>,
+        timeout: Option<Duration>,
+        scheduling: SchedulingOptions,
+    ) -> Self {
         let remaining = clock::remaining(spec.tree.deadline);
         Self {
             args: spec.args.clone(),
             timeout_ms: u64::try_from(remaining.as_millis()).unwrap_or(u64::MAX),
             default_timeout: timeout.is_none(),
             policy: spec.needs.policy,
+            explicit_policy: Some(spec.tree.policy.is_some()),
+            scheduling,
             pin: spec.needs.pin.iter().map(|node| node.0).collect(),
             trace: format!("{:032x}", spec.tree.trace),
             caller_span: spec.tree.caller_span,
@@ -121,13 +136,23 @@ impl StoredSpec {
     }
 
     /// Rebuilds the request that created the call of `row`.
-    pub fn into_request(self, row: &CallRow, input: Bytes) -> Result<InvokeRequest, CallError> {
+    pub fn into_request(
+        self,
+        node: &CallPorts,
+        row: &CallRow,
+        input: Bytes,
+    ) -> Result<InvokeRequest, CallError> {
+        let key = FunctionKey::new(&row.user, &row.name).map_err(malformed)?;
+        let is_explicit = self.explicit_policy.unwrap_or_else(|| {
+            node.consensus.function(&key).is_some_and(|entry| entry.options.policy != self.policy)
+        });
         Ok(InvokeRequest {
-            key: FunctionKey::new(&row.user, &row.name).map_err(malformed)?,
+            key,
             input,
             args: self.args,
             timeout: (!self.default_timeout).then(|| Duration::from_millis(self.timeout_ms)),
-            policy: Some(self.policy),
+            policy: is_explicit.then_some(self.policy),
+            scheduling: self.scheduling,
             pin: self.pin.into_iter().map(NodeId).collect(),
             idempotency: None,
             trace: u128::from_str_radix(&self.trace, 16).unwrap_or(0),

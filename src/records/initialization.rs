@@ -27,6 +27,7 @@ impl Invoker {
             timeout: None,
             policy: None,
             pin: Vec::new(),
+            scheduling: Default::default(),
             idempotency: None,
             trace: 0,
             caller_span: 0,

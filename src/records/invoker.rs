@@ -107,7 +107,8 @@ impl Invoker {
             Some((row, _)) if row.phase == RowPhase::Failed && row.spec_len > 0 => {
                 let (stored_spec, input) = self.records.rows.read_spec(&row).await?;
                 if stored_spec.is_retryable() {
-                    return self.submit(stored_spec.into_request(&row, input)?).await;
+                    let node = &self.records.calls.node;
+                    return self.submit(stored_spec.into_request(node, &row, input)?).await;
                 }
                 (Errno::Inval, "cannot retry a job with streamed stdin; use `faasm mpirun`")
             }
@@ -141,6 +142,7 @@ impl Invoker {
 
     /// Starts a non-durable call, and waits until it is admitted.
     pub(super) async fn start_root(&self, spec: CallSpec) -> Result<AwaitedRoot, CallError> {
+        spec.check_feasible(&self.records.calls.node)?;
         let permit = self.records.calls.accounts.acquire_permit(&spec)?;
         let row = self.new_row(&spec)?;
         let mut running =
@@ -197,9 +199,11 @@ impl Invoker {
         request: InvokeRequest,
     ) -> Result<(Arc<RootCall>, bool), CallError> {
         let (job, timeout) = (request.job.clone(), request.timeout);
+        let scheduling = request.scheduling.clone();
         let admitted = self.admit(request, None)?;
         let root = admitted.root.clone();
-        let stored_spec = StoredSpec::from_spec(&root.spec, job, timeout).encode(&root.spec.input);
+        let stored_spec =
+            StoredSpec::from_spec(&root.spec, job, timeout, scheduling).encode(&root.spec.input);
         let (client, response) = oneshot::channel();
         self.records.calls.node.spawn(admitted.create(stored_spec, client));
         let existing = response.await.map_err(|_| TerminationReason::Stopping.error())??;
@@ -220,6 +224,10 @@ impl Invoker {
         let call = next.map(|row| row.call);
         let call = call.or_else(|| request.idempotency.is_none().then(|| self.new_durable_id()));
         let mut spec = request.into_spec(&records, call, fencing_token)?;
+        // An adopted call that no longer fits fails in the queue, which records its outcome.
+        if next.is_none() {
+            spec.check_feasible(&records.calls.node)?;
+        }
         accounts.check_queue(&spec.user)?;
         let permit = accounts.acquire_permit(&spec)?;
         let mut row = self.new_row(&spec)?;
@@ -250,9 +258,11 @@ impl Invoker {
     ) -> Result<(CallRow, StoredSpec), CallError> {
         let _admission = self.records.calls.accounts.begin_admission()?;
         let (job, timeout) = (request.job.clone(), request.timeout);
+        let scheduling = request.scheduling.clone();
         let spec = request.into_spec(&self.records, None, FIRST_FENCING_TOKEN)?;
+        spec.check_feasible(&self.records.calls.node)?;
         let row = CallRow { phase: RowPhase::Waiting, session: 0, due_ms, ..self.new_row(&spec)? };
-        Ok((row, StoredSpec::from_spec(&spec, job, timeout)))
+        Ok((row, StoredSpec::from_spec(&spec, job, timeout, scheduling)))
     }
 
     fn new_row(&self, spec: &CallSpec) -> Result<CallRow, CallError> {

@@ -108,10 +108,10 @@ impl Records {
             active.truncate(limit);
         }
         // Report the time by which the call was selected, even if it has started since.
-        let me = self.calls.node.me;
+        let node = &self.calls.node;
         let summaries = active
             .iter()
-            .map(|&((since_us, _), live)| CallSummary { since_us, ..live.summary(me) });
+            .map(|&((since_us, _), live)| CallSummary { since_us, ..live.summary(node) });
         summaries.collect()
     }
 

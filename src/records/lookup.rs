@@ -78,7 +78,12 @@ impl Records {
     pub fn lookup_here(&self, call: CallId) -> Option<StoredRecord> {
         let node = &self.calls.node;
         if let Some(root) = self.root(call) {
-            return (!root.may_be_outdated(&self.calls)).then(|| root.record(&self.calls).into());
+            return (!root.may_be_outdated(&self.calls)).then(|| {
+                let mut record = root.record(&self.calls);
+                record.details.wait_reason =
+                    self.calls.live(call).and_then(|it| it.wait_reason(node));
+                record.into()
+            });
         }
         if let Some(live) = self.calls.live(call).filter(|live| live.spec.tree.depth > 0) {
             return Some(StoredRecord::from_live_child(node, &live));
@@ -199,7 +204,11 @@ impl Records {
                 Err(_) => futures_util::join!(durable, self.lookup_on_peers(call)),
             };
         found.extend(self.lookup_here(call));
-        match (durable, found.into_iter().max_by_key(|stored| stored.record.phase as u8)) {
+        // The copies of an interim record have no wait reason.
+        let latest = found.into_iter().max_by_key(|StoredRecord { record, .. }| {
+            (record.phase as u8, record.details.wait_reason.is_some())
+        });
+        match (durable, latest) {
             (Ok(Some(stored)), _) => Ok(stored),
             (_, Some(stored)) if !is_lost(&stored) => Ok(stored),
             // It may be a durable call, which only its row can declare lost.

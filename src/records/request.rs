@@ -14,6 +14,7 @@ use faasm_types::id::{CallId, FunctionKey, NodeId};
 use faasm_util::clock;
 use faasm_wire::calls::CallEntry;
 use faasm_wire::function::PlacementPolicy;
+use faasm_wire::scheduling::SchedulingOptions;
 
 use super::Records;
 
@@ -26,10 +27,11 @@ pub struct InvokeRequest {
     pub args: Vec<String>,
     /// The tree's deadline, counted from now; `None` for [`default_deadline`].
     pub timeout: Option<Duration>,
-    /// Overrides the function's placement policy.
+    /// Overrides the placement policies of the function and of those that it chains.
     pub policy: Option<PlacementPolicy>,
     /// The only nodes that may run the call; empty means all.
     pub pin: Vec<NodeId>,
+    pub scheduling: SchedulingOptions,
     /// The idempotency key. The user's later requests with this key refer to the first call.
     pub idempotency: Option<String>,
     /// The client's W3C trace id; 0 to generate one.
@@ -90,12 +92,12 @@ impl InvokeRequest {
             depth: 0,
             trace: if self.trace == 0 { node.random_u128() } else { self.trace },
             caller_span: self.caller_span,
+            policy: self.policy,
         };
         let user = accounts.user(&key.user);
         let Self { args, input, .. } = self;
         let description = CallDescription { call, key, entry, start, args, input };
         let mut spec = CallSpec::new(description, usage, user, tree);
-        spec.needs.policy = self.policy.unwrap_or(spec.needs.policy);
         spec.needs.pin = intersect_pins(&spec.needs.pin, self.pin)?;
         check_pin(node, &spec.needs.pin)?;
         spec.share = Some(accounts.budget.reserve(&spec.user, spec.input.len())?);
@@ -103,6 +105,7 @@ impl InvokeRequest {
             check_pin(node, &job.hosts.iter().map(|host| host.node).collect::<Vec<_>>())?;
             spec.role = records.jobs.enqueue(&spec, job)?;
         }
+        spec.apply_options(node, self.scheduling)?;
         Ok(spec)
     }
 }

@@ -101,7 +101,10 @@ impl StoredRecord {
             requested_us: accepted_us,
             trace: spec.tree.trace,
             job: spec.role.job().map(|job| job.record()),
-            details: RecordDetails::of_version(spec.entry.meta.number),
+            details: RecordDetails {
+                wait_reason: live.wait_reason(node),
+                ..RecordDetails::of_version(spec.entry.meta.number)
+            },
             ..empty_record(spec.call, spec.key.user.as_str(), &spec.label(), node.me)
         })
     }

@@ -7,9 +7,9 @@ use faasm_types::id::{Attempt, BlobHash, CallId, Incarnation, NodeId};
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::endpoint::{EndpointMessage, EndpointRequest, HttpSummary};
-use crate::function::{FunctionLimits, UploadOptions};
+use crate::function::{FunctionLimits, PlacementPolicy, UploadOptions};
 use crate::jobs::{JobMessage, JobRecord, JobRequest, RankExitReport, RankSummary};
-use crate::load::NodeLoad;
+use crate::load::{NodeLoad, ResourceReport, StartTerms};
 use crate::mpi::RankAssignment;
 use crate::record_details::{ChildSummary, RecordDetails};
 use crate::records::{CallRow, ListRows};
@@ -18,7 +18,7 @@ use crate::records::{CallRow, ListRows};
 pub const INLINE_MAX: usize = 64 << 10;
 
 /// The entry point of a call in its module.
-#[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum CallEntry {
     /// `_start`, which calls `main`.
     Main,
@@ -79,6 +79,18 @@ pub struct StartCall {
     /// For a rank of an MPI job: its assignment, and the ticket of the instance permit that the
     /// receiver has reserved for it.
     pub rank_assignment: Option<(RankAssignment, u64)>,
+}
+
+/// How a call is scheduled. It accompanies a [`StartCall`] since protocol version 13.
+#[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+pub struct StartScheduling {
+    pub terms: StartTerms,
+    /// The thousandths of cores that the call reserves, instead of its function's setting.
+    pub cpus: Option<u32>,
+    /// The bytes that the call reserves, instead of its function's setting.
+    pub reserve_memory: Option<u64>,
+    /// The policy that the client chose for the whole tree.
+    pub policy: Option<PlacementPolicy>,
 }
 
 /// What a node needs to run a version of a function that its registry does not have.
@@ -224,13 +236,19 @@ pub enum CallMessage {
     Endpoint(CallId, Attempt, EndpointMessage),
     /// Like [`Self::StoreRecord`], with [`CallRecord::http`].
     StoreEndpointRecord(Box<CallRecord>, Box<HttpSummary>),
+    /// Replaces [`Self::Start`] and [`Self::StartEndpoint`] since protocol version 13.
+    ScheduledStart(Box<StartCall>, Box<StartScheduling>, Option<Box<EndpointRequest>>),
+    /// Likewise replaces [`Self::Accepted`] and, with an error, [`Self::Rejected`].
+    ScheduledResponse(CallId, Attempt, Option<CallError>, Box<ResourceReport>),
+    /// Likewise replaces [`Self::Done`]. The number is the call's peak memory in bytes.
+    ScheduledDone(Box<CallDone>, Box<ResourceReport>, u64),
 }
 
 /// The status of a root call.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Copy, PartialEq, Eq, Debug)]
 #[serde(rename_all = "lowercase")]
 pub enum CallPhase {
-    /// Waiting for a run permit or a node.
+    /// Waiting for a core, memory or a node.
     Queued,
     Running,
     Done,
@@ -388,8 +406,8 @@ pub struct CallSummary {
     pub phase: CallPhase,
     /// When it entered that phase, in microseconds since 1970.
     pub since_us: u64,
-    /// What a job is waiting for or where its ranks run, or the method and path of an HTTP request.
-    /// It is empty for other calls.
+    /// Its wait reason, where a job's ranks run, or the method and path of an HTTP request. It is
+    /// empty for other calls.
     pub note: String,
     /// Its traffic, if it is a rank.
     pub rank: Option<RankSummary>,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use faasm_types::id::{BlobHash, NodeId};
 use rkyv::{Archive, Deserialize, Serialize};
 
+use super::cpus::Cpus;
 use super::domain;
 use super::endpoint::OnDisconnect;
 use super::package::PackageDefaults;
@@ -176,6 +177,13 @@ pub struct FunctionSettings {
     /// cores, or a rank's share of them.
     #[serde(skip_serializing_if = "is_zero")]
     pub threads: u32,
+    /// The cores that each call reserves, except while it waits for another call. If absent, a call
+    /// counts as one core only while it computes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cpus: Option<Cpus>,
+    /// The memory that each call reserves before it starts, in bytes. 0 means none.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub reserve_memory: u64,
     /// Whether the function is a web endpoint.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub http: bool,
@@ -294,6 +302,11 @@ impl FunctionSettings {
     /// Whether settings that apply only to endpoints are set for another function.
     pub fn lacks_http(&self) -> bool {
         !self.http && (self.public || !self.domains.is_empty() || self.on_disconnect.is_some())
+    }
+
+    /// Whether calls reserve cores or memory. Builds before protocol version 13 reject such settings.
+    pub fn has_reservation(&self) -> bool {
+        self.cpus.is_some() || self.reserve_memory > 0
     }
 
     /// Adds the defaults of the function's package.

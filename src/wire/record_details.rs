@@ -28,6 +28,9 @@ pub struct RecordDetails {
     pub children: Option<Box<ChildSummary>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub request: Option<Box<RetainedRequest>>,
+    /// What the call is waiting for. It is computed for each lookup, and never stored.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub wait_reason: Option<String>,
 }
 
 impl RecordDetails {

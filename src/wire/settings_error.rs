@@ -1,4 +1,4 @@
-//! Why the settings of a function or a user cannot be parsed.
+//! Why the settings of a function, a call or a user cannot be parsed.
 
 use crate::domain::InvalidDomain;
 
@@ -27,6 +27,10 @@ pub enum InvalidSettings {
     Pin(#[from] faasm_types::id::IdError),
     #[error("the number of threads must be at most {0}")]
     TooManyThreads(u32),
+    #[error("invalid number of cpus `{0}`; use a number from 0 to 4096, such as 0.5")]
+    Cpus(String),
+    #[error("the length of {what} is {len}, but must be from 1 to {max}")]
+    Length { what: &'static str, len: usize, max: usize },
     #[error("invalid environment variable name {0:?}")]
     VariableName(String),
     #[error("the value of an environment variable contains a NUL")]

@@ -10,6 +10,8 @@ use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, FunctionKey, NodeId};
 use faasm_util::clock;
 use faasm_wire::calls::{CallPhase, CallRecord};
+use faasm_wire::cpus::Cpus;
+use faasm_wire::protocol::PROTOCOL_0_4;
 use rand::Rng;
 
 use super::guests::{FUNCTIONS, GuestProgram};
@@ -32,6 +34,9 @@ impl CallSimWorld {
             state.checks.fail(format!("{} begins, and is not known to live", task.call.call));
             return 0;
         };
+        let program = GuestProgram::from_input(&task.call.input);
+        // During an upgrade, the program does not tell whether its caller could reserve anything.
+        let options = program.options(self.setup.finalize_after.is_none());
         let execution = AttemptRun {
             call: task.call.call,
             attempt: live.attempt,
@@ -46,6 +51,9 @@ impl CallSimWorld {
             retries: super::functions::retries(task.call.key.name.as_str()),
             deadline: clock::at(live.spec.tree.deadline).into_std(),
             started: now(),
+            works_until: now() + program.plan().work,
+            reserved_cpus: options.cpus.map_or(0, Cpus::millis),
+            reserved_memory: options.reserve_memory.unwrap_or(0),
             ended: None,
             killed: false,
         };
@@ -86,7 +94,11 @@ impl CallSimWorld {
         }
     }
 
-    fn request(&self, key: Option<&(String, u64)>) -> (InvokeRequest, GuestProgram, Duration) {
+    fn request(
+        &self,
+        node: NodeId,
+        key: Option<&(String, u64)>,
+    ) -> (InvokeRequest, GuestProgram, Duration) {
         let mut state = self.state();
         let nodes: Vec<NodeId> = state.processes.keys().copied().collect();
         let rng = &mut state.rng;
@@ -117,6 +129,7 @@ impl CallSimWorld {
             args: Vec::new(),
             timeout: Some(timeout),
             policy: None,
+            scheduling: program.options(self.version_of(node).allows(PROTOCOL_0_4)),
             pin,
             idempotency: key.map(|(key, _)| key.clone()),
             trace: 0,
@@ -172,7 +185,7 @@ impl CallSimWorld {
     }
 
     fn invoke(self: &Arc<Self>, node: SimCallNode, key: Option<(String, u64)>) {
-        let (request, program, timeout) = self.request(key.as_ref());
+        let (request, program, timeout) = self.request(node.process.node, key.as_ref());
         let keyed = key.is_some();
         let disconnects = {
             let mut state = self.state();
@@ -221,7 +234,7 @@ impl CallSimWorld {
     }
 
     fn submit(self: &Arc<Self>, node: SimCallNode, key: Option<(String, u64)>) {
-        let (request, program, timeout) = self.request(key.as_ref());
+        let (request, program, timeout) = self.request(node.process.node, key.as_ref());
         let open = self.open(&node, timeout, "submit");
         let world = self.clone();
         let process = node.process.clone();

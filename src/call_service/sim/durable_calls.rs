@@ -12,10 +12,17 @@ use faasm_wire::calls::CallPhase;
 use super::guests::GuestProgram;
 use super::invariants::ObservedResult;
 use super::setup;
-use super::world::{CallSimWorld, SimCallNode};
+use super::world::{CallSimSetup, CallSimWorld, SimCallNode};
 use crate::CallService;
 
 pub fn on_three_nodes<F: Future<Output = ()>>(
+    act: impl FnOnce(Arc<CallSimWorld>, Vec<SimCallNode>) -> F,
+) {
+    on_three_nodes_with(setup(0, None), act);
+}
+
+pub fn on_three_nodes_with<F: Future<Output = ()>>(
+    setup: CallSimSetup,
     act: impl FnOnce(Arc<CallSimWorld>, Vec<SimCallNode>) -> F,
 ) {
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -24,7 +31,7 @@ pub fn on_three_nodes<F: Future<Output = ()>>(
         .build()
         .unwrap();
     runtime.block_on(async {
-        let worlds = (0..).map(|seed| CallSimWorld::new(seed, setup(0, None)));
+        let worlds = (0..).map(|seed| CallSimWorld::new(seed, setup));
         let fits = |world: &Arc<CallSimWorld>| world.state().nodes.len() == 3;
         let world = worlds.into_iter().find(fits).expect("some seed has three nodes");
         // Sessions are opened, and known.
@@ -53,6 +60,7 @@ pub fn request() -> InvokeRequest {
         args: Vec::new(),
         timeout: Some(Duration::from_secs(30)),
         policy: None,
+        scheduling: Default::default(),
         pin: Vec::new(),
         idempotency: Some("key".to_owned()),
         trace: 0,

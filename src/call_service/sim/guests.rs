@@ -7,9 +7,12 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
-use faasm_instance::{CallControl, CallHost, ChainTarget, TaskOutcome};
+use faasm_instance::{CallControl, CallHost, ChainTarget, TaskOutcome, WaitKind};
 use faasm_types::errno::{CallError, Errno};
+use faasm_util::clock::now_us;
 use faasm_wire::calls::CallTimes;
+use faasm_wire::cpus::Cpus;
+use faasm_wire::scheduling::{Near, SchedulingOptions};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
@@ -20,12 +23,18 @@ pub const FUNCTIONS: [&str; 4] = ["once", "again", "narrow", "short"];
 
 /// The seed of [`GuestProgram::chain`].
 const CHAIN: u64 = u64::MAX;
+/// The seeds of [`GuestProgram::fan_out`] and of its children.
+const FAN_OUT: u64 = u64::MAX - 1;
+const FAN_OUT_CHILD: u64 = u64::MAX - 2;
+/// The seed of [`GuestProgram::awaiting_last`].
+const AWAITING_LAST: u64 = u64::MAX - 4;
 
 /// What a call does with its children.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ChildHandling {
     AwaitAll,
     AwaitAny,
+    AwaitLast,
     Detach,
     CancelFirst,
     Output,
@@ -35,7 +44,7 @@ pub enum ChildHandling {
 #[derive(Debug, Clone)]
 pub struct GuestPlan {
     own: u8,
-    work: Duration,
+    pub work: Duration,
     sleeps: bool,
     mode: ChildHandling,
     /// Function and program of each child.
@@ -88,9 +97,67 @@ impl GuestProgram {
         }
     }
 
+    /// A parent that awaits `children` calls, which compute for 0.7 s and have its padding.
+    pub fn fan_out(children: u8) -> Self {
+        Self { seed: FAN_OUT, depth: children, padding: 0 }
+    }
+
+    /// Like [`Self::fan_out`], but the parent awaits only its last child.
+    pub fn awaiting_last(children: u8) -> Self {
+        Self { seed: AWAITING_LAST, ..Self::fan_out(children) }
+    }
+
+    fn fan_out_plan(self) -> GuestPlan {
+        let child = Self { seed: FAN_OUT_CHILD, depth: 0, ..self };
+        GuestPlan {
+            own: 0,
+            work: Duration::from_millis(if self.seed == FAN_OUT_CHILD { 700 } else { 1 }),
+            sleeps: false,
+            mode: ChildHandling::AwaitAll,
+            children: vec![(None, child); self.depth.into()],
+            padding: 0,
+        }
+    }
+
+    pub fn takes_lock(self) -> bool {
+        self.seed.is_multiple_of(4)
+    }
+
+    /// Selects its options and memory. Small seeds and those above have none. Nor does a program
+    /// that takes a lock, because it could keep what the children of the lock's holder wait for.
+    fn resource_class(self) -> u64 {
+        if self.takes_lock() { 0 } else { (self.seed >> 32) % 32 }
+    }
+
+    /// The options with which it is called. Only a finalized cluster accepts reservations.
+    pub fn options(self, may_reserve: bool) -> SchedulingOptions {
+        let mut options = SchedulingOptions::default();
+        match self.resource_class() {
+            1 if may_reserve => options.cpus = Cpus::from_millis(0).ok(),
+            2 if may_reserve => options.cpus = Cpus::from_millis(500).ok(),
+            3 | 4 if may_reserve => options.cpus = Cpus::from_millis(1_000).ok(),
+            5 | 6 if may_reserve => options.reserve_memory = Some(500 << 20),
+            7 => options.memory_estimate = Some(400 << 20),
+            8 | 9 => options.near = Some(Near::Value(self.seed.to_string())),
+            10..16 => options.batch = Some("label".to_owned()),
+            _ => {}
+        }
+        options
+    }
+
+    /// The bytes that it uses without declaring them.
+    pub fn memory(self) -> u64 {
+        if (15..18).contains(&self.resource_class()) { 200 << 20 } else { 0 }
+    }
+
     pub fn plan(self) -> GuestPlan {
-        if self.seed == CHAIN {
-            return self.chain_plan();
+        match self.seed {
+            CHAIN => return self.chain_plan(),
+            FAN_OUT | FAN_OUT_CHILD => return self.fan_out_plan(),
+            AWAITING_LAST => {
+                return GuestPlan { mode: ChildHandling::AwaitLast, ..self.fan_out_plan() };
+            }
+            _ => {}
         }
         let mut rng = StdRng::seed_from_u64(self.seed);
         let max = if self.depth == 0 { 0 } else { 3 };
@@ -144,11 +211,11 @@ pub async fn run(
     execution: u64,
     lock: Option<impl Future<Output = ()>>,
 ) -> TaskOutcome {
-    let plan = program.plan();
+    let (plan, started_us) = (program.plan(), now_us().max(1));
     let mut guest = Box::pin(async {
         host.on_started();
         if let Some(lock) = lock {
-            host.on_blocked();
+            host.on_blocked_for(WaitKind::Lock);
             lock.await;
             host.on_resumed();
         }
@@ -162,7 +229,7 @@ pub async fn run(
     drop(guest);
     let mut output = execution.to_le_bytes().to_vec();
     output.resize(output.len() + plan.padding, 1);
-    let times = CallTimes { accepted_us: 0, started_us: 1, ended_us: 2 };
+    let times = CallTimes { accepted_us: 0, started_us, ended_us: now_us().max(started_us) };
     TaskOutcome { result, output: output.into(), log: Bytes::new(), times }
 }
 
@@ -170,6 +237,7 @@ async fn guest(host: &dyn CallHost, plan: &GuestPlan) -> Result<u8, CallError> {
     if plan.sleeps {
         host.on_blocked();
     } else if plan.work > Duration::from_millis(20) {
+        host.on_slice_end();
         host.on_long_running();
     }
     tokio::time::sleep(plan.work).await;
@@ -179,7 +247,8 @@ async fn guest(host: &dyn CallHost, plan: &GuestPlan) -> Result<u8, CallError> {
     let mut handles = Vec::new();
     for (name, child) in &plan.children {
         let target = name.map_or(ChainTarget::Table(1), ChainTarget::Name);
-        match host.chain(target, child.to_input()).await {
+        let options = child.options(host.cluster_protocol().is_some());
+        match host.chain_with(target, child.to_input(), options).await {
             Ok(handle) => handles.push(handle),
             Err(_) => return Ok(CHILD_FAILED),
         }
@@ -192,6 +261,10 @@ async fn guest(host: &dyn CallHost, plan: &GuestPlan) -> Result<u8, CallError> {
                 let _ = host.cancel(*first);
                 let _ = host.wait(*first, Some(Duration::from_secs(60))).await;
             }
+        }
+        ChildHandling::AwaitLast => {
+            let last = *handles.last().expect("the program has children");
+            return Ok(host.wait(last, None).await.unwrap_or(CHILD_FAILED));
         }
         ChildHandling::AwaitAny if handles.is_empty() => {}
         ChildHandling::AwaitAny => {

@@ -25,11 +25,13 @@ mod network;
 mod ports;
 mod process;
 mod schedules;
+mod scheduling;
 mod sessions;
 mod spawns;
+mod upgrade;
 mod world;
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use faasm_harness::{Violation, assert_seeds_pass, catch_violation, setting, violation};
 
@@ -46,11 +48,13 @@ fn now() -> Instant {
     tokio::time::Instant::now().into_std()
 }
 
-/// Of every eight seeds, one has neither faults nor impatient clients, and one has no faults.
+/// Of every eight seeds, one has neither faults nor impatient clients, and one has no faults. A
+/// third of the seeds finalize an upgrade, mostly during the faults.
 fn setup(seed: u64, bug: Option<CallFault>) -> CallSimSetup {
     CallSimSetup {
         faults: seed % 8 > 1,
         impatient_clients: !seed.is_multiple_of(8),
+        finalize_after: (seed % 3 == 2).then(|| Duration::from_secs(seed % 17)),
         injected_bug: bug,
     }
 }
@@ -118,4 +122,14 @@ fn a_deadlock_that_is_not_reported_across_nodes_is_found() {
 #[test]
 fn locks_that_outlive_their_call_are_found() {
     assert_detected(CallFault::LocksNotReleased, "");
+}
+
+#[test]
+fn a_node_that_returns_a_call_after_running_it_is_found() {
+    assert_detected(CallFault::StartedCallsReturned, "has no retries, but runs again");
+}
+
+#[test]
+fn a_node_that_ignores_reservations_is_found() {
+    assert_detected(CallFault::ReservationsDropped, "are reserved with");
 }

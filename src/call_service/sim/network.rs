@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use faasm_net::Peer;
+use faasm_net::{Peer, ServiceId};
 use faasm_types::id::{Incarnation, NodeId};
 use faasm_wire::calls::{CallBulk, CallMessage, CallReply, CallRequest};
 use rand::Rng;
@@ -24,7 +24,7 @@ pub enum CallPacketBody {
     Response(u64, CallReply, Bytes),
     Fetch(u64, CallBulk),
     Fetched(u64, Option<Bytes>),
-    Datagram(Bytes),
+    Datagram(ServiceId, Bytes),
 }
 
 #[derive(Debug, Clone)]
@@ -87,8 +87,8 @@ impl CallNetwork {
         let lost = rng.random_range(0..1000) < self.loss;
         let mut at = now + micros(rng, 3_000);
         match &packet.what {
-            CallPacketBody::Datagram(_) if lost => return,
-            CallPacketBody::Datagram(_) => {
+            CallPacketBody::Datagram(..) if lost => return,
+            CallPacketBody::Datagram(..) => {
                 if rng.random_range(0..1000) < self.duplicated {
                     let late = now + micros(rng, 300_000);
                     self.insert(late, packet.clone());
@@ -127,7 +127,7 @@ impl CallNetwork {
         while self.next_arrival().is_some_and(|at| at <= now) {
             let (_, packet) = self.in_flight.pop_first()?;
             let (from, to) = (packet.from.node, packet.to);
-            let datagram = matches!(packet.what, CallPacketBody::Datagram(_));
+            let datagram = matches!(packet.what, CallPacketBody::Datagram(..));
             let waits = self.stalled.get(&(from, to)).is_some_and(|queue| !queue.is_empty());
             if self.partitioned.contains(&(from, to)) || waits {
                 if !datagram {

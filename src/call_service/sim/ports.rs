@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -19,6 +20,8 @@ use faasm_types::id::{CallId, FunctionKey, Incarnation, Name, NodeId};
 use faasm_util::clock;
 use faasm_wire::calls::{CallBulk, CallMessage, CallReply, CallRequest};
 use faasm_wire::function::FunctionEntry;
+use faasm_wire::protocol::ClusterVersion;
+use faasm_wire::shards::ShardId;
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
@@ -56,6 +59,7 @@ pub fn create(
         instances: node,
         state: None,
         files: None,
+        objects: None,
         spans: None,
         spill: None,
         spawner: Box::new(move |task| spawner.spawn(task)),
@@ -153,6 +157,14 @@ impl ConsensusView for SimPorts {
         Box::pin(async move { Ok(entry.clone()) })
     }
 
+    fn cluster_version(&self) -> &ClusterVersion {
+        self.world.version_of(self.process.node)
+    }
+
+    fn primary_of(&self, shard: ShardId) -> Option<NodeId> {
+        Some(self.world.primary_of(shard))
+    }
+
     fn session_is_live(&self) -> bool {
         let lasts = self.world.setup.injected_bug == Some(CallFault::SessionNeverExpires);
         lasts || self.world.state().sessions.is_live(&self.process)
@@ -235,11 +247,17 @@ impl InstanceHost for SimPorts {
             let execution = world.on_instance_start(&process, &task, live);
             let program = GuestProgram::from_input(&task.call.input);
             // Calls that wait for a lock would keep the few instances of `narrow` from its holder.
-            let locks = program.seed.is_multiple_of(4) && task.call.key.name.as_str() != "narrow";
+            let locks = program.takes_lock() && task.call.key.name.as_str() != "narrow";
             let lock = root
                 .filter(|_| locks)
                 .map(|root| locks::lock(&world, &process, task.call.call, root));
+            let memory = program.memory().max(task.host.memory_needs().reserved);
+            process.memory_used.fetch_add(memory, Ordering::SeqCst);
+            if memory > 0 {
+                task.host.on_memory(memory);
+            }
             let outcome = guests::run(program, task.control, task.host, execution, lock).await;
+            process.memory_used.fetch_sub(memory, Ordering::SeqCst);
             world.on_instance_exit(execution, &outcome);
             if world.setup.injected_bug == Some(CallFault::OutcomesDropped) && execution % 64 == 63
             {

@@ -2,18 +2,24 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::{Context, Poll, Waker};
 
+use faasm_scheduler::MemoryStatus;
 use faasm_types::id::{Incarnation, NodeId};
 use faasm_util::clock::skew::{self, ClockSkew};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
+/// The memory that each node has for calls, in bytes.
+pub const NODE_MEMORY: u64 = 800 << 20;
+
 /// One incarnation of a node.
 pub struct SimNodeProcess {
     pub node: NodeId,
     pub incarnation: Incarnation,
+    /// The bytes that its guests hold.
+    pub memory_used: AtomicU64,
     clock: ClockSkew,
     alive: AtomicBool,
     paused: AtomicBool,
@@ -26,6 +32,7 @@ impl SimNodeProcess {
         Arc::new(Self {
             node,
             incarnation: Incarnation(incarnation),
+            memory_used: AtomicU64::new(0),
             clock,
             alive: AtomicBool::new(true),
             paused: AtomicBool::new(false),
@@ -53,6 +60,12 @@ impl SimNodeProcess {
     /// How fast its clock runs, in percent.
     pub fn rate(&self) -> u32 {
         self.clock.1
+    }
+
+    pub fn memory_status(&self) -> MemoryStatus {
+        let used = self.memory_used.load(Ordering::SeqCst);
+        let available = NODE_MEMORY.saturating_sub(used);
+        MemoryStatus { limit: NODE_MEMORY, available, used, waiters: 0 }
     }
 
     pub fn is_alive(&self) -> bool {

@@ -9,9 +9,12 @@ use bytes::Bytes;
 use faasm_calls::pinned_outputs::StoredPayload;
 use faasm_net::{PeerStatus, PeerTable};
 use faasm_scheduler::{Scheduler, SchedulerParts};
+use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{Name, NodeId};
 use faasm_util::clock::skew::ClockSkew;
 use faasm_wire::calls::{CallMessage, CallReply};
+use faasm_wire::protocol::ClusterVersion;
+use faasm_wire::shards::ShardId;
 use parking_lot::{Mutex, MutexGuard};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -23,6 +26,7 @@ use super::locks::SimLocks;
 use super::network::{CallNetwork, CallPacket, CallPacketBody};
 use super::process::SimNodeProcess;
 use super::sessions::SimSessions;
+use super::upgrade::{self, NodeVersions};
 use super::{now, ports};
 use crate::CallService;
 use crate::actor::CallMaintenance;
@@ -36,6 +40,8 @@ pub struct CallSimSetup {
     pub faults: bool,
     /// Whether clients cancel, disconnect, and set short deadlines.
     pub impatient_clients: bool,
+    /// Set if the cluster starts with the previous protocol version.
+    pub finalize_after: Option<Duration>,
     /// A bug that the simulation must detect.
     pub injected_bug: Option<CallFault>,
 }
@@ -53,6 +59,10 @@ pub enum CallFault {
     WaitsNotReported,
     /// A finished call does not release its locks.
     LocksNotReleased,
+    /// A node returns a call without retries to its origin, although it has run it.
+    StartedCallsReturned,
+    /// A call that is sent to another node reserves nothing there.
+    ReservationsDropped,
 }
 
 #[derive(Clone)]
@@ -87,6 +97,9 @@ pub struct CallSimWorld {
     pub arrivals: Notify,
     /// The run permits and instance permits of each node.
     pub size: (usize, usize),
+    /// The cores of each node.
+    pub workers: usize,
+    versions: NodeVersions,
     state: Mutex<CallSimState>,
 }
 
@@ -100,7 +113,8 @@ impl CallSimWorld {
             true => (rng.random_range(2..=8), rng.random_range(6..=60)),
             false => (rng.random_range(2..=8), 4_000),
         };
-        let zero = now();
+        let (zero, workers) = (now(), size.0 / 2);
+        let versions = upgrade::schedule(nodes, setup.finalize_after);
         let state = CallSimState {
             rng,
             network: CallNetwork::default(),
@@ -109,13 +123,21 @@ impl CallSimWorld {
             sessions: SimSessions::new(nodes as usize),
             rows: SimRows::default(),
             locks: SimLocks::default(),
-            checks: CallInvariants::new(setup.impatient_clients),
+            checks: CallInvariants::new(setup.impatient_clients, workers),
             digest: DefaultHasher::new(),
             pending: BTreeMap::new(),
             numbers: 0,
         };
         let arrivals = Notify::new();
-        let world = Arc::new(Self { setup, zero, arrivals, size, state: Mutex::new(state) });
+        let world = Arc::new(Self {
+            setup,
+            zero,
+            arrivals,
+            size,
+            workers,
+            versions,
+            state: Mutex::new(state),
+        });
         (1..=nodes).for_each(|node| world.start(NodeId(node)));
         tokio::spawn(world.clone().deliver_packets());
         tokio::spawn(world.clone().run_ticks());
@@ -124,6 +146,15 @@ impl CallSimWorld {
 
     pub fn state(&self) -> MutexGuard<'_, CallSimState> {
         self.state.lock()
+    }
+
+    pub fn version_of(&self, node: NodeId) -> &ClusterVersion {
+        &self.versions[node.0 as usize - 1]
+    }
+
+    /// The node near which the values of a shard are, even while it is down.
+    pub fn primary_of(&self, shard: ShardId) -> NodeId {
+        NodeId(u64::from(shard.0) % self.versions.len() as u64 + 1)
     }
 
     /// A digest of all that happened.
@@ -163,8 +194,16 @@ impl CallSimWorld {
         };
         let process = SimNodeProcess::new(id, incarnation, ClockSkew(self.zero, rate));
         let accepting = (self.clone(), process.clone());
+        let (sender, measured) = (accepting.clone(), process.clone());
         let scheduler = Scheduler::new(SchedulerParts {
             me: id,
+            workers: self.workers,
+            version: self.version_of(id).clone(),
+            memory: Arc::new(move || measured.memory_status()),
+            send: Arc::new(move |to, service, bytes| {
+                let datagram = CallPacketBody::Datagram(service, Bytes::copy_from_slice(bytes));
+                sender.0.send(&sender.1, to, datagram);
+            }),
             run_permits: self.size.0,
             capacity: self.size.1,
             queue_per_user: if self.setup.impatient_clients { 20 } else { 10_000 },
@@ -185,7 +224,7 @@ impl CallSimWorld {
         state.nodes.insert(id, node.clone());
         drop(state);
         process.spawn(Box::pin(run_maintenance(node.clone())));
-        process.spawn(Box::pin(send_load_reports(self.clone(), node)));
+        process.spawn(Box::pin(send_load_reports(node)));
     }
 
     /// Kills a node: all that it had in memory is gone.
@@ -272,28 +311,17 @@ impl CallSimWorld {
         let CallPacket { from, to, what } = packet;
         let Some(node) = self.state().nodes.get(&to).cloned() else { return };
         self.note((from.node.0, to.0, kind(&what)));
-        let cancels = matches!(
-            what,
-            CallPacketBody::Message(
-                CallMessage::Cancel(..)
-                    | CallMessage::CancelTree(..)
-                    | CallMessage::CancelDescendants(_),
-                _
-            )
-        );
-        let involves = matches!(what, CallPacketBody::Message(CallMessage::WaitsForLock(_), _));
-        let bug = self.setup.injected_bug;
-        if (cancels && bug == Some(CallFault::CancelsDropped))
-            || (involves && bug == Some(CallFault::WaitsNotReported))
-        {
-            return;
+        if upgrade::is_premature(&self.versions, &what) {
+            self.state().checks.fail(format!("{to} received {what:?} before the finalization"));
         }
         let process = node.process.clone();
         let malformed = process.with_clock(|| match what {
             CallPacketBody::Message(message, body) => {
-                node.service.on_message(from, message, body).err()
+                node.service.on_message(from, self.apply_bug(message)?, body).err()
             }
-            CallPacketBody::Datagram(bytes) => node.scheduler.handle_report(from, &bytes).err(),
+            CallPacketBody::Datagram(service, bytes) => {
+                node.scheduler.handle_datagram(from, service, &bytes).err()
+            }
             CallPacketBody::Request(number, request, body) => {
                 match node.service.on_request(from, request, body) {
                     Ok((reply, body)) => {
@@ -326,6 +354,33 @@ impl CallSimWorld {
         });
         if let Some(error) = malformed {
             self.state().checks.fail(format!("{to} received a malformed message: {error}"));
+        }
+    }
+
+    /// Returns a message as the injected bug has changed it, or `None` if the bug drops it.
+    fn apply_bug(&self, message: CallMessage) -> Option<CallMessage> {
+        match (self.setup.injected_bug, message) {
+            (
+                Some(CallFault::CancelsDropped),
+                CallMessage::Cancel(..)
+                | CallMessage::CancelTree(..)
+                | CallMessage::CancelDescendants(_),
+            )
+            | (Some(CallFault::WaitsNotReported), CallMessage::WaitsForLock(_)) => None,
+            (Some(CallFault::StartedCallsReturned), CallMessage::ScheduledDone(done, load, _))
+                if done.work.iter().all(|work| work.function == "once") =>
+            {
+                let error = CallError::new(Errno::Full, "returned");
+                Some(CallMessage::ScheduledResponse(done.call, done.attempt, Some(error), load))
+            }
+            (
+                Some(CallFault::ReservationsDropped),
+                CallMessage::ScheduledStart(start, mut it, http),
+            ) => {
+                (it.cpus, it.reserve_memory) = (None, None);
+                Some(CallMessage::ScheduledStart(start, it, http))
+            }
+            (_, message) => Some(message),
         }
     }
 
@@ -402,18 +457,17 @@ async fn run_maintenance(node: SimCallNode) {
     loop {
         tokio::time::sleep(Duration::from_millis(20)).await;
         node.maintenance.lock().tick();
+        node.scheduler.on_timer();
     }
 }
 
-async fn send_load_reports(world: Arc<CallSimWorld>, node: SimCallNode) {
+async fn send_load_reports(node: SimCallNode) {
     loop {
         tokio::time::sleep(Duration::from_millis(100)).await;
         let peers = node.table.borrow().clone();
         let up = peers.values().filter_map(|status| status.up);
         let up = up.map(|peer| (peer.node, peer.incarnation)).collect();
-        for (to, datagram) in node.scheduler.tick(node.scheduler.load(), up) {
-            world.send(&node.process, to, CallPacketBody::Datagram(datagram));
-        }
+        node.scheduler.tick(up);
     }
 }
 

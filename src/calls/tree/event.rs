@@ -7,6 +7,7 @@ use faasm_scheduler::RemotePermit;
 use faasm_types::errno::CallError;
 use faasm_types::id::{Attempt, CallId, Name, NodeId};
 use faasm_wire::calls::CallMessage;
+use faasm_wire::load::StartTerms;
 use tokio::sync::oneshot;
 
 use crate::accounts::CallPermit;
@@ -21,6 +22,16 @@ pub struct UnplacedCall {
     /// Its permit on this node, if there was capacity.
     pub permit: Option<CallPermit>,
     pub rejected_by: Vec<NodeId>,
+}
+
+/// An attempt that is sent to another node.
+pub struct OutgoingStart {
+    pub node: NodeId,
+    pub spec: Arc<CallSpec>,
+    pub attempt: Attempt,
+    /// Whether it may be queued there indefinitely.
+    pub may_queue: bool,
+    pub terms: StartTerms,
 }
 
 /// The caller that waits for a call.
@@ -71,14 +82,16 @@ pub enum TreeEvent {
     Routed(UnplacedCall, CallRoute, RemotePermit),
     /// A local or remote call has its permit here. The flag requests an immediate confirmation.
     Admitted(Arc<LiveCall>, bool),
+    /// The scheduler has removed another node's call from its queue, for its origin to place again.
+    Returned(AttemptId),
     /// An attempt on this node has terminated, and its locks are released.
     Finished(Arc<LiveCall>, Box<CallOutcome>),
     /// A node has admitted a call that was sent to it.
     Confirmed(NodeId, AttemptId),
     /// A node has rejected a call, or the call could not be sent.
     Rejected(NodeId, AttemptId, CallError),
-    /// A node has reported the outcome of a call.
-    Reported(CallId, Box<CallOutcome>),
+    /// A node has reported the outcome of a call, and its peak memory in bytes.
+    Reported(CallId, Box<CallOutcome>, u64),
     Cancel(CancelScope, TerminationReason),
     /// The origin has cancelled an attempt, which may not have arrived yet.
     Withdrawn(AttemptId),
@@ -105,8 +118,7 @@ pub enum TreeEffect {
     Place(UnplacedCall),
     /// Record a retry in the call's attempt log, and then place it.
     RecordRetry(UnplacedCall),
-    /// Send an attempt to a node. The flag allows it to be queued there.
-    Send(NodeId, Arc<CallSpec>, Attempt, bool),
+    Send(Box<OutgoingStart>),
     /// Run a call here, or queue it.
     Start(Arc<LiveCall>),
     /// Abort a call that is running or queued here.

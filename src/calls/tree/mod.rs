@@ -16,6 +16,8 @@
 //! - An attempt runs at most once. It is placed again under the same number only if it is known not
 //!   to have started. If its connection or its node's session ends, it may have run, so the call
 //!   fails or is retried under a higher number.
+//! - A call that waits for a core or for memory is hosted on its origin and has no route, so the
+//!   loss of a node that could have run it does not affect it.
 //! - The attempts of a call never overlap on one node, where they would share the call's locks. A
 //!   newer attempt aborts the older ones, and is held back until they have finished.
 //! - Orphans are aborted. A node aborts an attempt when it loses the connection to the origin or to
@@ -39,12 +41,14 @@ use faasm_instance::TerminationReason;
 use faasm_scheduler::RemotePermit;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{Attempt, CallId, NodeId};
-use faasm_wire::calls::CallMessage;
+use faasm_wire::calls::{CallMessage, CallPhase};
 
 use super::completion::{AttemptId, CallOutcome};
 use super::live::LiveCall;
 use super::spec::CallSpec;
-pub use event::{CallOrigin, CallRoute, CancelScope, TreeEffect, TreeEvent, UnplacedCall};
+pub use event::{
+    CallOrigin, CallRoute, CancelScope, OutgoingStart, TreeEffect, TreeEvent, UnplacedCall,
+};
 use recent_cancels::RecentCancels;
 
 /// A call that originated here, until its outcome is delivered.
@@ -55,7 +59,9 @@ struct OriginatedCall {
     /// `None` while the call is being placed, or is on this node.
     route: Option<CallRoute>,
     /// The call keeps its local permit until the other node confirms, in case it is rejected.
-    unconfirmed: Option<(UnplacedCall, RemotePermit)>,
+    unconfirmed: Option<UnplacedCall>,
+    /// Counts the attempt in its batch and in the other node's load, for as long as it has a route.
+    remote: Option<RemotePermit>,
     /// A cancelled call is not placed again.
     cancelled: Option<TerminationReason>,
 }
@@ -96,6 +102,11 @@ fn attempts_of(call: CallId) -> RangeInclusive<AttemptId> {
     (call, Attempt(0))..=(call, Attempt(u32::MAX))
 }
 
+/// The rejection of a call that its origin should queue or place elsewhere.
+pub(super) fn busy_error() -> CallError {
+    CallError::new(Errno::Full, "the node has no free core or memory for the call")
+}
+
 fn duplicate_error() -> CallError {
     CallError::new(Errno::Again, "the call is already running on this node")
 }
@@ -113,15 +124,17 @@ impl CallTree {
             TreeEvent::PlacementFailed(id, error) => self.complete_unstarted(id, error),
             TreeEvent::Routed(call, route, remote) => self.route(call, route, remote),
             TreeEvent::Admitted(live, confirm_now) => self.admit(live, confirm_now, now),
+            TreeEvent::Returned(id) => self.return_to_origin(id),
             TreeEvent::Finished(live, outcome) => self.finish(live, outcome),
             TreeEvent::Confirmed(node, id) => {
                 if let Some(originated) = self.sent_to(node, id) {
+                    originated.remote.iter().for_each(RemotePermit::confirm);
                     originated.unconfirmed = None;
                     originated.origin.rejection = None;
                 }
             }
             TreeEvent::Rejected(node, id, error) => self.on_rejected(node, id, error),
-            TreeEvent::Reported(call, outcome) => self.on_reported(call, outcome),
+            TreeEvent::Reported(call, outcome, memory) => self.on_reported(call, outcome, memory),
             TreeEvent::Cancel(scope, reason) => self.cancel(&scope, reason),
             TreeEvent::Withdrawn(id) => self.withdraw(id, now),
             TreeEvent::Fenced(root, fencing_token) => self.fence(root, fencing_token, now),
@@ -131,10 +144,7 @@ impl CallTree {
             TreeEvent::SessionEnded(node, session) => self.on_routes_lost(|route| {
                 route.node == node && (session.is_none() || route.session == session)
             }),
-            TreeEvent::ConfirmDue => {
-                let due = self.unconfirmed.drain(..).filter(|(_, id)| self.hosted.contains_key(id));
-                self.effects.extend(due.map(|(node, id)| TreeEffect::Confirm(node, id)));
-            }
+            TreeEvent::ConfirmDue => self.confirm_admitted(),
             TreeEvent::DeadlinesDue => self.abort_overdue(now),
         }
         std::mem::take(&mut self.effects)
@@ -143,6 +153,11 @@ impl CallTree {
     /// The attempts that are queued or running here, or have finished but still have children.
     pub fn hosted(&self) -> impl ExactSizeIterator<Item = &Arc<LiveCall>> {
         self.hosted.values().map(|hosted| &hosted.live)
+    }
+
+    /// All calls that are hosted or awaited here. A local call appears twice.
+    pub fn specs(&self) -> impl Iterator<Item = &Arc<CallSpec>> {
+        self.hosted().map(|live| &live.spec).chain(self.originated.values().map(|call| &call.spec))
     }
 
     /// Returns the attempt of a call that is queued or running here.
@@ -179,8 +194,9 @@ impl CallTree {
             parent.children.insert(spec.call);
         }
         let cancelled = self.is_fenced(&spec, now).then_some(TerminationReason::ParentLost);
+        let (route, unconfirmed, remote) = (None, None, None);
         let originated =
-            OriginatedCall { spec, attempt, origin, route: None, unconfirmed: None, cancelled };
+            OriginatedCall { spec, attempt, origin, route, unconfirmed, remote, cancelled };
         self.originated.insert(call.spec.call, Box::new(originated));
         self.effects.push(TreeEffect::Place(call));
     }
@@ -195,10 +211,30 @@ impl CallTree {
             return self.complete_unstarted(id, reason.error());
         }
         // Without a permit the call cannot return to wait here, so it may queue on the other node.
-        let send = TreeEffect::Send(route.node, call.spec.clone(), id.1, call.permit.is_none());
+        let may_queue = call.permit.is_none();
+        let (spec, terms) = (call.spec.clone(), remote.terms());
+        let start = OutgoingStart { node: route.node, spec, attempt: id.1, may_queue, terms };
         originated.route = Some(route);
-        originated.unconfirmed = Some((call, remote));
-        self.effects.push(send);
+        originated.unconfirmed = Some(call);
+        originated.remote = Some(remote);
+        self.effects.push(TreeEffect::Send(Box::new(start)));
+    }
+
+    /// A call that may still be returned stays unconfirmed, so that its origin keeps its permit.
+    fn confirm_admitted(&mut self) {
+        self.unconfirmed.retain(|&(node, id)| {
+            let Some(HostedCall { live, .. }) = self.hosted.get(&id) else { return false };
+            let may_return = live.spec.is_prefetched() && live.phase() == CallPhase::Queued;
+            self.effects.extend((!may_return).then_some(TreeEffect::Confirm(node, id)));
+            may_return
+        });
+    }
+
+    fn return_to_origin(&mut self, id: AttemptId) {
+        let live = self.hosted.remove(&id).expect("a queued call is hosted").live;
+        debug_assert!(live.caller.is_some() && live.is_queued(), "the call cannot be returned");
+        self.effects.push(TreeEffect::Reject(live, busy_error()));
+        self.start_held_back(id.0);
     }
 
     fn admit(&mut self, live: Arc<LiveCall>, confirm_now: bool, now: Instant) {
@@ -288,9 +324,13 @@ impl CallTree {
         self.effects.push(TreeEffect::Place(call));
     }
 
-    fn on_reported(&mut self, call: CallId, mut outcome: Box<CallOutcome>) {
+    fn on_reported(&mut self, call: CallId, mut outcome: Box<CallOutcome>, peak_memory: u64) {
         let id = (call, outcome.attempt);
         let Some(originated) = self.sent_to(outcome.node, id) else { return };
+        if let Some(remote) = originated.remote.as_ref().filter(|_| !outcome.never_started) {
+            let run_us = outcome.times.ended_us.saturating_sub(outcome.times.started_us);
+            remote.completed(run_us, peak_memory);
+        }
         match &mut outcome.result {
             // The node is shutting down or lost its session. An attempt that only waited there does
             // not use a retry.
@@ -387,8 +427,8 @@ impl OriginatedCall {
     /// Clears the call's route, so that it can be placed again.
     fn take_back(&mut self) -> UnplacedCall {
         debug_assert!(self.route.is_some(), "only a routed call can be taken back");
-        self.route = None;
-        let kept = self.unconfirmed.take().map(|(call, _)| (call.permit, call.rejected_by));
+        (self.route, self.remote) = (None, None);
+        let kept = self.unconfirmed.take().map(|call| (call.permit, call.rejected_by));
         let (permit, rejected_by) = kept.unwrap_or_default();
         UnplacedCall { spec: self.spec.clone(), attempt: self.attempt, permit, rejected_by }
     }

@@ -8,6 +8,7 @@ use faasm_scheduler::{Scheduler, SchedulerParts};
 use faasm_types::id::{BlobHash, FunctionKey, Incarnation};
 use faasm_wire::calls::CallEntry;
 use faasm_wire::function::{FunctionEntry, UploadOptions};
+use faasm_wire::load::{StartMode, StartTerms};
 
 use super::cancel::REPORT_GRACE;
 use super::*;
@@ -55,15 +56,9 @@ impl TreeFixture {
             depth: 0,
             trace: 1,
             caller_span: 0,
+            policy: None,
         };
-        let scheduler = Scheduler::new(SchedulerParts {
-            me: ME,
-            run_permits: 1,
-            capacity: 1,
-            queue_per_user: 1,
-            modules: Arc::new(Vec::new),
-            accepting: Arc::new(|| true),
-        });
+        let scheduler = Scheduler::new(SchedulerParts::standalone(ME, 1));
         let spec = Arc::new(CallSpec::new(call, Arc::default(), user, tree));
         Self { tree: CallTree::new(ME), now, spec, scheduler }
     }
@@ -87,7 +82,7 @@ impl TreeFixture {
             TreeEffect::RecordRetry(call) => {
                 format!("record {}", name((call.spec.call, call.attempt)))
             }
-            TreeEffect::Send(_, spec, attempt, _) => format!("send {}", name((spec.call, attempt))),
+            TreeEffect::Send(it) => format!("send {}", name((it.spec.call, it.attempt))),
             TreeEffect::Start(live) => format!("start {}", name(live.id())),
             TreeEffect::Abort(live, reason) => format!("stop {} {reason:?}", name(live.id())),
             TreeEffect::Confirm(_, id) => format!("confirm {}", name(id)),
@@ -112,7 +107,7 @@ impl TreeFixture {
 
     fn route(&mut self, attempt: u32) -> String {
         let route = CallRoute { node: PEER.node, link: Some(PEER.link), session: Some(SESSION) };
-        let remote = self.scheduler.remote_permit(PEER.node);
+        let remote = self.scheduler.remote_permit(PEER.node, &self.spec.requirements());
         self.on(TreeEvent::Routed(unplaced(self.spec.clone(), attempt), route, remote))
     }
 
@@ -141,7 +136,8 @@ fn success(node: NodeId, attempt: u32) -> Box<CallOutcome> {
 #[test]
 fn only_the_first_report_of_the_current_node_and_attempt_counts() {
     let mut node = TreeFixture::sent(0);
-    let mut report = |from, attempt| node.on(TreeEvent::Reported(FIRST.0, success(from, attempt)));
+    let mut report =
+        |from, attempt| node.on(TreeEvent::Reported(FIRST.0, success(from, attempt), 0));
     assert_eq!(report(NodeId(3), 0), "");
     assert_eq!(report(PEER.node, 1), "");
     assert_eq!(report(PEER.node, 0), "complete 1 Ok(0)");
@@ -156,7 +152,7 @@ fn a_call_is_lost_with_its_connection_or_session_until_retries_run_out() {
     assert_eq!(node.on(TreeEvent::Disconnected(PEER.node, Some(PEER.link))), "");
     assert_eq!(node.on(TreeEvent::Disconnected(PEER.node, Some(6))), "place 1.1 []");
     assert_eq!(node.route(1), "send 1.1");
-    assert_eq!(node.on(TreeEvent::Reported(FIRST.0, success(PEER.node, 0))), "");
+    assert_eq!(node.on(TreeEvent::Reported(FIRST.0, success(PEER.node, 0), 0)), "");
     assert_eq!(node.on(TreeEvent::SessionEnded(PEER.node, Some(SESSION - 1))), "");
     assert_eq!(
         node.on(TreeEvent::SessionEnded(PEER.node, Some(SESSION))),
@@ -169,7 +165,7 @@ fn a_call_that_only_waited_on_a_node_that_stops_uses_no_retry() {
     let mut node = TreeFixture::sent(0);
     let outcome =
         CallOutcome::unstarted(PEER.node, Attempt(0), TerminationReason::Stopping.error());
-    assert_eq!(node.on(TreeEvent::Reported(FIRST.0, outcome.into())), "place 1.0 [2]");
+    assert_eq!(node.on(TreeEvent::Reported(FIRST.0, outcome.into(), 0)), "place 1.0 [2]");
 }
 
 #[test]
@@ -202,6 +198,27 @@ fn a_newer_attempt_starts_when_the_older_one_has_released_its_locks() {
     assert_eq!(node.admit(&newer), "stop 1.0 ParentLost");
     assert_eq!(node.finish(&older), "report 1.0, start 1.1");
     assert_eq!(node.on(TreeEvent::ConfirmDue), "confirm 1.1");
+}
+
+#[test]
+fn a_prefetched_call_stays_unconfirmed_while_it_can_be_returned() {
+    let mut node = TreeFixture::new(0);
+    let spec = Arc::get_mut(&mut node.spec).unwrap();
+    let terms = StartTerms {
+        ticket: 1,
+        mode: StartMode::Prefetch,
+        max_wait_ms: 8,
+        batch: None,
+        memory_estimate: 0,
+    };
+    spec.scheduling_from_wire(PEER.node, spec.scheduling_to_wire(terms));
+    let live = node.remote_attempt(0);
+    assert_eq!(node.admit(&live), "start 1.0");
+    live.set_enqueued();
+    assert_eq!(node.on(TreeEvent::ConfirmDue), "");
+    assert_eq!(node.on(TreeEvent::Returned(FIRST)), "reject 1.0");
+    assert_eq!(node.on(TreeEvent::ConfirmDue), "");
+    assert!(node.tree.is_empty());
 }
 
 #[test]

@@ -5,9 +5,11 @@ mod durable_records_last;
 mod every_call_ends;
 mod no_call_ends_twice;
 pub mod nothing_leaks;
+mod reservations_fit;
 mod results_are_right;
 mod retries_are_counted;
 mod retries_do_not_overlap;
+mod runs_at_most_once;
 mod starts_are_allowed;
 mod trees_end_together;
 
@@ -45,6 +47,11 @@ pub struct AttemptRun {
     pub retries: u32,
     pub deadline: Instant,
     pub started: Instant,
+    /// The earliest time at which it chains calls or returns.
+    pub works_until: Instant,
+    /// In thousandths.
+    pub reserved_cpus: u32,
+    pub reserved_memory: u64,
     pub ended: Option<ObservedResult>,
     /// Its node was killed.
     pub killed: bool,
@@ -81,14 +88,15 @@ pub struct CallInvariants {
     pub last_fault: Option<Instant>,
     pub impatient_clients: bool,
     pub answers: u64,
+    workers: usize,
     /// The newest attempt of each call that began, and when.
     newest: BTreeMap<CallId, (Attempt, Instant)>,
     violation: Option<Violation>,
 }
 
 impl CallInvariants {
-    pub fn new(impatient_clients: bool) -> Self {
-        Self { impatient_clients, ..Self::default() }
+    pub fn new(impatient_clients: bool, workers: usize) -> Self {
+        Self { impatient_clients, workers, ..Self::default() }
     }
 
     /// Records a violation. Only the first is reported.
@@ -114,6 +122,8 @@ impl CallInvariants {
         session_is_live: bool,
         lasts: impl Fn(&AttemptRun) -> bool,
     ) -> u64 {
+        self.note(runs_at_most_once::check(&self.executions, &execution));
+        self.note(reservations_fit::check(&self.executions, &execution, self.workers));
         self.note(retries_do_not_overlap::check(&self.executions, &execution, lasts));
         let checked = starts_are_allowed::check(&self.executions, &execution, session_is_live);
         self.note(checked);

@@ -9,6 +9,7 @@ pub fn check(node: &SimCallNode) -> Result<(), Violation> {
     let counts = [
         ("calls in the tree", usize::from(!calls.read(|tree| tree.is_empty()))),
         ("living calls and roots", node.service.records.active_call_count()),
+        ("thousandths of cores in demand", node.scheduler.demand().cpus_used as usize),
     ];
     let all = counts
         .into_iter()
