@@ -11,6 +11,8 @@ mod docs;
 mod errors;
 #[path = "tidy/interfaces.rs"]
 mod interfaces;
+#[path = "tidy/manifests.rs"]
+mod manifests;
 #[path = "tidy/runtimes.rs"]
 mod runtimes;
 #[path = "tidy/syntax.rs"]

@@ -11,13 +11,14 @@ pub const EXEMPT: &[(&str, &str)] = &[
     ("src/node/memory.rs", "reads the limit"),
     ("src/monitor/usage.rs", "reports the usage"),
     ("src/calls/user_account.rs", "counts a user's part of other budgets"),
-    ("src/calls/spill.rs", "limits disk space"),
+    ("src/spill/lib.rs", "limits disk space"),
     ("src/gateway/input/body.rs", "counts a user's part of another budget"),
     ("src/gateway/web/admission.rs", "counts requests"),
     ("src/instance/files/source.rs", "creates an empty budget"),
     ("src/instance/setup.rs", "counts libraries"),
     ("src/mpi/engine/window_table.rs", "limits what a rank has in flight"),
     ("src/mpi/types/mod.rs", "counts the arguments of datatypes"),
+    ("src/objects/storage.rs", "counts a user's part of other budgets"),
     ("src/state/tree_sim.rs", "is a simulation"),
 ];
 

@@ -9,8 +9,18 @@ use super::assert_none;
 use super::syntax::{Module, for_each_item, is_index, product_modules};
 
 /// The crates that have no cycles within a directory either.
-const ACYCLIC: &[&str] =
-    &["backup", "blobs", "certs", "consensus", "deploy", "gateway", "net", "node", "scheduler"];
+const ACYCLIC: &[&str] = &[
+    "backup",
+    "blobs",
+    "certs",
+    "consensus",
+    "deploy",
+    "gateway",
+    "membership",
+    "net",
+    "node",
+    "scheduler",
+];
 
 /// For each file, the files that it imports from.
 type Graph<'a> = BTreeMap<&'a str, BTreeSet<&'a str>>;
