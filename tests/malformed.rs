@@ -160,6 +160,7 @@ fn hellos_and_certificates() {
 #[test]
 fn requests() {
     feed("http", corpus::connections(), times(20_000), 1 << 20, targets::http);
+    feed("parameter", corpus::parameters(), times(20_000), 1 << 20, targets::parameter);
     feed("archive", corpus::archives(), times(100_000), 1 << 20, targets::archive);
 }
 

@@ -4,6 +4,7 @@
 mod frames;
 mod packets;
 mod requests;
+mod scheduling;
 mod terms;
 
 use std::sync::Arc;

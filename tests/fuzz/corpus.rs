@@ -1,58 +1,38 @@
 //! Valid inputs, built from real messages, which the mutator starts from.
 
+#[path = "heads.rs"]
+mod heads;
+
 use faasm::blobs::fuzzing as files;
 use faasm::consensus::fuzzing as consensus;
 use faasm::errno::{CallError, Errno};
 use faasm::id::{Attempt, BlobHash, CallId, ClusterId, Incarnation, NodeId};
 use faasm::net::{CertificateAuthority, fuzzing as net};
 use faasm::tar::{END, TarKind, TarMember, padding};
-use faasm::wire::blobs::{BlobBulk, BulkReply, HaveBlobs, MissingBlobs};
 use faasm::wire::calls::{
-    CallBulk, CallDone, CallEntry, CallMessage, CallPhase, CallRecord, CallReply, CallRequest,
-    CallSummary, CallTimes, CapacityReport, FunctionWork, PayloadKey, PayloadKind, PayloadLocation,
-    PayloadRef, StartCall, TreeContext,
+    CallDone, CallEntry, CallPhase, CallRecord, CallTimes, CapacityReport, FunctionWork,
+    PayloadLocation, PayloadRef, StartCall, TreeContext,
 };
-use faasm::wire::consensus::{
-    ConsensusCommand, ConsensusMessage, ConsensusRequest, ConsensusResponse, LogProposal,
-    RaftFragmentHeader, RenewalRequest, RequestId, SessionId,
-};
+use faasm::wire::consensus::{ConsensusCommand, LogProposal, RequestId, SessionId};
 use faasm::wire::function::{FunctionEntry, FunctionLimits, PlacementPolicy, UploadOptions};
 use faasm::wire::hello::HelloMessage;
-use faasm::wire::jobs::{
-    JobAbort, JobMessage, JobRecord, JobRequest, JobTraffic, RankExitReport, RankSummary,
-    ReserveRanks, SentTraffic,
-};
-use faasm::wire::load::{LoadReport, LoadRumor, NodeLoad};
+use faasm::wire::jobs::{JobAbort, JobRecord, JobTraffic, RankExitReport, SentTraffic};
 use faasm::wire::members::{KeyHash, MemberCommand, TokenHash};
-use faasm::wire::mpi::{
-    MpiEnvelope, MpiMessage, MpiMessageKind, MpiPull, RankAssignment, RankRoute, WorldId,
-};
-use faasm::wire::records::{CallRow, ListRows, RowPhase};
+use faasm::wire::objects::ObjectRef;
+use faasm::wire::records::{CallRow, RowPhase};
 use faasm::wire::users::UserCommand;
-use faasm::wire::{WireEncode, encode};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 
+pub use heads::heads;
+
 const NODE: NodeId = NodeId(2);
 const CALL: CallId = CallId(0x0123_4567_89ab_cdef);
-const KEPT: PayloadKey = PayloadKey { call: CALL, attempt: Attempt(0), kind: PayloadKind::Output };
+const OBJECT: ObjectRef =
+    ObjectRef { id: 77, len: 1 << 20, origin: NODE, incarnation: Incarnation(1) };
 const TIMES: CallTimes = CallTimes { accepted_us: 1_000, started_us: 2_000, ended_us: 3_000 };
-const RUMOR: LoadRumor = LoadRumor {
-    node: 4,
-    incarnation: 1,
-    age_ms: 120,
-    free_run_permits: 3,
-    free_instance_permits: 900,
-    running: 5,
-    accepting: true,
-    tags: [1, 2, 0, 0],
-};
 const LOAD: CapacityReport =
     CapacityReport { free_run_permits: 4, free_instance_permits: 100, running: 1, live: 2 };
-
-fn bytes<T: WireEncode>(message: &T) -> Vec<u8> {
-    encode(message).to_vec()
-}
 
 /// A start message with an input of this size.
 pub fn start(input_len: u64) -> StartCall {
@@ -83,15 +63,6 @@ pub fn start(input_len: u64) -> StartCall {
         may_queue: true,
         rank_assignment: None,
     }
-}
-
-fn assignment() -> RankAssignment {
-    RankAssignment::new(CALL, 1, 2, vec![NODE; 4])
-}
-
-fn reserve() -> ReserveRanks {
-    let (user, name) = ("alice".into(), "jacobi".into());
-    ReserveRanks { ticket: 17, user, name, ranks: 4, instances: 100 }
 }
 
 /// The outcome of a call, with inline output.
@@ -161,12 +132,6 @@ pub fn row() -> CallRow {
     }
 }
 
-fn list_rows() -> ListRows {
-    let (user, name) = ("alice".into(), String::new());
-    let phases = vec![RowPhase::Failed];
-    ListRows { user, name, phases, schedules: false, after: Some((5, CALL)), limit: 10 }
-}
-
 pub fn record() -> CallRecord {
     let CallDone { result, work, times, log, .. } = done(0);
     CallRecord {
@@ -190,21 +155,6 @@ pub fn record() -> CallRecord {
         job: Some(job()),
         http: None,
         details: Default::default(),
-    }
-}
-
-fn summary() -> CallSummary {
-    CallSummary {
-        call: CALL,
-        root: CALL,
-        user: "alice".into(),
-        name: "wordcount".into(),
-        node: NODE,
-        depth: 2,
-        phase: CallPhase::Running,
-        since_us: 1_000,
-        note: "waits for 4 places".into(),
-        rank: Some(RankSummary { rank: 1, messages: 2, bytes: 3 }),
     }
 }
 
@@ -264,101 +214,6 @@ pub fn proposals() -> Vec<LogProposal> {
     (1..).zip(commands).map(propose).collect()
 }
 
-/// Message headers, indexed by the kind that `message` takes.
-pub fn heads() -> [Vec<Vec<u8>>; 14] {
-    let session = SessionId { node: NODE, incarnation: Incarnation(1), opened: 3 };
-    let renewal = RenewalRequest { session, number: 4, applied: 20 };
-    let hashes: Vec<_> = (0..9_u8).map(|n| BlobHash::of(&[n])).collect();
-    [
-        vec![
-            bytes(&ConsensusMessage::Raft(RaftFragmentHeader { message: 1, index: 0, count: 2 })),
-            bytes(&ConsensusMessage::Propose(proposals())),
-            bytes(&ConsensusMessage::Renew(renewal)),
-            bytes(&ConsensusMessage::Renewed { session, number: 4 }),
-        ],
-        vec![bytes(&ConsensusRequest::WaitApplied { index: 5, wait_ms: 10 })],
-        vec![
-            bytes(&CallMessage::Start(start(4))),
-            bytes(&CallMessage::Accepted(CALL, Attempt(0), LOAD)),
-            bytes(&CallMessage::Rejected(
-                CALL,
-                Attempt(0),
-                CallError::new(Errno::Full, "the node has no slot free"),
-                LOAD,
-            )),
-            bytes(&CallMessage::Done(done(4))),
-            bytes(&CallMessage::Cancel(CALL, Attempt(0))),
-            bytes(&CallMessage::CancelTree(CALL, 1)),
-            bytes(&CallMessage::CancelDescendants(CALL)),
-            bytes(&CallMessage::StoreRecord(Box::new(record()))),
-            bytes(&CallMessage::WaitsForLock(CALL)),
-            bytes(&CallMessage::Start(StartCall {
-                rank_assignment: Some((assignment(), 17)),
-                ..start(4)
-            })),
-            bytes(&CallMessage::Job(CALL, JobMessage::Printed(3))),
-            bytes(&CallMessage::Job(CALL, JobMessage::ToleratesFailures(3))),
-            bytes(&CallMessage::Job(CALL, JobMessage::Release(17))),
-            bytes(&CallMessage::Job(CALL, JobMessage::Withdraw(1, 4, 2))),
-        ],
-        vec![
-            bytes(&CallRequest::FenceTree(CALL, 1)),
-            bytes(&CallRequest::ListRecords(list_rows())),
-            bytes(&CallRequest::Lookup(CALL)),
-            bytes(&CallRequest::Cancel(CALL)),
-            bytes(&CallRequest::List(100, None, Some((5, CALL)))),
-            bytes(&CallRequest::Job(CALL, JobRequest::Reserve(reserve()))),
-            bytes(&CallRequest::Follow(CALL, Attempt(0), 9)),
-            bytes(&CallRequest::Job(CALL, JobRequest::WriteStdin(9, true))),
-            bytes(&CallRequest::Job(CALL, JobRequest::ReadStdin(9))),
-        ],
-        vec![
-            bytes(&CallReply::Done),
-            bytes(&CallReply::InsufficientCapacity(3)),
-            bytes(&CallReply::Data(true)),
-            bytes(&CallReply::AcceptedUpTo(9)),
-            bytes(&CallReply::Record(Box::new(record()))),
-            bytes(&CallReply::Rows(vec![row()])),
-            bytes(&CallReply::Calls(vec![summary(); 4])),
-        ],
-        vec![bytes(&CallBulk::Input(CALL, Attempt(0))), bytes(&CallBulk::Payload(KEPT))],
-        vec![
-            bytes(&BlobBulk::Fetch(BlobHash::of(b"x"))),
-            bytes(&BlobBulk::Store(BlobHash::of(b"x"), 1 << 20)),
-        ],
-        vec![bytes(&BulkReply::Found(7)), bytes(&BulkReply::rejected("the disk is full, it says"))],
-        vec![bytes(&HaveBlobs(hashes.clone()))],
-        vec![bytes(&MissingBlobs(hashes))],
-        vec![bytes(&LoadReport {
-            own: NodeLoad { seq: 5, capacity: LOAD, modules: vec![1, 2, 3], ..NodeLoad::default() },
-            rumors: vec![RUMOR],
-        })],
-        vec![bytes(&ConsensusResponse::Applied(9))],
-        mpi().iter().map(bytes).collect(),
-        vec![bytes(&MpiPull { world: WORLD, route: ROUTE, number: 7, max_bytes: 1 << 20 })],
-    ]
-}
-
-const WORLD: WorldId = WorldId { world: CALL, attempt: 1 };
-const ROUTE: RankRoute = RankRoute { from: 0, to: 1 };
-
-fn mpi() -> Vec<MpiMessage> {
-    let mark = MpiEnvelope { context: 4, source: 0, tag: 9 };
-    [
-        MpiMessageKind::Eager(ROUTE, mark, 3),
-        MpiMessageKind::RequestToSend(ROUTE, mark, 1 << 20, 4),
-        MpiMessageKind::Received(ROUTE, 3),
-        MpiMessageKind::Credit(ROUTE, 4096),
-        MpiMessageKind::Cancelled(ROUTE, 4),
-        MpiMessageKind::RankExited(1, true),
-        MpiMessageKind::Abort(5, "rank 0 called MPI_Abort with 5".to_owned()),
-        MpiMessageKind::Revoke(8),
-        MpiMessageKind::NoLocalRanks,
-    ]
-    .map(|what| MpiMessage { world: WORLD, kind: what })
-    .into()
-}
-
 /// For the target `messages`.
 pub fn messages() -> Vec<Vec<u8>> {
     let kinds = (0..).zip(heads());
@@ -396,6 +251,12 @@ pub fn hellos() -> Vec<Vec<u8>> {
     longer[8] += 3;
     longer.extend_from_slice(b"new");
     vec![hello, longer]
+}
+
+/// For the target `parameter`.
+pub fn parameters() -> Vec<Vec<u8>> {
+    let texts = [(0, "0.125"), (0, "4096"), (1, &*OBJECT.to_string()), (2, &*"7f".repeat(16))];
+    texts.iter().map(|(kind, text)| [&[*kind], text.as_bytes()].concat()).collect()
 }
 
 /// For the target `certificate`.
@@ -468,6 +329,8 @@ pub fn connections() -> Vec<Vec<u8>> {
          Expect: 100-continue\r\n\r\n5\r\nhello\r\na;x=\"y\"\r\n, 10 bytes\r\n0\r\nTrailer: t\r\n\r\n",
         "GET /v1/calls/0123456789abcdef0123456789abcdef?wait=10s HTTP/1.1\r\nHost: localhost\r\n\r\n\
          GET /v1/calls?limit=10 HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n",
+        "POST /v1/functions/alice/f/invoke?cpus=0.5&reserve_memory=100MiB&memory_estimate=4096\
+         &near=a%20key&batch=label HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n\r\n",
         "GET /v1/functions/alice/a%2Eb HTTP/1.0\r\n\r\n",
     ];
     texts.iter().map(|text| text.as_bytes().to_vec()).collect()

@@ -1,8 +1,10 @@
 //! The targets that the fuzzers and the tests share. Each passes arbitrary bytes to a parser of
 //! untrusted input and returns its error message. None may panic or allocate without bound.
 
+use std::fmt::Display;
 use std::fs;
 use std::path::Path;
+use std::str::FromStr;
 
 use bytes::Bytes;
 use faasm::config::{ClusterConfig, NodeOptions};
@@ -13,9 +15,12 @@ use faasm::tar::{TarEvent, TarReader};
 use faasm::wire::blobs::{BlobBulk, BulkReply, HaveBlobs, MissingBlobs};
 use faasm::wire::calls::{CallBulk, CallMessage, CallReply, CallRequest};
 use faasm::wire::consensus::{ConsensusMessage, ConsensusRequest, ConsensusResponse};
+use faasm::wire::cpus::Cpus;
 use faasm::wire::hello::{HelloMessage, PREFIX_LEN};
-use faasm::wire::load::LoadReport;
+use faasm::wire::load::{LoadReport, SchedulerMessage};
+use faasm::wire::monitor::NodeResources;
 use faasm::wire::mpi::{MpiMessage, MpiPull};
+use faasm::wire::objects::{ObjectRef, ObjectReply, ObjectRequest, ObjectSession};
 use faasm::wire::{decode, encode};
 
 /// Accepted, or rejected with this message.
@@ -33,7 +38,7 @@ macro_rules! archive {
 
 /// A message header. The first byte selects its type, in place of the service and the frame kind.
 pub fn message(kind: u8, head: &[u8]) -> Verdict {
-    match kind % 14 {
+    match kind % 18 {
         0 => archive!(ConsensusMessage, head),
         1 => archive!(ConsensusRequest, head),
         2 => archive!(CallMessage, head),
@@ -47,6 +52,10 @@ pub fn message(kind: u8, head: &[u8]) -> Verdict {
         10 => archive!(LoadReport, head),
         12 => archive!(MpiMessage, head),
         13 => archive!(MpiPull, head),
+        14 => archive!(SchedulerMessage, head),
+        15 => archive!(ObjectRequest, head),
+        16 => archive!(ObjectReply, head),
+        17 => archive!(NodeResources, head),
         _ => archive!(ConsensusResponse, head),
     }
     Ok(())
@@ -82,6 +91,22 @@ pub fn hello(input: &[u8]) -> Verdict {
     let len = HelloMessage::rest_len(prefix).map_err(|error| error.to_string())?;
     let rest = rest.get(..len).ok_or("cut")?;
     HelloMessage::decode_rest(rest).map(drop).map_err(|error| error.to_string())
+}
+
+/// A parameter of a request, whose type the first byte selects.
+pub fn parameter(input: &[u8]) -> Verdict {
+    fn round_trip<T: FromStr<Err: Display> + Display + PartialEq>(text: &str) -> Verdict {
+        let value = text.parse::<T>().map_err(|error| error.to_string())?;
+        assert!(value.to_string().parse::<T>().is_ok_and(|again| again == value), "{text}");
+        Ok(())
+    }
+    let [kind, text @ ..] = input else { return Err("too short".to_owned()) };
+    let text = String::from_utf8_lossy(text);
+    match kind % 3 {
+        0 => round_trip::<Cpus>(&text),
+        1 => round_trip::<ObjectRef>(&text),
+        _ => text.parse::<ObjectSession>().map(drop).map_err(|error| error.to_string()),
+    }
 }
 
 /// A certificate, in DER.

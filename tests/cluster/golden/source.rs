@@ -22,6 +22,7 @@ const LOCAL_COMPONENTS: &[&str] = &[
     "embedded",
     "gateway",
     "instance",
+    "membership",
     "rewrite",
     "telemetry",
     "terminal",

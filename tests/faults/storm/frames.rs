@@ -22,6 +22,7 @@ use faasm_testkit::raw_peer::{Credentials, RawPeer, close_reason};
 use quinn::Connection;
 use rand::Rng;
 
+use super::scheduling;
 use crate::mutate::Mutator;
 use crate::{corpus, raft};
 
@@ -29,6 +30,7 @@ const CONSENSUS: u8 = 1;
 const CALLS: u8 = 2;
 const BLOBS: u8 = 3;
 const LOAD: u8 = 4;
+const SCHEDULER: u8 = 11;
 /// The share of mutated frames. It is small because each one closes a connection.
 const BROKEN_PART: usize = 80;
 /// The frames per connection.
@@ -134,6 +136,9 @@ impl Storm {
                 let report = LoadReport { own: self.load(), rumors: Vec::new() };
                 let load = [&[LOAD], &encode(&report)[..]].concat();
                 self.tally.others += usize::from(conn.send_datagram(load.into()).is_ok());
+                let message = scheduling::datagram(&mut self.mutator, report.own.capacity);
+                let datagram = [&[SCHEDULER], &encode(&message)[..]].concat();
+                self.tally.others += usize::from(conn.send_datagram(datagram.into()).is_ok());
             }
         }
         for (_, stream) in &mut streams {
@@ -305,7 +310,7 @@ impl Storm {
             48..52 => CallMessage::CancelDescendants(call),
             _ => CallMessage::StoreRecord(Box::new(self.record())),
         };
-        (bytes(&message), Vec::new())
+        (bytes(&scheduling::maybe_scheduled(&mut self.mutator, message)), Vec::new())
     }
 
     fn record(&mut self) -> faasm::wire::calls::CallRecord {
