@@ -13,6 +13,7 @@ mod raft;
 mod chaos;
 mod child_outputs;
 mod durable_calls;
+mod fanouts;
 mod file_model;
 mod files;
 mod heartbeats;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use faasm::{Error, Result, Value, chain};
+use faasm::{CallOptions, Error, Object, Result, Value, chain};
 
 const LOCKED: Value = Value::new("locked");
 const MOMENT: Duration = Duration::from_millis(20);
@@ -11,6 +11,7 @@ fn main() -> Result<()> {
     match &faasm::input()[..] {
         b"" => {
             calls()?;
+            objects()?;
             values()?;
             mappings()?;
             locks()?;
@@ -22,6 +23,10 @@ fn main() -> Result<()> {
         b"lock" => {
             let taken = LOCKED.global_lock().timeout(MOMENT).read().map(drop);
             faasm::set_output(format!("{taken:?}"))?;
+        }
+        reference if reference.len() == Object::BYTES => {
+            let data = Object::from_bytes(reference)?.get()?;
+            faasm::set_output(Object::put_parts(&[&data, b"!"], Some(&[7; 16]))?)?;
         }
         other => faasm::set_output(other)?,
     }
@@ -96,4 +101,21 @@ fn locks() -> Result<()> {
     assert_eq!(LOCKED.local_lock().write().map(drop), Err(Error::Deadlock));
     guard.unlock()?;
     LOCKED.local_lock().write()?.unlock()
+}
+
+fn objects() -> Result<()> {
+    let object = Object::put("hello")?;
+    let options = CallOptions::new().cpus(0.5).reserve_memory(16 << 20).batch("readers");
+    for options in [CallOptions::new(), options.near_key("text"), options.near_object(object)] {
+        let result = Object::from_bytes(options.chain("probe", object)?.output()?)?;
+        assert_eq!(result.get()?, b"hello!");
+    }
+    assert_eq!(options.cpus(4000.0).chain("probe", object), Err(Error::Limit));
+    assert_eq!(options.cpus(f64::NAN).chain("probe", object), Err(Error::InvalidArgument));
+    let mut buffer = [0; 3];
+    assert_eq!((object.read_at(3, &mut buffer)?, &buffer), (2, b"lo\0"));
+    assert_eq!(Object::from_bytes("short"), Err(Error::InvalidArgument));
+    object.release()?;
+    assert_eq!(object.size(), Err(Error::NotFound));
+    Ok(())
 }

@@ -11,12 +11,14 @@
 //! | [`netns`] | A cluster in network namespaces, for network faults |
 //! | [`client`], [`raw_peer`] | Clients for HTTP and for the protocol between nodes |
 //! | [`guests`], [`modules`] | Compiled and generated modules |
+//! | [`fanout`] | Fan-outs, and where their children run |
 //! | [`commands`], [`wait`] | Running programs, and polling for a condition |
 
 pub mod client;
 pub mod cluster;
 pub mod commands;
 pub mod elastic;
+pub mod fanout;
 pub mod global_tier;
 pub mod guests;
 pub mod instances;

@@ -19,12 +19,13 @@ const EXTRA_MEMORY: u64 = 96 << 10;
 const KIB_PER_CALL: u64 = 4;
 
 /// Gauges that are 0 on an idle node.
-const IDLE: [&str; 6] = [
+const IDLE: [&str; 7] = [
     "faasm_instances",
     "faasm_calls_live",
     "faasm_calls_outgoing",
     "faasm_scheduler_queued",
     "faasm_scheduler_running",
+    "faasm_scheduler_demand_cores",
     "faasm_consensus_pending_proposals",
 ];
 
