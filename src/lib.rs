@@ -29,6 +29,7 @@ pub use faasm_monitor as monitor;
 pub use faasm_mpi as mpi;
 pub use faasm_net as net;
 pub use faasm_node as node;
+pub use faasm_objects as objects;
 pub use faasm_records as records;
 pub use faasm_redundancy as redundancy;
 pub use faasm_scheduler as scheduler;

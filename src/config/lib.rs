@@ -15,6 +15,7 @@ pub mod ca_bundle;
 mod load;
 mod memory;
 mod monitor;
+mod objects;
 pub mod pem;
 mod quantity;
 pub mod reference;
@@ -31,6 +32,7 @@ pub use address::{AddressError, Host, HostPort, LocalAddresses};
 pub use load::{ConfigError, ConfigProblem, MAX_NODES, read_toml};
 pub use memory::MemoryOptions;
 pub use monitor::{MonitorOptions, OtlpEndpoint};
+pub use objects::ObjectOptions;
 pub use state::StateOptions;
 pub use tls::CertificateFiles;
 pub use web::WebOptions;
@@ -132,6 +134,8 @@ pub struct NodeOptions {
     pub scheduler: SchedulerOptions,
     /// Calls and their records.
     pub calls: CallOptions,
+    /// Objects.
+    pub objects: ObjectOptions,
     /// The blob store.
     #[serde(alias = "files")]
     pub blobs: BlobOptions,
@@ -324,8 +328,8 @@ pub struct CallOptions {
     /// Defaults to 8% of `memory.limit`, up to 2 GiB.
     #[serde(with = "OptionalSizeSetting", skip_serializing_if = "Option::is_none")]
     pub record_bytes: Option<u64>,
-    /// The maximum disk space for outputs of chained calls that do not fit in memory while their
-    /// parents are running. One user may use half of it.
+    /// The maximum disk space for objects and outputs of chained calls that do not fit in memory.
+    /// One user may use half of it for each.
     #[serde(with = "SizeSetting")]
     pub spill_bytes: usize,
 }

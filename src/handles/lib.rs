@@ -16,6 +16,7 @@ use faasm_jobs::Jobs;
 use faasm_memory::NodeMemory;
 use faasm_monitor::Monitor;
 use faasm_net::Net;
+use faasm_objects::Objects;
 use faasm_records::{Invoker, Records};
 use faasm_redundancy::Redundancy;
 use faasm_scheduler::Scheduler;
@@ -43,6 +44,7 @@ pub struct NodeHandles {
     pub scheduler: Scheduler,
     pub state: State,
     pub files: Arc<StateTrees>,
+    pub objects: Objects,
     pub monitor: Monitor,
     pub memory: Arc<NodeMemory>,
     pub redundancy: Redundancy,

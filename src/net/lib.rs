@@ -123,10 +123,14 @@ pub enum ServiceId {
     Monitor = 8,
     /// Garbage collection.
     Gc = 9,
+    /// Objects. A node before protocol version 13 closes the connection if it is addressed.
+    Objects = 10,
+    /// Load reports and probes since protocol version 13 (datagrams).
+    Scheduler = 11,
 }
 
 impl ServiceId {
-    pub const ALL: [ServiceId; 9] = [
+    pub const ALL: [ServiceId; 11] = [
         ServiceId::Consensus,
         ServiceId::Calls,
         ServiceId::Blobs,
@@ -136,6 +140,8 @@ impl ServiceId {
         ServiceId::Mpi,
         ServiceId::Monitor,
         ServiceId::Gc,
+        ServiceId::Objects,
+        ServiceId::Scheduler,
     ];
 
     /// The value of the `service` metric label.
@@ -150,6 +156,8 @@ impl ServiceId {
             Self::Mpi => "mpi",
             Self::Monitor => "monitor",
             Self::Gc => "gc",
+            Self::Objects => "objects",
+            Self::Scheduler => "scheduler",
         }
     }
 
@@ -162,18 +170,19 @@ impl ServiceId {
     /// connection, and bulk streams the data connection.
     fn plane(self) -> Plane {
         match self {
-            Self::Consensus | Self::Load => Plane::Control,
+            Self::Consensus | Self::Load | Self::Scheduler => Plane::Control,
             _ => Plane::Data,
         }
     }
 
     /// The send priority of the service's stream when the network is the bottleneck. Heartbeats
-    /// have the highest priority, and bulk streams (0) the lowest.
+    /// have the highest priority, and objects and bulk streams (0) the lowest.
     fn priority(self) -> i32 {
         match self {
             Self::Consensus => 3,
-            Self::Calls | Self::Load | Self::Mpi => 2,
+            Self::Calls | Self::Load | Self::Scheduler | Self::Mpi => 2,
             Self::Blobs | Self::State | Self::Shards | Self::Monitor | Self::Gc => 1,
+            Self::Objects => 0,
         }
     }
 }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`setup`], `bootstrap`, [`recovery`] | Creating, joining and rebuilding a cluster |
 //! | [`process`], `temporary` | Running a node in the foreground or the background |
+//! | `components` | Starting the components |
 //! | `addresses`, `peers`, `draining` | Following the membership |
 //! | `data_dir`, `scheme`, `blob_location`, `disk_usage` | The data directory |
 //! | `modules`, `precompile`, `artifact_cache` | Modules and their compiled code |
@@ -19,6 +20,7 @@
 //! | [`Net`] | peers are supervised; a failed connection is redialed | 9th: flushes, notifies peers, closes |
 //! | [`Consensus`] | restarts from disk a few times; a disk failure [stops the node](Node::wait_for_exit) | 6th: closes its session, syncs its log |
 //! | [`Blobs`] | a failed repair round is retried | 8th: stops repair |
+//! | [`Objects`] | a failed transfer is retried | after the gateway: replaces its replicas |
 //! | [`Functions`] | a failed actor is replaced, and its call fails with `FAASM_EFAILED` | last, with any remaining guests |
 //! | [`Scheduler`] | restarts; its accounting survives | 5th: stops load reports |
 //! | [`State`] | a damaged replica is rebuilt; the thread restarts a few times, then [the node stops](Node::wait_for_exit) | 7th: stops its thread |
@@ -27,11 +29,22 @@
 //! | [`Collector`] | a failed collection is repeated | 1st: stops collecting |
 //! | [`Monitor`] | spans that the collector does not accept are dropped | 3rd: exports queued spans |
 //! | gateway | a failed request gets status 500 | 1st: disables keep-alive; 2nd: stops accepting, closes connections |
+//!
+//! [`Consensus`]: faasm_consensus::Consensus
+//! [`Blobs`]: faasm_blobs::Blobs
+//! [`Objects`]: faasm_objects::Objects
+//! [`Functions`]: faasm_instance::Functions
+//! [`Scheduler`]: faasm_scheduler::Scheduler
+//! [`State`]: faasm_state::State
+//! [`CallService`]: faasm_call_service::CallService
+//! [`Collector`]: faasm_gc::Collector
+//! [`Monitor`]: faasm_monitor::Monitor
 
 mod addresses;
 mod artifact_cache;
 mod blob_location;
 mod bootstrap;
+mod components;
 mod data_dir;
 mod disk_usage;
 mod draining;
@@ -46,35 +59,19 @@ pub mod setup;
 mod temporary;
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use faasm_blobs::{BlobSetup, Blobs};
-use faasm_call_service::{CallService, ShardCallStore};
-use faasm_calls::ports::CallPorts;
-use faasm_calls::spill::SpillDirectory;
-use faasm_config::{BlobOptions, HostPort, NodeConfig};
+use faasm_config::NodeConfig;
 use faasm_consensus::protocol::marker;
-use faasm_consensus::{Consensus, ConsensusSetup, FirstStart};
 use faasm_gateway::{ClientTls, GatewayServer, GatewaySetup};
-use faasm_gc::{Collector, CollectorSetup};
 use faasm_handles::NodeHandles;
-use faasm_instance::{FunctionSetup, Functions};
-use faasm_memory::NodeMemory;
-use faasm_monitor::otlp::OtlpExporter;
-use faasm_monitor::{Monitor, MonitorSetup, SpanLog};
 use faasm_mpi::engine::Worlds;
 use faasm_net::{Net, NetSetup, NodeIdentity};
-use faasm_redundancy::{Redundancy, RedundancySetup, Store};
-use faasm_scheduler::{Scheduler, SchedulerSetup};
+use faasm_redundancy::Store;
 use faasm_state::tree_sweep::TreeSweep;
-use faasm_state::{State, StateSetup, StateTrees};
 use faasm_types::errno::Errno;
-use faasm_types::id::Incarnation;
 use faasm_util::actor::Supervised;
-use faasm_wire::load::MAX_MODULES;
-use faasm_wire::members::KeyHash;
 use faasm_wire::protocol::ProtocolRange;
 use futures_util::future::BoxFuture;
 use tokio::task::AbortHandle;
@@ -161,7 +158,7 @@ impl Node {
             options: config.options.net.clone(),
         })?;
         let (handles, worlds) =
-            start_components(&config, net, incarnation, &address.http, key).await?;
+            components::start(&config, net, incarnation, &address.http, key).await?;
         // These protect the data where the directory itself is shared, or is opened up later.
         for part in [RAFT_DIR, TLS_DIR, BLOBS_DIR, COMPILED_DIR, STATE_DIR, SPILL_DIR] {
             data_dir::make_private_or_warn(&dir.join(part));
@@ -206,6 +203,7 @@ impl Node {
             control.spawn(recovery::finish(dir.clone(), handles.state.clone())).abort_handle(),
             control.spawn(memory::maintain(handles.clone())).abort_handle(),
             control.spawn(handles.blobs.clone().run()).abort_handle(),
+            control.spawn(handles.objects.clone().run()).abort_handle(),
             control.spawn(handles.redundancy.clone().track_catch_up()).abort_handle(),
             control.spawn(precompiler).abort_handle(),
             control.spawn(handles.collector.clone().run()).abort_handle(),
@@ -260,6 +258,7 @@ impl Node {
         self.gateway.begin_shutdown();
         self.handles.call_service().drain(grace).await;
         self.gateway.stop(close).await;
+        self.handles.objects.hand_over().await;
         self.handles.consensus.flush_audit_log(close).await;
         self.audit_writer.abort();
         self.handles.monitor.stop(close).await;
@@ -316,188 +315,10 @@ fn describe_metrics() {
     let _ = faasm_telemetry::init_metrics();
     faasm_net::metrics::describe();
     faasm_blobs::metrics::describe();
+    faasm_objects::metrics::describe();
     faasm_gc::metrics::describe();
     faasm_scheduler::metrics::describe();
     faasm_calls::metrics::describe();
     faasm_mpi::metrics::describe();
     faasm_monitor::metrics::describe();
-}
-
-fn consensus_setup(
-    config: &NodeConfig,
-    incarnation: Incarnation,
-    http: &HostPort,
-    key: KeyHash,
-) -> ConsensusSetup {
-    let me = config.node;
-    let is_founder = config.cluster.founders().contains(&me);
-    let bootstrap_command =
-        is_founder.then(|| bootstrap::command(&config.cluster, &config.certs_dir()));
-    let start =
-        if is_founder { FirstStart::Bootstrap(config.cluster.clone()) } else { FirstStart::Join };
-    ConsensusSetup {
-        me,
-        incarnation,
-        start,
-        dir: config.data_dir.join(RAFT_DIR),
-        http: http.to_string(),
-        key: Some(key),
-        bootstrap_command,
-        options: config.options.consensus.clone(),
-    }
-}
-
-async fn start_blobs(
-    config: &NodeConfig,
-    net: &Net,
-    consensus: Consensus,
-    memory: &NodeMemory,
-) -> anyhow::Result<Blobs> {
-    let transfer_bytes = memory.budgets.blob_transfers.limit();
-    let members = consensus.clone();
-    let setup = BlobSetup {
-        me: config.node,
-        cluster: config.cluster.cluster_id().context("the cluster has no valid `id`")?,
-        dir: config.data_dir.join(BLOBS_DIR),
-        options: BlobOptions { transfer_bytes, ..config.options.blobs.clone() },
-        net: net.clone(),
-        nodes: Arc::new(move || {
-            members.members().into_iter().filter(|m| !m.draining).map(|m| m.node).collect()
-        }),
-    };
-    let blobs = Blobs::start(setup).await?;
-    blob_location::check_and_record(config, &consensus, &blobs).await?;
-    Ok(blobs)
-}
-
-async fn start_scheduler(
-    config: &NodeConfig,
-    net: &Net,
-    consensus: &Consensus,
-    functions: &Functions,
-) -> anyhow::Result<Scheduler> {
-    let (loaded, session) = (functions.clone(), consensus.clone());
-    let setup = SchedulerSetup {
-        me: config.node,
-        options: config.options.scheduler.clone(),
-        workers: functions.workers(),
-        capacity: functions.capacity(),
-        net: net.clone(),
-        modules: Arc::new(move || loaded.cached_modules(MAX_MODULES)),
-        accepting: Arc::new(move || session.session_is_live()),
-    };
-    Scheduler::start(setup).await
-}
-
-async fn start_components(
-    config: &NodeConfig,
-    net: Net,
-    incarnation: Incarnation,
-    http: &HostPort,
-    key: KeyHash,
-) -> anyhow::Result<(NodeHandles, Worlds)> {
-    let (me, dir, options) = (config.node, &config.data_dir, &config.options);
-    let memory = memory::budgets(options)?;
-    let consensus = Consensus::start(consensus_setup(config, incarnation, http, key), &net).await?;
-    let keys = dir.join(KEYS_DIR);
-    consensus.open_keyring(&keys).with_context(|| format!("failed to read {}", keys.display()))?;
-    let control = net.runtime().clone();
-    let blobs = start_blobs(config, &net, consensus.clone(), &memory).await?;
-    let redundancy = Redundancy::new(RedundancySetup {
-        me,
-        incarnation,
-        data_dir: dir.clone(),
-        net: net.clone(),
-        consensus: consensus.clone(),
-        blobs: blobs.clone(),
-    })?;
-    let source = modules::RegistryModules::new(consensus.clone(), blobs.clone(), control.clone())
-        .with_cache(options.artifact_cache.clone());
-    let functions = Functions::start(FunctionSetup {
-        options: options.function.clone(),
-        memory: memory.clone(),
-        dir: dir.join(COMPILED_DIR),
-        source: Arc::new(source),
-        control: control.clone(),
-        imports: faasm_mpi::dispatch::link,
-    })?;
-    let packets = net.packet_receiver();
-    functions.set_network_poller(Box::new(move |until, done| packets.receive_until(until, done)));
-    let scheduler = start_scheduler(config, &net, &consensus, &functions).await?;
-    let state = State::start(StateSetup {
-        me,
-        incarnation,
-        dir: dir.join(STATE_DIR),
-        options: options.state.clone(),
-        memory: memory.clone(),
-        net: net.clone(),
-        consensus: consensus.clone(),
-    })
-    .await?;
-    let files = StateTrees::new(state.clone(), memory.budgets.files.clone())?;
-    let worlds = Worlds::start(me, &net, functions.workers());
-    let exporter = OtlpExporter::start(&options.monitor, &config.cluster.name, me, &control)?;
-    let spans = SpanLog::new(memory.budgets.spans.limit() as usize, exporter);
-    let spill_bytes = options.calls.spill_bytes as u64;
-    let spill = SpillDirectory::open(dir.join(SPILL_DIR), spill_bytes, control.clone())?;
-    let ports = CallPorts {
-        me,
-        incarnation,
-        options: options.calls.clone(),
-        memory: memory.clone(),
-        scheduler: scheduler.clone(),
-        net: Arc::new(net.clone()),
-        consensus: Arc::new(consensus.clone()),
-        instances: Arc::new(functions.clone()),
-        state: Some(state.provider()),
-        files: Some(files.clone()),
-        spans: Some(spans.clone()),
-        spill: Some(spill),
-        spawner: Box::new(move |task| drop(control.spawn(task))),
-        random: Box::new(rand::random),
-    };
-    let CallService { calls, jobs, records, invoker } = CallService::new(
-        ports,
-        Some(Arc::new(worlds.clone())),
-        Arc::new(ShardCallStore(state.clone())),
-    );
-    let monitor = Monitor::start(MonitorSetup {
-        me,
-        dir: dir.clone(),
-        disk: disk_usage::meter(dir.clone(), blobs.clone(), consensus.clone()),
-        net: net.clone(),
-        scheduler: scheduler.clone(),
-        finished: spans,
-        active: calls.clone(),
-    })?;
-    let collector = Collector::start(CollectorSetup {
-        me,
-        net: net.clone(),
-        consensus: consensus.clone(),
-        blobs: blobs.clone(),
-        functions: functions.clone(),
-        calls: calls.clone(),
-    });
-    let cluster = Arc::from(config.cluster.name.as_str());
-    let handles = NodeHandles {
-        redundancy,
-        cluster,
-        node: me,
-        incarnation,
-        net,
-        consensus,
-        blobs,
-        collector,
-        functions,
-        scheduler,
-        state,
-        files,
-        monitor,
-        memory,
-        calls,
-        jobs,
-        records,
-        invoker,
-    };
-    Ok((handles, worlds))
 }

@@ -10,7 +10,9 @@ use faasm_memory::{MemoryUses, NodeMemory};
 use faasm_monitor::metrics as names;
 use faasm_telemetry::memory::MemoryUsage;
 
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// The number of checks for each update of the gauges.
+const CHECKS_PER_UPDATE: u32 = 10;
 
 pub(super) fn budgets(options: &NodeOptions) -> anyhow::Result<Arc<NodeMemory>> {
     let usage = MemoryUsage::read().context("failed to determine the machine's memory size")?;
@@ -28,15 +30,18 @@ pub(super) fn budgets(options: &NodeOptions) -> anyhow::Result<Arc<NodeMemory>> 
 }
 
 /// Updates the gauges, and returns unused caches to the pool after it was too small for a request.
-/// The file cache shrinks by itself. Never returns.
+/// Objects are spilled, and the file cache shrinks by itself. Never returns.
 pub(super) async fn maintain(handles: NodeHandles) {
     let MemoryUses { instances, calls, bodies, snapshots, .. } = &handles.memory.budgets;
-    loop {
+    for check in (0..CHECKS_PER_UPDATE).cycle() {
         tokio::time::sleep(CHECK_INTERVAL).await;
-        update_gauges(&handles.memory);
+        if check == 0 {
+            update_gauges(&handles.memory);
+        }
         if ![instances, calls, bodies, snapshots].map(|it| it.take_starved()).contains(&true) {
             continue;
         }
+        handles.objects.shrink();
         let functions = handles.functions.clone();
         handles.net.runtime().spawn_blocking(move || functions.retain_idle_instances(|_| false));
         if let Err(error) = handles.state.local().shrink().await {

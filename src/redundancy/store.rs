@@ -12,10 +12,12 @@ pub enum Store {
     Shards,
     /// Modules, layers and snapshots.
     Blobs,
+    /// Objects, which are in memory or spilled, and have no directory of their own.
+    Objects,
 }
 
 impl Store {
-    pub const ALL: [Self; 4] = [Self::Raft, Self::Keys, Self::Shards, Self::Blobs];
+    pub const ALL: [Self; 5] = [Self::Raft, Self::Keys, Self::Shards, Self::Blobs, Self::Objects];
 
     /// The name of its directory, which also identifies it in metrics and in the API.
     pub const fn name(self) -> &'static str {
@@ -24,6 +26,7 @@ impl Store {
             Self::Keys => "keys",
             Self::Shards => "state",
             Self::Blobs => "blobs",
+            Self::Objects => "objects",
         }
     }
 
@@ -34,6 +37,7 @@ impl Store {
             Self::Keys => "encryption key",
             Self::Shards => "shard",
             Self::Blobs => "blob",
+            Self::Objects => "object",
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Collects the facts about every store. It uses only messages of protocol version 12, so it also
-//! covers the nodes that a rolling upgrade has not reached yet.
+//! Collects the facts about every store. Except for objects, which did not exist before, it uses only
+//! messages of protocol version 12, so it also covers the nodes that an upgrade has not reached yet.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -9,6 +9,7 @@ use faasm_blobs::{BlobCensus, Blobs, CensusNodes};
 use faasm_consensus::membership::voters::target_voter_count;
 use faasm_consensus::{Consensus, MemberView};
 use faasm_net::Net;
+use faasm_objects::{ObjectCensus, Objects};
 use faasm_types::id::{BlobHash, Incarnation, NodeId};
 use faasm_util::plural::counted;
 use futures_util::future::join_all;
@@ -28,6 +29,7 @@ pub struct RedundancySetup {
     pub net: Net,
     pub consensus: Consensus,
     pub blobs: Blobs,
+    pub objects: Objects,
 }
 
 /// Whose replicas a survey counts.
@@ -93,6 +95,24 @@ impl RedundancySetup {
                 failure: Some(error.to_string()),
                 ..StoreCensus::default()
             }),
+            Store::Objects => self.object_census(nodes).await,
+        }
+    }
+
+    /// Always covers the whole cluster: a node that restarts loses its objects, and other nodes may
+    /// be the ones that receive them.
+    async fn object_census(&self, nodes: &CensusNodes) -> StoreCensus {
+        let members = self.consensus.members();
+        let up = members.iter().filter(|it| self.is_up(it)).map(|member| member.node).collect();
+        let ObjectCensus { lacking, rejected, unanswered } =
+            self.objects.census(up, Instant::now() + STEP_TIMEOUT).await;
+        let full = || format!("no node has capacity for {}", counted(rejected, "missing replica"));
+        StoreCensus {
+            lacking,
+            changing: unanswered.first().map(|node| format!("{node} has not reported its objects")),
+            failure: (rejected > 0).then(full),
+            is_replicated: nodes.storing.len() > 1,
+            ..StoreCensus::default()
         }
     }
 

@@ -1,0 +1,148 @@
+//! The operations of calls and clients. Each handle is bound to one user.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use faasm_types::id::Name;
+use faasm_wire::objects::{
+    ObjectHolder, ObjectKey, ObjectOwner, ObjectRef, ObjectRequest, ObjectSession, ObjectUser,
+};
+use faasm_wire::protocol::PROTOCOL_0_4;
+
+use super::cache::LocalObject;
+use super::error::ObjectError;
+use super::reader::ObjectReader;
+use super::storage::ObjectReplica;
+use super::table::{ObjectEntry, ObjectRole};
+use super::{MAX_RELEASED_OBJECTS, Objects, metrics as names};
+
+/// The objects of one user.
+pub struct UserObjects {
+    objects: Objects,
+    user: ObjectUser,
+}
+
+/// A call's access to objects.
+pub struct ObjectClient {
+    pub user: UserObjects,
+    /// Owns the call's objects, unless it names a session.
+    pub owner: ObjectOwner,
+}
+
+/// An object that is being written. Dropping this discards it.
+pub struct ObjectWriter {
+    objects: Objects,
+    key: ObjectKey,
+    owner: ObjectOwner,
+    replica: ObjectReplica,
+}
+
+impl Objects {
+    pub fn of_user(&self, name: &Name) -> UserObjects {
+        let created_ms = self.user_created_ms(name.as_str());
+        let user = ObjectUser { name: name.to_string(), created_ms };
+        UserObjects { objects: self.clone(), user }
+    }
+
+    pub fn client(&self, user: &Name, owner: ObjectOwner) -> ObjectClient {
+        ObjectClient { user: self.of_user(user), owner }
+    }
+
+    /// Fails while a member may be too old to receive messages about objects.
+    async fn check_version(&self) -> Result<(), ObjectError> {
+        let consensus = &self.node.consensus;
+        let is_allowed = || consensus.cluster_version().allows(PROTOCOL_0_4);
+        if !is_allowed() {
+            consensus.await_cluster_version().await.map_err(|_| ObjectError::NoSession)?;
+        }
+        if is_allowed() { Ok(()) } else { Err(ObjectError::NotFinalized) }
+    }
+}
+
+impl UserObjects {
+    /// Begins an object of `len` bytes, which count towards the quota from now on.
+    pub async fn create(&self, owner: ObjectOwner, len: u64) -> Result<ObjectWriter, ObjectError> {
+        let Self { objects, user } = self;
+        objects.check_version().await?;
+        let replica = objects.node.storage.allocate(user, len, false).await?;
+        let ObjectHolder { node: origin, incarnation } = objects.node.me;
+        let object = ObjectRef { id: rand::random(), len, origin, incarnation };
+        let key = ObjectKey { user: user.clone(), object };
+        Ok(ObjectWriter { objects: objects.clone(), key, owner, replica })
+    }
+
+    /// Finds an object, without transferring any of it.
+    pub async fn open(&self, object: ObjectRef) -> Result<ObjectReader, ObjectError> {
+        self.objects.check_version().await?;
+        self.objects.open(ObjectKey { user: self.user.clone(), object }).await
+    }
+
+    /// Frees objects, and ignores those that do not exist. A node that is unreachable now frees them
+    /// when their owner ends.
+    pub async fn release(&self, released: Vec<ObjectRef>) -> Result<(), ObjectError> {
+        self.objects.check_version().await?;
+        if released.len() > MAX_RELEASED_OBJECTS {
+            return Err(ObjectError::TooManyReleased);
+        }
+        if !released.is_empty() {
+            self.objects.broadcast(ObjectRequest::Release(self.user.clone(), released)).await;
+        }
+        Ok(())
+    }
+
+    /// Restarts the lease of a session, and returns its duration.
+    pub async fn renew_session(&self, session: ObjectSession) -> Result<Duration, ObjectError> {
+        self.announce(ObjectRequest::RenewSession(self.user.clone(), session)).await?;
+        Ok(self.objects.node.table.lock().lease())
+    }
+
+    /// Frees all objects of a session.
+    pub async fn close_session(&self, session: ObjectSession) -> Result<(), ObjectError> {
+        self.announce(ObjectRequest::CloseSession(self.user.clone(), session)).await
+    }
+
+    /// Fails if this node may be cut off from the others, so that the client turns to one of them.
+    async fn announce(&self, request: ObjectRequest) -> Result<(), ObjectError> {
+        self.objects.check_version().await?;
+        self.objects.broadcast(request).await;
+        self.objects.node.consensus.session_is_live().then_some(()).ok_or(ObjectError::NoSession)
+    }
+}
+
+impl ObjectWriter {
+    /// The size that the next chunk must have, or 0 after the last.
+    pub fn next_chunk_len(&self) -> usize {
+        self.replica.next_chunk_len()
+    }
+
+    pub async fn append(&mut self, chunk: Bytes) -> Result<(), ObjectError> {
+        self.replica.append(chunk).await
+    }
+
+    /// Returns the object's reference once a second node has a replica, if there is such a node. If
+    /// the future is dropped, the object may remain until its owner ends.
+    pub async fn finish(self) -> Result<ObjectRef, ObjectError> {
+        let Self { objects, key, owner, replica } = self;
+        let (object, me) = (key.object, objects.node.me);
+        if replica.next_chunk_len() > 0 {
+            return Err(ObjectError::Length(object.len));
+        }
+        let entry = ObjectEntry {
+            data: LocalObject::Replica(Arc::new(replica)),
+            owner,
+            role: ObjectRole::Creating,
+            holders: vec![me],
+            last_used: Instant::now(),
+        };
+        objects.node.table.lock().insert(&key, entry);
+        if objects.eligible_holders() == [me] {
+            objects.set_role(&key, ObjectRole::Replica);
+        } else {
+            let runtime = objects.node.net.runtime().clone();
+            runtime.spawn(objects.replicate_new(key)).await??;
+        }
+        metrics::counter!(names::PUTS).increment(1);
+        Ok(object)
+    }
+}

@@ -1,0 +1,152 @@
+//! Temporary files for outputs and objects that must be kept but do not fit in memory. They do not
+//! outlive the process, so they are never synced to disk.
+
+use std::fs::File;
+use std::io;
+use std::ops::Range;
+use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use faasm_util::budget::{ByteBudget, ByteShare};
+use tokio::runtime::Handle;
+
+/// One user may use at most half of the limit, which leaves capacity for the others.
+const USER_LIMIT_DIVISOR: u64 = 2;
+/// File sizes are rounded up to this, the size of a file system block.
+const BLOCK_SIZE: u64 = 4 << 10;
+/// Spilling leaves a tenth of the disk free for the Raft and shard logs, up to this many bytes.
+const MAX_RESERVE: u64 = 4 << 30;
+
+/// Why bytes were not spilled.
+#[derive(Debug, thiserror::Error)]
+pub enum SpillError {
+    #[error("the `calls.spill_bytes` limit has been reached")]
+    Limit,
+    #[error("the disk is nearly full")]
+    DiskFull,
+    #[error("{0}")]
+    Io(#[from] io::Error),
+}
+
+/// The directory of a node's spill files.
+#[derive(Debug)]
+pub struct SpillDirectory {
+    path: PathBuf,
+    budget: Arc<ByteBudget>,
+    runtime: Handle,
+    files_created: AtomicU64,
+}
+
+/// Bytes in a spill file. Dropping this deletes the file.
+#[derive(Debug)]
+pub struct SpillFile {
+    path: PathBuf,
+    len: usize,
+    runtime: Handle,
+    _shares: [ByteShare; 2],
+}
+
+impl SpillDirectory {
+    /// Uses a directory for at most `limit` bytes, and deletes what an earlier process left there.
+    pub fn open(path: PathBuf, limit: u64, runtime: Handle) -> io::Result<Self> {
+        match std::fs::remove_dir_all(&path) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            _ => std::fs::create_dir(&path)?,
+        }
+        Ok(Self { path, budget: ByteBudget::new(limit), runtime, files_created: AtomicU64::new(0) })
+    }
+
+    /// Writes bytes to a new file. `user` counts the bytes that their user has spilled.
+    pub async fn write(
+        &self,
+        user: &Arc<ByteBudget>,
+        bytes: Bytes,
+    ) -> Result<SpillFile, SpillError> {
+        self.create(user, bytes.len(), bytes).await
+    }
+
+    /// Creates a file of `len` bytes that begins with `start`. [`SpillFile::write_at`] adds the rest.
+    pub async fn create(
+        &self,
+        user: &Arc<ByteBudget>,
+        len: usize,
+        start: Bytes,
+    ) -> Result<SpillFile, SpillError> {
+        let cost = (len as u64).next_multiple_of(BLOCK_SIZE);
+        let own = user.share_within(cost, self.budget.limit() / USER_LIMIT_DIVISOR);
+        let shares =
+            [own.ok_or(SpillError::Limit)?, self.budget.share(cost).ok_or(SpillError::Limit)?];
+        let file = SpillFile {
+            path: self.path.join(self.files_created.fetch_add(1, Ordering::Relaxed).to_string()),
+            len,
+            runtime: self.runtime.clone(),
+            _shares: shares,
+        };
+        let written = self.runtime.spawn_blocking(move || {
+            file.check_free_space(cost)?;
+            std::fs::write(&file.path, &start)?;
+            Ok(file)
+        });
+        written.await.map_err(io::Error::other)?
+    }
+}
+
+impl SpillFile {
+    pub fn size(&self) -> usize {
+        self.len
+    }
+
+    pub async fn read(self: Arc<Self>) -> io::Result<Bytes> {
+        let read = self.runtime.clone().spawn_blocking(move || {
+            let bytes = std::fs::read(&self.path)?;
+            match bytes.len() == self.len {
+                true => Ok(bytes.into()),
+                false => Err(io::Error::other("the spill file has an unexpected size")),
+            }
+        });
+        read.await.map_err(io::Error::other)?
+    }
+
+    pub async fn read_range(self: Arc<Self>, range: Range<u64>) -> io::Result<Bytes> {
+        let read = self.runtime.clone().spawn_blocking(move || {
+            let mut bytes = vec![0; (range.end - range.start) as usize];
+            File::open(&self.path)?.read_exact_at(&mut bytes, range.start)?;
+            Ok(bytes.into())
+        });
+        read.await.map_err(io::Error::other)?
+    }
+
+    pub async fn write_at(self: Arc<Self>, offset: u64, bytes: Bytes) -> Result<(), SpillError> {
+        debug_assert!(offset as usize + bytes.len() <= self.len, "wrote beyond the reservation");
+        let written = self.runtime.clone().spawn_blocking(move || {
+            self.check_free_space(bytes.len() as u64)?;
+            Ok(File::options().write(true).open(&self.path)?.write_all_at(&bytes, offset)?)
+        });
+        written.await.map_err(io::Error::other)?
+    }
+
+    fn check_free_space(&self, needed: u64) -> Result<(), SpillError> {
+        let directory = self.path.parent().expect("a spill file is in a directory");
+        let disk = rustix::fs::statvfs(directory).map_err(io::Error::from)?;
+        let reserve = (disk.f_blocks.saturating_mul(disk.f_frsize) / 10).min(MAX_RESERVE);
+        match disk.f_bavail.saturating_mul(disk.f_frsize) < reserve + needed {
+            true => Err(SpillError::DiskFull),
+            false => Ok(()),
+        }
+    }
+}
+
+impl Drop for SpillFile {
+    fn drop(&mut self) {
+        let path = std::mem::take(&mut self.path);
+        self.runtime.spawn_blocking(move || match std::fs::remove_file(&path) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                tracing::warn!(path = %path.display(), %error, "failed to delete a spill file");
+            }
+            _ => {}
+        });
+    }
+}
