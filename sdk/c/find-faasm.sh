@@ -10,7 +10,7 @@ find_faasm() {
         # In a checkout, the SDK's sources may be newer than those in the binary.
         export FAASM_SDK_DIR=$sdk
         if [ -n "$faasm" ]; then return; fi
-        for built in "${CARGO_TARGET_DIR:-$root/target}"/{debug,release}/faasm; do
+        for built in "${CARGO_TARGET_DIR:-$root/target}"/{debug,release,dist}/faasm; do
             if [ "$built" -nt "$faasm" ]; then faasm=$built; fi
         done
         if [ -n "$faasm" ]; then return; fi

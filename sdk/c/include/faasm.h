@@ -1,8 +1,11 @@
 // What a function asks of faasm: its input and output, calls to other functions, and state.
 //
-// A function is a program: `int main(int argc, char **argv)`. Each call runs it in a fresh
-// instance, of which nothing stays. What main returns, 0 to 255, is the call's result; 0 means
-// that all went well.
+// A function is a program: `int main(int argc, char **argv)`. Each call starts from the program's
+// initial memory, or from its snapshot, and nothing that it writes there outlives it. What main
+// returns, 0 to 255, is the call's result; 0 means success.
+//
+// Include faasm/objects.h to pass large results by reference, and faasm/scheduling.h for
+// chain_call_with, which reserves cores and memory.
 //
 // Errors are negative FAASM_E* values, or NULL with faasm_errno(). A pointer outside the memory of
 // the instance ends the call.
@@ -97,7 +100,8 @@ int faasm_is_taking_snapshot(void);
 // --- Calls ------------------------------------------------------------------------------------
 
 // Calls function `name` of the same user, with `len` bytes at `args` (copied) as its input. The
-// call runs at once, here or on another node, while this one goes on.
+// call starts here or on another node when a core and enough memory are free, which may be only
+// after this call waits or earlier children complete. This call continues meanwhile.
 // Returns its call_id, 0 or more: a small number that this instance, and no other, can use until
 // it ends, also after the call was awaited. A call that nobody awaits runs on, until the deadline
 // of its tree.
@@ -117,7 +121,7 @@ int chain_call(const char *name, const void *args, size_t len);
 int chain_mpi(const char *name, int ranks, const void *args, size_t len);
 
 // Calls function `f` of this very program: its return value is the call's result, its input and
-// output are read and written as in main. It runs in a fresh instance, somewhere: constructors
+// output are read and written as in main. It runs in its own instance, on any node: constructors
 // have run, and FAASM_ZYGOTE if there is one, but nothing of this instance's memory is there,
 // neither globals as they are now nor what pointers in `args` point to.
 // Returns a call_id. Errors as with chain_call, and FAASM_EINVAL: `f` is no function that the

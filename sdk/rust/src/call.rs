@@ -29,7 +29,8 @@ pub fn set_output(output: impl AsRef<[u8]>) -> Result<()> {
     check(unsafe { host::output_write(output.as_ptr(), output.len()) }).map(drop)
 }
 
-/// Calls a function of the same user. The call starts immediately, on this node or another.
+/// Calls a function of the same user. The call starts on this node or another when a core and
+/// enough memory are free, which may be only after this call waits.
 /// Errors: `NotFound`; `Full` if all nodes are at capacity; `Limit` or `Quota` for too many calls.
 pub fn chain(name: &str, input: impl AsRef<[u8]>) -> Result<Call> {
     let input = input.as_ref();
@@ -59,7 +60,7 @@ pub fn wait_any(calls: &[Call], timeout: Option<Duration>) -> Result<Call> {
 pub struct Call(u32);
 
 impl Call {
-    fn new(returned: i32) -> Result<Self> {
+    pub(crate) fn new(returned: i32) -> Result<Self> {
         check(returned).map(|id| Self(id as u32))
     }
 

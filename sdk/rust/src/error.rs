@@ -43,7 +43,7 @@ errors! {
     -5 Full "all nodes are at capacity",
     -6 TimedOut "the timeout or deadline expired",
     -7 Cancelled "the call was cancelled",
-    -8 HostLost "the node that ran the call or stored its output was lost",
+    -8 HostLost "the node that ran the call or stored the data was lost",
     -9 Failed "the function trapped, exited with a code outside 0 to 255, or could not be run",
     -10 Limit "a limit of the function was exceeded",
     -11 Quota "the user's quota is exhausted",

@@ -6,6 +6,35 @@ use std::time::Duration;
 pub const STATE_CREATE: u32 = 2;
 pub const LOCK_WRITE: u32 = 1;
 pub const LOCK_CLUSTER: u32 = 2;
+pub const HAS_CPUS: u32 = 1;
+pub const HAS_RESERVED_MEMORY: u32 = 2;
+pub const NEAR_KEY: u32 = 1;
+pub const NEAR_OBJECT: u32 = 2;
+
+type ObjectRef = [u8; 40];
+
+/// A slice inside a structure.
+#[repr(C)]
+pub struct Buffer(*const u8, usize);
+
+impl Buffer {
+    pub fn of(bytes: &[u8]) -> Self {
+        Self(bytes.as_ptr(), bytes.len())
+    }
+}
+
+#[repr(C)]
+pub struct ChainOptions {
+    pub size: u32,
+    pub flags: u32,
+    pub reserve_memory: u64,
+    pub memory_estimate: u64,
+    pub cpus_millis: u32,
+    pub near_kind: u32,
+    pub near: Buffer,
+    pub batch: Buffer,
+    pub reserved: u64,
+}
 
 #[link(wasm_import_module = "faasm")]
 extern "C" {
@@ -15,6 +44,13 @@ extern "C" {
     pub fn output_write(data: *const u8, len: usize) -> i32;
 
     pub fn chain_name(name: *const u8, n: usize, input: *const u8, len: usize) -> i32;
+    pub fn chain_name_with(
+        name: *const u8,
+        n: usize,
+        input: *const u8,
+        len: usize,
+        options: &ChainOptions,
+    ) -> i32;
     pub fn chain_mpi(name: *const u8, n: usize, ranks: u32, input: *const u8, len: usize) -> i32;
     #[link_name = "await"]
     pub fn await_call(call: u32, ms: i64) -> i32;
@@ -24,6 +60,16 @@ extern "C" {
     pub fn cancel(call: u32) -> i32;
     pub fn error_size(call: u32) -> i32;
     pub fn error_read(call: u32, into: *mut u8, len: usize) -> i32;
+
+    pub fn object_put(
+        parts: *const Buffer,
+        count: usize,
+        session: Option<&[u8; 16]>,
+        object: &mut ObjectRef,
+    ) -> i32;
+    pub fn object_size(object: &ObjectRef) -> i64;
+    pub fn object_get(object: &ObjectRef, at: u64, into: *mut u8, len: usize) -> i64;
+    pub fn object_release(objects: *const ObjectRef, count: usize) -> i32;
 
     pub fn heap_claimed();
     pub fn state_get(key: *const u8, n: usize, size: *mut u64, flags: u32) -> i64;
