@@ -1,37 +1,41 @@
-//! Supervises the thread that drives this node's shard replicas.
+//! The actor that owns this node's shard replicas: their store, the thread that drives them, and the
+//! task that tells that thread which shards the node holds. Reads and writes bypass its mailbox, and
+//! go to the driver's bounded inbox.
 //!
-//! | Driver | Supervisor |
+//! | Driver | Actor |
 //! |---|---|
 //! | Exits because the node is stopping | Stops |
 //! | Panics | Restarts it from disk, at most [`MAX_RESTARTS`] times |
 //! | Cannot be restarted, or its log has failed | Records the reason and stops |
 //!
 //! During a restart, requests wait in the inbox. After a permanent failure, they are rejected with
-//! the recorded reason, and the node shuts down.
+//! the recorded reason, and the node shuts down. A panic in the watchers is also a permanent
+//! failure, because the driver would never learn of another failover.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use faasm_util::actor::panic_text;
+use faasm_util::actor::{CaughtPanic, catch_panic, panic_text};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
+use tokio::task::AbortHandle;
 
 use super::driver::{ShardDriver, ShardDriverGeneration, ShardDriverSetup};
 use super::store::{ShardStore, StoreError};
+use super::watchers::{READ_BARRIER_TIMEOUT, watch_cluster};
 
 /// A driver that has panicked more often than this would most likely panic again.
 pub const MAX_RESTARTS: ShardDriverGeneration = 3;
 const RESTART_DELAY: Duration = Duration::from_millis(500);
 /// How long to wait for background work to release the store of a driver that panicked.
 const STORE_RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
-/// The timeout of one Raft read barrier, after which it is retried.
-const READ_BARRIER_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-pub enum ShardSupervisorEvent {
+pub enum ShardOwnerEvent {
     Exited(ShardDriverExit),
     /// The restart delay has elapsed.
     Restart,
+    WatcherPanicked(CaughtPanic),
 }
 
 pub enum ShardDriverExit {
@@ -42,30 +46,49 @@ pub enum ShardDriverExit {
     Panicked(String),
 }
 
-pub struct ShardSupervisor;
+pub struct ShardOwnerActor;
 
-impl Actor for ShardSupervisor {
-    type Msg = ShardSupervisorEvent;
-    type State = ShardDriverSetup;
+pub struct ShardOwnerState {
+    setup: ShardDriverSetup,
+    watchers: AbortHandle,
+}
+
+impl Drop for ShardOwnerState {
+    fn drop(&mut self) {
+        self.watchers.abort();
+    }
+}
+
+impl Actor for ShardOwnerActor {
+    type Msg = ShardOwnerEvent;
+    type State = ShardOwnerState;
     type Arguments = (ShardDriverSetup, ShardStore);
 
     async fn pre_start(
         &self,
-        myself: ActorRef<ShardSupervisorEvent>,
+        myself: ActorRef<ShardOwnerEvent>,
         (setup, store): Self::Arguments,
-    ) -> Result<ShardDriverSetup, ActorProcessingErr> {
+    ) -> Result<ShardOwnerState, ActorProcessingErr> {
         start(&myself, setup.clone(), Some(store))?;
-        Ok(setup)
+        let watchers = catch_panic(watch_cluster(&setup));
+        let watchers = setup.runtime.spawn(async move {
+            if let Err(panic) = watchers.await {
+                // Sending fails only if the actor has already stopped.
+                let _ = myself.send_message(ShardOwnerEvent::WatcherPanicked(panic));
+            }
+        });
+        Ok(ShardOwnerState { setup, watchers: watchers.abort_handle() })
     }
 
     async fn handle(
         &self,
-        myself: ActorRef<ShardSupervisorEvent>,
-        event: ShardSupervisorEvent,
-        setup: &mut ShardDriverSetup,
+        myself: ActorRef<ShardOwnerEvent>,
+        event: ShardOwnerEvent,
+        state: &mut ShardOwnerState,
     ) -> Result<(), ActorProcessingErr> {
+        let setup = &mut state.setup;
         let shared = &setup.shared;
-        // Stopping the supervisor drops the inbox, so that no request waits in it forever.
+        // Stopping the actor drops the inbox, so that no request waits in it forever.
         let fail = |reason: &str| {
             tracing::error!(
                 error = reason,
@@ -75,20 +98,23 @@ impl Actor for ShardSupervisor {
             myself.stop(None);
         };
         match event {
-            ShardSupervisorEvent::Exited(ShardDriverExit::Stopped) => myself.stop(None),
+            ShardOwnerEvent::Exited(ShardDriverExit::Stopped) => myself.stop(None),
             _ if shared.stopped() => myself.stop(None),
-            ShardSupervisorEvent::Exited(ShardDriverExit::Fatal(error)) => fail(&error.to_string()),
-            ShardSupervisorEvent::Exited(ShardDriverExit::Panicked(reason))
+            ShardOwnerEvent::Exited(ShardDriverExit::Fatal(error)) => fail(&error.to_string()),
+            ShardOwnerEvent::Exited(ShardDriverExit::Panicked(reason))
                 if setup.generation >= MAX_RESTARTS =>
             {
                 fail(&format!("the shard driver panicked {} times: {reason}", MAX_RESTARTS + 1));
             }
-            ShardSupervisorEvent::Exited(ShardDriverExit::Panicked(reason)) => {
+            ShardOwnerEvent::Exited(ShardDriverExit::Panicked(reason)) => {
                 tracing::error!(error = %reason, "the shard driver panicked; restarting it");
                 setup.generation += 1;
-                myself.send_after(RESTART_DELAY, || ShardSupervisorEvent::Restart);
+                myself.send_after(RESTART_DELAY, || ShardOwnerEvent::Restart);
             }
-            ShardSupervisorEvent::Restart => {
+            ShardOwnerEvent::WatcherPanicked(panic) => {
+                fail(&format!("the shard driver's watchers panicked: {panic}"));
+            }
+            ShardOwnerEvent::Restart => {
                 if let Err(error) = start(&myself, setup.clone(), None) {
                     fail(&format!("failed to restart the shard driver thread: {error}"));
                 }
@@ -99,15 +125,15 @@ impl Actor for ShardSupervisor {
 }
 
 fn start(
-    supervisor: &ActorRef<ShardSupervisorEvent>,
+    owner: &ActorRef<ShardOwnerEvent>,
     setup: ShardDriverSetup,
     store: Option<ShardStore>,
 ) -> std::io::Result<()> {
-    let supervisor = supervisor.clone();
+    let owner = owner.clone();
     std::thread::Builder::new().name("shards".into()).spawn(move || {
         let exit = run(setup, store.map(Arc::new));
-        // Sending fails only if the supervisor has already stopped.
-        let _ = supervisor.send_message(ShardSupervisorEvent::Exited(exit));
+        // Sending fails only if the actor has already stopped.
+        let _ = owner.send_message(ShardOwnerEvent::Exited(exit));
     })?;
     Ok(())
 }

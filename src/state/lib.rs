@@ -12,12 +12,12 @@
 //! ```
 //!
 //! `replica` and `values` are pure state machines. One thread, the `driver`, performs their
-//! effects, and `actor` restarts it if it panics. Running calls use values through the traits in
-//! [`access`].
+//! effects, and the `ShardOwnerActor` restarts it if it panics. Running calls use values through the
+//! traits in [`access`].
 //!
 //! | Modules | Purpose |
 //! |---|---|
-//! | `setup`, `actor`, `metrics` | Startup, supervision and metrics |
+//! | `setup`, `actor`, `watchers`, `metrics` | Startup, supervision and metrics |
 //! | `replica`, `values`, `store` | The replication protocol, the contents of a shard, and their storage |
 //! | `local` | Cached values, change detection, pushes, pulls and local locks |
 //! | `global`, `client`, `write_ids`, `grants` | The interface and the client of the global tier |
@@ -77,6 +77,7 @@ pub mod tree_sweep;
 mod tree_values;
 mod trees;
 pub mod values;
+mod watchers;
 mod write_ids;
 
 pub use setup::{State, StateSetup, StateStartError};

@@ -1,6 +1,6 @@
 //! Starts and stops the state of a node.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
@@ -20,16 +20,14 @@ use tokio::task::{AbortHandle, JoinHandle};
 use tokio::time::timeout_at;
 
 use super::access::StateProvider;
-use super::actor::ShardSupervisor;
+use super::actor::ShardOwnerActor;
 use super::client::StateClient;
-use super::driver::{
-    INBOX_CAPACITY, ShardDriverHandle, ShardDriverSetup, ShardDriverShared, ShardInput,
-};
+use super::driver::{INBOX_CAPACITY, ShardDriverHandle, ShardDriverSetup, ShardDriverShared};
 use super::global::GlobalTier;
 use super::grants::LockGrants;
 use super::local::{LocalTier, LocalTierSetup};
 use super::peer_query::query_node;
-use super::quota::{QuotaUsers, exchange_usage};
+use super::quota::QuotaUsers;
 use super::serve::{PrimaryService, ReplicaService};
 use super::store::{ShardStore, StoreError, StoreOptions};
 use super::tree_log::NodeSessions;
@@ -55,8 +53,6 @@ pub enum StateStartError {
 
 /// The limit on open files that is assumed if the process has none.
 const DEFAULT_FILE_LIMIT: u64 = 1 << 20;
-/// The timeout of one Raft read barrier, after which it is retried.
-const READ_BARRIER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The handle to both tiers of a node's state. Cheap to clone.
 #[derive(Clone)]
@@ -72,9 +68,9 @@ struct StateInner {
     client: Arc<StateClient>,
     local: LocalTier,
     user_bytes: u64,
-    tasks: Vec<AbortHandle>,
+    eviction: AbortHandle,
     /// Taken by the first caller of [`State::stop`].
-    supervisor: Mutex<Option<JoinHandle<()>>>,
+    owner: Mutex<Option<JoinHandle<()>>>,
 }
 
 impl State {
@@ -94,7 +90,6 @@ impl State {
         let (inbox, inputs) = sync_channel(INBOX_CAPACITY);
         let shared = ShardDriverShared::new(inbox, memory.budgets.shard_queue.clone());
         let driver_handle = ShardDriverHandle::new(shared.clone());
-        let writers = QuotaUsers::default();
         let driver_setup = ShardDriverSetup {
             me,
             incarnation,
@@ -104,11 +99,11 @@ impl State {
             runtime: runtime.clone(),
             shared,
             user_bytes: options.user_bytes,
-            writers: writers.clone(),
+            writers: QuotaUsers::default(),
             inbox: Arc::new(Mutex::new(inputs)),
             generation: 0,
         };
-        let (_, supervisor) = ShardSupervisor::spawn(None, ShardSupervisor, (driver_setup, store))
+        let (_, owner) = ShardOwnerActor::spawn(None, ShardOwnerActor, (driver_setup, store))
             .await
             .map_err(std::io::Error::other)?;
         let client =
@@ -120,7 +115,7 @@ impl State {
         };
         let local = LocalTier::new(LocalTierSetup {
             global: client.clone(),
-            locks: Arc::new(LockGrants::new(consensus.clone())),
+            locks: Arc::new(LockGrants(consensus.clone())),
             memory,
             user_memory,
             max_values: max_cached_values(),
@@ -131,15 +126,8 @@ impl State {
         let service = PrimaryService::new(driver_handle.clone(), local.clone(), runtime.clone());
         net.register(ServiceId::State, Arc::new(service));
         net.register(ServiceId::Shards, Arc::new(ReplicaService(driver_handle.clone())));
-        let driver = || driver_handle.clone();
-        let exchange = exchange_usage(me, net.clone(), consensus.clone(), driver(), writers);
-        let tasks = vec![
-            runtime.spawn(local.clone().evict_idle_values()).abort_handle(),
-            runtime.spawn(watch_shard_table(consensus.clone(), driver())).abort_handle(),
-            runtime.spawn(watch_peers(net.clone(), driver())).abort_handle(),
-            runtime.spawn(exchange).abort_handle(),
-        ];
-        let supervisor = Mutex::new(Some(supervisor));
+        let eviction = runtime.spawn(local.clone().evict_idle_values()).abort_handle();
+        let owner = Mutex::new(Some(owner));
         let inner = StateInner {
             me,
             net,
@@ -148,8 +136,8 @@ impl State {
             client,
             local,
             user_bytes,
-            tasks,
-            supervisor,
+            eviction,
+            owner,
         };
         Ok(Self { inner: Arc::new(inner) })
     }
@@ -243,60 +231,20 @@ impl State {
     /// Why this node's replicas are out of service, if they are. Only a restart of the node fixes
     /// this.
     pub fn failure(&self) -> Option<String> {
-        let exited = self.inner.supervisor.lock().as_ref().is_some_and(JoinHandle::is_finished);
+        let exited = self.inner.owner.lock().as_ref().is_some_and(JoinHandle::is_finished);
         let exited = exited.then(|| "the shard driver has stopped".to_owned());
         self.inner.driver_handle.failure().or(exited)
     }
 
     /// Stops the driver, waiting at most `grace`. All acknowledged writes are already durable.
     pub async fn stop(&self, grace: Duration) {
-        self.inner.tasks.iter().for_each(AbortHandle::abort);
+        self.inner.eviction.abort();
         self.inner.driver_handle.stop();
-        let Some(supervisor) = self.inner.supervisor.lock().take() else { return };
-        if tokio::time::timeout(grace, supervisor).await.is_err() {
+        let Some(owner) = self.inner.owner.lock().take() else { return };
+        if tokio::time::timeout(grace, owner).await.is_err() {
             tracing::warn!(
                 "timed out waiting for the shard driver to stop; its disk may be unresponsive"
             );
-        }
-    }
-}
-
-/// Notifies the driver of every change in the shard table.
-async fn watch_shard_table(consensus: Consensus, driver_handle: ShardDriverHandle) {
-    let mut table = consensus.watch_shards();
-    // A stale table might list fewer replicas than this node admitted before it restarted.
-    while consensus.read_barrier(Instant::now() + READ_BARRIER_TIMEOUT).await.is_err() {
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    loop {
-        while !driver_handle.try_send(ShardInput::TableChanged) {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-        if table.changed().await.is_err() {
-            return;
-        }
-        table.mark_unchanged();
-    }
-}
-
-/// Notifies the driver of new connections.
-async fn watch_peers(net: Net, driver_handle: ShardDriverHandle) {
-    let mut peers = net.peers();
-    let mut known: BTreeMap<NodeId, u64> = BTreeMap::new();
-    loop {
-        let links: BTreeMap<NodeId, u64> = {
-            let peers = peers.borrow_and_update();
-            let up = peers.iter().filter_map(|(node, status)| Some((*node, status.up?.link)));
-            up.collect()
-        };
-        for (node, link) in &links {
-            if known.get(node) != Some(link) {
-                driver_handle.send(ShardInput::Connected(*node));
-            }
-        }
-        known = links;
-        if peers.changed().await.is_err() {
-            return;
         }
     }
 }
