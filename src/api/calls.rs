@@ -5,6 +5,7 @@ use faasm_net::PeerTable;
 use faasm_types::errno::Errno;
 use faasm_types::id::{Attempt, FunctionKey, Incarnation, NodeId};
 use faasm_wire::calls::{CallPhase, CallRecord, CallSummary};
+use faasm_wire::cpus::Cpus;
 use faasm_wire::endpoint::{HttpSummary, OnDisconnect};
 use faasm_wire::function::{FunctionEntry, FunctionLimits, FunctionSettings, VersionOrigin};
 use faasm_wire::records::{CallRow, RowPhase};
@@ -35,6 +36,9 @@ pub struct CallView {
     pub version_number: Option<u64>,
     /// `queued`, `running` or `done`.
     pub phase: String,
+    /// What the call is waiting for, if it is queued or lacks memory.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wait_reason: Option<String>,
     /// The node that runs or ran it.
     pub node: Option<String>,
     /// The call's coordinator node.
@@ -123,6 +127,7 @@ impl From<&CallRecord> for CallView {
             function: format!("{}/{}", record.user, record.name),
             version_number: record.details.version_number,
             phase: phase_name(record.phase).to_owned(),
+            wait_reason: record.details.wait_reason.clone(),
             node: record.node.map(|node| node.to_string()),
             home: record.coordinator.to_string(),
             parent: record.parent.map(|call| call.to_string()),
@@ -184,8 +189,8 @@ pub struct SummaryView {
     pub phase: String,
     /// When it started running, or else when it arrived, in microseconds since 1970.
     pub since_us: u64,
-    /// For an MPI job, its progress or what it is waiting for. For a running call that serves HTTP,
-    /// the method and the path.
+    /// What a queued call is waiting for. For an MPI job, also its progress. For a call that serves
+    /// HTTP, it starts with the method and the path.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub note: String,
     /// For a rank of an MPI job, its traffic so far.
@@ -206,6 +211,13 @@ pub struct SummaryView {
     /// The request, if the call serves HTTP.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub http: Option<HttpView>,
+}
+
+impl SummaryView {
+    /// The note, if it says what the call is waiting for. Ranks wait with their job.
+    pub fn wait_reason(&self) -> Option<&str> {
+        (self.rank.is_none() && self.note.contains("waiting for ")).then_some(self.note.as_str())
+    }
 }
 
 impl From<&CallRow> for SummaryView {
@@ -308,9 +320,15 @@ pub struct FunctionView {
     #[serde(default, skip_serializing_if = "is_default")]
     pub settings: FunctionSettings,
     /// What happens to an endpoint's call when its client disconnects. If absent, it is cancelled.
-    // Not in `settings`, where the previous release's client rejects unknown fields.
+    // This and the next two are not in `settings`, where older clients reject unknown fields.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on_disconnect: Option<OnDisconnect>,
+    /// The cores that each call reserves. If absent, a call counts as one core while it computes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cpus: Option<Cpus>,
+    /// The memory that each call reserves, in bytes. Absent if it reserves none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reserve_memory: Option<u64>,
     /// The URL of the endpoint on the node that responds. Absent if the function is not an endpoint,
     /// or if the node has no web listener.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -371,6 +389,8 @@ impl FunctionView {
         };
         Self {
             on_disconnect: settings.on_disconnect.take(),
+            cpus: settings.cpus.take(),
+            reserve_memory: Some(std::mem::take(&mut settings.reserve_memory)).filter(|n| *n > 0),
             settings,
             version_number: entry.meta.number,
             origin: origin.to_owned(),

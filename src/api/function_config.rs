@@ -12,12 +12,14 @@ use faasm_wire::function::{
 };
 
 /// The options that have one value.
-const SINGLE: [&str; 18] = [
+const SINGLE: [&str; 20] = [
     "memory",
     "run-time",
     "log",
     "instances",
     "threads",
+    "cpus",
+    "reserve-memory",
     "policy",
     "pin",
     "retries",
@@ -184,6 +186,10 @@ impl FunctionConfig {
         add("log", true, format_size(limits.log));
         add("instances", true, limits.instances.to_string());
         add("threads", settings.threads > 0, settings.threads.to_string());
+        if let Some(cpus) = settings.cpus {
+            add("cpus", true, cpus.to_string());
+        }
+        add("reserve-memory", settings.reserve_memory > 0, format_size(settings.reserve_memory));
         add("policy", true, options.policy.to_string());
         add("pin", !pin.is_empty(), pin.join(","));
         add("retries", true, options.retries.to_string());
@@ -245,6 +251,8 @@ impl FunctionConfig {
             "log" => limits.log = default.limits.log,
             "instances" => limits.instances = default.limits.instances,
             "threads" => settings.threads = 0,
+            "cpus" => settings.cpus = None,
+            "reserve-memory" => settings.reserve_memory = 0,
             "policy" => options.policy = default.options.policy,
             "pin" => options.pin.clear(),
             "retries" => options.retries = 0,
@@ -287,7 +295,8 @@ mod tests {
             "directory":"run","network":["a.org:443"],"clock_resolution_ns":1000,"keep_s":60,
             "retry_on":["failure"],"backoff_ms":5,"stdout_is_output":true,"threads":2,"http":true,
             "public":true,"domains":["a.org"],"ca_certificates":"BEGIN CERTIFICATE",
-            "snapshot":false,"on_disconnect":"finish","secret_refs":{"TOKEN":"stored"}}"#;
+            "snapshot":false,"on_disconnect":"finish","secret_refs":{"TOKEN":"stored"},
+            "cpus":0.5,"reserve_memory":1024}"#;
         let policy = PlacementPolicy::Spread;
         FunctionConfig {
             limits: FunctionLimits { memory: 1 << 20, run_ms: 1, output: 1, log: 1, instances: 1 },

@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::calls::{ErrorView, NodeView, TimesView};
+use super::resources::ResourcesView;
 
 /// Calls, with where and when they ran.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -93,6 +94,9 @@ pub struct ClusterUsageView {
     pub answered_by: String,
     /// The time on that node, in microseconds since 1970.
     pub now_us: u64,
+    /// What the cluster's version allows: `reservations` and `objects`.
+    #[serde(default)]
+    pub features: Vec<String>,
     /// All members.
     pub nodes: Vec<NodeUsageView>,
 }
@@ -105,6 +109,9 @@ pub struct NodeUsageView {
     pub member: NodeView,
     /// The node's usage; null if it did not respond.
     pub usage: Option<NodeUsage>,
+    /// Its cores and memory for calls; null if it did not respond, or runs version 0.3.
+    #[serde(default)]
+    pub resources: Option<ResourcesView>,
 }
 
 /// The calls that completed in about the last five minutes, by function.

@@ -26,8 +26,12 @@ impl FunctionView {
     pub fn config(&self) -> Result<FunctionConfig, InvalidSettings> {
         let pin = self.pin.iter().map(|node| node.parse::<NodeId>()).collect::<Result<_, _>>()?;
         let options = UploadOptions { policy: self.policy.parse()?, retries: self.retries, pin };
-        let settings =
-            FunctionSettings { on_disconnect: self.on_disconnect, ..self.settings.clone() };
+        let settings = FunctionSettings {
+            on_disconnect: self.on_disconnect,
+            cpus: self.cpus,
+            reserve_memory: self.reserve_memory.unwrap_or(0),
+            ..self.settings.clone()
+        };
         Ok(FunctionConfig { limits: self.limits.clone(), options, settings })
     }
 }

@@ -239,6 +239,13 @@ fn adapt(
              `faasm config` with --on-disconnect finish",
         );
     }
+    if !handles.consensus.cluster_version().allows(PROTOCOL_0_4) && settings.has_reservation() {
+        (settings.cpus, settings.reserve_memory) = (None, 0);
+        changes.push(
+            "lacks its reservations; run `faasm upgrade finalize`, then `faasm config` with --cpus \
+             or --reserve-memory",
+        );
+    }
     if retain_members(handles, &mut version.pin) {
         changes.push(match version.pin.is_empty() {
             true => "was pinned to nodes that this cluster does not have, and now runs on any node",

@@ -2,6 +2,7 @@
 
 use faasm_api::calls::SETTINGS_HEADER;
 use faasm_api::query::QueryError;
+use faasm_config::units::format_size;
 use faasm_handles::ComponentError;
 use faasm_instance::ModuleError;
 use faasm_types::errno::Errno;
@@ -29,6 +30,16 @@ pub enum SettingsError {
         "--on-disconnect finish requires a newer cluster version; run `faasm upgrade finalize`"
     )]
     FinishUnsupported,
+    #[error(
+        "--cpus and --reserve-memory require a newer cluster version; run `faasm upgrade finalize`"
+    )]
+    ReservationUnsupported,
+    #[error(
+        "the reservation of {} exceeds the memory limit of {}; lower --reserve-memory or raise --memory",
+        format_size(*.reserved),
+        format_size(*.limit)
+    )]
+    ReservationAboveLimit { reserved: u64, limit: u64 },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `upload`, `versions` | The operations |
 //! | `parameters`, `change` | Parsing the requested settings, and merging them with the current ones. Pure |
-//! | `permissions`, `on_disconnect` | What the user and the cluster version allow |
+//! | `permissions`, `on_disconnect`, `reservations` | What the user and the cluster version allow |
 //! | `package`, `snapshots`, `pins` | Checking, creating and storing the blobs of a version |
 //! | `commit` | Changing the registry |
 //! | `error` | Errors and their codes |
@@ -18,6 +18,7 @@ mod package;
 mod parameters;
 mod permissions;
 mod pins;
+mod reservations;
 mod snapshots;
 mod upload;
 pub mod versions;
@@ -26,7 +27,7 @@ pub use change::ConfigChange;
 pub use commit::{Committed, delete};
 pub use error::{DeployError, SettingsError};
 pub use package::check_module;
-pub use parameters::{parse_limits, parse_pins, parse_policy};
+pub use parameters::{parse_call_memory, parse_cpus, parse_limits, parse_pins, parse_policy};
 pub use permissions::check_pins;
 pub use pins::UploadPins;
 pub use upload::{Deployed, check_upload, reconfigure, upload};

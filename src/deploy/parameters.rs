@@ -7,6 +7,7 @@ use faasm_api::query::{self, QueryError, parse_count};
 use faasm_config::ca_bundle;
 use faasm_config::units::{format_millis, format_size, parse_duration, parse_size};
 use faasm_types::id::NodeId;
+use faasm_wire::cpus::Cpus;
 use faasm_wire::function::{FunctionLimits, FunctionSettings, PlacementPolicy, UploadOptions};
 
 use crate::error::SettingsError;
@@ -29,7 +30,8 @@ const MAX_PINNED_NODES: usize = 64;
 
 const ALLOWED_PARAMETERS: &str = "memory, run_time, output, log, instances, threads, policy, \
                                   retries, pin, http, public, domain, snapshot, keep_settings, \
-                                  if_changed, unset, declared, preset, on_disconnect";
+                                  if_changed, unset, declared, preset, on_disconnect, cpus, \
+                                  reserve_memory";
 
 /// Parses the limits and placement of an upload. Omitted parameters take their defaults.
 pub fn parse_limits(query: Option<&str>) -> Result<(FunctionLimits, UploadOptions), QueryError> {
@@ -59,6 +61,7 @@ pub fn apply_limits(
             "policy" => options.policy = parse_policy(value)?,
             "pin" => options.pin = parse_pins(name, value)?,
             "threads" | "http" | "public" | "domain" | "on_disconnect" | "snapshot" => {}
+            "cpus" | "reserve_memory" => {}
             // These say how the change is applied.
             "keep_settings" | "if_changed" | "unset" | "declared" | "preset" => {}
             _ => return Err(QueryError::Unknown(name.clone(), ALLOWED_PARAMETERS.into())),
@@ -82,6 +85,8 @@ pub fn apply_settings(
     for (name, value) in parameters {
         match name.as_str() {
             "output" => settings.stdout_is_output |= value.split(',').any(is_stdout),
+            "cpus" => settings.cpus = Some(parse_cpus(value)?),
+            "reserve_memory" => settings.reserve_memory = parse_call_memory(name, value)?,
             "http" => settings.http = query::parse_bool(name, value)?,
             "public" => settings.public = query::parse_bool(name, value)?,
             "on_disconnect" => {
@@ -117,6 +122,15 @@ pub fn check_settings(settings: &mut FunctionSettings) -> Result<(), SettingsErr
 
 pub fn parse_policy(value: &str) -> Result<PlacementPolicy, QueryError> {
     value.parse().map_err(|reason| QueryError::invalid("policy", reason))
+}
+
+pub fn parse_cpus(value: &str) -> Result<Cpus, QueryError> {
+    value.parse().map_err(|reason| QueryError::invalid("cpus", reason))
+}
+
+/// Parses a reservation or an estimate of the memory of one call.
+pub fn parse_call_memory(name: &str, value: &str) -> Result<u64, QueryError> {
+    size_in_range(name, value, &(0..=FunctionLimits::MAX_MEMORY))
 }
 
 /// Parses a list of nodes: `n1,n2` or `1,2`.

@@ -20,7 +20,7 @@ use crate::error::DeployError;
 use crate::package::CheckedPackage;
 use crate::pins::UploadPins;
 use crate::snapshots::{self, TakenFunctionSnapshot};
-use crate::{on_disconnect, parameters, permissions};
+use crate::{on_disconnect, parameters, permissions, reservations};
 
 pub struct Deployed {
     pub committed: Committed,
@@ -55,6 +55,7 @@ async fn configure(
     parameters::check_settings(&mut config.settings)?;
     handles.consensus.await_cluster_version().await?;
     on_disconnect::check(&mut config.settings, handles.consensus.cluster_version())?;
+    reservations::check(&config, handles.consensus.cluster_version())?;
     permissions::check_permitted(handles, key, &config)?;
     Ok(config)
 }
@@ -233,6 +234,8 @@ fn seen_by_initialization(config: &FunctionConfig) -> (u64, bool, FunctionSettin
         stdout_is_output: false,
         public: false,
         on_disconnect: None,
+        cpus: None,
+        reserve_memory: 0,
         domains: Vec::new(),
         ..config.settings.clone()
     };

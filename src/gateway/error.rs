@@ -33,6 +33,7 @@ use faasm_consensus::protocol::VersionNotAdopted;
 use faasm_consensus::secrets::SecretError;
 use faasm_deploy::{DeployError, SettingsError};
 use faasm_handles::ComponentError;
+use faasm_membership::MembershipError;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, IdError};
 use http::header::{ALLOW, CONNECTION, CONTENT_TYPE, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
@@ -212,6 +213,19 @@ impl From<BackupError> for ApiError {
                 Self::new(code, detail).with_status(StatusCode::REQUEST_TIMEOUT)
             }
             _ => Self::new(code, detail),
+        }
+    }
+}
+
+impl From<MembershipError> for ApiError {
+    fn from(error: MembershipError) -> Self {
+        let plain = Self::new(error.code(), error.to_string());
+        match error {
+            MembershipError::Component(cause) => cause.into(),
+            MembershipError::NotDrained { .. }
+            | MembershipError::StillDraining { .. }
+            | MembershipError::OnlyReplica { .. } => plain.with_status(StatusCode::CONFLICT),
+            _ => plain,
         }
     }
 }

@@ -104,7 +104,7 @@ fn router(budget: &BodyBudget) -> Router {
                        RawQuery(query): RawQuery,
                        headers: HeaderMap,
                        r: Request| async move {
-        InvocationRequest::parse(key, query.as_deref(), &headers)?;
+        InvocationRequest::parse(key, query.as_deref(), &headers, |_| Vec::new())?;
         Ok::<_, ApiError>(read_input(r.into_body()).await?.bytes)
     };
     let show = |FunctionPath(_): FunctionPath, RawQuery(q): RawQuery| async move {

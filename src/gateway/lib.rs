@@ -10,7 +10,7 @@
 //! | `server` | Connections, TLS and threads |
 //! | `admission` | Authentication, authorization and limits |
 //! | `input`, `state`, `error` | What handlers share: parsing, responses and statuses |
-//! | `calls`, `functions`, `values`, `files`, `users`, `cluster` | The handlers |
+//! | `calls`, `functions`, `values`, `objects`, `files`, `users`, `cluster` | The handlers |
 //! | `web` | Functions as HTTP endpoints, on a second listener |
 //! | `page` | The web UI, a client of the API |
 //! | `audit`, `metrics` | What is recorded about requests |
@@ -30,6 +30,7 @@ mod functions;
 pub mod fuzzing;
 mod input;
 pub mod metrics;
+mod objects;
 mod openapi;
 mod page;
 mod routes;
@@ -45,6 +46,7 @@ use std::time::Duration;
 
 use faasm_config::{GatewayOptions, WebOptions};
 use faasm_handles::NodeHandles;
+use faasm_membership::apply_user_changes;
 use faasm_net::NodeIdentity;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
@@ -58,7 +60,6 @@ pub use self::server::tls::ClientTls;
 use self::server::tls::UnusableIdentity;
 use self::server::{ConnectionLimits, ConnectionTimeouts, HttpServer};
 use self::state::{GatewayState, WebListener};
-use self::users::user_removal::apply_user_changes;
 use self::web::EndpointService;
 
 /// How often histogram samples are aggregated, so that they do not pile up between scrapes.
@@ -159,7 +160,9 @@ pub async fn serve(setup: GatewaySetup) -> Result<GatewayServer, ServeError> {
     let state =
         GatewayState::new(handles, options.clone(), recorder, directory.clone(), web_listener);
     let routes = AdmittedRoutes::new(routes::router(state.clone()), directory, &options);
-    let user_changes = apply_user_changes(users, routes.clone(), calls, local_tier);
+    let admitted = routes.clone();
+    let forget_limits = move |user: &_| admitted.user_limits.remove_user(user);
+    let user_changes = apply_user_changes(users, forget_limits, calls, local_tier);
     let mut tasks = vec![upkeep, control.spawn(user_changes)];
     let certificates = api_certificate.iter().chain(&web_certificate).cloned();
     tasks.extend(certificates.map(|certificate| control.spawn(certificate.watch(control.clone()))));

@@ -16,7 +16,7 @@ use crate::cluster::{backup, certs, gc, join, monitor, nodes, removal, restore_n
 use crate::error::ApiError;
 use crate::functions::{secrets, versions};
 use crate::state::{self, GatewayState, HandlerResult};
-use crate::{audit, calls, files, functions, openapi, page, users, values};
+use crate::{audit, calls, files, functions, objects, openapi, page, users, values};
 
 /// One method of one path.
 pub struct RouteRow<S> {
@@ -28,7 +28,12 @@ pub struct RouteRow<S> {
 
 /// Every route of a node. Each must declare its access level.
 fn table() -> Vec<RouteRow<Arc<GatewayState>>> {
-    use RouteAccess::{Admin, Open, User};
+    tenant_routes().into_iter().chain(cluster_routes()).collect()
+}
+
+/// The functions, calls and data of users.
+fn tenant_routes() -> Vec<RouteRow<Arc<GatewayState>>> {
+    use RouteAccess::User;
     vec![
         row("POST", "/v1/functions/{user}/{name}/invoke", User, invoke::invoke),
         row("POST", "/v1/functions/{user}/{name}/call", User, invoke::call),
@@ -89,6 +94,20 @@ fn table() -> Vec<RouteRow<Arc<GatewayState>>> {
         row("GET", "/v1/file-list/{user}", User, files::views::list),
         row("GET", "/v1/file-list/{user}/{*path}", User, files::views::list),
         row("GET", "/v1/locks", User, values::locks),
+        row("POST", "/v1/object-sessions/{user}/{session}/objects", User, objects::put),
+        row("PUT", "/v1/object-sessions/{user}/{session}", User, objects::renew_session),
+        row("PUT", "/v1/object-sessions/{user}/{session}/hold", User, objects::hold_session),
+        row("DELETE", "/v1/object-sessions/{user}/{session}", User, objects::close_session),
+        row("GET", "/v1/objects/{user}/{object}", User, objects::get),
+        row("DELETE", "/v1/objects/{user}/{object}", User, objects::release),
+        row("POST", "/v1/object-releases/{user}", User, objects::release_many),
+    ]
+}
+
+/// The status and the administration of the cluster.
+fn cluster_routes() -> Vec<RouteRow<Arc<GatewayState>>> {
+    use RouteAccess::{Admin, Open, User};
+    vec![
         row("GET", "/v1/shards", User, values::shards),
         row("GET", "/v1/whoami", User, users::whoami),
         row("GET", "/v1/users", Admin, users::list),
@@ -106,6 +125,7 @@ fn table() -> Vec<RouteRow<Arc<GatewayState>>> {
         row("GET", "/v1/nodes", User, nodes::list),
         row("GET", "/v1/nodes/redundancy", User, nodes::redundancy),
         row("GET", "/v1/nodes/usage", User, monitor::usage),
+        row("GET", "/v1/nodes/demand", User, monitor::demand),
         row("POST", "/v1/nodes/join", Open, join::join),
         row("GET", "/v1/nodes/self", Admin, join::show_self),
         row("GET", "/v1/nodes/tokens", Admin, join::list_tokens),

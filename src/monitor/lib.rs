@@ -35,7 +35,8 @@ use faasm_scheduler::Scheduler;
 use faasm_types::id::NodeId;
 use faasm_wire::decode;
 use faasm_wire::monitor::{
-    ActivityQuery, MonitorRequest, NodeActivity, NodeUsage, SpanQuery, SpanSet, SpanSubject,
+    ActivityQuery, MonitorRequest, NodeActivity, NodeResources, NodeUsage, SpanQuery, SpanSet,
+    SpanSubject,
 };
 use faasm_wire::protocol::PROTOCOL_0_4;
 use futures_util::future::join_all;
@@ -136,6 +137,14 @@ impl Monitor {
         others.chain([(self.me, self.local.usage())]).collect()
     }
 
+    /// Returns the cores and memory of each node that responds, and the demand for them.
+    pub async fn resources(&self) -> Vec<(NodeId, NodeResources)> {
+        let responses = self.query_peers(&MonitorRequest::Resources).await.into_iter();
+        let others =
+            responses.filter_map(|(node, head)| Some((node, decode("resources", &head?).ok()?)));
+        others.chain([(self.me, self.local.resources())]).collect()
+    }
+
     /// The responses of this node's web listener.
     pub fn responses(&self) -> &ResponseCounts {
         &self.responses
@@ -178,7 +187,7 @@ impl Monitor {
         let deadline = Instant::now() + PEER_TIMEOUT;
         let peers: Vec<NodeId> = self.net.peers().borrow().keys().copied().collect();
         let query_peer = |node: NodeId| async move {
-            if matches!(request, MonitorRequest::Activity(_))
+            if matches!(request, MonitorRequest::Activity(_) | MonitorRequest::Resources)
                 && self.net.protocol_version(node) < Some(PROTOCOL_0_4)
             {
                 return (node, None);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use faasm_net::{Inbound, Peer, Replier};
 use faasm_types::id::NodeId;
-use faasm_wire::monitor::{MonitorRequest, NodeUsage, SpanQuery, SpanSet};
+use faasm_wire::monitor::{MonitorRequest, NodeResources, NodeUsage, SpanQuery, SpanSet};
 use faasm_wire::{MalformedMessage, decode};
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, watch};
@@ -14,6 +14,7 @@ use tokio::sync::{Semaphore, watch};
 use super::log::SpanLog;
 use super::select;
 use super::span::ActiveSpanSource;
+use super::usage::NodeSample;
 
 const MAX_QUEUED_SEARCHES: usize = 256;
 /// After this time in the queue, the requester is about to time out.
@@ -25,7 +26,7 @@ pub struct LocalMonitor {
     me: NodeId,
     finished: Arc<SpanLog>,
     active: Arc<dyn ActiveSpanSource>,
-    usage: watch::Receiver<NodeUsage>,
+    latest: watch::Receiver<NodeSample>,
     queue: Arc<Semaphore>,
     /// Allows one search at a time, so that monitoring uses at most one core.
     search_permit: Arc<Semaphore>,
@@ -37,16 +38,20 @@ impl LocalMonitor {
         me: NodeId,
         finished: Arc<SpanLog>,
         active: Arc<dyn ActiveSpanSource>,
-        usage: watch::Receiver<NodeUsage>,
+        latest: watch::Receiver<NodeSample>,
         runtime: Handle,
     ) -> Self {
         let queue = Arc::new(Semaphore::new(MAX_QUEUED_SEARCHES));
         let search_permit = Arc::new(Semaphore::new(1));
-        Self { me, finished, active, usage, queue, search_permit, runtime }
+        Self { me, finished, active, latest, queue, search_permit, runtime }
     }
 
     pub fn usage(&self) -> NodeUsage {
-        self.usage.borrow().clone()
+        self.latest.borrow().usage.clone()
+    }
+
+    pub fn resources(&self) -> NodeResources {
+        self.latest.borrow().resources.clone()
     }
 
     /// Returns the local spans that match a query, or `None` if the node is overloaded with
@@ -80,6 +85,7 @@ impl Inbound for LocalMonitor {
     ) -> Result<(), MalformedMessage> {
         match decode("monitor request", head)? {
             MonitorRequest::Usage => reply.send(&self.usage(), Bytes::new()),
+            MonitorRequest::Resources => reply.send(&self.resources(), Bytes::new()),
             MonitorRequest::Activity(query) => {
                 reply.send(&self.finished.activity(&query), Bytes::new())
             }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use faasm_scheduler::Scheduler;
 use faasm_telemetry::memory::MemoryUsage;
-use faasm_wire::monitor::{DiskUsage, NodeUsage};
+use faasm_wire::monitor::{DiskUsage, NodeResources, NodeUsage, ResourceAmounts, WaitingCalls};
 use sysinfo::System;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -27,6 +27,13 @@ const MAX_DISK_PAUSE: Duration = Duration::from_secs(10);
 /// Measures the data directory, except for the free space. May block.
 pub type DiskMeter = Box<dyn Fn() -> DiskUsage + Send>;
 
+/// The latest measurements, with their history.
+#[derive(Clone)]
+pub struct NodeSample {
+    pub usage: NodeUsage,
+    pub resources: NodeResources,
+}
+
 pub struct UsageSampler {
     dir: PathBuf,
     disk: DiskMeter,
@@ -36,7 +43,7 @@ pub struct UsageSampler {
     system: System,
     started: Instant,
     last: (Instant, FinishedCallCounts),
-    usage: watch::Sender<NodeUsage>,
+    latest: watch::Sender<NodeSample>,
 }
 
 impl UsageSampler {
@@ -46,20 +53,23 @@ impl UsageSampler {
         scheduler: Scheduler,
         finished: Arc<SpanLog>,
     ) -> anyhow::Result<Self> {
-        let usage = watch::Sender::new(NodeUsage {
+        let usage = NodeUsage {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             cores: std::thread::available_parallelism().map_or(1, |cores| cores.get() as u32),
             ..NodeUsage::default()
-        });
+        };
+        // A client may ask for the cores before the first sample is complete.
+        let resources = read_resources(&scheduler, Vec::new());
+        let latest = watch::Sender::new(NodeSample { usage, resources });
         let started = Instant::now();
         let last = (started, finished.counts());
         let (system, disk_due) = (System::new()?, started);
-        Ok(Self { dir, disk, disk_due, scheduler, finished, system, started, last, usage })
+        Ok(Self { dir, disk, disk_due, scheduler, finished, system, started, last, latest })
     }
 
     /// Subscribes to the latest sample.
-    pub fn watch(&self) -> watch::Receiver<NodeUsage> {
-        self.usage.subscribe()
+    pub fn watch(&self) -> watch::Receiver<NodeSample> {
+        self.latest.subscribe()
     }
 
     pub async fn run(mut self, runtime: Handle) {
@@ -71,12 +81,13 @@ impl UsageSampler {
     }
 
     fn sample(mut self) -> Self {
-        let mut usage = self.usage.borrow().clone();
+        let NodeSample { mut usage, resources } = self.latest.borrow().clone();
         usage.uptime_s = self.started.elapsed().as_secs();
         self.read_machine(&mut usage);
         self.read_data_directory(&mut usage);
         self.read_calls(&mut usage);
-        self.usage.send_replace(usage);
+        let resources = read_resources(&self.scheduler, resources.used);
+        self.latest.send_replace(NodeSample { usage, resources });
         self
     }
 
@@ -131,6 +142,25 @@ impl UsageSampler {
         push(&mut usage.calls_per_s, rate(counts.all - before.all));
         push(&mut usage.failed_per_s, rate(counts.failed - before.failed));
     }
+}
+
+/// Reads the scheduler's accounting, and appends the current use to the history in `used`.
+fn read_resources(scheduler: &Scheduler, mut used: Vec<ResourceAmounts>) -> NodeResources {
+    let demand = scheduler.demand();
+    push(&mut used, ResourceAmounts { millicores: demand.cpus_used, memory: demand.memory_used });
+    let millicores = u64::from(demand.workers) * 1000;
+    let capacity = ResourceAmounts { millicores, memory: demand.memory_limit };
+    let mut resources = NodeResources { capacity, used, ..NodeResources::default() };
+    for queued in demand.waiting.iter().filter(|queued| queued.calls > 0) {
+        let reason = queued.reason.name().to_owned();
+        resources.waiting.push(WaitingCalls { reason, calls: queued.calls });
+        if queued.reason.is_unmet_demand() {
+            resources.unmet_calls += queued.calls;
+            resources.unmet.millicores += queued.cpus;
+            resources.unmet.memory = resources.unmet.memory.saturating_add(queued.memory);
+        }
+    }
+    resources
 }
 
 fn push<T>(history: &mut Vec<T>, sample: T) {

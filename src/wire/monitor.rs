@@ -15,6 +15,38 @@ pub enum MonitorRequest {
     Usage,
     /// The response is a [`NodeActivity`]. Since protocol version 13.
     Activity(Box<ActivityQuery>),
+    /// The response is a [`NodeResources`]. Since protocol version 13.
+    Resources,
+}
+
+/// The cores and memory that a node has for calls, and the demand for them.
+#[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+pub struct NodeResources {
+    pub capacity: ResourceAmounts,
+    /// What started calls used or reserved in each second of the last minute, oldest first.
+    pub used: Vec<ResourceAmounts>,
+    /// One entry for each wait reason that has calls.
+    pub waiting: Vec<WaitingCalls>,
+    /// The calls that are queued only because the cluster is at capacity.
+    pub unmet_calls: u64,
+    /// What those calls ask for.
+    pub unmet: ResourceAmounts,
+}
+
+#[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct ResourceAmounts {
+    /// In thousandths of a core.
+    pub millicores: u64,
+    /// In bytes.
+    pub memory: u64,
+}
+
+/// The number of calls that are queued on a node for one reason.
+#[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub struct WaitingCalls {
+    /// The name of the wait reason, so that a later version can add reasons.
+    pub reason: String,
+    pub calls: u64,
 }
 
 /// Selects functions. An absent field matches all.

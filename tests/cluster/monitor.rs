@@ -2,6 +2,7 @@
 //! dashboard.
 
 pub mod browser;
+mod demand;
 mod metrics;
 mod openapi;
 mod otlp;

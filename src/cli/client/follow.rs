@@ -45,13 +45,14 @@ pub fn print(
     Ok(PrintOutcome::Interrupted)
 }
 
-/// Shows the phase of a call, and what a job is waiting for.
+/// Shows the phase of a call, and what it is waiting for.
 pub fn show_progress(client: &ClusterClient, call: &str) -> Progress {
     let (client, call) = (client.clone(), call.to_owned());
     Progress::polled(format!("call {call}"), move || {
         let record = client.call(&call).ok()?;
-        let detail =
-            record.job.map(|job| job.note).or(record.node.map(|node| format!("on {node}")));
+        let node = record.node.map(|node| format!("on {node}"));
+        let reason = record.wait_reason.map(|reason| format!("({reason})"));
+        let detail = record.job.map(|job| job.note).or(reason).or(node);
         Some(format!("call {}: {} {}", record.call, record.phase, detail.unwrap_or_default()))
     })
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use faasm_api::calls::{CALL_HEADER, NODE_HEADER, RESULT_HEADER, SubmittedView};
 use faasm_jobs::{HostSpec, RankMapping};
 use faasm_types::id::{FunctionKey, NodeId};
+use faasm_wire::cpus::Cpus;
 use faasm_wire::function::PlacementPolicy;
 
 use super::ClusterClient;
@@ -22,6 +23,11 @@ pub struct InvokeOptions<'a> {
     pub timeout: Option<Duration>,
     pub policy: Option<PlacementPolicy>,
     pub node: Option<NodeId>,
+    pub cpus: Option<Cpus>,
+    pub reserve_memory: Option<u64>,
+    /// The key of a value.
+    pub near: Option<&'a str>,
+    pub batch: Option<&'a str>,
     pub environment: Vec<(String, String)>,
     pub args: &'a [String],
 }
@@ -127,6 +133,10 @@ impl InvokeOptions<'_> {
             .duration("timeout", self.timeout)
             .param("policy", self.policy)
             .param("node", self.node)
+            .param("cpus", self.cpus)
+            .param("reserve_memory", self.reserve_memory)
+            .param("near", self.near)
+            .param("batch", self.batch)
             .param("env", self.environment.iter().map(|(name, value)| format!("{name}={value}")))
             .param("arg", self.args)
     }

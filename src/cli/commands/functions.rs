@@ -38,6 +38,7 @@ pub fn list(globals: &GlobalArgs, args: &FunctionsArgs) -> CliResult<()> {
     let functions = ClusterClient::find(globals)?.functions(user.as_ref())?;
     let text = append_section(table(&functions).to_string(), endpoints(&functions));
     let text = append_section(text, stored_sizes(&functions));
+    let text = append_section(text, reservations(&functions));
     out::report(globals, &functions, text)
 }
 
@@ -95,6 +96,20 @@ fn stored_sizes(list: &FunctionsView) -> String {
     table.to_string()
 }
 
+/// A table of the functions that reserve cores or memory; empty if there are none.
+fn reservations(list: &FunctionsView) -> String {
+    let reserves = |view: &&FunctionView| view.cpus.is_some() || view.reserve_memory.is_some();
+    let functions: Vec<_> = list.functions.iter().filter(reserves).collect();
+    if functions.is_empty() {
+        return String::new();
+    }
+    let mut table = TextTable::new(&["FUNCTION", "CPUS", "RESERVED MEMORY"]);
+    for FunctionView { function, cpus, reserve_memory, .. } in functions {
+        table.row(&[function, &or_dash(*cpus), &or_dash(reserve_memory.map(format_size))]);
+    }
+    table.to_string()
+}
+
 /// The name and the size of each of a function's layers.
 pub fn layer_sizes(view: &FunctionView) -> String {
     let layers = view.layers.iter().map(|layer| format!("{} {}", layer.name, size(layer.size)));
@@ -128,6 +143,8 @@ mod tests {
             pin: vec!["n1".into(), "n2".into()],
             settings: FunctionSettings::default(),
             on_disconnect: None,
+            cpus: "0.5".parse().ok(),
+            reserve_memory: None,
             url: None,
             layers: vec![LayerView { name: "app".into(), hash: "cd".repeat(32), size: 1024 }],
             snapshot_size: Some(3072),
@@ -143,5 +160,6 @@ alice/count  7        2.0KiB  1GiB    5m        spread  2        n1,n2  abababab
 FUNCTION     SNAPSHOT  LAYERS
 alice/count  3.0KiB    app 1.0KiB";
         assert_eq!(stored_sizes(&list), expected);
+        assert_eq!(reservations(&list), "FUNCTION     CPUS  RESERVED MEMORY\nalice/count  0.5   -");
     }
 }

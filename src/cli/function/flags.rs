@@ -9,6 +9,7 @@ use faasm_api::function_config::SettingName;
 use faasm_config::ca_bundle;
 use faasm_config::units::{parse_duration, parse_size};
 use faasm_types::id::{Name, NodeId};
+use faasm_wire::cpus::Cpus;
 use faasm_wire::function::{FunctionSettings, PlacementPolicy, RetryCause};
 
 use super::endpoint_flags::EndpointFlags;
@@ -30,7 +31,7 @@ pub struct UploadFlags {
     environment: Vec<String>,
 }
 
-/// The upload options that do not also exist for a single call.
+/// The upload options that `faasm run` does not take as options of its call.
 #[derive(Debug, Default, Args)]
 pub struct FunctionFlags {
     #[command(flatten)]
@@ -59,6 +60,12 @@ pub struct FunctionFlags {
     /// Maximum number of the function's threads that run in parallel [default: the node's cores].
     #[arg(long, value_name = "N", value_parser = thread_count_parser())]
     threads: Option<u32>,
+    /// Cores to reserve for each call, such as 2 or 0.5 [default: one, while the call computes].
+    #[arg(long, value_name = "N")]
+    cpus: Option<Cpus>,
+    /// Memory to reserve for each call before it starts, such as 100MiB.
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    reserve_memory: Option<u64>,
     /// Number of retries if a call's node fails; calls then run at least once instead of at most
     /// once.
     #[arg(long, value_name = "N")]
@@ -183,6 +190,7 @@ impl FunctionFlags {
         };
         let numbers = [
             ("memory", self.memory),
+            ("reserve_memory", self.reserve_memory),
             ("output", output),
             ("log", self.log),
             ("instances", self.instances.map(u64::from)),
@@ -193,6 +201,7 @@ impl FunctionFlags {
         }
         parameters
             .extend(self.run_time.map(|time| ("run_time", format!("{}ms", time.as_millis()))));
+        parameters.extend(self.cpus.map(|cpus| ("cpus", cpus.to_string())));
         if !self.pin.is_empty() {
             let nodes: Vec<String> = self.pin.iter().map(NodeId::to_string).collect();
             parameters.insert("pin", nodes.join(","));
@@ -285,6 +294,14 @@ mod tests {
         assert_eq!(options.pin, [NodeId(1), NodeId(3)]);
         assert!(request.settings.stdout_is_output);
         assert_eq!(request.settings.threads, 3);
+    }
+
+    #[test]
+    fn a_manifest_declares_its_reservations() {
+        let mut request = request("cpus = 0.5\nreserve-memory = '1KiB'");
+        request.mark_declared();
+        let expected = "cpus=0.5&reserve_memory=1024&declared=cpus&declared=reserve-memory";
+        assert_eq!(upload_query(&request.query()), expected);
     }
 
     #[test]

@@ -189,6 +189,7 @@ impl UploadRequest {
             "preset" => None,
             "output" => Some(SettingName::item("output", "size")),
             "run_time" => Some(SettingName::whole("run-time")),
+            "reserve_memory" => Some(SettingName::whole("reserve-memory")),
             name => Some(SettingName::whole(name)),
         });
         self.declared = Some(SettingName::abbreviate(settings.chain(parameters).collect()));

@@ -39,12 +39,15 @@ const INVOKER_PARAMETERS: &[&str] = &[
     "arg",
     "async",
     "at",
+    "batch",
     "fail",
     "hosts",
     "in",
     "logs",
     "map_by",
     "mpi",
+    "near",
+    "near_object",
     "node",
     "policy",
     "stream",
@@ -137,6 +140,7 @@ mod tests {
         let invoke =
             |query| allows(&invoker(), &format!("POST {}?{query}", INVOCATIONS[0]), USER_ROUTE);
         assert!(invoke("arg=env%3DA&async&timeout=1s&mpi=2"));
+        assert!(invoke("near=key&batch=b") && !invoke("cpus=0") && !invoke("reserve_memory=1GiB"));
         for query in ["env=A%3D1", "arg=x&%65nv=A%3D1", "ENV=A%3D1", "mpi=2&stdin", "new=1"] {
             assert!(!invoke(query), "{query}");
         }

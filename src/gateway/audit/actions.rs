@@ -7,7 +7,14 @@ use crate::admission::scope::INVOCATIONS;
 use crate::input::query;
 
 /// Routes under these prefixes belong to the data plane, which is too fast for a Raft entry each.
-const DATA_PLANE: &[&str] = &["/v1/calls", "/v1/state", "/v1/files"];
+const DATA_PLANE: &[&str] = &[
+    "/v1/calls",
+    "/v1/state",
+    "/v1/files",
+    "/v1/objects",
+    "/v1/object-sessions",
+    "/v1/object-releases",
+];
 
 /// The actions whose name differs from the one that [`derived_name`] gives.
 const NAMES: &[(&str, &str)] = &[

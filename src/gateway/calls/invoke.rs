@@ -28,7 +28,9 @@ pub async fn invoke(
 ) -> HandlerResult {
     let (head, body) = request.into_parts();
     let InvocationRequest { mut invoke, detached, stream, logs, fail_status, due_ms } =
-        InvocationRequest::parse(key, head.uri.query(), &head.headers)?;
+        InvocationRequest::parse(key, head.uri.query(), &head.headers, |object| {
+            gateway.handles.objects.likely_holders(object)
+        })?;
     check_not_draining(&gateway)?;
     let _pending = gateway.handles.records.begin_write()?;
     check_pins(&invoke.pin, || gateway.handles.consensus.members())?;
@@ -77,8 +79,8 @@ pub async fn invoke(
 }
 
 /// The parameters of [`invoke`] that do not change what a status means.
-const CALL_PARAMETERS: &str =
-    "async, at, in, timeout, arg, env, policy, node, mpi, map_by, hosts, tag_output, stdin";
+const CALL_PARAMETERS: &str = "async, at, in, timeout, arg, env, policy, node, mpi, map_by, hosts, \
+     tag_output, stdin, cpus, reserve_memory, memory_estimate, near, near_object, batch";
 
 /// `POST /v1/functions/{user}/{name}/call`: like [`invoke`], but 200 is always the output, and
 /// every error status has an error body.

@@ -113,7 +113,8 @@ mod tests {
 
     fn parse(query: &str) -> Result<Option<JobSpec>, ApiError> {
         let key = FunctionKey::new("alice", "ring").unwrap();
-        InvocationRequest::parse(key, Some(query), &HeaderMap::new()).map(|asked| asked.invoke.job)
+        InvocationRequest::parse(key, Some(query), &HeaderMap::new(), |_| Vec::new())
+            .map(|asked| asked.invoke.job)
     }
 
     #[test]

@@ -5,6 +5,7 @@ pub mod invoke;
 pub mod jobs;
 pub mod request;
 pub mod schedules;
+mod scheduling;
 
 use axum::extract::Request;
 use faasm_api::call_details::CallRequestView;

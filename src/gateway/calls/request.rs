@@ -9,12 +9,15 @@ use faasm_config::units::parse_duration;
 use faasm_instance::ENV_ARG_PREFIX;
 use faasm_records::InvokeRequest;
 use faasm_telemetry::parse_traceparent;
-use faasm_types::id::{CallId, FunctionKey, Name};
+use faasm_types::id::{CallId, FunctionKey, Name, NodeId};
 use faasm_util::clock::now_us;
+use faasm_wire::objects::ObjectRef;
 use faasm_wire::records::{MAX_ROWS, RowPhase};
+use faasm_wire::scheduling::SchedulingOptions;
 use http::HeaderMap;
 
 use super::jobs::JobParameters;
+use super::scheduling::SchedulingParameters;
 use crate::error::ApiError;
 use crate::input::query;
 
@@ -28,7 +31,8 @@ const MAX_LIST_LIMIT: usize = 10_000;
 const MAX_DELAY_MS: u64 = 366 * 24 * 3_600_000;
 
 const ALLOWED_PARAMETERS: &str = "async, at, in, timeout, arg, env, policy, node, mpi, map_by, hosts, \
-                       tag_output, stdin, stream, logs, fail";
+                       tag_output, stdin, stream, logs, fail, cpus, reserve_memory, \
+                       memory_estimate, near, near_object, batch";
 
 /// A parsed invocation, without its input.
 #[derive(Debug)]
@@ -51,10 +55,12 @@ impl InvocationRequest {
         key: FunctionKey,
         query: Option<&str>,
         headers: &HeaderMap,
+        holders_of: impl FnOnce(&ObjectRef) -> Vec<NodeId>,
     ) -> Result<Self, ApiError> {
         let (mut detached, mut stream, mut due_ms) = (false, false, None);
         let (mut logs, mut fail_status) = (false, false);
         let mut job = JobParameters::default();
+        let mut scheduling = SchedulingParameters::default();
         let (trace, caller_span) = parse_trace_context(headers);
         let mut invoke = InvokeRequest {
             key,
@@ -67,6 +73,7 @@ impl InvocationRequest {
             trace,
             caller_span,
             job: None,
+            scheduling: SchedulingOptions::default(),
         };
         for (name, value) in query::parse(query)? {
             match name.as_str() {
@@ -81,10 +88,12 @@ impl InvocationRequest {
                 "logs" => logs = query::parse_bool(&name, &value)?,
                 "fail" if value.trim().eq_ignore_ascii_case("status") => fail_status = true,
                 "fail" => return Err(query::invalid_parameter("fail", "expected `status`")),
+                _ if scheduling.parse_parameter(&name, &value)? => {}
                 _ if job.parse_parameter(&name, &value)? => {}
                 _ => return Err(query::unknown_parameter(&name, ALLOWED_PARAMETERS)),
             }
         }
+        invoke.scheduling = scheduling.resolve(holders_of);
         invoke.job = job.into_spec(&invoke)?;
         if stream && (detached || invoke.idempotency.is_some()) {
             let reason = "cannot be combined with async or an Idempotency-Key; follow the call's log \
@@ -329,14 +338,14 @@ pub fn parse_trace_context(headers: &HeaderMap) -> (u128, u64) {
 
 #[cfg(test)]
 mod tests {
-    use faasm_types::id::NodeId;
     use faasm_wire::function::PlacementPolicy;
     use http::HeaderValue;
 
     use super::*;
 
     fn parse(query: &str, headers: &HeaderMap) -> Result<InvocationRequest, ApiError> {
-        InvocationRequest::parse(FunctionKey::new("alice", "count").unwrap(), Some(query), headers)
+        let key = FunctionKey::new("alice", "count").unwrap();
+        InvocationRequest::parse(key, Some(query), headers, |_| Vec::new())
     }
 
     #[test]

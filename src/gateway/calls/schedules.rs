@@ -60,10 +60,12 @@ pub async fn put(
     let others = others.collect::<Vec<_>>().join("&");
     let key = FunctionKey { user: schedule.user.clone(), name: function };
     let InvocationRequest { mut invoke, detached, stream, logs, fail_status, due_ms } =
-        InvocationRequest::parse(key, Some(&others), &head.headers)?;
+        InvocationRequest::parse(key, Some(&others), &head.headers, |object| {
+            gateway.handles.objects.likely_holders(object)
+        })?;
     if stream || logs || fail_status || detached || due_ms.is_some() || invoke.job.is_some() {
-        let reason =
-            "a schedule accepts only cron, zone, function, timeout, arg, env, policy and node";
+        let reason = "a schedule accepts only cron, zone, function, timeout, arg, env, policy, \
+             node and the scheduling parameters";
         return Err(ApiError::invalid(reason));
     }
     let limit = gateway.options.body_bytes;

@@ -5,10 +5,12 @@ use std::collections::BTreeMap;
 use faasm_api::monitor::{
     ActivityView, ClusterUsageView, FunctionActivityView, NodeUsageView, SpansView,
 };
+use faasm_api::resources::{DemandView, ResourcesView};
 use faasm_types::errno::Errno;
 use faasm_types::id::{FunctionKey, Name, NodeId};
 use faasm_util::clock::now_us;
 use faasm_wire::monitor::{ActivityQuery, SpanQuery, SpanSubject};
+use faasm_wire::protocol::PROTOCOL_0_4;
 use http::Uri;
 use http::request::Parts;
 
@@ -22,6 +24,8 @@ use crate::state::{self, Gateway, GatewayState, HandlerResult};
 const DEFAULT_SPAN_LIMIT: u32 = 1000;
 /// Roughly the number of spans that fit in one message between nodes.
 const MAX_SPANS: u32 = 5000;
+/// The features that a client can ask about, with the cluster versions that they require.
+const FEATURES: [(&str, u16); 2] = [("reservations", PROTOCOL_0_4), ("objects", PROTOCOL_0_4)];
 
 /// `GET /v1/calls/{id}/tree`: returns the call tree that contains a call.
 pub async fn tree(gateway: Gateway, principal: RequestPrincipal, mut head: Parts) -> HandlerResult {
@@ -46,17 +50,41 @@ pub async fn jobs(gateway: Gateway, principal: RequestPrincipal, uri: Uri) -> Ha
 
 /// `GET /v1/nodes/usage`: the members with their load, memory and disk.
 pub async fn usage(gateway: Gateway, _: EmptyQuery) -> HandlerResult {
-    let replies = gateway.handles.monitor.usage().await.into_iter();
-    let mut usage: BTreeMap<_, _> = replies.map(|(node, used)| (node.to_string(), used)).collect();
+    let monitor = &gateway.handles.monitor;
+    let (usage, resources) = tokio::join!(monitor.usage(), monitor.resources());
+    let (mut usage, resources) = (by_node_name(usage), by_node_name(resources));
     let members = nodes::members(&gateway);
-    let nodes = members.nodes.into_iter();
-    let nodes = nodes.map(|member| NodeUsageView { usage: usage.remove(&member.node), member });
+    let nodes = members.nodes.into_iter().map(|member| NodeUsageView {
+        usage: usage.remove(&member.node),
+        resources: resources.get(&member.node).map(ResourcesView::from),
+        member,
+    });
+    let version = gateway.handles.consensus.cluster_version();
+    let features = FEATURES.into_iter().filter(|(_, since)| version.allows(*since));
     state::json_ok(&ClusterUsageView {
         cluster: gateway.handles.cluster.to_string(),
         answered_by: members.answered_by,
         now_us: now_us(),
+        features: features.map(|(name, _)| name.to_owned()).collect(),
         nodes: nodes.collect(),
     })
+}
+
+/// `GET /v1/nodes/demand`: the cluster's cores and memory, and the demand for them.
+pub async fn demand(gateway: Gateway, _: EmptyQuery) -> HandlerResult {
+    let resources = BTreeMap::from_iter(gateway.handles.monitor.resources().await);
+    let mut view = DemandView::default();
+    for member in gateway.handles.consensus.members() {
+        match resources.get(&member.node) {
+            Some(resources) => view.add(resources, member.session.is_some() && !member.draining),
+            None => view.silent.push(member.node.to_string()),
+        }
+    }
+    state::json_ok(&view)
+}
+
+fn by_node_name<T>(replies: Vec<(NodeId, T)>) -> BTreeMap<String, T> {
+    replies.into_iter().map(|(node, reply)| (node.to_string(), reply)).collect()
 }
 
 /// `GET /v1/function-activity`: the number, the failures and the latency of recent calls.

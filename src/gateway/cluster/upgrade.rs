@@ -4,9 +4,10 @@ use std::time::{Duration, Instant};
 
 use faasm_api::upgrade::{NodeBuildView, UpgradeView};
 use faasm_consensus::MemberView;
+use faasm_membership::cluster_version;
 use faasm_types::errno::Errno;
 use faasm_wire::consensus::{CommandResponse, ConsensusCommand};
-use faasm_wire::protocol::{BASELINE, ProtocolCommand, ProtocolRange};
+use faasm_wire::protocol::ProtocolCommand;
 use http::StatusCode;
 
 use crate::error::ApiError;
@@ -39,18 +40,6 @@ pub async fn finalize(gateway: Gateway, _: EmptyQuery) -> HandlerResult {
     state::json_ok(&view(&gateway).await)
 }
 
-/// Fails unless a node that supports `range` can join. Builds before the baseline send no range.
-pub fn check_joiner(gateway: &GatewayState, range: Option<ProtocolRange>) -> Result<(), ApiError> {
-    let range = range.unwrap_or(ProtocolRange { min: BASELINE - 1, max: BASELINE - 1 });
-    let rejected = |error| ApiError::invalid(format!("the node cannot join: {error}"));
-    range.check(cluster_version(gateway)).map_err(rejected)
-}
-
-fn cluster_version(gateway: &GatewayState) -> u16 {
-    let consensus = &gateway.handles.consensus;
-    consensus.protocol_table().version().unwrap_or_else(|| consensus.cluster_version().get())
-}
-
 /// A node is ready a moment before its announcement is committed.
 async fn await_announcements(gateway: &GatewayState) {
     let (consensus, deadline) = (&gateway.handles.consensus, Instant::now() + ANNOUNCEMENT_TIMEOUT);
@@ -68,14 +57,14 @@ async fn await_announcements(gateway: &GatewayState) {
 fn newest_version(gateway: &GatewayState) -> u16 {
     let consensus = &gateway.handles.consensus;
     let newest = consensus.protocol_table().newest(&consensus.membership());
-    newest.unwrap_or_else(|| cluster_version(gateway))
+    newest.unwrap_or_else(|| cluster_version(&gateway.handles))
 }
 
 async fn view(gateway: &GatewayState) -> UpgradeView {
     let handles = &gateway.handles;
     let report = handles.redundancy.report().await;
     let (table, members) = (handles.consensus.protocol_table(), handles.consensus.members());
-    let cluster_version = cluster_version(gateway);
+    let cluster_version = cluster_version(&gateway.handles);
     let newest_version = newest_version(gateway);
     let obstacle = |member: &MemberView| {
         table

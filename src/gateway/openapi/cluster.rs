@@ -7,6 +7,7 @@ use faasm_api::gc::CollectionView;
 use faasm_api::monitor::ClusterUsageView;
 use faasm_api::nodes::{self, ChangedView};
 use faasm_api::redundancy::RedundancyView;
+use faasm_api::resources::DemandView;
 use faasm_api::upgrade::UpgradeView;
 use faasm_api::users::{NewTokenView, UserView, UsersView, WhoamiView};
 
@@ -123,6 +124,8 @@ fn backups(api: &mut OperationSet) {
 fn monitoring(api: &mut OperationSet) {
     api.add("GET /v1/nodes/usage", "getUsage", "List nodes with load, memory and disk")
         .returns::<ClusterUsageView>();
+    api.add("GET /v1/nodes/demand", "getDemand", "Show the demand for cores and memory")
+        .returns::<DemandView>();
     api.add(
         "GET /v1/nodes/redundancy",
         "getRedundancy",

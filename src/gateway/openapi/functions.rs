@@ -10,7 +10,7 @@ use faasm_api::versions::VersionsView;
 use faasm_wire::function::FunctionSettings;
 
 use super::operation::ParameterKind::{
-    self, Number, OneOf, RepeatedText, Size, Switch, Text, Time,
+    self, Decimal, Number, OneOf, RepeatedText, Size, Switch, Text, Time,
 };
 use super::operation::{BYTES, OperationBuilder, OperationSet, TEXT};
 
@@ -78,6 +78,8 @@ fn settings_parameters(operation: &mut OperationBuilder<'_>) {
         .query("log", Size, "The maximum log size. Defaults to 1 MiB.")
         .query("instances", Number, "The maximum number of concurrent instances per node.")
         .query("threads", Number, "The maximum running threads. Defaults to the node's core count.")
+        .query("cpus", Decimal, "The cores that each call reserves.")
+        .query("reserve_memory", Size, "The memory that each call reserves.")
         .query("policy", POLICY, "The placement policy for the function's calls.")
         .query("retries", Number, "How many times a call is retried, at most 100.")
         .query("pin", Text, "The only nodes that may run it, as in `n1,n2`.")
@@ -171,6 +173,12 @@ fn call_parameters(operation: &mut OperationBuilder<'_>) {
         )
         .query("policy", POLICY, "The placement policy.")
         .query("node", Text, "The only nodes that may run it, as in `n1,n2`.")
+        .query("cpus", Decimal, "The cores to reserve. Defaults to the function's setting.")
+        .query("reserve_memory", Size, "The memory to reserve. Defaults to the function's setting.")
+        .query("memory_estimate", Size, "The memory that a call of its batch is expected to use.")
+        .query("near", Text, "The key of a value near which the call prefers to run.")
+        .query("near_object", Text, "The reference of an object near which it prefers to run.")
+        .query("batch", Text, "A label that groups calls of the function into a batch.")
         .body("The input.");
 }
 

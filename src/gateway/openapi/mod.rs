@@ -9,6 +9,7 @@ mod calls;
 mod cluster;
 mod data;
 mod functions;
+mod objects;
 mod operation;
 mod secrets;
 
@@ -31,6 +32,7 @@ pub fn document(routes: impl Iterator<Item = (&'static str, &'static str, RouteA
     secrets::describe(&mut api);
     calls::describe(&mut api);
     data::describe(&mut api);
+    objects::describe(&mut api);
     cluster::describe(&mut api);
     audit::describe(&mut api);
 
@@ -79,6 +81,8 @@ fn path_parameter(segment: &str) -> Option<Value> {
         "key" => "The value's key. Percent-encoding of slashes is optional.",
         "path" => "The file's path. Percent-encoding of slashes is optional. The root is `%2F`.",
         "part" => "The file index and the part index, such as `3.0`.",
+        "object" => "An object's reference (80 hexadecimal digits).",
+        "session" => "32 random hexadecimal digits that the client chooses.",
         "token" => "The token's id.",
         _ => "The name.",
     };

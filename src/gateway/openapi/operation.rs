@@ -18,6 +18,7 @@ pub enum ParameterKind {
     /// Text, and the parameter may be repeated.
     RepeatedText,
     Number,
+    Decimal,
     /// True if present, unless its value is `false`.
     Switch,
     Size,
@@ -31,6 +32,7 @@ impl ParameterKind {
             Self::Text => json!({ "type": "string" }),
             Self::RepeatedText => json!({ "type": "array", "items": { "type": "string" } }),
             Self::Number => json!({ "type": "integer", "minimum": 0 }),
+            Self::Decimal => json!({ "type": "number", "minimum": 0 }),
             Self::Switch => json!({ "type": "boolean" }),
             Self::Size => json!({ "type": "string", "examples": ["64MiB"] }),
             Self::Time => json!({ "type": "string", "examples": ["10s"] }),

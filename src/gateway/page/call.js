@@ -107,6 +107,7 @@ function about(call, tree) {
     Node: call.node && nodeChip(call.node),
     Requested: moment(call.requested_us || accepted),
     Queued: started > 0 && duration(started - accepted),
+    'Waiting for': !call.job && call.wait_reason?.replace('waiting for ', ''),
     'Run time': began > 0 && duration((ended || tree?.now_us || Date.now() * 1000) - began),
     Attempt: call.attempt > 0 && call.attempt + 1,
     Ranks: call.job?.ranks,

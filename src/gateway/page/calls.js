@@ -56,9 +56,12 @@ export function callsView(page) {
 async function listCalls(fields) {
   const list = await json(`calls${query(fields)}`);
   // Of a living call it has the node that answers for it, which need not be the one that runs it.
-  const living = list.calls.filter((call) => call.phase === 'running');
+  const living = list.calls.filter((call) => call.phase !== 'done' && !call.due_ms);
   const placed = await liveCalls(living.map((call) => call.call));
-  for (const call of living) call.node = placed.get(call.call)?.node;
+  for (const call of living) {
+    const { node, phase = call.phase, note } = placed.get(call.call) ?? {};
+    Object.assign(call, { node, phase, reason: note?.match(/waiting for (.*)/)?.[1] });
+  }
   return list;
 }
 
@@ -88,6 +91,7 @@ export function callsTable(calls) {
     ['Function', nameLink, 'name'],
     ...(calls.some((call) => call.http) ? requests : []),
     ['Status', (call) => statusBadge({ ...call, error: call.error && { code: call.error } })],
+    ...(calls.some((call) => call.reason) ? [['Waiting for', (call) => call.reason, 'name']] : []),
     ['Node', (call) => !call.due_ms && call.node && nodeChip(call.node), 'wide'],
     ['ID', idCell, 'wide'],
     ['Started', (call) => moment(call.due_ms ? call.due_ms * 1000 : call.since_us), 'right wide'],

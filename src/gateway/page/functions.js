@@ -120,6 +120,8 @@ function uploadForm(page) {
       'div.row',
       field('Memory', input('memory', { placeholder: 'keep or 1GiB' })),
       field('Time limit', input('run_time', { placeholder: 'keep or 5m' })),
+      field('Reserved cores', input('cpus', { placeholder: 'keep or none' })),
+      field('Reserved memory', input('reserve_memory', { placeholder: 'keep or none' })),
       field('Placement', select('policy', POLICIES)),
       field('Output', select('output', OUTPUTS)),
       field('Web endpoint', select('endpoint', ACCESS)),

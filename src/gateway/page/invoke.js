@@ -85,6 +85,8 @@ function about({ limits, settings = {}, ...found }) {
     Uploaded: moment(found.uploaded_ms * 1000),
     Size: size(found.size),
     Memory: size(limits.memory),
+    'Reserved cores': found.cpus,
+    'Reserved memory': found.reserve_memory && size(found.reserve_memory),
     'Time limit': duration(limits.run_ms * 1000),
     Placement: found.policy,
     Retries: found.retries,

@@ -19,6 +19,14 @@ const DISK_PARTS = {
   raft: 'Raft log',
   other: 'Other',
 };
+/** The wait reasons, by their names in the API. */
+const WAIT_REASONS = {
+  cores: 'cores',
+  memory: 'memory',
+  data: 'the node with the data',
+  instance_limit: 'an instance',
+  pinned_node: 'a pinned node',
+};
 
 export function nodesView(page) {
   let calls = empty('Loading…');
@@ -97,25 +105,49 @@ function nodeCard(node) {
     'section.card',
     { key: node.node, style: nodeHue(node.node) },
     head,
-    usage ? gauges(usage) : empty(node.error ?? 'The node is not responding.'),
+    usage ? gauges(node) : empty(node.error ?? 'The node is not responding.'),
     h('div.foot', h('span', node.http), h('span', about)),
   );
 }
 
-function gauges(usage) {
+function gauges({ usage, resources }) {
   const cpu = `${usage.cpu_percent.at(-1) ?? 0}% of ${count(usage.cores, 'core')}`;
   return [
-    h('div.gauge', h('span', 'CPU'), h('span.muted', cpu), curve(usage.cpu_percent, 100)),
-    meter('Memory', usage.memory_used, usage.memory_total),
+    resources && resourceGauges(resources),
+    h('div.gauge', h('span', 'Machine CPU'), h('span.muted', cpu), curve(usage.cpu_percent, 100)),
+    meter('Machine memory', usage.memory_used, usage.memory_total),
     meter('Disk', usage.disk_used, usage.disk_total),
     usage.disk && diskParts(usage.disk),
     facts({
       Running: number(usage.running),
-      Waiting: number(Math.max(usage.live - usage.running, 0)),
+      Blocked: number(Math.max(usage.live - usage.running, 0)),
       Queued: number(usage.queued),
       'Calls/s': number(usage.calls_per_s.at(-1) ?? 0),
     }),
+    resources && waitReasons(resources.waiting),
   ];
+}
+
+/** What calls use or reserve. A curve's scale grows while the node is oversubscribed. */
+function resourceGauges({ cores, memory, cores_history: coresUsed, memory_history: memoryUsed }) {
+  const gauge = (label, samples, total, format) =>
+    h(
+      'div.gauge',
+      h('span', label),
+      h('span.muted', `${format(samples.at(-1) ?? 0)} of ${format(total)}`),
+      curve(samples, Math.max(1, total, ...samples)),
+    );
+  return [
+    gauge('Cores for calls', coresUsed, cores, number),
+    gauge('Memory for calls', memoryUsed, memory, size),
+  ];
+}
+
+function waitReasons(waiting) {
+  const reasons = Object.entries(waiting).map(([reason, calls]) =>
+    badge('warn', `${number(calls)} waiting for ${WAIT_REASONS[reason] ?? reason}`),
+  );
+  return reasons.length > 0 && h('div.reasons', reasons);
 }
 
 function diskParts(disk) {

@@ -2,17 +2,12 @@
 //! session has applied it.
 
 mod user_query;
-pub mod user_removal;
 
-use std::time::{Duration, Instant};
-
-use axum::extract::FromRef;
 use faasm_api::calls::DeletedView;
 use faasm_api::users::{NewTokenView, ScopeView, TokenView, UserView, UsersView, WhoamiView};
-use faasm_types::errno::Errno;
+use faasm_membership::MembershipError;
 use faasm_types::id::Name;
-use faasm_util::clock::{now_ms, now_us};
-use faasm_wire::consensus::{CommandResponse, ConsensusCommand};
+use faasm_util::clock::now_ms;
 use faasm_wire::members::TokenHash;
 use faasm_wire::token;
 use faasm_wire::users::{UserCommand, UserQuotas, UserRole, UserSettingsPut, UserToken};
@@ -24,12 +19,7 @@ use crate::audit::AuditNote;
 use crate::error::ApiError;
 use crate::input::extract::{EmptyQuery, TokenPath, UserPath};
 use crate::state::{self, Gateway, GatewayState, HandlerResult};
-use crate::values::{self, ValueRoutes};
 
-/// Much longer than a leader election.
-const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
-/// Timeout for deleting a removed user's schedules and delayed calls.
-const CLEANUP_TIMEOUT: Duration = Duration::from_secs(20);
 /// The label of the token that a new user gets.
 const FIRST_TOKEN_LABEL: &str = "first";
 
@@ -76,12 +66,13 @@ pub async fn set(
 ) -> HandlerResult {
     let params = user_query::parse_change(uri.query())?;
     let consensus = &gateway.handles.consensus;
-    let old = consensus.users().get(name.as_str()).cloned().ok_or_else(|| user_not_found(&name))?;
+    let not_found = || MembershipError::UserNotFound(name.clone());
+    let old = consensus.users().get(name.as_str()).cloned().ok_or_else(not_found)?;
     let (role, quotas) = (params.role.unwrap_or(old.role), params.quotas(old.quotas));
     put_user(&gateway, &name, (role, quotas), params, false).await?;
     tracing::info!(user = %name, %role, "user updated");
     let users = consensus.users();
-    let user = users.get(name.as_str()).ok_or_else(|| user_not_found(&name))?;
+    let user = users.get(name.as_str()).ok_or_else(not_found)?;
     state::json_ok(&UserView::new(&name, user, &users))
 }
 
@@ -92,20 +83,8 @@ pub async fn remove(
     UserPath(name): UserPath,
     _: EmptyQuery,
 ) -> HandlerResult {
-    commit_change(&gateway, &name, UserCommand::Remove { name: name.to_string() }).await?;
-    tracing::info!(user = %name, "user removed");
-    let pending = gateway.handles.records.delete_pending(&name, now_us());
-    let pending = tokio::time::timeout(CLEANUP_TIMEOUT, pending);
-    let values = ValueRoutes::from_ref(&gateway.0);
-    let (pending, values) = tokio::join!(pending, values::remove_all(&values, &name));
-    values?;
-    let pending = pending.map_err(|_| "timed out".to_owned());
-    pending.and_then(|deleted| deleted.map_err(|error| error.detail)).map_err(|reason| {
-        let detail = format!(
-            "user {name} was removed, but some of its schedules or delayed calls may remain ({reason})"
-        );
-        ApiError::new(Errno::Unavailable, detail)
-    })?;
+    let has_open_mode = gateway.directory.has_open_mode();
+    faasm_membership::remove_user(&gateway.handles, &name, has_open_mode).await?;
     state::json_ok(&DeletedView { deleted: name.to_string() })
 }
 
@@ -200,29 +179,5 @@ async fn commit_change(
     command: UserCommand,
 ) -> Result<(), ApiError> {
     let has_open_mode = gateway.directory.has_open_mode();
-    if gateway.handles.consensus.users().would_lock_out(&command, now_ms(), has_open_mode) {
-        let detail = "after this change, no admin would have an unexpired token without a scope; \
-             create another admin token first with `faasm user token NAME`";
-        return Err(ApiError::new(Errno::Exist, detail));
-    }
-    let (command, deadline) = (ConsensusCommand::User(command), Instant::now() + PROPOSAL_TIMEOUT);
-    let applied = gateway.handles.consensus.propose(command, deadline).await?;
-    match applied.response {
-        CommandResponse::Done
-        | CommandResponse::Joined(_)
-        | CommandResponse::Lock(_)
-        | CommandResponse::Version(_) => {}
-        CommandResponse::NotFound => return Err(user_not_found(name)),
-        CommandResponse::Rejected(reason) | CommandResponse::OverQuota(reason) => {
-            return Err(ApiError::new(Errno::Exist, reason));
-        }
-    }
-    let change = format!("the change to user {name}");
-    Ok(gateway.handles.wait_for_propagation(applied.index, &change).await?)
-}
-
-fn user_not_found(name: &Name) -> ApiError {
-    let detail =
-        format!("user {name} or the given token was not found; list users with `faasm user ls`");
-    ApiError::new(Errno::NoEnt, detail)
+    Ok(faasm_membership::change_user(&gateway.handles, name, command, has_open_mode).await?)
 }

@@ -24,13 +24,11 @@ use faasm_state::global::{GlobalTier, StateError};
 use faasm_state::overview::{NodeOverview, StateOverview};
 use faasm_state::stream::{GlobalValue, ValueCommit, ValueWriter, max_fragment_len};
 use faasm_types::errno::Errno;
-use faasm_types::id::Name;
-use faasm_wire::shards::{FILE_KEY_PREFIX, StateKey};
+use faasm_wire::shards::StateKey;
 use faasm_wire::state::{
     ByteExtent, ListValues, MAX_FRAGMENT, MAX_STAGED, MAX_VALUE, OpRejection, ValueStat,
     ValueVersion, WriteCondition,
 };
-use futures_util::{StreamExt, TryStreamExt};
 use http::header::{
     ACCEPT_RANGES, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, ETAG, HeaderMap, HeaderName,
     HeaderValue,
@@ -54,11 +52,6 @@ const CACHE_QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 const STAGING_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(20);
 /// Timeout for reading the lock table or the shard table.
 const TABLE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The page size for listing the values of a removed user.
-const REMOVAL_PAGE_SIZE: u32 = 1_000;
-const MAX_CONCURRENT_DELETES: usize = 64;
-/// Timeout for deleting all values of a removed user.
-const REMOVAL_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often a GET is attempted if the value keeps changing concurrently.
 const MAX_READ_ATTEMPTS: usize = 8;
 
@@ -246,45 +239,6 @@ pub async fn delete(
     };
     value.delete(condition).await.map_err(map_error)?;
     state::json_ok(&DeletedView { deleted: value.key().to_string() })
-}
-
-/// Deletes all values of a removed user, so that a later user of the same name does not inherit
-/// them.
-pub async fn remove_all(values: &ValueRoutes, user: &Name) -> Result<(), ApiError> {
-    let removal = async {
-        // The values that store files are hidden from normal listings, and are deleted last.
-        let mut prefixes = vec![FILE_KEY_PREFIX.to_string(), String::new()];
-        loop {
-            let Some(prefix) = prefixes.last().cloned() else { return Ok(()) };
-            let (user, limit) = (user.to_string(), REMOVAL_PAGE_SIZE);
-            let list = ListValues { user, prefix, after: None, limit };
-            let page = values.overview.list(list, Instant::now() + LIST_TIMEOUT).await?;
-            if page.is_empty() {
-                prefixes.pop();
-                continue;
-            }
-            let handles =
-                page.into_iter().map(|one| GlobalValue::new(values.global.clone(), one.key));
-            let deletes = handles.map(|value| async move {
-                match value.delete(WriteCondition::Any).await {
-                    Ok(_) | Err(StateError::Rejected(OpRejection::Missing)) => Ok(()),
-                    Err(error) => Err(error),
-                }
-            });
-            let all = futures_util::stream::iter(deletes).buffer_unordered(MAX_CONCURRENT_DELETES);
-            all.try_collect::<()>().await?;
-        }
-    };
-    let timed_out = || StateError::Unavailable("timed out".into());
-    let removal =
-        tokio::time::timeout(REMOVAL_TIMEOUT, removal).await.unwrap_or_else(|_| Err(timed_out()));
-    removal.map_err(|error| {
-        let detail = format!(
-            "user {user} was removed, but some of its values remain ({error}); list them with \
-             `faasm state ls {user}` and remove them"
-        );
-        ApiError::new(error.errno(), detail)
-    })
 }
 
 /// `GET /v1/locks`: lists the global locks on the caller's values, or all locks for an admin.

@@ -23,6 +23,7 @@ use faasm_config::WebOptions;
 use faasm_records::InvokeRequest;
 use faasm_wire::endpoint::OnDisconnect;
 use faasm_wire::function::{FunctionEntry, FunctionSettings};
+use faasm_wire::scheduling::SchedulingOptions;
 use http::request::Parts;
 use http::{HeaderMap, Method, Request, StatusCode};
 
@@ -198,6 +199,7 @@ impl EndpointService {
             trace,
             caller_span,
             job: None,
+            scheduling: SchedulingOptions::default(),
         };
         let token = caller.map(|caller| (self.directory.clone(), caller.clone()));
         let (invoker, rest) = (handles.invoker.clone(), spooled.rest);

@@ -61,7 +61,8 @@ pub fn format_running(view: &CallsView) -> String {
     for ((job, node), (ranks, messages, bytes)) in &nodes {
         table.row(&[job, node, ranks, messages, &size(*bytes)]);
     }
-    let notes = view.calls.iter().filter(|call| !call.note.is_empty());
+    let notes =
+        view.calls.iter().filter(|call| !call.note.is_empty() && call.wait_reason().is_none());
     let notes: Vec<String> = notes.map(|call| format!("{}: {}", call.call, call.note)).collect();
     let notes = notes.join("\n");
     if nodes.is_empty() { notes } else { append_section(table.to_string(), notes) }

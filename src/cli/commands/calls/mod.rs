@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use faasm_api::call_details::ChildrenView;
-use faasm_api::calls::{CallView, CallsView, HttpView, LIVE_CURSOR};
+use faasm_api::calls::{CallView, CallsView, HttpView, LIVE_CURSOR, SummaryView};
 use faasm_calls::MAX_DEADLINE;
 use faasm_config::units::parse_duration;
 use faasm_types::errno::Errno;
@@ -302,11 +302,17 @@ pub fn request_line(http: &HttpView) -> String {
 }
 
 fn live_table(view: &CallsView, now_us: u64) -> TextTable {
-    let mut table = TextTable::new(&["CALL", "FUNCTION", "NODE", "PHASE", "FOR", "DEPTH", "ROOT"]);
+    let mut headings = vec!["CALL", "FUNCTION", "NODE", "PHASE", "FOR", "DEPTH", "ROOT"];
+    if view.calls.iter().any(|call| call.wait_reason().is_some()) {
+        headings.push("REASON");
+    }
+    let mut table = TextTable::new(&headings);
     // Ranks are listed with their job.
     for call in view.calls.iter().filter(|call| call.rank.is_none()) {
         let (id, age) = (&call.call, micros(now_us.saturating_sub(call.since_us)));
-        table.row(&[id, &call.function, &call.node, &call.phase, &age, &call.depth, &call.root]);
+        let SummaryView { function, node, phase, depth, root, .. } = call;
+        let reason = call.wait_reason().unwrap_or_default();
+        table.row(&[id, function, node, phase, &age, depth, root, &reason]);
     }
     table
 }
@@ -339,6 +345,10 @@ fn describe(call: &CallView) -> String {
         add("version", number.to_string());
     }
     add("phase", call.phase.clone());
+    // That of a job is among the job's rows.
+    if let (Some(reason), None) = (&call.wait_reason, &call.job) {
+        add("reason", reason.clone());
+    }
     add("node", or_dash(call.node.as_ref()));
     if let Some(parent) = &call.parent {
         add("parent", parent.clone());
@@ -409,7 +419,7 @@ fn failed_children(children: &ChildrenView) -> String {
 
 #[cfg(test)]
 mod tests {
-    use faasm_api::calls::{ErrorView, SummaryView, TimesView, WorkView};
+    use faasm_api::calls::{ErrorView, TimesView, WorkView};
 
     use super::*;
 
@@ -419,6 +429,7 @@ mod tests {
             function: "alice/count".into(),
             version_number: Some(4),
             phase: "done".into(),
+            wait_reason: None,
             node: Some("n2".into()),
             home: "n1".into(),
             parent: None,

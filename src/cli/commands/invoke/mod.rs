@@ -10,9 +10,10 @@ use std::time::Duration;
 use clap::Args;
 use faasm_api::calls::FinishedView;
 use faasm_calls::{DEFAULT_DEADLINE, MAX_DEADLINE, default_deadline};
-use faasm_config::units::parse_duration;
+use faasm_config::units::{parse_duration, parse_size};
 use faasm_terminal::progress;
 use faasm_types::id::{FunctionKey, NodeId};
+use faasm_wire::cpus::Cpus;
 use faasm_wire::function::PlacementPolicy;
 
 use crate::client::{CallReply, ClusterClient, InvokeOptions};
@@ -32,6 +33,7 @@ Examples:
   echo world | faasm invoke alice/hello
   faasm invoke alice/count --input-file text.txt --timeout 5s -- --top 10
   faasm invoke alice/count --input-file - --async
+  faasm invoke alice/train --cpus 2 --reserve-memory 500MiB --near weights
   faasm invoke alice/count --in 10m")]
 pub struct InvokeArgs {
     /// Function to call; NAME alone uses your own user.
@@ -48,6 +50,18 @@ pub struct InvokeArgs {
     later: Option<Duration>,
     #[command(flatten)]
     call: CallArgs,
+    /// Cores to reserve for this call, such as 2 or 0.5 [default: the function's setting].
+    #[arg(long, value_name = "N")]
+    cpus: Option<Cpus>,
+    /// Memory to reserve for this call, such as 100MiB [default: the function's setting].
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    reserve_memory: Option<u64>,
+    /// Prefer the node that stores the value with this key.
+    #[arg(long, value_name = "KEY")]
+    near: Option<String>,
+    /// Add the call to a batch, whose calls wait for free cores instead of sharing them.
+    #[arg(long, value_name = "LABEL")]
+    batch: Option<String>,
 }
 
 /// Options of a call.
@@ -66,7 +80,8 @@ pub struct CallArgs {
     /// run time, at least 5m].
     #[arg(long, value_name = "TIME", value_parser = timeout)]
     pub timeout: Option<Duration>,
-    /// Override the function's placement policy: bin-pack, spread or locality.
+    /// Override the function's placement policy, also for chained calls: bin-pack, spread or
+    /// locality.
     #[arg(long, value_name = "P")]
     pub policy: Option<PlacementPolicy>,
     /// Set an environment variable for this call; NAME alone passes its current value. Can be
@@ -87,10 +102,19 @@ pub fn run(globals: &GlobalArgs, args: &InvokeArgs) -> CliResult<u8> {
     let (detached, delay) = (args.detached, args.later);
     let at = args.at.as_deref().map(parse_start_time).transpose()?;
     let function = args.function.key(&client)?;
-    if !detached && at.is_none() && delay.is_none() {
-        return call(&client, &function, &args.call, globals.json);
+    let options = InvokeOptions {
+        detached,
+        at,
+        delay,
+        cpus: args.cpus,
+        reserve_memory: args.reserve_memory,
+        near: args.near.as_deref(),
+        batch: args.batch.as_deref(),
+        ..options(&args.call)?
+    };
+    if !detached && options.at.is_none() && delay.is_none() {
+        return call(&client, &function, &args.call, &options, globals.json);
     }
-    let options = InvokeOptions { detached, at, delay, ..options(&args.call)? };
     let submitted = client.submit(&function, &options, &read_input(&args.call)?)?;
     out::report(globals, &submitted, &submitted.call)?;
     if !args.call.quiet && std::io::stdout().is_terminal() && !globals.json {
@@ -105,19 +129,19 @@ pub fn call(
     client: &ClusterClient,
     function: &FunctionKey,
     args: &CallArgs,
+    options: &InvokeOptions<'_>,
     json: bool,
 ) -> CliResult<u8> {
     if args.quiet {
         progress::silence();
     }
-    let options = options(args)?;
     let input = read_input(args)?;
     let deadline = deadline(client, function, args)?;
     if !args.quiet && !json {
-        let stream = client.invoke_streamed(function, &options, &input, deadline)?;
+        let stream = client.invoke_streamed(function, options, &input, deadline)?;
         return streamed::call(client, stream);
     }
-    let reply = client.invoke(function, &options, &input, deadline)?;
+    let reply = client.invoke(function, options, &input, deadline)?;
     let result = reply.result;
     match json {
         true => out::json(&finished_view(reply))?,
@@ -155,7 +179,7 @@ fn read_input(args: &CallArgs) -> CliResult<Vec<u8>> {
     Ok(piped.unwrap_or_default())
 }
 
-fn options(args: &CallArgs) -> CliResult<InvokeOptions<'_>> {
+pub fn options(args: &CallArgs) -> CliResult<InvokeOptions<'_>> {
     let variables = args.environment.iter().map(|text| parse_variable("-e", text));
     let environment = variables.collect::<Result<_, _>>()?;
     let (timeout, policy, node) = (args.timeout, args.policy, args.node);

@@ -267,7 +267,9 @@ fn available_nodes(
     nodes.sort_by_key(|view| view.usage.as_ref().map_or(u32::MAX, |usage| usage.running));
     let available = |view: NodeUsageView| {
         let node = view.member.node.parse().map_err(CliError::local)?;
-        Ok(AvailableNode { node, cores: view.usage.map_or(1, |usage| usage.cores) })
+        let workers = view.resources.and_then(|resources| u32::try_from(resources.cores).ok());
+        let cores = workers.or(view.usage.map(|usage| usage.cores)).unwrap_or(1);
+        Ok(AvailableNode { node, cores })
     };
     nodes.into_iter().map(available).collect()
 }

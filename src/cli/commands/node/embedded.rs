@@ -17,6 +17,10 @@ use crate::exit::{CliError, CliResult};
 /// Generous, because the node only has to elect itself.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// Sets `function.workers`, since a temporary node has no settings file.
+const WORKERS_VARIABLE: &str = "FAASM_TEMPORARY_WORKERS";
+/// Each worker is a thread.
+const MAX_WORKERS: usize = 1024;
 
 /// A node on free loopback ports. Its functions, state and files are deleted when this is dropped.
 pub struct EmbeddedNode {
@@ -35,6 +39,9 @@ impl EmbeddedNode {
         let mut options =
             NodeOptions { artifact_cache: Some(artifact_cache_dir()?), ..NodeOptions::default() };
         options.web.address = web;
+        if let Some(workers) = requested_workers()? {
+            options.function.workers = workers;
+        }
         let token = faasm_wire::token::generate();
         let node = TemporaryNode::start(directory.path(), &token, options)?;
         // The token and the CA in the environment belong to another cluster.
@@ -64,5 +71,13 @@ impl EmbeddedNode {
     /// The data directory, through which clients find the node.
     pub fn data_dir(&self) -> &Path {
         self.directory.path()
+    }
+}
+
+fn requested_workers() -> CliResult<Option<usize>> {
+    let Some(text) = std::env::var_os(WORKERS_VARIABLE) else { return Ok(None) };
+    match text.to_string_lossy().parse() {
+        Ok(workers @ 1..=MAX_WORKERS) => Ok(Some(workers)),
+        _ => Err(CliError::usage(format!("{WORKERS_VARIABLE} must be from 1 to {MAX_WORKERS}"))),
     }
 }

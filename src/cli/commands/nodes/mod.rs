@@ -1,8 +1,8 @@
 //! `faasm nodes`.
 
 mod change;
-mod disk;
 mod token;
+mod usage;
 
 use std::time::Duration;
 
@@ -112,14 +112,15 @@ pub fn run(globals: &GlobalArgs, args: &NodesArgs) -> CliResult<()> {
 fn list(globals: &GlobalArgs) -> CliResult<()> {
     let client = ClusterClient::find(globals)?;
     let nodes = client.nodes()?;
-    let disks = disk::NodeDisks::fetch(&client, &nodes);
+    let usage = usage::ReportedUsage::fetch(&client, &nodes);
     let leader = or_dash(nodes.leader.as_ref());
     let seen = format!(
         "Reported by {}: leader {leader}, term {}, applied index {}",
         nodes.answered_by, nodes.term, nodes.applied
     );
-    let text = format!("{}\n\n{}\n\n{seen}", table(&nodes), disks.table());
-    out::report(globals, &disks.add_to_json(&nodes)?, text)
+    let (load, disks) = (usage.load_table(), usage.disk_table());
+    let text = format!("{}\n\n{load}\n\n{disks}\n\n{seen}", table(&nodes));
+    out::report(globals, &usage.add_to_json(&nodes)?, text)
 }
 
 fn table(view: &NodesView) -> TextTable {

@@ -93,7 +93,8 @@ pub fn run(globals: &GlobalArgs, args: &RunArgs) -> CliResult<u8> {
         return serve::until_interrupted(&target, &function, &view, args.call.quiet).map(|()| 0);
     }
     if project.ranks.is_none() {
-        return invoke::call(&target.client, &function, &args.call, globals.json);
+        let options = invoke::options(&args.call)?;
+        return invoke::call(&target.client, &function, &args.call, &options, globals.json);
     }
     let line = JobLine::try_parse_from(args.call_args(&project, &function));
     let line = line.map_err(CliError::usage)?;

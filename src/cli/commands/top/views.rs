@@ -58,7 +58,8 @@ fn overview(frame: &mut TopFrame, client: &ClusterClient) -> CliResult<()> {
     let title = format!("{}: {up} of {} up", view.cluster, counted(view.nodes.len(), "node"));
     frame.line(Heading, &title);
     frame.line(Plain, "");
-    let headings = ["NODE", "STATE", "CPU", "MEMORY", "DISK", "ACTIVE", "QUEUED", "CALLS/S"];
+    let headings =
+        ["NODE", "STATE", "CPU", "CORES", "MEMORY", "DISK", "ACTIVE", "QUEUED", "CALLS/S"];
     frame.table(headings, view.nodes.iter().map(node_row), "No nodes are known yet.");
     let newest = |phases: &[&str], limit| {
         client.calls(CallQuery { phases, limit: Some(limit), ..CallQuery::default() })
@@ -67,7 +68,7 @@ fn overview(frame: &mut TopFrame, client: &ClusterClient) -> CliResult<()> {
     // That list names each call's coordinator, which may differ from the node that runs it.
     for placed in client.calls(CallQuery::default())?.calls {
         if let Some(call) = active.calls.iter_mut().find(|call| call.call == placed.call) {
-            call.node = placed.node;
+            (call.node, call.phase, call.note) = (placed.node, placed.phase, placed.note);
         }
     }
     let completed = newest(&["done"], 30)?;
@@ -76,7 +77,7 @@ fn overview(frame: &mut TopFrame, client: &ClusterClient) -> CliResult<()> {
     Ok(())
 }
 
-fn node_row(node: &NodeUsageView) -> FrameRow<'_, 8> {
+fn node_row(node: &NodeUsageView) -> FrameRow<'_, 9> {
     let usage = node.usage.as_ref();
     let (state, style) = match usage {
         None => ("down", Failed),
@@ -89,6 +90,7 @@ fn node_row(node: &NodeUsageView) -> FrameRow<'_, 8> {
         node.member.node.clone(),
         state.to_owned(),
         or_dash(usage.and_then(|usage| usage.cpu_percent.last()).map(|cpu| format!("{cpu}%"))),
+        or_dash(node.resources.as_ref().map(|it| format!("{}/{}", it.cores_used, it.cores))),
         or_dash(usage.map(|usage| share(usage.memory_used, usage.memory_total))),
         or_dash(usage.map(|usage| share(usage.disk_used, usage.disk_total))),
         or_dash(usage.map(|usage| usage.live)),
@@ -100,7 +102,8 @@ fn node_row(node: &NodeUsageView) -> FrameRow<'_, 8> {
 
 fn call_row(call: &SummaryView, now_us: u64) -> FrameRow<'_, 5> {
     let result = call.result.and_then(|result| u8::try_from(result).ok());
-    let (status, style) = status(&call.phase, result, call.error.as_deref());
+    let (status, style) =
+        status(call.wait_reason().unwrap_or(&call.phase), result, call.error.as_deref());
     let age = micros(now_us.saturating_sub(call.since_us));
     ([call.function.clone(), status, call.node.clone(), age, call.call.clone()], style, &call.call)
 }
