@@ -21,7 +21,7 @@ macro_rules! modules {
 }
 
 mod quick {
-    modules!(client, client_data, client_init, client_parsing);
+    modules!(client, client_data, client_init, client_parsing, scheduling);
 }
 
 /// Most of these need the Python runtime, and are skipped without it.

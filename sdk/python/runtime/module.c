@@ -1,13 +1,9 @@
 // The built-in module `_faasm`, and its functions for input, output and chained calls.
 #include "module.h"
 
-#include <faasm.h>
-
 // With the imports behind read_call_input and get_call_output, the host copies directly into a bytes object.
-#define HOST_IMPORT(name) __attribute__((import_module("faasm"), import_name(name)))
 HOST_IMPORT("input_size") int32_t host_input_size(void);
 HOST_IMPORT("input_read") int32_t host_input_read(void *into, size_t len);
-HOST_IMPORT("output_size") int64_t host_output_size(int32_t call);
 HOST_IMPORT("output_read") int32_t host_output_read(int32_t call, void *into, size_t len);
 
 PyObject *faasm_py_raise(int64_t code, const char *operation, const char *subject)
@@ -28,9 +24,9 @@ PyObject *faasm_py_status(int64_t code, const char *operation, const char *subje
     return code < 0 ? faasm_py_raise(code, operation, subject) : Py_None;
 }
 
-static PyObject *number(int code, const char *operation, const char *subject)
+PyObject *faasm_py_number(int64_t code, const char *operation, const char *subject)
 {
-    return code < 0 ? faasm_py_raise(code, operation, subject) : PyLong_FromLong(code);
+    return code < 0 ? faasm_py_raise(code, operation, subject) : PyLong_FromLongLong(code);
 }
 
 static PyObject *new_bytes(int64_t size, const char *operation)
@@ -85,7 +81,7 @@ static PyObject *py_chain(PyObject *Py_UNUSED(module), PyObject *args)
     else
         WITHOUT_GIL(call = chain_call(name, data.buf, len));
     PyBuffer_Release(&data);
-    return number(call, "chain", name);
+    return faasm_py_number(call, "chain", name);
 }
 
 static PyObject *py_await_call(PyObject *Py_UNUSED(module), PyObject *args)
@@ -119,7 +115,7 @@ static PyObject *py_await_any(PyObject *Py_UNUSED(module), PyObject *args)
     int call;
     WITHOUT_GIL(call = await_any(calls, (size_t)count, ms));
     PyMem_Free(calls);
-    return call == FAASM_ETIMEDOUT && ms >= 0 ? Py_None : number(call, "await_any", NULL);
+    return call == FAASM_ETIMEDOUT && ms >= 0 ? Py_None : faasm_py_number(call, "await_any", NULL);
 }
 
 static PyObject *py_call_output(PyObject *Py_UNUSED(module), PyObject *args)
@@ -181,7 +177,8 @@ static struct PyModuleDef definition = {
 PyObject *faasm_py_create_module(void)
 {
     PyObject *module = PyModule_Create(&definition);
-    if (module != NULL && (faasm_py_add_state(module) != 0 || faasm_py_add_lifecycle(module) != 0))
+    if (module != NULL &&
+        (faasm_py_add_state(module) != 0 || faasm_py_add_scheduling(module) != 0 || faasm_py_add_lifecycle(module) != 0))
         Py_CLEAR(module);
     return module;
 }

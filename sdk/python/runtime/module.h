@@ -3,6 +3,10 @@
 #define FAASM_PYTHON_MODULE_H
 
 #include <Python.h>
+#include <faasm.h>
+
+#define HOST_IMPORT(name) __attribute__((import_module("faasm"), import_name(name)))
+HOST_IMPORT("output_size") int64_t host_output_size(int32_t call);
 
 // Evaluates a host call that may block, while other threads run.
 #define WITHOUT_GIL(statement)                                                                                        \
@@ -15,6 +19,7 @@ PyObject *faasm_py_create_module(void);
 
 // Each of these adds its functions to the module, and returns 0 or -1.
 int faasm_py_add_state(PyObject *module);
+int faasm_py_add_scheduling(PyObject *module);
 int faasm_py_add_lifecycle(PyObject *module);
 
 // Raises the exception for a FAASM_E* code, and returns NULL. `subject` is a key or a name, or NULL.
@@ -22,6 +27,9 @@ PyObject *faasm_py_raise(int64_t code, const char *operation, const char *subjec
 
 // Returns None, or raises if `code` is negative.
 PyObject *faasm_py_status(int64_t code, const char *operation, const char *subject);
+
+// Returns `code`, or raises if it is negative.
+PyObject *faasm_py_number(int64_t code, const char *operation, const char *subject);
 
 // The entry point of a call that `_faasm.chain(None, …)` started.
 int faasm_py_run_chained(void);

@@ -28,6 +28,34 @@ def await_any(calls: list[int], ms: int = -1, /) -> int | None:
 def call_output(call: int, /) -> bytes: ...
 def cancel_call(call: int, /) -> None: ...
 def call_error(call: int, /) -> str: ...
+def has_scheduling() -> bool:
+    """Tells whether the functions from here to `object_release` may be called. On older nodes, they trap."""
+
+def chain_with(
+    name: str | None,
+    data: ReadableBuffer,
+    cpus_millis: int,
+    reserve_memory: int,
+    memory_estimate: int,
+    near: str | bytes | None,
+    batch: str | None,
+    /,
+) -> int:
+    """Like `chain`, but returns an error code, whose message is `call_error(-1)`. A reservation of -1 is unset."""
+
+def call_limit(call: int, /) -> int:
+    """Returns 1 if the call failed at its run-time limit, and otherwise 0."""
+
+def call_wait_reason(call: int, /) -> str:
+    """Returns what a call is waiting for, or nothing if it is not queued."""
+
+def await_external(ms: int, /) -> None:
+    """Sleeps, and meanwhile gives up the reserved cores as a wait for a child does."""
+
+def cluster_cores() -> int: ...
+def object_put(parts: tuple[ReadableBuffer, ...], session: bytes | None, /) -> bytes: ...
+def object_get(reference: bytes, offset: int, into: WriteableBuffer, /) -> int: ...
+def object_release(references: bytes, /) -> None: ...
 
 @final
 class Mapping:

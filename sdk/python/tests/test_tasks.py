@@ -41,9 +41,11 @@ def running_calls():
 
 
 def objects():
+    from drivers.stored import replicas
+
     import faasm
 
-    return list(faasm.state.keys("faasm.tasks/"))
+    return [*faasm.state.keys("faasm.tasks/"), *range(replicas())]
 
 
 @needs_runtime
@@ -63,6 +65,49 @@ class Drivers(unittest.TestCase):
 
     def test_the_api(self):
         self.run_driver(SDK / "tests/drivers/tasks.py")
+
+    def test_objects_promises_and_generators(self):
+        self.run_driver(SDK / "tests/drivers/dataflow.py")
+
+    def test_reservations(self):
+        self.run_driver(SDK / "tests/drivers/reservations.py")
+
+    def test_actors_and_unawaited_tasks_can_read_a_result_that_the_driver_has_dropped(self):
+        done = cluster.python("""
+            import time, faasm
+            from faasm._tasks.current import runner
+            @faasm.remote
+            class Keeper:
+                def keep(self, futures):
+                    self.futures = futures
+                def sizes(self):
+                    yield from map(len, faasm.get(self.futures))
+            def read(key):
+                while not faasm.state.exists(key):
+                    time.sleep(0.02)
+                return faasm.state.get(key).decode()
+            @faasm.remote
+            def late(futures):
+                read("dropped")
+                faasm.state.set("error", str(futures[0].exception()))
+            large, keeper = faasm.remote(lambda: bytes(2 << 20)), Keeper.remote()
+            keeper.keep.remote([large.remote()]).result()
+            faasm.remote(lambda futures: late.remote(futures) and None).remote([large.remote()]).result()
+            runner().target.store().delete_released()
+            faasm.state.set("dropped", b"")
+            print(read("error"), *faasm.get(list(keeper.sizes.remote())))
+        """)
+        self.assertEqual(done.stdout, "None 2097152\n")
+
+    def test_only_the_large_results_of_an_executor_outlive_the_connection(self):
+        done = cluster.python("""
+            import faasm
+            with faasm.init(), faasm.Executor() as executor:
+                kept, lost = executor.submit(bytes, 2 << 20), faasm.function(lambda: bytes(2 << 20)).remote()
+                faasm.wait([lost])
+            print(len(kept.result()), lost.exception(), faasm.is_initialized())
+        """)
+        self.assertRegex(done.stdout, "^2097152 .*deleted by faasm.shutdown.* False\n")
 
     def test_the_executor_behaves_as_a_process_pool(self):
         for pool in ("processes", "faasm"):
@@ -164,11 +209,11 @@ class Drivers(unittest.TestCase):
         driver.stdout.readline()
         other = "import faasm; faasm.function(abs).remote(faasm.put(-1)).result(); kept = faasm.put(bytes(1 << 20))"
         cluster.python(other)
-        self.assertEqual(len(objects()), 2, "a running driver keeps its lease and its object")
+        eventually(lambda: len(objects()) == 2, "a running driver keeps its lease and its object")
         driver.kill()
         driver.wait()
         cluster.python(other)
-        self.assertEqual(objects(), [])
+        eventually(lambda: objects() == [], "both are deleted")
 
     def test_old_functions_are_deleted_and_a_deleted_one_is_deployed_again(self):
         done = cluster.python("""
@@ -217,6 +262,10 @@ class Drivers(unittest.TestCase):
                 print("task", x)
                 return x * x
             print(sum(square.map([2])), faasm.get(square.remote(faasm.put(3))))
+            @faasm.function(num_cpus=1)
+            def blocks():
+                yield from (b"a", bytes(2 << 20))
+            assert list(faasm.function(len).map(blocks.remote())) == [1, 2 << 20]
         """)  # fmt: skip
         done = cluster.run("run", script)
         self.assertIn("task 2\ntask 3\n4 9\n", done.stdout + done.stderr)
@@ -458,10 +507,20 @@ class Failover(unittest.TestCase):
                 def slow(x):
                     time.sleep(0.2)
                     return x
+                @faasm.function(retries=3, policy="spread", max_ahead=2)
+                def count():
+                    yield from range(6)
+                block = faasm.function(lambda x: bytes([x]) * (2 << 20), policy="spread")
+                blocks, streams = [block.remote(x) for x in range(6)], [count.remote() for _ in range(6)]
+                blocks.append(faasm.put(block(6)))
+                faasm.wait(blocks, num_returns=7)
+                assert faasm.get(list(map(next, streams))) == [0] * 6
                 results = slow.map(range(60), max_in_flight=12)
                 first = next(results)
                 os.kill({three.nodes[0]["pid"]}, signal.SIGKILL)
                 print([first, *results] == list(range(60)))
+                assert faasm.get(blocks) == list(map(block, range(7)))
+                assert [faasm.get(list(stream)) for stream in streams] == [[1, 2, 3, 4, 5]] * 6
             """)
         self.assertEqual(done.stdout, "True\n")
 

@@ -12,9 +12,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable, Iterator, Sequence
 
     from ._call import Bytes, CallOptions, OnDone, OnLog
+    from ._objects import ObjectReader
 
 
 class RunningCall(Protocol):
@@ -45,7 +46,7 @@ class MappedValue(Protocol):
 
 
 class Backend(Protocol):
-    """Calls and state of one user."""
+    """Calls, objects and state of one user."""
 
     def read_input(self) -> bytes:
         """Returns the input of the current call."""
@@ -74,8 +75,26 @@ class Backend(Protocol):
         Inside a function, completions are delivered only here.
         """
 
+    def poll(self, is_done: Callable[[], bool]) -> bool:
+        """Returns `is_done()`, after delivering the completions that no background thread would."""
+
     def notify(self) -> None:
         """Makes the threads in `wait` evaluate their conditions again."""
+
+    def defer(self, job: Callable[[], object]) -> None:
+        """Runs a job soon: on a background thread, or inside a function in `wait`. A finalizer may call this."""
+
+    def has_scheduling(self) -> bool:
+        """Tells whether the cluster has scheduling options and objects, which need a finalized release 0.4."""
+
+    def object_put(self, parts: Sequence[Bytes], session: bytes | None) -> bytes:
+        """Stores the concatenated parts, and returns their reference. Without a session, the call tree owns them."""
+
+    def object_open(self, reference: bytes) -> ObjectReader:
+        """Returns a reader of an object."""
+
+    def object_release(self, references: Sequence[bytes]) -> None:
+        """Frees up to `MAX_RELEASED` objects. It ignores those that do not exist."""
 
     def state_get(self, key: str, offset: int, length: int | None) -> bytes:
         """Reads the current value from its primary. The range is clipped to the value, as a slice is."""

@@ -8,6 +8,8 @@ if TYPE_CHECKING:
 
     from typing_extensions import Buffer
 
+    from ._scheduling import Scheduling
+
 
 class CallOptions:
     """How to run a call. An instance is immutable by convention, and may be shared by many calls.
@@ -16,7 +18,7 @@ class CallOptions:
     run the call again after a node was lost; it does not cover other failures.
     """
 
-    __slots__ = ("args", "env", "node", "policy", "ranks", "retries", "timeout")
+    __slots__ = ("args", "env", "node", "policy", "ranks", "retries", "scheduling", "timeout")
 
     def __init__(
         self,
@@ -36,6 +38,7 @@ class CallOptions:
         self.policy = policy
         self.node = node
         self.retries = retries
+        self.scheduling: Scheduling | None = None
 
 
 class CallResult:

@@ -78,7 +78,7 @@ def init(address: str | None = None, **options: Unpack[InitOptions]) -> Session:
         data_dir: The directory of a local cluster.
         user: For an admin, the user to act as; by default the token's.
         temporary: True always starts a temporary node, and False never does.
-        num_cpus: The most cores that a temporary node uses.
+        num_cpus: The cores of a temporary node. As in Ray, they may exceed the machine's.
         max_in_flight: The most calls in flight on each node, 1,900 by default. Others are queued.
         log_to_driver: Whether to print the logs of calls, as is the default.
         runtime_env: The `pip`, `env_vars` and `working_dir` of tasks.
@@ -170,6 +170,9 @@ def _describe(node: dict[str, Any]) -> dict[str, Any]:
     if usage := node.get("usage"):
         total = {"CPU": float(usage["cores"]), "memory": float(usage["memory_total"])}
         used = {"CPU": usage["running"], "memory": usage["memory_used"]}
+        if resources := node.get("resources"):
+            total = {"CPU": float(resources["cores"]), "memory": float(resources["memory"])}
+            used = {"CPU": resources["cores_used"], "memory": resources["memory_used"]}
         available = {name: max(0.0, total[name] - used[name]) for name in total}
     return {
         "NodeID": node["node"],

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import concurrent.futures
-from collections.abc import Generator
+import time
+import weakref
+from collections.abc import Callable, Generator
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from . import _session
@@ -15,6 +17,35 @@ T = TypeVar("T")
 
 # A function has no background thread, so its awaited futures are polled, at up to this interval.
 MAX_POLL_INTERVAL = 0.05
+_MIN_POLL_INTERVAL = 0.0005
+
+
+def poll_interval(since: float) -> float:
+    """Returns the pause before the next poll, which adds at most a quarter to the wait that began at `since`."""
+    return min(MAX_POLL_INTERVAL, max(_MIN_POLL_INTERVAL, (time.monotonic() - since) / 4))
+
+
+def poll_until(
+    backend: Backend, is_ready: Callable[[], bool], timeout: float | None, wakes: Callable[[], bool] = bool
+) -> None:
+    """Waits for a condition that is costly to evaluate. `wakes` is a cheap one that implies it."""
+    start = time.monotonic()
+    remaining = float("inf")
+    while not is_ready() and remaining > 0:
+        if timeout is not None:
+            remaining = max(0, start + timeout - time.monotonic())
+        backend.wait(wakes, min(remaining, poll_interval(start)))
+
+
+def weak_callback(method: Callable[[Any], None]) -> Callable[[Any], None]:
+    """Wraps a method, so that a future, which keeps its callbacks, does not keep its object alive."""
+    reference = weakref.WeakMethod(method)
+
+    def callback(future: object) -> None:
+        if alive := reference():
+            alive(future)
+
+    return callback
 
 
 class _DrivingEvent:
@@ -51,6 +82,11 @@ class _Waiters(list[Any]):
 class Future(concurrent.futures.Future[T]):
     """The eventual result of a call. Unlike other futures, it can be cancelled while the call runs."""
 
+    # Whether `faasm.wait` has to poll `_is_ready`.
+    _is_stream = False
+    # Whether a task with this future inside an argument may start before it has completed.
+    _can_be_promised = True
+
     def __init__(self, backend: Backend) -> None:
         super().__init__()
         self._backend = backend
@@ -61,12 +97,12 @@ class Future(concurrent.futures.Future[T]):
 
     def result(self, timeout: float | None = None) -> T:
         """Waits for the call, and returns its result or raises its exception."""
-        self._backend.wait(self.done, timeout)
+        self._backend.wait(super().done, timeout)
         return super().result(0)
 
     def exception(self, timeout: float | None = None) -> BaseException | None:
         """Waits for the call, and returns its exception, if any."""
-        self._backend.wait(self.done, timeout)
+        self._backend.wait(super().done, timeout)
         return super().exception(0)
 
     def cancel(self) -> bool:
@@ -94,7 +130,7 @@ class Future(concurrent.futures.Future[T]):
     async def _poll(self) -> T:
         import asyncio
 
-        interval = 0.0005
+        interval = _MIN_POLL_INTERVAL
         try:
             while not self._backend.wait(self.done, 0):
                 await asyncio.sleep(interval)
@@ -105,6 +141,13 @@ class Future(concurrent.futures.Future[T]):
         if self.cancelled():
             raise asyncio.CancelledError
         return self.result()
+
+    def _is_ready(self) -> bool:
+        """Tells whether `faasm.wait` returns this future."""
+        return self._state not in ("PENDING", "RUNNING")
+
+    def _expect_result(self) -> None:
+        """Announces that the result will be read."""
 
     def _resolve(self, value: T) -> None:
         """Sets the result, unless the future was cancelled."""

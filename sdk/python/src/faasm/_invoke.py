@@ -7,6 +7,7 @@ import sys
 
 from . import _session
 from ._call import CallOptions, CallResult, as_bytes
+from ._scheduling import Scheduling, parse_cpus, parse_near, parse_size
 from .errors import InvalidArgumentError, NonzeroResultError
 
 TYPE_CHECKING = False
@@ -29,6 +30,9 @@ if TYPE_CHECKING:
         ranks: int | None
         policy: str | None
         node: str | None
+        cpus: float | None
+        reserve_memory: int | str | None
+        near: str | Future[Any] | None
         retries: int
         check: bool
         on_log: OnLog | None
@@ -67,6 +71,9 @@ def invoke(function: str, input: Data = b"", **options: Unpack[InvokeOptions]) -
         ranks: Run the function as an MPI job with this many ranks.
         policy: The placement policy: `bin-pack`, `spread` or `locality`.
         node: The nodes that may run the call, such as `"n1,n2"`.
+        cpus: The cores to reserve, such as 2 or 0.5.
+        reserve_memory: The memory to reserve, in bytes or as text such as `"256MiB"`.
+        near: Prefer the node that has the value with this key, or the result of this completed future.
         retries: How often to run the call again if a node is lost. By default it runs at most once.
         check: Whether a nonzero result raises `NonzeroResultError`, as it does by default.
         on_log: Receives the call's log in pieces. By default, it is written to `sys.stdout`.
@@ -135,10 +142,19 @@ def _start(
 
 
 def _parse_options(given: Mapping[str, Any]) -> CallOptions:
+    given = dict(given)
+    cpus = parse_cpus("cpus", given.pop("cpus", None))
+    memory = parse_size("reserve_memory", given.pop("reserve_memory", None))
+    near = parse_near(given.pop("near", None))
     for name in given:
         if name not in CallOptions.__slots__:
             raise TypeError(f"invoke() got an unexpected keyword argument {name!r}")
     options = CallOptions(**given)
+    if (cpus, memory, near) != (None, None, None):
+        if options.ranks is not None:
+            raise InvalidArgumentError("an MPI job cannot have cpus, reserve_memory or near")
+        options.scheduling = Scheduling(cpus, memory, is_required=(cpus, memory) != (None, None))
+        options.scheduling.near = near
     if isinstance(options.args, (str, bytes)):
         raise TypeError("args must be a sequence of strings, not one string")
     options.args = tuple(options.args)

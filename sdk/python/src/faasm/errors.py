@@ -93,7 +93,7 @@ class LimitExceededError(FaasmError):
     """The call exceeded a limit of its function, such as memory or run time.
 
     Attributes:
-        limit: On a driver, `"run-time"` if that was the limit. Otherwise None.
+        limit: `"run-time"` if that was the limit. Otherwise None.
     """
 
     code, errno = "FAASM_ELIMIT", -10

@@ -52,8 +52,13 @@ class Backend:
         self.worker.stdin.flush()
         events.on_done(types.SimpleNamespace(output=pickle.load(self.worker.stdout), result=0))
 
-    def cores(self):
-        return 1
+    def limits(self):
+        from faasm._tasks.admission import Limits
+
+        return Limits(cores=1, early_tasks=0, early_bytes=0)
+
+    def has_scheduling(self):
+        return False
 
     def store(self):
         raise AssertionError("the values of these tests are small")

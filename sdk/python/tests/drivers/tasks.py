@@ -5,13 +5,14 @@ This script has no `__main__` guard, as many of Ray's have none.
 
 import asyncio
 import concurrent.futures
-import gc
 import itertools
 import os
 import sys
 import time
 import unittest
 import uuid
+
+from stored import stored_objects
 
 import faasm
 
@@ -79,11 +80,6 @@ def new_key():
 
 def release(key):
     faasm.state.set(key, b"")
-
-
-def stored_objects():
-    gc.collect()
-    return {key for key in faasm.state.keys("faasm.tasks/") if not key.endswith("/lease") and "/actor-" not in key}
 
 
 class Futures(unittest.TestCase):

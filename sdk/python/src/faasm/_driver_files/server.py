@@ -92,6 +92,13 @@ class FileServer:
                 for path in self._cache.written.get(IMPORTS, ()):
                     self._cache.write_back(path)
 
+    def flush(self, task: int) -> None:
+        """Updates the files that a running task has written so far."""
+        if task in self._cache.written:
+            with self._lock:
+                for path in self._cache.written.get(task, ()):
+                    self._cache.write_back(path)
+
     def cancel(self, task: int) -> None:
         """Has the next request write back a cancelled task's files. This takes no lock, so a finalizer may call it."""
         self._cancelled.append(task)

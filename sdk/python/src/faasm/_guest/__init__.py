@@ -8,6 +8,7 @@ import _faasm
 
 from ..errors import InvalidArgumentError
 from .calls import Calls
+from .objects import Objects
 from .state import State
 
 TYPE_CHECKING = False
@@ -15,7 +16,7 @@ if TYPE_CHECKING:
     from .._call import Bytes
 
 
-class GuestBackend(Calls, State):
+class GuestBackend(Calls, Objects, State):
     """Implements `Backend`. It keeps nothing about completed operations, so a snapshot may contain it."""
 
     def __init__(self) -> None:

@@ -9,7 +9,15 @@ import time
 import _faasm
 
 from .._call import CallOptions, CallResult
-from ..errors import CapacityError, FaasmError, NodeLostError, NotSupportedError, QuotaExceededError, from_code
+from ..errors import (
+    CapacityError,
+    FaasmError,
+    LimitExceededError,
+    NodeLostError,
+    NotSupportedError,
+    QuotaExceededError,
+    from_code,
+)
 from .failures import ETIMEDOUT
 
 TYPE_CHECKING = False
@@ -24,6 +32,14 @@ _THREAD_POLL = 0.005
 _CAPACITY_POLL, _CAPACITY_PATIENCE = 0.005, 60.0
 # Completed calls are searched for in groups of this size, which keeps the cost of collecting many of them linear.
 _GROUP = 64
+# A caller that only polls still blocks briefly at this interval, so that others can start on its reserved cores.
+_YIELD_INTERVAL, _YIELD_SECONDS = 0.05, 0.001
+_RUN_TIME_LIMIT = 1
+
+
+def has_scheduling() -> bool:
+    """Tells whether the newer host calls work. The interpreter or a node may be older than this package."""
+    return hasattr(_faasm, "has_scheduling") and not _faasm.is_taking_snapshot() and _faasm.has_scheduling()
 
 
 def milliseconds(timeout: float | None) -> int:
@@ -39,11 +55,32 @@ class Call:
         self.function = function
         self.data = data
         self.ranks = options.ranks
+        self.scheduling = options.scheduling
         self.retries = options.retries
         self.timeout = options.timeout
-        self.deadline = None if options.timeout is None else time.monotonic() + options.timeout
+        self.started_at = time.monotonic()
+        self.deadline = None if options.timeout is None else self.started_at + options.timeout
         self.on_done = on_done
         self.number = -1
+
+    def chain(self) -> int:
+        """Starts an attempt, and returns its number."""
+        wanted = self.scheduling
+        if wanted is None or not has_scheduling():
+            if wanted is not None:
+                wanted.check_optional()
+            return _faasm.chain(self.function, self.data, *(() if self.ranks is None else (self.ranks,)))
+        cpus = -1 if wanted.cpus_millis is None else wanted.cpus_millis
+        memory = -1 if wanted.reserve_memory is None else wanted.reserve_memory
+        estimate = wanted.memory_estimate or 0
+        number = _faasm.chain_with(self.function, self.data, cpus, memory, estimate, wanted.near, wanted.batch)
+        if number < 0:
+            raise from_code(number, _faasm.call_error(-1))
+        return number
+
+    def wait_reason(self) -> str:
+        """Returns what the call is waiting for, or nothing if it is not queued."""
+        return _faasm.call_wait_reason(self.number) if self.number >= 0 and has_scheduling() else ""
 
     def cancel(self) -> None:
         self.retries = 0
@@ -57,6 +94,28 @@ class Calls:
     def __init__(self) -> None:
         self._running: dict[int, Call] = {}
         self._deadlines: dict[int, float] = {}
+        # When each deferred job is due.
+        self._jobs: dict[Callable[[], object], float] = {}
+        self._polling_since: float | None = None
+
+    def has_scheduling(self) -> bool:
+        return has_scheduling()
+
+    def cores(self) -> int:
+        """Returns the number of cores in the cluster, or 1 if it is unknown."""
+        return max(1, _faasm.cluster_cores()) if has_scheduling() else 1
+
+    def defer(self, job: Callable[[], object], delay: float = 0) -> None:
+        self._jobs.setdefault(job, time.monotonic() + delay)
+
+    def run_jobs(self) -> bool:
+        """Runs the deferred jobs that are due, and returns whether there were any."""
+        now = time.monotonic()
+        due = [job for job, at in self._jobs.copy().items() if at <= now]
+        for job in due:
+            if self._jobs.pop(job, None) is not None:
+                job()
+        return bool(due)
 
     def take(self, number: int) -> Call | None:
         """Removes a running call. If threads compete for it, only one gets it."""
@@ -78,18 +137,17 @@ class Calls:
         self._submit(call)
         return call
 
-    def start_entry(self, target: str, data: Bytes, on_done: OnDone) -> Call:
+    def start_entry(self, target: str, data: Bytes, options: CallOptions, on_done: OnDone) -> Call:
         """Starts a call of this function that runs `MODULE:NAME` instead of its program."""
-        call = Call(self, None, b"".join((target.encode(), b"\n", data)), CallOptions(), on_done)
+        call = Call(self, None, b"".join((target.encode(), b"\n", data)), options, on_done)
         self._submit(call)
         return call
 
     def _submit(self, call: Call) -> None:
-        ranks = () if call.ranks is None else (call.ranks,)
         give_up = None
         while True:
             try:
-                call.number = _faasm.chain(call.function, call.data, *ranks)
+                call.number = call.chain()
                 break
             except (CapacityError, QuotaExceededError) as error:
                 now = time.monotonic()
@@ -109,7 +167,7 @@ class Calls:
 
     def _await_capacity(self) -> bool:
         """Pauses, and returns whether one of our calls is still running, which will free capacity."""
-        time.sleep(_CAPACITY_POLL)
+        _pause(_CAPACITY_POLL)
         return any(_faasm.await_any([number], 0) is None for number in reversed(list(self._running)))
 
     def wait(self, is_done: Callable[[], bool], timeout: float | None = None) -> bool:
@@ -117,25 +175,38 @@ class Calls:
         while not is_done():
             now = time.monotonic()
             limits = [min(self._deadlines.values())] if self._deadlines else []
+            limits += self._jobs.copy().values()
             if end is not None:
                 limits.append(end)
             if _thread._count():
                 limits.append(now + _THREAD_POLL)
             self._collect(max(0.0, min(limits) - now) if limits else None)
+            if self._jobs and self.run_jobs():
+                self.run_jobs()  # What they have deferred in turn.
             if end is not None and time.monotonic() >= end:
                 return is_done()
         return True
+
+    def poll(self, is_done: Callable[[], bool]) -> bool:
+        return self.wait(is_done, 0)
 
     def notify(self) -> None:
         """Does nothing, because other threads poll."""
 
     def _collect(self, timeout: float | None) -> None:
         """Waits for a call to complete, and then delivers all that have."""
+        if timeout == 0:
+            now = time.monotonic()
+            self._polling_since = self._polling_since or now
+            if now - self._polling_since > _YIELD_INTERVAL:
+                timeout = _YIELD_SECONDS
+        if timeout != 0:
+            self._polling_since = None
         numbers = list(self._running)
         if not numbers:
             if timeout is None:
                 raise from_code("FAASM_EDEADLK", "waiting would never end, because no call is running")
-            time.sleep(timeout)
+            _pause(timeout)
             return
         first = _faasm.await_any(numbers, milliseconds(timeout))
         if first is not None:
@@ -170,11 +241,22 @@ class Calls:
                 call.on_done(from_code(ETIMEDOUT, f"the call of {call.function!r} took more than {call.timeout} s"))
 
 
+def _pause(seconds: float) -> None:
+    """Waits for other calls, which may need this one's reserved cores."""
+    if seconds and has_scheduling():
+        _faasm.await_external(milliseconds(seconds))
+    else:
+        time.sleep(seconds)
+
+
 def outcome_of(number: int) -> CallResult | FaasmError:
     """Waits for a call, and returns its result or its error."""
     result = _faasm.await_call(number)
     if result < 0:
-        return from_code(result, _faasm.call_error(number) or "the call did not complete")
+        failure = from_code(result, _faasm.call_error(number) or "the call did not complete")
+        if isinstance(failure, LimitExceededError) and has_scheduling():
+            failure.limit = "run-time" if _faasm.call_limit(number) == _RUN_TIME_LIMIT else None
+        return failure
     try:
         return CallResult(_faasm.call_output(number), result)
     except FaasmError as error:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from ..errors import FaasmError, from_code
 
 EINVAL, ENOENT, EFULL, ETIMEDOUT, ELIMIT, EQUOTA, EPERM, EDEADLK, ETOOBIG = -1, -2, -5, -6, -10, -11, -12, -15, -18
+EHOSTLOST = -8
 
 _CAUSES = {
     ("chain", EINVAL): "the name or the number of ranks is invalid",
@@ -19,6 +20,8 @@ _CAUSES = {
     ("unlock_state", EPERM): "this call does not hold that lock",
     ("get_state", ETOOBIG): "it does not fit into the function's address space; use a range",
     ("get_state", ELIMIT): "too many values are mapped; release some",
+    ("object_put", EQUOTA): "the user's objects have reached their quota; drop futures that are no longer needed",
+    ("object_get", EHOSTLOST): "all nodes that had a copy of the object were lost",
     ("append_state", ETOOBIG): "an element is limited to 1 MiB",
 }
 _STATE_CAUSES = {

@@ -3,19 +3,22 @@
 from __future__ import annotations
 
 import os
+import queue
 import subprocess
+import threading
 import traceback
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from .._call import CallOptions
 from ..errors import NotSupportedError, TimedOutError
 from .blocking import BlockingClient, Request
-from .call import Call, invocation_path
+from .call import Call, invocation_path, scheduling_query
 from .cluster import Cluster
 from .config import Target
 from .local_node import find_binary
 from .loop import EventLoop
+from .objects import HttpObjects
 from .response import Response
 from .state import HttpState
 
@@ -27,7 +30,15 @@ MAX_CACHED_PATHS = 1024
 COMMAND_TIMEOUT = 2 * 3600
 
 
-class HttpBackend(HttpState):
+class Capacity(NamedTuple):
+    """What the cluster offers to calls."""
+
+    cores: int
+    memory: int
+    has_scheduling: bool
+
+
+class HttpBackend(HttpState, HttpObjects):
     """Implements `Backend`, which documents the methods, and adds what only a driver can do."""
 
     def __init__(self, target: Target, user: str | None, max_in_flight: int) -> None:
@@ -39,7 +50,10 @@ class HttpBackend(HttpState):
         self.log_to_driver = True
         self._paths: dict[tuple[str, CallOptions], bytes] = {}
         self._close_callbacks: list[Callable[[], object]] = []
-        self._cores = 0
+        self._is_closing = False
+        self._capacity = Capacity(0, 0, False)
+        # Finalizers may run at any point, and only this kind of queue is reentrant. None stops the thread.
+        self._jobs: queue.SimpleQueue[Callable[[], object] | None] = queue.SimpleQueue()
         self._loop = EventLoop(self.cluster, max_in_flight)
         try:
             identity = self.request("GET", "/v1/whoami").json()
@@ -47,6 +61,9 @@ class HttpBackend(HttpState):
             self.close()
             raise
         super().__init__(self.client, user or identity["user"])
+        # The most calls that this process can have on one node.
+        self.max_calls: int = min(max_in_flight, identity.get("quotas", {}).get("running") or max_in_flight)
+        threading.Thread(target=self._run_jobs, name="faasm-jobs", daemon=True).start()
 
     def read_input(self) -> bytes:
         raise NotSupportedError("faasm.read_input() works only inside a function; see faasm.in_function()")
@@ -61,29 +78,74 @@ class HttpBackend(HttpState):
         if path is None:
             if len(self._paths) >= MAX_CACHED_PATHS:
                 self._paths.clear()
-            path = self._paths[function, options] = invocation_path(self.user, function, options)
+            path = self._paths[function, options] = self._invocation_path(function, options)
         call = Call(path, data, on_done, self._loop.cancel)
         call.on_log = on_log if self.log_to_driver else None
         call.retries = options.retries
         self._loop.submit(call)
         return call
 
+    def _invocation_path(self, function: str, options: CallOptions) -> bytes:
+        path, wanted = invocation_path(self.user, function, options), options.scheduling
+        if wanted is None:
+            return path
+        if wanted.is_required and not self.has_scheduling():
+            self.refresh_capacity()
+        if self.has_scheduling():
+            return path + scheduling_query(wanted)
+        wanted.check_optional()
+        return path
+
     def wait(self, is_done: Callable[[], bool], timeout: float | None = None) -> bool:
         return self._loop.wait(is_done, timeout)
 
+    def poll(self, is_done: Callable[[], bool]) -> bool:
+        return is_done()
+
     def notify(self) -> None:
         self._loop.wake()
+
+    def defer(self, job: Callable[[], object]) -> None:
+        self._jobs.put(job)
+
+    def _run_jobs(self) -> None:
+        while (job := self._jobs.get()) and not self._is_closing:
+            try:
+                job()
+            except Exception:  # noqa: BLE001 - The remaining jobs must run.
+                if not self._is_closing:
+                    traceback.print_exc()
+            del job  # It may keep objects alive.
+
+    def has_scheduling(self) -> bool:
+        return self.capacity().has_scheduling
 
     def request(self, method: str, path: str, body: Bytes = b"", headers: Mapping[str, str] | None = None) -> Response:
         """Sends any request of the HTTP API. An error status raises a `FaasmError`."""
         return self.client.request(Request(method, path, body, headers or {}))
 
-    def capacity(self) -> int:
-        """Returns the number of cores that the cluster had when this was first asked."""
-        if not self._cores:
-            nodes = self.request("GET", "/v1/nodes/usage").json()["nodes"]
-            self._cores = max(1, sum(node["usage"]["cores"] for node in nodes if node.get("usage")))
-        return self._cores
+    def capacity(self) -> Capacity:
+        """Returns what the cluster had when it was last asked."""
+        if not self._capacity.cores:
+            self.refresh_capacity()
+        return self._capacity
+
+    def refresh_capacity(self) -> Any:
+        """Learns of nodes that have joined, and of a finalized upgrade. Returns the usage of the nodes."""
+        answer = self.request("GET", "/v1/nodes/usage").json()
+        nodes = [
+            # Nodes of release 0.3 do not tell how much of their memory is for calls.
+            node.get("resources") or {"cores": node["usage"]["cores"], "memory": node["usage"]["memory_total"] // 2}
+            for node in answer["nodes"]
+            if node.get("usage")
+        ]
+        cores, memory = (max(1, sum(node[name] for node in nodes)) for name in ("cores", "memory"))
+        had_scheduling = self._capacity.has_scheduling
+        has_scheduling = had_scheduling or {"reservations", "objects"} <= set(answer.get("features", ()))
+        self._capacity = Capacity(cores, memory, has_scheduling)
+        if has_scheduling != had_scheduling:
+            self._paths.clear()
+        return answer
 
     def command(
         self,
@@ -118,6 +180,8 @@ class HttpBackend(HttpState):
 
     def close(self) -> None:
         """Runs the callbacks, cancels all calls and closes all connections."""
+        self._is_closing = True
+        self._jobs.put(None)
         try:
             while self._close_callbacks:
                 try:
@@ -127,6 +191,7 @@ class HttpBackend(HttpState):
         finally:
             self._loop.close()
             self.client.close()
+            self.replace_hold(None)
             self.cluster.stop()
 
     def abandon(self) -> None:
@@ -134,3 +199,4 @@ class HttpBackend(HttpState):
         self._close_callbacks.clear()
         self._loop.abandon()
         self.client.close()
+        self.replace_hold(None)

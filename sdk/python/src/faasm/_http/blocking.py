@@ -38,20 +38,21 @@ RECONNECT_INTERVAL = 0.02
 
 @dataclass
 class Request:
-    """A request. A file body must be seekable. Error statuses in `accept` are returned, not raised."""
+    """A request. A list body is concatenated, and a file must be seekable. Statuses in `accept` are not raised."""
 
     method: str
     path: str
-    body: Bytes | IO[bytes] = b""
+    body: Bytes | list[Bytes] | IO[bytes] = b""
     headers: Mapping[str, str] = field(default_factory=dict)
     accept: Container[int] = ()
     # False if the node may have acted although it responds that the cluster is unavailable.
     repeat_if_unavailable: bool = True
+    is_idempotent: bool = False
 
     @property
-    def is_read(self) -> bool:
+    def is_repeatable(self) -> bool:
         """Whether the request can be repeated after a connection was lost."""
-        return self.method in ("GET", "HEAD")
+        return self.is_idempotent or self.method in ("GET", "HEAD")
 
 
 class Download:
@@ -70,9 +71,21 @@ class Download:
             if size and not data and self._response.length:
                 raise http.client.IncompleteRead(data)
         except NETWORK_ERRORS as error:
-            self._connection.close()
-            raise NodeLostError(f"the download from {self._node.url} was interrupted: {error!r}") from None
+            raise self._interrupted(error) from None
         return data
+
+    def read_into(self, buffer: memoryview) -> int:
+        """Reads at least one byte, or raises `NodeLostError`."""
+        try:
+            if count := self._response.readinto(buffer):
+                return count
+            raise http.client.IncompleteRead(b"")
+        except NETWORK_ERRORS as error:
+            raise self._interrupted(error) from None
+
+    def _interrupted(self, error: BaseException) -> NodeLostError:
+        self._connection.close()
+        return NodeLostError(f"the download from {self._node.url} was interrupted: {error!r}")
 
     def finish(self) -> Response:
         """Reads the whole body."""
@@ -94,7 +107,7 @@ class BlockingClient:
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
         self._idle: collections.deque[tuple[Node, http.client.HTTPConnection, float]] = collections.deque()
-        self._closed = False
+        self.is_closed = False
 
     def request(self, request: Request) -> Response:
         """Sends a request and reads its response."""
@@ -104,7 +117,7 @@ class BlockingClient:
             try:
                 return download.finish()
             except NodeLostError:
-                if not request.is_read or time.monotonic() > deadline:
+                if not request.is_repeatable or time.monotonic() > deadline:
                     raise
             time.sleep(RECONNECT_INTERVAL)
 
@@ -120,10 +133,10 @@ class BlockingClient:
             delay = response.retry_after(error)
             is_unavailable = isinstance(error, UnavailableError)
             now = time.monotonic()
-            if delay is None or (is_unavailable and not request.repeat_if_unavailable):
-                raise error
-            if now - started > (UNAVAILABLE_PATIENCE if is_unavailable else CAPACITY_PATIENCE):
-                raise error
+            is_late = now - started > (UNAVAILABLE_PATIENCE if is_unavailable else CAPACITY_PATIENCE)
+            if delay is None or is_late or (is_unavailable and not request.repeat_if_unavailable):
+                # Raising `error` would form a cycle with this frame, and keep the callers' objects alive.
+                raise response.error()
             node.avoid_until = now + delay
             other = self._cluster.choose()
             if other is None or not other.is_preferred(now):
@@ -131,14 +144,14 @@ class BlockingClient:
 
     def release(self, node: Node, connection: http.client.HTTPConnection) -> None:
         """Keeps a connection for the next request."""
-        if self._closed or len(self._idle) >= MAX_IDLE_CONNECTIONS:
+        if self.is_closed or len(self._idle) >= MAX_IDLE_CONNECTIONS:
             connection.close()
         else:
             self._idle.append((node, connection, time.monotonic()))
 
     def close(self) -> None:
         """Closes the idle connections, and rejects further requests."""
-        self._closed = True
+        self.is_closed = True
         for _, connection, _ in self._take_idle():
             connection.close()
 
@@ -155,7 +168,7 @@ class BlockingClient:
                 if not isinstance(error, NETWORK_ERRORS):
                     raise
                 self._cluster.report_failure(node, error)
-                if not request.is_read or time.monotonic() > deadline:
+                if not request.is_repeatable or time.monotonic() > deadline:
                     raise NodeLostError(
                         f"the connection to {node.url} was lost ({node.problem}), so {request.method} "
                         f"{request.path} may or may not have taken effect"
@@ -163,7 +176,7 @@ class BlockingClient:
 
     def _connect(self) -> tuple[Node, http.client.HTTPConnection]:
         deadline = time.monotonic() + RECONNECT_PATIENCE
-        while not self._closed:
+        while not self.is_closed:
             node = self._cluster.choose()
             if node is not None:
                 for owner, connection, since in self._take_idle():
@@ -192,12 +205,14 @@ def _send(connection: http.client.HTTPConnection, node: Node, request: Request) 
     body = request.body
     if isinstance(body, (bytes, bytearray, memoryview)):
         length = len(body)
+    elif isinstance(body, list):
+        length = sum(map(len, body))
     else:
         length = body.seek(0, 2)
         body.seek(0)
     headers = {**node.credentials, **request.headers, "content-length": str(length)}
-    connection.sock.settimeout(READ_TIMEOUT if request.is_read else WRITE_TIMEOUT)
-    content = body if isinstance(body, (bytes, bytearray, memoryview)) else _blocks(body, length)
+    connection.sock.settimeout(READ_TIMEOUT if request.is_repeatable else WRITE_TIMEOUT)
+    content = body if isinstance(body, (bytes, bytearray, memoryview, list)) else _blocks(body, length)
     # A node may reject an upload before its end. If it sent no response, reading that fails.
     with contextlib.suppress(BrokenPipeError, ConnectionResetError, ssl.SSLEOFError):
         connection.request(request.method, node.prefix + request.path, content, headers)

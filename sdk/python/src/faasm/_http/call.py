@@ -15,6 +15,7 @@ from .response import Response
 
 if TYPE_CHECKING:
     from .._call import Bytes, OnDone, OnLog
+    from .._scheduling import Scheduling
 
 FRAMES_TYPE = "application/vnd.faasm.frames"
 FRAME_HEADER_BYTES = 5
@@ -56,6 +57,19 @@ def invocation_path(user: str, function: str, options: CallOptions) -> bytes:
     query += [(key, str(value)) for key, value in others.items() if value is not None]
     parameters = "".join(f"&{key}={quote(value, safe='')}" for key, value in query)
     return f"/v1/functions/{owner}/{name}/invoke?logs{parameters}".encode()
+
+
+def scheduling_query(wanted: Scheduling) -> bytes:
+    """Returns the parameters that follow `invocation_path`."""
+    query = {
+        "cpus": None if wanted.cpus_millis is None else f"{wanted.cpus_millis / 1000:.3f}",
+        "reserve_memory": wanted.reserve_memory,
+        "memory_estimate": wanted.memory_estimate,
+        "near": wanted.near if isinstance(wanted.near, str) else None,
+        "near_object": wanted.near.hex() if isinstance(wanted.near, bytes) else None,
+        "batch": wanted.batch,
+    }
+    return "".join(f"&{key}={quote(str(value), safe='')}" for key, value in query.items() if value is not None).encode()
 
 
 class FrameDecoder:

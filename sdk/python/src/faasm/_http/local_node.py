@@ -48,6 +48,7 @@ class LocalNode:
                     stdin=subprocess.PIPE,
                     stdout=subprocess.PIPE,
                     stderr=log,
+                    env={**os.environ, "FAASM_TEMPORARY_WORKERS": str(cores)} if cores else None,
                     start_new_session=True,
                 )
             try:

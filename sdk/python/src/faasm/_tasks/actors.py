@@ -6,11 +6,11 @@ through one handle are chained, so they run in the order of their submission.
 
 from __future__ import annotations
 
+import contextlib
 import inspect
-import os
 import pickle
 import threading
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from ..errors import NotFoundError, NotSupportedError
@@ -26,14 +26,25 @@ _UNSUPPORTED_OPTIONS = ("name", "lifetime", "get_if_exists", "namespace", "max_c
 _ALTERNATIVE = "keep what tasks share in faasm.state instead"
 
 
-def _save(key: str, instance: object) -> None:
+def _options(given: Mapping[str, Any], label: str = "") -> Options:
+    # In Ray, an actor holds its cores for life, so its calls never wait for them.
+    options = Options({name: value for name, value in given.items() if name != "num_cpus"})
+    for name in ("cpus", "reserve_memory"):
+        if given.get(name) is not None:
+            raise NotSupportedError(f"actors do not support {name}=, since their calls would hold it while they queue")
+    options.label = label
+    options.may_start_early = False  # A call would hold the lock while it waits.
+    return options
+
+
+def _save(key: str, instance: object, previous: values.Serialized = None) -> None:
     current = runner()
     encoder = Encoder(current.definitions)
     encoder.origin = classes.token_of(type(instance))  # Every call brings this class with its handle.
     serialized = encoder.encode(instance)
-    for stored in values.stored_in(serialized):
-        stored.owner = None  # Later calls need it, so it stays until the driver exits.
-    current.backend.state_set(key, pickle.dumps(serialized, 5))
+    # Later calls need the objects, so the actor keeps them, or copies of its caller's, until the driver exits.
+    own = [stored for stored in values.stored_in(serialized) if stored.owner is not None]
+    current.backend.state_set(key, current.target.store().export(serialized, [*own, *values.stored_in(previous)]))
 
 
 def _construct(key: str, cls: type, /, *args: Any, **kwargs: Any) -> None:
@@ -41,19 +52,31 @@ def _construct(key: str, cls: type, /, *args: Any, **kwargs: Any) -> None:
 
 
 def _call(handle: ActorHandle, name: str, /, *args: Any, **kwargs: Any) -> Any:
+    with _instance(handle) as instance:
+        result = getattr(instance, name)(*args, **kwargs)
+        return list(result) if inspect.isgenerator(result) else result
+
+
+def _stream(handle: ActorHandle, name: str, /, *args: Any, **kwargs: Any) -> Iterator[Any]:
+    with _instance(handle) as instance:
+        yield from getattr(instance, name)(*args, **kwargs)
+
+
+@contextlib.contextmanager
+def _instance(handle: ActorHandle) -> Iterator[Any]:
     handle._created.result()
     backend, key = runner().backend, handle._key
     backend.lock(key, False, False, None)
     try:
         try:
-            instance = values.load(pickle.loads(backend.state_get(key, 0, None)))
+            serialized = pickle.loads(backend.state_get(key, 0, None))
+            instance = values.load(serialized)
         except NotFoundError:
             raise NotFoundError(f"the actor {handle._class.__name__} was killed, or its driver has exited") from None
         try:
-            result = getattr(instance, name)(*args, **kwargs)
-            return list(result) if inspect.isgenerator(result) else result
+            yield instance
         finally:
-            _save(key, instance)
+            _save(key, instance, serialized)
     finally:
         backend.unlock(key, False, False)
 
@@ -84,7 +107,7 @@ class ActorClass:
         if "max_task_retries" in given:
             given["retries"] = given.pop("max_task_retries")
         self._class = cls
-        self._options = Options(given)
+        self._options = _options(given)
 
     @property
     def _faasm_variant(self) -> Variant:
@@ -108,8 +131,9 @@ class ActorClass:
     def remote(self, *args: Any, **kwargs: Any) -> ActorHandle:
         """Starts to create an instance, and returns its handle."""
         current = runner()
-        key = f"{current.target.store().prefix}actor-{os.urandom(12).hex()}"
+        key = current.target.store().new_key("actor-")
         created = current.submit(_construct, (key, self._class, *args), kwargs, self._options)
+        created._can_be_promised = False
         return ActorHandle(key, self._class, self._options.given, created)
 
 
@@ -119,7 +143,7 @@ class ActorHandle:
     def __init__(self, key: str, cls: type, options: Mapping[str, Any], created: ObjectRef[None]) -> None:
         self._key = key
         self._class = cls
-        self._options = Options(options)
+        self._options = _options(options, key[-24:])
         self._created = created
         self._previous: ObjectRef[Any] = created
         self._lock = threading.RLock()
@@ -147,6 +171,10 @@ class ActorHandle:
 
     def _submit(self, name: str, args: tuple[Any, ...], kwargs: dict[str, Any], options: Options) -> ObjectRef[Any]:
         with self._lock:
+            if options.streams(getattr(self._class, name)):
+                items = runner().submit_generator(_stream, (self, name, *args), kwargs, options, self._previous)
+                self._previous = items.completed()
+                return items
             self._previous = runner().submit(_call, (self, name, *args), kwargs, options, self._previous)
             return self._previous
 
@@ -164,7 +192,7 @@ class ActorMethod:
 
     def options(self, **options: Any) -> ActorMethod:
         """Returns the same method with some options changed."""
-        return ActorMethod(self._handle, self._name, Options({**self._options.given, **options}))
+        return ActorMethod(self._handle, self._name, _options({**self._options.given, **options}, self._options.label))
 
     def remote(self, *args: Any, **kwargs: Any) -> Any:
         """Calls the method after the earlier calls through this handle, and returns its future."""

@@ -12,6 +12,7 @@ from .refs import ObjectRef
 from .runner import Runner
 from .target import NestedTarget
 from .values import ValueRef
+from .waits import DriverWatch, FunctionWatch
 
 T = TypeVar("T")
 
@@ -31,13 +32,18 @@ def runner() -> Runner:
         return found
     with _lock:
         if existing is None or existing.backend is not backend:
-            if _session.INSIDE:
-                existing = Runner(backend, NestedTarget(backend, deployment))
-                existing.parent = context
-                atexit.register(_finish, existing)
-            else:
-                existing = _driver_runner(backend)
+            existing = _nested_runner(backend) if _session.INSIDE else _driver_runner(backend)
         return existing
+
+
+def _nested_runner(backend: Any) -> Runner:
+    target = NestedTarget(backend, deployment, context)
+    created = Runner(backend, target)
+    created.parent = context
+    if deployment is None or not deployment.project:
+        target.on_start = FunctionWatch(created).arm
+    atexit.register(_finish, created, backend)
+    return created
 
 
 def _driver_runner(backend: Any) -> Runner:
@@ -51,14 +57,16 @@ def _driver_runner(backend: Any) -> Runner:
     deployer.running, deployer.recent = created.running, created.definitions.recent
     created.module_variables = deployer.module_variables
     created.file_server, created.definitions.has_driver_files = file_server, file_server is not None
+    DriverWatch(created).start()
     return created
 
 
-def _finish(nested: Runner) -> None:
-    """Starts a function's remaining tasks, which continue without it, and deletes its objects unless they need them."""
-    nested.backend.wait(lambda: not nested.has_unstarted())
-    if not nested.running():
-        nested.target.store().release_all()
+def _finish(nested: Runner, backend: Any) -> None:
+    """Deletes a function's objects and channels, except those that its remaining tasks need."""
+    nested.detach()
+    nested.target.store().release_all()
+    while backend.run_jobs():
+        pass
 
 
 def put(value: T) -> ObjectRef[T]:

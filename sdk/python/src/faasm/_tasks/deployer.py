@@ -22,10 +22,11 @@ from typing import TYPE_CHECKING, Any
 
 from ..errors import FaasmError, NotFoundError
 from . import progress
+from .admission import Limits
 from .dependencies import COMMON_MODULES, THREADS, Dependencies, declared_variants
 from .errors import DeploymentError
 from .modules import Modules, standard_modules_of_main
-from .options import Options, Variant, parse_variant, variant_id
+from .options import Variant, parse_variant, variant_id
 from .project import Project
 from .protocol import Deployment
 from .sessions import Session
@@ -33,6 +34,7 @@ from .variables import ModuleVariables
 
 if TYPE_CHECKING:
     from .._backend import RunningCall
+    from .._call import CallOptions
     from .._driver_files.server import FileServer
     from .store import Store
     from .values import Definition
@@ -41,6 +43,10 @@ if TYPE_CHECKING:
 _PRELOAD_AFTER_LOADS = 3
 _PRELOAD_AFTER_SECONDS = 2.0
 _MAX_PRELOADED = 4
+# Tasks that start early poll, which costs CPU time.
+_MIN_EARLY, _EARLY_PER_CORE = 32, 8
+# They may take this part of the calls on one node, and of the cluster's memory.
+_EARLY_DIVISOR = 4
 
 
 class _Environment:
@@ -90,8 +96,10 @@ class Deployer:
     def store(self) -> Store:
         return self._session.store
 
-    def cores(self) -> int:
-        return int(self._backend.capacity())
+    def limits(self) -> Limits:
+        cores, memory, _ = self._backend.capacity()
+        early = min(max(_MIN_EARLY, _EARLY_PER_CORE * cores), self._backend.max_calls // _EARLY_DIVISOR)
+        return Limits(cores, early, memory // _EARLY_DIVISOR)
 
     def prepare(self, variant: Variant, dependencies: Dependencies) -> Deployment:
         current = self._current
@@ -103,8 +111,8 @@ class Deployer:
             current = self._current
             return self._extend(dependencies | {variant}, current.definitions if current else []).deployments[variant]
 
-    def start(self, deployment: Deployment, data: bytes, options: Options, events: Any) -> RunningCall:
-        call: RunningCall = self._backend.start(deployment.function, data, options.call, events.on_done, events.on_log)
+    def start(self, deployment: Deployment, data: bytes, options: CallOptions, events: Any) -> RunningCall:
+        call: RunningCall = self._backend.start(deployment.function, data, options, events.on_done, events.on_log)
         return call
 
     def forget(self, deployment: Deployment) -> bool:

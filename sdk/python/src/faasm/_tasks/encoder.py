@@ -14,14 +14,15 @@ import threading
 import time
 import traceback
 import warnings
-from collections.abc import Callable
-from types import FunctionType, ModuleType
+from collections.abc import Callable, Sequence
+from types import FunctionType, ModuleType, SimpleNamespace
 from typing import Any
 
 from .._fingerprint import ATOMS
 from .._future import Future
 from .._imports import is_replaced
 from .._session import INSIDE
+from ..errors import FaasmError
 from . import classes, reducers
 from .captures import Captures
 from .dependencies import Dependencies
@@ -29,10 +30,11 @@ from .errors import SerializationError
 from .functions import Call, FunctionReducer
 from .refs import ObjectRef, SerializedResult
 from .source import CodeTable
-from .store import LARGE, Store, Stored
+from .store import LARGE, MAX_INLINE_RESULT, Store, Stored
 from .values import (
     Definition,
     Failure,
+    KnownClass,
     Pickled,
     Serialized,
     ValueRef,
@@ -42,7 +44,7 @@ from .values import (
     reference_at,
 )
 
-# Large values beyond this total go through the state, to keep a call well below the limit on its input.
+# Large values beyond this total are stored, to keep a call well below the limit on its input.
 _MAX_INLINE_BYTES = 64 << 20
 # Bounds on the cache of definitions, which keeps functions and what they captured alive.
 _CACHED_DEFINITIONS = 256
@@ -54,7 +56,7 @@ _LOAD_TO_DUMP_RATIO = 4
 _SLOW_COMPARISON_SECONDS = 5.0
 # Tuples and dictionaries up to this length often just group the arguments of a task.
 _MAX_GROUP = 16
-_SCALARS = ATOMS - {str, bytes}
+SCALARS = ATOMS - {str, bytes}
 _PICKLING_ERRORS = (pickle.PicklingError, TypeError, AttributeError, ValueError, RuntimeError)
 
 
@@ -84,18 +86,21 @@ class _Pickler(pickle.Pickler):
     """Pickles data. Functions and classes that cannot be imported become definitions."""
 
     def __init__(self, encoder: Encoder) -> None:
-        self.buffer = io.BytesIO()
-        super().__init__(self.buffer, 5)
+        # A pickler passes large buffers to its file as they are, so collecting them copies nothing. Unlike
+        # out-of-band buffers, this also covers `bytes` and `bytearray`.
+        self._written: list[Any] = []
+        super().__init__(SimpleNamespace(write=self._written.append), 5)
         self.encoder = encoder
-        self.definitions: list[Definition] = []
+        self.definitions: list[Definition | KnownClass] = []
         self.refs: list[Serialized] = []
         self._ordinary_types: set[type] = set()
 
+    def parts(self) -> list[Any]:
+        """Returns the pieces of the pickle, which may be views of the value."""
+        return [part.raw() if type(part) is pickle.PickleBuffer else part for part in self._written]
+
     def by_value(self, value: Any) -> Any:
-        encoder = self.encoder
-        if encoder.origin and isinstance(value, type) and classes.token_of(value).startswith(encoder.origin):
-            return classes.known_class, (classes.token_of(value),)
-        self.definitions.append(encoder.define(value))
+        self.definitions.append(self.encoder.refer(value))
         return definition_at, (len(self.definitions) - 1,)
 
     def reducer_override(self, value: Any) -> Any:
@@ -232,7 +237,7 @@ class Definitions:
             raise
         except _PICKLING_ERRORS as error:
             raise self._explain(value, pickler.captures, error) from error
-        data = pickler.buffer.getvalue()
+        data = b"".join(pickler.parts())
         dump_seconds = time.thread_time() - start
         code = CodeTable.of(pickler.functions.codes)
         digest = hashlib.sha256(code.sources)
@@ -241,7 +246,7 @@ class Definitions:
             digest.update(pickle.dumps(pickler.refs, 5))
         if not all(source.text for _, source in pickler.functions.codes):
             digest.update(code.bytecode or b"")
-        payload = data if len(data) < LARGE else self.store().share(data, may_inline=False)
+        payload = data if len(data) < LARGE else self.store().share(data, may_inline=False, in_state=True)
         definition = Definition(digest.digest()[:16], (code.sources, code.bytecode), payload, pickler.refs)
         definition.value = value
         return _Entry(definition, pickler, len(data), dump_seconds)
@@ -281,7 +286,9 @@ class PendingValue:
 class Encoder:
     """Encodes the values of one message, and collects their dependencies."""
 
-    __slots__ = ("_inline_bytes", "definitions", "dependencies", "entries", "names", "origin", "pending", "shares")
+    # Values of at least this size are stored at once. For a result, only as objects and if that succeeds.
+    _store_from = sys.maxsize
+    _is_result = False
 
     def __init__(self, definitions: Definitions) -> None:
         self.definitions = definitions
@@ -292,7 +299,9 @@ class Encoder:
         self.entries: list[_Entry] = []
         # The receiver has the classes whose tokens start with this, so they are sent as tokens.
         self.origin = ""
-        # Whether large values may go through the state.
+        # What was stored for this message alone.
+        self.created: list[Stored] = []
+        # Whether large values are stored when they are sent repeatedly.
         self.shares = False
         # If not None, incomplete futures are recorded here instead of awaited.
         self.pending: list[PendingValue] | None = None
@@ -305,6 +314,12 @@ class Encoder:
         self.entries.append(entry)
         return entry.definition
 
+    def refer(self, value: Any) -> Definition | KnownClass:
+        """Like `define`, but does not send a class that the receiver has."""
+        if self.origin and isinstance(value, type) and classes.token_of(value).startswith(self.origin):
+            return KnownClass(classes.token_of(value))
+        return self.define(value)
+
     def include(self, encoded: Encoded) -> Serialized:
         """Adds a value that another encoder has serialized to this message."""
         self.dependencies |= encoded.encoder.dependencies
@@ -315,10 +330,10 @@ class Encoder:
     def encode(self, value: Any) -> Serialized:
         """Serializes a value."""
         kind = type(value)
-        if kind in _SCALARS or (kind is str and (len(value) < LARGE or not self.shares)):
+        if kind in SCALARS or (kind is str and len(value) < (LARGE if self.shares else self._store_from)):
             return value
         if kind is bytes:
-            return self._payload(value)
+            return self._payload([value])
         if kind is FunctionType and not is_importable(value):
             return self.define(value)
         pickler = _Pickler(self)
@@ -330,7 +345,7 @@ class Encoder:
             raise
         except _PICKLING_ERRORS as error:
             raise SerializationError(f"cannot send a value of type {kind.__qualname__}: {error}") from error
-        return Pickled(self._payload(pickler.buffer.getvalue()), pickler.definitions, pickler.refs)
+        return Pickled(self._payload(pickler.parts()), pickler.definitions, pickler.refs)
 
     def _detach_large_members(self, group: Any, refs: list[Serialized]) -> Any:
         """Encodes the large members of a tuple or dictionary separately, so that tasks can share them."""
@@ -348,19 +363,29 @@ class Encoder:
         return dict(zip(group, members, strict=True)) if type(group) is dict else tuple(members)
 
     def encode_stored(self, value: Any) -> Serialized:
-        """Serializes a value. If the value is large, it is stored in the state."""
-        self.shares = False
-        serialized = Pickled(pickle.dumps(value, 5)) if type(value) is str else self.encode(value)
-        data = serialized.data if type(serialized) is Pickled else serialized
-        if type(data) is not bytes or len(data) < LARGE:
-            return serialized
-        stored = self.definitions.store().add(data)
-        return dataclasses.replace(serialized, data=stored) if type(serialized) is Pickled else stored
+        """Serializes a value, and stores it if it is large."""
+        self.shares, self._store_from = False, LARGE
+        return self.encode(value)
 
-    def _payload(self, data: bytes) -> bytes | Stored:
-        if len(data) < LARGE or not self.shares:
+    def encode_result(self, value: Any) -> Serialized:
+        """Serializes a result. A large one becomes an object, if the cluster can take it."""
+        self._is_result, self._store_from = True, MAX_INLINE_RESULT + 1
+        return self.encode(value)
+
+    def _payload(self, parts: Sequence[Any]) -> bytes | Stored:
+        size = sum(map(len, parts))
+        if size >= self._store_from and (not self._is_result or self.definitions.store().has_objects()):
+            try:
+                self.created.append(self.definitions.store().add(parts))
+                return self.created[-1]
+            except FaasmError:
+                # The node has written the cause to the task's log, and the reply can carry a result.
+                if not self._is_result:
+                    raise
+        data = b"".join(parts)
+        if size < LARGE or not self.shares:
             return data
-        self._inline_bytes += len(data)
+        self._inline_bytes += size
         return self.definitions.store().share(data, may_inline=self._inline_bytes <= _MAX_INLINE_BYTES)
 
     def append_outcome(self, refs: list[Serialized], future: Future[Any]) -> None:
@@ -371,24 +396,42 @@ class Encoder:
         else:
             refs.append(self.outcome(future))
 
+    def expect(self, future: Future[Any]) -> None:
+        """Notes that the message will have a future's outcome."""
+        future._expect_result()
+        if isinstance(future, ObjectRef):
+            self.dependencies.update(future.dependencies)
+            # Its result may be an object whose methods read variables.
+            self.names.update(future.names)
+
     def outcome(self, future: Future[Any]) -> Serialized:
         """Waits for a future, and serializes its result or its exception."""
+        self.expect(future)
         if isinstance(future, ValueRef):
-            self.dependencies |= future.dependencies
-            self.names.update(future.names)
-            return future.serialized
-        future._backend.wait(future.done)
+            return self._forward(future.serialized)
         try:
-            error = future.exception()
+            error = Future.exception(future)
         except concurrent.futures.CancelledError as cancelled:
             error = cancelled
         if error is not None:
             return self.failure(error)
         result = future._stored() if isinstance(future, ObjectRef) else future.result()
-        if type(result) is not SerializedResult:
-            return self.encode(result)
-        with result.borrow() as value:
-            return self.encode(value)
+        return self._forward(result.serialized) if type(result) is SerializedResult else self.encode(result)
+
+    def _forward(self, serialized: Any) -> Any:
+        """Adapts a serialized value to this message's receiver, without loading it."""
+        match serialized:
+            case bytes() | str():
+                return self.encode(serialized)
+            case Pickled(data, definitions, refs):
+                return Pickled(self._forward(data), self._forward(list(definitions)), self._forward(list(refs)))
+            case KnownClass():
+                return self.refer(serialized.load())
+            case Failure(error, summary, text):
+                return Failure(self._forward(error), summary, text)
+            case list():
+                return [self._forward(part) for part in serialized]
+        return serialized
 
     def failure(self, error: BaseException) -> Failure:
         """Serializes an exception."""

@@ -14,7 +14,7 @@ from .current import runner
 from .options import Options
 from .refs import ObjectRef, interrupt
 from .remote_function import RemoteFunction
-from .runner import Batch
+from .runner import Batch, label_of
 
 T = TypeVar("T")
 Gate = concurrent.futures.Future[None]
@@ -30,7 +30,14 @@ def _with_initializer(initializer: Any, initargs: Any, function: Any) -> Callabl
         initializer(*initargs)
         return function(*args, **kwargs)
 
+    vars(run)["_faasm_label"] = label_of(function)
     return run
+
+
+def _options(given: dict[str, Any]) -> Options:
+    options = Options(given)
+    options.stores_result = False  # The futures of an executor outlive it, and the connection to the cluster.
+    return options
 
 
 class Executor(concurrent.futures.Executor):
@@ -50,7 +57,7 @@ class Executor(concurrent.futures.Executor):
     ) -> None:
         if max_workers is not None and max_workers <= 0:
             raise ValueError("max_workers must be greater than 0")
-        self._options = Options(options)
+        self._options = _options(options)
         self._initializer = initializer
         self._initargs = initargs
         self._initialized: tuple[Any, Any] = (None, None)
@@ -68,7 +75,7 @@ class Executor(concurrent.futures.Executor):
 
     def _unwrap(self, function: Any) -> tuple[Any, Options]:
         if isinstance(function, RemoteFunction):
-            return function.__wrapped__, Options({**function._options.given, **self._options.given})
+            return function.__wrapped__, _options({**function._options.given, **self._options.given})
         return function, self._options
 
     def _initialize_first(self, function: Any) -> Any:

@@ -23,6 +23,7 @@ class MapOptions(NamedTuple):
     return_exceptions: bool
     max_in_flight: int | None
     bar: progress.Bar | None
+    cpus_millis: int | None
 
 
 def start_map(submit: Callable[[Any], ObjectRef[Any]], inputs: Iterable[Any], options: MapOptions) -> Iterator[Any]:
@@ -37,8 +38,8 @@ def start_map(submit: Callable[[Any], ObjectRef[Any]], inputs: Iterable[Any], op
 def _results(
     submit: Callable[[Any], ObjectRef[Any]], inputs: Iterator[Any], options: MapOptions
 ) -> Generator[Any, None, None]:
-    backend, bar = runner().backend, options.bar
-    size = options.max_in_flight or max(_MIN_WINDOW, _WINDOW_PER_CORE * runner().target.cores())
+    backend, target, bar = runner().backend, runner().target, options.bar
+    per_core = max(_WINDOW_PER_CORE, 2000 // (options.cpus_millis or 1000))
     window: collections.OrderedDict[ObjectRef[Any], None] = collections.OrderedDict()
     completions = Completions(backend)
     count = 0
@@ -47,7 +48,8 @@ def _results(
         return count + sum(future.done() for future in window)
 
     def fill() -> None:
-        for item in itertools.islice(inputs, size - len(window)):
+        size = options.max_in_flight or max(_MIN_WINDOW, per_core * target.limits().cores)
+        for item in itertools.islice(inputs, max(0, size - len(window))):
             future = submit(item)
             window[future] = None
             if not options.order_outputs:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import hashlib
+import inspect
 import math
 import os
 import re
@@ -12,6 +13,8 @@ from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 from .._call import CallOptions
+from .._scheduling import Scheduling, parse_cpus, parse_size
+from .._session import INSIDE
 from ..errors import InvalidArgumentError, NotSupportedError
 
 # The longest deadline that a cluster allows. Tasks have no other limit by default.
@@ -22,17 +25,23 @@ _MAX_MEMORY = 4 << 30
 _MIN_MEMORY_BYTES = 64 << 10
 _RAY_DEFAULT_RETRIES = 3
 # Hints to other systems' schedulers. The cluster shares its cores among calls without them.
-_HINTS = {"num_cpus", "cpu", "name", "max_calls", "resources", "enable_task_events", "placement_group"}
+_HINTS = {"cpu", "name", "max_calls", "resources", "enable_task_events", "placement_group"}
 _GPU_OPTIONS = {"num_gpus", "gpu", "accelerator_type"}
+_ALIASES = {"max_retries": "retries", "_generator_backpressure_num_objects": "max_ahead"}
 _OPTIONS = {
+    "cpus",
     "env",
     "include",
+    "max_ahead",
     "max_retries",
     "memory",
+    "near",
     "net",
+    "num_cpus",
     "num_returns",
     "policy",
     "requirements",
+    "reserve_memory",
     "retries",
     "retry_exceptions",
     "runtime_env",
@@ -130,27 +139,66 @@ def _exception_types(value: Any) -> tuple[type[BaseException], ...]:
     return classes
 
 
+def _scheduling(given: Mapping[str, Any], variant: Variant) -> Scheduling:
+    name = "cpus" if "cpus" in given else "num_cpus"
+    memory = parse_size("reserve_memory", given.get("reserve_memory"))
+    # Release 0.3 ignores `num_cpus`, so its programs must still run on a cluster without reservations.
+    is_required = memory is not None or given.get("cpus") is not None
+    scheduling = Scheduling(parse_cpus(name, given.get(name)), memory, is_required)
+    scheduling.memory_estimate = parse_size("memory", variant.memory)
+    near = scheduling.near = given.get("near")
+    if near is not None and not (isinstance(near, str) and near):
+        raise InvalidArgumentError(f"near= must be the key of a value, not {near!r}; tasks run near their arguments")
+    return scheduling
+
+
 class Options:
     """The validated options of a task."""
-
-    __slots__ = ("call", "given", "num_returns", "retries", "retry_exceptions", "variant")
 
     def __init__(self, given: Mapping[str, Any]) -> None:
         for name, value in given.items():
             if name in _GPU_OPTIONS:
                 if value:
                     raise NotSupportedError(f"{name}={value!r}: functions have no access to GPUs")
-            elif name not in _OPTIONS and name not in _HINTS:
+            elif _ALIASES.get(name, name) not in _OPTIONS and name not in _HINTS:
                 raise TypeError(f"unknown task option {name!r}; the options are {', '.join(sorted(_OPTIONS))}")
-        self.given = {("retries" if name == "max_retries" else name): value for name, value in given.items()}
+        self.given = {_ALIASES.get(name, name): value for name, value in given.items()}
         self.variant = parse_variant(given)
-        self.num_returns = _count("num_returns", given.get("num_returns", 1), 1)
+        for name in [name for name in given if name in ("cpus", "num_cpus")][:-1]:
+            del self.given[name]  # The later spelling overrides the earlier one.
+        self.scheduling = _scheduling(self.given, self.variant)
+        count, ahead = given.get("num_returns", "streaming"), self.given.get("max_ahead")
+        self.num_returns = 1 if count == "streaming" else _count("num_returns", count, 1)
+        self.max_ahead = None if ahead in (None, -1) else _count("max_ahead", ahead, 1)
+        # The time limit of a task that starts early would include its wait.
+        self.may_start_early = self.variant.timeout is None
+        self.stores_result = True
+        # Replaces the function's name in the label of the batch.
+        self.label = ""
         self.retry_exceptions = _exception_types(given.get("retry_exceptions"))
         retries = self.given.get("retries")
         if retries is None:
             retries = _RAY_DEFAULT_RETRIES if self.retry_exceptions else 0
         self.retries = sys.maxsize if _count("retries", retries, -1) == -1 else retries
-        self.call = CallOptions(timeout=MAX_SECONDS, retries=self.retries)
+        self._last_call: tuple[object, CallOptions] | None = None
+
+    def streams(self, function: object) -> bool:
+        """Tells whether `remote` returns a generator for this function."""
+        is_generator = inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function)
+        if self.given.get("num_returns") == "streaming" and not is_generator:
+            raise InvalidArgumentError('num_returns="streaming" needs a generator function')
+        return is_generator and self.given.get("num_returns", "streaming") == "streaming"
+
+    def call(self, batch: str, largest_argument: bytes | None) -> CallOptions:
+        """Returns the options of a call. Consecutive tasks mostly share them, which lets the backend cache its work."""
+        near = self.scheduling.near or (None if self.variant.policy == "spread" else largest_argument)
+        last = self._last_call
+        if last is None or last[0] != (batch, near):
+            # A nested task has the deadline of its tree.
+            options = CallOptions(timeout=None if INSIDE else MAX_SECONDS)
+            options.scheduling = self.scheduling.placed(batch, near)
+            last = self._last_call = (batch, near), options
+        return last[1]
 
 
 RAY_DEFAULTS = {"retries": _RAY_DEFAULT_RETRIES}

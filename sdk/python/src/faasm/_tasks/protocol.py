@@ -8,13 +8,16 @@ from __future__ import annotations
 import dataclasses
 import pickle
 from collections.abc import Sequence
-from typing import Any, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from .errors import DeploymentError
 from .values import Definition, Serialized, find_preloaded, load
 
+if TYPE_CHECKING:
+    from .streams import StreamSpec
+
 # Increment this with any change to the messages, or to a function that their pickles name.
-VERSION = 2
+VERSION = 3
 WORKER = "faasm._tasks.worker:main"
 
 
@@ -46,6 +49,7 @@ class Context:
     # If tasks see the driver's files: its working directory, and its file server's number for the task.
     directory: str | None = None
     task_number: int = 0
+    has_objects: bool = False  # The driver renews the lease of its session's objects.
     tmp_links: Sequence[str] = ()  # Only for `protocol_v1`.
 
 
@@ -61,6 +65,9 @@ class Request:
     num_returns: int = 1
     origin: str = ""  # The caller's `classes.origin`.
     is_nested: bool = False
+    stores_result: bool = False  # A large result may stay in the cluster.
+    promises_key: str = ""  # The channel for the outcomes of the promises in the arguments.
+    stream: StreamSpec | None = None
     # If set, `function` is the pickle of the definition with this digest, so that a snapshot that has it can skip it.
     digest: bytes | None = None
     version: int = VERSION  # Stays the last field.
@@ -98,7 +105,8 @@ class Reply:
     has_exited: bool = False  # The task raised `SystemExit`.
     log: bytes = b""  # What a nested task printed.
     scratch_files: Sequence[str] = ()  # What the task left in its private /tmp, on a temporary node.
-    owned_keys: Sequence[str] = ()  # The stored objects that the caller now owns.
+    owned_keys: Sequence[str | bytes] = ()  # The stored objects that the caller now owns.
+    retained_keys: Sequence[str | bytes] = ()  # Those that nested tasks, which are still running, may read.
     # The code tables that the task had to compile, by their sources.
     bytecode: dict[bytes, bytes] = dataclasses.field(default_factory=dict)
     # The seconds that slow definitions took to load, by their digests.

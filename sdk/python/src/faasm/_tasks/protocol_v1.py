@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import functools
 import os
 import pickle
 import sys
+import types
 from collections.abc import Iterable
 from typing import Any
 
-from . import values
+from . import classes, values
 from .functions import Call
 from .protocol import Context, Deployment, Reply, Request
 from .values import Pickled, Serialized
@@ -38,7 +40,10 @@ def _upgrade(old: Any) -> Serialized:
     return definitions[0] if data is None else Pickled(data, definitions, list(map(_upgrade, refs)))
 
 
-def _downgrade_definition(definition: values.Definition) -> Call:
+def _downgrade_definition(definition: values.Definition | values.KnownClass) -> Call:
+    if isinstance(definition, values.KnownClass):
+        load = functools.partial(classes.known_class, definition.token)
+        return Call(functools.partial(types.SimpleNamespace, load=load))
     code = definition.code.sources, definition.code.bytecode
     return Call(Definition, definition.digest, code, definition.data, list(map(_downgrade, definition.refs)))
 
@@ -51,6 +56,9 @@ def _downgrade(value: Serialized) -> object:
             return None, [_downgrade_definition(value)], []
         case values.Failure(error, summary, traceback):
             return Call(Failure, _downgrade(error), summary, traceback)
+        case list():
+            parts = [Call(values.part_at, index) for index in range(len(value))]
+            return pickle.dumps(parts, 5), [], list(map(_downgrade, value))
     return value
 
 

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import collections
 import concurrent.futures
-import contextlib
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar, overload
 
-from .._future import Future
+from .._future import Future, poll_until
 from ..errors import InvalidArgumentError, TimedOutError
 
 if TYPE_CHECKING:
     from .._backend import Backend
+    from .dependencies import Dependencies
 
 T = TypeVar("T")
 F = TypeVar("F", bound=Future[Any])
@@ -26,31 +26,34 @@ class GetTimeoutError(TimedOutError, *{concurrent.futures.TimeoutError} - {Timeo
 class SerializedResult:
     """A task's result, of which every reader gets its own copy."""
 
-    def __init__(self, serialized: Any, load: Callable[[Any], Any], value: Any) -> None:
-        """`value` is a copy that is already loaded, and goes to the first reader."""
-        self._serialized = serialized
+    def __init__(self, serialized: Any, load: Callable[[Any], Any]) -> None:
+        self.serialized = serialized
         self._load = load
-        self._unused = [value]
+        self._unused: list[Any] = []
+        self._was_loaded = False
+
+    def check(self) -> None:
+        """Raises if the result cannot be loaded. The copy goes to the first reader."""
+        if not self._was_loaded:
+            self._unused = [self.copy()]
 
     def copy(self) -> Any:
         """Returns a copy that nothing else refers to."""
         try:
             return self._unused.pop()
         except IndexError:
-            return self._load(self._serialized)
-
-    @contextlib.contextmanager
-    def borrow(self) -> Iterator[Any]:
-        """Provides a copy to a reader that neither changes nor keeps it."""
-        value = self.copy()
-        yield value
-        self._unused = [value]
+            pass
+        value = self._load(self.serialized)
+        self._was_loaded = True
+        return value
 
     def split(self) -> list[SerializedResult]:
         """Returns the results of a task that has several."""
-        return [
-            SerializedResult(part, self._load, value) for part, value in zip(self._serialized, self.copy(), strict=True)
-        ]
+        parts = [SerializedResult(part, self._load) for part in self.serialized]
+        if self._unused:
+            for part, value in zip(parts, self.copy(), strict=True):
+                part._unused, part._was_loaded = [value], True
+        return parts
 
 
 class ObjectRef(Future[T]):
@@ -64,6 +67,8 @@ class ObjectRef(Future[T]):
     _is_started = False
     # The names in the code that produces the value, as in `Encoder.names`.
     names: Iterable[str] = ()
+    # What a task needs in order to load the value.
+    dependencies: Dependencies | frozenset[str] = frozenset()
     # For an executor's future, whose `result` always returns the same object: that object, once it is loaded.
     _kept: list[T] | None = None
 
@@ -77,6 +82,16 @@ class ObjectRef(Future[T]):
         if not self._kept:
             self._kept.append(value.copy())
         return self._kept[0]
+
+    def exception(self, timeout: float | None = None) -> BaseException | None:
+        """Waits for the task, and returns what `result` would raise. To know that, it fetches a large result."""
+        error = super().exception(timeout)
+        try:
+            if error is None and type(value := self._stored()) is SerializedResult:
+                value.check()
+        except Exception as cause:  # noqa: BLE001 - Unpickling runs the user's code.
+            return cause
+        return error
 
     def _stored(self, timeout: float | None = None) -> Any:
         """Like `result`, but returns a mutable value as a `SerializedResult`."""
@@ -116,7 +131,7 @@ def split(whole: ObjectRef[Any], count: int) -> list[ObjectRef[Any]]:
     incomplete = list(parts)
 
     def distribute(future: Any) -> None:
-        error = None if future.cancelled() else future.exception()
+        error = None if future.cancelled() else Future.exception(future)
         results = future._stored().split() if error is None and not future.cancelled() else []
         for index, part in enumerate(incomplete):
             if future.cancelled():
@@ -128,7 +143,7 @@ def split(whole: ObjectRef[Any], count: int) -> list[ObjectRef[Any]]:
         incomplete.clear()
 
     for part in parts:
-        part.names = whole.names
+        part.names, part.dependencies = whole.names, whole.dependencies
         part._call = whole  # type: ignore[assignment]
     whole.add_done_callback(distribute)
     return parts
@@ -183,6 +198,8 @@ def get(futures: Any, timeout: float | None = None) -> Any:
     items = _checked("get", futures)
     deadline = None if timeout is None else time.monotonic() + timeout
     try:
+        for future in items:
+            future._expect_result()
         results = []
         for future in items:
             if deadline is not None and not future._backend.wait(future.done, max(0, deadline - time.monotonic())):
@@ -201,7 +218,8 @@ def wait(
     """Waits until `num_returns` futures have completed, or for `timeout` seconds.
 
     Returns at most `num_returns` completed futures, and the others, both in their original order.
-    `fetch_local` has no effect, because results always come to the caller.
+    A generator counts as completed when its next item is ready. `fetch_local` has no effect: a large result stays
+    in the cluster until it is read.
     """
     items = _checked("wait", futures)
     if not items:
@@ -209,7 +227,9 @@ def wait(
     if not 1 <= num_returns <= len(items):
         raise InvalidArgumentError(f"num_returns must be between 1 and {len(items)}, not {num_returns}")
     ready = _first_done(items, num_returns)
-    if len(ready) < num_returns:
+    if len(ready) < num_returns and any(future._is_stream for future in items):
+        ready = _poll_ready(items, num_returns, timeout)
+    elif len(ready) < num_returns:
         backend = items[0]._backend
         watcher = _Watcher(backend, items)
         try:
@@ -223,10 +243,25 @@ def wait(
     return done, items
 
 
+def _poll_ready(items: Sequence[Future[Any]], count: int, timeout: float | None) -> list[int]:
+    ready: list[int] = []
+
+    def has_enough() -> bool:
+        ready[:] = _first_done(items, count)
+        return len(ready) == count
+
+    try:
+        poll_until(items[0]._backend, has_enough, timeout)
+    except KeyboardInterrupt:
+        interrupt(items)
+        raise
+    return ready
+
+
 def _first_done(items: Sequence[Future[Any]], count: int) -> list[int]:
     indices = []
     for index, future in enumerate(items):
-        if future._state not in ("PENDING", "RUNNING"):
+        if future._is_ready():
             indices.append(index)
             if len(indices) == count:
                 break

@@ -31,6 +31,7 @@ class RemoteFunction(Generic[P, R]):
             setattr(self, name, getattr(function, name, type(function).__name__))
         self.__wrapped__ = function
         self._options = Options(options)
+        self._streams = self._options.streams(function)
         self._checked_shape: object = None
 
     @property
@@ -61,8 +62,12 @@ class RemoteFunction(Generic[P, R]):
     def remote(self, *args: Any, **kwargs: Any) -> Any:
         """Submits a task, and returns its `ObjectRef`, or a list of them if `num_returns` is more than 1.
 
-        An argument that is a future is replaced by its result before the task starts.
+        An argument that is a future is replaced by its result before the task starts. For a generator function,
+        this returns an `ObjectRefGenerator`.
         """
+        if self._streams:
+            self._check_arguments(args, kwargs)
+            return runner().submit_generator(self.__wrapped__, args, kwargs, self._options)
         future = self._submit(args, kwargs)
         count = self._options.num_returns
         return future if count == 1 else split(future, count)
@@ -122,7 +127,7 @@ class RemoteFunction(Generic[P, R]):
             total = len(arguments)
         has_bar = not INSIDE and bars.is_terminal() if progress is None else progress
         bar = bars.Bar(vars(self)["__name__"], total) if has_bar else None
-        options = MapOptions(order_outputs, return_exceptions, max_in_flight, bar)
+        options = MapOptions(order_outputs, return_exceptions, max_in_flight, bar, self._options.scheduling.cpus_millis)
         # A generator may change the function's variables between its items.
         batch = None if total is None or inspect.isgenerator(arguments) else Batch(self.__wrapped__)
         return start_map(lambda args: self._submit(tuple(args), kwargs or {}, batch), arguments, options)
@@ -162,7 +167,10 @@ def function(target: Any = None, /, **options: Any) -> Any:
     Args:
         target: The function.
         **options: Any of the following.
-            memory: The memory limit, such as `"256MiB"`.
+            memory: The memory limit, such as `"256MiB"`. It is also the first estimate of what a task uses.
+            cpus: The cores to reserve, such as 2, 0.5 or 0. Ray's name is `num_cpus`.
+            reserve_memory: The memory to reserve, in bytes or as text.
+            near: The key of a value, on whose node the task should run.
             timeout: The run time limit in seconds, or as text such as `"5m"`.
             retries: How often to run the task again after it exited, crashed or lost its node; -1 for no limit.
             retry_exceptions: True, or a list of exception types, to retry these too.
@@ -173,6 +181,7 @@ def function(target: Any = None, /, **options: Any) -> Any:
             threads: True if a library starts threads.
             policy: The placement policy, such as `"spread"`.
             num_returns: The number of futures that `remote` returns.
+            max_ahead: A generator pauses while this many of its items have not been taken.
     """
     return _decorate(target, options, {})
 

@@ -1,43 +1,42 @@
-"""Submits tasks: waits for their arguments, bounds the calls in flight, retries, and completes their futures."""
+"""Submits tasks, and starts each when its arguments are ready and the limits on the calls in flight allow it."""
 
 from __future__ import annotations
 
-import collections
 import concurrent.futures
 import dataclasses
+import functools
+import inspect
 import itertools
 import os
 import threading
+import types
 import warnings
+import weakref
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from .._fingerprint import ATOMS
-from .._future import Future
+from .._future import Future, weak_callback
 from .._session import INSIDE
-from ..errors import CallFailedError, LimitExceededError, NodeLostError, NotFoundError, TimedOutError
-from . import classes, values
+from . import values
+from .admission import Admission
 from .encoder import Definitions, Encoded, Encoder, PendingValue
 from .environment import DriverEnvironment
-from .errors import SerializationError
-from .output import LogPrinter
-from .protocol import Context, Reply, Request
-from .refs import ObjectRef, SerializedResult
-from .store import LARGE, handle
+from .generator import ObjectRefGenerator
+from .protocol import Context, Request
+from .refs import ObjectRef
+from .store import LARGE
+from .streams import StreamReader
+from .task import Task
 
 if TYPE_CHECKING:
-    from .._backend import Backend, RunningCall
-    from .._call import CallResult
+    from .._backend import Backend
     from .._driver_files.server import FileServer
     from .options import Options
     from .target import Target
     from .variables import ModuleVariables
 
-# Each call in flight takes a connection or an instance. Further tasks wait here.
-_MIN_IN_FLIGHT = 512
-_IN_FLIGHT_PER_CORE = 8
-# How often a task is resubmitted because another driver's garbage collection deleted its function.
-_MAX_REDEPLOYMENTS = 2
+# A label has at most 128 bytes, and a character at most 4.
+_LABEL_CHARACTERS = 28
 
 
 @dataclasses.dataclass
@@ -50,170 +49,15 @@ class Batch:
     overrides: dict[frozenset[str], Encoded | None] = dataclasses.field(default_factory=dict)
 
 
-class Task:
-    """One submission, through all of its attempts."""
-
-    # Set on instances only when they differ, which is rare.
-    _printer: LogPrinter | None = None
-    _attempts = 0
-    _redeployments = 0
-    call: RunningCall | None = None
-
-    def __init__(self, runner: Runner, options: Options, encoder: Encoder, request: Request) -> None:
-        self.future: ObjectRef[Any] = ObjectRef(runner.backend)
-        self.future._call = self
-        self.options = options
-        self.encoder = encoder
-        self.request = request
-        self._runner = runner
-
-    def cancel(self) -> None:
-        """Is called when the future is cancelled."""
-        call, self.call = self.call, None
-        if call is not None:
-            call.cancel()
-            if self._runner.file_server is not None:
-                self._runner.file_server.cancel(self.request.context.task_number)
-        if self._printer is not None:
-            self._printer.finish()
-        self._runner.release(self)
-
-    def start(self) -> None:
-        """Starts an attempt, or fails the future."""
-        target, encoder = self._runner.target, self.encoder
-        try:
-            if encoder.pending:
-                self._fill_arguments()
-            self.request.deployment = target.prepare(self.options.variant, encoder.dependencies)
-            self.request.origin = classes.origin
-            data = self.request.encode()
-            self.future._is_started = True
-            self.call = target.start(self.request.deployment, data, self.options, self)
-        except BaseException as error:
-            if isinstance(error, Exception) and not isinstance(error, concurrent.futures.CancelledError):
-                self.future._reject(error)
-            else:
-                self.future.cancel()
-            self._runner.release(self)
-            self._runner.backend.notify()
-            if not isinstance(error, Exception):
-                raise
-        else:
-            if self.future._call is None:  # Another thread has completed or cancelled the future meanwhile.
-                if self.future.cancelled():
-                    self.cancel()
-                self.call = None
-
-    def _fill_arguments(self) -> None:
-        encoder = self.encoder
-        pending, encoder.pending = encoder.pending or [], None
-        self.future._upstream = ()
-        for value in pending:
-            is_argument = value.container is self.request.args or value.container is self.request.kwargs
-            if is_argument and value.future.exception() is not None:
-                value.future.result()  # A failed argument fails the task.
-            value.container[value.key] = encoder.outcome(value.future)
-
-    def on_log(self, data: bytes) -> None:
-        """Receives a piece of the call's log."""
-        if self._printer is None:
-            self._printer = LogPrinter()
-        self._printer.feed(data)
-
-    def on_done(self, outcome: CallResult | Exception) -> None:
-        """Receives the outcome of an attempt."""
-        value, error, is_retried = None, None, False
-        try:
-            if self._runner.file_server is not None:
-                self._runner.file_server.write_back(self.request.context.task_number)
-            if not isinstance(outcome, Exception) and (outcome.result or not outcome.output):
-                message = f"the task exited with status {outcome.result} before it returned"
-                outcome = CallFailedError(message, outcome.call_id)
-            if isinstance(outcome, Exception):
-                error, is_retried = self._call_error(outcome)
-            else:
-                reply = self._read_reply(outcome)
-                if type(reply.outcome) is values.Failure:
-                    error = self._task_error(reply.outcome)
-                    is_retryable = reply.has_exited or isinstance(error, self.options.retry_exceptions)
-                    is_retried = is_retryable and self._count_retry()
-                else:
-                    value = _load_result(reply.outcome)
-        except Exception as cause:  # noqa: BLE001 - The future reports it.
-            error = cause
-        except BaseException:
-            self.future.cancel()  # Ctrl-C arrived on this thread.
-            raise
-        if self._printer is not None:
-            self._printer.finish()
-        self.call = None
-        if is_retried:
-            self._runner.release(self, requeue=True)
-            return
-        try:
-            if error is None:
-                self.future._resolve(value)
-            else:
-                self.future._reject(error)
-        finally:
-            self._runner.release(self)
-
-    def _count_retry(self) -> bool:
-        self._attempts += 1
-        return self._attempts <= self.options.retries
-
-    def _call_error(self, error: Exception) -> tuple[BaseException, bool]:
-        """Returns the error of a call that failed, and whether to retry it."""
-        if isinstance(error, NotFoundError) and self._redeployments < _MAX_REDEPLOYMENTS:
-            self._redeployments += 1
-            return error, self._runner.target.forget(self.request.deployment)
-        if isinstance(error, LimitExceededError) and _is_timeout(error):
-            limit, cause = self.options.given.get("timeout"), error
-            error = TimedOutError(f"the task exceeded timeout={limit!r}" if limit else error.detail, error.call_id)
-            error.__cause__ = cause
-        # Outside a function, the backend has already retried after the loss of a node.
-        is_retryable = isinstance(error, CallFailedError) or (INSIDE and isinstance(error, NodeLostError))
-        return error, is_retryable and self._count_retry()
-
-    def _task_error(self, failure: values.Failure) -> BaseException:
-        error = failure.exception()
-        is_local_file = isinstance(error, FileNotFoundError) and isinstance(error.filename, str | os.PathLike)
-        if is_local_file and not INSIDE and os.path.exists(error.filename):  # type: ignore[attr-defined]
-            error.strerror += (  # type: ignore[attr-defined]
-                " in the cluster (it exists only on this machine: upload it with faasm.files, or send it with include=)"
-            )
-        return error
-
-    def _read_reply(self, result: CallResult) -> Reply:
-        reply = Reply.decode(result.output)
-        target = self._runner.target
-        if reply.log:
-            self.on_log(reply.log)
-        if reply.scratch_files:
-            self._runner.warn_about_scratch(reply.scratch_files[0])
-        for key in reply.owned_keys:
-            handle(key).owner = target.store()
-        values.cache_bytecode(reply.bytecode)
-        for entry in self.encoder.entries:
-            if seconds := reply.load_times.get(entry.definition.digest):
-                target.observe(entry.definition, seconds, self.options.variant, may_block=False)
-        return reply
-
-
-def _is_timeout(error: LimitExceededError) -> bool:
-    # Chained calls and the nodes of release 0.3 name the limit only in their message.
-    return error.limit == "run-time" if error.limit else "run-time limit" in error.detail
-
-
-def _load_result(serialized: values.Serialized) -> Any:
-    if type(serialized) in ATOMS:
-        return serialized
-    try:
-        return SerializedResult(serialized, values.load, values.load(serialized))
-    except ImportError as error:
-        raise SerializationError(
-            f"cannot load the task's result, which needs a module on the driver: {error}"
-        ) from error
+def label_of(function: Any) -> str:
+    """Names a function for the scheduler, which learns the duration and the size of each batch of tasks."""
+    if type(function) is Batch:
+        return label_of(function.function)
+    if type(function) is functools.partial:
+        return label_of(next(filter(callable, function.args), function.func))
+    if type(function) is types.FunctionType:
+        return vars(function).get("_faasm_label") or f"{function.__name__}:{function.__code__.co_firstlineno}"
+    return str(getattr(function, "__name__", "")) if inspect.isroutine(function) else type(function).__name__
 
 
 class Runner:
@@ -230,12 +74,13 @@ class Runner:
         self._environment = DriverEnvironment()
         self._numbers = itertools.count(1)
         self._has_warned_about_scratch = False
-        self._max_in_flight = max(_MIN_IN_FLIGHT, _IN_FLIGHT_PER_CORE * target.cores())
+        # The cluster tells the batches of different parents apart, but not those of different drivers.
+        self._label_prefix = "task/" if INSIDE else f"{os.urandom(6).hex()}/"
+        self._streams: weakref.WeakSet[StreamReader] = weakref.WeakSet()
         # Reentrant, because the garbage collector may close a map, which cancels its tasks.
         self._lock = threading.RLock()
-        self._blocked: dict[Task, int] = {}
-        self._queue: collections.deque[Task] = collections.deque()
-        self._running: set[Task] = set()
+        self._blocked: set[Task] = set()
+        self._admission: Admission[Task] = Admission()
         self._is_starting = False
 
     def encoder(self) -> Encoder:
@@ -253,6 +98,28 @@ class Runner:
         after: concurrent.futures.Future[Any] | None = None,
     ) -> ObjectRef[Any]:
         """Submits a task, which starts once its arguments and `after` are done. The values are read now."""
+        task = self._create(function, args, kwargs, options)
+        self._enqueue(task, after)
+        return task.future
+
+    def submit_generator(
+        self,
+        function: Any,
+        args: Sequence[Any],
+        kwargs: Mapping[str, Any],
+        options: Options,
+        after: concurrent.futures.Future[Any] | None = None,
+    ) -> ObjectRefGenerator[Any]:
+        """Like `submit`, for a task that streams its items."""
+        task = self._create(function, args, kwargs, options)
+        stream = task.stream = StreamReader(self.target.store(), options.max_ahead)
+        if self.file_server is not None:
+            stream.on_items = functools.partial(self.file_server.flush, task.request.context.task_number)
+        self._streams.add(stream)
+        self._enqueue(task, after)
+        return ObjectRefGenerator(task.future, stream)
+
+    def _create(self, function: Any, args: Sequence[Any], kwargs: Mapping[str, Any], options: Options) -> Task:
         encoder = self.encoder()
         pending = encoder.pending = []
         request = Request(None, [None] * len(args), dict.fromkeys(kwargs), self._context(), is_nested=INSIDE)
@@ -263,13 +130,11 @@ class Runner:
                 else:
                     container[key] = encoder.encode(value)  # type: ignore[index]
         request.function, request.num_returns = self._encode_function(function, encoder), options.num_returns
-        task = Task(self, options, encoder, request)
-        upstream = [value.future for value in pending]
-        for future in upstream:
-            # Its result may be an object whose methods read variables.
-            encoder.names.update(getattr(future, "names", ()))
-            if isinstance(future, values.ValueRef):
-                encoder.dependencies |= future.dependencies
+        request.stores_result = options.stores_result
+        label = self._label_prefix + (options.label or label_of(function))[-_LABEL_CHARACTERS:]
+        task = Task(self, options, encoder, request, label)
+        for upstream in pending:
+            encoder.expect(upstream.future)
         # Deploying here reports errors to the submitter, and keeps it off the thread that delivers results.
         self.target.prepare(options.variant, encoder.dependencies)
         if self.module_variables() is not None:
@@ -278,12 +143,7 @@ class Runner:
             if entry.size >= LARGE:
                 # Hundreds of tasks could start before the first one reports its load time.
                 self.target.observe(entry.definition, entry.load_estimate, options.variant, may_block=True)
-        if pending or after is not None:
-            self._block(task, upstream, after)
-        else:
-            self._queue.append(task)
-            self._start_queued()
-        return task.future
+        return task
 
     def _encode_function(self, function: Any, encoder: Encoder) -> values.Serialized:
         if type(function) is not Batch:
@@ -301,6 +161,7 @@ class Runner:
         if INSIDE:
             return self.parent or Context()
         context = self._environment.new_context()
+        context.has_objects = self.backend.has_scheduling()
         if self.file_server is not None:
             context.task_number, context.directory = next(self._numbers), os.getcwd()
         return context
@@ -335,66 +196,97 @@ class Runner:
                 stacklevel=1,
             )
 
-    def _block(self, task: Task, upstream: list[Any], after: concurrent.futures.Future[Any] | None) -> None:
-        task.future._upstream = upstream
-        awaited = upstream if after is None else [*upstream, after]
+    def _enqueue(self, task: Task, after: concurrent.futures.Future[Any] | None) -> None:
+        required: list[Any] = [] if after is None else [after]
+        promisable: list[Any] = []
+        if pending := task.encoder.pending:
+            task.future._upstream = [value.future for value in pending]
+            for value in pending:
+                can_wait = task.options.may_start_early and value.future._can_be_promised
+                (promisable if can_wait and not task.is_argument(value) else required).append(value.future)
+        task.required, task.promisable = len(required), len(promisable)
         with self._lock:
-            self._blocked[task] = len(awaited)
+            self._place(task)
+        for futures, method in ((promisable, task.on_promisable), (required, task.on_required)):
+            if futures:
+                callback = weak_callback(method)
+                for future in futures:
+                    future.add_done_callback(callback)
+        self.start_queued()
 
-        def unblock(_: object) -> None:
-            with self._lock:
-                count = self._blocked.pop(task, 0)
-                if count > 1:
-                    self._blocked[task] = count - 1
-                elif count:
-                    self._queue.append(task)
-            self._start_queued()
+    def _place(self, task: Task, is_retry: bool = False) -> None:
+        wanted = task.options.scheduling
+        if task.required:
+            self._blocked.add(task)
+            return
+        self._blocked.discard(task)
+        if task.promisable:
+            self._admission.add_early(task, max(wanted.reserve_memory or 0, wanted.memory_estimate or 0))
+        else:
+            self._admission.add(task, wanted.cpus_millis, is_retry)
 
-        for future in awaited:
-            # A future keeps its callbacks, which must not keep the task's arguments and result alive.
-            future.add_done_callback(_Once(unblock))
+    def unblock(self, task: Task, required: int, promisable: int) -> None:
+        """Counts futures of a task's arguments as completed."""
+        with self._lock:
+            task.required -= required
+            task.promisable -= promisable
+            if task.future._call is not None:
+                self._place(task)
+        self.start_queued()
 
     def release(self, task: Task, requeue: bool = False) -> None:
         """Lets another task start after an attempt has completed."""
+        task.end_attempt()
         with self._lock:
-            self._running.discard(task)
-            self._blocked.pop(task, None)
+            self._admission.release(task)
+            self._blocked.discard(task)
             if requeue:
-                self._queue.appendleft(task)
-        if self._queue:
-            self._start_queued()
+                self._place(task, is_retry=True)
+        self.start_queued()
 
-    def _start_queued(self) -> None:
+    def start_queued(self) -> None:
+        """Starts the tasks that the limits allow."""
         # Only one thread starts tasks at a time. This also turns a chain of failures into a loop.
-        while True:
+        while self._admission.has_queued():
+            limits = self.target.limits()
             with self._lock:
-                if self._is_starting or not self._queue or len(self._running) >= self._max_in_flight:
+                if self._is_starting:
                     return
-                task = self._queue.popleft()
-                if task.future._call is None:
-                    continue  # It was cancelled.
-                self._running.add(task)
                 self._is_starting = True
+                task = None
+                try:
+                    task = self._admission.take(limits)
+                finally:
+                    self._is_starting = task is not None
+            if task is None:
+                return
             try:
-                task.start()
+                if task.future._call is None:  # It was cancelled.
+                    self.release(task)
+                else:
+                    task.start()
             finally:
                 self._is_starting = False
 
     def running(self) -> list[Task]:
         """Returns the tasks that are in flight."""
         with self._lock:
-            return list(self._running)
+            return self._admission.running()
 
-    def has_unstarted(self) -> bool:
-        """Tells whether a task still depends on this process to start it."""
-        return bool(self._blocked) or any(task.future._call is not None for task in self._queue)
+    def detach(self) -> None:
+        """Lets the remaining tasks of a function continue without it."""
+        self.backend.wait(self._is_detached)
+        running = self.running()
+        for stream in set(self._streams) - {task.stream for task in running}:
+            stream.close()
+        for task in running:
+            self.target.store().retained.update(stored.key for stored in task.borrowed())
 
-
-class _Once:
-    """A callback that forgets its function after the first call."""
-
-    def __init__(self, function: Any) -> None:
-        self._functions = [function]
-
-    def __call__(self, future: object) -> None:
-        self._functions.pop()(future)
+    def _is_detached(self) -> bool:
+        running = self.running()
+        for task in running:
+            # A generator that has paused may hold back other tasks.
+            if task.stream is not None and task.stream.position >= 0:
+                task.stream.discard()
+        has_unsent = any(task.outbox is not None and task.outbox.has_unsent() for task in running)
+        return not (self._blocked or self._admission.has_queued() or has_unsent)

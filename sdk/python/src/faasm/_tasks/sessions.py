@@ -2,7 +2,8 @@
 
 A driver renews a lease in the state while it runs, and deletes its objects when it exits. If it is
 killed, the next driver of the same user collects them: at once on the same machine, and elsewhere
-when the lease has expired. The most recent functions are kept for reuse.
+when the lease has expired. Objects outside the state have a shorter lease, after which the cluster
+frees them by itself. The most recent functions are kept for reuse.
 """
 
 from __future__ import annotations
@@ -20,13 +21,15 @@ from typing import Any
 from ..errors import FaasmError, NotFoundError
 from .options import MAX_SECONDS
 from .project import NAME_PREFIX
-from .store import PREFIX, Store, new_prefix
+from .store import PREFIX, Store, new_prefix, session_id
 
 _LEASE = "lease"
 _RENEWAL_SECONDS = 60
 # Long enough for a laptop to sleep through a break, and for clocks that disagree.
 _EXPIRY_SECONDS = 2 * 3600
-_DELETION_INTERVAL = 0.5
+_MAINTENANCE_INTERVAL = 0.5
+# The lease of objects outlasts several failed renewals.
+_RENEWALS_PER_LEASE = 6
 # How many functions that no driver uses are kept, so that running a script again deploys nothing.
 SPARE_FUNCTIONS = 8
 
@@ -90,24 +93,39 @@ class Session:
                     self._backend.state_set(self.store.prefix + _LEASE, data)
 
     def _maintain(self) -> None:
-        renewed = time.time()
-        while not self._closed.wait(_DELETION_INTERVAL):
-            # A failure is repaired by the next round, by `_close`, or by another driver.
+        # This thread does nothing slow, because a late renewal would lose the objects.
+        renewed, objects_renewed, interval = time.time(), 0.0, 0.0
+        while not self._closed.is_set():
+            now = time.time()
+            if now - renewed > _RENEWAL_SECONDS:
+                renewed = now
+                self._backend.defer(self._tidy)
+            # A failure is repaired by the next round.
             with contextlib.suppress(FaasmError):
-                self.store.delete_released()
-                if time.time() - renewed > _RENEWAL_SECONDS:
-                    self.store.forget_recent()
-                    self._renew()
-                    renewed = time.time()
+                if abs(now - objects_renewed) > interval and self.store.has_objects():
+                    interval = self._backend.renew_session(self.store.session) / _RENEWALS_PER_LEASE
+                    objects_renewed = now
+            self._closed.wait(_MAINTENANCE_INTERVAL)
+
+    def _tidy(self) -> None:
+        self.store.forget_recent()
+        self.store.delete_released()
+        # A failure is repaired by the next round, by `_close`, or by another driver.
+        with contextlib.suppress(FaasmError):
+            self._renew()
+            self._backend.refresh_capacity()
 
     def _close(self) -> None:
         with self._lock:
             self._closed.set()
+        self.store.is_closed = True
         # If the cluster is unreachable, the lease remains, and another driver collects the session.
         with contextlib.suppress(FaasmError):
-            self._delete(list(self._backend.state_keys(self.store.prefix)))
+            self._delete(self.store.prefix, list(self._backend.state_keys(self.store.prefix)))
 
-    def _delete(self, keys: list[str]) -> None:
+    def _delete(self, prefix: str, keys: list[str]) -> None:
+        if self.store.has_objects():
+            self._backend.close_session(session_id(prefix))
         for key in sorted(keys, key=lambda key: key.endswith(_LEASE)):
             with contextlib.suppress(NotFoundError):
                 self._backend.state_delete(key)
@@ -133,7 +151,7 @@ class Session:
         for session, keys in sessions.items():
             lease = {} if self.store.prefix == f"{PREFIX}{session}/" else self._read_lease(session)
             if lease is None:
-                self._delete(keys)
+                self._delete(f"{PREFIX}{session}/", keys)
             else:
                 held.update(lease.get("environments", ()))
         user = self._backend.user

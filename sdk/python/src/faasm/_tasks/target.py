@@ -2,21 +2,25 @@
 
 from __future__ import annotations
 
+import time
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Protocol
 
 from .._call import CallOptions
 from ..errors import NotSupportedError
+from .admission import Limits
 from .options import Variant, variant_id
-from .protocol import WORKER, Deployment
+from .protocol import WORKER, Context, Deployment
 from .store import Store, new_prefix
 
 if TYPE_CHECKING:
     from .._backend import RunningCall
     from .dependencies import Dependencies
-    from .options import Options
     from .values import Definition
 
-_NO_OPTIONS = CallOptions()
+# Many functions may start tasks early at once, and none knows the memory of the cluster.
+_EARLY_TASKS, _EARLY_BYTES = 8, 512 << 20
+_LIMITS_SECONDS = 1.0
 
 
 class Target(Protocol):
@@ -25,13 +29,13 @@ class Target(Protocol):
     def store(self) -> Store:
         """Returns the store for large values."""
 
-    def cores(self) -> int:
-        """Returns the number of cores in the cluster, or 1 if it is unknown."""
+    def limits(self) -> Limits:
+        """Returns what determines the number of tasks in flight."""
 
     def prepare(self, variant: Variant, dependencies: Dependencies) -> Deployment:
         """Returns a function that has the dependencies, deploying it if necessary."""
 
-    def start(self, deployment: Deployment, data: bytes, options: Options, events: Any) -> RunningCall:
+    def start(self, deployment: Deployment, data: bytes, options: CallOptions, events: Any) -> RunningCall:
         """Starts a call of the function that `prepare` chose. `events` has the methods `on_done` and `on_log`."""
 
     def forget(self, deployment: Deployment) -> bool:
@@ -44,17 +48,26 @@ class Target(Protocol):
 class NestedTarget:
     """Runs tasks as chained calls. A function cannot upload, so it uses itself or what the driver deployed."""
 
-    def __init__(self, backend: Any, own: Deployment | None) -> None:
+    def __init__(self, backend: Any, own: Deployment | None, context: Context | None) -> None:
+        self.on_start: Callable[[], None] = lambda: None
         self._backend = backend
         self._own = own or Deployment(new_prefix())
         self._store = Store(backend, self._own.key_prefix)
+        if not self._own.project:
+            self._store.session = None
+        elif context is None or not context.has_objects:
+            self._store.has_objects = lambda: False
         self._missing: set[str] = set()
+        self._limits: tuple[float, Limits] | None = None
 
     def store(self) -> Store:
         return self._store
 
-    def cores(self) -> int:
-        return 1
+    def limits(self) -> Limits:
+        now = time.monotonic()
+        if self._limits is None or abs(now - self._limits[0]) > _LIMITS_SECONDS:
+            self._limits = now, Limits(self._backend.cores(), _EARLY_TASKS, _EARLY_BYTES)
+        return self._limits[1]
 
     def prepare(self, variant: Variant, dependencies: Dependencies) -> Deployment:
         own = self._own
@@ -67,11 +80,12 @@ class NestedTarget:
             "set them in the decorator of the nested task, outside any task"
         )
 
-    def start(self, deployment: Deployment, data: bytes, options: Options, events: Any) -> RunningCall:
+    def start(self, deployment: Deployment, data: bytes, options: CallOptions, events: Any) -> RunningCall:
+        self.on_start()
         if not deployment.project:
-            call: RunningCall = self._backend.start_entry(WORKER, data, events.on_done)
+            call: RunningCall = self._backend.start_entry(WORKER, data, options, events.on_done)
         else:
-            call = self._backend.start(deployment.function, data, _NO_OPTIONS, events.on_done)
+            call = self._backend.start(deployment.function, data, options, events.on_done)
         return call
 
     def forget(self, deployment: Deployment) -> bool:

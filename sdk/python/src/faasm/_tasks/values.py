@@ -8,23 +8,27 @@ import pickle
 import sys
 import time
 from types import CodeType
-from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
+from typing import IO, TYPE_CHECKING, Any, TypeAlias, TypeVar
 
 from .. import _session
+from .._fingerprint import ATOMS
+from ..errors import InvalidArgumentError
 from . import classes
 from .errors import RemoteError, RemoteTraceback, SerializationError
-from .refs import ObjectRef
+from .refs import ObjectRef, SerializedResult
 from .source import CodeTable
-from .store import Stored
+from .store import Stored, largest_object
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Callable, Iterator, Sequence
 
     from .dependencies import Dependencies
 
 T = TypeVar("T")
 # A number, a string or None stands for itself. A list has the results of a task with several.
-Serialized: TypeAlias = "complex | str | bytes | Stored | Pickled | Definition | Failure | list[Serialized] | None"
+Serialized: TypeAlias = (
+    "complex | str | bytes | Stored | Pickled | Definition | Failure | Promise | list[Serialized] | None"
+)
 
 # Modules that exist under another name in some Python or numpy versions.
 _RENAMED_MODULES = {"pathlib._local": "pathlib", "numpy._core": "numpy.core"}
@@ -41,6 +45,8 @@ bytecode_cache: dict[bytes, bytes] = {}
 # In a function: the duration of each load by digest, and the tables that had to be compiled.
 load_times: dict[bytes, float] = {}
 compiled: dict[bytes, bytes] = {}
+# In a task that has started early: returns the future for a `Promise`.
+promised: Callable[[int], ObjectRef[Any]] | None = None
 
 
 def cache_bytecode(tables: dict[bytes, bytes]) -> None:
@@ -62,12 +68,34 @@ class Pickled:
     """A pickle, with the objects that it refers to by index."""
 
     data: bytes | Stored
-    definitions: Sequence[Definition] = ()
+    definitions: Sequence[Definition | KnownClass] = ()
     # The outcomes of the futures inside the value, and the large members that were serialized separately.
     refs: Sequence[Serialized] = ()
 
     def __reduce__(self) -> tuple[Any, ...]:
         return Pickled, (self.data, self.definitions, self.refs)
+
+
+@dataclasses.dataclass
+class Promise:
+    """Stands for the outcome of a future that had not completed when the task started."""
+
+    index: int
+
+
+class KnownClass:
+    """A class that the receiver has, and that is therefore sent as its token."""
+
+    def __init__(self, token: str) -> None:
+        self.token = token
+        self._class = classes.known_class(token)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return KnownClass, (self.token,)
+
+    def load(self) -> type:
+        """Returns the class."""
+        return self._class
 
 
 class Definition:
@@ -98,7 +126,7 @@ class Definition:
         if self.value is None:
             start = time.perf_counter()
             had_bytecode = self.code.bytecode is not None
-            self.value = _Unpickler(Pickled(self.data, refs=self.refs), self.code.load()).load()
+            self.value = _unpickle(Pickled(self.data, refs=self.refs), self.code.load())
             if _session.INSIDE:
                 load_times[self.digest] = time.perf_counter() - start
                 if not had_bytecode and self.code.bytecode is not None:
@@ -139,11 +167,7 @@ class ValueRef(ObjectRef[T]):
         if type(serialized) is Failure:
             self.set_exception(serialized.exception())
         else:
-            self.set_result(None)  # type: ignore[arg-type]
-
-    def result(self, timeout: float | None = None) -> T:
-        """Returns the value."""
-        return load(self.serialized)  # type: ignore[no-any-return]
+            self.set_result(result_of(serialized))
 
 
 def definition_at(index: int) -> Any:
@@ -162,15 +186,14 @@ def part_at(index: int) -> Any:
 
 
 class _Unpickler(pickle.Unpickler):
-    def __init__(self, pickled: Pickled, codes: list[CodeType]) -> None:
-        data = pickled.data
-        super().__init__(io.BytesIO(data.read() if isinstance(data, Stored) else data))
+    def __init__(self, file: IO[bytes], pickled: Pickled, codes: list[CodeType]) -> None:
+        super().__init__(file)
         # None of these may refer to the unpickler, or its memo would form a cycle with the data.
         self._lookups = {
             "code_at": codes.__getitem__,
             "definition_at": lambda index: pickled.definitions[index].load(),
             "part_at": lambda index: load(pickled.refs[index]),
-            "reference_at": lambda index: ValueRef(pickled.refs[index]),
+            "reference_at": lambda index: _future_of(pickled.refs[index]),
         }
 
     def find_class(self, module: str, name: str) -> Any:
@@ -188,6 +211,19 @@ class _Unpickler(pickle.Unpickler):
                 if module.startswith(new) and not _is_importable(module):
                     module = old + module.removeprefix(new)
         return super().find_class(module, name)
+
+
+def _unpickle(pickled: Pickled, codes: list[CodeType]) -> Any:
+    # The unpickler reads large buffers, such as those of arrays, from the file straight into their final place.
+    with pickled.data.open() if isinstance(pickled.data, Stored) else io.BytesIO(pickled.data) as file:
+        return _Unpickler(file, pickled, codes).load()
+
+
+def _future_of(outcome: Serialized) -> ObjectRef[Any]:
+    if type(outcome) is not Promise:
+        return ValueRef(outcome)
+    assert promised is not None, "only a request has promises"
+    return promised(outcome.index)
 
 
 def portable_dtype(dtype: Any) -> Any:
@@ -214,7 +250,7 @@ def _is_importable(module: str) -> bool:
 def load(serialized: Serialized) -> Any:
     """Returns the value, or raises the exception of a `Failure`."""
     if type(serialized) is Pickled:
-        return _Unpickler(serialized, []).load()
+        return _unpickle(serialized, [])
     if type(serialized) is Definition:
         return serialized.load()
     if type(serialized) is Failure:
@@ -224,7 +260,28 @@ def load(serialized: Serialized) -> Any:
     return serialized.read() if type(serialized) is Stored else serialized
 
 
-def stored_in(*parts: Serialized) -> Iterator[Stored]:
+def result_of(serialized: Serialized) -> Any:
+    """Returns what the future of a value holds. Nothing is loaded yet."""
+    return serialized if type(serialized) in ATOMS else SerializedResult(serialized, _load_result)
+
+
+def _load_result(serialized: Serialized) -> Any:
+    try:
+        return load(serialized)
+    except ImportError as error:
+        place = "in this task" if _session.INSIDE else "on the driver"
+        raise SerializationError(f"cannot load the task's result, which needs a module {place}: {error}") from error
+
+
+def object_of(future: object) -> bytes | None:
+    """Returns the reference of a completed future's large object, if it has one."""
+    if not isinstance(future, ObjectRef) or not future.done():
+        raise InvalidArgumentError(f"near= must be the key of a value, or a completed future, not {future!r}")
+    result = future._stored()
+    return largest_object(stored_in(result.serialized)) if type(result) is SerializedResult else None
+
+
+def stored_in(*parts: Serialized | KnownClass) -> Iterator[Stored]:
     """Yields the stored objects that values refer to."""
     for part in parts:
         match part:

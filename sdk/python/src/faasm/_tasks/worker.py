@@ -11,15 +11,17 @@ import os
 import pickle
 import sys
 import types
-from typing import TYPE_CHECKING, Any
+from collections.abc import AsyncIterator, Iterator
+from typing import TYPE_CHECKING, Any, cast
 
 from .. import _session
-from .._fingerprint import ATOMS
 from . import classes, current, environment, log_files, output, protocol_v1, values
 from .dependencies import COMMON_MODULES
-from .encoder import Definitions, Encoder
+from .encoder import SCALARS, Definitions, Encoder
 from .overrides import Override
+from .promises import Inbox
 from .protocol import Context, Reply, Request
+from .streams import StreamWriter
 
 if TYPE_CHECKING:
     from .._driver_files.client import FileClient
@@ -114,6 +116,8 @@ def _enter(context: Context) -> None:
 
 def _run(request: Request) -> values.Serialized:
     _enter(request.context)
+    if request.promises_key:
+        values.promised = Inbox(_session.backend(), request.promises_key).future
     function, num_returns = request.load_function(), request.num_returns
     kwargs = {name: values.load(value) for name, value in request.kwargs.items()}
     result = function(*[values.load(value) for value in request.args], **kwargs)
@@ -121,16 +125,52 @@ def _run(request: Request) -> values.Serialized:
         import asyncio
 
         result = asyncio.run(result)
+    if type(result) is types.AsyncGeneratorType:
+        result = _iterate(result)
+    if request.stream is not None:
+        with contextlib.closing(result):
+            return StreamWriter(request.stream, _definitions.store(), lambda: _encoder(request.origin)).run(result)
     if num_returns > 1 or type(result) is types.GeneratorType:
         result = list(result)
         if num_returns not in (1, len(result)):
             raise ValueError(f"the task returned {len(result)} values, but num_returns={num_returns}")
     if num_returns > 1 and request.version != protocol_v1.VERSION:
-        return [_encoder(request.origin).encode(value) for value in result]
-    return result if type(result) in ATOMS else _encoder(request.origin).encode(result)
+        return [_encode_result(request, value) for value in result]
+    return _encode_result(request, result)
+
+
+def _iterate(items: AsyncIterator[Any]) -> Iterator[Any]:
+    """Runs an asynchronous generator in one asyncio task, which pauses at each item."""
+    import asyncio
+
+    async def produce() -> None:
+        try:
+            async for item in items:
+                ready.put_nowait([item])
+                await ready.join()
+        finally:
+            ready.put_nowait([])
+
+    ready: asyncio.Queue[list[Any]] = asyncio.Queue()
+    with asyncio.Runner() as runner:
+        producer = runner.get_loop().create_task(produce())
+        while item := runner.run(ready.get()):
+            yield item.pop()
+            ready.task_done()
+        producer.result()
+
+
+def _encode_result(request: Request, value: Any) -> values.Serialized:
+    if type(value) in SCALARS:
+        return cast("values.Serialized", value)
+    encoder = _encoder(request.origin)
+    return encoder.encode_result(value) if request.stores_result else encoder.encode(value)
 
 
 def _report_side_effects(reply: Reply) -> None:
+    if current.existing is not None:
+        current.existing.detach()
+        reply.retained_keys = list(current.existing.target.store().retained)
     if _driver_files is not None and _driver_files.uses_tmp:
         reply.scratch_files = _driver_files.scratch_entries()
     if output.captured is not None:

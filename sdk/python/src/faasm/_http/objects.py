@@ -1,0 +1,93 @@
+"""Objects and their sessions over HTTP."""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from .._objects import ObjectReader
+from ..errors import NodeLostError
+from .blocking import RECONNECT_INTERVAL, BlockingClient, Download, Request
+from .cluster import UNAVAILABLE_PATIENCE
+
+if TYPE_CHECKING:
+    from .._call import Bytes
+
+
+class _Reader(ObjectReader):
+    """Streams an object, and resumes through another node if the download is interrupted."""
+
+    def __init__(self, client: BlockingClient, user: str, reference: bytes) -> None:
+        super().__init__(reference)
+        self._client = client
+        self._path = f"/v1/objects/{user}/{reference.hex()}"
+        self._download: Download | None = None
+
+    def fetch(self, buffer: memoryview) -> int:
+        deadline = None
+        while True:
+            self._download = self._download or self._client.stream(Request("GET", f"{self._path}?offset={self.offset}"))
+            try:
+                return self._download.read_into(buffer)
+            except NodeLostError:
+                self._end_download()
+                deadline = deadline or time.monotonic() + UNAVAILABLE_PATIENCE
+                if time.monotonic() > deadline:
+                    raise
+            time.sleep(RECONNECT_INTERVAL)
+
+    def close(self) -> None:
+        self._end_download()
+        super().close()
+
+    def _end_download(self) -> None:
+        download, self._download = self._download, None
+        if download is not None:
+            download.close()
+
+
+class HttpObjects:
+    """The object operations of `Backend`, and the sessions that own a driver's objects."""
+
+    client: BlockingClient
+    user: str
+    _hold: Download | None = None
+
+    def object_put(self, parts: Sequence[Bytes], session: bytes | None) -> bytes:
+        assert session is not None, "only a function has a call tree"
+        response = self.client.request(Request("POST", f"{self._session_path(session)}/objects", list(parts)))
+        return bytes.fromhex(response.json()["object"])
+
+    def object_open(self, reference: bytes) -> ObjectReader:
+        return _Reader(self.client, self.user, reference)
+
+    def object_release(self, references: Sequence[bytes]) -> None:
+        body = json.dumps({"objects": [reference.hex() for reference in references]}).encode()
+        headers = {"content-type": "application/json"}
+        self.client.request(Request("POST", f"/v1/object-releases/{self.user}", body, headers, is_idempotent=True))
+
+    def renew_session(self, session: bytes) -> float:
+        """Extends the lease of a session's objects, and returns its duration in seconds.
+
+        A node goes on renewing it while a connection stays open, so that it survives a suspension of this process.
+        """
+        response = self.client.request(Request("PUT", self._session_path(session), is_idempotent=True))
+        self.replace_hold(self.client.stream(Request("PUT", f"{self._session_path(session)}/hold", is_idempotent=True)))
+        if self.client.is_closed:
+            self.replace_hold(None)
+        return float(response.json()["lease_ms"]) / 1000
+
+    def replace_hold(self, hold: Download | None) -> None:
+        """Closes the connection through which a node renews the lease."""
+        previous, self._hold = self._hold, hold
+        if previous is not None:
+            previous.close()
+
+    def close_session(self, session: bytes) -> None:
+        """Frees a session's objects."""
+        self.client.request(Request("DELETE", self._session_path(session), is_idempotent=True))
+
+    def _session_path(self, session: bytes) -> str:
+        return f"/v1/object-sessions/{self.user}/{session.hex()}"

@@ -1,0 +1,39 @@
+"""What both backends know about objects."""
+
+from __future__ import annotations
+
+import io
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any
+
+# The most references in one release.
+MAX_RELEASED = 4096
+
+
+def object_size(reference: bytes) -> int:
+    """Returns the size of an object, which is part of its reference."""
+    return int.from_bytes(reference[16:24], "little")
+
+
+class ObjectReader(io.RawIOBase):
+    """Reads an object from its start, straight into the caller's buffers."""
+
+    def __init__(self, reference: bytes) -> None:
+        self.reference = reference
+        self.offset = 0
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        if self.offset == object_size(self.reference):
+            return 0
+        count = self.fetch(buffer)
+        self.offset += count
+        return count
+
+    def fetch(self, buffer: memoryview) -> int:
+        """Copies at least one byte from `offset`, and returns their number."""
+        raise NotImplementedError
