@@ -2,6 +2,7 @@
 
 import functools
 import unittest
+from unittest import mock
 
 import support  # noqa: F401 - Selects this checkout.
 
@@ -9,11 +10,14 @@ from faasm._tasks.admission import Admission, Limits
 from faasm._tasks.channel import ChannelReader, ChannelWriter
 from faasm._tasks.options import Options
 from faasm._tasks.runner import Batch, label_of
-from faasm.errors import NodeLostError, NotFoundError
+from faasm._tasks.spool import Spool
+from faasm._tasks.task import Task
+from faasm.errors import LimitExceededError, NodeLostError, NotFoundError
 
 
 def take_all(admission, cores=1, early_bytes=1 << 40):
-    return list(iter(lambda: admission.take(Limits(cores, early_tasks=2, early_bytes=early_bytes)), None))
+    limits = Limits(cores, early_tasks=2, early_bytes=early_bytes, max_early_tasks=5)
+    return list(iter(lambda: admission.take(limits), None))
 
 
 class TaskOptions(unittest.TestCase):
@@ -62,6 +66,50 @@ class InFlight(unittest.TestCase):
         self.assertEqual(take_all(admission), ["producer", "d"])
         admission.release("a")
         self.assertEqual(take_all(admission), ["c"])
+
+    def test_the_limits_grow_only_while_early_tasks_stall(self):
+        admission = Admission()
+        for task in range(10):
+            admission.add_early(task, 0)
+        self.assertEqual(take_all(admission), [0, 1])
+        admission.release(0)
+        for expected in ([2], [3, 4], [5], []):
+            admission.widen_if_stalled(2)
+            self.assertEqual(take_all(admission), expected)
+
+    def test_a_deferred_task_starts_when_it_is_ready_or_after_a_stall(self):
+        admission = Admission()
+        for task in ("ready", "cancelled", "stalled"):
+            admission.add_early(task, 0, is_deferred=True)
+        admission.add("ready", None)
+        admission.release("cancelled")
+        for expected in (["ready"], ["stalled"]):
+            admission.widen_if_stalled(2)
+            self.assertEqual(take_all(admission), expected)
+        self.assertFalse(admission.has_queued())
+
+
+class Timeouts(unittest.TestCase):
+    def test_the_message_counts_only_on_a_cluster_that_may_send_no_code(self):
+        for limit, detail, is_finalized, expected in (
+            ("run-time", "other words", True, True),
+            (None, "run-time limit", True, False),
+            (None, "run-time limit", False, True),
+        ):
+            error, task = LimitExceededError(detail), mock.Mock()
+            error.limit, task._runner.backend.has_scheduling.return_value = limit, is_finalized
+            self.assertEqual(Task._is_timeout(task, error), expected)
+
+
+class Copies(unittest.TestCase):
+    @mock.patch("faasm._tasks.spool.MAX_BYTES", 8)
+    def test_they_are_bounded_and_freed(self):
+        spool = Spool()
+        copies = [spool.write(3, [b"a", b"bc"]), spool.write(4, [b"defg"])]
+        self.assertEqual([copy.open().read() for copy in copies], [b"abc", b"defg"])
+        self.assertRaisesRegex(OSError, "size limit", spool.write, 2, [b"hi"])
+        copies.clear()
+        self.assertEqual(spool.write(2, [b"hi"]).open().read(), b"hi")
 
 
 class State(dict):

@@ -69,6 +69,9 @@ class Drivers(unittest.TestCase):
     def test_objects_promises_and_generators(self):
         self.run_driver(SDK / "tests/drivers/dataflow.py")
 
+    def test_futures_outlive_a_restart_and_the_connection(self):
+        self.run_driver(SDK / "tests/drivers/restart.py")
+
     def test_reservations(self):
         self.run_driver(SDK / "tests/drivers/reservations.py")
 
@@ -99,10 +102,10 @@ class Drivers(unittest.TestCase):
         """)
         self.assertEqual(done.stdout, "None 2097152\n")
 
-    def test_only_the_large_results_of_an_executor_outlive_the_connection(self):
+    def test_without_copies_only_the_large_results_of_an_executor_outlive_the_connection(self):
         done = cluster.python("""
             import faasm
-            with faasm.init(), faasm.Executor() as executor:
+            with faasm.init(keep_copies=False), faasm.Executor() as executor:
                 kept, lost = executor.submit(bytes, 2 << 20), faasm.function(lambda: bytes(2 << 20)).remote()
                 faasm.wait([lost])
             print(len(kept.result()), lost.exception(), faasm.is_initialized())
@@ -262,7 +265,7 @@ class Drivers(unittest.TestCase):
                 print("task", x)
                 return x * x
             print(sum(square.map([2])), faasm.get(square.remote(faasm.put(3))))
-            @faasm.function(num_cpus=1)
+            @faasm.function(num_cpus=1000)
             def blocks():
                 yield from (b"a", bytes(2 << 20))
             assert list(faasm.function(len).map(blocks.remote())) == [1, 2 << 20]

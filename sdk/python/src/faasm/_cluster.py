@@ -25,6 +25,7 @@ if TYPE_CHECKING:
         num_cpus: int | None
         max_in_flight: int | None
         log_to_driver: bool
+        keep_copies: bool
         runtime_env: Mapping[str, Any] | None
         ignore_reinit_error: bool
         include_dashboard: object
@@ -36,7 +37,7 @@ if TYPE_CHECKING:
 
 _OPTIONS = (
     "token", "ca", "data_dir", "user", "temporary", "num_cpus", "max_in_flight", "log_to_driver", "runtime_env",
-    "ignore_reinit_error",
+    "keep_copies", "ignore_reinit_error",
 )  # fmt: skip
 # These configure parts of Ray that have no counterpart here.
 _IGNORED_OPTIONS = ("include_dashboard", "logging_level", "configure_logging", "namespace", "object_store_memory")
@@ -81,6 +82,7 @@ def init(address: str | None = None, **options: Unpack[InitOptions]) -> Session:
         num_cpus: The cores of a temporary node. As in Ray, they may exceed the machine's.
         max_in_flight: The most calls in flight on each node, 1,900 by default. Others are queued.
         log_to_driver: Whether to print the logs of calls, as is the default.
+        keep_copies: Whether to copy large values to this machine's disk, so that they outlive the cluster.
         runtime_env: The `pip`, `env_vars` and `working_dir` of tasks.
         ignore_reinit_error: Keep an existing connection that has other arguments, instead of raising.
 
@@ -119,6 +121,7 @@ def init(address: str | None = None, **options: Unpack[InitOptions]) -> Session:
         cores=cores,
         max_in_flight=max_in_flight,
         log_to_driver=options.get("log_to_driver", True),
+        keep_copies=options.get("keep_copies", True),
         runtime_env=dict(options.get("runtime_env") or {}),
     )
     backend = connect(settings, options.get("ignore_reinit_error", False))
@@ -137,9 +140,9 @@ def is_initialized() -> bool:
 def shutdown() -> None:
     """Cancels this process's calls, disconnects, and stops a temporary node. It also runs at exit."""
     if not _session.INSIDE:
-        from ._driver import disconnect
+        from . import _driver
 
-        disconnect()
+        _driver.shutdown()
 
 
 def nodes() -> list[dict[str, Any]]:

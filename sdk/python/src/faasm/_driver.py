@@ -28,6 +28,7 @@ class Settings:
     cores: int | None = None
     max_in_flight: int | None = None
     log_to_driver: bool = True
+    keep_copies: bool = True
     runtime_env: dict[str, Any] = field(default_factory=dict)
 
 
@@ -76,6 +77,16 @@ def is_connected() -> bool:
     return bool(_driver.backend or _driver.inherited)
 
 
+def shutdown() -> None:
+    """Disconnects a process that continues, and may still read its futures."""
+    try:
+        if backend := _driver.backend:
+            _session.closed = backend
+            backend.before_shutdown()
+    finally:
+        disconnect()
+
+
 def disconnect() -> None:
     """Cancels all calls, closes all connections and stops a temporary node."""
     with _driver.lock:
@@ -115,6 +126,7 @@ def _find_or_start(settings: Settings) -> HttpBackend:
 def _open(target: config.Target, settings: Settings) -> HttpBackend:
     backend = HttpBackend(target, settings.user, settings.max_in_flight or DEFAULT_MAX_WINDOW)
     backend.log_to_driver, backend.runtime_env = settings.log_to_driver, settings.runtime_env
+    backend.keeps_copies = settings.keep_copies
     return backend
 
 

@@ -86,6 +86,8 @@ class Future(concurrent.futures.Future[T]):
     _is_stream = False
     # Whether a task with this future inside an argument may start before it has completed.
     _can_be_promised = True
+    # The longest chain of such tasks that are waiting for each other, and that ends with this one.
+    _promise_depth = 0
 
     def __init__(self, backend: Backend) -> None:
         super().__init__()

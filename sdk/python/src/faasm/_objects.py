@@ -10,11 +10,17 @@ if TYPE_CHECKING:
 
 # The most references in one release.
 MAX_RELEASED = 4096
+REFERENCE_BYTES = 40
 
 
 def object_size(reference: bytes) -> int:
     """Returns the size of an object, which is part of its reference."""
     return int.from_bytes(reference[16:24], "little")
+
+
+def object_origin(reference: bytes) -> str:
+    """Returns the id of the node that created an object, and that has it unless it has restarted."""
+    return f"n{int.from_bytes(reference[24:32], 'little')}"
 
 
 class ObjectReader(io.RawIOBase):

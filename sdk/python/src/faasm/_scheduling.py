@@ -18,6 +18,7 @@ class Scheduling:
         cpus_millis: The cores to reserve, in thousandths.
         reserve_memory: The bytes to reserve.
         is_required: Whether the call fails on a cluster without reservations, instead of running without them.
+        may_lower_cpus: Whether it gets the cores of the largest node if it asks for more, instead of failing.
         memory_estimate: The bytes that the first calls of the batch are expected to use.
         near: The key of a value, or the reference of an object.
         batch: The label of the call's batch.
@@ -27,6 +28,7 @@ class Scheduling:
         self.cpus_millis = cpus_millis
         self.reserve_memory = reserve_memory
         self.is_required = is_required
+        self.may_lower_cpus = False
         self.memory_estimate: int | None = None
         self.near: str | bytes | None = None
         self.batch: str | None = None
@@ -35,7 +37,19 @@ class Scheduling:
         """Returns the same amounts with other hints."""
         copy = Scheduling(self.cpus_millis, self.reserve_memory, self.is_required)
         copy.memory_estimate, copy.batch, copy.near = self.memory_estimate, batch, near
+        copy.may_lower_cpus = self.may_lower_cpus
         return copy
+
+    def exceeds(self, node_cores: int) -> bool:
+        """Tells whether its cores have to be lowered for the largest node. 0 stands for an unknown size."""
+        return self.may_lower_cpus and 0 < node_cores * 1000 < (self.cpus_millis or 0)
+
+    def warn_about_lowering(self, node_cores: int) -> None:
+        """Reports that a task gets fewer cores than it has asked for."""
+        import warnings
+
+        message = f"num_cpus={(self.cpus_millis or 0) / 1000:g} exceeds the cores of every node; reserving {node_cores}"
+        warnings.warn(message, RuntimeWarning, stacklevel=1)
 
     def check_optional(self) -> None:
         """Raises unless the call may run without these options."""
@@ -50,7 +64,10 @@ def parse_cpus(name: str, value: object) -> int | None:
     """Converts a number of cores to thousandths. It rounds down, so that three thirds fit on one core."""
     if value is None:
         return None
-    if not hasattr(value, "__float__") or not 0 <= (cores := float(value)) <= _MAX_CPUS:
+    cores = float(value) if hasattr(value, "__float__") else -1.0
+    if name == "num_cpus" and cores > _MAX_CPUS:
+        cores = _MAX_CPUS
+    if not 0 <= cores <= _MAX_CPUS:
         raise InvalidArgumentError(f"{name}= must be a number of cores from 0 to {_MAX_CPUS}, not {value!r}")
     return max(1, int(round(cores * 1000, 6))) if cores else 0
 

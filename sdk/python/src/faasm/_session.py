@@ -13,6 +13,8 @@ if TYPE_CHECKING:
 INSIDE = "_faasm" in sys.builtin_module_names
 
 current: Backend | None = None
+# The one that was last shut down. It serves completed futures, which need no connection.
+closed: Backend | None = None
 
 
 def backend() -> Backend:

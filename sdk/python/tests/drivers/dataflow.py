@@ -96,6 +96,23 @@ class Objects(unittest.TestCase):
         inner = call.remote(lambda: call.remote(lambda: Box(bytearray(LARGE)))).result()
         assert call.remote(lambda box: len(box.data), inner).result() == LARGE
 
+    def test_an_actor_frees_the_futures_that_it_replaces_but_not_for_their_readers(self):
+        @faasm.remote
+        class Cell:
+            def swap(self, futures):
+                previous, self.futures = vars(self).get("futures", []), futures
+                return previous + futures
+
+            def read(self):
+                return self.futures
+
+        before, cell = stored_objects(), Cell.remote()
+        cell.swap.remote([call.remote(bytes, LARGE)])
+        futures = cell.read.remote().result() + cell.swap.remote([]).result()
+        self.assertEqual(faasm.get(futures), [bytes(LARGE)] * 2)
+        del cell, futures
+        eventually(lambda: not stored_objects() - before)
+
 
 class Promises(unittest.TestCase):
     @everywhere
@@ -127,6 +144,16 @@ class Promises(unittest.TestCase):
         eventually(lambda: attempts.count() == 2)
         futures[1].cancel()
         self.assertEqual(result.result(), [1, faasm.exceptions.TaskCancelledError])
+
+    def test_only_the_beginning_of_a_chain_starts_at_once(self):
+        gate = Gate()
+        chain = [after(gate, int)]
+        with mock.patch.object(runner(), "widen_if_stalled"):
+            for _ in range(5):
+                chain.append(call.remote(lambda futures: futures[0].result() + 1, chain[-1:]))
+            self.assertEqual([future.running() for future in chain[1:]], [True, True, True, False, False])
+        gate.open()
+        self.assertEqual(chain[-1].result(PATIENCE), 5)
 
     def test_tasks_that_wait_leave_their_cores_and_connections_to_the_producer(self):
         gate, task = Gate(), call.options(num_cpus=faasm.cluster_resources()["CPU"])
@@ -205,6 +232,7 @@ class Generators(unittest.TestCase):
         self.assertRaisesRegex(ValueError, "as a list", next, items)
         self.assertEqual(call.remote(sum, generate.remote(1, 2)).result(), 3)
         self.assertEqual(list(generate.map([1, 2])), [[1], [2]])
+        self.assertEqual(next(faasm.as_completed([generate.options(max_ahead=1).remote(1)], PATIENCE)).result(), [1])
         next(items := generate.remote(1, 2))
         self.assertRaisesRegex(ValueError, "after iterating", faasm.get, items)
 

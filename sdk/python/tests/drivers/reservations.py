@@ -88,6 +88,21 @@ class Reservations(unittest.TestCase):
         name = call.remote(lambda: runner().target._own.function).result()
         self.assertEqual((check(name), call.remote(check, name).result()), (0, 0))
 
+    def test_num_cpus_is_lowered_to_the_largest_node(self):
+        with self.assertWarnsRegex(RuntimeWarning, "num_cpus=64 exceeds .* reserving 3"):
+            cancel(start(2, 1, num_cpus=64))
+        self.assertEqual(call.remote(lambda: call.options(num_cpus=10_000).remote(abs, -1).result()).result(), 1)
+
+    def test_tasks_that_start_early_can_wait_for_one_beyond_the_limit(self):
+        def meet(key, futures):
+            faasm.state.append(key, b"x")
+            eventually(lambda: faasm.state.size(key) == 4)
+
+        key, pending = uuid.uuid4().hex, start(1, 1)
+        self.addCleanup(cancel, pending)
+        with mock.patch.multiple("faasm._tasks.deployer", _MIN_EARLY=1, _EARLY_PER_CORE=0):
+            faasm.get([call.remote(meet, key, pending) for _ in range(4)], timeout=PATIENCE)
+
     def test_only_a_wait_for_something_other_than_cores_is_reported(self):
         fitting = int(faasm.cluster_resources()["memory"]) >> 30
         with warnings.catch_warnings(record=True) as caught, mock.patch.object(waits, "WARNING_SECONDS", 0):

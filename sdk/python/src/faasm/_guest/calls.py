@@ -18,13 +18,14 @@ from ..errors import (
     QuotaExceededError,
     from_code,
 )
-from .failures import ETIMEDOUT
+from .failures import ELIMIT, ETIMEDOUT
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from .._call import Bytes, OnDone, OnLog
+    from .._scheduling import Scheduling
 
 # A host call cannot be woken by another thread, so with threads a wait checks its condition this often, in seconds.
 _THREAD_POLL = 0.005
@@ -70,13 +71,24 @@ class Call:
             if wanted is not None:
                 wanted.check_optional()
             return _faasm.chain(self.function, self.data, *(() if self.ranks is None else (self.ranks,)))
+        owner = self.owner
         cpus = -1 if wanted.cpus_millis is None else wanted.cpus_millis
-        memory = -1 if wanted.reserve_memory is None else wanted.reserve_memory
-        estimate = wanted.memory_estimate or 0
-        number = _faasm.chain_with(self.function, self.data, cpus, memory, estimate, wanted.near, wanted.batch)
+        number = self._chain_with(wanted, owner.node_cores * 1000 if wanted.exceeds(owner.node_cores) else cpus)
+        if number == ELIMIT and wanted.may_lower_cpus:
+            # A function learns the size of the largest node only by trying.
+            for cores in range(min((cpus - 1) // 1000, owner.cores()), 0, -1):
+                if (number := self._chain_with(wanted, cores * 1000)) != ELIMIT:
+                    owner.node_cores = cores
+                    wanted.warn_about_lowering(cores)
+                    break
         if number < 0:
             raise from_code(number, _faasm.call_error(-1))
         return number
+
+    def _chain_with(self, wanted: Scheduling, cpus: int) -> int:
+        memory = -1 if wanted.reserve_memory is None else wanted.reserve_memory
+        estimate = wanted.memory_estimate or 0
+        return _faasm.chain_with(self.function, self.data, cpus, memory, estimate, wanted.near, wanted.batch)
 
     def wait_reason(self) -> str:
         """Returns what the call is waiting for, or nothing if it is not queued."""
@@ -92,6 +104,8 @@ class Calls:
     """The part of the backend that starts calls and waits for them."""
 
     def __init__(self) -> None:
+        # The cores of the largest node, once a task has asked for more.
+        self.node_cores = 0
         self._running: dict[int, Call] = {}
         self._deadlines: dict[int, float] = {}
         # When each deferred job is due.

@@ -36,6 +36,14 @@ class Capacity(NamedTuple):
     cores: int
     memory: int
     has_scheduling: bool
+    # The most cores of one node that accepts calls, or 0 if there are no reservations.
+    node_cores: int = 0
+    memory_used: int = 0
+
+
+def _resources(node: Any) -> Any:
+    # Nodes of release 0.3 do not tell how much of their memory is for calls.
+    return node.get("resources") or {**node["usage"], "memory": node["usage"]["memory_total"] // 2}
 
 
 class HttpBackend(HttpState, HttpObjects):
@@ -48,6 +56,9 @@ class HttpBackend(HttpState, HttpObjects):
         # The options of `init` that concern tasks.
         self.runtime_env: dict[str, Any] = {}
         self.log_to_driver = True
+        self.keeps_copies = True
+        # Runs in `faasm.shutdown()`, but not at exit.
+        self.before_shutdown: Callable[[], None] = lambda: None
         self._paths: dict[tuple[str, CallOptions], bytes] = {}
         self._close_callbacks: list[Callable[[], object]] = []
         self._is_closing = False
@@ -133,16 +144,13 @@ class HttpBackend(HttpState, HttpObjects):
     def refresh_capacity(self) -> Any:
         """Learns of nodes that have joined, and of a finalized upgrade. Returns the usage of the nodes."""
         answer = self.request("GET", "/v1/nodes/usage").json()
-        nodes = [
-            # Nodes of release 0.3 do not tell how much of their memory is for calls.
-            node.get("resources") or {"cores": node["usage"]["cores"], "memory": node["usage"]["memory_total"] // 2}
-            for node in answer["nodes"]
-            if node.get("usage")
-        ]
+        up = [node for node in answer["nodes"] if node.get("usage")]
+        nodes = list(map(_resources, up))
         cores, memory = (max(1, sum(node[name] for node in nodes)) for name in ("cores", "memory"))
         had_scheduling = self._capacity.has_scheduling
         has_scheduling = had_scheduling or {"reservations", "objects"} <= set(answer.get("features", ()))
-        self._capacity = Capacity(cores, memory, has_scheduling)
+        largest = max((_resources(node)["cores"] for node in up if has_scheduling and not node["draining"]), default=0)
+        self._capacity = Capacity(cores, memory, has_scheduling, largest, sum(node["memory_used"] for node in nodes))
         if has_scheduling != had_scheduling:
             self._paths.clear()
         return answer

@@ -48,6 +48,8 @@ class Request:
     # False if the node may have acted although it responds that the cluster is unavailable.
     repeat_if_unavailable: bool = True
     is_idempotent: bool = False
+    # The id of the node to ask, if it is available.
+    node: str | None = None
 
     @property
     def is_repeatable(self) -> bool:
@@ -159,7 +161,7 @@ class BlockingClient:
         """Sends a request to a node that is up, and reads the head of its response."""
         deadline = time.monotonic() + 3 * READ_TIMEOUT
         while True:
-            node, connection = self._connect()
+            node, connection = self._connect(request.node)
             try:
                 _send(connection, node, request)
                 return node, Download(self, node, connection)
@@ -174,15 +176,13 @@ class BlockingClient:
                         f"{request.path} may or may not have taken effect"
                     ) from None
 
-    def _connect(self) -> tuple[Node, http.client.HTTPConnection]:
+    def _connect(self, name: str | None) -> tuple[Node, http.client.HTTPConnection]:
         deadline = time.monotonic() + RECONNECT_PATIENCE
         while not self.is_closed:
-            node = self._cluster.choose()
+            node = self._cluster.choose(name)
             if node is not None:
-                for owner, connection, since in self._take_idle():
-                    if owner is node and time.monotonic() - since < MAX_IDLE and not _is_readable(connection):
-                        return node, connection
-                    connection.close()
+                if connection := self._reuse(node):
+                    return node, connection
                 try:
                     return node, self._cluster.open(node, PROBE_TIMEOUT)
                 except OSError as error:
@@ -191,6 +191,22 @@ class BlockingClient:
                 raise self._cluster.unreachable()
             time.sleep(RECONNECT_INTERVAL)
         raise UnavailableError("this connection to the cluster was closed by faasm.shutdown() or by a fork")
+
+    def _reuse(self, node: Node) -> http.client.HTTPConnection | None:
+        others = []
+        try:
+            for owner, connection, since in self._take_idle():
+                if not owner.up or time.monotonic() - since >= MAX_IDLE or _is_readable(connection):
+                    connection.close()
+                elif owner is node:
+                    return connection
+                else:
+                    others.append((owner, connection, since))
+            if len(others) >= MAX_IDLE_CONNECTIONS:
+                others.pop()[1].close()  # The new connection replaces the oldest.
+            return None
+        finally:
+            self._idle.extend(reversed(others))
 
     def _take_idle(self) -> Iterator[tuple[Node, http.client.HTTPConnection, float]]:
         while True:

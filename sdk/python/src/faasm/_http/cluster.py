@@ -90,10 +90,11 @@ class Cluster:
         problems = "; ".join(f"{node.url}: {node.problem}" for node in self.nodes[:3])
         return UnavailableError(f"no node of the cluster is reachable ({problems})")
 
-    def choose(self) -> Node | None:
-        """Returns the best node that is up."""
+    def choose(self, name: str | None = None) -> Node | None:
+        """Returns the best node that is up. Among equals, that is the one with this id."""
         now = time.monotonic()
-        return min((node for node in self.nodes if node.up), key=lambda node: not node.is_preferred(now), default=None)
+        up = (node for node in self.nodes if node.up)
+        return min(up, key=lambda node: (not node.is_preferred(now), bool(name) and node.name != name), default=None)
 
     def report_failure(self, node: Node, error: Exception) -> None:
         """Takes a node out of use until a probe succeeds."""

@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
+from typing import IO, TYPE_CHECKING
 
-from .._objects import ObjectReader
+from .._objects import ObjectReader, object_origin
 from ..errors import NodeLostError
 from .blocking import RECONNECT_INTERVAL, BlockingClient, Download, Request
 from .cluster import UNAVAILABLE_PATIENCE
@@ -28,7 +28,9 @@ class _Reader(ObjectReader):
     def fetch(self, buffer: memoryview) -> int:
         deadline = None
         while True:
-            self._download = self._download or self._client.stream(Request("GET", f"{self._path}?offset={self.offset}"))
+            if self._download is None:
+                request = Request("GET", f"{self._path}?offset={self.offset}", node=object_origin(self.reference))
+                self._download = self._client.stream(request)
             try:
                 return self._download.read_into(buffer)
             except NodeLostError:
@@ -55,9 +57,10 @@ class HttpObjects:
     user: str
     _hold: Download | None = None
 
-    def object_put(self, parts: Sequence[Bytes], session: bytes | None) -> bytes:
+    def object_put(self, parts: Sequence[Bytes] | IO[bytes], session: bytes | None) -> bytes:
         assert session is not None, "only a function has a call tree"
-        response = self.client.request(Request("POST", f"{self._session_path(session)}/objects", list(parts)))
+        body = list(parts) if isinstance(parts, Sequence) else parts
+        response = self.client.request(Request("POST", f"{self._session_path(session)}/objects", body))
         return bytes.fromhex(response.json()["object"])
 
     def object_open(self, reference: bytes) -> ObjectReader:

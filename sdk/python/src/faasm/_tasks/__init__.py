@@ -14,7 +14,8 @@
 The other modules serve one step each:
 
 - Step 2: `functions`, `classes`, `source`, `loaded_code` and `captures` send code by value; `reducers` pickles
-  standard objects, and `store` keeps large values in the cluster.
+  standard objects, and `store` keeps large values in the cluster. `copies`, `spool` and `recovery` let those
+  outlive it.
 - Step 3: `modules` and `distributions` find what tasks import, and `sessions` deletes unused deployments.
 - Step 4: `module_syntax` and `process_inputs` find what an import has computed from other values.
 - Step 5: `waits` warns about a task that cannot start.

@@ -42,9 +42,11 @@ def _save(key: str, instance: object, previous: values.Serialized = None) -> Non
     encoder = Encoder(current.definitions)
     encoder.origin = classes.token_of(type(instance))  # Every call brings this class with its handle.
     serialized = encoder.encode(instance)
-    # Later calls need the objects, so the actor keeps them, or copies of its caller's, until the driver exits.
-    own = [stored for stored in values.stored_in(serialized) if stored.owner is not None]
-    current.backend.state_set(key, current.target.store().export(serialized, [*own, *values.stored_in(previous)]))
+    # The actor has its own copies of the values of its futures, which are as durable as the rest of it.
+    store, kept = current.target.store(), set(values.stored_in(previous))
+    current.backend.state_set(key, store.export(serialized, kept, in_state=True))
+    for dropped in kept.difference(values.stored_in(serialized)):
+        dropped.owner = store
 
 
 def _construct(key: str, cls: type, /, *args: Any, **kwargs: Any) -> None:
@@ -73,6 +75,8 @@ def _instance(handle: ActorHandle) -> Iterator[Any]:
             instance = values.load(serialized)
         except NotFoundError:
             raise NotFoundError(f"the actor {handle._class.__name__} was killed, or its driver has exited") from None
+        for stored in values.stored_in(serialized):
+            stored.is_kept_by_actor = True
         try:
             yield instance
         finally:

@@ -5,7 +5,8 @@ wait for cores in the cluster do not hold back the others.
 
 A task that starts *early*, before the futures inside its arguments have completed, occupies a connection and memory
 that their tasks may need. Early tasks therefore have their own, smaller limits. One that exceeds them still starts when
-its futures have completed, so these limits cannot cause a deadlock either.
+its futures have completed, so these limits cannot cause a deadlock either. The limits grow while the early tasks
+make no progress, in case they depend on one that has yet to start.
 """
 
 from __future__ import annotations
@@ -18,7 +19,9 @@ T = TypeVar("T")
 _MIN_IN_FLIGHT = 512
 _IN_FLIGHT_PER_CORE = 8
 # The memory that an early task is assumed to need at least.
-_MIN_TASK_BYTES = 64 << 20
+MIN_TASK_BYTES = 64 << 20
+_MAX_EARLY_SCALE = 1024
+_RESUMED_PER_STALL = 8
 
 
 class Limits(NamedTuple):
@@ -27,6 +30,11 @@ class Limits(NamedTuple):
     cores: int
     early_tasks: int
     early_bytes: int
+    # What `early_tasks` can grow to.
+    max_early_tasks: int = 0
+    # The cores of the largest node and the memory of all, or 0 if they are unknown.
+    node_cores: int = 0
+    memory: int = 0
 
 
 class Admission(Generic[T]):
@@ -39,20 +47,26 @@ class Admission(Generic[T]):
         self._running: dict[T, int | None] = {}
         # With their bytes.
         self._early_queue: collections.OrderedDict[T, int] = collections.OrderedDict()
+        self._deferred: collections.OrderedDict[T, int] = collections.OrderedDict()
         self._early_running: dict[T, int] = {}
         self._early_bytes = 0
+        self._early_scale = 1.0
+        self._has_progressed = False
 
     def add(self, task: T, cpus_millis: int | None, is_retry: bool = False) -> None:
         """Queues a task that waits for nothing, unless it has started early."""
         if task not in self._early_running:
-            self._early_queue.pop(task, None)
+            if self._early_queue.pop(task, None) or self._deferred.pop(task, None):
+                self._has_progressed = True
             queue = self._queues.setdefault(cpus_millis, collections.deque())
             (queue.appendleft if is_retry else queue.append)(task)
 
-    def add_early(self, task: T, size: int) -> None:
-        """Queues a task whose futures have not all completed."""
-        if task not in self._early_running:
-            self._early_queue[task] = max(size, _MIN_TASK_BYTES)
+    def add_early(self, task: T, size: int, is_deferred: bool = False) -> None:
+        """Queues a task whose futures have not all completed. A deferred one starts early only after a stall."""
+        if not (self._early_queue or self._early_running or self._deferred):
+            self._early_scale, self._has_progressed = 1.0, False
+        if task not in self._early_running and task not in self._early_queue:
+            (self._deferred if is_deferred else self._early_queue)[task] = max(size, MIN_TASK_BYTES)
 
     def take(self, limits: Limits) -> T | None:
         """Returns a task that may start, and counts it as in flight."""
@@ -66,9 +80,10 @@ class Admission(Generic[T]):
                 self._counts[cpus_millis] += 1
                 self._running[task] = cpus_millis
                 return task
-        if self._early_queue and len(self._early_running) < limits.early_tasks:
+        early_tasks = max(limits.early_tasks, min(limits.early_tasks * self._early_scale, limits.max_early_tasks))
+        if self._early_queue and len(self._early_running) < early_tasks:
             task, size = next(iter(self._early_queue.items()))
-            if not self._early_running or self._early_bytes + size <= limits.early_bytes:
+            if not self._early_running or self._early_bytes + size <= limits.early_bytes * self._early_scale:
                 self._early_running[task] = self._early_queue.pop(task)
                 self._early_bytes += size
                 return task
@@ -80,7 +95,19 @@ class Admission(Generic[T]):
             self._counts[self._running.pop(task)] -= 1
         else:
             self._early_queue.pop(task, None)
+            self._deferred.pop(task, None)
+            self._has_progressed |= task in self._early_running
             self._early_bytes -= self._early_running.pop(task, 0)
+
+    def widen_if_stalled(self, factor: float) -> None:
+        """Multiplies the limits on early tasks, unless one has completed or become ready since the last call."""
+        if self._early_queue and self._early_running and not self._has_progressed:
+            self._early_scale = min(self._early_scale * max(1.0, factor), _MAX_EARLY_SCALE)
+        elif not self._has_progressed:
+            for _ in range(min(len(self._deferred), _RESUMED_PER_STALL)):
+                task, size = self._deferred.popitem(last=False)
+                self._early_queue[task] = size
+        self._has_progressed = False
 
     def running(self) -> list[T]:
         """Returns the tasks in flight."""
@@ -88,4 +115,4 @@ class Admission(Generic[T]):
 
     def has_queued(self) -> bool:
         """Tells whether a task has yet to be taken."""
-        return bool(self._queues or self._early_queue)
+        return bool(self._queues or self._early_queue or self._deferred)

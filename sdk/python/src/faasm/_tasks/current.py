@@ -40,8 +40,7 @@ def _nested_runner(backend: Any) -> Runner:
     target = NestedTarget(backend, deployment, context)
     created = Runner(backend, target)
     created.parent = context
-    if deployment is None or not deployment.project:
-        target.on_start = FunctionWatch(created).arm
+    target.on_start = FunctionWatch(created, has_driver=bool(deployment and deployment.project)).arm
     atexit.register(_finish, created, backend)
     return created
 
@@ -49,6 +48,7 @@ def _nested_runner(backend: Any) -> Runner:
 def _driver_runner(backend: Any) -> Runner:
     from .._driver import _driver
     from .._driver_files.server import FileServer
+    from .copies import Copies
     from .deployer import Deployer
 
     file_server = FileServer(backend) if _driver.is_temporary else None
@@ -58,6 +58,7 @@ def _driver_runner(backend: Any) -> Runner:
     created.module_variables = deployer.module_variables
     created.file_server, created.definitions.has_driver_files = file_server, file_server is not None
     DriverWatch(created).start()
+    Copies(created, can_restart=not _driver.is_temporary).start()
     return created
 
 

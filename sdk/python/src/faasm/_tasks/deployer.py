@@ -97,9 +97,10 @@ class Deployer:
         return self._session.store
 
     def limits(self) -> Limits:
-        cores, memory, _ = self._backend.capacity()
-        early = min(max(_MIN_EARLY, _EARLY_PER_CORE * cores), self._backend.max_calls // _EARLY_DIVISOR)
-        return Limits(cores, early, memory // _EARLY_DIVISOR)
+        capacity, most = self._backend.capacity(), self._backend.max_calls // _EARLY_DIVISOR
+        cores, memory = capacity.cores, capacity.memory
+        early = min(max(_MIN_EARLY, _EARLY_PER_CORE * cores), most)
+        return Limits(cores, early, memory // _EARLY_DIVISOR, most, capacity.node_cores, memory)
 
     def prepare(self, variant: Variant, dependencies: Dependencies) -> Deployment:
         current = self._current

@@ -425,6 +425,9 @@ class Encoder:
                 return self.encode(serialized)
             case Pickled(data, definitions, refs):
                 return Pickled(self._forward(data), self._forward(list(definitions)), self._forward(list(refs)))
+            case Stored() if serialized.is_kept_by_actor and (self._is_result or self.shares):
+                serialized.replacement = serialized.replacement or self.definitions.store().add([serialized.read()])
+                return serialized.replacement
             case KnownClass():
                 return self.refer(serialized.load())
             case Failure(error, summary, text):

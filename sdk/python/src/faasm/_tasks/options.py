@@ -145,6 +145,7 @@ def _scheduling(given: Mapping[str, Any], variant: Variant) -> Scheduling:
     # Release 0.3 ignores `num_cpus`, so its programs must still run on a cluster without reservations.
     is_required = memory is not None or given.get("cpus") is not None
     scheduling = Scheduling(parse_cpus(name, given.get(name)), memory, is_required)
+    scheduling.may_lower_cpus = name == "num_cpus"
     scheduling.memory_estimate = parse_size("memory", variant.memory)
     near = scheduling.near = given.get("near")
     if near is not None and not (isinstance(near, str) and near):
@@ -189,15 +190,17 @@ class Options:
             raise InvalidArgumentError('num_returns="streaming" needs a generator function')
         return is_generator and self.given.get("num_returns", "streaming") == "streaming"
 
-    def call(self, batch: str, largest_argument: bytes | None) -> CallOptions:
+    def call(self, batch: str, largest_argument: bytes | None, node_cores: int = 0) -> CallOptions:
         """Returns the options of a call. Consecutive tasks mostly share them, which lets the backend cache its work."""
         near = self.scheduling.near or (None if self.variant.policy == "spread" else largest_argument)
         last = self._last_call
-        if last is None or last[0] != (batch, near):
+        if last is None or last[0] != (batch, near, node_cores):
             # A nested task has the deadline of its tree.
             options = CallOptions(timeout=None if INSIDE else MAX_SECONDS)
             options.scheduling = self.scheduling.placed(batch, near)
-            last = self._last_call = (batch, near), options
+            if self.scheduling.exceeds(node_cores):
+                options.scheduling.cpus_millis = node_cores * 1000
+            last = self._last_call = (batch, near, node_cores), options
         return last[1]
 
 

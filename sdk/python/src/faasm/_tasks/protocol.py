@@ -50,6 +50,9 @@ class Context:
     directory: str | None = None
     task_number: int = 0
     has_objects: bool = False  # The driver renews the lease of its session's objects.
+    # The cores of the largest node, and the memory of all.
+    node_cores: int = 0
+    cluster_memory: int = 0
     tmp_links: Sequence[str] = ()  # Only for `protocol_v1`.
 
 

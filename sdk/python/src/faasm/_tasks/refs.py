@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import collections
 import concurrent.futures
+import contextlib
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar, overload
@@ -143,7 +144,7 @@ def split(whole: ObjectRef[Any], count: int) -> list[ObjectRef[Any]]:
         incomplete.clear()
 
     for part in parts:
-        part.names, part.dependencies = whole.names, whole.dependencies
+        part.names, part.dependencies, part._promise_depth = whole.names, whole.dependencies, whole._promise_depth
         part._call = whole  # type: ignore[assignment]
     whole.add_done_callback(distribute)
     return parts
@@ -302,6 +303,8 @@ def as_completed(futures: Iterable[F], timeout: float | None = None) -> Iterator
     deadline = None if timeout is None else time.monotonic() + timeout
     completions = Completions(items[0]._backend)
     for future in items:
+        with contextlib.suppress(InvalidArgumentError):  # A generator that is being iterated over.
+            future._expect_result()
         completions.watch(future)
     for count in range(len(items), 0, -1):
         remaining = None if deadline is None else max(0, deadline - time.monotonic())

@@ -9,6 +9,7 @@ import inspect
 import itertools
 import os
 import threading
+import time
 import types
 import warnings
 import weakref
@@ -37,6 +38,8 @@ if TYPE_CHECKING:
 
 # A label has at most 128 bytes, and a character at most 4.
 _LABEL_CHARACTERS = 28
+# In a chain of tasks that start early, the delays of their polling add up.
+_MAX_PROMISE_DEPTH = 3
 
 
 @dataclasses.dataclass
@@ -71,6 +74,8 @@ class Runner:
         self.module_variables: Callable[[], ModuleVariables | None] = lambda: None
         # In a task: its context, which nested tasks inherit.
         self.parent: Context | None = None
+        # When an attempt last ended.
+        self.active_at = 0.0
         self._environment = DriverEnvironment()
         self._numbers = itertools.count(1)
         self._has_warned_about_scratch = False
@@ -123,6 +128,8 @@ class Runner:
         encoder = self.encoder()
         pending = encoder.pending = []
         request = Request(None, [None] * len(args), dict.fromkeys(kwargs), self._context(), is_nested=INSIDE)
+        if options.scheduling.exceeds(request.context.node_cores):
+            options.scheduling.warn_about_lowering(request.context.node_cores)
         for container, arguments in ((request.args, enumerate(args)), (request.kwargs, kwargs.items())):
             for key, value in arguments:
                 if isinstance(value, Future):
@@ -162,6 +169,8 @@ class Runner:
             return self.parent or Context()
         context = self._environment.new_context()
         context.has_objects = self.backend.has_scheduling()
+        limits = self.target.limits()
+        context.node_cores, context.cluster_memory = limits.node_cores, limits.memory
         if self.file_server is not None:
             context.task_number, context.directory = next(self._numbers), os.getcwd()
         return context
@@ -204,6 +213,8 @@ class Runner:
             for value in pending:
                 can_wait = task.options.may_start_early and value.future._can_be_promised
                 (promisable if can_wait and not task.is_argument(value) else required).append(value.future)
+            depths = (value.future._promise_depth for value in pending if not Future.done(value.future))
+            task.future._promise_depth = max(depths, default=0) + bool(promisable)
         task.required, task.promisable = len(required), len(promisable)
         with self._lock:
             self._place(task)
@@ -221,8 +232,10 @@ class Runner:
             return
         self._blocked.discard(task)
         if task.promisable:
-            self._admission.add_early(task, max(wanted.reserve_memory or 0, wanted.memory_estimate or 0))
+            size = max(wanted.reserve_memory or 0, wanted.memory_estimate or 0)
+            self._admission.add_early(task, size, is_deferred=task.future._promise_depth > _MAX_PROMISE_DEPTH)
         else:
+            task.future._promise_depth = 0
             self._admission.add(task, wanted.cpus_millis, is_retry)
 
     def unblock(self, task: Task, required: int, promisable: int) -> None:
@@ -237,6 +250,7 @@ class Runner:
     def release(self, task: Task, requeue: bool = False) -> None:
         """Lets another task start after an attempt has completed."""
         task.end_attempt()
+        self.active_at = time.monotonic()
         with self._lock:
             self._admission.release(task)
             self._blocked.discard(task)
@@ -267,6 +281,17 @@ class Runner:
                     task.start()
             finally:
                 self._is_starting = False
+
+    def widen_if_stalled(self, factor: float) -> None:
+        """Lets more tasks start before their futures, if those that have make no progress."""
+        with self._lock:
+            self._admission.widen_if_stalled(factor)
+        self.start_queued()
+
+    def receive_streams(self) -> None:
+        """Fetches the items of the generators that have completed."""
+        for stream in set(self._streams) - {task.stream for task in self.running() if not task.future.done()}:
+            stream.receive_all()
 
     def running(self) -> list[Task]:
         """Returns the tasks that are in flight."""

@@ -28,8 +28,8 @@ _RENEWAL_SECONDS = 60
 # Long enough for a laptop to sleep through a break, and for clocks that disagree.
 _EXPIRY_SECONDS = 2 * 3600
 _MAINTENANCE_INTERVAL = 0.5
-# The lease of objects outlasts several failed renewals.
-_RENEWALS_PER_LEASE = 6
+# If the connection that holds the session breaks, only a twelfth of the lease remains.
+_RENEWALS_PER_LEASE = 36
 # How many functions that no driver uses are kept, so that running a script again deploys nothing.
 SPARE_FUNCTIONS = 8
 

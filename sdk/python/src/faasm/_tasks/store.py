@@ -15,6 +15,7 @@ import os
 import pickle
 import threading
 import time
+import warnings
 import weakref
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import IO, TYPE_CHECKING, Any
@@ -22,11 +23,13 @@ from typing import IO, TYPE_CHECKING, Any
 from .. import _session
 from .._objects import MAX_RELEASED, object_size
 from .._retry import retrying
-from ..errors import FaasmError, NotFoundError, QuotaExceededError
+from ..errors import FaasmError, NodeLostError, NotFoundError, QuotaExceededError
+from . import recovery
 
 if TYPE_CHECKING:
     from .._backend import Backend
     from .._call import Bytes
+    from .spool import Copy, Spool
 
 PREFIX = "faasm.tasks/"
 # Smaller values cost less inside each call than the round trip to store them does.
@@ -55,31 +58,33 @@ def session_id(prefix: str) -> bytes:
 class Stored:
     """Immutable bytes. `key` is the reference of an object, or the key of a value in the state."""
 
-    __slots__ = ("__weakref__", "key", "owner")
+    # On a driver: the bytes on its disk, and when it got the object from a task, if it did.
+    copy: Copy | None = None
+    received_at = 0.0
+    # An actor may delete what it keeps in any later call, so others get a replacement.
+    is_kept_by_actor = False
+    # Another object with the same bytes, which lives at least as long as this handle.
+    replacement: Stored | None = None
 
     def __init__(self, key: str | bytes, owner: Store | None) -> None:
         self.key = key
         self.owner = owner
         _handles[key] = self
 
-    @contextlib.contextmanager
-    def open(self) -> Iterator[IO[bytes]]:
-        """Provides the bytes as a file. Large reads from an object are not buffered."""
+    def open(self) -> IO[bytes]:
+        """Returns the bytes as a file. Large reads from an object are not buffered."""
+        if self.copy is not None:
+            return self.copy.open()
         if self.owner is not None and self.owner.is_closed:
-            raise NotFoundError("the object was deleted by faasm.shutdown(); get large results before that")
-        backend, key = _session.backend(), self.key
-        with contextlib.ExitStack() as stack:
-            file: IO[bytes]
-            try:
-                if isinstance(key, str):
-                    file = io.BytesIO(backend.state_get(key, 0, None))
-                else:
-                    file = stack.enter_context(io.BufferedReader(backend.object_open(key)))
-                    file.peek(1)
-            except NotFoundError:
-                name = key if isinstance(key, str) else key.hex()
-                raise NotFoundError(f"the object {name} was deleted: its owner released it or has exited") from None
-            yield file
+            raise NotFoundError("the object was deleted by faasm.shutdown(); get its value before that")
+        key = self.key
+        # A background thread must not reconnect after a shutdown.
+        backend = self.owner.backend if self.owner and self.owner.is_local() else _session.backend()
+        try:
+            return io.BytesIO(backend.state_get(key, 0, None)) if isinstance(key, str) else _open_object(backend, key)
+        except NotFoundError:
+            name = key if isinstance(key, str) else key.hex()
+            raise NotFoundError(f"the object {name} was deleted: its owner released it or has exited") from None
 
     def read(self) -> bytes:
         """Fetches the bytes."""
@@ -92,6 +97,18 @@ class Stored:
     def __del__(self) -> None:
         if self.owner is not None:
             self.owner.release(self.key)
+
+
+def _open_object(backend: Backend, reference: bytes) -> IO[bytes]:
+    file = io.BufferedReader(backend.object_open(reference))
+    try:
+        file.peek(1)
+        return file
+    except (NodeLostError, NotFoundError):
+        file.close()
+        if (replacement := recovery.replacement_of(backend, reference)) is None:
+            raise
+    return _open_object(backend, replacement)
 
 
 def handle(key: str | bytes) -> Stored:
@@ -119,6 +136,9 @@ class Store:
         self.session: bytes | None = session_id(prefix)
         self.has_objects: Callable[[], bool] = backend.has_scheduling
         self.is_closed = False
+        # If set, it gets a copy of each new object.
+        self.spool: Spool | None = None
+        self._pid = None if _session.INSIDE else os.getpid()
         # The keys that tasks may read after their callers have completed. They stay until the session ends.
         self.retained: set[str | bytes] = set()
         self._released: collections.deque[str | bytes] = collections.deque()
@@ -126,6 +146,21 @@ class Store:
         self._lock = threading.Lock()
         self._deletion_lock = threading.RLock()
         self._recent: list[tuple[bytes, Stored | None]] = []
+
+    def is_local(self) -> bool:
+        """Tells whether this is a driver's own store, and not one that it has inherited through a fork."""
+        return not _session.INSIDE and self._pid == os.getpid()
+
+    def adopt(self, stored: Stored) -> None:
+        """Takes the ownership of an object that a task has created."""
+        stored.owner, stored.received_at = self, time.monotonic()
+
+    def uncopied_results(self) -> Iterator[Stored]:
+        """Yields the adopted objects that are only in the cluster, oldest first."""
+        for reference in _handles.valuerefs():
+            stored = reference()
+            if stored is not None and stored.owner is self and stored.received_at and stored.copy is None:
+                yield stored
 
     def new_key(self, kind: str = "") -> str:
         """Returns an unused key in the state, which is deleted with the session."""
@@ -145,18 +180,25 @@ class Store:
 
     def _add(self, parts: Sequence[Bytes], in_state: bool) -> Stored:
         if self.has_objects() and not in_state:
-            return Stored(retrying(lambda: self.backend.object_put(parts, self.session)), self)
+            stored = Stored(retrying(lambda: self.backend.object_put(parts, self.session)), self)
+            if self.spool is not None:
+                try:
+                    stored.copy = self.spool.write(sum(map(len, parts)), parts)
+                except OSError as error:
+                    message = f"large values will not survive a restart of the cluster: {error}"
+                    warnings.warn(message, RuntimeWarning, stacklevel=1)
+            return stored
         key = self.new_key()
         stored = Stored(key, self)
         retrying(lambda: self.backend.state_set(key, b"".join(parts)))
         return stored
 
-    def export(self, serialized: object, given: Iterable[Stored]) -> bytes:
+    def export(self, serialized: object, given: Iterable[Stored], in_state: bool = False) -> bytes:
         """Pickles a value whose reader will own all of its objects: those `given`, and copies of the others."""
         exported = {stored.key: stored for stored in given}
 
         def reduce(stored: Stored) -> tuple[Any, ...]:
-            own = exported[stored.key] = exported.get(stored.key) or self.add([stored.read()])
+            own = exported[stored.key] = exported.get(stored.key) or self.add([stored.read()], in_state)
             own.owner = None
             return own.__reduce__()
 

@@ -126,17 +126,25 @@ class StreamReader:
         with self._lock:
             if not self.has_item():
                 return []
-            if self._max_ahead is not None:
+            if self._max_ahead is not None and self._channel is not None:
                 self.publish(self.position + 1)
             else:
                 self.position += 1
             return [self._items.popleft()]
 
+    def receive_all(self) -> None:
+        """Empties and deletes the channel of a task that has completed."""
+        with self._lock:
+            if self._channel is not None:
+                while items := _receive(self._store, self._channel):
+                    self._items += items
+                self._store.backend.defer(self._channel.delete)
+                self._channel = None
+
     def take_all(self) -> list[values.Serialized]:
         """Returns all items of a task that has completed. This can be repeated."""
         with self._lock:
-            while self._channel is not None and (items := _receive(self._store, self._channel)):
-                self._items += items
+            self.receive_all()
             self.collected[:0] = self._items
             self.close()
             return self.collected
@@ -173,7 +181,7 @@ class StreamReader:
 def _receive(store: Store, channel: ChannelReader) -> list[values.Serialized]:
     items = [pickle.loads(message) for message in channel.receive()]
     for stored in values.stored_in(*items):
-        stored.owner = store
+        store.adopt(stored)
     return items
 
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from .._call import CallOptions
 from ..errors import NotSupportedError
-from .admission import Limits
+from .admission import MIN_TASK_BYTES, Limits
 from .options import Variant, variant_id
 from .protocol import WORKER, Context, Deployment
 from .store import Store, new_prefix
@@ -18,8 +18,10 @@ if TYPE_CHECKING:
     from .dependencies import Dependencies
     from .values import Definition
 
-# Many functions may start tasks early at once, and none knows the memory of the cluster.
+# Many functions may start tasks early at once, and none knows how much memory is free.
 _EARLY_TASKS, _EARLY_BYTES = 8, 512 << 20
+# If they stall, they may take this part of the cluster's memory, up to this number.
+_EARLY_DIVISOR, _MAX_EARLY_TASKS = 4, 256
 _LIMITS_SECONDS = 1.0
 
 
@@ -57,6 +59,7 @@ class NestedTarget:
             self._store.session = None
         elif context is None or not context.has_objects:
             self._store.has_objects = lambda: False
+        self._context = context or Context()
         self._missing: set[str] = set()
         self._limits: tuple[float, Limits] | None = None
 
@@ -66,7 +69,9 @@ class NestedTarget:
     def limits(self) -> Limits:
         now = time.monotonic()
         if self._limits is None or abs(now - self._limits[0]) > _LIMITS_SECONDS:
-            self._limits = now, Limits(self._backend.cores(), _EARLY_TASKS, _EARLY_BYTES)
+            node_cores, memory = self._context.node_cores, self._context.cluster_memory
+            most = min(memory // _EARLY_DIVISOR // MIN_TASK_BYTES, _MAX_EARLY_TASKS)
+            self._limits = now, Limits(self._backend.cores(), _EARLY_TASKS, _EARLY_BYTES, most, node_cores, memory)
         return self._limits[1]
 
     def prepare(self, variant: Variant, dependencies: Dependencies) -> Deployment:

@@ -78,7 +78,8 @@ class Task:
             self.request.origin = classes.origin
             data = self.request.encode()
             self.future._is_started = True
-            self.call = target.start(self.request.deployment, data, self.options.call(self._batch, near), self)
+            options = self.options.call(self._batch, near, target.limits().node_cores)
+            self.call = target.start(self.request.deployment, data, options, self)
         except BaseException as error:
             if isinstance(error, Exception) and not isinstance(error, concurrent.futures.CancelledError):
                 self.future._reject(error)
@@ -229,7 +230,7 @@ class Task:
         if reply.scratch_files:
             self._runner.warn_about_scratch(reply.scratch_files[0])
         for key in reply.owned_keys:
-            handle(key).owner = target.store()
+            target.store().adopt(handle(key))
         if reply.retained_keys:
             target.store().retained.update(reply.retained_keys)
         values.cache_bytecode(reply.bytecode)

@@ -160,7 +160,7 @@ class ValueRef(ObjectRef[T]):
     def __init__(
         self, serialized: Serialized, dependencies: Dependencies | None = None, names: set[str] | None = None
     ) -> None:
-        super().__init__(_session.backend())
+        super().__init__(_session.current or _session.closed or _session.backend())
         self.serialized = serialized
         self.dependencies = dependencies or set()
         self.names = names or set()

@@ -1,13 +1,14 @@
-"""Warns when a task has waited in the cluster for something other than its turn on a core."""
+"""Watches the tasks in flight: warns about unusual waits, and lets more tasks start when that is safe."""
 
 from __future__ import annotations
 
+import collections
 import contextlib
 import functools
-import re
 import threading
 import time
 import warnings
+from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 
 from ..errors import FaasmError
@@ -19,8 +20,11 @@ WARNING_SECONDS = 10.0
 # Each check of a driver asks all nodes.
 CHECK_SECONDS = 2.0
 _MAX_LISTED = 10_000
-# Any other reason is the ordinary turn: for a core, anywhere or near the data, or after earlier calls.
-_UNUSUAL = re.compile(r"\b(memory|instance|pinned)\b")
+# The other wait reasons are a task's ordinary turn: for a core, anywhere or near its data.
+_UNUSUAL = {"memory", "instance_limit", "pinned_node"}
+_MAX_QUOTED = 3
+# Stalled early tasks multiply by at most this in each check, and until this part of the cluster's memory is in use.
+_MAX_GROWTH, _MEMORY_SHARE = 4, 0.5
 
 
 class _Warner:
@@ -29,11 +33,11 @@ class _Warner:
         self._backend: Any = runner.backend
         self._seen: set[str] = set()
 
-    def _warn(self, reason: str) -> None:
-        """Warns once for each kind of reason."""
-        match = _UNUSUAL.search(reason)
-        if match and (kind := match[0]) not in self._seen:
+    def _warn(self, kind: str, notes: Iterable[str]) -> None:
+        """Warns once for each kind of wait."""
+        if kind not in self._seen:
             self._seen.add(kind)
+            reason = ", or ".join(sorted(set(notes))[:_MAX_QUOTED])
             # A filter may turn the warning into an exception, which must not end the checks.
             self._backend.defer(functools.partial(_report, reason))
 
@@ -69,11 +73,18 @@ class DriverWatch(_Warner):
         self._previous_tasks = set(projects)
         if projects:
             usage = self._backend.refresh_capacity()
-            self._runner.start_queued()
+            capacity = self._backend.capacity()
+            # The use of memory is a second old, so it may not include new tasks.
+            growth = capacity.memory * _MEMORY_SHARE / max(1, capacity.memory_used) if has_old_task else 1
+            self._runner.widen_if_stalled(min(growth, _MAX_GROWTH))
             if has_old_task and self._backend.has_scheduling():
-                self._check_calls(set(projects.values()), usage["now_us"])
+                self._check_calls(set(projects.values()), usage)
 
-    def _check_calls(self, projects: set[str], now_us: int) -> None:
+    def _check_calls(self, projects: set[str], usage: Any) -> None:
+        now_us = usage["now_us"]
+        # A call's note is only text. Each node counts its queued calls by the codes of their reasons.
+        reasons = {node["node"]: (node.get("resources") or {}).get("waiting", ()) for node in usage["nodes"]}
+        notes = collections.defaultdict(list)
         path = f"/v1/calls?user={self._backend.user}&limit={_MAX_LISTED}"
         waiting = {}
         for call in self._backend.request("GET", path).json()["calls"]:
@@ -82,21 +93,33 @@ class DriverWatch(_Warner):
                 since_us = call["since_us"] if call["phase"] == "queued" else self._waiting.get(call["call"], now_us)
                 waiting[call["call"]] = since_us
                 if now_us - since_us >= WARNING_SECONDS * 1e6:
-                    self._warn(call["note"])
+                    codes = reasons.get(call["node"], ()) if call["phase"] == "queued" else ["memory"]
+                    for code in _UNUSUAL.intersection(codes):
+                        notes[code].append(call["note"])
         self._waiting = waiting
+        for code, texts in notes.items():
+            self._warn(code, texts)
 
 
 class FunctionWatch(_Warner):
-    """Watches the tasks of a function that has no driver, while it waits for them."""
+    """Watches the tasks of a function, while it waits for them. Without a driver, it warns if none of them can start."""
+
+    def __init__(self, runner: Runner, has_driver: bool) -> None:
+        super().__init__(runner)
+        self._has_driver = has_driver
 
     def arm(self) -> None:
         """Schedules a check, unless there is one."""
         self._backend.defer(self._check, CHECK_SECONDS)
 
     def _check(self) -> None:
-        now = time.monotonic()
-        for task in self._runner.running():
-            self.arm()
-            call: Any = task.call
-            if call is not None and now - call.started_at >= WARNING_SECONDS:
-                self._warn(call.wait_reason())
+        calls: list[Any] = [task.call for task in self._runner.running() if task.call is not None]
+        if not calls:
+            return
+        self.arm()
+        if not any(call.wait_reason() for call in reversed(calls)):
+            self._runner.widen_if_stalled(2)
+        elif not self._has_driver:
+            since = max(self._runner.active_at, min(call.started_at for call in calls))
+            if time.monotonic() - since >= WARNING_SECONDS and all(notes := [call.wait_reason() for call in calls]):
+                self._warn("stall", notes)

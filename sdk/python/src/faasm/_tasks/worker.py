@@ -15,7 +15,7 @@ from collections.abc import AsyncIterator, Iterator
 from typing import TYPE_CHECKING, Any, cast
 
 from .. import _session
-from . import classes, current, environment, log_files, output, protocol_v1, values
+from . import classes, current, environment, log_files, output, protocol_v1, recovery, values
 from .dependencies import COMMON_MODULES
 from .encoder import SCALARS, Definitions, Encoder
 from .overrides import Override
@@ -198,6 +198,7 @@ def _serve(data: bytes) -> bytes:
     del data
     request = protocol_v1.upgrade_request(fields) if type(fields) is tuple else Request.from_fields(fields)
     current.deployment, current.context = request.deployment, request.context
+    recovery.driver_prefix = request.deployment.key_prefix if request.context.has_objects else ""
     if request.is_nested:
         output.captured = bytearray()
     try:
