@@ -5,11 +5,13 @@
 
 use std::fmt::Display;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use faasm_config::HostPort;
 use faasm_types::id::NodeId;
 use quinn::crypto::rustls::HandshakeData;
 use quinn::{Connecting, Connection, Incoming};
+use tokio::time::timeout;
 
 use crate::certificate_metadata::{CertName, PresentedCert};
 use crate::error::HandshakeError;
@@ -25,6 +27,9 @@ use crate::{discovery, pairing, renew};
 
 /// The byte with which the dialer confirms the handshake.
 const READY: u8 = 1;
+/// The time limit for the whole handshake with a peer that responds. It takes several round trips,
+/// and an overloaded node that started over sooner might never complete one.
+const LINK_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// An incoming connection whose handshake failed.
 #[derive(Debug)]
@@ -44,13 +49,18 @@ pub(super) async fn dial(
 ) -> Result<EstablishedConnection, HandshakeError> {
     let found = shared.resolver.dialable(address).await?;
     let addr = found[attempt.saturating_sub(1) as usize % found.len()];
-    let dialed = tokio::time::timeout(HANDSHAKE_TIMEOUT, async {
-        let connecting = connect(shared, Plane::Control, node, addr)?;
+    let timed_out = |_| HandshakeError::DialTimedOut { peer: format!("{node} at {addr}") };
+    let dialed = timeout(LINK_TIMEOUT, async {
+        let mut connecting = connect(shared, Plane::Control, node, addr)?;
+        timeout(HANDSHAKE_TIMEOUT, connecting.handshake_data())
+            .await
+            .map_err(timed_out)?
+            .map_err(|error| HandshakeError::closed(node, error))?;
         let conn = connecting.await.map_err(|error| HandshakeError::closed(node, error))?;
         let result = handshake_as_dialer(shared, node, &conn).await;
         result.inspect_err(|_| shared.record_close_cause(node, conn.close_reason().as_ref()))
     });
-    dialed.await.map_err(|_| HandshakeError::DialTimedOut { peer: format!("{node} at {addr}") })?
+    dialed.await.map_err(timed_out)?
 }
 
 fn connect(
@@ -108,11 +118,14 @@ pub(super) async fn accept(
     let from = incoming.remote_address();
     // Until TLS has identified the peer, its address is the only hint.
     let by_addr = |reason| RejectedConnection { node: shared.peer_at(from), reason };
-    let accepted = tokio::time::timeout(HANDSHAKE_TIMEOUT, async {
+    let timed_out = |_| by_addr(HandshakeError::AcceptTimedOut(from));
+    // An unauthenticated peer must not hold one of the limited handshakes for long.
+    let conn = timeout(HANDSHAKE_TIMEOUT, incoming).await.map_err(timed_out)?;
+    let conn = conn.map_err(|error| by_addr(HandshakeError::closed(from, error)))?;
+    let accepted = timeout(LINK_TIMEOUT, async {
         if plane == Plane::Data {
-            return shared.pairs.accept(incoming).await.map(|()| None).map_err(by_addr);
+            return shared.pairs.accept(conn).await.map(|()| None).map_err(by_addr);
         }
-        let conn = incoming.await.map_err(|error| by_addr(HandshakeError::closed(from, error)))?;
         let cert = peer_certificate(&conn).map_err(|reason| by_addr(reject(&conn, reason)))?;
         let node = cert.name.node;
         let rejected = |reason| RejectedConnection { node: Some(node), reason };
@@ -132,7 +145,7 @@ pub(super) async fn accept(
             .map(Some)
             .map_err(rejected)
     });
-    accepted.await.unwrap_or_else(|_| Err(by_addr(HandshakeError::AcceptTimedOut(from))))
+    accepted.await.map_err(timed_out)?
 }
 
 async fn handshake_as_acceptor(

@@ -16,7 +16,7 @@ use crate::hello::{ConnectionSide, ExpectedPeer, PeerRejection, validate_hello};
 use crate::metrics;
 use crate::shared::NetShared;
 
-/// The time limit for the TLS handshake and the hello together. It is long enough to retransmit a
+/// The time limit for a TLS handshake or a short exchange. It is long enough to retransmit a
 /// lost first packet, and shorter than the idle timeout after which a peer counts as down.
 pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 

@@ -5,7 +5,7 @@
 use std::collections::HashMap;
 
 use parking_lot::Mutex;
-use quinn::{Connecting, Connection, Incoming};
+use quinn::{Connecting, Connection};
 use tokio::sync::oneshot;
 
 use crate::error::HandshakeError;
@@ -53,10 +53,9 @@ impl PendingPairs {
         Ok(receiver)
     }
 
-    /// Accepts a data connection and passes it to the handshake that is waiting for it.
-    pub(super) async fn accept(&self, incoming: Incoming) -> Result<(), HandshakeError> {
-        let from = incoming.remote_address();
-        let data = incoming.await.map_err(|error| HandshakeError::closed(from, error))?;
+    /// Passes an accepted data connection to the handshake that is waiting for it.
+    pub(super) async fn accept(&self, data: Connection) -> Result<(), HandshakeError> {
+        let from = data.remote_address();
         let (_, mut recv) =
             data.accept_bi().await.map_err(|error| HandshakeError::closed(from, error))?;
         let mut secret = PairingSecret::default();

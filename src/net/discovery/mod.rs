@@ -56,10 +56,12 @@ pub(super) async fn run(shared: Arc<NetShared>, advertised: HostPort, seeds: Vec
         let _ = table.wait_for(|table| table.values().any(|peer| peer.up.is_none())).await;
         tokio::time::sleep(backoff.next_delay_with_jitter(rand::random())).await;
         let round = Round::plan(&shared, &seeds);
-        if round.down != previously_down {
+        // Not when a peer connects: while a large cluster starts, the exchanges would compete with
+        // the handshakes of its links.
+        if round.down.is_empty() || !round.down.is_subset(&previously_down) {
             backoff.reset();
-            previously_down.clone_from(&round.down);
         }
+        previously_down.clone_from(&round.down);
         if !round.connected.is_empty() {
             isolation_warning = None;
         }

@@ -212,3 +212,16 @@ async fn dropping_the_last_handle_closes_the_connections() {
     drop(one);
     two.wait_for_error(ONE, "stopping").await;
 }
+
+/// A link takes three round trips, which here exceed the time limit for a first response.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_responds_slowly_is_connected() {
+    let authority = TestCa::new();
+    let [one, two] = [authority.setup(1, &[2]), authority.setup(2, &[1])].map(TestNode::start);
+    let relay = TestRelay::with_delay(two.net.local_addr(), Duration::from_millis(750)).await;
+    one.net.set_peer_addr(TWO, relay.addr);
+    one.net.open();
+    two.net.open();
+    one.wait_until_up(TWO).await;
+    two.wait_until_up(ONE).await;
+}

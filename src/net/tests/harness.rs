@@ -216,10 +216,15 @@ pub struct TestRelay {
 
 impl TestRelay {
     pub async fn to(target: SocketAddr) -> Self {
+        Self::with_delay(target, Duration::ZERO).await
+    }
+
+    /// Delays the packets to `target`, but not its responses.
+    pub async fn with_delay(target: SocketAddr, delay: Duration) -> Self {
         let socket = Arc::new(UdpSocket::bind("127.0.0.1:0").await.unwrap());
         let addr = socket.local_addr().unwrap();
         let cut = Arc::new(AtomicBool::new(false));
-        let task = tokio::spawn(forward(socket, Arc::clone(&cut), target));
+        let task = tokio::spawn(forward(socket, Arc::clone(&cut), target, delay));
         Self { addr, partitioned: cut, task }
     }
 
@@ -235,7 +240,7 @@ impl Drop for TestRelay {
     }
 }
 
-async fn forward(front: Arc<UdpSocket>, cut: Arc<AtomicBool>, target: SocketAddr) {
+async fn forward(front: Arc<UdpSocket>, cut: Arc<AtomicBool>, target: SocketAddr, delay: Duration) {
     let mut backs: HashMap<SocketAddr, Arc<UdpSocket>> = HashMap::new();
     let mut packet = vec![0; 1 << 16];
     while let Ok((len, from)) = front.recv_from(&mut packet).await {
@@ -249,9 +254,18 @@ async fn forward(front: Arc<UdpSocket>, cut: Arc<AtomicBool>, target: SocketAddr
                 back
             }
         };
-        if !cut.load(Ordering::SeqCst) {
-            // A failed send is equivalent to packet loss.
+        if cut.load(Ordering::SeqCst) {
+            continue;
+        }
+        // A failed send is equivalent to packet loss.
+        if delay.is_zero() {
             let _ = back.send_to(&packet[..len], target).await;
+        } else {
+            let packet = packet[..len].to_vec();
+            tokio::spawn(async move {
+                tokio::time::sleep(delay).await;
+                let _ = back.send_to(&packet, target).await;
+            });
         }
     }
 }
