@@ -174,6 +174,24 @@ async fn a_driver_restarts_a_limited_number_of_times_and_keeps_acknowledged_writ
     nodes.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_panic_in_the_watchers_stops_the_driver() {
+    let nodes = TestNodes::start(1).await;
+    let node = &nodes.all[0];
+    node.append("log", b"x", TIMEOUT).await.unwrap();
+    node.state.driver_handle().watcher_panic().notify_one();
+    let until = Instant::now() + TIMEOUT;
+    while node.state.driver_handle().try_send(ShardInput::TableChanged) {
+        assert!(Instant::now() < until, "the driver's inbox did not close");
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    let reason = node.state.failure().unwrap();
+    assert!(reason.contains("watchers panicked") && reason.contains("injected"), "{reason}");
+    let error = node.append("log", b"y", Duration::from_secs(1)).await.unwrap_err();
+    assert!(error.to_string().contains(&reason), "{error}");
+    nodes.stop().await;
+}
+
 /// Appends to a value until `until`, and returns the acknowledged bytes.
 async fn write(node: usize, nodes: Arc<TestNodes>, key: String, until: Instant) -> Bytes {
     let mut acknowledged = BytesMut::new();

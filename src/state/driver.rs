@@ -112,6 +112,9 @@ pub struct ShardDriverShared {
     /// The store of the running driver.
     store: Mutex<Weak<ShardStore>>,
     own_writes: OwnWrites,
+    /// Makes the watchers panic.
+    #[cfg(test)]
+    watcher_panic: tokio::sync::Notify,
 }
 
 impl ShardDriverShared {
@@ -128,6 +131,8 @@ impl ShardDriverShared {
             history,
             store: Mutex::default(),
             own_writes: OwnWrites::default(),
+            #[cfg(test)]
+            watcher_panic: tokio::sync::Notify::new(),
         })
     }
 
@@ -287,6 +292,11 @@ impl ShardDriverHandle {
     pub fn stop(&self) {
         self.shared.stopped.store(true, Ordering::Release);
         self.send(ShardInput::Stop);
+    }
+
+    #[cfg(test)]
+    pub fn watcher_panic(&self) -> &tokio::sync::Notify {
+        &self.shared.watcher_panic
     }
 }
 

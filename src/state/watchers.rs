@@ -21,9 +21,17 @@ pub fn watch_cluster(setup: &ShardDriverSetup) -> impl Future<Output = ()> + Sen
     let table = watch_shard_table(consensus.clone(), driver());
     let peers = watch_peers(net.clone(), driver());
     let usage = exchange_usage(*me, net.clone(), consensus.clone(), driver(), writers.clone());
+    #[cfg(test)]
+    let usage = futures_util::future::join(usage, panic_on_request(driver()));
     async move {
         tokio::join!(table, peers, usage);
     }
+}
+
+#[cfg(test)]
+async fn panic_on_request(driver_handle: ShardDriverHandle) {
+    driver_handle.watcher_panic().notified().await;
+    panic!("injected panic");
 }
 
 /// Notifies the driver of every change in the shard table.
