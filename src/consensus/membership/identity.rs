@@ -32,8 +32,10 @@ pub enum DataIdentityError {
     )]
     Foreign { path: PathBuf, found: String, expected: String },
     #[error(
-        "{path} is corrupt ({reason}); restore it from a backup and do not recreate it, because a \
-         node that has lost its history must not vote again"
+        "{path} is corrupt ({reason}); do not recreate it, because a node that has lost its \
+         history must not vote again. Replace the node from an empty directory (`faasm node \
+         --join ADDR --replace ID`); if it is the only node, start a new cluster and run \
+         `faasm restore`"
     )]
     Corrupt { path: PathBuf, reason: String },
     #[error("failed to read or write {path}: {error}")]

@@ -17,7 +17,10 @@ pub enum SetupError {
     Encode(#[from] toml::ser::Error),
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    #[error("{0}; restore it from a backup")]
+    #[error(
+        "{0}; repair the file, or replace the node from an empty directory (`faasm node --join \
+         ADDR --replace ID`); if it is the only node, start a new cluster and run `faasm restore`"
+    )]
     CorruptNodeFile(ConfigError),
     #[error("{} is in use by a running node; stop that node first", .0.display())]
     InUse(PathBuf),

@@ -187,7 +187,8 @@ fn open_log(options: &StoreOptions) -> Result<(ShardLog, Option<String>), StoreE
         Ok(log) if log.was_truncated() && !options.has_peers => {
             return Err(StoreError::Log(format!(
                 "{} is corrupt: acknowledged writes are missing, and no other node has a replica. \
-                 Restore the data directory from a backup, or delete {} to start without them",
+                 Start a new cluster in an empty directory and run `faasm restore`, or delete {} \
+                 to start without them",
                 dir.display(),
                 options.dir.join(CONFIRMED_FILE).display()
             )));
@@ -216,8 +217,8 @@ fn open_log(options: &StoreOptions) -> Result<(ShardLog, Option<String>), StoreE
     };
     if !options.has_peers {
         return Err(StoreError::Log(format!(
-            "{} is corrupt ({corruption}), and no other node has a replica. Restore the data directory \
-             from a backup",
+            "{} is corrupt ({corruption}), and no other node has a replica. Start a new cluster \
+             in an empty directory and run `faasm restore`",
             dir.display()
         )));
     }
