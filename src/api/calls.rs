@@ -216,7 +216,8 @@ pub struct SummaryView {
 impl SummaryView {
     /// The note, if it says what the call is waiting for. Ranks wait with their job.
     pub fn wait_reason(&self) -> Option<&str> {
-        (self.rank.is_none() && self.note.contains("waiting for ")).then_some(self.note.as_str())
+        let is_waiting = self.note.starts_with("waiting ") || self.note.contains(": waiting for ");
+        (self.rank.is_none() && is_waiting).then_some(self.note.as_str())
     }
 }
 

@@ -21,7 +21,7 @@ pub struct ResourcesView {
     pub cores_history: Vec<f64>,
     /// `memory_used` for each second of the last minute, oldest first.
     pub memory_history: Vec<u64>,
-    /// The number of calls that are queued on it, by wait reason.
+    /// The number of calls that are queued or suspended on it, by wait reason.
     pub waiting: BTreeMap<String, u64>,
 }
 
@@ -55,7 +55,7 @@ pub struct DemandView {
     pub memory_used: u64,
     /// The queued calls that further nodes could start.
     pub unmet: UnmetDemandView,
-    /// The number of all queued calls, by wait reason.
+    /// The number of all queued or suspended calls, by wait reason.
     pub waiting: BTreeMap<String, u64>,
     /// The nodes that did not respond or run version 0.3, whose figures are missing.
     pub silent: Vec<String>,

@@ -46,6 +46,9 @@ export function callView(page, given) {
     const unavailable = (error) => card('Input', null, empty(error.message));
     if (record) input ??= await inputCard(page, call).catch(unavailable);
     const traffic = recordedTraffic(call) ?? tree?.traffic;
+    // Spans have no wait reason. Siblings mostly share one, so one record is enough.
+    const queued = tree?.spans.find((one) => one.parent === id && one.phase === 'queued');
+    if (queued) call.queued_child = await json(path`calls/${queued.call}`).catch(unlessMissing);
     const loaded = { call, tree, traffic, roots: span && treeBelow(id, tree) };
     const hasEnded = [call, ...(tree?.spans ?? [])].every((one) => one.phase === 'done');
     if (hasEnded && !tree?.silent.length) final = loaded;
@@ -108,6 +111,7 @@ function about(call, tree) {
     Requested: moment(call.requested_us || accepted),
     Queued: started > 0 && duration(started - accepted),
     'Waiting for': !call.job && call.wait_reason?.replace('waiting for ', ''),
+    'Children wait for': call.queued_child?.wait_reason?.replace('waiting for ', ''),
     'Run time': began > 0 && duration((ended || tree?.now_us || Date.now() * 1000) - began),
     Attempt: call.attempt > 0 && call.attempt + 1,
     Ranks: call.job?.ranks,

@@ -2,6 +2,7 @@
 
 use faasm::api::monitor::ClusterUsageView;
 use faasm::api::resources::DemandView;
+use faasm_testkit::fanout::Fanout;
 use faasm_testkit::processes::Processes;
 use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 use serde_json::Value;
@@ -52,6 +53,8 @@ fn a_queued_call_has_a_wait_reason_and_is_unmet_demand() {
     });
     for (command, expected) in [
         (&["ps"][..], "waiting for 0.5 cores"),
+        (&["ps", "--function", "alice/sleep"], "waiting for 0.5 cores"),
+        (&["ps", "--all"], "queued"),
         (&["status", &queued], "waiting for 0.5 cores"),
         (&["top"], "waiting for 0.5 cores"),
         (&["nodes"], "1 for cores"),
@@ -88,5 +91,10 @@ fn the_page_shows_reservations_and_wait_reasons() {
     fits_a_phone(&browser);
     browser.click(&format!("a[href$='{queued}']"));
     browser.expect(1, ".facts div", "Waiting for0.5 cores");
+
+    Fanout::upload(cluster.base(1), "alice/fanout", "");
+    let parent = cluster.submit(1, "fanout", "arg=count%3D2,cpus%3D1", b"");
+    browser.open(&format!("{}/#/calls/{parent}", cluster.base(2)));
+    browser.expect(1, ".facts div", "Children wait for1 core");
     assert_eq!(browser.errors(), Vec::<Value>::new());
 }

@@ -3,7 +3,7 @@
 mod function_logs;
 mod jobs;
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -24,6 +24,9 @@ use crate::exit::{CliError, CliResult, ExitCodes, file_error};
 use crate::function::request::FunctionName;
 use crate::out::table::{TextTable, append_section, micros, or_dash, size};
 use crate::{GlobalArgs, out};
+
+/// The number of live calls that are searched for wait reasons: the largest page of a listing.
+const MAX_EXPLAINED_CALLS: usize = 10_000;
 
 /// Identifies a call by its id, or as the most recent call of a function.
 #[derive(Debug, Clone)]
@@ -260,7 +263,10 @@ pub fn ps(globals: &GlobalArgs, args: &PsArgs) -> CliResult<()> {
     let client = ClusterClient::find(globals)?;
     let function = args.function.as_ref().map(|name| name.key(&client)).transpose()?;
     let query = CallQuery { phases, function: function.as_ref(), ..CallQuery::default() };
-    let calls = fetch_pages(&client, query, args.after.clone(), args.limit as usize)?;
+    let mut calls = fetch_pages(&client, query, args.after.clone(), args.limit as usize)?;
+    if recorded {
+        add_wait_reasons(&client, &mut calls)?;
+    }
     if globals.json {
         return out::json(&calls);
     }
@@ -272,6 +278,23 @@ pub fn ps(globals: &GlobalArgs, args: &PsArgs) -> CliResult<()> {
     out::line(append_section(text, running_jobs))?;
     if let Some(next) = &calls.next {
         out::note(format_args!("More calls are available; continue with --after {next}"));
+    }
+    Ok(())
+}
+
+/// A listing of root calls has no wait reasons, and shows a call as running once it has a
+/// coordinator. This takes both from the listing of live calls.
+fn add_wait_reasons(client: &ClusterClient, roots: &mut CallsView) -> CliResult<()> {
+    let running = roots.calls.iter_mut().filter(|call| call.phase == "running");
+    let mut running: HashMap<_, _> = running.map(|call| (call.call.clone(), call)).collect();
+    if running.is_empty() {
+        return Ok(());
+    }
+    let live = fetch_pages(client, CallQuery::default(), None, MAX_EXPLAINED_CALLS)?.calls;
+    for call in live.into_iter().filter(|call| call.wait_reason().is_some()) {
+        if let Some(root) = running.get_mut(&call.call) {
+            (root.phase, root.note) = (call.phase, call.note);
+        }
     }
     Ok(())
 }
@@ -319,6 +342,8 @@ fn live_table(view: &CallsView, now_us: u64) -> TextTable {
 
 fn history_table(view: &CallsView, now_us: u64) -> TextTable {
     let mut headings = vec!["CALL", "FUNCTION", "NODE", "PHASE", "RESULT", "AGE", "TOOK"];
+    let has_reasons = view.calls.iter().any(|call| call.wait_reason().is_some());
+    headings.extend(has_reasons.then_some("REASON"));
     if view.calls.iter().any(|call| call.http.is_some()) {
         headings.extend(["STATUS", "REQUEST"]);
     }
@@ -331,7 +356,8 @@ fn history_table(view: &CallsView, now_us: u64) -> TextTable {
             or_dash(call.ended_ms.map(|ms| micros((ms * 1000).saturating_sub(call.since_us))));
         let http = call.http.iter().flat_map(|http| [or_dash(http.status), request_line(http)]);
         let cells = [&call.call, &call.function, &call.node, &call.phase, &result, &age, &took];
-        table.row_from(cells.into_iter().cloned().chain(http));
+        let reason = has_reasons.then(|| or_dash(call.wait_reason()));
+        table.row_from(cells.into_iter().cloned().chain(reason).chain(http));
     }
     table
 }
