@@ -94,6 +94,11 @@ class Failover(ClusterTest):
 
 
 class Backpressure(ClusterTest):
+    def test_a_reservation_that_no_node_can_hold_is_not_retried(self) -> None:
+        self.start(1, '[memory]\nlimit = "1GiB"\n')
+        future = faasm.invoke_async("steps", reserve_memory="900MiB")
+        self.assertRaisesRegex(errors.OutOfMemoryError, "900 ?MiB", future.result, PATIENCE)
+
     def check_each_call_runs_once(self, options: str) -> None:
         self.start(1, options)
         futures = [faasm.invoke_async("steps", str(n), args=["mark", "runs", "sleep", "20"]) for n in range(100)]

@@ -30,6 +30,13 @@ class TaskOptions(unittest.TestCase):
         self.assertEqual((wanted.cpus_millis, wanted.memory_estimate, wanted.reserve_memory), (2000, 1 << 28, 3 << 29))
         self.assertIsNone(Options({}).scheduling.memory_estimate)
 
+    def test_released_options_are_fitted_to_the_cluster_but_reservations_are_not(self):
+        limits = Limits(cores=4, early_tasks=0, early_bytes=0, node_cores=2, memory=400 << 20)
+        wanted = Options({"num_cpus": 8, "memory": "2GiB"}).call("f", None, limits).scheduling
+        self.assertEqual((wanted.cpus_millis, wanted.memory_estimate), (2000, 90 << 20))
+        wanted = Options({"cpus": 8, "reserve_memory": "2GiB"}).call("f", None, limits).scheduling
+        self.assertEqual((wanted.cpus_millis, wanted.reserve_memory), (8000, 2 << 30))
+
     def test_invalid_values_name_their_option(self):
         for name in ("num_cpus", "cpus", "reserve_memory", "near", "max_ahead"):
             for value in (-2, float("nan"), "", [1]):

@@ -100,7 +100,8 @@ class Reservations(unittest.TestCase):
 
         key, pending = uuid.uuid4().hex, start(1, 1)
         self.addCleanup(cancel, pending)
-        with mock.patch.multiple("faasm._tasks.deployer", _MIN_EARLY=1, _EARLY_PER_CORE=0):
+        limit = mock.patch.multiple("faasm._tasks.deployer", _MIN_EARLY=1, _EARLY_PER_CORE=0)
+        with limit, mock.patch.object(waits, "_MEMORY_SHARE", 1):
             faasm.get([call.remote(meet, key, pending) for _ in range(4)], timeout=PATIENCE)
 
     def test_only_a_wait_for_something_other_than_cores_is_reported(self):

@@ -21,7 +21,7 @@ from collections.abc import Callable
 from typing import Any
 
 from .._call import CallResult
-from ..errors import CapacityError, FaasmError, NodeLostError, UnavailableError
+from ..errors import CapacityError, FaasmError, NodeLostError, OutOfMemoryError, UnavailableError
 from .call import Call
 from .cluster import CAPACITY_PATIENCE, MAX_IDLE, RECONNECT_PATIENCE, UNAVAILABLE_PATIENCE, Cluster
 from .connection import Connection, ResponseParser
@@ -143,7 +143,9 @@ class Dispatcher:
             del pool.busy[connection], self._in_flight[call]
             pool.idle[connection] = now
             connection.parser = ResponseParser()
-        if isinstance(outcome, FaasmError) and (delay := response.retry_after(outcome)) is not None:
+        # A reservation that no node can hold has the status and the code of an input that does not fit yet.
+        is_final = isinstance(outcome, OutOfMemoryError) and "reserve_memory" in outcome.detail
+        if isinstance(outcome, FaasmError) and not is_final and (delay := response.retry_after(outcome)) is not None:
             self._rejected(pool, call, outcome, delay, now)
             return
         pool.completed += 1

@@ -16,6 +16,7 @@ from .._call import CallOptions
 from .._scheduling import Scheduling, parse_cpus, parse_size
 from .._session import INSIDE
 from ..errors import InvalidArgumentError, NotSupportedError
+from .admission import Limits
 
 # The longest deadline that a cluster allows. Tasks have no other limit by default.
 MAX_SECONDS = 86_400
@@ -153,6 +154,14 @@ def _scheduling(given: Mapping[str, Any], variant: Variant) -> Scheduling:
     return scheduling
 
 
+def _fit(wanted: Scheduling, limits: Limits) -> None:
+    if wanted.exceeds(limits.node_cores):
+        wanted.cpus_millis = limits.node_cores * 1000
+    if wanted.memory_estimate and limits.memory:
+        # A generous limit must not leave cores idle. A tenth is left for what else the nodes hold.
+        wanted.memory_estimate = min(wanted.memory_estimate, limits.memory * 9 // 10 // limits.cores)
+
+
 class Options:
     """The validated options of a task."""
 
@@ -190,17 +199,17 @@ class Options:
             raise InvalidArgumentError('num_returns="streaming" needs a generator function')
         return is_generator and self.given.get("num_returns", "streaming") == "streaming"
 
-    def call(self, batch: str, largest_argument: bytes | None, node_cores: int = 0) -> CallOptions:
+    def call(self, batch: str, largest_argument: bytes | None, limits: Limits | None = None) -> CallOptions:
         """Returns the options of a call. Consecutive tasks mostly share them, which lets the backend cache its work."""
         near = self.scheduling.near or (None if self.variant.policy == "spread" else largest_argument)
         last = self._last_call
-        if last is None or last[0] != (batch, near, node_cores):
+        if last is None or last[0] != (batch, near, limits):
             # A nested task has the deadline of its tree.
             options = CallOptions(timeout=None if INSIDE else MAX_SECONDS)
             options.scheduling = self.scheduling.placed(batch, near)
-            if self.scheduling.exceeds(node_cores):
-                options.scheduling.cpus_millis = node_cores * 1000
-            last = self._last_call = (batch, near, node_cores), options
+            if limits is not None:
+                _fit(options.scheduling, limits)
+            last = self._last_call = (batch, near, limits), options
         return last[1]
 
 

@@ -71,7 +71,8 @@ class NestedTarget:
         if self._limits is None or abs(now - self._limits[0]) > _LIMITS_SECONDS:
             node_cores, memory = self._context.node_cores, self._context.cluster_memory
             most = min(memory // _EARLY_DIVISOR // MIN_TASK_BYTES, _MAX_EARLY_TASKS)
-            self._limits = now, Limits(self._backend.cores(), _EARLY_TASKS, _EARLY_BYTES, most, node_cores, memory)
+            early = min(_EARLY_TASKS, max(1, most // 2)) if memory else _EARLY_TASKS
+            self._limits = now, Limits(self._backend.cores(), early, _EARLY_BYTES, most, node_cores, memory)
         return self._limits[1]
 
     def prepare(self, variant: Variant, dependencies: Dependencies) -> Deployment:

@@ -78,7 +78,7 @@ class Task:
             self.request.origin = classes.origin
             data = self.request.encode()
             self.future._is_started = True
-            options = self.options.call(self._batch, near, target.limits().node_cores)
+            options = self.options.call(self._batch, near, target.limits())
             self.call = target.start(self.request.deployment, data, options, self)
         except BaseException as error:
             if isinstance(error, Exception) and not isinstance(error, concurrent.futures.CancelledError):

@@ -24,7 +24,8 @@ _MAX_LISTED = 10_000
 _UNUSUAL = {"memory", "instance_limit", "pinned_node"}
 _MAX_QUOTED = 3
 # Stalled early tasks multiply by at most this in each check, and until this part of the cluster's memory is in use.
-_MAX_GROWTH, _MEMORY_SHARE = 4, 0.5
+# The tasks that they wait for may need all the rest.
+_MAX_GROWTH, _MEMORY_SHARE = 4, 1 / 8
 
 
 class _Warner:
