@@ -1,6 +1,8 @@
 //! Temporary files for outputs and objects that must be kept but do not fit in memory. They do not
 //! outlive the process, so they are never synced to disk.
 
+mod deletion;
+
 use std::fs::File;
 use std::io;
 use std::ops::Range;
@@ -12,6 +14,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use faasm_util::budget::{ByteBudget, ByteShare};
 use tokio::runtime::Handle;
+
+use self::deletion::DeletionQueue;
 
 /// One user may use at most half of the limit, which leaves capacity for the others.
 const USER_LIMIT_DIVISOR: u64 = 2;
@@ -38,6 +42,7 @@ pub struct SpillDirectory {
     budget: Arc<ByteBudget>,
     runtime: Handle,
     files_created: AtomicU64,
+    deletions: Arc<DeletionQueue>,
 }
 
 /// Bytes in a spill file. Dropping this deletes the file.
@@ -46,7 +51,9 @@ pub struct SpillFile {
     path: PathBuf,
     len: usize,
     runtime: Handle,
-    _shares: [ByteShare; 2],
+    deletions: Arc<DeletionQueue>,
+    disk_share: Arc<ByteShare>,
+    _user_share: ByteShare,
 }
 
 impl SpillDirectory {
@@ -56,7 +63,8 @@ impl SpillDirectory {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => std::fs::create_dir(&path)?,
         }
-        Ok(Self { path, budget: ByteBudget::new(limit), runtime, files_created: AtomicU64::new(0) })
+        let (files_created, deletions) = Default::default();
+        Ok(Self { path, budget: ByteBudget::new(limit), runtime, files_created, deletions })
     }
 
     /// Writes bytes to a new file. `user` counts the bytes that their user has spilled.
@@ -77,13 +85,13 @@ impl SpillDirectory {
     ) -> Result<SpillFile, SpillError> {
         let cost = (len as u64).next_multiple_of(BLOCK_SIZE);
         let own = user.share_within(cost, self.budget.limit() / USER_LIMIT_DIVISOR);
-        let shares =
-            [own.ok_or(SpillError::Limit)?, self.budget.share(cost).ok_or(SpillError::Limit)?];
         let file = SpillFile {
             path: self.path.join(self.files_created.fetch_add(1, Ordering::Relaxed).to_string()),
             len,
             runtime: self.runtime.clone(),
-            _shares: shares,
+            deletions: self.deletions.clone(),
+            _user_share: own.ok_or(SpillError::Limit)?,
+            disk_share: Arc::new(self.budget.share(cost).ok_or(SpillError::Limit)?),
         };
         let written = self.runtime.spawn_blocking(move || {
             file.check_free_space(cost)?;
@@ -142,11 +150,6 @@ impl SpillFile {
 impl Drop for SpillFile {
     fn drop(&mut self) {
         let path = std::mem::take(&mut self.path);
-        self.runtime.spawn_blocking(move || match std::fs::remove_file(&path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                tracing::warn!(path = %path.display(), %error, "failed to delete a spill file");
-            }
-            _ => {}
-        });
+        self.deletions.push((path, self.disk_share.clone()), &self.runtime);
     }
 }
