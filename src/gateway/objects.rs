@@ -1,7 +1,6 @@
 //! Objects and the sessions that own them. Bodies are streamed in both directions.
 
 use std::io;
-use std::time::{Duration, Instant};
 
 use axum::body::{Body, HttpBody};
 use axum::extract::FromRequestParts;
@@ -29,10 +28,6 @@ use crate::values::parameters::ValuesPath;
 
 /// Holds the largest release, also if it is indented.
 const MAX_RELEASE_BYTES: usize = 512 << 10;
-/// How long one request holds a session, which bounds the effect of a client that never resumes.
-const MAX_HOLD: Duration = Duration::from_secs(2 * 3600);
-/// Several renewals can be lost before a lease expires.
-const RENEWALS_PER_LEASE: u32 = 6;
 
 /// The `{object}` of a path.
 pub struct ObjectPath(ObjectRef);
@@ -98,16 +93,8 @@ pub async fn hold_session(
     _: EmptyQuery,
     ObjectSessionPath(session): ObjectSessionPath,
 ) -> HandlerResult {
-    let objects = gateway.handles.objects.of_user(&user);
-    let interval = objects.renew_session(session).await? / RENEWALS_PER_LEASE;
-    let end = Instant::now() + MAX_HOLD;
-    let renewals = stream::unfold(objects, move |objects| async move {
-        tokio::time::sleep(interval).await;
-        if let Err(error) = objects.renew_session(session).await {
-            tracing::debug!(%error, "failed to renew the lease of a held session; retrying");
-        }
-        (Instant::now() < end).then_some(((), objects))
-    });
+    let hold = gateway.handles.objects.of_user(&user).hold_session(session).await?;
+    let renewals = stream::unfold(hold, |hold| async { hold.renew().await.then_some(((), hold)) });
     let lines = stream::iter([()]).chain(renewals).map(|()| io::Result::Ok("\n"));
     Ok(([(CONTENT_TYPE, "text/plain")], Body::from_stream(lines)).into_response())
 }

@@ -12,10 +12,14 @@ use faasm_wire::protocol::PROTOCOL_0_4;
 
 use super::cache::LocalObject;
 use super::error::ObjectError;
+use super::holds::RENEWALS_PER_LEASE;
 use super::reader::ObjectReader;
 use super::storage::ObjectReplica;
 use super::table::{ObjectEntry, ObjectRole};
 use super::{MAX_RELEASED_OBJECTS, Objects, metrics as names};
+
+/// How long a hold lasts, which bounds the effect of a client that never resumes.
+const MAX_HOLD: Duration = Duration::from_secs(2 * 3600);
 
 /// The objects of one user.
 pub struct UserObjects {
@@ -36,6 +40,15 @@ pub struct ObjectWriter {
     key: ObjectKey,
     owner: ObjectOwner,
     replica: ObjectReplica,
+}
+
+/// Renews a session for a connected client. Dropping this before it has ended reports that the
+/// client has disconnected, so that the session ends soon unless it is renewed.
+pub struct SessionHold {
+    user: UserObjects,
+    session: ObjectSession,
+    interval: Duration,
+    end: Instant,
 }
 
 impl Objects {
@@ -97,6 +110,12 @@ impl UserObjects {
         Ok(self.objects.node.table.lock().lease())
     }
 
+    /// Renews a session, and returns the hold that continues to do so.
+    pub async fn hold_session(self, session: ObjectSession) -> Result<SessionHold, ObjectError> {
+        let interval = self.renew_session(session).await? / RENEWALS_PER_LEASE;
+        Ok(SessionHold { user: self, session, interval, end: Instant::now() + MAX_HOLD })
+    }
+
     /// Frees all objects of a session.
     pub async fn close_session(&self, session: ObjectSession) -> Result<(), ObjectError> {
         self.announce(ObjectRequest::CloseSession(self.user.clone(), session)).await
@@ -107,6 +126,26 @@ impl UserObjects {
         self.objects.check_version().await?;
         self.objects.broadcast(request).await;
         self.objects.node.consensus.session_is_live().then_some(()).ok_or(ObjectError::NoSession)
+    }
+}
+
+impl SessionHold {
+    /// Waits until the next renewal is due, and sends it. Returns `false` once the hold has ended.
+    pub async fn renew(&self) -> bool {
+        tokio::time::sleep(self.interval).await;
+        if let Err(error) = self.user.renew_session(self.session).await {
+            tracing::debug!(%error, "failed to renew the lease of a held session; retrying");
+        }
+        Instant::now() < self.end
+    }
+}
+
+impl Drop for SessionHold {
+    fn drop(&mut self) {
+        let (UserObjects { objects, user }, now) = (&self.user, Instant::now());
+        if now < self.end {
+            objects.node.disconnected.lock().on_disconnected((user.clone(), self.session), now);
+        }
     }
 }
 

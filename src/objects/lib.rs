@@ -12,6 +12,7 @@
 //! |---|---|
 //! | `client` | The operations of calls and clients |
 //! | `table` | This node's objects, their owners and leases (pure) |
+//! | `holds` | Sessions whose clients have disconnected (pure) |
 //! | `placement` | Which nodes are to receive replicas (pure) |
 //! | `storage`, `cache` | The bytes of replicas and of other nodes' objects, and the quotas |
 //! | `reader` | Locating and reading an object |
@@ -23,6 +24,7 @@
 mod cache;
 mod client;
 mod error;
+mod holds;
 pub mod metrics;
 mod placement;
 mod reader;
@@ -49,8 +51,9 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 
 use self::cache::LocalObject;
-pub use self::client::{ObjectClient, ObjectWriter, UserObjects};
+pub use self::client::{ObjectClient, ObjectWriter, SessionHold, UserObjects};
 pub use self::error::ObjectError;
+use self::holds::DisconnectedSessions;
 pub use self::reader::{ObjectReader, READ_AHEAD_BYTES};
 pub use self::replication::ObjectCensus;
 use self::storage::ObjectStorage;
@@ -86,6 +89,7 @@ struct ObjectNode {
     consensus: Consensus,
     storage: ObjectStorage,
     table: Mutex<ObjectTable<LocalObject>>,
+    disconnected: Mutex<DisconnectedSessions>,
     active_trees: OnceLock<ActiveTreeFilter>,
     /// Limits the chunks that each peer has been asked for.
     transfer_windows: Mutex<HashMap<NodeId, Arc<Semaphore>>>,
@@ -105,6 +109,7 @@ impl Objects {
             consensus,
             storage: ObjectStorage::new(memory, spill, options.user_bytes),
             table: Mutex::new(ObjectTable::new(options.lease)),
+            disconnected: Mutex::new(DisconnectedSessions::new(options.lease)),
             active_trees: OnceLock::new(),
             transfer_windows: Mutex::default(),
             needs_repair: AtomicBool::new(false),
@@ -122,7 +127,12 @@ impl Objects {
 
     /// Performs the background work until it is dropped.
     pub async fn run(self) {
-        tokio::join!(self.keep_replicated(), self.watch_owners(), self.keep_memory_available());
+        tokio::join!(
+            self.keep_replicated(),
+            self.watch_owners(),
+            self.close_disconnected_sessions(),
+            self.keep_memory_available()
+        );
     }
 
     /// The nodes that probably have a replica, starting with the most likely. Sends no message.

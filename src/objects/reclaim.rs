@@ -12,6 +12,7 @@ use futures_util::StreamExt;
 
 use super::Objects;
 use super::cache::LocalObject;
+use super::storage::SMALL_OBJECT_BYTES;
 
 const OWNER_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Limits a request to 160 kB.
@@ -22,9 +23,11 @@ const SPILL_BACKOFF: Duration = Duration::from_secs(5);
 /// Above the first percentage of their memory, objects are evicted down to the second. New objects
 /// and chunks thus find memory, and so do the other users of the node's pool.
 const WATERMARKS: (u64, u64) = (75, 60);
+/// Objects return a quarter of their memory each time that calls lack some, and at least this much.
+const MIN_SHRINK_BYTES: u64 = 64 << 20;
 
 impl Objects {
-    /// Starts to return all memory, because running calls need it.
+    /// Starts to return some memory. Call it repeatedly for as long as calls need more.
     pub fn shrink(&self) {
         self.node.memory_wanted.notify_one();
     }
@@ -48,6 +51,31 @@ impl Objects {
                 self.node.net.runtime().spawn_blocking(move || drop(freed));
             }
         }
+    }
+
+    pub(super) async fn close_disconnected_sessions(&self) {
+        let (consensus, mut last_view) = (&self.node.consensus, None);
+        loop {
+            tokio::time::sleep(OWNER_CHECK_INTERVAL).await;
+            let view =
+                self.hears_all_renewals().then(|| (consensus.session(), consensus.live_members()));
+            // The client may be busy failing over.
+            if view.is_none() || view != last_view {
+                self.node.disconnected.lock().postpone(Instant::now());
+            }
+            last_view = view;
+            let ended = self.node.disconnected.lock().take_ended(Instant::now());
+            for (user, session) in ended {
+                self.broadcast(ObjectRequest::CloseSession(user, session)).await;
+            }
+        }
+    }
+
+    /// Whether this node is connected to every node that can accept a renewal.
+    fn hears_all_renewals(&self) -> bool {
+        let (consensus, peers) = (&self.node.consensus, self.node.net.peers().borrow().clone());
+        let mut down = peers.iter().filter(|(_, status)| status.up.is_none());
+        consensus.session_is_live() && down.all(|(node, _)| consensus.session_of(*node).is_none())
     }
 
     /// Returns the owners of which every node confirms that it has no call. The nodes in
@@ -83,15 +111,14 @@ impl Objects {
         loop {
             let wanted = self.node.memory_wanted.notified();
             let is_wanted = tokio::time::timeout(MEMORY_CHECK_INTERVAL, wanted).await.is_ok();
-            let (high, low) = if is_wanted { (0, 0) } else { WATERMARKS };
-            let percent = memory.capacity() / 100;
-            if memory.used() > high * percent {
-                self.free_memory(low * percent).await;
+            if let Some(target) = memory_target(memory.used(), memory.capacity(), is_wanted) {
+                self.free_memory(target).await;
             }
         }
     }
 
     /// Evicts or spills the least recently used objects until they use at most `target` bytes.
+    /// Small ones come last, because they free little for the time that they take.
     async fn free_memory(&self, target: u64) {
         let storage = &self.node.storage;
         let mut resident: Vec<_> = {
@@ -99,7 +126,9 @@ impl Objects {
             let entries = table.entries().filter(|(_, entry)| entry.data.is_in_memory());
             entries.map(|(key, entry)| (entry.last_used, key.clone())).collect()
         };
-        resident.sort_unstable_by_key(|(last_used, _)| *last_used);
+        resident.sort_unstable_by_key(|(last_used, key)| {
+            (key.object.len <= SMALL_OBJECT_BYTES, *last_used)
+        });
         let mut last_error = None;
         for (_, key) in resident {
             if storage.memory.used() <= target {
@@ -116,5 +145,26 @@ impl Objects {
             tracing::warn!(%error, "failed to spill objects; they stay in memory");
             tokio::time::sleep(SPILL_BACKOFF).await;
         }
+    }
+}
+
+/// The memory to which objects have to shrink, if they use too much.
+fn memory_target(used: u64, capacity: u64, is_wanted: bool) -> Option<u64> {
+    let ((high, low), percent) = (WATERMARKS, capacity / 100);
+    if is_wanted && used > 0 {
+        return Some(used.saturating_sub((used / 4).max(MIN_SHRINK_BYTES)));
+    }
+    (used > high * percent).then_some(low * percent)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn objects_shrink_above_the_watermark_and_in_steps_for_calls() {
+        let target = |mib: u64, is_wanted| memory_target(mib << 20, 1000 << 20, is_wanted);
+        assert_eq!([target(750, false), target(751, false)], [None, Some(600 << 20)]);
+        assert_eq!([400, 50, 0].map(|mib| target(mib, true)), [Some(300 << 20), Some(0), None]);
     }
 }

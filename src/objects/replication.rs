@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use faasm_types::id::NodeId;
 use faasm_wire::objects::{
     OBJECT_CHUNK_BYTES, ObjectKey, ObjectReply, ObjectRequest, ReplicateObject,
@@ -16,6 +17,7 @@ use futures_util::{StreamExt, stream};
 use super::cache::LocalObject;
 use super::error::ObjectError;
 use super::service::{READ_AHEAD_CHUNKS, RETRY_INTERVAL};
+use super::storage::SMALL_OBJECT_BYTES;
 use super::table::{ObjectEntry, ObjectRole};
 use super::{Objects, metrics as names, placement};
 
@@ -25,8 +27,10 @@ const PUT_RETRY_TIMEOUT: Duration = Duration::from_secs(20);
 const REPAIR_INTERVAL: Duration = Duration::from_millis(200);
 /// The pause after a repair that left objects without their replicas.
 const REPAIR_BACKOFF: Duration = Duration::from_secs(2);
-/// Hides the round trips of small objects.
+/// Enough to keep the transfers to several nodes busy.
 const MAX_CONCURRENT_REPAIRS: usize = 8;
+/// Hides the round trips of small objects, of which at most 1 MiB is then in flight.
+const MAX_CONCURRENT_SMALL_REPAIRS: usize = 64;
 /// How long a node that stops may take to replace its replicas. The other holders do the rest.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -111,8 +115,13 @@ impl Objects {
     async fn repair(&self) -> bool {
         let eligible = self.eligible_holders();
         let lacking = self.node.table.lock().under_replicated(&eligible);
-        let repairs = stream::iter(lacking).map(|key| self.repair_object(key));
-        let mut results = repairs.buffer_unordered(MAX_CONCURRENT_REPAIRS);
+        let (small, large) =
+            lacking.into_iter().partition(|key| key.object.len <= SMALL_OBJECT_BYTES);
+        let repairs = |keys: Vec<ObjectKey>| stream::iter(keys).map(|key| self.repair_object(key));
+        let mut results = stream::select(
+            repairs(small).buffer_unordered(MAX_CONCURRENT_SMALL_REPAIRS),
+            repairs(large).buffer_unordered(MAX_CONCURRENT_REPAIRS),
+        );
         let mut last_error = None;
         while let Some(result) = results.next().await {
             last_error = result.err().or(last_error);
@@ -143,13 +152,7 @@ impl Objects {
     /// stopping do not cause an error.
     async fn replicate(&self, key: &ObjectKey) -> Result<(), ObjectError> {
         let eligible = self.eligible_holders();
-        let order = self.node.table.lock().replica(key).map(|entry| ReplicateObject {
-            key: key.clone(),
-            owner: entry.owner,
-            holders: entry.holders.clone(),
-            is_repair: entry.role != ObjectRole::Creating,
-        });
-        let mut order = order.ok_or(ObjectError::NotFound)?;
+        let (mut order, body) = self.offer(key).await?;
         // A node that has just started may not know the other members yet.
         let has_session = self.node.consensus.session_is_live();
         let mut failure = (!has_session).then_some(ObjectError::NoSession);
@@ -163,7 +166,8 @@ impl Objects {
             let Some(target) = candidates.find(|it| it.node != self.node.me.node) else {
                 return failure.map_or(Ok(()), Err);
             };
-            match self.ask(target.node, ObjectRequest::Replicate(Box::new(order.clone()))).await {
+            let request = ObjectRequest::Replicate(Box::new(order.clone()));
+            match self.ask_with_body(target.node, request, body.clone()).await {
                 Ok((ObjectReply::Done, _)) => {
                     let mut table = self.node.table.lock();
                     let entry = table.replica(key).ok_or(ObjectError::NotFound)?;
@@ -179,10 +183,28 @@ impl Objects {
         Ok(())
     }
 
+    /// The request for another replica, and its body: the object if it is small, or else nothing.
+    async fn offer(&self, key: &ObjectKey) -> Result<(ReplicateObject, Bytes), ObjectError> {
+        let (order, data) = {
+            let mut table = self.node.table.lock();
+            let entry = table.replica(key).ok_or(ObjectError::NotFound)?;
+            let (owner, holders) = (entry.owner, entry.holders.clone());
+            let is_repair = entry.role != ObjectRole::Creating;
+            (ReplicateObject { key: key.clone(), owner, holders, is_repair }, entry.data.clone())
+        };
+        match data {
+            LocalObject::Replica(replica) if key.object.len <= SMALL_OBJECT_BYTES => {
+                Ok((order, replica.read(0..key.object.len).await?))
+            }
+            _ => Ok((order, Bytes::new())),
+        }
+    }
+
     pub(super) async fn receive_replica(
         &self,
         from: NodeId,
         order: ReplicateObject,
+        body: Bytes,
     ) -> Result<ObjectReply, ObjectError> {
         let ReplicateObject { key, owner, holders, is_repair } = order;
         let is_stopping = || self.node.is_stopping.load(Ordering::Relaxed);
@@ -192,7 +214,10 @@ impl Objects {
         let known = self.node.table.lock().replica(&key).map(|entry| entry.data.clone());
         let data = match known {
             Some(data) => data,
-            None => self.download(from, &key, is_repair).await?,
+            None => match self.download(from, &key, is_repair, body).await {
+                Err(ObjectError::NotFound) => return Ok(ObjectReply::Released),
+                result => result?,
+            },
         };
         let (role, last_used) = (ObjectRole::Replica, Instant::now());
         let mut entry = ObjectEntry { data, owner, role, holders, last_used };
@@ -210,10 +235,15 @@ impl Objects {
         from: NodeId,
         key: &ObjectKey,
         is_repair: bool,
+        first_chunk: Bytes,
     ) -> Result<LocalObject, ObjectError> {
         let len = key.object.len;
         let mut replica = self.node.storage.allocate(&key.user, len, is_repair).await?;
-        let indexes = stream::iter(0..len.div_ceil(OBJECT_CHUNK_BYTES));
+        let received = u64::from(!first_chunk.is_empty());
+        if received > 0 {
+            replica.append(first_chunk).await?;
+        }
+        let indexes = stream::iter(received..len.div_ceil(OBJECT_CHUNK_BYTES));
         let mut chunks =
             indexes.map(|at| self.read_chunk(from, key, at)).buffered(READ_AHEAD_CHUNKS);
         while let Some(chunk) = chunks.next().await {

@@ -1,7 +1,7 @@
 //! Requests between nodes. A node answers its own requests in the same way, without the network.
 //!
 //! The receiver of an object requests its chunks, so no more are in flight than it has space for,
-//! and a transfer can continue from another holder.
+//! and a transfer can continue from another holder. Only a small object is sent with its offer.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -39,12 +39,12 @@ impl Inbound for Objects {
         &self,
         from: Peer,
         head: &[u8],
-        _body: Bytes,
+        body: Bytes,
         replier: Replier,
     ) -> Result<(), MalformedMessage> {
         let (objects, request) = (self.clone(), decode("object request", head)?);
         self.node.net.runtime().spawn(async move {
-            match objects.answer(from.node, request).await {
+            match objects.answer(from.node, request, body).await {
                 Ok((reply, body)) => replier.send(&reply, body),
                 Err(error) => replier.send(&ObjectReply::Failed(error.into()), Bytes::new()),
             }
@@ -56,8 +56,17 @@ impl Inbound for Objects {
 impl Objects {
     /// Sends a request to any node, including this one.
     pub(super) fn ask(&self, node: NodeId, request: ObjectRequest) -> BoxFuture<'_, ReplyResult> {
+        self.ask_with_body(node, request, Bytes::new())
+    }
+
+    pub(super) fn ask_with_body(
+        &self,
+        node: NodeId,
+        request: ObjectRequest,
+        body: Bytes,
+    ) -> BoxFuture<'_, ReplyResult> {
         if node == self.node.me.node {
-            return self.answer(node, request).boxed();
+            return self.answer(node, request, body).boxed();
         }
         let mut deadline = Instant::now() + REQUEST_TIMEOUT;
         if let ObjectRequest::Replicate(order) = &request {
@@ -65,8 +74,7 @@ impl Objects {
         }
         Box::pin(async move {
             let net = &self.node.net;
-            let reply =
-                net.request(node, ServiceId::Objects, &request, Bytes::new(), deadline).await?;
+            let reply = net.request(node, ServiceId::Objects, &request, body, deadline).await?;
             match decode("object reply", &reply.head) {
                 Ok(ObjectReply::Failed(error)) => Err(ObjectError::Remote { node, error }),
                 Ok(head) => Ok((head, reply.body)),
@@ -120,7 +128,7 @@ impl Objects {
         }
     }
 
-    async fn answer(&self, from: NodeId, request: ObjectRequest) -> ReplyResult {
+    async fn answer(&self, from: NodeId, request: ObjectRequest, body: Bytes) -> ReplyResult {
         let table = &self.node.table;
         let reply = match request {
             ObjectRequest::Locate(key) => self.describe(&key),
@@ -132,7 +140,7 @@ impl Objects {
                 }
                 self.describe(&key)
             }
-            ObjectRequest::Replicate(order) => self.receive_replica(from, *order).await?,
+            ObjectRequest::Replicate(order) => self.receive_replica(from, *order, body).await?,
             ObjectRequest::Release(user, objects) => {
                 for object in objects {
                     let _freed = table.lock().release(&ObjectKey { user: user.clone(), object });
@@ -140,6 +148,7 @@ impl Objects {
                 ObjectReply::Done
             }
             ObjectRequest::RenewSession(user, session) => {
+                self.node.disconnected.lock().on_renewed(&(user.clone(), session));
                 table.lock().renew(user, ObjectOwner::Session(session), Instant::now());
                 ObjectReply::Done
             }

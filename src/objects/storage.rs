@@ -18,6 +18,8 @@ use super::{MAX_OBJECT_BYTES, metrics as names};
 const MAX_REPLICAS_PER_USER: u64 = 250_000;
 /// The approximate memory of an object's entries in the table.
 pub const ENTRY_BYTES: u64 = 512;
+/// Up to this size, a round trip or a file costs more than the bytes of an object do.
+pub const SMALL_OBJECT_BYTES: u64 = 16 << 10;
 
 /// The bytes of a chunk in an object of `len` bytes. Empty if there is no such chunk.
 pub fn chunk_range(len: u64, index: u64) -> Range<u64> {
@@ -89,7 +91,7 @@ impl ObjectStorage {
         ];
         let bytes = match self.memory.share(len + ENTRY_BYTES) {
             Some(share) => ReplicaBytes::Memory { chunks: Vec::new(), _share: share },
-            None => ReplicaBytes::Disk(self.create_file(&user, len).await?),
+            None => ReplicaBytes::Disk(self.create_file(&user, len, Bytes::new()).await?),
         };
         Ok(ObjectReplica { len, written: 0, bytes: Mutex::new(bytes), user, _quota: shares })
     }
@@ -100,8 +102,9 @@ impl ObjectStorage {
             ReplicaBytes::Memory { chunks, .. } => chunks.clone(),
             ReplicaBytes::Disk(_) => return Ok(()),
         };
-        let file = self.create_file(&replica.user, replica.len).await?;
-        for (index, chunk) in chunks.into_iter().enumerate() {
+        let first = chunks.first().cloned().unwrap_or_default();
+        let file = self.create_file(&replica.user, replica.len, first).await?;
+        for (index, chunk) in chunks.into_iter().enumerate().skip(1) {
             file.clone().write_at(index as u64 * OBJECT_CHUNK_BYTES, chunk).await?;
         }
         *replica.bytes.lock() = ReplicaBytes::Disk(file);
@@ -118,8 +121,13 @@ impl ObjectStorage {
         metrics::gauge!(names::SPILLED_BYTES).set(total(|user| user.spilled.used()));
     }
 
-    async fn create_file(&self, user: &UserUsage, len: u64) -> Result<Arc<SpillFile>, SpillError> {
-        self.disk.create(&user.spilled, len as usize, Bytes::new()).await.map(Arc::new)
+    async fn create_file(
+        &self,
+        user: &UserUsage,
+        len: u64,
+        start: Bytes,
+    ) -> Result<Arc<SpillFile>, SpillError> {
+        self.disk.create(&user.spilled, len as usize, start).await.map(Arc::new)
     }
 
     fn usage(&self, user: &ObjectUser) -> Arc<UserUsage> {
@@ -220,6 +228,27 @@ mod tests {
         assert!(storage.allocate(&user("a"), LEN, true).await.is_ok());
         drop(held);
         assert!(put(&storage, "a").await.is_ok());
+    }
+
+    #[test]
+    fn one_task_deletes_all_dropped_files() {
+        let mut builder = tokio::runtime::Builder::new_current_thread();
+        builder.max_blocking_threads(1).build().unwrap().block_on(async {
+            let ((storage, dir), runtime) = (storage(1 << 30), tokio::runtime::Handle::current());
+            let usage = storage.usage(&user("a"));
+            for _ in 0..2 {
+                let create = || storage.create_file(&usage, 1, "x".into());
+                let (first, second) = (create().await.unwrap(), create().await.unwrap());
+                let (resume, paused) = std::sync::mpsc::channel::<()>();
+                runtime.spawn_blocking(move || paused.recv());
+                drop(first);
+                // A second task would run only after this one.
+                let path = dir.path().join("spill");
+                let left = runtime.spawn_blocking(|| std::fs::read_dir(path).unwrap().count());
+                drop((second, resume));
+                assert_eq!(left.await.unwrap(), 0);
+            }
+        });
     }
 
     #[tokio::test]

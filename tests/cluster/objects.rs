@@ -210,12 +210,13 @@ fn check_spilling_and_the_quota(alice: &User, bob: &User) {
 fn objects_survive_a_crash_a_rolling_restart_and_a_removal() {
     let cluster = Processes::with_options(3, "objects.lease = '1h'");
     let alice = cluster.add_user("alice", &[]);
-    let objects = [3, 2, 1, 1, 1, 1].map(|node| upload(&alice, node, LEN));
+    let objects = [(3, LEN), (2, LEN), (1, LEN), (1, LEN), (1, LEN), (1, LEN), (1, 100), (1, 0)];
+    let objects = objects.map(|(node, len)| upload(&alice, node, len));
     let check_readable = |node| {
         for object in objects {
             let response = download(&alice, node, object, "");
             assert_eq!(response.status, 200, "{}", response.text());
-            assert!(response.body == pattern(LEN));
+            assert!(response.body == pattern(object.len as usize));
         }
     };
     // These readers have to fail over in the middle of an object.
@@ -231,7 +232,7 @@ fn objects_survive_a_crash_a_rolling_restart_and_a_removal() {
         cluster.run_ok(&["upgrade", "wait"]);
     }
     cluster.run_ok(&["nodes", "drain", "n1"]);
-    cluster.try_run(2, &["nodes", "remove", "n1"]).unwrap();
+    cluster.try_run(2, &["nodes", "remove", "n1", "--token", &cluster.admin().token]).unwrap();
     cluster.kill(2);
     check_readable(3);
 }
@@ -291,6 +292,28 @@ fn an_expired_object_and_a_lost_one_have_different_errors() {
     cluster.restart();
     assert_eq!(get(&alice, 1, renewed), Err(Errno::HostLost));
     assert!(download(&alice, 1, renewed, "").text().contains("the object was lost"));
+}
+
+#[test]
+fn a_session_ends_before_its_lease_when_its_last_hold_is_closed() {
+    let cluster = Processes::with_options(2, "objects.lease = '90s'");
+    let alice = cluster.add_user("alice", &[]);
+    let hold = |node, session: &str| {
+        let mut connection = alice.connect(node);
+        assert_eq!(connection.request(&format!("PUT {session}/hold"), "", b"").0, 200);
+        connection
+    };
+    let [unheld, moved, killed] = ["dd", "ee", "ff"].map(|id| SESSION.replace("30", id));
+    let objects = [&unheld, &moved, &killed].map(|session| {
+        let view: ObjectView = alice.request(1, &format!("POST {session}/objects"), b"x").json();
+        view.object.parse().unwrap()
+    });
+    let statuses = || objects.map(|object| download(&alice, 2, object, "").status);
+    wait_for_replicas(&cluster, &[1, 2], 6);
+    let _replacement = hold(2, &moved);
+    drop([hold(1, &moved), hold(1, &killed)]);
+    wait_for("a session ends", WAIT_TIMEOUT, || statuses().contains(&404).then_some(()));
+    assert_eq!(statuses(), [200, 200, 404]);
 }
 
 #[test]
