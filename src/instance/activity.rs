@@ -45,6 +45,7 @@ pub struct CallActivity {
     has_polled: AtomicBool,
     has_mapped_value: AtomicBool,
     polling_slices: AtomicU32,
+    mapped_slices: AtomicU32,
 }
 
 impl CallActivity {
@@ -100,18 +101,23 @@ impl CallActivity {
     /// Ends a period that counts as `slices` time slices. Returns `true` once, when the call starts
     /// to look as if it were spinning.
     pub fn end_period(&self, slices: u32) -> bool {
-        let has_polled =
-            self.has_polled.swap(false, Relaxed) || self.has_mapped_value.load(Relaxed);
-        if !has_polled || self.may_spin() {
-            return false;
-        }
-        let before = self.polling_slices.fetch_add(slices, Relaxed);
-        before < SPIN_SLICES && before + slices >= SPIN_SLICES
+        self.has_polled.swap(false, Relaxed) && starts_to_spin(&self.polling_slices, slices)
+    }
+
+    /// The same for spinning on a mapped value.
+    pub fn end_mapped_period(&self, slices: u32) -> bool {
+        self.has_mapped_value.load(Relaxed) && starts_to_spin(&self.mapped_slices, slices)
     }
 
     pub fn may_spin(&self) -> bool {
-        self.polling_slices.load(Relaxed) >= SPIN_SLICES
+        self.polling_slices.load(Relaxed).max(self.mapped_slices.load(Relaxed)) >= SPIN_SLICES
     }
+}
+
+/// Adds `slices` to a count, and returns whether that made it reach [`SPIN_SLICES`].
+fn starts_to_spin(count: &AtomicU32, slices: u32) -> bool {
+    let add = |before: u32| (before < SPIN_SLICES).then(|| before + slices);
+    count.fetch_update(Relaxed, Relaxed, add).is_ok_and(|before| before + slices >= SPIN_SLICES)
 }
 
 #[cfg(test)]
@@ -125,7 +131,10 @@ mod tests {
         activity.note_poll();
         assert_eq!(reports(), 0);
         activity.set_has_mapped_value(true);
-        assert_eq!(reports(), 1);
+        assert_eq!((0..100).filter(|_| activity.end_mapped_period(1)).count(), 1);
+        assert_eq!(reports(), 0, "a mapped value is reported separately");
+        let polls = (0..100).inspect(|_| activity.note_poll());
+        assert_eq!(polls.filter(|_| activity.end_period(1)).count(), 1);
     }
 
     #[test]

@@ -16,7 +16,7 @@
 //! | `cache`, `eviction` | which modules, layers and snapshots stay in memory |
 //! | `module_file` | modules that MPI ranks spawn from their job's files |
 //! | `snapshots` | starting calls from an initialized image |
-//! | `time_slicing`, `turn_queue`, `ticker` | preemption and fairness between CPU-bound guests |
+//! | `time_slicing`, `turn_queue`, `contention`, `ticker` | preemption and fairness between CPU-bound guests |
 //! | `activity` | what a call waits for, and whether it may be spinning |
 //! | `count` | the limit on live instances |
 //! | `run_next` | what a worker runs when its guest blocks or completes |
@@ -35,6 +35,7 @@ mod actor;
 mod artifact;
 mod bridges;
 mod cache;
+mod contention;
 mod count;
 mod delivery;
 mod deserialize;
@@ -224,9 +225,9 @@ impl Functions {
         self.inner.runner.budget.used()
     }
 
-    /// The bytes of that budget that are free now.
+    /// The bytes of that budget that calls can request now.
     pub fn memory_available(&self) -> u64 {
-        self.inner.runner.budget.available()
+        self.inner.runner.arbiter.supply().spare()
     }
 
     /// The most bytes that the budget can hold, when the node's caches are empty.

@@ -182,6 +182,7 @@ impl Functions {
             ),
             arbiter: MemoryArbiter::new(
                 budgets.instances.clone(),
+                budgets.objects.clone(),
                 idle.reclaimer(),
                 control.clone(),
             ),

@@ -77,8 +77,8 @@ pub struct InstanceState {
     ticks: Arc<TickClock>,
     /// The tick at which the current time slice started.
     slice_start: u32,
-    /// Created when the call becomes long-running.
-    long_running: Option<(LongCallPermit, WorkerClaim)>,
+    /// Created when the call first has to wait for a turn.
+    turns: Option<(LongCallPermit, WorkerClaim)>,
     gate: Arc<LongCallGate>,
 }
 
@@ -156,7 +156,7 @@ impl InstanceState {
             resources: Some(Box::new(resources)),
             local_ranks: local_ranks.unwrap_or(1),
             slices: SliceCounter::default(),
-            long_running: None,
+            turns: None,
             gate: runner.gate.clone(),
             ticks: runner.ticks.clone(),
             slice_start: runner.ticks.now(),
@@ -186,7 +186,7 @@ impl InstanceState {
             resources: None,
             local_ranks: self.local_ranks,
             slices: SliceCounter::default(),
-            long_running: None,
+            turns: None,
             gate: self.gate.clone(),
             ticks: self.ticks.clone(),
             slice_start: self.ticks.now(),
@@ -202,7 +202,7 @@ impl InstanceState {
         let (key, entry) = (key.clone(), entry.clone());
         self.call =
             Arc::new(CallDescription { call: *call, key, entry, start: *start, args, input });
-        (self.host, self.resources, self.long_running) = (host, None, None);
+        (self.host, self.resources, self.turns) = (host, None, None);
     }
 
     /// Whether [`Self::detach_call`] has been called. Without threads, nothing else removes the
@@ -262,10 +262,9 @@ impl InstanceState {
         self.call.args.iter().map(String::as_str).filter(|text| !text.starts_with(ENV_ARG_PREFIX))
     }
 
-    /// The guest is about to block. A long-running call gives up its permit and its claim on a
-    /// worker.
+    /// Gives up the call's turn and its claim on a worker, as it must before it blocks.
     pub fn begin_wait(&mut self) {
-        if let Some((permit, claim)) = &mut self.long_running {
+        if let Some((permit, claim)) = &mut self.turns {
             permit.release();
             claim.set(0);
         }
@@ -330,6 +329,9 @@ impl InstanceState {
         if self.control.activity.end_period(slices) {
             self.host.on_may_spin();
         }
+        if self.control.activity.end_mapped_period(slices) {
+            self.host.on_may_spin_locally();
+        }
     }
 
     /// Yields to other guests at the end of a time slice, and starts the next one.
@@ -337,24 +339,27 @@ impl InstanceState {
         self.host.on_slice_end();
         self.check_spinning(1);
         // A thread's lane decides what runs after each slice.
-        let is_thread = self.thread.is_some();
-        match if is_thread { SliceAction::Yield } else { self.slices.on_slice_end() } {
-            SliceAction::Yield => yield_now().await,
-            action => {
-                if action == SliceAction::BecomeLongRunning {
-                    self.host.on_long_running();
-                }
-                let (permit, claim) = self.long_running.get_or_insert_with(|| {
-                    (
-                        LongCallPermit::default(),
-                        WorkerClaim::new(self.gate.user(&self.call.key.user), 0),
-                    )
-                });
-                claim.set(1);
-                permit.requeue(&claim.user).await;
-            }
+        match self.thread {
+            Some(_) => yield_now().await,
+            None => self.wait_for_turn().await,
         }
         self.start_slice();
+    }
+
+    async fn wait_for_turn(&mut self) {
+        let (action, user) = (self.slices.on_slice_end(), &self.call.key.user);
+        if action == SliceAction::BecomeLongRunning {
+            self.host.on_long_running();
+        }
+        let Some(class) = self.gate.on_slice_end(user, action, &self.ticks) else {
+            self.turns = None;
+            return yield_now().await;
+        };
+        let (permit, claim) = self.turns.get_or_insert_with(|| {
+            (LongCallPermit::default(), WorkerClaim::new(self.gate.user(user), 0))
+        });
+        claim.set(1);
+        permit.requeue(&claim.user, class).await;
     }
 }
 

@@ -161,9 +161,11 @@ pub trait CallHost: Send + Sync {
     fn on_slice_end(&self) {}
     /// The number of workers that the call's threads can use has changed. It starts at 1.
     fn on_runnable_threads(&self, _count: u32) {}
-    /// Called once, when the call may be waiting for another one without blocking: it keeps a value
-    /// mapped, or keeps polling the state, a file, a socket or a child.
+    /// Called once, when the call may be waiting for another one without blocking: it keeps polling
+    /// the state, a file, a socket or a child.
     fn on_may_spin(&self) {}
+    /// Called once, when the call has kept a value mapped for a while, and may be polling it.
+    fn on_may_spin_locally(&self) {}
     /// The bytes that the call holds of the node's budget have changed. They include its
     /// reservation. Small calls hold none.
     fn on_memory(&self, _bytes: u64) {}

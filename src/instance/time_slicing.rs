@@ -1,6 +1,7 @@
 //! Fairness between CPU-bound guests, as in a two-level feedback queue. Long-running calls take
 //! turns with a fixed number of permits, so that a new call never queues behind all of them.
-//! The permits rotate among users, and then among their calls.
+//! The permits rotate among users, and then among their calls. While several users compete, their
+//! other calls take turns too.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
@@ -11,7 +12,8 @@ use faasm_util::coop::yield_now;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::turn_queue::{TurnQueue, UserSlot};
+use super::contention::UserContention;
+use super::turn_queue::{TurnClass, TurnQueue, UserSlot};
 
 /// A call becomes long-running after this many slices of [`TICK`](super::ticker::TICK) without
 /// blocking. Slices are counted instead of elapsed time, so that queueing does not count.
@@ -71,6 +73,7 @@ impl SliceCounter {
 pub struct LongCallGate {
     queue: Mutex<TurnQueue<oneshot::Sender<Turn>>>,
     users: Mutex<HashMap<Name, Weak<GateUser>>>,
+    contention: Mutex<UserContention>,
     next_slot: AtomicU64,
     workers: usize,
     /// The number of long-running calls that are not blocked, the number of their users, and the
@@ -88,6 +91,7 @@ impl LongCallGate {
         Arc::new(Self {
             queue: Mutex::new(TurnQueue::new(workers)),
             users: Mutex::default(),
+            contention: Mutex::default(),
             next_slot: AtomicU64::new(0),
             workers,
             claimants: AtomicUsize::new(0),
@@ -100,6 +104,20 @@ impl LongCallGate {
 
     pub fn workers(&self) -> usize {
         self.workers
+    }
+
+    /// Records the end of a slice. Returns the class in which the call must wait for a turn, if any.
+    pub fn on_slice_end(
+        &self,
+        user: &Name,
+        action: SliceAction,
+        ticks: &TickClock,
+    ) -> Option<TurnClass> {
+        let is_contended = self.contention.lock().on_slice_end(user, ticks.now());
+        match action {
+            SliceAction::Yield => is_contended.then_some(TurnClass::Short),
+            _ => Some(TurnClass::LongRunning),
+        }
     }
 
     pub fn user(self: &Arc<Self>, name: &Name) -> Arc<GateUser> {
@@ -145,7 +163,7 @@ impl LongCallGate {
     }
 }
 
-/// A user who has long-running calls.
+/// A user whose calls take turns.
 pub struct GateUser {
     gate: Arc<LongCallGate>,
     slot: UserSlot,
@@ -217,13 +235,13 @@ impl LongCallPermit {
 
     /// Yields, releases the permit and waits for the next turn. Dropping the future leaves the
     /// queue.
-    pub async fn requeue(&self, user: &GateUser) {
+    pub async fn requeue(&self, user: &GateUser, class: TurnClass) {
         // Yield first: the task that receives the permit runs ahead of everything queued on this
         // worker, so the queued tasks must have had their turn.
         yield_now().await;
         // Queue before the release, because the next turn may belong to this user again.
         let (waiter, turn) = oneshot::channel();
-        user.gate.queue.lock().push(user.slot, waiter);
+        user.gate.queue.lock().push(user.slot, class, waiter);
         self.release();
         user.gate.dispatch();
         let turn = turn.await.expect("the gate outlives its users");
@@ -306,7 +324,7 @@ mod tests {
         let alice = user(&LongCallGate::new(1), "alice");
         let calls: [LongCallPermit; 4] = Default::default();
         let [_, before_turn, at_turn, last] = calls.each_ref().map(|call| {
-            let mut wait = Box::pin(call.requeue(&alice));
+            let mut wait = Box::pin(call.requeue(&alice, TurnClass::LongRunning));
             wait.as_mut().now_or_never();
             wait.as_mut().now_or_never();
             wait
@@ -321,7 +339,10 @@ mod tests {
     fn a_users_calls_get_permits_in_fifo_order() {
         let alice = user(&LongCallGate::new(1), "alice");
         let calls: Vec<Arc<LongCallPermit>> = (0..3).map(|_| Arc::default()).collect();
-        let mut waits: Vec<_> = calls.iter().map(|call| Box::pin(call.requeue(&alice))).collect();
+        let mut waits: Vec<_> = calls
+            .iter()
+            .map(|call| Box::pin(call.requeue(&alice, TurnClass::LongRunning)))
+            .collect();
         for _ in 0..2 {
             for wait in &mut waits {
                 wait.as_mut().now_or_never();
@@ -329,7 +350,7 @@ mod tests {
         }
         let holders = || calls.iter().map(|c| c.held.lock().is_some()).collect::<Vec<_>>();
         assert_eq!(holders(), [true, false, false]);
-        waits[0] = Box::pin(calls[0].requeue(&alice));
+        waits[0] = Box::pin(calls[0].requeue(&alice, TurnClass::LongRunning));
         assert!(waits[0].as_mut().now_or_never().is_none());
         assert!(waits[0].as_mut().now_or_never().is_none());
         assert!(waits[1].as_mut().now_or_never().is_some());

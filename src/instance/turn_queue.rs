@@ -1,10 +1,16 @@
-//! The order in which long-running calls get the workers: max-min fair among users, and round-robin
-//! among the calls of each. Pure.
+//! The order in which calls get the workers: max-min fair among users. Each user's turns alternate
+//! between its long-running calls and its other calls, and are round-robin within each class. Pure.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// Identifies a user in a [`TurnQueue`].
 pub type UserSlot = u64;
+
+#[derive(Debug, Clone, Copy)]
+pub enum TurnClass {
+    Short,
+    LongRunning,
+}
 
 /// Hands a fixed number of permits to waiters of type `W`.
 pub struct TurnQueue<W> {
@@ -19,7 +25,9 @@ pub struct TurnQueue<W> {
 struct UserTurns<W> {
     held: usize,
     last_turn: u64,
-    waiters: VecDeque<W>,
+    /// Indexed by [`TurnClass`].
+    waiters: [VecDeque<W>; 2],
+    last_class: usize,
 }
 
 impl<W> TurnQueue<W> {
@@ -27,8 +35,8 @@ impl<W> TurnQueue<W> {
         Self { free: permits, turns: 0, users: BTreeMap::new(), order: BTreeSet::new() }
     }
 
-    pub fn push(&mut self, user: UserSlot, waiter: W) {
-        self.update(user, |turns| turns.waiters.push_back(waiter));
+    pub fn push(&mut self, user: UserSlot, class: TurnClass, waiter: W) {
+        self.update(user, |turns| turns.waiters[class as usize].push_back(waiter));
     }
 
     pub fn release(&mut self, user: UserSlot) {
@@ -44,17 +52,26 @@ impl<W> TurnQueue<W> {
         let turn = self.turns;
         self.update(user, |turns| {
             (turns.held, turns.last_turn) = (turns.held + 1, turn);
-            Some((user, turns.waiters.pop_front().expect("an ordered user has a waiter")))
+            if !turns.waiters[1 - turns.last_class].is_empty() {
+                turns.last_class = 1 - turns.last_class;
+            }
+            let waiter = turns.waiters[turns.last_class].pop_front();
+            Some((user, waiter.expect("an ordered user has a waiter")))
         })
     }
 
     fn update<T>(&mut self, user: UserSlot, change: impl FnOnce(&mut UserTurns<W>) -> T) -> T {
         // A user starts at the back, and so gains nothing by leaving and returning.
-        let new = || UserTurns { held: 0, last_turn: self.turns, waiters: VecDeque::new() };
+        let new = || UserTurns {
+            held: 0,
+            last_turn: self.turns,
+            waiters: Default::default(),
+            last_class: 0,
+        };
         let turns = self.users.entry(user).or_insert_with(new);
         self.order.remove(&(turns.held, turns.last_turn, user));
         let result = change(turns);
-        if !turns.waiters.is_empty() {
+        if !turns.waiters.iter().all(VecDeque::is_empty) {
             self.order.insert((turns.held, turns.last_turn, user));
         } else if turns.held == 0 {
             self.users.remove(&user);
@@ -71,14 +88,14 @@ mod tests {
     fn shares<const USERS: usize>(workers: usize, calls: [usize; USERS]) -> [usize; USERS] {
         let mut queue = TurnQueue::new(workers);
         for (user, count) in (0..).zip(calls) {
-            (0..count).for_each(|_| queue.push(user, ()));
+            (0..count).for_each(|_| queue.push(user, TurnClass::LongRunning, ()));
         }
         let (mut running, mut slices) = (VecDeque::new(), [0; USERS]);
         for _ in 0..2400 {
             running.extend(std::iter::from_fn(|| queue.pop()));
             let (user, ()) = running.pop_front().unwrap();
             slices[user as usize] += 1;
-            queue.push(user, ());
+            queue.push(user, TurnClass::LongRunning, ());
             queue.release(user);
         }
         slices.map(|count| count / 24)
@@ -91,6 +108,14 @@ mod tests {
                 assert!((48..=52).contains(&share), "{share} % of {workers} workers");
             }
         }
+    }
+
+    #[test]
+    fn a_users_short_and_long_calls_alternate() {
+        let mut queue = TurnQueue::new(5);
+        (1..=3).for_each(|call| queue.push(0, TurnClass::LongRunning, call));
+        (4..=5).for_each(|call| queue.push(0, TurnClass::Short, call));
+        assert_eq!([(); 5].map(|()| queue.pop().unwrap().1), [1, 4, 2, 5, 3]);
     }
 
     #[test]

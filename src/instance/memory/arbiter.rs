@@ -23,6 +23,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 pub struct MemoryArbiter {
     budget: Arc<ByteBudget>,
+    /// The budget of objects, which borrows from the same pool.
+    objects: Arc<ByteBudget>,
     state: Mutex<ArbiterState>,
     /// The length of [`ArbiterState::waiters`].
     waiter_count: AtomicUsize,
@@ -43,11 +45,12 @@ impl MemoryArbiter {
     /// `drop_idle_instances` must not block.
     pub fn new(
         budget: Arc<ByteBudget>,
+        objects: Arc<ByteBudget>,
         drop_idle_instances: Box<dyn Fn() + Send + Sync>,
         timers: Handle,
     ) -> Arc<Self> {
         let (state, waiter_count) = Default::default();
-        Arc::new(Self { budget, state, waiter_count, drop_idle_instances, timers })
+        Arc::new(Self { budget, objects, state, waiter_count, drop_idle_instances, timers })
     }
 
     /// The number of calls that wait for memory.
@@ -68,9 +71,10 @@ impl MemoryArbiter {
         MemoryTicket { arbiter: self.clone(), id, host, requesting: Default::default() }
     }
 
-    fn supply(&self) -> MemorySupply {
+    pub fn supply(&self) -> MemorySupply {
         let (capacity, max_capacity) = (self.budget.capacity(), self.budget.max_capacity());
-        MemorySupply { available: self.budget.available(), capacity, max_capacity }
+        let spillable = self.objects.used().min(max_capacity.saturating_sub(capacity));
+        MemorySupply { available: self.budget.available(), capacity, max_capacity, spillable }
     }
 
     /// Completes the requests that can complete, and reclaims memory for the others.
@@ -181,7 +185,7 @@ impl Drop for MemoryTicket {
         if !state.waiters.is_empty() {
             state.queue.note_progress(self.id);
         }
-        state.queue.remove(self.id);
+        state.queue.remove(self.id, Instant::now());
         self.arbiter.serve(state);
     }
 }

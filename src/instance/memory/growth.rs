@@ -49,6 +49,14 @@ impl InstanceState {
                 && self.memory_account.charge(bytes))
     }
 
+    /// Waits until a charge of `bytes` can succeed, unless that is denied.
+    pub(crate) async fn wait_if_exhausted(&mut self, bytes: u64) {
+        if bytes > self.memory_account.budget().available() {
+            let credited = self.wait_for_credit(|_| Ok(bytes)).await;
+            self.memory_account.record(credited);
+        }
+    }
+
     async fn wait_for_credit(
         &mut self,
         charge: impl Fn(&MemoryAccount) -> Result<u64, MemoryDenial>,

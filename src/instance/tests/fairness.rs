@@ -95,6 +95,36 @@ fn users_get_equal_turns_however_many_calls_they_have() {
 }
 
 #[test]
+fn calls_that_block_often_take_turns_with_those_of_another_user() {
+    let world = FunctionFixture::with(FunctionOptions { workers: 1, ..options(32) }, |_| Ok(()));
+    let bursts = world.module(
+        r#"(module (import "faasm" "await_external" (func $sleep (param i32) (result i32)))
+        (func (export "_start") (local $i i32)
+            (loop
+                (local.set $i (i32.add (local.get $i) (i32.const 1)))
+                (br_if 0 (i32.and (local.get $i) (i32.const 0x3fffff)))
+                (drop (call $sleep (i32.const 1)))
+                (br 0))))"#,
+    );
+    let mut calls = Vec::new();
+    let users = [("alice", world.module(LOOP), 2), ("bob", bursts, 20)];
+    let hosts = users.map(|(user, module, count)| {
+        let host = Arc::new(FakeHost::default());
+        let call = || TestCall { user, ..TestCall::main(module.clone()) }.host(host.clone());
+        calls.extend((0..count).map(|_| world.start(call())));
+        wait_until("they run", || host.slices.load(Ordering::SeqCst) >= 50);
+        host
+    });
+    hosts.iter().for_each(|host| host.slices.store(0, Ordering::SeqCst));
+    let slices = || hosts.each_ref().map(|host| host.slices.load(Ordering::SeqCst));
+    wait_until("they have had many turns", || slices()[1] >= 200);
+    let [few, many] = slices();
+    assert!(few * 100 >= (few + many) * 40, "{few} slices against {many}");
+    calls.iter().for_each(|call| call.control.terminate(TerminationReason::Cancelled));
+    calls.into_iter().for_each(|call| drop(call.wait()));
+}
+
+#[test]
 fn every_kind_of_endless_computation_can_be_cancelled() {
     let world = FunctionFixture::new(2);
     for parts in [

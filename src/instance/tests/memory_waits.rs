@@ -3,12 +3,15 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use faasm_types::errno::Errno;
+use faasm_types::errno::{CallError, Errno};
+use faasm_wire::endpoint::EndpointRequest;
+use futures_util::future::BoxFuture;
 
 use super::snapshots::with_snapshot;
 use super::support::{
     FakeHost, FunctionFixture, TestCall, TestCallRun, error, options, wait_until,
 };
+use crate::task::EndpointStreams;
 use crate::{TerminationReason, WaitKind};
 
 const MIB: u64 = 1 << 20;
@@ -170,4 +173,56 @@ fn a_rank_does_not_wait() {
     let rank = TestCall { rank: Some(Box::new(())), ..call(&world, PLAIN, &[GROW]) };
     assert_eq!(error(world.run(rank)).code, Errno::NoMem);
     cancel(holder);
+}
+
+struct DiscardedResponse(EndpointRequest);
+
+impl EndpointStreams for DiscardedResponse {
+    fn request(&self) -> &EndpointRequest {
+        &self.0
+    }
+    fn has_written(&self) -> bool {
+        false
+    }
+    fn is_disconnected(&self) -> bool {
+        false
+    }
+    fn try_write(&self, bytes: &[u8]) -> Result<usize, CallError> {
+        Ok(bytes.len())
+    }
+    fn writable(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {})
+    }
+    fn close(&self) {}
+}
+
+#[test]
+fn an_endpoint_does_not_wait() {
+    let world = small_node();
+    let holder = fill(&world, SLEEP_AN_HOUR);
+    let (method, path) = ("GET".into(), "/".into());
+    let request = EndpointRequest { method, path, variables: Vec::new(), has_more_body: false };
+    let host = FakeHost::serving(Box::new(DiscardedResponse(request)));
+    for call in [call(&world, PLAIN, &[GROW]), call(&world, LARGE, &[])] {
+        assert_eq!(error(world.run(call.host(host.clone()))).code, Errno::NoMem);
+    }
+    cancel(holder);
+}
+
+#[test]
+fn idle_instances_are_dropped_for_a_waiter() {
+    // Only the pool limits this budget.
+    let mut options = options(4);
+    options.memory_percent = Some(90);
+    let world = FunctionFixture::with(options, |_| Ok(()));
+    let budget = &world.functions.inner.runner.budget;
+    let parts = format!(r#"{PLAIN} (func (export "_faasm_zygote"))"#);
+    let writer = program(&parts, &["(i32.store (i32.const 0) (i32.const 1))"]);
+    let entry = with_snapshot(&world, &world.module(&writer));
+    let capacity = budget.capacity();
+    assert_eq!(world.run(TestCall::main(entry)).result, Ok(0));
+    wait_until("the idle instance takes from the pool", || budget.capacity() < capacity);
+    let _others = budget.share(capacity - 100 * MIB).unwrap();
+    let waiter = call(&world, r#"(memory (export "memory") 80)"#, &[GROW]);
+    assert_eq!(world.run(waiter).result, Ok(0));
 }

@@ -24,6 +24,7 @@ use tokio::sync::oneshot;
 use wasmtime::Linker;
 
 use crate::setup::FunctionSetup;
+use crate::task::EndpointStreams;
 use crate::{
     CallControl, CallDescription, CallHost, CallTask, ChainTarget, Functions, InstanceState,
     MemoryNeeds, ModuleSource, TaskOutcome, TerminationReason, WaitKind,
@@ -289,12 +290,17 @@ pub struct FakeHost {
     /// The options of chained calls. Such calls do not run.
     pub options: Mutex<Vec<SchedulingOptions>>,
     needs: MemoryNeeds,
+    endpoint: Option<Box<dyn EndpointStreams>>,
 }
 
 impl FakeHost {
     /// The host of a child that reserves memory.
     pub fn reserving(reserved: u64) -> Arc<Self> {
         Arc::new(Self { needs: MemoryNeeds { reserved, depth: 1 }, ..Self::default() })
+    }
+
+    pub fn serving(endpoint: Box<dyn EndpointStreams>) -> Arc<Self> {
+        Arc::new(Self { endpoint: Some(endpoint), ..Self::default() })
     }
 
     pub fn terminate_children(&self, reason: TerminationReason) {
@@ -440,6 +446,10 @@ impl CallHost for FakeHost {
 
     fn object_holders(&self, _: &ObjectRef) -> Vec<NodeId> {
         vec![NodeId(1)]
+    }
+
+    fn endpoint(&self) -> Option<&dyn EndpointStreams> {
+        self.endpoint.as_deref()
     }
 
     fn memory_needs(&self) -> MemoryNeeds {

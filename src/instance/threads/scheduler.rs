@@ -7,7 +7,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, Instant};
 
@@ -26,7 +26,9 @@ use crate::run_next::{RunNextExecutor, has_waiting_guests};
 use crate::runner::InstanceRunner;
 use crate::task::{CallControl, CallHost, monotonic_ns};
 use crate::ticker::TICK;
-use crate::time_slicing::{LongCallGate, LongCallPermit, SliceAction, SliceCounter, WorkerClaim};
+use crate::time_slicing::{
+    GateUser, LongCallGate, LongCallPermit, SliceAction, SliceCounter, TickClock, WorkerClaim,
+};
 
 /// A lane that has run this long has used its slice. It is half a tick because a CPU-bound thread
 /// is interrupted at the next tick, which can come at any time.
@@ -75,8 +77,10 @@ pub struct ThreadScheduler {
     /// The host, until the call terminates.
     host: Mutex<Option<HostReports>>,
     user: Name,
+    gate_user: OnceLock<Arc<GateUser>>,
     control: Arc<CallControl>,
     gate: Arc<LongCallGate>,
+    ticks: Arc<TickClock>,
     executor: Arc<RunNextExecutor>,
     timers: Handle,
     span: tracing::Span,
@@ -136,8 +140,10 @@ impl ThreadScheduler {
             max_lanes: runner.gate.workers().min(threads as usize),
             host: Mutex::new(Some(HostReports { host, wait: None, runnable: 1 })),
             user,
+            gate_user: OnceLock::new(),
             control,
             gate: runner.gate.clone(),
+            ticks: runner.ticks.clone(),
             executor: runner.executor.clone(),
             timers: runner.control.clone(),
             span: tracing::Span::current(),
@@ -327,7 +333,7 @@ impl ThreadScheduler {
     /// Yields at the end of a slice. Returns `false` if the lane has exited because the call
     /// stopped or exceeds its share.
     async fn on_slice_end(&self, permit: &LongCallPermit) -> bool {
-        let (action, user, runnable) = {
+        let (action, runnable) = {
             let mut state = self.state.lock();
             if state.stopped || !self.allows_lanes(&state, state.queue.lanes) {
                 state.end_lane(Duration::ZERO);
@@ -338,7 +344,7 @@ impl ThreadScheduler {
                 state.claim = Some(WorkerClaim::new(self.gate.user(&self.user), state.queue.lanes));
             }
             let runnable = (state.queue.ready() + state.queue.running()).clamp(1, self.max_lanes);
-            (action, state.claim.as_ref().map(|claim| claim.user.clone()), runnable)
+            (action, runnable)
         };
         if let Some(reports) = &mut *self.host.lock() {
             if std::mem::replace(&mut reports.runnable, runnable) != runnable {
@@ -348,9 +354,11 @@ impl ThreadScheduler {
                 reports.host.on_long_running();
             }
         }
-        match user {
-            Some(long_running) => permit.requeue(&long_running).await,
-            None => yield_now().await,
+        if let Some(class) = self.gate.on_slice_end(&self.user, action, &self.ticks) {
+            permit.requeue(self.gate_user.get_or_init(|| self.gate.user(&self.user)), class).await;
+        } else {
+            permit.release();
+            yield_now().await;
         }
         true
     }
@@ -394,7 +402,6 @@ impl SchedulerState {
         self.used += used;
         if self.queue.lanes == 0 {
             self.slices.reset();
-            self.used = Duration::ZERO;
         }
     }
 }

@@ -6,12 +6,17 @@ use faasm_types::errno::{CallError, Errno};
 use crate::{GuestStop, InstanceState};
 
 /// Writes to stdout. The call fails if the destination's limit is exceeded.
-pub fn write(state: &mut InstanceState, bytes: &[u8]) -> Result<(), GuestStop> {
+pub async fn write(state: &mut InstanceState, bytes: &[u8]) -> Result<(), GuestStop> {
+    // Other threads may write during the wait, so it precedes the checks.
+    if state.wasi.captured_stdout.is_some() {
+        state.wait_if_exhausted(bytes.len() as u64).await;
+    }
     // A rank's stdout always goes to the job's log, which `faasm mpirun` copies to its own stdout.
     let Some(captured) = state.wasi.captured_stdout.as_ref().filter(|_| state.mpi.is_none()) else {
         return state.write_log(bytes);
     };
-    if (captured.len() + bytes.len()) as u64 > state.limits.output {
+    let len = bytes.len() as u64;
+    if captured.len() as u64 + len > state.limits.output {
         let detail = format!(
             "stdout exceeded the function's output limit of {} bytes; raise it with --output \
              stdout,SIZE when uploading",
@@ -19,7 +24,7 @@ pub fn write(state: &mut InstanceState, bytes: &[u8]) -> Result<(), GuestStop> {
         );
         return Err(CallError::new(Errno::Limit, detail).into());
     }
-    if !state.memory_account.charge(bytes.len() as u64) {
+    if !state.memory_account.charge(len) {
         let detail = "failed to buffer stdout: the node's guest memory budget is exhausted";
         return Err(CallError::new(Errno::NoMem, detail).into());
     }

@@ -319,7 +319,7 @@ async fn write_chunk(
             if caller.data().host.endpoint().is_some() {
                 return Ok((0, endpoint::write(caller, bytes).await?));
             }
-            stdout::write(caller.data_mut(), bytes).map_err(wasmtime::Error::new)?;
+            stdout::write(caller.data_mut(), bytes).await.map_err(wasmtime::Error::new)?;
         }
         (OpenFileKind::Device(DeviceFile::Stderr), _) => {
             caller.data_mut().write_log(bytes).map_err(wasmtime::Error::new)?;

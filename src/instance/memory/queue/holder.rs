@@ -1,18 +1,16 @@
-//! What the queue knows about a call, and the headroom that younger calls must leave for it.
+//! What the queue knows about a call and about the budget.
 
 use std::time::{Duration, Instant};
 
 use faasm_types::id::FunctionKey;
 use faasm_wire::function::FunctionLimits;
 
+use super::history::GrowthHistory;
 use crate::activity::WaitKind;
 
-/// How long unused headroom is kept in full from a call's peers. They lose little by waiting,
-/// whereas all of them may grow after a sleep or a download.
-const LONG_RETENTION: Duration = Duration::from_secs(10);
-/// The same for the calls that it may be waiting for: the user's other calls, and also its peers
-/// if it may be spinning.
-const SHORT_RETENTION: Duration = Duration::from_secs(1);
+/// A polling call counts as waiting for this long after a wait. Many of them would otherwise never
+/// be seen waiting at the same time.
+const POLL_PAUSE: Duration = Duration::from_millis(250);
 /// One part in this many of the budget, up to a maximum, is kept for charges that cannot wait, such
 /// as pages of stacks that are already touched.
 const MARGIN_DIVISOR: u64 = 32;
@@ -61,6 +59,8 @@ pub struct MemorySupply {
     pub capacity: u64,
     /// The capacity once the node's caches are empty.
     pub max_capacity: u64,
+    /// What the capacity gains once all objects have spilled to disk.
+    pub spillable: u64,
 }
 
 impl MemorySupply {
@@ -69,43 +69,10 @@ impl MemorySupply {
         self.available.saturating_sub((self.capacity / MARGIN_DIVISOR).min(MAX_MARGIN))
     }
 
-    /// Whether a grant would leave any headroom that a call can have.
+    /// Whether so much would remain after a grant that headroom does not matter.
     pub fn is_plentiful(self, bytes: u64) -> bool {
-        bytes + self.max_headroom() <= self.spare()
+        bytes + (self.capacity / 6 * 5).min(FunctionLimits::MAX_MEMORY) <= self.spare()
     }
-
-    fn max_headroom(self) -> u64 {
-        (self.capacity / 2).min(FunctionLimits::MAX_MEMORY)
-    }
-}
-
-/// The sizes that the calls of a [`PeerGroup`] have requested, for as long as it has any calls.
-pub struct GroupHistory {
-    pub calls: usize,
-    peak: u64,
-    /// The peak when it last rose by more than an eighth, and that time.
-    last_rise: (u64, Instant),
-}
-
-impl GroupHistory {
-    pub fn new(now: Instant) -> Self {
-        Self { calls: 0, peak: 0, last_rise: (0, now) }
-    }
-
-    pub fn observe(&mut self, size: u64, now: Instant) {
-        self.peak = self.peak.max(size);
-        if size > self.last_rise.0 + self.last_rise.0 / 8 {
-            self.last_rise = (size, now);
-        }
-    }
-}
-
-/// The bytes that younger calls must leave available.
-#[derive(Default)]
-pub struct Headroom {
-    pub from_peers: u64,
-    /// For the other calls of the same user.
-    pub from_others: u64,
 }
 
 #[derive(Clone)]
@@ -114,30 +81,66 @@ pub struct Holder {
     pub size: u64,
     pub request: Option<MemoryRequest>,
     pub status: HolderStatus,
-    /// When it last requested or received memory.
-    pub active_at: Instant,
+    /// When it was last seen waiting for another call.
+    dependent_at: Instant,
+    pub growth: GrowthHistory,
+    pub requested_at: Instant,
     /// How long it has waited while no call could continue.
     pub stalled: Duration,
-    limit: u64,
+    /// The size up to which headroom is kept for it.
+    pub limit: u64,
+    /// When its growth was last denied.
+    pub denied_at: Option<Instant>,
     reserved: Option<u64>,
 }
 
 impl Holder {
     pub fn new(group: PeerGroup, limit: u64, now: Instant) -> Self {
-        let (size, request, status, stalled, reserved) = Default::default();
-        Self { group, size, request, status, active_at: now, stalled, limit, reserved }
+        let (size, request, status, stalled, denied_at, reserved) = Default::default();
+        let (growth, requested_at) = (GrowthHistory::new(now), now);
+        Self {
+            group,
+            size,
+            request,
+            status,
+            dependent_at: now,
+            growth,
+            requested_at,
+            stalled,
+            limit,
+            denied_at,
+            reserved,
+        }
+    }
+
+    pub fn observe(&mut self, mut status: HolderStatus, now: Instant) {
+        if status.dependency.is_some() {
+            self.dependent_at = now;
+        } else if status.may_spin && self.request.is_none() && now - self.dependent_at < POLL_PAUSE
+        {
+            status.dependency = self.status.dependency;
+        }
+        self.status = status;
+    }
+
+    /// Whether it holds more than half of the budget.
+    pub fn is_dominant(&self, supply: MemorySupply) -> bool {
+        self.size > supply.capacity / 2
     }
 
     pub fn apply(&mut self, decision: MemoryDecision, now: Instant) {
         let request = self.request.take().expect("a decision answers a request");
         match decision {
-            MemoryDecision::Deny => return,
-            MemoryDecision::Grant => self.forget_stalls(),
+            MemoryDecision::Deny => {
+                self.denied_at = (!request.is_reservation).then_some(now);
+                return;
+            }
+            MemoryDecision::Grant if self.denied_at.is_none() => self.forget_stalls(),
             // Its next request should not wait for the same deadlock to be detected again.
-            MemoryDecision::GrantFromHeadroom => {}
+            MemoryDecision::Grant | MemoryDecision::GrantFromHeadroom => {}
         }
         self.size += request.bytes;
-        self.active_at = now;
+        self.growth.skip(now - self.requested_at);
         if request.is_reservation {
             self.reserved = Some(self.size);
         }
@@ -146,7 +149,7 @@ impl Holder {
     /// No call could continue during the last `elapsed`.
     pub fn add_stall(&mut self, elapsed: Duration, now: Instant) {
         if self.request.is_some() {
-            self.stalled += elapsed.min(now - self.active_at);
+            self.stalled += elapsed.min(now - self.requested_at);
         }
     }
 
@@ -164,28 +167,7 @@ impl Holder {
         if self.status.dependency.is_some() { 0 } else { self.size }
     }
 
-    /// A call is expected to reach the peak of its peers. While that peak is recent, it may also
-    /// reach half of the budget, or grow by another eighth of it.
-    pub fn headroom(&self, history: &GroupHistory, supply: MemorySupply, now: Instant) -> Headroom {
-        if self.reserved.is_some_and(|reserved| self.size <= reserved) {
-            return Headroom::default();
-        }
-        let (half, allowed) = (supply.max_headroom(), self.limit.saturating_sub(self.size));
-        let expected = history.peak.saturating_sub(self.size).min(half).min(allowed);
-        let possible = half.saturating_sub(self.size).max(half / 4).min(allowed);
-        let retained = |retention| {
-            let expected = decay(expected, now - self.active_at, retention);
-            expected.max(decay(possible, now - history.last_rise.1, retention))
-        };
-        let short = retained(SHORT_RETENTION);
-        Headroom {
-            from_peers: if self.status.may_spin { short } else { retained(LONG_RETENTION) },
-            from_others: if self.status.dependency.is_some() { 0 } else { short },
-        }
+    pub fn is_within_reservation(&self) -> bool {
+        self.reserved.is_some_and(|reserved| self.size <= reserved)
     }
-}
-
-/// All `bytes` until `retention` has passed, and then a part in inverse proportion to `age`.
-fn decay(bytes: u64, age: Duration, retention: Duration) -> u64 {
-    (bytes as f64 * retention.div_duration_f64(age.max(retention))) as u64
 }

@@ -2,17 +2,22 @@
 //!
 //! A started call can neither move nor return its memory, so calls that grow side by side would
 //! fill the node and then wait for each other. As in the banker's algorithm, a request is therefore
-//! granted only if it leaves the *headroom* that each older call of its user may need to complete.
+//! granted only if it leaves the *headroom* that each older call may need to complete.
 //! Unlike there, the needs are guesses. They decay while a call does not use them, so that all
 //! memory can be used eventually, and deadlock remains possible and must be detected.
 //!
 //! | file | responsibility |
 //! |---|---|
-//! | `holder` | what is known about a call, and its headroom |
+//! | `holder` | what is known about a call |
+//! | `history`, `headroom` | how it has grown, and how much more it may need |
 //! | `deadlock` | what happens when no call can continue |
 
 mod deadlock;
+mod headroom;
+mod history;
 mod holder;
+#[cfg(test)]
+mod simulation;
 #[cfg(test)]
 mod tests;
 
@@ -21,8 +26,14 @@ use std::time::Instant;
 
 use faasm_types::id::Name;
 
-use holder::{GroupHistory, Holder};
+use crate::activity::WaitKind;
+use headroom::Headroom;
+use history::GroupHistory;
+use holder::Holder;
 pub use holder::{HolderId, HolderStatus, MemoryDecision, MemoryRequest, MemorySupply, PeerGroup};
+
+/// A user can take one part in this many of the budget without leaving headroom for other users.
+const SMALL_USER_DIVISOR: u64 = 8;
 
 /// The calls that hold or request a node's memory, by age.
 #[derive(Default)]
@@ -38,8 +49,18 @@ pub struct MemoryQueue {
 #[derive(Default)]
 struct UserDemand {
     headroom: u64,
+    /// What all calls of the user hold.
+    held: u64,
     /// A request accumulates freed memory, which calls that hold nothing yet must not take.
     is_accumulating: bool,
+}
+
+/// The same for the older calls of a [`PeerGroup`].
+#[derive(Default)]
+struct PeerDemand {
+    headroom: u64,
+    pending: u64,
+    held: u64,
 }
 
 impl MemoryQueue {
@@ -52,10 +73,11 @@ impl MemoryQueue {
         id
     }
 
-    pub fn remove(&mut self, id: HolderId) {
+    pub fn remove(&mut self, id: HolderId, now: Instant) {
         let holder = self.holders.remove(&id).expect("a holder is removed once");
         let history = self.groups.get_mut(&holder.group).expect("a holder has a group");
         history.calls -= 1;
+        history.completed_at = now;
         if history.calls == 0 {
             self.groups.remove(&holder.group);
         }
@@ -69,7 +91,8 @@ impl MemoryQueue {
     /// Queues a request until [`Self::apply`]. A call has one request at a time.
     pub fn request(&mut self, id: HolderId, request: MemoryRequest, now: Instant) {
         let holder = self.holders.get_mut(&id).expect("the holder was added");
-        (holder.request, holder.active_at) = (Some(request), now);
+        (holder.request, holder.requested_at) = (Some(request), now);
+        holder.growth.observe(holder.size + request.bytes, now);
         let history = self.groups.get_mut(&holder.group).expect("a holder has a group");
         history.observe(holder.size + request.bytes, now);
     }
@@ -86,10 +109,16 @@ impl MemoryQueue {
         status: impl Fn(HolderId) -> HolderStatus,
         now: Instant,
     ) -> Vec<(HolderId, MemoryDecision)> {
-        self.holders.iter_mut().for_each(|(id, holder)| holder.status = status(*id));
+        for (id, holder) in &mut self.holders {
+            holder.observe(status(*id), now);
+            if holder.status.dependency == Some(WaitKind::Child) {
+                self.groups.get_mut(&holder.group).expect("a holder has a group").has_children =
+                    true;
+            }
+        }
         let grants = self.safe_grants(supply, now);
         let stalled_at = self.stalled_at.take();
-        if !grants.is_empty() || self.holders.values().any(Holder::can_continue) {
+        if !grants.is_empty() || !deadlock::is_stalled(&self.holders, supply, now) {
             return grants;
         }
         // Stalls add up, so that a parent that wakes now and then does not hide a deadlock.
@@ -110,17 +139,30 @@ impl MemoryQueue {
         let mut free = supply.spare();
         let mut held_by_younger: u64 = self.holders.values().map(Holder::releasable).sum();
         let mut users = HashMap::<&Name, UserDemand>::new();
-        let mut groups = HashMap::<&PeerGroup, u64>::new();
+        for holder in self.holders.values() {
+            users.entry(&holder.group.function.user).or_default().held += holder.size;
+        }
+        let mut groups = HashMap::<&PeerGroup, PeerDemand>::new();
+        let (mut held_by_older, mut for_all_users) = (0, 0);
         let (mut is_reserving, mut grants) = (false, Vec::new());
         for (id, holder) in &self.holders {
             held_by_younger -= holder.releasable();
             let user = users.entry(&holder.group.function.user).or_default();
-            let for_peers = groups.entry(&holder.group).or_default();
+            let peers = groups.entry(&holder.group).or_default();
             let mut granted = None;
             if let Some(MemoryRequest { bytes, is_reservation }) = holder.request {
                 let must_yield = holder.size == 0 && (is_reserving || user.is_accumulating);
-                if !must_yield && bytes + user.headroom.max(*for_peers) <= free {
+                let is_small_user = user.held + bytes <= supply.capacity / SMALL_USER_DIVISOR;
+                let for_others =
+                    if is_small_user || is_reservation { user.headroom } else { for_all_users };
+                // Older calls gain most from the completion of a call that is already this large.
+                let headroom = match holder.is_dominant(supply) {
+                    true => 0,
+                    false => for_others.max(peers.headroom),
+                };
+                if !must_yield && bytes + headroom <= free {
                     free -= bytes;
+                    user.held += bytes;
                     grants.push((*id, MemoryDecision::Grant));
                     granted.insert(holder.clone()).apply(MemoryDecision::Grant, now);
                 } else if bytes > free && bytes <= free + held_by_younger {
@@ -129,9 +171,14 @@ impl MemoryQueue {
                     is_reserving |= is_reservation;
                 }
             }
-            let history = &self.groups[&holder.group];
-            let headroom = granted.as_ref().unwrap_or(holder).headroom(history, supply, now);
-            *for_peers = headroom.from_peers.max(*for_peers);
+            let holder = granted.as_ref().unwrap_or(holder);
+            let room = supply.capacity.saturating_sub(held_by_older - peers.held);
+            let headroom = Headroom::of(holder, &self.groups[&holder.group], room, now);
+            held_by_older += holder.size;
+            peers.held += holder.size;
+            peers.pending += headroom.pending;
+            peers.headroom = headroom.from_peers.max(peers.pending).max(peers.headroom);
+            for_all_users = headroom.from_others.max(for_all_users);
             user.headroom = headroom.from_others.max(user.headroom);
         }
         grants

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use faasm_types::id::FunctionKey;
 
-use super::deadlock::{DEPENDENCY_GRACE, RECLAIM_GRACE, UNRELATED_PARENT_GRACE};
+use super::deadlock::{
+    BYSTANDER_GRACE, DEPENDENCY_GRACE, RECLAIM_GRACE, SPILL_GRACE, UNRELATED_PARENT_GRACE,
+};
 use super::*;
 use crate::activity::WaitKind;
 use MemoryDecision::{Deny, Grant, GrantFromHeadroom};
@@ -18,11 +20,17 @@ struct SimulatedNode {
     queue: MemoryQueue,
     status: HashMap<HolderId, HolderStatus>,
     now: Instant,
+    spillable: u64,
 }
 
 impl SimulatedNode {
     fn new() -> Self {
-        Self { queue: MemoryQueue::default(), status: HashMap::new(), now: Instant::now() }
+        Self {
+            queue: MemoryQueue::default(),
+            status: HashMap::new(),
+            now: Instant::now(),
+            spillable: 0,
+        }
     }
 
     /// Adds a call that already holds `mib`.
@@ -49,7 +57,13 @@ impl SimulatedNode {
     fn tick(&mut self) -> Vec<(HolderId, MemoryDecision)> {
         let used: u64 = self.queue.holders.values().map(|holder| holder.size).sum();
         let available = CAPACITY.checked_sub(used).expect("grants should fit the budget");
-        let supply = MemorySupply { available, capacity: CAPACITY, max_capacity: CAPACITY };
+        let spillable = self.spillable;
+        let supply = MemorySupply {
+            available,
+            capacity: CAPACITY,
+            max_capacity: CAPACITY + spillable,
+            spillable,
+        };
         let status = |id| self.status.get(&id).copied().unwrap_or_default();
         let decisions = self.queue.decide(supply, status, self.now);
         decisions.iter().for_each(|(id, decision)| self.queue.apply(*id, *decision, self.now));
@@ -84,7 +98,7 @@ fn failures(steps: &[(u64, u32)]) -> usize {
                 *pause = *ticks;
             } else {
                 node.queue.note_progress(*id);
-                node.queue.remove(*id);
+                node.queue.remove(*id, node.now);
                 return false;
             }
             true
@@ -148,7 +162,7 @@ fn requests_wait_for_a_running_call_and_are_granted_oldest_first() {
     node.request(younger, 300);
     node.request(older, 300);
     assert_eq!(node.next(), None);
-    node.queue.remove(running);
+    node.queue.remove(running, node.now);
     assert_eq!(node.tick(), [(older, Grant)]);
 }
 
@@ -160,10 +174,10 @@ fn a_reservation_accumulates_memory_once_only_younger_calls_are_in_its_way() {
     node.reserve(large, 450);
     node.reserve(first, 100);
     assert_eq!(node.tick(), [(first, Grant)]);
-    node.queue.remove(running);
+    node.queue.remove(running, node.now);
     node.reserve(second, 100);
     assert_eq!(node.next(), None);
-    node.queue.remove(first);
+    node.queue.remove(first, node.now);
     assert_eq!(node.tick(), [(large, Grant)]);
 }
 
@@ -176,7 +190,7 @@ fn the_only_call_can_use_the_margin() {
 }
 
 #[test]
-fn a_deadlock_fails_the_youngest_growth_of_the_largest_user() {
+fn a_deadlock_fails_a_younger_growth_of_the_largest_user() {
     let mut node = SimulatedNode::new();
     let calls = [("alice", 150), ("alice", 150), ("bob", 190), ("alice", 0)];
     let calls = calls.map(|(user, mib)| node.call(user, 0, mib));
@@ -196,7 +210,7 @@ fn the_grace_period_depends_on_whether_a_holder_can_be_waiting_for_the_requester
     ] {
         let mut node = SimulatedNode::new();
         let (holder, requester) = (node.call("alice", 0, 300), node.call("alice", depth, 0));
-        node.block(holder, kind);
+        node.status.insert(holder, HolderStatus { dependency: Some(kind), may_spin: true });
         node.request(requester, 300);
         assert_eq!(node.next(), Some((grace, vec![(requester, Deny)])));
     }
@@ -212,4 +226,88 @@ fn children_of_a_waiting_parent_give_up_their_reservations_one_at_a_time() {
     node.block(parent, WaitKind::Child);
     assert_eq!(node.next(), Some((AT_ONCE, vec![(children[0], Deny)])));
     assert_eq!(node.next(), None);
+}
+
+#[test]
+fn a_call_that_allocates_until_it_fails_waits_once_for_a_small_running_call() {
+    let mut node = SimulatedNode::new();
+    let [_running, prober] = [30, 400].map(|mib| node.call("alice", 0, mib));
+    node.request(prober, 80);
+    assert_eq!(node.next(), Some((BYSTANDER_GRACE, vec![(prober, Deny)])));
+    for (mib, is_denied) in [(1, false), (40, false), (40, true)] {
+        node.request(prober, mib);
+        assert_eq!(node.tick()[0].1 == Deny, is_denied);
+    }
+}
+
+#[test]
+fn small_children_of_a_large_parent_run_side_by_side() {
+    let mut node = SimulatedNode::new();
+    let parent = node.call("alice", 0, 300);
+    node.block(parent, WaitKind::Child);
+    let children = [0; 8].map(|mib| node.call("alice", 1, mib));
+    children.iter().for_each(|id| node.request(*id, 10));
+    assert_eq!(node.tick(), children.map(|id| (id, Grant)));
+}
+
+#[test]
+fn a_child_waits_longer_for_the_parent_of_its_cousin() {
+    let mut node = SimulatedNode::new();
+    for parent in [200, 200].map(|mib| node.call("alice", 0, mib)) {
+        node.block(parent, WaitKind::Child);
+    }
+    let child = node.call("alice", 1, 0);
+    node.request(child, 200);
+    assert_eq!(node.next(), Some((UNRELATED_PARENT_GRACE, vec![(child, Deny)])));
+}
+
+#[test]
+fn the_largest_younger_call_fails_and_has_time_to_release_its_memory() {
+    let mut node = SimulatedNode::new();
+    let [_running, waiters @ ..] = [10, 400, 80, 5].map(|mib| node.call("alice", 0, mib));
+    waiters.iter().for_each(|id| node.request(*id, 10));
+    assert_eq!(node.next().unwrap().1, [(waiters[1], Deny)]);
+    assert_eq!(node.tick(), []);
+}
+
+#[test]
+fn a_request_waits_for_objects_to_spill_if_that_would_be_enough() {
+    for (mib, grace) in [(100, SPILL_GRACE), (10, RECLAIM_GRACE)] {
+        let mut node = SimulatedNode { spillable: mib * MIB, ..SimulatedNode::new() };
+        let id = node.call("alice", 0, 0);
+        node.request(id, 550);
+        assert_eq!(node.next(), Some((grace, vec![(id, Deny)])));
+    }
+}
+
+#[test]
+fn a_call_waits_for_a_large_unrelated_parent_however_long_its_children_take() {
+    let mut node = SimulatedNode::new();
+    let [parent, waiter] = [300, 0].map(|mib| node.call("alice", 0, mib));
+    node.block(parent, WaitKind::Child);
+    node.request(waiter, 300);
+    assert_eq!(node.next(), None);
+}
+
+#[test]
+fn a_call_that_holds_most_of_the_budget_leaves_no_headroom() {
+    let mut node = SimulatedNode::new();
+    let [_older, large] = [10, 260].map(|mib| node.call("alice", 0, mib));
+    node.request(large, 200);
+    assert_eq!(node.tick(), [(large, Grant)]);
+}
+
+#[test]
+fn calls_that_poll_in_turn_do_not_hide_a_deadlock() {
+    let mut node = SimulatedNode::new();
+    let [producer, pollers @ ..] = [50, 150, 150].map(|mib| node.call("alice", 0, mib));
+    node.request(producer, 200);
+    let decision = (0..2000).find_map(|tick| {
+        for (index, id) in pollers.into_iter().enumerate() {
+            let dependency = (index == tick % 2).then_some(WaitKind::Child);
+            node.status.insert(id, HolderStatus { dependency, may_spin: true });
+        }
+        node.tick().pop()
+    });
+    assert_eq!(decision, Some((producer, Deny)));
 }
