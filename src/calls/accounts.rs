@@ -229,10 +229,17 @@ impl CallAccounts {
         user.try_acquire(Some(self.node.scheduler.try_instance_permit()?))
     }
 
-    /// Whether the user has almost as many calls here as it may have, or as its queue can hold.
+    /// Whether the user's queue is almost full, or takes most of what its started calls leave of its
+    /// instances. Waiting for a shorter queue would gain nothing.
     pub(super) fn is_near_limit(&self, user: &UserAccount) -> bool {
-        let limit = user.live.limit().min(self.node.scheduler.queue_per_user() as u64);
-        user.live.used() >= limit - limit / HEADROOM_DIVISOR
+        let is_near = |count: u64, limit: u64| count >= limit - limit / HEADROOM_DIVISOR;
+        let (live, max_live) = (user.live.used(), user.live.limit());
+        let max_queued = self.node.scheduler.queue_per_user() as u64;
+        if !is_near(live, max_live.min(max_queued)) {
+            return false;
+        }
+        let queued = self.node.scheduler.queued_by(&user.name) as u64;
+        is_near(queued, max_queued) || (is_near(live, max_live) && live + queued >= max_live)
     }
 
     /// Fails with `FAASM_EFULL` if the user's queue on this node is full.

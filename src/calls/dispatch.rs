@@ -199,8 +199,16 @@ impl Calls {
     }
 
     /// Fails a call with `error` if it is still queued.
-    pub(super) fn dequeue(self: &Arc<Self>, live: &Arc<LiveCall>, error: CallError) {
-        if live.is_queued() && self.node.scheduler.take_queued(live.spec.call) {
+    pub(super) fn dequeue(self: &Arc<Self>, live: &Arc<LiveCall>, mut error: CallError) {
+        if !live.is_queued() {
+            return;
+        }
+        if error.code == Errno::TimedOut
+            && let Some(reason) = live.wait_reason(&self.node)
+        {
+            error = CallError::new(error.code, format!("{} (it was still {reason})", error.detail));
+        }
+        if self.node.scheduler.take_queued(live.spec.call) {
             self.finish_unstarted(live, error);
         }
     }

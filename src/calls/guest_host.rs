@@ -285,6 +285,10 @@ impl CallHost for GuestHost {
         self.signal(CallSignal::MaySpin);
     }
 
+    fn on_may_spin_locally(&self) {
+        self.signal(CallSignal::MaySpinLocally);
+    }
+
     fn on_memory(&self, bytes: u64) {
         self.live.peak_memory.fetch_max(bytes, Ordering::Relaxed);
         self.signal(CallSignal::Memory(bytes));

@@ -75,12 +75,16 @@ impl LiveCall {
     ) -> Arc<Self> {
         let (phase, enqueued, was_rejected) = (CallPhase::Queued, false, false);
         let resources = CallResources { phase, enqueued, was_rejected, permit, run_permit };
+        let accepted_us = match attempt.tries() {
+            0 => *spec.scheduling.accepted_us.get_or_init(now_us),
+            _ => now_us(),
+        };
         Arc::new(Self {
             spec,
             attempt,
             caller,
             control: CallControl::new(),
-            accepted_us: now_us(),
+            accepted_us,
             rank: OnceLock::new(),
             endpoint: OnceLock::new(),
             wait_tracking: SetOnce::new(),

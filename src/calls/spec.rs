@@ -1,7 +1,7 @@
 //! The description of a call: its function, input, position in its tree, and requirements.
 
 use std::ops::Deref;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -69,6 +69,8 @@ pub(super) struct CallScheduling {
     pub near: Option<Arc<PreferredNodes>>,
     /// Set if another node sent the call with [`StartScheduling`].
     pub remote: Option<RemoteStart>,
+    /// When this node first admitted it. A rejection by another node does not restart its wait.
+    pub accepted_us: OnceLock<u64>,
 }
 
 /// One call in its tree. Dereferences to its description, which its instance shares.
@@ -172,6 +174,7 @@ impl CallSpec {
             parent: None,
             near: None,
             remote: Some(RemoteStart { from, terms }),
+            accepted_us: OnceLock::new(),
         };
     }
 

@@ -204,7 +204,11 @@ impl Scheduler {
 
     pub fn is_queue_full(&self, user: &Name) -> bool {
         let limit = self.queue_per_user();
-        self.queue_len() >= limit.max(1) && self.inner.state.lock().queued_by(user) >= limit
+        self.queue_len() >= limit.max(1) && self.queued_by(user) >= limit
+    }
+
+    pub fn queued_by(&self, user: &Name) -> usize {
+        self.inner.state.lock().queued_by(user)
     }
 
     /// The maximum number of queued calls per user.

@@ -158,8 +158,10 @@ pub enum CallSignal {
     LongRunning,
     /// It has this many runnable threads.
     Threads(u32),
-    /// It has mapped a value or is polling, so it may be waiting for a call that has not started.
+    /// It is polling, so it may be waiting for a call that has not started.
     MaySpin,
+    /// It keeps a value mapped, through which it can wait only for a call on the same node.
+    MaySpinLocally,
     /// It holds this many bytes.
     Memory(u64),
 }

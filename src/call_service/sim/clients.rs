@@ -45,6 +45,7 @@ impl CallSimWorld {
             sent_by: live.caller.map(|peer| peer.node),
             fencing_token: live.spec.tree.fencing_token,
             session: state.sessions.opened(process.node),
+            user: task.call.key.user.to_string(),
             quota: self.quota(&task.call.key.user),
             parent_lost: None,
             node: process.node,

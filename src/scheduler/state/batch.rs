@@ -13,8 +13,9 @@ use crate::requirements::{BatchId, CallRequirements, RemoteStart, Ticket};
 
 /// Calls up to this long are prefetched. For longer ones, a round trip costs little.
 const SHORT_CALL: Duration = Duration::from_millis(15);
-/// The work that is prefetched for each worker. It covers a round trip between busy nodes.
-const PREFETCHED_WORK: Duration = Duration::from_millis(4);
+/// The work that is prefetched for each worker. It covers a round trip between busy nodes, on each
+/// of which the network's thread may wait for a kernel tick of 4 ms.
+const PREFETCHED_WORK: Duration = Duration::from_millis(8);
 /// Bounds the calls that a worker returns when it meets a long one.
 const MAX_PREFETCH_DEPTH: u128 = 16;
 
@@ -109,8 +110,11 @@ pub(super) struct CallBatch<T> {
     pub awaits_parent: bool,
     /// Whether a started call may be waiting for a queued one.
     pub may_spin: bool,
+    pub has_completed_call: bool,
     /// The expected size of a call in bytes; `None` if the calls are unrelated.
     pub memory_estimate: Option<u64>,
+    /// The largest size that a running call has reported.
+    largest_call: u64,
     /// The node and duration of the last call that completed elsewhere, if it was short.
     pub last_short_call: Option<(NodeId, Duration)>,
     /// When a call last started or the queue became non-empty.
@@ -143,7 +147,9 @@ impl<T> CallBatch<T> {
             extra_starts: 0,
             awaits_parent: false,
             may_spin: false,
+            has_completed_call: false,
             memory_estimate: call.batch.map(|_| call.memory_estimate),
+            largest_call: 0,
             last_short_call: None,
             progressed_at: now,
             boosted_at: now,
@@ -158,6 +164,10 @@ impl<T> CallBatch<T> {
     /// Whether none of its calls is in progress.
     pub fn is_starved(&self) -> bool {
         self.started == self.asleep
+    }
+
+    pub fn has_many_asleep(&self) -> bool {
+        self.asleep * 4 >= self.started
     }
 
     pub fn may_oversubscribe(&self) -> bool {
@@ -195,16 +205,25 @@ impl<T> CallBatch<T> {
 
     /// The estimate decays, so that one large call does not throttle all later ones.
     pub fn on_completed(&mut self, peak_memory: u64) {
-        (self.extra_starts, self.may_spin) = (0, false);
+        if !self.has_completed_call {
+            // The initial estimate may have been only a generous limit.
+            self.memory_estimate = self.memory_estimate.map(|it| it.min(self.largest_call));
+        }
+        (self.extra_starts, self.may_spin, self.has_completed_call) = (0, false, true);
         self.memory_estimate = self.memory_estimate.map(|it| peak_memory.max(it / 8 * 7));
     }
 
     pub fn observe_memory(&mut self, bytes: u64) {
+        self.largest_call = self.largest_call.max(bytes);
         self.memory_estimate = self.memory_estimate.map(|estimate| estimate.max(bytes));
     }
 
     /// `None` stands for a call that was returned, rejected or lost.
     pub fn observe_remote_duration(&mut self, node: NodeId, duration: Option<Duration>) {
+        if duration.is_none() && !self.has_many_asleep() {
+            // The idle core for which the window grew may have existed only in an outdated report.
+            self.window = self.window.div_ceil(2);
+        }
         self.last_short_call = Some(node).zip(duration.filter(|duration| *duration <= SHORT_CALL));
     }
 

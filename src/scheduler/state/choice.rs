@@ -15,7 +15,8 @@ use crate::requirements::{CallRequirements, RemoteStart, Ticket, module_tag};
 
 /// The maximum number of other nodes that are compared for one call.
 pub(super) const MAX_CANDIDATES: usize = 64;
-/// Among busy nodes, this node's load counts only so much, because a local call is cheaper.
+/// Among busy nodes, this node's load counts only so much for a call whose parent waits here,
+/// because a local call is cheaper. Other calls spread evenly.
 const LOCAL_LOAD_PERCENT: u64 = 75;
 
 #[derive(Debug, Clone, Copy)]
@@ -89,8 +90,10 @@ impl<T> PlacementState<T> {
         let claim = ResourceClaim::new(call, remote.map_or(0, |it| it.terms.memory_estimate));
         let here = self.resources_of(&call.user);
         let choice = NodeChoice { node: self.me, mode, claim };
-        (is_large_enough(&here, call) && claim.fits(&here, mode))
-            .then(|| self.start(call, None, choice, remote).ticket())
+        (is_large_enough(&here, call)
+            && claim.fits(&here, mode)
+            && !self.is_earmarked_against(call))
+        .then(|| self.start(call, None, choice, remote).ticket())
     }
 
     /// The position of a batch's next call that can start, and its node.
@@ -132,7 +135,10 @@ impl<'a, T> NodeSearch<'a, T> {
             Some(_) if self.waits_for_data(waited) => None,
             Some(choice) => Some(choice),
             None if self.batch.may_oversubscribe() => self.on_busy_node(),
-            None => self.within_fair_share().or_else(|| self.prefetch()),
+            None => self
+                .without_memory()
+                .or_else(|| self.within_fair_share())
+                .or_else(|| self.prefetch()),
         }
     }
 
@@ -224,8 +230,11 @@ impl<'a, T> NodeSearch<'a, T> {
         let others = state.views.candidates(self.module(), state.random(), state.conditions.now);
         let others = others.filter(|node| self.allows(node) && fits(node));
         let others = others.take(if batch.movable { MAX_CANDIDATES } else { 0 });
+        let parent = batch.parent.and_then(|parent| state.started.get(&parent));
+        let is_awaited = !is_even && parent.is_some_and(|parent| parent.blocked.is_some());
         let load = |node: &NodeCandidate| {
-            let percent = if node.node == state.me && !is_even { LOCAL_LOAD_PERCENT } else { 100 };
+            let percent =
+                if node.node == state.me && is_awaited { LOCAL_LOAD_PERCENT } else { 100 };
             let demand = u64::from(node.resources.demand) + u64::from(claim.demand());
             let load = demand * percent / u64::from(node.resources.workers.max(1));
             let is_full = node.resources.memory_free == 0 || !claim.fits_memory(&node.resources);
@@ -245,6 +254,24 @@ impl<'a, T> NodeSearch<'a, T> {
             }
         };
         Some(NodeChoice { node, mode: StartMode::Oversubscribe, claim })
+    }
+
+    /// Takes a free core of a node that has no free memory, if the batch's calls have needed none.
+    fn without_memory(&self) -> Option<NodeChoice> {
+        let Self { state, batch, claim, .. } = *self;
+        if batch.kind != BatchKind::Paced || !batch.has_completed_call || claim.memory > 0 {
+            return None;
+        }
+        let others =
+            state.views.with_free_core(self.module(), state.random(), state.conditions.now);
+        let mut nodes = self.candidate(state.me).into_iter().chain(others.take(MAX_CANDIDATES));
+        let node = nodes.find(|node| {
+            self.allows(node)
+                && node.has_capacity()
+                && claim.fits_cores(&node.resources)
+                && self.is_within_window(node)
+        })?;
+        Some(NodeChoice { node: node.node, mode: StartMode::Oversubscribe, claim })
     }
 
     fn within_fair_share(&self) -> Option<NodeChoice> {

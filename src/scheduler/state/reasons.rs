@@ -95,6 +95,7 @@ impl<T> PlacementState<T> {
     }
 
     /// Sums the queued calls. Each counts like the first of its batch, behind which it waits.
+    /// Calls that are suspended for memory add only their number.
     pub fn demand(&self) -> NodeDemand {
         let mut waiting =
             WaitReason::ALL.map(|reason| UnmetDemand { reason, calls: 0, cpus: 0, memory: 0 });
@@ -106,6 +107,7 @@ impl<T> PlacementState<T> {
             sum.cpus += calls * u64::from(claim.demand());
             sum.memory = sum.memory.saturating_add(calls.saturating_mul(claim.memory));
         }
+        waiting[WaitReason::Memory as usize].calls += self.conditions.memory.waiters as u64;
         NodeDemand {
             workers: self.workers,
             cpus_used: self.totals.demand,

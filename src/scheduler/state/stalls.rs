@@ -11,7 +11,7 @@ use super::batch::{BatchKey, BatchKind, CallBatch};
 use super::choice::NodeSearch;
 use super::{NotPlaced, PlacementState};
 use crate::claim::ResourceClaim;
-use crate::requirements::Ticket;
+use crate::requirements::{CallRequirements, Ticket};
 
 /// The interval of [`PlacementState::on_timer`].
 pub const TIMER_PERIOD: Duration = Duration::from_millis(5);
@@ -44,6 +44,13 @@ struct Earmark {
     claim: ResourceClaim,
 }
 
+impl Earmark {
+    fn exceeds(&self, claim: ResourceClaim) -> bool {
+        (1..self.claim.cpus.unwrap_or(0)).contains(&claim.cpus.unwrap_or(0))
+            || (1..self.claim.memory).contains(&claim.memory)
+    }
+}
+
 impl<T> PlacementState<T> {
     /// Whether [`Self::on_timer`] has anything to do.
     pub fn needs_timer(&self) -> bool {
@@ -74,11 +81,15 @@ impl<T> PlacementState<T> {
     /// Finds the calls that have been polling or asleep for a whole report period.
     pub(super) fn find_suspects(&mut self) {
         let (mut suspects, mut reported) = (Vec::new(), BTreeMap::<NodeId, usize>::new());
+        let is_only_node = self.views.candidates(0, 0, self.conditions.now).next().is_none();
         for (ticket, call) in &mut self.started {
-            let is_waiting = call.is_asleep || (call.may_spin && call.blocked.is_none());
+            // A program can rely on shared memory only if its calls must share a node.
+            let may_spin = call.may_spin
+                || (call.may_spin_locally && (is_only_node || call.is_pinned || call.is_asleep));
+            let is_waiting = call.is_asleep || (may_spin && call.blocked.is_none());
             call.is_suspect = false;
             if std::mem::replace(&mut call.was_waiting, is_waiting) && is_waiting {
-                suspects.push((*ticket, call.may_spin, call.batch, call.origin));
+                suspects.push((*ticket, may_spin, call.batch, call.origin));
             }
         }
         let first = self.peers.periods.wrapping_mul(MAX_ACTIVITIES) % suspects.len().max(1);
@@ -128,9 +139,18 @@ impl<T> PlacementState<T> {
         claim: ResourceClaim,
     ) -> Option<NodeId> {
         let earmark = self.timers.earmark.filter(|_| batch.started > 0)?;
-        let is_smaller = (1..earmark.claim.cpus.unwrap_or(0)).contains(&claim.cpus.unwrap_or(0))
-            || (1..earmark.claim.memory).contains(&claim.memory);
-        (is_smaller && batch.progressed_at > earmark.since).then_some(earmark.node)
+        (earmark.exceeds(claim) && batch.progressed_at > earmark.since).then_some(earmark.node)
+    }
+
+    /// Whether a call from another origin must leave this node to a larger reservation. A user who
+    /// holds nothing here is not in its way.
+    pub(super) fn is_earmarked_against(&self, call: &CallRequirements) -> bool {
+        let Some(earmark) = self.timers.earmark.filter(|it| it.node == self.me) else {
+            return false;
+        };
+        let held = self.users.get(&call.user).map(|user| user.totals);
+        earmark.exceeds(ResourceClaim::new(call, 0))
+            && held.is_some_and(|held| held.reserved > 0 || held.holders > held.waiting_holders)
     }
 
     /// The batch that has the first claim on freed resources.
@@ -166,7 +186,7 @@ impl<T> PlacementState<T> {
         let window = batch.window;
         // While many calls start, some node always seems idle, because one of them blocks briefly.
         let is_idling =
-            batch.asleep * 4 >= batch.started || self.elapsed(batch.progressed_at) >= TIMER_PERIOD;
+            batch.has_many_asleep() || self.elapsed(batch.progressed_at) >= TIMER_PERIOD;
         let is_full = is_idling
             && batch.kind == BatchKind::Paced
             && batch.started >= window
@@ -205,11 +225,15 @@ impl<T> PlacementState<T> {
         (batch.extra_starts, batch.may_spin, batch.boosted_at) = (extra_starts, false, now);
     }
 
+    /// How often a batch's stall has doubled since it reached [`STARVATION`].
+    fn stall_doublings(&self, batch: &CallBatch<T>) -> Option<u32> {
+        (self.elapsed(batch.progressed_at).as_millis() / STARVATION.as_millis()).checked_ilog2()
+    }
+
     /// The holders may never finish, so an earmark lasts from 1 to 2 s of a stall, from 4 to 8 s,
     /// and so on. In between, smaller calls use the node.
     fn may_earmark(&self, batch: &CallBatch<T>) -> bool {
-        let periods = self.elapsed(batch.progressed_at).as_millis() / STARVATION.as_millis();
-        periods.checked_ilog2().is_some_and(|doublings| doublings.is_multiple_of(2))
+        self.stall_doublings(batch).is_some_and(|doublings| doublings.is_multiple_of(2))
             && (batch.started == 0 || batch.kind == BatchKind::Eager)
             && batch.head().is_some_and(|(_, call, _)| call.requirements.has_reservation())
     }
@@ -225,7 +249,13 @@ impl<T> PlacementState<T> {
             let nodes = [self.me].into_iter().chain(self.views.nodes());
             let nodes = nodes.filter_map(|node| search.candidate(node));
             let claim = ResourceClaim::new(&call.requirements, 0);
-            if let Some(node) = nodes.min_by_key(|it| it.resources.capacity.live) {
+            // Only this node can be defended against other origins, but its holders may be the ones
+            // that never finish. The earmarks therefore alternate.
+            let prefers_local = self.stall_doublings(batch).is_some_and(|it| it.is_multiple_of(4));
+            let node = nodes.min_by_key(|it| {
+                ((it.node == self.me) != prefers_local, it.resources.capacity.live)
+            });
+            if let Some(node) = node {
                 self.timers.earmark = Some(Earmark { batch: key, since, node: node.node, claim });
             }
         }

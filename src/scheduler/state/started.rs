@@ -26,6 +26,9 @@ pub(super) struct StartedCall {
     pub blocked: Option<BlockedOn>,
     pub is_asleep: bool,
     pub may_spin: bool,
+    pub may_spin_locally: bool,
+    /// Whether its constraints allow only one node.
+    pub is_pinned: bool,
     /// Whether it was polling or asleep at the previous scan.
     pub was_waiting: bool,
     /// Whether it or a descendant was found to be possibly spinning in the current scan period.
@@ -90,6 +93,8 @@ impl<T> PlacementState<T> {
             blocked: None,
             is_asleep: false,
             may_spin: false,
+            may_spin_locally: false,
+            is_pinned: call.constraints.pin.len() == 1,
             was_waiting: false,
             is_suspect: false,
             successor: None,
@@ -126,6 +131,7 @@ impl<T> PlacementState<T> {
             CallSignal::LongRunning => call.has_run_permit = false,
             CallSignal::Threads(threads) => call.threads = threads,
             CallSignal::MaySpin => call.may_spin = true,
+            CallSignal::MaySpinLocally => call.may_spin_locally = true,
             CallSignal::Memory(bytes) => call.memory = bytes,
         }
         let (new, memory) = (call.totals(), call.memory);

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use faasm_types::errno::Errno;
 use faasm_types::id::{CallId, Incarnation, NodeId};
-use faasm_wire::load::SchedulerMessage;
+use faasm_wire::load::{SchedulerMessage, StartMode, StartTerms};
 
 use super::{ScriptedNode, batch_call, root_call};
 use crate::BlockedOn::{Child, Data, Other};
-use crate::CallSignal::{Blocked, MaySpin, SliceEnded, Threads};
-use crate::{CallRequirements, NotPlaced, PreferredNodes, UnmetDemand, WaitReason};
+use crate::CallSignal::{Blocked, MaySpin, MaySpinLocally, SliceEnded, Threads};
+use crate::{CallRequirements, NotPlaced, PreferredNodes, RemoteStart, UnmetDemand, WaitReason};
 
 fn reserving(cpus: u32) -> CallRequirements {
     CallRequirements { cpus: Some(cpus), ..batch_call("alice", 1) }
@@ -168,4 +168,49 @@ fn an_expedited_call_overtakes_its_siblings_and_needs_no_free_core() {
         node.dispatch();
         assert_eq!(node.ids(), [0, 2]);
     }
+}
+
+#[test]
+fn a_mapped_value_doubles_a_batch_only_if_its_calls_must_share_a_node() {
+    for (has_peer, pin, started) in
+        [(true, vec![], 2), (true, vec![NodeId(1)], 8), (false, vec![], 8)]
+    {
+        let (mut node, mut call) = (ScriptedNode::new(1), batch_call("alice", 1));
+        call.constraints.pin = pin;
+        if has_peer {
+            node.add_peer(1);
+        }
+        node.submit(8, &call);
+        node.signal(0, MaySpinLocally);
+        node.advance_ms(1_000);
+        assert_eq!(node.started.len(), started, "{has_peer}, {:?}", call.constraints);
+    }
+}
+
+#[test]
+fn root_calls_spread_evenly_over_busy_nodes() {
+    let mut node = ScriptedNode::new(1);
+    node.add_peer(1);
+    node.submit(8, &root_call("alice"));
+    assert_eq!(node.nodes(), [1, 2].repeat(4));
+}
+
+#[test]
+fn small_reservations_of_another_origin_do_not_starve_a_large_one() {
+    let mut node = ScriptedNode::new(2);
+    let terms = StartTerms {
+        ticket: 1,
+        mode: StartMode::FreeCore,
+        max_wait_ms: 0,
+        batch: Some(1),
+        memory_estimate: 0,
+    };
+    let (small, remote) = (reserving(1_000), Some(RemoteStart { from: NodeId(2), terms }));
+    let holder = node.state.admit(&small, remote).unwrap();
+    node.submit(1, &reserving(2_000));
+    node.advance_ms(1_100);
+    assert_eq!(node.state.admit(&small, remote), None);
+    node.state.release(holder);
+    node.dispatch();
+    assert_eq!(node.ids(), [0]);
 }

@@ -87,3 +87,23 @@ fn small_reservations_do_not_starve_a_large_one() {
     }
     assert_eq!(node.ids(), [50]);
 }
+
+#[test]
+fn calls_that_have_needed_no_memory_use_all_cores_of_a_full_node() {
+    let mut node = node_with_100_mib(3);
+    node.state.conditions.memory.waiters = 1;
+    assert_eq!(node.state.demand().waiting[1].calls, 1, "the suspended call waits for memory");
+    node.submit(9, &batch_call("alice", 1));
+    node.complete(0);
+    assert_eq!(node.ids(), [1, 2, 3]);
+}
+
+#[test]
+fn the_first_completion_replaces_the_initial_estimate() {
+    let mut node = node_with_100_mib(8);
+    node.submit(9, &CallRequirements { memory_estimate: 90 << 20, ..batch_call("alice", 1) });
+    node.signal(0, Memory(30 << 20));
+    assert_eq!(node.ids(), [0]);
+    node.complete(0);
+    assert_eq!(node.ids(), [1, 2, 3]);
+}

@@ -85,6 +85,8 @@ fn declared_cores_are_held_during_a_sleep_but_not_during_a_wait_for_a_child() {
     wait_for("the record has the wait reason", WAIT_TIMEOUT, || {
         cluster.record(2, &root.root, "0s").wait_reason.filter(|text| text.contains("2 cores"))
     });
+    let late = cluster.invoke(1, "wide", "arg=direct&timeout=300ms", b"").text();
+    assert!(late.contains("still waiting for 2 cores"), "{late}");
     wide.with("cpus=0").run("direct");
     tree.cancel();
     root.finish();

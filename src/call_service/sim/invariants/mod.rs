@@ -42,6 +42,7 @@ pub struct AttemptRun {
     pub fencing_token: u32,
     /// The session of its node when it began.
     pub session: u64,
+    pub user: String,
     /// Its user's quota. Only one user has one.
     pub quota: u32,
     pub retries: u32,

@@ -1,5 +1,6 @@
 //! The reservations of the calls that work on a node never exceed its cores or its memory. A call
-//! that waits for its children does not count.
+//! that waits for its children does not count. Cores are counted by user, because the reservations
+//! of one user do not keep another from an equal share.
 
 use faasm_harness::{Violation, violation};
 
@@ -11,8 +12,8 @@ pub fn check(before: &[AttemptRun], new: &AttemptRun, workers: usize) -> Result<
         it.node == new.node && it.ended.is_none() && !it.killed && it.works_until > new.started
     };
     let working = before.iter().filter(is_working).chain([new]);
-    let (cpus, memory) = working
-        .fold((0, 0), |(cpus, memory), it| (cpus + it.reserved_cpus, memory + it.reserved_memory));
+    let memory: u64 = working.clone().map(|it| it.reserved_memory).sum();
+    let cpus: u32 = working.filter(|it| it.user == new.user).map(|it| it.reserved_cpus).sum();
     if cpus as usize <= workers * 1000 && memory <= NODE_MEMORY {
         return Ok(());
     }
