@@ -39,6 +39,13 @@ impl InstanceState {
     /// Waits until the private memory can grow by `bytes`. Returns `false` if that is denied.
     pub(crate) async fn wait_for_growth(&mut self, bytes: u64) -> bool {
         let credited = self.wait_for_credit(|account| account.growth_charge(bytes)).await;
+        // The guest sees only a null pointer. A rank's log is the output of its job.
+        if let Err(denial @ MemoryDenial::TooLarge { .. }) = credited
+            && self.memory_account.last_denial().is_none()
+            && !self.is_rank
+        {
+            self.log_host_message(&format!("faasm: an allocation failed: {}\n", denial.error()));
+        }
         self.memory_account.record(credited)
     }
 

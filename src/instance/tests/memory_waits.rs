@@ -148,6 +148,14 @@ fn what_can_never_fit_fails_at_once_with_both_sizes() {
 }
 
 #[test]
+fn a_guest_that_handles_the_failure_finds_the_sizes_in_its_log_once() {
+    let world = small_node();
+    let outcome = world.run(call(&world, PLAIN, &["(drop (memory.grow (i32.const 3200)))"; 2]));
+    let capacity = world.functions.memory_capacity().to_string();
+    assert_eq!(String::from_utf8_lossy(&outcome.log).matches(&capacity).count(), 1);
+}
+
+#[test]
 fn sixty_calls_that_grow_in_small_steps_all_complete() {
     let world = small_node();
     let steps = ["(call $grow (i32.const 2)) (call $sleep (i64.const 1000))"; 15];
