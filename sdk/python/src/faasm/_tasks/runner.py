@@ -128,7 +128,8 @@ class Runner:
         encoder = self.encoder()
         pending = encoder.pending = []
         request = Request(None, [None] * len(args), dict.fromkeys(kwargs), self._context(), is_nested=INSIDE)
-        if options.scheduling.exceeds(request.context.node_cores):
+        # Nested tasks would repeat the warning for each parent.
+        if options.scheduling.exceeds(request.context.node_cores) and not INSIDE:
             options.scheduling.warn_about_lowering(request.context.node_cores)
         for container, arguments in ((request.args, enumerate(args)), (request.kwargs, kwargs.items())):
             for key, value in arguments:
