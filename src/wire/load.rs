@@ -14,7 +14,7 @@ pub const MAX_MODULES_WITH_RUMORS: usize = 8;
 /// Maximum number of other nodes in one datagram.
 pub const MAX_RUMORS: usize = 30;
 /// The same limit for [`SchedulerMessage::Load`], whose rumors are larger.
-pub const MAX_RESOURCE_RUMORS: usize = 28;
+pub const MAX_RESOURCE_RUMORS: usize = 27;
 /// Maximum number of calls in [`SchedulerMessage::Activity`].
 pub const MAX_ACTIVITIES: usize = 40;
 /// The number of module fingerprints in a rumor.
