@@ -6,6 +6,7 @@ use std::sync::Arc;
 use faasm_types::id::{BlobHash, NodeId};
 use rkyv::{Archive, Deserialize, Serialize};
 
+use super::actors::ActorMode;
 use super::cpus::Cpus;
 use super::domain;
 use super::endpoint::OnDisconnect;
@@ -184,6 +185,9 @@ pub struct FunctionSettings {
     /// The memory that each call reserves before it starts, in bytes. 0 means none.
     #[serde(skip_serializing_if = "is_zero")]
     pub reserve_memory: u64,
+    /// Set if the function's instances are actors. Requires protocol version 13.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub actor: Option<ActorMode>,
     /// Whether the function is a web endpoint.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub http: bool,
@@ -410,6 +414,15 @@ pub struct VersionPut {
     pub json: String,
 }
 
+/// An earlier version that no actor runs any more.
+#[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub struct VersionRelease {
+    pub user: String,
+    pub name: String,
+    /// The log index that registered it.
+    pub index: u64,
+}
+
 /// The operation that created a version.
 #[derive(serde::Serialize, serde::Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[serde(rename_all = "lowercase")]
@@ -436,12 +449,15 @@ pub struct VersionMeta {
     /// upload from a manifest does not keep them, so that removing one there takes effect.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub declared: Vec<String>,
+    /// Whether this is an earlier version of an actor function that no actor runs any more.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub released: bool,
 }
 
 impl Default for VersionMeta {
     fn default() -> Self {
         let (origin, defaults, declared) = Default::default();
-        Self { number: 1, origin, defaults, declared }
+        Self { number: 1, origin, defaults, declared, released: false }
     }
 }
 

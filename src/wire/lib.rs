@@ -8,6 +8,8 @@
 //! The layout of an archive depends on the order of its type's fields and variants, and some types
 //! are also stored on disk. Names are not encoded.
 
+pub mod actor_transport;
+pub mod actors;
 pub mod addresses;
 pub mod audit;
 pub mod blobs;

@@ -43,6 +43,9 @@ macro_rules! codecs {
 const CODECS: &[(&str, Codec)] = &codecs![
     files::change::TreeRecord,
     state::values::ShardChangeRecord,
+    wire::actors::ActorHeader,
+    wire::actors::ActorMessage,
+    wire::actors::JournalEntry,
     wire::blobs::BlobBulk,
     wire::blobs::BulkReply,
     wire::blobs::HaveBlobs,

@@ -1,0 +1,143 @@
+//! The part of an actor's state that is not in its memory: its senders, its alarm and its outbox.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use faasm_wire::MalformedMessage;
+use faasm_wire::actors::{InvalidActor, JournalEntry, MessageId};
+
+use super::senders::SenderTable;
+use crate::message::ActorPost;
+
+/// The limits of an outbox, all of which is in memory and in every checkpoint.
+const MAX_POSTS: usize = 1 << 14;
+const MAX_POST_BYTES: usize = 64 << 20;
+/// A record is closed at this size, so that the store can stream a checkpoint.
+const RECORD_BYTES: usize = 512 << 10;
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum DamagedJournal {
+    #[error(transparent)]
+    Record(#[from] MalformedMessage),
+    #[error(transparent)]
+    Recipient(#[from] InvalidActor),
+}
+
+/// Includes the changes that have yet to be committed.
+#[derive(Default)]
+pub(super) struct Journal {
+    pub senders: SenderTable,
+    /// In milliseconds since 1970.
+    pub alarm: Option<u64>,
+    pub is_deleting: bool,
+    outbox: BTreeMap<u64, ActorPost>,
+    outbox_bytes: usize,
+    last_post: u64,
+}
+
+impl Journal {
+    pub fn replay(records: &[Bytes]) -> Result<Self, DamagedJournal> {
+        let mut journal = Self::default();
+        for record in records {
+            let entries: Vec<JournalEntry> = faasm_wire::decode("actor journal", record)?;
+            entries.into_iter().try_for_each(|entry| journal.apply(entry))?;
+        }
+        Ok(journal)
+    }
+
+    fn apply(&mut self, entry: JournalEntry) -> Result<(), InvalidActor> {
+        match entry {
+            JournalEntry::Sender { sender, handled, ack, seen_ms } => {
+                self.senders.record(MessageId { sender, number: handled }, ack, seen_ms);
+            }
+            JournalEntry::Reply { id, result, output } => {
+                self.senders.retain(id, result, output.into());
+            }
+            JournalEntry::Alarm(alarm) => self.alarm = alarm,
+            JournalEntry::Post { number, to, trace, input } => {
+                self.insert_post(number, ActorPost { to: to.parse()?, trace, input: input.into() });
+            }
+            JournalEntry::Posted(number) => {
+                self.last_post = self.last_post.max(number);
+                self.remove_post(number);
+            }
+            JournalEntry::Deleting => self.is_deleting = true,
+        }
+        Ok(())
+    }
+
+    /// The records that rebuild the journal.
+    pub fn checkpoint(&self) -> Vec<Bytes> {
+        // `Posted` preserves the last number of an empty outbox, so it precedes the messages.
+        let entries =
+            [JournalEntry::Alarm(self.alarm), JournalEntry::Posted(self.last_post)].into_iter();
+        let posts = self.outbox.iter().map(|(number, post)| post_entry(*number, post));
+        let deleting = self.is_deleting.then_some(JournalEntry::Deleting);
+        encode(entries.chain(posts).chain(deleting).chain(self.senders.entries()))
+    }
+
+    /// When the actor must next be active, in milliseconds since 1970.
+    pub fn due_ms(&self) -> Option<u64> {
+        match self.is_deleting || !self.outbox.is_empty() {
+            true => Some(0),
+            false => self.alarm,
+        }
+    }
+
+    pub fn outbox(&self) -> &BTreeMap<u64, ActorPost> {
+        &self.outbox
+    }
+
+    pub fn outbox_capacity(&self) -> (usize, usize) {
+        let messages = MAX_POSTS.saturating_sub(self.outbox.len());
+        (messages, MAX_POST_BYTES.saturating_sub(self.outbox_bytes))
+    }
+
+    /// Numbers follow the clock, so that an actor that is restored from a backup reuses none.
+    pub fn add_post(&mut self, post: ActorPost, wall_ms: u64) -> (u64, JournalEntry) {
+        let number = self.last_post.max(wall_ms << 16).saturating_add(1);
+        let entry = post_entry(number, &post);
+        self.insert_post(number, post);
+        (number, entry)
+    }
+
+    fn insert_post(&mut self, number: u64, post: ActorPost) {
+        self.last_post = self.last_post.max(number);
+        self.outbox_bytes += post.input.len();
+        self.outbox.insert(number, post);
+    }
+
+    pub fn remove_post(&mut self, number: u64) -> Option<ActorPost> {
+        self.outbox.remove(&number).inspect(|post| self.outbox_bytes -= post.input.len())
+    }
+}
+
+fn post_entry(number: u64, post: &ActorPost) -> JournalEntry {
+    let (to, input) = ((&post.to).into(), post.input.to_vec());
+    JournalEntry::Post { number, to, trace: post.trace, input }
+}
+
+/// The approximate size of an entry, in bytes.
+pub(super) fn entry_size(entry: &JournalEntry) -> usize {
+    let payload = match entry {
+        JournalEntry::Reply { output: bytes, .. } | JournalEntry::Post { input: bytes, .. } => {
+            bytes.len()
+        }
+        _ => 0,
+    };
+    size_of::<JournalEntry>() + payload
+}
+
+pub(super) fn encode(entries: impl IntoIterator<Item = JournalEntry>) -> Vec<Bytes> {
+    let mut entries = entries.into_iter().peekable();
+    let mut records = Vec::new();
+    while entries.peek().is_some() {
+        let (mut record, mut size) = (Vec::new(), 0);
+        while let Some(entry) = entries.next_if(|_| size < RECORD_BYTES) {
+            size += entry_size(&entry);
+            record.push(entry);
+        }
+        records.push(Bytes::from_owner(faasm_wire::encode(&record)));
+    }
+    records
+}

@@ -1,0 +1,270 @@
+//! The owner's side: one activation of one actor, from its claim to its end.
+//!
+//! Every event only updates the state. [`Activation::update`] then decides what to do next.
+//!
+//! | file | decides |
+//! |---|---|
+//! | `ownership` | whether this node may run the actor |
+//! | `mailbox`, `senders` | which messages are admitted |
+//! | `turns` | what the instance handles next |
+//! | `writes`, `journal` | what is stored, and when replies leave |
+
+mod journal;
+mod mailbox;
+mod ownership;
+mod senders;
+mod turns;
+mod writes;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::{CallId, NodeId};
+use faasm_wire::actors::{
+    ActorHeader, ActorId, ActorMode, ActorReservation, MailboxRequest, MailboxResponse, MessageId,
+    OpenOutcome, SenderId,
+};
+
+use self::journal::Journal;
+pub(crate) use self::mailbox::MailProgress;
+use self::mailbox::Mailbox;
+use self::turns::Turn;
+use self::writes::{Batch, PendingWrite, WAKE_DELAY_MS};
+use crate::event::{ActivationEffect, ActivationEvent, ActorEffect, StopReason};
+use crate::message::ActorReply;
+use crate::step::{LocalEvent, Step};
+
+#[derive(Clone, Copy)]
+pub(crate) enum Purpose {
+    Serve {
+        create: Option<ActorReservation>,
+    },
+    /// Deletes the actor without starting it.
+    Delete {
+        creation: u128,
+    },
+}
+
+/// The one operation on the store that is in flight.
+enum Operation {
+    Read,
+    Start,
+    Write(PendingWrite),
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Phase {
+    /// There is no instance yet.
+    Claiming,
+    Serving,
+    /// There is no instance any more, but the header has yet to be released.
+    Releasing(StopReason),
+    Stopped,
+}
+
+pub(crate) struct Activation {
+    id: CallId,
+    actor: ActorId,
+    purpose: Purpose,
+    phase: Phase,
+    operation: Option<Operation>,
+
+    /// The header that it has tried to claim; `mode` is known once that has succeeded.
+    header: ActorHeader,
+    mode: ActorMode,
+    /// Whether the stored header is known to name this activation and the node's session.
+    is_owner: bool,
+    /// The latest `Open` request of each node that waits for the instance.
+    openers: BTreeMap<NodeId, u64>,
+    /// The only request that arrived before the header was read.
+    first_opener: Option<(NodeId, u64)>,
+    /// The nodes that may have cached this location.
+    routes: BTreeSet<NodeId>,
+
+    mailbox: Mailbox,
+    journal: Journal,
+    turn: Option<Turn>,
+    /// A change of the alarm that the journal does not have yet.
+    new_alarm: Option<Option<u64>>,
+    /// An alarm and the mailbox take turns, so that neither starves.
+    alarm_was_last: bool,
+    /// What the next commit of a durable actor contains.
+    batch: Batch,
+    /// Whether a volatile actor has received mail since its checkpoint.
+    is_dirty: bool,
+    needs_compaction: bool,
+
+    used_ms: u64,
+    /// The earliest times for another attempt, after a failure.
+    next_read_ms: u64,
+    next_compaction_ms: u64,
+    next_hibernation_ms: u64,
+}
+
+impl Activation {
+    pub fn new(id: CallId, actor: ActorId, purpose: Purpose) -> Self {
+        Self {
+            id,
+            actor,
+            purpose,
+            phase: Phase::Claiming,
+            operation: None,
+            header: ActorHeader::default(),
+            mode: ActorMode::Volatile,
+            is_owner: false,
+            openers: BTreeMap::new(),
+            first_opener: None,
+            routes: BTreeSet::new(),
+            mailbox: Mailbox::new(id),
+            journal: Journal::default(),
+            turn: None,
+            new_alarm: None,
+            alarm_was_last: false,
+            batch: Batch::default(),
+            is_dirty: false,
+            needs_compaction: false,
+            used_ms: 0,
+            next_read_ms: 0,
+            next_compaction_ms: 0,
+            next_hibernation_ms: 0,
+        }
+    }
+
+    pub fn actor(&self) -> &ActorId {
+        &self.actor
+    }
+
+    pub fn is_stopped(&self) -> bool {
+        self.phase == Phase::Stopped
+    }
+
+    pub fn queued_count(&self) -> usize {
+        self.mailbox.queued_count()
+    }
+
+    pub fn progress(&self, id: MessageId) -> MailProgress {
+        self.mailbox.progress(id, &self.journal.senders)
+    }
+
+    pub fn outbox_capacity(&self) -> (usize, usize) {
+        self.journal.outbox_capacity()
+    }
+
+    fn is_durable(&self) -> bool {
+        self.mode == ActorMode::Durable
+    }
+
+    /// Checks the lease, applies a change, and starts whatever has become possible. Returns `None`
+    /// if the check has stopped the activation.
+    pub fn update<T>(
+        &mut self,
+        step: &mut Step,
+        change: impl FnOnce(&mut Self, &mut Step) -> T,
+    ) -> Option<T> {
+        self.check_lease(step);
+        let result = (!self.is_stopped()).then(|| change(self, step));
+        match self.phase {
+            Phase::Stopped => {}
+            _ if !self.is_owner => self.read_header(step),
+            Phase::Claiming => self.start(step),
+            Phase::Serving => {
+                self.announce(step);
+                self.handle_without_instance(step);
+                self.write_next(step);
+                // A commit ends the pause that a large batch causes.
+                self.handle_without_instance(step);
+                self.offer_mail(step);
+            }
+            Phase::Releasing(reason) => self.release(reason, step),
+        }
+        result
+    }
+
+    pub fn handle(&mut self, event: ActivationEvent, step: &mut Step) {
+        match event {
+            ActivationEvent::Read(stored) => self.on_read(stored, step),
+            ActivationEvent::Written(result) => self.on_written(result, step),
+            ActivationEvent::Started(records) => self.on_started(records, step),
+            ActivationEvent::Replied(id, reply) => self.on_replied(id, reply, step),
+            ActivationEvent::SetAlarm(alarm) => self.new_alarm = Some(alarm),
+            ActivationEvent::TurnEnded(changes) => self.on_turn_ended(changes, step),
+            ActivationEvent::Failed(outcome) => self.on_instance_lost(Some(outcome), step),
+            ActivationEvent::Interrupted => self.on_instance_lost(None, step),
+        }
+    }
+
+    pub fn on_request(
+        &mut self,
+        from: NodeId,
+        request: MailboxRequest,
+        body: Bytes,
+        step: &mut Step,
+    ) {
+        let senders = &mut self.journal.senders;
+        match request {
+            MailboxRequest::Deliver(envelope) => {
+                senders.acknowledge(envelope.id.sender, envelope.ack);
+                self.mailbox.deliver(from, (envelope, body), senders, step);
+            }
+            MailboxRequest::Poll { sender, ack, numbers } => {
+                senders.acknowledge(sender, ack);
+                if !numbers.is_empty() {
+                    self.mailbox.report_status(from, sender, &numbers, step);
+                }
+            }
+        }
+    }
+
+    pub fn tick(&mut self, step: &mut Step) {
+        let wall_ms = step.view.wall_ms();
+        self.journal.senders.expire(wall_ms);
+        let idle_ms = self.idle_since_ms(step).map(|since| step.now_ms.saturating_sub(since));
+        if idle_ms.is_some_and(|idle_ms| u128::from(idle_ms) >= step.limits.idle.as_millis())
+            && self.journal.due_ms().is_none_or(|due_ms| due_ms > wall_ms + WAKE_DELAY_MS)
+            && step.view.can_hibernate(self.id)
+        {
+            self.hibernate(step);
+        }
+    }
+
+    /// When it was last used, if it has nothing to do and may try to hibernate.
+    pub fn idle_since_ms(&self, step: &Step) -> Option<u64> {
+        let is_quiet = self.turn.is_none() && self.operation.is_none() && self.mailbox.is_empty();
+        let is_idle = is_quiet && self.phase == Phase::Serving && self.journal.outbox().is_empty();
+        (is_idle && self.is_owner && self.next_hibernation_ms <= step.now_ms)
+            .then_some(self.used_ms)
+    }
+
+    /// Stops at once, if this is the actor that is about to be deleted.
+    pub fn kill(&mut self, creation: u128, step: &mut Step) {
+        if self.has_tried_to_claim() && self.header.creation == creation {
+            self.mailbox.close(Some(&self.deleted_reply()), step);
+            self.stop(StopReason::Deleted, step);
+        }
+    }
+
+    fn deleted_reply(&self) -> ActorReply {
+        ActorReply::error(Errno::NoEnt, format!("the actor {} was deleted", self.actor))
+    }
+
+    fn stop(&mut self, reason: StopReason, step: &mut Step) {
+        self.phase = Phase::Stopped;
+        self.emit(ActivationEffect::Stop(reason), step);
+        self.mailbox.close(None, step);
+        self.answer_openers(&OpenOutcome::Retry, step);
+        let recipients: BTreeSet<_> = self.journal.outbox().values().map(|it| &it.to).collect();
+        let sender = SenderId::Outbox(self.header.creation);
+        step.local
+            .extend(recipients.into_iter().map(|to| LocalEvent::Withdraw(to.clone(), sender)));
+        self.routes.iter().for_each(|node| step.respond(*node, self.id, MailboxResponse::Gone));
+    }
+
+    fn emit(&self, effect: ActivationEffect, step: &mut Step) {
+        step.effects.push(ActorEffect::Activation(self.id, effect));
+    }
+
+    fn warn(&self, operation: &'static str, error: CallError, step: &mut Step) {
+        step.effects.push(ActorEffect::Warn { actor: self.actor.clone(), operation, error });
+    }
+}

@@ -1,0 +1,198 @@
+//! What an actor remembers in order to handle each message once, as in the client sessions of Raft:
+//! each sender's highest number, and the replies that it has not acknowledged.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use faasm_types::errno::CallError;
+use faasm_wire::actors::{JournalEntry, MessageId, SenderId};
+
+use crate::message::ActorReply;
+
+const DAY_MS: u64 = 24 * 3600 * 1000;
+/// Every idempotency key is a client, so the oldest are forgotten beyond this number.
+const MAX_CLIENTS: usize = 1 << 16;
+const CLIENT_RETENTION_MS: u64 = DAY_MS;
+/// Nodes and outboxes are never forgotten early. Beyond this number, new outboxes must wait.
+const MAX_INTERNAL_SENDERS: usize = 1 << 20;
+/// An outbox resends its messages even after the cluster has been down for long.
+const INTERNAL_RETENTION_MS: u64 = 30 * DAY_MS;
+/// The oldest replies are dropped beyond this size, but never the newest.
+const MAX_REPLY_BYTES: usize = 64 << 20;
+/// The approximate memory of a reply without its output.
+const REPLY_OVERHEAD: usize = 256;
+
+#[derive(Default, Clone, Copy)]
+struct SenderRecord {
+    handled: u64,
+    ack: u64,
+    /// In milliseconds since 1970.
+    seen_ms: u64,
+}
+
+struct RetainedReply {
+    serial: u64,
+    result: Result<u8, CallError>,
+    output: Bytes,
+}
+
+impl RetainedReply {
+    fn size(&self) -> usize {
+        let detail = self.result.as_ref().err().map_or(0, |error| error.detail.len());
+        REPLY_OVERHEAD + self.output.len() + detail
+    }
+}
+
+#[derive(Default)]
+pub(super) struct SenderTable {
+    senders: BTreeMap<SenderId, SenderRecord>,
+    clients_by_age: BTreeSet<(u64, SenderId)>,
+    internal_by_age: BTreeSet<(u64, SenderId)>,
+    replies: BTreeMap<MessageId, RetainedReply>,
+    replies_by_age: BTreeMap<u64, MessageId>,
+    reply_bytes: usize,
+}
+
+impl SenderTable {
+    /// The number up to which a sender's messages must not run.
+    pub fn handled(&self, sender: SenderId) -> u64 {
+        self.senders.get(&sender).map_or(0, |it| it.handled.max(it.ack))
+    }
+
+    pub fn has_capacity_for(&self, sender: SenderId) -> bool {
+        !matches!(sender, SenderId::Outbox(_))
+            || self.internal_by_age.len() < MAX_INTERNAL_SENDERS
+            || self.senders.contains_key(&sender)
+    }
+
+    pub fn reply(&self, id: MessageId) -> Option<ActorReply> {
+        self.replies.get(&id).map(|it| ActorReply::new(it.result.clone(), it.output.clone()))
+    }
+
+    /// Records that a message was handled, and returns the entry that repeats this.
+    pub fn record(&mut self, id: MessageId, ack: u64, seen_ms: u64) -> JournalEntry {
+        let sender = id.sender;
+        let record = self.senders.entry(sender).or_default();
+        let by_age = match sender {
+            SenderId::Client(_) => &mut self.clients_by_age,
+            SenderId::Node(_) | SenderId::Outbox(_) => &mut self.internal_by_age,
+        };
+        by_age.remove(&(record.seen_ms, sender));
+        by_age.insert((seen_ms, sender));
+        let (handled, ack) = (record.handled.max(id.number), record.ack.max(ack));
+        *record = SenderRecord { handled, ack, seen_ms };
+        self.drop_replies(sender, ack);
+        JournalEntry::Sender { sender, handled, ack, seen_ms }
+    }
+
+    pub fn retain(&mut self, id: MessageId, result: Result<u8, CallError>, output: Bytes) {
+        self.drop_reply(id);
+        let serial = self.replies_by_age.keys().next_back().map_or(0, |newest| newest + 1);
+        let reply = RetainedReply { serial, result, output };
+        self.reply_bytes += reply.size();
+        while self.reply_bytes > MAX_REPLY_BYTES
+            && let Some(&oldest) = self.replies_by_age.values().next()
+        {
+            self.drop_reply(oldest);
+        }
+        self.replies.insert(id, reply);
+        self.replies_by_age.insert(serial, id);
+    }
+
+    pub fn acknowledge(&mut self, sender: SenderId, ack: u64) {
+        if let Some(record) = self.senders.get_mut(&sender).filter(|it| it.ack < ack) {
+            record.ack = ack;
+            self.drop_replies(sender, ack);
+        }
+    }
+
+    fn drop_replies(&mut self, sender: SenderId, number: u64) {
+        let range = MessageId { sender, number: 0 }..=MessageId { sender, number };
+        while let Some((&id, _)) = self.replies.range(range.clone()).next() {
+            self.drop_reply(id);
+        }
+    }
+
+    fn drop_reply(&mut self, id: MessageId) {
+        if let Some(reply) = self.replies.remove(&id) {
+            self.replies_by_age.remove(&reply.serial);
+            self.reply_bytes -= reply.size();
+        }
+    }
+
+    pub fn expire(&mut self, wall_ms: u64) {
+        let pop = |by_age: &mut BTreeSet<(u64, SenderId)>, retention_ms, max| {
+            let is_old = wall_ms.saturating_sub(by_age.first()?.0) > retention_ms;
+            if is_old || by_age.len() > max { by_age.pop_first() } else { None }
+        };
+        while let Some((_, sender)) =
+            pop(&mut self.clients_by_age, CLIENT_RETENTION_MS, MAX_CLIENTS)
+                .or_else(|| pop(&mut self.internal_by_age, INTERNAL_RETENTION_MS, usize::MAX))
+        {
+            self.senders.remove(&sender);
+            self.drop_replies(sender, u64::MAX);
+        }
+    }
+
+    /// The entries that rebuild the table.
+    pub fn entries(&self) -> impl Iterator<Item = JournalEntry> {
+        let senders = self.senders.iter().map(|(&sender, &record)| {
+            let SenderRecord { handled, ack, seen_ms } = record;
+            JournalEntry::Sender { sender, handled, ack, seen_ms }
+        });
+        senders.chain(self.replies_by_age.values().map(|&id| {
+            let reply = &self.replies[&id];
+            JournalEntry::Reply { id, result: reply.result.clone(), output: reply.output.to_vec() }
+        }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NODE: SenderId = SenderId::Node(1);
+
+    fn handle(table: &mut SenderTable, id: MessageId, ack: u64, output: Bytes) {
+        table.record(id, ack, 0);
+        table.retain(id, Ok(0), output);
+    }
+
+    #[test]
+    fn acknowledged_messages_leave_nothing_behind() {
+        let mut table = SenderTable::default();
+        for number in 1..=100 {
+            handle(&mut table, MessageId { sender: NODE, number }, number - 1, "reply".into());
+            assert_eq!(table.entries().count(), 2);
+        }
+        table.acknowledge(NODE, 100);
+        assert_eq!((table.entries().count(), table.reply_bytes), (1, 0));
+    }
+
+    #[test]
+    fn a_message_stays_handled_after_its_reply_is_dropped() {
+        let mut table = SenderTable::default();
+        let [old, new] = [1, 2].map(|number| MessageId { sender: NODE, number });
+        handle(&mut table, old, 0, "small".into());
+        handle(&mut table, new, 0, vec![0; MAX_REPLY_BYTES].into());
+        assert!(table.reply(old).is_none() && table.reply(new).is_some());
+        assert_eq!(table.handled(NODE), 2);
+    }
+
+    #[test]
+    fn clients_expire_by_number_and_age_without_displacing_nodes() {
+        let mut table = SenderTable::default();
+        handle(&mut table, MessageId { sender: NODE, number: 1 }, 0, Bytes::new());
+        for n in 0..=MAX_CLIENTS as u64 {
+            table.record(MessageId { sender: SenderId::Client(n.into()), number: 1 }, 0, n);
+        }
+        let mut handled_at = |wall_ms| {
+            table.expire(wall_ms);
+            [SenderId::Client(0), SenderId::Client(1), NODE].map(|sender| table.handled(sender))
+        };
+        assert_eq!(handled_at(DAY_MS), [0, 1, 1]);
+        assert_eq!(handled_at(DAY_MS + 2), [0, 0, 1]);
+        assert_eq!(handled_at(INTERNAL_RETENTION_MS + 1), [0, 0, 0]);
+        assert_eq!(table.reply_bytes, 0);
+    }
+}

@@ -1,0 +1,216 @@
+//! Gives mail to the instance, and collects what its turns do.
+
+use bytes::Bytes;
+use faasm_types::errno::{CallError, Errno};
+use faasm_wire::actors::{JournalEntry, MessageEnvelope, MessageId, MessageKind, SenderId};
+
+use super::{Activation, Phase};
+use crate::event::{ActivationEffect, StopReason};
+use crate::message::{ActorReply, Mail, TurnChanges};
+use crate::step::Step;
+
+/// How long mail waits for an actor to finish deleting itself. It then fails, because the actor's
+/// outbox may be waiting for that mail.
+const DELETION_WAIT_MS: u64 = 5_000;
+
+#[derive(Default)]
+pub(super) struct Turn {
+    has_received: bool,
+    has_received_alarm: bool,
+    /// Whether it has found no mail, and has not been notified since.
+    is_waiting: bool,
+    was_told_to_yield: bool,
+    /// A durable actor's reply, which a trap later in the turn discards.
+    reply: Option<(MessageId, ActorReply)>,
+}
+
+impl Activation {
+    /// Whether the instance is needed for something else than mail.
+    pub fn must_yield(&self, step: &Step) -> bool {
+        self.journal.is_deleting
+            || self.must_leave(step)
+            || self.must_compact(step)
+            || self.is_upgrade_next()
+    }
+
+    pub(super) fn is_upgrade_next(&self) -> bool {
+        self.mailbox.peek().is_some_and(|next| next.kind == MessageKind::Upgrade)
+    }
+
+    /// A commit must not include anything that follows an unfinished durable turn.
+    fn may_handle_mail(&self) -> bool {
+        let has_received = self.turn.as_ref().is_some_and(|turn| turn.has_received);
+        !(self.is_paused() || (self.is_durable() && has_received))
+    }
+
+    fn is_alarm_due(&self, step: &Step) -> bool {
+        self.journal.alarm.is_some_and(|at_ms| at_ms <= step.view.wall_ms())
+    }
+
+    fn has_mail(&self, step: &Step) -> bool {
+        (self.mailbox.queued_count() > 0 || self.is_alarm_due(step))
+            && self.may_handle_mail()
+            && !self.must_yield(step)
+    }
+
+    /// Updates the alarm, and answers the next messages as long as they need no handler.
+    pub(super) fn handle_without_instance(&mut self, step: &mut Step) {
+        if !self.may_handle_mail() {
+            return;
+        }
+        self.apply_new_alarm();
+        while let Some(reply) = self.mailbox.peek().and_then(|it| self.automatic_reply(it, step))
+            && let Some((envelope, _)) = self.mailbox.pop()
+        {
+            self.header.wake_ms.take_if(|at_ms| envelope.kind == MessageKind::Wake(*at_ms));
+            self.finish(envelope.id, reply, step);
+        }
+    }
+
+    fn automatic_reply(&self, envelope: &MessageEnvelope, step: &Step) -> Option<ActorReply> {
+        let (actor, current) = (&self.actor, self.header.generation);
+        Some(match (envelope.kind, envelope.generation) {
+            (MessageKind::Wake(_), _) => ActorReply::new(Ok(0), Bytes::new()),
+            (MessageKind::Tombstone, _) => {
+                ActorReply::error(Errno::Cancelled, "the message was cancelled before it ran")
+            }
+            (_, Some(expected)) if expected != current => {
+                let detail = format!(
+                    "the actor {actor} has restarted: its generation is {current}, not {expected}"
+                );
+                ActorReply::error(Errno::Stale, detail)
+            }
+            _ if self.journal.is_deleting && self.used_ms + DELETION_WAIT_MS < step.now_ms => {
+                self.deleted_reply()
+            }
+            _ => return None,
+        })
+    }
+
+    /// Starts a turn, or notifies the current one.
+    pub(super) fn offer_mail(&mut self, step: &mut Step) {
+        let effect = match &self.turn {
+            None if self.has_mail(step) => ActivationEffect::RunTurn,
+            Some(turn @ Turn { is_waiting: true, .. })
+                if self.has_mail(step) || (!turn.was_told_to_yield && self.must_yield(step)) =>
+            {
+                ActivationEffect::Notify
+            }
+            _ => return,
+        };
+        self.turn.get_or_insert_default().is_waiting = false;
+        self.emit(effect, step);
+    }
+
+    pub fn receive(&mut self, step: &mut Step) -> Option<Mail> {
+        if !self.has_mail(step) {
+            let (is_volatile, must_yield) = (!self.is_durable(), self.must_yield(step));
+            let turn = self.turn.as_mut()?;
+            (turn.is_waiting, turn.was_told_to_yield) = (is_volatile, must_yield);
+            return None;
+        }
+        let is_message_next = self.alarm_was_last && self.mailbox.queued_count() > 0;
+        let is_alarm = !is_message_next && self.is_alarm_due(step);
+        let turn = self.turn.as_mut()?;
+        turn.has_received = true;
+        turn.has_received_alarm |= is_alarm;
+        (self.alarm_was_last, self.is_dirty) = (is_alarm, !self.is_durable());
+        if is_alarm {
+            self.new_alarm = Some(None);
+            return Some(Mail::Alarm);
+        }
+        let (MessageEnvelope { id, context, .. }, input) = self.mailbox.pop()?;
+        Some(Mail::Message { id, context, input })
+    }
+
+    pub(super) fn on_replied(&mut self, id: MessageId, reply: ActorReply, step: &mut Step) {
+        match (self.is_durable(), &mut self.turn) {
+            (true, Some(turn)) => turn.reply = Some((id, reply)),
+            (false, Some(_)) => self.finish(id, reply, step),
+            (_, None) => {}
+        }
+    }
+
+    pub(super) fn on_turn_ended(&mut self, changes: TurnChanges, step: &mut Step) {
+        let Some(turn) = self.turn.take() else { return };
+        self.used_ms = step.now_ms;
+        if let Some((id, reply)) = turn.reply {
+            self.finish(id, reply, step);
+        }
+        while let Some(id) = self.mailbox.first_running() {
+            let detail = "the actor ended its turn without replying to the message";
+            self.finish(id, ActorReply::error(Errno::Failed, detail), step);
+        }
+        self.apply_new_alarm();
+        self.journal.is_deleting |= changes.delete;
+        if !self.is_durable() {
+            debug_assert!(changes.posts.is_empty(), "a volatile actor has no outbox");
+            return;
+        }
+        self.batch.add_turn(changes.image);
+        for post in changes.posts {
+            let (number, entry) = self.journal.add_post(post, step.view.wall_ms());
+            self.batch.posts.push(number);
+            self.batch.add_entry(entry);
+        }
+        if changes.delete {
+            self.batch.add_entry(JournalEntry::Deleting);
+        }
+    }
+
+    /// `outcome` is `None` if the guest is not at fault.
+    pub(super) fn on_instance_lost(&mut self, outcome: Option<ActorReply>, step: &mut Step) {
+        let error = outcome.as_ref().and_then(|it| it.result.clone().err());
+        let interrupted = |code| CallError::new(code, "the actor's node stopped its instance");
+        if self.phase != Phase::Serving {
+            return self.on_started(Err(error.unwrap_or_else(|| interrupted(Errno::Again))), step);
+        }
+        self.phase = Phase::Releasing(StopReason::Failed);
+        let turn = self.turn.take().unwrap_or_default();
+        if self.is_durable() && outcome.is_none() {
+            return;
+        }
+        if let Some(error) = error.filter(|_| self.mailbox.first_running().is_none()) {
+            self.warn(
+                if turn.has_received_alarm { "handle its alarm" } else { "run" },
+                error,
+                step,
+            );
+        }
+        // An alarm that has trapped would trap again.
+        self.new_alarm = turn.has_received_alarm.then_some(None);
+        self.apply_new_alarm();
+        let outcome = outcome.unwrap_or_else(|| interrupted(Errno::HostLost).into());
+        while let Some(id) = self.mailbox.first_running() {
+            self.finish(id, outcome.clone(), step);
+        }
+    }
+
+    fn apply_new_alarm(&mut self) {
+        let Some(alarm) = self.new_alarm.take() else { return };
+        self.journal.alarm = alarm;
+        if self.is_durable() {
+            self.batch.add_entry(JournalEntry::Alarm(alarm));
+        }
+    }
+
+    /// Records a running message's outcome. A durable actor's reply then waits for the commit.
+    pub(super) fn finish(&mut self, id: MessageId, mut reply: ActorReply, step: &mut Step) {
+        let Some(envelope) = self.mailbox.finish(id) else { return };
+        let entry = self.journal.senders.record(id, envelope.ack, step.view.wall_ms());
+        let is_post = matches!(id.sender, SenderId::Outbox(_));
+        match is_post {
+            true => reply = ActorReply::new(reply.result, Bytes::new()),
+            false => self.journal.senders.retain(id, reply.result.clone(), reply.output.clone()),
+        }
+        if !self.is_durable() {
+            return self.mailbox.reply(id, reply, step);
+        }
+        self.batch.add_entry(entry);
+        if !is_post {
+            let (result, output) = (reply.result.clone(), reply.output.to_vec());
+            self.batch.add_entry(JournalEntry::Reply { id, result, output });
+        }
+        self.batch.replies.push((id, reply));
+    }
+}

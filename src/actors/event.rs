@@ -1,0 +1,171 @@
+//! The inputs and outputs of [`ActorNode`](crate::ActorNode). An activation is identified by the
+//! id of its root call, and events about one that has ended are ignored.
+
+use bytes::Bytes;
+use faasm_types::errno::CallError;
+use faasm_types::id::{CallId, Name, NodeId};
+use faasm_wire::actors::{
+    ActorHeader, ActorId, ActorMessage, ActorMode, ActorReservation, MessageId,
+};
+
+use crate::message::{ActorReply, OutgoingMessage, TurnChanges};
+
+#[derive(Debug)]
+pub enum ActorEvent {
+    /// Must arrive every [`TICK`](crate::TICK).
+    Tick,
+    /// A message from another node, with its body.
+    Peer(NodeId, ActorMessage, Bytes),
+    /// Fixes a message's position among those of its sender. It is retried until it completes or
+    /// is abandoned.
+    Submit(OutgoingMessage),
+    /// A message's call was cancelled or has timed out. It gets no [`ActorEffect::Complete`].
+    Abandon(CallId),
+    /// Like `Abandon`, but does not cancel a client's message, which is resent through another node.
+    Detach(CallId),
+    /// Searches for a deadlock, because a call has awaited this message for another second.
+    Probe(CallId),
+    /// Asks `owner` to delete an actor. The request may be lost.
+    Delete {
+        actor: ActorId,
+        owner: NodeId,
+        creation: u128,
+    },
+    /// Hibernates the `count` least recently used idle actors, of one user or of all.
+    Evict {
+        user: Option<Name>,
+        count: usize,
+    },
+    /// The response to [`ActorEffect::Locate`]. See [`is_transient`](crate::is_transient).
+    Located(ActorId, Result<NodeId, CallError>),
+    Activation(CallId, ActivationEvent),
+}
+
+#[derive(Debug)]
+pub enum ActivationEvent {
+    /// The response to [`ActivationEffect::Read`]; `None` if the actor does not exist.
+    Read(Result<Option<(ActorHeader, ActorMode)>, CallError>),
+    /// The response to [`ActivationEffect::Write`].
+    Written(Result<WriteReceipt, WriteFailure>),
+    /// The response to [`ActivationEffect::Start`], with the stored journal records in order.
+    Started(Result<Vec<Bytes>, CallError>),
+    /// A handler has replied. A durable actor's reply counts only if its turn then ends.
+    Replied(MessageId, ActorReply),
+    /// Sets or clears the alarm, in milliseconds since 1970; for a durable actor, with its turn.
+    SetAlarm(Option<u64>),
+    /// The messages that the turn has received and not replied to fail.
+    TurnEnded(TurnChanges),
+    /// The started instance is gone. The messages that it was handling get this outcome.
+    Failed(ActorReply),
+    /// The started instance is gone because of its node, so a durable turn runs again elsewhere.
+    Interrupted,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub struct WriteReceipt {
+    pub mode: ActorMode,
+    /// Whether the log has outgrown the checkpoint.
+    pub needs_compaction: bool,
+}
+
+#[derive(Debug)]
+pub enum WriteFailure {
+    /// Nothing was written, and the instance is intact. A retry would probably fail too.
+    Rejected(CallError),
+    /// The stored actor may no longer be what the activation last saw: the write's condition
+    /// failed, or the state was unavailable.
+    Indeterminate,
+}
+
+#[derive(Debug, PartialEq)]
+pub enum ActorEffect {
+    /// Sends a message to another node. The body can have any size. Loss and reordering are safe,
+    /// but cause delays.
+    Send(NodeId, ActorMessage, Bytes),
+    /// Finds the actor's live owner, or else asks the scheduler for a node. The result is a hint.
+    /// `reservation` applies if the actor does not exist.
+    Locate {
+        actor: ActorId,
+        reservation: ActorReservation,
+    },
+    /// Completes a submitted message. `served_by` is the node and generation that replied.
+    Complete {
+        call: CallId,
+        reply: ActorReply,
+        served_by: Option<(NodeId, u64)>,
+    },
+    /// Reports a failure that no caller learns of.
+    Warn {
+        actor: ActorId,
+        operation: &'static str,
+        error: CallError,
+    },
+    Activation(CallId, ActivationEffect),
+}
+
+/// An activation has at most one `Read`, `Write` or `Start` in flight.
+#[derive(Debug, PartialEq)]
+pub enum ActivationEffect {
+    /// Reads the actor's header. This is the first effect of every activation, and may recur.
+    Read(ActorId),
+    /// Writes atomically, on condition that the actor is as the activation last read or wrote it.
+    Write(ActorWrite),
+    /// Reads the records, and restores an instance from the image records among them, if any.
+    Start(ActorHeader),
+    /// Runs one turn, which takes its mail with [`ActorNode::receive`](crate::ActorNode::receive)
+    /// and may find none.
+    RunTurn,
+    /// A volatile actor has new mail or must yield, after `receive` found none in the current turn.
+    Notify,
+    /// The sender has abandoned a message whose handler is running.
+    Cancel(MessageId),
+    /// [`ActorNode::is_committed`](crate::ActorNode::is_committed) has become true during a turn.
+    Committed,
+    /// Terminates the instance, if there is one. This is the last effect of every activation.
+    Stop(StopReason),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StopReason {
+    NotStarted,
+    Hibernated,
+    Upgraded,
+    Deleted,
+    Failed,
+    /// The node no longer knows that it owns the actor.
+    Fenced,
+}
+
+#[derive(Debug, PartialEq)]
+pub struct ActorWrite {
+    /// Before the write, durably schedule a `MessageKind::Wake` with this time. It must be sent
+    /// from then on until it succeeds or the actor is gone.
+    pub schedule_wake_ms: Option<u64>,
+    pub header: ActorHeader,
+    pub change: StoredChange,
+}
+
+#[derive(Debug, PartialEq)]
+pub enum StoredChange {
+    /// Creates the actor or takes it over, and keeps its records.
+    Claim,
+    /// Appends records, of which there may be none.
+    Append {
+        image: Vec<Bytes>,
+        journal: Vec<Bytes>,
+    },
+    /// Replaces all records with these and an image of the instance. No turn runs meanwhile.
+    Checkpoint {
+        journal: Vec<Bytes>,
+    },
+    /// Like `Checkpoint`, with the image of an instance of the current version that has loaded
+    /// what this instance saves. The activation ends if the write succeeds.
+    Upgrade {
+        journal: Vec<Bytes>,
+    },
+    /// Replaces all records with these, so that the next instance starts empty.
+    Reset {
+        journal: Vec<Bytes>,
+    },
+    Delete,
+}

@@ -1,0 +1,34 @@
+//! Actors: named, long-lived instances that handle messages in order. `docs/internals/actors.md`
+//! describes the protocol and why it is safe.
+//!
+//! [`ActorNode`] is a pure state machine that makes all decisions of one node. The product and the
+//! simulation only perform its effects.
+//!
+//! | file | responsibility |
+//! |---|---|
+//! | `event`, `message`, `view` | the interface of the state machine |
+//! | `node`, `step` | dispatching events, and collecting effects |
+//! | `routing/` | the sender's side: locating actors, ordering and resending |
+//! | `activation/` | the owner's side: claims, the mailbox, turns, commits and hibernation |
+//! | `deadlock` | finding cycles of waiting calls |
+//! | [`runtime`] | the handle, and the shell that performs the effects |
+
+mod activation;
+mod deadlock;
+mod event;
+mod message;
+mod node;
+mod routing;
+pub mod runtime;
+#[cfg(test)]
+mod sim;
+mod step;
+mod view;
+
+pub use self::event::{
+    ActivationEffect, ActivationEvent, ActorEffect, ActorEvent, ActorWrite, StopReason,
+    StoredChange, WriteFailure, WriteReceipt,
+};
+pub use self::message::{ActorPost, ActorReply, Mail, OutgoingMessage, TurnChanges, is_transient};
+pub use self::node::ActorNode;
+pub use self::view::{ActorLimits, NodeView, PROBE_DELAY, TICK};

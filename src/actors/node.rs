@@ -1,0 +1,197 @@
+//! The state machine of one node, which passes each event to a route or an activation.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use faasm_types::id::{CallId, Name, NodeId};
+use faasm_wire::actors::{ActorId, ActorMessage, MailRejection, MailboxRequest, MailboxResponse};
+
+use crate::activation::{Activation, Purpose};
+use crate::deadlock;
+use crate::event::{ActorEffect, ActorEvent};
+use crate::message::Mail;
+use crate::routing::{Abandonment, Router};
+use crate::step::{LocalEvent, Step};
+use crate::view::{ActorLimits, NodeView};
+
+/// The messages that a node is sending to actors, and the actors that it runs.
+pub struct ActorNode {
+    me: NodeId,
+    limits: ActorLimits,
+    router: Router,
+    activations: BTreeMap<CallId, Box<Activation>>,
+    by_actor: BTreeMap<ActorId, CallId>,
+}
+
+impl ActorNode {
+    /// `sender` is a random number that identifies this incarnation of the node to actors.
+    pub fn new(me: NodeId, sender: u128, limits: ActorLimits) -> Self {
+        let router = Router::new(sender);
+        Self { me, limits, router, activations: BTreeMap::new(), by_actor: BTreeMap::new() }
+    }
+
+    pub fn handle(&mut self, event: ActorEvent, view: &dyn NodeView) -> Vec<ActorEffect> {
+        let step = &mut Step::new(self.me, self.limits, view);
+        match event {
+            ActorEvent::Tick => self.tick(step),
+            ActorEvent::Peer(from, message, body) => self.on_message(from, message, body, step),
+            ActorEvent::Submit(message) => self.router.submit(message, step),
+            ActorEvent::Abandon(call) => self.router.abandon(call, Abandonment::Cancel, step),
+            ActorEvent::Detach(call) => self.router.abandon(call, Abandonment::Detach, step),
+            ActorEvent::Probe(call) => deadlock::start(call, step),
+            ActorEvent::Delete { actor, owner, creation } => {
+                let message = ActorMessage::Delete { actor: (&actor).into(), creation };
+                step.send(owner, message, Bytes::new());
+            }
+            ActorEvent::Evict { user, count } => self.evict(user.as_ref(), count, step),
+            ActorEvent::Located(actor, node) => self.router.on_located(&actor, node, step),
+            ActorEvent::Activation(id, event) => {
+                self.update(id, step, |it, step| it.handle(event, step));
+            }
+        }
+        self.finish(step)
+    }
+
+    /// Takes the next mail for the current turn. A durable turn gets at most one.
+    pub fn receive(
+        &mut self,
+        activation: CallId,
+        view: &dyn NodeView,
+    ) -> (Option<Mail>, Vec<ActorEffect>) {
+        let step = &mut Step::new(self.me, self.limits, view);
+        let mail = self.update(activation, step, Activation::receive).flatten();
+        (mail, self.finish(step))
+    }
+
+    /// Whether the current turn gets no more mail, and should end.
+    pub fn must_yield(&self, activation: CallId, view: &dyn NodeView) -> bool {
+        let step = Step::new(self.me, self.limits, view);
+        self.activations.get(&activation).is_none_or(|it| it.must_yield(&step))
+    }
+
+    /// Whether all earlier turns are durable, so that the current one may act on the outside world.
+    pub fn is_committed(&self, activation: CallId) -> bool {
+        self.activations.get(&activation).is_some_and(|it| it.is_committed())
+    }
+
+    /// The number of messages and of bytes that the current turn may post.
+    pub fn outbox_capacity(&self, activation: CallId) -> (usize, usize) {
+        self.activations.get(&activation).map_or((0, 0), |it| it.outbox_capacity())
+    }
+
+    pub fn active_count(&self) -> usize {
+        self.activations.len()
+    }
+
+    /// The number of messages in all mailboxes.
+    pub fn queued_count(&self) -> usize {
+        self.activations.values().map(|it| it.queued_count()).sum()
+    }
+
+    /// Whether a tick would have nothing to do.
+    pub fn is_empty(&self) -> bool {
+        self.activations.is_empty() && self.router.is_empty()
+    }
+
+    fn finish(&mut self, step: &mut Step) -> Vec<ActorEffect> {
+        while let Some(event) = step.local.pop_front() {
+            match event {
+                LocalEvent::Message(message, body) => self.on_message(self.me, message, body, step),
+                LocalEvent::Post(from, id, post) => self.router.post(from, id, post, step),
+                LocalEvent::Posted(id, number, result) => {
+                    self.update(id, step, |it, step| it.on_posted(number, result, step));
+                }
+                LocalEvent::Withdraw(actor, sender) => self.router.withdraw(&actor, sender),
+            }
+        }
+        std::mem::take(&mut step.effects)
+    }
+
+    /// A correct node never sends an invalid address, so such a message is dropped.
+    fn on_message(&mut self, from: NodeId, message: ActorMessage, body: Bytes, step: &mut Step) {
+        match message {
+            ActorMessage::Open { actor, request, create } => {
+                let Ok(actor) = actor.parse() else { return };
+                let id = self.activate(actor, Purpose::Serve { create }, step);
+                self.update(id, step, |it, _| it.on_open(from, request));
+            }
+            ActorMessage::Opened { actor, request, outcome } => {
+                let Ok(actor) = actor.parse() else { return };
+                self.router.on_opened(&actor, request, outcome, step);
+            }
+            ActorMessage::Delete { actor, creation } => {
+                let Ok(actor) = actor.parse() else { return };
+                // The instance must be gone before another node can create the actor again.
+                if let Some(&id) = self.by_actor.get(&actor) {
+                    self.update(id, step, |it, step| it.kill(creation, step));
+                }
+                let id = self.activate(actor, Purpose::Delete { creation }, step);
+                self.update(id, step, |_, _| ());
+            }
+            ActorMessage::ToActivation(id, request) => {
+                let gone = match &request {
+                    MailboxRequest::Deliver(envelope) => {
+                        MailboxResponse::Rejected(envelope.id, MailRejection::Gone)
+                    }
+                    MailboxRequest::Poll { .. } => MailboxResponse::Gone,
+                };
+                self.update(id, step, |it, step| it.on_request(from, request, body, step))
+                    .unwrap_or_else(|| step.respond(from, id, gone));
+            }
+            ActorMessage::FromActivation(id, response) => {
+                self.router.on_response(id, response, body, step);
+            }
+            ActorMessage::Probe(probe) => {
+                deadlock::search(probe, &mut self.router, &self.activations, step);
+            }
+        }
+    }
+
+    /// Returns the actor's activation on this node, which is created if there is none.
+    fn activate(&mut self, actor: ActorId, purpose: Purpose, step: &Step) -> CallId {
+        *self.by_actor.entry(actor).or_insert_with_key(|actor| {
+            let id = CallId(step.view.random());
+            self.activations.insert(id, Box::new(Activation::new(id, actor.clone(), purpose)));
+            id
+        })
+    }
+
+    /// Changes an activation, lets it act on the change, and removes it if it has stopped.
+    fn update<T>(
+        &mut self,
+        id: CallId,
+        step: &mut Step,
+        change: impl FnOnce(&mut Activation, &mut Step) -> T,
+    ) -> Option<T> {
+        let activation = self.activations.get_mut(&id)?;
+        let result = activation.update(step, change);
+        if activation.is_stopped() {
+            self.by_actor.remove(activation.actor());
+            self.activations.remove(&id);
+        }
+        result
+    }
+
+    fn tick(&mut self, step: &mut Step) {
+        self.router.tick(step);
+        self.activations.retain(|_, activation| {
+            activation.update(step, Activation::tick);
+            if activation.is_stopped() {
+                self.by_actor.remove(activation.actor());
+            }
+            !activation.is_stopped()
+        });
+    }
+
+    fn evict(&mut self, user: Option<&Name>, count: usize, step: &mut Step) {
+        let mut idle: Vec<_> = (self.activations.iter())
+            .filter(|(_, it)| user.is_none_or(|user| it.actor().function.user == *user))
+            .filter_map(|(id, it)| Some((it.idle_since_ms(step)?, *id)))
+            .collect();
+        idle.sort_unstable();
+        let view = step.view;
+        for (_, id) in idle.into_iter().filter(|(_, id)| view.can_hibernate(*id)).take(count) {
+            self.update(id, step, Activation::hibernate);
+        }
+    }
+}

@@ -1,0 +1,312 @@
+//! Finds an actor's activation, and finds the next one when that ends.
+
+use std::collections::{BTreeMap, HashMap};
+
+use bytes::Bytes;
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::{CallId, NodeId};
+use faasm_wire::actors::{
+    ActorId, ActorLocation, ActorMessage, ActorReservation, MailRejection, MailboxResponse,
+    MessageId, OpenOutcome, SenderId,
+};
+
+use super::stream::{Abandonment, MessageStream, PendingMessage, retry_delay_ms};
+use crate::event::ActorEffect;
+use crate::message::{ActorReply, is_transient};
+use crate::step::{LocalEvent, Step};
+
+/// How long a node may be silent before the actor is located again. This covers two lost polls.
+const SILENCE_MS: u64 = 3_000;
+/// How long an unused location is cached. Every tick visits every route.
+const CACHE_MS: u64 = 10_000;
+/// The pause after an actor has failed to start, unless a new message arrives.
+const FAILED_START_DELAY_MS: u64 = 5_000;
+
+/// What the routes of a node share.
+#[derive(Default)]
+pub(super) struct RouteIndex {
+    /// The submitted messages that have not completed.
+    pub calls: HashMap<CallId, (ActorId, MessageId)>,
+    /// The last known activation of each route.
+    pub activations: HashMap<CallId, ActorId>,
+    serial: u64,
+}
+
+impl RouteIndex {
+    /// Orders the node's messages and `Open` requests.
+    pub fn next_serial(&mut self) -> u64 {
+        self.serial += 1;
+        self.serial
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.calls.is_empty() && self.activations.is_empty()
+    }
+
+    fn complete(
+        &mut self,
+        message: PendingMessage,
+        reply: ActorReply,
+        served_by: Option<(NodeId, u64)>,
+        step: &mut Step,
+    ) {
+        let (number, is_post) = (message.envelope.id.number, message.is_post());
+        for call in message.waiters {
+            if is_post {
+                step.local.push_back(LocalEvent::Posted(call, number, reply.result.clone()));
+            } else {
+                self.calls.remove(&call);
+                step.effects.push(ActorEffect::Complete { call, reply: reply.clone(), served_by });
+            }
+        }
+    }
+
+    fn fail(&mut self, messages: Vec<PendingMessage>, error: &CallError, step: &mut Step) {
+        for message in messages {
+            self.complete(message, error.clone().into(), None, step);
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum RouteState {
+    /// The actor is located as soon as there is a message, but not before this time.
+    Unknown {
+        retry_ms: u64,
+    },
+    Locating,
+    Opening {
+        request: u64,
+    },
+    Active,
+}
+
+pub(super) struct Route {
+    actor: ActorId,
+    state: RouteState,
+    /// Outlasts the active state, since the activation's last responses may still arrive.
+    location: Option<ActorLocation>,
+    /// Responses to `Open` requests up to this one are older than `location`.
+    opened: u64,
+    /// The number of attempts to locate the actor since a message last completed.
+    attempts: u32,
+    /// When the other node last responded, or began to owe a response.
+    heard_ms: u64,
+    streams: BTreeMap<SenderId, MessageStream>,
+}
+
+impl Route {
+    pub fn new(actor: ActorId, serial: u64) -> Self {
+        Self {
+            actor,
+            state: RouteState::Unknown { retry_ms: 0 },
+            location: None,
+            opened: serial,
+            attempts: 0,
+            heard_ms: 0,
+            streams: BTreeMap::new(),
+        }
+    }
+
+    pub fn active_location(&self) -> Option<ActorLocation> {
+        self.location.filter(|_| self.state == RouteState::Active)
+    }
+
+    pub fn enqueue(&mut self, message: PendingMessage, step: &mut Step) {
+        if self.streams.is_empty() {
+            self.heard_ms = step.now_ms;
+        }
+        if let RouteState::Unknown { retry_ms } = &mut self.state {
+            *retry_ms = (step.now_ms + retry_delay_ms(self.attempts)).min(*retry_ms);
+        }
+        let (sender, location) = (message.envelope.id.sender, self.active_location());
+        let stream = self.streams.entry(sender).or_insert_with(|| MessageStream::new(sender, step));
+        stream.push(message);
+        stream.flush(location, step);
+        self.locate_if_due(step);
+    }
+
+    pub fn withdraw(&mut self, sender: SenderId) {
+        self.streams.remove(&sender);
+    }
+
+    pub fn abandon(&mut self, id: MessageId, call: CallId, how: Abandonment, step: &mut Step) {
+        let location = self.active_location();
+        let stream = self.streams.get_mut(&id.sender).expect("a message keeps its stream");
+        stream.abandon(id.number, call, how, step);
+        stream.flush(location, step);
+    }
+
+    /// Set if the next message of some sender may create the actor.
+    fn creation(&self) -> Option<ActorReservation> {
+        self.streams.values().find_map(|stream| stream.first()?.create)
+    }
+
+    fn locate_if_due(&mut self, step: &mut Step) {
+        if matches!(self.state, RouteState::Unknown { retry_ms } if retry_ms <= step.now_ms)
+            && self.streams.values().any(|stream| stream.first().is_some())
+        {
+            self.state = RouteState::Locating;
+            self.attempts = self.attempts.saturating_add(1);
+            let reservation = self.creation().unwrap_or_default();
+            step.effects.push(ActorEffect::Locate { actor: self.actor.clone(), reservation });
+        }
+    }
+
+    fn relocate(&mut self, step: &mut Step) {
+        self.state = RouteState::Unknown { retry_ms: step.now_ms + retry_delay_ms(self.attempts) };
+        self.locate_if_due(step);
+    }
+
+    pub fn on_located(
+        &mut self,
+        node: Result<NodeId, CallError>,
+        index: &mut RouteIndex,
+        step: &mut Step,
+    ) {
+        match node {
+            _ if self.state != RouteState::Locating => {}
+            Ok(node) => {
+                let (request, create) = (index.next_serial(), self.creation());
+                (self.state, self.heard_ms) = (RouteState::Opening { request }, step.now_ms);
+                let open = ActorMessage::Open { actor: (&self.actor).into(), request, create };
+                step.send(node, open, Bytes::new());
+            }
+            Err(error) if is_transient(&error) => self.relocate(step),
+            Err(error) => {
+                let has_no_function = matches!(error.code, Errno::NoEnt | Errno::Inval);
+                index.fail(self.take(|it| has_no_function || !it.is_post()), &error, step);
+                self.pause_after_failure(step);
+            }
+        }
+    }
+
+    pub fn on_opened(
+        &mut self,
+        request: u64,
+        outcome: OpenOutcome,
+        index: &mut RouteIndex,
+        step: &mut Step,
+    ) {
+        match outcome {
+            OpenOutcome::Active(location) if request > self.opened => {
+                self.opened = request;
+                self.connect(location, index, step);
+            }
+            _ if self.state != (RouteState::Opening { request }) => {}
+            OpenOutcome::Active(_) | OpenOutcome::Retry => self.relocate(step),
+            OpenOutcome::Missing => {
+                let detail = format!("the actor {} does not exist", self.actor);
+                let error = CallError::new(Errno::NoEnt, detail);
+                for stream in self.streams.values_mut() {
+                    // The actor may exist for a message that follows the request or a creation.
+                    let mut fails = true;
+                    let messages = stream.take(|it| {
+                        fails &= it.serial < request && it.create.is_none();
+                        fails
+                    });
+                    index.fail(messages, &error, step);
+                }
+                self.attempts = 0;
+                self.relocate(step);
+            }
+            OpenOutcome::Failed(error) => {
+                index.fail(self.take(|it| !it.is_post()), &error, step);
+                self.pause_after_failure(step);
+            }
+        }
+    }
+
+    /// Only the messages of outboxes are left, which have no caller that could retry them.
+    fn pause_after_failure(&mut self, step: &Step) {
+        self.attempts = 0;
+        self.state = RouteState::Unknown { retry_ms: step.now_ms + FAILED_START_DELAY_MS };
+    }
+
+    fn take(&mut self, select: impl Fn(&PendingMessage) -> bool) -> Vec<PendingMessage> {
+        self.streams.values_mut().flat_map(|stream| stream.take(&select)).collect()
+    }
+
+    fn connect(&mut self, new: ActorLocation, index: &mut RouteIndex, step: &mut Step) {
+        (self.state, self.heard_ms) = (RouteState::Active, step.now_ms);
+        if let Some(old) = self.location.replace(new).filter(|it| it.activation != new.activation) {
+            index.activations.remove(&old.activation);
+            // An actor that has lost its journal would not recognize a duplicate.
+            if (old.creation, old.generation) != (new.creation, new.generation) {
+                let (code, cause) = match old.creation == new.creation {
+                    true => (Errno::HostLost, "lost its variables and restarted"),
+                    false => (Errno::NoEnt, "was deleted"),
+                };
+                let detail = format!("the actor {} {cause} before it replied", self.actor);
+                let error = CallError::new(code, detail);
+                index.fail(self.take(PendingMessage::may_have_run), &error, step);
+            }
+            self.streams.values_mut().for_each(MessageStream::rewind);
+        }
+        index.activations.insert(new.activation, self.actor.clone());
+        let mut streams: Vec<_> = self.streams.values_mut().collect();
+        streams.sort_by_key(|stream| stream.first().map(|message| message.serial));
+        streams.into_iter().for_each(|stream| stream.flush(Some(new), step));
+    }
+
+    pub fn on_response(
+        &mut self,
+        response: MailboxResponse,
+        body: Bytes,
+        index: &mut RouteIndex,
+        step: &mut Step,
+    ) {
+        use MailboxResponse::{Gone, Rejected, Reply, Status};
+        self.heard_ms = step.now_ms;
+        let is_gone = matches!(response, Gone | Rejected(_, MailRejection::Gone));
+        if is_gone && self.state == RouteState::Active {
+            self.relocate(step);
+        }
+        let sender = match response {
+            Reply(id, _) | Rejected(id, _) => id.sender,
+            Status { sender, .. } => sender,
+            Gone => return,
+        };
+        let location = self.active_location();
+        let Some(stream) = self.streams.get_mut(&sender) else { return };
+        match response {
+            Reply(id, head) => {
+                let Some(message) = stream.on_reply(id.number) else { return };
+                self.attempts = 0;
+                let served_by = self.location.map(|it| (it.owner.node, it.generation));
+                index.complete(message, ActorReply::from_wire(head, body), served_by, step);
+            }
+            Rejected(id, reason) => {
+                for message in stream.on_rejected(id.number, reason, step) {
+                    let detail = "the actor has not received an earlier message of this sender; \
+                                  resend all messages after `ack`";
+                    index.complete(message, ActorReply::error(Errno::Again, detail), None, step);
+                }
+            }
+            Status { admitted, missing, .. } => stream.on_status(&admitted, &missing),
+            Gone => {}
+        }
+        stream.flush(location, step);
+    }
+
+    /// Returns whether the route is still needed.
+    pub fn tick(&mut self, index: &mut RouteIndex, step: &mut Step) -> bool {
+        let location = self.active_location();
+        self.streams.retain(|_, stream| stream.tick(location, step));
+        let silence_ms = step.now_ms.saturating_sub(self.heard_ms);
+        let expects_response = !self.streams.is_empty()
+            && matches!(self.state, RouteState::Opening { .. } | RouteState::Active);
+        if (expects_response && silence_ms > SILENCE_MS)
+            || location.is_some_and(|it| step.view.session_is_over(it.owner))
+        {
+            self.relocate(step);
+        }
+        self.locate_if_due(step);
+        let is_cached = self.state == RouteState::Active && silence_ms < CACHE_MS;
+        let is_needed = is_cached || !self.streams.is_empty();
+        if let Some(location) = self.location.filter(|_| !is_needed) {
+            index.activations.remove(&location.activation);
+        }
+        is_needed
+    }
+}

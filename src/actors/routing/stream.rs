@@ -1,0 +1,310 @@
+//! The messages of one sender to one actor: a sliding window with selective retransmission.
+//!
+//! Each message names its predecessor, so the numbers need not be consecutive, and nothing has to
+//! be remembered about an empty stream. Inputs can be large, so a timeout never resends one. The
+//! stream polls instead, and resends what the activation reports as missing.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use faasm_types::id::CallId;
+use faasm_wire::actors::{
+    ActorLocation, ActorMessage, ActorReservation, MailRejection, MailboxRequest, MessageEnvelope,
+    MessageKind, SenderId,
+};
+
+use crate::step::Step;
+
+/// The most messages that are sent and not known to be admitted. A full mailbox wastes as many.
+const WINDOW: usize = 256;
+/// The same limit for their inputs. The last message may exceed it.
+const WINDOW_BYTES: usize = 4 << 20;
+const POLL_INTERVAL_MS: u64 = 1_000;
+/// The most numbers in one poll, which keeps it well below the size limit of an archive.
+const MAX_POLLED: usize = 8_192;
+/// How long a client's message waits for a predecessor that may be passing through another node.
+const GAP_TIMEOUT_MS: u64 = 1_000;
+/// How long a cancellation is retried. This outlasts a failover.
+const TOMBSTONE_MS: u64 = 30_000;
+
+/// An exponential backoff, from no delay up to 320 ms.
+pub(super) fn retry_delay_ms(failures: u32) -> u64 {
+    if failures == 0 { 0 } else { 5 << failures.min(6) }
+}
+
+/// What becomes of a client's message when its last call ends. Any other message is cancelled.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Abandonment {
+    Cancel,
+    Detach,
+}
+
+pub(super) struct PendingMessage {
+    pub envelope: MessageEnvelope,
+    input: Bytes,
+    /// The calls that get its outcome, or the activation that has posted it.
+    pub waiters: Vec<CallId>,
+    /// Its position among all messages and requests of this node.
+    pub serial: u64,
+    /// Set if it may create the actor.
+    pub create: Option<ActorReservation>,
+    /// The number of its deliveries that were not rejected.
+    deliveries: u32,
+    first_gap_ms: Option<u64>,
+    abandoned_ms: u64,
+}
+
+impl PendingMessage {
+    pub fn new(
+        envelope: MessageEnvelope,
+        input: Bytes,
+        waiter: CallId,
+        serial: u64,
+        create: Option<ActorReservation>,
+    ) -> Self {
+        Self {
+            envelope,
+            input,
+            waiters: vec![waiter],
+            serial,
+            create,
+            deliveries: 0,
+            first_gap_ms: None,
+            abandoned_ms: 0,
+        }
+    }
+
+    pub fn is_post(&self) -> bool {
+        matches!(self.envelope.id.sender, SenderId::Outbox(_))
+    }
+
+    pub fn may_have_run(&self) -> bool {
+        self.deliveries > 0
+    }
+}
+
+pub(super) struct MessageStream {
+    sender: SenderId,
+    /// Each of these is unsent, in flight, or else admitted.
+    pending: BTreeMap<u64, Box<PendingMessage>>,
+    unsent: BTreeSet<u64>,
+    /// The size of each input.
+    in_flight: BTreeMap<u64, usize>,
+    in_flight_bytes: usize,
+    /// Shrinks to 1 after a rejection, and grows with each admission (slow start).
+    window: usize,
+    /// The number of pauses since the last admission.
+    pauses: u32,
+    resume_ms: u64,
+    poll_ms: u64,
+    is_polling: bool,
+    /// A client's highest acknowledgement, or another sender's highest number.
+    ack_limit: u64,
+}
+
+impl MessageStream {
+    pub fn new(sender: SenderId, step: &Step) -> Self {
+        Self {
+            sender,
+            pending: BTreeMap::new(),
+            unsent: BTreeSet::new(),
+            in_flight: BTreeMap::new(),
+            in_flight_bytes: 0,
+            window: WINDOW,
+            pauses: 0,
+            resume_ms: 0,
+            poll_ms: step.now_ms + POLL_INTERVAL_MS,
+            is_polling: false,
+            ack_limit: 0,
+        }
+    }
+
+    /// Whether some of the sender's messages may pass through other nodes.
+    fn is_client(&self) -> bool {
+        matches!(self.sender, SenderId::Client(_))
+    }
+
+    pub fn first(&self) -> Option<&PendingMessage> {
+        self.pending.values().next().map(Box::as_ref)
+    }
+
+    fn ack(&self) -> u64 {
+        match self.pending.keys().next() {
+            Some(first) if !self.is_client() => first.saturating_sub(1),
+            _ => self.ack_limit,
+        }
+    }
+
+    pub fn push(&mut self, mut message: PendingMessage) {
+        let MessageEnvelope { id, ack, kind, .. } = message.envelope;
+        (message.envelope.after, self.ack_limit) = match self.is_client() {
+            true => (id.number - 1, self.ack_limit.max(ack)),
+            false => (self.pending.keys().next_back().copied().unwrap_or(0), id.number),
+        };
+        if let Some(original) = self.pending.get_mut(&id.number) {
+            original.waiters.extend(message.waiters);
+            if kind == MessageKind::Tombstone {
+                self.cancel(id.number);
+            }
+        } else {
+            self.pending.insert(id.number, Box::new(message));
+            self.unsent.insert(id.number);
+        }
+    }
+
+    pub fn abandon(&mut self, number: u64, call: CallId, how: Abandonment, step: &Step) {
+        let is_client = self.is_client();
+        let message = self.pending.get_mut(&number).expect("an incomplete message is pending");
+        message.waiters.retain(|waiter| *waiter != call);
+        message.abandoned_ms = step.now_ms;
+        if !message.waiters.is_empty() {
+            return;
+        }
+        if is_client && how == Abandonment::Detach {
+            // Its successor must keep waiting for it.
+            message.envelope.after = number;
+            self.remove(number);
+        } else if is_client || message.may_have_run() {
+            self.cancel(number);
+        } else {
+            self.remove(number);
+        }
+    }
+
+    fn cancel(&mut self, number: u64) {
+        let message = self.pending.get_mut(&number).expect("the caller has found the message");
+        message.envelope.kind = MessageKind::Tombstone;
+        (message.input, message.create) = (Bytes::new(), None);
+        self.resend(number);
+    }
+
+    /// Returns whether the message was in flight.
+    fn leave_window(&mut self, number: u64) -> bool {
+        self.in_flight.remove(&number).inspect(|len| self.in_flight_bytes -= len).is_some()
+    }
+
+    fn resend(&mut self, number: u64) {
+        if self.pending.contains_key(&number) {
+            self.leave_window(number);
+            self.unsent.insert(number);
+        }
+    }
+
+    /// Removes a message, whose successor then no longer waits for it.
+    fn remove(&mut self, number: u64) -> Option<PendingMessage> {
+        let message = self.pending.remove(&number)?;
+        self.unsent.remove(&number);
+        self.leave_window(number);
+        if let Some((_, next)) = self.pending.range_mut(number..).next()
+            && next.envelope.after == number
+        {
+            next.envelope.after = message.envelope.after;
+        }
+        Some(*message)
+    }
+
+    /// Removes the selected messages, which are visited in order.
+    pub fn take(&mut self, mut select: impl FnMut(&PendingMessage) -> bool) -> Vec<PendingMessage> {
+        let selected = self.pending.iter().filter(|(_, message)| select(message));
+        let numbers: Vec<u64> = selected.map(|(number, _)| *number).collect();
+        numbers.into_iter().filter_map(|number| self.remove(number)).collect()
+    }
+
+    /// Prepares to send everything to a new activation.
+    pub fn rewind(&mut self) {
+        self.unsent = self.pending.keys().copied().collect();
+        self.in_flight.clear();
+        (self.in_flight_bytes, self.resume_ms, self.is_polling) = (0, 0, false);
+    }
+
+    fn on_admitted(&mut self, number: u64) {
+        if self.leave_window(number) {
+            (self.window, self.pauses) = (WINDOW.min(self.window + 1), 0);
+        }
+    }
+
+    pub fn on_reply(&mut self, number: u64) -> Option<PendingMessage> {
+        self.on_admitted(number);
+        // The mailbox has capacity again.
+        self.resume_ms = 0;
+        self.remove(number)
+    }
+
+    pub fn on_status(&mut self, admitted: &[u64], missing: &[u64]) {
+        self.is_polling = false;
+        admitted.iter().for_each(|number| self.on_admitted(*number));
+        missing.iter().for_each(|number| self.resend(*number));
+    }
+
+    /// Returns the messages behind a gap that only their client can fill.
+    pub fn on_rejected(
+        &mut self,
+        number: u64,
+        reason: MailRejection,
+        step: &Step,
+    ) -> Vec<PendingMessage> {
+        self.resend(number);
+        let is_client = self.is_client();
+        let Some(message) = self.pending.get_mut(&number) else { return Vec::new() };
+        message.deliveries = message.deliveries.saturating_sub(1);
+        if self.resume_ms <= step.now_ms {
+            (self.window, self.pauses) = (1, self.pauses.saturating_add(1));
+            self.resume_ms = step.now_ms + retry_delay_ms(self.pauses);
+        }
+        let after = message.envelope.after;
+        if is_client
+            && reason == MailRejection::Gap
+            && *message.first_gap_ms.get_or_insert(step.now_ms) + GAP_TIMEOUT_MS < step.now_ms
+            && !self.pending.contains_key(&after)
+        {
+            return self.take(|it| it.envelope.id.number >= number);
+        }
+        Vec::new()
+    }
+
+    /// Sends what the window allows.
+    pub fn flush(&mut self, location: Option<ActorLocation>, step: &mut Step) {
+        let Some(to) = location.filter(|_| self.resume_ms <= step.now_ms) else { return };
+        let ack = self.ack();
+        while self.in_flight.len() < self.window && self.in_flight_bytes < WINDOW_BYTES {
+            let Some(number) = self.unsent.pop_first() else { return };
+            let message = self.pending.get_mut(&number).expect("an unsent message is pending");
+            message.deliveries += 1;
+            self.in_flight.insert(number, message.input.len());
+            self.in_flight_bytes += message.input.len();
+            let request = MailboxRequest::Deliver(MessageEnvelope { ack, ..message.envelope });
+            let request = ActorMessage::ToActivation(to.activation, request);
+            step.send(to.owner.node, request, message.input.clone());
+        }
+        if !self.unsent.is_empty() && !self.is_polling {
+            self.is_polling = true;
+            self.poll(to, self.in_flight.keys().copied().collect(), step);
+        }
+    }
+
+    fn poll(&self, to: ActorLocation, numbers: Vec<u64>, step: &mut Step) {
+        let request = MailboxRequest::Poll { sender: self.sender, ack: self.ack(), numbers };
+        step.send(to.owner.node, ActorMessage::ToActivation(to.activation, request), Bytes::new());
+    }
+
+    /// Returns whether the stream still has messages.
+    pub fn tick(&mut self, location: Option<ActorLocation>, step: &mut Step) -> bool {
+        if self.pending.is_empty() {
+            if let (Some(to), SenderId::Node(_)) = (location, self.sender) {
+                self.poll(to, Vec::new(), step);
+            }
+            return false;
+        }
+        if self.poll_ms <= step.now_ms {
+            (self.poll_ms, self.is_polling) = (step.now_ms + POLL_INTERVAL_MS, false);
+            self.take(|it| it.waiters.is_empty() && it.abandoned_ms + TOMBSTONE_MS < step.now_ms);
+            if let Some(to) = location {
+                let sent = self.pending.keys().filter(|number| !self.unsent.contains(number));
+                let sent: Vec<u64> = sent.copied().collect();
+                sent.chunks(MAX_POLLED).for_each(|numbers| self.poll(to, numbers.to_vec(), step));
+            }
+        }
+        self.flush(location, step);
+        true
+    }
+}

@@ -1,0 +1,140 @@
+//! The guarantees of actors. The checks see only guests, senders and the store, never the inside
+//! of a state machine. A violation panics.
+
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::CallId;
+use faasm_wire::actors::{ActorId, ActorMode};
+
+use super::clients::{Action, Source, actor, is_deletable, mode_of};
+use super::guests::FOLLOW_UP;
+use super::world::World;
+
+/// How long a healed cluster may take to answer everything and to hibernate all actors.
+const SETTLE_SECONDS: usize = 150;
+
+impl World {
+    /// Guest code runs only in the activation that the stored header names.
+    pub fn check_single_activation(&self, id: CallId) {
+        let shell = &self.shells[&id];
+        let stored = self.store.get(&shell.actor).map(|it| (it.header.claim, it.header.owner));
+        let own = shell.started.map(|header| (header.claim, shell.claimed_by));
+        assert_eq!(stored, own, "two activations: {} runs without its claim", shell.actor);
+        let running = self.shells.iter().filter(|(other, it)| {
+            let has_lease = it.claimed_by.is_some_and(|session| self.has_lease(session));
+            **other != id
+                && it.actor == shell.actor
+                && it.started.is_some()
+                && it.is_in_turn
+                && has_lease
+        });
+        assert_eq!(running.count(), 0, "two activations of {} are running", shell.actor);
+    }
+
+    /// A guest is about to handle `token`.
+    pub fn check_handling(&mut self, id: CallId, token: u64) {
+        self.check_single_activation(id);
+        let (shell, messages) = (&self.shells[&id], &self.workload.messages);
+        assert!(!shell.memory.contains(&token), "{} applies {token} twice", shell.actor);
+        let message = messages.get(token as usize);
+        if let Some(message) = message {
+            assert_eq!(message.actor, shell.actor);
+            let later = shell.memory.iter().filter(|it| **it > token);
+            let mut later = later.filter_map(|it| messages.get(*it as usize));
+            let is_overtaken = !message.is_orphaned && later.any(|it| it.source == message.source);
+            assert!(!is_overtaken, "{message:?} is out of order");
+        }
+        if mode_of(&shell.actor) == ActorMode::Volatile {
+            let header = shell.started.unwrap();
+            let latest =
+                self.volatile_memory.entry((header.creation, header.generation)).or_default();
+            assert_eq!(*latest, shell.memory, "{} was rewound within a generation", shell.actor);
+            latest.push(token);
+            // Other senders can resend a message through a node that never saw the old generation.
+            if message.is_some_and(|it| matches!(it.source, Source::Node(_))) {
+                assert!(self.volatile_runs.insert(token), "{message:?} runs twice");
+            }
+        } else if self.nodes[&shell.node].machine.as_ref().unwrap().is_committed(id) {
+            let stored = &self.store[&shell.actor].memory;
+            assert_eq!(*stored, shell.memory, "a turn is visible before its commit");
+        }
+    }
+
+    /// A durable actor's reply is committed, and every error has a cause.
+    pub fn check_outcome(&self, token: usize, outcome: &Result<u64, CallError>) {
+        let message = &self.workload.messages[token];
+        let is_volatile = mode_of(&message.actor) == ActorMode::Volatile;
+        let may_forget = is_volatile || is_deletable(&message.actor);
+        let is_control = matches!(message.action, Action::Upgrade | Action::Wake(_));
+        let error = match outcome {
+            Ok(_) if may_forget || is_control => return,
+            Ok(position) => {
+                let stored = self.store[&message.actor].memory.get(*position as usize);
+                return assert_eq!(stored, Some(&(token as u64)), "a reply left before its commit");
+            }
+            Err(error) => error,
+        };
+        let has_cause = match error.code {
+            Errno::Failed => {
+                is_volatile || matches!(message.action, Action::Trap | Action::Upgrade)
+            }
+            Errno::HostLost => is_volatile,
+            Errno::NoEnt => is_deletable(&message.actor) || is_control,
+            Errno::Cancelled => message.is_cancelled,
+            Errno::Quota => self.workload.quota_exhausted_until > 0,
+            Errno::DeadLk => matches!(message.action, Action::Ask(_)),
+            Errno::Stale => matches!(message.action, Action::AddToExisting(Some(_))),
+            _ => false,
+        };
+        assert!(has_cause, "{message:?} failed without a cause: {error}");
+    }
+
+    /// Runs until every message has its outcome and the nodes hold nothing, and checks the store.
+    pub fn settle(&mut self) {
+        for _ in 0..SETTLE_SECONDS {
+            self.run_for(1_000);
+            if self.workload.messages.iter().all(|it| it.outcome.is_some())
+                && self.nodes.values().all(|it| it.machine.as_ref().unwrap().is_empty())
+            {
+                assert!(self.shells.is_empty() && self.workload.calls.is_empty());
+                let actors = self.store.keys().filter(|it| !is_deletable(it));
+                return actors.for_each(|actor| self.check_stored(actor));
+            }
+        }
+        let open = self.workload.messages.iter().find(|it| it.outcome.is_none());
+        let active: Vec<_> = self.shells.values().map(|it| it.actor.key.as_str()).collect();
+        panic!("the cluster does not settle: {open:?} is unanswered, and {active:?} are active");
+    }
+
+    fn check_stored(&self, id: &ActorId) {
+        let (stored, messages) = (&self.store[id], &self.workload.messages);
+        let action = |token: u64| messages.get(token as usize).map(|it| it.action);
+        let is_durable = mode_of(id) == ActorMode::Durable;
+        let alarm = self.last_alarm(&stored.memory);
+        if let Some(token) = alarm.filter(|_| is_durable || stored.header.owner.is_none()) {
+            assert!(stored.memory.contains(&token), "the alarm of {id} never fired");
+        }
+        if !is_durable {
+            return;
+        }
+        for (token, message) in (0..).zip(messages).filter(|(_, it)| it.actor == *id) {
+            match (message.action, message.outcome) {
+                (Action::Trap | Action::Upgrade | Action::Wake(_), _) => {
+                    assert!(!stored.memory.contains(&token), "{message:?} has changed memory");
+                }
+                (_, Some(Ok(at))) => {
+                    assert_eq!(stored.memory.get(at as usize), Some(&token), "{message:?} is lost");
+                }
+                _ => {}
+            }
+        }
+        for to in ["d1", "d2"] {
+            let is_post = |token: &u64| {
+                action(*token) == Some(Action::Post(to)) && messages[*token as usize].actor == *id
+            };
+            let sent: Vec<_> = stored.memory.iter().copied().filter(is_post).collect();
+            let memory = self.store.get(&actor(to)).into_iter().flat_map(|it| &it.memory);
+            let received: Vec<_> = memory.map(|it| it ^ FOLLOW_UP).filter(is_post).collect();
+            assert_eq!(sent, received, "the one-way messages from {id} to {to} differ");
+        }
+    }
+}

@@ -1,0 +1,174 @@
+//! Single situations, with outcomes that are more precise than the invariants require.
+
+use faasm_types::errno::Errno;
+use faasm_types::id::NodeId;
+
+use super::clients::{Action, Source, actor};
+use super::world::{LEASE_MS, NODES, World};
+use crate::ActorEvent;
+
+const SENDER: Source = Source::Node(NODES[0]);
+
+/// A cluster without faults, whose actors hibernate after 8 s.
+fn cluster() -> World {
+    World::new(0, None)
+}
+
+impl World {
+    fn outcome(&mut self, token: usize) -> Result<u64, Errno> {
+        let deadline = self.now + 60_000;
+        loop {
+            if let Some(outcome) = self.workload.messages[token].outcome {
+                return outcome;
+            }
+            assert!(self.now < deadline, "message {token} should complete");
+            self.run_for(10);
+        }
+    }
+
+    /// Returns the number of messages that the actor had handled before.
+    fn call(&mut self, key: &str, action: Action) -> Result<u64, Errno> {
+        let token = self.send(SENDER, key, action);
+        self.outcome(token)
+    }
+
+    fn pipeline<const N: usize>(
+        &mut self,
+        key: &str,
+        actions: [Action; N],
+    ) -> [Result<u64, Errno>; N] {
+        actions.map(|action| self.send(SENDER, key, action)).map(|token| self.outcome(token))
+    }
+
+    fn owner(&self, key: &str) -> Option<NodeId> {
+        self.live_owner(&actor(key))
+    }
+
+    fn errors(&self) -> Vec<Errno> {
+        self.workload.messages.iter().filter_map(|it| it.outcome?.err()).collect()
+    }
+}
+
+#[test]
+fn a_trap_undoes_one_durable_message_but_restarts_a_volatile_actor() {
+    for (key, next) in [("d1", 1), ("v1", 0)] {
+        let outcomes = cluster().pipeline(key, [Action::Sleep(1), Action::Trap, Action::Add]);
+        assert_eq!(outcomes, [Ok(0), Err(Errno::Failed), Ok(next)]);
+    }
+}
+
+#[test]
+fn a_drain_under_load_loses_no_variable_and_fails_no_message() {
+    for key in ["d1", "v1"] {
+        let mut world = cluster();
+        let tokens = [Action::Sleep(5); 300].map(|action| world.send(SENDER, key, action));
+        world.run_for(200);
+        let owner = world.owner(key).unwrap();
+        world.node(owner).draining_until = u64::MAX;
+        assert_eq!(tokens.map(|it| world.outcome(it)), tokens.map(|it| Ok(it as u64)));
+        assert_ne!(world.owner(key), Some(owner));
+    }
+}
+
+#[test]
+fn an_idle_volatile_actor_survives_the_loss_of_the_quorum() {
+    let mut world = cluster();
+    assert_eq!(world.call("v1", Action::Add), Ok(0));
+    NODES.into_iter().for_each(|node| world.node(node).isolated_until = 2 * LEASE_MS);
+    world.run_for(3 * LEASE_MS);
+    assert_eq!(world.call("v1", Action::AddToExisting(Some(1))), Ok(1));
+}
+
+#[test]
+fn a_volatile_actor_survives_hibernation_but_not_its_node() {
+    let mut world = cluster();
+    assert_eq!(world.call("v1", Action::Add), Ok(0));
+    world.settle();
+    assert_eq!(world.call("v1", Action::Add), Ok(1));
+    world.restart(world.owner("v1").unwrap(), 0);
+    world.run_for(2 * LEASE_MS);
+    let outcomes = world.pipeline("v1", [1, 2].map(Some).map(Action::AddToExisting));
+    assert_eq!(outcomes, [Err(Errno::Stale), Ok(0)]);
+}
+
+#[test]
+fn a_trap_in_an_upgrade_changes_nothing() {
+    for key in ["d1", "v1"] {
+        let mut world = cluster();
+        world.workload.save_hook_traps = true;
+        let outcomes = world.pipeline(key, [Action::Add, Action::Upgrade, Action::Add]);
+        assert_eq!(outcomes, [Ok(0), Err(Errno::Failed), Ok(1)]);
+    }
+}
+
+#[test]
+fn a_cancelled_message_is_skipped() {
+    let mut world = cluster();
+    let actions = [Action::Sleep(500), Action::Add, Action::Add];
+    let tokens = actions.map(|action| world.send(SENDER, "d1", action));
+    world.run_for(100);
+    world.cancel(tokens[1]);
+    assert_eq!(tokens.map(|it| world.outcome(it)), [Ok(0), Err(Errno::Cancelled), Ok(1)]);
+}
+
+#[test]
+fn a_deletion_ends_a_stuck_turn() {
+    let mut world = cluster();
+    let stuck = world.send(SENDER, "dx", Action::Sleep(3_600_000));
+    world.run_for(100);
+    world.delete(NODES[1], "dx");
+    assert_eq!(world.outcome(stuck), Err(Errno::NoEnt));
+    let existing = Action::AddToExisting(None);
+    let outcomes = world.pipeline("dx", [existing, Action::Add, existing]);
+    assert_eq!(outcomes, [Err(Errno::NoEnt), Ok(0), Ok(1)]);
+}
+
+#[test]
+fn an_actor_that_deletes_itself_first_empties_its_outbox() {
+    let mut world = cluster();
+    world.send(SENDER, "d1", Action::Sleep(2_000));
+    assert_eq!(world.pipeline("dx", [Action::Post("d1"), Action::DeleteSelf]), [Ok(0), Ok(1)]);
+    world.restart(world.owner("dx").unwrap(), 0);
+    world.settle();
+    assert!(!world.store.contains_key(&actor("dx")));
+    assert_eq!(world.store[&actor("d1")].memory.last(), Some(&(1 | super::guests::FOLLOW_UP)));
+}
+
+#[test]
+fn eviction_takes_the_least_recently_used_actor() {
+    let mut world = cluster();
+    NODES[1..].iter().for_each(|node| world.node(*node).draining_until = u64::MAX);
+    assert_eq!(["v1", "v2", "v1"].map(|key| world.call(key, Action::Add)), [Ok(0), Ok(0), Ok(1)]);
+    world.handle(NODES[0], ActorEvent::Evict { user: None, count: 1 });
+    world.run_for(100);
+    assert_eq!(["v1", "v2"].map(|key| world.owner(key)), [Some(NODES[0]), None]);
+}
+
+#[test]
+fn a_chain_of_calls_that_returns_to_its_start_is_a_deadlock() {
+    for chain in [&["d1"][..], &["v1", "d2", "d1"]] {
+        let mut world = cluster();
+        assert_eq!(world.call("d1", Action::Ask(chain)), Ok(0));
+        assert_eq!(world.errors(), [Errno::DeadLk]);
+    }
+}
+
+#[test]
+fn actors_that_call_each_other_at_once_lose_one_message() {
+    let mut world = cluster();
+    for (key, chain) in [("d1", &["d2"]), ("d2", &["d1"])] {
+        world.send(SENDER, key, Action::Sleep(200));
+        world.send(SENDER, key, Action::Ask(chain));
+    }
+    world.settle();
+    assert_eq!(world.errors(), [Errno::DeadLk]);
+}
+
+#[test]
+fn a_long_wait_for_a_busy_actor_is_no_deadlock() {
+    let mut world = cluster();
+    world.send(SENDER, "d2", Action::Sleep(5_000));
+    world.run_for(100);
+    assert_eq!(world.call("d1", Action::Ask(&["v1", "d2"])), Ok(0));
+    assert_eq!(world.errors(), []);
+}

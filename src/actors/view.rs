@@ -1,0 +1,39 @@
+//! What the state machines know about their node.
+
+use std::time::Duration;
+
+use faasm_types::id::{CallId, NodeId};
+use faasm_wire::consensus::SessionId;
+
+/// The resolution of alarms and retries.
+pub const TICK: Duration = Duration::from_millis(20);
+/// How long a call waits before it counts as blocked, and how long a deadlock probe is valid.
+pub const PROBE_DELAY: Duration = Duration::from_secs(1);
+
+/// The methods must not block, and must not call back into the state machines.
+pub trait NodeView {
+    /// A monotonic clock.
+    fn now_ms(&self) -> u64;
+    /// The time since 1970.
+    fn wall_ms(&self) -> u64;
+    fn random(&self) -> u128;
+    /// This node's session, if its lease is valid at this instant.
+    fn session(&self) -> Option<SessionId>;
+    /// Whether the cluster is known to have ended a session.
+    fn session_is_over(&self, session: SessionId) -> bool;
+    /// Whether all actors must leave this node.
+    fn is_draining(&self) -> bool;
+    /// Whether an instance between turns holds nothing that hibernation would lose.
+    fn can_hibernate(&self, activation: CallId) -> bool;
+    /// The children of which a local call needs one in order to continue, with their nodes. Empty
+    /// unless this wait has lasted for [`PROBE_DELAY`] and nothing else can end it.
+    fn awaited(&self, call: CallId) -> Vec<(NodeId, CallId)>;
+}
+
+#[derive(Debug, Clone, Copy)]
+pub struct ActorLimits {
+    /// The time without messages after which an actor hibernates.
+    pub idle: Duration,
+    /// The maximum number of messages that an activation has admitted and not replied to.
+    pub mailbox: usize,
+}

@@ -1,0 +1,396 @@
+//! Actors: their names, their stored header, and the messages between a sender's node and an
+//! actor's owner. All of it requires protocol version 13.
+
+use std::fmt;
+use std::str::FromStr;
+use std::sync::Arc;
+
+use faasm_types::errno::CallError;
+use faasm_types::id::{CallId, FunctionKey, IdError, NodeId};
+use rkyv::{Archive, Deserialize, Serialize};
+
+use crate::calls::CallTimes;
+use crate::consensus::SessionId;
+
+/// Maximum length of an actor's key in bytes. It becomes part of a key in the state.
+pub const MAX_ACTOR_KEY: usize = 256;
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidActor {
+    #[error("invalid actor key: expected 1 to {MAX_ACTOR_KEY} bytes of UTF-8 without NUL")]
+    Key,
+    #[error("invalid actor mode `{0}`: expected volatile or durable")]
+    Mode(String),
+    #[error(transparent)]
+    Function(#[from] IdError),
+}
+
+/// What happens to the variables of a function's actors when their node is lost.
+#[derive(
+    serde::Serialize, serde::Deserialize, schemars::JsonSchema, Clone, Copy, PartialEq, Eq, Debug,
+)]
+#[serde(rename_all = "lowercase")]
+pub enum ActorMode {
+    /// The actor restarts empty.
+    Volatile,
+    /// The actor keeps the changes of every message that it has replied to.
+    Durable,
+}
+
+impl FromStr for ActorMode {
+    type Err = InvalidActor;
+
+    fn from_str(text: &str) -> Result<Self, InvalidActor> {
+        match text.trim().to_ascii_lowercase().as_str() {
+            "volatile" => Ok(Self::Volatile),
+            "durable" => Ok(Self::Durable),
+            _ => Err(InvalidActor::Mode(text.to_owned())),
+        }
+    }
+}
+
+impl fmt::Display for ActorMode {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Volatile => "volatile",
+            Self::Durable => "durable",
+        })
+    }
+}
+
+/// Distinguishes the actors of one function. Cheap to clone.
+#[derive(
+    serde::Serialize, serde::Deserialize, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug,
+)]
+#[serde(try_from = "String", into = "String")]
+pub struct ActorKey(Arc<str>);
+
+impl ActorKey {
+    pub fn new(text: &str) -> Result<Self, InvalidActor> {
+        match (1..=MAX_ACTOR_KEY).contains(&text.len()) && !text.contains('\0') {
+            true => Ok(Self(text.into())),
+            false => Err(InvalidActor::Key),
+        }
+    }
+
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl FromStr for ActorKey {
+    type Err = InvalidActor;
+
+    fn from_str(text: &str) -> Result<Self, InvalidActor> {
+        Self::new(text)
+    }
+}
+
+impl TryFrom<String> for ActorKey {
+    type Error = InvalidActor;
+
+    fn try_from(text: String) -> Result<Self, InvalidActor> {
+        Self::new(&text)
+    }
+}
+
+impl From<ActorKey> for String {
+    fn from(key: ActorKey) -> Self {
+        key.as_str().to_owned()
+    }
+}
+
+/// Names an actor. It is displayed as `user/function["key"]`, with control characters escaped.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct ActorId {
+    pub function: FunctionKey,
+    pub key: ActorKey,
+}
+
+impl fmt::Display for ActorId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}[{:?}]", self.function, self.key.as_str())
+    }
+}
+
+/// An [`ActorId`] in an archive.
+#[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub struct ActorAddress {
+    pub user: String,
+    pub function: String,
+    pub key: String,
+}
+
+impl ActorAddress {
+    pub fn parse(&self) -> Result<ActorId, InvalidActor> {
+        let function = FunctionKey::new(&self.user, &self.function)?;
+        Ok(ActorId { function, key: ActorKey::new(&self.key)? })
+    }
+}
+
+impl From<&ActorId> for ActorAddress {
+    fn from(id: &ActorId) -> Self {
+        Self {
+            user: id.function.user.as_str().to_owned(),
+            function: id.function.name.as_str().to_owned(),
+            key: id.key.as_str().to_owned(),
+        }
+    }
+}
+
+/// What each activation of an actor reserves. `None` stands for the function's setting.
+#[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct ActorReservation {
+    /// In thousandths of a core.
+    pub cpus: Option<u32>,
+    /// In bytes.
+    pub memory: Option<u64>,
+}
+
+/// An actor's entry in the directory. It is stored with the actor's records.
+#[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct ActorHeader {
+    /// The session that may run it, or `None` while it hibernates.
+    pub owner: Option<SessionId>,
+    /// Identifies the last claim. It does not change while an instance exists.
+    pub claim: u128,
+    /// A random number, which distinguishes it from deleted actors of the same name.
+    pub creation: u128,
+    /// Starts at 1, and increases whenever a volatile actor loses its variables.
+    pub generation: u64,
+    /// When a [`MessageKind::Wake`] is scheduled, in milliseconds since 1970.
+    pub wake_ms: Option<u64>,
+    pub reservation: ActorReservation,
+}
+
+/// The recipient of a call that is a message, within the call's function.
+#[derive(serde::Serialize, serde::Deserialize, Clone, PartialEq, Eq, Debug)]
+pub struct ActorTarget {
+    pub key: ActorKey,
+    pub kind: MessageKind,
+    /// Whether the message fails with `FAASM_ENOENT` instead of creating the actor.
+    pub must_exist: bool,
+    /// The message fails with `FAASM_ESTALE` unless the actor has this generation.
+    pub generation: Option<u64>,
+    /// Set if a client numbers its messages, so that it can resend them through any node.
+    pub sequence: Option<ClientSequence>,
+}
+
+impl ActorTarget {
+    /// The target of an ordinary message, which creates the actor if necessary.
+    pub fn new(key: ActorKey) -> Self {
+        Self { key, kind: MessageKind::Call, must_exist: false, generation: None, sequence: None }
+    }
+}
+
+/// The position of a message among those of one client to one actor.
+#[derive(serde::Serialize, serde::Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ClientSequence {
+    pub sender: u128,
+    /// Consecutive, from 1.
+    pub number: u64,
+    /// The client needs no outcome of any message up to this number.
+    pub ack: u64,
+}
+
+#[derive(
+    Archive,
+    Serialize,
+    Deserialize,
+    serde::Serialize,
+    serde::Deserialize,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    Debug,
+)]
+#[serde(rename_all = "lowercase")]
+pub enum MessageKind {
+    /// Runs the handler.
+    Call,
+    /// Cancels the message with the same number, or takes its position if that never arrived.
+    Tombstone,
+    /// Moves the actor to its function's current version.
+    Upgrade,
+    /// Activates an actor that has an alarm or an outbox. The field is [`ActorHeader::wake_ms`].
+    Wake(u64),
+}
+
+/// A source of messages that are ordered among themselves. The ids are random.
+#[derive(
+    Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug,
+)]
+pub enum SenderId {
+    /// All calls of one incarnation of a node.
+    Node(u128),
+    Client(u128),
+    /// The one-way messages of the durable actor with this [`ActorHeader::creation`].
+    Outbox(u128),
+}
+
+/// Identifies a message to one actor. A sender's numbers increase, but need not be consecutive.
+#[derive(
+    Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug,
+)]
+pub struct MessageId {
+    pub sender: SenderId,
+    pub number: u64,
+}
+
+/// The call that a message is on its sender's node.
+#[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+pub struct MessageContext {
+    pub call: CallId,
+    /// W3C trace id.
+    pub trace: u128,
+}
+
+/// A message without its input.
+#[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+pub struct MessageEnvelope {
+    pub id: MessageId,
+    /// The number of the message that must be admitted first, or 0.
+    pub after: u64,
+    /// The sender needs no outcome of any message up to this number.
+    pub ack: u64,
+    pub kind: MessageKind,
+    /// See [`ActorTarget::generation`].
+    pub generation: Option<u64>,
+    pub context: MessageContext,
+}
+
+/// The outcome of a message, without its output and log.
+#[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub struct ReplyHead {
+    pub result: Result<u8, CallError>,
+    pub times: CallTimes,
+    pub output_len: u64,
+}
+
+/// Something that can wait, in the search for a deadlock.
+#[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+pub enum WaitVertex {
+    Call(CallId),
+    /// A message in the mailbox of this activation.
+    Mail(CallId, MessageId),
+}
+
+/// A depth-first search of the wait-for graph, which travels from node to node.
+#[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub struct DeadlockProbe {
+    /// The node of `victim`.
+    pub origin: NodeId,
+    /// The message that fails if the search finds a deadlock.
+    pub victim: CallId,
+    /// When the search began, by the origin's monotonic clock.
+    pub started_ms: u64,
+    pub unvisited: Vec<(NodeId, WaitVertex)>,
+    pub visited: Vec<WaitVertex>,
+    /// Whether some visited call waits for `victim`.
+    pub has_cycle: bool,
+}
+
+/// A one-way message of the actor service. It may be lost or reordered, but never duplicated.
+/// An activation is identified by the id of its root call.
+#[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub enum ActorMessage {
+    /// Asks the receiver to activate the actor. It is created only if `create` is set.
+    Open {
+        actor: ActorAddress,
+        request: u64,
+        create: Option<ActorReservation>,
+    },
+    Opened {
+        actor: ActorAddress,
+        request: u64,
+        outcome: OpenOutcome,
+    },
+    /// Asks the owner to delete the actor with this [`ActorHeader::creation`].
+    Delete {
+        actor: ActorAddress,
+        creation: u128,
+    },
+    ToActivation(CallId, MailboxRequest),
+    FromActivation(CallId, MailboxResponse),
+    Probe(Box<DeadlockProbe>),
+}
+
+/// An activation, with the fields of the header that it has claimed.
+#[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ActorLocation {
+    pub activation: CallId,
+    pub owner: SessionId,
+    pub creation: u128,
+    pub generation: u64,
+}
+
+#[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub enum OpenOutcome {
+    Active(ActorLocation),
+    /// The actor has another owner, or this node cannot run it now.
+    Retry,
+    Missing,
+    Failed(CallError),
+}
+
+#[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub enum MailboxRequest {
+    /// The body is the input.
+    Deliver(MessageEnvelope),
+    /// Acknowledges replies, and asks for a [`MailboxResponse::Status`] if there are `numbers`.
+    Poll { sender: SenderId, ack: u64, numbers: Vec<u64> },
+}
+
+#[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub enum MailboxResponse {
+    /// The body has the output, then the log.
+    Reply(MessageId, ReplyHead),
+    /// One delivery of this message had no effect.
+    Rejected(MessageId, MailRejection),
+    /// The sender will get replies to the `admitted` messages, and must resend the `missing` ones.
+    Status { sender: SenderId, admitted: Vec<u64>, missing: Vec<u64> },
+    /// The activation has ended.
+    Gone,
+}
+
+#[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+pub enum MailRejection {
+    /// Its predecessor has not been admitted.
+    Gap,
+    /// The mailbox is at capacity.
+    Full,
+    /// The activation has ended.
+    Gone,
+}
+
+/// A stored change to what an actor has received and has yet to do. The entries of a turn are
+/// committed together with its changes to memory.
+#[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub enum JournalEntry {
+    /// A sender's messages up to `handled` must not run again.
+    Sender {
+        sender: SenderId,
+        handled: u64,
+        ack: u64,
+        seen_ms: u64,
+    },
+    Reply {
+        id: MessageId,
+        result: Result<u8, CallError>,
+        output: Vec<u8>,
+    },
+    /// Sets or clears the alarm, in milliseconds since 1970.
+    Alarm(Option<u64>),
+    /// Adds a message to the outbox.
+    Post {
+        number: u64,
+        to: ActorAddress,
+        trace: u128,
+        input: Vec<u8>,
+    },
+    /// The outbox's message with this number was delivered.
+    Posted(u64),
+    /// The actor is deleted as soon as its outbox is empty.
+    Deleting,
+}
