@@ -37,6 +37,7 @@ const UNSAFE: &[&str] = &[
     "src/instance/deserialize.rs",
     "src/instance/memory/mapping.rs",
     "src/instance/memory/image.rs",
+    "src/instance/memory/mirror.rs",
     "src/instance/memory/native_stack.rs",
     "src/instance/memory/touched.rs",
     "src/instance/memory/reset.rs",

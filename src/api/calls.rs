@@ -4,6 +4,7 @@ use faasm_consensus::{MemberView, RaftStatus};
 use faasm_net::PeerTable;
 use faasm_types::errno::Errno;
 use faasm_types::id::{Attempt, FunctionKey, Incarnation, NodeId};
+use faasm_wire::actors::ActorMode;
 use faasm_wire::calls::{CallPhase, CallRecord, CallSummary};
 use faasm_wire::cpus::Cpus;
 use faasm_wire::endpoint::{HttpSummary, OnDisconnect};
@@ -321,7 +322,7 @@ pub struct FunctionView {
     #[serde(default, skip_serializing_if = "is_default")]
     pub settings: FunctionSettings,
     /// What happens to an endpoint's call when its client disconnects. If absent, it is cancelled.
-    // This and the next two are not in `settings`, where older clients reject unknown fields.
+    // This and the next three are not in `settings`, where older clients reject unknown fields.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on_disconnect: Option<OnDisconnect>,
     /// The cores that each call reserves. If absent, a call counts as one core while it computes.
@@ -330,6 +331,9 @@ pub struct FunctionView {
     /// The memory that each call reserves, in bytes. Absent if it reserves none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reserve_memory: Option<u64>,
+    /// The mode of its actors. Absent unless it is an actor function.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub actor: Option<ActorMode>,
     /// The URL of the endpoint on the node that responds. Absent if the function is not an endpoint,
     /// or if the node has no web listener.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -391,6 +395,7 @@ impl FunctionView {
         Self {
             on_disconnect: settings.on_disconnect.take(),
             cpus: settings.cpus.take(),
+            actor: settings.actor.take(),
             reserve_memory: Some(std::mem::take(&mut settings.reserve_memory)).filter(|n| *n > 0),
             settings,
             version_number: entry.meta.number,

@@ -12,7 +12,7 @@ use faasm_wire::function::{
 };
 
 /// The options that have one value.
-const SINGLE: [&str; 20] = [
+const SINGLE: [&str; 21] = [
     "memory",
     "run-time",
     "log",
@@ -33,6 +33,7 @@ const SINGLE: [&str; 20] = [
     "public",
     "on-disconnect",
     "snapshot",
+    "actor",
 ];
 /// The options that have several items.
 const MULTIPLE: [&str; 6] = ["output", "env", "secret", "use-secret", "net", "domain"];
@@ -199,6 +200,9 @@ impl FunctionConfig {
         add("dir", !settings.directory.is_empty(), settings.directory.clone());
         add("clock-resolution", !resolution.is_zero(), format!("{resolution:?}"));
         add("net-ca", certificates > 0, faasm_util::plural::counted(certificates, "certificate"));
+        if let Some(mode) = settings.actor {
+            add("actor", true, mode.to_string());
+        }
         add("http", settings.http, String::new());
         add("public", settings.public, String::new());
         if let Some(action) = settings.on_disconnect {
@@ -266,6 +270,7 @@ impl FunctionConfig {
             "public" => settings.public = false,
             "on-disconnect" => settings.on_disconnect = None,
             "snapshot" => settings.snapshot = None,
+            "actor" => settings.actor = None,
             "output" => {
                 settings.stdout_is_output &= stays("stdout");
                 if !stays("size") {
@@ -296,7 +301,7 @@ mod tests {
             "retry_on":["failure"],"backoff_ms":5,"stdout_is_output":true,"threads":2,"http":true,
             "public":true,"domains":["a.org"],"ca_certificates":"BEGIN CERTIFICATE",
             "snapshot":false,"on_disconnect":"finish","secret_refs":{"TOKEN":"stored"},
-            "cpus":0.5,"reserve_memory":1024}"#;
+            "cpus":0.5,"reserve_memory":1024,"actor":"durable"}"#;
         let policy = PlacementPolicy::Spread;
         FunctionConfig {
             limits: FunctionLimits { memory: 1 << 20, run_ms: 1, output: 1, log: 1, instances: 1 },

@@ -1,6 +1,7 @@
 //! The JSON types of the HTTP API, shared by the gateway and the CLI. Their doc comments appear in
 //! the OpenAPI document.
 
+pub mod actors;
 pub mod audit;
 pub mod backup;
 pub mod call_details;

@@ -94,7 +94,7 @@ pub struct ClusterUsageView {
     pub answered_by: String,
     /// The time on that node, in microseconds since 1970.
     pub now_us: u64,
-    /// What the cluster's version allows: `reservations` and `objects`.
+    /// What the cluster's version allows: `reservations`, `objects` and `actors`.
     #[serde(default)]
     pub features: Vec<String>,
     /// All members.

@@ -29,6 +29,7 @@ impl FunctionView {
         let settings = FunctionSettings {
             on_disconnect: self.on_disconnect,
             cpus: self.cpus,
+            actor: self.actor,
             reserve_memory: self.reserve_memory.unwrap_or(0),
             ..self.settings.clone()
         };

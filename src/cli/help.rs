@@ -10,7 +10,7 @@ use clap::Command;
 const GROUPS: &[(&str, &[&str])] = &[
     ("Projects", &["setup", "new", "build", "run", "dev"]),
     ("Clusters", &["cluster", "use", "nodes", "top", "audit"]),
-    ("Functions", &["upload", "invoke", "mpirun", "schedule", "functions", "delete"]),
+    ("Functions", &["upload", "invoke", "mpirun", "schedule", "actors", "functions", "delete"]),
     ("Versions", &["config", "versions", "rollback", "download"]),
     ("Calls", &["ps", "status", "output", "logs", "cancel", "retry"]),
     ("State and files", &["state", "files", "secret", "locks", "shards"]),

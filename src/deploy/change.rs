@@ -21,7 +21,7 @@ const MPI_LIMITS: FunctionLimits = FunctionLimits {
 /// The parameters of a `PATCH`. The others of an upload concern its module or its project.
 const PATCH_PARAMETERS: &str = "memory, run_time, output, log, instances, threads, policy, \
                                 retries, pin, http, public, domain, snapshot, unset, on_disconnect, \
-                                cpus, reserve_memory";
+                                cpus, reserve_memory, actor";
 
 /// A validated change, which can be applied to any version.
 #[derive(Default)]

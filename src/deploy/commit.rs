@@ -5,12 +5,14 @@ use std::time::{Duration, Instant};
 
 use faasm_api::function_config::FunctionConfig;
 use faasm_handles::{ComponentError, NodeHandles};
+use faasm_types::errno::CallError;
 use faasm_types::id::FunctionKey;
 use faasm_util::plural::counted;
 use faasm_wire::consensus::{CommandResponse, ConsensusCommand};
 use faasm_wire::function::FunctionEntry;
 use faasm_wire::versions::{MAX_VERSIONS, PutCondition, put_command};
 
+use crate::actors;
 use crate::error::DeployError;
 
 /// How often a compare-and-set is tried. It fails only when another change succeeds, so this many
@@ -69,7 +71,8 @@ pub async fn add_version(
     // What a package provides by default has not been dropped.
     let current = FunctionConfig::effective(&entry);
     let dropped = previous.map(|previous| FunctionConfig::of(previous).absent_from(&current));
-    let mut warnings = Vec::new();
+    let outdated = actors::outdated_warning(handles, key, previous.map(Arc::as_ref)).await;
+    let mut warnings = Vec::from_iter(outdated);
     if (1..MAX_VERSIONS.min(before.len() + 1)).contains(&after.len()) {
         warnings.push(format!(
             "the user's quota or the registry's size limit leaves only {} of {key}",
@@ -118,12 +121,21 @@ pub async fn unless_removed<T>(
     }
 }
 
-/// Deletes a function with all its versions.
+/// Deletes a function with all its versions, unless it has actors.
 pub async fn delete(handles: &NodeHandles, key: &FunctionKey) -> Result<(), DeployError> {
+    let versions = handles.consensus.function_versions(key);
+    let may_have_actors = versions.into_iter().any(|entry| entry.settings.actor.is_some());
+    if may_have_actors && actors::exist(handles, key).await? {
+        return Err(DeployError::HasActors(key.clone()));
+    }
     let (user, name) = (key.user.to_string(), key.name.to_string());
     let command = ConsensusCommand::DeleteFunction { user, name };
     if propose(handles, key, command).await?.1 == CommandResponse::NotFound {
         return Err(DeployError::NotFound(key.clone()));
+    }
+    if may_have_actors {
+        // A message may have created one since the check.
+        handles.actors.store().delete_orphans(key).await.map_err(CallError::from)?;
     }
     tracing::info!(function = %key, "function deleted");
     Ok(())

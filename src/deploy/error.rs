@@ -8,6 +8,7 @@ use faasm_instance::ModuleError;
 use faasm_types::errno::Errno;
 use faasm_types::id::{BlobHash, CallId, FunctionKey, Name, NodeId};
 use faasm_wire::InvalidSettings;
+use faasm_wire::actors::ActorMode;
 use faasm_wire::module::InvalidModule;
 use faasm_wire::package::InvalidPackage;
 
@@ -40,6 +41,10 @@ pub enum SettingsError {
         format_size(*.limit)
     )]
     ReservationAboveLimit { reserved: u64, limit: u64 },
+    #[error("--actor requires a newer cluster version; run `faasm upgrade finalize`")]
+    ActorsUnsupported,
+    #[error("--actor cannot be combined with --http; let an endpoint send messages to the actors")]
+    ActorEndpoint,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -87,6 +92,18 @@ pub enum DeployError {
     NoEarlierVersion(FunctionKey),
     #[error("cannot restore version {0}: {1}")]
     Rollback(u64, Box<DeployError>),
+    #[error(
+        "--actor requires a message handler, but the module does not export `_faasm_turn`; for an \
+         example, run `faasm new NAME --template actor`"
+    )]
+    NoMessageHandler,
+    #[error(
+        "{key} has {mode} actors, so it must keep `--actor {mode}`; to change that, first delete \
+         them with `faasm actors rm {key} --all`"
+    )]
+    ActorModeChange { key: FunctionKey, mode: ActorMode },
+    #[error("{0} has actors; first delete them with `faasm actors rm {0} --all`")]
+    HasActors(FunctionKey),
 }
 
 impl DeployError {
@@ -99,7 +116,8 @@ impl DeployError {
                 Errno::TooBig
             }
             Self::Module(_) | Self::Package(_) | Self::Layer { .. } => Errno::Inval,
-            Self::Settings(_) | Self::UnknownNode { .. } => Errno::Inval,
+            Self::Settings(_) | Self::UnknownNode { .. } | Self::NoMessageHandler => Errno::Inval,
+            Self::ActorModeChange { .. } | Self::HasActors(_) => Errno::Exist,
             Self::Compile(ModuleError::Invalid(_)) => Errno::Inval,
             Self::Compile(ModuleError::Unavailable(_)) | Self::NodeRemoved(_) => Errno::Unavailable,
             Self::DomainDenied { .. } | Self::NetworkDenied { .. } => Errno::Perm,

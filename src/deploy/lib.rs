@@ -6,10 +6,12 @@
 //! | `upload`, `versions` | The operations |
 //! | `parameters`, `change` | Parsing the requested settings, and merging them with the current ones. Pure |
 //! | `permissions`, `on_disconnect`, `reservations` | What the user and the cluster version allow |
+//! | `actors` | What an actor function needs, and what its existing actors allow |
 //! | `package`, `snapshots`, `pins` | Checking, creating and storing the blobs of a version |
 //! | `commit` | Changing the registry |
 //! | `error` | Errors and their codes |
 
+mod actors;
 mod change;
 mod commit;
 mod error;

@@ -18,6 +18,8 @@ use crate::pins::UploadPins;
 
 /// Sized for 128 MiB of code on one busy core.
 const COMPILE_TIMEOUT: Duration = Duration::from_secs(1800);
+/// Timeout for fetching the parts of a package from other nodes or from a bucket.
+pub const FETCH_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A valid package, with the content of the parts that the cluster lacks.
 pub struct CheckedPackage {

@@ -31,7 +31,7 @@ const MAX_PINNED_NODES: usize = 64;
 const ALLOWED_PARAMETERS: &str = "memory, run_time, output, log, instances, threads, policy, \
                                   retries, pin, http, public, domain, snapshot, keep_settings, \
                                   if_changed, unset, declared, preset, on_disconnect, cpus, \
-                                  reserve_memory";
+                                  reserve_memory, actor";
 
 /// Parses the limits and placement of an upload. Omitted parameters take their defaults.
 pub fn parse_limits(query: Option<&str>) -> Result<(FunctionLimits, UploadOptions), QueryError> {
@@ -61,7 +61,7 @@ pub fn apply_limits(
             "policy" => options.policy = parse_policy(value)?,
             "pin" => options.pin = parse_pins(name, value)?,
             "threads" | "http" | "public" | "domain" | "on_disconnect" | "snapshot" => {}
-            "cpus" | "reserve_memory" => {}
+            "cpus" | "reserve_memory" | "actor" => {}
             // These say how the change is applied.
             "keep_settings" | "if_changed" | "unset" | "declared" | "preset" => {}
             _ => return Err(QueryError::Unknown(name.clone(), ALLOWED_PARAMETERS.into())),
@@ -87,6 +87,10 @@ pub fn apply_settings(
             "output" => settings.stdout_is_output |= value.split(',').any(is_stdout),
             "cpus" => settings.cpus = Some(parse_cpus(value)?),
             "reserve_memory" => settings.reserve_memory = parse_call_memory(name, value)?,
+            "actor" => {
+                let mode = value.parse().map_err(|why| QueryError::invalid(name, why))?;
+                settings.actor = Some(mode);
+            }
             "http" => settings.http = query::parse_bool(name, value)?,
             "public" => settings.public = query::parse_bool(name, value)?,
             "on_disconnect" => {

@@ -20,7 +20,7 @@ use crate::error::DeployError;
 use crate::package::CheckedPackage;
 use crate::pins::UploadPins;
 use crate::snapshots::{self, TakenFunctionSnapshot};
-use crate::{on_disconnect, parameters, permissions, reservations};
+use crate::{actors, on_disconnect, parameters, permissions, reservations};
 
 pub struct Deployed {
     pub committed: Committed,
@@ -56,7 +56,9 @@ async fn configure(
     handles.consensus.await_cluster_version().await?;
     on_disconnect::check(&mut config.settings, handles.consensus.cluster_version())?;
     reservations::check(&config, handles.consensus.cluster_version())?;
+    actors::check_settings(&config.settings, handles.consensus.cluster_version())?;
     permissions::check_permitted(handles, key, &config)?;
+    actors::check_mode_change(handles, key, config.settings.actor).await?;
     Ok(config)
 }
 
@@ -109,7 +111,8 @@ pub async fn upload(
         let FunctionConfig { limits, options, mut settings } = config;
         package.apply_to(&mut settings);
         let (layers, version) = (settings.layers.clone(), handles.consensus.cluster_version());
-        let warning = on_disconnect::apply_default(&mut settings, &layers, version);
+        let mut warnings =
+            Vec::from_iter(on_disconnect::apply_default(&mut settings, &layers, version));
         let declared = declared(change, base.as_deref());
         let defaults = package.defaults.clone();
         let mut entry = FunctionEntry {
@@ -127,6 +130,7 @@ pub async fn upload(
                 check_quota(handles, key, &entry)?;
                 package.store(handles).await?;
             }
+            warnings.extend(actors::check_exports(handles, &entry).await?);
             take_snapshot(handles, key, &mut entry, &package.pins).await
         };
         let snapshot = commit::unless_removed(handles, store).await?;
@@ -141,7 +145,7 @@ pub async fn upload(
         };
         if let Some(mut committed) = register(handles, key, entry, condition, &package.pins).await?
         {
-            committed.warnings.extend(warning);
+            committed.warnings.extend(warnings);
             return Ok(Deployed { kept, ..Deployed::new(committed, snapshot) });
         }
     }
@@ -180,6 +184,7 @@ pub async fn reconfigure(
             !is_snapshot_requested && seen_by_initialization(&old) == seen_by_initialization(&new);
         let mut entry = with_config(&base, new);
         entry.meta.declared = declared(change, Some(&base));
+        warnings.extend(actors::check_exports(handles, &entry).await?);
         let snapshot = if keeps_snapshot {
             let settings = Arc::make_mut(&mut entry.settings);
             settings.image = plain.settings.image;

@@ -1,7 +1,7 @@
 //! The retained versions of a function: lookup, rollback and download.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use faasm_api::function_config::FunctionConfig;
 use faasm_handles::{ComponentError, NodeHandles};
@@ -12,12 +12,11 @@ use faasm_wire::package::{Package, PackageLayer, PackagePart};
 use faasm_wire::versions::PutCondition;
 use futures_util::future::try_join_all;
 
+use crate::actors;
 use crate::commit::{self, Committed, MAX_ATTEMPTS};
 use crate::error::DeployError;
+use crate::package::FETCH_TIMEOUT;
 use crate::permissions::check_permitted;
-
-/// Timeout for fetching the parts of a package from other nodes or from a bucket.
-const FETCH_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Adds a copy of the `requested` version, or else of the [`previous`] one.
 pub async fn rollback(
@@ -37,6 +36,9 @@ pub async fn rollback(
         }
         let mut entry = FunctionEntry::clone(find(key, &versions, Some(number))?);
         check_permitted(handles, key, &FunctionConfig::of(&entry))
+            .map_err(|error| DeployError::Rollback(number, Box::new(error)))?;
+        actors::check_mode_change(handles, key, entry.settings.actor)
+            .await
             .map_err(|error| DeployError::Rollback(number, Box::new(error)))?;
         (entry.meta.origin, entry.uploaded_ms) = (origin, now_ms());
         let becomes_public = entry.settings.public && !current.settings.public;

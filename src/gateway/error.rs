@@ -24,6 +24,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
+use faasm_actor_store::ActorStoreError;
 use faasm_api::calls::{CALL_HEADER, ErrorBody, ErrorView};
 use faasm_api::query::QueryError;
 use faasm_backup::BackupError;
@@ -171,6 +172,7 @@ macro_rules! convert_through {
 
 convert_through!(ComponentError: IdError, BlobError, ProposeError, SecretError, VersionNotAdopted);
 convert_through!(DeployError: SettingsError);
+convert_through!(CallError: ActorStoreError);
 
 impl From<QueryError> for ApiError {
     fn from(error: QueryError) -> Self {

@@ -18,6 +18,8 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+use crate::actors::frames;
+use crate::actors::request::{ActorsFilter, MessageBatch};
 use crate::admission::access::UserDirectory;
 use crate::admission::middleware::{AdmittedRoutes, MAX_HEAD_BYTES};
 use crate::admission::user_limits::ConnectionUser;
@@ -94,7 +96,7 @@ fn router(budget: &BodyBudget) -> Router {
             async move { body::read(body, MAX_BODY_BYTES, &budget).await }
         }
     };
-    let (read_input, read_module) = (read.clone(), read);
+    let (read_input, read_batch, read_module) = (read.clone(), read.clone(), read);
     let put = move |FunctionPath(_): FunctionPath, RawQuery(query): RawQuery, request: Request| async move {
         faasm_deploy::parse_limits(query.as_deref())?;
         faasm_deploy::check_module(&read_module(request.into_body()).await?.bytes)
@@ -107,6 +109,12 @@ fn router(budget: &BodyBudget) -> Router {
         InvocationRequest::parse(key, query.as_deref(), &headers, |_| Vec::new())?;
         Ok::<_, ApiError>(read_input(r.into_body()).await?.bytes)
     };
+    let messages = move |FunctionPath(key): FunctionPath, request: Request| async move {
+        MessageBatch::parse(key, request.uri().query(), request.headers(), |_| Vec::new())?;
+        frames::parse(read_batch(request.into_body()).await?.bytes).map(drop)
+    };
+    let actors =
+        |RawQuery(query): RawQuery| async move { ActorsFilter::parse(query.as_deref()).map(drop) };
     let show = |FunctionPath(_): FunctionPath, RawQuery(q): RawQuery| async move {
         crate::input::query::require_empty(q.as_deref())
     };
@@ -122,6 +130,8 @@ fn router(budget: &BodyBudget) -> Router {
     };
     Router::new()
         .route("/v1/functions/{user}/{name}/invoke", post(invoke))
+        .route("/v1/functions/{user}/{name}/messages", post(messages))
+        .route("/v1/actors", get(actors))
         .route("/v1/functions/{user}/{name}", get(show).put(put))
         .route("/v1/functions", get(functions))
         .route("/v1/calls", get(calls))

@@ -10,7 +10,7 @@
 //! | `server` | Connections, TLS and threads |
 //! | `admission` | Authentication, authorization and limits |
 //! | `input`, `state`, `error` | What handlers share: parsing, responses and statuses |
-//! | `calls`, `functions`, `values`, `objects`, `files`, `users`, `cluster` | The handlers |
+//! | `calls`, `functions`, `actors`, `values`, `objects`, `files`, `users`, `cluster` | The handlers |
 //! | `web` | Functions as HTTP endpoints, on a second listener |
 //! | `page` | The web UI, a client of the API |
 //! | `audit`, `metrics` | What is recorded about requests |
@@ -19,6 +19,7 @@
 //! A client that disconnects cancels its synchronous call: hyper drops the request's future, and
 //! with it the call's future, which the handler awaits and never spawns.
 
+mod actors;
 mod admission;
 mod audit;
 mod calls;

@@ -102,7 +102,7 @@ impl RouteKind {
 
 /// Whether `functions/…` starts a call, as opposed to naming a function called `call`.
 fn is_invocation(path: &str) -> bool {
-    path.ends_with("/invoke") || path.split('/').nth(3) == Some("call")
+    path.ends_with("/invoke") || matches!(path.split('/').nth(3), Some("call" | "messages"))
 }
 
 pub struct HttpMetrics {

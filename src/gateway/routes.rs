@@ -16,7 +16,7 @@ use crate::cluster::{backup, certs, gc, join, monitor, nodes, removal, restore_n
 use crate::error::ApiError;
 use crate::functions::{secrets, versions};
 use crate::state::{self, GatewayState, HandlerResult};
-use crate::{audit, calls, files, functions, objects, openapi, page, users, values};
+use crate::{actors, audit, calls, files, functions, objects, openapi, page, users, values};
 
 /// One method of one path.
 pub struct RouteRow<S> {
@@ -37,6 +37,7 @@ fn tenant_routes() -> Vec<RouteRow<Arc<GatewayState>>> {
     vec![
         row("POST", "/v1/functions/{user}/{name}/invoke", User, invoke::invoke),
         row("POST", "/v1/functions/{user}/{name}/call", User, invoke::call),
+        row("POST", "/v1/functions/{user}/{name}/messages", User, actors::messages::send),
         row("GET", "/v1/functions/{user}/{name}", User, functions::show),
         row("PUT", "/v1/functions/{user}/{name}", User, functions::put),
         row("DELETE", "/v1/functions/{user}/{name}", User, functions::delete),
@@ -46,6 +47,10 @@ fn tenant_routes() -> Vec<RouteRow<Arc<GatewayState>>> {
         row("GET", "/v1/functions/{user}/{name}/module", User, versions::download),
         row("GET", "/v1/functions", User, functions::list),
         row("GET", "/v1/function-activity", User, monitor::activity),
+        row("GET", "/v1/actors", User, actors::list),
+        row("GET", "/v1/actors/{user}/{name}", User, actors::show),
+        row("DELETE", "/v1/actors/{user}/{name}", User, actors::delete),
+        row("POST", "/v1/actors/{user}/{name}/upgrade", User, actors::upgrade),
         row("GET", "/v1/schedules", User, schedules::list),
         row("PUT", "/v1/schedules/{user}/{name}", User, schedules::put),
         row("DELETE", "/v1/schedules/{user}/{name}", User, schedules::delete),

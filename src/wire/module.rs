@@ -5,8 +5,8 @@ use wasmparser::{ExternalKind, Parser, Payload};
 
 /// Maximum size of a module, in bytes. Compilation needs many times as much memory.
 pub const MAX_MODULE: usize = 128 << 20;
-/// A call begins at one of these exports.
-const ENTRY_POINTS: [&str; 3] = ["_start", "main", "__main_void"];
+/// A call begins at one of these exports, and a message to an actor at the last.
+const ENTRY_POINTS: [&str; 4] = ["_start", "main", "__main_void", "_faasm_turn"];
 
 /// Why a file cannot be used as a function, and the remedy. Each message is a predicate, to which
 /// the caller prefixes the subject, such as the file's name.
@@ -83,11 +83,26 @@ pub fn check_format(bytes: &[u8]) -> Result<(), InvalidModule> {
     })
 }
 
+/// The names of the functions that a module exports.
+pub fn exported_functions(bytes: &[u8]) -> Result<Vec<&str>, InvalidModule> {
+    for payload in Parser::new(0).parse_all(bytes) {
+        if let Payload::ExportSection(exports) = payload.map_err(damaged)? {
+            let exports: Vec<_> = exports.into_iter().collect::<Result<_, _>>().map_err(damaged)?;
+            let functions = exports.into_iter().filter(|export| export.kind == ExternalKind::Func);
+            return Ok(functions.map(|export| export.name).collect());
+        }
+    }
+    Ok(Vec::new())
+}
+
+fn damaged(error: wasmparser::BinaryReaderError) -> InvalidModule {
+    InvalidModule::Damaged(error.to_string())
+}
+
 /// Checks that a file is a module with an entry point. The cost is linear in the number of sections
 /// and functions.
 pub fn check_program(bytes: &[u8]) -> Result<(), InvalidModule> {
     check_format(bytes)?;
-    let damaged = |error: wasmparser::BinaryReaderError| InvalidModule::Damaged(error.to_string());
     let mut has_entry = false;
     let mut no_entry_error = InvalidModule::NoEntry;
     for payload in Parser::new(0).parse_all(bytes) {

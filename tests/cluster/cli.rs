@@ -1,5 +1,6 @@
 //! The command line as its users type it, against clusters of real processes.
 
+mod actors;
 mod endpoints;
 mod reservations;
 mod terminal;

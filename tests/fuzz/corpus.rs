@@ -1,5 +1,7 @@
 //! Valid inputs, built from real messages, which the mutator starts from.
 
+#[path = "actor_frames.rs"]
+mod actor_frames;
 #[path = "heads.rs"]
 mod heads;
 
@@ -331,6 +333,10 @@ pub fn connections() -> Vec<Vec<u8>> {
          GET /v1/calls?limit=10 HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n",
         "POST /v1/functions/alice/f/invoke?cpus=0.5&reserve_memory=100MiB&memory_estimate=4096\
          &near=a%20key&batch=label HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n\r\n",
+        "POST /v1/functions/alice/f/messages?actor=a%2Fb&sender=0123456789abcdef0123456789abcdef\
+         &first=5&ack=3&must_exist&generation=2 HTTP/1.1\r\nHost: localhost\r\n\
+         Content-Length: 17\r\n\r\nM\0\0\0\x02hiC\0\0\0\0U\0\0\0\0",
+        "GET /v1/actors?function=alice/f&limit=9&after=alice/f:a HTTP/1.1\r\nHost: localhost\r\n\r\n",
         "GET /v1/functions/alice/a%2Eb HTTP/1.0\r\n\r\n",
     ];
     texts.iter().map(|text| text.as_bytes().to_vec()).collect()

@@ -28,7 +28,7 @@ use faasm::wire::objects::{
 use faasm::wire::records::{ListRows, RowPhase};
 use faasm::wire::{WireEncode, encode};
 
-use super::{CALL, LOAD, NODE, OBJECT, done, proposals, record, row, start};
+use super::{CALL, LOAD, NODE, OBJECT, actor_frames, done, proposals, record, row, start};
 
 const KEPT: PayloadKey = PayloadKey { call: CALL, attempt: Attempt(0), kind: PayloadKind::Output };
 const RUMOR: LoadRumor = LoadRumor {
@@ -77,7 +77,7 @@ fn summary() -> CallSummary {
 }
 
 /// Message headers, indexed by the kind that `message` takes.
-pub fn heads() -> [Vec<Vec<u8>>; 18] {
+pub fn heads() -> [Vec<Vec<u8>>; 19] {
     let session = SessionId { node: NODE, incarnation: Incarnation(1), opened: 3 };
     let renewal = RenewalRequest { session, number: 4, applied: 20 };
     let hashes: Vec<_> = (0..9_u8).map(|n| BlobHash::of(&[n])).collect();
@@ -155,6 +155,7 @@ pub fn heads() -> [Vec<Vec<u8>>; 18] {
         object_requests().iter().map(bytes).collect(),
         object_replies().iter().map(bytes).collect(),
         vec![bytes(&node_resources())],
+        actor_frames::frames().iter().map(bytes).collect(),
     ]
 }
 

@@ -12,6 +12,7 @@ use faasm::consensus::fuzzing as consensus;
 use faasm::id::{BlobHash, ClusterId, NodeId};
 use faasm::net::{CertName, fuzzing as net};
 use faasm::tar::{TarEvent, TarReader};
+use faasm::wire::actor_transport::ActorFrame;
 use faasm::wire::blobs::{BlobBulk, BulkReply, HaveBlobs, MissingBlobs};
 use faasm::wire::calls::{CallBulk, CallMessage, CallReply, CallRequest};
 use faasm::wire::consensus::{ConsensusMessage, ConsensusRequest, ConsensusResponse};
@@ -38,7 +39,7 @@ macro_rules! archive {
 
 /// A message header. The first byte selects its type, in place of the service and the frame kind.
 pub fn message(kind: u8, head: &[u8]) -> Verdict {
-    match kind % 18 {
+    match kind % 19 {
         0 => archive!(ConsensusMessage, head),
         1 => archive!(ConsensusRequest, head),
         2 => archive!(CallMessage, head),
@@ -56,6 +57,7 @@ pub fn message(kind: u8, head: &[u8]) -> Verdict {
         15 => archive!(ObjectRequest, head),
         16 => archive!(ObjectReply, head),
         17 => archive!(NodeResources, head),
+        18 => archive!(ActorFrame, head),
         _ => archive!(ConsensusResponse, head),
     }
     Ok(())

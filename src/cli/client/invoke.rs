@@ -28,6 +28,8 @@ pub struct InvokeOptions<'a> {
     /// The key of a value.
     pub near: Option<&'a str>,
     pub batch: Option<&'a str>,
+    /// The key of the actor that gets the input as a message.
+    pub actor: Option<&'a str>,
     pub environment: Vec<(String, String)>,
     pub args: &'a [String],
 }
@@ -67,8 +69,11 @@ impl ClusterClient {
         input: &[u8],
         deadline: Duration,
     ) -> CliResult<CallReply> {
-        let reply =
-            self.execute(options.request(function).body(input).timeout(deadline + TIMEOUT_MARGIN))?;
+        let mut req = options.request(function).body(input).timeout(deadline + TIMEOUT_MARGIN);
+        if options.actor.is_some() {
+            req = with_idempotency_key(req).repetition(Repetition::KeyedMessage);
+        }
+        let reply = self.execute(req)?;
         let [call, node] = [CALL_HEADER, NODE_HEADER].map(|name| header(&reply, name).to_owned());
         let result: u8 =
             header(&reply, RESULT_HEADER).parse().map_err(|_| missing_header(RESULT_HEADER))?;
@@ -94,8 +99,7 @@ impl ClusterClient {
         input: &[u8],
     ) -> CliResult<SubmittedView> {
         // A node that fails may have recorded the call. The key lets another node find it.
-        let key = format!("cli-{:032x}", rand::random::<u128>());
-        let req = options.request(function).header("idempotency-key", Some(key));
+        let req = with_idempotency_key(options.request(function));
         self.json(req.repetition(Repetition::Idempotent).body(input))
     }
 
@@ -137,6 +141,7 @@ impl InvokeOptions<'_> {
             .param("reserve_memory", self.reserve_memory)
             .param("near", self.near)
             .param("batch", self.batch)
+            .param("actor", self.actor)
             .param("env", self.environment.iter().map(|(name, value)| format!("{name}={value}")))
             .param("arg", self.args)
     }
@@ -158,6 +163,10 @@ impl MpiOptions<'_> {
 fn invocation<'a>(function: &FunctionKey) -> ClientRequest<'a> {
     request("POST", format!("/v1/functions/{function}/invoke"))
         .repetition(Repetition::SynchronousCall)
+}
+
+fn with_idempotency_key(req: ClientRequest<'_>) -> ClientRequest<'_> {
+    req.header("idempotency-key", Some(format!("cli-{:032x}", rand::random::<u128>())))
 }
 
 fn missing_header(name: &str) -> CliError {

@@ -5,6 +5,7 @@
 //! that a node belongs to the expected cluster. `follow` waits for a call, and `transfer` saves a
 //! download. Each other file adds the routes of one resource to [`ClusterClient`].
 
+mod actors;
 mod audit;
 mod backup;
 mod calls;

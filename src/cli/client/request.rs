@@ -29,6 +29,8 @@ pub struct ClientRequest<'a> {
 pub enum Repetition {
     /// Always, because sending it twice has the same effect as sending it once.
     Idempotent,
+    /// Always, and even after its call has failed, because the actor discards a duplicate.
+    KeyedMessage,
     /// If it was not sent, or if the node rejected it without naming a call.
     SynchronousCall,
     /// If it was not sent, or if the node was at capacity. When a node reports that the cluster is
@@ -40,7 +42,7 @@ impl Repetition {
     /// Whether the request may be repeated after this error response.
     pub fn allows_after(self, status: u16, error: &ErrorView) -> bool {
         status == 503
-            && error.call.is_none()
+            && (error.call.is_none() || self == Self::KeyedMessage)
             && (self != Self::AtMostOnce || error.code == "FAASM_EFULL")
     }
 }

@@ -15,6 +15,8 @@ pub struct NewSchedule<'a> {
     pub cron: &'a str,
     pub zone: &'a str,
     pub function: &'a FunctionKey,
+    /// The key of the actor that gets the calls as messages.
+    pub actor: Option<&'a str>,
     /// The timeout of each call.
     pub timeout: Option<Duration>,
     pub args: &'a [String],
@@ -29,7 +31,7 @@ impl ClusterClient {
         let req = request("PUT", format!("/v1/schedules/{}/{}", new.function.user, new.name));
         let req = req.param("cron", [new.cron]).param("zone", [new.zone]);
         let req = req.param("function", [&new.function.name]).duration("timeout", new.timeout);
-        self.json(req.param("arg", new.args).body(input))
+        self.json(req.param("actor", new.actor).param("arg", new.args).body(input))
     }
 
     pub fn run_schedule(&self, schedule: &FunctionKey) -> CliResult<SubmittedView> {

@@ -220,7 +220,9 @@ impl ClusterClient {
                 let failure = transport_error(base, &error);
                 let consequence = match req.repetition {
                     _ if is_unsent(&error) => return Ok(NodeAttempt::Retryable(failure)),
-                    Repetition::Idempotent => return Ok(NodeAttempt::Retryable(failure)),
+                    Repetition::Idempotent | Repetition::KeyedMessage => {
+                        return Ok(NodeAttempt::Retryable(failure));
+                    }
                     // If the node is still running, it cancels the call of a disconnected client.
                     Repetition::SynchronousCall => "the call may have started, see `faasm ps`",
                     Repetition::AtMostOnce => "the request may have taken effect",

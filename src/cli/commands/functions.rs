@@ -39,6 +39,7 @@ pub fn list(globals: &GlobalArgs, args: &FunctionsArgs) -> CliResult<()> {
     let text = append_section(table(&functions).to_string(), endpoints(&functions));
     let text = append_section(text, stored_sizes(&functions));
     let text = append_section(text, reservations(&functions));
+    let text = append_section(text, actor_modes(&functions));
     out::report(globals, &functions, text)
 }
 
@@ -110,6 +111,20 @@ fn reservations(list: &FunctionsView) -> String {
     table.to_string()
 }
 
+/// A table of the actor functions; empty if there are none.
+fn actor_modes(list: &FunctionsView) -> String {
+    let modes = list.functions.iter().filter_map(|view| Some((&view.function, view.actor?)));
+    let modes: Vec<_> = modes.collect();
+    if modes.is_empty() {
+        return String::new();
+    }
+    let mut table = TextTable::new(&["FUNCTION", "ACTORS"]);
+    for (function, mode) in modes {
+        table.row(&[function, &mode]);
+    }
+    table.to_string()
+}
+
 /// The name and the size of each of a function's layers.
 pub fn layer_sizes(view: &FunctionView) -> String {
     let layers = view.layers.iter().map(|layer| format!("{} {}", layer.name, size(layer.size)));
@@ -145,6 +160,7 @@ mod tests {
             on_disconnect: None,
             cpus: "0.5".parse().ok(),
             reserve_memory: None,
+            actor: "durable".parse().ok(),
             url: None,
             layers: vec![LayerView { name: "app".into(), hash: "cd".repeat(32), size: 1024 }],
             snapshot_size: Some(3072),
@@ -160,6 +176,7 @@ alice/count  7        2.0KiB  1GiB    5m        spread  2        n1,n2  abababab
 FUNCTION     SNAPSHOT  LAYERS
 alice/count  3.0KiB    app 1.0KiB";
         assert_eq!(stored_sizes(&list), expected);
+        assert_eq!(actor_modes(&list), "FUNCTION     ACTORS\nalice/count  durable");
         assert_eq!(reservations(&list), "FUNCTION     CPUS  RESERVED MEMORY\nalice/count  0.5   -");
     }
 }

@@ -1,6 +1,7 @@
 //! The commands. Each module has the arguments of one command, or of a few closely related ones, and
 //! the functions that run them.
 
+mod actors;
 mod audit;
 mod backup;
 mod build;
@@ -72,6 +73,8 @@ pub enum Command {
     Retry(calls::RetryArgs),
     /// Call functions on a recurring schedule.
     Schedule(schedule::ScheduleArgs),
+    /// List, delete and upgrade actors.
+    Actors(actors::ActorsArgs),
     /// List and manage the nodes of the cluster.
     Nodes(nodes::NodesArgs),
     /// Delete unused modules and compiled code now, and show what was freed.
@@ -171,6 +174,7 @@ pub fn run(
         Command::Top(args) => top::run(globals, &args),
         Command::Retry(args) => calls::retry(globals, &args),
         Command::Schedule(args) => schedule::run(globals, args),
+        Command::Actors(args) => actors::run(globals, &args),
         Command::Nodes(args) => nodes::run(globals, &args),
         Command::Secret(args) => secrets::run(globals, &args),
         Command::Gc(_) => gc::run(globals),

@@ -23,7 +23,8 @@ Examples:
   faasm new hello
   faasm new hello --lang python
   faasm new solver --lang mpi
-  faasm new hook --lang rust --template http")]
+  faasm new hook --lang rust --template http
+  faasm new counter --template actor")]
 pub struct NewArgs {
     /// Directory to create; the function is named after it. Existing files are never overwritten.
     directory: PathBuf,
@@ -41,12 +42,14 @@ enum ProjectTemplate {
     Function,
     /// A web endpoint, in C, Rust or Python.
     Http,
+    /// A durable actor, in C, C++, Rust or Python.
+    Actor,
 }
 
 impl NewArgs {
     /// The template's directory and its main source file.
     fn template(&self) -> CliResult<(&'static str, &'static str)> {
-        use ProjectTemplate::{Function, Http};
+        use ProjectTemplate::{Actor, Function, Http};
         Ok(match (self.template, &self.lang) {
             (Function, Language::C) => ("sdk/templates/c", "main.c"),
             (Function, Language::Cxx) => ("sdk/templates/c++", "main.cpp"),
@@ -54,6 +57,15 @@ impl NewArgs {
             (Function, Language::Fortran) => ("sdk/templates/fortran", "main.f90"),
             (Function, Language::Rust) => ("sdk/templates/rust", "src/main.rs"),
             (Function, Language::Python) => ("sdk/templates/python", "main.py"),
+            (Actor, Language::C) => ("sdk/templates/c-actor", "main.c"),
+            (Actor, Language::Cxx) => ("sdk/templates/c++-actor", "main.cpp"),
+            (Actor, Language::Rust) => ("sdk/templates/rust-actor", "src/main.rs"),
+            (Actor, Language::Python) => ("sdk/templates/python-actor", "main.py"),
+            (Actor, Language::Mpi | Language::Fortran) => {
+                return Err(CliError::usage(
+                    "--template actor requires --lang c, c++, rust or python",
+                ));
+            }
             (Http, Language::Python) => ("sdk/templates/python-http", "main.py"),
             (Http, Language::C) => ("sdk/templates/c-http", "main.c"),
             (Http, Language::Rust) => ("sdk/templates/rust-http", "src/main.rs"),
@@ -95,7 +107,7 @@ pub fn run(globals: &GlobalArgs, args: &NewArgs) -> CliResult<()> {
         return out::json(&view);
     }
     let (run, dev) = match args.template {
-        ProjectTemplate::Function => {
+        ProjectTemplate::Function | ProjectTemplate::Actor => {
             ("build and run it once", "rebuild and run it on every change")
         }
         ProjectTemplate::Http => ("build and serve it", "serve it and rebuild it on every change"),

@@ -7,6 +7,7 @@ use clap::{Args, Subcommand};
 use faasm_api::schedules::{LastRunView, ScheduleView, SchedulesView};
 use faasm_types::id::Name;
 use faasm_util::clock::now_us;
+use faasm_wire::actors::ActorKey;
 
 use crate::client::{ClusterClient, NewSchedule};
 use crate::exit::CliResult;
@@ -65,6 +66,9 @@ struct AddArgs {
     /// Function to call; NAME alone uses your own user.
     #[arg(value_name = "USER/NAME")]
     function: FunctionName,
+    /// Send each call as a message to the actor with this key.
+    #[arg(long, value_name = "KEY", conflicts_with = "args")]
+    actor: Option<ActorKey>,
     /// Time zone of the cron expression, such as Europe/Berlin.
     #[arg(long, value_name = "ZONE", default_value = "UTC")]
     zone: String,
@@ -113,10 +117,11 @@ pub fn run(globals: &GlobalArgs, args: ScheduleArgs) -> CliResult<()> {
 
 fn add(globals: &GlobalArgs, args: &AddArgs) -> CliResult<()> {
     let input = input::from_args(args.input.as_deref(), args.input_file.as_deref())?;
-    let AddArgs { name, cron, zone, function, timeout, args, .. } = args;
+    let AddArgs { name, cron, zone, function, actor, timeout, args, .. } = args;
+    let actor = actor.as_ref().map(ActorKey::as_str);
     let client = ClusterClient::find(globals)?;
     let function = &function.key(&client)?;
-    let schedule = NewSchedule { name, cron, zone, function, timeout: *timeout, args };
+    let schedule = NewSchedule { name, cron, zone, function, actor, timeout: *timeout, args };
     let added = client.put_schedule(&schedule, &input)?;
     out::report(globals, &added, describe(&added))
 }

@@ -9,6 +9,7 @@ use faasm_api::function_config::SettingName;
 use faasm_config::ca_bundle;
 use faasm_config::units::{parse_duration, parse_size};
 use faasm_types::id::{Name, NodeId};
+use faasm_wire::actors::ActorMode;
 use faasm_wire::cpus::Cpus;
 use faasm_wire::function::{FunctionSettings, PlacementPolicy, RetryCause};
 
@@ -41,6 +42,10 @@ pub struct FunctionFlags {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
           default_missing_value = "true", hide_possible_values = true)]
     snapshot: Option<bool>,
+    /// Run the function as actors, which keep their variables between messages: volatile, or
+    /// durable to keep them when a node is lost.
+    #[arg(long, value_name = "MODE")]
+    actor: Option<ActorMode>,
     /// Memory limit of an instance, such as 64MiB.
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     memory: Option<u64>,
@@ -202,6 +207,7 @@ impl FunctionFlags {
         parameters
             .extend(self.run_time.map(|time| ("run_time", format!("{}ms", time.as_millis()))));
         parameters.extend(self.cpus.map(|cpus| ("cpus", cpus.to_string())));
+        parameters.extend(self.actor.map(|mode| ("actor", mode.to_string())));
         if !self.pin.is_empty() {
             let nodes: Vec<String> = self.pin.iter().map(NodeId::to_string).collect();
             parameters.insert("pin", nodes.join(","));

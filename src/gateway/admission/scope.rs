@@ -21,8 +21,11 @@ const ADMIN_READS: &[&str] = &[
 ];
 
 /// The routes that start a call.
-pub const INVOCATIONS: &[&str] =
-    &["/v1/functions/{user}/{name}/invoke", "/v1/functions/{user}/{name}/call"];
+pub const INVOCATIONS: &[&str] = &[
+    "/v1/functions/{user}/{name}/invoke",
+    "/v1/functions/{user}/{name}/call",
+    "/v1/functions/{user}/{name}/messages",
+];
 
 /// What a token for invoking may read. Each handler restricts its response to the token's functions.
 const INVOKER_READS: &[&str] = &[
@@ -36,20 +39,26 @@ const INVOKER_READS: &[&str] = &[
 
 /// The parameters of an invocation that affect neither the code that runs nor its environment.
 const INVOKER_PARAMETERS: &[&str] = &[
+    "ack",
+    "actor",
     "arg",
     "async",
     "at",
     "batch",
     "fail",
+    "first",
+    "generation",
     "hosts",
     "in",
     "logs",
     "map_by",
     "mpi",
+    "must_exist",
     "near",
     "near_object",
     "node",
     "policy",
+    "sender",
     "stream",
     "tag_output",
     "timeout",

@@ -19,7 +19,7 @@ use http::header::{CONTENT_TYPE, HeaderName, HeaderValue};
 use crate::error::ApiError;
 use crate::state;
 
-const MEDIA_TYPE: &str = "application/vnd.faasm.frames";
+pub const MEDIA_TYPE: &str = "application/vnd.faasm.frames";
 
 const LOG: u8 = b'L';
 const OUTPUT: u8 = b'O';

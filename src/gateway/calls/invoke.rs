@@ -2,6 +2,7 @@
 //! involves no JSON.
 
 use axum::extract::Request;
+use faasm_api::actors::GENERATION_HEADER;
 use faasm_api::calls::{CALL_HEADER, NODE_HEADER, RESULT_HEADER, SubmittedView};
 use faasm_deploy::check_pins;
 use faasm_records::{FinishedCall, InvokeRequest, LoggedCall};
@@ -68,8 +69,14 @@ pub async fn invoke(
     if logs {
         return Box::pin(invoke_with_log(&gateway, invoke).instrument(span)).await;
     }
-    // Awaited, not spawned, so that a client disconnect drops this future and cancels the call.
-    let finished = gateway.handles.invoker.invoke(invoke).instrument(span).await?;
+    let finished = if invoke.actor.is_some() && invoke.idempotency.is_some() {
+        // The actor retains the reply, so a retry needs neither a durable call nor this node.
+        let sent = gateway.handles.invoker.send_message(invoke)?;
+        Box::pin(sent.reply().instrument(span)).await?.0
+    } else {
+        // Awaited, not spawned, so that a client disconnect drops this future and cancels the call.
+        gateway.handles.invoker.invoke(invoke).instrument(span).await?
+    };
     let report_as_502 = fail_status && finished.result != Ok(0);
     let mut response = call_response(finished)?;
     if report_as_502 {
@@ -80,7 +87,8 @@ pub async fn invoke(
 
 /// The parameters of [`invoke`] that do not change what a status means.
 const CALL_PARAMETERS: &str = "async, at, in, timeout, arg, env, policy, node, mpi, map_by, hosts, \
-     tag_output, stdin, cpus, reserve_memory, memory_estimate, near, near_object, batch";
+     tag_output, stdin, cpus, reserve_memory, memory_estimate, near, near_object, batch, actor, \
+     must_exist, generation";
 
 /// `POST /v1/functions/{user}/{name}/call`: like [`invoke`], but 200 is always the output, and
 /// every error status has an error body.
@@ -128,6 +136,9 @@ fn call_response(finished: FinishedCall) -> HandlerResult {
     headers.insert(HeaderName::from_static(CALL_HEADER), state::id_header(finished.call));
     headers.insert(HeaderName::from_static(RESULT_HEADER), HeaderValue::from(u16::from(result)));
     headers.insert(HeaderName::from_static(NODE_HEADER), state::id_header(finished.node));
+    if finished.generation > 0 {
+        headers.insert(HeaderName::from_static(GENERATION_HEADER), finished.generation.into());
+    }
     Ok(response)
 }
 
@@ -142,7 +153,13 @@ mod tests {
 
     fn finished(result: Result<u8, CallError>) -> FinishedCall {
         let output = Bytes::from_static(b"\0out");
-        FinishedCall { call: CallId(u128::MAX), node: NodeId(u64::MAX), result, output }
+        FinishedCall {
+            call: CallId(u128::MAX),
+            node: NodeId(u64::MAX),
+            result,
+            output,
+            generation: 0,
+        }
     }
 
     #[tokio::test]

@@ -1,6 +1,7 @@
 //! Calls and their records: `/v1/calls`.
 
-mod call_frames;
+mod actor_target;
+pub mod call_frames;
 pub mod invoke;
 pub mod jobs;
 pub mod request;

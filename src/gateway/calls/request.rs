@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use faasm_api::calls::LIVE_CURSOR;
 use faasm_calls::MAX_DEADLINE;
 use faasm_config::units::parse_duration;
@@ -13,9 +12,9 @@ use faasm_types::id::{CallId, FunctionKey, Name, NodeId};
 use faasm_util::clock::now_us;
 use faasm_wire::objects::ObjectRef;
 use faasm_wire::records::{MAX_ROWS, RowPhase};
-use faasm_wire::scheduling::SchedulingOptions;
 use http::HeaderMap;
 
+use super::actor_target::ActorParameters;
 use super::jobs::JobParameters;
 use super::scheduling::SchedulingParameters;
 use crate::error::ApiError;
@@ -32,7 +31,7 @@ const MAX_DELAY_MS: u64 = 366 * 24 * 3_600_000;
 
 const ALLOWED_PARAMETERS: &str = "async, at, in, timeout, arg, env, policy, node, mpi, map_by, hosts, \
                        tag_output, stdin, stream, logs, fail, cpus, reserve_memory, \
-                       memory_estimate, near, near_object, batch";
+                       memory_estimate, near, near_object, batch, actor, must_exist, generation";
 
 /// A parsed invocation, without its input.
 #[derive(Debug)]
@@ -57,25 +56,25 @@ impl InvocationRequest {
         headers: &HeaderMap,
         holders_of: impl FnOnce(&ObjectRef) -> Vec<NodeId>,
     ) -> Result<Self, ApiError> {
+        Self::from_parameters(key, query::parse(query)?, headers, holders_of)
+    }
+
+    pub fn from_parameters(
+        key: FunctionKey,
+        parameters: Vec<(String, String)>,
+        headers: &HeaderMap,
+        holders_of: impl FnOnce(&ObjectRef) -> Vec<NodeId>,
+    ) -> Result<Self, ApiError> {
         let (mut detached, mut stream, mut due_ms) = (false, false, None);
         let (mut logs, mut fail_status) = (false, false);
+        let mut actor = ActorParameters::default();
         let mut job = JobParameters::default();
         let mut scheduling = SchedulingParameters::default();
         let (trace, caller_span) = parse_trace_context(headers);
-        let mut invoke = InvokeRequest {
-            key,
-            input: Bytes::new(),
-            args: Vec::new(),
-            timeout: None,
-            policy: None,
-            pin: Vec::new(),
-            idempotency: parse_idempotency_key(headers)?,
-            trace,
-            caller_span,
-            job: None,
-            scheduling: SchedulingOptions::default(),
-        };
-        for (name, value) in query::parse(query)? {
+        let idempotency = parse_idempotency_key(headers)?;
+        let mut invoke =
+            InvokeRequest { idempotency, trace, caller_span, ..InvokeRequest::new(key) };
+        for (name, value) in parameters {
             match name.as_str() {
                 "async" => detached = query::parse_bool(&name, &value)?,
                 "at" | "in" => due_ms = Some(parse_due_time(&name, &value)?),
@@ -89,12 +88,14 @@ impl InvocationRequest {
                 "fail" if value.trim().eq_ignore_ascii_case("status") => fail_status = true,
                 "fail" => return Err(query::invalid_parameter("fail", "expected `status`")),
                 _ if scheduling.parse_parameter(&name, &value)? => {}
+                _ if actor.parse_parameter(&name, &value)? => {}
                 _ if job.parse_parameter(&name, &value)? => {}
                 _ => return Err(query::unknown_parameter(&name, ALLOWED_PARAMETERS)),
             }
         }
         invoke.scheduling = scheduling.resolve(holders_of);
         invoke.job = job.into_spec(&invoke)?;
+        invoke.actor = actor.into_target(&invoke)?;
         if stream && (detached || invoke.idempotency.is_some()) {
             let reason = "cannot be combined with async or an Idempotency-Key; follow the call's log \
                  instead";
@@ -409,6 +410,9 @@ mod tests {
         let none = HeaderMap::new();
         for query in ["timeout=0s", "timeout=25h", "arg=%00", "node=x", "asnyc", "policy=x"] {
             assert_eq!(parse(query, &none).unwrap_err().status(), 400, "{query}");
+        }
+        for query in ["actor=", "actor=%00", "actor=a&arg=x", "actor=a&mpi=2", "must_exist"] {
+            assert!(parse(query, &none).unwrap_err().body().contains("parameter actor"), "{query}");
         }
         for key in ["", &"x".repeat(MAX_IDEMPOTENCY_KEY_BYTES + 1), "\u{e4}"] {
             let mut headers = HeaderMap::new();

@@ -65,7 +65,7 @@ pub async fn put(
         })?;
     if stream || logs || fail_status || detached || due_ms.is_some() || invoke.job.is_some() {
         let reason = "a schedule accepts only cron, zone, function, timeout, arg, env, policy, \
-             node and the scheduling parameters";
+             node, actor and the scheduling parameters";
         return Err(ApiError::invalid(reason));
     }
     let limit = gateway.options.body_bytes;

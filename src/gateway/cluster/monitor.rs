@@ -25,7 +25,8 @@ const DEFAULT_SPAN_LIMIT: u32 = 1000;
 /// Roughly the number of spans that fit in one message between nodes.
 const MAX_SPANS: u32 = 5000;
 /// The features that a client can ask about, with the cluster versions that they require.
-const FEATURES: [(&str, u16); 2] = [("reservations", PROTOCOL_0_4), ("objects", PROTOCOL_0_4)];
+const FEATURES: [(&str, u16); 3] =
+    [("reservations", PROTOCOL_0_4), ("objects", PROTOCOL_0_4), ("actors", PROTOCOL_0_4)];
 
 /// `GET /v1/calls/{id}/tree`: returns the call tree that contains a call.
 pub async fn tree(gateway: Gateway, principal: RequestPrincipal, mut head: Parts) -> HandlerResult {

@@ -3,12 +3,13 @@
 use axum::extract::Request;
 use axum::middleware::Next;
 
+use crate::admission::scope::INVOCATIONS;
 use crate::state::{Gateway, HandlerResult};
 
 /// Whether a route needs [`guard_write`]. Calls guard themselves, which is cheaper than a layer.
 /// The removal must neither wait for its own request nor keep running calls from ending.
 pub fn is_guarded(method: &str, path: &str) -> bool {
-    let is_call = path.ends_with("/invoke") || path.ends_with("/call");
+    let is_call = INVOCATIONS.contains(&path);
     let may_end_call = path.starts_with("/v1/calls/") && !path.ends_with("/retry");
     method != "GET" && !is_call && !may_end_call && !path.starts_with("/v1/nodes/{id}")
 }

@@ -1,6 +1,7 @@
 //! Query string parsing.
 
 use std::fmt::Display;
+use std::str::FromStr;
 
 use faasm_api::query::QueryError;
 pub use faasm_api::query::{parse, parse_bool};
@@ -17,6 +18,10 @@ pub fn parse_single<T>(
         true => parse_value(&value).map(Some),
         false => Err(unknown_parameter(&key, name)),
     })
+}
+
+pub fn parse_value<T: FromStr<Err: Display>>(name: &str, value: &str) -> Result<T, ApiError> {
+    value.parse().map_err(|reason| invalid_parameter(name, reason))
 }
 
 /// Rejects any query parameter.

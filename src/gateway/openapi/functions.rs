@@ -1,5 +1,6 @@
 //! Operations on functions: uploads, invocations and schedules.
 
+use faasm_api::actors::GENERATION_HEADER;
 use faasm_api::calls::{
     CALL_HEADER, DeletedView, FunctionView, FunctionsView, NODE_HEADER, RESULT_HEADER,
     SETTINGS_HEADER, ScheduleView, SchedulesView, SubmittedView,
@@ -83,6 +84,7 @@ fn settings_parameters(operation: &mut OperationBuilder<'_>) {
         .query("policy", POLICY, "The placement policy for the function's calls.")
         .query("retries", Number, "How many times a call is retried, at most 100.")
         .query("pin", Text, "The only nodes that may run it, as in `n1,n2`.")
+        .query("actor", OneOf(&["volatile", "durable"]), "Run the function as actors.")
         .query("http", Switch, "Serve the function as a web endpoint.")
         .query("public", Switch, "Let the endpoint accept requests without a token.")
         .query("domain", RepeatedText, "A host name whose requests the endpoint serves.")
@@ -171,15 +173,30 @@ fn call_parameters(operation: &mut OperationBuilder<'_>) {
             Time,
             "Covers the call tree. Defaults to the run time limit, but at least 5 minutes.",
         )
-        .query("policy", POLICY, "The placement policy.")
+        .query("actor", Text, "Send the input as a message to the actor with this key.")
+        .with(message_conditions)
+        .with(placement_parameters)
         .query("node", Text, "The only nodes that may run it, as in `n1,n2`.")
-        .query("cpus", Decimal, "The cores to reserve. Defaults to the function's setting.")
-        .query("reserve_memory", Size, "The memory to reserve. Defaults to the function's setting.")
         .query("memory_estimate", Size, "The memory that a call of its batch is expected to use.")
-        .query("near", Text, "The key of a value near which the call prefers to run.")
-        .query("near_object", Text, "The reference of an object near which it prefers to run.")
         .query("batch", Text, "A label that groups calls of the function into a batch.")
         .body("The input.");
+}
+
+pub fn message_conditions(operation: &mut OperationBuilder<'_>) {
+    operation.query("must_exist", Switch, "Fail instead of creating the actor.").query(
+        "generation",
+        Number,
+        "Fail unless the actor has this generation.",
+    );
+}
+
+pub fn placement_parameters(operation: &mut OperationBuilder<'_>) {
+    operation
+        .query("policy", POLICY, "The placement policy.")
+        .query("cpus", Decimal, "The cores to reserve. Defaults to the function's setting.")
+        .query("reserve_memory", Size, "The memory to reserve. Defaults to the function's setting.")
+        .query("near", Text, "The key of a value near which the call prefers to run.")
+        .query("near_object", Text, "The reference of an object near which it prefers to run.");
 }
 
 fn call_result(operation: &mut OperationBuilder<'_>) {
@@ -187,5 +204,6 @@ fn call_result(operation: &mut OperationBuilder<'_>) {
         .raw(BYTES)
         .response_header(RESULT_HEADER, "The function's return value, 0 to 255.")
         .response_header(CALL_HEADER, "The id of the call.")
-        .response_header(NODE_HEADER, "The node that ran it.");
+        .response_header(NODE_HEADER, "The node that ran it.")
+        .response_header(GENERATION_HEADER, "The generation of the actor that replied.");
 }

@@ -4,6 +4,7 @@
 //! [`api`](faasm_api). The submodules add each route's parameters and responses. Tests compare
 //! them with what the handlers accept and with docs/reference/http-api.md.
 
+mod actors;
 mod audit;
 mod calls;
 mod cluster;
@@ -29,6 +30,7 @@ pub fn document(routes: impl Iterator<Item = (&'static str, &'static str, RouteA
     settings.definitions_path = "/components/schemas".into();
     let mut api = OperationSet::new(settings.into_generator());
     functions::describe(&mut api);
+    actors::describe(&mut api);
     secrets::describe(&mut api);
     calls::describe(&mut api);
     data::describe(&mut api);

@@ -15,6 +15,7 @@ const NAME = '[\\w\\-][\\w.\\-]{0,63}';
 const KEEP = { '': 'keep or default' };
 const POLICIES = { ...KEEP, 'bin-pack': 'bin-pack', spread: 'spread', locality: 'locality' };
 const OUTPUTS = { ...KEEP, function: 'set by function', stdout: 'stdout' };
+const ACTOR_MODES = { ...KEEP, volatile: 'volatile', durable: 'durable' };
 const ACCESS = { ...KEEP, no: 'no', token: 'with a token', public: 'public' };
 /** The settings that each choice of access removes from an existing function. */
 const UNSET_BY_ACCESS = { no: ['http', 'public', 'domain'], token: ['public'] };
@@ -126,6 +127,7 @@ function uploadForm(page) {
       field('Output', select('output', OUTPUTS)),
       field('Web endpoint', select('endpoint', ACCESS)),
       field('Domains', input('domain', { placeholder: 'keep or none' })),
+      field('Actors', select('actor', ACTOR_MODES)),
     ),
     h('p.muted', 'An existing function keeps its secrets and all settings that you do not change.'),
     h('button.primary', 'Upload'),

@@ -1,6 +1,7 @@
 // One function: its limits, versions and latest calls, and a form that invokes it.
 
 import { activityCard } from './activity.js';
+import { actorsPath } from './actors.js';
 import { functionPath, json, query } from './api.js';
 import { callsTable, latestCalls } from './calls.js';
 import { h } from './dom.js';
@@ -39,7 +40,7 @@ export function functionView(page, user, name) {
       h('div.title', h('h1', key), h('div.tools', button('Remove', remove, { class: 'danger' }))),
       h('section.card', about(history.versions[0])),
       activityCard(activity),
-      card('Invoke', null, invokeForm(page, target)),
+      card('Invoke', null, invokeForm(page, target, history.versions[0])),
       card('Recent calls', null, calls.length ? callsTable(calls) : empty('No recent calls.')),
       failed.calls.length > 0 && card('Recent failures', null, callsTable(failed.calls)),
       versionsCard(page, history),
@@ -81,6 +82,7 @@ function about({ limits, settings = {}, ...found }) {
     Access: settings.http && (settings.public ? 'public' : 'with a token'),
     'On disconnect': settings.http && (found.on_disconnect ?? 'cancel'),
     Domains: settings.domains?.join(', '),
+    Actors: found.actor && h('a', { href: `#/${actorsPath(found.function)}` }, found.actor),
     Version: found.version_number,
     Uploaded: moment(found.uploaded_ms * 1000),
     Size: size(found.size),
@@ -105,7 +107,7 @@ function words(line) {
   return found.map((word) => word.replace(quoted, '$1$2'));
 }
 
-function invokeForm(page, target) {
+function invokeForm(page, target, current) {
   const last = typed.get(target) ?? {};
   // What a repeated call had, where the fields cannot represent it exactly.
   const { original } = last;
@@ -117,13 +119,18 @@ function invokeForm(page, target) {
   const submit = ({ file, ...fields }) =>
     page.act('Invoking…', async () => {
       typed.set(target, { ...fields, original });
-      const { text, args, mpi, timeout } = fields;
+      const { text, args = '', mpi, actor, timeout } = fields;
       const arg = args === original?.line ? original.args : words(args);
-      const parameters = query({ async: true, arg, mpi, timeout });
+      const parameters = query({ async: true, arg, mpi, actor, timeout });
       const body = file.name ? file : (original?.input ?? text);
       const { call } = await json(`${target}/invoke${parameters}`, { method: 'POST', body });
       location.hash = callHref(call);
     });
+  const actorField = field('Actor key', input('actor', { value: last.actor, required: true }));
+  const programFields = [
+    field('Arguments', input('args', { value: last.args, placeholder: 'one "and another"' })),
+    field('MPI ranks', input('mpi', { value: last.mpi, type: 'number', min: 1, placeholder: 'none' })),
+  ];
   return form(
     'fields',
     submit,
@@ -137,11 +144,7 @@ function invokeForm(page, target) {
     h(
       'div.row',
       field('Or an input file', input('file', { type: 'file' })),
-      field('Arguments', input('args', { value: last.args, placeholder: 'one "and another"' })),
-      field(
-        'MPI ranks',
-        input('mpi', { value: last.mpi, type: 'number', min: 1, placeholder: 'none' }),
-      ),
+      current.actor ? actorField : programFields,
       field('Timeout', input('timeout', { value: last.timeout, placeholder: '5m' })),
     ),
     h('button.primary', 'Invoke'),

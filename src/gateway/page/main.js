@@ -3,6 +3,7 @@
 // A view is a function of `page` and of what follows its name in the address. It returns a `title`,
 // `load()`, which asks the node, and `render(loaded)`, which describes what to show.
 
+import { actorsView } from './actors.js';
 import { json, token } from './api.js';
 import { callView } from './call.js';
 import { callsView, jobsView } from './calls.js';
@@ -27,6 +28,7 @@ const TABS = [
   { name: 'locks', label: 'Locks', all: locksView },
   { name: 'schedules', label: 'Schedules', all: schedulesView },
   { name: 'files', label: 'Files', all: filesView, one: filesView },
+  { name: 'actors', label: 'Actors', all: actorsView, one: actorsView },
 ];
 
 const main = document.querySelector('main');

@@ -47,6 +47,7 @@ const FILES: &[(&str, &str)] = embedded![
     "invoke.js",
     "versions.js",
     "schedules.js",
+    "actors.js",
     "files.js",
     "state.js",
     "locks.js",

@@ -199,6 +199,7 @@ impl EndpointService {
             trace,
             caller_span,
             job: None,
+            actor: None,
             scheduling: SchedulingOptions::default(),
         };
         let token = caller.map(|caller| (self.directory.clone(), caller.clone()));

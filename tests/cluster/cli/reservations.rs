@@ -67,6 +67,7 @@ fn reservations_require_a_finalized_upgrade() {
         }
     }
     assert_eq!(cluster.run_ok(&words("invoke alice/echo --input hi --near key --batch b")), "hi");
+    assert_rejected(&cluster, "config alice/echo --actor durable", "faasm upgrade finalize");
     let usage: Value = cluster.request(1, "GET /v1/nodes/usage", b"").json();
     assert_eq!(usage["features"], Value::Array(Vec::new()));
 }

@@ -1,4 +1,4 @@
-//! Versions, schedules, files and repeated calls in the web UI, used in a browser.
+//! Versions, schedules, files, actors and repeated calls in the web UI, used in a browser.
 
 use faasm::api::calls::FunctionView;
 use faasm_testkit::guests::guest;
@@ -21,6 +21,7 @@ fn the_page_manages_versions_schedules_and_files() {
     see_a_failing_function(&browser, &cluster);
     control_a_schedule(&browser, &cluster);
     manage_files(&browser, &cluster);
+    manage_an_actor(&browser, &cluster);
     assert_eq!(browser.errors(), Vec::<Value>::new());
 }
 
@@ -114,6 +115,25 @@ fn control_a_schedule(browser: &Browser, cluster: &Processes) {
     browser.click("[name=delete]");
     browser.confirm();
     browser.expect(1, ".empty", "No schedules");
+}
+
+fn manage_an_actor(browser: &Browser, cluster: &Processes) {
+    let module = guest("actors/probe");
+    cluster.run_ok(&["upload", "probe", module.to_str().unwrap(), "--actor", "durable"]);
+    open(browser, cluster, "functions/admin/probe");
+    browser.type_into("[name=text]", "add 7");
+    browser.type_into("[name=actor]", &format!("{MARKUP}{ENTER}"));
+    browser.expect(1, ".title .badge", "ok");
+    cluster.run_ok(&["config", "probe", "--log", "1KiB"]);
+    browser.press("9");
+    browser.expect(1, "td.name", MARKUP);
+    browser.expect(0, "#made", "");
+    fits_a_phone(browser);
+    browser.click("[name=upgrade]");
+    browser.expect(0, "[name=upgrade], .toast", "");
+    browser.click("[name=delete]");
+    browser.confirm();
+    browser.expect(1, ".empty", "No actors");
 }
 
 fn manage_files(browser: &Browser, cluster: &Processes) {

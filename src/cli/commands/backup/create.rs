@@ -26,9 +26,9 @@ const QUEUED_CHUNKS: usize = 64;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-A backup has the users, secrets, functions with their versions, values, files, schedules and durable
-calls. The cluster keeps running, and each value and each user's file tree is of one instant. FILE is
-replaced only by a complete, verified backup. Requires the admin role.
+A backup has the users, secrets, functions with their versions, values, files, actors, schedules and
+durable calls. The cluster keeps running, and each value, actor and user's file tree is of one instant.
+FILE is replaced only by a complete, verified backup. Requires the admin role.
 
 If some data is on no reachable node, the command writes the rest, names what is missing, and exits
 with 119. If FILE exists, it is kept, and such a backup is named FILE.incomplete-ID.

@@ -13,6 +13,7 @@ use faasm_calls::{DEFAULT_DEADLINE, MAX_DEADLINE, default_deadline};
 use faasm_config::units::{parse_duration, parse_size};
 use faasm_terminal::progress;
 use faasm_types::id::{FunctionKey, NodeId};
+use faasm_wire::actors::ActorKey;
 use faasm_wire::cpus::Cpus;
 use faasm_wire::function::PlacementPolicy;
 
@@ -33,12 +34,16 @@ Examples:
   echo world | faasm invoke alice/hello
   faasm invoke alice/count --input-file text.txt --timeout 5s -- --top 10
   faasm invoke alice/count --input-file - --async
+  faasm invoke alice/counter --actor eu --input 5
   faasm invoke alice/train --cpus 2 --reserve-memory 500MiB --near weights
   faasm invoke alice/count --in 10m")]
 pub struct InvokeArgs {
     /// Function to call; NAME alone uses your own user.
     #[arg(value_name = "USER/NAME")]
     function: FunctionName,
+    /// Send the input as a message to the actor with this key, which is created if necessary.
+    #[arg(long, value_name = "KEY", conflicts_with_all = ["args", "environment", "node"])]
+    actor: Option<ActorKey>,
     /// Print the call id instead of waiting for the call to complete.
     #[arg(long = "async")]
     detached: bool,
@@ -110,6 +115,7 @@ pub fn run(globals: &GlobalArgs, args: &InvokeArgs) -> CliResult<u8> {
         reserve_memory: args.reserve_memory,
         near: args.near.as_deref(),
         batch: args.batch.as_deref(),
+        actor: args.actor.as_ref().map(ActorKey::as_str),
         ..options(&args.call)?
     };
     if !detached && options.at.is_none() && delay.is_none() {
@@ -137,17 +143,44 @@ pub fn call(
     }
     let input = read_input(args)?;
     let deadline = deadline(client, function, args)?;
-    if !args.quiet && !json {
+    let shows_log = !args.quiet && !json;
+    // A streamed request could not be repeated through another node.
+    if shows_log && options.actor.is_none() {
         let stream = client.invoke_streamed(function, options, &input, deadline)?;
         return streamed::call(client, stream);
     }
-    let reply = client.invoke(function, options, &input, deadline)?;
+    let reply = client.invoke(function, options, &input, deadline);
+    if shows_log {
+        print_log(client, &reply);
+    }
+    let reply = reply?;
     let result = reply.result;
     match json {
         true => out::json(&finished_view(reply))?,
         false => out::bytes(&reply.output)?,
     }
+    if shows_log {
+        out::end_line();
+    }
     Ok(result)
+}
+
+/// Prints the log of a call that has completed or failed.
+fn print_log(client: &ClusterClient, reply: &CliResult<CallReply>) {
+    let call = match reply {
+        Ok(reply) => Some(&reply.call),
+        Err(error) => error.response.as_ref().and_then(|response| response.call.as_ref()),
+    };
+    match call.map(|call| client.call_log(call)) {
+        Some(Ok(log)) if !log.is_empty() => {
+            out::stderr(log.strip_suffix(b"\n").unwrap_or(&log));
+            out::stderr(b"\n");
+        }
+        Some(Err(error)) => {
+            out::note(format_args!("faasm: warning: failed to read the log: {error}"))
+        }
+        _ => {}
+    }
 }
 
 /// The deadline that the node will give the call.

@@ -6,12 +6,12 @@ use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use faasm_api::calls::FunctionView;
 use faasm_terminal::hint;
-use faasm_types::id::FunctionKey;
 
 use super::call_logs::CallLogs;
 use super::target::TargetCluster;
-use super::{RunArgs, serve, upload};
+use super::{RUN_ACTOR, RunArgs, serve, upload};
 use crate::client::ClusterClient;
 use crate::exit::CliResult;
 use crate::local::interrupt::InterruptSignal;
@@ -89,11 +89,14 @@ impl DevSession<'_> {
         let root = self.project.root.display();
         out::note(format_args!("faasm: watching {root}; press Ctrl-C to stop"));
         // The URL is printed after each upload. Invalid options are reported by the first build.
-        if self.args.run.upload_request(&self.project).is_ok_and(|request| request.settings.http) {
+        let request = self.args.run.upload_request(&self.project);
+        if request.as_ref().is_ok_and(|request| request.settings.http) {
             return Ok(());
         }
+        let is_actor = request.is_ok_and(|request| request.parameters.contains_key("actor"));
         let invoke = match self.project.ranks {
             Some(ranks) => format!("mpirun -n {ranks} {function}"),
+            None if is_actor => format!("invoke {function} --actor {RUN_ACTOR}"),
             None => format!("invoke {function}"),
         };
         let line = match &self.target.embedded {
@@ -102,7 +105,8 @@ impl DevSession<'_> {
         };
         out::note(format_args!("faasm: call it with: {line}"));
         if let Some(url) = self.target.client.invoke_url(&function) {
-            out::note(format_args!("faasm: or send a POST request to {url}"));
+            let query = if is_actor { format!("?actor={RUN_ACTOR}") } else { String::new() };
+            out::note(format_args!("faasm: or send a POST request to {url}{query}"));
         }
         Ok(())
     }
@@ -138,10 +142,10 @@ impl DevSession<'_> {
         if request.settings.http {
             return serve::announce(&self.target, &view);
         }
-        if self.args.no_call { Ok(()) } else { self.start_call(&function) }
+        if self.args.no_call { Ok(()) } else { self.start_call(&view) }
     }
 
-    fn start_call(&mut self, function: &FunctionKey) -> CliResult<()> {
+    fn start_call(&mut self, function: &FunctionView) -> CliResult<()> {
         let mut command = self.target.command();
         command.args(self.args.run.call_args(&self.project, function)).stdin(Stdio::null());
         let child = command.spawn().map_err(|error| tools::spawn_error(&command, &error))?;

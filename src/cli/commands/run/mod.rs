@@ -16,17 +16,20 @@ use faasm_terminal::hint;
 use faasm_types::id::FunctionKey;
 
 use self::target::TargetCluster;
+use crate::client::{ClusterClient, InvokeOptions};
 use crate::commands::invoke::{self, CallArgs};
 use crate::commands::mpirun::{self, MpirunArgs};
 use crate::exit::{CliError, CliResult};
 use crate::function::flags::FunctionFlags;
-use crate::function::request::UploadRequest;
+use crate::function::request::{UploadRequest, has_code};
 use crate::input::values::parse_variable;
 use crate::project::build;
 use crate::project::manifest::{MANIFEST, Project};
 use crate::{GlobalArgs, out};
 
 const ANY_LOCAL_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+/// The key of the actor that `faasm run` and `faasm dev` call.
+const RUN_ACTOR: &str = "faasm-run";
 
 /// Arguments of `faasm run`.
 #[derive(Debug, Args)]
@@ -36,6 +39,7 @@ deployed there. Otherwise it runs on a temporary node inside this process, which
 It keeps the settings of the deployed function, except those that were removed from faasm.toml.
 Its output is written to stdout and whatever it prints to stderr; its result is the exit code.
 A web endpoint (--http) is not called: the command prints its URL and shows requests until Ctrl-C.
+With --actor, the input goes to the actor with the key faasm-run, which each run creates anew.
 
 Examples:
   faasm run --input Ada
@@ -93,10 +97,11 @@ pub fn run(globals: &GlobalArgs, args: &RunArgs) -> CliResult<u8> {
         return serve::until_interrupted(&target, &function, &view, args.call.quiet).map(|()| 0);
     }
     if project.ranks.is_none() {
-        let options = invoke::options(&args.call)?;
+        let actor = view.actor.map(|_| RUN_ACTOR);
+        let options = InvokeOptions { actor, ..invoke::options(&args.call)? };
         return invoke::call(&target.client, &function, &args.call, &options, globals.json);
     }
-    let line = JobLine::try_parse_from(args.call_args(&project, &function));
+    let line = JobLine::try_parse_from(args.call_args(&project, &view));
     let line = line.map_err(CliError::usage)?;
     mpirun::run(&target.globals, &line.args)
 }
@@ -111,8 +116,18 @@ pub(super) fn upload(
     if target.embedded.is_none() {
         request.warn_about_ca(&target.globals, &target.client);
     }
+    delete_run_actor(&target.client, &function)?;
     let view = request.send(&target.client, &function, module)?;
     Ok((function, view))
+}
+
+/// Deletes the actor of the previous run, which would keep running the previous code.
+fn delete_run_actor(client: &ClusterClient, function: &FunctionKey) -> CliResult<()> {
+    let deleted = client.function(function).and_then(|current| match current.actor {
+        Some(_) => client.delete_actor(function, RUN_ACTOR).map(drop),
+        None => Ok(()),
+    });
+    deleted.or_else(|error| if has_code(&error, "FAASM_ENOENT") { Ok(()) } else { Err(error) })
 }
 
 impl RunArgs {
@@ -180,7 +195,7 @@ impl RunArgs {
     }
 
     /// The arguments of the `invoke` or `mpirun` command that makes the call.
-    pub(super) fn call_args(&self, project: &Project, function: &FunctionKey) -> Vec<OsString> {
+    pub(super) fn call_args(&self, project: &Project, view: &FunctionView) -> Vec<OsString> {
         let call = &self.call;
         let [command, file, node, variable] = match project.ranks {
             Some(_) => ["mpirun", "--stdin", "--hosts", "-x"],
@@ -195,6 +210,7 @@ impl RunArgs {
         } else if call.quiet {
             words.push("--quiet".to_owned());
         }
+        words.extend(view.actor.map(|_| format!("--actor={RUN_ACTOR}")));
         words.extend(call.input.iter().map(|text| format!("--input={text}")));
         words.extend(call.policy.map(|policy| format!("--policy={policy}")));
         words.extend(call.node.map(|id| format!("{node}={id}")));
@@ -202,7 +218,7 @@ impl RunArgs {
         words.extend(call.environment.iter().map(|text| format!("{variable}={text}")));
         let mut line: Vec<OsString> = words.into_iter().map(OsString::from).collect();
         line.extend(call.input_file.iter().flat_map(|path| [OsString::from(file), path.into()]));
-        line.extend([function.to_string().into(), "--".into()]);
+        line.extend([view.function.clone().into(), "--".into()]);
         line.extend(call.args.iter().map(OsString::from));
         line
     }

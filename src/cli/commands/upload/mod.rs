@@ -29,6 +29,7 @@ Examples:
   faasm upload alice/hello hello.wasm --keep-settings
   faasm upload alice/model model.wasm --snapshot
   faasm upload hello.py
+  faasm upload alice/counter counter.c --actor durable
   faasm upload alice/sort sort.wasm --output stdout
   faasm upload alice/hook hook.wasm --http --public --net api.example.org:443
   faasm upload alice/count count.wasm --memory 64MiB --run-time 10s --policy spread --retries 2")]

@@ -1,0 +1,42 @@
+//! Operations on actors.
+
+use faasm_api::actors::{ActorUpgradeView, ActorView, ActorsView};
+use faasm_api::calls::DeletedView;
+
+use super::functions::{message_conditions, placement_parameters};
+use super::operation::OperationSet;
+use super::operation::ParameterKind::{Number, Text, Time};
+use crate::calls::call_frames::MEDIA_TYPE;
+
+const KEY: &str = "The actor's key.";
+
+pub fn describe(api: &mut OperationSet) {
+    api.tag = "actors";
+    api.add("POST /v1/functions/{user}/{name}/messages", "sendMessages", "Send ordered messages")
+        .required("actor", KEY)
+        .required("sender", "32 random hexadecimal digits that the client chooses.")
+        .required("first", "The number of the first message. A sender starts at 1.")
+        .query("ack", Number, "The client has the outcomes of all messages up to this number.")
+        .query("timeout", Time, "The deadline of each message.")
+        .with(message_conditions)
+        .with(placement_parameters)
+        .header("traceparent", "W3C trace context: the messages' spans join this trace.")
+        .body("One frame for each message, at most 1,024.")
+        .response(200, "Frames with the last accepted number, and then the logs and outcomes.")
+        .raw(MEDIA_TYPE);
+    api.add("GET /v1/actors", "listActors", "List actors")
+        .query("user", Text, "List only this user's actors.")
+        .query("function", Text, "List only those of `USER/NAME`.")
+        .query("limit", Number, "The page size, 1 to 1,000. Defaults to 1,000.")
+        .query("after", Text, "The `next` value of the previous page.")
+        .returns::<ActorsView>();
+    api.add("GET /v1/actors/{user}/{name}", "getActor", "Show an actor")
+        .required("actor", KEY)
+        .returns::<ActorView>();
+    api.add("DELETE /v1/actors/{user}/{name}", "deleteActor", "Delete an actor")
+        .required("actor", KEY)
+        .returns::<DeletedView>();
+    api.add("POST /v1/actors/{user}/{name}/upgrade", "upgradeActor", "Upgrade an actor's code")
+        .required("actor", KEY)
+        .returns::<ActorUpgradeView>();
+}
