@@ -55,7 +55,8 @@ const IMPORT_UNDEFINED: &str = "-Wl,--import-undefined";
 
 /// The objects of the SDK that libraries cannot use, because linking them changes how a program
 /// starts.
-const PRIVATE_OBJECTS: [&str; 5] = ["main.c", "main_of_three.c", "jump.c", "tags.c", "streams.cpp"];
+const PRIVATE_OBJECTS: [&str; 6] =
+    ["actor.c", "main.c", "main_of_three.c", "jump.c", "tags.c", "streams.cpp"];
 
 /// The same for the system libraries: the entry points, and a function for native unwinding.
 const PRIVATE_SYMBOLS: [&str; 5] =
@@ -132,6 +133,12 @@ impl<'a> LinkStep<'a> {
             )
             // The node repairs such a call, for which it needs the otherwise unused callee.
             .args_if(objects.find(|it| it.has_invalid_calls).is_some(), &["-Wl,--no-gc-sections"])
+            // An actor needs no `main`. `sdk/c/src/actor.c` has one that says how to upload it.
+            .args_if(
+                objects.needs_any(&["__faasm_run_turn"])
+                    && !objects.defines_any(&objects::MAIN_SYMBOLS),
+                &["-Wl,--wrap=main"],
+            )
             .arg("-o")
             .arg(request.module_path());
         if mode.has_serial_openmp {

@@ -30,7 +30,6 @@
 #pragma weak faasm_run_restore_hooks
 
 #define WEAK __attribute__((weak))
-#define CALL_IF_LINKED(function) (function != NULL ? function() : (void)0)
 
 // Bits of a stream's flags.
 enum { AT_END = 16, HAS_ERROR = 32 };
@@ -72,8 +71,7 @@ void faasm_reject_snapshot(const char *what)
     _Exit(EXIT_FAILURE);
 }
 
-// The initialization has no input, so any attempt to read has left stdin at its end.
-static void prepare_input(void)
+void faasm_reset_input(void)
 {
     if (&__stdin_used != NULL && __stdin_used != NULL) {
         __stdin_used->flags &= ~(unsigned)(AT_END | HAS_ERROR);
@@ -105,7 +103,8 @@ void _faasm_initialize(void)
     CALL_IF_LINKED(faasm_prepare_spinning);
     CALL_IF_LINKED(faasm_prepare_waits);
     faasm_prepare_environment();
-    prepare_input();
+    // The initialization has no input, so any attempt to read has left stdin at its end.
+    faasm_reset_input();
     is_taking_snapshot = false;
 }
 

@@ -7,6 +7,8 @@
 
 #include <faasm.h>
 
+#define CALL_IF_LINKED(function) (function != NULL ? function() : (void)0)
+
 // Reports something that calls could not continue with, and fails the initialization.
 _Noreturn void faasm_reject_snapshot(const char *what);
 
@@ -35,5 +37,12 @@ void faasm_restore_zone(void);
 
 // Runs the functions that were passed to faasm_on_restore.
 void faasm_run_restore_hooks(void);
+
+// Discards the buffer and the end-of-file indicator of stdin.
+void faasm_reset_input(void);
+
+// An actor calls the first before each message, and the second after its memory has been restored.
+void faasm_begin_turn(void);
+void faasm_wake_libc(void);
 
 #endif

@@ -96,6 +96,13 @@ impl Call {
         check(unsafe { host::cancel(self.0) }).map(drop)
     }
 
+    /// Frees the handle and the output without cancelling the call, which invalidates all copies of
+    /// the handle. In an actor, the calls that a handler has awaited are released when it returns.
+    pub fn release(self) -> Result<()> {
+        // SAFETY: no memory is named.
+        check(unsafe { host::call_release(self.0) }).map(drop)
+    }
+
     /// Describes why the call failed. Returns `None` if it is still running or did not fail.
     pub fn failure(self) -> Option<String> {
         // SAFETY: the host fills the vector, and no more.

@@ -10,6 +10,9 @@ pub const HAS_CPUS: u32 = 1;
 pub const HAS_RESERVED_MEMORY: u32 = 2;
 pub const NEAR_KEY: u32 = 1;
 pub const NEAR_OBJECT: u32 = 2;
+pub const MUST_EXIST: u32 = 1;
+pub const MESSAGE_ALARM: i32 = 1;
+pub const MESSAGE_CANCELLED: i32 = 4;
 
 type ObjectRef = [u8; 40];
 
@@ -36,6 +39,18 @@ pub struct ChainOptions {
     pub reserved: u64,
 }
 
+#[repr(C)]
+pub struct ActorTarget {
+    pub size: u32,
+    pub options: *const ChainOptions,
+    pub function: Buffer,
+    pub key: Buffer,
+    pub generation: u64,
+    pub idempotency_key: Buffer,
+    pub flags: u32,
+    pub reserved: u32,
+}
+
 #[link(wasm_import_module = "faasm")]
 extern "C" {
     pub fn process_id() -> u32;
@@ -60,6 +75,15 @@ extern "C" {
     pub fn cancel(call: u32) -> i32;
     pub fn error_size(call: u32) -> i32;
     pub fn error_read(call: u32, into: *mut u8, len: usize) -> i32;
+    pub fn call_release(call: u32) -> i32;
+
+    pub fn actor_call(target: &ActorTarget, input: *const u8, len: usize) -> i32;
+    pub fn actor_post(target: &ActorTarget, input: *const u8, len: usize) -> i32;
+    pub fn actor_delete(target: Option<&ActorTarget>) -> i32;
+    pub fn actor_generation(target: &ActorTarget) -> i64;
+    pub fn actor_key(into: *mut u8, len: usize) -> i32;
+    pub fn actor_alarm(ms: i64, input: *const u8, len: usize) -> i32;
+    pub fn actor_message_flags(message: i32) -> i32;
 
     pub fn object_put(
         parts: *const Buffer,

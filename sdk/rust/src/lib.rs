@@ -5,6 +5,7 @@
 //! the snapshot, and its exit code is the call's result.
 //! Arguments, environment, files and clocks come from `std`.
 //! [`initialize!`] registers work that a snapshot does once for all calls.
+//! An [actor](mod@actor) instead keeps its variables from one message to the next.
 //!
 //! ```
 //! fn main() -> faasm::Result<()> {
@@ -14,6 +15,7 @@
 //! ```
 #![warn(missing_docs, clippy::undocumented_unsafe_blocks)]
 
+pub mod actor;
 mod call;
 mod error;
 mod host;

@@ -14,6 +14,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 type Hook = Box<dyn FnOnce() + Send>;
 
 static IS_TAKING_SNAPSHOT: AtomicBool = AtomicBool::new(false);
+static IS_CONSTRUCTED: AtomicBool = AtomicBool::new(false);
 static HOOKS: Mutex<Option<VecDeque<Hook>>> = Mutex::new(None);
 static CHANGES: Mutex<Vec<VariableChange>> = Mutex::new(Vec::new());
 
@@ -122,6 +123,17 @@ fn run_hooks() {
     }
 }
 
+/// Sets up the libc and runs the constructors, unless this function has already done so.
+///
+/// # Safety
+/// The instance must not have been entered through `_start`.
+pub(crate) unsafe fn construct_once() {
+    if !IS_CONSTRUCTED.swap(true, Ordering::Relaxed) {
+        __wasi_init_tp();
+        __wasm_call_ctors();
+    }
+}
+
 /// Makes the libc ask the host for the environment again.
 ///
 /// # Safety
@@ -166,8 +178,7 @@ pub mod entry_points {
     /// Nothing else may have run in this instance.
     pub unsafe fn initialize() {
         IS_TAKING_SNAPSHOT.store(true, Ordering::Relaxed);
-        __wasi_init_tp();
-        __wasm_call_ctors();
+        construct_once();
         io::stdout().flush().expect("failed to flush stdout");
         let left = env::vars_os().collect();
         reload_environment();

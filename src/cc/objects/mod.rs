@@ -36,7 +36,7 @@ use super::error::{CcError, CcResult};
 use super::process::{joined, read_file, write_file};
 
 /// The symbols that the startup code needs, one of which the program defines.
-const MAIN_SYMBOLS: [&str; 4] = ["main", "__main_argc_argv", "__main_void", "__original_main"];
+pub const MAIN_SYMBOLS: [&str; 4] = ["main", "__main_argc_argv", "__main_void", "__original_main"];
 
 /// The arguments of the linker, in their order.
 #[derive(Default)]

@@ -118,6 +118,10 @@ impl<'a> SymbolResolution<'a> {
         names.iter().any(|name| self.undefined.contains(name))
     }
 
+    pub fn defines_any(&self, names: &[&str]) -> bool {
+        names.iter().any(|name| self.defined.contains_key(name))
+    }
+
     pub fn needs_prefix(&self, prefix: &str) -> bool {
         self.undefined.iter().any(|name| name.starts_with(prefix))
     }

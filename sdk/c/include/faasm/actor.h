@@ -1,0 +1,223 @@
+// Actors: instances that keep their variables from one message to the next (docs/guides/actors.md).
+//
+//     static long total;  // faasm upload counter counter.c --actor durable
+//
+//     FAASM_ACTOR(message)
+//     {
+//         total++;
+//         return actor_reply(message, &total, sizeof total);
+//     }
+//
+// An actor is named by a function of the same user and a key of 1 to 256 bytes of UTF-8. Its first
+// message creates it. Where a function's name is NULL, it stands for the calling function.
+//
+// faasm.h does not include this header, so other programs can use these names for themselves.
+// faasm/actor.hpp adds handles for C++.
+#ifndef FAASM_ACTOR_H
+#define FAASM_ACTOR_H
+
+#include <stdio.h>
+
+#include "actor_abi.h"
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+// --- Sending ----------------------------------------------------------------------------------
+//
+// Any function can send. If sending fails, call_error(-1) returns the reason.
+
+// The options of one message. A field that is zero is not set.
+typedef struct faasm_message_options {
+    // The actor handles only one message with this key, and repeats its reply for the others. Such
+    // a message is not ordered with the sender's other messages.
+    const char *idempotency_key;
+    // The message fails with FAASM_ENOENT instead of creating the actor.
+    int must_exist;
+    // The message fails with FAASM_ESTALE unless the actor has this generation.
+    uint64_t generation;
+    // The cores and memory that the actor reserves, if this message creates it.
+    const faasm_call_options *scheduling;
+} faasm_message_options;
+
+static __inline__ int __faasm_send(int32_t (*send)(const struct __faasm_actor_target *, const void *, size_t),
+                                   struct __faasm_actor_target target, const void *data, size_t len,
+                                   const faasm_message_options *options)
+{
+    const struct __faasm_host_options scheduling = __faasm_encode_options(options ? options->scheduling : NULL);
+    if (options) {
+        target.options = &scheduling;
+        target.flags = options->must_exist ? __FAASM_TARGET_MUST_EXIST : 0;
+        target.generation = options->generation;
+        target.idempotency_key = options->idempotency_key;
+        target.idempotency_len = options->idempotency_key ? __builtin_strlen(options->idempotency_key) : 0;
+    }
+    return send(&target, data, len);
+}
+
+// Sends a copy of `len` bytes, and returns a call_id for await_call, get_call_output and the other
+// functions of faasm.h. The actor handles the messages of one sender in the order of sending.
+// Errors: those of chain_call; FAASM_EINVAL an invalid key, or the function is not an actor;
+// FAASM_ENOSYS an upgrade from 0.3 is not finalized.
+// Further errors of await_call: FAASM_EDEADLK the actor is itself waiting for this caller;
+// FAASM_ENOENT the actor was deleted.
+static __inline__ int actor_call(const char *function, const char *key, const void *data, size_t len)
+{
+    return __faasm_send(__faasm_actor_call, __faasm_target(function, key), data, len, NULL);
+}
+
+static __inline__ int actor_call_with(const char *function, const char *key, const void *data, size_t len,
+                                      const faasm_message_options *options)
+{
+    return __faasm_send(__faasm_actor_call, __faasm_target(function, key), data, len, options);
+}
+
+// Sends a one-way message. That of a durable actor is committed with the handler's changes, and
+// leaves afterwards.
+// Returns 0. Errors: those of actor_call; FAASM_EFULL too many of them are undelivered.
+static __inline__ int actor_post(const char *function, const char *key, const void *data, size_t len)
+{
+    return __faasm_send(__faasm_actor_post, __faasm_target(function, key), data, len, NULL);
+}
+
+// Frees the call_id and the output of a message or a chained call, without cancelling it. In an
+// actor without other threads, the calls that a handler has awaited are released when it returns. All
+// others count towards the actor's limit of calls until they are released.
+// Returns 0. Errors: FAASM_EINVAL no call_id of this instance.
+static __inline__ int call_release(int call_id) { return __faasm_call_release(call_id); }
+
+// Deletes an actor with its variables, and aborts its handler. Returns 1 if it existed, else 0.
+static __inline__ int actor_delete(const char *function, const char *key)
+{
+    const struct __faasm_actor_target target = __faasm_target(function, key);
+    return __faasm_actor_delete(&target);
+}
+
+// Returns an actor's generation, without creating or waking it. The generation starts at 1, and
+// increases whenever a volatile actor restarts empty.
+// Errors: FAASM_ENOENT there is no such actor.
+static __inline__ int64_t actor_generation(const char *function, const char *key)
+{
+    const struct __faasm_actor_target target = __faasm_target(function, key);
+    return __faasm_actor_generation(&target);
+}
+
+// --- Handling messages ------------------------------------------------------------------------
+//
+// Outside an actor, these functions fail with FAASM_EPERM.
+
+typedef struct faasm_message {
+    // `len` bytes, aligned as by malloc, and followed by a NUL that `len` does not count.
+    const char *data;
+    size_t len;
+    // Whether the message comes from actor_alarm.
+    int is_alarm;
+    // The host's number for the message.
+    int handle;
+} faasm_message;
+
+int __faasm_run_turn(int handle, int (*handler)(const faasm_message *));
+int __faasm_run_load(int (*load)(const void *, size_t));
+faasm_message *__faasm_read_message(int handle);
+const char *__faasm_own_key(void);
+void __faasm_run_wake(void);
+
+// Begins the function that handles each message, after the constructors and the zygote. An actor
+// needs no main. The message is valid until the handler returns.
+// Unless the handler calls actor_reply, its reply is its return value, 0 to 255, with what it passed
+// to write_call_output. Any other return value, like a trap or exit, fails the message: a durable
+// actor loses that message's changes, and a volatile actor all its variables.
+#define FAASM_ACTOR(message)                                                                        \
+    static int __faasm_handler(const faasm_message *);                                              \
+    __FAASM_ACTOR_EXPORT(void, _faasm_wake, (void), __faasm_run_wake())                             \
+    __FAASM_ACTOR_EXPORT(int, _faasm_turn, (int __id), return __faasm_run_turn(__id, __faasm_handler)) \
+    static int __faasm_handler(__attribute__((unused)) const faasm_message *message)
+
+// Like actor_reply, with a result from 0 to 255 for the sender's await_call.
+static __inline__ int actor_reply_result(const faasm_message *message, int result, const void *data, size_t len)
+{
+    // What the handler has printed belongs in the log of this message.
+    fflush(stdout);
+    return __faasm_actor_reply(message->handle, result, data, len);
+}
+
+// Replies with a copy of `len` bytes and the result 0. A volatile actor's reply leaves at once. That
+// of a durable actor leaves when the handler has returned and its changes are replicated.
+// Returns 0. Errors: FAASM_ETOOBIG more than the function's output limit; FAASM_EINVAL the message
+// already has a reply.
+static __inline__ int actor_reply(const faasm_message *message, const void *data, size_t len)
+{
+    return actor_reply_result(message, 0, data, len);
+}
+
+// Returns 1 if the sender has cancelled the message or its deadline has passed, else 0. The handler
+// may then stop early.
+static __inline__ int actor_is_cancelled(const faasm_message *message)
+{
+    const int flags = __faasm_actor_message_flags(message->handle);
+    return flags > 0 && (flags & __FAASM_MESSAGE_CANCELLED) != 0;
+}
+
+// Returns this actor's key, which the caller must not free, or NULL with faasm_errno().
+static __inline__ const char *actor_key(void) { return __faasm_own_key(); }
+
+// Sends this actor a message of at most 64 KiB after `ms` milliseconds, even if it hibernates. An
+// actor has one alarm, which this replaces; a negative `ms` clears it.
+// Returns 0. Errors: FAASM_ETOOBIG.
+static __inline__ int actor_alarm(int64_t ms, const void *data, size_t len)
+{
+    return __faasm_actor_alarm(ms, data, len);
+}
+
+// Deletes this actor when the handler has returned. The message still gets its reply.
+// Returns 0.
+static __inline__ int actor_delete_self(void)
+{
+    const int existed = __faasm_actor_delete(NULL);
+    return existed < 0 ? existed : 0;
+}
+
+// --- Concurrent messages ----------------------------------------------------------------------
+//
+// While the handler of a volatile actor runs, any of its threads can receive further messages, and
+// reply in any order. Those that have no reply when the handler returns fail.
+
+// Returns the next message: malloc'ed, to be freed by the caller after the reply. Waits for at most
+// `ms` milliseconds, or without a limit if `ms` is negative.
+// NULL: FAASM_EAGAIN none arrived in time; FAASM_ECANCELLED the actor must move or upgrade, so the
+// handler should finish its messages and return; FAASM_EPERM the actor is durable; FAASM_ENOMEM.
+static __inline__ faasm_message *actor_receive(int64_t ms) { return __faasm_read_message(__faasm_actor_receive(ms)); }
+
+// Returns a non-blocking descriptor for poll. It gets a byte when actor_receive, actor_is_cancelled
+// or await_any may have a new result. Read it until it is empty, and then ask them without waiting.
+static __inline__ int actor_fd(void) { return __faasm_actor_fd(); }
+
+// --- Hooks ------------------------------------------------------------------------------------
+
+// Begins an optional function without a result, which runs whenever the actor's memory has been
+// restored: after a hibernation, a move or a trap. Descriptors and call_ids from before are invalid.
+#define FAASM_ACTOR_WAKE()                                                   \
+    static void __faasm_wake_hook(void);                                     \
+    __FAASM_ACTOR_EXPORT(void, __faasm_on_wake, (void), __faasm_wake_hook()) \
+    static void __faasm_wake_hook(void)
+
+// Begins the function that passes the actor's state to write_call_output, without changing it, and
+// returns 0. An actor can be upgraded only if the code that it already runs has this hook.
+#define FAASM_ACTOR_SAVE()                                                     \
+    static int __faasm_save_hook(void);                                        \
+    __FAASM_ACTOR_EXPORT(int, _faasm_save, (void), return __faasm_save_hook()) \
+    static int __faasm_save_hook(void)
+
+// Begins the function that restores saved state in a new instance, and returns 0. The bytes are valid
+// until it returns. If either hook traps or returns anything else, an upgrade changes nothing.
+#define FAASM_ACTOR_LOAD(data, len)                                                            \
+    static int __faasm_load_hook(const void *, size_t);                                        \
+    __FAASM_ACTOR_EXPORT(int, _faasm_load, (void), return __faasm_run_load(__faasm_load_hook)) \
+    static int __faasm_load_hook(const void *data, size_t len)
+
+#ifdef __cplusplus
+}
+#endif
+
+#endif
