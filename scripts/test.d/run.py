@@ -31,8 +31,9 @@ THOROUGH_SECONDS = 3600
 # The settings of the first two tiers. The environment overrides them.
 SHORT = {"FAASM_SIM_SEEDS": "40", "FAASM_SIM_REPLAYS": "3"}
 # The settings of --all, which also chooses new values for the seeds.
-THOROUGH = {"FAASM_DAMAGE": "3", "FAASM_MOVES": "2", "FAASM_OPENMP_CASES": "1000"}
+THOROUGH = {"FAASM_ACTOR_MESSAGES": "100000", "FAASM_DAMAGE": "3", "FAASM_MOVES": "2", "FAASM_OPENMP_CASES": "1000"}
 SEEDS = (
+    "FAASM_ACTORS_SEED",
     "FAASM_CHAOS_SEED",
     "FAASM_HISTORIES_SEED",
     "FAASM_DAMAGE_SEED",

@@ -10,6 +10,7 @@ mod mutate;
 #[allow(dead_code)]
 mod raft;
 
+mod actors;
 mod addresses;
 mod audit;
 mod backup;

@@ -7,10 +7,10 @@
 mod client;
 mod history;
 mod model;
-mod plan;
+pub mod plan;
 mod planted;
 mod power;
-mod testbed;
+pub mod testbed;
 
 use std::fmt::Write as _;
 use std::sync::atomic::Ordering;
@@ -45,7 +45,7 @@ const MIN_RATE: usize = 2;
 
 #[test]
 fn histories_under_kills_pauses_and_power_failures_are_linearizable() {
-    check(&Loopback::up(), "histories_under_kills");
+    check(&Loopback::with_options(""), "histories_under_kills");
 }
 
 #[test]

@@ -139,6 +139,7 @@ pub fn request(name: &str, input: &[u8], args: &[&str]) -> InvokeRequest {
         trace: 0,
         caller_span: 0,
         job: None,
+        actor: None,
         scheduling: Default::default(),
     }
 }

@@ -10,10 +10,12 @@
 //! | [`elastic`] | A cluster of processes that nodes join and leave |
 //! | [`netns`] | A cluster in network namespaces, for network faults |
 //! | [`client`], [`raw_peer`] | Clients for HTTP and for the protocol between nodes |
+//! | [`actors`] | Clients of actors |
 //! | [`guests`], [`modules`] | Compiled and generated modules |
 //! | [`fanout`] | Fan-outs, and where their children run |
 //! | [`commands`], [`wait`] | Running programs, and polling for a condition |
 
+pub mod actors;
 pub mod client;
 pub mod cluster;
 pub mod commands;

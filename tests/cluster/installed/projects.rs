@@ -33,6 +33,8 @@ fn larger_templates_run_too() {
         home.ok(&format!("new {name} --lang {language}"));
         assert_eq!(home.ok(&format!("run {name} --input Ada")), "Hello, Ada!\n");
     }
+    home.ok("new counter --lang c++ --template actor");
+    assert_eq!(home.ok("run counter"), "1\n");
 }
 
 #[test]

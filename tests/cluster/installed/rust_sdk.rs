@@ -62,3 +62,22 @@ fn the_examples_work_on_three_nodes() {
     counts.sort();
     assert_eq!(counts.concat(), "123456");
 }
+
+#[test]
+fn actors_use_the_whole_module() {
+    let (home, cluster) = (Home::new(), Processes::up(1));
+    let run = |line| succeeds(home.faasm(line).env("FAASM_DATA_DIR", cluster.dir()));
+    home.ok("new notes --lang rust --template actor");
+    assert_eq!(home.ok("run notes"), "1\n");
+    home.write("notes/src/main.rs", source("tests/guests/actors/notes.rs"));
+    run("upload alice/notes notes --secret TOKEN=old");
+    let actor = cluster.actor("notes", "a");
+    assert_eq!(["one", "secret", "handles"].map(|it| actor.ask(it)), ["one", "old", "one"]);
+    actor.ask_until("", "one alarm");
+
+    run("config alice/notes --secret TOKEN=new --env VERSION=2");
+    assert_eq!(actor.send("panic").code(), "FAASM_EFAILED");
+    assert_eq!(actor.ask("secret"), "new");
+    run("actors upgrade alice/notes");
+    assert_eq!([actor.ask("quit"), actor.ask("")], ["one+alarm+woken", ""]);
+}

@@ -33,9 +33,10 @@ pub struct Loopback {
 }
 
 impl Loopback {
-    pub fn up() -> Self {
+    /// Starts nodes with these settings, in TOML.
+    pub fn with_options(options: &str) -> Self {
         let power = Power::new();
-        let cluster = Processes::with_environment(NODES, "", power.environment());
+        let cluster = Processes::with_environment(NODES, options, power.environment());
         Self { cluster, power, agent: agent() }
     }
 

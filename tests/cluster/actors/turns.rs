@@ -1,0 +1,164 @@
+//! What a handler can do, and what remains when it fails.
+
+use std::thread;
+
+use faasm::errno::Errno;
+use faasm_testkit::actors::Batch;
+use faasm_testkit::processes::Processes;
+
+use super::{MODES, cluster_with_probes, error, run_plain, signal, upload_probe, wait_for_signal};
+
+#[test]
+fn a_failure_affects_only_what_the_mode_allows() {
+    let cluster = &cluster_with_probes(1, "");
+    a_trap_undoes_only_its_own_message(cluster);
+    a_trap_discards_the_reply_the_posts_and_the_alarm(cluster);
+    a_volatile_actor_restarts_in_a_new_generation(cluster);
+    the_run_time_limit_applies_to_each_message(cluster);
+    a_cancellation_notifies_the_handler(cluster);
+    for mode in MODES {
+        a_message_that_expires_in_the_mailbox_never_runs(cluster, mode);
+    }
+}
+
+fn a_trap_undoes_only_its_own_message(cluster: &Processes) {
+    let actor = cluster.actor("durable", "trap");
+    for (sender, failure) in (1..).zip(["trap", "exit", "return -1"]) {
+        let messages = &["add 1".into(), format!("add 100; fill 1; {failure}"), "add -1".into()];
+        let batch = Batch { sender, first: 1, messages };
+        assert_eq!(actor.send_batch(&batch), ["1", "FAASM_EFAILED", "0"], "{failure}");
+    }
+    assert_eq!(actor.ask("verify"), "0 MiB");
+    assert_eq!(actor.send("add 5; return 3").header("faasm-result"), "3");
+    assert_eq!(actor.ask("add 0"), "5", "a result other than 0 is a reply");
+
+    let new = cluster.actor("durable", "first");
+    assert_eq!(new.send("add 1; trap").code(), "FAASM_EFAILED");
+    assert_eq!(new.ask("add 0"), "0");
+}
+
+fn a_trap_discards_the_reply_the_posts_and_the_alarm(cluster: &Processes) {
+    let actor = cluster.actor("durable", "effects");
+    let effects = "reply early; post posted remember a; alarm 0 add 1; call called add 1; trap";
+    assert_eq!(actor.send(effects).code(), "FAASM_EFAILED");
+    actor.ask("post posted remember b");
+    cluster.actor("durable", "posted").ask_until("recall", "b");
+    assert_eq!(actor.ask("alarms"), "0");
+    assert_eq!(cluster.actor("durable", "called").ask("add 0"), "1", "a call is not undone");
+}
+
+fn a_volatile_actor_restarts_in_a_new_generation(cluster: &Processes) {
+    let actor = cluster.actor("volatile", "trap");
+    let call_first = || run_plain(cluster, 1, "call-first-generation volatile/trap add 1");
+    actor.ask("add 1");
+    assert_eq!(call_first(), "2");
+    assert_eq!(actor.send("trap").code(), "FAASM_EFAILED");
+    assert_eq!(actor.ask("add 1"), "1");
+    assert_eq!(run_plain(cluster, 1, "generation volatile/trap"), "2");
+    assert_eq!(call_first(), error(Errno::Stale));
+}
+
+fn the_run_time_limit_applies_to_each_message(cluster: &Processes) {
+    upload_probe(cluster, "limited", "actor=durable&run_time=2s");
+    let [stuck, idle] = ["stuck", "idle"].map(|key| cluster.actor("limited", key));
+    idle.ask("add 1");
+    stuck.ask("add 1");
+    assert_eq!(stuck.send_with("add 1; sleep 600000", "timeout=60s", &[]).code(), "FAASM_ELIMIT");
+    assert_eq!([stuck.ask("add 0"), idle.ask("wakes")], ["1", "0"]);
+}
+
+fn a_cancellation_notifies_the_handler(cluster: &Processes) {
+    let cancel = "cancel durable/cancelled signal started, until-cancelled, add 1";
+    assert_eq!(run_plain(cluster, 1, cancel), error(Errno::Cancelled));
+    assert_eq!(cluster.actor("durable", "cancelled").ask("add 0"), "1");
+}
+
+fn a_message_that_expires_in_the_mailbox_never_runs(cluster: &Processes, mode: &str) {
+    let actor = cluster.actor(mode, "busy");
+    run_plain(cluster, 1, &format!("post {mode}/busy wait {mode}, remember a"));
+    assert_eq!(actor.send_with("remember b", "timeout=100ms", &[]).code(), "FAASM_ETIMEDOUT");
+    run_plain(cluster, 1, &format!("post {mode}/busy remember c"));
+    signal(cluster, mode);
+    assert_eq!(actor.ask("recall"), "ac");
+}
+
+#[test]
+fn handlers_use_the_whole_api() {
+    let cluster = &cluster_with_probes(1, "");
+    for mode in MODES {
+        each_message_has_its_own_input_and_log(cluster, mode);
+        an_alarm_replaces_the_previous_one(cluster, mode);
+        a_deleted_actor_starts_again_empty(cluster, mode);
+        large_messages_do_not_grow_the_memory(cluster, mode);
+    }
+    only_a_volatile_actor_replies_out_of_order(cluster);
+    invalid_recipients_are_rejected(cluster);
+}
+
+fn each_message_has_its_own_input_and_log(cluster: &Processes, mode: &str) {
+    let function = format!("alice/{mode}");
+    for word in ["first", "second"] {
+        let message = format!("print {word}; stdin");
+        let output = cluster.faasm(&["invoke", &function, "--actor", "log", "--input", &message]);
+        assert_eq!(String::from_utf8_lossy(&output.stdout), message, "{output:?}");
+        assert_eq!(String::from_utf8_lossy(&output.stderr).trim(), word);
+    }
+}
+
+fn an_alarm_replaces_the_previous_one(cluster: &Processes, mode: &str) {
+    let [set, cleared] = ["set", "cleared"].map(|key| cluster.actor(mode, key));
+    cleared.ask("alarm 1 remember a; alarm -1");
+    set.ask("alarm 3600000 remember a");
+    set.ask("alarm 50 remember b, alarm 0 remember c");
+    set.ask_until("recall", "bc");
+    assert_eq!([set.ask("alarms"), cleared.ask("alarms")], ["2", "0"]);
+}
+
+fn a_deleted_actor_starts_again_empty(cluster: &Processes, mode: &str) {
+    let actor = cluster.actor(mode, "deleted");
+    let run = |command| run_plain(cluster, 1, &format!("{command} {mode}/deleted add 1"));
+    thread::scope(|scope| {
+        let stuck = scope.spawn(|| actor.send(&format!("add 1; signal {mode}; sleep 600000")));
+        wait_for_signal(cluster, mode);
+        assert_eq!([run("delete"), run("delete")], ["1", "0"]);
+        assert_eq!(stuck.join().unwrap().code(), "FAASM_ENOENT");
+    });
+    assert_eq!(run("call-existing"), error(Errno::NoEnt));
+    assert_eq!(run("generation"), error(Errno::NoEnt));
+
+    assert_eq!(actor.ask("post heir add 9; quit; add 1"), "1");
+    assert_eq!(run("call-existing"), error(Errno::NoEnt));
+    cluster.actor(mode, "heir").ask_until("add 0", "9");
+    assert_eq!(run("call"), "1");
+}
+
+fn large_messages_do_not_grow_the_memory(cluster: &Processes, mode: &str) {
+    let message = format!("pages {}", "x".repeat(1 << 18));
+    let actor = cluster.actor(mode, "large");
+    let pages = actor.ask(&message);
+    assert!((0..8).all(|_| actor.ask(&message) == pages));
+}
+
+fn only_a_volatile_actor_replies_out_of_order(cluster: &Processes) {
+    run_plain(cluster, 1, "post volatile/async signal receiving, overtake, wait overtaken");
+    wait_for_signal(cluster, "receiving");
+    assert_eq!(cluster.actor("volatile", "async").ask("echoed"), "echoed");
+    signal(cluster, "overtaken");
+    assert_eq!(cluster.actor("durable", "async").ask("overtake"), error(Errno::Perm));
+}
+
+fn invalid_recipients_are_rejected(cluster: &Processes) {
+    let (longest, too_long) = ("k".repeat(256), "k".repeat(257));
+    assert_eq!(cluster.actor("durable", &longest).ask("key"), longest);
+    for (function, key) in [("durable", &*too_long), ("durable", ""), ("plain", "a")] {
+        assert_eq!(cluster.actor(function, key).send("").code(), "FAASM_EINVAL");
+        let post = format!("post {function}/{key} add 1");
+        assert_eq!(cluster.actor("durable", "sender").ask(&post), error(Errno::Inval));
+    }
+    assert_eq!(cluster.invoke(1, "durable", "", b"").code(), "FAASM_EINVAL");
+    assert_eq!(run_plain(cluster, 1, "chain durable"), error(Errno::Inval));
+    assert_eq!(run_plain(cluster, 1, "call missing/a"), error(Errno::NoEnt));
+    for command in ["key", "alarm 1", "quit"] {
+        assert_eq!(run_plain(cluster, 1, command), error(Errno::Perm), "{command}");
+    }
+}
