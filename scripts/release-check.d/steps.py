@@ -21,6 +21,7 @@ STEPS = [
     Step("demo-sgd", "scripts/demo sgd", HOUR),
     Step("demo-mpi", "scripts/demo mpi", HOUR),
     Step("demo-files", "scripts/demo files", HOUR),
+    Step("demo-actors", "scripts/demo actors", HOUR),
     Step("demo-python", "scripts/demo python --with numpy", 2 * HOUR),
     Step("release-build", f"{HERE}/release-build", 2 * HOUR, is_preparation=True),
     Step("cargo-install", f"{HERE}/cargo-install", 20 * MINUTE, BUILD),
