@@ -120,7 +120,8 @@ impl ShardValues {
         let (chunk, is_whole) = (first / CHUNK, fragment.len() == CHUNK_LEN);
         let old = value.chunks.get(chunk);
         let is_first = old.is_none_or(|old| old.seq < record.seq);
-        let has_readers = is_first && self.snapshots.has_readers(record.key);
+        let written = old.map_or(value.file, |old| old.seq);
+        let has_readers = is_first && self.snapshots.is_chunk_pinned(record.key, chunk, written);
         if is_whole && !has_readers {
             value.chunks.set(chunk, StoredChunk { seq: record.seq, hash: chunk_hash(fragment) });
             return Ok(None);

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use faasm_wire::shards::StateKey;
-use faasm_wire::state::ValueVersion;
+use faasm_wire::state::{CHUNK, ValueVersion};
 
 use super::table::StoredValue;
 
@@ -97,9 +97,16 @@ impl ValueSnapshots {
         snapshots.is_some_and(|snapshots| snapshots.pins.iter().any(|pin| pin.version == version))
     }
 
-    /// Whether overwritten data of this key must be retained.
+    /// Whether any version of this key is pinned.
     pub fn has_readers(&self, key: &StateKey) -> bool {
         self.keys.get(key).is_some_and(|snapshots| !snapshots.pins.is_empty())
+    }
+
+    /// Whether a pinned version includes the contents that a chunk has had since record `written`.
+    /// Only the current version can get a new pin, so other contents are never read again.
+    pub fn is_chunk_pinned(&self, key: &StateKey, chunk: u64, written: u64) -> bool {
+        let includes = |pin: &PinnedVersion| pin.version.seq >= written && chunk * CHUNK < pin.len;
+        self.keys.get(key).is_some_and(|snapshots| snapshots.pins.iter().any(includes))
     }
 
     pub fn retain_chunk(&mut self, key: &StateKey, file: u64, chunk: u64, old: ReplacedChunk) {
@@ -111,7 +118,7 @@ impl ValueSnapshots {
     /// Retains a value that is deleted or replaced entirely. Returns false if no reader needs it.
     pub fn retain_value(&mut self, key: &StateKey, value: StoredValue, until: u64) -> bool {
         match self.keys.get_mut(key) {
-            Some(snapshots) if !snapshots.pins.is_empty() => {
+            Some(snapshots) if snapshots.pins.iter().any(|pin| pin.version.seq >= value.file) => {
                 snapshots.replaced_values.push((value, until));
                 true
             }

@@ -329,6 +329,25 @@ fn a_pinned_version_is_readable_until_it_expires() {
 }
 
 #[test]
+fn a_pin_retains_nothing_that_was_written_after_its_version() {
+    let (_dir, mut node) = node();
+    node.write("a", push(&[(0, &[1; 5_000])])).unwrap();
+    let (first, _) = node.read("a", 0, 4_096).unwrap();
+    for _ in 0..3 {
+        for record in 5..15 {
+            node.write("a", push(&[(record * 1_000, &[2; 1_000])])).unwrap();
+        }
+        node.write("a", with(PushOp { replace: true, ..plain() }, &[(0, &[3; 5_000])])).unwrap();
+    }
+    let (_, bytes) = node.pull("a", PullOp { at: Some(first.version), ..range(0, 5_000) }).unwrap();
+    assert!(bytes == [1; 5_000][..]);
+    let mut replica = node.store.shard(SHARD).unwrap().lock();
+    let snapshots = &mut replica.values.snapshots;
+    snapshots.clear();
+    assert_eq!((snapshots.freed_slots.len(), snapshots.obsolete_files.len()), (1, 1));
+}
+
+#[test]
 fn clearing_elements_during_a_read_is_not_corruption() {
     let (_dir, mut node) = node();
     node.append("a", b"one").unwrap();
