@@ -1,4 +1,8 @@
 //! The earlier versions of functions, and the rules that decide which of them are retained.
+//!
+//! An actor's stored memory fits only the version that produced it. Each version of an actor
+//! function is therefore *pinned*, and exempt from all these rules, until the garbage collector
+//! has found that no actor runs it, and releases it.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -9,6 +13,11 @@ use faasm_wire::versions::{MAX_MODULES, MAX_VERSIONS, StoredVersion};
 
 /// A function and the number of one of its versions.
 pub type VersionId = (FunctionKey, u64);
+
+/// Whether actors may run this version.
+pub fn is_pinned_by_actors(entry: &FunctionEntry) -> bool {
+    entry.settings.actor.is_some() && !entry.meta.released
+}
 
 /// What the rules of retention depend on, besides the history.
 #[derive(Clone, Copy)]
@@ -32,10 +41,26 @@ struct EarlierVersions {
     bytes: usize,
 }
 
+impl EarlierVersions {
+    fn unpinned_numbers(&self) -> impl Iterator<Item = u64> {
+        self.entries.iter().filter(|it| !is_pinned_by_actors(it)).map(|it| it.meta.number)
+    }
+}
+
 impl VersionHistory {
     /// The earlier versions of a function, oldest first.
     pub fn of(&self, key: &FunctionKey) -> &[Arc<FunctionEntry>] {
         self.functions.get(key).map_or(&[], |versions| &versions.entries)
+    }
+
+    /// The earlier versions of a function that actors may run.
+    pub fn pinned(&self, key: &FunctionKey) -> impl Iterator<Item = &Arc<FunctionEntry>> {
+        self.of(key).iter().filter(|entry| is_pinned_by_actors(entry))
+    }
+
+    /// What the versions count towards the registry's size limit.
+    pub fn bytes(&self) -> usize {
+        self.bytes
     }
 
     /// Adds a version that has just been replaced.
@@ -72,7 +97,8 @@ impl VersionHistory {
     ) -> Vec<VersionId> {
         let modules = self.earlier_modules(key, context);
         // The current version counts too.
-        let old = self.of(key).iter().rev().skip(MAX_VERSIONS - 1).map(|entry| entry.meta.number);
+        let old = self.of(key).iter().rev().skip(MAX_VERSIONS - 1);
+        let old = old.filter(|entry| !is_pinned_by_actors(entry)).map(|entry| entry.meta.number);
         let dropped = old.filter(|number| !modules.contains(number));
         let dropped: Vec<_> = dropped.map(|number| (key.clone(), number)).collect();
         dropped.iter().for_each(|id| self.remove(id));
@@ -115,11 +141,14 @@ impl VersionHistory {
     ) -> Vec<VersionId> {
         let mut dropped = Vec::new();
         while self.bytes > max {
-            let largest = self.functions.iter().max_by_key(|(_, versions)| versions.bytes);
-            let (key, versions) = largest.expect("only versions take up bytes");
+            let oldest = self.functions.iter().filter_map(|(key, versions)| {
+                Some((key, versions, versions.unpinned_numbers().next()?))
+            });
+            let largest = oldest.max_by_key(|(_, versions, _)| versions.bytes);
+            let Some((key, versions, oldest)) = largest else { break };
             let modules = self.earlier_modules(key, context);
-            let redundant = versions.entries.iter().find(|it| !modules.contains(&it.meta.number));
-            let id = (key.clone(), redundant.unwrap_or(&versions.entries[0]).meta.number);
+            let redundant = versions.unpinned_numbers().find(|number| !modules.contains(number));
+            let id = (key.clone(), redundant.unwrap_or(oldest));
             self.remove(&id);
             dropped.push(id);
         }
@@ -146,6 +175,7 @@ impl VersionHistory {
             let modules = self.earlier_modules(key, context);
             for entry in older {
                 match modules.iter().position(|number| *number == entry.meta.number) {
+                    _ if is_pinned_by_actors(entry) => exempt.push(entry.clone()),
                     Some(0) => exempt.push(entry.clone()),
                     rank => candidates.push((key.clone(), entry.clone(), rank.is_some())),
                 }

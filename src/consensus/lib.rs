@@ -44,6 +44,7 @@ pub mod locks;
 mod machine;
 pub mod membership;
 pub mod metrics;
+mod pinned_versions;
 pub mod protocol;
 mod published;
 mod raft;
@@ -77,6 +78,7 @@ use faasm_wire::members::KeyHash;
 
 pub use error::{ConsensusStartError, ProposeError};
 pub use handle::Consensus;
+pub use history::is_pinned_by_actors;
 pub use locks::request::{LockError, LockGrant, LockListener};
 pub use machine::check_function_quota;
 pub use rejection::FunctionQuotaError;

@@ -67,7 +67,7 @@ pub enum MachineChange {
     Function(FunctionKey, Option<Arc<FunctionEntry>>),
     /// The earlier version with this number is no longer retained.
     VersionDropped(FunctionKey, u64),
-    /// The secrets of an earlier version were encrypted.
+    /// An earlier version was released, or its secrets were encrypted.
     EarlierVersionReplaced(FunctionKey, Arc<FunctionEntry>),
     Artifact(BlobHash, u64, BlobHash),
     ArtifactEvicted(BlobHash, u64),
@@ -260,6 +260,7 @@ impl StateMachine {
                 self.put_function(index, &user, &name, entry, changes)
             }
             ConsensusCommand::PutVersion(put) => self.put_version(index, &put, changes),
+            ConsensusCommand::ReleaseVersion(release) => self.release_version(&release, changes),
             ConsensusCommand::DeleteFunction { user, name } => {
                 self.delete_function(&user, &name, changes)
             }

@@ -61,6 +61,9 @@ impl StateMachine {
             if let Err(response) = self.check_function(&key, &entry) {
                 return response;
             }
+            if let Err(error) = self.check_pinned_versions(&key, &entry) {
+                return CommandResponse::OverQuota(error.to_string());
+            }
             let Some(number) = last_number.checked_add(1) else {
                 return CommandResponse::Rejected(format!("{key} has run out of version numbers"));
             };
@@ -76,21 +79,31 @@ impl StateMachine {
         if let Some(old) = replaced {
             self.history.push(&key, old);
         }
+        self.trim_history(&key, condition != PutCondition::Import, changes);
+        match condition {
+            PutCondition::Import => CommandResponse::Done,
+            _ => CommandResponse::Version(number),
+        }
+    }
+
+    /// Drops the versions that are no longer retained after a change to those of `key`.
+    pub(super) fn trim_history(
+        &mut self,
+        key: &FunctionKey,
+        applies_quota: bool,
+        changes: &mut Vec<MachineChange>,
+    ) {
         let keeps_modules = self.protocol.version() >= Some(PROTOCOL_0_4);
         let context = RetentionContext { current: &self.functions, keeps_modules };
-        let mut dropped = self.history.trim_to_count(&key, context);
+        let mut dropped = self.history.trim_to_count(key, context);
         let quota = self.users.get(key.user.as_str()).map_or(0, |user| user.quotas.bytes);
-        if quota > 0 && condition != PutCondition::Import {
+        if quota > 0 && applies_quota {
             dropped.extend(self.history.trim_to_quota(&key.user, quota, context));
         }
         let capacity = MAX_REGISTRY_BYTES.saturating_sub(self.registry_bytes);
         dropped.extend(self.history.trim_to_registry(capacity, context));
         let dropped = dropped.into_iter();
         changes.extend(dropped.map(|(key, number)| MachineChange::VersionDropped(key, number)));
-        match condition {
-            PutCondition::Import => CommandResponse::Done,
-            _ => CommandResponse::Version(number),
-        }
     }
 
     /// Whether a version may be added. A rollback also needs its source to be retained still,
@@ -158,6 +171,8 @@ fn parse(put: &VersionPut) -> Result<(FunctionKey, PutCondition, FunctionEntry),
         serde_json::from_str(&put.json).map_err(InvalidMetadata::version)?;
     // A snapshot's settings are validated when it is restored, so they must be valid here.
     version.settings = FunctionSettings::from_json(&version.settings.to_json())?;
+    // It becomes the current version, which new actors run, even if it is a copy of a released one.
+    version.meta.released = false;
     Ok((key, condition, version.into_entry()))
 }
 

@@ -1,9 +1,12 @@
 use faasm_types::id::{BlobHash, Incarnation, NodeId};
+use faasm_wire::actors::ActorMode;
 use faasm_wire::consensus::{ConsensusCommand, LogProposal, RequestId};
+use faasm_wire::function::VersionRelease;
 use faasm_wire::versions::{import_command, put_command};
 
 use super::*;
 use crate::entry::encode_entry;
+use crate::pinned_versions::MAX_PINNED_VERSIONS;
 use crate::shared::LocalReplica;
 use crate::testnet::{key, put};
 
@@ -37,6 +40,12 @@ impl Registry {
     fn upload(&mut self, name: &str, entry: &FunctionEntry) {
         let response = self.apply(put_command(&key(name), entry, PutCondition::Always));
         assert!(matches!(response, CommandResponse::Version(_)), "{response:?}");
+    }
+
+    /// Releases the version of `f` that this log index registered.
+    fn release(&mut self, index: u64) -> CommandResponse {
+        let release = VersionRelease { user: "alice".into(), name: "f".into(), index };
+        self.apply(ConsensusCommand::ReleaseVersion(Box::new(release)))
     }
 
     /// The retained numbers, on which the machine, its snapshot and the replica must agree.
@@ -170,4 +179,34 @@ fn the_previous_module_outlasts_changes_of_settings_when_space_is_scarce() {
     let context = RetentionContext { current: functions, keeps_modules: true };
     assert_eq!(history.trim_to_quota(&key("f").user, 100, context), [(key("f"), 1)]);
     assert_eq!(history.trim_to_registry(0, context), [3, 4, 2].map(|number| (key("f"), number)));
+}
+
+fn actor_entry(module: u64) -> FunctionEntry {
+    let settings = FunctionSettings { actor: Some(ActorMode::Durable), ..Default::default() };
+    FunctionEntry { settings: Arc::new(settings), ..entry(module) }
+}
+
+#[test]
+fn versions_of_an_actor_function_are_dropped_only_once_they_are_released() {
+    let mut registry = Registry::at_version(13);
+    (1..=13).for_each(|module| registry.upload("f", &actor_entry(module)));
+    assert_eq!(registry.release(13), CommandResponse::NotFound, "new actors use the current one");
+    assert_eq!([2, 5].map(|index| registry.release(index)), [const { CommandResponse::Done }; 2]);
+    assert_eq!(registry.numbers("f"), Vec::from_iter((1..=13).filter(|number| *number != 2)));
+    let StateMachine { history, functions, .. } = &mut registry.machine;
+    let context = RetentionContext { current: functions, keeps_modules: true };
+    assert_eq!(history.clone().trim_to_quota(&key("f").user, 1, context), [(key("f"), 5)]);
+    assert_eq!(history.trim_to_registry(0, context), [(key("f"), 5)]);
+}
+
+#[test]
+fn uploads_are_rejected_while_too_many_versions_are_pinned() {
+    let (mut registry, mut entry) = (Registry::at_version(13), actor_entry(1));
+    // As in a rollback to a released version, whose copy must be pinned again.
+    entry.meta.released = true;
+    (0..=MAX_PINNED_VERSIONS).for_each(|_| registry.upload("f", &entry));
+    let response = registry.apply(put_command(&key("f"), &entry, PutCondition::Always));
+    assert!(matches!(response, CommandResponse::OverQuota(_)), "{response:?}");
+    registry.release(1);
+    registry.upload("f", &entry);
 }

@@ -38,11 +38,13 @@
 //! | File | Responsibility |
 //! |---|---|
 //! | `roots` | What this node's registry, calls and pins refer to |
+//! | `actor_versions` | Which versions the registry must retain for actors |
 //! | `absence` | Which members a sweep must hear from |
 //! | `query` | Steps 2 to 4, and the responses to other nodes |
 //! | `sweep`, `bucket` | Deletion from the disk and from the bucket |
 
 mod absence;
+mod actor_versions;
 mod bucket;
 pub mod metrics;
 mod query;
@@ -53,6 +55,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_actor_store::{ActorStore, ActorStoreError, VersionWitnesses};
 use faasm_blobs::{BlobError, Blobs};
 use faasm_calls::Calls;
 use faasm_consensus::{Consensus, ProposeError};
@@ -90,6 +93,8 @@ pub enum CollectError {
     Unresponsive { node: NodeId, reason: String },
     #[error(transparent)]
     Blobs(#[from] BlobError),
+    #[error(transparent)]
+    Actors(#[from] ActorStoreError),
     /// Another node's error, or the failure to reach it.
     #[error(transparent)]
     Request(#[from] faasm_net::RequestError),
@@ -112,6 +117,7 @@ pub struct CollectorSetup {
     pub blobs: Blobs,
     pub functions: Functions,
     pub calls: Arc<Calls>,
+    pub actors: ActorStore,
 }
 
 /// The result of [`Collector::collect_everywhere`].
@@ -147,7 +153,11 @@ impl Collector {
 
     /// Collects periodically, until the future is dropped.
     pub async fn run(self) {
-        tokio::join!(self.mark_membership(), self.collect_forever());
+        tokio::join!(
+            self.mark_membership(),
+            self.collect_forever(),
+            self.release_versions_forever()
+        );
     }
 
     async fn collect_forever(&self) {
@@ -195,11 +205,15 @@ impl Collector {
         ClusterCollection { nodes, bucket }
     }
 
-    async fn collect_now(&self, releases_artifacts: bool) -> Result<FreedSpace, CollectError> {
+    /// One node per collection `releases` versions and artifacts.
+    async fn collect_now(&self, releases: bool) -> Result<FreedSpace, CollectError> {
         with_timeout(async {
+            if releases {
+                self.release_versions(&mut VersionWitnesses::new()).await?;
+            }
             let mut schedule = self.schedule.lock().await;
             self.read_barrier().await?;
-            self.sweep_disk(&mut schedule, releases_artifacts).await
+            self.sweep_disk(&mut schedule, releases).await
         })
         .await
     }

@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use faasm_consensus::is_pinned_by_actors;
 use faasm_types::id::BlobHash;
 use faasm_wire::function::FunctionEntry;
 
@@ -24,11 +25,13 @@ fn recent_versions(versions: &[Arc<FunctionEntry>]) -> impl Iterator<Item = &Arc
 }
 
 impl CollectorSetup {
-    /// The blobs of the versions whose compiled code is kept.
+    /// The blobs of the versions whose compiled code is kept, including all that actors may run.
     pub(super) fn recent_blobs(&self) -> HashSet<BlobHash> {
         let functions = self.consensus.all_function_versions();
         let recent = functions.iter().flat_map(|(_, all)| recent_versions(all));
-        recent.flat_map(|entry| blobs_of(entry)).collect()
+        let versions = functions.iter().flat_map(|(_, all)| all);
+        let pinned = versions.filter(|entry| is_pinned_by_actors(entry));
+        recent.chain(pinned).flat_map(|entry| blobs_of(entry)).collect()
     }
 
     /// The recorded artifacts, and the blobs of the versions that were registered or held here at

@@ -56,7 +56,8 @@ pub async fn change_user(
     Ok(handles.wait_for_propagation(applied.index, &change).await?)
 }
 
-/// Removes a user with its tokens, functions, running calls and values. See [`change_user`].
+/// Removes a user with its tokens, functions, running calls, values and actors. See
+/// [`change_user`].
 pub async fn remove_user(
     handles: &NodeHandles,
     name: &Name,
@@ -82,7 +83,7 @@ pub async fn remove_user(
 /// them.
 async fn delete_values(handles: &NodeHandles, user: &Name) -> Result<(), StateError> {
     let overview = NodeOverview::new(handles.state.clone(), handles.consensus.clone());
-    // The values that store files are hidden from normal listings, and are deleted last.
+    // The values that store files and actors are hidden from normal listings, and deleted last.
     let mut prefixes = vec![FILE_KEY_PREFIX.to_string(), String::new()];
     loop {
         let Some(prefix) = prefixes.last().cloned() else { return Ok(()) };

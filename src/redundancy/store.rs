@@ -8,7 +8,7 @@ pub enum Store {
     Raft,
     /// The keys that encrypt secrets, which must not be in the Raft log.
     Keys,
-    /// Values, files, schedules and durable calls.
+    /// Values, files, actors, schedules and durable calls.
     Shards,
     /// Modules, layers and snapshots.
     Blobs,

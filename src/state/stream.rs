@@ -241,7 +241,11 @@ impl<G: Send + 'static> ValueWriter<G> {
     /// Writes the next 1 to [`MAX_FRAGMENT`] bytes. Waits while [`MAX_FRAGMENTS_IN_FLIGHT`] fragments
     /// are in flight.
     pub async fn write_fragment(&mut self, bytes: Bytes, guard: G) -> Result<(), StateError> {
-        let Some((previous, guard)) = self.last.replace((bytes, guard)) else { return Ok(()) };
+        let Some(previous) = self.last.replace((bytes, guard)) else { return Ok(()) };
+        self.stage(previous).await
+    }
+
+    async fn stage(&mut self, (previous, guard): (Bytes, G)) -> Result<(), StateError> {
         let extents = vec![ByteExtent { off: self.next, len: previous.len() as u64 }];
         self.next = self.next.saturating_add(previous.len() as u64);
         let value = self.value.clone();
@@ -287,17 +291,32 @@ impl<G: Send + 'static> ValueWriter<G> {
     }
 
     /// Makes all fragments visible atomically.
-    pub async fn commit(mut self, commit: ValueCommit) -> Result<WriteOutcome, StateError> {
+    pub async fn commit(self, commit: ValueCommit) -> Result<WriteOutcome, StateError> {
+        self.commit_with_header(commit, &[]).await
+    }
+
+    /// Like [`Self::commit`], and writes `header` at offset 0 in the same step. It may overwrite
+    /// any fragment except the last.
+    pub async fn commit_with_header(
+        mut self,
+        commit: ValueCommit,
+        header: &[u8],
+    ) -> Result<WriteOutcome, StateError> {
+        debug_assert!(header.len() as u64 <= self.next, "the header overlaps the last fragment");
+        if let Some(last) = self.last.take_if(|(last, _)| last.len() + header.len() > MAX_FRAGMENT)
+        {
+            self.stage(last).await?;
+        }
         while !self.in_flight.is_empty() {
             self.wait_for_one().await?;
         }
         let (last, _guard) = self.last.take().unzip();
         let last = last.unwrap_or_default();
         let len = last.len() as u64;
-        let extents = match len {
-            0 => Vec::new(),
-            len => vec![ByteExtent { off: self.next, len }],
-        };
+        let extents =
+            [ByteExtent { off: 0, len: header.len() as u64 }, ByteExtent { off: self.next, len }];
+        let extents = extents.into_iter().filter(|extent| extent.len > 0).collect();
+        let body = if header.is_empty() { last } else { [header, &last].concat().into() };
         let push = PushOp {
             staged: self.push,
             extents,
@@ -308,7 +327,7 @@ impl<G: Send + 'static> ValueWriter<G> {
         };
         let bytes = self.next.saturating_add(len) - self.start;
         let to = self.value.destination().with_min_timeout(FRAGMENT_TIMEOUT + commit_time(bytes));
-        let (_, written) = self.value.global.write(to, WriteOp::Push(push), last).await?;
+        let (_, written) = self.value.global.write(to, WriteOp::Push(push), body).await?;
         self.push = None;
         Ok(written)
     }

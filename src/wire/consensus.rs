@@ -4,7 +4,7 @@ use faasm_cipher::{CipherKey, KeyId};
 use faasm_types::id::{BlobHash, Incarnation, NodeId};
 use rkyv::{Archive, Deserialize, Serialize};
 
-use crate::function::{FunctionEntry, FunctionPut, VersionPut};
+use crate::function::{FunctionEntry, FunctionPut, VersionPut, VersionRelease};
 use crate::locks::{LockCommand, LockResponse};
 use crate::members::{KeyHash, MemberCommand};
 use crate::protocol::ProtocolCommand;
@@ -65,6 +65,9 @@ pub enum ConsensusCommand {
     ForgetArtifacts(Vec<ArtifactRecord>),
     /// An [`AuditBatch`](super::audit::AuditBatch), as JSON.
     Audit(Box<str>),
+    /// Lets the registry drop a version that it has retained for actors. Requires protocol version
+    /// 13.
+    ReleaseVersion(Box<VersionRelease>),
 }
 
 /// The native code that an engine compiled from a module.

@@ -14,6 +14,8 @@ pub const MAX_KEY: usize = 512;
 
 /// The prefix of the keys that store file trees. It cannot occur in a user's key.
 pub const FILE_KEY_PREFIX: char = '\0';
+/// The prefix of the keys that store actors, which are hidden like those of file trees.
+pub const ACTOR_KEY_PREFIX: &str = "\0actors/";
 /// The bit of a piece's random number that is set if compaction wrote the piece.
 pub const COMPACTED_PIECE: u64 = 1 << 63;
 
@@ -63,7 +65,7 @@ impl StateKey {
         (1..=MAX_KEY).contains(&self.key.len()) && !self.key.contains('\0')
     }
 
-    /// Whether the key stores part of a file tree.
+    /// Whether the key is hidden from users, because it stores part of a file tree, or an actor.
     pub fn is_file_key(&self) -> bool {
         let rest = self.key.strip_prefix(FILE_KEY_PREFIX);
         rest.is_some_and(|rest| (1..MAX_KEY).contains(&rest.len()) && !rest.contains('\0'))
@@ -73,7 +75,9 @@ impl StateKey {
     /// it, or a pack. These replace bytes that the user already has, so the quota never stops them.
     /// The same goes for the records of pins, so that a user at the quota can be backed up.
     pub fn is_compaction_output(&self) -> bool {
-        let Some((_, name)) = self.key.rsplit_once('/').filter(|_| self.is_file_key()) else {
+        // Users choose how the key of an actor ends.
+        let is_tree = self.is_file_key() && !self.key.starts_with(ACTOR_KEY_PREFIX);
+        let Some((_, name)) = self.key.rsplit_once('/').filter(|_| is_tree) else {
             return false;
         };
         match name.split('-').collect::<Vec<_>>()[..] {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use faasm_cipher::CipherKey;
 use faasm_types::id::{FunctionKey, Name};
 use faasm_wire::consensus::CommandResponse;
 use faasm_wire::function::{FunctionEntry, FunctionSettings};
@@ -115,6 +116,17 @@ impl Consensus {
         let keyring = &self.local_secrets().keyring;
         *stored = self.with_keys(|| settings::decrypt(keyring, user.as_str(), stored)).await?;
         Ok(())
+    }
+
+    /// Encrypts the key of other data with the cluster key. It decrypts only with the same `context`.
+    pub async fn wrap_key(&self, context: &str, key: &CipherKey) -> Result<String, SecretError> {
+        Ok(self.current_key().await?.encrypt_text(context, &key.expose()))
+    }
+
+    /// Decrypts the output of [`Consensus::wrap_key`].
+    pub async fn unwrap_key(&self, context: &str, wrapped: &str) -> Result<CipherKey, SecretError> {
+        let keyring = &self.local_secrets().keyring;
+        Ok(self.with_keys(|| keyring.decrypt(context, wrapped)).await?.parse()?)
     }
 
     /// Returns the entry with which an instance runs: `secrets` has the values of the inline and the

@@ -1,0 +1,104 @@
+//! The start of an actor's value: a format byte, the length of an archive, the archive, and zeros
+//! up to a fixed size, so that it can be overwritten in place.
+
+use faasm_wire::actors::{ActorHeader, ActorMode};
+use faasm_wire::function::FunctionEntry;
+use rkyv::{Archive, Deserialize, Serialize};
+
+const FORMAT_VERSION: u8 = 1;
+/// Leaves most of the value's first chunk for the records of a small actor.
+pub const HEADER_BYTES: usize = 512;
+
+/// Identifies a version of a function. The number alone would also match a later function of the
+/// same name, and the log index changes in a restore.
+#[derive(
+    Archive,
+    Serialize,
+    Deserialize,
+    serde::Serialize,
+    serde::Deserialize,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    Debug,
+)]
+pub struct PinnedCode {
+    pub number: u64,
+    pub uploaded_ms: u64,
+    /// An image is a difference from the snapshot, which a restored version may lack.
+    pub has_snapshot: bool,
+    pub is_durable: bool,
+}
+
+impl PinnedCode {
+    pub fn of(entry: &FunctionEntry) -> Self {
+        Self {
+            number: entry.meta.number,
+            uploaded_ms: entry.uploaded_ms,
+            has_snapshot: entry.settings.image.is_some(),
+            is_durable: entry.settings.actor == Some(ActorMode::Durable),
+        }
+    }
+}
+
+/// Describes the records that follow the header.
+#[derive(
+    Archive,
+    Serialize,
+    Deserialize,
+    serde::Serialize,
+    serde::Deserialize,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    Debug,
+    Default,
+)]
+pub struct RecordLayout {
+    pub checkpoint_bytes: u64,
+    /// Whether any of them has memory, which ties the actor to its version.
+    pub has_image: bool,
+    /// Gives each checkpoint and its log their own cipher key.
+    pub salt: u64,
+}
+
+#[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub struct StoredHeader {
+    pub directory: ActorHeader,
+    pub code: PinnedCode,
+    /// The number of the version with which the actor last started empty.
+    pub first_version: u64,
+    /// The target of an upgrade that has begun.
+    pub upgrade: Option<PinnedCode>,
+    pub layout: RecordLayout,
+    /// The actor's key, encrypted with the cluster key. Once it exists, new records are encrypted.
+    pub wrapped_key: Option<String>,
+}
+
+impl StoredHeader {
+    /// The header of an actor without records.
+    pub fn new(directory: ActorHeader, code: PinnedCode) -> Self {
+        let (first_version, layout) = (code.number, RecordLayout::default());
+        Self { directory, code, first_version, upgrade: None, layout, wrapped_key: None }
+    }
+
+    pub fn encode(&self) -> Vec<u8> {
+        let archive = faasm_wire::encode(self);
+        let len = (archive.len() as u16).to_le_bytes();
+        let mut bytes = [&[FORMAT_VERSION][..], &len, &archive].concat();
+        assert!(bytes.len() <= HEADER_BYTES, "all fields of a header have a fixed size");
+        bytes.resize(HEADER_BYTES, 0);
+        bytes
+    }
+
+    /// Decodes the start of a value.
+    pub fn decode(value: &[u8]) -> Option<Self> {
+        let [FORMAT_VERSION, low, high, rest @ ..] = value.get(..HEADER_BYTES)? else {
+            return None;
+        };
+        let archive = rest.get(..usize::from(u16::from_le_bytes([*low, *high])))?;
+        faasm_wire::decode("actor header", archive).ok()
+    }
+}

@@ -1,0 +1,112 @@
+//! The handle of the store, and the names of actors' values.
+
+use std::sync::Arc;
+
+use faasm_cipher::CipherKey;
+use faasm_consensus::Consensus;
+use faasm_state::State;
+use faasm_state::global::{GlobalTier, StateError};
+use faasm_state::overview::NodeOverview;
+use faasm_state::stream::GlobalValue;
+use faasm_types::id::{FunctionKey, NodeId};
+use faasm_wire::actors::{ActorId, ActorKey};
+use faasm_wire::shards::{ACTOR_KEY_PREFIX, StateKey};
+use faasm_wire::state::{ByteExtent, CHUNK, OpRejection, WriteCondition};
+
+use crate::cluster::{NodeStoreCluster, StoreCluster};
+use crate::error::ActorStoreError;
+use crate::header::{HEADER_BYTES, StoredHeader};
+use crate::record::RecordCodec;
+use crate::stored::StoredActor;
+
+/// Reads and writes stored actors. It keeps nothing in memory for any of them. Cheap to clone.
+#[derive(Clone)]
+pub struct ActorStore {
+    pub(crate) global: Arc<dyn GlobalTier>,
+    pub(crate) cluster: Arc<dyn StoreCluster>,
+}
+
+/// What the keys of a function's actors start with.
+pub fn key_prefix(function: &FunctionKey) -> String {
+    format!("{ACTOR_KEY_PREFIX}{}/", function.name)
+}
+
+pub fn state_key(id: &ActorId) -> StateKey {
+    StateKey { user: id.function.user.to_string(), key: key_prefix(&id.function) + id.key.as_str() }
+}
+
+/// The inverse of [`state_key`].
+pub fn actor_id(value: &StateKey) -> Option<ActorId> {
+    let (name, key) = value.key.strip_prefix(ACTOR_KEY_PREFIX)?.split_once('/')?;
+    let function = FunctionKey::new(&value.user, name).ok()?;
+    Some(ActorId { function, key: ActorKey::new(key).ok()? })
+}
+
+impl ActorStore {
+    pub fn new(state: State, consensus: Consensus) -> Self {
+        let (global, overview) = (state.global(), NodeOverview::new(state, consensus.clone()));
+        Self { global, cluster: Arc::new(NodeStoreCluster { consensus, overview }) }
+    }
+
+    pub(crate) fn value(&self, id: &ActorId) -> GlobalValue {
+        GlobalValue::new(self.global.clone(), state_key(id))
+    }
+
+    /// Reads the current revision, with one linearizable request.
+    pub async fn lookup(&self, id: &ActorId) -> Result<Option<StoredActor>, ActorStoreError> {
+        let first = match self.value(id).read_first(ByteExtent { off: 0, len: CHUNK }).await {
+            Err(StateError::Rejected(OpRejection::Missing)) => return Ok(None),
+            first => first?,
+        };
+        let header = StoredHeader::decode(&first.bytes)
+            .filter(|header| header.layout.checkpoint_bytes <= first.len - HEADER_BYTES as u64)
+            .ok_or_else(|| ActorStoreError::Damaged(id.clone(), "its header is invalid"))?;
+        let mut actor = StoredActor::new(id.clone(), header, first.version, first.len);
+        if first.bytes.len() as u64 == first.len {
+            actor.inline_records = Some(first.bytes.slice(HEADER_BYTES..));
+        }
+        Ok(Some(actor))
+    }
+
+    /// The node that runs the actor, unless its session is known to have ended.
+    pub fn live_owner(&self, actor: &StoredActor) -> Option<NodeId> {
+        let owner = actor.header().owner?;
+        (!self.cluster.session_is_over(owner)).then_some(owner.node)
+    }
+
+    pub async fn delete(&self, actor: &StoredActor) -> Result<(), ActorStoreError> {
+        self.value(&actor.id).delete(WriteCondition::Version(actor.revision)).await?;
+        Ok(())
+    }
+
+    /// Deletes the actor even if it has been written since, but not a successor of the same name.
+    pub(crate) async fn delete_any_revision(
+        &self,
+        actor: &StoredActor,
+    ) -> Result<(), ActorStoreError> {
+        let condition = WriteCondition::Generation(actor.revision.generation);
+        match self.value(&actor.id).delete(condition).await {
+            Ok(_) | Err(StateError::Rejected(OpRejection::Stale)) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// The actor's key, if its records are encrypted.
+    pub(crate) async fn key(
+        &self,
+        id: &ActorId,
+        header: &StoredHeader,
+    ) -> Result<Option<CipherKey>, ActorStoreError> {
+        let Some(wrapped) = &header.wrapped_key else { return Ok(None) };
+        self.cluster.unwrap_key(id, wrapped).await.map(Some)
+    }
+
+    pub(crate) async fn codec(
+        &self,
+        id: &ActorId,
+        header: &StoredHeader,
+    ) -> Result<RecordCodec, ActorStoreError> {
+        let encrypted = |key| RecordCodec::encrypted(&key, header.layout.salt);
+        Ok(self.key(id, header).await?.map_or_else(RecordCodec::default, encrypted))
+    }
+}

@@ -1,0 +1,87 @@
+//! One revision of a stored actor.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use faasm_wire::actors::{ActorHeader, ActorId, ActorMode};
+use faasm_wire::state::ValueVersion;
+
+use crate::header::{HEADER_BYTES, StoredHeader};
+
+/// A smaller log is read in one request, so that compacting it would gain little.
+const MIN_COMPACTED_LOG: u64 = 1 << 20;
+
+/// An actor as it was read or written. A write that is based on it fails if the actor has changed
+/// since. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct StoredActor {
+    pub(crate) id: ActorId,
+    pub(crate) header: Arc<StoredHeader>,
+    pub(crate) revision: ValueVersion,
+    /// All revisions from this one on are known to have the same records.
+    pub(crate) records_since: ValueVersion,
+    pub(crate) len: u64,
+    /// All encoded records, if they arrived with the header.
+    pub(crate) inline_records: Option<Bytes>,
+}
+
+impl StoredActor {
+    pub(crate) fn new(id: ActorId, header: StoredHeader, revision: ValueVersion, len: u64) -> Self {
+        let header = Arc::new(header);
+        Self { id, header, revision, records_since: revision, len, inline_records: None }
+    }
+
+    pub fn id(&self) -> &ActorId {
+        &self.id
+    }
+
+    pub fn header(&self) -> ActorHeader {
+        self.header.directory
+    }
+
+    /// The mode of the version that it runs.
+    pub fn mode(&self) -> ActorMode {
+        if self.header.code.is_durable { ActorMode::Durable } else { ActorMode::Volatile }
+    }
+
+    /// The number of the function version that it runs.
+    pub fn version_number(&self) -> u64 {
+        self.header.code.number
+    }
+
+    pub fn revision(&self) -> ValueVersion {
+        self.revision
+    }
+
+    /// The length of its value.
+    pub fn stored_bytes(&self) -> u64 {
+        self.len
+    }
+
+    pub fn has_records(&self) -> bool {
+        self.record_bytes() > 0
+    }
+
+    pub(crate) fn record_bytes(&self) -> u64 {
+        self.len - HEADER_BYTES as u64
+    }
+
+    pub fn checkpoint_bytes(&self) -> u64 {
+        self.header.layout.checkpoint_bytes
+    }
+
+    pub fn log_bytes(&self) -> u64 {
+        self.record_bytes() - self.checkpoint_bytes()
+    }
+
+    /// Whether the log has outgrown the checkpoint. Compacting only then keeps the cost of
+    /// checkpoints proportional to that of the commits.
+    pub fn needs_compaction(&self) -> bool {
+        self.log_bytes() > self.checkpoint_bytes().max(MIN_COMPACTED_LOG)
+    }
+
+    /// Its stored header with another directory entry.
+    pub(crate) fn header_with(&self, directory: ActorHeader) -> StoredHeader {
+        StoredHeader { directory, ..StoredHeader::clone(&self.header) }
+    }
+}

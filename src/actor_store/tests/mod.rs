@@ -1,0 +1,5 @@
+//! Tests of the store over an in-memory primary and registry.
+
+mod fixture;
+mod pins;
+mod records;

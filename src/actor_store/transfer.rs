@@ -1,0 +1,130 @@
+//! Copies actors out of one cluster and into another. Records are copied as they are stored, so
+//! only an actor's key has to be encrypted again.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use faasm_cipher::CipherKey;
+use faasm_wire::actors::{ActorHeader, ActorId, ActorMode, ActorReservation};
+use faasm_wire::function::FunctionEntry;
+use faasm_wire::state::WriteCondition;
+use serde::{Deserialize, Serialize};
+
+use crate::error::ActorStoreError;
+use crate::header::{HEADER_BYTES, PinnedCode, RecordLayout, StoredHeader};
+use crate::read::StoredFragments;
+use crate::store::ActorStore;
+use crate::stored::StoredActor;
+use crate::write::ActorWrite;
+
+/// The parts of a header that are valid in any cluster. Backups contain its JSON.
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+pub struct ActorManifest {
+    /// The length of the encoded records.
+    pub size: u64,
+    creation: u128,
+    generation: u64,
+    wake_ms: Option<u64>,
+    millicores: Option<u32>,
+    reserve_memory: Option<u64>,
+    code: PinnedCode,
+    first_version: u64,
+    layout: RecordLayout,
+}
+
+impl ActorManifest {
+    /// Whether the actor can run with these versions of its function.
+    pub fn can_run(&self, versions: &[Arc<FunctionEntry>]) -> bool {
+        versions.iter().any(|entry| !self.layout.has_image || PinnedCode::of(entry) == self.code)
+    }
+
+    /// Whether the actor existed before a version that was uploaded after these.
+    pub fn predates_next_version(&self, versions: &[Arc<FunctionEntry>]) -> bool {
+        versions
+            .last()
+            .is_some_and(|last| (self.first_version..self.code.number).contains(&last.meta.number))
+    }
+
+    /// Whether its records are useless without its version's snapshot.
+    pub fn needs_snapshot(&self) -> bool {
+        self.layout.has_image && self.code.has_snapshot
+    }
+}
+
+pub struct ActorExport {
+    pub manifest: ActorManifest,
+    pub key: Option<CipherKey>,
+    pub records: StoredFragments,
+}
+
+/// An actor that is being imported. It appears only when it is committed.
+pub struct ActorImport(ActorWrite);
+
+impl ActorImport {
+    /// Adds the next bytes of the encoded records.
+    pub async fn write(&mut self, bytes: &[u8]) -> Result<(), ActorStoreError> {
+        self.0.extend(bytes).await
+    }
+
+    /// Creates or replaces the actor. [`ActorManifest::size`] bytes must have been written.
+    pub async fn commit(self) -> Result<(), ActorStoreError> {
+        self.0.commit(None).await.map(drop)
+    }
+}
+
+impl ActorStore {
+    /// Exports a revision as the loss of its owner would leave it. The records of a volatile actor
+    /// are out of date while it has an owner, so it is exported empty, in its next generation.
+    pub async fn export(&self, mut actor: StoredActor) -> Result<ActorExport, ActorStoreError> {
+        if actor.mode() == ActorMode::Volatile && actor.header().owner.is_some() {
+            let generation = actor.header().generation + 1;
+            let directory = ActorHeader { generation, wake_ms: None, ..actor.header() };
+            actor.header = Arc::new(StoredHeader::new(directory, actor.header.code));
+            (actor.len, actor.inline_records) = (HEADER_BYTES as u64, Some(Bytes::new()));
+        }
+        // No `..`: a new field has to say whether a backup keeps it.
+        let StoredHeader { directory, code, first_version, layout, upgrade: _, wrapped_key: _ } =
+            *actor.header;
+        let ActorHeader { creation, generation, wake_ms, reservation, owner: _, claim: _ } =
+            directory;
+        let ActorReservation { cpus: millicores, memory: reserve_memory } = reservation;
+        let size = actor.record_bytes();
+        let manifest = ActorManifest {
+            size,
+            creation,
+            generation,
+            wake_ms,
+            millicores,
+            reserve_memory,
+            code,
+            first_version,
+            layout,
+        };
+        let key = self.key(&actor.id, &actor.header).await?;
+        Ok(ActorExport { manifest, key, records: StoredFragments::new(self, actor) })
+    }
+
+    /// Starts to import an actor, which will be hibernated.
+    pub async fn import(
+        &self,
+        id: &ActorId,
+        manifest: &ActorManifest,
+        key: Option<CipherKey>,
+    ) -> Result<ActorImport, ActorStoreError> {
+        let ActorManifest { creation, generation, wake_ms, code, first_version, layout, .. } =
+            *manifest;
+        if layout.checkpoint_bytes > manifest.size {
+            return Err(ActorStoreError::Damaged(id.clone(), "its checkpoint is truncated"));
+        }
+        let reservation =
+            ActorReservation { cpus: manifest.millicores, memory: manifest.reserve_memory };
+        let directory =
+            ActorHeader { owner: None, claim: 0, creation, generation, wake_ms, reservation };
+        let mut header =
+            StoredHeader { first_version, layout, ..StoredHeader::new(directory, code) };
+        if let Some(key) = key {
+            header.wrapped_key = Some(self.cluster.wrap_key(id, key).await?);
+        }
+        Ok(ActorImport(ActorWrite::replacing(self, id, header, WriteCondition::Any)))
+    }
+}
