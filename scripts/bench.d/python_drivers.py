@@ -1,6 +1,6 @@
 """Runs one Python driver script on faasm or on Ray.
 
-Ray runs in a network namespace with only loopback, because it probes cloud metadata services otherwise.
+Ray runs in a network namespace with only loopback, so that it cannot reach any other host.
 """
 
 import json
@@ -38,17 +38,24 @@ def drive(command: list[str], name: str, system: str, *arguments: str) -> Figure
     """Runs a driver in a new directory, without a default cluster. Its last line has the figures as JSON."""
     with tempfile.TemporaryDirectory(prefix="faasm-bench-") as directory:
         script = shutil.copy(Path(HERE, name), directory)
+        home = Path(directory, "no-cluster")
+        if system == "ray":
+            # Without this file, Ray queries cloud metadata services even if usage statistics are off.
+            home.mkdir()
+            (home / "ray_bootstrap_config.yaml").write_text("max_workers: 0\n")
         environment = {
             name: value for name, value in os.environ.items() if name not in ("FAASM_CLUSTER", "FAASM_DATA_DIR")
         }
         environment.update(
             FAASM=FAASM,
             # The default cluster is in the home directory.
-            HOME=f"{directory}/no-cluster",
+            HOME=str(home),
             FAASM_CACHE=str(CACHE),
             XDG_CONFIG_HOME=f"{directory}/no-configuration",
             PYTHONPATH=PACKAGE,
             RAY_USAGE_STATS_ENABLED="0",
+            # Ray then uses loopback, and does not look for the route to a public address.
+            RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER="0",
         )
         done = subprocess.run(
             [*command, script, system, *arguments],
