@@ -109,6 +109,14 @@ impl CallActivity {
         self.has_mapped_value.load(Relaxed) && starts_to_spin(&self.mapped_slices, slices)
     }
 
+    /// An actor has made progress, so its earlier polls are no evidence of spinning.
+    pub fn forget_polls(&self) {
+        if !self.may_spin() {
+            self.polling_slices.store(0, Relaxed);
+            self.mapped_slices.store(0, Relaxed);
+        }
+    }
+
     pub fn may_spin(&self) -> bool {
         self.polling_slices.load(Relaxed).max(self.mapped_slices.load(Relaxed)) >= SPIN_SLICES
     }

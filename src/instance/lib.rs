@@ -16,6 +16,7 @@
 //! | `cache`, `eviction` | which modules, layers and snapshots stay in memory |
 //! | `module_file` | modules that MPI ranks spawn from their job's files |
 //! | `snapshots` | starting calls from an initialized image |
+//! | `activation` | the instance of an actor: its turns, and the changes to its memory |
 //! | `time_slicing`, `turn_queue`, `contention`, `ticker` | preemption and fairness between CPU-bound guests |
 //! | `activity` | what a call waits for, and whether it may be spinning |
 //! | `count` | the limit on live instances |
@@ -30,6 +31,7 @@
 //! | `network` | network rules and sockets |
 //! | `host` | the imports that functions call |
 
+pub mod activation;
 mod activity;
 mod actor;
 mod artifact;

@@ -27,6 +27,17 @@ impl GuestLog {
         self.remaining
     }
 
+    /// Accepts `limit` bytes from now on.
+    pub fn renew(&mut self, limit: u64) {
+        self.remaining = usize::try_from(limit).unwrap_or(usize::MAX);
+    }
+
+    /// The last `max_len` retained bytes, as trimmed text.
+    pub fn tail(&self, max_len: usize) -> String {
+        let bytes = self.control.log_text.lock();
+        String::from_utf8_lossy(&bytes[bytes.len().saturating_sub(max_len)..]).trim().to_owned()
+    }
+
     /// Appends as much of `text` as fits. Returns `false` if it was truncated.
     pub fn append(&mut self, text: &[u8]) -> bool {
         let mut bytes = self.control.log_text.lock();

@@ -36,6 +36,8 @@ pub struct ModuleExports {
     pub uses_absolute_paths: bool,
     /// `_faasm_stack_size`: the program declares the bounds of its C stack.
     pub has_stack_bounds: bool,
+    /// `_faasm_turn`: the module handles the messages of an actor.
+    pub is_actor: bool,
     /// Present if the module supports snapshots.
     pub snapshot: Option<Box<FunctionSnapshotExports>>,
 }
@@ -185,6 +187,7 @@ impl ModuleExports {
             flush: function(exports::FLUSH),
             uses_absolute_paths: module.get_export(exports::BEGINS_IN_PWD).is_some(),
             has_stack_bounds: module.get_export(exports::STACK_SIZE).is_some(),
+            is_actor: function(exports::ACTOR_TURN).is_some(),
             snapshot: FunctionSnapshotExports::of(module),
         }
     }

@@ -46,9 +46,7 @@ impl InstanceOutputs {
         let (unflushed, locks) = (std::mem::take(&mut self.unflushed), self.locks.take());
         if !unflushed.is_empty() || locks.is_some() {
             let _blocked = BlockedGuard::begin(host.clone(), WaitKind::Other);
-            // The work continues even if this future is dropped.
-            let stored = control.spawn(close_all(unflushed, locks, control.clone())).await;
-            stored.unwrap_or(Err(FileError::Unavailable)).map_err(persist_error)?;
+            flush_files(unflushed, locks, control.clone()).await?;
         }
         if let Some((rank_files, max_bytes)) = self.rank_files.take() {
             let output = std::mem::take(&mut self.output);
@@ -60,6 +58,16 @@ impl InstanceOutputs {
         }
         Ok(())
     }
+}
+
+/// Stores the data of `files`, and releases `locks`. That continues even if the future is dropped.
+pub async fn flush_files(
+    files: Vec<RegularFile>,
+    locks: Option<HeldLocks>,
+    control: Handle,
+) -> Result<(), CallError> {
+    let stored = control.spawn(close_all(files, locks, control.clone())).await;
+    stored.unwrap_or(Err(FileError::Unavailable)).map_err(persist_error)
 }
 
 /// Flushes the files and then releases the locks, as the exit of a process does.

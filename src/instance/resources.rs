@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::activation::ActivationState;
 use super::files::PrivateRankFiles;
 use super::host::mappings::ProgramBreak;
 use super::host::wasi::WasiState;
@@ -47,6 +48,8 @@ pub struct CallResources {
     pub network: GuestNetwork,
     /// The handle and output of the child whose output is being read in chunks.
     pub child_output: Option<(u32, Bytes)>,
+    /// Set if the call is an actor's activation.
+    pub(super) activation: Option<Box<ActivationState>>,
     /// Allocated on first use.
     pub(super) process_id: Option<ProcessId>,
     /// Children whose failure has already been logged.

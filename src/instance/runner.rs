@@ -261,6 +261,11 @@ impl InstanceRunner {
     ) -> Result<(Arc<ReadyModule>, Option<Arc<FunctionSnapshot>>), CallError> {
         let image = entry.settings.image.as_ref().map(|image| &image.hash);
         let snapshot = match image.map(|hash| (hash, self.snapshots.get(hash))) {
+            // An actor replaces the mappings of its memory, which a pool does not allow.
+            None if host.activation().is_some() => {
+                let module = self.load_module(entry.wasm).await?;
+                return Ok((self.modules.without_pool(&module).await.map_err(load_error)?, None));
+            }
             None => return Ok((self.load_module(entry.wasm).await?, None)),
             Some((_, Some(snapshot))) => snapshot,
             Some((hash, None)) => {
@@ -278,11 +283,7 @@ impl InstanceRunner {
         if let Some(ready) = self.modules.cached(&wasm) {
             return Ok(ready);
         }
-        let loaded = self.modules.load(wasm, None).await;
-        loaded.map_err(|error| match &error {
-            ModuleError::Invalid(_) => CallError::new(Errno::Failed, error.to_string()),
-            ModuleError::Unavailable(_) => CallError::new(Errno::Unavailable, error.to_string()),
-        })
+        self.modules.load(wasm, None).await.map_err(load_error)
     }
 
     /// Polls a guest until it completes or `control` terminates it. The future is dropped before
@@ -297,5 +298,12 @@ impl InstanceRunner {
             None => control.time_poll(|| guest.as_mut().poll(cx)),
         })
         .await
+    }
+}
+
+fn load_error(error: ModuleError) -> CallError {
+    match &error {
+        ModuleError::Invalid(_) => CallError::new(Errno::Failed, error.to_string()),
+        ModuleError::Unavailable(_) => CallError::new(Errno::Unavailable, error.to_string()),
     }
 }

@@ -131,6 +131,7 @@ impl InstanceState {
                 call.key.clone(),
             ),
             child_output: None,
+            activation: None,
             process_id: None,
             logged_failures: BTreeSet::new(),
         };
@@ -278,7 +279,9 @@ impl InstanceState {
     pub fn write_log(&mut self, text: &[u8]) -> Result<(), GuestStop> {
         let remaining = self.log.remaining();
         self.host.on_log_write(text.get(..remaining).unwrap_or(text));
-        if self.log.append(text) {
+        // An actor's background work has no message that could fail, so its log is only truncated.
+        let is_background = self.activation.as_ref().is_some_and(|actor| actor.open.is_empty());
+        if self.log.append(text) || is_background {
             return Ok(());
         }
         let detail = format!(
@@ -344,6 +347,13 @@ impl InstanceState {
             None => self.wait_for_turn().await,
         }
         self.start_slice();
+    }
+
+    /// Lets long work of the host be preempted like the guest.
+    pub(super) async fn end_slice_if_over(&mut self) {
+        if self.is_slice_over() {
+            self.end_slice().await;
+        }
     }
 
     async fn wait_for_turn(&mut self) {

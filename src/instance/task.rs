@@ -2,7 +2,7 @@
 //! outcome. It knows nothing about the cluster; chaining goes through [`CallHost`].
 
 use std::any::Any;
-use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -21,6 +21,7 @@ use futures_util::future::BoxFuture;
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 
+use super::activation::{GuestActorTarget, SharedActivationHost};
 use super::activity::{CallActivity, WaitKind};
 use super::guest_clock::UserClock;
 use super::network::NetworkPolicy;
@@ -142,6 +143,44 @@ pub trait CallHost: Send + Sync {
     fn child_id(&self, _child: u32) -> Option<CallId> {
         None
     }
+    /// Frees a child's handle and its output, without cancelling it. Handles are not reused.
+    fn release_child(&self, _child: u32) -> Result<(), Errno> {
+        Err(Errno::NoSys)
+    }
+    /// The id of a child that has not completed, if there is one.
+    fn running_child(&self) -> Option<CallId> {
+        None
+    }
+    /// The handle that the next child will get.
+    fn next_child_handle(&self) -> u32 {
+        0
+    }
+    /// Continues the numbering of an earlier activation, so that its handles stay invalid.
+    fn set_next_child_handle(&self, _handle: u32) {}
+    /// Sends a message, and returns its handle as a child.
+    fn call_actor(&self, _target: GuestActorTarget, _input: Bytes) -> HostFuture<'_, u32> {
+        without_actors()
+    }
+    /// Sends a one-way message. A durable actor commits it with its turn.
+    fn post_to_actor(&self, _target: GuestActorTarget, _input: Bytes) -> HostFuture<'_, ()> {
+        without_actors()
+    }
+    /// Deletes an actor, and returns whether it existed.
+    fn delete_actor(&self, _target: GuestActorTarget) -> HostFuture<'_, bool> {
+        without_actors()
+    }
+    /// Returns an actor's generation, or `FAASM_ENOENT` if it does not exist.
+    fn actor_generation(&self, _target: GuestActorTarget) -> HostFuture<'_, u64> {
+        without_actors()
+    }
+    /// The generation of the actor that has answered a child, or 0.
+    fn child_generation(&self, _child: u32) -> Result<u64, Errno> {
+        Err(Errno::NoSys)
+    }
+    /// The source of the call's messages, if it is an actor's activation.
+    fn activation(&self) -> Option<SharedActivationHost> {
+        None
+    }
     /// The call blocks on something other than a child, such as a sleep. `on_resumed` follows.
     fn on_blocked(&self);
     /// Like `on_blocked`, with the kind of the wait. For a call with threads, it is repeated
@@ -220,6 +259,12 @@ pub trait CallHost: Send + Sync {
     }
     /// Reports an MPI rank's progress.
     fn on_rank_event(&self, _event: RankEvent) {}
+}
+
+pub type HostFuture<'a, T> = BoxFuture<'a, Result<T, CallError>>;
+
+fn without_actors<T: Send + 'static>() -> HostFuture<'static, T> {
+    Box::pin(std::future::ready(Err(CallError::new(Errno::NoSys, "actors require a cluster"))))
 }
 
 /// The HTTP request that a call serves, and the CGI response that is its stdout.
@@ -305,6 +350,9 @@ pub struct CallControl {
     /// The call's log, until the call completes.
     pub(super) log_text: Mutex<Vec<u8>>,
     pub(super) activity: CallActivity,
+    pub(super) has_other_threads: AtomicBool,
+    /// Whether an actor's last turn left something that hibernation would lose.
+    pub(super) holds_resources: AtomicBool,
 }
 
 /// Nanoseconds since an arbitrary instant in this process; never 0.
@@ -370,6 +418,16 @@ impl CallControl {
     /// The bytes for which the call is waiting, if the node's memory is full.
     pub fn awaited_memory(&self) -> Option<u64> {
         self.activity.awaited_memory()
+    }
+
+    /// Whether more than one of the call's threads is alive.
+    pub fn has_other_threads(&self) -> bool {
+        self.has_other_threads.load(Ordering::Relaxed)
+    }
+
+    /// Whether an actor between turns would lose nothing by hibernating, apart from its children.
+    pub fn can_hibernate(&self) -> bool {
+        !self.holds_resources.load(Ordering::Relaxed) && !self.has_other_threads()
     }
 
     /// Runs `poll` and counts its duration as run time.

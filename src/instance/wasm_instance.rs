@@ -14,7 +14,6 @@ use wasmtime::{
     WasmResults,
 };
 
-use super::bridges;
 use super::host::preemption;
 use super::memory::budget::{UNCHARGED_BYTES, UNCHARGED_WITH_STACK_BOUNDS};
 use super::memory::native_stack::NativeStacks;
@@ -28,6 +27,7 @@ use super::termination::{
     CStack, GuestStop, c_stack_overflow, result_from_error, result_from_exit_code,
 };
 use super::threads::GuestThread;
+use super::{activation, bridges};
 
 /// A store and its instance. Dropping it keeps the pool slot clean by working in this order: finish
 /// copies by other threads, unmap regions, clean the memory, and return it to the pool.
@@ -196,12 +196,17 @@ impl WasmInstance {
         instance: Instance,
         start: CallEntry,
     ) -> Result<i32> {
-        let result = match start {
+        let result = match (start, self.store.data().host.activation()) {
             // Boxed, so that they do not enlarge the future of every call.
-            CallEntry::Initialize => Box::pin(self.initialize(module, instance)).await.map(|()| 0),
+            (_, Some(host)) => {
+                Box::pin(activation::run(self, module, instance, host)).await.map(|()| 0)
+            }
+            (CallEntry::Initialize, _) => {
+                Box::pin(self.initialize(module, instance)).await.map(|()| 0)
+            }
             _ if self.restored.is_some() => Box::pin(self.resume(module, instance, start)).await,
-            CallEntry::Main => self.run_main(module, instance).await,
-            CallEntry::Table(index) => self.run_table_entry(module, instance, index).await,
+            (CallEntry::Main, _) => self.run_main(module, instance).await,
+            (CallEntry::Table(index), _) => self.run_table_entry(module, instance, index).await,
         };
         result.map_err(|error| self.explain_trap(error, instance, CStack::Main))
     }

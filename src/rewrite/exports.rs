@@ -14,6 +14,11 @@ pub const RUNS_ZYGOTE: &str = "_faasm_runs_zygote";
 pub const SNAPSHOT_INITIALIZE: &str = "_faasm_initialize";
 pub const SNAPSHOT_MAIN: &str = "_faasm_main";
 pub const SNAPSHOT_RESTORE: &str = "_faasm_restore";
+/// An actor's message handler, and its optional hooks.
+pub const ACTOR_TURN: &str = "_faasm_turn";
+pub const ACTOR_WAKE: &str = "_faasm_wake";
+pub const ACTOR_SAVE: &str = "_faasm_save";
+pub const ACTOR_LOAD: &str = "_faasm_load";
 /// The initializer of a module that was written for Wizer.
 pub const WIZER_INITIALIZE: &str = "wizer.initialize";
 /// `main` with and without arguments.
@@ -33,7 +38,7 @@ pub const STACK_POINTER: &str = "__stack_pointer";
 pub const STACK_LOW: &str = "_faasm_stack_low";
 pub const STACK_SIZE: &str = "_faasm_stack_size";
 
-pub(crate) const ALL: [&str; 19] = [
+pub(crate) const ALL: [&str; 23] = [
     START,
     INITIALIZE,
     CONSTRUCTORS,
@@ -42,6 +47,10 @@ pub(crate) const ALL: [&str; 19] = [
     SNAPSHOT_INITIALIZE,
     SNAPSHOT_MAIN,
     SNAPSHOT_RESTORE,
+    ACTOR_TURN,
+    ACTOR_WAKE,
+    ACTOR_SAVE,
+    ACTOR_LOAD,
     WIZER_INITIALIZE,
     MAIN,
     MAIN_VOID,

@@ -13,7 +13,7 @@ use crate::index::ModuleIndex;
 
 /// A mutable global is exported under this prefix and its index.
 pub const GLOBAL_PREFIX: &str = "faasm.global.";
-/// An additional name of the initializer, which marks a module that qualifies.
+/// An additional name of the initializer or message handler, which marks a module that qualifies.
 pub const MARKER: &str = "faasm.snapshot";
 /// A module without one of these exports has nothing to run before a snapshot.
 pub const INITIALIZERS: [&str; 4] =
@@ -22,7 +22,8 @@ pub const INITIALIZERS: [&str; 4] =
 /// Exports the mutable globals of a valid program. Returns `None` if it does not qualify.
 pub(crate) fn export_globals(module: &ModuleIndex<'_>) -> Result<Option<Vec<u8>>> {
     let mut functions = module.exports.iter().filter(|it| it.kind == ExternalKind::Func);
-    let Some(initializer) = functions.rfind(|it| INITIALIZERS.contains(&it.name)) else {
+    let is_entry = |name| INITIALIZERS.contains(&name) || name == exports::ACTOR_TURN;
+    let Some(entry) = functions.rfind(|it| is_entry(it.name)) else {
         return Ok(None);
     };
     if !qualifies(module)? {
@@ -32,7 +33,7 @@ pub(crate) fn export_globals(module: &ModuleIndex<'_>) -> Result<Option<Vec<u8>>
     for (index, _) in (0..).zip(&module.globals).filter(|(_, (_, global))| global.ty.mutable) {
         editor.add_export(&format!("{GLOBAL_PREFIX}{index}"), ExportKind::Global, index);
     }
-    editor.add_export(MARKER, ExportKind::Func, initializer.index);
+    editor.add_export(MARKER, ExportKind::Func, entry.index);
     editor.finish().map(Some)
 }
 

@@ -10,7 +10,7 @@ use wasmtime::{Extern, Linker, Ref};
 
 use super::waits::{self, WaitScope, suspend};
 use super::wasi::{endpoint, stdout};
-use super::{chain_options, guest, imports};
+use super::{chain_options, guest, imports, try_errno};
 use crate::task::MAX_INPUT;
 use crate::termination::abort_call;
 use crate::{ChainTarget, Guest, GuestThread, InstanceState, WaitKind};
@@ -33,14 +33,14 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
         async "input_read"(at: u32, len: u32) -> i32 => input_read(&mut caller, at, len).await;
         async "output_write"(at: u32, len: u32) -> i32 =>
             return_code(output_write(&mut caller, at, len).await);
-        async "chain_name"(name: u32, name_len: u32, input: u32, len: u32) -> i32 => {
+        effect "chain_name"(name: u32, name_len: u32, input: u32, len: u32) -> i32 => {
             let name = match name_len as usize {
                 1..=MAX_NAME_LEN => guest::read(&mut caller, name, name_len)?,
                 _ => return Ok(Errno::Inval.code()),
             };
             return_code(chain_name(&mut caller, &name, input, len).await)
         };
-        async "chain_mpi"(name: u32, name_len: u32, ranks: u32, input: u32, len: u32) -> i32 => {
+        effect "chain_mpi"(name: u32, name_len: u32, ranks: u32, input: u32, len: u32) -> i32 => {
             let name = match name_len as usize {
                 1..=MAX_NAME_LEN => guest::read(&mut caller, name, name_len)?,
                 _ => return Ok(Errno::Inval.code()),
@@ -48,10 +48,16 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
             let Ok(name) = std::str::from_utf8(&name) else { return Ok(Errno::Inval.code()) };
             return_code(chain(&mut caller, ChainTarget::Ranks(name, ranks), input, len).await)
         };
-        async "chain_ptr"(index: u32, input: u32, len: u32) -> i32 =>
+        effect "chain_ptr"(index: u32, input: u32, len: u32) -> i32 =>
             return_code(chain(&mut caller, ChainTarget::Table(index), input, len).await);
-        sync "cancel"(call: u32) -> i32 =>
+        effect "cancel"(call: u32) -> i32 =>
             Ok(caller.data().host.cancel(call).map_or_else(Errno::code, |()| 0));
+        sync "call_release"(call: u32) -> i32 => {
+            let state = caller.data_mut();
+            state.child_output.take_if(|(cached, _)| *cached == call);
+            state.logged_failures.remove(&call);
+            Ok(state.host.release_child(call).map_or_else(Errno::code, |()| 0))
+        };
         async "await"(call: u32, ms: i64) -> i32 => Ok(wait(&mut caller, call, ms).await);
         async "await_any"(ids: u32, n: u32, ms: i64) -> i32 =>
             wait_any(&mut caller, ids, n, ms).await;
@@ -74,7 +80,7 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
 /// Registers the imports with which a guest directs and observes the scheduling of its children.
 fn add_scheduling(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     imports!(linker, "faasm", |caller| {
-        async "chain_name_with"(
+        effect "chain_name_with"(
             name: u32, name_len: u32, input: u32, len: u32, options: u32,
         ) -> i32 => {
             // The host rejects a name that is too long or not ASCII, with a message.
@@ -82,7 +88,7 @@ fn add_scheduling(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
             let name = String::from_utf8_lossy(&name);
             chain_with(&mut caller, ChainTarget::Name(&name), (input, len), options).await
         };
-        async "chain_ptr_with"(index: u32, input: u32, len: u32, options: u32) -> i32 =>
+        effect "chain_ptr_with"(index: u32, input: u32, len: u32, options: u32) -> i32 =>
             chain_with(&mut caller, ChainTarget::Table(index), (input, len), options).await;
         // Returns 1 if the child exceeded its run-time limit.
         sync "call_limit"(call: u32) -> i32 => Ok(match caller.data().host.child_error(call) {
@@ -225,30 +231,45 @@ async fn create_child(
     (input, len): (u32, u32),
     options: Option<Box<SchedulingOptions>>,
 ) -> wasmtime::Result<Result<i32, CallError>> {
-    guest::check(caller, input, len)?;
-    if len > MAX_INPUT {
-        let detail = format!("the input of {len} bytes exceeds the limit of {MAX_INPUT} bytes");
-        return Ok(Err(CallError::new(Errno::TooBig, detail)));
-    }
+    let input = try_errno!(read_input(caller, input, len).await?);
     if let ChainTarget::Table(index) = target
         && !is_chainable(caller, index)
     {
         let detail = format!("function pointer {index} is not a function of type int (*)(void)");
         return Ok(Err(CallError::new(Errno::Inval, detail)));
     }
-    let input = Bytes::from(guest::read_large(caller, input, len).await?);
     let host = caller.data().host.clone();
     let chained = match options {
         Some(options) => host.chain_with(target, input, *options),
         None => host.chain(target, input),
     };
+    Ok(suspend_for_child(caller, chained).await.and_then(child_handle))
+}
+
+/// Copies the input of a child out of the guest.
+pub(super) async fn read_input(
+    caller: &mut Guest<'_>,
+    ptr: u32,
+    len: u32,
+) -> wasmtime::Result<Result<Bytes, CallError>> {
+    guest::check(caller, ptr, len)?;
+    if len > MAX_INPUT {
+        let detail = format!("the input of {len} bytes exceeds the limit of {MAX_INPUT} bytes");
+        return Ok(Err(CallError::new(Errno::TooBig, detail)));
+    }
+    Ok(Ok(guest::read_large(caller, ptr, len).await?.into()))
+}
+
+pub(super) fn child_handle(handle: u32) -> Result<i32, CallError> {
     let exhausted = |_| CallError::new(Errno::Full, "the call has no more handles for children");
-    let handle = suspend_for_child(caller, chained).await;
-    Ok(handle.and_then(|handle| i32::try_from(handle).map_err(exhausted)))
+    i32::try_from(handle).map_err(exhausted)
 }
 
 /// Awaits a future of the [`CallHost`](crate::CallHost), which itself knows that the call blocks.
-async fn suspend_for_child<T>(caller: &mut Guest<'_>, future: impl Future<Output = T>) -> T {
+pub(super) async fn suspend_for_child<T>(
+    caller: &mut Guest<'_>,
+    future: impl Future<Output = T>,
+) -> T {
     let _scope = WaitScope::begin(caller.data(), WaitKind::Child);
     suspend(caller, future).await
 }
@@ -336,7 +357,7 @@ async fn wait_any(caller: &mut Guest<'_>, ids: u32, n: u32, ms: i64) -> CallCode
     Ok(first.map_or_else(Errno::code, |call| i32::try_from(call).unwrap_or(i32::MAX)))
 }
 
-async fn copy_out(caller: &mut Guest<'_>, bytes: &[u8], ptr: u32, len: u32) -> CallCode {
+pub(super) async fn copy_out(caller: &mut Guest<'_>, bytes: &[u8], ptr: u32, len: u32) -> CallCode {
     let count = bytes.len().min(len as usize);
     guest::write_large(caller, ptr, &bytes[..count]).await?;
     Ok(saturating_i32(count))
@@ -350,10 +371,10 @@ fn wait_timeout(caller: &Guest<'_>, ms: i64) -> Option<Duration> {
     u64::try_from(ms).ok().map(Duration::from_millis)
 }
 
-fn saturating_i32(len: usize) -> i32 {
+pub(super) fn saturating_i32(len: usize) -> i32 {
     i32::try_from(len).unwrap_or(i32::MAX)
 }
 
-fn return_code(result: wasmtime::Result<Result<i32, Errno>>) -> CallCode {
+pub(super) fn return_code(result: wasmtime::Result<Result<i32, Errno>>) -> CallCode {
     Ok(result?.unwrap_or_else(Errno::code))
 }

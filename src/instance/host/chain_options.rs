@@ -101,7 +101,7 @@ fn invalid(reason: impl std::fmt::Display) -> CallError {
     CallError::new(Errno::Inval, format!("invalid options for a chained call: {reason}"))
 }
 
-fn unknown_option() -> CallError {
+pub fn unknown_option() -> CallError {
     let detail = "a chained call has an option that this node does not know; set unused fields to \
                   zero, or upgrade the cluster";
     CallError::new(Errno::NoSys, detail)

@@ -24,7 +24,7 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
             caller.data().note_poll();
             Ok(version_or_error(wait_io(&mut caller, file.mount.version(file.cached.inode)).await))
         };
-        async "file_write_if"(fd: u32, version: u64, parts: u32, count: u32, len: u64) -> i64 => {
+        effect "file_write_if"(fd: u32, version: u64, parts: u32, count: u32, len: u64) -> i64 => {
             let Ok(file) = regular_file(&mut caller, fd) else { return Ok(Errno::Inval.code().into()) };
             let Some(parts) = read_parts(&mut caller, parts, count).await? else {
                 return Ok(i64::from(Errno::TooBig.code()));

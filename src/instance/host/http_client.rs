@@ -27,8 +27,8 @@ type HttpCode = wasmtime::Result<i32>;
 
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     imports!(linker, "faasm", |caller| {
-        async "http_start"(request: u32) -> i32 => start(&mut caller, request).await;
-        async "http_write"(handle: i32, ptr: u32, len: u32) -> i32 =>
+        effect "http_start"(request: u32) -> i32 => start(&mut caller, request).await;
+        effect "http_write"(handle: i32, ptr: u32, len: u32) -> i32 =>
             write(&mut caller, handle, ptr, len).await;
         sync "http_finish"(handle: i32) -> i32 => {
             let Some(request) = find(&mut caller, handle) else { return Ok(Errno::Inval.code()) };

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `calls`, `chain_options` | Module `faasm`: input, output and chained calls |
 //! | `state`, `state_key`, `state_windows` | Module `faasm`: shared state |
+//! | `actors`, `actor_turns` | Module `faasm`: sending messages to actors, and handling them |
 //! | `objects` | Module `faasm`: immutable objects |
 //! | `sockets`, `socket_options` | Module `faasm`: networking |
 //! | `http_client` | Module `faasm`: outgoing HTTP requests |
@@ -20,6 +21,8 @@
 //! worker for more than 100 µs, so large copies are split into chunks. An out-of-bounds pointer
 //! traps the instance; any other misuse returns an error code.
 
+mod actor_turns;
+mod actors;
 pub(crate) mod calls;
 mod chain_options;
 pub(crate) mod faasm_compat;
@@ -51,6 +54,8 @@ pub fn linker(engine: &Engine) -> wasmtime::Result<Linker<InstanceState>> {
     let mut linker = Linker::new(engine);
     wasi::add(&mut linker)?;
     calls::add(&mut linker)?;
+    actors::add(&mut linker)?;
+    actor_turns::add(&mut linker)?;
     mappings::add(&mut linker)?;
     libraries::add(&mut linker)?;
     sockets::add(&mut linker)?;

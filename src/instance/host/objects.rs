@@ -30,7 +30,7 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
             let result = get(&mut caller, object, offset, (at, len)).await?;
             Ok(result.unwrap_or_else(|error| report(&mut caller, "object_get", &error).into()))
         };
-        async "object_release"(objects: u32, count: u32) -> i32 =>
+        effect "object_release"(objects: u32, count: u32) -> i32 =>
             Ok(release(&mut caller, objects, count).await?.map_or_else(|it| it.code.code(), |()| 0));
     });
     Ok(())

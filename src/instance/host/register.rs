@@ -4,7 +4,7 @@
 ///
 /// ```text
 /// imports!(linker, "faasm", |caller| {
-///     sync "cancel"(call: u32) -> i32 => Ok(cancel(&caller, call));
+///     sync "process_id"() -> u32 => Ok(caller.data_mut().process_id());
 ///     async "input_read"(at: u32, len: u32) -> i32 => input_read(&mut caller, at, len).await;
 /// });
 /// ```
@@ -12,7 +12,9 @@
 /// An entry gives the import's name (a literal or a `&str` variable), its wasm signature and its
 /// handler. The handler is an expression of type `wasmtime::Result<_>`, whose error traps the
 /// guest. It sees the parameters and the [`Caller`](wasmtime::Caller), and may use `?` and
-/// `return`. Only an `async` handler may wait, at the cost of one boxed future per call.
+/// `return`. Only an `async` handler may wait, at the cost of one boxed future per call. An
+/// `effect` is an `async` handler that changes something outside the instance. In a durable actor,
+/// it first waits until the earlier turns are committed.
 macro_rules! imports {
     ($linker:ident, $module:expr, |$caller:ident| {
         $($kind:ident $name:tt($($param:ident: $ty:ty),* $(,)?) -> $ret:ty => $handler:expr;)*
@@ -32,6 +34,14 @@ macro_rules! imports {
                   $(, $param: $ty)*|
                   -> wasmtime::Result<$ret> { $handler },
         )
+    };
+    (@effect $linker:ident, $module:expr, $name:tt, $caller:ident,
+        ($($param:ident: $ty:ty),*), $ret:ty, $handler:expr
+    ) => {
+        $crate::host::imports!(@async $linker, $module, $name, $caller, ($($param: $ty),*), $ret, {
+            $crate::InstanceState::wait_for_commits($caller.data_mut()).await;
+            $handler
+        })
     };
     (@async $linker:ident, $module:expr, $name:tt, $caller:ident,
         ($($param:ident: $ty:ty),*), $ret:ty, $handler:expr

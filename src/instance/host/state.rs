@@ -56,18 +56,18 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
             Ok(value_or_error(got.map(|(pointer, _)| pointer)))
         };
         sync "state_release"(pointer: u32) -> i32 => Ok(release(&mut caller, pointer));
-        async "state_set"(key: u32, key_len: u32, at: u32, len: u32) -> i32 => {
+        effect "state_set"(key: u32, key_len: u32, at: u32, len: u32) -> i32 => {
             let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
             let scope = ValueWriteScope::All(u64::from(len));
             status_code(set(&mut caller, key.as_str(), scope, 0, at, len).await?)
         };
-        async "state_set_offset"(key: u32, key_len: u32, at: u32, len: u32, off: u64) -> i32 => {
+        effect "state_set_offset"(key: u32, key_len: u32, at: u32, len: u32, off: u64) -> i32 => {
             let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
             let part = ValuePart { off, len: u64::from(len) };
             let scope = ValueWriteScope::Part(part, MissingValue::Fail);
             status_code(set(&mut caller, key.as_str(), scope, off, at, len).await?)
         };
-        async "state_create"(key: u32, key_len: u32, size: u64) -> i32 => {
+        effect "state_create"(key: u32, key_len: u32, size: u64) -> i32 => {
             let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
             let Ok(host) = state_host(&mut caller) else { return Ok(ENOSYS) };
             status_code(block_if_pending(&mut caller, host.create(key.as_str(), size)).await)
@@ -79,12 +79,12 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
                 Err(error) => i64::from(error.code()),
             })
         };
-        async "state_delete"(key: u32, key_len: u32) -> i32 => {
+        effect "state_delete"(key: u32, key_len: u32) -> i32 => {
             let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
             let Ok(host) = state_host(&mut caller) else { return Ok(ENOSYS) };
             status_code(block_if_pending(&mut caller, host.delete(key.as_str())).await)
         };
-        async "state_append"(key: u32, key_len: u32, at: u32, len: u32) -> i32 => {
+        effect "state_append"(key: u32, key_len: u32, at: u32, len: u32) -> i32 => {
             let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
             status_code(append(&mut caller, key.as_str(), at, len).await?)
         };
@@ -94,17 +94,17 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
             let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL_I64) };
             Ok(value_or_error(read_appended(&mut caller, key.as_str(), elements, at, len).await?))
         };
-        async "state_clear_appended"(key: u32, key_len: u32) -> i32 => {
+        effect "state_clear_appended"(key: u32, key_len: u32) -> i32 => {
             let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
             status_code(clear_appended(&mut caller, key.as_str()).await)
         };
-        async "state_lock"(key: u32, key_len: u32, flags: u32, ms: i64) -> i32 => {
+        effect "state_lock"(key: u32, key_len: u32, flags: u32, ms: i64) -> i32 => {
             let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
             let Some((scope, mode)) = parse_lock_flags(flags) else { return Ok(EINVAL) };
             let limit = u64::try_from(ms).ok().map(Duration::from_millis);
             status_code(lock(&mut caller, key.as_str(), scope, mode, limit).await)
         };
-        async "state_unlock"(key: u32, key_len: u32, flags: u32) -> i32 => {
+        effect "state_unlock"(key: u32, key_len: u32, flags: u32) -> i32 => {
             let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
             let Some((scope, mode)) = parse_lock_flags(flags) else { return Ok(EINVAL) };
             status_code(unlock(&mut caller, key.as_str(), scope, mode).await)
@@ -121,15 +121,15 @@ fn add_push_and_pull(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()>
             let part = ValuePart { off, len };
             status_code(state_host(&mut caller).and_then(|host| host.flag_dirty(key.as_str(), Some(part))))
         };
-        async "state_push"(key: u32, key_len: u32) -> i32 => {
+        effect "state_push"(key: u32, key_len: u32) -> i32 => {
             let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
             status_code(push(&mut caller, key.as_str(), PushContent::ChangedChunks).await)
         };
-        async "state_push_offset"(key: u32, key_len: u32, off: u64, len: u64) -> i32 => {
+        effect "state_push_offset"(key: u32, key_len: u32, off: u64, len: u64) -> i32 => {
             let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
             status_code(push(&mut caller, key.as_str(), PushContent::Part(ValuePart { off, len })).await)
         };
-        async "state_push_flagged"(key: u32, key_len: u32) -> i32 => {
+        effect "state_push_flagged"(key: u32, key_len: u32) -> i32 => {
             let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
             status_code(push(&mut caller, key.as_str(), PushContent::Flagged).await)
         };

@@ -131,6 +131,20 @@ impl MemoryAccount {
         is_exempt
     }
 
+    /// The exempt bytes of threads' stacks.
+    pub fn thread_stacks(&self) -> u64 {
+        self.thread_stacks
+    }
+
+    /// Grants the exemption that an earlier instance with the same memory had.
+    pub fn restore_thread_stacks(&mut self, bytes: u64) {
+        self.thread_stacks = bytes.min(self.limit.saturating_mul(2));
+    }
+
+    pub fn forget_denial(&mut self) {
+        self.last_denial = None;
+    }
+
     pub fn last_denial(&self) -> Option<MemoryDenial> {
         self.last_denial
     }

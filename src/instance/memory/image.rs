@@ -31,6 +31,8 @@ pub struct MemoryImage {
     /// The size of the memory, in bytes.
     size: usize,
     layout: ImageLayout,
+    /// The indices of the non-zero pages.
+    data_pages: Vec<usize>,
     file: Memfd,
     /// The address of a read-only mapping of `file`.
     view: usize,
@@ -59,7 +61,8 @@ impl MemoryImage {
         let view =
             unsafe { mmap(address, len, ProtFlags::READ, MapFlags::SHARED, file.as_fd(), 0)? };
         let view = view.expose_provenance();
-        Ok(Self { size, layout, file, view, can_scan: supports_warm_pool() })
+        let data_pages = pages.iter().map(|(index, _)| *index).collect();
+        Ok(Self { size, layout, data_pages, file, view, can_scan: supports_warm_pool() })
     }
 
     /// The size of the memory, in bytes.
@@ -77,19 +80,15 @@ impl MemoryImage {
         if memory.len() != self.size {
             return Err(io::ErrorKind::InvalidInput.into());
         }
-        if memory.is_empty() {
-            return Ok(());
-        }
-        // SAFETY: the borrow is exclusive, and covers whole pages of a memory.
-        unsafe { map_zeros(memory.as_mut_ptr(), memory.len())? };
+        clear_memory(memory)?;
         if let [first, .., last] = &self.layout.extents[..] {
             // A reset would have to compare all of a huge page after a call wrote one byte of it.
             avoid_huge_pages(&mut memory[first.memory.end..last.memory.start])?;
         }
         for ImageExtent { memory: range, file_offset } in &self.layout.extents {
             let part = &mut memory[range.clone()];
-            // SAFETY: as above, and the file holds every extent. Test:
-            // `a_reset_undoes_every_write`.
+            // SAFETY: the borrow is exclusive and covers whole pages of a memory, and the file holds
+            // every extent. Test: `a_reset_undoes_every_write`.
             unsafe { map_private(part.as_mut_ptr(), part.len(), &self.file, *file_offset as u64)? };
         }
         Ok(())
@@ -135,14 +134,18 @@ impl MemoryImage {
         Ok(Some((changed + unchanged.len()) * IMAGE_PAGE))
     }
 
+    pub fn data_pages(&self) -> &[usize] {
+        &self.data_pages
+    }
+
     /// The contents of the page at a byte offset.
-    fn page(&self, start: usize) -> &[u8] {
+    pub fn page(&self, start: usize) -> &ImagePage {
         let Some(offset) = self.layout.file_offset(start) else { return &ZERO_PAGE };
         let view = std::ptr::with_exposed_provenance(self.view);
         // SAFETY: the view is mapped until `self` is dropped. Nothing writes to the file after
         // `new`, because all other mappings of it are private.
         let contents = unsafe { std::slice::from_raw_parts(view, self.file_size()) };
-        &contents[offset..][..IMAGE_PAGE]
+        &contents.as_chunks().0[offset / IMAGE_PAGE]
     }
 }
 
@@ -154,6 +157,16 @@ impl Drop for MemoryImage {
             tracing::warn!(%error, "failed to unmap a snapshot");
         }
     }
+}
+
+/// Replaces the whole memory of an instance, which must not come from a pool, with zeros.
+pub fn clear_memory(memory: &mut [u8]) -> io::Result<()> {
+    assert!(memory.len().is_multiple_of(PAGE as usize), "a memory consists of whole pages");
+    if memory.is_empty() {
+        return Ok(());
+    }
+    // SAFETY: the borrow is exclusive, and covers whole pages. Test: `a_reset_undoes_every_write`.
+    unsafe { map_zeros(memory.as_mut_ptr(), memory.len()) }
 }
 
 /// Borrows the memory of an instance that is not running. Fails if anything else could access it.

@@ -10,6 +10,7 @@
 //! | `resident` | Accounting for the touched pages at the start of the memory |
 //! | `reset`, `touched` | Resetting the memory for the next instance |
 //! | `image`, `image_layout` | The memory of a snapshot |
+//! | `mirror` | The previous contents of a durable actor's memory |
 //! | `native_stack` | Accounting for the pages of fiber stacks |
 
 pub(super) mod arbiter;
@@ -20,6 +21,7 @@ pub mod handle;
 pub(super) mod image;
 pub(super) mod image_layout;
 pub(super) mod mapping;
+pub(super) mod mirror;
 pub(super) mod native_stack;
 pub(super) mod pins;
 mod queue;
@@ -27,4 +29,4 @@ pub mod regions;
 pub(super) mod reset;
 pub(super) mod resident;
 pub(super) mod sync;
-mod touched;
+pub(super) mod touched;

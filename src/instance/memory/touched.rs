@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::io;
 use std::ops::Range;
+use std::os::unix::fs::FileExt;
 use std::sync::LazyLock;
 
 use rustix::ioctl::{Opcode, Updater, ioctl, opcode};
@@ -19,6 +20,9 @@ const PAGE_IS_PRESENT: u64 = 1 << 3;
 const PAGE_IS_SWAPPED: u64 = 1 << 4;
 /// The kernel's shared zero page.
 const PAGE_IS_PFNZERO: u64 = 1 << 5;
+/// The corresponding bits of an entry that is read from the file.
+const ENTRY_IS_FILE: u64 = 1 << 61;
+const ENTRY_IS_PRESENT_OR_SWAPPED: u64 = 0b11 << 62;
 /// As `max_pages`, lets a scan report any number of pages.
 const NO_PAGE_LIMIT: usize = 0;
 
@@ -98,18 +102,47 @@ pub fn resident_bytes(range: Range<usize>) -> io::Result<usize> {
     scan_written_bytes(range.clone()).or_else(|_| mincore_bytes(range))
 }
 
-fn scan_written_bytes(mut range: Range<usize>) -> io::Result<usize> {
-    let (mut found, mut bytes) = ([TouchedPages::default(); 32], 0);
+fn scan_written_bytes(range: Range<usize>) -> io::Result<usize> {
+    let mut bytes = 0;
+    scan_all(range, |pages| bytes += if pages.are_zeros() { 0 } else { pages.range().len() })?;
+    Ok(bytes)
+}
+
+fn scan_all(mut range: Range<usize>, mut visit: impl FnMut(&TouchedPages)) -> io::Result<()> {
+    let mut found = [TouchedPages::default(); 64];
     while !range.is_empty() {
         let scanned_to = scan_touched(range.clone(), NO_PAGE_LIMIT, &mut found)?;
         if scanned_to <= range.start {
             return Err(io::Error::other("the scan made no progress"));
         }
-        bytes +=
-            found.iter().filter(|it| !it.are_zeros()).map(|it| it.range().len()).sum::<usize>();
+        found.iter().take_while(|pages| !pages.range().is_empty()).for_each(&mut visit);
         range.start = scanned_to;
     }
-    Ok(bytes)
+    Ok(())
+}
+
+/// The parts of a private mapping that may have been written to, in ascending order. That is all of
+/// `range` if the kernel does not reveal its page tables.
+pub fn private_pages(range: Range<usize>) -> Vec<Range<usize>> {
+    let mut runs = Vec::new();
+    match scan_all(range.clone(), |pages| runs.push(pages.range())) {
+        Ok(()) => runs,
+        Err(_) => read_private_pages(range.clone()).unwrap_or_else(|_| vec![range]),
+    }
+}
+
+/// The same before Linux 6.7.
+fn read_private_pages(range: Range<usize>) -> io::Result<Vec<Range<usize>>> {
+    let file = PAGEMAP.as_ref().map_err(|error| io::Error::from(error.kind()))?;
+    let page = rustix::param::page_size();
+    let mut entries = vec![[0; size_of::<u64>()]; range.len() / page];
+    file.read_exact_at(entries.as_flattened_mut(), (range.start / page * size_of::<u64>()) as u64)?;
+    let is_private = |entry| entry & ENTRY_IS_PRESENT_OR_SWAPPED != 0 && entry & ENTRY_IS_FILE == 0;
+    let pages = range.step_by(page).zip(entries.into_iter().map(u64::from_ne_bytes));
+    Ok(pages
+        .filter(|(_, entry)| is_private(*entry))
+        .map(|(start, _)| start..start + page)
+        .collect())
 }
 
 fn mincore_bytes(range: Range<usize>) -> io::Result<usize> {
@@ -161,6 +194,9 @@ mod tests {
         assert!(thread_page_faults() > faults);
         let range = fresh.addr()..fresh.addr() + 200 * page;
         assert_eq!(resident_bytes(range.clone()).unwrap(), 100 * page);
+        let written: Vec<_> = range.clone().step_by(2 * page).map(|at| at..at + page).collect();
+        assert_eq!(private_pages(range.clone()), written);
+        assert_eq!(read_private_pages(range.clone()).unwrap(), written);
         assert_eq!(mincore_bytes(range).unwrap(), 100 * page);
     }
 

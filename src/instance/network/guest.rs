@@ -53,6 +53,8 @@ pub struct GuestNetwork {
     entry: Arc<FunctionEntry>,
     key: FunctionKey,
     active: Option<Box<ActiveNetwork>>,
+    /// The handles before this one belong to earlier activations of an actor.
+    pub first_http_handle: i32,
 }
 
 struct ActiveNetwork {
@@ -68,7 +70,7 @@ struct ActiveNetwork {
 
 impl GuestNetwork {
     pub fn new(node: Arc<NodeNetwork>, entry: Arc<FunctionEntry>, key: FunctionKey) -> Self {
-        Self { node, entry, key, active: None }
+        Self { node, entry, key, active: None, first_http_handle: 0 }
     }
 
     pub fn is_initialized(&self) -> bool {
@@ -100,7 +102,13 @@ impl GuestNetwork {
             active.limiter.clone(),
             runtimes,
         );
-        active.http = Some(CallRequests::new(connector, budget, self.entry.limits.memory));
+        let requests = CallRequests::new(connector, budget, self.entry.limits.memory);
+        active.http.insert(requests).next_handle = self.first_http_handle;
+    }
+
+    pub fn next_http_handle(&self) -> i32 {
+        let requests = self.active.as_ref().and_then(|active| active.http.as_ref());
+        requests.map_or(self.first_http_handle, |requests| requests.next_handle)
     }
 
     /// The call's HTTP requests, once [`Self::initialize_http`] has been called.

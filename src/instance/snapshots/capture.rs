@@ -67,9 +67,7 @@ pub async fn capture(
                 MAX_SNAPSHOT >> 20
             )));
         }
-        if store.data().is_slice_over() {
-            store.data_mut().end_slice().await;
-        }
+        store.data_mut().end_slice_if_over().await;
     }
     Ok(bytes.into())
 }
@@ -97,7 +95,7 @@ pub fn mutable_globals(
     globals.collect()
 }
 
-fn to_bits(value: Val) -> Result<u128> {
+pub fn to_bits(value: Val) -> Result<u128> {
     Ok(match value {
         Val::I32(number) => number.cast_unsigned().into(),
         Val::I64(number) => number.cast_unsigned().into(),

@@ -31,12 +31,7 @@ impl WasmInstance {
     ) -> Result<()> {
         obstacles::check_support(module)?;
         self.run_initializers(module, instance).await.map_err(exit_is_failure)?;
-        for _ in 0..THREAD_EXIT_POLLS {
-            if self.store.data().thread.as_ref().is_none_or(GuestThread::is_alone) {
-                break;
-            }
-            tokio::time::sleep(THREAD_EXIT_INTERVAL).await;
-        }
+        self.wait_until_alone().await;
         self.store.data_mut().acquire_resources().await;
         let snapshot = capture(&mut self.store, module, instance).await;
         let state = self.store.data_mut();
@@ -45,16 +40,30 @@ impl WasmInstance {
         result
     }
 
-    async fn run_initializers(&mut self, module: &ReadyModule, instance: Instance) -> Result<()> {
+    /// Waits a bounded time for the other threads to exit.
+    pub(crate) async fn wait_until_alone(&mut self) {
+        for _ in 0..THREAD_EXIT_POLLS {
+            if self.store.data().thread.as_ref().is_none_or(GuestThread::is_alone) {
+                break;
+            }
+            tokio::time::sleep(THREAD_EXIT_INTERVAL).await;
+        }
+    }
+
+    pub(crate) async fn run_initializers(
+        &mut self,
+        module: &ReadyModule,
+        instance: Instance,
+    ) -> Result<()> {
         let exports = &module.exports;
-        let own = exports.snapshot.as_deref().expect("the module supports snapshots");
-        if let Some(initialize) = &own.initialize {
+        let own = exports.snapshot.as_deref();
+        if let Some(initialize) = own.and_then(|own| own.initialize.as_ref()) {
             return self.call_procedure(instance, initialize).await;
         }
         if host_runs_constructors(exports) {
             self.run_constructors(module, instance).await?;
         }
-        if let Some(zygote) = exports.zygote.or(own.wizer) {
+        if let Some(zygote) = exports.zygote.or(own.and_then(|own| own.wizer)) {
             match self.run_zygote(instance, &zygote).await? {
                 0 => {}
                 code => return Err(GuestStop::Exit(code).into()),
@@ -148,10 +157,11 @@ impl WasmInstance {
     }
 }
 
-/// Whether the constructors run before the snapshot. That requires a `main` that can be called
+/// Whether the constructors run before the snapshot. That requires an entry point that can be called
 /// without `_start`, which would run them again.
 fn host_runs_constructors(exports: &ModuleExports) -> bool {
-    exports.main.is_some() && exports.constructors.or(exports.initialize).is_some()
+    (exports.main.is_some() || exports.is_actor)
+        && exports.constructors.or(exports.initialize).is_some()
 }
 
 /// An initialization that exits has no snapshot, even if its exit code is 0.

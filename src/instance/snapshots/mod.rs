@@ -24,7 +24,7 @@ mod exports;
 mod format;
 mod idle;
 mod lifecycle;
-mod obstacles;
+pub mod obstacles;
 mod restore;
 
 use std::ops::Range;
@@ -37,10 +37,11 @@ use super::memory::image::MemoryImage;
 use super::module::ReadyModule;
 
 pub use cache::FunctionSnapshotCache;
+pub use capture::{from_bits, mutable_globals, to_bits};
 pub use exports::FunctionSnapshotExports;
 pub use idle::IdleInstances;
 pub use obstacles::unrestorable_reason;
-pub use restore::RestoredState;
+pub use restore::{RestoredState, grow_uncharged};
 
 /// A snapshot from which instances can start.
 pub struct FunctionSnapshot {
@@ -50,7 +51,7 @@ pub struct FunctionSnapshot {
     pub monotonic_ns: u64,
     /// Completes when the node's clock has advanced to `monotonic_ns`.
     pub clock_observed: Once,
-    image: MemoryImage,
+    pub image: MemoryImage,
     /// The index and the bits of each mutable global.
     globals: Vec<(u32, u128)>,
     /// The address ranges that are free for the host's regions.

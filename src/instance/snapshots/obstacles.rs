@@ -1,4 +1,4 @@
-//! Finds and names what prevents a snapshot.
+//! Finds and names what prevents a snapshot, or the hibernation of an actor.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use faasm_types::errno::{CallError, Errno};
 use wasmtime::Result;
 
 use super::exports::has_initializer;
-use crate::files::synthetic::{DeviceFile, SyntheticEntry};
+use crate::files::synthetic::SyntheticEntry;
 use crate::files::{FileNamespace, InodeRef, InstanceFiles};
 use crate::host::wasi::descriptors::{OpenFile, OpenFileKind, PREOPEN_FD};
 use crate::module::ReadyModule;
@@ -58,19 +58,10 @@ pub fn check_support(module: &ReadyModule) -> Result<()> {
 
 /// Fails if the initialization has left anything outside the instance's memory and globals.
 pub async fn check_resources(state: &mut InstanceState) -> Result<()> {
-    let mut found = open_descriptors(state);
-    found.extend(temporary_file(&state.wasi.files).map(|name| format!("the file {name:?}")));
-    found.extend(state.views.mapped_keys().map(|key| format!("a mapping of the value {key:?}")));
-    found.extend(state.views.locked_keys().iter().map(|key| format!("a lock on {key:?}")));
-    found.extend(state.regions.private_kinds().map(|kind| format!("memory from {kind}")));
-    let has_requests = state.network.http_requests().is_some_and(|requests| requests.has_open());
-    let others = [
-        (has_requests, "an HTTP request"),
-        (state.libraries.requirements(0).is_some(), "a loaded shared library"),
-        (state.thread.as_ref().is_some_and(|thread| !thread.is_alone()), "a running thread"),
-        (state.mpi.is_some(), "the state of MPI_Init"),
-    ];
-    found.extend(others.iter().filter(|(is_left, _)| *is_left).map(|(_, name)| (*name).into()));
+    let closed = (0..=PREOPEN_FD).filter(|fd| state.wasi.table.get(*fd).is_err());
+    let mut found: Vec<_> = closed.map(|fd| format!("descriptor {fd} closed")).collect();
+    found.extend(external_resources(state));
+    found.extend(outside_image(state));
     let host = state.host.clone();
     for (child, call) in (0..).map_while(|child| Some((child, host.child_id(child)?))) {
         if host.wait_any(vec![child], Some(Duration::ZERO)).await.is_err() {
@@ -81,33 +72,70 @@ pub async fn check_resources(state: &mut InstanceState) -> Result<()> {
     if found.is_empty() {
         return Ok(());
     }
+    Err(unrestorable(&format!(
+        "the initialization left {}, which cannot be restored; release such resources before it \
+         ends, or acquire them in each call",
+        join(found)
+    )))
+}
+
+/// Names what the guest refers to by a handle or a name, which a restored instance would not find.
+pub fn external_resources(state: &mut InstanceState) -> Vec<String> {
+    [open_descriptors(state), other_resources(state)].concat()
+}
+
+/// Whether there is any obstacle except a thread or a child. This is much cheaper than naming them.
+pub fn has_resources(state: &mut InstanceState) -> bool {
+    !state.wasi.table.iter().all(|(fd, open)| is_restorable(state, fd, open))
+        || !other_resources(state).is_empty()
+        || !state.regions.is_empty()
+        || state.libraries.requirements(0).is_some()
+}
+
+fn is_restorable(state: &InstanceState, fd: u32, open: &OpenFile) -> bool {
+    open.is_initial(fd) || open.is_stale || state.is_actor_signal(open)
+}
+
+fn other_resources(state: &mut InstanceState) -> Vec<String> {
+    let mut found =
+        Vec::from_iter(temporary_file(&state.wasi.files).map(|name| format!("the file {name:?}")));
+    found.extend(state.views.locked_keys().iter().map(|key| format!("a lock on {key:?}")));
+    if state.network.http_requests().is_some_and(|requests| requests.has_open()) {
+        found.push("an HTTP request".into());
+    }
+    found
+}
+
+/// Names the parts of the instance itself that an image of its memory and globals would lack.
+pub fn outside_image(state: &InstanceState) -> Vec<String> {
+    let mapped = state.views.mapped_keys().map(|key| format!("a mapping of the value {key:?}"));
+    let mut found: Vec<_> = mapped.collect();
+    found.extend(state.regions.private_kinds().map(|kind| format!("memory from {kind}")));
+    let others = [
+        (state.libraries.requirements(0).is_some(), "a loaded shared library"),
+        (state.thread.as_ref().is_some_and(|thread| !thread.is_alone()), "a running thread"),
+        (state.mpi.is_some(), "the state of MPI_Init"),
+    ];
+    found.extend(others.iter().filter(|(is_left, _)| *is_left).map(|(_, name)| (*name).into()));
+    found
+}
+
+/// Lists obstacles for an error message.
+pub fn join(mut found: Vec<String>) -> String {
     if found.len() > MAX_NAMED {
         let more = format!("{} more", found.len() - MAX_NAMED);
         found.truncate(MAX_NAMED);
         found.push(more);
     }
-    Err(unrestorable(&format!(
-        "the initialization left {}, which cannot be restored; release such resources before it \
-         ends, or acquire them in each call",
-        found.join(", ")
-    )))
+    found.join(", ")
 }
 
-/// Describes each difference from the descriptors with which a call starts.
-fn open_descriptors(state: &mut InstanceState) -> Vec<String> {
+/// Describes the descriptors that a restored instance would lack.
+fn open_descriptors(state: &InstanceState) -> Vec<String> {
     let namespace = state.wasi.files.namespace().cloned();
-    let table = &mut state.wasi.table;
-    let closed = (0..=PREOPEN_FD).filter(|fd| table.get(*fd).is_err());
-    let mut found: Vec<_> = closed.map(|fd| format!("descriptor {fd} closed")).collect();
-    for (fd, open) in table.iter() {
-        let is_initial = matches!(
-            (fd, &open.kind),
-            (0, OpenFileKind::Device(DeviceFile::Stdin))
-                | (1, OpenFileKind::Device(DeviceFile::Stdout))
-                | (2, OpenFileKind::Device(DeviceFile::Stderr))
-                | (PREOPEN_FD, OpenFileKind::Root)
-        );
-        if !is_initial && found.len() < MAX_NAMED {
+    let mut found = Vec::new();
+    for (fd, open) in state.wasi.table.iter() {
+        if !is_restorable(state, fd, open) && found.len() < MAX_NAMED {
             found.push(format!("{} open (descriptor {fd})", describe(open, namespace.as_deref())));
         }
     }

@@ -28,15 +28,19 @@ pub async fn map_image(
     let mismatch = || format_err!("the snapshot does not fit the module's memory");
     let pages = snapshot.image.size().checked_sub(initial).ok_or_else(mismatch)? as u64 / PAGE;
     charge(store.data_mut(), snapshot, initial as u64)?;
-    // The private part is already charged.
+    grow_uncharged(store, pages).await.ok_or_else(mismatch)?;
+    Ok(snapshot.image.map_over(exclusive_memory(store)?)?)
+}
+
+/// Grows the memory by pages that the caller accounts for, and returns its previous size in pages.
+pub async fn grow_uncharged(store: &mut Store<InstanceState>, pages: u64) -> Option<u64> {
     store.data_mut().memory_account.set_growing_for_region(true);
     let grown = match store.data().memory {
         Some(memory) => memory.grow_async(&mut *store, pages).await.ok(),
         None => threads::imports::grow(store.data_mut(), pages).await,
     };
     store.data_mut().memory_account.set_growing_for_region(false);
-    grown.ok_or_else(mismatch)?;
-    Ok(snapshot.image.map_over(exclusive_memory(store)?)?)
+    grown
 }
 
 /// Accounts for the snapshot's memory, of which `charged` bytes are already counted.

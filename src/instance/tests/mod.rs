@@ -3,6 +3,9 @@
 mod snapshots;
 mod support;
 
+mod actor_host;
+mod actor_memory;
+mod actors;
 mod basics;
 mod faasm_compat;
 mod failures;

@@ -23,6 +23,7 @@ use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 use wasmtime::Linker;
 
+use crate::activation::SharedActivationHost;
 use crate::setup::FunctionSetup;
 use crate::task::EndpointStreams;
 use crate::{
@@ -290,6 +291,7 @@ pub struct FakeHost {
     /// The options of chained calls. Such calls do not run.
     pub options: Mutex<Vec<SchedulingOptions>>,
     needs: MemoryNeeds,
+    activation: Option<SharedActivationHost>,
     endpoint: Option<Box<dyn EndpointStreams>>,
 }
 
@@ -297,6 +299,10 @@ impl FakeHost {
     /// The host of a child that reserves memory.
     pub fn reserving(reserved: u64) -> Arc<Self> {
         Arc::new(Self { needs: MemoryNeeds { reserved, depth: 1 }, ..Self::default() })
+    }
+
+    pub fn activating(activation: SharedActivationHost) -> Arc<Self> {
+        Arc::new(Self { activation: Some(activation), ..Self::default() })
     }
 
     pub fn serving(endpoint: Box<dyn EndpointStreams>) -> Arc<Self> {
@@ -450,6 +456,10 @@ impl CallHost for FakeHost {
 
     fn endpoint(&self) -> Option<&dyn EndpointStreams> {
         self.endpoint.as_deref()
+    }
+
+    fn activation(&self) -> Option<SharedActivationHost> {
+        self.activation.clone()
     }
 
     fn memory_needs(&self) -> MemoryNeeds {

@@ -166,6 +166,7 @@ impl ThreadScheduler {
         let mut state = self.state.lock();
         if !state.stopped {
             state.queue.add(id, ThreadTask { future, waker, clock });
+            self.control.has_other_threads.store(state.queue.live() > 1, Ordering::Relaxed);
             self.maybe_start_lane(state);
         }
     }
@@ -313,6 +314,7 @@ impl ThreadScheduler {
             MutexGuard::unlocked(&mut state, || drop(task.take()));
         }
         let yielded = state.queue.put_back(id, task);
+        self.control.has_other_threads.store(state.queue.live() > 1, Ordering::Relaxed);
         state.queue.searching += 1;
         if state.queue.live() == 0 {
             result = result.or(Some(Ok(0)));

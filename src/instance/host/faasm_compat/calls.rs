@@ -18,7 +18,7 @@ pub fn add(linker: &mut Linker<InstanceState>) -> Result<()> {
         };
         async "__faasm_write_output"(at: u32, len: u32) -> () =>
             or_abort("write_output", calls::output_write(&mut caller, at, len).await?).map(drop);
-        async "__faasm_chain_name"(name: u32, input: u32, len: u32) -> i32 => {
+        effect "__faasm_chain_name"(name: u32, input: u32, len: u32) -> i32 => {
             let Some(name) = guest::read_string(&mut caller, name)? else {
                 return or_abort("chain_name", Err(Errno::Inval));
             };
@@ -26,7 +26,7 @@ pub fn add(linker: &mut Linker<InstanceState>) -> Result<()> {
             let what = |_| format!("chain_name of {}", String::from_utf8_lossy(&name));
             or_abort(&chained.err().map_or_else(String::new, what), chained)
         };
-        async "__faasm_chain_ptr"(index: u32, input: u32, len: u32) -> i32 => {
+        effect "__faasm_chain_ptr"(index: u32, input: u32, len: u32) -> i32 => {
             let chained = calls::chain(&mut caller, ChainTarget::Table(index), input, len).await?;
             or_abort("chain_ptr", chained)
         };

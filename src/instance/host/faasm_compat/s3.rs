@@ -49,7 +49,7 @@ pub fn add(linker: &mut Linker<InstanceState>) -> Result<()> {
             list(&mut caller, query, (names, lens)).await
         };
         // Faasm replaces an existing key whatever the last argument says.
-        async "__faasm_s3_add_key_bytes"(
+        effect "__faasm_s3_add_key_bytes"(
             bucket: u32, key: u32, at: u32, len: u32, _overwrite: u32,
         ) -> i32 => {
             let object = (read_name(&mut caller, bucket)?, read_name(&mut caller, key)?);

@@ -97,12 +97,12 @@ fn add_reads(linker: &mut Linker<InstanceState>) -> Result<()> {
 
 fn add_writes(linker: &mut Linker<InstanceState>) -> Result<()> {
     imports!(linker, MODULE, |caller| {
-        async "__faasm_write_state"(key: u32, at: u32, len: u32) -> () => {
+        effect "__faasm_write_state"(key: u32, at: u32, len: u32) -> () => {
             let key = KeyArgument::read(&mut caller, "write_state", key)?;
             let scope = ValueWriteScope::All(u64::from(len));
             key.or_abort(state::set(&mut caller, key.as_str(), scope, 0, at, len).await?)
         };
-        async "__faasm_write_state_offset"(
+        effect "__faasm_write_state_offset"(
             key: u32, total: i32, off: i32, at: u32, len: i32,
         ) -> () => {
             let key = KeyArgument::read(&mut caller, "write_state_offset", key)?;
@@ -111,16 +111,16 @@ fn add_writes(linker: &mut Linker<InstanceState>) -> Result<()> {
             let len = len.cast_unsigned();
             key.or_abort(state::set(&mut caller, key.as_str(), scope, part.off, at, len).await?)
         };
-        async "__faasm_write_state_from_file"(key: u32, path: u32) -> u32 => {
+        effect "__faasm_write_state_from_file"(key: u32, path: u32) -> u32 => {
             let path = guest::read_string(&mut caller, path)?;
             let key = KeyArgument::read(&mut caller, "write_state_from_file", key)?;
             key.or_abort(write_from_file(&mut caller, key.as_str(), path).await?)
         };
-        async "__faasm_append_state"(key: u32, at: u32, len: u32) -> () => {
+        effect "__faasm_append_state"(key: u32, at: u32, len: u32) -> () => {
             let key = KeyArgument::read(&mut caller, "append_state", key)?;
             key.or_abort(state::append(&mut caller, key.as_str(), at, len).await?)
         };
-        async "__faasm_clear_appended_state"(key: u32) -> () => {
+        effect "__faasm_clear_appended_state"(key: u32) -> () => {
             let key = KeyArgument::read(&mut caller, "clear_appended_state", key)?;
             // Programs clear a key in case an earlier run left elements in it.
             key.or_abort(allow_missing(state::clear_appended(&mut caller, key.as_str()).await))
@@ -139,7 +139,7 @@ fn add_push_and_pull(linker: &mut Linker<InstanceState>) -> Result<()> {
             let key = KeyArgument::read(&mut caller, "flag_state_offset_dirty", key)?;
             key.or_abort(flag_dirty(&mut caller, key.as_str(), total, value_range(off, len)).await)
         };
-        async "__faasm_push_state_partial_mask"(key: u32, mask: u32) -> () => {
+        effect "__faasm_push_state_partial_mask"(key: u32, mask: u32) -> () => {
             let mask = GuestKey::read_c_string(&mut caller, mask)?;
             let key = KeyArgument::read(&mut caller, "push_state_partial_mask", key)?;
             let mask = key.or_abort(mask.ok_or(Errno::Inval))?.as_str().to_owned();
@@ -156,7 +156,7 @@ fn add_push_and_pull(linker: &mut Linker<InstanceState>) -> Result<()> {
     for (name, flagged) in [("push_state", false), ("push_state_partial", true)] {
         let import = &format!("__faasm_{name}");
         imports!(linker, MODULE, |caller| {
-            async import(key: u32) -> () => {
+            effect import(key: u32) -> () => {
                 let what = if flagged { PushContent::Flagged } else { PushContent::ChangedChunks };
                 let key = KeyArgument::read(&mut caller, name, key)?;
                 // If nothing was written, there is nothing to push.
@@ -177,7 +177,7 @@ fn add_locks(linker: &mut Linker<InstanceState>) -> Result<()> {
     for (name, take, mode) in locks {
         let import = &format!("__faasm_{name}");
         imports!(linker, MODULE, |caller| {
-            async import(key: u32) -> () => {
+            effect import(key: u32) -> () => {
                 let key = KeyArgument::read(&mut caller, name, key)?;
                 let scope = StateLockScope::Node;
                 let done = match take {

@@ -54,8 +54,8 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
         };
         sync "socket_set"(fd: u32, option: u32, value: i64) -> i32 =>
             Ok(status_code(socket_of(&mut caller, fd).and_then(|it| socket_options::set(&it, option, value))));
-        async "socket_connect"(fd: u32, at: u32) -> i32 => connect(&mut caller, fd, at).await;
-        async "socket_send"(fd: u32, table: u32, n: u32, flags: u32, to: u32) -> i32 => {
+        effect "socket_connect"(fd: u32, at: u32) -> i32 => connect(&mut caller, fd, at).await;
+        effect "socket_send"(fd: u32, table: u32, n: u32, flags: u32, to: u32) -> i32 => {
             let socket = match socket_of(&mut caller, fd) {
                 Ok(socket) => socket,
                 Err(error) => return Ok(-wasi_errno(error)),
@@ -97,7 +97,7 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
             };
             return_errno(received.await)
         };
-        async "sock_send"(fd: u32, table: u32, n: u32, _flags: u32, count_ptr: u32) -> i32 => {
+        effect "sock_send"(fd: u32, table: u32, n: u32, _flags: u32, count_ptr: u32) -> i32 => {
             let sent = async {
                 let socket = socket_of(&mut caller, fd).map_err(wasi_failure)?;
                 write(&mut caller, &socket, (table, n), count_ptr).await

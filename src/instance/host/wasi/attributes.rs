@@ -19,7 +19,7 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     imports!(linker, "faasm", |caller| {
         async "file_mode"(fd: u32, mode: u32) -> i32 =>
             return_errno(set_file_mode(&mut caller, fd, mode).await);
-        async "path_set_mode"(fd: u32, how: u32, path: u32, len: u32, mode: u32) -> i32 =>
+        effect "path_set_mode"(fd: u32, how: u32, path: u32, len: u32, mode: u32) -> i32 =>
             return_errno(set_path_mode(&mut caller, fd, how, (path, len), mode).await);
         async "file_system_usage"(fd: u32, path: u32, len: u32, into: u32) -> i32 =>
             return_errno(usage(&mut caller, fd, (path, len), into).await);

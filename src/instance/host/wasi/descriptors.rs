@@ -74,7 +74,7 @@ pub enum OpenFileKind {
 }
 
 /// The mutable state of an open file.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 pub struct OpenState {
     pub offset: u64,
     pub flags: u16,
@@ -89,6 +89,8 @@ pub struct OpenState {
 pub struct OpenFile {
     pub kind: OpenFileKind,
     pub state: Mutex<OpenState>,
+    /// See [`Self::stale`].
+    pub is_stale: bool,
 }
 
 impl OpenFile {
@@ -108,7 +110,25 @@ impl OpenFile {
             _ => (rights & rights::FOR_FILES, 0),
         };
         let state = OpenState { offset: 0, flags, rights, inherited, dropped_rights: (0, 0) };
-        Arc::new(Self { kind, state: Mutex::new(state) })
+        Arc::new(Self { kind, state: Mutex::new(state), is_stale: false })
+    }
+
+    /// Stands for a file that an earlier activation of an actor had open. It keeps the descriptor
+    /// from being reused, and can only be closed or replaced.
+    pub fn stale() -> Arc<Self> {
+        let kind = OpenFileKind::Device(DeviceFile::Null);
+        Arc::new(Self { kind, state: Mutex::default(), is_stale: true })
+    }
+
+    /// Whether every instance starts with such a file at `fd`.
+    pub fn is_initial(&self, fd: u32) -> bool {
+        matches!(
+            (fd, &self.kind),
+            (0, OpenFileKind::Device(DeviceFile::Stdin))
+                | (1, OpenFileKind::Device(DeviceFile::Stdout))
+                | (2, OpenFileKind::Device(DeviceFile::Stderr))
+                | (PREOPEN_FD, OpenFileKind::Root)
+        )
     }
 
     /// Returns the current state. Fails with `ENOTCAPABLE` if the right was dropped, and with
@@ -180,7 +200,8 @@ impl DescriptorTable {
     }
 
     pub fn get(&mut self, fd: u32) -> WasiResult<Arc<OpenFile>> {
-        self.entries().get(fd as usize).cloned().flatten().ok_or_else(|| errno::BADF.into())
+        let open = self.entries().get(fd as usize).cloned().flatten();
+        open.filter(|open| !open.is_stale).ok_or_else(|| errno::BADF.into())
     }
 
     /// Assigns the lowest free descriptor that is at least `min_fd`.

@@ -64,9 +64,13 @@ async fn write_all(
     Ok(())
 }
 
-/// Returns the call's whole input. For an HTTP request, that is the whole body.
+/// Returns the call's whole input. For an HTTP request, that is the whole body, and for an
+/// actor, the message of its turn.
 pub async fn whole_input(caller: &mut Guest<'_>) -> wasmtime::Result<Bytes> {
     let state = caller.data();
+    if let Some(actor) = &state.activation {
+        return Ok(actor.input.clone());
+    }
     if !state.host.endpoint().is_some_and(|endpoint| endpoint.request().has_more_body) {
         return Ok(state.call.input.clone());
     }

@@ -100,11 +100,11 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
             return_errno(advise(&mut caller, fd, advice));
         async "fd_filestat_get"(fd: u32, into: u32) -> i32 =>
             return_errno(filestat(&mut caller, fd, into).await);
-        async "fd_filestat_set_times"(fd: u32, accessed: u64, modified: u64, which: u32) -> i32 =>
+        effect "fd_filestat_set_times"(fd: u32, accessed: u64, modified: u64, which: u32) -> i32 =>
             return_errno(set_times(&mut caller, fd, parse_times(accessed, modified, which)).await);
-        async "fd_filestat_set_size"(fd: u32, len: u64) -> i32 =>
+        effect "fd_filestat_set_size"(fd: u32, len: u64) -> i32 =>
             return_errno(resize(&mut caller, fd, rights::SET_SIZE, len).await);
-        async "fd_allocate"(fd: u32, at: u64, len: u64) -> i32 => {
+        effect "fd_allocate"(fd: u32, at: u64, len: u64) -> i32 => {
             let end = at.checked_add(len).filter(|_| len > 0);
             let Some(end) = end else { return Ok(errno::INVAL) };
             return_errno(resize(&mut caller, fd, rights::ALLOCATE, end).await)

@@ -42,6 +42,7 @@ use crate::{Guest, InstanceState};
 use descriptors::DescriptorTable;
 pub use errors::{WasiFailure, WasiResult, errno, return_errno};
 pub use held_locks::HeldLocks;
+pub(crate) use pipes::PipeEnd;
 
 /// The wasm module of these imports.
 pub const MODULE: &str = "wasi_snapshot_preview1";

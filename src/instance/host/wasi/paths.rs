@@ -81,7 +81,7 @@ pub(super) async fn prepare_path(
 
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     imports!(linker, MODULE, |caller| {
-        async "path_open"(
+        effect "path_open"(
             fd: u32, follow: u32, path: u32, len: u32, how: u32, rights: u64, inherited: u64,
             flags: u32, into: u32,
         ) -> i32 => {
@@ -90,24 +90,24 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
         };
         async "path_filestat_get"(fd: u32, how: u32, path: u32, len: u32, into: u32) -> i32 =>
             return_errno(filestat(&mut caller, fd, how, (path, len), into).await);
-        async "path_filestat_set_times"(
+        effect "path_filestat_set_times"(
             fd: u32, how: u32, path: u32, len: u32, accessed: u64, modified: u64, which: u32,
         ) -> i32 => {
             let times = parse_times(accessed, modified, which);
             return_errno(set_times(&mut caller, fd, how, (path, len), times).await)
         };
-        async "path_create_directory"(fd: u32, path: u32, len: u32) -> i32 =>
+        effect "path_create_directory"(fd: u32, path: u32, len: u32) -> i32 =>
             return_errno(create(&mut caller, fd, (path, len), NewEntry::Directory, None).await);
-        async "path_remove_directory"(fd: u32, path: u32, len: u32) -> i32 =>
+        effect "path_remove_directory"(fd: u32, path: u32, len: u32) -> i32 =>
             return_errno(remove(&mut caller, fd, (path, len), true).await);
-        async "path_unlink_file"(fd: u32, path: u32, len: u32) -> i32 =>
+        effect "path_unlink_file"(fd: u32, path: u32, len: u32) -> i32 =>
             return_errno(remove(&mut caller, fd, (path, len), false).await);
-        async "path_rename"(fd: u32, from: u32, n: u32, to_fd: u32, to: u32, m: u32) -> i32 =>
+        effect "path_rename"(fd: u32, from: u32, n: u32, to_fd: u32, to: u32, m: u32) -> i32 =>
             return_errno(rename(&mut caller, (fd, (from, n)), (to_fd, (to, m))).await);
-        async "path_link"(
+        effect "path_link"(
             fd: u32, how: u32, from: u32, n: u32, to_fd: u32, to: u32, m: u32,
         ) -> i32 => return_errno(link(&mut caller, (fd, (from, n)), how, (to_fd, (to, m))).await);
-        async "path_symlink"(target: u32, n: u32, fd: u32, path: u32, len: u32) -> i32 =>
+        effect "path_symlink"(target: u32, n: u32, fd: u32, path: u32, len: u32) -> i32 =>
             return_errno(match read_path(&mut caller, (target, n)) {
                 Ok(target) if target.is_empty() => Err(errno::NOENT.into()),
                 Ok(target) => create(&mut caller, fd, (path, len), NewEntry::Link(target), None).await,
@@ -119,14 +119,14 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     });
     // Like `path_open` and `path_create_directory`, but with permissions.
     imports!(linker, "faasm", |caller| {
-        async "path_open_with_mode"(
+        effect "path_open_with_mode"(
             fd: u32, follow: u32, path: u32, len: u32, how: u32, rights: u64, flags: u32, mode: u32,
             into: u32,
         ) -> i32 => {
             let args = PathOpenArgs { fd, lookup_flags: follow, open_flags: how, rights, inherited: 0, fd_flags: flags, mode: Some(mode) };
             return_errno(open_into(&mut caller, (path, len), args, into).await)
         };
-        async "path_create_directory_with_mode"(fd: u32, path: u32, len: u32, mode: u32) -> i32 =>
+        effect "path_create_directory_with_mode"(fd: u32, path: u32, len: u32, mode: u32) -> i32 =>
             return_errno(create(&mut caller, fd, (path, len), NewEntry::Directory, Some(mode)).await);
     });
     Ok(())

@@ -38,7 +38,7 @@ impl Drop for PipeEnd {
 
 impl PipeEnd {
     /// Creates a pipe, and returns its read end and its write end.
-    fn pair() -> [Self; 2] {
+    pub fn pair() -> [Self; 2] {
         let pipe = Arc::new(Mutex::new(PipeBuffer { bytes: VecDeque::new(), open: [true; 2] }));
         let changed = Arc::new(Notify::new());
         let end = |is_writer| Self { pipe: pipe.clone(), changed: changed.clone(), is_writer };
@@ -76,6 +76,16 @@ impl PipeEnd {
                 self.changed.notify_waiters();
                 Ok(count)
             }
+        }
+    }
+
+    /// Writes one byte, unless the pipe has unread ones.
+    pub fn make_readable(&self) {
+        let mut pipe = self.pipe.lock();
+        if pipe.bytes.is_empty() {
+            pipe.bytes.push_back(0);
+            drop(pipe);
+            self.changed.notify_waiters();
         }
     }
 

@@ -186,7 +186,7 @@ fn ready_events(
                 Ok(Readiness::Now(bytes)) => events.push(subscription.ready_event(bytes)),
                 Ok(Readiness::Stdin) => wait_set.stdin = true,
                 Ok(Readiness::Socket(socket, event)) => wait_set.sockets.push((socket, event)),
-                Ok(Readiness::Pipe(open)) if waits::can_block(caller.data()) => {
+                Ok(Readiness::Pipe(open)) if waits::can_block(caller.data(), &open) => {
                     wait_set.pipes.push(open);
                 }
                 // Without other threads or a timer, the pipe can never become ready.

@@ -233,6 +233,9 @@ async fn write(
     count_ptr: u32,
 ) -> WasiResult<()> {
     let open = wasi_state(caller).table.get(fd)?;
+    if matches!(open.kind, OpenFileKind::File(_) | OpenFileKind::Socket(_)) {
+        caller.data_mut().wait_for_commits().await;
+    }
     let state = open.check_right(rights::WRITE)?;
     if let Some(socket) = open.socket() {
         return match offset {
@@ -340,7 +343,7 @@ async fn wait_for_pipe(
     pipe: &PipeEnd,
     bytes: usize,
 ) -> Result<bool, Interrupted> {
-    if !waits::can_block(caller.data()) || open.state.lock().flags & flags::NONBLOCK != 0 {
+    if !waits::can_block(caller.data(), open) || open.state.lock().flags & flags::NONBLOCK != 0 {
         return Ok(false);
     }
     // Another thread may use the pipe before this one reacquires the call's resources.

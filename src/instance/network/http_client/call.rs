@@ -30,7 +30,7 @@ pub struct CallRequests {
     budget: Arc<ByteBudget>,
     open: HashMap<i32, (Arc<OpenRequest>, ByteShare)>,
     /// Handles are not reused, so that a stale one cannot refer to another request.
-    next_handle: i32,
+    pub next_handle: i32,
 }
 
 impl CallRequests {

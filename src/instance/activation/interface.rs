@@ -1,0 +1,103 @@
+//! The interface between an actor's instance and the node that feeds it.
+
+use std::sync::Arc;
+use std::task::Waker;
+use std::time::Duration;
+
+use bytes::Bytes;
+use faasm_types::errno::CallError;
+use faasm_wire::scheduling::SchedulingOptions;
+use futures_util::future::BoxFuture;
+
+/// The node's services for an activation. They are called on guest workers, and must not block.
+pub trait ActivationHost: Send + Sync {
+    /// Called once, before any other method. The host must wake `waker` whenever a command becomes
+    /// available, an open message is cancelled, or a child completes.
+    fn start(&self, waker: Waker) -> ActivationStart;
+    /// The instance has its state, and its hooks have succeeded.
+    fn on_ready(&self);
+    /// Takes the next command. No turn is running.
+    fn next_command(&self) -> Option<ActorCommand>;
+    /// Takes another message for the running turn of a volatile actor.
+    fn next_message(&self) -> Result<Option<TurnMessage>, TurnMustEnd>;
+    /// Whether the sender of an open message has stopped waiting for it.
+    fn is_cancelled(&self, message: u64) -> bool;
+    /// Called once for each message. A durable actor does so just before [`Self::on_turn_end`],
+    /// when the turn can no longer fail.
+    fn on_reply(&self, reply: TurnReply);
+    /// Every message of the turn has its reply. A durable actor passes the records that must be
+    /// appended to the stored ones, atomically and in order.
+    fn on_turn_end(&self, records: Vec<Bytes>);
+    /// Answers [`ActorCommand::Checkpoint`] and [`ActorCommand::Save`]. The instance then takes
+    /// further commands, also after an error.
+    fn on_captured(&self, records: Result<Vec<Bytes>, CallError>);
+    /// If earlier turns are not committed yet, returns a future that completes when they are. A
+    /// durable turn awaits it before each external effect.
+    fn pending_commits(&self) -> Option<BoxFuture<'static, ()>>;
+    /// Replaces the alarm with one after a delay, or clears it.
+    fn set_alarm(&self, delay: Option<Duration>) -> Result<(), CallError>;
+    /// Deletes the actor once the running turn has ended.
+    fn delete_after_turn(&self);
+}
+
+pub type SharedActivationHost = Arc<dyn ActivationHost>;
+
+/// The identity and the stored state of an actor.
+#[derive(Debug, Clone, Default)]
+pub struct ActivationStart {
+    pub key: String,
+    pub generation: u64,
+    pub is_durable: bool,
+    /// The stored records, which are opaque and have at most 1 MiB each. A new actor has none.
+    pub records: Vec<Bytes>,
+}
+
+#[derive(Debug, Clone)]
+pub enum ActorCommand {
+    /// Runs a turn.
+    Message(TurnMessage),
+    /// Encodes the whole state, in records that can replace all earlier ones. Unless it is forced,
+    /// this fails if waking would lose anything, such as a socket.
+    Checkpoint { is_forced: bool },
+    /// Runs the save hook. The records are a checkpoint for any version of the function.
+    Save,
+    /// Completes the call with exit code 0.
+    Stop,
+}
+
+#[derive(Debug, Clone, Default)]
+pub struct TurnMessage {
+    /// Chosen by the host, and hidden from the guest.
+    pub id: u64,
+    pub input: Bytes,
+    /// The instance stores the input of its alarm, so `input` is then ignored.
+    pub is_alarm: bool,
+}
+
+/// The next command is not a message.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TurnMustEnd;
+
+#[derive(Debug, Clone)]
+pub struct TurnReply {
+    pub message: u64,
+    pub result: Result<u8, CallError>,
+    pub output: Bytes,
+    /// What the actor has logged since its previous reply.
+    pub log: Bytes,
+}
+
+/// An actor of the same user, as a guest names it. The host must validate the names.
+#[derive(Debug, Clone, Default)]
+pub struct GuestActorTarget {
+    pub function: String,
+    pub key: String,
+    /// The generation that the actor must have.
+    pub generation: Option<u64>,
+    /// Whether a message fails instead of creating the actor.
+    pub must_exist: bool,
+    /// Whether the message upgrades the actor to its function's current version.
+    pub is_upgrade: bool,
+    pub idempotency_key: Option<String>,
+    pub options: SchedulingOptions,
+}

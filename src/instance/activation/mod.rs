@@ -1,0 +1,31 @@
+//! The instance of an actor, which stays alive and runs a turn for each message.
+//!
+//! Between turns the native stack is empty, so the memory, the globals and a few numbers of the
+//! host are the actor's whole state. As in the Internet Computer's orthogonal persistence, a durable
+//! actor records what each turn has changed. This module knows nothing about senders or storage: it
+//! pulls commands from an [`ActivationHost`], and gives it replies and opaque records.
+//!
+//! | file | responsibility |
+//! |---|---|
+//! | `interface` | what the node provides |
+//! | `turns` | which exports the instance calls, and when |
+//! | `messages`, `signal` | the open messages, and waiting for more |
+//! | `metadata` | capturing and restoring everything except the contents of the memory |
+//! | `tracker`, `remap` | finding and restoring the changes to the memory |
+//! | `format` | the encoding of the records |
+
+mod format;
+mod interface;
+mod messages;
+mod metadata;
+mod remap;
+mod signal;
+mod tracker;
+mod turns;
+
+pub use interface::{
+    ActivationHost, ActivationStart, ActorCommand, GuestActorTarget, SharedActivationHost,
+    TurnMessage, TurnMustEnd, TurnReply,
+};
+pub(crate) use messages::ActivationState;
+pub(crate) use turns::run;

@@ -1,0 +1,245 @@
+//! Finds what has changed in an actor's memory, and applies such changes to a new instance.
+//!
+//! The *base* is the function's snapshot, or zeros. A durable actor also has a mirror with the pages
+//! that it has changed, as they were after its previous turn. Its memory maps the base or the mirror
+//! copy-on-write, so only the pages that the kernel reports as private can differ from them.
+//!
+//! The host's regions are never tracked, because unmapping one changes memory without a write.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use faasm_types::errno::{CallError, Errno};
+use faasm_util::quota::MappingPermit;
+use tokio::runtime::Handle;
+use wasmtime::{Result, Store};
+
+use super::format::{PagePatch, StateEncoder};
+use super::remap::RemapPolicy;
+use crate::InstanceState;
+use crate::memory::image::{IMAGE_PAGE, ImagePage, ZERO_PAGE, clear_memory, exclusive_memory};
+use crate::memory::mirror::MemoryMirror;
+use crate::memory::touched::private_pages;
+use crate::snapshots::FunctionSnapshot;
+use crate::termination::abort_call;
+
+/// The bytes that are scanned or mapped between two checks of the time slice.
+const STEP: usize = 16 << 20;
+
+pub struct MemoryTracker {
+    snapshot: Option<Arc<FunctionSnapshot>>,
+    /// Only a durable actor has one.
+    mirror: Option<MemoryMirror>,
+    /// Whether the pages that are not private are known. Without a snapshot, they start as the
+    /// module's data instead of the base.
+    can_scan: bool,
+    policy: RemapPolicy,
+    /// The ranges that [`Self::remap_if_due`] has to map.
+    due: Vec<Range<usize>>,
+    /// The mirror's share of the node's memory, in bytes, and of its mappings.
+    charged: u64,
+    mappings: Vec<MappingPermit>,
+    control: Handle,
+}
+
+impl MemoryTracker {
+    pub fn new(
+        snapshot: Option<Arc<FunctionSnapshot>>,
+        is_durable: bool,
+        control: Handle,
+    ) -> Result<Self> {
+        let mirror = is_durable.then(MemoryMirror::new).transpose()?;
+        let (policy, due, charged, mappings) = Default::default();
+        let can_scan = snapshot.is_some();
+        Ok(Self { snapshot, mirror, can_scan, policy, due, charged, mappings, control })
+    }
+
+    /// Encodes how `ranges` of the memory differ from the base.
+    pub async fn checkpoint(
+        &mut self,
+        store: &mut Store<InstanceState>,
+        ranges: &[Range<usize>],
+        encoder: &mut StateEncoder,
+    ) -> Result<()> {
+        if self.mirror.is_some() {
+            self.update_mirror(store, ranges, None).await?;
+        }
+        let indices = match &self.mirror {
+            Some(mirror) => mirror.indices(),
+            None => self.candidates(store, ranges).await?,
+        };
+        for index in indices {
+            let page = match self.mirror.as_mut().and_then(|mirror| mirror.page(index)) {
+                Some(page) => page,
+                None => memory_page(store, index)?,
+            };
+            encoder.add_page(index, base_page(self.snapshot.as_deref(), index), page);
+            store.data_mut().end_slice_if_over().await;
+        }
+        Ok(())
+    }
+
+    /// Copies a durable actor's changes in `ranges` to its mirror, and encodes them in `delta`.
+    pub async fn update_mirror(
+        &mut self,
+        store: &mut Store<InstanceState>,
+        ranges: &[Range<usize>],
+        mut delta: Option<&mut StateEncoder>,
+    ) -> Result<()> {
+        let candidates = self.candidates(store, ranges).await?;
+        if self.policy.on_turn(candidates.len()) {
+            self.due = ranges.to_vec();
+        }
+        self.reserve(store.data_mut(), ranges, candidates.len()).await?;
+        let mirror = self.mirror.as_mut().expect("a durable actor has a mirror");
+        for index in candidates {
+            let (page, stored) = (&*memory_page(store, index)?, mirror.page(index));
+            let old =
+                stored.as_deref().unwrap_or_else(|| base_page(self.snapshot.as_deref(), index));
+            if old != page {
+                if let Some(delta) = &mut delta {
+                    delta.add_page(index, old, page);
+                }
+                match stored {
+                    Some(stored) => *stored = *page,
+                    None => mirror.insert(index, page)?,
+                }
+            }
+            store.data_mut().end_slice_if_over().await;
+        }
+        self.can_scan = true;
+        Ok(())
+    }
+
+    /// The indices of the pages that may have changed.
+    async fn candidates(
+        &self,
+        store: &mut Store<InstanceState>,
+        ranges: &[Range<usize>],
+    ) -> Result<Vec<usize>> {
+        let (start, mut indices) = (exclusive_memory(store)?.as_ptr().addr(), Vec::new());
+        for step in steps(ranges) {
+            let addresses = start + step.start..start + step.end;
+            for run in if self.can_scan { private_pages(addresses) } else { vec![addresses] } {
+                indices.extend((run.start - start) / IMAGE_PAGE..(run.end - start) / IMAGE_PAGE);
+            }
+            store.data_mut().end_slice_if_over().await;
+        }
+        Ok(indices)
+    }
+
+    /// Accounts for the mirror, to which up to `new_pages` are about to be added.
+    async fn reserve(
+        &mut self,
+        state: &mut InstanceState,
+        ranges: &[Range<usize>],
+        new_pages: usize,
+    ) -> Result<()> {
+        let bytes = match self.policy.has_remapped() || !self.due.is_empty() {
+            // Any access through a mapping fills a hole of the file.
+            true => ranges.iter().map(Range::len).sum(),
+            false => (self.mirror.as_ref().map_or(0, MemoryMirror::count) + new_pages) * IMAGE_PAGE,
+        };
+        let failed = |code, cause| {
+            abort_call(CallError::new(code, format!("failed to track the actor's memory: {cause}")))
+        };
+        let more = (bytes as u64).saturating_sub(self.charged);
+        if !state.charge_memory(more).await {
+            return Err(failed(Errno::NoMem, "the node's guest memory budget is exhausted"));
+        }
+        self.charged += more;
+        // One is for the mirror's own view.
+        while self.mappings.len() <= self.due.len() {
+            let cause = "the user has reached the limit on memory mappings on this node";
+            let permit = state.views.reserve_mapping();
+            self.mappings.push(permit.ok_or_else(|| failed(Errno::Limit, cause))?);
+        }
+        Ok(())
+    }
+
+    /// Drops the private pages if there are too many. This must follow every update of the mirror,
+    /// before the guest runs again. It is separate so that it does not delay the commit.
+    pub async fn remap_if_due(&mut self, store: &mut Store<InstanceState>) -> Result<()> {
+        let ranges = std::mem::take(&mut self.due);
+        let Some(mirror) = self.mirror.as_mut().filter(|_| !ranges.is_empty()) else {
+            return Ok(());
+        };
+        if let Some(snapshot) = self.snapshot.as_deref().filter(|_| !self.policy.has_remapped()) {
+            for index in snapshot.image.data_pages() {
+                if mirror.page(*index).is_none() {
+                    mirror.insert(*index, base_page(Some(snapshot), *index))?;
+                    store.data_mut().end_slice_if_over().await;
+                }
+            }
+        }
+        for step in steps(&ranges) {
+            mirror.map_over(exclusive_memory(store)?, step)?;
+            store.data_mut().end_slice_if_over().await;
+        }
+        self.policy.on_remap();
+        Ok(())
+    }
+
+    /// Applies the patches in `bodies` to a new instance, whose memory has its final size.
+    pub async fn restore(
+        &mut self,
+        store: &mut Store<InstanceState>,
+        ranges: &[Range<usize>],
+        bodies: Vec<Bytes>,
+    ) -> Result<()> {
+        let size = exclusive_memory(store)?.len();
+        if !std::mem::replace(&mut self.can_scan, true) {
+            clear_memory(exclusive_memory(store)?)?;
+        }
+        if self.mirror.is_some() {
+            self.due = ranges.to_vec();
+            self.reserve(store.data_mut(), ranges, 0).await?;
+        }
+        for body in bodies {
+            let mut rest = &*body;
+            while !rest.is_empty() {
+                self.apply(store, &PagePatch::take(&mut rest, size)?)?;
+                store.data_mut().end_slice_if_over().await;
+            }
+        }
+        self.remap_if_due(store).await
+    }
+
+    fn apply(&mut self, store: &mut Store<InstanceState>, patch: &PagePatch<'_>) -> Result<()> {
+        let Some(mirror) = &mut self.mirror else {
+            return memory_page(store, patch.index).map(|page| patch.apply(page));
+        };
+        if let Some(page) = mirror.page(patch.index) {
+            patch.apply(page);
+            return Ok(());
+        }
+        let mut page = *base_page(self.snapshot.as_deref(), patch.index);
+        patch.apply(&mut page);
+        Ok(mirror.insert(patch.index, &page)?)
+    }
+}
+
+impl Drop for MemoryTracker {
+    fn drop(&mut self) {
+        // Freeing a large file must not block a guest worker.
+        if let Some(mirror) = self.mirror.take_if(|mirror| mirror.count() * IMAGE_PAGE > STEP) {
+            self.control.spawn_blocking(move || drop(mirror));
+        }
+    }
+}
+
+fn base_page(snapshot: Option<&FunctionSnapshot>, index: usize) -> &ImagePage {
+    snapshot.map_or(&ZERO_PAGE, |snapshot| snapshot.image.page(index * IMAGE_PAGE))
+}
+
+fn memory_page(store: &mut Store<InstanceState>, index: usize) -> Result<&mut ImagePage> {
+    Ok(&mut exclusive_memory(store)?.as_chunks_mut().0[index])
+}
+
+fn steps(ranges: &[Range<usize>]) -> Vec<Range<usize>> {
+    let split = |Range { start, end }: Range<usize>| {
+        (start..end).step_by(STEP).map(move |start| start..end.min(start + STEP))
+    };
+    ranges.iter().cloned().flat_map(split).collect()
+}

@@ -1,0 +1,344 @@
+//! The main thread of an activation: it starts the instance, and then executes the host's commands.
+//!
+//! It holds the call's resources except while it waits or the guest runs. A `wasmtime::Error` ends
+//! the activation, whereas an inner [`CallError`] fails only one command.
+
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use faasm_rewrite::exports;
+use faasm_types::errno::{CallError, Errno};
+use wasmtime::{Func, Instance, Result, TypedFunc, WasmParams, WasmResults};
+
+use super::format::{DecodedState, StateEncoder};
+use super::interface::{ActorCommand, SharedActivationHost, TurnMessage};
+use super::messages::ActivationState;
+use super::metadata::{MetadataAccess, capture_portable, restore_portable};
+use super::tracker::MemoryTracker;
+use crate::host::waits::block_state;
+use crate::memory::image::IMAGE_PAGE;
+use crate::module::ReadyModule;
+use crate::snapshots::obstacles;
+use crate::termination::{GuestStop, ThreadExit, abort_call, result_from_exit_code};
+use crate::wasm_instance::WasmInstance;
+use crate::{GuestThread, InstanceState, WaitKind, bridges};
+
+/// The most bytes from the end of the log that the error of a hook quotes.
+const MAX_QUOTED_LOG: usize = 500;
+
+type Captured = Result<Result<Vec<Bytes>, CallError>>;
+
+struct TurnLoop<'a> {
+    wasm: &'a mut WasmInstance,
+    module: &'a ReadyModule,
+    instance: Instance,
+    host: SharedActivationHost,
+    turn: TypedFunc<i32, i32>,
+    flush: Option<TypedFunc<i32, i32>>,
+    access: MetadataAccess,
+    tracker: MemoryTracker,
+    /// Whether the stored records are known to match the tracker, so that a delta can follow them.
+    can_append_delta: bool,
+    /// Whether the guest has not run since the last turn was recorded.
+    is_recorded: bool,
+    /// Whether the last capture had to use the save hook.
+    has_fallen_back: bool,
+}
+
+/// Runs an activation in a new instance, until the host stops it or it fails.
+pub async fn run(
+    wasm: &mut WasmInstance,
+    module: &ReadyModule,
+    instance: Instance,
+    host: SharedActivationHost,
+) -> Result<()> {
+    let (actor, records) = ActivationState::start(host.clone());
+    // This also keeps the instance from being reused, for which its memory must map the snapshot.
+    let snapshot = wasm.restored.take().map(|restored| restored.snapshot);
+    let (store, has_snapshot) = (&mut wasm.store, snapshot.is_some());
+    let turn = instance.get_typed_func(&mut *store, exports::ACTOR_TURN).map_err(|_| {
+        abort_call(failure("the module has no message handler; define one with FAASM_ACTOR"))
+    })?;
+    let flush = instance.get_typed_func(&mut *store, exports::FLUSH).ok();
+    let access = MetadataAccess::new(store, module, instance, snapshot.as_deref())?;
+    let state = store.data_mut();
+    let tracker = MemoryTracker::new(snapshot, actor.is_durable, state.control_runtime.clone())?;
+    state.acquire_resources().await;
+    state.activation = Some(Box::new(actor));
+    let mut turns = TurnLoop {
+        wasm,
+        module,
+        instance,
+        host,
+        turn,
+        flush,
+        access,
+        tracker,
+        can_append_delta: false,
+        is_recorded: false,
+        has_fallen_back: false,
+    };
+    // Boxed, so that an idle actor does not keep its space.
+    Box::pin(turns.start(records, has_snapshot)).await.map_err(exit_is_failure)?;
+    turns.serve().await.map_err(exit_is_failure)
+}
+
+impl TurnLoop<'_> {
+    fn state(&mut self) -> &mut InstanceState {
+        self.wasm.store.data_mut()
+    }
+
+    async fn start(&mut self, records: Vec<Bytes>, has_snapshot: bool) -> Result<()> {
+        let Some(DecodedState { metadata, is_saved, bodies }) = DecodedState::decode(records)?
+        else {
+            return self.initialize(has_snapshot).await;
+        };
+        restore_portable(self.state(), &metadata);
+        if is_saved {
+            self.initialize(has_snapshot).await?;
+            let loaded = self.call_hook(exports::ACTOR_LOAD, bodies.concat().into()).await?;
+            return loaded.map(drop).map_err(abort_call);
+        }
+        let store = &mut self.wasm.store;
+        self.access.restore(store, &metadata).await?;
+        let ranges = self.access.live_ranges(store, &metadata);
+        self.tracker.restore(store, &ranges, bodies).await?;
+        self.can_append_delta = true;
+        self.call_if_exported(exports::ACTOR_WAKE).await.map(drop)
+    }
+
+    async fn initialize(&mut self, has_snapshot: bool) -> Result<()> {
+        if !has_snapshot && !self.call_if_exported(exports::SNAPSHOT_INITIALIZE).await? {
+            self.state().release_resources();
+            self.wasm.run_initializers(self.module, self.instance).await?;
+            self.state().acquire_resources().await;
+        }
+        self.call_if_exported(exports::SNAPSHOT_RESTORE).await.map(drop)
+    }
+
+    async fn serve(&mut self) -> Result<()> {
+        let (host, signal) = (self.host.clone(), self.state().actor().signal.clone());
+        self.report_resources();
+        host.on_ready();
+        loop {
+            let state = self.state();
+            state.end_slice_if_over().await;
+            let next = signal.wait_for(|| host.next_command());
+            let command = block_state(state, |_| WaitKind::Other, next).await;
+            state.start_slice();
+            match command {
+                ActorCommand::Message(message) => self.run_turn(message).await?,
+                ActorCommand::Checkpoint { is_forced } => {
+                    host.on_captured(Box::pin(self.checkpoint(is_forced)).await?);
+                }
+                ActorCommand::Save => {
+                    // The host may replace the stored records with these.
+                    self.can_append_delta = false;
+                    host.on_captured(Box::pin(self.save()).await?);
+                }
+                ActorCommand::Stop => return Ok(()),
+            }
+        }
+    }
+
+    async fn run_turn(&mut self, message: TurnMessage) -> Result<()> {
+        let state = self.state();
+        state.actor().is_in_turn = true;
+        let handle = state.open_message(message);
+        let input = state.actor().open[&handle].input.clone();
+        state.exchange_io(input);
+        let code = call(self.wasm, &self.turn, handle).await?;
+        self.flush_stdio().await?;
+        let state = self.state();
+        let output = state.exchange_io(Bytes::new());
+        state.actor().is_in_turn = false;
+        state.child_output = None;
+        while let Some(open) = state.actor().open.keys().next().copied() {
+            let (result, output) = match open == handle {
+                true => (Ok(result_from_exit_code(code).map_err(abort_call)?), output.clone()),
+                false => (Err(failure("the actor ended its turn without a reply")), Bytes::new()),
+            };
+            // This fails only if another thread has just replied.
+            let _ = state.reply(open, result, output).await;
+        }
+        self.report_resources();
+        if self.state().actor().is_durable {
+            return self.end_durable_turn().await;
+        }
+        self.host.on_turn_end(Vec::new());
+        Ok(())
+    }
+
+    async fn end_durable_turn(&mut self) -> Result<()> {
+        if let Some(key) = self.state().views.locked_keys().first() {
+            let detail = format!("a durable actor must unlock {key:?} before its handler returns");
+            return Err(abort_call(CallError::new(Errno::Inval, detail)));
+        }
+        let records = self.capture(!self.can_append_delta).await?.map_err(abort_call)?;
+        (self.can_append_delta, self.is_recorded) = (!self.has_fallen_back, true);
+        let state = self.state();
+        state.flush_files().await.map_err(abort_call)?;
+        let reply = state.actor().held_reply.take().expect("the turn's message was answered");
+        state.send_reply(reply);
+        self.host.on_turn_end(records);
+        self.tracker.remap_if_due(&mut self.wasm.store).await
+    }
+
+    async fn checkpoint(&mut self, is_forced: bool) -> Captured {
+        if !is_forced {
+            let mut held = self.image_obstacles();
+            held.extend(obstacles::external_resources(self.state()));
+            let child = self.state().host.running_child();
+            held.extend(child.map(|call| format!("the running chained call {call}")));
+            if !held.is_empty() {
+                let detail = format!("the actor cannot hibernate with {}", obstacles::join(held));
+                return Ok(Err(CallError::new(Errno::Again, detail)));
+            }
+        }
+        let records = self.capture(true).await?;
+        // The host may fail to store them, so a delta must fit both them and the earlier records.
+        self.can_append_delta &= self.is_recorded && !self.has_fallen_back;
+        self.tracker.remap_if_due(&mut self.wasm.store).await?;
+        Ok(records)
+    }
+
+    fn report_resources(&mut self) {
+        let is_held =
+            self.module.exports.snapshot.is_none() || obstacles::has_resources(self.state());
+        self.state().control.holds_resources.store(is_held, Ordering::Relaxed);
+    }
+
+    fn image_obstacles(&mut self) -> Vec<String> {
+        let mut found = obstacles::outside_image(self.state());
+        if self.module.exports.snapshot.is_none() {
+            found.push("state outside its memory and its numeric globals".into());
+        }
+        found
+    }
+
+    /// Encodes an image if that is possible, and otherwise falls back to the save hook.
+    async fn capture(&mut self, is_checkpoint: bool) -> Captured {
+        if !self.has_fallen_back {
+            self.state().release_resources();
+            self.wasm.wait_until_alone().await;
+            self.state().acquire_resources().await;
+        }
+        let found = self.image_obstacles();
+        if !found.is_empty() {
+            return Box::pin(self.fall_back(obstacles::join(found))).await;
+        }
+        let store = &mut self.wasm.store;
+        let mut metadata = self.access.capture(store)?;
+        if !std::mem::take(&mut store.data_mut().actor().is_alarm_changed) && !is_checkpoint {
+            metadata.alarm_input = None;
+        }
+        let ranges = self.access.live_ranges(store, &metadata);
+        let mut encoder = StateEncoder::image(&metadata, is_checkpoint);
+        match is_checkpoint {
+            true => self.tracker.checkpoint(store, &ranges, &mut encoder).await?,
+            false => self.tracker.update_mirror(store, &ranges, Some(&mut encoder)).await?,
+        }
+        self.has_fallen_back = false;
+        Ok(Ok(encoder.finish()))
+    }
+
+    async fn fall_back(&mut self, obstacles: String) -> Captured {
+        let cause = format!("the actor's memory cannot be stored while it has {obstacles}");
+        if self.export(exports::ACTOR_SAVE).and(self.export(exports::ACTOR_LOAD)).is_none() {
+            let remedy = "release that before the handler returns, or define save and load hooks";
+            return Ok(Err(failure(format!("{cause}; {remedy}"))));
+        }
+        let records = match self.save().await? {
+            Ok(records) => records,
+            Err(error) => return Ok(Err(failure(format!("{cause}, and {}", error.detail)))),
+        };
+        if !std::mem::replace(&mut self.has_fallen_back, true) {
+            let warning = format!("faasm: {cause}; only what its save hook writes is stored\n");
+            self.state().log_host_message(&warning);
+        }
+        Ok(Ok(records))
+    }
+
+    async fn save(&mut self) -> Captured {
+        let limits = &mut self.state().limits;
+        let output_limit = std::mem::replace(&mut limits.output, limits.memory);
+        let saved = self.call_hook(exports::ACTOR_SAVE, Bytes::new()).await?;
+        let state = self.state();
+        state.limits.output = output_limit;
+        let output = match saved {
+            Ok(output) => output,
+            Err(error) => return Ok(Err(error)),
+        };
+        let mut encoder = StateEncoder::saved(&capture_portable(state));
+        for part in output.chunks(IMAGE_PAGE) {
+            encoder.add_output(part);
+            state.end_slice_if_over().await;
+        }
+        Ok(Ok(encoder.finish()))
+    }
+
+    /// Calls the save or the load hook, and returns its output.
+    async fn call_hook(&mut self, name: &str, input: Bytes) -> Result<Result<Bytes, CallError>> {
+        let Some(hook) = self.export(name).and_then(|it| it.typed(&self.wasm.store).ok()) else {
+            return Ok(Err(failure(format!("the actor's code has no hook `int {name}(void)`"))));
+        };
+        self.state().exchange_io(input);
+        self.state().wasi.captured_stdout = None;
+        let code: i32 = call(self.wasm, &hook, ()).await?;
+        self.flush_stdio().await?;
+        let output = self.state().exchange_io(Bytes::new());
+        if code == 0 {
+            return Ok(Ok(output));
+        }
+        let log = self.state().log.tail(MAX_QUOTED_LOG);
+        let separator = if log.is_empty() { "" } else { ": " };
+        Ok(Err(failure(format!("the actor's hook `{name}` returned {code}{separator}{log}"))))
+    }
+
+    fn export(&mut self, name: &str) -> Option<Func> {
+        self.instance.get_func(&mut self.wasm.store, name)
+    }
+
+    /// Returns whether there is such a function.
+    async fn call_if_exported(&mut self, name: &str) -> Result<bool> {
+        let Some(function) = self.export(name) else { return Ok(false) };
+        let function = function.typed(&self.wasm.store)?;
+        call(self.wasm, &function, ()).await.map(|()| true)
+    }
+
+    async fn flush_stdio(&mut self) -> Result<()> {
+        // Another thread may be blocked in a read, with the lock of its stream.
+        if self.state().thread.as_ref().is_none_or(GuestThread::is_alone)
+            && let Some(flush) = &self.flush
+        {
+            call(self.wasm, flush, 0).await?;
+        }
+        Ok(())
+    }
+}
+
+async fn call<P, R>(wasm: &mut WasmInstance, function: &TypedFunc<P, R>, params: P) -> Result<R>
+where
+    P: WasmParams + Sync,
+    R: WasmResults + Sync,
+{
+    wasm.store.data_mut().release_resources();
+    let result = function.call_async(&mut wasm.store, params).await;
+    let result = result.map_err(|error| bridges::explain_mismatch(&mut wasm.store, error))?;
+    wasm.store.data_mut().acquire_resources().await;
+    Ok(result)
+}
+
+fn failure(detail: impl Into<String>) -> CallError {
+    CallError::new(Errno::Failed, detail.into())
+}
+
+fn exit_is_failure(error: wasmtime::Error) -> wasmtime::Error {
+    match error.downcast_ref() {
+        Some(GuestStop::Exit(code)) => {
+            abort_call(failure(format!("the actor exited with code {code}")))
+        }
+        _ if error.is::<ThreadExit>() => abort_call(failure("the actor's main thread exited")),
+        _ => error,
+    }
+}
