@@ -23,7 +23,7 @@ pub enum ActorEvent {
     Abandon(CallId),
     /// Like `Abandon`, but does not cancel a client's message, which is resent through another node.
     Detach(CallId),
-    /// Searches for a deadlock, because a call has awaited this message for another second.
+    /// Searches for a deadlock, because a call has awaited this message for long.
     Probe(CallId),
     /// Asks `owner` to delete an actor. The request may be lost.
     Delete {

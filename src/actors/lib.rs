@@ -23,6 +23,8 @@ pub mod runtime;
 #[cfg(test)]
 mod sim;
 mod step;
+#[cfg(test)]
+mod tests;
 mod view;
 
 pub use self::event::{

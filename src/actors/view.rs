@@ -25,6 +25,8 @@ pub trait NodeView {
     fn is_draining(&self) -> bool;
     /// Whether an instance between turns holds nothing that hibernation would lose.
     fn can_hibernate(&self, activation: CallId) -> bool;
+    /// Whether an instance has threads that run between its turns.
+    fn has_threads(&self, activation: CallId) -> bool;
     /// The children of which a local call needs one in order to continue, with their nodes. Empty
     /// unless this wait has lasted for [`PROBE_DELAY`] and nothing else can end it.
     fn awaited(&self, call: CallId) -> Vec<(NodeId, CallId)>;

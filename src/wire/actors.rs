@@ -186,11 +186,26 @@ impl ActorTarget {
 /// The position of a message among those of one client to one actor.
 #[derive(serde::Serialize, serde::Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ClientSequence {
+    #[serde(with = "hexadecimal")]
     pub sender: u128,
     /// Consecutive, from 1.
     pub number: u64,
     /// The client needs no outcome of any message up to this number.
     pub ack: u64,
+}
+
+/// A number in a `serde_json::Value` has at most 64 bits.
+mod hexadecimal {
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    pub fn serialize<S: Serializer>(number: &u128, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(&format_args!("{number:032x}"))
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u128, D::Error> {
+        let text = String::deserialize(deserializer)?;
+        u128::from_str_radix(&text, 16).map_err(serde::de::Error::custom)
+    }
 }
 
 #[derive(

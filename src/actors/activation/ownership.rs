@@ -60,7 +60,12 @@ impl Activation {
     }
 
     pub(super) fn check_lease(&mut self, step: &mut Step) {
-        if self.is_owner && step.view.session() != self.header.owner {
+        if step.view.session() == self.header.owner {
+            return;
+        }
+        if self.phase == Phase::Serving && step.view.has_threads(self.id) {
+            self.stop(StopReason::Fenced, step);
+        } else if self.is_owner {
             self.lose_ownership(step);
         }
     }

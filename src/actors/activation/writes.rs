@@ -8,7 +8,7 @@ use bytes::Bytes;
 use faasm_types::errno::CallError;
 use faasm_wire::actors::{ActorMode, JournalEntry, MessageId, SenderId};
 
-use super::{Activation, Operation, journal};
+use super::{Activation, Operation, Phase, journal};
 use crate::event::{
     ActivationEffect, ActorWrite, StopReason, StoredChange, WriteFailure, WriteReceipt,
 };
@@ -182,7 +182,7 @@ impl Activation {
         let Some(Operation::Write(write)) = self.operation.take() else {
             unreachable!("no write is in flight");
         };
-        if result.is_err() && self.journal.due_ms().is_some() {
+        if result.is_err() && self.phase != Phase::Claiming {
             // The wake-up may not have been scheduled either.
             self.header.wake_ms = None;
         }

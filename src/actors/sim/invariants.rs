@@ -30,11 +30,21 @@ impl World {
         assert_eq!(running.count(), 0, "two activations of {} are running", shell.actor);
     }
 
+    /// A client's resent message can create a deleted actor again, which then posts again.
+    pub fn check_once(&self, memory: &[u64], token: u64) {
+        let may_repeat =
+            self.workload.messages.get((token ^ FOLLOW_UP) as usize).is_some_and(|it| {
+                is_deletable(&it.actor)
+                    && matches!((it.source, it.action), (Source::Client(_), Action::Post(_)))
+            });
+        assert!(may_repeat || !memory.contains(&token), "token {token:#x} is applied twice");
+    }
+
     /// A guest is about to handle `token`.
     pub fn check_handling(&mut self, id: CallId, token: u64) {
         self.check_single_activation(id);
         let (shell, messages) = (&self.shells[&id], &self.workload.messages);
-        assert!(!shell.memory.contains(&token), "{} applies {token} twice", shell.actor);
+        self.check_once(&shell.memory, token);
         let message = messages.get(token as usize);
         if let Some(message) = message {
             assert_eq!(message.actor, shell.actor);

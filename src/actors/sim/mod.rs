@@ -9,8 +9,8 @@
 //!
 //! The [`invariants`] are checked throughout, and again after all faults are healed.
 //!
-//! `FAASM_SEED=7 ./scripts/test actors::sim` replays one seed, and `FAASM_SIM_SEEDS=5000` sets the
-//! number of seeds.
+//! `FAASM_SEED=7 ./scripts/test actors::sim` replays one seed and prints its effects.
+//! `FAASM_SIM_SEEDS=5000` sets the number of seeds.
 
 mod chaos;
 mod clients;

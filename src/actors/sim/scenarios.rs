@@ -4,6 +4,7 @@ use faasm_types::errno::Errno;
 use faasm_types::id::NodeId;
 
 use super::clients::{Action, Source, actor};
+use super::guests::FOLLOW_UP;
 use super::world::{LEASE_MS, NODES, World};
 use crate::ActorEvent;
 
@@ -71,12 +72,14 @@ fn a_drain_under_load_loses_no_variable_and_fails_no_message() {
 }
 
 #[test]
-fn an_idle_volatile_actor_survives_the_loss_of_the_quorum() {
+fn an_idle_volatile_actor_survives_the_loss_of_the_quorum_unless_it_has_threads() {
     let mut world = cluster();
+    assert_eq!(world.call("v2", Action::Add), Ok(0));
     assert_eq!(world.call("v1", Action::Add), Ok(0));
     NODES.into_iter().for_each(|node| world.node(node).isolated_until = 2 * LEASE_MS);
     world.run_for(3 * LEASE_MS);
     assert_eq!(world.call("v1", Action::AddToExisting(Some(1))), Ok(1));
+    assert_eq!(world.call("v2", Action::AddToExisting(Some(1))), Err(Errno::Stale));
 }
 
 #[test]
@@ -131,7 +134,7 @@ fn an_actor_that_deletes_itself_first_empties_its_outbox() {
     world.restart(world.owner("dx").unwrap(), 0);
     world.settle();
     assert!(!world.store.contains_key(&actor("dx")));
-    assert_eq!(world.store[&actor("d1")].memory.last(), Some(&(1 | super::guests::FOLLOW_UP)));
+    assert_eq!(world.store[&actor("d1")].memory.last(), Some(&(1 | FOLLOW_UP)));
 }
 
 #[test]

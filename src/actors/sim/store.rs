@@ -118,7 +118,7 @@ impl World {
             StoredChange::Claim => {}
             StoredChange::Append { image, journal } => {
                 for token in decode_memory(&image.concat()) {
-                    assert!(!stored.memory.contains(&token), "{actor} commits {token} twice");
+                    self.check_once(&stored.memory, token);
                     stored.memory.push(token);
                 }
                 stored.journal.extend(journal);

@@ -71,6 +71,7 @@ pub struct World {
     /// The messages that volatile actors have run.
     pub volatile_runs: BTreeSet<u64>,
     limits: ActorLimits,
+    is_traced: bool,
 }
 
 impl World {
@@ -94,6 +95,7 @@ impl World {
             volatile_memory: BTreeMap::new(),
             volatile_runs: BTreeSet::new(),
             limits,
+            is_traced: std::env::var_os("FAASM_SEED").is_some() && bug.is_none(),
         };
         NODES.into_iter().for_each(|node| world.restart(node, 0));
         world.run_for(1);
@@ -209,6 +211,9 @@ impl World {
         let (result, effects) = call(&mut machine, &SimView { world: self, node });
         self.node(node).machine = Some(machine);
         for effect in effects {
+            if self.is_traced {
+                println!("{} ms, {node}: {effect:?}", self.now);
+            }
             match effect {
                 ActorEffect::Send(to, message, body) => self.transmit(node, to, message, body),
                 ActorEffect::Locate { actor, .. } => self.locate(node, actor),
@@ -286,6 +291,10 @@ impl NodeView for SimView<'_> {
 
     fn can_hibernate(&self, _: CallId) -> bool {
         !self.world.is_faulty()
+    }
+
+    fn has_threads(&self, activation: CallId) -> bool {
+        self.world.shells[&activation].actor.key.as_str() == "v2"
     }
 
     fn awaited(&self, call: CallId) -> Vec<(NodeId, CallId)> {

@@ -1,0 +1,219 @@
+//! The exact effects of one node that sends to its own actor.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::{CallId, FunctionKey, Incarnation, NodeId};
+use faasm_wire::actors::{ActorId, ActorKey, ActorMode, ActorTarget, MessageContext, MessageId};
+use faasm_wire::consensus::SessionId;
+
+use crate::ActivationEffect::{Cancel, Committed, Notify, RunTurn, Write};
+use crate::ActorEffect::{Activation, Complete};
+use crate::{
+    ActivationEvent, ActorEffect, ActorEvent, ActorLimits, ActorNode, ActorReply, ActorWrite, Mail,
+    NodeView, OutgoingMessage, StoredChange, TurnChanges, WriteFailure, WriteReceipt,
+};
+
+const ME: NodeId = NodeId(1);
+const ID: CallId = CallId(1_000);
+const MAILBOX: usize = 4;
+
+struct FixedView {
+    is_draining: bool,
+}
+
+impl NodeView for FixedView {
+    fn now_ms(&self) -> u64 {
+        1
+    }
+
+    fn wall_ms(&self) -> u64 {
+        1
+    }
+
+    fn random(&self) -> u128 {
+        ID.0
+    }
+
+    fn session(&self) -> Option<SessionId> {
+        Some(SessionId { node: ME, incarnation: Incarnation(1), opened: 1 })
+    }
+
+    fn session_is_over(&self, session: SessionId) -> bool {
+        session.node != ME
+    }
+
+    fn is_draining(&self) -> bool {
+        self.is_draining
+    }
+
+    fn can_hibernate(&self, _: CallId) -> bool {
+        true
+    }
+
+    fn has_threads(&self, _: CallId) -> bool {
+        false
+    }
+
+    fn awaited(&self, _: CallId) -> Vec<(NodeId, CallId)> {
+        Vec::new()
+    }
+}
+
+struct Fixture {
+    node: ActorNode,
+    view: FixedView,
+    mode: ActorMode,
+}
+
+fn actor() -> ActorId {
+    ActorId { function: FunctionKey::new("alice", "f").unwrap(), key: ActorKey::new("k").unwrap() }
+}
+
+fn success() -> ActorReply {
+    ActorReply::new(Ok(0), "output".into())
+}
+
+fn completed(call: u128) -> ActorEffect {
+    Complete { call: CallId(call), reply: success(), served_by: Some((ME, 1)) }
+}
+
+fn as_write(effect: &ActorEffect) -> &ActorWrite {
+    let Activation(ID, Write(write)) = effect else { panic!("{effect:?} is not a write") };
+    write
+}
+
+impl Fixture {
+    /// A new actor that is about to start, for message 1.
+    fn claimed(mode: ActorMode) -> Self {
+        let limits = ActorLimits { idle: Duration::from_secs(60), mailbox: MAILBOX };
+        let view = FixedView { is_draining: false };
+        let mut it = Self { node: ActorNode::new(ME, 1, limits), view, mode };
+        it.submit(1);
+        it.handle(ActorEvent::Located(actor(), Ok(ME)));
+        it.report(ActivationEvent::Read(Ok(None)));
+        it.written();
+        it
+    }
+
+    fn started(mode: ActorMode) -> Self {
+        let mut it = Self::claimed(mode);
+        assert_eq!(it.report(ActivationEvent::Started(Ok(Vec::new()))), [Activation(ID, RunTurn)]);
+        it
+    }
+
+    fn handle(&mut self, event: ActorEvent) -> Vec<ActorEffect> {
+        self.node.handle(event, &self.view)
+    }
+
+    fn report(&mut self, event: ActivationEvent) -> Vec<ActorEffect> {
+        self.handle(ActorEvent::Activation(ID, event))
+    }
+
+    fn written(&mut self) -> Vec<ActorEffect> {
+        let receipt = WriteReceipt { mode: self.mode, needs_compaction: false };
+        self.report(ActivationEvent::Written(Ok(receipt)))
+    }
+
+    fn submit(&mut self, call: u128) -> Vec<ActorEffect> {
+        self.handle(ActorEvent::Submit(OutgoingMessage {
+            function: actor().function,
+            target: ActorTarget::new(actor().key),
+            context: MessageContext { call: CallId(call), trace: 0 },
+            reservation: Default::default(),
+            input: Bytes::new(),
+        }))
+    }
+
+    fn receive(&mut self) -> Option<MessageId> {
+        let (mail, effects) = self.node.receive(ID, &self.view);
+        assert_eq!(effects, []);
+        let Mail::Message { id, .. } = mail? else { panic!("no alarm is due") };
+        Some(id)
+    }
+
+    fn turn(&mut self) -> Vec<ActorEffect> {
+        let id = self.receive().unwrap();
+        let mut effects = self.report(ActivationEvent::Replied(id, success()));
+        effects.extend(self.report(ActivationEvent::TurnEnded(TurnChanges::default())));
+        effects
+    }
+}
+
+#[test]
+fn a_local_volatile_message_needs_neither_the_network_nor_the_store() {
+    let mut it = Fixture::started(ActorMode::Volatile);
+    assert_eq!(it.turn(), [completed(1)]);
+    assert_eq!(it.submit(2), [Activation(ID, RunTurn)]);
+    assert_eq!(it.turn(), [completed(2)]);
+}
+
+#[test]
+fn turns_that_end_during_a_commit_share_the_next() {
+    let mut it = Fixture::started(ActorMode::Durable);
+    assert!(matches!(it.turn()[..], [Activation(ID, Write(_))]));
+    for call in [2, 3] {
+        it.submit(call);
+        assert_eq!(it.turn(), []);
+    }
+    it.submit(4);
+    assert!(matches!(
+        it.written()[..],
+        [Activation(ID, Write(_)), Complete { call: CallId(1), .. }]
+    ));
+    assert!(!it.node.is_committed(ID));
+    assert_eq!(it.written(), [Activation(ID, Committed), completed(2), completed(3)]);
+}
+
+#[test]
+fn messages_beyond_the_mailbox_wait_at_their_sender() {
+    let mut it = Fixture::started(ActorMode::Volatile);
+    (2..=20).for_each(|call| assert_eq!(it.submit(call), []));
+    for call in 1..=20 {
+        assert!(it.node.queued_count() <= MAILBOX);
+        assert_eq!(it.turn()[0], completed(call));
+    }
+}
+
+#[test]
+fn a_waiting_turn_learns_once_of_mail_a_cancellation_and_a_drain() {
+    let mut it = Fixture::started(ActorMode::Volatile);
+    let first = it.receive().unwrap();
+    assert_eq!(it.receive(), None);
+    assert_eq!(it.submit(2), [Activation(ID, Notify)]);
+    assert_eq!(it.submit(3), []);
+    assert_eq!(it.handle(ActorEvent::Abandon(CallId(1))), [Activation(ID, Cancel(first))]);
+    while it.receive().is_some() {}
+    it.view.is_draining = true;
+    assert_eq!(it.handle(ActorEvent::Tick), [Activation(ID, Notify)]);
+    assert!(it.receive().is_none() && it.node.must_yield(ID, &it.view));
+    assert_eq!(it.submit(4), []);
+}
+
+#[test]
+fn a_damaged_journal_fails_the_message_and_changes_no_record() {
+    let mut it = Fixture::claimed(ActorMode::Volatile);
+    let effects = it.report(ActivationEvent::Started(Ok(vec!["damaged".into()])));
+    let [ActorEffect::Warn { .. }, write, Complete { reply, .. }] = &effects[..] else {
+        panic!("{effects:?}");
+    };
+    let ActorWrite { header, change, .. } = as_write(write);
+    assert_eq!(*change, StoredChange::Append { image: Vec::new(), journal: Vec::new() });
+    assert_eq!((header.owner, header.generation), (None, 1));
+    assert_eq!(reply.result.as_ref().unwrap_err().code, Errno::Io);
+}
+
+#[test]
+fn a_volatile_actor_that_cannot_hibernate_keeps_running() {
+    let mut it = Fixture::started(ActorMode::Volatile);
+    it.report(ActivationEvent::SetAlarm(Some(9_000)));
+    it.turn();
+    let effects = it.handle(ActorEvent::Evict { user: None, count: 1 });
+    assert_eq!(as_write(&effects[0]).schedule_wake_ms, Some(9_000));
+    assert_eq!(it.submit(2), []);
+    let rejected = WriteFailure::Rejected(CallError::new(Errno::Quota, "exhausted"));
+    let effects = it.report(ActivationEvent::Written(Err(rejected)));
+    assert!(matches!(effects[..], [ActorEffect::Warn { .. }, Activation(ID, RunTurn)]));
+    assert_eq!(it.turn(), [completed(2)]);
+}
