@@ -43,6 +43,7 @@ macro_rules! codecs {
 const CODECS: &[(&str, Codec)] = &codecs![
     files::change::TreeRecord,
     state::values::ShardChangeRecord,
+    wire::actor_transport::ActorFrame,
     wire::actors::ActorHeader,
     wire::actors::ActorMessage,
     wire::actors::JournalEntry,

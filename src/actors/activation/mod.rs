@@ -47,7 +47,7 @@ pub(crate) enum Purpose {
 }
 
 /// The one operation on the store that is in flight.
-enum Operation {
+enum PendingOperation {
     Read,
     Start,
     Write(PendingWrite),
@@ -68,7 +68,7 @@ pub(crate) struct Activation {
     actor: ActorId,
     purpose: Purpose,
     phase: Phase,
-    operation: Option<Operation>,
+    operation: Option<PendingOperation>,
 
     /// The header that it has tried to claim; `mode` is known once that has succeeded.
     header: ActorHeader,

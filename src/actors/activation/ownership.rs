@@ -13,7 +13,7 @@ use faasm_wire::consensus::SessionId;
 
 use super::journal::Journal;
 use super::writes::PendingWrite;
-use super::{Activation, Operation, Phase, Purpose};
+use super::{Activation, PendingOperation, Phase, Purpose};
 use crate::event::{ActivationEffect, StopReason, StoredChange};
 use crate::message::is_transient;
 use crate::step::Step;
@@ -73,7 +73,8 @@ impl Activation {
     /// An idle volatile instance is the only copy of its variables, so it waits for a new claim.
     pub(super) fn lose_ownership(&mut self, step: &mut Step) {
         self.is_owner = false;
-        let is_running = self.turn.is_some() || matches!(self.operation, Some(Operation::Start));
+        let is_running =
+            self.turn.is_some() || matches!(self.operation, Some(PendingOperation::Start));
         if is_running || (self.is_durable() && self.phase != Phase::Claiming) {
             self.stop(StopReason::Fenced, step);
         }
@@ -85,7 +86,7 @@ impl Activation {
             && (!self.has_tried_to_claim() || step.view.session().is_some())
         {
             self.next_read_ms = step.now_ms + READ_INTERVAL_MS;
-            self.operation = Some(Operation::Read);
+            self.operation = Some(PendingOperation::Read);
             self.emit(ActivationEffect::Read(self.actor.clone()), step);
         }
     }
@@ -95,7 +96,10 @@ impl Activation {
         stored: Result<Option<(ActorHeader, ActorMode)>, CallError>,
         step: &mut Step,
     ) {
-        debug_assert!(matches!(self.operation, Some(Operation::Read)), "no read is in flight");
+        debug_assert!(
+            matches!(self.operation, Some(PendingOperation::Read)),
+            "no read is in flight"
+        );
         self.operation = None;
         match (stored, step.view.session()) {
             (Err(error), _) if !is_transient(&error) => self.abort(error, step),
@@ -172,12 +176,12 @@ impl Activation {
             self.phase = Phase::Releasing(StopReason::NotStarted);
             return self.release(StopReason::NotStarted, step);
         }
-        self.operation = Some(Operation::Start);
+        self.operation = Some(PendingOperation::Start);
         self.emit(ActivationEffect::Start(self.header), step);
     }
 
     pub(super) fn on_started(&mut self, records: Result<Vec<Bytes>, CallError>, step: &mut Step) {
-        if self.operation.take_if(|it| matches!(it, Operation::Start)).is_none() {
+        if self.operation.take_if(|it| matches!(it, PendingOperation::Start)).is_none() {
             return;
         }
         let damaged = |error| {

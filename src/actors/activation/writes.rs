@@ -8,7 +8,7 @@ use bytes::Bytes;
 use faasm_types::errno::CallError;
 use faasm_wire::actors::{ActorMode, JournalEntry, MessageId, SenderId};
 
-use super::{Activation, Operation, Phase, journal};
+use super::{Activation, PendingOperation, Phase, journal};
 use crate::event::{
     ActivationEffect, ActorWrite, StopReason, StoredChange, WriteFailure, WriteReceipt,
 };
@@ -70,7 +70,7 @@ pub(super) enum PendingWrite {
 impl Activation {
     pub fn is_committed(&self) -> bool {
         match &self.operation {
-            Some(Operation::Write(PendingWrite::Commit(batch))) if batch.has_turns => false,
+            Some(PendingOperation::Write(PendingWrite::Commit(batch))) if batch.has_turns => false,
             _ => !self.batch.has_turns,
         }
     }
@@ -78,7 +78,10 @@ impl Activation {
     /// Whether the instance and the journal must not change now.
     pub(super) fn is_paused(&self) -> bool {
         self.batch.size > MAX_BATCH_BYTES
-            || !matches!(self.operation, None | Some(Operation::Write(PendingWrite::Commit(_))))
+            || !matches!(
+                self.operation,
+                None | Some(PendingOperation::Write(PendingWrite::Commit(_)))
+            )
     }
 
     pub(super) fn must_leave(&self, step: &Step) -> bool {
@@ -170,7 +173,7 @@ impl Activation {
         self.header.wake_ms = schedule_wake_ms.or(self.header.wake_ms);
         let mut header = self.header;
         header.owner.take_if(|_| releases);
-        self.operation = Some(Operation::Write(write));
+        self.operation = Some(PendingOperation::Write(write));
         self.emit(ActivationEffect::Write(ActorWrite { schedule_wake_ms, header, change }), step);
     }
 
@@ -179,7 +182,7 @@ impl Activation {
         result: Result<WriteReceipt, WriteFailure>,
         step: &mut Step,
     ) {
-        let Some(Operation::Write(write)) = self.operation.take() else {
+        let Some(PendingOperation::Write(write)) = self.operation.take() else {
             unreachable!("no write is in flight");
         };
         if result.is_err() && self.phase != Phase::Claiming {

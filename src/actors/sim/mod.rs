@@ -9,7 +9,7 @@
 //!
 //! The [`invariants`] are checked throughout, and again after all faults are healed.
 //!
-//! `FAASM_SEED=7 ./scripts/test actors::sim` replays one seed and prints its effects.
+//! `FAASM_SEED=7 ./scripts/test actors::sim` replays one seed.
 //! `FAASM_SIM_SEEDS=5000` sets the number of seeds.
 
 mod chaos;

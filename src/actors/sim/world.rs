@@ -71,7 +71,6 @@ pub struct World {
     /// The messages that volatile actors have run.
     pub volatile_runs: BTreeSet<u64>,
     limits: ActorLimits,
-    is_traced: bool,
 }
 
 impl World {
@@ -95,7 +94,6 @@ impl World {
             volatile_memory: BTreeMap::new(),
             volatile_runs: BTreeSet::new(),
             limits,
-            is_traced: std::env::var_os("FAASM_SEED").is_some() && bug.is_none(),
         };
         NODES.into_iter().for_each(|node| world.restart(node, 0));
         world.run_for(1);
@@ -211,9 +209,6 @@ impl World {
         let (result, effects) = call(&mut machine, &SimView { world: self, node });
         self.node(node).machine = Some(machine);
         for effect in effects {
-            if self.is_traced {
-                println!("{} ms, {node}: {effect:?}", self.now);
-            }
             match effect {
                 ActorEffect::Send(to, message, body) => self.transmit(node, to, message, body),
                 ActorEffect::Locate { actor, .. } => self.locate(node, actor),
