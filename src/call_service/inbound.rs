@@ -105,6 +105,7 @@ impl CallService {
             CallMessage::Cancel(call, at) => calls.handle(TreeEvent::Withdrawn((call, at))),
             CallMessage::CancelTree(id, token) => calls.cancel_here(CancelScope::Tree(id, token)),
             CallMessage::CancelDescendants(id) => calls.cancel_here(CancelScope::Descendants(id)),
+            CallMessage::ReleaseOutput(call, attempt) => calls.payloads.unpin(call, attempt),
             CallMessage::WaitsForLock(call) => calls.handle(TreeEvent::WaitsForLock(call)),
             CallMessage::Job(job, message) => self.jobs.on_message(from.node, job, message, &body),
             CallMessage::StoreRecord(record) => self.store_record(*record, body)?,

@@ -33,7 +33,7 @@ pub struct LocalFunction {
 
 /// The right to have one call on this node. Released when dropped.
 pub struct CallPermit {
-    /// `None` for a job, which runs no instance.
+    /// `None` for a job or a message, which runs no instance.
     _instance: Option<InstancePermit>,
     _user: (ByteShare, Arc<UserAccount>),
     function: Option<FunctionPermit>,
@@ -206,6 +206,20 @@ impl CallAccounts {
     /// have capacity.
     pub fn acquire_permit(&self, spec: &CallSpec) -> Result<Option<CallPermit>, CallError> {
         let user = &spec.user;
+        if spec.role.target().is_some() {
+            let share = user.messages.share(1).ok_or_else(|| {
+                let detail = format!(
+                    "user {} has too many messages in flight on this node; try again later",
+                    user.name
+                );
+                CallError::new(Errno::Full, detail)
+            })?;
+            return Ok(Some(CallPermit {
+                _instance: None,
+                _user: (share, user.clone()),
+                function: None,
+            }));
+        }
         if spec.role.job().is_some() {
             let detail = format!("user {} has too many concurrent calls on this node", user.name);
             let permit = user.try_acquire(None).ok_or_else(|| CallError::new(Errno::Full, detail));
@@ -227,6 +241,18 @@ impl CallAccounts {
     /// Acquires a permit if the node has a free instance permit and the user is within its limit.
     pub fn try_local_permit(&self, user: &Arc<UserAccount>) -> Option<CallPermit> {
         user.try_acquire(Some(self.node.scheduler.try_instance_permit()?))
+    }
+
+    /// The number of instances that the actors of all users hold.
+    pub fn activation_count(&self) -> u64 {
+        self.users.iter().map(|user| user.activation_count()).sum()
+    }
+
+    /// Like [`Self::try_local_permit`], for one of at most `limit` activations.
+    pub fn try_activation_permit(&self, user: &Arc<UserAccount>, limit: u64) -> Option<CallPermit> {
+        let instance = self.node.scheduler.try_instance_permit()?;
+        let share = user.activations.share_within(1, limit)?;
+        Some(CallPermit { _instance: Some(instance), _user: (share, user.clone()), function: None })
     }
 
     /// Whether the user's queue is almost full, or takes most of what its started calls leave of its

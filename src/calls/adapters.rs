@@ -126,7 +126,8 @@ impl ConsensusView for Consensus {
     }
 
     fn session_is_over(&self, node: NodeId, opened: u64) -> bool {
-        self.session_of(node) != Some(opened) && self.status().applied >= opened
+        // In the other order, a session that opens between the two reads would seem to be over.
+        self.applied_index() >= opened && self.session_of(node) != Some(opened)
     }
 
     fn running_quota(&self, user: &Name) -> u32 {

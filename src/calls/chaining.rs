@@ -16,6 +16,7 @@ use futures_util::future::BoxFuture;
 use super::Calls;
 use super::completion::PendingCall;
 use super::live::LiveCall;
+use super::messages::check_not_actor;
 use super::spec::CallSpec;
 
 /// How long a parent waits for a backlog to shrink. The wait must end, because the running calls
@@ -53,6 +54,9 @@ impl Calls {
                 (self.accounts.function(&key)?, CallEntry::Main)
             }
         };
+        if start == CallEntry::Main {
+            check_not_actor(&function.key, &function.entry)?;
+        }
         let call = CallId(self.node.random_u128());
         let share = self.accounts.budget.reserve(&parent.spec.user, input.len())?;
         let mut spec = parent.child_spec(call, function, start, input);

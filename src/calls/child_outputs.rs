@@ -14,12 +14,15 @@ use bytes::Bytes;
 use faasm_spill::SpillError;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, Name, NodeId};
-use faasm_wire::calls::{CallReply, CallRequest, OutputReader, PayloadKey, PayloadKind};
+use faasm_wire::calls::{
+    CallMessage, CallReply, CallRequest, OutputReader, PayloadKey, PayloadKind,
+};
+use faasm_wire::protocol::PROTOCOL_0_4;
 use futures_util::future::join_all;
 
 use super::Calls;
 use super::accounts::UserAccount;
-use super::completion::{CallOutcome, CallPayload};
+use super::completion::{CallOutcome, CallPayload, Completion};
 use super::pinned_outputs::{PinnedOutput, StoredPayload};
 use super::spec::CallSpec;
 
@@ -90,6 +93,23 @@ impl Calls {
                 calls.payloads.pin(key, PinnedOutput { user, reader, payload });
             }
         })
+    }
+
+    /// Frees a child's pinned output, now or when it completes, while its parent keeps running.
+    pub(super) fn release_output(self: &Arc<Self>, call: CallId, completion: Arc<Completion>) {
+        let Some(outcome) = completion.outcome() else {
+            let calls = self.clone();
+            return self.node.spawn(async move {
+                completion.wait().await;
+                calls.release_output(call, completion);
+            });
+        };
+        let CallPayload::Stored(at) = outcome.output else { return };
+        if at.node == self.node.me {
+            self.payloads.unpin(call, at.attempt);
+        } else if self.node.consensus.cluster_version().allows(PROTOCOL_0_4) {
+            self.node.notify(at.node, &CallMessage::ReleaseOutput(call, at.attempt));
+        }
     }
 
     /// Returns those of `calls` that are neither queued nor running on this node.

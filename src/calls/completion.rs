@@ -80,6 +80,8 @@ pub struct CallOutcome {
     pub rank: Option<RankExitReport>,
     /// The outcomes of the calls that it chained, if any.
     pub children: Option<Box<ChildSummary>>,
+    /// The generation of the actor that replied to a message; otherwise 0.
+    pub generation: u64,
 }
 
 impl CallOutcome {
@@ -96,6 +98,7 @@ impl CallOutcome {
             work: Vec::new(),
             rank: None,
             children: None,
+            generation: 0,
         }
     }
 

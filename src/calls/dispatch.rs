@@ -79,7 +79,10 @@ impl Calls {
         let remote_start =
             |node| Some(StartTarget::Remote(scheduler.remote_permit(node, &requirements)));
         match &spec.role {
-            CallRole::Job(_) => Ok(None),
+            CallRole::Job(_) | CallRole::Message(_) => Ok(None),
+            CallRole::Activation(_) => {
+                Ok(scheduler.admit(&requirements, None).map(StartTarget::Local))
+            }
             CallRole::Rank(assignment, ticket) => {
                 match assignment.nodes[assignment.rank as usize] {
                     node if node != self.node.me => Ok(remote_start(node)),
@@ -144,6 +147,7 @@ impl Calls {
         match (live.spec.role.job().cloned(), live.take_run_permit()) {
             (Some(job), _) => job.launch(live),
             (None, Some(run_permit)) => self.run(live, run_permit),
+            (None, None) if live.spec.role.target().is_some() => self.submit_message(live),
             (None, None) => self.enqueue(&live),
         }
     }
@@ -156,7 +160,8 @@ impl Calls {
             call: spec.call,
             requirements: spec.requirements(),
             remote: spec.scheduling.remote,
-            movable: live.caller.is_none() && !spec.role.is_rank(),
+            movable: live.caller.is_none()
+                && matches!(spec.role, CallRole::Plain | CallRole::Endpoint(..)),
             // Their callers consider these calls admitted, and their permits bound their number.
             reserved: spec.tree.depth > 0 || live.caller.is_some(),
             was_rejected: live.was_rejected(),
@@ -199,7 +204,7 @@ impl Calls {
     }
 
     /// Fails a call with `error` if it is still queued.
-    pub(super) fn dequeue(self: &Arc<Self>, live: &Arc<LiveCall>, mut error: CallError) {
+    pub fn dequeue(self: &Arc<Self>, live: &Arc<LiveCall>, mut error: CallError) {
         if !live.is_queued() {
             return;
         }
@@ -278,7 +283,7 @@ impl Calls {
         self.node.instances.run(task);
     }
 
-    fn finish_unstarted(self: &Arc<Self>, live: &Arc<LiveCall>, error: CallError) {
+    pub(super) fn finish_unstarted(self: &Arc<Self>, live: &Arc<LiveCall>, error: CallError) {
         let mut outcome =
             CallOutcome::unstarted(self.node.me, live.attempt, error).with_timestamps();
         outcome.times.accepted_us = live.accepted_us;

@@ -28,8 +28,17 @@ const MAX_DEFERRED_REPORTS: usize = 100_000;
 
 impl Calls {
     /// Handles the termination of a call's instance, or of the last rank of a job.
-    pub fn finish(self: &Arc<Self>, live: &Arc<LiveCall>, mut task: TaskOutcome) {
-        let node = self.node.me;
+    pub fn finish(self: &Arc<Self>, live: &Arc<LiveCall>, task: TaskOutcome) {
+        self.finish_on(live, task, (self.node.me, 0));
+    }
+
+    /// Like [`Self::finish`], with the node that did the work and the generation of its actor.
+    pub(super) fn finish_on(
+        self: &Arc<Self>,
+        live: &Arc<LiveCall>,
+        mut task: TaskOutcome,
+        (node, generation): (NodeId, u64),
+    ) {
         if let Some(endpoint) = live.endpoint.get() {
             endpoint.finish(&mut task);
         }
@@ -39,27 +48,9 @@ impl Calls {
             FunctionWork { node, function: live.spec.label(), calls: 1, busy_us }
         });
         let (work, children) = live.final_totals(own_work);
-        match &task.result {
-            Ok(_) => self.succeeded.increment(1),
-            Err(error) => {
-                metrics::counter!(names::COMPLETED, "result" => error.code.name()).increment(1);
-            }
-        }
-        let latency_us = times.ended_us.saturating_sub(times.accepted_us);
-        self.latency.record(latency_us as f64 / 1e6);
-        // A job counts as one call of its function.
-        if !matches!(live.spec.role, CallRole::Rank(..)) {
-            let status = live.endpoint.get().and_then(|endpoint| endpoint.status());
-            let code = match &task.result {
-                Ok(0) if status.is_some_and(is_server_error) => Errno::Failed.code(),
-                Ok(code) => i32::from(*code),
-                Err(error) => error.code.code(),
-            };
-            live.spec.usage.completed.record(code, latency_us);
-            let has_failed = code != 0 && code != Errno::Cancelled.code();
-            if has_failed && live.spec.tree.depth == 0 && live.spec.role.job().is_none() {
-                self.payloads.retain_failure_log(&live.spec, live.attempt, &task.log);
-            }
+        // The calls of an actor are its messages.
+        if live.spec.role.activation().is_none() {
+            self.record_metrics(live, &task);
         }
         let rank = live.rank.get().map(|rank| rank.clone().finish());
         let outcome = CallOutcome {
@@ -75,11 +66,12 @@ impl Calls {
             work,
             rank,
             children,
+            generation,
         };
         // A small output for another node travels with the report, so it is never spilled here.
         let len = outcome.output.memory_len();
         let stays_here = live.caller.is_none() || len > INLINE_MAX;
-        match live.output_reader(node) {
+        match live.output_reader(self.node.me) {
             Some(reader) if stays_here && self.should_spill(&live.spec.user, len) => {
                 let (calls, live) = (self.clone(), live.clone());
                 self.node.spawn(async move {
@@ -88,6 +80,31 @@ impl Calls {
                 });
             }
             _ => self.release(live, outcome),
+        }
+    }
+
+    fn record_metrics(&self, live: &LiveCall, task: &TaskOutcome) {
+        match &task.result {
+            Ok(_) => self.succeeded.increment(1),
+            Err(error) => {
+                metrics::counter!(names::COMPLETED, "result" => error.code.name()).increment(1);
+            }
+        }
+        let latency_us = task.times.ended_us.saturating_sub(live.accepted_us);
+        self.latency.record(latency_us as f64 / 1e6);
+        // A job counts as one call of its function.
+        if !matches!(live.spec.role, CallRole::Rank(..)) {
+            let status = live.endpoint.get().and_then(|endpoint| endpoint.status());
+            let code = match &task.result {
+                Ok(0) if status.is_some_and(is_server_error) => Errno::Failed.code(),
+                Ok(code) => i32::from(*code),
+                Err(error) => error.code.code(),
+            };
+            live.spec.usage.completed.record(code, latency_us);
+            let has_failed = code != 0 && code != Errno::Cancelled.code();
+            if has_failed && live.spec.tree.depth == 0 && live.spec.role.job().is_none() {
+                self.payloads.retain_failure_log(&live.spec, live.attempt, &task.log);
+            }
         }
     }
 
@@ -212,6 +229,7 @@ impl Calls {
             work,
             rank,
             children,
+            generation: 0,
         };
         self.handle(TreeEvent::Reported(call, Box::new(outcome), peak_memory));
         self.node.scheduler.dispatch();

@@ -1,6 +1,5 @@
 //! The host side of `chain_call` and related imports. [`CallHost`] documents each method.
 
-use std::collections::BTreeMap;
 use std::future::{poll_fn, ready};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,15 +7,16 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
+use faasm_instance::activation::{GuestActorTarget, SharedActivationHost};
 use faasm_instance::guest_clock::UserClock;
 use faasm_instance::network::NetworkPolicy;
-use faasm_instance::task::EndpointStreams;
+use faasm_instance::task::{EndpointStreams, HostFuture};
 use faasm_instance::{CallHost, ChainTarget, MemoryNeeds, RankEvent, WaitKind};
-use faasm_monitor::span_id;
 use faasm_objects::ObjectClient;
 use faasm_scheduler::{BlockedOn, CallSignal, PlacementConstraints};
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, NodeId};
+use faasm_util::clock;
 use faasm_util::plural::counted;
 use faasm_wire::calls::{CallEntry, PayloadKind};
 use faasm_wire::objects::{ObjectOwner, ObjectRef};
@@ -25,21 +25,16 @@ use faasm_wire::scheduling::SchedulingOptions;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
-use super::completion::{CallOutcome, Completion};
+use super::child_table::{ChildCall, ChildTable};
+use super::completion::CallOutcome;
 use super::live::LiveCall;
-use super::{Calls, locks};
-
-/// A chained call, as its parent knows it.
-type ChildCall = (CallId, Arc<Completion>);
+use super::{Calls, MAX_DEADLINE, locks};
 
 /// The node's interface for one running instance.
 pub(super) struct GuestHost {
-    calls: Arc<Calls>,
-    live: Arc<LiveCall>,
-    /// Indexed by the handles that were returned to the guest.
-    children: Mutex<Vec<ChildCall>>,
-    /// The last error in fetching the output of a successful child, by handle.
-    fetch_errors: Mutex<BTreeMap<u32, CallError>>,
+    pub calls: Arc<Calls>,
+    pub live: Arc<LiveCall>,
+    children: Mutex<ChildTable>,
     has_threads: AtomicBool,
     /// Whether a wait for the current backlog of its children has timed out.
     is_backlog_stalled: AtomicBool,
@@ -47,8 +42,8 @@ pub(super) struct GuestHost {
 
 impl GuestHost {
     pub fn new(calls: Arc<Calls>, live: Arc<LiveCall>) -> Arc<Self> {
-        let (children, fetch_errors, has_threads, is_backlog_stalled) = Default::default();
-        Arc::new(Self { calls, live, children, fetch_errors, has_threads, is_backlog_stalled })
+        let (children, has_threads, is_backlog_stalled) = Default::default();
+        Arc::new(Self { calls, live, children, has_threads, is_backlog_stalled })
     }
 
     fn signal(&self, signal: CallSignal) {
@@ -58,7 +53,7 @@ impl GuestHost {
 
     /// Releases the core for the duration of a wait for a child, unless the call has other threads
     /// that may keep running.
-    fn begin_wait(&self) -> Option<WaitGuard<'_>> {
+    pub fn begin_wait(&self) -> Option<WaitGuard<'_>> {
         if self.has_threads.load(Ordering::Relaxed) {
             return None;
         }
@@ -67,7 +62,27 @@ impl GuestHost {
     }
 
     fn child(&self, handle: u32) -> Result<ChildCall, Errno> {
-        self.children.lock().get(handle as usize).cloned().ok_or(Errno::Inval)
+        self.children.lock().get(handle)
+    }
+
+    pub fn add_child(&self, child: ChildCall) -> u32 {
+        if let Some(activation) = self.live.spec.role.activation() {
+            let waker = activation.waker();
+            if child.1.poll(&waker).is_ready() {
+                waker.wake();
+            }
+        }
+        self.children.lock().insert(child)
+    }
+
+    /// Records that an actor has seen a child's outcome. Other threads do not end with the turn, so
+    /// they keep their handles.
+    fn mark_awaited(&self, handle: u32) {
+        if let Some(activation) = self.live.spec.role.activation()
+            && !self.live.control.has_other_threads()
+        {
+            self.children.lock().mark_awaited(handle, activation.turn().number);
+        }
     }
 
     fn check_chain_limits(&self) -> Result<(), CallError> {
@@ -75,6 +90,17 @@ impl GuestHost {
         if self.live.spec.tree.depth >= options.depth {
             let detail = format!("chained calls exceed the depth limit of {}", options.depth);
             return Err(CallError::new(Errno::Limit, detail));
+        }
+        self.check_child_limit()
+    }
+
+    pub fn check_child_limit(&self) -> Result<(), CallError> {
+        let options = &self.calls.node.options;
+        if let Some(activation) = self.live.spec.role.activation() {
+            let expired = self.children.lock().expire(activation.turn().number);
+            for (call, completion) in expired {
+                self.calls.release_output(call, completion);
+            }
         }
         if self.children.lock().len() >= options.children as usize {
             let max_calls = counted(options.children, "call");
@@ -87,7 +113,7 @@ impl GuestHost {
 
     /// Waits while the guest's queued children keep its user close to the node's limits.
     async fn apply_backpressure(&self) {
-        let latest = self.children.lock().last().map(|(call, _)| *call);
+        let latest = self.children.lock().latest();
         let latest = latest.filter(|_| !self.is_backlog_stalled.load(Ordering::Relaxed));
         if let Some(latest) = latest.filter(|call| self.calls.has_backlog(*call)) {
             let _waiting = self.begin_wait();
@@ -122,6 +148,8 @@ impl GuestHost {
             Some(limit) => tokio::time::timeout(limit, first).await.map_err(|_| Errno::TimedOut),
             None => {
                 let ids = || children.iter().map(|(call, _)| *call).collect();
+                let _awaiting =
+                    (!self.live.control.has_other_threads()).then(|| self.live.begin_await(ids()));
                 Ok(locks::wait_tracked(&*self.calls.node.consensus, &self.live, ids, first).await)
             }
         }
@@ -159,16 +187,16 @@ impl CallHost for GuestHost {
                 let _waiting = self.begin_wait();
                 pending.wait_admitted().await?;
             }
-            let mut children = self.children.lock();
-            children.push((call, pending.completion));
-            Ok((children.len() - 1) as u32)
+            Ok(self.add_child((call, pending.completion)))
         })
     }
 
     fn wait(&self, child: u32, timeout: Option<Duration>) -> BoxFuture<'_, Result<u8, Errno>> {
-        Box::pin(
-            async move { result_of(&self.wait_for_first(&[self.child(child)?], timeout).await?.1) },
-        )
+        Box::pin(async move {
+            let (_, outcome) = self.wait_for_first(&[self.child(child)?], timeout).await?;
+            self.mark_awaited(child);
+            result_of(&outcome)
+        })
     }
 
     fn wait_any(
@@ -189,12 +217,14 @@ impl CallHost for GuestHost {
         Box::pin(async move {
             let (call, completion) = self.child(child)?;
             let (_, outcome) = self.wait_for_first(&[(call, completion)], None).await?;
+            self.mark_awaited(child);
             result_of(&outcome)?;
-            let (payloads, deadline) = (&self.calls.payloads, self.live.spec.tree.deadline);
+            let payloads = &self.calls.payloads;
+            let deadline = self.live.spec.tree.deadline.min(clock::now() + MAX_DEADLINE);
             let output = payloads.get(call, PayloadKind::Output, &outcome.output, deadline).await;
             match &output {
-                Ok(_) => self.fetch_errors.lock().remove(&child),
-                Err(error) => self.fetch_errors.lock().insert(child, error.clone()),
+                Ok(_) => self.children.lock().fetch_errors.remove(&child),
+                Err(error) => self.children.lock().fetch_errors.insert(child, error.clone()),
             };
             output.map_err(|error| error.code)
         })
@@ -215,12 +245,56 @@ impl CallHost for GuestHost {
 
     fn error_text(&self, child: u32) -> Result<String, Errno> {
         let failed = self.child_error(child)?;
-        let failed = failed.or_else(|| self.fetch_errors.lock().get(&child).cloned());
+        let failed = failed.or_else(|| self.children.lock().fetch_errors.get(&child).cloned());
         Ok(failed.map(|error| error.to_string()).unwrap_or_default())
     }
 
     fn child_id(&self, child: u32) -> Option<CallId> {
         self.child(child).ok().map(|(call, _)| call)
+    }
+
+    fn release_child(&self, child: u32) -> Result<(), Errno> {
+        let (call, completion) = self.child(child)?;
+        self.children.lock().remove(child);
+        self.calls.release_output(call, completion);
+        Ok(())
+    }
+
+    fn running_child(&self) -> Option<CallId> {
+        self.children.lock().running()
+    }
+
+    fn next_child_handle(&self) -> u32 {
+        self.children.lock().next_handle
+    }
+
+    fn set_next_child_handle(&self, handle: u32) {
+        let mut children = self.children.lock();
+        (children.first_handle, children.next_handle) = (handle, handle);
+    }
+
+    fn call_actor(&self, target: GuestActorTarget, input: Bytes) -> HostFuture<'_, u32> {
+        Box::pin(self.send_message(target, input))
+    }
+
+    fn post_to_actor(&self, target: GuestActorTarget, input: Bytes) -> HostFuture<'_, ()> {
+        Box::pin(self.post_message(target, input))
+    }
+
+    fn delete_actor(&self, target: GuestActorTarget) -> HostFuture<'_, bool> {
+        Box::pin(async move { self.calls.actors()?.delete(self.actor_id(&target)?).await })
+    }
+
+    fn actor_generation(&self, target: GuestActorTarget) -> HostFuture<'_, u64> {
+        Box::pin(async move { self.calls.actors()?.generation(self.actor_id(&target)?).await })
+    }
+
+    fn child_generation(&self, child: u32) -> Result<u64, Errno> {
+        Ok(self.child(child)?.1.outcome().map_or(0, |outcome| outcome.generation))
+    }
+
+    fn activation(&self) -> Option<SharedActivationHost> {
+        self.live.spec.role.activation().map(|activation| activation.clone().host())
     }
 
     fn objects(&self) -> Option<ObjectClient> {
@@ -332,7 +406,7 @@ impl CallHost for GuestHost {
     }
 
     fn trace_context(&self) -> Option<(u128, u64)> {
-        Some((self.live.spec.tree.trace, span_id(self.live.spec.call, self.live.attempt)))
+        Some(self.live.trace_context())
     }
 
     fn node(&self) -> NodeId {
@@ -352,7 +426,7 @@ impl CallHost for GuestHost {
 }
 
 /// Marks a call as blocked, and so without a core, until it is dropped.
-struct WaitGuard<'a>(&'a GuestHost);
+pub(super) struct WaitGuard<'a>(&'a GuestHost);
 
 impl Drop for WaitGuard<'_> {
     fn drop(&mut self) {

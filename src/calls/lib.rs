@@ -3,7 +3,7 @@
 //! [`Calls`] is the shell around the pure state machine in [`tree`]. It turns what happens on the
 //! node into events and performs the resulting effects on the same thread, so a local call passes
 //! through no mailbox. Root calls and their records are in `faasm_records`, and MPI jobs in
-//! `faasm_jobs`.
+//! `faasm_jobs`. `faasm_actors` delivers the calls that are messages.
 //!
 //! | File | Purpose |
 //! |---|---|
@@ -12,6 +12,8 @@
 //! | `dispatch`, `admission` | Dispatch to the scheduler, another node or an instance |
 //! | `finish`, [`completion`], `child_totals` | Delivery of the outcome, and its summary in the parent |
 //! | [`live`], `guest_host`, `chaining`, `locks`, `secrets` | An attempt on the node that runs it, and its host calls |
+//! | `child_table` | The handles of a guest's children |
+//! | [`messages`], `guest_messages`, `activations` | Calls that are messages to actors, or their instances |
 //! | [`endpoint`], `endpoint_routing` | The request and response bodies of a call that serves HTTP |
 //! | [`accounts`], `user_account`, [`budget`] | Per-user and per-function limits on calls and bytes |
 //! | [`payloads`], `output_store`, [`recent_outcomes`], `spans` | Data retained for later readers |
@@ -22,11 +24,13 @@
 //! | [`ports`], `adapters` | Interfaces to the rest of the node, and their implementations |
 
 pub mod accounts;
+mod activations;
 mod adapters;
 mod admission;
 pub mod budget;
 mod chaining;
 mod child_outputs;
+mod child_table;
 mod child_totals;
 pub mod completion;
 mod dispatch;
@@ -35,8 +39,10 @@ mod endpoint_routing;
 mod finish;
 pub mod function_metrics;
 mod guest_host;
+mod guest_messages;
 pub mod live;
 mod locks;
+pub mod messages;
 pub mod metrics;
 mod output_store;
 mod payloads;
@@ -74,7 +80,7 @@ pub use locks::CallLockListener;
 use payloads::PayloadStore;
 use ports::CallPorts;
 use recent_outcomes::RecentOutcomes;
-use role::JobPort;
+use role::{ActorPort, JobPort};
 use tree::{CallTree, CancelScope, TreeEffect, TreeEvent};
 
 /// How long the records and logs of a function's latest failures are retained.
@@ -107,7 +113,8 @@ pub struct Calls {
     /// Each endpoint call that runs here for another node holds a clone.
     remote_streams: Arc<()>,
     jobs: OnceLock<Weak<dyn JobPort>>,
-    clock: Arc<GuestClock>,
+    actors: OnceLock<Weak<dyn ActorPort>>,
+    pub clock: Arc<GuestClock>,
     latency: ::metrics::Histogram,
     succeeded: ::metrics::Counter,
 }
@@ -123,6 +130,7 @@ impl Calls {
             release_round: Arc::new(Semaphore::new(1)),
             remote_streams: Arc::default(),
             jobs: OnceLock::new(),
+            actors: OnceLock::new(),
             clock: Arc::default(),
             latency: ::metrics::histogram!(metrics::LATENCY),
             succeeded: ::metrics::counter!(metrics::COMPLETED, "result" => "ok"),
@@ -133,6 +141,11 @@ impl Calls {
     /// Registers the component that runs MPI jobs. Only the first registration takes effect.
     pub fn set_jobs(&self, jobs: Weak<dyn JobPort>) {
         self.jobs.get_or_init(|| jobs);
+    }
+
+    /// Likewise registers the component that runs actors.
+    pub fn set_actors(&self, actors: Weak<dyn ActorPort>) {
+        self.actors.get_or_init(|| actors);
     }
 
     /// Applies an event to the call tree and performs its effects. Never blocks.
@@ -152,6 +165,7 @@ impl Calls {
                 TreeEffect::Abort(live, reason) => {
                     live.abort(reason);
                     self.dequeue(&live, reason.error());
+                    self.abandon_message(&live, reason);
                 }
                 TreeEffect::Confirm(node, id) => self.respond(node, id, None),
                 TreeEffect::Reject(live, error) => {
@@ -218,6 +232,10 @@ impl Calls {
     pub fn fence(self: &Arc<Self>, root: CallId, fencing_token: u32) -> bool {
         self.handle(TreeEvent::Fenced(root, fencing_token));
         self.read(|tree| !tree.hosted().any(|live| live.spec.tree.belongs_to(root, fencing_token)))
+    }
+
+    fn actors(&self) -> Result<Arc<dyn ActorPort>, CallError> {
+        self.actors.get().and_then(Weak::upgrade).ok_or_else(|| TerminationReason::Stopping.error())
     }
 
     fn jobs(&self) -> Result<Arc<dyn JobPort>, CallError> {

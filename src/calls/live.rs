@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use faasm_instance::{CallControl, CallDescription, TerminationReason};
+use faasm_monitor::span_id;
 use faasm_net::Peer;
 use faasm_scheduler::{RunPermit, Ticket};
 use faasm_types::id::{Attempt, CallId, NodeId};
@@ -19,6 +20,7 @@ use tokio::sync::SetOnce;
 use super::accounts::{CallPermit, LocalFunction};
 use super::child_totals::{ChildTotals, add_work, summarise};
 use super::completion::{AttemptId, CallOutcome};
+use super::default_deadline;
 use super::endpoint::EndpointAttempt;
 use super::ports::CallPorts;
 use super::role::{CallRole, RankCall};
@@ -63,6 +65,16 @@ struct CallResources {
     was_rejected: bool,
     permit: Option<CallPermit>,
     run_permit: Option<RunPermit>,
+    /// The children of which it awaits one without a timeout, and since when.
+    awaited: Option<(Vec<CallId>, Instant)>,
+}
+
+pub(super) struct AwaitGuard<'a>(&'a LiveCall);
+
+impl Drop for AwaitGuard<'_> {
+    fn drop(&mut self) {
+        self.0.resources.lock().awaited = None;
+    }
 }
 
 impl LiveCall {
@@ -74,7 +86,8 @@ impl LiveCall {
         run_permit: Option<RunPermit>,
     ) -> Arc<Self> {
         let (phase, enqueued, was_rejected) = (CallPhase::Queued, false, false);
-        let resources = CallResources { phase, enqueued, was_rejected, permit, run_permit };
+        let resources =
+            CallResources { phase, enqueued, was_rejected, permit, run_permit, awaited: None };
         let accepted_us = match attempt.tries() {
             0 => *spec.scheduling.accepted_us.get_or_init(now_us),
             _ => now_us(),
@@ -122,18 +135,32 @@ impl LiveCall {
     ) -> CallSpec {
         let parent = &self.spec;
         let ancestors = self.child_ancestors.get_or_init(|| match parent.tree.depth {
-            0 => Arc::default(),
+            0 if parent.role.activation().is_none() => Arc::default(),
             _ => parent.ancestors.iter().copied().chain([parent.call]).collect(),
         });
         let LocalFunction { key, entry, usage } = function;
         let description = CallDescription { call, key, entry, start, args: Vec::new(), input };
-        let tree = TreeSpec { depth: parent.tree.depth.saturating_add(1), ..parent.tree };
+        let mut tree = TreeSpec { depth: parent.tree.depth.saturating_add(1), ..parent.tree };
+        if parent.role.activation().is_some() {
+            let [own, child] =
+                [&parent.entry, &description.entry].map(|it| default_deadline(&it.limits));
+            tree.deadline = clock::now() + own.max(child);
+            (tree.trace, tree.caller_span) = self.trace_context();
+        }
         let spec = CallSpec::new(description, usage, parent.user.clone(), tree);
         CallSpec { ancestors: ancestors.clone(), ..spec }
     }
 
-    /// Marks a job as running, once its ranks start.
-    pub fn ranks_started(&self) {
+    /// Its trace id and span id. An activation has those of the message that it is handling.
+    pub(super) fn trace_context(&self) -> (u128, u64) {
+        match self.spec.role.activation().and_then(|activation| activation.turn().message) {
+            Some(message) => (message.trace, span_id(message.call, Attempt::default())),
+            None => (self.spec.tree.trace, span_id(self.spec.call, self.attempt)),
+        }
+    }
+
+    /// Marks a job as running once its ranks start, or a message once it is submitted.
+    pub fn set_running(&self) {
         self.resources.lock().phase = CallPhase::Running;
         self.control.set_started_us(now_us());
     }
@@ -173,6 +200,17 @@ impl LiveCall {
                 CallRole::Endpoint(request, _) => {
                     let reason = self.wait_reason(node).map(|reason| format!(": {reason}"));
                     format!("{} {}{}", request.method, request.path, reason.unwrap_or_default())
+                }
+                CallRole::Message(message) => {
+                    format!("message to {:?}", message.target.key.as_str())
+                }
+                CallRole::Activation(activation) => {
+                    let reason = self.wait_reason(node).map(|reason| format!(": {reason}"));
+                    format!(
+                        "actor {:?}{}",
+                        activation.actor().key.as_str(),
+                        reason.unwrap_or_default()
+                    )
                 }
                 CallRole::Plain | CallRole::Rank(..) => self.wait_reason(node).unwrap_or_default(),
             },
@@ -223,7 +261,7 @@ impl LiveCall {
         self.resources.lock().enqueued = true;
     }
 
-    pub(super) fn is_queued(&self) -> bool {
+    pub fn is_queued(&self) -> bool {
         let resources = self.resources.lock();
         resources.enqueued && resources.phase == CallPhase::Queued
     }
@@ -260,14 +298,32 @@ impl LiveCall {
     /// Returns the reason to abort the call if it has exceeded its deadline or run time.
     pub(super) fn expiry_reason(&self, now: Instant) -> Option<TerminationReason> {
         let limit = Duration::from_millis(self.spec.entry.limits.run_ms);
-        let reason = match self.started_at.get() {
+        let started_at = match self.spec.role.activation() {
+            Some(activation) => activation.busy_since(),
+            None => self.started_at.get().copied(),
+        };
+        let reason = match started_at {
             _ if now >= self.spec.tree.deadline => TerminationReason::TimedOut,
-            Some(started_at) if now.saturating_duration_since(*started_at) >= limit => {
+            Some(started_at) if now.saturating_duration_since(started_at) >= limit => {
                 TerminationReason::RunLimit
             }
             _ => return None,
         };
         (self.phase() != CallPhase::Done).then_some(reason)
+    }
+
+    /// Records a wait for one of `children`, until the guard is dropped.
+    pub(super) fn begin_await(&self, children: Vec<CallId>) -> AwaitGuard<'_> {
+        self.resources.lock().awaited = Some((children, clock::now()));
+        AwaitGuard(self)
+    }
+
+    /// The children of which the call needs one in order to continue, if it has waited that long.
+    pub fn awaited_for(&self, duration: Duration) -> Vec<CallId> {
+        match &self.resources.lock().awaited {
+            Some((children, since)) if clock::now() >= *since + duration => children.clone(),
+            _ => Vec::new(),
+        }
     }
 
     /// Makes the call report its waits from now on, for deadlock detection.

@@ -129,6 +129,13 @@ impl PayloadStore {
         drop(released);
     }
 
+    /// Frees an output whose parent has released its handle.
+    pub fn unpin(&self, call: CallId, attempt: Attempt) {
+        let key = PayloadKey { call, attempt, kind: PayloadKind::Output };
+        let released = self.pinned.lock().unpin(key);
+        drop(released);
+    }
+
     fn location(&self, key: PayloadKey, len: usize) -> CallPayload {
         let (node, incarnation, attempt) = (self.node.me, self.node.incarnation, key.attempt);
         CallPayload::Stored(PayloadLocation { node, incarnation, attempt, len: len as u64 })

@@ -1,6 +1,6 @@
 //! The outputs that a node keeps for parents that are still running. Pure.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -44,14 +44,14 @@ pub struct PinnedOutput {
 #[derive(Debug, Default)]
 pub struct PinnedOutputs {
     by_key: HashMap<PayloadKey, PinnedOutput>,
-    by_reader: BTreeMap<(NodeId, CallId), Vec<PayloadKey>>,
+    by_reader: BTreeMap<(NodeId, CallId), BTreeSet<PayloadKey>>,
 }
 
 impl PinnedOutputs {
     /// Keeps an output until its reader is released.
     pub fn pin(&mut self, key: PayloadKey, output: PinnedOutput) {
         let OutputReader { node, call } = output.reader;
-        self.by_reader.entry((node, call)).or_default().push(key);
+        self.by_reader.entry((node, call)).or_default().insert(key);
         self.by_key.insert(key, output);
     }
 
@@ -71,6 +71,15 @@ impl PinnedOutputs {
             readers.entry(*node).or_default().push(*call);
         }
         readers
+    }
+
+    /// Removes one output before its reader has completed.
+    pub fn unpin(&mut self, key: PayloadKey) -> Option<PinnedOutput> {
+        let output = self.by_key.remove(&key)?;
+        if let Some(keys) = self.by_reader.get_mut(&(output.reader.node, output.reader.call)) {
+            keys.remove(&key);
+        }
+        Some(output)
     }
 
     /// Removes the outputs that are kept for a reader, and returns them.

@@ -160,6 +160,14 @@ impl CallPorts {
         self.consensus.cluster_version().allows(PROTOCOL_0_4)
     }
 
+    pub fn check_actors_allowed(&self) -> Result<(), CallError> {
+        if self.consensus.cluster_version().allows(PROTOCOL_0_4) {
+            return Ok(());
+        }
+        let detail = "actors are unavailable during an upgrade; run `faasm upgrade finalize`";
+        Err(CallError::new(Errno::NoSys, detail))
+    }
+
     pub fn random_u128(&self) -> u128 {
         (self.random)()
     }

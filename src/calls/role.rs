@@ -1,11 +1,16 @@
-//! The kinds of calls, and the traits through which `faasm_jobs` serves MPI jobs and ranks.
+//! The kinds of calls, and the traits through which `faasm_jobs` serves MPI jobs and ranks, and
+//! `faasm_actors` serves messages and activations.
 
 use std::sync::Arc;
+use std::task::Waker;
+use std::time::Instant;
 
 use bytes::Bytes;
-use faasm_instance::{CallTask, RankEvent};
+use faasm_instance::activation::SharedActivationHost;
+use faasm_instance::{CallTask, RankEvent, TerminationReason};
 use faasm_types::errno::CallError;
-use faasm_types::id::NodeId;
+use faasm_types::id::{CallId, NodeId};
+use faasm_wire::actors::{ActorId, ActorTarget, MessageContext};
 use faasm_wire::endpoint::EndpointRequest;
 use faasm_wire::jobs::{JobRecord, RankExitReport, SentTraffic};
 use faasm_wire::mpi::RankAssignment;
@@ -25,6 +30,16 @@ pub enum CallRole {
     Rank(RankAssignment, u64),
     /// A call that serves an HTTP request. Only its origin has the exchange with the client.
     Endpoint(Arc<EndpointRequest>, Option<Arc<HttpExchange>>),
+    /// A message to an actor. It runs no instance, and stays on its origin node.
+    Message(Box<MessageCall>),
+    /// The instance of an actor: a root call without a deadline, on the actor's owner.
+    Activation(Arc<dyn ActivationCall>),
+}
+
+pub struct MessageCall {
+    pub target: ActorTarget,
+    /// Whether nobody awaits its outcome.
+    pub is_one_way: bool,
 }
 
 impl CallRole {
@@ -41,12 +56,70 @@ impl CallRole {
         }
     }
 
+    /// Whether a lapse of this node's session leaves the call alone. Activations are fenced by their
+    /// own protocol, and nobody would resend a one-way message.
+    pub(super) fn outlives_session(&self) -> bool {
+        match self {
+            Self::Activation(_) => true,
+            Self::Message(message) => message.is_one_way,
+            _ => false,
+        }
+    }
+
+    /// The recipient, if the call is a message.
+    pub fn target(&self) -> Option<&ActorTarget> {
+        match self {
+            Self::Message(message) => Some(&message.target),
+            _ => None,
+        }
+    }
+
+    pub fn activation(&self) -> Option<&Arc<dyn ActivationCall>> {
+        match self {
+            Self::Activation(activation) => Some(activation),
+            _ => None,
+        }
+    }
+
     pub fn job(&self) -> Option<&Arc<dyn JobCall>> {
         match self {
             Self::Job(job) => Some(job),
             _ => None,
         }
     }
+}
+
+/// The interface of a node's actors.
+pub trait ActorPort: Send + Sync {
+    /// Delivers a message, whose position is fixed on return, and passes its outcome to
+    /// [`Calls::finish_message`](super::Calls::finish_message).
+    fn submit(self: Arc<Self>, message: Arc<LiveCall>);
+    /// Fails a message that was aborted, unless it has an outcome.
+    fn abandon(self: Arc<Self>, message: CallId, reason: TerminationReason);
+    /// Returns whether the actor existed.
+    fn delete(self: Arc<Self>, actor: ActorId) -> BoxFuture<'static, Result<bool, CallError>>;
+    fn generation(self: Arc<Self>, actor: ActorId) -> BoxFuture<'static, Result<u64, CallError>>;
+}
+
+/// An activation, as its call sees it.
+pub trait ActivationCall: Send + Sync {
+    fn actor(&self) -> &ActorId;
+    fn host(self: Arc<Self>) -> SharedActivationHost;
+    /// When its oldest unfinished message or hook began, which the run-time limit applies to.
+    fn busy_since(&self) -> Option<Instant>;
+    fn turn(&self) -> TurnContext;
+    /// The waker for the completion of its children.
+    fn waker(&self) -> Waker;
+    /// Adds a one-way message to the running turn of a durable actor.
+    fn post(&self, to: ActorId, input: Bytes) -> Result<(), CallError>;
+}
+
+/// The latest turn of an activation.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct TurnContext {
+    pub number: u64,
+    /// The message that it received last; `None` for an alarm.
+    pub message: Option<MessageContext>,
 }
 
 /// The interface of a node's job manager.

@@ -40,7 +40,8 @@ fn span_of(live: &LiveCall, rank: impl FnOnce(&RankAssignment) -> SpanRole) -> C
     CallSpan {
         call: spec.call,
         root: spec.tree.root,
-        parent: spec.parent(),
+        // The span above the child of an actor is `caller_span`, that of a message.
+        parent: spec.parent().filter(|_| *spec.ancestors != [spec.tree.root]),
         depth: spec.tree.depth,
         trace: spec.tree.trace,
         caller_span: spec.tree.caller_span,
@@ -48,7 +49,7 @@ fn span_of(live: &LiveCall, rank: impl FnOnce(&RankAssignment) -> SpanRole) -> C
         key: spec.key.clone(),
         entry: spec.start,
         role: match &spec.role {
-            CallRole::Plain => SpanRole::Plain,
+            CallRole::Plain | CallRole::Message(_) | CallRole::Activation(_) => SpanRole::Plain,
             CallRole::Job(run) => SpanRole::Job(run.record().ranks),
             CallRole::Rank(assignment, _) => rank(assignment),
             CallRole::Endpoint(request, _) => {

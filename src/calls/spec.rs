@@ -22,7 +22,8 @@ use super::accounts::{CallAccounts, LocalFunction, UserAccount};
 use super::budget::OutputShare;
 use super::role::CallRole;
 
-/// The context that a call inherits from its parent. Only the depth differs within a tree.
+/// The context that a call inherits from its parent. Only the depth differs within a tree, except
+/// that each child of an activation has its own deadline and trace.
 #[derive(Debug, Clone, Copy)]
 pub struct TreeSpec {
     pub root: CallId,
@@ -43,6 +44,26 @@ pub struct TreeSpec {
 }
 
 impl TreeSpec {
+    /// The context of a non-durable root that no client has requested.
+    pub(super) fn of_root(
+        root: CallId,
+        coordinator: NodeId,
+        timeout: Duration,
+        trace: u128,
+    ) -> Self {
+        let deadline = clock::now() + timeout;
+        Self {
+            root,
+            coordinator,
+            fencing_token: 0,
+            deadline,
+            depth: 0,
+            trace,
+            caller_span: 0,
+            policy: None,
+        }
+    }
+
     /// Whether this is the tree of `root`, with a token no greater than `fencing_token`.
     pub fn belongs_to(&self, root: CallId, fencing_token: u32) -> bool {
         self.root == root && self.fencing_token <= fencing_token
@@ -83,7 +104,7 @@ pub struct CallSpec {
     pub share: Option<OutputShare>,
     pub tree: TreeSpec,
     /// The calls between the root and this one, with the parent last. Empty for the root and its
-    /// children.
+    /// children, except that an activation is listed although it is a root.
     pub ancestors: Arc<[CallId]>,
     /// The requirements for placement.
     pub needs: PlacementConstraints,

@@ -10,6 +10,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+mod actors;
 mod address;
 pub mod ca_bundle;
 mod load;
@@ -28,6 +29,7 @@ mod web;
 use faasm_types::id::{ClusterId, NodeId};
 
 use self::quantity::{OptionalSizeSetting, SizeSetting, TimeSetting};
+pub use actors::ActorOptions;
 pub use address::{AddressError, Host, HostPort, LocalAddresses};
 pub use load::{ConfigError, ConfigProblem, MAX_NODES, read_toml};
 pub use memory::MemoryOptions;
@@ -136,6 +138,8 @@ pub struct NodeOptions {
     pub calls: CallOptions,
     /// Objects.
     pub objects: ObjectOptions,
+    /// Actors.
+    pub actors: ActorOptions,
     /// The blob store.
     #[serde(alias = "files")]
     pub blobs: BlobOptions,

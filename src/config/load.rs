@@ -166,6 +166,15 @@ impl NodeOptions {
         if !(1..=24 * 3600).contains(&self.objects.lease.as_secs()) {
             return Err(ConfigProblem::new("objects.lease", "must be between 1 s and 24 h"));
         }
+        if self.actors.idle.as_millis() < 10 {
+            return Err(ConfigProblem::new("actors.idle", "must be at least 10 ms"));
+        }
+        if self.actors.mailbox == 0 {
+            return Err(ConfigProblem::new("actors.mailbox", "must be at least 1"));
+        }
+        if self.actors.active_per_user == 0 {
+            return Err(ConfigProblem::new("actors.active_per_user", "must be at least 1"));
+        }
         if self.monitor.otlp_percent > 100 {
             return Err(ConfigProblem::new("monitor.otlp_percent", "must be at most 100"));
         }

@@ -6,6 +6,7 @@ mod error;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use faasm_actors::runtime::Actors;
 use faasm_blobs::Blobs;
 use faasm_call_service::CallService;
 use faasm_calls::Calls;
@@ -55,6 +56,7 @@ pub struct NodeHandles {
     pub records: Arc<Records>,
     /// Starts root calls.
     pub invoker: Arc<Invoker>,
+    pub actors: Actors,
 }
 
 impl NodeHandles {

@@ -105,7 +105,7 @@ impl JobLauncher {
             };
             *run.queue_entry.lock() = None;
             let spawns = run.begin_attempt(attempt, &reservation.nodes);
-            live.ranks_started();
+            live.set_running();
             let (current, ranks) = JobAttempt::start(run, live, attempt, &reservation);
             let mut errors = RankErrors::new();
             let abort_reason = self.watch_ranks(&current, &ranks, spawns, &mut errors).await;

@@ -127,10 +127,12 @@ pub enum ServiceId {
     Objects = 10,
     /// Load reports and probes since protocol version 13 (datagrams).
     Scheduler = 11,
+    /// Messages to and from actors, since protocol version 13.
+    Actors = 12,
 }
 
 impl ServiceId {
-    pub const ALL: [ServiceId; 11] = [
+    pub const ALL: [ServiceId; 12] = [
         ServiceId::Consensus,
         ServiceId::Calls,
         ServiceId::Blobs,
@@ -142,6 +144,7 @@ impl ServiceId {
         ServiceId::Gc,
         ServiceId::Objects,
         ServiceId::Scheduler,
+        ServiceId::Actors,
     ];
 
     /// The value of the `service` metric label.
@@ -158,6 +161,7 @@ impl ServiceId {
             Self::Gc => "gc",
             Self::Objects => "objects",
             Self::Scheduler => "scheduler",
+            Self::Actors => "actors",
         }
     }
 
@@ -180,7 +184,7 @@ impl ServiceId {
     fn priority(self) -> i32 {
         match self {
             Self::Consensus => 3,
-            Self::Calls | Self::Load | Self::Scheduler | Self::Mpi => 2,
+            Self::Calls | Self::Load | Self::Scheduler | Self::Mpi | Self::Actors => 2,
             Self::Blobs | Self::State | Self::Shards | Self::Monitor | Self::Gc => 1,
             Self::Objects => 0,
         }

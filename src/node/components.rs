@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use anyhow::Context;
+use faasm_actor_store::ActorStore;
+use faasm_actors::runtime::{ActorSetup, Actors};
 use faasm_blobs::{BlobSetup, Blobs};
 use faasm_call_service::{CallService, ShardCallStore};
 use faasm_calls::Calls;
@@ -163,6 +165,17 @@ fn start_functions(
     Ok(functions)
 }
 
+async fn start_actors(
+    config: &NodeConfig,
+    net: &Net,
+    store: ActorStore,
+    service: &CallService,
+) -> anyhow::Result<Actors> {
+    let CallService { calls, invoker, .. } = service.clone();
+    let (options, net) = (config.options.actors.clone(), net.clone());
+    Ok(Actors::start(ActorSetup { options, net, store, calls, invoker }).await?)
+}
+
 pub(super) async fn start(
     config: &NodeConfig,
     net: Net,
@@ -218,9 +231,12 @@ pub(super) async fn start(
         random: Box::new(rand::random),
     };
     let store = Arc::new(ShardCallStore(state.clone()));
-    let CallService { calls, jobs, records, invoker } =
-        CallService::new(ports, Some(Arc::new(worlds.clone())), store);
-    objects.set_active_trees(active_trees(&calls));
+    let service = CallService::new(ports, Some(Arc::new(worlds.clone())), store);
+    objects.set_active_trees(active_trees(&service.calls));
+    let actors =
+        start_actors(config, &net, ActorStore::new(state.clone(), consensus.clone()), &service)
+            .await?;
+    let CallService { calls, jobs, records, invoker } = service;
     let monitor = Monitor::start(MonitorSetup {
         me,
         dir: dir.clone(),
@@ -237,6 +253,7 @@ pub(super) async fn start(
         blobs: blobs.clone(),
         functions: functions.clone(),
         calls: calls.clone(),
+        actors: actors.store().clone(),
     });
     let handles = NodeHandles {
         redundancy,
@@ -258,6 +275,7 @@ pub(super) async fn start(
         jobs,
         records,
         invoker,
+        actors,
     };
     Ok((handles, worlds))
 }

@@ -26,6 +26,7 @@
 //! | [`State`] | a damaged replica is rebuilt; the thread restarts a few times, then [the node stops](Node::wait_for_exit) | 7th: stops its thread |
 //! | [`Worlds`] | has only a task that watches peers | 7th: stops that task |
 //! | [`CallService`] | restarts; its tables survive | 1st: rejects new calls, waits for running ones; 4th: stops its timer |
+//! | [`Actors`] | a failed activation ends; the next message starts another | 1st: hibernates each actor after its turn |
 //! | [`Collector`] | a failed collection is repeated | 1st: stops collecting |
 //! | [`Monitor`] | spans that the collector does not accept are dropped | 3rd: exports queued spans |
 //! | gateway | a failed request gets status 500 | 1st: disables keep-alive; 2nd: stops accepting, closes connections |
@@ -37,6 +38,7 @@
 //! [`Scheduler`]: faasm_scheduler::Scheduler
 //! [`State`]: faasm_state::State
 //! [`CallService`]: faasm_call_service::CallService
+//! [`Actors`]: faasm_actors::runtime::Actors
 //! [`Collector`]: faasm_gc::Collector
 //! [`Monitor`]: faasm_monitor::Monitor
 
@@ -256,7 +258,9 @@ impl Node {
         let close = Duration::from_secs(1);
         self.background_tasks.iter().for_each(AbortHandle::abort);
         self.gateway.begin_shutdown();
+        self.handles.actors.begin_shutdown();
         self.handles.call_service().drain(grace).await;
+        self.handles.actors.stop(3 * close).await;
         self.gateway.stop(close).await;
         self.handles.objects.hand_over().await;
         self.handles.consensus.flush_audit_log(close).await;
@@ -319,6 +323,7 @@ fn describe_metrics() {
     faasm_gc::metrics::describe();
     faasm_scheduler::metrics::describe();
     faasm_calls::metrics::describe();
+    faasm_actors::runtime::metrics::describe();
     faasm_mpi::metrics::describe();
     faasm_monitor::metrics::describe();
 }

@@ -30,7 +30,7 @@ pub(super) fn budgets(options: &NodeOptions) -> anyhow::Result<Arc<NodeMemory>> 
 }
 
 /// Updates the gauges, and returns unused caches to the pool after it was too small for a request.
-/// Objects are spilled, and the file cache shrinks by itself. Never returns.
+/// Objects are spilled, idle actors hibernate, and the file cache shrinks by itself. Never returns.
 pub(super) async fn maintain(handles: NodeHandles) {
     let MemoryUses { instances, calls, bodies, snapshots, .. } = &handles.memory.budgets;
     for check in (0..CHECKS_PER_UPDATE).cycle() {
@@ -42,6 +42,7 @@ pub(super) async fn maintain(handles: NodeHandles) {
             continue;
         }
         handles.objects.shrink();
+        handles.actors.shrink();
         let functions = handles.functions.clone();
         handles.net.runtime().spawn_blocking(move || functions.retain_idle_instances(|_| false));
         if let Err(error) = handles.state.local().shrink().await {

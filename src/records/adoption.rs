@@ -69,7 +69,8 @@ async fn adopt(invoker: &Invoker, row: &CallRow) -> Result<(), CallError> {
         return schedules::fire(&invoker.records, row, stored_spec, &input).await;
     }
     let schedule = stored_spec.scheduled_by.clone().map(Box::new);
-    let was_lost = row.phase == RowPhase::Running;
+    // Sending a message again is not a retry, because its actor detects the duplicate.
+    let was_lost = row.phase == RowPhase::Running && stored_spec.actor.is_none();
     let prior_attempts = row.prior_attempts + u32::from(was_lost);
     if prior_attempts > 0 {
         fence_on_all_nodes(invoker, row).await?;

@@ -130,7 +130,10 @@ async fn record_outcome(
     let job_attempt = spec.role.job().map_or(0, |job| job.record().attempt);
     let prior_attempts = outcome.attempt.max(Attempt(job_attempt)).tries();
     let (max_retries, settings) = (spec.entry.options.retries, &spec.entry.settings);
-    let next = retries::next_retry(&outcome, prior_attempts, max_retries, settings);
+    let next = match spec.role.target() {
+        Some(target) => retries::next_delivery(&outcome, target.kind, row.fencing_token),
+        None => retries::next_retry(&outcome, prior_attempts, max_retries, settings),
+    };
     let next = next.filter(|_| is_retryable && !root.is_cancelled());
     if let Some(ScheduledRetry { delay_ms, prior_attempts }) = next {
         let due_ms = clock::now_ms() + delay_ms;

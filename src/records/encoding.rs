@@ -10,6 +10,7 @@ use faasm_jobs::JobSpec;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, FunctionKey, NodeId};
 use faasm_util::clock;
+use faasm_wire::actors::ActorTarget;
 use faasm_wire::calls::{CallRecord, INLINE_MAX, PayloadRef, RecordedBytes};
 use faasm_wire::function::PlacementPolicy;
 use faasm_wire::record_details::{BriefResult, RecordDetails, call_id};
@@ -61,6 +62,9 @@ pub struct StoredSpec {
     /// The parameters of that job. Without them it cannot be retried.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ranks: Option<JobSpec>,
+    /// The recipient of a message, since protocol version 13.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub actor: Option<ActorTarget>,
     /// Set for a schedule.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub schedule: Option<ScheduleRule>,
@@ -124,6 +128,11 @@ impl StoredSpec {
             retries: spec.entry.options.retries,
             job: ranks.is_some(),
             ranks,
+            // A sequence that follows from the call's id must not pass to the calls of a schedule.
+            actor: spec.role.target().cloned().map(|target| ActorTarget {
+                sequence: target.sequence.filter(|it| it.sender != spec.call.0),
+                ..target
+            }),
             schedule: None,
             last_run: None,
             scheduled_by: None,
@@ -158,6 +167,7 @@ impl StoredSpec {
             trace: u128::from_str_radix(&self.trace, 16).unwrap_or(0),
             caller_span: self.caller_span,
             job: self.ranks,
+            actor: self.actor,
         })
     }
 

@@ -20,19 +20,7 @@ impl Invoker {
         key: FunctionKey,
         entry: FunctionEntry,
     ) -> Result<(FinishedCall, Bytes), CallError> {
-        let request = InvokeRequest {
-            key: key.clone(),
-            input: Bytes::new(),
-            args: Vec::new(),
-            timeout: None,
-            policy: None,
-            pin: Vec::new(),
-            scheduling: Default::default(),
-            idempotency: None,
-            trace: 0,
-            caller_span: 0,
-            job: None,
-        };
+        let request = InvokeRequest::new(key.clone());
         let function = LocalFunction { key, entry: Arc::new(entry), usage: Arc::default() };
         let admission = self.records.calls.accounts.begin_admission()?;
         let spec =

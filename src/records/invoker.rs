@@ -12,6 +12,7 @@ use faasm_instance::TerminationReason;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::CallId;
 use faasm_util::clock;
+use faasm_wire::actors::MessageKind;
 use faasm_wire::calls::PayloadKind;
 use faasm_wire::records::{CallRow, RowPhase};
 use parking_lot::Mutex;
@@ -108,7 +109,10 @@ impl Invoker {
                 let (stored_spec, input) = self.records.rows.read_spec(&row).await?;
                 if stored_spec.is_retryable() {
                     let node = &self.records.calls.node;
-                    return self.submit(stored_spec.into_request(node, &row, input)?).await;
+                    let mut request = stored_spec.into_request(node, &row, input)?;
+                    // An actor would only repeat its reply to the failed message.
+                    request.actor.iter_mut().for_each(|target| target.sequence = None);
+                    return self.submit(request).await;
                 }
                 (Errno::Inval, "cannot retry a job with streamed stdin; use `faasm mpirun`")
             }
@@ -126,7 +130,7 @@ impl Invoker {
         Err(CallError::new(code, detail))
     }
 
-    /// `role` applies unless the request is for a job.
+    /// `role` applies unless the request is for a job or an actor.
     pub(super) async fn start_non_durable(
         &self,
         request: InvokeRequest,
@@ -134,7 +138,7 @@ impl Invoker {
     ) -> Result<AwaitedRoot, CallError> {
         let _admission = self.records.calls.accounts.begin_admission()?;
         let mut spec = request.into_spec(&self.records, None, 0)?;
-        if spec.role.job().is_none() {
+        if matches!(spec.role, CallRole::Plain) {
             spec.role = role;
         }
         self.start_root(spec).await
@@ -175,7 +179,7 @@ impl Invoker {
             Err(_) => Bytes::new(),
         };
         let node = stored.record.node.unwrap_or(stored.record.coordinator);
-        Ok(FinishedCall { call, node, result, output })
+        Ok(FinishedCall { call, node, result, output, generation: 0 })
     }
 
     pub(super) async fn fetch_result(
@@ -189,7 +193,13 @@ impl Invoker {
             self.records.calls.payloads.get(call, PayloadKind::Output, &outcome.output, until);
         let len = outcome.output.to_wire().0.len();
         let output = self.records.charge_to_user(&spec.key.user, call, len, output).await?;
-        Ok(FinishedCall { call, node: outcome.node, result: outcome.result.clone(), output })
+        Ok(FinishedCall {
+            call,
+            node: outcome.node,
+            result: outcome.result.clone(),
+            output,
+            generation: outcome.generation,
+        })
     }
 
     /// Creates a durable call, which continues if the client disconnects. The flag is `false` if an
@@ -256,7 +266,11 @@ impl Invoker {
         request: InvokeRequest,
         due_ms: u64,
     ) -> Result<(CallRow, StoredSpec), CallError> {
-        let _admission = self.records.calls.accounts.begin_admission()?;
+        // A node that is stopping must still schedule the alarms of the actors that leave it.
+        let is_wake =
+            request.actor.as_ref().is_some_and(|it| matches!(it.kind, MessageKind::Wake(_)));
+        let _admission =
+            (!is_wake).then(|| self.records.calls.accounts.begin_admission()).transpose()?;
         let (job, timeout) = (request.job.clone(), request.timeout);
         let scheduling = request.scheduling.clone();
         let spec = request.into_spec(&self.records, None, FIRST_FENCING_TOKEN)?;
@@ -265,7 +279,7 @@ impl Invoker {
         Ok((row, StoredSpec::from_spec(&spec, job, timeout, scheduling)))
     }
 
-    fn new_row(&self, spec: &CallSpec) -> Result<CallRow, CallError> {
+    pub(super) fn new_row(&self, spec: &CallSpec) -> Result<CallRow, CallError> {
         let session = self.records.calls.node.consensus.own_session();
         Ok(CallRow {
             call: spec.call,

@@ -28,6 +28,7 @@
 //! |---|---|
 //! | `request`, `invoker`, `call_ids` | [`Invoker`] creates root calls for clients |
 //! | `endpoint`, `initialization` | Root calls that serve an HTTP request, or take a snapshot |
+//! | `messages` | Clients' messages to actors |
 //! | `relay` | Requests to endpoints and writes on a draining node |
 //! | `logged` | Synchronous calls whose client also receives the log |
 //! | `root`, `durable`, `retries`, `attempt_log` | A root call on its coordinator, and a durable call's writes |
@@ -56,6 +57,7 @@ mod invoker;
 mod listing;
 mod logged;
 mod lookup;
+mod messages;
 mod metrics;
 mod relay;
 mod removed_users;
@@ -93,6 +95,7 @@ pub use inspection::CallInput;
 pub use invoker::Invoker;
 pub use listing::RootListing;
 pub use logged::LoggedCall;
+pub use messages::SentMessage;
 pub use request::{FinishedCall, InvokeRequest};
 use root::RootCall;
 pub use stored::StoredRecord;

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use faasm_calls::accounts::LocalFunction;
+use faasm_calls::messages::{check_actor, check_not_actor, keyed_sequence};
 use faasm_calls::ports::CallPorts;
+use faasm_calls::role::{CallRole, MessageCall};
 use faasm_calls::spec::{CallSpec, TreeSpec};
 use faasm_calls::{MAX_DEADLINE, default_deadline};
 use faasm_instance::CallDescription;
@@ -12,6 +14,7 @@ use faasm_jobs::JobSpec;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, FunctionKey, NodeId};
 use faasm_util::clock;
+use faasm_wire::actors::{ActorTarget, ClientSequence, MessageKind};
 use faasm_wire::calls::CallEntry;
 use faasm_wire::function::PlacementPolicy;
 use faasm_wire::scheduling::SchedulingOptions;
@@ -40,6 +43,8 @@ pub struct InvokeRequest {
     pub caller_span: u64,
     /// Set for an MPI job.
     pub job: Option<JobSpec>,
+    /// Set for a message to an actor.
+    pub actor: Option<ActorTarget>,
 }
 
 /// The result of a synchronous invocation.
@@ -51,9 +56,44 @@ pub struct FinishedCall {
     /// The function's return code, or the error that terminated it.
     pub result: Result<u8, CallError>,
     pub output: Bytes,
+    /// The generation of the actor that replied to a message, or 0 if it is unknown.
+    pub generation: u64,
 }
 
 impl InvokeRequest {
+    /// A request without input or options.
+    pub fn new(key: FunctionKey) -> Self {
+        Self {
+            key,
+            input: Bytes::new(),
+            args: Vec::new(),
+            timeout: None,
+            policy: None,
+            pin: Vec::new(),
+            scheduling: SchedulingOptions::default(),
+            idempotency: None,
+            trace: 0,
+            caller_span: 0,
+            job: None,
+            actor: None,
+        }
+    }
+
+    /// The role of the call if it is a message. A durable one gets a sequence, so that the actor
+    /// recognises it when the next coordinator sends it again.
+    fn message_role(&self, call: CallId, is_durable: bool) -> Result<Option<CallRole>, CallError> {
+        let Some(mut target) = self.actor.clone() else { return Ok(None) };
+        if self.job.is_some() || !self.args.is_empty() || !self.pin.is_empty() {
+            let detail = "a message to an actor takes no arguments, ranks or nodes";
+            return Err(CallError::new(Errno::Inval, detail));
+        }
+        let own = ClientSequence { sender: call.0, number: 1, ack: 0 };
+        let own = (is_durable && target.kind == MessageKind::Call).then_some(own);
+        target.sequence =
+            target.sequence.or(self.idempotency.as_deref().map(keyed_sequence)).or(own);
+        Ok(Some(CallRole::Message(Box::new(MessageCall { target, is_one_way: false }))))
+    }
+
     /// Builds the root call. `call` is its id, if that is already chosen, and `fencing_token` is 0
     /// for a non-durable call.
     pub(super) fn into_spec(
@@ -63,6 +103,10 @@ impl InvokeRequest {
         fencing_token: u32,
     ) -> Result<CallSpec, CallError> {
         let function = records.calls.accounts.function(&self.key)?;
+        match self.actor {
+            Some(_) => check_actor(&records.calls.node, &self.key, &function.entry)?,
+            None => check_not_actor(&self.key, &function.entry)?,
+        }
         self.into_spec_of((function, CallEntry::Main), records, call, fencing_token)
     }
 
@@ -95,10 +139,15 @@ impl InvokeRequest {
             policy: self.policy,
         };
         let user = accounts.user(&key.user);
+        let message = self.message_role(call, fencing_token > 0)?;
         let Self { args, input, .. } = self;
         let description = CallDescription { call, key, entry, start, args, input };
         let mut spec = CallSpec::new(description, usage, user, tree);
         spec.needs.pin = intersect_pins(&spec.needs.pin, self.pin)?;
+        if let Some(role) = message {
+            // The function's pin applies to its activations.
+            (spec.role, spec.needs.pin) = (role, Vec::new());
+        }
         check_pin(node, &spec.needs.pin)?;
         spec.share = Some(accounts.budget.reserve(&spec.user, spec.input.len())?);
         if let Some(job) = self.job {

@@ -2,6 +2,7 @@
 
 use faasm_calls::completion::CallOutcome;
 use faasm_types::errno::Errno;
+use faasm_wire::actors::MessageKind;
 use faasm_wire::function::{FunctionSettings, RetryCause};
 
 /// Limits the exponent of the backoff.
@@ -9,12 +10,32 @@ const MAX_BACKOFF_DOUBLINGS: u32 = 20;
 const MAX_BACKOFF_MS: u64 = 3_600_000;
 /// The delay for a call that no node had capacity for.
 const NO_CAPACITY_DELAY_MS: u64 = 200;
+/// Bounds how late an alarm is once its actor can start again.
+const MAX_REDELIVERY_DELAY_MS: u64 = 60_000;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct ScheduledRetry {
     pub delay_ms: u64,
     /// The number of attempts before the next one.
     pub prior_attempts: u32,
+}
+
+/// Decides whether a message is sent again after its delivery number `count`. An actor's alarm
+/// depends on its wake message, which is therefore repeated for as long as the actor exists.
+pub(super) fn next_delivery(
+    outcome: &CallOutcome,
+    kind: MessageKind,
+    count: u32,
+) -> Option<ScheduledRetry> {
+    let is_repeated = match outcome.result.as_ref().err()?.code {
+        Errno::NoEnt | Errno::Cancelled => false,
+        // With a generation, the error is the actor's own reply.
+        Errno::Unavailable | Errno::Again if outcome.generation == 0 => true,
+        _ => matches!(kind, MessageKind::Wake(_)),
+    };
+    let delay_ms =
+        (NO_CAPACITY_DELAY_MS << count.min(MAX_BACKOFF_DOUBLINGS)).min(MAX_REDELIVERY_DELAY_MS);
+    is_repeated.then_some(ScheduledRetry { delay_ms, prior_attempts: 0 })
 }
 
 /// Decides what follows an attempt with this many prior attempts; `None` if the outcome is final.

@@ -143,7 +143,9 @@ impl RunningRoot {
     pub async fn wait_for_outcome(&self) -> Arc<CallOutcome> {
         let outcome = self.pending.completion.wait().await;
         let node = &self.records.calls.node;
-        if node.consensus.own_session() == Some(self.root.row.session) {
+        // An actor's reply is final, whichever node receives it.
+        let is_message = self.root.spec.role.target().is_some();
+        if is_message || node.consensus.own_session() == Some(self.root.row.session) {
             return outcome;
         }
         let detail = format!("the call's coordinator {} lost its session", node.me);

@@ -42,6 +42,8 @@ impl TransferredCall {
             Some((spec, _)) if self.row.prior_attempts < spec.retries && spec.is_retryable() => {
                 ImportedAs::Retried
             }
+            // The actor detects a duplicate.
+            Some((spec, _)) if spec.actor.is_some() => ImportedAs::Retried,
             _ => ImportedAs::Failed,
         }
     }

@@ -261,6 +261,10 @@ impl Scheduler {
         self.inner.draining.store(draining, Ordering::SeqCst);
     }
 
+    pub fn is_draining(&self) -> bool {
+        self.inner.draining.load(Ordering::SeqCst)
+    }
+
     /// Whether other nodes may send calls here: this node accepts calls and is not draining.
     pub fn accepts_remote_calls(&self) -> bool {
         self.is_accepting() && !self.inner.draining.load(Ordering::SeqCst)

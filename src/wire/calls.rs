@@ -242,6 +242,8 @@ pub enum CallMessage {
     ScheduledResponse(CallId, Attempt, Option<CallError>, Box<ResourceReport>),
     /// Likewise replaces [`Self::Done`]. The number is the call's peak memory in bytes.
     ScheduledDone(Box<CallDone>, Box<ResourceReport>, u64),
+    /// The parent no longer needs this attempt's output. Since protocol version 13.
+    ReleaseOutput(CallId, Attempt),
 }
 
 /// The status of a root call.
@@ -339,7 +341,9 @@ pub struct OutputReader {
     pub call: CallId,
 }
 
-#[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[derive(
+    Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug,
+)]
 pub enum PayloadKind {
     Output,
     /// What the call printed to stdout and stderr.
@@ -347,7 +351,9 @@ pub enum PayloadKind {
 }
 
 /// Identifies a payload that a node stores.
-#[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[derive(
+    Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug,
+)]
 pub struct PayloadKey {
     pub call: CallId,
     pub attempt: Attempt,

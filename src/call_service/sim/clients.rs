@@ -125,6 +125,7 @@ impl CallSimWorld {
             false => Vec::new(),
         };
         let invoke = InvokeRequest {
+            actor: None,
             key: FunctionKey::new(user, name).expect("they are names"),
             input: program.to_input(),
             args: Vec::new(),

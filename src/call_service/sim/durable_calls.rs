@@ -55,6 +55,7 @@ pub fn on_node<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
 
 pub fn request() -> InvokeRequest {
     InvokeRequest {
+        actor: None,
         key: FunctionKey::new("alice", "once").unwrap(),
         input: GuestProgram { seed: 1, depth: 0, padding: 0 }.to_input(),
         args: Vec::new(),

@@ -61,8 +61,14 @@ impl CallTree {
 
     pub(super) fn abandon_roots(&mut self, reason: TerminationReason) {
         let me = self.me;
-        self.cancel_where(reason, |spec| spec.tree.coordinator == me);
-        for root in self.originated_where(|originated| originated.spec.tree.depth == 0) {
+        self.cancel_where(reason, |spec| {
+            spec.tree.coordinator == me && !spec.role.outlives_session()
+        });
+        // An aborted message completes at once.
+        let is_abandoned = |spec: &CallSpec| {
+            spec.tree.depth == 0 && spec.role.target().is_none() && !spec.role.outlives_session()
+        };
+        for root in self.originated_where(|originated| is_abandoned(&originated.spec)) {
             let cancel =
                 CallMessage::CancelTree(root, self.originated[&root].spec.tree.fencing_token);
             self.effects.push(TreeEffect::Broadcast(cancel.into()));

@@ -1,0 +1,101 @@
+//! Operations on any actor of the cluster, which start from its stored header.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use faasm_actor_store::ActorStoreError;
+use faasm_records::InvokeRequest;
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::NodeId;
+use faasm_util::actor::catch_panic;
+use faasm_util::backoff::Backoff;
+use faasm_util::clock;
+use faasm_wire::actors::{ActorId, ActorMode, ActorReservation, ActorTarget, MessageKind};
+
+use super::shell::ActorShell;
+use crate::ActorEvent;
+
+/// Long enough for the session of an unreachable owner to end.
+const DELETE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The initial and maximum pause before a deletion is checked, and requested again.
+const DELETE_BACKOFF: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(500));
+
+/// A message that runs no handler, and creates no actor.
+pub(super) fn control_message(actor: &ActorId, kind: MessageKind) -> InvokeRequest {
+    let target = ActorTarget { kind, must_exist: true, ..ActorTarget::new(actor.key.clone()) };
+    InvokeRequest { actor: Some(target), ..InvokeRequest::new(actor.function.clone()) }
+}
+
+impl ActorShell {
+    pub fn spawn_locate(self: &Arc<Self>, actor: ActorId, reservation: ActorReservation) {
+        let shell = self.clone();
+        self.calls.node.spawn(async move {
+            let node =
+                catch_panic(shell.locate(&actor, reservation)).await.unwrap_or_else(|panic| {
+                    Err(CallError::new(Errno::Failed, format!("internal runtime error: {panic}")))
+                });
+            shell.handle(ActorEvent::Located(actor, node));
+        });
+    }
+
+    async fn locate(
+        &self,
+        actor: &ActorId,
+        reservation: ActorReservation,
+    ) -> Result<NodeId, CallError> {
+        let stored = self.store.lookup(actor).await?;
+        if let Some(owner) = stored.as_ref().and_then(|stored| self.store.live_owner(stored)) {
+            return Ok(owner);
+        }
+        let function = self.calls.accounts.function(&actor.function)?;
+        let reservation = stored.map_or(reservation, |stored| stored.header().reservation);
+        let count = *self
+            .placements
+            .lock()
+            .entry(actor.function.clone())
+            .and_modify(|it| *it += 1)
+            .or_insert(0);
+        self.calls.place_activation(function, reservation, count)
+    }
+
+    /// The generation that would handle the next message.
+    pub async fn current_generation(&self, actor: &ActorId) -> Result<u64, CallError> {
+        let missing = || CallError::new(Errno::NoEnt, format!("the actor {actor} does not exist"));
+        let stored = self.store.lookup(actor).await?.ok_or_else(missing)?;
+        let is_lost = stored.mode() == ActorMode::Volatile
+            && stored.header().owner.is_some()
+            && self.store.live_owner(&stored).is_none();
+        Ok(stored.header().generation + u64::from(is_lost))
+    }
+
+    /// An active actor is deleted by its owner, whose instance must not outlive it.
+    pub async fn delete_actor(self: &Arc<Self>, actor: &ActorId) -> Result<bool, CallError> {
+        self.calls.node.check_actors_allowed()?;
+        let Some(mut stored) = self.store.lookup(actor).await? else { return Ok(false) };
+        let (creation, deadline) = (stored.header().creation, clock::now() + DELETE_TIMEOUT);
+        let mut backoff = Backoff::new(DELETE_BACKOFF.0, DELETE_BACKOFF.1);
+        while clock::now() < deadline {
+            match self.store.live_owner(&stored) {
+                Some(owner) => {
+                    self.handle(ActorEvent::Delete { actor: actor.clone(), owner, creation })
+                }
+                None => match self.store.delete(&stored).await {
+                    Err(ActorStoreError::Conflict) => {}
+                    result => return Ok(result.map(|()| true)?),
+                },
+            }
+            tokio::time::sleep(backoff.next_delay()).await;
+            match self.store.lookup(actor).await? {
+                Some(current) if current.header().creation == creation => stored = current,
+                _ => return Ok(true),
+            }
+        }
+        let detail = format!("the node of {actor} has not confirmed its deletion; try again");
+        Err(CallError::new(Errno::Unavailable, detail))
+    }
+
+    pub async fn schedule_wake(&self, actor: &ActorId, at_ms: u64) -> Result<(), CallError> {
+        let request = control_message(actor, MessageKind::Wake(at_ms));
+        self.invoker.submit_at(request, at_ms).await.map(drop)
+    }
+}

@@ -1,0 +1,162 @@
+//! What an instance and its call ask of their activation. The traits document each method.
+
+use std::sync::Arc;
+use std::task::Waker;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use faasm_calls::role::{ActivationCall, TurnContext};
+use faasm_instance::activation::{
+    ActivationHost, ActivationStart, ActorCommand, SharedActivationHost, TurnMessage, TurnMustEnd,
+    TurnReply,
+};
+use faasm_types::errno::{CallError, Errno};
+use faasm_util::clock;
+use faasm_wire::actors::ActorId;
+use faasm_wire::calls::CallTimes;
+use futures_util::future::BoxFuture;
+
+use super::instance::ActorInstance;
+use crate::{ActivationEvent, ActorPost, ActorReply, TurnChanges};
+
+impl ActivationHost for ActorInstance {
+    fn start(&self, waker: Waker) -> ActivationStart {
+        self.waker.get_or_init(|| waker);
+        let mut state = self.state.lock();
+        // Queueing and compilation do not count as run time.
+        state.response.iter_mut().for_each(|(_, since)| *since = clock::now());
+        state.start.take().expect("an instance starts once")
+    }
+
+    fn on_ready(&self) {
+        self.state.lock().is_ready = true;
+        self.respond(Ok(Vec::new()));
+    }
+
+    fn next_command(&self) -> Option<ActorCommand> {
+        loop {
+            let mut state = self.state.lock();
+            if state.command.is_some() || !std::mem::take(&mut state.is_turn_due) {
+                return state.command.take();
+            }
+            drop(state);
+            match self.next_message() {
+                Ok(Some(message)) => return Some(ActorCommand::Message(message)),
+                _ => self.report(ActivationEvent::TurnEnded(TurnChanges::default())),
+            }
+        }
+    }
+
+    fn next_message(&self) -> Result<Option<TurnMessage>, TurnMustEnd> {
+        self.shell.update(|node, view| {
+            let (mail, effects) = node.receive(self.id, view);
+            if let Some(mail) = mail {
+                self.shell.metrics.messages.increment(1);
+                return (Ok(Some(self.state.lock().open(mail))), effects);
+            }
+            let must_yield = node.must_yield(self.id, view);
+            self.state.lock().set_receiving(!must_yield);
+            (if must_yield { Err(TurnMustEnd) } else { Ok(None) }, effects)
+        })
+    }
+
+    fn is_cancelled(&self, message: u64) -> bool {
+        self.state.lock().open.get(&message).is_some_and(|message| message.is_cancelled)
+    }
+
+    fn on_reply(&self, TurnReply { message, result, output, log }: TurnReply) {
+        let message = self.state.lock().open.remove(&message).expect("a message gets one reply");
+        let times = CallTimes { started_us: message.received_us, ..CallTimes::default() };
+        match message.id {
+            Some(id) => {
+                self.report(ActivationEvent::Replied(id, ActorReply { result, output, log, times }))
+            }
+            None if result == Ok(0) => {}
+            None => tracing::info!(actor = %self.actor, ?result, "an alarm's handler failed"),
+        }
+    }
+
+    fn on_turn_end(&self, image: Vec<Bytes>) {
+        let mut state = self.state.lock();
+        let posts = state.turn.take().expect("only a running turn ends").posts;
+        let delete = std::mem::take(&mut state.is_deleting);
+        drop(state);
+        self.report(ActivationEvent::TurnEnded(TurnChanges { image, posts, delete }));
+    }
+
+    fn on_captured(&self, records: Result<Vec<Bytes>, CallError>) {
+        self.respond(records);
+    }
+
+    fn pending_commits(&self) -> Option<BoxFuture<'static, ()>> {
+        // Hooks run only when everything is committed.
+        self.state.lock().turn.as_ref()?;
+        if self.shell.tables.lock().node.is_committed(self.id) {
+            return None;
+        }
+        let (shell, id, committed) = (self.shell.clone(), self.id, self.committed.clone());
+        // If the commit fails, the instance is aborted.
+        Some(Box::pin(async move {
+            loop {
+                let notified = committed.notified();
+                if shell.tables.lock().node.is_committed(id) {
+                    return;
+                }
+                notified.await;
+            }
+        }))
+    }
+
+    fn set_alarm(&self, delay: Option<Duration>) -> Result<(), CallError> {
+        let due_ms = |delay| {
+            let due = clock::unix_time().saturating_add(delay);
+            u64::try_from(due.as_micros().div_ceil(1_000)).unwrap_or(u64::MAX)
+        };
+        self.report(ActivationEvent::SetAlarm(delay.map(due_ms)));
+        Ok(())
+    }
+
+    fn delete_after_turn(&self) {
+        self.state.lock().is_deleting = true;
+    }
+}
+
+impl ActivationCall for ActorInstance {
+    fn actor(&self) -> &ActorId {
+        &self.actor
+    }
+
+    fn host(self: Arc<Self>) -> SharedActivationHost {
+        self
+    }
+
+    fn busy_since(&self) -> Option<Instant> {
+        self.state.lock().busy_since()
+    }
+
+    fn turn(&self) -> TurnContext {
+        self.state.lock().context
+    }
+
+    fn waker(&self) -> Waker {
+        self.waker.get().expect("only a started instance has children").clone()
+    }
+
+    fn post(&self, to: ActorId, input: Bytes) -> Result<(), CallError> {
+        let (max_posts, max_bytes) = self.shell.tables.lock().node.outbox_capacity(self.id);
+        let mut state = self.state.lock();
+        let trace = state.context.message.map_or(self.id.0, |message| message.trace);
+        let Some(turn) = &mut state.turn else {
+            let detail =
+                "a durable actor can send one-way messages only while it handles a message";
+            return Err(CallError::new(Errno::Perm, detail));
+        };
+        if turn.posts.len() >= max_posts || turn.posted_bytes + input.len() > max_bytes {
+            let detail = "the actor's outbox is full; send the message in a later turn";
+            return Err(CallError::new(Errno::Full, detail));
+        }
+        turn.posted_bytes += input.len();
+        turn.posts.push(ActorPost { to, trace, input });
+        Ok(())
+    }
+}

@@ -1,0 +1,169 @@
+//! The state that an activation shares with its instance, and the commands that it gives to it.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+use std::task::Waker;
+use std::time::Instant;
+
+use bytes::Bytes;
+use faasm_calls::role::TurnContext;
+use faasm_calls::tree::CancelScope;
+use faasm_instance::activation::{ActivationStart, ActorCommand, TurnMessage};
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::{Attempt, CallId};
+use faasm_util::clock;
+use faasm_wire::actors::{ActorId, MessageId};
+use parking_lot::Mutex;
+use tokio::sync::{Notify, oneshot};
+
+use super::shell::ActorShell;
+use crate::{ActivationEvent, ActorEvent, ActorPost, Mail};
+
+/// The records of a capture. The response to the start has none.
+type InstanceResponse = Result<Vec<Bytes>, CallError>;
+
+pub(super) struct ActorInstance {
+    pub shell: Arc<ActorShell>,
+    /// The id of its call and of its activation.
+    pub id: CallId,
+    pub actor: ActorId,
+    /// No other lock is taken under this one.
+    pub state: Mutex<InstanceExchange>,
+    pub waker: OnceLock<Waker>,
+    /// Notified when all earlier turns have been committed.
+    pub committed: Arc<Notify>,
+}
+
+#[derive(Default)]
+pub(super) struct InstanceExchange {
+    pub start: Option<ActivationStart>,
+    pub is_ready: bool,
+    pub is_stopped: bool,
+    pub is_turn_due: bool,
+    /// Whether the actor has asked to be deleted when its turn ends.
+    pub is_deleting: bool,
+    /// The next command other than a turn.
+    pub command: Option<ActorCommand>,
+    /// Receives the response to the start or to a capture, which was requested at that time.
+    pub response: Option<(oneshot::Sender<InstanceResponse>, Instant)>,
+    pub context: TurnContext,
+    pub turn: Option<RunningTurn>,
+    /// The messages that the turn has yet to reply to, in the order in which it received them.
+    pub open: BTreeMap<u64, OpenMessage>,
+    received: u64,
+}
+
+#[derive(Default)]
+pub(super) struct RunningTurn {
+    pub posts: Vec<ActorPost>,
+    pub posted_bytes: usize,
+    /// Since when it has kept its mailbox or its node waiting. A turn that accepts further
+    /// messages may last indefinitely.
+    pub unresponsive_since: Option<Instant>,
+}
+
+pub(super) struct OpenMessage {
+    /// `None` for the alarm.
+    pub id: Option<MessageId>,
+    pub received_at: Instant,
+    pub received_us: u64,
+    pub is_cancelled: bool,
+}
+
+impl InstanceExchange {
+    /// Adds mail to the running turn, or begins a turn with it.
+    pub fn open(&mut self, mail: Mail) -> TurnMessage {
+        let (id, context, input) = match mail {
+            Mail::Message { id, context, input } => (Some(id), Some(context), input),
+            Mail::Alarm => (None, None, Bytes::new()),
+        };
+        let (received_at, received_us) = (clock::now(), clock::now_us());
+        self.context.number += u64::from(self.turn.is_none());
+        self.context.message = context;
+        self.turn.get_or_insert_default().unresponsive_since = Some(received_at);
+        self.received += 1;
+        self.open.insert(
+            self.received,
+            OpenMessage { id, received_at, received_us, is_cancelled: false },
+        );
+        TurnMessage { id: self.received, input, is_alarm: id.is_none() }
+    }
+
+    /// Records whether the turn is waiting for mail, or else is expected to make progress.
+    pub fn set_receiving(&mut self, is_receiving: bool) {
+        if let Some(RunningTurn { unresponsive_since: since, .. }) = &mut self.turn {
+            *since = (!is_receiving).then(|| since.unwrap_or_else(clock::now));
+        }
+    }
+
+    pub fn cancel(&mut self, id: MessageId) {
+        self.open.values_mut().for_each(|message| message.is_cancelled |= message.id == Some(id));
+    }
+
+    pub fn busy_since(&self) -> Option<Instant> {
+        let message = self.open.values().next().map(|oldest| oldest.received_at);
+        let turn = self.turn.as_ref().and_then(|turn| turn.unresponsive_since);
+        let hook = self.response.as_ref().filter(|_| self.start.is_none()).map(|(_, since)| *since);
+        // A turn that is at its limit of concurrency is judged by its messages.
+        message.or(turn).or(hook)
+    }
+}
+
+impl ActorInstance {
+    pub fn new(shell: Arc<ActorShell>, id: CallId, actor: ActorId) -> Arc<Self> {
+        let (state, waker, committed) = Default::default();
+        Arc::new(Self { shell, id, actor, state, waker, committed })
+    }
+
+    pub fn report(&self, event: ActivationEvent) {
+        self.shell.handle(ActorEvent::Activation(self.id, event));
+    }
+
+    pub fn wake(&self) {
+        self.waker.get().inspect(|waker| waker.wake_by_ref());
+    }
+
+    /// Has the instance encode its state, between two turns.
+    pub async fn capture(&self, command: ActorCommand) -> InstanceResponse {
+        let response = self.expect_response(|state| state.command = Some(command))?;
+        self.wake();
+        response.await
+    }
+
+    /// Applies `request` unless the instance has stopped, and returns the wait for its response.
+    pub fn expect_response<F: FnOnce(&mut InstanceExchange)>(
+        &self,
+        request: F,
+    ) -> Result<impl Future<Output = InstanceResponse> + use<F>, CallError> {
+        let stopped = || CallError::new(Errno::Failed, "the actor's instance has stopped");
+        let mut state = self.state.lock();
+        if state.is_stopped {
+            return Err(stopped());
+        }
+        let (sender, response) = oneshot::channel();
+        state.response = Some((sender, clock::now()));
+        request(&mut state);
+        Ok(async move { response.await.map_err(|_| stopped())? })
+    }
+
+    pub fn respond(&self, response: InstanceResponse) {
+        let waiter = self.state.lock().response.take();
+        // The waiter is gone if its activation has failed.
+        let _ = waiter.map(|(sender, _)| sender.send(response));
+    }
+
+    /// Ends the instance, and returns whether it had started. An idle one completes normally, so
+    /// that the calls and messages of its last turns outlive it.
+    pub fn stop(&self) -> bool {
+        let mut state = self.state.lock();
+        let (is_ready, is_busy) =
+            (state.is_ready, state.turn.is_some() || state.response.is_some());
+        (state.is_stopped, state.command) = (true, Some(ActorCommand::Stop));
+        drop(state);
+        match is_busy {
+            true => self.shell.calls.cancel_here(CancelScope::Attempts((self.id, Attempt(0)))),
+            false => self.wake(),
+        }
+        is_ready
+    }
+}

@@ -1,0 +1,97 @@
+//! The actor that runs the periodic work: the state machine's timers, deadlock probes and gauges.
+
+use std::sync::Arc;
+
+use faasm_scheduler::WaitReason;
+use faasm_types::id::CallId;
+use ractor::{Actor, ActorProcessingErr, ActorRef};
+
+use super::metrics as names;
+use super::shell::ActorShell;
+use crate::{ActorEvent, PROBE_DELAY, TICK};
+
+/// The interval of everything but the timers.
+const HOUSEKEEPING_TICKS: u64 = 25;
+/// The victim of a deadlock is its queued message with the greatest id, so only those are probed.
+const MAX_PROBES_PER_CALL: usize = 8;
+
+pub(super) struct ActorTicker(pub Arc<ActorShell>);
+
+impl Actor for ActorTicker {
+    type Msg = ();
+    /// The number of ticks so far.
+    type State = u64;
+    type Arguments = ();
+
+    async fn pre_start(&self, me: ActorRef<()>, (): ()) -> Result<u64, ActorProcessingErr> {
+        me.cast(())?;
+        Ok(0)
+    }
+
+    async fn handle(
+        &self,
+        me: ActorRef<()>,
+        (): (),
+        ticks: &mut u64,
+    ) -> Result<(), ActorProcessingErr> {
+        // Unlike an interval, this causes no burst of ticks after a pause.
+        me.send_after(TICK, || ());
+        *ticks += 1;
+        self.0.evictions.lock().clear();
+        self.0.handle(ActorEvent::Tick);
+        if ticks.is_multiple_of(HOUSEKEEPING_TICKS) {
+            self.0.probe_long_waits();
+            self.0.forget_deleted_functions();
+            self.0.check_usage();
+        }
+        Ok(())
+    }
+}
+
+impl ActorShell {
+    /// Probes from the messages that blocked calls await. The waits themselves need no timers.
+    fn probe_long_waits(self: &Arc<Self>) {
+        let tables = self.tables.lock();
+        if tables.messages.is_empty() {
+            return;
+        }
+        let victims: Vec<CallId> = self.calls.read(|tree| {
+            let messages = tree.hosted().flat_map(|live| {
+                let mut awaited = live.awaited_for(PROBE_DELAY);
+                awaited.retain(|child| tables.messages.contains_key(child));
+                awaited.sort_unstable();
+                awaited.into_iter().rev().take(MAX_PROBES_PER_CALL)
+            });
+            messages.collect()
+        });
+        drop(tables);
+        victims.into_iter().for_each(|message| self.handle(ActorEvent::Probe(message)));
+    }
+
+    /// An actor can be created just while its function is deleted.
+    fn forget_deleted_functions(&self) {
+        let exists = |function: &_| self.calls.node.consensus.function(function).is_some();
+        self.placements.lock().retain(|function, _| exists(function));
+        let tables = self.tables.lock();
+        let instances = tables.activations.values().map(|activation| &activation.instance);
+        let orphans: Vec<_> = instances
+            .filter(|it| it.waker.get().is_some() && !exists(&it.actor.function))
+            .cloned()
+            .collect();
+        drop(tables);
+        orphans.iter().for_each(|instance| _ = instance.stop());
+    }
+
+    /// Updates the gauges, and frees the memory of idle actors for the calls that wait for some.
+    fn check_usage(self: &Arc<Self>) {
+        let tables = self.tables.lock();
+        let (active, queued) = (tables.node.active_count(), tables.node.queued_count());
+        drop(tables);
+        metrics::gauge!(names::ACTIVE).set(active as f64);
+        metrics::gauge!(names::QUEUED_MESSAGES).set(queued as f64);
+        let waiting = || self.calls.node.scheduler.demand().waiting.into_iter();
+        if active > 0 && waiting().any(|it| it.reason == WaitReason::Memory && it.calls > 0) {
+            self.evict(None, active);
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! The shell around [`ActorNode`](crate::ActorNode), and the handle to a node's actors.
+//!
+//! A message is a call without an instance, on its sender's node. An activation's instance is a
+//! root call without a deadline, on the actor's owner. Both reach the state machine by direct
+//! calls, so only reads and writes of the store pass through a ractor mailbox.
+//!
+//! | file | responsibility |
+//! |---|---|
+//! | `shell`, `view` | applying events, and performing their effects |
+//! | `transport`, `frames` | messages between nodes |
+//! | `directory` | locating, deleting and waking any actor |
+//! | `supervision`, `operations` | an activation's reads, writes and upgrades |
+//! | `launch`, `instance`, `host` | starting an instance, and feeding it |
+//! | `maintenance`, [`metrics`] | periodic work |
+//!
+//! | child of the node | on failure | on shutdown |
+//! |---|---|---|
+//! | `ActorTicker` | restarted; the tables survive | stopped after the activations |
+//! | `ActivationSupervisor` | no further actor starts on the node | stopped with its children |
+//! | one `ActivationActor` below it for each activation | the activation ends, and the next message starts another | hibernates its actor |
+
+mod directory;
+mod frames;
+mod host;
+mod instance;
+mod launch;
+mod maintenance;
+pub mod metrics;
+mod operations;
+mod shell;
+mod supervision;
+mod transport;
+mod view;
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use faasm_actor_store::ActorStore;
+use faasm_net::ServiceId;
+use faasm_types::errno::{CallError, Errno};
+use faasm_util::actor::{Supervised, spawn_supervised};
+use faasm_util::clock;
+use faasm_wire::actors::{ActorId, MessageKind};
+
+use self::maintenance::ActorTicker;
+pub use self::shell::ActorSetup;
+use self::shell::ActorShell;
+use self::transport::ActorService;
+use crate::{ActorEvent, TICK};
+
+/// The handle to the actors of the cluster. Cheap to clone.
+#[derive(Clone)]
+pub struct Actors {
+    shell: Arc<ActorShell>,
+    ticker: Supervised,
+}
+
+impl Actors {
+    /// Registers with the calls and the network. The current runtime must be the control runtime.
+    pub async fn start(setup: ActorSetup) -> Result<Self, ractor::SpawnErr> {
+        let shell = Arc::new(ActorShell::new(setup, supervision::spawn_supervisor().await?));
+        shell.calls.set_actors(Arc::<ActorShell>::downgrade(&shell));
+        shell.net.register(ServiceId::Actors, Arc::new(ActorService::new(shell.clone())));
+        let ticked = shell.clone();
+        let ticker = spawn_supervised(move || ActorTicker(ticked.clone())).await?;
+        Ok(Self { shell, ticker })
+    }
+
+    pub fn store(&self) -> &ActorStore {
+        &self.shell.store
+    }
+
+    /// Deletes an actor, even during a turn. Returns whether it existed.
+    pub async fn delete(&self, actor: &ActorId) -> Result<bool, CallError> {
+        self.shell.delete_actor(actor).await
+    }
+
+    /// Moves an actor to its function's current version, after the messages in its mailbox. Returns
+    /// `false` if it had that version already.
+    pub async fn upgrade(&self, actor: &ActorId) -> Result<bool, CallError> {
+        let request = directory::control_message(actor, MessageKind::Upgrade);
+        let (finished, _log) = self.shell.invoker.send_message(request)?.reply().await?;
+        match finished.result {
+            Err(error) if error.code == Errno::Exist => Ok(false),
+            result => result.map(|_| true),
+        }
+    }
+
+    /// Durably arranges for an actor to be activated at `at_ms`, in milliseconds since 1970.
+    pub async fn schedule_wake(&self, actor: &ActorId, at_ms: u64) -> Result<(), CallError> {
+        self.shell.schedule_wake(actor, at_ms).await
+    }
+
+    /// The number of activations on this node.
+    pub fn active_count(&self) -> usize {
+        self.shell.tables.lock().node.active_count()
+    }
+
+    /// Hibernates some idle actors, because the node lacks memory.
+    pub fn shrink(&self) {
+        self.shell.evict(None, self.active_count());
+    }
+
+    /// Makes every actor hibernate when its turn ends, and starts no others.
+    pub fn begin_shutdown(&self) {
+        self.shell.is_stopping.store(true, Ordering::Relaxed);
+        self.shell.handle(ActorEvent::Tick);
+    }
+
+    /// Waits at most `timeout` for the last writes of the activations, whose instances are gone.
+    pub async fn stop(&self, timeout: Duration) {
+        let deadline = clock::now() + timeout;
+        while self.active_count() > 0 && clock::now() < deadline {
+            tokio::time::sleep(TICK).await;
+        }
+        self.ticker.stop();
+        self.shell.supervisor.stop(None);
+    }
+}

@@ -1,0 +1,257 @@
+//! Applies events to the state machine on the caller's thread, and performs their effects.
+//!
+//! Effects are recorded under the machine's lock, so that every instance and peer sees them in the
+//! order in which they were decided. Whatever can cause another event follows without the lock.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use faasm_actor_store::ActorStore;
+use faasm_calls::Calls;
+use faasm_calls::live::LiveCall;
+use faasm_calls::role::ActorPort;
+use faasm_config::ActorOptions;
+use faasm_instance::{TaskOutcome, TerminationReason};
+use faasm_net::Net;
+use faasm_records::Invoker;
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::{CallId, FunctionKey, Name, NodeId};
+use faasm_wire::actors::{ActorId, ActorReservation, MessageContext};
+use futures_util::future::BoxFuture;
+use parking_lot::{Mutex, MutexGuard};
+use ractor::ActorCell;
+use tokio::sync::Semaphore;
+
+use super::instance::ActorInstance;
+use super::metrics::ActorMetrics;
+use super::operations::{MAX_IMAGE_TRANSFERS, Operation};
+use super::supervision::ActivationHandle;
+use super::transport::SendQueues;
+use super::view::ShellView;
+use crate::{
+    ActivationEffect, ActorEffect, ActorEvent, ActorLimits, ActorNode, ActorReply, NodeView,
+    OutgoingMessage, StopReason,
+};
+
+pub struct ActorSetup {
+    pub options: ActorOptions,
+    pub net: Net,
+    pub store: ActorStore,
+    pub calls: Arc<Calls>,
+    pub invoker: Arc<Invoker>,
+}
+
+pub(super) struct ActorShell {
+    pub options: ActorOptions,
+    pub net: Net,
+    pub store: ActorStore,
+    pub calls: Arc<Calls>,
+    pub invoker: Arc<Invoker>,
+    pub supervisor: ActorCell,
+    /// Locked before the call tree, which is locked before the state of an instance.
+    pub tables: Mutex<ActorTables>,
+    pub send_queues: SendQueues,
+    /// The number of activations of each function that this node has placed.
+    pub placements: Mutex<HashMap<FunctionKey, usize>>,
+    /// Whose actors have been evicted in this tick; `None` stands for all users.
+    pub evictions: Mutex<BTreeSet<Option<Name>>>,
+    pub image_transfers: Arc<Semaphore>,
+    pub is_stopping: AtomicBool,
+    pub metrics: ActorMetrics,
+}
+
+pub(super) struct ActorTables {
+    pub node: ActorNode,
+    pub activations: BTreeMap<CallId, ActivationHandle>,
+    /// The calls of the submitted messages. Whoever removes one finishes it.
+    pub messages: BTreeMap<CallId, Arc<LiveCall>>,
+}
+
+/// The part of an effect that is performed without the lock.
+enum DeferredEffect {
+    Flush(NodeId),
+    Locate(ActorId, ActorReservation),
+    Finish(Arc<LiveCall>, ActorReply, Option<(NodeId, u64)>),
+    Warn(ActorId, &'static str, CallError),
+    Request(ActivationHandle, Box<Operation>),
+    Wake(Arc<ActorInstance>),
+    OpenGate(Arc<ActorInstance>),
+    Stop(ActivationHandle, StopReason),
+}
+
+impl ActorShell {
+    pub fn new(setup: ActorSetup, supervisor: ActorCell) -> Self {
+        let ActorSetup { options, net, store, calls, invoker } = setup;
+        let limits = ActorLimits { idle: options.idle, mailbox: options.mailbox };
+        let node = ActorNode::new(calls.node.me, calls.node.random_u128(), limits);
+        let tables = ActorTables { node, activations: BTreeMap::new(), messages: BTreeMap::new() };
+        Self {
+            options,
+            net,
+            store,
+            calls,
+            invoker,
+            supervisor,
+            tables: Mutex::new(tables),
+            send_queues: SendQueues::default(),
+            placements: Mutex::default(),
+            evictions: Mutex::default(),
+            image_transfers: Arc::new(Semaphore::new(MAX_IMAGE_TRANSFERS)),
+            is_stopping: AtomicBool::new(false),
+            metrics: ActorMetrics::register(),
+        }
+    }
+
+    /// Never blocks.
+    pub fn handle(self: &Arc<Self>, event: ActorEvent) {
+        self.update(|node, view| ((), node.handle(event, view)));
+    }
+
+    /// Runs `step` under the lock, and performs the effects that it returns.
+    pub fn update<T>(
+        self: &Arc<Self>,
+        step: impl FnOnce(&mut ActorNode, &dyn NodeView) -> (T, Vec<ActorEffect>),
+    ) -> T {
+        self.update_locked(self.tables.lock(), step)
+    }
+
+    fn update_locked<T>(
+        self: &Arc<Self>,
+        mut tables: MutexGuard<'_, ActorTables>,
+        step: impl FnOnce(&mut ActorNode, &dyn NodeView) -> (T, Vec<ActorEffect>),
+    ) -> T {
+        let (result, effects) = step(&mut tables.node, &ShellView::new(self));
+        let deferred: Vec<_> =
+            effects.into_iter().filter_map(|effect| self.record(&mut tables, effect)).collect();
+        drop(tables);
+        deferred.into_iter().for_each(|effect| self.perform(effect));
+        result
+    }
+
+    fn record(
+        self: &Arc<Self>,
+        tables: &mut ActorTables,
+        effect: ActorEffect,
+    ) -> Option<DeferredEffect> {
+        Some(match effect {
+            ActorEffect::Send(to, message, body) => {
+                return self
+                    .send_queues
+                    .push(to, message, body)
+                    .then_some(DeferredEffect::Flush(to));
+            }
+            ActorEffect::Locate { actor, reservation } => {
+                DeferredEffect::Locate(actor, reservation)
+            }
+            ActorEffect::Complete { call, reply, served_by } => {
+                DeferredEffect::Finish(tables.messages.remove(&call)?, reply, served_by)
+            }
+            ActorEffect::Warn { actor, operation, error } => {
+                DeferredEffect::Warn(actor, operation, error)
+            }
+            ActorEffect::Activation(id, effect) => return self.record_for(tables, id, effect),
+        })
+    }
+
+    fn record_for(
+        self: &Arc<Self>,
+        tables: &mut ActorTables,
+        id: CallId,
+        effect: ActivationEffect,
+    ) -> Option<DeferredEffect> {
+        if let ActivationEffect::Read(actor) = &effect {
+            tables
+                .activations
+                .entry(id)
+                .or_insert_with(|| ActivationHandle::spawn(self, id, actor));
+        }
+        let activation = tables.activations.get(&id).expect("an activation begins with a read");
+        let instance = activation.instance.clone();
+        let request = |operation| DeferredEffect::Request(activation.clone(), Box::new(operation));
+        Some(match effect {
+            ActivationEffect::Read(_) => request(Operation::Read),
+            ActivationEffect::Write(write) => request(Operation::Write(write)),
+            ActivationEffect::Start(_) => request(Operation::Start),
+            ActivationEffect::RunTurn => {
+                instance.state.lock().is_turn_due = true;
+                DeferredEffect::Wake(instance)
+            }
+            ActivationEffect::Notify => {
+                instance.state.lock().set_receiving(false);
+                DeferredEffect::Wake(instance)
+            }
+            ActivationEffect::Cancel(message) => {
+                instance.state.lock().cancel(message);
+                DeferredEffect::Wake(instance)
+            }
+            ActivationEffect::Committed => DeferredEffect::OpenGate(instance),
+            ActivationEffect::Stop(reason) => {
+                DeferredEffect::Stop(tables.activations.remove(&id)?, reason)
+            }
+        })
+    }
+
+    fn perform(self: &Arc<Self>, effect: DeferredEffect) {
+        match effect {
+            DeferredEffect::Flush(to) => self.flush(to),
+            DeferredEffect::Locate(actor, reservation) => self.spawn_locate(actor, reservation),
+            DeferredEffect::Finish(message, reply, served_by) => {
+                let ActorReply { result, output, log, times } = reply;
+                self.calls.finish_message(
+                    &message,
+                    TaskOutcome { result, output, log, times },
+                    served_by,
+                );
+            }
+            DeferredEffect::Warn(actor, operation, error) => {
+                tracing::warn!(%actor, %error, "an actor failed to {operation}")
+            }
+            DeferredEffect::Request(activation, operation) => activation.request(*operation),
+            DeferredEffect::Wake(instance) => instance.wake(),
+            DeferredEffect::OpenGate(instance) => instance.committed.notify_waiters(),
+            DeferredEffect::Stop(activation, reason) => activation.stop(reason),
+        }
+    }
+}
+
+impl ActorPort for ActorShell {
+    fn submit(self: Arc<Self>, live: Arc<LiveCall>) {
+        let spec = &live.spec;
+        let event = ActorEvent::Submit(OutgoingMessage {
+            function: spec.key.clone(),
+            target: spec.role.target().expect("the call is a message").clone(),
+            context: MessageContext { call: spec.call, trace: spec.tree.trace },
+            reservation: spec.actor_reservation(),
+            input: spec.input.clone(),
+        });
+        let mut tables = self.tables.lock();
+        tables.messages.insert(spec.call, live);
+        self.update_locked(tables, |node, view| ((), node.handle(event, view)));
+    }
+
+    fn abandon(self: Arc<Self>, call: CallId, reason: TerminationReason) {
+        use TerminationReason::{ParentLost, SessionLapsed, Stopping};
+        let mut tables = self.tables.lock();
+        let Some(live) = tables.messages.remove(&call) else { return };
+        let can_be_resent = live.spec.role.target().is_some_and(|it| it.sequence.is_some());
+        let (event, error) = match reason {
+            Stopping | SessionLapsed | ParentLost if can_be_resent => {
+                let detail =
+                    "this node can no longer deliver the message; resend it through another";
+                (ActorEvent::Detach(call), CallError::new(Errno::Unavailable, detail))
+            }
+            _ => (ActorEvent::Abandon(call), reason.error()),
+        };
+        self.update_locked(tables, |node, view| ((), node.handle(event, view)));
+        self.perform(DeferredEffect::Finish(live, error.into(), None));
+    }
+
+    fn delete(self: Arc<Self>, actor: ActorId) -> BoxFuture<'static, Result<bool, CallError>> {
+        Box::pin(async move { self.delete_actor(&actor).await })
+    }
+
+    fn generation(self: Arc<Self>, actor: ActorId) -> BoxFuture<'static, Result<u64, CallError>> {
+        Box::pin(async move { self.current_generation(&actor).await })
+    }
+}

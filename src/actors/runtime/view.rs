@@ -1,0 +1,78 @@
+//! A real node, as the state machine sees it during one event.
+
+use std::cell::OnceCell;
+use std::sync::LazyLock;
+use std::sync::atomic::Ordering;
+use std::time::Instant;
+
+use faasm_types::id::{CallId, NodeId};
+use faasm_util::clock;
+use faasm_wire::consensus::SessionId;
+
+use super::shell::ActorShell;
+use crate::{NodeView, PROBE_DELAY};
+
+static CLOCK_ORIGIN: LazyLock<Instant> = LazyLock::new(clock::now);
+
+/// Caches what a tick needs for every activation.
+pub(super) struct ShellView<'a> {
+    shell: &'a ActorShell,
+    wall_ms: OnceCell<u64>,
+    session: OnceCell<Option<SessionId>>,
+}
+
+impl<'a> ShellView<'a> {
+    pub fn new(shell: &'a ActorShell) -> Self {
+        Self { shell, wall_ms: OnceCell::new(), session: OnceCell::new() }
+    }
+}
+
+impl NodeView for ShellView<'_> {
+    fn now_ms(&self) -> u64 {
+        clock::now().saturating_duration_since(*CLOCK_ORIGIN).as_millis() as u64
+    }
+
+    fn wall_ms(&self) -> u64 {
+        *self.wall_ms.get_or_init(clock::now_ms)
+    }
+
+    fn random(&self) -> u128 {
+        self.shell.calls.node.random_u128()
+    }
+
+    fn session(&self) -> Option<SessionId> {
+        let node = &self.shell.calls.node;
+        *self.session.get_or_init(|| {
+            let opened = node.consensus.own_session()?;
+            Some(SessionId { node: node.me, incarnation: node.incarnation, opened })
+        })
+    }
+
+    fn session_is_over(&self, session: SessionId) -> bool {
+        self.shell.calls.node.consensus.session_is_over(session.node, session.opened)
+    }
+
+    fn is_draining(&self) -> bool {
+        self.shell.is_stopping.load(Ordering::Relaxed)
+            || self.shell.calls.node.scheduler.is_draining()
+    }
+
+    fn can_hibernate(&self, activation: CallId) -> bool {
+        self.shell.calls.live(activation).is_some_and(|live| {
+            live.control.can_hibernate() && live.children().is_none_or(|it| it.unfinished == 0)
+        })
+    }
+
+    fn has_threads(&self, activation: CallId) -> bool {
+        self.shell.calls.live(activation).is_some_and(|live| live.control.has_other_threads())
+    }
+
+    fn awaited(&self, call: CallId) -> Vec<(NodeId, CallId)> {
+        let located = self.shell.calls.read(|tree| {
+            let children = tree.live(call)?.awaited_for(PROBE_DELAY).into_iter();
+            children.map(|child| Some((tree.originated(child)?.2?, child))).collect::<Option<_>>()
+        });
+        // A child without a node has completed, or has yet to start.
+        located.unwrap_or_default()
+    }
+}
