@@ -285,7 +285,10 @@ mod tests {
     #[test]
     fn the_encoding_never_changes() {
         let (metadata, page, record) = sample();
-        assert_eq!((record.len(), xxhash_rust::xxh3::xxh3_64(&record)), (262, 0));
+        assert_eq!(
+            (record.len(), xxhash_rust::xxh3::xxh3_64(&record)),
+            (262, 0x734f_06e0_d5a0_ab17)
+        );
         assert_eq!(decode(record), Ok((metadata, page)));
     }
 

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use super::interrupts;
-use super::wasi::descriptors::OpenFile;
 use crate::{CallControl, CallHost, Guest, InstanceState, WaitKind};
 
 /// A wait was abandoned so that the guest can handle a signal or a thread cancellation.
@@ -133,10 +132,4 @@ pub async fn interruptible<T>(
         Poll::Ready(result)
     });
     block(caller, raced).await
-}
-
-/// Whether a wait for a pipe can ever end. That takes another thread or a timer, unless the host
-/// writes to it.
-pub fn can_block(state: &InstanceState, pipe: &OpenFile) -> bool {
-    state.thread.is_some() || state.interrupt_deadline.is_some() || state.is_actor_signal(pipe)
 }

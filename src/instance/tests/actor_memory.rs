@@ -13,7 +13,7 @@ const PLAIN: &str = r#"(memory (export "memory") 32) (data (i32.const 70000) "er
 const SHARED: &str =
     r#"(import "env" "memory" (memory 32 999 shared)) (data (i32.const 70008) "kept")"#;
 
-/// Performs an [`Operation`], and returns the number of turns so far.
+/// Performs a [`MemoryEdit`], and returns the number of turns so far.
 fn program(memory: &str) -> String {
     format!(
         r#"(module
@@ -38,7 +38,7 @@ fn program(memory: &str) -> String {
 
 /// Grows the memory, fills a range, and outputs the first `output_len` bytes.
 #[derive(Default)]
-struct Operation {
+struct MemoryEdit {
     pages: usize,
     start: usize,
     byte: usize,
@@ -46,7 +46,7 @@ struct Operation {
     output_len: usize,
 }
 
-impl Operation {
+impl MemoryEdit {
     fn input(&self) -> Vec<u8> {
         let fields = [self.pages, self.start, self.byte, self.len, self.output_len];
         fields.map(|field| (field as u32).to_le_bytes()).concat()
@@ -79,7 +79,7 @@ fn random_turns_are_restored_exactly() {
         model[700_000..850_000].fill(7);
         let mut actor = start(&world, &entry, Vec::new());
         for turn in 1..=40 {
-            let operation = Operation::random(&mut random, &mut model);
+            let operation = MemoryEdit::random(&mut random, &mut model);
             let reply = actor.turn(message(&operation.input()));
             assert_eq!(reply.result, Ok(turn), "seed {seed}");
             assert!(reply.output == model[..operation.output_len], "seed {seed}, turn {turn}");
@@ -106,7 +106,7 @@ fn records_hold_neither_the_snapshot_nor_the_changes_of_earlier_turns() {
     let entry = with_snapshot(&world, &world.module(&program(PLAIN)));
     let actor = TestActor::durable(&world, &entry, Vec::new());
     let recorded = |byte, len| {
-        let operation = Operation { start: PAGE, byte, len, ..Operation::default() };
+        let operation = MemoryEdit { start: PAGE, byte, len, ..MemoryEdit::default() };
         actor.execute(message(&operation.input())).unwrap().concat().len()
     };
     assert!(recorded(1, 1) < 256);

@@ -122,6 +122,12 @@ impl PipeEnd {
     }
 }
 
+/// Whether a wait for a pipe can ever end. That takes another thread or a timer, unless the host
+/// writes to it.
+pub fn can_block(state: &InstanceState, pipe: &OpenFile) -> bool {
+    state.thread.is_some() || state.interrupt_deadline.is_some() || state.is_actor_signal(pipe)
+}
+
 /// Registers the imports. They return errors as negated WASI error numbers.
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     imports!(linker, "faasm", |caller| {

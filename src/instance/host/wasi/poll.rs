@@ -8,7 +8,7 @@ use wasmtime::{Linker, Result};
 
 use super::descriptors::{OpenFile, OpenFileKind, rights};
 use super::errors::{WasiFailure, WasiResult, errno, return_errno};
-use super::pipes::PipeEnd;
+use super::pipes::{PipeEnd, can_block};
 use super::process::clock;
 use super::{MODULE, streams, wasi_state};
 use crate::activity::SLICES_PER_SLEEP;
@@ -186,7 +186,7 @@ fn ready_events(
                 Ok(Readiness::Now(bytes)) => events.push(subscription.ready_event(bytes)),
                 Ok(Readiness::Stdin) => wait_set.stdin = true,
                 Ok(Readiness::Socket(socket, event)) => wait_set.sockets.push((socket, event)),
-                Ok(Readiness::Pipe(open)) if waits::can_block(caller.data(), &open) => {
+                Ok(Readiness::Pipe(open)) if can_block(caller.data(), &open) => {
                     wait_set.pipes.push(open);
                 }
                 // Without other threads or a timer, the pipe can never become ready.

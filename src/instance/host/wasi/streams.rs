@@ -12,7 +12,7 @@ use wasmtime::Linker;
 use super::descriptors::{OpenFile, OpenFileKind, flags, rights};
 use super::errors::{WasiFailure, WasiResult, errno, return_errno};
 use super::files::{wait_for_data, wait_io};
-use super::pipes::PipeEnd;
+use super::pipes::{PipeEnd, can_block};
 use super::poll::MAX_SLEEP;
 use super::{MODULE, StdinPrefetch, endpoint, stdout, wasi_state};
 use crate::files::RegularFile;
@@ -343,7 +343,7 @@ async fn wait_for_pipe(
     pipe: &PipeEnd,
     bytes: usize,
 ) -> Result<bool, Interrupted> {
-    if !waits::can_block(caller.data(), open) || open.state.lock().flags & flags::NONBLOCK != 0 {
+    if !can_block(caller.data(), open) || open.state.lock().flags & flags::NONBLOCK != 0 {
         return Ok(false);
     }
     // Another thread may use the pipe before this one reacquires the call's resources.
