@@ -21,12 +21,14 @@ macro_rules! modules {
 }
 
 mod quick {
-    modules!(client, client_data, client_init, client_parsing, scheduling);
+    modules!(client, client_data, client_init, client_messages, client_parsing, scheduling);
 }
 
 /// Most of these need the Python runtime, and are skipped without it.
 mod long {
     modules!(
+        actor_faults,
+        actors,
         builder,
         client_faults,
         commands,

@@ -42,6 +42,12 @@ int faasm_py_renew_generators(void)
     return 0;
 }
 
+void faasm_py_reseed_libraries(void)
+{
+    fork_id++;
+    sqlite3_randomness(0, NULL);
+}
+
 static PyObject *py_randomize_on_restore(PyObject *Py_UNUSED(module), PyObject *args)
 {
     unsigned long address, size;

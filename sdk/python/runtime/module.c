@@ -29,15 +29,14 @@ PyObject *faasm_py_number(int64_t code, const char *operation, const char *subje
     return code < 0 ? faasm_py_raise(code, operation, subject) : PyLong_FromLongLong(code);
 }
 
-static PyObject *new_bytes(int64_t size, const char *operation)
+PyObject *faasm_py_new_bytes(int64_t size, const char *operation)
 {
     if (size < 0 || size > PY_SSIZE_T_MAX)
         return faasm_py_raise(size < 0 ? size : FAASM_ETOOBIG, operation, NULL);
     return PyBytes_FromStringAndSize(NULL, (Py_ssize_t)size);
 }
 
-// Completes what new_bytes began. `count` is the number of bytes that the host copied, or an error.
-static PyObject *filled(PyObject *bytes, int32_t count, const char *operation)
+PyObject *faasm_py_filled(PyObject *bytes, int32_t count, const char *operation)
 {
     if (count == PyBytes_GET_SIZE(bytes))
         return bytes;
@@ -49,10 +48,10 @@ static PyObject *py_read_input(PyObject *Py_UNUSED(module), PyObject *Py_UNUSED(
 {
     int32_t size;
     WITHOUT_GIL(size = host_input_size());
-    PyObject *input = new_bytes(size, "read_input");
+    PyObject *input = faasm_py_new_bytes(size, "read_input");
     if (input == NULL || size == 0)
         return input;
-    return filled(input, host_input_read(PyBytes_AS_STRING(input), (size_t)size), "read_input");
+    return faasm_py_filled(input, host_input_read(PyBytes_AS_STRING(input), (size_t)size), "read_input");
 }
 
 static PyObject *py_write_output(PyObject *Py_UNUSED(module), PyObject *argument)
@@ -125,12 +124,12 @@ static PyObject *py_call_output(PyObject *Py_UNUSED(module), PyObject *args)
         return NULL;
     int64_t size;
     WITHOUT_GIL(size = host_output_size(call));
-    PyObject *output = new_bytes(size, "call_output");
+    PyObject *output = faasm_py_new_bytes(size, "call_output");
     if (output == NULL || size == 0)
         return output;
     int32_t count;
     WITHOUT_GIL(count = host_output_read(call, PyBytes_AS_STRING(output), (size_t)size));
-    return filled(output, count, "call_output");
+    return faasm_py_filled(output, count, "call_output");
 }
 
 static PyObject *py_cancel_call(PyObject *Py_UNUSED(module), PyObject *args)
@@ -177,8 +176,8 @@ static struct PyModuleDef definition = {
 PyObject *faasm_py_create_module(void)
 {
     PyObject *module = PyModule_Create(&definition);
-    if (module != NULL &&
-        (faasm_py_add_state(module) != 0 || faasm_py_add_scheduling(module) != 0 || faasm_py_add_lifecycle(module) != 0))
+    if (module != NULL && (faasm_py_add_state(module) != 0 || faasm_py_add_scheduling(module) != 0 ||
+                           faasm_py_add_lifecycle(module) != 0 || faasm_py_add_actors(module) != 0))
         Py_CLEAR(module);
     return module;
 }

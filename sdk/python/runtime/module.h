@@ -21,6 +21,7 @@ PyObject *faasm_py_create_module(void);
 int faasm_py_add_state(PyObject *module);
 int faasm_py_add_scheduling(PyObject *module);
 int faasm_py_add_lifecycle(PyObject *module);
+int faasm_py_add_actors(PyObject *module);
 
 // Raises the exception for a FAASM_E* code, and returns NULL. `subject` is a key or a name, or NULL.
 PyObject *faasm_py_raise(int64_t code, const char *operation, const char *subject);
@@ -31,10 +32,19 @@ PyObject *faasm_py_status(int64_t code, const char *operation, const char *subje
 // Returns `code`, or raises if it is negative.
 PyObject *faasm_py_number(int64_t code, const char *operation, const char *subject);
 
+// Returns uninitialized bytes for the host to fill, or raises if `size` is an error.
+PyObject *faasm_py_new_bytes(int64_t size, const char *operation);
+
+// Returns those bytes, or frees them and raises. `count` is the number that the host copied, or an error.
+PyObject *faasm_py_filled(PyObject *bytes, int32_t count, const char *operation);
+
 // The entry point of a call that `_faasm.chain(None, …)` started.
 int faasm_py_run_chained(void);
 
 // Makes the random generators of C libraries renew their state in every call that starts from the snapshot.
 int faasm_py_renew_generators(void);
+
+// Makes them renew their state now, so that an actor that was rolled back does not repeat a key or a nonce.
+void faasm_py_reseed_libraries(void);
 
 #endif

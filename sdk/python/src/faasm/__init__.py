@@ -14,7 +14,7 @@
 Importing this package is cheap: tasks, futures and the HTTP client are loaded on first use.
 """
 
-from . import _session, errors, files, state
+from . import _session, actor, errors, files, state
 from ._call import CallResult
 from ._cluster import Session, available_resources, cluster_resources, init, is_initialized, nodes, shutdown
 from ._invoke import in_function, invoke, invoke_async, read_input, write_output
@@ -24,7 +24,8 @@ from .state import lock
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from . import exceptions
+    from . import exceptions, util
+    from ._actors import get_actor, get_runtime_context, kill, method
     from ._future import Future
     from ._tasks import (
         DeploymentError,
@@ -38,7 +39,6 @@ if TYPE_CHECKING:
         cancel,
         function,
         get,
-        kill,
         put,
         remote,
         wait,
@@ -56,6 +56,7 @@ __all__ = [
     "RemoteFunction",
     "SerializationError",
     "Session",
+    "actor",
     "after_restore",
     "as_completed",
     "available_resources",
@@ -66,6 +67,8 @@ __all__ = [
     "files",
     "function",
     "get",
+    "get_actor",
+    "get_runtime_context",
     "in_function",
     "init",
     "invoke",
@@ -74,15 +77,20 @@ __all__ = [
     "is_taking_snapshot",
     "kill",
     "lock",
+    "method",
     "nodes",
     "put",
     "read_input",
     "remote",
     "shutdown",
     "state",
+    "util",
     "wait",
     "write_output",
 ]
+
+# Where the lazy names are, other than in `_tasks`.
+_MODULES = {"Future": "._future", **dict.fromkeys(("get_actor", "get_runtime_context", "kill", "method"), "._actors")}
 
 if not _session.INSIDE:
     from . import _imports
@@ -97,9 +105,9 @@ if not TYPE_CHECKING:
             raise AttributeError(f"module 'faasm' has no attribute {name!r}")
         from importlib import import_module
 
-        if name == "exceptions":
-            return import_module(".exceptions", __name__)
-        value = globals()[name] = getattr(import_module("._future" if name == "Future" else "._tasks", __name__), name)
+        if name in ("exceptions", "util"):
+            return import_module(f".{name}", __name__)
+        value = globals()[name] = getattr(import_module(_MODULES.get(name, "._tasks"), __name__), name)
         return value
 
     def __dir__() -> list[str]:

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Protocol
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
-    from ._call import Bytes, CallOptions, OnDone, OnLog
+    from ._call import ActorTarget, Bytes, CallOptions, OnDone, OnLog
     from ._objects import ObjectReader
 
 
@@ -46,7 +46,7 @@ class MappedValue(Protocol):
 
 
 class Backend(Protocol):
-    """Calls, objects and state of one user."""
+    """Calls, actors, objects and state of one user."""
 
     def read_input(self) -> bytes:
         """Returns the input of the current call."""
@@ -65,7 +65,7 @@ class Backend(Protocol):
         `on_done`, also if the call fails; inside a function it may never be called.
 
         `data` must not change until the call completes. While the cluster is at capacity, the call
-        is queued, or `start` blocks.
+        is queued, or `start` blocks. Messages to one actor arrive in the order of their start.
         """
 
     def wait(self, is_done: Callable[[], bool], timeout: float | None = None) -> bool:
@@ -86,6 +86,18 @@ class Backend(Protocol):
 
     def has_scheduling(self) -> bool:
         """Tells whether the cluster has scheduling options and objects, which need a finalized release 0.4."""
+
+    def has_actors(self) -> bool:
+        """Tells whether the cluster has actors, which need a finalized release 0.4."""
+
+    def actor_post(self, function: str, target: ActorTarget, data: Bytes) -> None:
+        """Sends a one-way message."""
+
+    def actor_exists(self, function: str, key: str) -> bool:
+        """Looks an actor up, without creating or waking it."""
+
+    def actor_delete(self, function: str, key: str) -> bool:
+        """Deletes an actor at once, and returns whether it existed."""
 
     def object_put(self, parts: Sequence[Bytes], session: bytes | None) -> bytes:
         """Stores the concatenated parts, and returns their reference. Without a session, the call tree owns them."""

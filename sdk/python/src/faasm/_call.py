@@ -11,6 +11,22 @@ if TYPE_CHECKING:
     from ._scheduling import Scheduling
 
 
+class ActorTarget:
+    """Makes a call a message to the actor with this key.
+
+    With `must_exist`, it does not create the actor. With `is_upgrade`, it moves the actor to the function's current
+    version. `is_serial` is a hint that the actor handles one message at a time.
+    """
+
+    __slots__ = ("is_serial", "is_upgrade", "key", "must_exist")
+
+    def __init__(self, key: str, must_exist: bool = False, is_upgrade: bool = False, is_serial: bool = False) -> None:
+        self.key = key
+        self.must_exist = must_exist
+        self.is_upgrade = is_upgrade
+        self.is_serial = is_serial
+
+
 class CallOptions:
     """How to run a call. An instance is immutable by convention, and may be shared by many calls.
 
@@ -18,7 +34,7 @@ class CallOptions:
     run the call again after a node was lost; it does not cover other failures.
     """
 
-    __slots__ = ("args", "env", "node", "policy", "ranks", "retries", "scheduling", "timeout")
+    __slots__ = ("actor", "args", "env", "node", "policy", "ranks", "retries", "scheduling", "timeout")
 
     def __init__(
         self,
@@ -39,6 +55,7 @@ class CallOptions:
         self.node = node
         self.retries = retries
         self.scheduling: Scheduling | None = None
+        self.actor: ActorTarget | None = None
 
 
 class CallResult:

@@ -31,16 +31,16 @@ if TYPE_CHECKING:
         include_dashboard: object
         logging_level: object
         configure_logging: object
-        namespace: object
+        namespace: str | None
         object_store_memory: object
 
 
 _OPTIONS = (
     "token", "ca", "data_dir", "user", "temporary", "num_cpus", "max_in_flight", "log_to_driver", "runtime_env",
-    "keep_copies", "ignore_reinit_error",
+    "keep_copies", "namespace", "ignore_reinit_error",
 )  # fmt: skip
 # These configure parts of Ray that have no counterpart here.
-_IGNORED_OPTIONS = ("include_dashboard", "logging_level", "configure_logging", "namespace", "object_store_memory")
+_IGNORED_OPTIONS = ("include_dashboard", "logging_level", "configure_logging", "object_store_memory")
 
 
 class Session:
@@ -84,6 +84,7 @@ def init(address: str | None = None, **options: Unpack[InitOptions]) -> Session:
         log_to_driver: Whether to print the logs of calls, as is the default.
         keep_copies: Whether to copy large values to this machine's disk, so that they outlive the cluster.
         runtime_env: The `pip`, `env_vars` and `working_dir` of tasks.
+        namespace: The default namespace of named actors. Without one, the driver has its own.
         ignore_reinit_error: Keep an existing connection that has other arguments, instead of raising.
 
     Raises:
@@ -122,6 +123,7 @@ def init(address: str | None = None, **options: Unpack[InitOptions]) -> Session:
         max_in_flight=max_in_flight,
         log_to_driver=options.get("log_to_driver", True),
         keep_copies=options.get("keep_copies", True),
+        namespace=str(options.get("namespace") or ""),
         runtime_env=dict(options.get("runtime_env") or {}),
     )
     backend = connect(settings, options.get("ignore_reinit_error", False))

@@ -29,6 +29,7 @@ class Settings:
     max_in_flight: int | None = None
     log_to_driver: bool = True
     keep_copies: bool = True
+    namespace: str = ""
     runtime_env: dict[str, Any] = field(default_factory=dict)
 
 
@@ -126,7 +127,7 @@ def _find_or_start(settings: Settings) -> HttpBackend:
 def _open(target: config.Target, settings: Settings) -> HttpBackend:
     backend = HttpBackend(target, settings.user, settings.max_in_flight or DEFAULT_MAX_WINDOW)
     backend.log_to_driver, backend.runtime_env = settings.log_to_driver, settings.runtime_env
-    backend.keeps_copies = settings.keep_copies
+    backend.keeps_copies, backend.namespace = settings.keep_copies, settings.namespace
     return backend
 
 

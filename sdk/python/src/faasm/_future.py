@@ -127,7 +127,8 @@ class Future(concurrent.futures.Future[T]):
     def __await__(self) -> Generator[Any, None, T]:
         import asyncio
 
-        return (self._poll() if _session.INSIDE else asyncio.wrap_future(self)).__await__()
+        must_poll = _session.INSIDE and not hasattr(asyncio.get_running_loop(), "delivers_futures")
+        return (self._poll() if must_poll else asyncio.wrap_future(self)).__await__()
 
     async def _poll(self) -> T:
         import asyncio

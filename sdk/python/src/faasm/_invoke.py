@@ -6,7 +6,7 @@ import codecs
 import sys
 
 from . import _session
-from ._call import CallOptions, CallResult, as_bytes
+from ._call import ActorTarget, CallOptions, CallResult, as_bytes
 from ._scheduling import Scheduling, parse_cpus, parse_near, parse_size
 from .errors import InvalidArgumentError, NonzeroResultError
 
@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     class InvokeOptions(TypedDict, total=False):
         """The keyword arguments of `invoke`."""
 
+        actor: str | None
         args: Sequence[str]
         env: Mapping[str, str] | None
         timeout: float | None
@@ -65,6 +66,7 @@ def invoke(function: str, input: Data = b"", **options: Unpack[InvokeOptions]) -
     Args:
         function: `NAME`, or outside a function also `USER/NAME`.
         input: Any buffer, or text, which is encoded as UTF-8.
+        actor: The key of an actor of the function. The call is then a message, and keeps its order.
         args: The arguments of `main`.
         env: Environment variables for this call.
         timeout: The deadline of the call and its descendants, in seconds.
@@ -143,6 +145,11 @@ def _start(
 
 def _parse_options(given: Mapping[str, Any]) -> CallOptions:
     given = dict(given)
+    key = given.pop("actor", None)
+    if key is not None and not isinstance(key, str):
+        raise TypeError(f"actor must be a string, not {type(key).__name__}")
+    if key is not None and (others := [name for name, value in given.items() if value and name != "timeout"]):
+        raise InvalidArgumentError(f"a message to an actor cannot have {', '.join(others)}")
     cpus = parse_cpus("cpus", given.pop("cpus", None))
     memory = parse_size("reserve_memory", given.pop("reserve_memory", None))
     near = parse_near(given.pop("near", None))
@@ -150,6 +157,7 @@ def _parse_options(given: Mapping[str, Any]) -> CallOptions:
         if name not in CallOptions.__slots__:
             raise TypeError(f"invoke() got an unexpected keyword argument {name!r}")
     options = CallOptions(**given)
+    options.actor = None if key is None else ActorTarget(key)
     if (cpus, memory, near) != (None, None, None):
         if options.ranks is not None:
             raise InvalidArgumentError("an MPI job cannot have cpus, reserve_memory or near")

@@ -335,7 +335,7 @@ class Actors(unittest.TestCase):
         faasm.kill(log)
         self.assertRaisesRegex(faasm.FaasmError, "killed", faasm.get, log.read.remote())
         self.assertRaisesRegex(TypeError, "unexpected", faasm.get, Log.remote(wrong=1).read.remote())
-        self.assertRaisesRegex(NotImplementedError, "faasm.state", Log.options, name="shared")
+        self.assertRaisesRegex(NotImplementedError, "durable", Log.options, max_concurrency=2, durable=True)
 
 
 unittest.main()

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import _socket
 import errno
+import fcntl
 import json
 import os
+import stat
 from collections.abc import Sequence
 from typing import Any
 
 from .._snapshot import is_taking_snapshot
 from ..errors import UnavailableError
 from . import replay
-from .protocol import HOST, IMPORTS, NODE_ROOT, PROJECT, Request, Response, encode
+from .protocol import HOST, IMPORTS, NODE_ROOT, PROJECT, Request, Response, encode, is_query
 
 _NODE_PATHS = tuple(
     f"{path}/"
@@ -22,6 +24,15 @@ _NODE_PATHS = tuple(
     )
 )
 _RECEIVE_BYTES = 1 << 16
+# A function cannot list its descriptors.
+_CHECKED_DESCRIPTORS = 256
+
+
+def _is_written_file(descriptor: int) -> bool:
+    try:
+        return stat.S_ISREG(os.fstat(descriptor).st_mode) and bool(fcntl.fcntl(descriptor, fcntl.F_GETFL) & os.O_WRONLY)
+    except OSError:
+        return False
 
 
 class FileClient:
@@ -36,6 +47,7 @@ class FileClient:
         self.directories: dict[int, str] = {}
         # Whether the task has used its private /tmp.
         self.uses_tmp = False
+        self._has_written = False
         self.start_task(IMPORTS, directory)
 
     def start_task(self, task: int, directory: str) -> None:
@@ -54,6 +66,14 @@ class FileClient:
     def scratch_entries(self) -> list[str]:
         """Returns the names in the task's private /tmp."""
         return sorted(os.listdir(f"{NODE_ROOT}/tmp"))
+
+    def write_back(self) -> None:
+        """For an actor, which never completes: updates the driver's files, and disconnects so that it can hibernate."""
+        if self._has_written:
+            self._has_written = any(map(_is_written_file, range(3, _CHECKED_DESCRIPTORS)))
+            self.request("flush" if self._has_written else "release", [self._base], [self._base])
+        while self._idle:
+            self._idle.pop().close()
 
     def is_open_on_driver(self, path: str) -> bool:
         """Tells whether the driver has a file open for writing, which a forked process would inherit."""
@@ -92,6 +112,7 @@ class FileClient:
         if response.error is not None:
             first, *others = (path if isinstance(path, int) else os.fspath(path) for path in given)
             raise OSError(getattr(errno, response.error, errno.EIO), response.message, first, None, *others or [None])
+        self._has_written |= operation == "open" and not response.is_on_node and not is_query(operation, arguments)
         self.uses_tmp |= response.is_on_node and paths[-1].startswith("/tmp/")
         return response
 

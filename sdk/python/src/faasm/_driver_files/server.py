@@ -37,7 +37,7 @@ class FileServer:
         self._cache = FileCache()
         self._cancelled: list[int] = []
         self._first_imports: dict[str, str] = {}
-        self._lock = threading.Lock()
+        self._lock = threading.RLock()
         self._closed = threading.Event()
         backend.on_close(self._close)
         threading.Thread(target=self._accept, name="faasm-files", daemon=True).start()
@@ -75,6 +75,9 @@ class FileServer:
                 while self._cancelled:
                     self._release_or_warn(self._cancelled.pop())
                 request = Request(**json.loads(line))
+                if request.operation in ("flush", "release"):
+                    (self.flush if request.operation == "flush" else self.write_back)(request.task)
+                    return Response()
                 return operations.perform(self._cache, request, self._is_repeated(request))
         except OSError as error:
             return Response(error=errno.errorcode.get(error.errno or 0, "EIO"), message=error.strerror or str(error))

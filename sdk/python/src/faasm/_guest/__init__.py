@@ -7,6 +7,7 @@ import sys
 import _faasm
 
 from ..errors import InvalidArgumentError
+from .actors import Actors
 from .calls import Calls
 from .objects import Objects
 from .state import State
@@ -16,7 +17,7 @@ if TYPE_CHECKING:
     from .._call import Bytes
 
 
-class GuestBackend(Calls, Objects, State):
+class GuestBackend(Calls, Actors, Objects, State):
     """Implements `Backend`. It keeps nothing about completed operations, so a snapshot may contain it."""
 
     def __init__(self) -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import _thread
-import os
 import time
 
 import _faasm
@@ -12,12 +11,14 @@ from .._call import CallOptions, CallResult
 from ..errors import (
     CapacityError,
     FaasmError,
+    InvalidArgumentError,
     LimitExceededError,
     NodeLostError,
     NotSupportedError,
     QuotaExceededError,
     from_code,
 )
+from . import actors
 from .failures import ELIMIT, ETIMEDOUT
 
 TYPE_CHECKING = False
@@ -55,6 +56,7 @@ class Call:
         self.owner = owner
         self.function = function
         self.data = data
+        self.actor = options.actor
         self.ranks = options.ranks
         self.scheduling = options.scheduling
         self.retries = options.retries
@@ -66,6 +68,8 @@ class Call:
 
     def chain(self) -> int:
         """Starts an attempt, and returns its number."""
+        if self.actor is not None:
+            return actors.send(self.function or "", self.actor, self.data)
         wanted = self.scheduling
         if wanted is None or not has_scheduling():
             if wanted is not None:
@@ -98,6 +102,13 @@ class Call:
         self.retries = 0
         if self.owner.take(self.number) is not None:
             _faasm.cancel_call(self.number)
+            self.release()
+
+    def release(self) -> None:
+        """Frees the host's record of the call, if there could be too many to keep until the caller completes."""
+        if self.actor is not None or self.owner.releases_calls:
+            _faasm.call_release(self.number)
+            self.number = -1
 
 
 class Calls:
@@ -106,6 +117,7 @@ class Calls:
     def __init__(self) -> None:
         # The cores of the largest node, once a task has asked for more.
         self.node_cores = 0
+        self.releases_calls = False
         self._running: dict[int, Call] = {}
         self._deadlines: dict[int, float] = {}
         # When each deferred job is due.
@@ -121,6 +133,14 @@ class Calls:
 
     def defer(self, job: Callable[[], object], delay: float = 0) -> None:
         self._jobs.setdefault(job, time.monotonic() + delay)
+
+    def has_running_calls(self) -> bool:
+        """Tells whether an outcome has yet to be delivered."""
+        return bool(self._running)
+
+    def next_due(self) -> float | None:
+        """Returns when `wait` next has a job to run or a deadline to enforce."""
+        return min([*self._jobs.values(), *self._deadlines.values()]) if self._jobs or self._deadlines else None
 
     def run_jobs(self) -> bool:
         """Runs the deferred jobs that are due, and returns whether there were any."""
@@ -144,10 +164,7 @@ class Calls:
                 raise NotSupportedError(
                     f"a call from inside a function cannot have `{name}`; use its input, or set it at upload"
                 )
-        user, _, name = function.rpartition("/")
-        if user and user != os.environ.get("USER"):
-            raise NotSupportedError(f"cannot call {function!r}: a function can only call those of its own user")
-        call = Call(self, name, data, options, on_done)
+        call = Call(self, actors.own_function(function), data, options, on_done)
         self._submit(call)
         return call
 
@@ -182,14 +199,13 @@ class Calls:
     def _await_capacity(self) -> bool:
         """Pauses, and returns whether one of our calls is still running, which will free capacity."""
         _pause(_CAPACITY_POLL)
-        return any(_faasm.await_any([number], 0) is None for number in reversed(list(self._running)))
+        return any(_await_any([number], 0) is None for number in reversed(list(self._running)))
 
     def wait(self, is_done: Callable[[], bool], timeout: float | None = None) -> bool:
         end = None if timeout is None else time.monotonic() + timeout
         while not is_done():
             now = time.monotonic()
-            limits = [min(self._deadlines.values())] if self._deadlines else []
-            limits += self._jobs.copy().values()
+            limits = [] if (due := self.next_due()) is None else [due]
             if end is not None:
                 limits.append(end)
             if _thread._count():
@@ -222,13 +238,13 @@ class Calls:
                 raise from_code("FAASM_EDEADLK", "waiting would never end, because no call is running")
             _pause(timeout)
             return
-        first = _faasm.await_any(numbers, milliseconds(timeout))
+        first = _await_any(numbers, milliseconds(timeout))
         if first is not None:
             self._deliver(first)
             numbers.remove(first)
             for start in range(0, len(numbers), _GROUP):
                 group = numbers[start : start + _GROUP]
-                while group and (number := _faasm.await_any(group, 0)) is not None:
+                while group and (number := _await_any(group, 0)) is not None:
                     group.remove(number)
                     self._deliver(number)
         if self._deadlines:
@@ -239,6 +255,7 @@ class Calls:
         if call is None:
             return
         outcome = outcome_of(number)
+        call.release()
         if isinstance(outcome, NodeLostError) and call.retries > 0:
             call.retries -= 1
             self._submit(call)
@@ -248,11 +265,20 @@ class Calls:
     def _expire(self) -> None:
         now = time.monotonic()
         for number in [number for number, deadline in list(self._deadlines.items()) if deadline <= now]:
-            if _faasm.await_any([number], 0) is not None:
+            if _await_any([number], 0) is not None:
                 self._deliver(number)
             elif call := self.take(number):
                 _faasm.cancel_call(number)
+                call.release()
                 call.on_done(from_code(ETIMEDOUT, f"the call of {call.function!r} took more than {call.timeout} s"))
+
+
+def _await_any(numbers: list[int], ms: int) -> int | None:
+    try:
+        return _faasm.await_any(numbers, ms)
+    except InvalidArgumentError:
+        # A callback or another thread has released one of them, which `_deliver` ignores.
+        return next((number for number in numbers if _faasm.await_call(number, 0) != ETIMEDOUT), None)
 
 
 def _pause(seconds: float) -> None:

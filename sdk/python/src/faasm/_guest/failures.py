@@ -22,6 +22,9 @@ _CAUSES = {
     ("get_state", ELIMIT): "too many values are mapped; release some",
     ("object_put", EQUOTA): "the user's objects have reached their quota; drop futures that are no longer needed",
     ("object_get", EHOSTLOST): "all nodes that had a copy of the object were lost",
+    ("actor_key", EPERM): "this call is not an actor",
+    ("actor_alarm", EPERM): "only an actor has an alarm, and a durable one can set it only while it handles a message",
+    ("actor_alarm", ETOOBIG): "the input of an alarm is limited to 64 KiB",
     ("append_state", ETOOBIG): "an element is limited to 1 MiB",
 }
 _STATE_CAUSES = {

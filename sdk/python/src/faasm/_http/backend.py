@@ -12,12 +12,14 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from .._call import CallOptions
 from ..errors import NotSupportedError, TimedOutError
+from .actors import HttpActors, messages_path
 from .blocking import BlockingClient, Request
 from .call import Call, invocation_path, scheduling_query
 from .cluster import Cluster
 from .config import Target
 from .local_node import find_binary
 from .loop import EventLoop
+from .messages import Message
 from .objects import HttpObjects
 from .response import Response
 from .state import HttpState
@@ -39,6 +41,7 @@ class Capacity(NamedTuple):
     # The most cores of one node that accepts calls, or 0 if there are no reservations.
     node_cores: int = 0
     memory_used: int = 0
+    has_actors: bool = False
 
 
 def _resources(node: Any) -> Any:
@@ -46,7 +49,7 @@ def _resources(node: Any) -> Any:
     return node.get("resources") or {**node["usage"], "memory": node["usage"]["memory_total"] // 2}
 
 
-class HttpBackend(HttpState, HttpObjects):
+class HttpBackend(HttpState, HttpObjects, HttpActors):
     """Implements `Backend`, which documents the methods, and adds what only a driver can do."""
 
     def __init__(self, target: Target, user: str | None, max_in_flight: int) -> None:
@@ -57,6 +60,7 @@ class HttpBackend(HttpState, HttpObjects):
         self.runtime_env: dict[str, Any] = {}
         self.log_to_driver = True
         self.keeps_copies = True
+        self.namespace = ""
         # Runs in `faasm.shutdown()`, but not at exit.
         self.before_shutdown: Callable[[], None] = lambda: None
         self._paths: dict[tuple[str, CallOptions], bytes] = {}
@@ -72,6 +76,7 @@ class HttpBackend(HttpState, HttpObjects):
             self.close()
             raise
         super().__init__(self.client, user or identity["user"])
+        HttpActors.__init__(self)
         # The most calls that this process can have on one node.
         self.max_calls: int = min(max_in_flight, identity.get("quotas", {}).get("running") or max_in_flight)
         threading.Thread(target=self._run_jobs, name="faasm-jobs", daemon=True).start()
@@ -84,12 +89,17 @@ class HttpBackend(HttpState, HttpObjects):
 
     def start(
         self, function: str, data: Bytes, options: CallOptions, on_done: OnDone, on_log: OnLog | None = None
-    ) -> Call:
+    ) -> Call | Message:
         path = self._paths.get((function, options))
         if path is None:
             if len(self._paths) >= MAX_CACHED_PATHS:
                 self._paths.clear()
             path = self._paths[function, options] = self._invocation_path(function, options)
+        if options.actor is not None:
+            message = Message(path, options.actor, data, on_done)
+            message.on_log = on_log if self.log_to_driver else None
+            self.send_message(message)
+            return message
         call = Call(path, data, on_done, self._loop.cancel)
         call.on_log = on_log if self.log_to_driver else None
         call.retries = options.retries
@@ -97,6 +107,12 @@ class HttpBackend(HttpState, HttpObjects):
         return call
 
     def _invocation_path(self, function: str, options: CallOptions) -> bytes:
+        if options.actor is not None:
+            if not self.has_actors():
+                self.refresh_capacity()
+            if not self.has_actors():
+                raise NotSupportedError("actors need release 0.4 on all nodes; run `faasm upgrade finalize`")
+            return messages_path(self.user, function, options.actor, options.timeout)
         path, wanted = invocation_path(self.user, function, options), options.scheduling
         if wanted is None:
             return path
@@ -131,6 +147,9 @@ class HttpBackend(HttpState, HttpObjects):
     def has_scheduling(self) -> bool:
         return self.capacity().has_scheduling
 
+    def has_actors(self) -> bool:
+        return self.capacity().has_actors
+
     def request(self, method: str, path: str, body: Bytes = b"", headers: Mapping[str, str] | None = None) -> Response:
         """Sends any request of the HTTP API. An error status raises a `FaasmError`."""
         return self.client.request(Request(method, path, body, headers or {}))
@@ -150,7 +169,9 @@ class HttpBackend(HttpState, HttpObjects):
         had_scheduling = self._capacity.has_scheduling
         has_scheduling = had_scheduling or {"reservations", "objects"} <= set(answer.get("features", ()))
         largest = max((_resources(node)["cores"] for node in up if has_scheduling and not node["draining"]), default=0)
-        self._capacity = Capacity(cores, memory, has_scheduling, largest, sum(node["memory_used"] for node in nodes))
+        has_actors = self._capacity.has_actors or "actors" in answer.get("features", ())
+        used = sum(node["memory_used"] for node in nodes)
+        self._capacity = Capacity(cores, memory, has_scheduling, largest, used, has_actors)
         if has_scheduling != had_scheduling:
             self._paths.clear()
         return answer

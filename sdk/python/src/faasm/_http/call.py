@@ -16,6 +16,7 @@ from .response import Response
 if TYPE_CHECKING:
     from .._call import Bytes, OnDone, OnLog
     from .._scheduling import Scheduling
+    from .node import Node
 
 FRAMES_TYPE = "application/vnd.faasm.frames"
 FRAME_HEADER_BYTES = 5
@@ -24,7 +25,19 @@ FRAME_HEADER_BYTES = 5
 class Call:
     """An invocation that is queued or in flight."""
 
-    __slots__ = ("_on_cancel", "cancelled", "data", "give_up_at", "on_done", "on_log", "path", "retries")
+    __slots__ = (
+        "_on_cancel",
+        "cancelled",
+        "data",
+        "give_up_at",
+        "is_batch",
+        "node",
+        "not_before",
+        "on_done",
+        "on_log",
+        "path",
+        "retries",
+    )
 
     def __init__(self, path: bytes, data: Bytes, on_done: OnDone, on_cancel: Callable[[Call], None]) -> None:
         self.path = path
@@ -35,6 +48,10 @@ class Call:
         self.cancelled = False
         # Set when the cluster is first found unavailable.
         self.give_up_at = math.inf
+        # For a batch of messages, `on_log` receives the whole response. It prefers `node`, and sets it when it is sent.
+        self.is_batch = False
+        self.node: Node | None = None
+        self.not_before = 0.0
         self._on_cancel = on_cancel
 
     def cancel(self) -> None:
@@ -44,19 +61,24 @@ class Call:
             self._on_cancel(self)
 
 
-def invocation_path(user: str, function: str, options: CallOptions) -> bytes:
-    """Returns the path and query that invoke a function."""
+def qualified_name(user: str, function: str) -> str:
+    """Validates `NAME` or `USER/NAME`, and returns the latter."""
     owner, slash, name = function.rpartition("/")
     owner = owner if slash else user
     if not NAME.fullmatch(owner) or not NAME.fullmatch(name):
         raise InvalidArgumentError(f"invalid function name {function!r}: expected NAME or USER/NAME")
+    return f"{owner}/{name}"
+
+
+def invocation_path(user: str, function: str, options: CallOptions) -> bytes:
+    """Returns the path and query that invoke a function."""
     query = [("arg", argument) for argument in options.args]
     query += [("env", f"{name}={value}") for name, value in (options.env or {}).items()]
     timeout = None if options.timeout is None else f"{math.ceil(options.timeout * 1000)}ms"
     others = {"timeout": timeout, "mpi": options.ranks, "policy": options.policy, "node": options.node}
     query += [(key, str(value)) for key, value in others.items() if value is not None]
     parameters = "".join(f"&{key}={quote(value, safe='')}" for key, value in query)
-    return f"/v1/functions/{owner}/{name}/invoke?logs{parameters}".encode()
+    return f"/v1/functions/{qualified_name(user, function)}/invoke?logs{parameters}".encode()
 
 
 def scheduling_query(wanted: Scheduling) -> bytes:
@@ -101,3 +123,12 @@ class FrameDecoder:
                 self.outcome = CallResult(self._output, summary["result"], self._call_id, summary["node"])
             elif kind == b"E":
                 self.outcome = Response(500, {}, payload).error()
+
+
+class BatchDecoder(FrameDecoder):
+    """Passes the response to a batch of messages on as it is."""
+
+    def feed(self, data: Bytes) -> None:
+        self.outcome = self.outcome or CallResult(b"", 0)
+        if data:
+            self.logs.append(bytes(data))

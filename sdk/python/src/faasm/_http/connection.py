@@ -14,7 +14,7 @@ import socket
 import ssl
 from typing import TYPE_CHECKING
 
-from .call import FRAMES_TYPE, FrameDecoder
+from .call import FRAMES_TYPE, BatchDecoder, FrameDecoder
 from .node import Node, configure_socket
 from .response import Response
 
@@ -36,9 +36,10 @@ _WOULD_BLOCK = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
 class ResponseParser:
     """Parses one response incrementally. Malformed input raises `ValueError` or `LookupError`."""
 
-    __slots__ = ("_body", "_chunk_left", "_pending", "frames", "headers", "status", "unfilled")
+    __slots__ = ("_body", "_chunk_left", "_decoder", "_pending", "frames", "headers", "status", "unfilled")
 
-    def __init__(self) -> None:
+    def __init__(self, is_batch: bool = False) -> None:
+        self._decoder = BatchDecoder if is_batch else FrameDecoder
         self.status = 0
         self.frames: FrameDecoder | None = None
         # The part of a body of known length that is still missing. It is received in place.
@@ -63,7 +64,7 @@ class ResponseParser:
             name, _, value = line.partition(":")
             headers[name] = value.strip()
         if headers.get("content-type") == FRAMES_TYPE:
-            self.frames = FrameDecoder(headers.get("faasm-call-id"))
+            self.frames = self._decoder(headers.get("faasm-call-id"))
         if "transfer-encoding" in headers:
             self._body = io.BytesIO()
             return self._feed_chunks(rest)
@@ -150,9 +151,9 @@ class Connection:
             self._sock.close()
             raise
 
-    def send(self, path: bytes, data: Bytes) -> None:
+    def send(self, path: bytes, data: Bytes, is_batch: bool = False) -> None:
         """Starts a request."""
-        self.parser = ResponseParser()
+        self.parser = ResponseParser(is_batch)
         if len(data) <= SMALL_BYTES:
             self.unsent = [memoryview(self._template % (path, len(data), data))]
         else:

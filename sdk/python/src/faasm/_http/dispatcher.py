@@ -70,7 +70,7 @@ class Dispatcher:
     def __init__(self, cluster: Cluster, selector: selectors.BaseSelector, max_window: int) -> None:
         self.queue: collections.deque[Call] = collections.deque()
         self.cancelled: collections.deque[Call] = collections.deque()
-        self.ready: collections.deque[tuple[Call, Callable[[Any], None], Any]] = collections.deque()
+        self.ready: collections.deque[tuple[Call | None, Callable[[Any], None], Any]] = collections.deque()
         # When `run_timers` is next due.
         self.timer = math.inf
         # Set if calls remain queued. The timer is then armed, so a new call needs no dispatch.
@@ -110,7 +110,13 @@ class Dispatcher:
                 self.saturated = True
                 return
             call = queue.popleft()
-            if not call.cancelled:
+            if call.not_before > now:
+                self._delay(call, call.not_before)
+            elif not call.cancelled:
+                if call.is_batch:
+                    if call.node is not None and call.node.up and call.node.is_preferred(now):
+                        pool = self._pools[call.node]
+                    call.node = pool.node
                 self._send(pool, call, now)
 
     def handle(self, connection: Connection, events: int, now: float) -> None:
@@ -221,7 +227,7 @@ class Dispatcher:
         pool.busy[connection] = call
         self._in_flight[call] = connection
         try:
-            connection.send(call.path, call.data)
+            connection.send(call.path, call.data, call.is_batch)
         except OSError as error:
             # The node may have rejected a large input already; reading finds its response or the error.
             if not isinstance(error, (BrokenPipeError, ConnectionResetError)):

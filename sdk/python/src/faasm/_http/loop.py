@@ -16,6 +16,7 @@ import threading
 import traceback
 from collections.abc import Callable
 from time import monotonic, sleep
+from typing import Any
 
 from ..errors import CallCancelledError
 from .call import Call
@@ -71,6 +72,10 @@ class EventLoop:
         """Makes the leader close a cancelled call's connection."""
         self._dispatcher.cancelled.append(call)
         self.wake()
+
+    def call_soon(self, callback: Callable[[Any], None], argument: object) -> None:
+        """From a callback, queues another."""
+        self._dispatcher.ready.append((None, callback, argument))
 
     def wake(self) -> None:
         """Interrupts the leader's poll."""
@@ -225,7 +230,7 @@ class EventLoop:
         ready = self._dispatcher.ready
         while ready:
             call, callback, argument = ready.popleft()
-            if not call.cancelled:
+            if call is None or not call.cancelled:
                 try:
                     callback(argument)
                 except Exception:  # noqa: BLE001 - The thread that runs a callback is not the one that it concerns.

@@ -71,6 +71,15 @@ class HttpState:
     def state_delete(self, key: str) -> None:
         self._client.request(Request("DELETE", self._path(key)))
 
+    def state_delete_if(self, key: str, condition: Callable[[bytes], bool]) -> bool:
+        """Deletes a value that meets a condition, unless it changes meanwhile. Returns whether it is gone."""
+        path = self._path(key)
+        old = self._client.request(Request("GET", path, accept=(404,)))
+        if old.status == 404 or not condition(old.body):
+            return old.status == 404
+        deletion = Request("DELETE", path, b"", {"if-match": old.headers["etag"]}, (404, *CONFLICT))
+        return self._client.request(deletion).status not in CONFLICT
+
     def state_keys(self, prefix: str) -> Iterator[str]:
         after: str | None = ""
         while after is not None:

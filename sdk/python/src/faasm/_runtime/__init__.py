@@ -7,7 +7,7 @@
 - `shutdown` replaces the interpreter's finalisation.
 - `patches` and `joblib_backends` adapt libraries to this platform.
 - `wsgi` and `asgi` serve the HTTP requests that `cgi` reads, and `frameworks` prepares Django and Flask for them.
-- `chained` runs single functions of the program.
+- `chained` runs single functions of the program, and `turns` runs it as an actor.
 
 Every page that a call writes to must be restored afterwards, so the path of a call does as little
 as it can. These modules import nothing that a bare interpreter has not loaded, except built-in
@@ -74,15 +74,19 @@ def prepare_snapshot() -> int:
     return 0
 
 
+def begin_call() -> program.Program:
+    """Starts a call or a new actor, and returns its program."""
+    if _program is None:
+        return _select_program()
+    restore.apply()
+    fork_hooks.run_in_call()
+    return _program
+
+
 def run_call(arguments: list[str] | None) -> int:
     """Runs a call, and returns its exit code. `arguments` is C's argv, or None for a chained function."""
     try:
-        current = _program
-        if current is None:
-            current = _select_program()
-        else:
-            restore.apply()
-            fork_hooks.run_in_call()
+        current = begin_call()
         if arguments is None:
             from . import chained
 

@@ -26,12 +26,13 @@ def apply() -> None:
     """Runs at the start of a call. The C library has already merged the call's variables into its environment."""
     environment = _faasm.environment()
     if environment != _environment:
-        _replace_environment(environment)
+        replace_environment(environment)
     for hook in _faasm.restore_hooks:
         hook()
 
 
-def _replace_environment(block: bytes) -> None:
+def replace_environment(block: bytes) -> None:
+    """Makes `os.environ` match the C library's variables."""
     variables: dict[bytes, bytes] = os.environ._data  # type: ignore[attr-defined]
     zone = variables.get(b"TZ"), variables.get(b"TZDIR")
     variables.clear()

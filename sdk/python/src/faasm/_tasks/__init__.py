@@ -1,6 +1,6 @@
 """Tasks: Python functions that a driver, or another task, runs in the cluster.
 
-`remote_function`, `mapping`, `executor`, `actors`, `refs` and `generator` are the public API. A task takes these steps:
+`remote_function`, `mapping`, `executor`, `refs` and `generator` are the public API. A task takes these steps:
 
 1. `runner.Runner.submit` builds a `protocol.Request`; `current` has the runner of this process.
 2. `encoder` serializes the function and the arguments into `values`, and collects their `dependencies`.
@@ -22,9 +22,10 @@ The other modules serve one step each:
 - Step 6: `promises` and `streams` send outcomes to a running task, and its items back, through a `channel`.
   `output` forwards what a task prints, `log_files` keeps it from truncating a shared log, and
   `protocol_v1` serves the client of release 0.3.
+
+`faasm._actors` builds on this package, which has `actor_cleanup` and `console` for it. `actors` is its fallback.
 """
 
-from .actors import kill
 from .current import put
 from .errors import DeploymentError, RemoteError, SerializationError
 from .executor import Executor
@@ -45,7 +46,6 @@ __all__ = [
     "cancel",
     "function",
     "get",
-    "kill",
     "put",
     "remote",
     "wait",

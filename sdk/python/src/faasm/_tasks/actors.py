@@ -1,4 +1,7 @@
-"""Ray's actors, as an object in the state and a task for each method call.
+"""Emulates actors, as an object in the state and a task for each method call.
+
+This serves the client of release 0.3, clusters whose upgrade from it is not finalized, and functions without a driver,
+which cannot deploy an actor's function.
 
 A call takes the object's global lock, loads it, runs the method and stores it again. The calls
 through one handle are chained, so they run in the order of their submission.

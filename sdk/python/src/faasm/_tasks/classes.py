@@ -69,6 +69,11 @@ def known_class(token: str) -> type:
     return _classes[token]
 
 
+def forget_copies() -> None:
+    """Has the classes of other processes created again when they are next loaded."""
+    _classes.clear()
+
+
 def _is_generated(cls: type, name: str, value: object) -> bool:
     """Tells whether the receiver creates this attribute itself."""
     if name in _INTERNAL_ATTRIBUTES or type(value).__name__ == "_tuplegetter":

@@ -52,7 +52,7 @@ class Copies:
         while not self._closed.wait(_CHECK_SECONDS):
             # The next round tries again. Whoever reads an object that has been lost gets an error.
             with contextlib.suppress(FaasmError, OSError):
-                if self._runner.running() and self._store.has_objects():
+                if self._runner.outstanding() and self._store.has_objects():
                     self._answer_requests()
                 if self._store.spool is not None:
                     self._copy_held()
@@ -61,7 +61,7 @@ class Copies:
         start = time.monotonic()
         for stored in self._store.uncopied_results():
             now = time.monotonic()
-            is_idle = now - self._runner.active_at > IDLE_SECONDS and not self._runner.running()
+            is_idle = now - self._runner.active_at > IDLE_SECONDS and not self._runner.outstanding()
             if not is_idle and (now - stored.received_at < HELD_SECONDS or now - start > _CHECK_SECONDS):
                 return
             self._copy(stored)

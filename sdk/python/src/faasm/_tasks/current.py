@@ -41,7 +41,7 @@ def _nested_runner(backend: Any) -> Runner:
     created = Runner(backend, target)
     created.parent = context
     target.on_start = FunctionWatch(created, has_driver=bool(deployment and deployment.project)).arm
-    atexit.register(_finish, created, backend)
+    atexit.register(finish, created, backend)
     return created
 
 
@@ -59,10 +59,11 @@ def _driver_runner(backend: Any) -> Runner:
     created.file_server, created.definitions.has_driver_files = file_server, file_server is not None
     DriverWatch(created).start()
     Copies(created, can_restart=not _driver.is_temporary).start()
+    backend.on_close(created.await_detached_actors)
     return created
 
 
-def _finish(nested: Runner, backend: Any) -> None:
+def finish(nested: Runner, backend: Any) -> None:
     """Deletes a function's objects and channels, except those that its remaining tasks need."""
     nested.detach()
     nested.target.store().release_all()

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import sys
+from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
@@ -25,3 +27,9 @@ COMMON_MODULES = frozenset(
 
 # The variants of the tasks that each module declares. A task that imports the module may submit them.
 declared_variants: dict[str, set[Variant]] = {}
+
+
+def packages_of(dependencies: Iterable[object]) -> frozenset[str]:
+    """Returns the top-level modules among dependencies, except those that every function has."""
+    names = frozenset(entry.partition(".")[0] for entry in dependencies if isinstance(entry, str))
+    return names - sys.stdlib_module_names - {THREADS, "faasm", "pyfaasm", "__main__"}

@@ -7,6 +7,8 @@ the upload, and others once the tasks have spent as long on loading them as a de
 
 A snapshot holds whatever the user's modules read during their import, so a driver never uses another
 driver's snapshot of them. It uploads the function again, which compiles nothing.
+
+The function of an actor class belongs to one driver, and each environment uploads a version of it.
 """
 
 from __future__ import annotations
@@ -22,8 +24,9 @@ from typing import TYPE_CHECKING, Any
 
 from ..errors import FaasmError, NotFoundError
 from . import progress
+from .actor_cleanup import actor_function
 from .admission import Limits
-from .dependencies import COMMON_MODULES, THREADS, Dependencies, declared_variants
+from .dependencies import COMMON_MODULES, THREADS, Dependencies, declared_variants, packages_of
 from .errors import DeploymentError
 from .modules import Modules, standard_modules_of_main
 from .options import Variant, parse_variant, variant_id
@@ -36,6 +39,7 @@ if TYPE_CHECKING:
     from .._backend import RunningCall
     from .._call import CallOptions
     from .._driver_files.server import FileServer
+    from .console import ConsoleReader
     from .store import Store
     from .values import Definition
 
@@ -82,6 +86,12 @@ class Deployer:
         self._backend = backend
         self._defaults = parse_variant({"runtime_env": getattr(backend, "runtime_env", None)})
         self._session = Session(backend)
+        self.has_driver = True
+        self.console: ConsoleReader | None = self._session.console
+        # A driver that has connected before an upgrade was finalized goes on emulating actors.
+        self._has_actors: bool = backend.has_actors()
+        # The projects in which actors may run their tasks.
+        self._retained: set[str] = set()
         self._lock = threading.RLock()
         self._current: _Environment | None = None
         self._variants: set[Variant] = set()
@@ -92,6 +102,19 @@ class Deployer:
     def module_variables(self) -> ModuleVariables | None:
         """Returns the variables of the user's deployed modules, if there are any."""
         return self._current.variables if self._current else None
+
+    def has_actors(self) -> bool:
+        return self._has_actors
+
+    def packages(self) -> frozenset[str]:
+        assert self._current is not None, "a deployment should have been prepared"
+        modules = self._current.project.modules
+        return packages_of([*self._current.dependencies, *modules.project, *modules.preloaded])
+
+    def retain(self, variant: Variant, dependencies: Dependencies) -> Deployment:
+        deployment = self.prepare(variant, dependencies)
+        self._retained.add(deployment.project)
+        return deployment
 
     def store(self) -> Store:
         return self._session.store
@@ -155,12 +178,14 @@ class Deployer:
         names = {entry for entry in all_dependencies if isinstance(entry, str)}
         modules = Modules.resolve(names - {THREADS} - COMMON_MODULES)
         variants = {entry for entry in dependencies if isinstance(entry, Variant)}
-        variants.update(*(declared_variants.get(name, ()) for name in modules.project))
+        variants.update(
+            *(declared_variants.get(name, ()) for name in {*modules.project, *dependencies} if isinstance(name, str))
+        )
         all_variants = variants | self._variants
         project = Project(modules, THREADS in names, definitions, self._defaults, all_variants)
         project.extra_definitions = self.recent(all_dependencies)
         environment = _Environment(project, set(names), definitions, self._defaults)
-        in_use = {task.request.deployment.project for task in self.running()}
+        in_use = {task.request.deployment.project for task in self.running()} | self._retained
         in_use |= {current.project.name} if current else set()
         self._claim(project, in_use)
         if current is not None and current.project.name == project.name and not current.is_reloaded():
@@ -195,8 +220,15 @@ class Deployer:
 
     def _deploy(self, project: Project, variant: Variant, is_quiet: bool) -> bool:
         """Uploads a function unless a usable one exists. Returns whether it did."""
+        if variant.actor and not self._has_actors:
+            variant = variant._replace(actor=None)
         name = f"{self._backend.user}/{project.name}-{variant_id(variant)}"
-        if not self._is_specific(project):
+        if variant.actor:
+            function = actor_function(self._session.store.prefix, variant)
+            name = f"{self._backend.user}/{function}"
+            self._retained.add(project.name)
+            self._session.add_actor_function(function)
+        elif not self._is_specific(project):
             with contextlib.suppress(NotFoundError):
                 self._backend.request("GET", f"/v1/functions/{name}")
                 return False
@@ -211,6 +243,9 @@ class Deployer:
                 error = self._upload(name, project, variant, with_optional=False)
         finally:
             progress.erase()
+        if error and variant.actor and "_faasm_turn" in error:  # The interpreter predates actors.
+            self._has_actors = False
+            return self._deploy(project, variant, is_quiet)
         if error:
             raise DeploymentError(f"cannot deploy the task: {error}")
         return True

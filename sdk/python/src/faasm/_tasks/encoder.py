@@ -14,7 +14,7 @@ import threading
 import time
 import traceback
 import warnings
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from types import FunctionType, ModuleType, SimpleNamespace
 from typing import Any
 
@@ -135,7 +135,9 @@ class _Pickler(pickle.Pickler):
         if not INSIDE and kind.__name__ in ("LongDoubleDType", "CLongDoubleDType"):
             portable_dtype(value)
         if hasattr(kind, "_faasm_variant"):
-            dependencies.add(value._faasm_variant)
+            dependencies.update(filter(None, [value._faasm_variant]))
+            if self.encoder.pending is not None and hasattr(kind, "_faasm_reduce"):
+                return value._faasm_reduce()
         elif not isinstance(value, io.IOBase):
             self._ordinary_types.add(kind)
             if is_importable(kind):
@@ -143,7 +145,7 @@ class _Pickler(pickle.Pickler):
         return NotImplemented
 
 
-class _DefinitionPickler(_Pickler):
+class DefinitionPickler(_Pickler):
     """Pickles a function or class together with those that it refers to."""
 
     def __init__(self, encoder: Encoder) -> None:
@@ -166,7 +168,7 @@ class _Entry:
 
     __slots__ = ("_comparison_seconds", "captures", "definition", "dependencies", "load_estimate", "names", "size")
 
-    def __init__(self, definition: Definition, pickler: _DefinitionPickler, size: int, dump_seconds: float) -> None:
+    def __init__(self, definition: Definition, pickler: DefinitionPickler, size: int, dump_seconds: float) -> None:
         self.definition = definition
         self.captures = pickler.captures
         self.dependencies = pickler.encoder.dependencies
@@ -229,7 +231,7 @@ class Definitions:
         return [entry.definition for entry in small if entry.dependencies <= dependencies]
 
     def _define(self, value: Any) -> _Entry:
-        pickler = _DefinitionPickler(Encoder(self))
+        pickler = DefinitionPickler(Encoder(self))
         start = time.thread_time()
         try:
             pickler.dump(value)
@@ -289,6 +291,8 @@ class Encoder:
     # Values of at least this size are stored at once. For a result, only as objects and if that succeeds.
     _store_from = sys.maxsize
     _is_result = False
+    # Whether the message will have its own copies of all stored objects.
+    is_exported = False
 
     def __init__(self, definitions: Definitions) -> None:
         self.definitions = definitions
@@ -346,6 +350,18 @@ class Encoder:
         except _PICKLING_ERRORS as error:
             raise SerializationError(f"cannot send a value of type {kind.__qualname__}: {error}") from error
         return Pickled(self._payload(pickler.parts()), pickler.definitions, pickler.refs)
+
+    def encode_arguments(self, args: Sequence[Any], kwargs: Mapping[str, Any]) -> tuple[list[Any], dict[str, Any]]:
+        """Serializes the arguments of a call. Those that are futures become `pending`."""
+        pending = self.pending = []
+        positional, named = list(args), dict(kwargs)
+        for container, arguments in ((positional, enumerate(args)), (named, kwargs.items())):
+            for key, value in arguments:
+                if isinstance(value, Future):
+                    pending.append(PendingValue(value, container, key))
+                    value = None
+                container[key] = self.encode(value)  # type: ignore[index]
+        return positional, named
 
     def _detach_large_members(self, group: Any, refs: list[Serialized]) -> Any:
         """Encodes the large members of a tuple or dictionary separately, so that tasks can share them."""
@@ -425,7 +441,9 @@ class Encoder:
                 return self.encode(serialized)
             case Pickled(data, definitions, refs):
                 return Pickled(self._forward(data), self._forward(list(definitions)), self._forward(list(refs)))
-            case Stored() if serialized.is_kept_by_actor and (self._is_result or self.shares):
+            case Stored() if self.is_exported:
+                return serialized
+            case Stored() if serialized.is_kept_by_actor and (self._is_result or self.shares or serialized.copy):
                 serialized.replacement = serialized.replacement or self.definitions.store().add([serialized.read()])
                 return serialized.replacement
             case KnownClass():

@@ -64,12 +64,14 @@ class Variant(NamedTuple):
     requirements: tuple[str, ...] = ()
     include: tuple[str, ...] = ()
     working_dir: str | None = None
+    actor: str | None = None  # "durable" or "volatile".
 
 
 @functools.lru_cache(maxsize=256)
 def variant_id(variant: Variant) -> str:
     """Returns the part of a function's name that identifies its variant."""
-    return hashlib.sha256(ascii(tuple(variant)).encode()).hexdigest()[:12]
+    fields = tuple(variant) if variant.actor else variant[:-1]  # The client of release 0.3 computes the same ids.
+    return hashlib.sha256(ascii(fields).encode()).hexdigest()[:12]
 
 
 def _strings(name: str, value: Any) -> tuple[str, ...]:
@@ -125,13 +127,15 @@ def parse_variant(given: Mapping[str, Any]) -> Variant:
     )
 
 
-def _count(name: str, value: Any, minimum: int) -> int:
+def parse_count(name: str, value: Any, minimum: int) -> int:
+    """Validates an integer option."""
     if not isinstance(value, int) or value < minimum:
         raise InvalidArgumentError(f"{name}= must be an integer of at least {minimum}, not {value!r}")
     return value
 
 
-def _exception_types(value: Any) -> tuple[type[BaseException], ...]:
+def exception_types(value: Any) -> tuple[type[BaseException], ...]:
+    """Converts the value of `retry_exceptions`."""
     if value is None or isinstance(value, bool):
         return (Exception,) if value else ()
     classes = tuple(value) if isinstance(value, list | tuple) else (value,)
@@ -178,18 +182,18 @@ class Options:
             del self.given[name]  # The later spelling overrides the earlier one.
         self.scheduling = _scheduling(self.given, self.variant)
         count, ahead = given.get("num_returns", "streaming"), self.given.get("max_ahead")
-        self.num_returns = 1 if count == "streaming" else _count("num_returns", count, 1)
-        self.max_ahead = None if ahead in (None, -1) else _count("max_ahead", ahead, 1)
+        self.num_returns = 1 if count == "streaming" else parse_count("num_returns", count, 1)
+        self.max_ahead = None if ahead in (None, -1) else parse_count("max_ahead", ahead, 1)
         # The time limit of a task that starts early would include its wait.
         self.may_start_early = self.variant.timeout is None
         self.stores_result = True
         # Replaces the function's name in the label of the batch.
         self.label = ""
-        self.retry_exceptions = _exception_types(given.get("retry_exceptions"))
+        self.retry_exceptions = exception_types(given.get("retry_exceptions"))
         retries = self.given.get("retries")
         if retries is None:
             retries = _RAY_DEFAULT_RETRIES if self.retry_exceptions else 0
-        self.retries = sys.maxsize if _count("retries", retries, -1) == -1 else retries
+        self.retries = sys.maxsize if parse_count("retries", retries, -1) == -1 else retries
         self._last_call: tuple[object, CallOptions] | None = None
 
     def streams(self, function: object) -> bool:

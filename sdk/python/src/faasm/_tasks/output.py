@@ -11,18 +11,21 @@ import io
 import os
 import re
 import sys
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from .._terminal import printable
 from . import progress
+
+if TYPE_CHECKING:
+    from .console import ConsoleWriter
 
 _STDOUT_BEGINS, _STDOUT_ENDS = b"\x0e", b"\x0f"
 _MARKERS = re.compile(b"([\x0e\x0f])")
 # A line is held back until it is complete, so that tasks do not interleave within lines, but only up to this size.
 _MAX_LINE = 64 << 10
 
-# In a nested task: its log so far.
-captured: bytearray | None = None
+# In a nested task: its log so far. In an actor: the way to its driver.
+captured: bytearray | ConsoleWriter | None = None
 # Dropping these would close the descriptors.
 _original_streams: list[object] = []
 

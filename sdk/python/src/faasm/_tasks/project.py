@@ -33,10 +33,18 @@ _MAX_INCLUDED_BYTES = 100 << 20
 _ENTRY_TEXT = """\
 {files}
 from pathlib import Path
-from faasm._tasks.worker import main as faasm_main, prepare_snapshot
+from faasm._tasks.worker import prepare_snapshot
+{handler}
 {imports}
 prepare_snapshot({modules!a}, Path(__file__).with_name({definitions!a}).read_bytes(), {directory!a}, files)
 """
+_ACTOR_HANDLER = "from faasm._actors.server import faasm_load, faasm_main, faasm_save"
+# By the variant's kind of actor.
+_HANDLERS = {
+    None: "from faasm._tasks.worker import main as faasm_main",
+    "durable": _ACTOR_HANDLER,
+    "volatile": f"{_ACTOR_HANDLER}\nimport faasm._actors.event_loop",
+}
 _FILES_TEXT = """\
 from faasm._driver_files.redirect import install
 files = install({server.port}, {server.token!a}, {directory!a}, {origins!a}, {project!a})
@@ -172,19 +180,23 @@ class Project:
         has_working_dir = variant.working_dir is not None or self._defaults.working_dir is not None
         entry = _ENTRY_TEXT.format(
             files=self._files_text(server),
+            handler=_HANDLERS[variant.actor],
             imports="import numpy" if self.modules.uses_numpy else "",
             modules=sorted(self.modules.preloaded),
             definitions=_DEFINITIONS,
             directory=self._location() if has_working_dir else None,
         )
         (directory / _ENTRY).write_text(entry, "utf-8")
-        (directory / _DEFINITIONS).write_bytes(pickle.dumps(self._definitions + self.extra_definitions, 5))
+        # An actor loads its class once, and a later message must not reset that from the snapshot.
+        definitions = [] if variant.actor else self._definitions + self.extra_definitions
+        (directory / _DEFINITIONS).write_bytes(pickle.dumps(definitions, 5))
         build: dict[str, Any] = {"entry": _ENTRY, "include": ["**"], "requirements": requirements}
         upload: dict[str, Any] = {
             "memory": variant.memory,
             "run-time": f"{math.ceil(1000 * (variant.timeout or MAX_SECONDS))}ms",
             "output": "1GiB",
             "log": "64MiB",
+            "actor": variant.actor,
             "dir": "/",
             "policy": variant.policy,
             "net": [*variant.net, *([f"{HOST}:{server.port}/tcp"] if server else [])],

@@ -11,13 +11,14 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, cast
 
 from .errors import DeploymentError
-from .values import Definition, Serialized, find_preloaded, load
+from .values import Definition, Serialized, find_preloaded, load, stored_in
 
 if TYPE_CHECKING:
+    from .store import Stored
     from .streams import StreamSpec
 
 # Increment this with any change to the messages, or to a function that their pickles name.
-VERSION = 3
+VERSION = 4
 WORKER = "faasm._tasks.worker:main"
 
 
@@ -54,6 +55,8 @@ class Context:
     node_cores: int = 0
     cluster_memory: int = 0
     tmp_links: Sequence[str] = ()  # Only for `protocol_v1`.
+    has_actors: bool = False  # The driver deploys functions for actor classes.
+    namespace: str = ""
 
 
 @dataclasses.dataclass
@@ -91,6 +94,10 @@ class Request:
                 "the faasm package and the faasm command are from different releases; update the older"
             )
         return cls(function, args, kwargs, Context(*context), Deployment(*deployment), *others)
+
+    def stored(self) -> list[Stored]:
+        """Returns the stored objects that it refers to."""
+        return list(stored_in(self.function, self.context.overrides, *self.args, *self.kwargs.values()))
 
     def load_function(self) -> Any:
         """Returns the function to call."""

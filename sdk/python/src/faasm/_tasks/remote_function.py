@@ -6,11 +6,10 @@ import functools
 import inspect
 import types
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Sized
-from typing import Any, Generic, ParamSpec, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar, overload
 
 from .._session import INSIDE
 from . import progress as bars
-from .actors import ActorClass
 from .current import runner
 from .dependencies import declared_variants
 from .mapping import MapOptions, start_map
@@ -18,6 +17,9 @@ from .options import RAY_DEFAULTS, Options, Variant
 from .refs import ObjectRef, split
 from .runner import Batch
 from .source import lines_of
+
+if TYPE_CHECKING:
+    from .._actors import ActorClass
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -142,7 +144,9 @@ def _decorate(target: Any, options: Mapping[str, Any], defaults: Mapping[str, An
     if target is None:
         return functools.partial(_decorate, options=options, defaults=defaults)
     if isinstance(target, type):
-        actor = ActorClass(target, options)
+        from .._actors import ActorClass
+
+        actor: ActorClass[Any] = ActorClass(target, options)
         declared_variants.setdefault(target.__module__, set()).add(actor._faasm_variant)
         return actor
     if not callable(target):
@@ -187,7 +191,7 @@ def function(target: Any = None, /, **options: Any) -> Any:
 
 
 @overload
-def remote(target: type, /, **options: Any) -> ActorClass: ...  # type: ignore[overload-overlap]
+def remote(target: type, /, **options: Any) -> ActorClass[Any]: ...  # type: ignore[overload-overlap]
 @overload
 def remote(target: Callable[P, R], /, **options: Any) -> RemoteFunction[P, R]: ...
 @overload

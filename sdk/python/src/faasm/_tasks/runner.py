@@ -20,16 +20,17 @@ from .._future import Future, weak_callback
 from .._session import INSIDE
 from . import values
 from .admission import Admission
-from .encoder import Definitions, Encoded, Encoder, PendingValue
+from .encoder import Definitions, Encoded, Encoder
 from .environment import DriverEnvironment
 from .generator import ObjectRefGenerator
 from .protocol import Context, Request
 from .refs import ObjectRef
-from .store import LARGE
+from .store import LARGE, Stored
 from .streams import StreamReader
 from .task import Task
 
 if TYPE_CHECKING:
+    from .._actors.mailbox import Mailbox, MethodCall
     from .._backend import Backend
     from .._driver_files.server import FileServer
     from .options import Options
@@ -40,6 +41,7 @@ if TYPE_CHECKING:
 _LABEL_CHARACTERS = 28
 # In a chain of tasks that start early, the delays of their polling add up.
 _MAX_PROMISE_DEPTH = 3
+_LAST_CALLS_SECONDS = 10.0
 
 
 @dataclasses.dataclass
@@ -81,7 +83,10 @@ class Runner:
         self._has_warned_about_scratch = False
         # The cluster tells the batches of different parents apart, but not those of different drivers.
         self._label_prefix = "task/" if INSIDE else f"{os.urandom(6).hex()}/"
-        self._streams: weakref.WeakSet[StreamReader] = weakref.WeakSet()
+        self.streams: weakref.WeakSet[StreamReader] = weakref.WeakSet()
+        # The incomplete calls to actors, and the mailboxes by their actors' keys.
+        self.method_calls: set[MethodCall] = set()
+        self.mailboxes: weakref.WeakValueDictionary[str, Mailbox] = weakref.WeakValueDictionary()
         # Reentrant, because the garbage collector may close a map, which cancels its tasks.
         self._lock = threading.RLock()
         self._blocked: set[Task] = set()
@@ -103,7 +108,7 @@ class Runner:
         after: concurrent.futures.Future[Any] | None = None,
     ) -> ObjectRef[Any]:
         """Submits a task, which starts once its arguments and `after` are done. The values are read now."""
-        task = self._create(function, args, kwargs, options)
+        task = self.create(function, args, kwargs, options)
         self._enqueue(task, after)
         return task.future
 
@@ -116,32 +121,26 @@ class Runner:
         after: concurrent.futures.Future[Any] | None = None,
     ) -> ObjectRefGenerator[Any]:
         """Like `submit`, for a task that streams its items."""
-        task = self._create(function, args, kwargs, options)
+        task = self.create(function, args, kwargs, options)
         stream = task.stream = StreamReader(self.target.store(), options.max_ahead)
         if self.file_server is not None:
             stream.on_items = functools.partial(self.file_server.flush, task.request.context.task_number)
-        self._streams.add(stream)
+        self.streams.add(stream)
         self._enqueue(task, after)
         return ObjectRefGenerator(task.future, stream)
 
-    def _create(self, function: Any, args: Sequence[Any], kwargs: Mapping[str, Any], options: Options) -> Task:
+    def create(self, function: Any, args: Sequence[Any], kwargs: Mapping[str, Any], options: Options) -> Task:
+        """Serializes a task and deploys what it needs, without submitting it."""
         encoder = self.encoder()
-        pending = encoder.pending = []
-        request = Request(None, [None] * len(args), dict.fromkeys(kwargs), self._context(), is_nested=INSIDE)
+        request = Request(None, *encoder.encode_arguments(args, kwargs), self._context(), is_nested=INSIDE)
         # Nested tasks would repeat the warning for each parent.
         if options.scheduling.exceeds(request.context.node_cores) and not INSIDE:
             options.scheduling.warn_about_lowering(request.context.node_cores)
-        for container, arguments in ((request.args, enumerate(args)), (request.kwargs, kwargs.items())):
-            for key, value in arguments:
-                if isinstance(value, Future):
-                    pending.append(PendingValue(value, container, key))
-                else:
-                    container[key] = encoder.encode(value)  # type: ignore[index]
         request.function, request.num_returns = self._encode_function(function, encoder), options.num_returns
         request.stores_result = options.stores_result
         label = self._label_prefix + (options.label or label_of(function))[-_LABEL_CHARACTERS:]
         task = Task(self, options, encoder, request, label)
-        for upstream in pending:
+        for upstream in encoder.pending or ():
             encoder.expect(upstream.future)
         # Deploying here reports errors to the submitter, and keeps it off the thread that delivers results.
         self.target.prepare(options.variant, encoder.dependencies)
@@ -170,6 +169,7 @@ class Runner:
             return self.parent or Context()
         context = self._environment.new_context()
         context.has_objects = self.backend.has_scheduling()
+        context.namespace = getattr(self.backend, "namespace", "")
         limits = self.target.limits()
         context.node_cores, context.cluster_memory = limits.node_cores, limits.memory
         if self.file_server is not None:
@@ -291,7 +291,7 @@ class Runner:
 
     def receive_streams(self) -> None:
         """Fetches the items of the generators that have completed."""
-        for stream in set(self._streams) - {task.stream for task in self.running() if not task.future.done()}:
+        for stream in set(self.streams) - {task.stream for task in self.outstanding() if not task.future.done()}:
             stream.receive_all()
 
     def running(self) -> list[Task]:
@@ -299,20 +299,43 @@ class Runner:
         with self._lock:
             return self._admission.running()
 
+    def outstanding(self) -> list[Task | MethodCall]:
+        """Returns the tasks in flight, and the incomplete calls to actors."""
+        return [*self.running(), *self.method_calls]
+
+    def borrowed(self) -> list[Stored]:
+        """Returns the objects that those may read."""
+        return [stored for task in self.outstanding() for stored in task.borrowed()]
+
+    def await_detached_actors(self) -> None:
+        """Before a driver exits, gives its last calls to detached actors the time to arrive."""
+        calls = [call for call in list(self.method_calls) if call.is_detached]
+
+        def have_arrived() -> bool:
+            while calls and calls[-1].has_arrived():
+                calls.pop()
+            return not calls
+
+        if not self.backend.wait(have_arrived, _LAST_CALLS_SECONDS):
+            warnings.warn("the driver exits before all calls have reached its detached actors", RuntimeWarning, 1)
+
     def detach(self) -> None:
         """Lets the remaining tasks of a function continue without it."""
         self.backend.wait(self._is_detached)
-        running = self.running()
-        for stream in set(self._streams) - {task.stream for task in running}:
+        for stream in set(self.streams) - {task.stream for task in self.outstanding()}:
             stream.close()
-        for task in running:
-            self.target.store().retained.update(stored.key for stored in task.borrowed())
+        self.target.store().retained.update(stored.key for stored in self.borrowed())
 
     def _is_detached(self) -> bool:
-        running = self.running()
-        for task in running:
+        for task in self.outstanding():
             # A generator that has paused may hold back other tasks.
             if task.stream is not None and task.stream.position >= 0:
                 task.stream.discard()
-        has_unsent = any(task.outbox is not None and task.outbox.has_unsent() for task in running)
+        return self.has_started_all()
+
+    def has_started_all(self) -> bool:
+        """Tells whether no task or call to an actor is waiting for this process."""
+        if any(mailbox.held for mailbox in list(self.mailboxes.values())):
+            return False
+        has_unsent = any(task.outbox is not None and task.outbox.has_unsent() for task in self.running())
         return not (self._blocked or self._admission.has_queued() or has_unsent)

@@ -4,11 +4,12 @@ A driver renews a lease in the state while it runs, and deletes its objects when
 killed, the next driver of the same user collects them: at once on the same machine, and elsewhere
 when the lease has expired. Objects outside the state have a shorter lease, after which the cluster
 frees them by itself. The most recent functions are kept for reuse.
+
+The same goes for its actors. While detached ones remain, so do the session's values and functions, which they may use.
 """
 
 from __future__ import annotations
 
-import collections
 import contextlib
 import json
 import os
@@ -19,6 +20,8 @@ import urllib.parse
 from typing import Any
 
 from ..errors import FaasmError, NotFoundError
+from .actor_cleanup import delete_actors, delete_names
+from .console import ConsoleReader
 from .options import MAX_SECONDS
 from .project import NAME_PREFIX
 from .store import PREFIX, Store, new_prefix, session_id
@@ -61,6 +64,8 @@ class Session:
         self._backend = backend
         self.store = Store(backend, new_prefix(), self.collect)
         self._environments: set[str] = set()
+        self._actor_functions: set[str] = set()
+        self.console = ConsoleReader(backend, self.store.prefix)
         self._closed = threading.Event()
         self._lock = threading.Lock()
         self._renew()
@@ -73,16 +78,27 @@ class Session:
             self._environments = environments
             self._renew()
 
+    def add_actor_function(self, function: str) -> None:
+        """Records a function before its upload, so that whoever collects the session deletes it and its actors."""
+        if function not in self._actor_functions:
+            self._actor_functions.add(function)
+            self._renew()
+            self.console.start()
+
     def is_held_by_another(self, environment: str) -> bool:
         """Tells whether another running driver uses an environment."""
         keys = [key for key in self._backend.state_keys(PREFIX) if not key.startswith(self.store.prefix)]
         leases = [self._read_lease(key.split("/")[1]) for key in keys if key.endswith(f"/{_LEASE}")]
-        return any(environment in lease.get("environments", ()) for lease in leases if lease)
+        in_use = (lease for lease, is_live in leases if is_live or lease.get("actor_functions"))
+        return any(environment in lease.get("environments", ()) for lease in in_use)
+
+    def _lease(self, renewed: float) -> dict[str, Any]:
+        held = {"environments": sorted(self._environments), "actor_functions": sorted(self._actor_functions)}
+        return {"machine": _machine(), "pid": os.getpid(), "renewed": renewed, **held}
 
     def _renew(self) -> None:
         with self._lock:
-            lease = {"machine": _machine(), "pid": os.getpid(), "renewed": time.time()}
-            data = json.dumps({**lease, "environments": sorted(self._environments)}).encode()
+            data = json.dumps(self._lease(time.time())).encode()
             if not self._closed.is_set():
                 try:
                     self._backend.state_set(self.store.prefix + _LEASE, data)
@@ -121,38 +137,42 @@ class Session:
         self.store.is_closed = True
         # If the cluster is unreachable, the lease remains, and another driver collects the session.
         with contextlib.suppress(FaasmError):
-            self._delete(self.store.prefix, list(self._backend.state_keys(self.store.prefix)))
+            self.console.close()
+            if not self._delete(self.store.prefix, expired := self._lease(renewed=0)):
+                self._backend.state_set(self.store.prefix + _LEASE, json.dumps(expired).encode())
 
-    def _delete(self, prefix: str, keys: list[str]) -> None:
+    def _delete(self, prefix: str, lease: dict[str, Any]) -> bool:
+        """Deletes what a session has left, and returns whether no actor remains."""
+        is_complete = delete_actors(self._backend, lease.get("actor_functions", ()))
         if self.store.has_objects():
             self._backend.close_session(session_id(prefix))
-        for key in sorted(keys, key=lambda key: key.endswith(_LEASE)):
-            with contextlib.suppress(NotFoundError):
-                self._backend.state_delete(key)
+        if is_complete:
+            keys = list(self._backend.state_keys(prefix))
+            delete_names(self._backend, prefix, keys)
+            for key in sorted(keys, key=lambda key: key.endswith(_LEASE)):
+                with contextlib.suppress(NotFoundError):
+                    self._backend.state_delete(key)
+        return is_complete
 
-    def _read_lease(self, session: str) -> dict[str, Any] | None:
-        """Returns the lease of a session that is still running, and None otherwise."""
+    def _read_lease(self, session: str) -> tuple[dict[str, Any], bool]:
+        """Returns the lease of a session, and whether that is still running."""
         try:
             lease: dict[str, Any] = json.loads(self._backend.state_get(f"{PREFIX}{session}/{_LEASE}", 0, None))
-            return lease if _is_live(lease) else None
+            return lease, _is_live(lease)
         except NotFoundError:
             # A function that submits tasks has no lease, but it cannot run for longer than this.
             started = session.partition("-")[0]
-            return None if started.isdigit() and time.time() - int(started) > MAX_SECONDS + _EXPIRY_SECONDS else {}
+            return {}, not (started.isdigit() and time.time() - int(started) > MAX_SECONDS + _EXPIRY_SECONDS)
         except (ValueError, LookupError, TypeError):
-            return {}  # It is not one of ours.
+            return {}, True  # It is not one of ours.
 
     def collect(self, spare_functions: int = SPARE_FUNCTIONS) -> None:
         """Deletes the objects of sessions that have ended, and the older functions that no session uses."""
-        sessions = collections.defaultdict(list)
-        for key in self._backend.state_keys(PREFIX):
-            sessions[key.removeprefix(PREFIX).partition("/")[0]].append(key)
+        sessions = {key.removeprefix(PREFIX).partition("/")[0] for key in self._backend.state_keys(PREFIX)}
         held = set(self._environments)
-        for session, keys in sessions.items():
-            lease = {} if self.store.prefix == f"{PREFIX}{session}/" else self._read_lease(session)
-            if lease is None:
-                self._delete(f"{PREFIX}{session}/", keys)
-            else:
+        for session in sessions - {self.store.prefix.split("/")[1]}:
+            lease, is_live = self._read_lease(session)
+            if is_live or not self._delete(f"{PREFIX}{session}/", lease):
                 held.update(lease.get("environments", ()))
         user = self._backend.user
         listing = json.loads(self._backend.request("GET", f"/v1/functions?user={urllib.parse.quote(user)}").body)

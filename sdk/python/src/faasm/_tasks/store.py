@@ -58,7 +58,7 @@ def session_id(prefix: str) -> bytes:
 class Stored:
     """Immutable bytes. `key` is the reference of an object, or the key of a value in the state."""
 
-    # On a driver: the bytes on its disk, and when it got the object from a task, if it did.
+    # On a driver: the bytes on its disk, and when it got the object from a task, if it did. An actor's copy is in memory.
     copy: Copy | None = None
     received_at = 0.0
     # An actor may delete what it keeps in any later call, so others get a replacement.
@@ -116,6 +116,16 @@ def handle(key: str | bytes) -> Stored:
     return _handles.get(key) or Stored(key, None)
 
 
+def has_handles() -> bool:
+    """Tells whether this process refers to any stored object."""
+    return bool(_handles)
+
+
+def live_handles() -> list[Stored]:
+    """Returns the objects that this process refers to."""
+    return list(_handles.values())
+
+
 def largest_object(handles: Iterable[Stored]) -> bytes | None:
     """Returns the reference of the largest object, if moving it costs more than placing a call beside it."""
     if not _handles:
@@ -142,7 +152,7 @@ class Store:
         # The keys that tasks may read after their callers have completed. They stay until the session ends.
         self.retained: set[str | bytes] = set()
         self._released: collections.deque[str | bytes] = collections.deque()
-        self._collect = collect
+        self.collect = collect
         self._lock = threading.Lock()
         self._deletion_lock = threading.RLock()
         self._recent: list[tuple[bytes, Stored | None]] = []
@@ -174,8 +184,8 @@ class Store:
         except QuotaExceededError:
             self.forget_recent()
             self.delete_released()
-            if self._collect is not None:
-                self._collect()
+            if self.collect is not None:
+                self.collect()
             return self._add(parts, in_state)
 
     def _add(self, parts: Sequence[Bytes], in_state: bool) -> Stored:
@@ -254,7 +264,7 @@ class Store:
 
     def release_all(self) -> None:
         """Deletes all objects, also those that are still referenced."""
-        for stored in list(_handles.values()):
+        for stored in live_handles():
             if stored.owner is self:
                 stored.owner = None
                 self.release(stored.key)

@@ -54,22 +54,38 @@ class StreamWriter:
         self._count = 0
         self._position = 0
         self._read_at = -math.inf
+        # The items that belong in the reply.
+        self.collected: list[values.Serialized] = []
+        self._repeated = 0
 
     def run(self, items: Iterable[Any]) -> list[values.Serialized]:
         """Sends the items, and returns those that belong in the reply."""
-        collected = []
         for item in items:
-            self._count += 1
-            if self._position >= 0 and time.monotonic() - self._read_at > _POSITION_INTERVAL:
-                self._read_position()
-            if self._position == COLLECT:
-                collected.append(self._new_encoder().encode_result(item))
-            elif self._position != DISCARD and self._count > self._spec.skipped:
-                self._send(item)
+            self.add(item)
             del item  # The next one may need its memory.
             if not self._may_continue():
                 poll_until(self._store.backend, self._read_position, None)
-        return collected
+        return self.collected
+
+    def add(self, item: Any) -> None:
+        """Sends or collects one item."""
+        self._count += 1
+        if self._count <= self._repeated:
+            return
+        if self._position >= 0 and time.monotonic() - self._read_at > _POSITION_INTERVAL:
+            self._read_position()
+        if self._position == COLLECT:
+            self.collected.append(self._new_encoder().encode_result(item))
+        elif self._position != DISCARD and self._count > self._spec.skipped:
+            self._send(item)
+
+    def must_pause(self) -> bool:
+        """Tells whether the generator is too far ahead of its caller."""
+        return not (self._may_continue() or self._read_position())
+
+    def rewind(self) -> None:
+        """Prepares for another run of the generator, which repeats the items so far."""
+        self._repeated, self._count = max(self._repeated, self._count), 0
 
     def _send(self, item: Any) -> None:
         encoder = self._new_encoder()

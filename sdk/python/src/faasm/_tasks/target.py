@@ -15,6 +15,7 @@ from .store import Store, new_prefix
 
 if TYPE_CHECKING:
     from .._backend import RunningCall
+    from .console import ConsoleReader
     from .dependencies import Dependencies
     from .values import Definition
 
@@ -26,7 +27,19 @@ _LIMITS_SECONDS = 1.0
 
 
 class Target(Protocol):
-    """The functions that run one process's tasks."""
+    """The functions that run one process's tasks and actors."""
+
+    has_driver: bool
+    console: ConsoleReader | None
+
+    def has_actors(self) -> bool:
+        """Tells whether `prepare` provides functions for actors. If not, it provides those of their emulation."""
+
+    def packages(self) -> frozenset[str]:
+        """Returns top-level modules that the latest deployment is known to have."""
+
+    def retain(self, variant: Variant, dependencies: Dependencies) -> Deployment:
+        """Like `prepare`, and keeps the project's functions for as long as the session has actors."""
 
     def store(self) -> Store:
         """Returns the store for large values."""
@@ -60,8 +73,21 @@ class NestedTarget:
         elif context is None or not context.has_objects:
             self._store.has_objects = lambda: False
         self._context = context or Context()
+        self.has_driver = bool(self._own.project)
+        self.console: ConsoleReader | None = None
+        # In an actor: the newer deployments that have come with its messages, by their variants.
+        self.provided: dict[str, Deployment] = {}
         self._missing: set[str] = set()
         self._limits: tuple[float, Limits] | None = None
+
+    def has_actors(self) -> bool:
+        return self._context.has_actors
+
+    def packages(self) -> frozenset[str]:
+        return frozenset()
+
+    def retain(self, variant: Variant, dependencies: Dependencies) -> Deployment:
+        return self.prepare(variant, dependencies)
 
     def store(self) -> Store:
         return self._store
@@ -77,6 +103,8 @@ class NestedTarget:
 
     def prepare(self, variant: Variant, dependencies: Dependencies) -> Deployment:
         own = self._own
+        if self.provided and (provided := self.provided.get(variant_id(variant))):
+            return provided
         if own.project and variant_id(variant) not in self._missing:
             return Deployment(own.key_prefix, own.project, variant_id(variant))
         if not own.project or variant == Variant():

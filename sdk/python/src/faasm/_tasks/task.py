@@ -75,6 +75,7 @@ class Task:
             if self.stream is not None:
                 self.request.stream = self.stream.begin_attempt()
             near = largest_object(values.stored_in(*self.request.args, *self.request.kwargs.values()))
+            self.request.context.has_actors = target.has_actors()
             self.request.origin = classes.origin
             data = self.request.encode()
             self.future._is_started = True
@@ -141,9 +142,7 @@ class Task:
 
     def borrowed(self) -> list[Stored]:
         """Returns the objects that the running attempt may read."""
-        request = self.request
-        parts = request.function, request.context.overrides, *request.args, *request.kwargs.values()
-        return [*values.stored_in(*parts), *(self.outbox.stored if self.outbox else ())]
+        return [*self.request.stored(), *(self.outbox.stored if self.outbox else ())]
 
     def on_log(self, data: bytes) -> None:
         """Receives a piece of the call's log."""
@@ -173,7 +172,7 @@ class Task:
                 elif self.stream is not None:
                     self.stream.collected = cast("list[values.Serialized]", reply.outcome)
                 else:
-                    value = _load_result(reply.outcome)
+                    value = load_result(reply.outcome)
         except Exception as cause:  # noqa: BLE001 - The future reports it.
             error = cause
         except BaseException:
@@ -240,7 +239,8 @@ class Task:
         return reply
 
 
-def _load_result(serialized: values.Serialized) -> Any:
+def load_result(serialized: values.Serialized) -> Any:
+    """Returns what the future of a result holds. It raises now if a small result cannot be loaded."""
     result = values.result_of(serialized)
     if type(result) is SerializedResult and not any(values.stored_in(serialized)):
         result.check()

@@ -38,6 +38,8 @@ _LONG_DOUBLE_MANTISSA_BITS = 112
 
 # The definitions in this function's snapshot, by digest.
 preloaded: dict[bytes, Any] = {}
+# In an actor, the classes that it loads are added to those.
+keeps_classes = False
 # The contents that each of them gives to the classes that it shares with another.
 shared_classes: dict[bytes, dict[type, Any]] = {}
 # The cluster's bytecode for code tables, by their sources.
@@ -127,6 +129,8 @@ class Definition:
             start = time.perf_counter()
             had_bytecode = self.code.bytecode is not None
             self.value = _unpickle(Pickled(self.data, refs=self.refs), self.code.load())
+            if keeps_classes and isinstance(self.value, type) and len(preloaded) < _CACHED_TABLES:
+                preloaded[self.digest] = self.value
             if _session.INSIDE:
                 load_times[self.digest] = time.perf_counter() - start
                 if not had_bytecode and self.code.bytecode is not None:

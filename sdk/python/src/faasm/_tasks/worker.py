@@ -33,7 +33,7 @@ _WARM_UP_RUNS = 16
 
 _definitions = Definitions(lambda: current.runner().target.store())
 _directory: str | None = None
-_driver_files: FileClient | None = None
+driver_files: FileClient | None = None
 _is_prepared = False
 
 
@@ -43,8 +43,8 @@ def prepare_snapshot(
     """Imports modules and loads definitions, so that tasks need not."""
     from .._runtime import shutdown
 
-    global _directory, _driver_files, _is_prepared
-    _directory, _driver_files, _is_prepared = directory, files, True
+    global _directory, driver_files, _is_prepared
+    _directory, driver_files, _is_prepared = directory, files, True
     output.install()
     shutdown.install()  # Registers the new streams, which would otherwise be finalized in every call.
     log_files.install(files)
@@ -99,11 +99,17 @@ class _Sample:
     """An argument for `_warm_up`."""
 
 
-def _enter(context: Context) -> None:
+def adopt(request: Request) -> None:
+    """Has nested tasks inherit a request's deployment and context."""
+    current.deployment, current.context = request.deployment, request.context
+    recovery.driver_prefix = request.deployment.key_prefix if request.context.has_objects else ""
+
+
+def enter(context: Context) -> None:
     """Adopts the driver's working directory, environment and module variables."""
     protocol_v1.link_tmp(context.tmp_links)
-    if _driver_files is not None and context.directory is not None:
-        _driver_files.start_task(context.task_number, context.directory)
+    if driver_files is not None and context.directory is not None:
+        driver_files.start_task(context.task_number, context.directory)
     if _directory is not None:
         os.chdir(_directory)
     environment.adopt(context)
@@ -115,7 +121,7 @@ def _enter(context: Context) -> None:
 
 
 def _run(request: Request) -> values.Serialized:
-    _enter(request.context)
+    enter(request.context)
     if request.promises_key:
         values.promised = Inbox(_session.backend(), request.promises_key).future
     function, num_returns = request.load_function(), request.num_returns
@@ -171,9 +177,9 @@ def _report_side_effects(reply: Reply) -> None:
     if current.existing is not None:
         current.existing.detach()
         reply.retained_keys = list(current.existing.target.store().retained)
-    if _driver_files is not None and _driver_files.uses_tmp:
-        reply.scratch_files = _driver_files.scratch_entries()
-    if output.captured is not None:
+    if driver_files is not None and driver_files.uses_tmp:
+        reply.scratch_files = driver_files.scratch_entries()
+    if isinstance(output.captured, bytearray):
         sys.stdout.flush()
         sys.stderr.flush()
         reply.log = bytes(output.captured)
@@ -197,8 +203,7 @@ def _serve(data: bytes) -> bytes:
     fields = pickle.loads(data)
     del data
     request = protocol_v1.upgrade_request(fields) if type(fields) is tuple else Request.from_fields(fields)
-    current.deployment, current.context = request.deployment, request.context
-    recovery.driver_prefix = request.deployment.key_prefix if request.context.has_objects else ""
+    adopt(request)
     if request.is_nested:
         output.captured = bytearray()
     try:

@@ -1,0 +1,31 @@
+"""Ray's actor classes, on the cluster's actors.
+
+Each driver has its own function for each variant of its classes, and each instance is one actor of that function.
+
+- The caller: `classes` creates actors with their `options` and `names`. `handles` calls their methods through a
+  `mailbox`, which keeps the order while arguments are incomplete. `protocol` has the messages, and `errors` the ways in
+  which they fail.
+- The actor: `server` is its function's entry. It runs the methods of a `resident`, one at a time or in an
+  `event_loop`, and `context` describes that to them. `saving` carries it to new code.
+
+`_tasks.console` brings what actors print to the driver, and `_tasks.actor_cleanup` deletes them with its session.
+"""
+
+from .classes import ActorClass, get_actor, kill
+from .context import exit_actor, get_runtime_context
+from .handles import ActorHandle, ActorMethod
+from .options import method
+
+ActorProxy = ActorHandle
+
+__all__ = [
+    "ActorClass",
+    "ActorHandle",
+    "ActorMethod",
+    "ActorProxy",
+    "exit_actor",
+    "get_actor",
+    "get_runtime_context",
+    "kill",
+    "method",
+]

@@ -1,0 +1,242 @@
+"""The instance inside an actor: its construction, its calls, and its death."""
+
+from __future__ import annotations
+
+import atexit
+import contextlib
+import dataclasses
+import os
+import pickle
+import random
+import sys
+import traceback
+import types
+from collections.abc import Callable
+from typing import Any, NoReturn, cast
+
+import _faasm
+
+from .. import _session
+from .._call import ActorTarget
+from .._runtime import turns
+from .._tasks import classes, current, output, store, values, worker
+from .._tasks.actor_cleanup import spec_key
+from .._tasks.channel import delete_value
+from .._tasks.console import ConsoleWriter
+from .._tasks.encoder import SCALARS, Encoder
+from .._tasks.options import exception_types
+from .._tasks.streams import StreamWriter
+from ..errors import FaasmError
+from . import context, names, saving
+from .errors import ActorDiedError, ActorExit, ActorUnavailableError, died_of
+from .options import declared_options
+from .protocol import CALL, READY, RELEASE, RESTART, RESUME, TERMINATE, Message, Spec
+
+_exit = os._exit
+_OWN_FILES = os.path.dirname(__file__)
+# How long `RESUME` waits for the actor's own calls. Other messages wait meanwhile.
+_RESUME_SECONDS = 0.01
+
+
+class Resident:
+    """An actor from its `CREATE` message on. It has no `instance` until it is constructed."""
+
+    def __init__(self, spec: Spec, restarts: int) -> None:
+        self.info, self.must_be_saved, self.restarts = spec.info, spec.must_be_saved, restarts
+        self.spec = spec
+        self.instance: Any = None
+        self.retry_exceptions: tuple[type[BaseException], ...] = ()
+        # What every call raises from now on.
+        self.death: BaseException | None = None
+        self.is_exiting = self.has_crashed = self.has_other_handles = self.is_resuming = False
+        # A loaded definition keeps its value, so a restart needs the request as it arrived.
+        self.original = saving.freeze(spec) if spec.info.max_restarts else b""
+        self.backend = cast(Any, _session.backend())
+        self.console = ConsoleWriter(self.backend, spec.request.deployment.key_prefix)
+
+        context.resident, output.captured, values.keeps_classes = self, self.console, True
+        worker.adopt(spec.request)
+        self.backend.releases_calls = True
+        self.runner = current.runner()
+        if self.info.is_durable:
+            os._exit = self._crash  # type: ignore[assignment]
+
+    def _crash(self, status: int = 1) -> NoReturn:
+        """Ends the actor's "process". A durable actor only acts as if, because the host would undo a real exit."""
+        if not self.info.is_durable:
+            self.console.flush()
+            _exit(status)
+        self.has_crashed = True
+        raise ActorExit
+
+    def load_class(self) -> type:
+        """Adopts the driver's context, and returns the class."""
+        worker.enter(self.spec.request.context)
+        cls, self.retry_exceptions = values.load(self.spec.request.function)
+        return cls
+
+    def construct(self) -> None:
+        """Runs the constructor unless it has run, and raises if the actor is dead."""
+        if self.instance is None and self.death is None:
+            request = self.spec.request
+            try:
+                cls = self.load_class()
+                kwargs = {name: values.load(value) for name, value in request.kwargs.items()}
+                self.instance = cls(*map(values.load, request.args), **kwargs)
+            except Exception as error:  # noqa: BLE001 - Every call reports it.
+                summary = "".join(traceback.format_exception_only(error)).strip()
+                self.death = died_of(f"the constructor of the actor {self.info.class_name} raised {summary}", error)
+                names.release(self.backend, self.info)
+            self.spec.request = dataclasses.replace(request, function=None, args=[], kwargs={})
+        if self.death is not None:
+            raise self.death.with_traceback(None)
+
+    def call(self, message: Message) -> Any:
+        """Calls a method, and returns what it returns."""
+        self.console.prefix = message.session or self.console.prefix
+        if message.method == RELEASE:
+            self.is_exiting = not (self.has_other_handles or self.backend.has_running_calls())
+            return None
+        if self.instance is None:
+            self.construct()
+        for deployment in message.deployments:
+            self.runner.target.provided[deployment.variant] = deployment  # type: ignore[attr-defined]
+        method = self._own_method(message.method) or getattr(self.instance, message.method)
+        kwargs = {name: values.load(value) for name, value in message.kwargs.items()}
+        return method(*map(values.load, message.args), **kwargs)
+
+    def _own_method(self, name: str) -> Callable[..., Any] | None:
+        if name[0] not in "_<":
+            return None
+        methods: dict[str, Callable[..., Any]] = {
+            READY: lambda: True,
+            CALL: lambda function, /, *args, **kwargs: function(self.instance, *args, **kwargs),
+            TERMINATE: context.exit_actor,
+            RESTART: self._crash,
+            RESUME: self._resume,
+        }
+        return methods.get(name)
+
+    def _resume(self) -> None:
+        self.is_resuming = False
+        if not self.info.concurrency:
+            self.backend.wait(self.runner.has_started_all, _RESUME_SECONDS)
+
+    def resume_later(self) -> None:
+        """Ensures that the actor gets another turn."""
+        if not self.is_resuming and self.death is None:
+            self.backend.actor_post("", ActorTarget(self.info.key, must_exist=True), Message(RESUME).encode())
+            self.is_resuming = True
+
+    def is_cancelled(self) -> bool:
+        """Tells whether the caller of the running method has given up."""
+        return bool(_faasm.actor_message_flags(context.message.get(turns.message or 0)) & turns.CANCELLED)
+
+    def is_retried(self, message: Message, error: BaseException) -> bool:
+        """Tells whether `retry_exceptions` covers an exception."""
+        kinds = values.load(message.retry_exceptions)
+        if kinds is None:
+            declared = declared_options(getattr(self.instance, message.method, None))
+            kinds = declared.get("retry_exceptions", self.retry_exceptions)
+        return self.death is None and isinstance(error, exception_types(kinds)) and not self.is_cancelled()
+
+    def on_exit(self, error: BaseException | None) -> BaseException:
+        """Acts on a method's request to exit, and returns the error of its call."""
+        if self.death is not None and not self.is_exiting:
+            return self.death
+        if self.is_exiting or (isinstance(error, SystemExit) and not error.code and self.is_last_life()):
+            self._shut_down()
+            return self.die("has exited")
+        if self.is_last_life():
+            return self.die("has died: its process exited")
+        if not self.info.is_durable:
+            self._crash()
+        self.restart()
+        return ActorUnavailableError(f"the actor {self.info.class_name} has died, and is restarting")
+
+    def is_last_life(self) -> bool:
+        """Tells whether the actor has used all of its restarts."""
+        return self.restarts >= self.info.max_restarts
+
+    def restart(self) -> None:
+        """Has the next call construct the actor again, with new copies of its classes and their global variables."""
+        self.instance, self.has_crashed = None, False
+        self.restarts += 1
+        values.preloaded.clear()
+        classes.forget_copies()
+        random.seed()
+        self.spec = pickle.loads(self.original)
+
+    def _shut_down(self) -> None:
+        try:
+            getattr(self.instance, "__ray_shutdown__", lambda: None)()
+        except Exception:  # noqa: BLE001 - The actor exits anyway.
+            traceback.print_exc()
+        self.instance = None
+        atexit.unregister(current.finish)
+        atexit._run_exitfuncs()
+
+    def die(self, reason: str) -> BaseException:
+        """Deletes the actor after this turn."""
+        self.instance, self.is_exiting = None, True
+        self.death = ActorDiedError(f"the actor {self.info.class_name} {reason}")
+        names.release(self.backend, self.info)
+        if self.original and not self.info.is_durable:
+            delete_value(self.backend, spec_key(self.info.key))
+        _faasm.actor_delete()
+        return self.death
+
+    def _encoder(self, message: Message) -> Encoder:
+        encoder = Encoder(self.runner.definitions)
+        encoder.origin, encoder.is_exported = message.origin, True
+        return encoder
+
+    def stream_writer(self, message: Message) -> StreamWriter | None:
+        """Returns the writer for a generator's items, if the caller iterates over them."""
+        if message.stream is None:
+            return None
+        return StreamWriter(message.stream, self.runner.target.store(), lambda: self._encoder(message))
+
+    def reply(self, message: Message, result: Any) -> bytes:
+        """Encodes a method's result, or what a stream's writer has collected."""
+        if message.stream is not None or (type(result) in SCALARS and message.num_returns == 1):
+            return self._encode(result, [])
+        encoder, count = self._encoder(message), message.num_returns
+        if count > 1 or type(result) is types.GeneratorType:
+            result = list(result)
+            if count not in (1, len(result)):
+                raise ValueError(f"the method returned {len(result)} values, but num_returns={count}")
+        outcome = encoder.encode_result(result) if count == 1 else list(map(encoder.encode_result, result))
+        return self._encode(outcome, encoder.created)
+
+    def failure(self, message: Message, error: BaseException) -> bytes:
+        """Encodes an exception, with a traceback that starts at the method."""
+        frames = error.__traceback__
+        while frames is not None and frames.tb_frame.f_code.co_filename.startswith(_OWN_FILES):
+            frames = frames.tb_next
+        failure = self._encoder(message).failure(error.with_traceback(frames))
+        if message.is_one_way:
+            print(failure.traceback, end="", file=sys.stderr)
+        return self._encode(failure, [])
+
+    def _encode(self, outcome: values.Serialized, created: list[store.Stored]) -> bytes:
+        if worker.driver_files is not None:
+            worker.driver_files.write_back()
+        reply = outcome, self.console.finish_call(), values.compiled
+        if values.load_times:
+            values.load_times, values.compiled = {}, {}
+        return pickle.dumps(reply, 5) if type(outcome) in SCALARS else self.runner.target.store().export(reply, created)
+
+    def keep_objects(self) -> None:
+        """Copies the stored objects that the actor still refers to, since a caller may free them after the reply."""
+        if not store.has_handles():
+            return
+        self.runner.target.store().forget_recent()
+        for stored in store.live_handles():
+            stored.replacement = None
+        # The actor's own calls go on reading the originals.
+        lent = set(self.runner.borrowed())
+        for stored in store.live_handles():
+            if stored.copy is None and (stored.owner is None or (self.info.is_durable and stored not in lent)):
+                with contextlib.suppress(FaasmError):  # The object is lost, which its future reports.
+                    saving.keep(stored, stored.read())

@@ -1,0 +1,167 @@
+"""The entry of a function whose actors are instances of classes: its handler, and its save and load hooks."""
+
+from __future__ import annotations
+
+import _thread
+import contextlib
+import itertools
+import os
+import pickle
+import random
+import sys
+import warnings
+from typing import Any
+
+import _faasm
+
+from .. import _session
+from .._retry import retrying
+from .._runtime import turns
+from .._tasks import classes, values, worker
+from .._tasks.actor_cleanup import spec_key
+from .._tasks.channel import delete_value, read_value
+from .._tasks.errors import SerializationError
+from . import context, saving
+from .errors import ActorDiedError, ActorExit
+from .protocol import ALARM, CREATE, Message, Spec
+from .resident import Resident
+
+# The snapshot of each version of the function has another.
+_VERSION = os.urandom(8)
+# Why the instance could not be pickled, the last time that it was saved.
+_obstacle = ""
+
+
+def read_message(number: int) -> Message:
+    """Returns a message of the host as a call."""
+    data = _faasm.actor_message(number)
+    is_alarm = _faasm.actor_message_flags(number) & turns.ALARM
+    return Message(ALARM, [data], is_one_way=True) if is_alarm else Message.decode(data)
+
+
+def faasm_main() -> bytes | None:
+    """Runs a turn, and returns its reply unless it has sent it."""
+    assert turns.message is not None, "the function should be uploaded as an actor"
+    resident = context.resident
+    if resident is None:
+        message = read_message(turns.message)
+        if message.method == CREATE:
+            return _create(message.args[0]).reply(message, None)
+        del message
+        if (resident := _recreate()) is None:
+            return _reject()
+    if resident.info.concurrency:
+        from .event_loop import run_turn
+
+        run_turn(resident, turns.message, read_message)
+        return None
+    backend = resident.backend
+    if backend.has_running_calls():
+        backend.poll(bool)
+    reply = _serve(resident, read_message(turns.message))
+    resident.keep_objects()
+    if backend.next_due() is not None:
+        backend.run_jobs()
+    if backend.has_running_calls() and not resident.runner.has_started_all():
+        resident.resume_later()
+    return reply
+
+
+def _create(spec: Spec) -> Resident:
+    resident = Resident(spec, restarts=0)
+    resident.keep_objects()
+    if resident.original and not spec.info.is_durable:
+        record = pickle.dumps((_faasm.actor_generation(), resident.original), 5)
+        retrying(lambda: resident.backend.state_set(spec_key(spec.info.key), record))
+    return resident
+
+
+def _recreate() -> Resident | None:
+    """Restarts a volatile actor that has lost its memory, if it has restarts left."""
+    if not (record := read_value(_session.backend(), spec_key(_faasm.actor_key()))):
+        return None
+    first_generation, original = pickle.loads(record)
+    spec, restarts = pickle.loads(original), _faasm.actor_generation() - first_generation
+    return Resident(spec, restarts) if restarts <= spec.info.max_restarts else None
+
+
+def _reject() -> bytes:
+    key = _faasm.actor_key()
+    delete_value(_session.backend(), spec_key(key))
+    _faasm.actor_delete()
+    error = ActorDiedError(f"the actor {key} has exited or lost its node, and has no restarts left")
+    return pickle.dumps((values.Failure(values.Pickled(pickle.dumps(error, 5)), str(error), ""), False, {}), 5)
+
+
+def _serve(resident: Resident, message: Message) -> bytes:
+    """Runs a call of a serial actor. Its retries run here too, so that no later call overtakes them."""
+    writer = resident.stream_writer(message)
+    for attempt in itertools.count():
+        try:
+            result = resident.call(message)
+            if writer is not None:
+                with contextlib.closing(result):
+                    result = writer.run(itertools.takewhile(lambda _: not resident.is_cancelled(), result))
+            if resident.is_exiting or resident.has_crashed:
+                raise ActorExit
+            return resident.reply(message, result)
+        except (ActorExit, SystemExit) as request:
+            error = resident.on_exit(request)
+            if resident.death is not None or attempt >= message.retries:
+                return resident.failure(message, error)
+        except BaseException as error:  # noqa: BLE001 - The caller re-raises it.
+            if attempt >= message.retries or not resident.is_retried(message, error):
+                return resident.failure(message, error)
+        if writer is not None:
+            writer.rewind()
+    raise AssertionError("the attempts are unbounded")
+
+
+def faasm_save() -> bytes:
+    """Pickles the actor, for an upgrade, or because a thread or a mapping prevents an image of its memory."""
+    global _obstacle
+    resident = context.resident
+    if resident is None:
+        return pickle.dumps(None)
+    state = None
+    if not (_obstacle and _thread._count()):
+        try:
+            state = saving.by_value((resident.instance, resident.death, resident.retry_exceptions, _random_states()))
+            _obstacle = ""
+        except Exception as error:
+            if resident.must_be_saved or not resident.info.is_durable:
+                raise
+            # A program from Ray may keep a thread, and expects no durability.
+            _obstacle = f"the actor {resident.info.class_name} cannot be pickled ({error})"
+            if _thread._count():
+                text = f"{_obstacle} and has threads, so it will not survive its node; set durable=False"
+                warnings.warn(text, RuntimeWarning, stacklevel=1)
+    fields = {name: vars(resident)[name] for name in ("original", "restarts", "has_other_handles")}
+    return saving.freeze((resident.spec, fields, state, _VERSION, _obstacle))
+
+
+def _random_states() -> tuple[Any, Any]:
+    numpy = sys.modules.get("numpy.random")
+    return random.getstate(), numpy and numpy.get_state()
+
+
+def faasm_load(data: bytes) -> None:
+    """Is the inverse of `faasm_save`."""
+    if (saved := pickle.loads(data)) is None:
+        return
+    spec, fields, state, version, obstacle = saved
+    if state is None and version != _VERSION:
+        raise SerializationError(obstacle)
+    resident = Resident(spec, restarts=0)
+    vars(resident).update(fields)
+    if state is not None:
+        worker.enter(spec.request.context)
+        classes.filled.clear()  # The saved classes are newer than those in the context.
+        resident.instance, resident.death, resident.retry_exceptions, (standard, numpy) = state.load()
+        random.setstate(standard)
+        if numpy:
+            sys.modules["numpy.random"].set_state(numpy)
+    elif resident.is_last_life():
+        resident.death = ActorDiedError(f"{obstacle}, so it was lost with its node")
+    else:
+        resident.restart()

@@ -1,0 +1,338 @@
+"""Actor classes behave as in Ray. With `ACTORS_ON=ray`, this runs on Ray itself."""
+
+import asyncio
+import concurrent.futures
+import decimal
+import importlib
+import os
+import pickle
+import random
+import sqlite3
+import sys
+import tempfile
+import threading
+import time
+import unittest
+
+if os.environ.get("ACTORS_ON") == "ray":
+    import ray
+else:
+    import faasm as ray
+
+queues = importlib.import_module(f"{ray.__name__}.util.queue")
+errors = ray.exceptions
+PATIENCE = 120
+SCALE = 1
+UNSET = object()
+
+
+def get(futures):
+    return ray.get(futures, timeout=PATIENCE)
+
+
+def eventually(condition):
+    deadline = time.monotonic() + PATIENCE
+    while not condition():
+        assert time.monotonic() < deadline, "the condition should hold by now"
+        time.sleep(0.02)
+
+
+@ray.remote(num_cpus=0)
+def call(function, *args):
+    return function(*args)
+
+
+class Base:
+    def __init__(self, *entries):
+        self.entries = list(entries)
+
+    def add(self, entry):
+        self.entries.append(entry)
+        return len(self.entries)
+
+    def read(self):
+        return self.entries
+
+    def apply(self, function, *args):
+        return function(self, *args)
+
+    def add_or_crash(self, crash):
+        return crash(1) if len(self.entries) == 2 else self.add(None)
+
+    @ray.method(num_returns=2)
+    def pair(self):
+        return 1, 2
+
+    def items(self, count):
+        yield from (number for number in range(count))  # Ray needs `send`.
+
+
+@ray.remote
+class Log(Base):
+    def count_down(self, count):
+        self.add(count)
+        if count:
+            ray.get_runtime_context().current_actor.count_down.remote(count - 1)
+
+    @ray.method(max_task_retries=2, retry_exceptions=[KeyError])
+    def fail(self, kind):
+        raise kind(self.add(None))
+
+
+@ray.remote
+class Signal(Base):
+    def __init__(self):
+        super().__init__()
+        self.event = asyncio.Event()
+
+    def send(self):
+        self.event.set()
+
+    async def wait(self):
+        self.add("waiting")
+        try:
+            await self.event.wait()
+        except asyncio.CancelledError:
+            self.add("cancelled")
+            raise
+
+    async def forward(self, log):
+        return await asyncio.gather(log.add.remote(0), call.remote(abs, -5))
+
+    async def later(self, log):
+        asyncio.get_running_loop().call_later(0.05, log.add.remote, "later")
+
+    async def stream(self):
+        yield 1
+        await self.event.wait()
+        yield 2
+
+
+def crash(status):
+    os._exit(status)
+
+
+class Serial(unittest.TestCase):
+    def test_an_actor_is_one_process(self):
+        @ray.remote
+        class Worker:
+            seen = []  # noqa: RUF012
+
+            def __init__(self):
+                global SCALE
+                SCALE = 10
+                random.seed(7)
+                decimal.getcontext().prec = 3
+                self.best, self.file = UNSET, tempfile.TemporaryFile()  # noqa: SIM115
+                self.database = sqlite3.connect(":memory:")
+                self.database.execute("create table calls (number)")
+
+            def step(self):
+                self.seen.append(self.file.write(b"x"))
+                rows = self.database.execute("insert into calls values (1)").lastrowid
+                third = str(decimal.Decimal(1) / 3)
+                return SCALE, self.best is UNSET, third, random.random(), {len(self.seen), self.file.tell(), rows}
+
+        worker, generator = Worker.remote(), random.Random(7)
+        expected = [(10, True, "0.333", generator.random(), {count}) for count in (1, 2, 3)]
+        self.assertEqual(get([worker.step.remote() for _ in range(3)]), expected)
+
+    @unittest.skipIf(ray.__name__ == "ray", "Ray 2.61 waits for the number of the cancelled call")
+    def test_calls_keep_their_order_around_incomplete_failed_and_cancelled_ones(self):
+        log, signal = Log.remote(), Signal.remote()
+        log.add.remote(signal.wait.remote())
+        cancelled, failed = log.add.remote(signal.wait.remote()), log.add.remote(call.remote(divmod, 1, 0))
+        futures = [log.add.remote(number) for number in range(300)]
+        ray.cancel(cancelled)
+        self.assertRaises(errors.TaskCancelledError, get, cancelled)
+        signal.send.remote()
+        self.assertEqual(get(futures), list(range(2, 302)))
+        self.assertRaises(ZeroDivisionError, get, failed)
+
+    def test_an_actor_calls_itself_without_a_limit(self):
+        log = Log.remote()
+        log.count_down.remote(99)
+        eventually(lambda: len(get(log.read.remote())) == 100)
+
+    def test_the_calls_of_a_task_leave_while_it_runs(self):
+        log = Log.remote()
+        task = call.remote(lambda log: [*map(log.add.remote, range(3)), time.sleep(PATIENCE)], log)
+        eventually(lambda: get(log.read.remote()) == [0, 1, 2])
+        ray.cancel(task)
+
+    def test_a_call_that_waits_for_its_argument_leaves_after_its_sender_has_replied(self):
+        sender, log, signal = Log.remote(), Log.remote(), Signal.remote()
+        get(sender.apply.remote(lambda _: log.add.remote(signal.wait.remote()) and None))
+        signal.send.remote()
+        eventually(lambda: get(log.read.remote()) == [None])
+
+    def test_tasks_and_actors_create_actors_and_pass_handles(self):
+        self.assertEqual(get(call.remote(lambda: get(Log.remote(1).read.remote()))), [1])
+        parent = Log.remote()
+        child = get(parent.apply.remote(lambda _: Log.remote(2)))
+        self.assertEqual(get(pickle.loads(pickle.dumps(child)).read.remote()), [2])
+
+    def test_several_results_generators_and_large_values(self):
+        for actor in (Log.remote(), Signal.remote()):
+            self.assertEqual(get(actor.pair.remote()), [1, 2])
+            self.assertEqual(get(list(actor.items.remote(3))), [0, 1, 2])
+            self.assertEqual(get(call.remote(len, actor.apply.remote(lambda _: bytes(2 << 20)))), 2 << 20)
+
+    def test_only_the_listed_exceptions_are_retried(self):
+        log = Log.remote()
+        self.assertRaises(KeyError, get, log.fail.remote(KeyError))
+        self.assertRaises(IndexError, get, log.fail.remote(IndexError))
+        self.assertEqual(len(get(log.read.remote())), 4)
+
+    def test_pending_calls_are_limited(self):
+        log, signal = Log.options(max_pending_calls=1).remote(), Signal.remote()
+        log.add.remote(signal.wait.remote())
+        self.assertRaises(errors.PendingCallsLimitExceeded, log.add.remote, 0)
+
+
+class Lifetimes(unittest.TestCase):
+    def test_a_name_belongs_to_one_actor_until_that_is_killed(self):
+        named = Log.options(name="log")
+        log = named.remote(1)
+        self.assertRaises(ValueError, named.remote)
+        self.assertRaises(ValueError, ray.get_actor, "log", namespace="other")
+        self.assertEqual(get(call.remote(lambda: get(ray.get_actor("log").add.remote(2)))), 2)
+        self.assertEqual(get(Log.options(name="log", get_if_exists=True).remote().read.remote()), [1, 2])
+        stuck = log.apply.remote(lambda _: time.sleep(PATIENCE))
+        ray.kill(log)
+        for future in (stuck, log.read.remote()):
+            self.assertRaises(errors.RayActorError, get, future)
+        self.assertRaises(ValueError, ray.get_actor, "log")
+        self.assertEqual(get(named.remote().read.remote()), [])
+
+    def test_a_failed_constructor_fails_every_call(self):
+        log = Log.remote(call.remote(divmod, 1, 0))
+        for _ in range(2):
+            self.assertRaisesRegex(errors.ActorDiedError, "ZeroDivisionError", get, log.read.remote())
+
+    def test_an_actor_that_exits_is_not_restarted(self):
+        for cls in (Log, Signal):
+            actor = cls.options(max_restarts=1).remote()
+            self.assertRaises(errors.RayActorError, get, actor.apply.remote(lambda _: ray.actor.exit_actor()))
+            self.assertRaises(errors.RayActorError, get, actor.read.remote())
+
+    def test_an_actor_that_crashes_is_constructed_again_up_to_its_limit(self):
+        for cls, ending in ((Log, crash), (Log, sys.exit), (Signal, crash)):
+            actor = cls.options(max_restarts=1, max_task_retries=-1).remote()
+            self.assertEqual([get(actor.add_or_crash.remote(ending)) for _ in range(4)], [1, 2, 1, 2])
+            self.assertTrue(
+                get(actor.apply.remote(lambda _: ray.get_runtime_context().was_current_actor_reconstructed))
+            )
+            self.assertRaises(errors.ActorDiedError, get, actor.add_or_crash.remote(ending))
+
+    def test_a_kill_can_restart_an_actor(self):
+        log = Log.options(max_restarts=1, max_task_retries=-1).remote(1)
+        get(log.add.remote(2))
+        ray.kill(log, no_restart=False)
+        eventually(lambda: get(log.read.remote()) == [1])
+
+    def test_an_actor_ends_with_its_only_handle(self):
+        @ray.remote
+        class Polite(Base):
+            def __ray_shutdown__(self):
+                get(self.entries[0].add.remote("ended"))
+
+        log = Log.remote()
+        self.assertEqual(get(Polite.remote(log).add.remote(0)), 2)
+        eventually(lambda: get(log.read.remote()) == ["ended"])
+
+
+class Async(unittest.TestCase):
+    def test_calls_overlap_and_can_be_cancelled(self):
+        signal = Signal.remote()
+        first, *others = [signal.wait.remote() for _ in range(20)]
+        items = signal.stream.remote()
+        self.assertEqual(get(next(items)), 1)
+        eventually(lambda: len(get(signal.read.remote())) == 20)
+        ray.cancel(first)
+        eventually(lambda: "cancelled" in get(signal.read.remote()))
+        signal.send.remote()
+        self.assertEqual(get([*others, *items]), [None] * 19 + [2])
+
+    def test_the_loop_awaits_futures_and_runs_between_calls(self):
+        signal, log = Signal.remote(), Log.remote()
+        self.assertEqual(get(signal.forward.remote(log)), [1, 5])
+        signal.later.remote(log)
+        eventually(lambda: get(log.read.remote()) == [0, "later"])
+
+    def test_each_group_has_its_own_limit(self):
+        signal = ray.remote(concurrency_groups={"control": 1}, max_concurrency=2)(Grouped).remote()
+        futures = [signal.wait.remote() for _ in range(3)]
+        eventually(lambda: get(signal.count.remote()) == 2)
+        self.assertEqual(get(signal.open.options(concurrency_group="control").remote()), 2)
+        get(futures)
+
+
+class Grouped:
+    waiting, is_open = 0, False
+
+    async def wait(self):
+        self.waiting += 1
+        while not self.is_open:
+            await asyncio.sleep(0.01)
+
+    @ray.method(concurrency_group="control")
+    async def count(self):
+        return self.waiting
+
+    async def open(self):
+        waiting, self.is_open = self.waiting, True
+        return waiting
+
+
+class Utilities(unittest.TestCase):
+    def test_a_pool_returns_all_results(self):
+        def double(actor, value):
+            return actor.apply.remote(lambda _, value: 2 * value, value)
+
+        pool = ray.util.ActorPool([Log.remote(), Log.remote()])
+        self.assertEqual(list(pool.map(double, range(5))), [0, 2, 4, 6, 8])
+        self.assertEqual(sorted(pool.map_unordered(double, range(3))), [0, 2, 4])
+        idle = pool.pop_idle()
+        pool.submit(double, 4)
+        self.assertFalse(pool.has_free())
+        pool.push(idle)
+        self.assertEqual((pool.has_free(), pool.get_next(), pool.has_next()), (True, 8, False))
+        self.assertRaises(StopIteration, pool.get_next)
+
+    def test_a_queue_blocks_its_producers_and_consumers(self):
+        queue = queues.Queue(maxsize=2)
+        self.assertRaises(queues.Empty, queue.get, timeout=0.01)
+        queue.put_nowait_batch([Base(0), Base(1)])
+        self.assertRaises(queues.Full, queue.put_nowait, 2)
+        consumer = call.remote(lambda queue: [queue.get().read()[0] for _ in range(5)], queue)
+        for number in range(2, 5):
+            queue.put(Base(number))
+        self.assertEqual((get(consumer), queue.empty()), (list(range(5)), True))
+        queue.shutdown()
+
+
+class WithThreads(unittest.TestCase):
+    def test_calls_run_on_several_threads(self):
+        actor, log = Log.options(max_concurrency=3).remote(), Log.remote()
+        get(actor.apply.remote(lambda self: self.add(threading.Barrier(3))))
+
+        def meet(self):
+            self.entries[0].wait(PATIENCE)
+            return get(log.add.remote(0))
+
+        self.assertEqual(sorted(get([actor.apply.remote(meet) for _ in range(3)])), [1, 2, 3])
+
+    def test_threads_continue_between_calls(self):
+        @ray.remote
+        class Background:
+            def start(self, log):
+                self.pool = concurrent.futures.ThreadPoolExecutor()
+                self.pool.submit(lambda: (time.sleep(0.05), get(log.add.remote(1))))
+
+        actor, log = Background.remote(), Log.remote()
+        get(actor.start.remote(log))
+        eventually(lambda: get(log.read.remote()) == [1])
+
+
+unittest.main()

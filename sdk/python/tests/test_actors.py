@@ -1,0 +1,102 @@
+"""Actors, and what they do beyond Ray's. `drivers/actors.py` has what the two have in common."""
+
+import json
+import subprocess
+import sys
+import unittest
+
+from support import COMMAND_TIMEOUT, SDK, Cluster, eventually, needs_runtime
+
+import faasm
+
+cluster = Cluster(options='actors.idle = "1s"')
+setUpModule, tearDownModule = cluster.start, cluster.stop
+
+COUNTER = """
+            import os, random, time, faasm
+            TOTAL = 0
+            @faasm.remote
+            class Counter:
+                def add(self, amount):
+                    global TOTAL
+                    TOTAL += amount
+                    return TOTAL
+                def apply(self, function, *args):
+                    return function(self, *args)
+                def __faasm_alarm__(self, data):
+                    faasm.get_runtime_context().current_actor.add.post(int(data))
+"""
+HANDLER = """
+    import faasm
+    total = wakes = 0
+    def faasm_main():
+        global total
+        command = faasm.read_input()
+        total += 100 if faasm.actor.is_alarm() else STEP * (command != b"read")
+        assert command != b"fail"
+        if command == b"alarm":
+            faasm.actor.set_alarm(0)
+            faasm.actor.post("counter", "other")
+        return f"{faasm.actor.key()} {total} {min(wakes, 1)}"
+    def faasm_wake():
+        global wakes
+        wakes += 1
+    def faasm_save():
+        return str(total)
+    def faasm_load(data):
+        global total
+        total = int(data)
+"""
+
+
+def actors():
+    return json.loads(cluster.run("--json", "actors", "ls").stdout)["actors"]
+
+
+def compare_with_ray(*suites):
+    subprocess.run([sys.executable, SDK / "tests/drivers/actors.py", *suites], timeout=COMMAND_TIMEOUT, check=True)
+
+
+@needs_runtime
+class Actors(unittest.TestCase):
+    def test_the_api_of_ray(self):
+        compare_with_ray("Serial", "Lifetimes", "Async", "Utilities")
+        self.assertEqual((actors(), list(faasm.state.keys("faasm."))), ([], []))
+
+    def test_a_detached_actor_outlives_its_driver_and_hibernates(self):
+        cluster.python(f"""{COUNTER}
+            faasm.init(namespace="shop")
+            counter = Counter.options(name="eu", lifetime="detached").remote()
+            counter.apply.remote(lambda _: faasm.actor.set_alarm(0, "5"))
+            counter.add.remote(2)
+        """)
+        eventually(lambda: [actor["status"] for actor in actors()] == ["hibernated"], "the actor hibernates")
+        done = cluster.python("""
+            import faasm
+            counter = faasm.get_actor("eu", namespace="shop")
+            counter.apply.remote(lambda self: print("total", self.add(0))).result()
+            cycle = counter.apply.remote(lambda _: counter.add.remote(0).result())
+            print(type(cycle.exception()).__name__)
+            faasm.kill(counter)
+            faasm.remote(lambda: None).remote().result()
+        """)
+        self.assertEqual(done.stdout, "total 7\nDeadlockError\n")
+        self.assertNotIn("faasm-actor-", cluster.run("functions").stdout)
+
+    def test_an_uploaded_handler_keeps_its_variables_and_undoes_a_failed_message(self):
+        def send(command, key="a/é"):
+            return faasm.invoke("counter", command, actor=key, on_log=len).output.decode()
+
+        def upload(step):
+            source = cluster.write("counter/main.py", HANDLER.replace("STEP", step))
+            cluster.run("upload", "admin/counter", source, "--actor", "durable")
+
+        upload("1")
+        send("alarm")
+        eventually(lambda: " 101 " in send("read") and " 1 " in send("read", "other"), "both messages arrive")
+        self.assertRaises(faasm.errors.CallFailedError, send, "fail")
+        self.assertEqual(send("add"), "a/é 102 1")
+        upload("10")
+        cluster.run("actors", "upgrade", "admin/counter")
+        self.assertIn(" 112 ", send("add"))
+        self.assertEqual([faasm.actor.delete("counter", key) for key in ("a/é", "other", "other")], [True, True, False])
