@@ -33,4 +33,4 @@ pub use self::event::{
 };
 pub use self::message::{ActorPost, ActorReply, Mail, OutgoingMessage, TurnChanges, is_transient};
 pub use self::node::ActorNode;
-pub use self::view::{ActorLimits, NodeView, PROBE_DELAY, TICK};
+pub use self::view::{ActorLimits, ClusterContext, PROBE_DELAY, TICK};

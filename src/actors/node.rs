@@ -12,7 +12,7 @@ use crate::event::{ActorEffect, ActorEvent};
 use crate::message::Mail;
 use crate::routing::{Abandonment, Router};
 use crate::step::{LocalEvent, Step};
-use crate::view::{ActorLimits, NodeView};
+use crate::view::{ActorLimits, ClusterContext};
 
 /// The messages that a node is sending to actors, and the actors that it runs.
 pub struct ActorNode {
@@ -30,7 +30,7 @@ impl ActorNode {
         Self { me, limits, router, activations: BTreeMap::new(), by_actor: BTreeMap::new() }
     }
 
-    pub fn handle(&mut self, event: ActorEvent, view: &dyn NodeView) -> Vec<ActorEffect> {
+    pub fn handle(&mut self, event: ActorEvent, view: &dyn ClusterContext) -> Vec<ActorEffect> {
         let step = &mut Step::new(self.me, self.limits, view);
         match event {
             ActorEvent::Tick => self.tick(step),
@@ -56,7 +56,7 @@ impl ActorNode {
     pub fn receive(
         &mut self,
         activation: CallId,
-        view: &dyn NodeView,
+        view: &dyn ClusterContext,
     ) -> (Option<Mail>, Vec<ActorEffect>) {
         let step = &mut Step::new(self.me, self.limits, view);
         let mail = self.update(activation, step, Activation::receive).flatten();
@@ -64,7 +64,7 @@ impl ActorNode {
     }
 
     /// Whether the current turn gets no more mail, and should end.
-    pub fn must_yield(&self, activation: CallId, view: &dyn NodeView) -> bool {
+    pub fn must_yield(&self, activation: CallId, view: &dyn ClusterContext) -> bool {
         let step = Step::new(self.me, self.limits, view);
         self.activations.get(&activation).is_none_or(|it| it.must_yield(&step))
     }

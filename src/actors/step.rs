@@ -9,7 +9,7 @@ use faasm_wire::actors::{ActorId, ActorMessage, MailboxResponse, MessageId, Send
 
 use crate::event::ActorEffect;
 use crate::message::ActorPost;
-use crate::view::{ActorLimits, NodeView};
+use crate::view::{ActorLimits, ClusterContext};
 
 /// What the routes and activations of one node tell each other.
 pub(crate) enum LocalEvent {
@@ -24,7 +24,7 @@ pub(crate) enum LocalEvent {
 
 pub(crate) struct Step<'a> {
     pub me: NodeId,
-    pub view: &'a dyn NodeView,
+    pub view: &'a dyn ClusterContext,
     pub limits: ActorLimits,
     pub now_ms: u64,
     pub effects: Vec<ActorEffect>,
@@ -33,7 +33,7 @@ pub(crate) struct Step<'a> {
 }
 
 impl<'a> Step<'a> {
-    pub fn new(me: NodeId, limits: ActorLimits, view: &'a dyn NodeView) -> Self {
+    pub fn new(me: NodeId, limits: ActorLimits, view: &'a dyn ClusterContext) -> Self {
         let now_ms = view.now_ms();
         Self { me, view, limits, now_ms, effects: Vec::new(), local: VecDeque::new() }
     }

@@ -11,8 +11,8 @@ use faasm_wire::consensus::SessionId;
 use crate::ActivationEffect::{Cancel, Committed, Notify, RunTurn, Write};
 use crate::ActorEffect::{Activation, Complete};
 use crate::{
-    ActivationEvent, ActorEffect, ActorEvent, ActorLimits, ActorNode, ActorReply, ActorWrite, Mail,
-    NodeView, OutgoingMessage, StoredChange, TurnChanges, WriteFailure, WriteReceipt,
+    ActivationEvent, ActorEffect, ActorEvent, ActorLimits, ActorNode, ActorReply, ActorWrite,
+    ClusterContext, Mail, OutgoingMessage, StoredChange, TurnChanges, WriteFailure, WriteReceipt,
 };
 
 const ME: NodeId = NodeId(1);
@@ -23,7 +23,7 @@ struct FixedView {
     is_draining: bool,
 }
 
-impl NodeView for FixedView {
+impl ClusterContext for FixedView {
     fn now_ms(&self) -> u64 {
         1
     }
@@ -173,6 +173,15 @@ fn messages_beyond_the_mailbox_wait_at_their_sender() {
     for call in 1..=20 {
         assert!(it.node.queued_count() <= MAILBOX);
         assert_eq!(it.turn()[0], completed(call));
+    }
+}
+
+#[test]
+fn concurrent_handlers_do_not_fill_the_mailbox() {
+    let mut it = Fixture::started(ActorMode::Volatile);
+    for call in 2..=20 {
+        assert!(it.receive().is_some());
+        it.submit(call);
     }
 }
 

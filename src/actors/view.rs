@@ -11,7 +11,7 @@ pub const TICK: Duration = Duration::from_millis(20);
 pub const PROBE_DELAY: Duration = Duration::from_secs(1);
 
 /// The methods must not block, and must not call back into the state machines.
-pub trait NodeView {
+pub trait ClusterContext {
     /// A monotonic clock.
     fn now_ms(&self) -> u64;
     /// The time since 1970.
@@ -36,6 +36,7 @@ pub trait NodeView {
 pub struct ActorLimits {
     /// The time without messages after which an actor hibernates.
     pub idle: Duration,
-    /// The maximum number of messages that an activation has admitted and not replied to.
+    /// The maximum number of messages that wait for one actor's handler or commit. Running ones do
+    /// not count, because they may be waiting for a later message.
     pub mailbox: usize,
 }

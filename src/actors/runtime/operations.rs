@@ -29,7 +29,7 @@ const LARGE_IMAGE_BYTES: u64 = 1 << 20;
 
 const CHECKPOINT: ActorCommand = ActorCommand::Checkpoint { is_forced: true };
 
-pub(super) enum Operation {
+pub(super) enum StoreOperation {
     Read,
     Write(ActorWrite),
     Start,
@@ -59,11 +59,11 @@ impl ActivationState {
         Self { shell: instance.shell.clone(), instance, stored: None, code: None }
     }
 
-    pub async fn perform(&mut self, operation: Operation) -> ActivationEvent {
+    pub async fn perform(&mut self, operation: StoreOperation) -> ActivationEvent {
         match operation {
-            Operation::Read => ActivationEvent::Read(self.read().await),
-            Operation::Write(write) => ActivationEvent::Written(self.write(write).await),
-            Operation::Start => ActivationEvent::Started(self.start().await),
+            StoreOperation::Read => ActivationEvent::Read(self.read().await),
+            StoreOperation::Write(write) => ActivationEvent::Written(self.write(write).await),
+            StoreOperation::Start => ActivationEvent::Started(self.start().await),
         }
     }
 

@@ -25,12 +25,12 @@ use tokio::sync::Semaphore;
 
 use super::instance::ActorInstance;
 use super::metrics::ActorMetrics;
-use super::operations::{MAX_IMAGE_TRANSFERS, Operation};
+use super::operations::{MAX_IMAGE_TRANSFERS, StoreOperation};
 use super::supervision::ActivationHandle;
 use super::transport::SendQueues;
 use super::view::ShellView;
 use crate::{
-    ActivationEffect, ActorEffect, ActorEvent, ActorLimits, ActorNode, ActorReply, NodeView,
+    ActivationEffect, ActorEffect, ActorEvent, ActorLimits, ActorNode, ActorReply, ClusterContext,
     OutgoingMessage, StopReason,
 };
 
@@ -74,7 +74,7 @@ enum DeferredEffect {
     Locate(ActorId, ActorReservation),
     Finish(Arc<LiveCall>, ActorReply, Option<(NodeId, u64)>),
     Warn(ActorId, &'static str, CallError),
-    Request(ActivationHandle, Box<Operation>),
+    Request(ActivationHandle, Box<StoreOperation>),
     Wake(Arc<ActorInstance>),
     OpenGate(Arc<ActorInstance>),
     Stop(ActivationHandle, StopReason),
@@ -111,7 +111,7 @@ impl ActorShell {
     /// Runs `step` under the lock, and performs the effects that it returns.
     pub fn update<T>(
         self: &Arc<Self>,
-        step: impl FnOnce(&mut ActorNode, &dyn NodeView) -> (T, Vec<ActorEffect>),
+        step: impl FnOnce(&mut ActorNode, &dyn ClusterContext) -> (T, Vec<ActorEffect>),
     ) -> T {
         self.update_locked(self.tables.lock(), step)
     }
@@ -119,7 +119,7 @@ impl ActorShell {
     fn update_locked<T>(
         self: &Arc<Self>,
         mut tables: MutexGuard<'_, ActorTables>,
-        step: impl FnOnce(&mut ActorNode, &dyn NodeView) -> (T, Vec<ActorEffect>),
+        step: impl FnOnce(&mut ActorNode, &dyn ClusterContext) -> (T, Vec<ActorEffect>),
     ) -> T {
         let (result, effects) = step(&mut tables.node, &ShellView::new(self));
         let deferred: Vec<_> =
@@ -170,9 +170,9 @@ impl ActorShell {
         let instance = activation.instance.clone();
         let request = |operation| DeferredEffect::Request(activation.clone(), Box::new(operation));
         Some(match effect {
-            ActivationEffect::Read(_) => request(Operation::Read),
-            ActivationEffect::Write(write) => request(Operation::Write(write)),
-            ActivationEffect::Start(_) => request(Operation::Start),
+            ActivationEffect::Read(_) => request(StoreOperation::Read),
+            ActivationEffect::Write(write) => request(StoreOperation::Write(write)),
+            ActivationEffect::Start(_) => request(StoreOperation::Start),
             ActivationEffect::RunTurn => {
                 instance.state.lock().is_turn_due = true;
                 DeferredEffect::Wake(instance)

@@ -11,7 +11,7 @@ use ractor::{
 
 use super::instance::ActorInstance;
 use super::metrics::count_deactivations;
-use super::operations::{ActivationState, Operation};
+use super::operations::{ActivationState, StoreOperation};
 use super::shell::ActorShell;
 use crate::{ActivationEvent, StopReason, WriteFailure};
 
@@ -35,11 +35,13 @@ impl ActivationHandle {
         Self { instance, actor }
     }
 
-    pub fn request(self, operation: Operation) {
+    pub fn request(self, operation: StoreOperation) {
         let fail = match operation {
-            Operation::Read => |error| ActivationEvent::Read(Err(error)),
-            Operation::Start => |error| ActivationEvent::Started(Err(error)),
-            Operation::Write(_) => |_| ActivationEvent::Written(Err(WriteFailure::Indeterminate)),
+            StoreOperation::Read => |error| ActivationEvent::Read(Err(error)),
+            StoreOperation::Start => |error| ActivationEvent::Started(Err(error)),
+            StoreOperation::Write(_) => {
+                |_| ActivationEvent::Written(Err(WriteFailure::Indeterminate))
+            }
         };
         let response = PendingResponse { instance: self.instance, fail: Some(fail) };
         // On failure the request is dropped, which answers it.
@@ -56,7 +58,7 @@ impl ActivationHandle {
 }
 
 struct OperationRequest {
-    operation: Operation,
+    operation: StoreOperation,
     response: PendingResponse,
 }
 

@@ -10,7 +10,7 @@ use faasm_util::clock;
 use faasm_wire::consensus::SessionId;
 
 use super::shell::ActorShell;
-use crate::{NodeView, PROBE_DELAY};
+use crate::{ClusterContext, PROBE_DELAY};
 
 static CLOCK_ORIGIN: LazyLock<Instant> = LazyLock::new(clock::now);
 
@@ -27,7 +27,7 @@ impl<'a> ShellView<'a> {
     }
 }
 
-impl NodeView for ShellView<'_> {
+impl ClusterContext for ShellView<'_> {
     fn now_ms(&self) -> u64 {
         clock::now().saturating_duration_since(*CLOCK_ORIGIN).as_millis() as u64
     }

@@ -16,7 +16,7 @@ use rand::{Rng, SeedableRng};
 use super::clients::Workload;
 use super::guests::Shell;
 use super::store::StoredActor;
-use crate::{ActorEffect, ActorEvent, ActorLimits, ActorNode, NodeView, PROBE_DELAY};
+use crate::{ActorEffect, ActorEvent, ActorLimits, ActorNode, ClusterContext, PROBE_DELAY};
 
 pub const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 pub const LEASE_MS: u64 = 1_500;
@@ -203,7 +203,7 @@ impl World {
     pub fn with_machine<T>(
         &mut self,
         node: NodeId,
-        call: impl FnOnce(&mut ActorNode, &dyn NodeView) -> (T, Vec<ActorEffect>),
+        call: impl FnOnce(&mut ActorNode, &dyn ClusterContext) -> (T, Vec<ActorEffect>),
     ) -> T {
         let mut machine = self.node(node).machine.take().unwrap();
         let (result, effects) = call(&mut machine, &SimView { world: self, node });
@@ -257,7 +257,7 @@ struct SimView<'a> {
     node: NodeId,
 }
 
-impl NodeView for SimView<'_> {
+impl ClusterContext for SimView<'_> {
     fn now_ms(&self) -> u64 {
         self.world.now
     }
