@@ -15,7 +15,7 @@ use crate::header::{HEADER_BYTES, PinnedCode, RecordLayout, StoredHeader};
 use crate::read::StoredFragments;
 use crate::store::ActorStore;
 use crate::stored::StoredActor;
-use crate::write::ActorWrite;
+use crate::write::ValueUpdate;
 
 /// The parts of a header that are valid in any cluster. Backups contain its JSON.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
@@ -58,7 +58,7 @@ pub struct ActorExport {
 }
 
 /// An actor that is being imported. It appears only when it is committed.
-pub struct ActorImport(ActorWrite);
+pub struct ActorImport(ValueUpdate);
 
 impl ActorImport {
     /// Adds the next bytes of the encoded records.
@@ -125,6 +125,6 @@ impl ActorStore {
         if let Some(key) = key {
             header.wrapped_key = Some(self.cluster.wrap_key(id, key).await?);
         }
-        Ok(ActorImport(ActorWrite::replacing(self, id, header, WriteCondition::Any)))
+        Ok(ActorImport(ValueUpdate::replacing(self, id, header, WriteCondition::Any)))
     }
 }

@@ -11,7 +11,7 @@ use crate::store::ActorStore;
 use crate::stored::StoredActor;
 
 /// A write to an actor's value that has not been committed.
-pub struct ActorWrite {
+pub struct ValueUpdate {
     id: ActorId,
     header: StoredHeader,
     value: ValueWriter<()>,
@@ -22,7 +22,7 @@ pub struct ActorWrite {
     end: u64,
 }
 
-impl ActorWrite {
+impl ValueUpdate {
     /// Starts a new value. Its first fragment has zeros in place of the header, because replicas
     /// adopt staged data without copying it only if it is aligned.
     pub fn replacing(
@@ -99,7 +99,7 @@ impl ActorWrite {
 
 /// Streams the records that replace all of an actor's. Dropping it changes nothing.
 pub struct CheckpointWriter {
-    write: ActorWrite,
+    write: ValueUpdate,
     codec: RecordCodec,
 }
 
@@ -127,7 +127,7 @@ impl ActorStore {
             return self.write_header(&actor.id, Some(actor), header).await;
         }
         let codec = self.codec(&actor.id, &header).await?;
-        let mut write = ActorWrite::appending(self, actor, header);
+        let mut write = ValueUpdate::appending(self, actor, header);
         for record in records {
             write.push(&codec, record).await?;
         }
@@ -153,7 +153,7 @@ impl ActorStore {
         let codec = self.codec(&actor.id, &header).await?;
         let condition = WriteCondition::Version(actor.revision);
         Ok(CheckpointWriter {
-            write: ActorWrite::replacing(self, &actor.id, header, condition),
+            write: ValueUpdate::replacing(self, &actor.id, header, condition),
             codec,
         })
     }
@@ -166,12 +166,12 @@ impl ActorStore {
         header: StoredHeader,
     ) -> Result<StoredActor, ActorStoreError> {
         let Some(seen) = seen else {
-            return ActorWrite::replacing(self, id, header, WriteCondition::Missing)
+            return ValueUpdate::replacing(self, id, header, WriteCondition::Missing)
                 .commit(None)
                 .await;
         };
         let StoredActor { header, revision, .. } =
-            ActorWrite::appending(self, seen, header).commit(None).await?;
+            ValueUpdate::appending(self, seen, header).commit(None).await?;
         Ok(StoredActor { header, revision, ..seen.clone() })
     }
 }

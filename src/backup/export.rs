@@ -14,7 +14,7 @@ use crate::error::BackupError;
 use crate::format::record::{BackupHeader, BackupRecord, BackupSection};
 use crate::format::{BackupEncoder, BackupKey};
 use crate::sink::RecordSink;
-use crate::{calls, export_files, export_values, functions, marker, shared, users};
+use crate::{actors, calls, export_files, export_values, functions, marker, shared, users};
 
 /// Chunks that are encoded while the client receives earlier ones.
 const QUEUED_CHUNKS: usize = 4;
@@ -63,6 +63,7 @@ async fn write_sections(handles: &NodeHandles, sink: &mut RecordSink) -> Result<
     if let Some(marker) = marker::StoredMarker::load(handles).await?.incomplete() {
         return Err(BackupError::Restoring(marker.backup.clone()));
     }
+    let mut versions = functions::ExportedVersions::new();
     for section in BackupSection::BACKUP_ORDER {
         sink.push(BackupRecord::Section(section), &[]).await?;
         sink.flush().await?;
@@ -70,8 +71,10 @@ async fn write_sections(handles: &NodeHandles, sink: &mut RecordSink) -> Result<
         match section {
             BackupSection::Calls => calls::export(handles, sink).await?,
             BackupSection::Users => users::export(handles, sink).await?,
-            BackupSection::Functions => functions::export(handles, sink).await?,
+            BackupSection::Functions => versions = functions::export(handles, sink).await?,
             BackupSection::Data => {
+                // First, so that the backup has the writes of every turn that it has.
+                actors::export(handles, &std::mem::take(&mut versions), sink).await?;
                 export_values::export(handles, sink).await?;
                 export_files::export(handles, sink).await?;
             }

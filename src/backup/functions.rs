@@ -1,7 +1,8 @@
 //! Backs up and restores the retained versions of functions. Compiled code is not included: the
 //! nodes compile a module when it is registered.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
@@ -19,7 +20,7 @@ use faasm_wire::versions::{StoredVersion, import_command};
 use crate::error::{BackupError, about, invalid_record};
 use crate::format::record::{BackupRecord, MissingItem, VersionSecrets};
 use crate::format::{BackupEntry, MAX_PAYLOAD};
-use crate::shared::{STEP_TIMEOUT, catch_up, commit, retain_members};
+use crate::shared::{STEP_TIMEOUT, catch_up, commit, require_actor_support, retain_members};
 use crate::sink::RecordSink;
 use crate::source::RecordSource;
 
@@ -29,7 +30,13 @@ const BLOB_TIMEOUT: Duration = Duration::from_secs(300);
 const BLOB_SEARCHES: u32 = 3;
 const BLOB_RETRY_DELAY: Duration = Duration::from_millis(250);
 
-pub async fn export(handles: &NodeHandles, sink: &mut RecordSink) -> Result<(), BackupError> {
+/// The versions of each function in a backup, oldest first.
+pub type ExportedVersions = BTreeMap<FunctionKey, Vec<Arc<FunctionEntry>>>;
+
+pub async fn export(
+    handles: &NodeHandles,
+    sink: &mut RecordSink,
+) -> Result<ExportedVersions, BackupError> {
     let functions = handles.consensus.all_function_versions();
     let entries = functions.iter().flat_map(|(_, versions)| versions);
     let hashes: Vec<BlobHash> =
@@ -68,7 +75,7 @@ pub async fn export(handles: &NodeHandles, sink: &mut RecordSink) -> Result<(), 
             }
         }
     }
-    Ok(())
+    Ok(functions.into_iter().collect())
 }
 
 async fn read_blob(handles: &NodeHandles, hash: BlobHash) -> Result<Bytes, BlobError> {
@@ -210,6 +217,9 @@ fn adapt(
     lost: &HashSet<BlobHash>,
 ) -> Result<Vec<&'static str>, BackupError> {
     let (settings, mut changes) = (&mut version.settings, Vec::new());
+    if settings.actor.is_some() {
+        require_actor_support(handles)?;
+    }
     match &secrets {
         Some(json) if json.is_empty() => {}
         Some(json) => {

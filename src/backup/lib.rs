@@ -7,12 +7,13 @@
 //! | `export`, `sink` | Writing a backup |
 //! | `restore`, `source`, `marker` | Restoring one, and resuming after an interruption |
 //! | `restore_watch` | Tells the readiness probe that a restore is incomplete |
-//! | `users`, `functions`, `calls` | Both directions, for each kind of object |
+//! | `users`, `functions`, `actors`, `calls` | Both directions, for each kind of object |
 //! | `call_format` | Converts calls to and from their records. Pure |
 //! | `export_values`, `export_files`, `restore_values`, `restore_files` | The data |
 //! | `shared` | Listings, Raft commands and concurrent writes |
 //! | `error` | Errors and their codes |
 
+mod actors;
 mod call_format;
 mod calls;
 mod error;

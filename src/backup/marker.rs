@@ -14,9 +14,9 @@ use faasm_wire::shards::{FILE_KEY_PREFIX, StateKey};
 use faasm_wire::state::{ByteExtent, MAX_FRAGMENT, OpRejection, WriteCondition};
 use serde::{Deserialize, Serialize};
 
-use crate::calls;
 use crate::error::{BackupError, file_error, state_error};
 use crate::shared::{catch_up, list_values, tree_owners};
+use crate::{actors, calls};
 
 /// How often a restore checks that no other has taken over.
 const OWNER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -224,6 +224,9 @@ pub async fn find_content(handles: &NodeHandles) -> Result<Option<String>, Backu
     }
     if let Some(value) = list_values(handles, "", None).await?.first() {
         return Ok(Some(format!("the value {:?}", value.key.to_string())));
+    }
+    if let Some(actor) = actors::list(handles, None, 1).await?.actors.first() {
+        return Ok(Some(format!("the actor {}", actor.id())));
     }
     for user in tree_owners(handles).await? {
         let mount = handles.files.user_tree(&user);

@@ -14,7 +14,7 @@ use crate::restore_files::TreeRestore;
 use crate::restore_values::RestoredValue;
 use crate::shared::{WritePool, catch_up};
 use crate::source::{BackupInput, RecordSource};
-use crate::{calls, functions, users};
+use crate::{actors, calls, functions, users};
 
 /// Further warnings of a section are only counted, which bounds the marker and the response.
 const MAX_WARNINGS: usize = 100;
@@ -91,7 +91,11 @@ async fn restore_sections(
             BackupSection::Users => users::restore(handles, source).await?,
             BackupSection::Data => restore_data(handles, source).await?,
             BackupSection::Functions => functions::restore(handles, source).await?,
-            BackupSection::Calls => calls::restore(handles, source).await?,
+            BackupSection::Calls => {
+                let warnings = calls::restore(handles, source).await?;
+                actors::schedule_wakes(handles).await?;
+                warnings
+            }
         };
         // A node that lacked a function would fail the calls that it adopts.
         handles.wait_for_propagation(catch_up(handles).await?, "the restored registry").await?;
@@ -115,6 +119,11 @@ async fn restore_data(
     let (mut pool, mut tree) = (WritePool::new(handles), None::<TreeRestore>);
     while let Some(entry) = source.next_in_section().await? {
         match entry.record {
+            BackupRecord::OpenActor(actor) => {
+                let secrets = (!entry.lacks_key).then_some(entry.payload);
+                warnings
+                    .extend(actors::restore(handles, *actor, secrets, source, &mut pool).await?);
+            }
             BackupRecord::Value { user, key, size } => {
                 let (value, len) = (RestoredValue::new(handles, user, key)?, entry.payload.len());
                 pool.start(len, value.replace(entry.payload, size)).await?;

@@ -7,12 +7,13 @@ use faasm_handles::{ComponentError, NodeHandles};
 use faasm_state::overview::{NodeOverview, StateOverview};
 use faasm_types::id::{Name, NodeId};
 use faasm_wire::consensus::{CommandResponse, ConsensusCommand};
+use faasm_wire::protocol::PROTOCOL_0_4;
 use faasm_wire::shards::{FILE_KEY_PREFIX, StateKey};
 use faasm_wire::state::{ListValues, ListedValue, MAX_LISTED};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
-use crate::error::{BackupError, state_error};
+use crate::error::{BackupError, invalid_record, state_error};
 
 /// The timeout of one step. It outlasts an election and a failover.
 pub const STEP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -78,6 +79,16 @@ pub fn retain_members(handles: &NodeHandles, nodes: &mut Vec<u64>) -> bool {
     let (members, before) = (handles.consensus.membership(), nodes.len());
     nodes.retain(|node| members.get(NodeId(*node)).is_some());
     nodes.len() < before
+}
+
+/// Fails unless all members can store actors and parse the settings of their functions.
+pub fn require_actor_support(handles: &NodeHandles) -> Result<(), BackupError> {
+    match handles.consensus.cluster_version().allows(PROTOCOL_0_4) {
+        true => Ok(()),
+        false => Err(invalid_record(
+            "the backup has actors; run `faasm upgrade finalize`, and then restore it again",
+        )),
+    }
 }
 
 /// Writes that run concurrently, bounded in number and size. Dropping it aborts them.

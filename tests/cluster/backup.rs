@@ -1,5 +1,6 @@
 //! `faasm backup` and `faasm restore`, between clusters of real processes.
 
+mod actors;
 mod failures;
 mod instant;
 mod losses;

@@ -5,7 +5,9 @@
 
 use std::collections::BTreeMap;
 
+use faasm_actor_store::ActorManifest;
 use faasm_types::id::BlobHash;
+use faasm_wire::actors::ActorKey;
 use faasm_wire::record_details::RecordDetails;
 use faasm_wire::token_scope::TokenScope;
 use faasm_wire::users::{UserQuotas, UserRole, UserSettings};
@@ -21,7 +23,7 @@ pub enum BackupSection {
     Users,
     /// Function versions, each after the blobs that it needs.
     Functions,
-    /// Values and files.
+    /// Actors, values and files.
     Data,
 }
 
@@ -74,6 +76,13 @@ pub enum BackupRecord {
         current: bool,
         version: Box<StoredVersion>,
     },
+
+    /// Begins an actor. The payload is the JSON of [`ActorSecrets`], or empty if the actor can be
+    /// restored without the backup key.
+    OpenActor(Box<BackupActor>),
+    /// The payload is the next part of the open actor's records, as they are stored.
+    ActorData,
+    CloseActor,
 
     /// A whole value, which consists of the payload and zeros up to its size.
     Value {
@@ -136,7 +145,7 @@ pub enum BackupRecord {
     Data {
         offset: u64,
     },
-    /// Deletes the open value or file, which changed or disappeared while it was being read.
+    /// Deletes the open actor, value or file, which changed or disappeared while it was read.
     Discard,
 }
 
@@ -145,7 +154,10 @@ impl BackupRecord {
     pub(super) fn is_confidential(&self) -> bool {
         matches!(
             self,
-            Self::Secret { .. } | Self::Version { .. } | Self::Blob { encrypted: true, .. }
+            Self::Secret { .. }
+                | Self::OpenActor(_)
+                | Self::Version { .. }
+                | Self::Blob { encrypted: true, .. }
         )
     }
 }
@@ -210,6 +222,20 @@ pub struct VersionSecrets {
     pub secrets: BTreeMap<String, String>,
     /// The key of its snapshot.
     pub image_key: String,
+}
+
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+pub struct BackupActor {
+    /// `USER/NAME`.
+    pub function: String,
+    pub key: ActorKey,
+    pub manifest: ActorManifest,
+}
+
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq)]
+pub struct ActorSecrets {
+    /// The key of its records, if they are encrypted.
+    pub key: Option<String>,
 }
 
 /// A directory entry. Ids are unique within a tree, and a parent precedes its entries.

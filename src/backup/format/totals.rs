@@ -13,6 +13,7 @@ pub struct BackupTotals {
     pub secrets: u64,
     pub functions: u64,
     pub versions: u64,
+    pub actors: u64,
     pub values: u64,
     /// Files and links.
     pub files: u64,
@@ -33,6 +34,7 @@ impl BackupTotals {
                 self.versions += 1;
                 self.functions += u64::from(*current);
             }
+            R::CloseActor => self.actors += 1,
             R::Value { .. } | R::CloseValue { .. } => self.values += 1,
             R::File { .. } | R::CloseFile { .. } | R::Symlink { .. } | R::HardLink { .. } => {
                 self.files += 1;
@@ -49,7 +51,7 @@ impl BackupTotals {
 
 impl std::fmt::Display for BackupTotals {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let parts = [
+        let mut parts = vec![
             counted(self.users, "user"),
             counted(self.secrets, "secret"),
             format!(
@@ -62,6 +64,7 @@ impl std::fmt::Display for BackupTotals {
             counted(self.schedules, "schedule"),
             counted(self.calls, "durable call"),
         ];
+        parts.extend((self.actors > 0).then(|| counted(self.actors, "actor")));
         f.write_str(&parts.join(", "))
     }
 }

@@ -6,7 +6,7 @@ use faasm_testkit::processes::Processes;
 
 use super::{cluster_with_key_in, fails, json, must, text};
 
-fn version_numbers(cluster: &Processes, function: &str) -> Vec<u64> {
+pub fn version_numbers(cluster: &Processes, function: &str) -> Vec<u64> {
     let list = json(&cluster.admin(), &format!("GET /v1/functions/{function}/versions"));
     let versions = list["versions"].as_array().expect("a list of versions").iter().rev();
     versions.map(|version| version["version_number"].as_u64().expect("a number")).collect()

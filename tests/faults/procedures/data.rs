@@ -9,6 +9,7 @@ use faasm_harness::{cache_directory, require};
 use faasm_testkit::client::Response;
 use faasm_testkit::elastic::ElasticCluster;
 use faasm_testkit::modules::{content, environment_module, padded_module};
+use faasm_testkit::wait::wait_until;
 use serde_json::{Value, json};
 
 const SMALL: usize = 32;
@@ -26,6 +27,10 @@ pub enum Kind {
     Sqlite,
     DurableCall,
     Schedule,
+    /// An encrypted durable actor that handles one message and one alarm, and then hibernates.
+    NewActor,
+    /// A message to an actor that stays active.
+    Message,
     /// A function with two kinds of secrets, and an earlier version that no node has loaded.
     Function,
     /// Versions that push each other out, and so become garbage.
@@ -59,6 +64,14 @@ impl Client<'_> {
         self.send(&format!("POST /v1/functions/alice/{function}/invoke?{query}"), input, &[])
     }
 
+    fn message(&self, actor: &str, text: &str) -> Result<Response, String> {
+        self.invoke("probe", &format!("actor={actor}&timeout=30s"), text.as_bytes())
+    }
+
+    fn total_of(&self, actor: &str) -> u64 {
+        self.message(actor, "add 0").expect("the actor should reply").text().parse().unwrap()
+    }
+
     fn get(&self, path: &str) -> Vec<u8> {
         self.send(&format!("GET /v1/{path}"), b"", &[]).expect("the data should be readable").body
     }
@@ -76,7 +89,7 @@ impl Client<'_> {
 }
 
 impl Kind {
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 13] = [
         Self::NewValue,
         Self::ReplacedValue,
         Self::Append,
@@ -85,6 +98,8 @@ impl Kind {
         Self::Sqlite,
         Self::DurableCall,
         Self::Schedule,
+        Self::NewActor,
+        Self::Message,
         Self::Function,
         Self::ReplacedModule,
         Self::User,
@@ -108,6 +123,10 @@ impl Kind {
             Self::Schedule => {
                 client.put(&format!("schedules/alice/s{n}?function=echo&cron=@yearly"), b"")
             }
+            Self::NewActor => {
+                client.message(&format!("a{n}"), &format!("add {n}; alarm 1000 add {n}"))
+            }
+            Self::Message => client.message("counter", "add 1"),
             Self::Function => {
                 client.put(&format!("secrets/alice/s{n}"), format!("shared-{n}").as_bytes())?;
                 client.put(&format!("functions/alice/f{n}"), &padded_module(n, MODULE))?;
@@ -173,6 +192,15 @@ impl Kind {
             Self::Schedule => {
                 let names = client.names("schedules", "?limit=1000", "schedule");
                 includes_all(&|n| names.contains(&format!("alice/s{n}")));
+            }
+            Self::NewActor => numbers().for_each(|n| {
+                let what = format!("actor a{n} has handled its message and its alarm once");
+                wait_until(&what, || client.total_of(&format!("a{n}")) == 2 * n);
+            }),
+            Self::Message => {
+                let replies = writes.iter().map(|(_, total)| total.parse().unwrap());
+                let totals: Vec<u64> = replies.chain([client.total_of("counter") + 1]).collect();
+                assert!(totals.is_sorted_by(|a, b| a < b), "the actor has gone back: {totals:?}");
             }
             Self::Function => numbers().for_each(|n| {
                 let first = format!("functions/alice/f{n}/module?version_number=1");

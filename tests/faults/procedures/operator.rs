@@ -12,16 +12,16 @@ use std::time::{Duration, Instant};
 use faasm::api::backup::RestoreStatusView;
 use faasm::api::redundancy::RedundancyView;
 use faasm_testkit::elastic::ElasticCluster;
-use faasm_testkit::guests::guest_bytes;
+use faasm_testkit::guests::{guest, guest_bytes};
 use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 use rand::prelude::*;
 
 use super::data::{Client, Kind};
 use super::writers::{Acknowledgements, Writers};
 
-/// Slow repair, and frequent compaction of both logs.
+/// Slow repair, frequent compaction of both logs, and early hibernation.
 const OPTIONS: &str = "blobs.repair_rate = '1MiB'\nstate.log_bytes = '4MiB'\n\
-    consensus.snapshot_after = 300\n";
+    consensus.snapshot_after = 300\nactors.idle = '2s'\n";
 const MIN_NODES: usize = 3;
 const MAX_NODES: usize = 5;
 
@@ -71,6 +71,8 @@ impl Operator {
         let echo = guest_bytes("echo");
         cluster.request("n1", "PUT /v1/functions/alice/echo?retries=10", &echo);
         cluster.request("n1", "PUT /v1/functions/alice/entries?output=stdout", sqlite_function);
+        let probe = guest("actors/probe").display().to_string();
+        cluster.run_ok("n1", &["upload", "alice/probe", &probe, "--actor=durable", "--secret=A=b"]);
         let writers = Writers::start(&cluster, Acknowledgements::new());
         let directories = [("n1".to_owned(), "n1".to_owned())].into();
         let mut operator = Self { writers, cluster, directories, random, scratch, moves: 0 };

@@ -1,0 +1,184 @@
+//! Backs up and restores actors, each as of one commit.
+
+use bytes::Bytes;
+use faasm_actor_store::{
+    ActorExport, ActorPage, ActorScope, ActorStore, ActorStoreError, StoredActor,
+};
+use faasm_cipher::CipherKey;
+use faasm_consensus::secrets::SecretError;
+use faasm_handles::NodeHandles;
+use faasm_types::errno::CallError;
+use faasm_wire::actors::ActorId;
+use faasm_wire::state::MAX_LISTED;
+use futures_util::TryStreamExt;
+
+use crate::error::{BackupError, about, invalid_record};
+use crate::format::record::{ActorSecrets, BackupActor, BackupRecord, MissingItem};
+use crate::functions::ExportedVersions;
+use crate::shared::{LIST_ATTEMPTS, WritePool, require_actor_support};
+use crate::sink::RecordSink;
+use crate::source::RecordSource;
+
+/// How often an actor is started again because its primary has lost the revision.
+const MAX_ATTEMPTS: usize = 10;
+
+fn actor_error(id: &ActorId, error: ActorStoreError) -> BackupError {
+    about(format!("actor {id}"), CallError::from(error))
+}
+
+fn list_error(error: ActorStoreError) -> BackupError {
+    about("the list of actors", CallError::from(error))
+}
+
+/// The next page of the actors of all users.
+pub async fn list(
+    handles: &NodeHandles,
+    after: Option<&ActorId>,
+    limit: u32,
+) -> Result<ActorPage, BackupError> {
+    let store = handles.actors.store();
+    let mut page = store.list(&ActorScope::All, after, limit).await;
+    for _ in 1..LIST_ATTEMPTS {
+        if page.is_err() {
+            page = store.list(&ActorScope::All, after, limit).await;
+        }
+    }
+    page.map_err(list_error)
+}
+
+pub async fn export(
+    handles: &NodeHandles,
+    functions: &ExportedVersions,
+    sink: &mut RecordSink,
+) -> Result<(), BackupError> {
+    let mut after = None;
+    loop {
+        let page = list(handles, after.as_ref(), MAX_LISTED).await?;
+        for actor in page.actors {
+            export_actor(handles.actors.store(), actor, functions, sink).await?;
+        }
+        let Some(next) = page.next else { return Ok(()) };
+        after = Some(next);
+    }
+}
+
+async fn export_actor(
+    store: &ActorStore,
+    mut actor: StoredActor,
+    functions: &ExportedVersions,
+    sink: &mut RecordSink,
+) -> Result<(), BackupError> {
+    let id = actor.id().clone();
+    let failed = |error| actor_error(&id, error);
+    let missing = |reason| MissingItem { what: format!("actor {id}"), reason, blob: None };
+    let versions = functions.get(&id.function).map_or(&[][..], Vec::as_slice);
+    for _ in 0..MAX_ATTEMPTS {
+        let export = match store.export(actor).await {
+            Err(error @ ActorStoreError::Key(SecretError::KeyLost(_))) => {
+                return sink.push_missing(missing(error.to_string())).await;
+            }
+            export => export.map_err(failed)?,
+        };
+        if !export.manifest.can_run(versions) {
+            if export.manifest.predates_next_version(versions) {
+                let reason = "it was upgraded to a version that was uploaded during the backup";
+                sink.push_missing(missing(reason.into())).await?;
+            }
+            // Any other such actor is newer than the backup, or cannot run in this cluster either.
+            return Ok(());
+        }
+        if copy(&id, export, sink).await? {
+            return Ok(());
+        }
+        sink.push(BackupRecord::Discard, &[]).await?;
+        let Some(newer) = store.lookup(&id).await.map_err(failed)? else { return Ok(()) };
+        actor = newer;
+    }
+    let reason = "it changes faster than it can be read; write the backup to a faster destination";
+    Err(failed(ActorStoreError::Unavailable(reason.into())))
+}
+
+/// Returns whether the revision stayed available until its end.
+async fn copy(
+    id: &ActorId,
+    export: ActorExport,
+    sink: &mut RecordSink,
+) -> Result<bool, BackupError> {
+    let ActorExport { manifest, key, mut records } = export;
+    // Snapshots need the backup key, so an actor that needs one gets an encrypted payload too.
+    let secrets = match key.is_some() || manifest.needs_snapshot() {
+        true => serde_json::to_vec(&ActorSecrets { key: key.map(|key| key.expose()) })
+            .expect("a key is a string"),
+        false => Vec::new(),
+    };
+    let actor = BackupActor { function: id.function.to_string(), key: id.key.clone(), manifest };
+    sink.push(BackupRecord::OpenActor(Box::new(actor)), &secrets).await?;
+    loop {
+        match records.next().await {
+            Ok(Some(bytes)) => sink.push(BackupRecord::ActorData, &bytes).await?,
+            Ok(None) => return sink.push(BackupRecord::CloseActor, &[]).await.map(|()| true),
+            Err(ActorStoreError::Conflict) => return Ok(false),
+            Err(error) => return Err(actor_error(id, error)),
+        }
+    }
+}
+
+/// Restores the actor that a [`BackupRecord::OpenActor`] begins, or returns a warning. `secrets` is
+/// that record's payload, unless it cannot be decrypted.
+pub async fn restore(
+    handles: &NodeHandles,
+    BackupActor { function, key, manifest }: BackupActor,
+    secrets: Option<Bytes>,
+    source: &mut RecordSource,
+    pool: &mut WritePool,
+) -> Result<Option<String>, BackupError> {
+    require_actor_support(handles)?;
+    let id = ActorId { function: function.parse()?, key };
+    let failed = |error| actor_error(&id, error);
+    let Some(secrets) = secrets else {
+        while source.next().await?.record == BackupRecord::ActorData {}
+        return Ok(Some(format!("actor {id} was not restored, because it needs the backup key")));
+    };
+    let import = handles.actors.store().import(&id, &manifest, parse_key(&secrets)?);
+    let (mut import, mut size) = (import.await.map_err(failed)?, 0);
+    loop {
+        let entry = source.next().await?;
+        match entry.record {
+            BackupRecord::ActorData => import.write(&entry.payload).await.map_err(failed)?,
+            BackupRecord::CloseActor if size as u64 == manifest.size => break,
+            BackupRecord::Discard => return Ok(None),
+            _ => return Err(BackupError::MisplacedRecord),
+        }
+        size += entry.payload.len();
+    }
+    let commit = async move { import.commit().await.map_err(|error| actor_error(&id, error)) };
+    pool.start(size, commit).await.map(|()| None)
+}
+
+fn parse_key(secrets: &[u8]) -> Result<Option<CipherKey>, BackupError> {
+    if secrets.is_empty() {
+        return Ok(None);
+    }
+    let invalid = || invalid_record("the backup has an actor with an invalid encryption key");
+    let ActorSecrets { key } = serde_json::from_slice(secrets).map_err(|_| invalid())?;
+    key.map(|key| key.parse().map_err(|_| invalid())).transpose()
+}
+
+/// Arranges for the actors with an alarm or an outbox to be woken. A backup reads calls before
+/// actors, so it may lack the call that would have done that.
+pub async fn schedule_wakes(handles: &NodeHandles) -> Result<(), BackupError> {
+    let (mut pool, scope) = (WritePool::new(handles), ActorScope::All);
+    let mut stored = handles.actors.store().scan(&scope);
+    while let Some(actor) = stored.try_next().await.map_err(list_error)? {
+        let Some(at_ms) = actor.header().wake_ms else { continue };
+        let (actors, id) = (handles.actors.clone(), actor.id().clone());
+        pool.start(0, async move {
+            actors
+                .schedule_wake(&id, at_ms)
+                .await
+                .map_err(|error| about(format!("actor {id}"), error))
+        })
+        .await?;
+    }
+    pool.drain().await
+}
