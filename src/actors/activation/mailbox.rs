@@ -16,6 +16,8 @@ use crate::step::Step;
 
 /// The limit for the inputs in a mailbox. The last message may exceed it.
 const MAX_QUEUED_BYTES: usize = 64 << 20;
+/// Far above the concurrency of real handlers. It bounds a guest that receives and never replies.
+const MAX_RUNNING: usize = 1 << 16;
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) enum MailProgress {
@@ -100,7 +102,8 @@ impl Mailbox {
         let share = |limit: usize| if newest.is_some() { limit - limit / 8 } else { limit };
         let rejection = if envelope.after > highest {
             MailRejection::Gap
-        } else if self.admitted.len() >= share(step.limits.mailbox)
+        } else if self.admitted.len() - self.running.len() >= share(step.limits.mailbox)
+            || self.running.len() >= MAX_RUNNING
             || self.queued_bytes >= share(MAX_QUEUED_BYTES)
             || !senders.has_capacity_for(sender)
         {
