@@ -67,20 +67,20 @@ class Actors(unittest.TestCase):
         cluster.python(f"""{COUNTER}
             faasm.init(namespace="shop")
             counter = Counter.options(name="eu", lifetime="detached").remote()
-            counter.apply.remote(lambda _: faasm.actor.set_alarm(0, "5"))
-            counter.add.remote(2)
+            counter.apply.remote(lambda _: faasm.actor.set_alarm(0.5, "5"))
+            counter.apply.remote(lambda self: setattr(self, "late", counter.apply.remote(bool)) or self.add(2))
         """)
         eventually(lambda: [actor["status"] for actor in actors()] == ["hibernated"], "the actor hibernates")
         done = cluster.python("""
             import faasm
             counter = faasm.get_actor("eu", namespace="shop")
-            counter.apply.remote(lambda self: print("total", self.add(0))).result()
+            counter.apply.remote(lambda self: print("total", self.add(0), self.late.result())).result()
             cycle = counter.apply.remote(lambda _: counter.add.remote(0).result())
             print(type(cycle.exception()).__name__)
             faasm.kill(counter)
             faasm.remote(lambda: None).remote().result()
         """)
-        self.assertEqual(done.stdout, "total 7\nDeadlockError\n")
+        self.assertEqual(done.stdout, "total 7 True\nDeadlockError\n")
         self.assertNotIn("faasm-actor-", cluster.run("functions").stdout)
 
     def test_an_uploaded_handler_keeps_its_variables_and_undoes_a_failed_message(self):

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Protocol
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
-    from ._call import ActorTarget, Bytes, CallOptions, OnDone, OnLog
+    from ._call import Bytes, CallOptions, OnDone, OnLog
     from ._objects import ObjectReader
 
 
@@ -90,7 +90,7 @@ class Backend(Protocol):
     def has_actors(self) -> bool:
         """Tells whether the cluster has actors, which need a finalized release 0.4."""
 
-    def actor_post(self, function: str, target: ActorTarget, data: Bytes) -> None:
+    def actor_post(self, function: str, key: str, data: Bytes) -> None:
         """Sends a one-way message."""
 
     def actor_exists(self, function: str, key: str) -> bool:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from . import _session
-from ._call import ActorTarget, as_bytes
+from ._call import as_bytes
 from .errors import InvalidArgumentError, NotSupportedError
 
 TYPE_CHECKING = False
@@ -27,6 +27,9 @@ __all__ = [
     "set_alarm",
 ]
 
+# In an instance of an actor class, this replaces the host call.
+_shared_alarm: Any = None
+
 
 def _host(operation: str) -> Any:
     if not _session.INSIDE or not _session.backend().has_actors():
@@ -45,12 +48,12 @@ def set_alarm(seconds: float, input: Data = b"") -> None:
     """Has this actor receive a message after a delay, even if it hibernates. This replaces its previous alarm."""
     if not 0 <= seconds < float("inf"):
         raise InvalidArgumentError(f"the delay of an alarm must be a number of seconds, not {seconds!r}")
-    _host("set_alarm").actor_alarm(-int(-seconds * 1000 // 1), as_bytes(input))
+    (_shared_alarm or _host("set_alarm").actor_alarm)(-int(-seconds * 1000 // 1), as_bytes(input))
 
 
 def clear_alarm() -> None:
     """Removes this actor's alarm, if it has one."""
-    _host("clear_alarm").actor_alarm(-1, b"")
+    (_shared_alarm or _host("clear_alarm").actor_alarm)(-1, b"")
 
 
 def is_alarm() -> bool:
@@ -63,7 +66,7 @@ def is_alarm() -> bool:
 
 def post(function: str, key: str, input: Data = b"") -> None:
     """Sends a one-way message from a function. A durable actor sends it exactly once, when its turn commits."""
-    _session.backend().actor_post(function, ActorTarget(key), as_bytes(input))
+    _session.backend().actor_post(function, key, as_bytes(input))
 
 
 def delete(function: str | None = None, key: str | None = None) -> bool:

@@ -6,7 +6,7 @@ Each driver has its own function for each variant of its classes, and each insta
   `mailbox`, which keeps the order while arguments are incomplete. `protocol` has the messages, and `errors` the ways in
   which they fail.
 - The actor: `server` is its function's entry. It runs the methods of a `resident`, one at a time or in an
-  `event_loop`, and `context` describes that to them. `saving` carries it to new code.
+  `event_loop`, and `context` describes that to them. `alarms` wakes it, and `saving` carries it to new code.
 
 `_tasks.console` brings what actors print to the driver, and `_tasks.actor_cleanup` deletes them with its session.
 """

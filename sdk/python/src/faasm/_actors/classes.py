@@ -159,9 +159,9 @@ class ActorClass(Generic[T]):
 
 def _delete(info: ActorInfo) -> None:
     backend = runner().backend
-    retrying(lambda: backend.actor_delete(info.function, info.key))
     if info.max_restarts and not info.is_durable:
         delete_value(backend, spec_key(info.key))
+    retrying(lambda: backend.actor_delete(info.function, info.key))
 
 
 def get_actor(name: str, namespace: str | None = None) -> ActorHandle[Any]:

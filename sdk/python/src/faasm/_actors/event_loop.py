@@ -49,6 +49,7 @@ class _ActorLoop(_Base):
     def __init__(self, resident: Resident, read_message: Callable[[int], Message]) -> None:
         self._ssock = self._csock = None
         super().__init__()
+        self._default_executor: ThreadPoolExecutor | None = None
         self._resident, self._read_message = resident, read_message
         self._limits = {group: asyncio.Semaphore(limit) for group, limit in resident.info.concurrency.items()}
         self._open: dict[int, asyncio.Task[None]] = {}
@@ -137,8 +138,8 @@ class _ActorLoop(_Base):
         if self._must_end or self.time() - self._active_at >= _IDLE_SECONDS:
             if self._pool is not None:
                 self._pool.shutdown()
-            if self._default_executor is not None and self._default_executor._thread_name_prefix == "asyncio":  # type: ignore[has-type]
-                self._default_executor.shutdown(wait=False)  # type: ignore[has-type]
+            if self._default_executor is not None and self._default_executor._thread_name_prefix == "asyncio":
+                self._default_executor.shutdown(wait=False)
                 self._default_executor = None
             self._pool = None
         # A thread may schedule a callback at any time.

@@ -7,7 +7,6 @@ import warnings
 from typing import Any, Generic, TypeVar
 
 from .. import _session
-from .._call import ActorTarget
 from .._future import Future
 from .._tasks import classes, current
 from .._tasks.actor_cleanup import session_of
@@ -165,7 +164,8 @@ class ActorMethod:
             self._handle._faasm_created.result()
         call.encode()  # Waits for the futures among the arguments.
         info = call.mailbox.info
-        _session.backend().actor_post(info.function, ActorTarget(info.key, True), freeze_message(call.message))
+        # If the actor is dead, this creates an empty one, which deletes itself.
+        _session.backend().actor_post(info.function, info.key, freeze_message(call.message))
 
     def _call(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> MethodCall:
         mailbox, task, group = connected(self._handle), self._options.task, self._options.group

@@ -39,6 +39,9 @@ if TYPE_CHECKING:
     from .._tasks.store import Stored
     from .._tasks.streams import StreamReader
 
+# A function that never waits still collects its replies, of which the host keeps a limited number.
+_COLLECT_EVERY = 1024
+
 
 class MethodCall:
     """One call, through all of its attempts."""
@@ -196,10 +199,10 @@ class Mailbox:
     def check_capacity(self) -> None:
         """Enforces `max_pending_calls`."""
         most = self.info.max_pending_calls
-        if len(self.calls) >= most:
+        if len(self.calls) >= most or len(self.calls) % _COLLECT_EVERY == _COLLECT_EVERY - 1:
             self.runner.backend.poll(bool)
-            if sum(call.message.method not in (CREATE, READY) for call in list(self.calls)) >= most:
-                raise PendingCallsLimitExceeded(f"the actor {self.info.class_name} has {most} pending calls")
+        if len(self.calls) >= most and sum(it.message.method not in (CREATE, READY) for it in [*self.calls]) >= most:
+            raise PendingCallsLimitExceeded(f"the actor {self.info.class_name} has {most} pending calls")
 
     def send(self, method: str) -> ObjectRef[Any]:
         """Calls one of the methods that every actor has."""

@@ -16,8 +16,7 @@ from typing import Any, NoReturn, cast
 
 import _faasm
 
-from .. import _session
-from .._call import ActorTarget
+from .. import _session, actor
 from .._runtime import turns
 from .._tasks import classes, current, output, store, values, worker
 from .._tasks.actor_cleanup import spec_key
@@ -28,6 +27,7 @@ from .._tasks.options import exception_types
 from .._tasks.streams import StreamWriter
 from ..errors import FaasmError
 from . import context, names, saving
+from .alarms import Alarms
 from .errors import ActorDiedError, ActorExit, ActorUnavailableError, died_of
 from .options import declared_options
 from .protocol import CALL, READY, RELEASE, RESTART, RESUME, TERMINATE, Message, Spec
@@ -52,9 +52,11 @@ class Resident:
         # A loaded definition keeps its value, so a restart needs the request as it arrived.
         self.original = saving.freeze(spec) if spec.info.max_restarts else b""
         self.backend = cast(Any, _session.backend())
+        self.alarms = Alarms()
         self.console = ConsoleWriter(self.backend, spec.request.deployment.key_prefix)
 
         context.resident, output.captured, values.keeps_classes = self, self.console, True
+        actor._shared_alarm = lambda ms, data: self.alarms.request(ms, data)
         worker.adopt(spec.request)
         self.backend.releases_calls = True
         self.runner = current.runner()
@@ -125,7 +127,7 @@ class Resident:
     def resume_later(self) -> None:
         """Ensures that the actor gets another turn."""
         if not self.is_resuming and self.death is None:
-            self.backend.actor_post("", ActorTarget(self.info.key, must_exist=True), Message(RESUME).encode())
+            self.backend.actor_post("", self.info.key, Message(RESUME).encode())
             self.is_resuming = True
 
     def is_cancelled(self) -> bool:
@@ -224,6 +226,7 @@ class Resident:
             worker.driver_files.write_back()
         reply = outcome, self.console.finish_call(), values.compiled
         if values.load_times:
+            values.cache_bytecode(values.compiled)
             values.load_times, values.compiled = {}, {}
         return pickle.dumps(reply, 5) if type(outcome) in SCALARS else self.runner.target.store().export(reply, created)
 

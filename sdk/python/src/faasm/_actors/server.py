@@ -23,7 +23,7 @@ from .._tasks.channel import delete_value, read_value
 from .._tasks.errors import SerializationError
 from . import context, saving
 from .errors import ActorDiedError, ActorExit
-from .protocol import ALARM, CREATE, Message, Spec
+from .protocol import CREATE, READY, Message, Spec
 from .resident import Resident
 
 # The snapshot of each version of the function has another.
@@ -34,9 +34,9 @@ _obstacle = ""
 
 def read_message(number: int) -> Message:
     """Returns a message of the host as a call."""
-    data = _faasm.actor_message(number)
-    is_alarm = _faasm.actor_message_flags(number) & turns.ALARM
-    return Message(ALARM, [data], is_one_way=True) if is_alarm else Message.decode(data)
+    if _faasm.actor_message_flags(number) & turns.ALARM:
+        return context.resident.alarms.fire() if context.resident else Message(READY)
+    return Message.decode(_faasm.actor_message(number))
 
 
 def faasm_main() -> bytes | None:
@@ -64,6 +64,7 @@ def faasm_main() -> bytes | None:
         backend.run_jobs()
     if backend.has_running_calls() and not resident.runner.has_started_all():
         resident.resume_later()
+    resident.alarms.end_turn(backend.has_running_calls())
     return reply
 
 
@@ -136,7 +137,7 @@ def faasm_save() -> bytes:
             if _thread._count():
                 text = f"{_obstacle} and has threads, so it will not survive its node; set durable=False"
                 warnings.warn(text, RuntimeWarning, stacklevel=1)
-    fields = {name: vars(resident)[name] for name in ("original", "restarts", "has_other_handles")}
+    fields = {name: vars(resident)[name] for name in ("alarms", "original", "restarts", "has_other_handles")}
     return saving.freeze((resident.spec, fields, state, _VERSION, _obstacle))
 
 

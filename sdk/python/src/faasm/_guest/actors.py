@@ -56,9 +56,9 @@ class Actors:
     def has_actors(self) -> bool:
         return has_actors()
 
-    def actor_post(self, function: str, target: ActorTarget, data: Bytes) -> None:
-        address = _target(function, target.key, target.must_exist * _MUST_EXIST)
-        _checked(_faasm.actor_post(address, data))
+    def actor_post(self, function: str, key: str, data: Bytes) -> None:
+        target = _target(function, key)
+        _checked(_faasm.actor_post(target, data))
 
     def actor_exists(self, function: str, key: str) -> bool:
         target = _target(function, key)

@@ -50,7 +50,7 @@ class HttpActors:
                 self._senders[address] = Sender(self._loop)
             self._senders[address].send(message)
 
-    def actor_post(self, function: str, target: ActorTarget, data: object) -> None:
+    def actor_post(self, function: str, key: str, data: object) -> None:
         raise NotSupportedError("only a function can post a message; use faasm.invoke_async(..., actor=KEY)")
 
     def actor_exists(self, function: str, key: str) -> bool:

@@ -28,7 +28,7 @@ from .actor_cleanup import actor_function
 from .admission import Limits
 from .dependencies import COMMON_MODULES, THREADS, Dependencies, declared_variants, packages_of
 from .errors import DeploymentError
-from .modules import Modules, standard_modules_of_main
+from .modules import Modules, modules_of_main, standard_modules_of_main
 from .options import Variant, parse_variant, variant_id
 from .project import Project
 from .protocol import Deployment
@@ -90,6 +90,7 @@ class Deployer:
         self.console: ConsoleReader | None = self._session.console
         # A driver that has connected before an upgrade was finalized goes on emulating actors.
         self._has_actors: bool = backend.has_actors()
+        self._has_tried_numpy = False
         # The projects in which actors may run their tasks.
         self._retained: set[str] = set()
         self._lock = threading.RLock()
@@ -133,7 +134,13 @@ class Deployer:
                 return deployment
         with self._lock:
             current = self._current
-            return self._extend(dependencies | {variant}, current.definitions if current else []).deployments[variant]
+            definitions = current.definitions if current else []
+            # Arrays are likely arguments, and a live actor cannot always move to the interpreter with numpy.
+            if variant.actor and not self._has_tried_numpy and "numpy" in modules_of_main():
+                self._has_tried_numpy = True
+                with contextlib.suppress(DeploymentError):  # That interpreter may not be installed.
+                    return self._extend(dependencies | {variant, "numpy"}, definitions).deployments[variant]
+            return self._extend(dependencies | {variant}, definitions).deployments[variant]
 
     def start(self, deployment: Deployment, data: bytes, options: CallOptions, events: Any) -> RunningCall:
         call: RunningCall = self._backend.start(deployment.function, data, options, events.on_done, events.on_log)
@@ -259,6 +266,6 @@ class Deployer:
         if done.returncode:
             return messages.strip().replace("faasm: error: ", "") or f"faasm exited with status {done.returncode}"
         for line in messages.splitlines():
-            if line.startswith("faasm: warning: "):
+            if line.startswith("faasm: warning: ") and "faasm actors upgrade" not in line:
                 warnings.warn(line.removeprefix("faasm: warning: "), RuntimeWarning, stacklevel=1)
         return None

@@ -184,12 +184,17 @@ def _is_standard(origin: Path) -> bool:
     return origin.is_relative_to(Path(os.__file__).parent) or origin.suffix != ".py"
 
 
-def standard_modules_of_main() -> set[str]:
-    """Returns the standard modules that the script imported. Deploying them early saves a deployment for each."""
+def modules_of_main() -> set[str]:
+    """Returns the modules that the script imported."""
     names = set()
     for value in list(vars(sys.modules["__main__"]).values()):
         if isinstance(value, type(sys)):
             names.add(value.__name__)
         elif isinstance(value, type | type(find_spec)):
             names.add(str(value.__module__))
-    return {name for name in names if name.partition(".")[0] in sys.stdlib_module_names}
+    return names
+
+
+def standard_modules_of_main() -> set[str]:
+    """Returns the standard modules that the script imported. Deploying them early saves a deployment for each."""
+    return {name for name in modules_of_main() if name.partition(".")[0] in sys.stdlib_module_names}

@@ -127,6 +127,7 @@ class Definition:
             self.value = find_preloaded(self.digest)
         if self.value is None:
             start = time.perf_counter()
+            self.code.bytecode = self.code.bytecode or bytecode_cache.get(self.code.sources)
             had_bytecode = self.code.bytecode is not None
             self.value = _unpickle(Pickled(self.data, refs=self.refs), self.code.load())
             if keeps_classes and isinstance(self.value, type) and len(preloaded) < _CACHED_TABLES:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import collections
+import itertools
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
@@ -50,7 +51,7 @@ class ActorPool:
 
     def get_next(self, timeout: float | None = None, ignore_if_timedout: bool = False) -> Any:
         """Returns the oldest result, or raises `TimeoutError`. With `ignore_if_timedout`, it is then discarded."""
-        return self._take(list(self._busy)[:1], timeout, ignore_if_timedout)
+        return self._take(list(itertools.islice(self._busy, 1)), timeout, ignore_if_timedout)
 
     def get_next_unordered(self, timeout: float | None = None, ignore_if_timedout: bool = False) -> Any:
         """Like `get_next`, but returns any result that is ready."""
