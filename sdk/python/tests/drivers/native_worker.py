@@ -57,6 +57,9 @@ class Backend:
 
         return Limits(cores=1, early_tasks=0, early_bytes=0)
 
+    def has_actors(self):
+        return False
+
     def has_scheduling(self):
         return False
 
