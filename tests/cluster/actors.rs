@@ -5,6 +5,7 @@
 mod delivery;
 mod hibernation;
 mod operations;
+mod placement;
 mod turns;
 mod upgrades;
 

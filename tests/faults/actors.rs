@@ -22,6 +22,10 @@ use crate::histories::testbed::{Loopback, Namespaces, Testbed};
 
 /// The plan of faults is longer than any run.
 const PLAN_DURATION: Duration = Duration::from_secs(24 * 3600);
+/// Bounds the duration of a run on a slow machine, by leaving more time between the faults.
+const MAX_FAULTS: u64 = 48;
+/// The first pauses and cuts last this long, so that the owner returns after it has been replaced.
+const FAILOVER_DURATION: Duration = Duration::from_secs(6);
 
 #[test]
 fn messages_apply_once_under_kills_pauses_and_power_failures() {
@@ -40,6 +44,7 @@ fn messages_apply_once_under_partitions() {
 fn check(testbed: &dyn Testbed, short_round: &[Kind]) {
     let (seed, messages) = (seed("FAASM_ACTORS_SEED"), setting("FAASM_ACTOR_MESSAGES"));
     let kinds = messages.map_or_else(|| short_round.to_vec(), |_| testbed.kinds());
+    let wanted = messages.unwrap_or(0);
     let load = &Load::new(testbed, seed);
     for (name, query) in
         [("durable", "actor=durable"), ("volatile", "actor=volatile"), ("relay", "")]
@@ -53,12 +58,19 @@ fn check(testbed: &dyn Testbed, short_round: &[Kind]) {
             (0..SENDERS.len()).map(|it| scope.spawn(move || load.send(it))).collect();
         let relay = scope.spawn(|| load.relay());
         let mut healed = Duration::ZERO;
-        for (index, fault) in plan::faults(seed, &kinds, PLAN_DURATION).into_iter().enumerate() {
+        for (index, mut fault) in plan::faults(seed, &kinds, PLAN_DURATION).into_iter().enumerate()
+        {
             load.wait_for_progress();
-            if index >= kinds.len() && load.durable_replies() >= messages.unwrap_or(0) {
+            while load.durable_replies() < wanted * index as u64 / MAX_FAULTS {
+                load.wait_for_progress();
+            }
+            if index >= kinds.len() && load.durable_replies() >= wanted {
                 break;
             }
             std::thread::sleep(fault.from - std::mem::replace(&mut healed, fault.until));
+            if index < kinds.len() && fault.kind.delays_messages() {
+                fault.until = fault.from + FAILOVER_DURATION;
+            }
             inject(load, fault, if index % 3 == 2 { VOLATILE } else { DURABLE });
         }
         drop(stop);

@@ -130,6 +130,7 @@ pub fn batch_outcomes(mut body: &[u8]) -> BTreeMap<u64, Result<String, ErrorView
         let outcome = match kind {
             b'O' => {
                 assert_eq!(payload.get_u8(), 0, "the result of message {number}");
+                let _generation = payload.get_u64();
                 Ok(String::from_utf8_lossy(&payload).into_owned())
             }
             b'E' => Err(serde_json::from_slice::<ErrorBody>(&payload).expect("an error").error),

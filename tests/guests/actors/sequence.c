@@ -51,7 +51,9 @@ FAASM_ACTOR(message)
         errors += actor_post(NULL, "mirror", text, sprintf(text, "0 %u", position)) != 0;
         errors += position == 1 && set_alarm() != 0;
     }
-    const int generation = (int)__faasm_actor_generation(NULL);
+    static int generation;
+    if (generation == 0)
+        generation = (int)__faasm_actor_generation(NULL);
     actor_reply(message, text, sprintf(text, "%d %u %u %u %u", generation, position, previous, before, hash));
     if (strstr(message->data, "trap") != NULL)
         __builtin_trap();
