@@ -80,6 +80,11 @@ impl ReplyFrames {
         self.push(ERROR, number, &[], error.body().into());
     }
 
+    /// Takes all frames, unless one of them has a large payload.
+    pub fn take_single_chunk(&mut self) -> Option<Bytes> {
+        self.chunks.is_empty().then(|| self.tail.split().freeze())
+    }
+
     pub fn into_chunks(self) -> impl Iterator<Item = Bytes> {
         self.chunks.into_iter().chain([self.tail.freeze()]).filter(|chunk| !chunk.is_empty())
     }
@@ -126,6 +131,7 @@ mod tests {
         let mut frames = ReplyFrames::default();
         frames.log(1, "a".into());
         frames.log(2, large.clone());
+        assert_eq!(frames.take_single_chunk(), None);
         let chunks: Vec<_> = frames.into_chunks().collect();
         let small = "L\0\0\0\x09\0\0\0\0\0\0\0\x01aL\0\0\x10\x09\0\0\0\0\0\0\0\x02";
         assert_eq!(chunks, [small.into(), large.clone()]);

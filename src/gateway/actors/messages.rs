@@ -4,6 +4,7 @@
 //! duplicates. The gateway keeps nothing between requests, so a client can resend through any node.
 
 use std::convert::Infallible;
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::Request;
@@ -29,8 +30,11 @@ use crate::state::{Gateway, HandlerResult};
 
 /// Bounds the replies that are buffered for a client that reads slowly.
 const MAX_REPLIES_PER_CHUNK: usize = 64;
+/// How long the response to a single message waits for its outcome, which saves the client a second
+/// wake-up. The client's next batch is delayed by as much.
+const SINGLE_REPLY_WAIT: Duration = Duration::from_millis(2);
 
-/// Sends the messages in order, says at once how many were accepted, and then streams their
+/// Sends the messages in order, says how many were accepted, and then streams their
 /// outcomes. A disconnect cancels nothing.
 pub async fn send(
     gateway: Gateway,
@@ -53,7 +57,7 @@ pub async fn send(
         return Err(out_of_scope(scope, "upgrade an actor"));
     }
 
-    let replies = FuturesUnordered::new();
+    let mut replies = FuturesUnordered::new();
     for (number, message) in (batch.first.number..).zip(messages) {
         match gateway.handles.invoker.send_message(batch.message(number, message)) {
             Ok(sent) => replies.push(NumberedReply::wait(number, sent)),
@@ -62,14 +66,24 @@ pub async fn send(
             Err(_) => break,
         }
     }
-    let mut accepted = ReplyFrames::default();
-    accepted.accepted(batch.first.number + replies.len() as u64 - 1);
+    let last = batch.first.number + replies.len() as u64 - 1;
+    let mut start = ReplyFrames::default();
+    start.accepted(last);
+    let is_only_message_in_flight = last == batch.first.ack + 1;
+    if is_only_message_in_flight
+        && let Ok(Some(reply)) = tokio::time::timeout(SINGLE_REPLY_WAIT, replies.next()).await
+    {
+        reply.encode(&mut start);
+        if let Some(whole) = start.take_single_chunk() {
+            return Ok(([(CONTENT_TYPE, MEDIA_TYPE)], whole).into_response());
+        }
+    }
     let outcomes = replies.ready_chunks(MAX_REPLIES_PER_CHUNK).flat_map(|replies| {
         let mut frames = ReplyFrames::default();
         replies.into_iter().for_each(|reply| reply.encode(&mut frames));
         stream::iter(frames.into_chunks())
     });
-    let chunks = stream::iter(accepted.into_chunks()).chain(outcomes).map(Ok::<_, Infallible>);
+    let chunks = stream::iter(start.into_chunks()).chain(outcomes).map(Ok::<_, Infallible>);
     Ok(([(CONTENT_TYPE, MEDIA_TYPE)], Body::from_stream(chunks)).into_response())
 }
 
