@@ -15,6 +15,7 @@ fn a_failure_affects_only_what_the_mode_allows() {
     a_trap_discards_the_reply_the_posts_and_the_alarm(cluster);
     a_volatile_actor_restarts_in_a_new_generation(cluster);
     the_run_time_limit_applies_to_each_message(cluster);
+    a_lock_must_not_outlive_a_durable_turn(cluster);
     a_cancellation_notifies_the_handler(cluster);
     for mode in MODES {
         a_message_that_expires_in_the_mailbox_never_runs(cluster, mode);
@@ -65,6 +66,12 @@ fn the_run_time_limit_applies_to_each_message(cluster: &Processes) {
     stuck.ask("add 1");
     assert_eq!(stuck.send_with("add 1; sleep 600000", "timeout=60s", &[]).code(), "FAASM_ELIMIT");
     assert_eq!([stuck.ask("add 0"), idle.ask("wakes")], ["1", "0"]);
+}
+
+fn a_lock_must_not_outlive_a_durable_turn(cluster: &Processes) {
+    let actor = cluster.actor("durable", "locking");
+    assert_eq!(actor.send("add 1; lock shared").code(), "FAASM_EINVAL");
+    assert_eq!([actor.ask("add 0"), run_plain(cluster, 1, "lock shared")], ["0", "0"]);
 }
 
 fn a_cancellation_notifies_the_handler(cluster: &Processes) {

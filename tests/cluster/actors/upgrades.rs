@@ -45,7 +45,7 @@ fn an_upgrade_passes_the_saved_state_and_a_failed_one_changes_nothing() {
 }
 
 #[test]
-fn a_cxx_actor_without_hooks_works_but_cannot_be_upgraded() {
+fn a_cxx_actor_without_hooks_works_but_cannot_change_its_code() {
     let (cluster, module) = (&Processes::up(1), guest_bytes("actors/words"));
     assert!(upload(cluster, "words", "actor=durable", &module).contains("never be upgraded"));
     let actor = cluster.actor("words", "a");
@@ -54,6 +54,9 @@ fn a_cxx_actor_without_hooks_works_but_cannot_be_upgraded() {
     let (_, log) = thrown.expect_err("the exception is not caught");
     assert!(log.contains("thrown by the handler"), "{log}");
 
+    // A change of settings needs no hooks.
+    cluster.run_ok(&["config", "alice/words", "--log=1KiB"]);
+    assert_eq!(cluster.run_ok(&["actors", "upgrade", "alice/words", "a"]), "Upgraded 1 actor\n");
     upload(cluster, "words", "actor=durable", &new_probe());
     assert!(cluster.try_run(1, &["actors", "upgrade", "alice/words"]).is_err());
     assert_eq!(actor.ask("constructed"), "12");

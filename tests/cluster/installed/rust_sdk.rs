@@ -75,9 +75,14 @@ fn actors_use_the_whole_module() {
     assert_eq!(["one", "secret", "handles"].map(|it| actor.ask(it)), ["one", "old", "one"]);
     actor.ask_until("", "one alarm");
 
-    run("config alice/notes --secret TOKEN=new --env VERSION=2");
+    run("config alice/notes --secret TOKEN=new");
     assert_eq!(actor.send("panic").code(), "FAASM_EFAILED");
     assert_eq!(actor.ask("secret"), "new");
+
+    // Only another module goes through the hooks, so add a custom section to this one.
+    let module = std::fs::read(home.path("notes/target/wasm32-wasip1/release/notes.wasm")).unwrap();
+    home.write("next.wasm", [&module[..], b"\0\x02\x01x"].concat());
+    run("upload alice/notes next.wasm --actor durable");
     run("actors upgrade alice/notes");
     assert_eq!([actor.ask("quit"), actor.ask("")], ["one+alarm+woken", ""]);
 }

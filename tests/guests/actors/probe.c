@@ -193,6 +193,8 @@ static bool run_on_host(const char *command, char *rest)
     } else if (IS("count-to")) {
         if (++state.total < atoll(rest))
             print_number(actor_post(NULL, actor_key(), current->data, current->len));
+    } else if (IS("lock")) {
+        print_number(lock_state_global_write(rest));
     } else if (IS("signal")) {
         create_state(rest, 1);
     } else if (IS("wait")) {
