@@ -51,10 +51,15 @@ pub enum MembershipError {
     #[error("{0}")]
     UserConflict(String),
     #[error(
-        "user {0} was removed, but some of its values remain ({1}); list them with \
-         `faasm state ls {0}` and remove them"
+        "user {0} was removed, but some of its values or actors remain ({1}); list them with \
+         `faasm state ls {0}` and `faasm actors ls`, and remove them"
     )]
     ValuesRemain(Name, StateError),
+    #[error(
+        "user {0} was removed, but its values, files and actors are still being deleted; until \
+         they are gone, keep this node running and do not reuse the name"
+    )]
+    StillDeleting(Name),
     #[error("user {0} was removed, but some of its schedules or delayed calls may remain ({1})")]
     CallsRemain(Name, String),
 }
@@ -73,7 +78,9 @@ impl MembershipError {
                 Errno::Again
             }
             Self::AdminLockout | Self::UserConflict(_) => Errno::Exist,
-            Self::NoSigningKey | Self::CallsRemain(..) => Errno::Unavailable,
+            Self::NoSigningKey | Self::StillDeleting(_) | Self::CallsRemain(..) => {
+                Errno::Unavailable
+            }
             Self::ValuesRemain(_, error) => error.errno(),
         }
     }

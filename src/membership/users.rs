@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use faasm_handles::NodeHandles;
+use faasm_handles::{ComponentError, NodeHandles};
 use faasm_state::global::StateError;
 use faasm_state::overview::{NodeOverview, StateOverview};
 use faasm_state::stream::GlobalValue;
@@ -13,6 +13,7 @@ use faasm_wire::shards::FILE_KEY_PREFIX;
 use faasm_wire::state::{ListValues, OpRejection, WriteCondition};
 use faasm_wire::users::UserCommand;
 use futures_util::{StreamExt, TryStreamExt};
+use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use crate::error::MembershipError;
@@ -21,8 +22,10 @@ use crate::error::MembershipError;
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for deleting a removed user's schedules and delayed calls.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(20);
-/// Timeout for deleting all values of a removed user.
-const REMOVAL_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a request waits for the deletion of a removed user's values, which then continues.
+const REMOVAL_WAIT: Duration = Duration::from_secs(60);
+/// Timeout for that deletion. It suffices for millions of values and actors.
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(3600);
 /// Timeout for listing values across all shards.
 const LIST_TIMEOUT: Duration = Duration::from_secs(15);
 /// The page size for listing the values of a removed user.
@@ -67,10 +70,10 @@ pub async fn remove_user(
     change_user(handles, name, remove, has_open_mode).await?;
     tracing::info!(user = %name, "user removed");
     let pending = timeout(CLEANUP_TIMEOUT, handles.records.delete_pending(name, now_us()));
-    let values = timeout(REMOVAL_TIMEOUT, delete_values(handles, name));
+    let values = timeout(REMOVAL_WAIT, spawn_deletion(handles.clone(), name.clone()));
     let (pending, values) = tokio::join!(pending, values);
-    let values = values.unwrap_or_else(|_| Err(StateError::Unavailable("timed out".into())));
-    values.map_err(|error| MembershipError::ValuesRemain(name.clone(), error))?;
+    let joined = values.map_err(|_| MembershipError::StillDeleting(name.clone()))?;
+    joined.map_err(ComponentError::internal)??;
     let reason = match pending {
         Ok(Ok(_)) => return Ok(()),
         Ok(Err(error)) => error.detail,
@@ -79,16 +82,27 @@ pub async fn remove_user(
     Err(MembershipError::CallsRemain(name.clone(), reason))
 }
 
+/// The deletion outlives its request, which cannot be repeated once the user is gone.
+fn spawn_deletion(handles: NodeHandles, user: Name) -> JoinHandle<Result<(), MembershipError>> {
+    handles.net.runtime().clone().spawn(async move {
+        let deleted = timeout(REMOVAL_TIMEOUT, delete_values(&handles, &user)).await;
+        deleted
+            .unwrap_or_else(|_| Err(StateError::Unavailable("timed out".into())))
+            .map_err(|error| MembershipError::ValuesRemain(user, error))
+            .inspect_err(|error| tracing::warn!("{error}"))
+    })
+}
+
 /// Deletes all values of a removed user, so that a later user of the same name does not inherit
-/// them.
+/// them. It stops if there already is one, whose own values must stay.
 async fn delete_values(handles: &NodeHandles, user: &Name) -> Result<(), StateError> {
     let overview = NodeOverview::new(handles.state.clone(), handles.consensus.clone());
     // The values that store files and actors are hidden from normal listings, and deleted last.
     let mut prefixes = vec![FILE_KEY_PREFIX.to_string(), String::new()];
     loop {
         let Some(prefix) = prefixes.last().cloned() else { return Ok(()) };
-        let (user, limit) = (user.to_string(), REMOVAL_PAGE_SIZE);
-        let list = ListValues { user, prefix, after: None, limit };
+        let list =
+            ListValues { user: user.to_string(), prefix, after: None, limit: REMOVAL_PAGE_SIZE };
         let page = overview.list(list, Instant::now() + LIST_TIMEOUT).await?;
         if page.is_empty() {
             prefixes.pop();
@@ -96,6 +110,9 @@ async fn delete_values(handles: &NodeHandles, user: &Name) -> Result<(), StateEr
         }
         let all = page.into_iter().map(|one| GlobalValue::new(handles.state.global(), one.key));
         let deletes = all.map(|value| async move {
+            if handles.consensus.users().get(user.as_str()).is_some() {
+                return Err(StateError::Unavailable("the user has been added again".into()));
+            }
             match value.delete(WriteCondition::Any).await {
                 Ok(_) | Err(StateError::Rejected(OpRejection::Missing)) => Ok(()),
                 Err(error) => Err(error),
