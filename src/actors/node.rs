@@ -10,7 +10,7 @@ use crate::activation::{Activation, Purpose};
 use crate::deadlock;
 use crate::event::{ActorEffect, ActorEvent};
 use crate::message::Mail;
-use crate::routing::{Abandonment, Router};
+use crate::routing::{Abandonment, RouteState, Router};
 use crate::step::{LocalEvent, Step};
 use crate::view::{ActorLimits, ClusterContext};
 
@@ -77,6 +77,10 @@ impl ActorNode {
     /// The number of messages and of bytes that the current turn may post.
     pub fn outbox_capacity(&self, activation: CallId) -> (usize, usize) {
         self.activations.get(&activation).map_or((0, 0), |it| it.outbox_capacity())
+    }
+
+    pub(crate) fn route_state(&self, actor: &ActorId) -> Option<RouteState> {
+        self.router.state(actor)
     }
 
     pub fn active_count(&self) -> usize {

@@ -80,7 +80,7 @@ impl Actor for CallsTicker {
         me: ActorRef<Message>,
         (): (),
     ) -> Result<CallMaintenance, ActorProcessingErr> {
-        me.send_interval(TICK, || Message::Tick);
+        me.send_after(TICK, || Message::Tick);
         let mut peers = self.service.calls.node.net.peers();
         self.service.calls.node.spawn(async move {
             while peers.changed().await.is_ok() && me.cast(Message::PeersChanged).is_ok() {}
@@ -90,13 +90,17 @@ impl Actor for CallsTicker {
 
     async fn handle(
         &self,
-        _: ActorRef<Message>,
+        me: ActorRef<Message>,
         message: Message,
         maintenance: &mut CallMaintenance,
     ) -> Result<(), ActorProcessingErr> {
         match message {
             Message::PeersChanged => maintenance.peers_changed(),
-            Message::Tick => maintenance.tick(),
+            Message::Tick => {
+                maintenance.tick();
+                // With an interval, slow ticks would pile up and keep the session from being renewed.
+                me.send_after(TICK, || Message::Tick);
+            }
         }
         Ok(())
     }

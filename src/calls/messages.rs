@@ -71,7 +71,7 @@ impl Calls {
             && message.is_one_way
         {
             let (function, key) = (&live.spec.key, message.target.key.as_str());
-            tracing::info!(%function, ?key, %error, "a one-way message failed");
+            tracing::debug!(%function, ?key, %error, "a one-way message failed");
         }
         self.finish_on(live, reply, served_by.unwrap_or((self.node.me, 0)));
     }

@@ -88,6 +88,19 @@ mod tests {
     }
 
     #[test]
+    fn a_message_is_resent_until_its_actor_replies_and_a_wake_until_it_succeeds() {
+        let is_resent = |kind, code, generation| {
+            let failed = CallOutcome::failed(NodeId(1), Attempt(0), CallError::new(code, ""));
+            next_delivery(&CallOutcome { generation, ..failed }, kind, 1).is_some()
+        };
+        assert!(is_resent(MessageKind::Call, Errno::Unavailable, 0));
+        assert!(!is_resent(MessageKind::Call, Errno::Unavailable, 1));
+        assert!(!is_resent(MessageKind::Call, Errno::TimedOut, 0));
+        assert!(is_resent(MessageKind::Wake(1), Errno::TimedOut, 0));
+        assert!(!is_resent(MessageKind::Wake(1), Errno::NoEnt, 0));
+    }
+
+    #[test]
     fn a_lost_call_uses_a_retry_only_if_it_may_have_run() {
         assert_eq!(next(Errno::HostLost, false, 2), Some((0, 3)));
         assert_eq!(next(Errno::HostLost, false, 3), None);

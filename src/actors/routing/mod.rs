@@ -15,6 +15,7 @@ use faasm_wire::actors::{
     MessageId, MessageKind, OpenOutcome, SenderId,
 };
 
+pub(crate) use self::route::RouteState;
 use self::route::{Route, RouteIndex};
 pub(crate) use self::stream::Abandonment;
 use self::stream::PendingMessage;
@@ -86,6 +87,10 @@ impl Router {
             .get_mut(&actor)
             .expect("a message keeps its route")
             .abandon(id, call, how, step);
+    }
+
+    pub fn state(&self, actor: &ActorId) -> Option<RouteState> {
+        self.routes.get(actor).map(Route::state)
     }
 
     /// The actor of a message that has not completed.

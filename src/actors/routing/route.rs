@@ -69,7 +69,7 @@ impl RouteIndex {
 }
 
 #[derive(Clone, Copy, PartialEq)]
-enum RouteState {
+pub(crate) enum RouteState {
     /// The actor is located as soon as there is a message, but not before this time.
     Unknown {
         retry_ms: u64,
@@ -110,6 +110,10 @@ impl Route {
 
     pub fn active_location(&self) -> Option<ActorLocation> {
         self.location.filter(|_| self.state == RouteState::Active)
+    }
+
+    pub fn state(&self) -> RouteState {
+        self.state
     }
 
     pub fn enqueue(&mut self, message: PendingMessage, step: &mut Step) {

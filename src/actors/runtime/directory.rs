@@ -1,6 +1,7 @@
 //! Operations on any actor of the cluster, which start from its stored header.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use faasm_actor_store::ActorStoreError;
@@ -11,14 +12,35 @@ use faasm_util::actor::catch_panic;
 use faasm_util::backoff::Backoff;
 use faasm_util::clock;
 use faasm_wire::actors::{ActorId, ActorMode, ActorReservation, ActorTarget, MessageKind};
+use tokio::sync::Semaphore;
 
 use super::shell::ActorShell;
-use crate::ActorEvent;
+use crate::routing::RouteState;
+use crate::{ActorEvent, TICK};
 
 /// Long enough for the session of an unreachable owner to end.
 const DELETE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The initial and maximum pause before a deletion is checked, and requested again.
 const DELETE_BACKOFF: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(500));
+
+/// The number of a function's actors that a node opens at once. Thousands of concurrent activations
+/// would occupy the control runtime for so long that the node loses its session.
+const MAX_CONCURRENT_OPENS: usize = 32;
+/// A slower actor no longer counts, because its hooks may be waiting for another one.
+const SLOW_OPEN: Duration = Duration::from_secs(2);
+const MIN_OPEN_POLL_INTERVAL: Duration = Duration::from_millis(2);
+
+/// The activations of one function that this node causes.
+pub(super) struct FunctionPlacements {
+    count: AtomicUsize,
+    opens: Semaphore,
+}
+
+impl Default for FunctionPlacements {
+    fn default() -> Self {
+        Self { count: AtomicUsize::new(0), opens: Semaphore::new(MAX_CONCURRENT_OPENS) }
+    }
+}
 
 /// A message that runs no handler, and creates no actor.
 pub(super) fn control_message(actor: &ActorId, kind: MessageKind) -> InvokeRequest {
@@ -29,12 +51,24 @@ pub(super) fn control_message(actor: &ActorId, kind: MessageKind) -> InvokeReque
 impl ActorShell {
     pub fn spawn_locate(self: &Arc<Self>, actor: ActorId, reservation: ActorReservation) {
         let shell = self.clone();
+        let placements = self.placements.lock().entry(actor.function.clone()).or_default().clone();
         self.calls.node.spawn(async move {
-            let node =
-                catch_panic(shell.locate(&actor, reservation)).await.unwrap_or_else(|panic| {
+            let _open = placements.opens.acquire().await;
+            let state = || shell.tables.lock().node.route_state(&actor);
+            if state() != Some(RouteState::Locating) {
+                return;
+            }
+            let node = catch_panic(shell.locate(&actor, reservation, &placements))
+                .await
+                .unwrap_or_else(|panic| {
                     Err(CallError::new(Errno::Failed, format!("internal runtime error: {panic}")))
                 });
-            shell.handle(ActorEvent::Located(actor, node));
+            shell.handle(ActorEvent::Located(actor.clone(), node));
+            let deadline = clock::now() + SLOW_OPEN;
+            let mut backoff = Backoff::new(MIN_OPEN_POLL_INTERVAL, TICK);
+            while matches!(state(), Some(RouteState::Opening { .. })) && clock::now() < deadline {
+                tokio::time::sleep(backoff.next_delay()).await;
+            }
         });
     }
 
@@ -42,6 +76,7 @@ impl ActorShell {
         &self,
         actor: &ActorId,
         reservation: ActorReservation,
+        placements: &FunctionPlacements,
     ) -> Result<NodeId, CallError> {
         let stored = self.store.lookup(actor).await?;
         if let Some(owner) = stored.as_ref().and_then(|stored| self.store.live_owner(stored)) {
@@ -49,12 +84,7 @@ impl ActorShell {
         }
         let function = self.calls.accounts.function(&actor.function)?;
         let reservation = stored.map_or(reservation, |stored| stored.header().reservation);
-        let count = *self
-            .placements
-            .lock()
-            .entry(actor.function.clone())
-            .and_modify(|it| *it += 1)
-            .or_insert(0);
+        let count = placements.count.fetch_add(1, Ordering::Relaxed);
         self.calls.place_activation(function, reservation, count)
     }
 

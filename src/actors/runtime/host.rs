@@ -72,7 +72,14 @@ impl ActivationHost for ActorInstance {
                 self.report(ActivationEvent::Replied(id, ActorReply { result, output, log, times }))
             }
             None if result == Ok(0) => {}
-            None => tracing::info!(actor = %self.actor, ?result, "an alarm's handler failed"),
+            None => {
+                let returned = |code| CallError::new(Errno::Failed, format!("it returned {code}"));
+                self.shell.warn(
+                    &self.actor,
+                    "handle its alarm",
+                    &result.map_or_else(|it| it, returned),
+                );
+            }
         }
     }
 

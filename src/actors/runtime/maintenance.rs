@@ -1,15 +1,23 @@
 //! The actor that runs the periodic work: the state machine's timers, deadlock probes and gauges.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use faasm_scheduler::WaitReason;
 use faasm_types::id::CallId;
+use faasm_util::clock;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 use super::metrics as names;
 use super::shell::ActorShell;
 use crate::{ActorEvent, PROBE_DELAY, TICK};
 
+/// A tick visits every route under the lock. With very many, the pause after it grows to this
+/// multiple of its duration, so that messages still flow.
+const PAUSE_FACTOR: u32 = 8;
+/// Bounds how late an alarm is.
+const MAX_PAUSE: Duration = Duration::from_millis(250);
 /// The interval of everything but the timers.
 const HOUSEKEEPING_TICKS: u64 = 25;
 /// The victim of a deadlock is its queued message with the greatest id, so only those are probed.
@@ -34,8 +42,7 @@ impl Actor for ActorTicker {
         (): (),
         ticks: &mut u64,
     ) -> Result<(), ActorProcessingErr> {
-        // Unlike an interval, this causes no burst of ticks after a pause.
-        me.send_after(TICK, || ());
+        let started_at = clock::now();
         *ticks += 1;
         self.0.evictions.lock().clear();
         self.0.handle(ActorEvent::Tick);
@@ -43,7 +50,10 @@ impl Actor for ActorTicker {
             self.0.probe_long_waits();
             self.0.forget_deleted_functions();
             self.0.check_usage();
+            self.0.warnings.store(0, Ordering::Relaxed);
         }
+        let pause = (clock::now() - started_at) * PAUSE_FACTOR;
+        me.send_after(pause.clamp(TICK, MAX_PAUSE), || ());
         Ok(())
     }
 }
@@ -56,7 +66,7 @@ impl ActorShell {
             return;
         }
         let victims: Vec<CallId> = self.calls.read(|tree| {
-            let messages = tree.hosted().flat_map(|live| {
+            let messages = tree.hosted_except_messages().flat_map(|live| {
                 let mut awaited = live.awaited_for(PROBE_DELAY);
                 awaited.retain(|child| tables.messages.contains_key(child));
                 awaited.sort_unstable();

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use faasm_actor_store::ActorStore;
 use faasm_calls::Calls;
@@ -23,6 +23,7 @@ use parking_lot::{Mutex, MutexGuard};
 use ractor::ActorCell;
 use tokio::sync::Semaphore;
 
+use super::directory::FunctionPlacements;
 use super::instance::ActorInstance;
 use super::metrics::ActorMetrics;
 use super::operations::{MAX_IMAGE_TRANSFERS, StoreOperation};
@@ -33,6 +34,9 @@ use crate::{
     ActivationEffect, ActorEffect, ActorEvent, ActorLimits, ActorNode, ActorReply, ClusterContext,
     OutgoingMessage, StopReason,
 };
+
+/// Guests can cause warnings, and must not flood the node's log.
+const MAX_WARNINGS_PER_PERIOD: u32 = 5;
 
 pub struct ActorSetup {
     pub options: ActorOptions,
@@ -52,12 +56,13 @@ pub(super) struct ActorShell {
     /// Locked before the call tree, which is locked before the state of an instance.
     pub tables: Mutex<ActorTables>,
     pub send_queues: SendQueues,
-    /// The number of activations of each function that this node has placed.
-    pub placements: Mutex<HashMap<FunctionKey, usize>>,
+    pub placements: Mutex<HashMap<FunctionKey, Arc<FunctionPlacements>>>,
     /// Whose actors have been evicted in this tick; `None` stands for all users.
     pub evictions: Mutex<BTreeSet<Option<Name>>>,
     pub image_transfers: Arc<Semaphore>,
     pub is_stopping: AtomicBool,
+    /// The number of warnings since the last housekeeping.
+    pub warnings: AtomicU32,
     pub metrics: ActorMetrics,
 }
 
@@ -99,7 +104,16 @@ impl ActorShell {
             evictions: Mutex::default(),
             image_transfers: Arc::new(Semaphore::new(MAX_IMAGE_TRANSFERS)),
             is_stopping: AtomicBool::new(false),
+            warnings: AtomicU32::new(0),
             metrics: ActorMetrics::register(),
+        }
+    }
+
+    /// Logs a failure that no caller learns of.
+    pub fn warn(&self, actor: &ActorId, operation: &str, error: &CallError) {
+        match self.warnings.fetch_add(1, Ordering::Relaxed) < MAX_WARNINGS_PER_PERIOD {
+            true => tracing::warn!(%actor, %error, "an actor failed to {operation}"),
+            false => tracing::debug!(%actor, %error, "an actor failed to {operation}"),
         }
     }
 
@@ -204,9 +218,7 @@ impl ActorShell {
                     served_by,
                 );
             }
-            DeferredEffect::Warn(actor, operation, error) => {
-                tracing::warn!(%actor, %error, "an actor failed to {operation}")
-            }
+            DeferredEffect::Warn(actor, operation, error) => self.warn(&actor, operation, &error),
             DeferredEffect::Request(activation, operation) => activation.request(*operation),
             DeferredEffect::Wake(instance) => instance.wake(),
             DeferredEffect::OpenGate(instance) => instance.committed.notify_waiters(),

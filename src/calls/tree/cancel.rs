@@ -8,7 +8,9 @@ use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{Attempt, CallId, NodeId};
 use faasm_wire::calls::CallMessage;
 
-use super::{CallRoute, CallTree, CancelScope, HostedStage, OriginatedCall, TreeEffect};
+use super::{
+    CallRoute, CallTree, CancelScope, HostedCall, HostedStage, OriginatedCall, TreeEffect,
+};
 use crate::completion::{AttemptId, CallOutcome};
 use crate::live::LiveCall;
 use crate::spec::CallSpec;
@@ -112,9 +114,15 @@ impl CallTree {
     }
 
     pub(super) fn abort_overdue(&mut self, now: Instant) {
-        self.abort_where(|live| live.expiry_reason(now));
-        for call in self.originated_where(|call| now >= call.spec.tree.deadline + REPORT_GRACE) {
-            let Some(route) = self.originated[&call].route else { continue };
+        self.abort_hosted(|hosted| match hosted.message_deadline {
+            Some(deadline) => (now >= deadline).then_some(TerminationReason::TimedOut),
+            None => hosted.live.expiry_reason(now),
+        });
+        let is_overdue = |call: &OriginatedCall| {
+            call.route.is_some() && now >= call.spec.tree.deadline + REPORT_GRACE
+        };
+        for call in self.originated_where(is_overdue) {
+            let route = self.originated[&call].route.expect("only routed calls were selected");
             let detail =
                 format!("node {} did not report the call's result by its deadline", route.node);
             self.cancel_originated(call, TerminationReason::TimedOut);
@@ -155,8 +163,14 @@ impl CallTree {
     }
 
     fn abort_where(&mut self, reason_for: impl Fn(&LiveCall) -> Option<TerminationReason>) {
-        let pick = |live: &LiveCall| Some((live.id(), reason_for(live)?, live.is_queued()));
-        let mut picked: Vec<_> = self.hosted().filter_map(|live| pick(live)).collect();
+        self.abort_hosted(|hosted| reason_for(&hosted.live));
+    }
+
+    fn abort_hosted(&mut self, reason_for: impl Fn(&HostedCall) -> Option<TerminationReason>) {
+        let hosted = self.hosted.iter();
+        let mut picked: Vec<_> = hosted
+            .filter_map(|(id, it)| Some((*id, reason_for(it)?, it.live.is_queued())))
+            .collect();
         // Queued calls go first, because they would start with the permits of aborted ones.
         picked.sort_by_key(|(_, _, is_queued)| !is_queued);
         for (id, reason, _) in picked {

@@ -74,6 +74,9 @@ struct HostedCall {
     aborted: Option<TerminationReason>,
     /// Whether its ancestors have been notified that it waits for a lock.
     ancestors_notified: bool,
+    /// The deadline, if it is a message. A node can have far more of those than instances, so
+    /// periodic scans must not follow their pointers.
+    message_deadline: Option<Instant>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -153,6 +156,11 @@ impl CallTree {
     /// The attempts that are queued or running here, or have finished but still have children.
     pub fn hosted(&self) -> impl ExactSizeIterator<Item = &Arc<LiveCall>> {
         self.hosted.values().map(|hosted| &hosted.live)
+    }
+
+    /// Like [`Self::hosted`], without the messages to actors.
+    pub fn hosted_except_messages(&self) -> impl Iterator<Item = &Arc<LiveCall>> {
+        self.hosted.values().filter(|it| it.message_deadline.is_none()).map(|it| &it.live)
     }
 
     /// All calls that are hosted or awaited here. A local call appears twice.
@@ -255,7 +263,15 @@ impl CallTree {
         // The origin has abandoned all earlier attempts.
         self.abort_attempts(id, TerminationReason::ParentLost);
         let (stage, children) = (HostedStage::HeldBack, BTreeSet::new());
-        let hosted = HostedCall { live, children, stage, aborted: None, ancestors_notified: false };
+        let message_deadline = live.spec.role.target().map(|_| live.spec.tree.deadline);
+        let hosted = HostedCall {
+            live,
+            children,
+            stage,
+            aborted: None,
+            ancestors_notified: false,
+            message_deadline,
+        };
         let replaced = self.hosted.insert(id, hosted);
         debug_assert!(replaced.is_none(), "an attempt was admitted twice");
         self.start_held_back(id.0);

@@ -6,6 +6,7 @@ use faasm_instance::CallDescription;
 use faasm_net::Peer;
 use faasm_scheduler::{Scheduler, SchedulerParts};
 use faasm_types::id::{BlobHash, FunctionKey, Incarnation};
+use faasm_wire::actors::ActorTarget;
 use faasm_wire::calls::CallEntry;
 use faasm_wire::function::{FunctionEntry, UploadOptions};
 use faasm_wire::load::{StartMode, StartTerms};
@@ -13,6 +14,7 @@ use faasm_wire::load::{StartMode, StartTerms};
 use super::cancel::REPORT_GRACE;
 use super::*;
 use crate::accounts::UserAccount;
+use crate::role::{CallRole, MessageCall};
 use crate::spec::TreeSpec;
 
 const ME: NodeId = NodeId(1);
@@ -131,6 +133,20 @@ fn unplaced(spec: Arc<CallSpec>, attempt: u32) -> UnplacedCall {
 fn success(node: NodeId, attempt: u32) -> Box<CallOutcome> {
     CallOutcome { result: Ok(0), ..CallOutcome::failed(node, Attempt(attempt), duplicate_error()) }
         .into()
+}
+
+#[test]
+fn a_one_way_message_outlives_the_session_but_not_its_deadline() {
+    let mut node = TreeFixture::new(0);
+    let message = MessageCall { target: ActorTarget::new("a".parse().unwrap()), is_one_way: true };
+    Arc::get_mut(&mut node.spec).unwrap().role = CallRole::Message(message.into());
+    node.create(node.spec.clone(), None);
+    let live = LiveCall::new(node.spec.clone(), FIRST.1, None, None, None);
+    assert_eq!(node.on(TreeEvent::Admitted(live, false)), "start 1.0");
+    assert_eq!(node.on(TreeEvent::AbandonRoots(TerminationReason::SessionLapsed)), "");
+    assert_eq!(node.on(TreeEvent::DeadlinesDue), "");
+    node.now += TIMEOUT;
+    assert_eq!(node.on(TreeEvent::DeadlinesDue), "stop 1.0 TimedOut");
 }
 
 #[test]
