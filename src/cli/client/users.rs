@@ -12,6 +12,9 @@ use super::ClusterClient;
 use super::request::{ClientRequest, Repetition, request};
 use crate::exit::CliResult;
 
+/// A node waits up to a minute for a removed user's data to be deleted.
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(90);
+
 /// The role and the limits of a user. A field that is not set keeps its current or default value.
 pub struct UserOptions<'a> {
     pub role: Option<UserRole>,
@@ -51,7 +54,7 @@ impl ClusterClient {
     }
 
     pub fn remove_user(&self, user: &Name) -> CliResult<DeletedView> {
-        self.json(request("DELETE", format!("/v1/users/{user}")))
+        self.json(request("DELETE", format!("/v1/users/{user}")).timeout(REMOVAL_TIMEOUT))
     }
 
     pub fn create_token(&self, user: &Name, options: &TokenOptions<'_>) -> CliResult<NewTokenView> {
