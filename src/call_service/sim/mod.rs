@@ -92,11 +92,17 @@ fn a_seed_replays_the_same_run() {
     assert_ne!(run(3, None), run(4, None), "the digest tells runs apart");
 }
 
-/// Checks that the simulation detects an injected bug.
+/// Checks that the simulation detects an injected bug by the expected symptom. An earlier seed may
+/// show another symptom, but must then pass without the bug.
 fn assert_detected(bug: CallFault, expected: &str) {
-    let found = (0..INJECTED_BUG_SEEDS).find_map(|seed| run(seed, Some(bug)).err());
-    let reason = found.expect("no seed noticed it");
-    assert!(reason.0.contains(expected), "found something else: {reason}");
+    for seed in 0..INJECTED_BUG_SEEDS {
+        match run(seed, Some(bug)) {
+            Err(reason) if reason.0.contains(expected) => return,
+            Err(reason) => assert!(run(seed, None).is_ok(), "found something else: {reason}"),
+            Ok(_) => {}
+        }
+    }
+    panic!("no seed failed with `{expected}`");
 }
 
 #[test]
