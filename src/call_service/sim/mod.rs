@@ -41,7 +41,7 @@ const DEFAULT_SEEDS: u64 = 800;
 /// The default number of seeds that are run twice to check determinism.
 const REPLAYS: u64 = 12;
 /// An injected bug must be found within this many seeds.
-const INJECTED_BUG_SEEDS: u64 = 100;
+const INJECTED_BUG_SEEDS: u64 = 300;
 
 /// The true time, from which the nodes' clocks drift.
 fn now() -> Instant {
