@@ -53,14 +53,10 @@ def actors():
     return json.loads(cluster.run("--json", "actors", "ls").stdout)["actors"]
 
 
-def compare_with_ray(*suites):
-    subprocess.run([sys.executable, SDK / "tests/drivers/actors.py", *suites], timeout=COMMAND_TIMEOUT, check=True)
-
-
 @needs_runtime
 class Actors(unittest.TestCase):
     def test_the_api_of_ray(self):
-        compare_with_ray("Serial", "Lifetimes", "Async", "Utilities")
+        subprocess.run([sys.executable, SDK / "tests/drivers/actors.py"], timeout=COMMAND_TIMEOUT, check=True)
         self.assertEqual((actors(), list(faasm.state.keys("faasm."))), ([], []))
 
     def test_a_detached_actor_outlives_its_driver_and_hibernates(self):
@@ -100,3 +96,42 @@ class Actors(unittest.TestCase):
         cluster.run("actors", "upgrade", "admin/counter")
         self.assertIn(" 112 ", send("add"))
         self.assertEqual([faasm.actor.delete("counter", key) for key in ("a/é", "other", "other")], [True, True, False])
+
+
+@needs_runtime
+class Deployments(unittest.TestCase):
+    def test_an_argument_from_a_new_module_moves_the_actor_with_its_globals_and_its_seed(self):
+        cluster.write("first.py", "uses = []\nclass Item: size = property(lambda _: uses.append(1) or len(uses))")
+        cluster.write("second.py", "class Item: size = 2")
+        done = cluster.python(f"""{COUNTER}
+            import first, second
+            counter, add = Counter.remote(), lambda self, item: self.add(item.size)
+            counter.apply.remote(lambda self: random.seed(self.add(7)))
+            print(counter.apply.remote(add, first.Item()).result())
+            print(faasm.remote(lambda: counter.apply.remote(add, second.Item()).result()).remote().result())
+            print(counter.apply.remote(lambda _: random.random()).result() == random.Random(7).random())
+            print(counter.apply.remote(add, first.Item()).result())
+        """)
+        self.assertEqual(done.stdout.split(), ["8", "10", "True", "12"])
+        self.assertIn("an argument needs first", done.stderr)
+
+    def test_on_a_temporary_node_an_actor_writes_the_files_of_its_driver(self):
+        done = cluster.python(f"""{COUNTER}
+            faasm.init(temporary=True)
+            def run(function):
+                counter.apply.remote(function).result()
+                print(open("notes").read())
+            counter = Counter.remote()
+            run(lambda self: setattr(self, "file", open("notes", "wb", 0)) or self.file.write(b"a"))
+            run(lambda self: self.file.write(b"b") and self.file.close())
+            open("notes", "w").write("c")
+            run(lambda self: open("notes", "a").write("d"))
+        """)
+        self.assertEqual(done.stdout.split(), ["a", "ab", "cd"])
+
+    def test_a_function_without_a_driver_emulates_actors_and_says_so(self):
+        script = cluster.write(
+            "alone/main.py", f"{COUNTER}\n            print(Counter.remote().add.remote(42).result())"
+        )
+        done = cluster.run("run", script)
+        self.assertRegex(done.stderr + done.stdout, "(?s)only the attributes of the actor.*42")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import concurrent.futures
+import contextlib
 import time
 import weakref
 from collections.abc import Callable, Generator
@@ -88,6 +89,8 @@ class Future(concurrent.futures.Future[T]):
     _can_be_promised = True
     # The longest chain of such tasks that are waiting for each other, and that ends with this one.
     _promise_depth = 0
+    # Whether the call continues when a coroutine that awaits it is cancelled.
+    _is_shielded = False
 
     def __init__(self, backend: Backend) -> None:
         super().__init__()
@@ -97,14 +100,23 @@ class Future(concurrent.futures.Future[T]):
         if _session.INSIDE:
             self._waiters = _Waiters()
 
+    def done(self) -> bool:
+        """Tells whether the call has completed or was cancelled."""
+        return self._state not in ("PENDING", "RUNNING")  # The state changes last, so this needs no lock.
+
+    # Subclasses override `done`.
+    _has_completed = done
+
     def result(self, timeout: float | None = None) -> T:
         """Waits for the call, and returns its result or raises its exception."""
-        self._backend.wait(super().done, timeout)
+        self._backend.wait(self._has_completed, timeout)
+        if self._state == "FINISHED" and self._exception is None:
+            return self._result  # type: ignore[return-value]
         return super().result(0)
 
     def exception(self, timeout: float | None = None) -> BaseException | None:
         """Waits for the call, and returns its exception, if any."""
-        self._backend.wait(super().done, timeout)
+        self._backend.wait(self._has_completed, timeout)
         return super().exception(0)
 
     def cancel(self) -> bool:
@@ -128,7 +140,26 @@ class Future(concurrent.futures.Future[T]):
         import asyncio
 
         must_poll = _session.INSIDE and not hasattr(asyncio.get_running_loop(), "delivers_futures")
+        if self._is_shielded and not must_poll:
+            return self._shielded_result().__await__()
         return (self._poll() if must_poll else asyncio.wrap_future(self)).__await__()
+
+    async def _completion(self) -> None:
+        """Waits for the call without ever cancelling it."""
+        import asyncio
+
+        loop, event = asyncio.get_running_loop(), asyncio.Event()
+
+        def wake(_: object) -> None:
+            with contextlib.suppress(RuntimeError):  # The loop is closed.
+                loop.call_soon_threadsafe(event.set)
+
+        self.add_done_callback(wake)
+        await event.wait()
+
+    async def _shielded_result(self) -> T:
+        await self._completion()
+        return self.result()
 
     async def _poll(self) -> T:
         import asyncio
@@ -139,7 +170,8 @@ class Future(concurrent.futures.Future[T]):
                 await asyncio.sleep(interval)
                 interval = min(2 * interval, MAX_POLL_INTERVAL)
         except asyncio.CancelledError:
-            self.cancel()
+            if not self._is_shielded:
+                self.cancel()
             raise
         if self.cancelled():
             raise asyncio.CancelledError

@@ -56,6 +56,9 @@ class Base:
     def apply(self, function, *args):
         return function(self, *args)
 
+    def gather(self, futures):
+        return get(futures)
+
     def add_or_crash(self, crash):
         return crash(1) if len(self.entries) == 2 else self.add(None)
 
@@ -190,11 +193,69 @@ class Serial(unittest.TestCase):
         self.assertRaises(errors.PendingCallsLimitExceeded, log.add.remote, 0)
 
 
+class Futures(unittest.TestCase):
+    def test_an_actor_keeps_and_returns_an_incomplete_future_while_it_serves_other_calls(self):
+        for actor in (Log.remote(), Signal.remote()):
+            signal = Signal.remote()
+            get(actor.add.remote([call.remote(lambda _: bytes(2 << 20), signal.wait.remote())]))
+            returned = actor.apply.remote(lambda self: self.entries[0])
+            self.assertEqual(get(actor.add.remote(0)), 2)
+            signal.send.remote()
+            self.assertEqual(get(get(returned)), [bytes(2 << 20)])
+
+    def test_a_task_whose_future_a_method_returns_can_call_the_actor(self):
+        def start(log):
+            return get(get(log.apply.remote(lambda _: call.remote(lambda: get(log.add.remote(0))))))
+
+        log = Log.remote()
+        self.assertEqual((start(log), get(call.remote(start, log))), (1, 2))
+
+    def test_a_call_continues_after_a_coroutine_has_stopped_waiting(self):
+        async def main(signal):
+            future = signal.wait.remote()
+            with self.assertRaises(asyncio.TimeoutError):
+                await asyncio.wait_for(future, 0.01)
+            await asyncio.gather(signal.send.remote(), future)
+
+        asyncio.run(main(Signal.remote()))
+
+
+@unittest.skipIf(ray.__name__ == "ray", "Ray deadlocks, or lacks the option")
+class BeyondRay(unittest.TestCase):
+    def test_a_method_that_waits_for_nested_futures_starts_after_them(self):
+        log = Log.remote()
+        tasks = [call.remote(lambda: get(log.add.remote(0)))]
+        self.assertEqual(get(log.gather.remote(tasks)), [1])
+
+    def test_a_method_has_its_own_environment_and_its_timeout_starts_after_earlier_calls(self):
+        log, signal = Log.remote(), Signal.remote()
+        log.apply.remote(lambda _: get(signal.wait.remote()))
+        methods = log.apply.options(env={"COLOUR": "red"}, timeout=PATIENCE), log.apply
+        futures = [method.remote(lambda _: os.getenv("COLOUR")) for method in methods]
+        eventually(lambda: get(signal.read.remote()))
+        self.assertFalse(futures[0].running())
+        signal.send.remote()
+        self.assertEqual(get(futures), ["red", None])
+
+    def test_a_cycle_through_a_task_is_detected(self):
+        log = Log.remote()
+        cycle = log.apply.remote(lambda _: ray.get(call.remote(lambda: ray.get(log.read.remote()))))
+        self.assertRaises(ray.errors.DeadlockError, get, cycle)
+
+    def test_a_changed_variable_causes_a_warning(self):
+        rates = [1]
+        actor = ray.remote(type("Rated", (), {"rate": lambda _: rates[0]})).remote()
+        rates[0] = 2
+        with self.assertWarnsRegex(RuntimeWarning, "its own copy"):
+            self.assertEqual(get(actor.rate.remote()), 1)
+
+
 class Lifetimes(unittest.TestCase):
     def test_a_name_belongs_to_one_actor_until_that_is_killed(self):
         named = Log.options(name="log")
         log = named.remote(1)
         self.assertRaises(ValueError, named.remote)
+        self.assertEqual(ray.util.list_named_actors(), ["log"])
         self.assertRaises(ValueError, ray.get_actor, "log", namespace="other")
         self.assertEqual(get(call.remote(lambda: get(ray.get_actor("log").add.remote(2)))), 2)
         self.assertEqual(get(Log.options(name="log", get_if_exists=True).remote().read.remote()), [1, 2])
@@ -231,6 +292,18 @@ class Lifetimes(unittest.TestCase):
         ray.kill(log, no_restart=False)
         eventually(lambda: get(log.read.remote()) == [1])
 
+    def test_a_restart_does_not_wait_for_a_running_call(self):
+        def run(_, started):
+            started.add.remote(0)
+            eventually(ray.get_runtime_context().is_canceled)
+
+        log, started = Log.options(max_restarts=1).remote(), Log.remote()
+        running = log.apply.remote(run, started)
+        eventually(lambda: get(started.read.remote()))
+        ray.kill(log, no_restart=False)
+        self.assertRaises(errors.RayActorError, get, running)
+        self.assertEqual(get(log.add.options(max_task_retries=-1).remote(0)), 1)
+
     def test_an_actor_ends_with_its_only_handle(self):
         @ray.remote
         class Polite(Base):
@@ -259,6 +332,15 @@ class Async(unittest.TestCase):
         self.assertEqual(get(signal.forward.remote(log)), [1, 5])
         signal.later.remote(log)
         eventually(lambda: get(log.read.remote()) == [0, "later"])
+
+    def test_calls_wait_for_an_async_constructor(self):
+        @ray.remote
+        class Slow(Base):
+            async def __init__(self, divisor):
+                self.entries = [1 // await asyncio.sleep(0.01, divisor)]
+
+        self.assertEqual(get(Slow.remote(1).read.remote()), [1])
+        self.assertRaises(errors.ActorDiedError, get, Slow.remote(0).read.remote())
 
     def test_each_group_has_its_own_limit(self):
         signal = ray.remote(concurrency_groups={"control": 1}, max_concurrency=2)(Grouped).remote()
@@ -314,7 +396,8 @@ class Utilities(unittest.TestCase):
 
 class WithThreads(unittest.TestCase):
     def test_calls_run_on_several_threads(self):
-        actor, log = Log.options(max_concurrency=3).remote(), Log.remote()
+        log = Log.remote()
+        actor = get(log.apply.remote(lambda _: Log.options(max_concurrency=3).remote()))
         get(actor.apply.remote(lambda self: self.add(threading.Barrier(3))))
 
         def meet(self):

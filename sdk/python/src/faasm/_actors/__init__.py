@@ -3,10 +3,12 @@
 Each driver has its own function for each variant of its classes, and each instance is one actor of that function.
 
 - The caller: `classes` creates actors with their `options` and `names`. `handles` calls their methods through a
-  `mailbox`, which keeps the order while arguments are incomplete. `protocol` has the messages, and `errors` the ways in
-  which they fail.
+  `mailbox`, which keeps each `method_call` in order. `protocol` has the messages, and `errors` the ways in which they
+  fail. `staleness` warns about changed variables.
 - The actor: `server` is its function's entry. It runs the methods of a `resident`, one at a time or in an
-  `event_loop`, and `context` describes that to them. `alarms` wakes it, and `saving` carries it to new code.
+  `event_loop`, and `context` describes that to them. `alarms` wakes it, and `saving` and `own_modules` carry it to
+  new code.
+- Incomplete futures: `early_calls` has those inside arguments, and `late_results` those inside results.
 
 `_tasks.console` brings what actors print to the driver, and `_tasks.actor_cleanup` deletes them with its session.
 """

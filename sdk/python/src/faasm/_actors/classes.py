@@ -23,11 +23,13 @@ from .._tasks.task import Task
 from ..errors import InvalidArgumentError, NotSupportedError
 from . import names
 from .context import current_namespace
+from .early_calls import may_wait
 from .errors import ActorAlreadyExistsError
 from .handles import ActorHandle, connected
-from .mailbox import MethodCall
+from .method_call import MethodCall
 from .options import NATIVE_OPTIONS, ActorOptions, methods_of
-from .protocol import CREATE, READY, RESTART, ActorInfo, Message, Spec
+from .protocol import CREATE, READY, ActorInfo, Message, Spec
+from .staleness import SentVariables
 
 T = TypeVar("T")
 
@@ -97,6 +99,8 @@ class ActorClass(Generic[T]):
             if (holder := self._claim_name(spec.info)).key != spec.info.key:
                 return ActorHandle(holder)
         handle._faasm_is_only = not (INSIDE or options.name or options.is_detached)
+        if spec.info.is_durable and not INSIDE:
+            mailbox.variables = SentVariables(current, task, spec.info.class_name)
         mailbox.send(READY)
         return handle
 
@@ -123,7 +127,8 @@ class ActorClass(Generic[T]):
             has_actors=True,
             task_number=int.from_bytes(os.urandom(6), "big"),
         )
-        methods = methods_of(cls).items()
+        by_name = methods_of(cls)
+        methods = by_name.items()
         generators = (name for name, it in methods if inspect.isgeneratorfunction(it) or inspect.isasyncgenfunction(it))
         info = ActorInfo(
             function=actor_function(deployment.key_prefix, variant),
@@ -132,6 +137,9 @@ class ActorClass(Generic[T]):
             variant=variant,
             methods=options.method_defaults(cls),
             generators=frozenset(generators),
+            waiting_methods=frozenset(
+                name for name, it in methods if not options.concurrency and may_wait(it, by_name)
+            ),
             concurrency=options.concurrency,
             max_restarts=options.max_restarts,
             max_pending_calls=options.max_pending_calls,
@@ -173,10 +181,18 @@ def get_actor(name: str, namespace: str | None = None) -> ActorHandle[Any]:
     return ActorHandle(info)
 
 
+def list_named_actors(all_namespaces: bool = False) -> list[Any]:
+    """On a driver, returns the names in its namespace, or a dictionary with `name` and `namespace` for each actor."""
+    found = names.find_all(runner().backend)
+    if all_namespaces:
+        return [{"name": info.name, "namespace": info.namespace} for info in found]
+    return [info.name for info in found if info.namespace == current_namespace()]
+
+
 def kill(actor: Any, *, no_restart: bool = True) -> None:
     """Deletes an actor at once. Its incomplete and later calls raise `ActorDiedError`.
 
-    With `no_restart=False`, an actor that has restarts left is constructed again instead, after its queued calls.
+    With `no_restart=False`, an actor that has restarts left is constructed again instead.
     """
     if isinstance(actor, emulation.ActorHandle):
         emulation.kill(actor)
@@ -185,7 +201,7 @@ def kill(actor: Any, *, no_restart: bool = True) -> None:
         raise InvalidArgumentError(f"faasm.kill expects an actor's handle, not {type(actor).__name__}")
     mailbox = connected(actor)
     if not no_restart and mailbox.info.max_restarts:
-        mailbox.send(RESTART)
+        mailbox.restart()
         return
     actor._faasm_is_only = False
     # A creation that is in flight would arrive after the deletion.

@@ -16,7 +16,7 @@ import inspect
 import itertools
 import os
 import time
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
@@ -29,7 +29,7 @@ from ..errors import CallCancelledError, TryAgainError, from_code
 from . import context
 from .errors import ActorExit
 from .options import is_async
-from .protocol import Message
+from .protocol import RESTART, SETTLE, Message
 from .resident import Resident
 
 # The host signals a cancellation like any other event, so all open messages are checked, but at most this often.
@@ -56,6 +56,7 @@ class _ActorLoop(_Base):
         # The messages whose tasks a cancellation would interrupt.
         self._cancellable: set[int] = set()
         self._pool: ThreadPoolExecutor | None = None
+        self._construction: asyncio.Task[None] | None = None
         self._is_async: bool | None = None
         self._must_end = False
         self._active_at = 0.0
@@ -118,6 +119,7 @@ class _ActorLoop(_Base):
         return bool(
             self._ready
             or self._resident.backend.has_running_calls()
+            or self._resident.inboxes
             or len(self._selector.get_map()) > 1 + self._internal_fds
             or any(not timer.cancelled() and id(timer) not in own for timer in self._scheduled)
         )
@@ -169,11 +171,13 @@ class _ActorLoop(_Base):
         writer = resident.stream_writer(message)
         for attempt in itertools.count():
             try:
+                if message.method in (RESTART, SETTLE):  # The running calls may be stuck, or waiting for this.
+                    return await self._encode(message, resident.call(message))
                 async with self._limits[message.group]:
                     result = await self._call(message, writer)
                 if resident.is_exiting:
                     raise ActorExit
-                return resident.reply(message, result)
+                return await self._encode(message, result)
             except (ActorExit, SystemExit) as request:
                 return resident.failure(message, resident.on_exit(request))
             except asyncio.CancelledError:
@@ -185,6 +189,14 @@ class _ActorLoop(_Base):
                 writer.rewind()
         raise AssertionError("the attempts are unbounded")
 
+    async def _encode(self, message: Message, result: Any) -> bytes:
+        reply = self._resident.reply(message, result)
+        if isinstance(reply, bytes):
+            return reply
+        for future in reply.incomplete:
+            await future._completion()
+        return self._resident.complete(reply)
+
     async def _call(self, message: Message, writer: StreamWriter | None) -> Any:
         resident = self._resident
         if resident.is_cancelled():
@@ -192,6 +204,10 @@ class _ActorLoop(_Base):
         if self._is_async is None and resident.death is None:
             resident.construct()
             self._is_async = is_async(type(resident.instance))
+            if resident.constructor is not None:
+                self._construction = self.create_task(self._construct(resident.constructor))
+        if self._construction is not None:
+            await asyncio.shield(self._construction)
         if self._is_async is False:
             return await self._call_on_thread(message, writer)
         result = resident.call(message)
@@ -206,6 +222,14 @@ class _ActorLoop(_Base):
                 while writer.must_pause():
                     await asyncio.sleep(poll_interval(since))
         return writer.collected
+
+    async def _construct(self, constructor: Awaitable[None]) -> None:
+        try:
+            await constructor
+        except Exception as error:  # noqa: BLE001 - Every call reports it.
+            self._resident.fail_construction(error)
+        except SystemExit:
+            raise ActorExit from None  # It would escape from the loop.
 
     async def _call_on_thread(self, message: Message, writer: StreamWriter | None) -> Any:
         def run() -> Any:

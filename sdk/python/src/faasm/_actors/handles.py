@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import time
 import warnings
 from typing import Any, Generic, TypeVar
 
@@ -10,12 +11,14 @@ from .. import _session
 from .._future import Future
 from .._tasks import classes, current
 from .._tasks.actor_cleanup import session_of
+from .._tasks.encoder import SCALARS
 from .._tasks.generator import ObjectRefGenerator
 from .._tasks.options import Variant
 from .._tasks.refs import ObjectRef, split
 from .._tasks.streams import StreamReader
 from ..errors import InvalidArgumentError
-from .mailbox import Mailbox, MethodCall, mailbox_of
+from .mailbox import Mailbox, mailbox_of
+from .method_call import MethodCall
 from .options import MethodOptions
 from .protocol import RELEASE, ActorInfo, Message
 from .saving import freeze_message
@@ -60,6 +63,9 @@ class ActorHandle(Generic[T]):
     def _faasm_reduce(self) -> tuple[Any, ...]:
         """For an argument. The future holds the receiver back until the actor exists."""
         self._faasm_is_only = False
+        if (mailbox := self._faasm_mailbox) is not None:
+            mailbox.is_shared = True
+            mailbox.flush()
         created = self._faasm_created
         return ActorHandle, (self._faasm_info, None if created is None or created.done() else created)
 
@@ -100,7 +106,7 @@ def _parsed(*defaults: tuple[str, Any]) -> MethodOptions:
 def _release(mailbox: Mailbox) -> None:
     """Ends an actor once its calls have completed."""
     if calls := list(mailbox.calls):
-        calls[0].future.add_done_callback(lambda _: mailbox.runner.backend.defer(lambda: _release(mailbox)))
+        calls[-1].future.add_done_callback(lambda _: mailbox.runner.backend.defer(lambda: _release(mailbox)))
     else:
         mailbox.send(RELEASE)
 
@@ -134,8 +140,11 @@ class ActorMethod:
     def options(self, **options: Any) -> ActorMethod:
         """Returns the same method with some options changed."""
         changed = _method(self._handle, self._name, {**self._options.given, **options})
-        if changed._options.task.variant._replace(timeout=None) != Variant():
-            text = "upload options, such as memory= or env=, have no effect on a method; set them on the actor's class"
+        variant = changed._options.task.variant
+        if variant.env and self._handle._faasm_info.concurrency:
+            raise InvalidArgumentError("concurrent calls share their environment; set env= on the actor's class")
+        if variant._replace(timeout=None, env=()) != Variant():
+            text = "upload options, such as memory= or net=, have no effect on a method; set them on the actor's class"
             warnings.warn(text, RuntimeWarning, stacklevel=2)
         return changed
 
@@ -143,7 +152,12 @@ class ActorMethod:
         """Calls the method after this process's earlier calls to the actor, and returns its future."""
         call, task = self._call(args, kwargs), self._options.task
         mailbox = call.mailbox
-        mailbox.check_capacity()
+        if mailbox.runner.last_mailbox is not mailbox:
+            mailbox.runner.turn_to(mailbox)
+        if mailbox.calls:
+            mailbox.check_capacity()
+        if mailbox.variables is not None and mailbox.variables.check_at < time.monotonic():
+            mailbox.variables.check()
         if self._name in mailbox.info.generators and task.given.get("num_returns", "streaming") == "streaming":
             call.stream = StreamReader(mailbox.runner.target.store(), task.max_ahead)
             mailbox.runner.streams.add(call.stream)
@@ -171,12 +185,14 @@ class ActorMethod:
         mailbox, task, group = connected(self._handle), self._options.task, self._options.group
         if group and group not in mailbox.info.concurrency:
             raise InvalidArgumentError(f"the actor {mailbox.info.class_name} has no concurrency group {group!r}")
+        if self._options is _DEFAULT_OPTIONS and not kwargs and SCALARS.issuperset(map(type, args)):
+            return MethodCall(mailbox, Message(self._name, args, kwargs, classes.origin, mailbox.session))
         encoder = mailbox.runner.encoder()
         positional, named = encoder.encode_arguments(args, kwargs)
         exceptions = encoder.encode(task.retry_exceptions) if "retry_exceptions" in task.given else None
         for value in encoder.pending or ():
             encoder.expect(value.future)
         fields = classes.origin, mailbox.session, task.num_returns, task.retries, exceptions, group
-        call = MethodCall(mailbox, Message(self._name, positional, named, *fields), encoder)
+        call = MethodCall(mailbox, Message(self._name, positional, named, *fields, env=task.variant.env), encoder)
         call.timeout = task.variant.timeout
         return call

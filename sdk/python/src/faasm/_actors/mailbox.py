@@ -1,166 +1,39 @@
-"""One process's calls to one actor: holds each until its arguments are ready, and completes its future."""
+"""One process's calls to one actor: holds each until its arguments are ready."""
 
 from __future__ import annotations
 
 import collections
-import concurrent.futures
 import functools
-import pickle
 import threading
 import warnings
+import weakref
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from .._call import ActorTarget, CallOptions, CallResult
 from .._future import Future, weak_callback
 from .._session import INSIDE
-from .._tasks import classes, values
 from .._tasks.actor_cleanup import is_detached, session_of
 from .._tasks.dependencies import packages_of
 from .._tasks.options import MAX_SECONDS, Variant
 from .._tasks.output import LogPrinter
 from .._tasks.refs import ObjectRef
-from .._tasks.task import load_result
 from ..errors import (
-    CallFailedError,
-    LimitExceededError,
-    NodeLostError,
     NotFoundError,
-    NotSupportedError,
-    TimedOutError,
-    UnavailableError,
 )
-from .errors import ActorDiedError, ActorUnavailableError, PendingCallsLimitExceeded
-from .protocol import CREATE, READY, RESTART, ActorInfo, Message, Reply
+from .errors import ActorUnavailableError, PendingCallsLimitExceeded
+from .late_results import Collector
+from .method_call import MethodCall
+from .protocol import CREATE, READY, RESTART, ActorInfo, Message
 
 if TYPE_CHECKING:
-    from .._backend import RunningCall
-    from .._tasks.encoder import Encoder
     from .._tasks.runner import Runner
-    from .._tasks.store import Stored
-    from .._tasks.streams import StreamReader
+    from .staleness import SentVariables
 
 # A function that never waits still collects its replies, of which the host keeps a limited number.
 _COLLECT_EVERY = 1024
-
-
-class MethodCall:
-    """One call, through all of its attempts."""
-
-    call: RunningCall | None = None
-    stream: StreamReader | None = None
-    timeout: float | None = None
-
-    def __init__(self, mailbox: Mailbox, message: Message, encoder: Encoder) -> None:
-        self.mailbox, self.message, self.encoder = mailbox, message, encoder
-        self.is_detached = mailbox.is_detached
-        self.future: ObjectRef[Any] = ObjectRef(mailbox.runner.backend)
-        self.future._call = self
-        self.future.dependencies = mailbox.packages
-        self.incomplete = [value.future for value in encoder.pending or ()]
-        self.future._upstream = self.incomplete
-
-    def cancel(self) -> None:
-        """Is called when the future is cancelled."""
-        if self.call is not None:
-            self.call.cancel()
-        self.mailbox.finish(self)
-
-    def is_ready(self) -> bool:
-        """Tells whether all futures in its arguments have completed."""
-        while self.incomplete and Future.done(self.incomplete[-1]):
-            self.incomplete.pop()
-        return not self.incomplete
-
-    def has_arrived(self) -> bool:
-        """On a driver, tells whether the call no longer depends on this process."""
-        sent: Any = self.call
-        return self.future.done() or (sent is not None and sent.sender.has_admitted(sent) and not self.borrowed())
-
-    def on_argument(self, _: object) -> None:
-        """Receives one of those futures."""
-        self.mailbox.advance(self)
-
-    def borrowed(self) -> list[Stored]:
-        """Returns the objects that the actor may read."""
-        message = self.message
-        if message.method == CREATE:
-            return message.args[0].request.stored()
-        return list(values.stored_in(*message.args, *message.kwargs.values()))
-
-    def encode(self) -> bytes:
-        """Returns the input of an attempt. An argument that has failed raises its exception in the actor."""
-        pending, self.encoder.pending = self.encoder.pending, None
-        for value in pending or ():
-            value.container[value.key] = self.encoder.outcome(value.future)
-        if self.stream is not None:
-            self.message = self.message._replace(stream=self.stream.begin_attempt())
-        if self.message.origin != classes.origin:
-            self.message = self.message._replace(origin=classes.origin)
-        return self.message.encode()
-
-    def on_done(self, outcome: CallResult | Exception) -> None:
-        """Receives the outcome of an attempt."""
-        self.call = None
-        value, error = None, None
-        try:
-            if not isinstance(outcome, Exception):
-                value, error = self._read_reply(Reply(*pickle.loads(outcome.output)))
-            elif (error := self._call_error(outcome)) is None:
-                return
-        except Exception as cause:  # noqa: BLE001 - The future reports it.
-            error = cause
-        except BaseException:
-            self.future.cancel()  # Ctrl-C arrived on this thread.
-            raise
-        self.mailbox.finish(self)
-        if error is None:
-            self.future._resolve(value)
-        elif isinstance(error, concurrent.futures.CancelledError):
-            self.future.cancel()
-        else:
-            self.future._reject(error)
-
-    def _read_reply(self, reply: Reply) -> tuple[Any, BaseException | None]:
-        target = self.mailbox.runner.target
-        outcome: Any = reply.outcome
-        for stored in values.stored_in(outcome):
-            target.store().adopt(stored)
-        if reply.bytecode:
-            values.cache_bytecode(reply.bytecode)
-        if reply.has_printed and target.console is not None:
-            target.console.print_new()
-        if type(outcome) is values.Failure:
-            if self.stream is not None:
-                self.stream.has_raised = True
-            return None, outcome.exception()
-        if self.stream is not None:
-            self.stream.collected = outcome
-            return None, None
-        return load_result(outcome), None
-
-    def _call_error(self, error: Exception) -> BaseException | None:
-        """Returns the error of a call that has no reply, or None if it is sent again."""
-        info, message = self.mailbox.info, self.message
-        actor = f"the actor {info.class_name}"
-        if isinstance(error, NotFoundError):
-            if message.method == CREATE and INSIDE:
-                return NotSupportedError(f"a task cannot deploy {actor}; define it, with its options, outside any task")
-            return self.mailbox.creation_error() or ActorDiedError(
-                f"{actor} was killed, or it or its driver has exited"
-            )
-        if isinstance(error, UnavailableError):
-            return ActorUnavailableError(f"{actor} is unavailable: {error}")
-        if isinstance(error, LimitExceededError) and error.limit == "run-time":
-            return TimedOutError(f"{actor} exceeded its timeout: {error}")
-        if info.is_durable or not isinstance(error, NodeLostError | CallFailedError | LimitExceededError):
-            return error
-        if message.retries and info.max_restarts:
-            self.message = message._replace(retries=message.retries - 1)
-            self.mailbox.start(self)
-            return None
-        if message.method != READY and (len(self.mailbox.calls) == 1 or message.method == RESTART):
-            self.mailbox.send(READY)  # The actor restarts now, or finds that it may not and frees its name.
-        return (ActorUnavailableError if info.max_restarts else ActorDiedError)(f"{actor} has died: {error}")
+# `flush` leaves a longer pipeline to be batched, and gives up after this time.
+_FLUSHED_CALLS, _FLUSH_SECONDS = 32, 0.25
 
 
 class Mailbox:
@@ -172,7 +45,15 @@ class Mailbox:
         self.is_detached = is_detached(info.key)
         self.session = runner.target.store().prefix if runner.target.has_driver else ""
         self.created: ObjectRef[None] | None = None
-        self.calls: set[MethodCall] = set()
+        self.variables: SentVariables | None = None
+        # Other processes may have a handle.
+        self.is_shared = info.name is not None
+        self._flushed: Callable[[], MethodCall | None] = lambda: None
+        self.collector = Collector()
+        # For the calls whose arguments stand for themselves.
+        self.empty_encoder = runner.encoder()
+        # In the order of their submission.
+        self.calls: dict[MethodCall, None] = {}
         # Those that have not been sent.
         self.held: set[MethodCall] = set()
         self._queue: collections.deque[MethodCall] = collections.deque()
@@ -204,17 +85,62 @@ class Mailbox:
         if len(self.calls) >= most and sum(it.message.method not in (CREATE, READY) for it in [*self.calls]) >= most:
             raise PendingCallsLimitExceeded(f"the actor {self.info.class_name} has {most} pending calls")
 
+    def flush(self) -> None:
+        """Lets a driver's latest calls reach the actor, before the driver has others call it.
+
+        Ray does not guarantee that order either, but programs rely on it, because its calls leave at once.
+        """
+        calls = list(self.calls) if self.is_shared and len(self.calls) <= _FLUSHED_CALLS else []
+        if INSIDE or len(calls) < 2 or (last := calls[-1]) is self._flushed() or last.message.method == READY:
+            return
+        self._flushed = weakref.ref(last)
+
+        def has_left() -> bool:
+            sent: Any = last.call
+            if sent is None:
+                return self.created is None or not self.created.running()
+            return not sent.sender.is_admitting()
+
+        self.runner.backend.wait(has_left, _FLUSH_SECONDS)
+
     def send(self, method: str) -> ObjectRef[Any]:
         """Calls one of the methods that every actor has."""
-        return self.submit(MethodCall(self, Message(method, session=self.session), self.runner.encoder()))
+        return self.submit(MethodCall(self, Message(method, session=self.session)))
+
+    def send_now(self, method: str, *args: Any) -> ObjectRef[Any]:
+        """Like `send`, but overtakes the calls that are held back, since those may depend on it."""
+        call = MethodCall(self, Message(method, args, session=self.session))
+        self.start(call)
+        return call.future
+
+    def restart(self) -> None:
+        """Has the actor constructed again. This process's calls in flight are cancelled, because one may be stuck."""
+        if self.info.concurrency or (self.created is not None and not self.created.done()):
+            self.send(RESTART)
+            return
+        withdrawn = [call for call in list(self.calls)[::-1] if call.withdraw()]
+        self.send_now(RESTART)
+        if self.info.is_durable:
+            self.send_now(READY)
+        for call in reversed(withdrawn):
+            if call.message.retries:
+                self.start(call)
+            else:
+                call.fail(ActorUnavailableError(f"the actor {self.info.class_name} was killed, and is restarting"))
 
     def submit(self, call: MethodCall) -> ObjectRef[Any]:
         """Queues a call, and returns its future."""
+        self.runner.method_calls.add(call)
+        # In this order, `_take` cannot pass a call from one of these to the next unnoticed.
+        is_clear = not (self._queue or self._is_sending or self._barrier)
+        if is_clear and not (call.incomplete or call.timeout or call.message.retries or call.message.method == CREATE):
+            self.calls[call] = None
+            self.start(call)
+            return call.future
         futures = list(call.incomplete)
         with self._lock:
-            self.calls.add(call)
+            self.calls[call] = None
             self.held.add(call)
-            self.runner.method_calls.add(call)
             if not self._may_be_overtaken(call):
                 self._queue.append(call)
         for future in futures:
@@ -228,7 +154,7 @@ class Mailbox:
     def finish(self, call: MethodCall) -> None:
         """Forgets a call that has completed or was cancelled."""
         with self._lock:
-            self.calls.discard(call)
+            self.calls.pop(call, None)
             self.runner.method_calls.discard(call)
             self.held.discard(call)
             call.future._upstream = ()
@@ -255,14 +181,16 @@ class Mailbox:
                 queue.popleft()
             if self._is_sending or self._barrier is not None or not queue or not queue[0].is_ready():
                 return None
-            call, info = queue.popleft(), self.info
+            call, info = queue[0], self.info
+            if call.timeout and not info.concurrency and len(self.calls) > len(self.held):
+                return None  # Its timeout does not cover the earlier calls.
             # Later calls would overtake a retry. A function must not hold them back, because it may never wait.
             may_be_resent = call.message.retries and info.max_restarts and not (info.is_durable or info.concurrency)
             if (may_be_resent or call.message.method == CREATE) and not INSIDE:
                 self._barrier = call
             self.held.remove(call)
             self._is_sending = True
-            return call
+            return queue.popleft()
 
     def start(self, call: MethodCall) -> None:
         """Starts an attempt, or fails the future."""
@@ -278,9 +206,7 @@ class Mailbox:
             call.future._is_started = True
             call.call = backend.start(self.info.function, data, options, call.on_done, self._printer.feed)
         except Exception as error:  # noqa: BLE001 - The future reports it.
-            call.future._reject(error)
-            self.finish(call)
-            backend.notify()
+            call.fail(error)
         except BaseException:
             call.future.cancel()
             raise
@@ -311,7 +237,7 @@ class Mailbox:
 
     def _on_upgrade(self, modules: str, outcome: CallResult | Exception) -> None:
         if not isinstance(outcome, NotFoundError):
-            effect = "was pickled and moved to a new deployment, which resets the variables of imported modules"
+            effect = "was pickled and moved to a new deployment, which resets libraries and unpicklable globals"
             effect = f"cannot move to a new deployment ({outcome})" if isinstance(outcome, Exception) else effect
             text = f"an argument needs {modules}, so the actor {self.info.class_name} {effect}; import it in the class"
             warnings.warn(text, RuntimeWarning, stacklevel=1)

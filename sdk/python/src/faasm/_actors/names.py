@@ -37,6 +37,11 @@ def find(store: Store, namespace: str, name: str) -> ActorInfo | None:
     return _holder(backend, record)
 
 
+def find_all(backend: Backend) -> list[ActorInfo]:
+    """Returns the actors that have a name, in any namespace."""
+    return [info for key in list(backend.state_keys(NAMES)) if (info := _holder(backend, read_value(backend, key)))]
+
+
 def claim(store: Store, info: ActorInfo) -> ActorInfo:
     """Gives an existing actor its name, unless another has it. Returns the one that has it now."""
     backend, digest = store.backend, _digest(info.namespace, info.name)

@@ -41,7 +41,8 @@ def methods_of(cls: type) -> dict[str, Any]:
 
 def is_async(cls: type) -> bool:
     """Tells whether the methods of a class run in an event loop."""
-    return any(inspect.iscoroutinefunction(it) or inspect.isasyncgenfunction(it) for it in methods_of(cls).values())
+    methods = [inspect.getattr_static(cls, "__init__"), *methods_of(cls).values()]
+    return any(inspect.iscoroutinefunction(it) or inspect.isasyncgenfunction(it) for it in methods)
 
 
 def declared_options(function: object) -> dict[str, Any]:

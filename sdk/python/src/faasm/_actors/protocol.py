@@ -26,6 +26,10 @@ RESTART = "<restart>"
 RELEASE = "<release>"
 # From the actor to itself, while it has work that no other message may come to continue.
 RESUME = "<resume>"
+# Asks for the replies that were `Late`.
+COLLECT = "<collect>"
+# The outcomes of all promises of a message have been sent.
+SETTLE = "<settle>"
 ALARM = "__faasm_alarm__"
 
 
@@ -40,6 +44,8 @@ class ActorInfo:
     # The default options of each method.
     methods: dict[str, dict[str, Any]]
     generators: frozenset[str]
+    # The methods of a serial actor that may wait for the futures inside their arguments.
+    waiting_methods: frozenset[str]
     # How many calls of each concurrency group run at once; "" is the default group. Empty for a serial actor.
     concurrency: dict[str, int]
     max_restarts: int
@@ -80,24 +86,33 @@ class Message(NamedTuple):
     is_one_way: bool = False  # Nobody reads the reply, so the actor prints an exception.
     stream: StreamSpec | None = None
     deployments: Sequence[Deployment] = ()  # Those of the remote functions among the arguments.
+    promises_key: str = ""  # The channel for the outcomes of the promises in the arguments.
+    env: Sequence[tuple[str, str]] = ()  # Is set for the duration of the call.
+    version: int = VERSION  # Stays the last field.
 
     def encode(self) -> bytes:
         """Returns the input of the call."""
-        return pickle.dumps((VERSION, *self), 5)
+        return pickle.dumps(self[:], 5)
 
     @classmethod
     def decode(cls, data: bytes) -> Message:
         """Is the inverse of `encode`."""
-        version, *fields = pickle.loads(data)
-        if version != VERSION:
+        fields = pickle.loads(data)
+        if fields[-1] != VERSION:
             raise DeploymentError("the actor was created by another release of the faasm package")
-        return cls(*fields)
+        return tuple.__new__(cls, fields)
+
+
+class Late(NamedTuple):
+    """Stands for a result that contains incomplete futures."""
+
+    ticket: bytes
 
 
 class Reply(NamedTuple):
     """The outcome of a call. The caller owns all stored objects in it."""
 
-    outcome: Serialized
+    outcome: Serialized | Late
     has_printed: bool
     # The code tables that the actor had to compile, by their sources.
     bytecode: dict[bytes, bytes]

@@ -5,18 +5,24 @@ from __future__ import annotations
 import atexit
 import contextlib
 import dataclasses
+import inspect
 import os
 import pickle
 import random
 import sys
+import threading
+import time
 import traceback
 import types
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Any, NoReturn, cast
 
 import _faasm
 
 from .. import _session, actor
+from .._fingerprint import ATOMS
+from .._future import poll_interval
+from .._retry import retrying
 from .._runtime import turns
 from .._tasks import classes, current, output, store, values, worker
 from .._tasks.actor_cleanup import spec_key
@@ -24,18 +30,20 @@ from .._tasks.channel import delete_value
 from .._tasks.console import ConsoleWriter
 from .._tasks.encoder import SCALARS, Encoder
 from .._tasks.options import exception_types
+from .._tasks.promises import Inbox
 from .._tasks.streams import StreamWriter
-from ..errors import FaasmError
-from . import context, names, saving
+from ..errors import FaasmError, TryAgainError, UnavailableError
+from . import context, names, own_modules, saving
 from .alarms import Alarms
 from .errors import ActorDiedError, ActorExit, ActorUnavailableError, died_of
+from .late_results import PartialResult, Tickets
 from .options import declared_options
-from .protocol import CALL, READY, RELEASE, RESTART, RESUME, TERMINATE, Message, Spec
+from .protocol import CALL, COLLECT, READY, RELEASE, RESTART, RESUME, SETTLE, TERMINATE, Late, Message, Spec
 
 _exit = os._exit
 _OWN_FILES = os.path.dirname(__file__)
-# How long `RESUME` waits for the actor's own calls. Other messages wait meanwhile.
-_RESUME_SECONDS = 0.01
+# Futures in a result that complete within this time need no ticket.
+_TICKET_SECONDS = 0.002
 
 
 class Resident:
@@ -45,6 +53,8 @@ class Resident:
         self.info, self.must_be_saved, self.restarts = spec.info, spec.must_be_saved, restarts
         self.spec = spec
         self.instance: Any = None
+        # An async `__init__` that has yet to be awaited.
+        self.constructor: Awaitable[None] | None = None
         self.retry_exceptions: tuple[type[BaseException], ...] = ()
         # What every call raises from now on.
         self.death: BaseException | None = None
@@ -52,7 +62,11 @@ class Resident:
         # A loaded definition keeps its value, so a restart needs the request as it arrived.
         self.original = saving.freeze(spec) if spec.info.max_restarts else b""
         self.backend = cast(Any, _session.backend())
-        self.alarms = Alarms()
+        self.alarms, self.tickets = Alarms(), Tickets()
+        self.inboxes: dict[str, Inbox] = {}
+        self._promises_lock = threading.Lock()
+        # Since when the actor has only been polled.
+        self._polled_since: float | None = None
         self.console = ConsoleWriter(self.backend, spec.request.deployment.key_prefix)
 
         context.resident, output.captured, values.keeps_classes = self, self.console, True
@@ -84,14 +98,26 @@ class Resident:
             try:
                 cls = self.load_class()
                 kwargs = {name: values.load(value) for name, value in request.kwargs.items()}
-                self.instance = cls(*map(values.load, request.args), **kwargs)
+                self._instantiate(cls, list(map(values.load, request.args)), kwargs)
             except Exception as error:  # noqa: BLE001 - Every call reports it.
-                summary = "".join(traceback.format_exception_only(error)).strip()
-                self.death = died_of(f"the constructor of the actor {self.info.class_name} raised {summary}", error)
-                names.release(self.backend, self.info)
+                self.fail_construction(error)
             self.spec.request = dataclasses.replace(request, function=None, args=[], kwargs={})
         if self.death is not None:
             raise self.death.with_traceback(None)
+
+    def _instantiate(self, cls: Any, args: list[Any], kwargs: dict[str, Any]) -> None:
+        if inspect.iscoroutinefunction(cls.__init__):
+            self.instance = cls.__new__(cls, *args, **kwargs)
+            self.constructor = self.instance.__init__(*args, **kwargs)
+        else:
+            self.instance = cls(*args, **kwargs)
+
+    def fail_construction(self, error: Exception) -> None:
+        """Has every call raise the constructor's exception."""
+        summary = "".join(traceback.format_exception_only(error)).strip()
+        self.instance = None
+        self.death = died_of(f"the constructor of the actor {self.info.class_name} raised {summary}", error)
+        names.release(self.backend, self.info)
 
     def call(self, message: Message) -> Any:
         """Calls a method, and returns what it returns."""
@@ -103,26 +129,51 @@ class Resident:
             self.construct()
         for deployment in message.deployments:
             self.runner.target.provided[deployment.variant] = deployment  # type: ignore[attr-defined]
-        method = self._own_method(message.method) or getattr(self.instance, message.method)
-        kwargs = {name: values.load(value) for name, value in message.kwargs.items()}
-        return method(*map(values.load, message.args), **kwargs)
+        name, args, kwargs = message[:3]
+        if name[0] not in "_<" or (method := self._own_method(name)) is None:
+            method, self._polled_since = getattr(self.instance, name), None
+        if message.promises_key:
+            with self._promises_lock:
+                key = message.promises_key
+                values.promised = self.inboxes.setdefault(key, Inbox(self.backend, key, may_repeat=True)).future
+                args, kwargs = _load_arguments(message)
+        elif kwargs or not ATOMS.issuperset(map(type, args)):
+            args, kwargs = _load_arguments(message)
+        return method(*args, **kwargs)
 
     def _own_method(self, name: str) -> Callable[..., Any] | None:
-        if name[0] not in "_<":
-            return None
         methods: dict[str, Callable[..., Any]] = {
             READY: lambda: True,
             CALL: lambda function, /, *args, **kwargs: function(self.instance, *args, **kwargs),
             TERMINATE: context.exit_actor,
             RESTART: self._crash,
             RESUME: self._resume,
+            COLLECT: self._collect,
+            SETTLE: lambda key: self.inboxes.pop(key).close() if key in self.inboxes else None,
         }
         return methods.get(name)
 
     def _resume(self) -> None:
         self.is_resuming = False
         if not self.info.concurrency:
-            self.backend.wait(self.runner.has_started_all, _RESUME_SECONDS)
+            self._wait_briefly(self.runner.has_started_all)
+
+    def _wait_briefly(self, is_done: Callable[[], bool]) -> None:
+        """Other messages wait meanwhile, so this waits longer only while there are none."""
+        self._polled_since = self._polled_since or time.monotonic()
+        self.backend.wait(is_done, poll_interval(self._polled_since))
+
+    def _collect(self, tickets: list[bytes]) -> dict[bytes, bytes]:
+        self._wait_briefly(lambda: any(map(self.tickets.is_ready, tickets)))
+        replies = {}
+        for ticket, result in self.tickets.take(tickets).items():
+            try:
+                if result is None:
+                    raise ActorUnavailableError(f"the actor {self.info.class_name} has lost the futures in the result")
+                replies[ticket] = self.complete(result)
+            except Exception as error:  # noqa: BLE001 - The caller re-raises it.
+                replies[ticket] = self.failure(Message(""), error)
+        return replies
 
     def resume_later(self) -> None:
         """Ensures that the actor gets another turn."""
@@ -166,6 +217,7 @@ class Resident:
         self.restarts += 1
         values.preloaded.clear()
         classes.forget_copies()
+        own_modules.unload()
         random.seed()
         self.spec = pickle.loads(self.original)
 
@@ -199,17 +251,32 @@ class Resident:
             return None
         return StreamWriter(message.stream, self.runner.target.store(), lambda: self._encoder(message))
 
-    def reply(self, message: Message, result: Any) -> bytes:
+    def reply(self, message: Message, result: Any) -> bytes | PartialResult:
         """Encodes a method's result, or what a stream's writer has collected."""
-        if message.stream is not None or (type(result) in SCALARS and message.num_returns == 1):
+        if message.stream is not None or (message.num_returns == 1 and _stands_for_itself(result)):
             return self._encode(result, [])
         encoder, count = self._encoder(message), message.num_returns
         if count > 1 or type(result) is types.GeneratorType:
             result = list(result)
             if count not in (1, len(result)):
                 raise ValueError(f"the method returned {len(result)} values, but num_returns={count}")
+        if message.is_one_way:
+            return self._encode(None, [])
+        encoder.pending = []
         outcome = encoder.encode_result(result) if count == 1 else list(map(encoder.encode_result, result))
-        return self._encode(outcome, encoder.created)
+        return PartialResult(encoder, outcome) if encoder.pending else self._encode(outcome, encoder.created)
+
+    def complete(self, result: PartialResult) -> bytes:
+        """Waits for the futures in a result, and encodes it."""
+        pending, result.encoder.pending = result.encoder.pending, None
+        for value in pending or ():
+            value.container[value.key] = result.encoder.outcome(value.future)
+        return self._encode(result.outcome, result.encoder.created)
+
+    def postpone(self, result: PartialResult) -> bytes:
+        """Encodes a result if its futures complete at once, and otherwise a ticket."""
+        ticket = None if self.backend.wait(result.is_ready, _TICKET_SECONDS) else self.tickets.add(result)
+        return self.complete(result) if ticket is None else self._encode(Late(ticket), [])
 
     def failure(self, message: Message, error: BaseException) -> bytes:
         """Encodes an exception, with a traceback that starts at the method."""
@@ -221,14 +288,16 @@ class Resident:
             print(failure.traceback, end="", file=sys.stderr)
         return self._encode(failure, [])
 
-    def _encode(self, outcome: values.Serialized, created: list[store.Stored]) -> bytes:
+    def _encode(self, outcome: values.Serialized | Late, created: list[store.Stored]) -> bytes:
         if worker.driver_files is not None:
             worker.driver_files.write_back()
         reply = outcome, self.console.finish_call(), values.compiled
         if values.load_times:
             values.cache_bytecode(values.compiled)
             values.load_times, values.compiled = {}, {}
-        return pickle.dumps(reply, 5) if type(outcome) in SCALARS else self.runner.target.store().export(reply, created)
+        if type(outcome) in ATOMS or not store.has_handles():
+            return pickle.dumps(reply, 5)
+        return self.runner.target.store().export(reply, created)
 
     def keep_objects(self) -> None:
         """Copies the stored objects that the actor still refers to, since a caller may free them after the reply."""
@@ -242,4 +311,12 @@ class Resident:
         for stored in store.live_handles():
             if stored.copy is None and (stored.owner is None or (self.info.is_durable and stored not in lent)):
                 with contextlib.suppress(FaasmError):  # The object is lost, which its future reports.
-                    saving.keep(stored, stored.read())
+                    saving.keep(stored, retrying(stored.read, (TryAgainError, UnavailableError)))
+
+
+def _stands_for_itself(result: Any) -> bool:
+    return type(result) in SCALARS or (type(result) in ATOMS and len(result) < store.LARGE)
+
+
+def _load_arguments(message: Message) -> tuple[list[Any], dict[str, Any]]:
+    return list(map(values.load, message.args)), {name: values.load(it) for name, it in message.kwargs.items()}

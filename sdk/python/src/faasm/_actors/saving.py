@@ -14,7 +14,7 @@ from .._tasks.source import CodeTable
 from .._tasks.store import Stored
 from .._tasks.values import Definition
 from ..errors import NodeLostError
-from .protocol import VERSION, Message
+from .protocol import Message
 
 
 class _MemoryCopy:
@@ -46,7 +46,7 @@ def freeze(value: object) -> bytes:
 
 def freeze_message(message: Message) -> bytes:
     """Encodes a message that may outlive its sender."""
-    return freeze((VERSION, *message))
+    return freeze(message[:])
 
 
 def by_value(value: Any) -> Definition:

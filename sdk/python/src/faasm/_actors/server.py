@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import _thread
 import contextlib
+import functools
 import itertools
 import os
 import pickle
@@ -21,7 +22,7 @@ from .._tasks import classes, values, worker
 from .._tasks.actor_cleanup import spec_key
 from .._tasks.channel import delete_value, read_value
 from .._tasks.errors import SerializationError
-from . import context, saving
+from . import context, own_modules, saving
 from .errors import ActorDiedError, ActorExit
 from .protocol import CREATE, READY, Message, Spec
 from .resident import Resident
@@ -34,9 +35,10 @@ _obstacle = ""
 
 def read_message(number: int) -> Message:
     """Returns a message of the host as a call."""
-    if _faasm.actor_message_flags(number) & turns.ALARM:
+    data = _faasm.actor_message(number)
+    if not data and _faasm.actor_message_flags(number) & turns.ALARM:
         return context.resident.alarms.fire() if context.resident else Message(READY)
-    return Message.decode(_faasm.actor_message(number))
+    return Message.decode(data)
 
 
 def faasm_main() -> bytes | None:
@@ -46,7 +48,8 @@ def faasm_main() -> bytes | None:
     if resident is None:
         message = read_message(turns.message)
         if message.method == CREATE:
-            return _create(message.args[0]).reply(message, None)
+            _create(message.args[0])
+            return pickle.dumps((None, False, {}), 5)
         del message
         if (resident := _recreate()) is None:
             return _reject()
@@ -54,18 +57,29 @@ def faasm_main() -> bytes | None:
         from .event_loop import run_turn
 
         run_turn(resident, turns.message, read_message)
-        return None
+    else:
+        turns.own_turn = functools.partial(_serial_turn, resident)
+        turns.own_turn()
+    return None
+
+
+def _serial_turn(resident: Resident) -> int:
+    assert turns.message is not None
     backend = resident.backend
     if backend.has_running_calls():
         backend.poll(bool)
-    reply = _serve(resident, read_message(turns.message))
+    message = read_message(turns.message)
+    reply = (_serve_with_environment if message.env else _serve)(resident, message)
+    del message  # Only the objects that the actor has kept are copied.
     resident.keep_objects()
     if backend.next_due() is not None:
         backend.run_jobs()
-    if backend.has_running_calls() and not resident.runner.has_started_all():
+    has_calls = backend.has_running_calls()
+    if (has_calls or resident.inboxes) and not resident.runner.has_started_all():
         resident.resume_later()
-    resident.alarms.end_turn(backend.has_running_calls())
-    return reply
+    resident.alarms.end_turn(has_calls)
+    _faasm.write_output(reply)
+    return 0
 
 
 def _create(spec: Spec) -> Resident:
@@ -94,9 +108,20 @@ def _reject() -> bytes:
     return pickle.dumps((values.Failure(values.Pickled(pickle.dumps(error, 5)), str(error), ""), False, {}), 5)
 
 
+def _serve_with_environment(resident: Resident, message: Message) -> bytes:
+    previous = os.environ.copy()
+    os.environ.update(message.env)
+    try:
+        return _serve(resident, message)
+    finally:
+        for name, _ in message.env:
+            os.environ.pop(name, None)
+        os.environ.update((name, previous[name]) for name, _ in message.env if name in previous)
+
+
 def _serve(resident: Resident, message: Message) -> bytes:
     """Runs a call of a serial actor. Its retries run here too, so that no later call overtakes them."""
-    writer = resident.stream_writer(message)
+    writer = None if message.stream is None else resident.stream_writer(message)
     for attempt in itertools.count():
         try:
             result = resident.call(message)
@@ -105,7 +130,8 @@ def _serve(resident: Resident, message: Message) -> bytes:
                     result = writer.run(itertools.takewhile(lambda _: not resident.is_cancelled(), result))
             if resident.is_exiting or resident.has_crashed:
                 raise ActorExit
-            return resident.reply(message, result)
+            reply = resident.reply(message, result)
+            return reply if isinstance(reply, bytes) else resident.postpone(reply)
         except (ActorExit, SystemExit) as request:
             error = resident.on_exit(request)
             if resident.death is not None or attempt >= message.retries:
@@ -127,7 +153,8 @@ def faasm_save() -> bytes:
     state = None
     if not (_obstacle and _thread._count()):
         try:
-            state = saving.by_value((resident.instance, resident.death, resident.retry_exceptions, _random_states()))
+            process = _random_states(), own_modules.changed(), _thread._count()
+            state = saving.by_value((resident.instance, resident.death, resident.retry_exceptions, process))
             _obstacle = ""
         except Exception as error:
             if resident.must_be_saved or not resident.info.is_durable:
@@ -158,7 +185,13 @@ def faasm_load(data: bytes) -> None:
     if state is not None:
         worker.enter(spec.request.context)
         classes.filled.clear()  # The saved classes are newer than those in the context.
-        resident.instance, resident.death, resident.retry_exceptions, (standard, numpy) = state.load()
+        resident.instance, resident.death, resident.retry_exceptions, process = state.load()
+        (standard, numpy), variables, threads = process
+        for variable in variables:
+            setattr(*variable)
+        if threads:
+            text = f"the actor {spec.info.class_name} has moved with its variables, but without its running threads"
+            warnings.warn(text, RuntimeWarning, stacklevel=1)
         random.setstate(standard)
         if numpy:
             sys.modules["numpy.random"].set_state(numpy)

@@ -99,10 +99,16 @@ class Call:
         return _faasm.call_wait_reason(self.number) if self.number >= 0 and has_scheduling() else ""
 
     def cancel(self) -> None:
+        self.withdraw()
+
+    def withdraw(self) -> bool:
+        """Cancels the call, and returns whether its outcome had not been delivered."""
         self.retries = 0
-        if self.owner.take(self.number) is not None:
-            _faasm.cancel_call(self.number)
-            self.release()
+        if self.owner.take(self.number) is None:
+            return False
+        _faasm.cancel_call(self.number)
+        self.release()
+        return True
 
     def release(self) -> None:
         """Frees the host's record of the call, if there could be too many to keep until the caller completes."""

@@ -7,6 +7,7 @@ a node takes to run a short call.
 from __future__ import annotations
 
 import errno
+import functools
 import io
 import os
 import selectors
@@ -33,6 +34,16 @@ _READ_WRITE = selectors.EVENT_READ | selectors.EVENT_WRITE
 _WOULD_BLOCK = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
 
 
+@functools.lru_cache(maxsize=16)  # The responses to messages differ only in their date and length.
+def _parse_head(head: bytes) -> tuple[int, dict[str, str]]:
+    lines = head.decode("latin-1").lower().split("\r\n")
+    headers = {}
+    for line in lines[1:]:
+        name, _, value = line.partition(":")
+        headers[name] = value.strip()
+    return int(lines[0][9:12]), headers
+
+
 class ResponseParser:
     """Parses one response incrementally. Malformed input raises `ValueError` or `LookupError`."""
 
@@ -56,13 +67,8 @@ class ResponseParser:
         head, separator, rest = data.partition(b"\r\n\r\n")
         if not separator:
             return self._keep(data)
-        lines = head.decode("latin-1").lower().split("\r\n")
-        self.status = int(lines[0][9:12])
-        headers: dict[str, str] = {}
+        self.status, headers = _parse_head(head)
         self.headers = headers
-        for line in lines[1:]:
-            name, _, value = line.partition(":")
-            headers[name] = value.strip()
         if headers.get("content-type") == FRAMES_TYPE:
             self.frames = self._decoder(headers.get("faasm-call-id"))
         if "transfer-encoding" in headers:

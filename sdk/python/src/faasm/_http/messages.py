@@ -12,7 +12,6 @@ import os
 import struct
 import threading
 import time
-from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from .._call import CallResult
@@ -29,7 +28,7 @@ if TYPE_CHECKING:
 _HEADER = struct.Struct(">cI")
 _TOMBSTONE = _HEADER.pack(b"C", 0)
 # Every frame of a response begins with a message's number. An output follows its result and the actor's generation.
-_NUMBER_BYTES, _OUTPUT_OFFSET = 8, 9
+_NUMBERED_HEADER, _OUTPUT_OFFSET = struct.Struct(">cIQ"), 9
 _BATCH_MESSAGES, _BATCH_BYTES = 256, 1 << 20
 # Each batch in flight takes a connection. An actor that handles one message at a time gains nothing from more.
 _SERIAL_BATCHES = 4
@@ -51,26 +50,36 @@ class Message:
         """Withdraws the message, unless the actor has already started on it."""
         self.sender.cancel(self)
 
+    def withdraw(self) -> bool:
+        """Like `cancel`, and returns whether the message had no outcome yet."""
+        return self.sender.cancel(self)
+
 
 class _Batch:
     """One request."""
 
     def __init__(self, numbers: range) -> None:
         self.numbers = numbers
-        self._buffer = bytearray()
+        self._rest = bytearray()
 
-    def frames(self, data: bytes) -> Iterator[tuple[bytes, int, bytes]]:
-        """Consumes a piece of the response, and yields the kind, number and payload of each complete frame."""
-        buffer = self._buffer
-        buffer += data
-        start = FRAME_HEADER_BYTES + _NUMBER_BYTES
-        while len(buffer) >= start:
-            kind, length = _HEADER.unpack_from(buffer)
-            if len(buffer) < (end := FRAME_HEADER_BYTES + length):
-                return
-            number, payload = int.from_bytes(buffer[FRAME_HEADER_BYTES:start], "big"), bytes(buffer[start:end])
-            del buffer[:end]
-            yield kind, number, payload
+    def frames(self, data: bytes) -> list[tuple[bytes, int, bytes]]:
+        """Consumes a piece of the response, and returns the kind, number and payload of each complete frame."""
+        buffer: bytes | bytearray = data
+        if self._rest:
+            self._rest += data
+            buffer = self._rest
+        frames, at, size = [], 0, len(buffer)
+        while (start := at + _NUMBERED_HEADER.size) <= size:
+            kind, length, number = _NUMBERED_HEADER.unpack_from(buffer, at)
+            if (end := at + FRAME_HEADER_BYTES + length) > size:
+                break
+            frames.append((kind, number, bytes(buffer[start:end])))
+            at = end
+        if self._rest:
+            del self._rest[:at]
+        elif at < size:
+            self._rest += data[at:]
+        return frames
 
 
 class Sender:
@@ -97,6 +106,10 @@ class Sender:
         """Tells whether a node has a message, and will deliver it even if this process exits."""
         return message.number <= self._admitted
 
+    def is_admitting(self) -> bool:
+        """Tells whether a node has yet to admit the last batch."""
+        return self._admitted < self._sent
+
     def send(self, message: Message) -> None:
         """Queues a message behind the earlier ones."""
         with self._lock:
@@ -105,12 +118,14 @@ class Sender:
             self._open[self._last] = message
             self._flush()
 
-    def cancel(self, message: Message) -> None:
-        """Replaces a message with a tombstone."""
+    def cancel(self, message: Message) -> bool:
+        """Replaces a message with a tombstone, unless it has an outcome. Returns whether it did."""
         with self._lock:
-            if self._open.pop(message.number, None) is not None and message.number <= self._sent:
+            is_open = self._open.pop(message.number, None) is not None
+            if is_open and message.number <= self._sent:
                 # If this is lost, the message runs, as it does if this comes too late.
                 self._loop.submit(self._request(message.path, message.number, _TOMBSTONE, lambda _: None))
+            return is_open
 
     def _request(self, path: bytes, first: int, body: bytes, on_done: OnDone) -> Call:
         path = b"%b&sender=%b&first=%d&ack=%d" % (path, self._id, first, self._acknowledged)
@@ -124,7 +139,7 @@ class Sender:
         while self._acknowledged < self._last and self._acknowledged + 1 not in self._open:
             self._acknowledged += 1
         first = end = max(self._sent, self._acknowledged) + 1
-        head = next(filter(None, map(self._open.get, range(first, self._last + 1))), None)
+        head = self._open.get(first) or next(filter(None, map(self._open.get, range(first, self._last + 1))), None)
         if head is None or (head.target.is_serial and len(self._batches) >= _SERIAL_BATCHES):
             return
         parts: list[Bytes] = []
@@ -185,7 +200,8 @@ class Sender:
 
     def _continue(self) -> None:
         try:
-            self._flush()
+            if self._sent < self._last:
+                self._flush()
         except FaasmError as error:  # The loop is closed.
             self._fail_all(error)
 

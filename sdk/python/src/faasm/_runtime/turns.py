@@ -19,6 +19,8 @@ _ABORT = -1
 
 # The message that began the latest turn, or None outside an actor.
 message: int | None = None
+# Replaces the handler, and itself writes the output and flushes the streams. An exception aborts the turn.
+own_turn: Callable[[], int] | None = None
 _program: program.Program | None = None
 
 
@@ -54,6 +56,8 @@ def turn(number: int) -> int:
     """Handles a message, and returns its result."""
     global message
     message = number
+    if own_turn is not None:
+        return own_turn()
     return _guarded(lambda: _started().run())
 
 

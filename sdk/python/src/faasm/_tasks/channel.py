@@ -62,9 +62,10 @@ class ChannelWriter:
 
 
 class ChannelReader:
-    """The only reader of a channel. It is not thread-safe."""
+    """The only reader of a channel. It is not thread-safe. If it `may_repeat` its reads, it deletes no segment."""
 
-    def __init__(self, backend: Backend, key: str) -> None:
+    def __init__(self, backend: Backend, key: str, may_repeat: bool = False) -> None:
+        self._may_repeat = may_repeat
         self._backend = backend
         self._key = key
         self._count = 0
@@ -82,7 +83,8 @@ class ChannelReader:
             self._offset += size
             if _segment(self._key, self._count) != segment:
                 self._offset = 0
-                self._backend.defer(functools.partial(delete_value, self._backend, segment))
+                if not self._may_repeat:
+                    self._backend.defer(functools.partial(delete_value, self._backend, segment))
         return messages
 
     def _parse(self, data: bytes, messages: list[bytes]) -> int:

@@ -40,7 +40,7 @@ def _nested_runner(backend: Any) -> Runner:
     target = NestedTarget(backend, deployment, context)
     created = Runner(backend, target)
     created.parent = context
-    target.on_start = FunctionWatch(created, has_driver=bool(deployment and deployment.project)).arm
+    target.on_prepare = FunctionWatch(created, has_driver=bool(deployment and deployment.project)).arm
     atexit.register(finish, created, backend)
     return created
 

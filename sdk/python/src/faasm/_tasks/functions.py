@@ -6,6 +6,7 @@ import builtins
 import importlib.util
 import os
 import sys
+import threading
 from collections.abc import Callable, Iterator
 from types import CellType, CodeType, FunctionType, ModuleType
 from typing import Any
@@ -14,6 +15,8 @@ from .._session import INSIDE
 from .captures import Captures
 from .classes import annotations_of
 from .dependencies import THREADS, Dependencies
+from .loaded_code import walk
+from .options import Variant
 from .reducers import Reduction
 from .source import Source, find_source, missing_source
 
@@ -62,6 +65,15 @@ def _submodules(module: ModuleType, names: tuple[str, ...]) -> Iterator[ModuleTy
                 yield from _submodules(submodule, names)
 
 
+def _actor_variants(code: CodeType) -> Iterator[Variant]:
+    """Yields what code may need for `Class.options(...)`, since it cannot deploy that while it runs."""
+    keywords = {name for part in walk(code) for names in part.co_consts if type(names) is tuple for name in names}
+    if "max_concurrency" in keywords:
+        yield Variant(actor="volatile", threads=True)
+    if "durable" in keywords:
+        yield Variant(actor="volatile")
+
+
 def _path_in_cluster(namespace: dict[str, Any]) -> str:
     package = (namespace.get("__package__") or "").split(".")
     return "/".join(filter(None, ["/opt/app", *package, os.path.basename(namespace["__file__"])]))
@@ -86,12 +98,16 @@ class FunctionReducer:
             raise missing_source(function.__qualname__, code.co_filename)
         self.codes.append((code, source))
         self._record_imports(source, namespace.get("__package__"))
+        if "remote" in source.names:
+            self._dependencies.update(_actor_variants(code))
 
         owner = function.__qualname__
         self._captures.watch_function(function)
         global_values = self._captures.read(owner, namespace, source.globals)
         if global_values.get("__file__") and not self._keeps_paths:
             global_values["__file__"] = _path_in_cluster(namespace)
+        if any(value is threading.Timer for value in global_values.values()):
+            self._dependencies.add(THREADS)
         closure = dict(zip(code.co_freevars, function.__closure__ or (), strict=True))
         closure_values = self._captures.read_cells(owner, closure)
         attributes = {"__defaults__": function.__defaults__, "__kwdefaults__": function.__kwdefaults__}
@@ -118,5 +134,5 @@ class FunctionReducer:
                 self._dependencies.add(name)
             elif package:
                 self._dependencies.add(importlib.util.resolve_name(name, package))
-        if not _THREAD_NAMES.isdisjoint(source.names):
+        if not _THREAD_NAMES.isdisjoint(source.names) or {"threading", "Timer"}.issubset(source.names):
             self._dependencies.add(THREADS)

@@ -37,8 +37,9 @@ from faasm._tasks.worker import prepare_snapshot
 {handler}
 {imports}
 prepare_snapshot({modules!a}, Path(__file__).with_name({definitions!a}).read_bytes(), {directory!a}, files)
+{tracking}
 """
-_ACTOR_HANDLER = "from faasm._actors.server import faasm_load, faasm_main, faasm_save"
+_ACTOR_HANDLER = "from faasm._actors.server import faasm_load, faasm_main, faasm_save, own_modules"
 # By the variant's kind of actor.
 _HANDLERS = {
     None: "from faasm._tasks.worker import main as faasm_main",
@@ -183,6 +184,7 @@ class Project:
             handler=_HANDLERS[variant.actor],
             imports="import numpy" if self.modules.uses_numpy else "",
             modules=sorted(self.modules.preloaded),
+            tracking=f"own_modules.track({sorted(self.modules.project)!a})" if variant.actor else "",
             definitions=_DEFINITIONS,
             directory=self._location() if has_working_dir else None,
         )

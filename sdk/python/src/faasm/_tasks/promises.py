@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any
 
 from .._future import Future, poll_interval, weak_callback
-from ..errors import FaasmError
+from ..errors import FaasmError, NotFoundError
 from . import values
 from .channel import ChannelReader, ChannelWriter
 from .refs import ObjectRef
@@ -103,9 +103,9 @@ class _PromisedRef(ObjectRef[Any]):
 class Inbox:
     """The futures that this task was promised. It polls for their outcomes whenever the task waits."""
 
-    def __init__(self, backend: Any, key: str) -> None:
+    def __init__(self, backend: Any, key: str, may_repeat: bool = False) -> None:
         self._backend = backend
-        self._reader = ChannelReader(backend, key)
+        self._reader = ChannelReader(backend, key, may_repeat)
         self._futures: dict[int, ObjectRef[Any]] = collections.defaultdict(lambda: _PromisedRef(backend))
         self._received = 0
         self._idle_since = time.monotonic()
@@ -116,15 +116,29 @@ class Inbox:
         self._backend.defer(self._poll)
         return self._futures[index]
 
+    def close(self) -> None:
+        """Receives the rest of a complete channel, and fails the futures that it has no outcome for."""
+        received = -1
+        while received < self._received < len(self._futures):
+            received = self._received
+            self._poll()
+        self._backend.run_jobs()
+        if self._received < len(self._futures):
+            self._fail(NotFoundError("the driver could not send the outcome of this future"))
+        self._futures.clear()
+
+    def _fail(self, error: Exception) -> None:
+        for future in list(self._futures.values()):
+            if not Future.done(future):
+                future._reject(error)
+
     def _poll(self) -> None:
         try:
             with self._lock:
                 outcomes = [pair for message in self._reader.receive() for pair in pickle.loads(message).items()]
                 self._received += len(outcomes)
         except FaasmError as error:
-            for future in list(self._futures.values()):
-                if not Future.done(future):
-                    future._reject(error)
+            self._fail(error)
             return
         for index, outcome in outcomes:
             self._idle_since = time.monotonic()

@@ -87,6 +87,7 @@ class Runner:
         # The incomplete calls to actors, and the mailboxes by their actors' keys.
         self.method_calls: set[MethodCall] = set()
         self.mailboxes: weakref.WeakValueDictionary[str, Mailbox] = weakref.WeakValueDictionary()
+        self.last_mailbox: Mailbox | None = None
         # Reentrant, because the garbage collector may close a map, which cancels its tasks.
         self._lock = threading.RLock()
         self._blocked: set[Task] = set()
@@ -98,6 +99,12 @@ class Runner:
         encoder = Encoder(self.definitions)
         encoder.shares = True
         return encoder
+
+    def turn_to(self, mailbox: Mailbox | None) -> None:
+        """Announces a call to another actor than the last one, or a task."""
+        previous, self.last_mailbox = self.last_mailbox, mailbox
+        if previous is not None:
+            previous.flush()
 
     def submit(
         self,
@@ -131,6 +138,8 @@ class Runner:
 
     def create(self, function: Any, args: Sequence[Any], kwargs: Mapping[str, Any], options: Options) -> Task:
         """Serializes a task and deploys what it needs, without submitting it."""
+        if self.last_mailbox is not None:
+            self.turn_to(None)
         encoder = self.encoder()
         request = Request(None, *encoder.encode_arguments(args, kwargs), self._context(), is_nested=INSIDE)
         # Nested tasks would repeat the warning for each parent.

@@ -64,7 +64,7 @@ class NestedTarget:
     """Runs tasks as chained calls. A function cannot upload, so it uses itself or what the driver deployed."""
 
     def __init__(self, backend: Any, own: Deployment | None, context: Context | None) -> None:
-        self.on_start: Callable[[], None] = lambda: None
+        self.on_prepare: Callable[[], None] = lambda: None
         self._backend = backend
         self._own = own or Deployment(new_prefix())
         self._store = Store(backend, self._own.key_prefix)
@@ -102,6 +102,7 @@ class NestedTarget:
         return self._limits[1]
 
     def prepare(self, variant: Variant, dependencies: Dependencies) -> Deployment:
+        self.on_prepare()
         own = self._own
         if self.provided and (provided := self.provided.get(variant_id(variant))):
             return provided
@@ -115,7 +116,6 @@ class NestedTarget:
         )
 
     def start(self, deployment: Deployment, data: bytes, options: CallOptions, events: Any) -> RunningCall:
-        self.on_start()
         if not deployment.project:
             call: RunningCall = self._backend.start_entry(WORKER, data, options, events.on_done)
         else:

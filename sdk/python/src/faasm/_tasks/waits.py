@@ -115,7 +115,8 @@ class FunctionWatch(_Warner):
 
     def _check(self) -> None:
         calls: list[Any] = [task.call for task in self._runner.running() if task.call is not None]
-        if not calls:
+        # A check gives each wait a timeout, which hides it from the detection of deadlocks.
+        if not calls or (self._has_driver and self._runner.has_started_all()):
             return
         self.arm()
         if not any(call.wait_reason() for call in reversed(calls)):

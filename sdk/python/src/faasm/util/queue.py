@@ -114,7 +114,9 @@ class Queue:
 
     async def get_async(self, block: bool = True, timeout: float | None = None) -> Any:
         """Like `get`, for a coroutine."""
-        return (await self.actor.get.remote(_timeout(block, timeout)))[0].result()
+        future = self.actor.get.remote(_timeout(block, timeout))
+        future._is_shielded = False  # An abandoned call would take the next item.
+        return (await future)[0].result()
 
     def put_nowait(self, item: Any) -> None:
         """The same as `put(item, block=False)`."""
