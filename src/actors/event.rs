@@ -31,7 +31,8 @@ pub enum ActorEvent {
         owner: NodeId,
         creation: u128,
     },
-    /// Hibernates the `count` least recently used idle actors, of one user or of all.
+    /// Hibernates the `count` least recently used idle actors, of one user or of all. If there are
+    /// none, it takes some that only wait for their outboxes.
     Evict {
         user: Option<Name>,
         count: usize,
@@ -43,7 +44,7 @@ pub enum ActorEvent {
 
 #[derive(Debug)]
 pub enum ActivationEvent {
-    /// The response to [`ActivationEffect::Read`]; `None` if the actor does not exist.
+    /// The response to [`ActivationEffect::Read`]; `None` without an actor or a deletion marker.
     Read(Result<Option<(ActorHeader, ActorMode)>, CallError>),
     /// The response to [`ActivationEffect::Write`].
     Written(Result<WriteReceipt, WriteFailure>),
@@ -53,6 +54,8 @@ pub enum ActivationEvent {
     Replied(MessageId, ActorReply),
     /// Sets or clears the alarm, in milliseconds since 1970; for a durable actor, with its turn.
     SetAlarm(Option<u64>),
+    /// The turn cannot continue until the earlier ones are committed.
+    AwaitsCommit,
     /// The messages that the turn has received and not replied to fail.
     TurnEnded(TurnChanges),
     /// The started instance is gone. The messages that it was handling get this outcome.

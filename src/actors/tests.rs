@@ -20,12 +20,13 @@ const ID: CallId = CallId(1_000);
 const MAILBOX: usize = 4;
 
 struct FixedView {
+    now_ms: u64,
     is_draining: bool,
 }
 
 impl ClusterContext for FixedView {
     fn now_ms(&self) -> u64 {
-        1
+        self.now_ms
     }
 
     fn wall_ms(&self) -> u64 {
@@ -87,8 +88,12 @@ fn as_write(effect: &ActorEffect) -> &ActorWrite {
 impl Fixture {
     /// A new actor that is about to start, for message 1.
     fn claimed(mode: ActorMode) -> Self {
-        let limits = ActorLimits { idle: Duration::from_secs(60), mailbox: MAILBOX };
-        let view = FixedView { is_draining: false };
+        Self::with_mailbox(mode, MAILBOX)
+    }
+
+    fn with_mailbox(mode: ActorMode, mailbox: usize) -> Self {
+        let limits = ActorLimits { idle: Duration::from_secs(60), mailbox };
+        let view = FixedView { now_ms: 1, is_draining: false };
         let mut it = Self { node: ActorNode::new(ME, 1, limits), view, mode };
         it.submit(1);
         it.handle(ActorEvent::Located(actor(), Ok(ME)));
@@ -167,6 +172,20 @@ fn turns_that_end_during_a_commit_share_the_next() {
 }
 
 #[test]
+fn a_backlog_delays_a_commit_until_it_shrinks_or_a_turn_needs_the_commit() {
+    let mut it = Fixture::with_mailbox(ActorMode::Durable, 100);
+    it.report(ActivationEvent::Started(Ok(Vec::new())));
+    (2..=11).for_each(|call| assert_eq!(it.submit(call), []));
+    as_write(&it.turn()[0]);
+    assert_eq!(it.written(), [Activation(ID, Committed), completed(1)]);
+    assert_eq!(it.turn(), [Activation(ID, RunTurn)]);
+    as_write(&it.report(ActivationEvent::AwaitsCommit)[0]);
+    it.written();
+    assert_eq!(it.turn(), [Activation(ID, RunTurn)]);
+    as_write(&it.node.receive(ID, &it.view).1[0]);
+}
+
+#[test]
 fn messages_beyond_the_mailbox_wait_at_their_sender() {
     let mut it = Fixture::started(ActorMode::Volatile);
     (2..=20).for_each(|call| assert_eq!(it.submit(call), []));
@@ -201,6 +220,24 @@ fn a_waiting_turn_learns_once_of_mail_a_cancellation_and_a_drain() {
 }
 
 #[test]
+fn a_drain_does_not_withhold_the_mail_that_a_handler_waits_for() {
+    let mut it = Fixture::started(ActorMode::Volatile);
+    let get = it.receive().unwrap();
+    it.view.is_draining = true;
+    it.handle(ActorEvent::Tick);
+    assert_eq!(it.receive(), None);
+    assert_eq!([it.submit(2), it.submit(3)], [[], []]);
+    it.view.now_ms += 1_000;
+    assert_eq!(it.handle(ActorEvent::Tick), [Activation(ID, Notify)]);
+    let put = it.receive().unwrap();
+    for id in [put, get] {
+        assert!(!it.node.must_yield(ID, &it.view));
+        it.report(ActivationEvent::Replied(id, success()));
+    }
+    assert!(it.receive().is_none() && it.node.must_yield(ID, &it.view));
+}
+
+#[test]
 fn a_damaged_journal_fails_the_message_and_changes_no_record() {
     let mut it = Fixture::claimed(ActorMode::Volatile);
     let effects = it.report(ActivationEvent::Started(Ok(vec!["damaged".into()])));
@@ -225,4 +262,22 @@ fn a_volatile_actor_that_cannot_hibernate_keeps_running() {
     let effects = it.report(ActivationEvent::Written(Err(rejected)));
     assert!(matches!(effects[..], [ActorEffect::Warn { .. }, Activation(ID, RunTurn)]));
     assert_eq!(it.turn(), [completed(2)]);
+}
+
+#[test]
+fn a_failed_start_does_not_deny_an_earlier_commit() {
+    let mut it = Fixture::started(ActorMode::Durable);
+    it.turn();
+    it.submit(2);
+    it.turn();
+    it.written();
+    it.submit(3);
+    it.report(ActivationEvent::Written(Err(WriteFailure::Indeterminate)));
+    it.handle(ActorEvent::Located(actor(), Ok(ME)));
+    let effects = it.report(ActivationEvent::Read(Err(CallError::new(Errno::Io, "damaged"))));
+    let errors = effects.into_iter().filter_map(|effect| match effect {
+        Complete { call, reply, .. } => Some((call.0, reply.result.unwrap_err().code)),
+        _ => None,
+    });
+    assert_eq!(errors.collect::<Vec<_>>(), [(2, Errno::Unavailable), (3, Errno::Io)]);
 }

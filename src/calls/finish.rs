@@ -84,6 +84,10 @@ impl Calls {
     }
 
     fn record_metrics(&self, live: &LiveCall, task: &TaskOutcome) {
+        // Its messages count instead. Its lifetime is not a latency.
+        if live.spec.role.activation().is_some() {
+            return;
+        }
         match &task.result {
             Ok(_) => self.succeeded.increment(1),
             Err(error) => {

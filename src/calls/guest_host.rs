@@ -148,8 +148,10 @@ impl GuestHost {
             Some(limit) => tokio::time::timeout(limit, first).await.map_err(|_| Errno::TimedOut),
             None => {
                 let ids = || children.iter().map(|(call, _)| *call).collect();
-                let _awaiting =
-                    (!self.live.control.has_other_threads()).then(|| self.live.begin_await(ids()));
+                // Only a call that an actor may be waiting for can be in a cycle of messages.
+                let is_probed =
+                    self.live.spec.is_in_actor() && !self.live.control.has_other_threads();
+                let _awaiting = is_probed.then(|| self.live.begin_await(ids()));
                 Ok(locks::wait_tracked(&*self.calls.node.consensus, &self.live, ids, first).await)
             }
         }

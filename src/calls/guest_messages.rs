@@ -92,7 +92,9 @@ impl GuestHost {
         };
         let mut spec =
             self.live.child_spec(CallId(node.random_u128()), function, CallEntry::Main, input);
-        spec.role = CallRole::Message(Box::new(MessageCall { target, is_one_way }));
+        let has_idempotency_key = to.idempotency_key.is_some();
+        spec.role =
+            CallRole::Message(Box::new(MessageCall { target, is_one_way, has_idempotency_key }));
         spec.apply_options(node, to.options)?;
         Ok(spec)
     }

@@ -298,13 +298,14 @@ impl LiveCall {
     /// Returns the reason to abort the call if it has exceeded its deadline or run time.
     pub(super) fn expiry_reason(&self, now: Instant) -> Option<TerminationReason> {
         let limit = Duration::from_millis(self.spec.entry.limits.run_ms);
-        let started_at = match self.spec.role.activation() {
-            Some(activation) => activation.busy_since(),
-            None => self.started_at.get().copied(),
-        };
-        let reason = match started_at {
+        if let Some(activation) = self.spec.role.activation() {
+            let is_exempt = self.control.is_exempt_from_run_limit(limit);
+            let limit = if is_exempt { Duration::MAX } else { limit };
+            return activation.expire(now, limit).filter(|_| self.phase() != CallPhase::Done);
+        }
+        let reason = match self.started_at.get() {
             _ if now >= self.spec.tree.deadline => TerminationReason::TimedOut,
-            Some(started_at) if now.saturating_duration_since(started_at) >= limit => {
+            Some(started_at) if now.saturating_duration_since(*started_at) >= limit => {
                 TerminationReason::RunLimit
             }
             _ => return None,

@@ -13,7 +13,6 @@ use faasm_wire::function::FunctionEntry;
 use super::Calls;
 use super::live::LiveCall;
 use super::ports::CallPorts;
-use super::role::CallRole;
 use super::spec::CallSpec;
 
 /// Fails unless a function can receive messages.
@@ -49,6 +48,11 @@ pub fn keyed_sequence(key: &str) -> ClientSequence {
 }
 
 impl CallSpec {
+    /// Whether it is an activation, or descends from one.
+    pub(super) fn is_in_actor(&self) -> bool {
+        self.role.activation().is_some() || self.ancestors.first() == Some(&self.tree.root)
+    }
+
     /// What an actor reserves if this message creates it.
     pub fn actor_reservation(&self) -> ActorReservation {
         ActorReservation { cpus: self.scheduling.cpus, memory: self.scheduling.reserve_memory }
@@ -67,12 +71,6 @@ impl Calls {
         reply.times.ended_us = now_us().max(live.accepted_us);
         reply.times.started_us =
             reply.times.started_us.clamp(live.accepted_us, reply.times.ended_us);
-        if let (CallRole::Message(message), Err(error)) = (&live.spec.role, &reply.result)
-            && message.is_one_way
-        {
-            let (function, key) = (&live.spec.key, message.target.key.as_str());
-            tracing::debug!(%function, ?key, %error, "a one-way message failed");
-        }
         self.finish_on(live, reply, served_by.unwrap_or((self.node.me, 0)));
     }
 

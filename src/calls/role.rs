@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 use std::task::Waker;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use faasm_instance::activation::SharedActivationHost;
@@ -40,6 +40,8 @@ pub struct MessageCall {
     pub target: ActorTarget,
     /// Whether nobody awaits its outcome.
     pub is_one_way: bool,
+    /// Whether a sender that gives up may send it again, so that it must not be cancelled.
+    pub has_idempotency_key: bool,
 }
 
 impl CallRole {
@@ -68,8 +70,12 @@ impl CallRole {
 
     /// The recipient, if the call is a message.
     pub fn target(&self) -> Option<&ActorTarget> {
+        self.message().map(|message| &message.target)
+    }
+
+    pub fn message(&self) -> Option<&MessageCall> {
         match self {
-            Self::Message(message) => Some(&message.target),
+            Self::Message(message) => Some(message),
             _ => None,
         }
     }
@@ -105,8 +111,8 @@ pub trait ActorPort: Send + Sync {
 pub trait ActivationCall: Send + Sync {
     fn actor(&self) -> &ActorId;
     fn host(self: Arc<Self>) -> SharedActivationHost;
-    /// When its oldest unfinished message or hook began, which the run-time limit applies to.
-    fn busy_since(&self) -> Option<Instant>;
+    /// The reason for which the caller must abort it. `run_limit` applies to each message and hook.
+    fn expire(&self, now: Instant, run_limit: Duration) -> Option<TerminationReason>;
     fn turn(&self) -> TurnContext;
     /// The waker for the completion of its children.
     fn waker(&self) -> Waker;

@@ -49,7 +49,11 @@ fn span_of(live: &LiveCall, rank: impl FnOnce(&RankAssignment) -> SpanRole) -> C
         key: spec.key.clone(),
         entry: spec.start,
         role: match &spec.role {
-            CallRole::Plain | CallRole::Message(_) | CallRole::Activation(_) => SpanRole::Plain,
+            CallRole::Plain => SpanRole::Plain,
+            CallRole::Message(message) => SpanRole::Message(message.target.key.clone()),
+            CallRole::Activation(activation) => {
+                SpanRole::Activation(activation.actor().key.clone())
+            }
             CallRole::Job(run) => SpanRole::Job(run.record().ranks),
             CallRole::Rank(assignment, _) => rank(assignment),
             CallRole::Endpoint(request, _) => {

@@ -259,8 +259,10 @@ impl Node {
         self.background_tasks.iter().for_each(AbortHandle::abort);
         self.gateway.begin_shutdown();
         self.handles.actors.begin_shutdown();
+        let hibernated_by = faasm_util::clock::now() + grace + 3 * close;
         self.handles.call_service().drain(grace).await;
         self.handles.actors.stop(3 * close).await;
+        self.handles.actors.wait_for_stopping_peers(hibernated_by).await;
         self.gateway.stop(close).await;
         self.handles.objects.hand_over().await;
         self.handles.consensus.flush_audit_log(close).await;

@@ -12,7 +12,6 @@ use faasm_instance::TerminationReason;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::CallId;
 use faasm_util::clock;
-use faasm_wire::actors::MessageKind;
 use faasm_wire::calls::PayloadKind;
 use faasm_wire::records::{CallRow, RowPhase};
 use parking_lot::Mutex;
@@ -25,11 +24,13 @@ use super::call_store::FIRST_FENCING_TOKEN;
 use super::durable::AdmittedCall;
 use super::encoding::StoredSpec;
 use super::follow::StreamedCall;
-use super::request::{FinishedCall, InvokeRequest};
+use super::request::{FinishedCall, InvokeRequest, is_wake};
 use super::root::{RootCall, RunningRoot};
 
 /// How long after a call's deadline its outcome may take to be recorded and read.
 const RECORDING_TIMEOUT: Duration = Duration::from_secs(5);
+/// An actor may complete a wake-up every few seconds, whose rows must not displace other records.
+const WAKE_RETENTION_MS: u64 = 10_000;
 
 /// Creates root calls, with this node as their coordinator.
 pub struct Invoker {
@@ -267,8 +268,7 @@ impl Invoker {
         due_ms: u64,
     ) -> Result<(CallRow, StoredSpec), CallError> {
         // A node that is stopping must still schedule the alarms of the actors that leave it.
-        let is_wake =
-            request.actor.as_ref().is_some_and(|it| matches!(it.kind, MessageKind::Wake(_)));
+        let is_wake = is_wake(request.actor.as_ref());
         let _admission =
             (!is_wake).then(|| self.records.calls.accounts.begin_admission()).transpose()?;
         let (job, timeout) = (request.job.clone(), request.timeout);
@@ -294,7 +294,10 @@ impl Invoker {
             session: session.ok_or_else(no_session_error)?,
             due_ms: 0,
             ended_ms: 0,
-            retention_ms: spec.entry.settings.retention_ms(),
+            retention_ms: match is_wake(spec.role.target()) {
+                true => WAKE_RETENTION_MS,
+                false => spec.entry.settings.retention_ms(),
+            },
             code: 0,
             node: spec.tree.coordinator,
             spec_len: 0,

@@ -80,10 +80,10 @@ use faasm_calls::Calls;
 use faasm_instance::TerminationReason;
 use faasm_jobs::Jobs;
 use faasm_types::errno::{CallError, Errno};
-use faasm_types::id::CallId;
+use faasm_types::id::{CallId, FunctionKey};
 use faasm_util::clock;
 use faasm_wire::calls::{CallPhase, CallRecord, CallReply, CallRequest};
-use faasm_wire::records::RowWriter;
+use faasm_wire::records::{CallRow, RowWriter};
 use parking_lot::Mutex;
 
 pub use adoption::Adopter;
@@ -95,7 +95,8 @@ pub use inspection::CallInput;
 pub use invoker::Invoker;
 pub use listing::RootListing;
 pub use logged::LoggedCall;
-pub use messages::SentMessage;
+pub use messages::{SentMessage, UnawaitedTurn, is_worth_recording};
+use request::is_wake;
 pub use request::{FinishedCall, InvokeRequest};
 use root::RootCall;
 pub use stored::StoredRecord;
@@ -159,7 +160,11 @@ impl Records {
         if record.phase == CallPhase::Done {
             return Ok(Some(record));
         }
-        if let Some((row, _)) = self.rows.get(call).await?
+        let row = self.rows.get(call).await?.map(|(row, _)| row);
+        if let Some(row) = row.as_ref().filter(|row| !row.is_completed()) {
+            self.check_cancellable(row).await?;
+        }
+        if let Some(row) = row
             && (row.is_completed()
                 || (!self.has_coordinator(&row)
                     && self.fail_row(&row, TerminationReason::Cancelled.error()).await?))
@@ -172,9 +177,27 @@ impl Records {
         Err(CallError::new(Errno::Unavailable, detail))
     }
 
+    /// Without its wake-up, a hibernated actor would lose its alarm.
+    async fn check_cancellable(&self, row: &CallRow) -> Result<(), CallError> {
+        let key = FunctionKey::new(&row.user, &row.name).ok();
+        let function = key.and_then(|key| self.calls.node.consensus.function(&key));
+        if function.is_some_and(|function| function.settings.actor.is_some())
+            && is_wake(self.rows.read_spec(row).await?.0.actor.as_ref())
+        {
+            let detail = "this call wakes an actor for its alarm or its one-way messages, and \
+                          cannot be cancelled; delete the actor instead";
+            return Err(CallError::new(Errno::Inval, detail));
+        }
+        Ok(())
+    }
+
     /// Cancels a call that this node coordinates, originated or runs. Returns `false` otherwise.
     pub fn cancel_here(&self, call: CallId) -> bool {
-        let is_coordinator = self.root(call).inspect(|root| root.cancel()).is_some();
+        let root = self.root(call);
+        if root.as_ref().is_some_and(|root| is_wake(root.spec.role.target())) {
+            return false;
+        }
+        let is_coordinator = root.inspect(|root| root.cancel()).is_some();
         let depth = self.calls.read(|tree| {
             let spec =
                 tree.live(call).map(|live| &live.spec).or_else(|| Some(tree.originated(call)?.0));

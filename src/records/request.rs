@@ -91,7 +91,9 @@ impl InvokeRequest {
         let own = (is_durable && target.kind == MessageKind::Call).then_some(own);
         target.sequence =
             target.sequence.or(self.idempotency.as_deref().map(keyed_sequence)).or(own);
-        Ok(Some(CallRole::Message(Box::new(MessageCall { target, is_one_way: false }))))
+        let has_idempotency_key = !is_durable && self.idempotency.is_some();
+        let message = MessageCall { target, is_one_way: false, has_idempotency_key };
+        Ok(Some(CallRole::Message(Box::new(message))))
     }
 
     /// Builds the root call. `call` is its id, if that is already chosen, and `fencing_token` is 0
@@ -124,7 +126,11 @@ impl InvokeRequest {
         let call = call.unwrap_or_else(|| match &self.idempotency {
             None => CallId(node.random_u128()),
             Some(name) => {
-                keyed_id(key.user.as_str(), node.consensus.user_created_ms(&key.user), name)
+                // Each actor has its own keys. A key from a header contains no NUL.
+                let scoped =
+                    |to: &ActorTarget| format!("{name}\0{}\0{}", key.name, to.key.as_str());
+                let name = self.actor.as_ref().map_or_else(|| name.clone(), scoped);
+                keyed_id(key.user.as_str(), node.consensus.user_created_ms(&key.user), &name)
             }
         });
         let timeout = self.timeout.unwrap_or_else(|| default_deadline(&entry.limits));
@@ -157,6 +163,11 @@ impl InvokeRequest {
         spec.apply_options(node, self.scheduling)?;
         Ok(spec)
     }
+}
+
+/// Whether a call only activates an actor, for its alarm or its outbox.
+pub(super) fn is_wake(target: Option<&ActorTarget>) -> bool {
+    target.is_some_and(|target| matches!(target.kind, MessageKind::Wake(_)))
 }
 
 fn check_pin(node: &CallPorts, pin: &[NodeId]) -> Result<(), CallError> {

@@ -28,7 +28,7 @@ pub(super) fn next_delivery(
     count: u32,
 ) -> Option<ScheduledRetry> {
     let is_repeated = match outcome.result.as_ref().err()?.code {
-        Errno::NoEnt | Errno::Cancelled => false,
+        Errno::NoEnt => false,
         // With a generation, the error is the actor's own reply.
         Errno::Unavailable | Errno::Again if outcome.generation == 0 => true,
         _ => matches!(kind, MessageKind::Wake(_)),

@@ -6,6 +6,7 @@ mod delivery;
 mod hibernation;
 mod operations;
 mod placement;
+mod runtime;
 mod turns;
 mod upgrades;
 

@@ -8,7 +8,9 @@
 //! | `mailbox`, `senders` | which messages are admitted |
 //! | `turns` | what the instance handles next |
 //! | `writes`, `journal` | what is stored, and when replies leave |
+//! | `deletion` | what remains of an actor that deletes itself |
 
+mod deletion;
 mod journal;
 mod mailbox;
 mod ownership;
@@ -91,8 +93,12 @@ pub(crate) struct Activation {
     alarm_was_last: bool,
     /// What the next commit of a durable actor contains.
     batch: Batch,
+    /// The time until which a backlog delays it.
+    next_commit_ms: u64,
     /// Whether a volatile actor has received mail since its checkpoint.
     is_dirty: bool,
+    /// Whether it has replaced a deletion marker, and has handled nothing but duplicates.
+    is_unused_successor: bool,
     needs_compaction: bool,
 
     used_ms: u64,
@@ -122,7 +128,9 @@ impl Activation {
             new_alarm: None,
             alarm_was_last: false,
             batch: Batch::default(),
+            next_commit_ms: 0,
             is_dirty: false,
+            is_unused_successor: false,
             needs_compaction: false,
             used_ms: 0,
             next_read_ms: 0,
@@ -188,6 +196,7 @@ impl Activation {
             ActivationEvent::Started(records) => self.on_started(records, step),
             ActivationEvent::Replied(id, reply) => self.on_replied(id, reply, step),
             ActivationEvent::SetAlarm(alarm) => self.new_alarm = Some(alarm),
+            ActivationEvent::AwaitsCommit => self.next_commit_ms = 0,
             ActivationEvent::TurnEnded(changes) => self.on_turn_ended(changes, step),
             ActivationEvent::Failed(outcome) => self.on_instance_lost(Some(outcome), step),
             ActivationEvent::Interrupted => self.on_instance_lost(None, step),
@@ -219,6 +228,7 @@ impl Activation {
     pub fn tick(&mut self, step: &mut Step) {
         let wall_ms = step.view.wall_ms();
         self.journal.senders.expire(wall_ms);
+        self.withhold_mail_if_due(step);
         let idle_ms = self.idle_since_ms(step).map(|since| step.now_ms.saturating_sub(since));
         if idle_ms.is_some_and(|idle_ms| u128::from(idle_ms) >= step.limits.idle.as_millis())
             && self.journal.due_ms().is_none_or(|due_ms| due_ms > wall_ms + WAKE_DELAY_MS)
@@ -230,10 +240,18 @@ impl Activation {
 
     /// When it was last used, if it has nothing to do and may try to hibernate.
     pub fn idle_since_ms(&self, step: &Step) -> Option<u64> {
+        (self.may_hibernate(step) && self.journal.outbox().is_empty()).then_some(self.used_ms)
+    }
+
+    /// When it was last used, if it is active only in order to send its outbox.
+    pub fn sending_since_ms(&self) -> Option<u64> {
+        (self.turn.is_none() && !self.journal.outbox().is_empty()).then_some(self.used_ms)
+    }
+
+    pub fn may_hibernate(&self, step: &Step) -> bool {
         let is_quiet = self.turn.is_none() && self.operation.is_none() && self.mailbox.is_empty();
-        let is_idle = is_quiet && self.phase == Phase::Serving && self.journal.outbox().is_empty();
-        (is_idle && self.is_owner && self.next_hibernation_ms <= step.now_ms)
-            .then_some(self.used_ms)
+        let is_serving = self.phase == Phase::Serving && self.is_owner;
+        is_quiet && is_serving && self.next_hibernation_ms <= step.now_ms
     }
 
     /// Stops at once, if this is the actor that is about to be deleted.

@@ -17,9 +17,16 @@ use crate::step::{LocalEvent, Step};
 
 /// Turns pause while this much waits for the next commit.
 const MAX_BATCH_BYTES: usize = 4 << 20;
+/// A commit costs as much as several turns. While this many messages are queued, commits are
+/// therefore an interval apart, unless they would have more than so many replies.
+const BACKLOG_MESSAGES: usize = 8;
+const BACKLOG_COMMIT_INTERVAL_MS: u64 = 8;
+const MAX_DELAYED_REPLIES: usize = 64;
 /// An active actor needs a wake-up only after a failover, which takes about this long. It therefore
 /// schedules at most one in this time.
 pub(super) const WAKE_DELAY_MS: u64 = 5_000;
+/// A wake-up that is this late is replaced, because its call may have been cancelled.
+const LOST_WAKE_MS: u64 = 60_000;
 /// The pause after a checkpoint was rejected, since each attempt reads the whole memory.
 const CHECKPOINT_RETRY_MS: u64 = 10_000;
 
@@ -92,14 +99,25 @@ impl Activation {
         self.needs_compaction && self.next_compaction_ms <= step.now_ms
     }
 
+    fn should_delay_commit(&self, step: &Step) -> bool {
+        step.now_ms < self.next_commit_ms
+            && self.mailbox.queued_count() >= BACKLOG_MESSAGES
+            && self.batch.replies.len() < MAX_DELAYED_REPLIES
+            && !(self.is_paused() || self.must_yield(step))
+    }
+
     pub(super) fn write_next(&mut self, step: &mut Step) {
         if self.operation.is_some() {
             return;
         }
-        if self.journal.is_deleting && self.journal.outbox().is_empty() {
-            return self.write_last(StopReason::Deleted, StoredChange::Delete, step);
+        if self.journal.is_deleting && self.try_delete_self(step) {
+            return;
         }
         if self.batch.size > 0 {
+            if self.should_delay_commit(step) {
+                return;
+            }
+            self.next_commit_ms = step.now_ms + BACKLOG_COMMIT_INTERVAL_MS;
             let mut batch = std::mem::take(&mut self.batch);
             let change = batch.take_records();
             return self.write(PendingWrite::Commit(batch), change, step);
@@ -122,6 +140,7 @@ impl Activation {
             return;
         }
         let change = match self.is_durable() {
+            true if self.is_unused_successor => return self.write_marker(step),
             true => StoredChange::Append { image: Vec::new(), journal: Vec::new() },
             false => StoredChange::Checkpoint { journal: self.journal.checkpoint() },
         };
@@ -166,7 +185,13 @@ impl Activation {
         let releases = matches!(write, Hibernate | Upgrade(_) | Last(..));
         debug_assert!(!releases || self.turn.is_none(), "released the header during a turn");
         let needs_wake = (releases || self.is_durable()) && change != StoredChange::Delete;
-        let delay_ms = if releases { 0 } else { WAKE_DELAY_MS };
+        // An actor that is evicted with an outbox leaves its capacity to the recipients of others.
+        let is_preempted = matches!(write, Hibernate)
+            && !self.journal.outbox().is_empty()
+            && !step.view.is_draining();
+        let delay_ms = if releases && !is_preempted { 0 } else { WAKE_DELAY_MS };
+        let is_lost = |at_ms: &mut u64| at_ms.saturating_add(LOST_WAKE_MS) < step.view.wall_ms();
+        self.header.wake_ms.take_if(|at_ms| self.journal.due_ms().is_some() && is_lost(at_ms));
         let schedule_wake_ms = (self.journal.due_ms().filter(|_| needs_wake))
             .map(|due_ms| due_ms.max(step.view.wall_ms() + delay_ms))
             .filter(|at_ms| self.header.wake_ms.is_none_or(|scheduled| scheduled > *at_ms));

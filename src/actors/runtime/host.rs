@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use faasm_calls::role::{ActivationCall, TurnContext};
+use faasm_instance::TerminationReason;
 use faasm_instance::activation::{
     ActivationHost, ActivationStart, ActorCommand, SharedActivationHost, TurnMessage, TurnMustEnd,
     TurnReply,
@@ -61,24 +62,21 @@ impl ActivationHost for ActorInstance {
     }
 
     fn is_cancelled(&self, message: u64) -> bool {
-        self.state.lock().open.get(&message).is_some_and(|message| message.is_cancelled)
+        self.state.lock().open.get(&message).is_some_and(|message| message.cancelled_at.is_some())
     }
 
     fn on_reply(&self, TurnReply { message, result, output, log }: TurnReply) {
         let message = self.state.lock().open.remove(&message).expect("a message gets one reply");
         let times = CallTimes { started_us: message.received_us, ..CallTimes::default() };
+        let reply = ActorReply { result, output, log, times };
+        self.record_if_unawaited(&message, &reply);
         match message.id {
-            Some(id) => {
-                self.report(ActivationEvent::Replied(id, ActorReply { result, output, log, times }))
-            }
-            None if result == Ok(0) => {}
+            Some(id) => self.report(ActivationEvent::Replied(id, reply)),
+            None if reply.result == Ok(0) => {}
             None => {
                 let returned = |code| CallError::new(Errno::Failed, format!("it returned {code}"));
-                self.shell.warn(
-                    &self.actor,
-                    "handle its alarm",
-                    &result.map_or_else(|it| it, returned),
-                );
+                let error = reply.result.map_or_else(|it| it, returned);
+                self.shell.warn(&self.actor, "handle its alarm", &error);
             }
         }
     }
@@ -101,6 +99,7 @@ impl ActivationHost for ActorInstance {
         if self.shell.tables.lock().node.is_committed(self.id) {
             return None;
         }
+        self.report(ActivationEvent::AwaitsCommit);
         let (shell, id, committed) = (self.shell.clone(), self.id, self.committed.clone());
         // If the commit fails, the instance is aborted.
         Some(Box::pin(async move {
@@ -137,8 +136,8 @@ impl ActivationCall for ActorInstance {
         self
     }
 
-    fn busy_since(&self) -> Option<Instant> {
-        self.state.lock().busy_since()
+    fn expire(&self, now: Instant, run_limit: Duration) -> Option<TerminationReason> {
+        self.state.lock().expire(now, run_limit)
     }
 
     fn turn(&self) -> TurnContext {

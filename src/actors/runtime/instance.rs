@@ -3,21 +3,25 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::task::Waker;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use faasm_calls::role::TurnContext;
 use faasm_calls::tree::CancelScope;
+use faasm_instance::TerminationReason;
 use faasm_instance::activation::{ActivationStart, ActorCommand, TurnMessage};
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{Attempt, CallId};
 use faasm_util::clock;
-use faasm_wire::actors::{ActorId, MessageId};
+use faasm_wire::actors::{ActorId, MessageContext, MessageId};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
 use super::shell::ActorShell;
 use crate::{ActivationEvent, ActorEvent, ActorPost, Mail};
+
+/// How long a durable handler may take to react to a cancellation, before its turn is undone.
+const CANCELLATION_GRACE: Duration = Duration::from_secs(5);
 
 /// The records of a capture. The response to the start has none.
 type InstanceResponse = Result<Vec<Bytes>, CallError>;
@@ -37,6 +41,9 @@ pub(super) struct ActorInstance {
 #[derive(Default)]
 pub(super) struct InstanceExchange {
     pub start: Option<ActivationStart>,
+    pub is_durable: bool,
+    /// The number of its function version.
+    pub version: u64,
     pub is_ready: bool,
     pub is_stopped: bool,
     pub is_turn_due: bool,
@@ -51,6 +58,8 @@ pub(super) struct InstanceExchange {
     /// The messages that the turn has yet to reply to, in the order in which it received them.
     pub open: BTreeMap<u64, OpenMessage>,
     received: u64,
+    /// The turn for which the instance is being aborted.
+    expired_turn: Option<u64>,
 }
 
 #[derive(Default)]
@@ -65,9 +74,10 @@ pub(super) struct RunningTurn {
 pub(super) struct OpenMessage {
     /// `None` for the alarm.
     pub id: Option<MessageId>,
+    pub context: Option<MessageContext>,
     pub received_at: Instant,
     pub received_us: u64,
-    pub is_cancelled: bool,
+    pub cancelled_at: Option<Instant>,
 }
 
 impl InstanceExchange {
@@ -84,7 +94,7 @@ impl InstanceExchange {
         self.received += 1;
         self.open.insert(
             self.received,
-            OpenMessage { id, received_at, received_us, is_cancelled: false },
+            OpenMessage { id, context, received_at, received_us, cancelled_at: None },
         );
         TurnMessage { id: self.received, input, is_alarm: id.is_none() }
     }
@@ -97,10 +107,34 @@ impl InstanceExchange {
     }
 
     pub fn cancel(&mut self, id: MessageId) {
-        self.open.values_mut().for_each(|message| message.is_cancelled |= message.id == Some(id));
+        if let Some(message) = self.open.values_mut().find(|message| message.id == Some(id)) {
+            message.cancelled_at.get_or_insert_with(clock::now);
+        }
     }
 
-    pub fn busy_since(&self) -> Option<Instant> {
+    /// A cancellation never aborts a volatile actor, which would lose its variables.
+    pub fn expire(&mut self, now: Instant, run_limit: Duration) -> Option<TerminationReason> {
+        let has_lasted = |since: Option<Instant>, limit| {
+            since.is_some_and(|since| now.saturating_duration_since(since) >= limit)
+        };
+        let cancelled_at = self.open.values().next().and_then(|message| message.cancelled_at);
+        let reason = if has_lasted(self.busy_since(), run_limit) {
+            TerminationReason::RunLimit
+        } else if self.is_durable && has_lasted(cancelled_at, CANCELLATION_GRACE) {
+            TerminationReason::Cancelled
+        } else {
+            return None;
+        };
+        self.expired_turn.get_or_insert(self.context.number);
+        Some(reason)
+    }
+
+    /// Whether an abort has hit a later durable turn than the one that expired. That runs again.
+    pub fn was_aborted_late(&self) -> bool {
+        self.is_durable && self.expired_turn.is_some_and(|turn| turn != self.context.number)
+    }
+
+    fn busy_since(&self) -> Option<Instant> {
         let message = self.open.values().next().map(|oldest| oldest.received_at);
         let turn = self.turn.as_ref().and_then(|turn| turn.unresponsive_since);
         let hook = self.response.as_ref().filter(|_| self.start.is_none()).map(|(_, since)| *since);
@@ -165,5 +199,44 @@ impl ActorInstance {
             false => self.wake(),
         }
         is_ready
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use faasm_wire::actors::SenderId;
+
+    use super::*;
+
+    const RUN_LIMIT: Duration = Duration::from_secs(3600);
+    const ID: MessageId = MessageId { sender: SenderId::Client(1), number: 1 };
+
+    fn handling_a_message(is_durable: bool) -> InstanceExchange {
+        let mut state = InstanceExchange { is_durable, ..InstanceExchange::default() };
+        let context = MessageContext { call: CallId(1), trace: 1 };
+        state.open(Mail::Message { id: ID, context, input: Bytes::new() });
+        state
+    }
+
+    #[test]
+    fn a_cancellation_aborts_only_a_durable_turn_and_only_after_the_grace_period() {
+        for is_durable in [false, true] {
+            let (mut state, before) = (handling_a_message(is_durable), clock::now());
+            assert_eq!(state.expire(before + CANCELLATION_GRACE, RUN_LIMIT), None);
+            state.cancel(ID);
+            assert_eq!(state.expire(before + CANCELLATION_GRACE / 2, RUN_LIMIT), None);
+            let reason = state.expire(clock::now() + CANCELLATION_GRACE, RUN_LIMIT);
+            assert_eq!(reason, is_durable.then_some(TerminationReason::Cancelled));
+        }
+    }
+
+    #[test]
+    fn a_turn_does_not_fail_for_the_run_time_of_its_predecessor() {
+        let mut state = handling_a_message(true);
+        let reason = state.expire(clock::now() + RUN_LIMIT, RUN_LIMIT);
+        assert_eq!((reason, state.was_aborted_late()), (Some(TerminationReason::RunLimit), false));
+        state.turn = None;
+        state.open(Mail::Alarm);
+        assert!(state.was_aborted_late());
     }
 }

@@ -83,7 +83,9 @@ impl ActorInstance {
         let calls = &self.shell.calls;
         let (key, generation) = (self.actor.key.as_str().to_owned(), header.generation);
         let is_durable = function.entry.settings.actor == Some(ActorMode::Durable);
+        let version = function.entry.meta.number;
         let ready = self.expect_response(|state| {
+            (state.is_durable, state.version) = (is_durable, version);
             state.start = Some(ActivationStart { key, generation, is_durable, records })
         })?;
         let mut spec = calls.activation_spec(self.id, function, header.reservation);
@@ -117,14 +119,16 @@ impl ActorInstance {
         };
         let (was_ready, was_stopped) = {
             let state = self.state.lock();
-            (state.is_ready, state.is_stopped)
+            (state.is_ready, state.is_stopped || state.was_aborted_late())
         };
         let is_interrupted = was_stopped || error == TerminationReason::Stopping.error();
-        if was_ready {
-            self.report(match is_interrupted {
-                true => ActivationEvent::Interrupted,
-                false => ActivationEvent::Failed(ActorReply { log, ..error.clone().into() }),
-            });
+        if was_ready && is_interrupted {
+            self.report(ActivationEvent::Interrupted);
+        } else if was_ready {
+            let reply = ActorReply { log, ..error.clone().into() };
+            let open = std::mem::take(&mut self.state.lock().open);
+            open.values().for_each(|message| self.record_if_unawaited(message, &reply));
+            self.report(ActivationEvent::Failed(reply));
         } else if is_interrupted || error.code == Errno::Full {
             error.code = Errno::Again;
         } else if !log.is_empty() {

@@ -18,8 +18,10 @@ use crate::{ActorEvent, PROBE_DELAY, TICK};
 const PAUSE_FACTOR: u32 = 8;
 /// Bounds how late an alarm is.
 const MAX_PAUSE: Duration = Duration::from_millis(250);
-/// The interval of everything but the timers.
+/// The interval of probes and gauges.
 const HOUSEKEEPING_TICKS: u64 = 25;
+/// The interval between evictions while calls wait for memory.
+const EVICTION_TICKS: u64 = 5;
 /// The victim of a deadlock is its queued message with the greatest id, so only those are probed.
 const MAX_PROBES_PER_CALL: usize = 8;
 
@@ -46,10 +48,13 @@ impl Actor for ActorTicker {
         *ticks += 1;
         self.0.evictions.lock().clear();
         self.0.handle(ActorEvent::Tick);
+        if ticks.is_multiple_of(EVICTION_TICKS) {
+            self.0.free_awaited_memory();
+        }
         if ticks.is_multiple_of(HOUSEKEEPING_TICKS) {
             self.0.probe_long_waits();
             self.0.forget_deleted_functions();
-            self.0.check_usage();
+            self.0.update_gauges();
             self.0.warnings.store(0, Ordering::Relaxed);
         }
         let pause = (clock::now() - started_at) * PAUSE_FACTOR;
@@ -92,13 +97,17 @@ impl ActorShell {
         orphans.iter().for_each(|instance| _ = instance.stop());
     }
 
-    /// Updates the gauges, and frees the memory of idle actors for the calls that wait for some.
-    fn check_usage(self: &Arc<Self>) {
+    fn update_gauges(&self) {
         let tables = self.tables.lock();
         let (active, queued) = (tables.node.active_count(), tables.node.queued_count());
         drop(tables);
         metrics::gauge!(names::ACTIVE).set(active as f64);
         metrics::gauge!(names::QUEUED_MESSAGES).set(queued as f64);
+    }
+
+    /// Frees the memory of idle actors for the calls that wait for some.
+    fn free_awaited_memory(self: &Arc<Self>) {
+        let active = self.tables.lock().node.active_count();
         let waiting = || self.calls.node.scheduler.demand().waiting.into_iter();
         if active > 0 && waiting().any(|it| it.reason == WaitReason::Memory && it.calls > 0) {
             self.evict(None, active);

@@ -11,7 +11,9 @@
 //! | `directory` | locating, deleting and waking any actor |
 //! | `supervision`, `operations` | an activation's reads, writes and upgrades |
 //! | `launch`, `instance`, `host` | starting an instance, and feeding it |
+//! | `unawaited` | the logs of alarms and one-way messages |
 //! | `maintenance`, [`metrics`] | periodic work |
+//! | `shutdown` | waiting for the actors of other nodes that stop |
 //!
 //! | child of the node | on failure | on shutdown |
 //! |---|---|---|
@@ -28,13 +30,15 @@ mod maintenance;
 pub mod metrics;
 mod operations;
 mod shell;
+mod shutdown;
 mod supervision;
 mod transport;
+mod unawaited;
 mod view;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use faasm_actor_store::ActorStore;
 use faasm_net::ServiceId;
@@ -106,6 +110,11 @@ impl Actors {
     pub fn begin_shutdown(&self) {
         self.shell.is_stopping.store(true, Ordering::Relaxed);
         self.shell.handle(ActorEvent::Tick);
+    }
+
+    /// Waits until the other nodes that are stopping have stored their actors.
+    pub async fn wait_for_stopping_peers(&self, deadline: Instant) {
+        self.shell.wait_for_stopping_peers(deadline).await;
     }
 
     /// Waits at most `timeout` for the last writes of the activations, whose instances are gone.

@@ -14,13 +14,13 @@ use faasm_types::id::CallId;
 use faasm_util::clock;
 use faasm_wire::actors::{ActorHeader, ActorMode, ActorReservation};
 use faasm_wire::function::{FunctionEntry, FunctionSettings};
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 use super::instance::ActorInstance;
 use super::shell::ActorShell;
 use crate::{ActivationEvent, ActorWrite, StoredChange, WriteFailure, WriteReceipt, is_transient};
 
-/// An image is in memory while it is read or written, so a node moves only so many at once.
+/// An image is in memory while it is read or upgraded, so a node moves only so many at once.
 pub(super) const MAX_IMAGE_TRANSFERS: usize = 8;
 /// A transfer then proceeds anyway, because the others may be waiting for the hooks of guests.
 const IMAGE_TRANSFER_WAIT: Duration = Duration::from_secs(5);
@@ -76,7 +76,7 @@ impl ActivationState {
     }
 
     async fn read(&mut self) -> Result<Option<(ActorHeader, ActorMode)>, CallError> {
-        self.stored = self.shell.store.lookup(&self.instance.actor).await?;
+        self.stored = self.shell.store.lookup_with_deleted(&self.instance.actor).await?;
         Ok(self.stored.as_ref().map(|stored| (stored.header(), stored.mode())))
     }
 
@@ -122,10 +122,9 @@ impl ActivationState {
             }
             StoredChange::Checkpoint { journal } => {
                 let _transfer = self.begin_transfer().await;
-                let image =
-                    self.instance.capture(CHECKPOINT).await.map_err(WriteFailure::Rejected)?;
-                commit(store.rewrite(self.stored(), header).await?, self.records(image, journal))
-                    .await?
+                let mut writer = store.rewrite(self.stored(), header).await?;
+                let rest = self.stream_checkpoint(&mut writer).await?;
+                commit(writer, self.records(rest, journal)).await?
             }
             StoredChange::Reset { journal } => {
                 commit(
@@ -142,6 +141,27 @@ impl ActivationState {
         };
         let stored = self.stored.insert(written);
         Ok(WriteReceipt { mode: stored.mode(), needs_compaction: stored.needs_compaction() })
+    }
+
+    /// Writes the image while the instance encodes it, and returns its last records.
+    async fn stream_checkpoint(
+        &self,
+        writer: &mut CheckpointWriter,
+    ) -> Result<Vec<Bytes>, WriteFailure> {
+        let (sink, mut full) = mpsc::channel::<Bytes>(1);
+        let pushing = async move {
+            while let Some(bytes) = full.recv().await {
+                self.shell.metrics.written_bytes.increment(bytes.len() as u64);
+                writer.push(&ActorRecord { kind: RecordKind::Image, bytes }).await?;
+                tokio::task::yield_now().await;
+            }
+            Ok::<_, ActorStoreError>(())
+        };
+        // The instance must have responded before its next command, also if the write fails.
+        let capturing = self.instance.capture(ActorCommand::StreamCheckpoint(sink));
+        let both = tokio::try_join!(capturing, async { Ok(pushing.await) });
+        let (rest, pushed) = both.map_err(WriteFailure::Rejected)?;
+        Ok(pushed.map(|()| rest)?)
     }
 
     /// Stores the state for the current version, once a trial instance of that has accepted it.
@@ -168,8 +188,9 @@ impl ActivationState {
             let detail = format!("the actor {actor} already runs the current version");
             return Err(CallError::new(Errno::Exist, detail));
         }
-        let command = if has_same_code(pinned, &entry) { CHECKPOINT } else { ActorCommand::Save };
-        let image = self.instance.capture(command).await?;
+        let needs_hooks = !has_same_code(pinned, &entry);
+        let command = if needs_hooks { ActorCommand::Save } else { CHECKPOINT };
+        let mut image = self.instance.capture(command).await?;
 
         // The trial must not wait for the limits and reservations that the old instance holds.
         let function = LocalFunction { key: actor.function.clone(), entry, usage: Arc::default() };
@@ -187,6 +208,11 @@ impl ActivationState {
         let loaded = trial
             .launch(function, ActorHeader { reservation, ..header }, image.clone(), permit)
             .await;
+        // The load hook need not run again, unless it has acquired what an image would lose.
+        if needs_hooks && loaded.is_ok() {
+            let own = trial.capture(ActorCommand::Checkpoint { is_forced: false }).await;
+            image = own.unwrap_or(image);
+        }
         trial.stop();
         // A client would resend after a transient error, and get the same reply again.
         loaded.map(|()| image).map_err(|error| {

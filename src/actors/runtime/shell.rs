@@ -111,6 +111,7 @@ impl ActorShell {
 
     /// Logs a failure that no caller learns of.
     pub fn warn(&self, actor: &ActorId, operation: &str, error: &CallError) {
+        metrics::counter!(super::metrics::ERRORS).increment(1);
         match self.warnings.fetch_add(1, Ordering::Relaxed) < MAX_WARNINGS_PER_PERIOD {
             true => tracing::warn!(%actor, %error, "an actor failed to {operation}"),
             false => tracing::debug!(%actor, %error, "an actor failed to {operation}"),
@@ -211,6 +212,7 @@ impl ActorShell {
             DeferredEffect::Flush(to) => self.flush(to),
             DeferredEffect::Locate(actor, reservation) => self.spawn_locate(actor, reservation),
             DeferredEffect::Finish(message, reply, served_by) => {
+                self.record_if_one_way(&message, &reply, served_by.map(|(node, _)| node));
                 let ActorReply { result, output, log, times } = reply;
                 self.calls.finish_message(
                     &message,
@@ -246,13 +248,15 @@ impl ActorPort for ActorShell {
         use TerminationReason::{ParentLost, SessionLapsed, Stopping};
         let mut tables = self.tables.lock();
         let Some(live) = tables.messages.remove(&call) else { return };
-        let can_be_resent = live.spec.role.target().is_some_and(|it| it.sequence.is_some());
+        let message = live.spec.role.message().expect("the call is a message");
+        let can_be_resent = message.target.sequence.is_some();
         let (event, error) = match reason {
             Stopping | SessionLapsed | ParentLost if can_be_resent => {
                 let detail =
                     "this node can no longer deliver the message; resend it through another";
                 (ActorEvent::Detach(call), CallError::new(Errno::Unavailable, detail))
             }
+            _ if message.has_idempotency_key => (ActorEvent::Detach(call), reason.error()),
             _ => (ActorEvent::Abandon(call), reason.error()),
         };
         self.update_locked(tables, |node, view| ((), node.handle(event, view)));

@@ -106,9 +106,27 @@ impl Actor for ActivationActor {
         request: OperationRequest,
         state: &mut ActivationState,
     ) -> Result<(), ActorProcessingErr> {
+        #[cfg(debug_assertions)]
+        inject_panic(&request.operation);
         // Boxed, to keep an idle activation small.
         request.response.send(Box::pin(state.perform(request.operation)).await);
         Ok(())
+    }
+}
+
+/// Panics once for each file with the operation's name that a test puts into a directory.
+#[cfg(debug_assertions)]
+fn inject_panic(operation: &StoreOperation) {
+    let Some(directory) = std::env::var_os("FAASM_TEST_ACTOR_PANICS") else { return };
+    let name = match operation {
+        StoreOperation::Read => "read",
+        StoreOperation::Start => "start",
+        StoreOperation::Write(_) => "write",
+    };
+    let trigger = std::path::Path::new(&directory).join(name);
+    if std::fs::remove_file(trigger).is_ok() {
+        // This skips the panic hook, whose report would fail the test as that of a real panic does.
+        std::panic::resume_unwind(Box::new("injected panic"));
     }
 }
 

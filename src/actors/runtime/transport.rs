@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use faasm_net::{Inbound, Peer, SendError, ServiceId};
+use faasm_net::{Inbound, Peer, Replier, SendError, ServiceId};
 use faasm_types::id::{CallId, NodeId};
 use faasm_wire::actor_transport::ActorFrame;
 use faasm_wire::actors::{ActorMessage, MailRejection, MailboxRequest, MailboxResponse};
@@ -89,6 +89,11 @@ impl ActorService {
 }
 
 impl Inbound for ActorService {
+    fn request(&self, _: Peer, _: &[u8], _: Bytes, reply: Replier) -> Result<(), MalformedMessage> {
+        reply.send(&self.shell.shutdown_status(), Bytes::new());
+        Ok(())
+    }
+
     fn message(&self, from: Peer, head: &[u8], body: Bytes) -> Result<(), MalformedMessage> {
         let frame: ActorFrame = decode("actor message", head)?;
         self.shell.calls.clock.observe(frame.clock);

@@ -8,6 +8,7 @@ use std::time::Instant;
 use faasm_types::id::{CallId, NodeId};
 use faasm_util::clock;
 use faasm_wire::consensus::SessionId;
+use faasm_wire::objects::ObjectOwner;
 
 use super::shell::ActorShell;
 use crate::{ClusterContext, PROBE_DELAY};
@@ -59,7 +60,11 @@ impl ClusterContext for ShellView<'_> {
 
     fn can_hibernate(&self, activation: CallId) -> bool {
         self.shell.calls.live(activation).is_some_and(|live| {
-            live.control.can_hibernate() && live.children().is_none_or(|it| it.unfinished == 0)
+            let (user, owner) = (&live.spec.key.user, ObjectOwner::Tree(activation));
+            let objects = self.shell.calls.node.objects.as_ref();
+            live.control.can_hibernate()
+                && live.children().is_none_or(|it| it.unfinished == 0)
+                && !objects.is_some_and(|it| it.client(user, owner).owns_objects())
         })
     }
 

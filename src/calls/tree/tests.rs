@@ -138,7 +138,11 @@ fn success(node: NodeId, attempt: u32) -> Box<CallOutcome> {
 #[test]
 fn a_one_way_message_outlives_the_session_but_not_its_deadline() {
     let mut node = TreeFixture::new(0);
-    let message = MessageCall { target: ActorTarget::new("a".parse().unwrap()), is_one_way: true };
+    let message = MessageCall {
+        target: ActorTarget::new("a".parse().unwrap()),
+        is_one_way: true,
+        has_idempotency_key: false,
+    };
     Arc::get_mut(&mut node.spec).unwrap().role = CallRole::Message(message.into());
     node.create(node.spec.clone(), None);
     let live = LiveCall::new(node.spec.clone(), FIRST.1, None, None, None);

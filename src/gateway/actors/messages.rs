@@ -33,6 +33,8 @@ const MAX_REPLIES_PER_CHUNK: usize = 64;
 /// How long the response to a single message waits for its outcome, which saves the client a second
 /// wake-up. The client's next batch is delayed by as much.
 const SINGLE_REPLY_WAIT: Duration = Duration::from_millis(2);
+/// The same for a durable actor, whose reply takes a commit, and which handles one message at a time.
+const DURABLE_REPLY_WAIT: Duration = Duration::from_millis(10);
 
 /// Sends the messages in order, says how many were accepted, and then streams their
 /// outcomes. A disconnect cancels nothing.
@@ -57,10 +59,13 @@ pub async fn send(
         return Err(out_of_scope(scope, "upgrade an actor"));
     }
 
-    let mut replies = FuturesUnordered::new();
+    let (mut replies, mut is_durable) = (FuturesUnordered::new(), false);
     for (number, message) in (batch.first.number..).zip(messages) {
         match gateway.handles.invoker.send_message(batch.message(number, message)) {
-            Ok(sent) => replies.push(NumberedReply::wait(number, sent)),
+            Ok(sent) => {
+                is_durable = sent.is_to_durable_actor();
+                replies.push(NumberedReply::wait(number, sent));
+            }
             Err(error) if replies.is_empty() => return Err(error.into()),
             // The client sends the rest again, and then gets the error if it persists.
             Err(_) => break,
@@ -70,8 +75,9 @@ pub async fn send(
     let mut start = ReplyFrames::default();
     start.accepted(last);
     let is_only_message_in_flight = last == batch.first.ack + 1;
+    let wait = if is_durable { DURABLE_REPLY_WAIT } else { SINGLE_REPLY_WAIT };
     if is_only_message_in_flight
-        && let Ok(Some(reply)) = tokio::time::timeout(SINGLE_REPLY_WAIT, replies.next()).await
+        && let Ok(Some(reply)) = tokio::time::timeout(wait, replies.next()).await
     {
         reply.encode(&mut start);
         if let Some(whole) = start.take_single_chunk() {
@@ -96,7 +102,7 @@ struct NumberedReply {
 
 impl NumberedReply {
     async fn wait(number: u64, sent: SentMessage) -> Self {
-        Self { number, call: sent.call(), reply: sent.reply().await }
+        Self { number, call: sent.call(), reply: sent.reply_without_id().await }
     }
 
     fn encode(self, frames: &mut ReplyFrames) {

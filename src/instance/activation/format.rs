@@ -2,9 +2,10 @@
 //!
 //! A checkpoint or a delta is a sequence of records. Each starts with a version byte and a kind
 //! byte, which in the first one are followed by the [`InstanceMetadata`]. The rest is either the
-//! output of the save hook, or page patches: a `u32` page index, a `u64` mask, and 64 bytes for each
-//! set bit. A checkpoint patches the function's snapshot, or zeros if it has none, and supersedes
-//! all earlier records.
+//! output of the save hook, or page patches: a `u32` page index, a `u64` mask of the changed units
+//! of 64 bytes, for each of those a `u8` mask of its changed words, and then these words of 8 bytes.
+//! An empty mask discards the page. A checkpoint patches the function's snapshot, or zeros if it has
+//! none, and supersedes all earlier records.
 //!
 //! All numbers are little-endian, and a list starts with a `u32` count.
 
@@ -14,6 +15,7 @@ use bytes::{Buf, BufMut, Bytes, TryGetError};
 use faasm_util::memfd::PAGE;
 use faasm_wire::function::FunctionLimits;
 
+use crate::host::mappings::ProgramBreak;
 use crate::memory::image::{IMAGE_PAGE, ImagePage};
 
 const VERSION: u8 = 1;
@@ -23,6 +25,8 @@ const KIND_DELTA: u8 = 2;
 const KIND_CONTINUED: u8 = 3;
 /// The unit in which pages are compared, in bytes.
 const UNIT: usize = IMAGE_PAGE / u64::BITS as usize;
+/// Most changes of an interpreter are single pointers and counters.
+const WORD: usize = UNIT / u8::BITS as usize;
 const PATCH_HEADER: usize = size_of::<u32>() + size_of::<u64>();
 /// The store streams records of up to this many bytes.
 const MAX_RECORD: usize = 1 << 20;
@@ -48,8 +52,10 @@ impl From<TryGetError> for StateFormatError {
 pub struct InstanceMetadata {
     /// Identifies the module and the snapshot.
     pub base: u64,
-    /// The last time that the actor can have read from the monotonic clock.
+    /// The time of the user's monotonic clock, and how far the actor's is ahead of it.
     pub monotonic_ns: u64,
+    pub monotonic_offset_ns: u64,
+    pub cpu_time_ns: u64,
     /// In bytes, a multiple of the WebAssembly page size.
     pub memory_size: u64,
     /// The bytes of threads' stacks that are exempt from the memory limit.
@@ -60,6 +66,9 @@ pub struct InstanceMetadata {
     pub globals: Vec<(u32, u128)>,
     /// The address ranges that are free for the host's regions, in ascending order.
     pub free_ranges: Vec<Range<u64>>,
+    /// The regions from `mmap`.
+    pub mappings: Vec<Range<u64>>,
+    pub program_break: Option<ProgramBreak>,
     /// The descriptors that a new instance lacks, and whether each is the one from `actor_fd`.
     pub descriptors: Vec<(u32, bool)>,
     /// A delta has none unless it has changed.
@@ -68,7 +77,8 @@ pub struct InstanceMetadata {
 
 impl InstanceMetadata {
     fn encode(&self, bytes: &mut Vec<u8>) {
-        for number in [self.base, self.monotonic_ns, self.memory_size, self.thread_stacks] {
+        let clocks = [self.monotonic_ns, self.monotonic_offset_ns, self.cpu_time_ns];
+        for number in [self.base, self.memory_size, self.thread_stacks].into_iter().chain(clocks) {
             bytes.put_u64_le(number);
         }
         bytes.put_u32_le(self.next_child);
@@ -79,10 +89,16 @@ impl InstanceMetadata {
             bytes.put_u32_le(*index);
             bytes.put_u128_le(*bits);
         }
-        bytes.put_u32_le(self.free_ranges.len() as u32);
-        for range in &self.free_ranges {
-            bytes.put_u64_le(range.start);
-            bytes.put_u64_le(range.end);
+        for ranges in [&self.free_ranges, &self.mappings] {
+            bytes.put_u32_le(ranges.len() as u32);
+            for range in ranges {
+                bytes.put_u64_le(range.start);
+                bytes.put_u64_le(range.end);
+            }
+        }
+        bytes.put_u8(self.program_break.is_some().into());
+        if let Some(ProgramBreak { start, current, end }) = self.program_break {
+            [start, current, end].into_iter().for_each(|address| bytes.put_u64_le(address));
         }
         bytes.put_u32_le(self.descriptors.len() as u32);
         for (fd, is_signal) in &self.descriptors {
@@ -99,22 +115,39 @@ impl InstanceMetadata {
     fn decode(bytes: &mut Bytes) -> Result<Self, StateFormatError> {
         let metadata = Self {
             base: bytes.try_get_u64_le()?,
-            monotonic_ns: bytes.try_get_u64_le()?,
             memory_size: bytes.try_get_u64_le()?,
             thread_stacks: bytes.try_get_u64_le()?,
+            monotonic_ns: bytes.try_get_u64_le()?,
+            monotonic_offset_ns: bytes.try_get_u64_le()?,
+            cpu_time_ns: bytes.try_get_u64_le()?,
             next_child: bytes.try_get_u32_le()?,
             next_http_request: bytes.try_get_i32_le()?,
             is_heap_initialized: bytes.try_get_u8()? != 0,
             globals: list(bytes, |it| Ok((it.try_get_u32_le()?, it.try_get_u128_le()?)))?,
             free_ranges: list(bytes, |it| Ok(it.try_get_u64_le()?..it.try_get_u64_le()?))?,
+            mappings: list(bytes, |it| Ok(it.try_get_u64_le()?..it.try_get_u64_le()?))?,
+            program_break: match bytes.try_get_u8()? {
+                0 => None,
+                _ => Some(ProgramBreak {
+                    start: bytes.try_get_u64_le()?,
+                    current: bytes.try_get_u64_le()?,
+                    end: bytes.try_get_u64_le()?,
+                }),
+            },
             descriptors: list(bytes, |it| Ok((it.try_get_u32_le()?, it.try_get_u8()? != 0)))?,
             alarm_input: match bytes.try_get_u8()? {
                 0 => None,
                 _ => Some(list(bytes, Bytes::try_get_u8)?.into()),
             },
         };
-        let free = metadata.free_ranges.iter().flat_map(|range| [range.start, range.end]);
-        let mut bounds = free.chain([metadata.memory_size, FunctionLimits::MAX_MEMORY]);
+        let mut ranges = [&metadata.free_ranges[..], &metadata.mappings].concat();
+        if let Some(found @ ProgramBreak { start, current, end }) = metadata.program_break {
+            require([start, current, end, FunctionLimits::MAX_MEMORY].is_sorted())?;
+            ranges.push(found.region());
+        }
+        ranges.sort_by_key(|range| range.start);
+        let bounds = ranges.iter().flat_map(|range| [range.start, range.end]);
+        let mut bounds = bounds.chain([metadata.memory_size, FunctionLimits::MAX_MEMORY]);
         require(bounds.clone().is_sorted() && bounds.all(|bound| bound.is_multiple_of(PAGE)))?;
         Ok(metadata)
     }
@@ -162,14 +195,36 @@ impl StateEncoder {
     /// Appends the patch that turns `old` into `new`, unless they are equal.
     pub fn add_page(&mut self, index: usize, old: &ImagePage, new: &ImagePage) {
         let (old, new) = (old.as_chunks::<UNIT>().0, new.as_chunks::<UNIT>().0);
-        let mask =
-            old.iter().zip(new).rfold(0, |mask, (old, new)| mask << 1 | u64::from(old != new));
-        if mask != 0 {
-            self.reserve(PATCH_HEADER + IMAGE_PAGE);
-            self.current.put_u32_le(index as u32);
-            self.current.put_u64_le(mask);
-            set_bits(mask).for_each(|unit| self.current.put_slice(&new[unit]));
+        let mask = differences(old, new);
+        if mask == 0 {
+            return;
         }
+        self.reserve(PATCH_HEADER + new.len() + IMAGE_PAGE);
+        self.current.put_u32_le(index as u32);
+        self.current.put_u64_le(mask);
+        let word_masks = self.current.len();
+        self.current.put_bytes(0, mask.count_ones() as usize);
+        for (at, unit) in (word_masks..).zip(set_bits(mask)) {
+            let words = new[unit].as_chunks::<WORD>().0;
+            let changed = differences(old[unit].as_chunks().0, words);
+            self.current[at] = changed as u8;
+            match changed as u8 {
+                u8::MAX => self.current.put_slice(&new[unit]),
+                _ => set_bits(changed).for_each(|word| self.current.put_slice(&words[word])),
+            }
+        }
+    }
+
+    /// Appends the patch for a page of a region that has returned to zeros.
+    pub fn add_discarded(&mut self, index: usize) {
+        self.reserve(PATCH_HEADER);
+        self.current.put_u32_le(index as u32);
+        self.current.put_u64_le(0);
+    }
+
+    /// Takes the records that are complete.
+    pub fn take_full(&mut self) -> Vec<Bytes> {
+        std::mem::take(&mut self.records)
     }
 
     fn reserve(&mut self, bytes: usize) {
@@ -186,8 +241,17 @@ impl StateEncoder {
     }
 }
 
-fn set_bits(mask: u64) -> impl Iterator<Item = usize> {
-    (0..u64::BITS as usize).filter(move |bit| mask >> bit & 1 != 0)
+/// A bit for each of up to 64 parts, which is set if they differ.
+fn differences<const N: usize>(old: &[[u8; N]], new: &[[u8; N]]) -> u64 {
+    old.iter().zip(new).rfold(0, |mask, (old, new)| mask << 1 | u64::from(old != new))
+}
+
+fn set_bits(mut mask: u64) -> impl Iterator<Item = usize> {
+    std::iter::from_fn(move || {
+        let lowest = mask.trailing_zeros() as usize;
+        mask &= mask.checked_sub(1)?;
+        Some(lowest)
+    })
 }
 
 /// A checkpoint and the deltas that follow it.
@@ -226,11 +290,12 @@ impl DecodedState {
     }
 }
 
-/// The changed units of one page.
+/// The changed words of one page.
 pub struct PagePatch<'a> {
     pub index: usize,
     mask: u64,
-    units: &'a [u8],
+    word_masks: &'a [u8],
+    words: &'a [u8],
 }
 
 impl<'a> PagePatch<'a> {
@@ -238,13 +303,25 @@ impl<'a> PagePatch<'a> {
     pub fn take(body: &mut &'a [u8], size: usize) -> Result<Self, StateFormatError> {
         let (index, mask) = (body.try_get_u32_le()? as usize, body.try_get_u64_le()?);
         require(index < size / IMAGE_PAGE)?;
-        let units = body.split_off(..mask.count_ones() as usize * UNIT);
-        Ok(Self { index, mask, units: units.ok_or(StateFormatError::Damaged)? })
+        let mut take = |len: usize| body.split_off(..len).ok_or(StateFormatError::Damaged);
+        let word_masks = take(mask.count_ones() as usize)?;
+        let words = take(word_masks.iter().map(|mask| mask.count_ones() as usize * WORD).sum())?;
+        Ok(Self { index, mask, word_masks, words })
+    }
+
+    pub fn is_discard(&self) -> bool {
+        self.mask == 0
     }
 
     pub fn apply(&self, page: &mut ImagePage) {
-        for (unit, bytes) in set_bits(self.mask).zip(self.units.as_chunks::<UNIT>().0) {
-            page.as_chunks_mut().0[unit] = *bytes;
+        if self.words.len() == IMAGE_PAGE {
+            return page.copy_from_slice(self.words);
+        }
+        let mut words = self.words.as_chunks::<WORD>().0.iter();
+        for (unit, mask) in set_bits(self.mask).zip(self.word_masks) {
+            for (word, bytes) in set_bits((*mask).into()).zip(&mut words) {
+                page.as_chunks_mut().0[unit * (UNIT / WORD) + word] = *bytes;
+            }
         }
     }
 }
@@ -258,7 +335,15 @@ mod tests {
         let metadata = InstanceMetadata {
             base: 1,
             monotonic_ns: 2,
-            memory_size: 4 * PAGE,
+            monotonic_offset_ns: 13,
+            cpu_time_ns: 14,
+            mappings: vec![5 * PAGE..6 * PAGE, 2 * PAGE..3 * PAGE],
+            program_break: Some(ProgramBreak {
+                start: 4 * PAGE,
+                current: 4 * PAGE + 15,
+                end: 5 * PAGE,
+            }),
+            memory_size: 6 * PAGE,
             thread_stacks: 3,
             next_child: 4,
             next_http_request: 5,
@@ -287,7 +372,7 @@ mod tests {
         let (metadata, page, record) = sample();
         assert_eq!(
             (record.len(), xxhash_rust::xxh3::xxh3_64(&record)),
-            (262, 0x734f_06e0_d5a0_ab17)
+            (229, 0x5b37_31b1_6258_859c)
         );
         assert_eq!(decode(record), Ok((metadata, page)));
     }

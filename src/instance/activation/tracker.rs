@@ -4,7 +4,8 @@
 //! that it has changed, as they were after its previous turn. Its memory maps the base or the mirror
 //! copy-on-write, so only the pages that the kernel reports as private can differ from them.
 //!
-//! The host's regions are never tracked, because unmapping one changes memory without a write.
+//! Discarding part of a region changes memory without a write, so it also clears the mirror. The
+//! base is zeros there.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -13,16 +14,18 @@ use bytes::Bytes;
 use faasm_types::errno::{CallError, Errno};
 use faasm_util::quota::MappingPermit;
 use tokio::runtime::Handle;
+use tokio::sync::mpsc;
 use wasmtime::{Result, Store};
 
 use super::format::{PagePatch, StateEncoder};
-use super::remap::RemapPolicy;
-use crate::InstanceState;
+use super::remap::{FEW_PAGES, RemapPolicy};
+use crate::host::waits::block_state;
 use crate::memory::image::{IMAGE_PAGE, ImagePage, ZERO_PAGE, clear_memory, exclusive_memory};
 use crate::memory::mirror::MemoryMirror;
-use crate::memory::touched::private_pages;
+use crate::memory::touched::{private_pages, process_page_faults};
 use crate::snapshots::FunctionSnapshot;
 use crate::termination::abort_call;
+use crate::{InstanceState, WaitKind};
 
 /// The bytes that are scanned or mapped between two checks of the time slice.
 const STEP: usize = 16 << 20;
@@ -34,9 +37,15 @@ pub struct MemoryTracker {
     /// Whether the pages that are not private are known. Without a snapshot, they start as the
     /// module's data instead of the base.
     can_scan: bool,
+    /// The bytes that the module starts with. It has no data beyond them.
+    initial_size: usize,
     policy: RemapPolicy,
     /// The ranges that [`Self::remap_if_due`] has to map.
     due: Vec<Range<usize>>,
+    /// The ranges that it has last mapped, unless a part has been replaced since.
+    mapped: Vec<Range<usize>>,
+    /// The number of page faults before the last scan of those, and its result.
+    last_scan: Option<(u64, Vec<usize>)>,
     /// The mirror's share of the node's memory, in bytes, and of its mappings.
     charged: u64,
     mappings: Vec<MappingPermit>,
@@ -47,20 +56,38 @@ impl MemoryTracker {
     pub fn new(
         snapshot: Option<Arc<FunctionSnapshot>>,
         is_durable: bool,
-        control: Handle,
+        initial_size: usize,
+        state: &mut InstanceState,
     ) -> Result<Self> {
         let mirror = is_durable.then(MemoryMirror::new).transpose()?;
-        let (policy, due, charged, mappings) = Default::default();
+        if let Some(mirror) = &mirror {
+            state.regions.set_mirror(mirror.file().clone());
+        }
+        let control = state.control_runtime.clone();
+        let (policy, due, mapped, last_scan, charged, mappings) = Default::default();
         let can_scan = snapshot.is_some();
-        Ok(Self { snapshot, mirror, can_scan, policy, due, charged, mappings, control })
+        Ok(Self {
+            snapshot,
+            mirror,
+            can_scan,
+            initial_size,
+            policy,
+            due,
+            mapped,
+            last_scan,
+            charged,
+            mappings,
+            control,
+        })
     }
 
-    /// Encodes how `ranges` of the memory differ from the base.
+    /// Encodes how `ranges` of the memory differ from the base. Full records go to `sink`, if any.
     pub async fn checkpoint(
         &mut self,
         store: &mut Store<InstanceState>,
         ranges: &[Range<usize>],
         encoder: &mut StateEncoder,
+        sink: Option<&mpsc::Sender<Bytes>>,
     ) -> Result<()> {
         if self.mirror.is_some() {
             self.update_mirror(store, ranges, None).await?;
@@ -75,6 +102,16 @@ impl MemoryTracker {
                 None => memory_page(store, index)?,
             };
             encoder.add_page(index, base_page(self.snapshot.as_deref(), index), page);
+            if let Some(sink) = sink {
+                for record in encoder.take_full() {
+                    let sent =
+                        block_state(store.data_mut(), |_| WaitKind::Other, sink.send(record));
+                    if sent.await.is_err() {
+                        // The receiver has failed to store an earlier record, and reports that.
+                        return Ok(());
+                    }
+                }
+            }
             store.data_mut().end_slice_if_over().await;
         }
         Ok(())
@@ -87,6 +124,7 @@ impl MemoryTracker {
         ranges: &[Range<usize>],
         mut delta: Option<&mut StateEncoder>,
     ) -> Result<()> {
+        self.forget_discarded(store.data_mut(), delta.as_deref_mut()).await;
         let candidates = self.candidates(store, ranges).await?;
         if self.policy.on_turn(candidates.len()) {
             self.due = ranges.to_vec();
@@ -112,20 +150,49 @@ impl MemoryTracker {
         Ok(())
     }
 
+    async fn forget_discarded(
+        &mut self,
+        state: &mut InstanceState,
+        mut delta: Option<&mut StateEncoder>,
+    ) {
+        let mirror = self.mirror.as_mut().expect("a durable actor has a mirror");
+        let discarded: Vec<_> = state.regions.take_discarded().iter().collect();
+        for range in discarded {
+            self.mapped.clear();
+            for index in range.start as usize / IMAGE_PAGE..range.end as usize / IMAGE_PAGE {
+                if mirror.forget(index)
+                    && let Some(delta) = &mut delta
+                {
+                    delta.add_discarded(index);
+                }
+                state.end_slice_if_over().await;
+            }
+        }
+    }
+
     /// The indices of the pages that may have changed.
+    ///
+    /// A page of a mapped file becomes private only through a fault, so without one the last result
+    /// still holds. That is not true of anonymous memory, which the kernel may merge into huge pages.
     async fn candidates(
-        &self,
+        &mut self,
         store: &mut Store<InstanceState>,
         ranges: &[Range<usize>],
     ) -> Result<Vec<usize>> {
+        let faults = (self.mapped == ranges).then(process_page_faults).flatten();
+        if let Some((_, indices)) = self.last_scan.as_ref().filter(|(at, _)| Some(*at) == faults) {
+            return Ok(indices.clone());
+        }
         let (start, mut indices) = (exclusive_memory(store)?.as_ptr().addr(), Vec::new());
         for step in steps(ranges) {
             let addresses = start + step.start..start + step.end;
-            for run in if self.can_scan { private_pages(addresses) } else { vec![addresses] } {
+            let can_scan = self.can_scan || step.start >= self.initial_size;
+            for run in if can_scan { private_pages(addresses) } else { vec![addresses] } {
                 indices.extend((run.start - start) / IMAGE_PAGE..(run.end - start) / IMAGE_PAGE);
             }
             store.data_mut().end_slice_if_over().await;
         }
+        self.last_scan = faults.map(|faults| (faults, indices.clone()));
         Ok(indices)
     }
 
@@ -177,6 +244,13 @@ impl MemoryTracker {
             mirror.map_over(exclusive_memory(store)?, step)?;
             store.data_mut().end_slice_if_over().await;
         }
+        // Otherwise, freed regions would keep kernel mappings for which there are no permits.
+        let memory = exclusive_memory(store)?;
+        let gap_ends = ranges.iter().skip(1).map(|range| range.start).chain([memory.len()]);
+        for (range, gap_end) in ranges.iter().zip(gap_ends) {
+            clear_memory(&mut memory[range.end..gap_end])?;
+        }
+        (self.mapped, self.last_scan) = (ranges, None);
         self.policy.on_remap();
         Ok(())
     }
@@ -192,16 +266,25 @@ impl MemoryTracker {
         if !std::mem::replace(&mut self.can_scan, true) {
             clear_memory(exclusive_memory(store)?)?;
         }
-        if self.mirror.is_some() {
-            self.due = ranges.to_vec();
-            self.reserve(store.data_mut(), ranges, 0).await?;
-        }
         for body in bodies {
             let mut rest = &*body;
             while !rest.is_empty() {
                 self.apply(store, &PagePatch::take(&mut rest, size)?)?;
+                if self.due.is_empty()
+                    && self.mirror.as_ref().is_some_and(|it| it.count() > FEW_PAGES)
+                {
+                    self.due = ranges.to_vec();
+                    self.reserve(store.data_mut(), ranges, 0).await?;
+                }
                 store.data_mut().end_slice_if_over().await;
             }
+        }
+        // An actor with few changes must not need more memory to wake than it did to commit them.
+        if let Some(mirror) = self.mirror.as_mut().filter(|_| self.due.is_empty()) {
+            for index in mirror.indices() {
+                *memory_page(store, index)? = *mirror.page(index).expect("the page is stored");
+            }
+            self.reserve(store.data_mut(), ranges, 0).await?;
         }
         self.remap_if_due(store).await
     }
@@ -210,6 +293,12 @@ impl MemoryTracker {
         let Some(mirror) = &mut self.mirror else {
             return memory_page(store, patch.index).map(|page| patch.apply(page));
         };
+        if patch.is_discard() {
+            mirror.forget(patch.index);
+            return Ok(mirror
+                .file()
+                .clear((patch.index * IMAGE_PAGE) as u64, IMAGE_PAGE as u64)?);
+        }
         if let Some(page) = mirror.page(patch.index) {
             patch.apply(page);
             return Ok(());

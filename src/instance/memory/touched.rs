@@ -159,11 +159,20 @@ fn mincore_bytes(range: Range<usize>) -> io::Result<usize> {
 
 /// The number of page faults that the calling thread has caused.
 pub fn thread_page_faults() -> u64 {
+    page_faults(libc::RUSAGE_THREAD)
+}
+
+/// The same for all threads, including their system calls. Some sandboxes do not count faults.
+pub fn process_page_faults() -> Option<u64> {
+    Some(page_faults(libc::RUSAGE_SELF)).filter(|faults| *faults > 0)
+}
+
+fn page_faults(who: libc::c_int) -> u64 {
     // SAFETY: the struct consists of integers, and the kernel writes to nothing else. Test:
     // `written_pages_are_counted_with_and_without_the_scan`.
     let (result, usage) = unsafe {
         let mut usage: libc::rusage = std::mem::zeroed();
-        let result = libc::getrusage(libc::RUSAGE_THREAD, &raw mut usage);
+        let result = libc::getrusage(who, &raw mut usage);
         (result, usage)
     };
     debug_assert_eq!(result, 0, "getrusage fails only for invalid arguments");

@@ -1,0 +1,55 @@
+//! Keeps the quorum while a whole cluster stops. Otherwise the nodes without actors would exit
+//! first, and the others could no longer store their volatile actors.
+//!
+//! A stopping node polls its peers with the only request of the actor service, which is empty.
+
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use faasm_net::ServiceId;
+use faasm_types::id::NodeId;
+use faasm_util::clock;
+use faasm_wire::decode;
+use futures_util::future::join_all;
+
+use super::shell::ActorShell;
+use crate::TICK;
+
+/// How much later than this node a peer may get its signal.
+const SIGNAL_SKEW: Duration = Duration::from_millis(250);
+/// A peer that is silent for this long does not delay the shutdown further.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Whether a node has active actors, and whether it is stopping.
+type ShutdownStatus = (bool, bool);
+
+impl ActorShell {
+    pub fn shutdown_status(&self) -> ShutdownStatus {
+        (self.tables.lock().node.active_count() > 0, self.is_stopping.load(Ordering::Relaxed))
+    }
+
+    pub async fn wait_for_stopping_peers(&self, deadline: Instant) {
+        if self.calls.node.check_actors_allowed().is_ok() {
+            let peers = self.calls.node.connected().into_keys();
+            join_all(peers.map(|peer| self.wait_for_peer(peer, deadline))).await;
+        }
+    }
+
+    async fn wait_for_peer(&self, peer: NodeId, deadline: Instant) {
+        let signalled_by = clock::now() + SIGNAL_SKEW;
+        while clock::now() < deadline
+            && let Some((true, is_stopping)) = self.status_of(peer, deadline).await
+            && (is_stopping || clock::now() < signalled_by)
+        {
+            tokio::time::sleep(TICK).await;
+        }
+    }
+
+    /// Returns `None` if the peer is gone or does not respond.
+    async fn status_of(&self, peer: NodeId, deadline: Instant) -> Option<ShutdownStatus> {
+        let deadline = deadline.min(clock::now() + REPLY_TIMEOUT);
+        let reply = self.net.request(peer, ServiceId::Actors, &(), Bytes::new(), deadline);
+        decode("shutdown status", &reply.await.ok()?.head).ok()
+    }
+}
