@@ -353,6 +353,11 @@ pub struct CallControl {
     pub(super) has_other_threads: AtomicBool,
     /// Whether an actor's last turn left something that hibernation would lose.
     pub(super) holds_resources: AtomicBool,
+    /// These keep an actor's clocks from going backwards when it wakes.
+    pub(super) monotonic_offset_ns: AtomicU64,
+    pub(super) earlier_cpu_time_ns: AtomicU64,
+    /// Time before this, in [`monotonic_ns`], does not count towards the run-time limit.
+    exempt_until: AtomicU64,
 }
 
 /// Nanoseconds since an arbitrary instant in this process; never 0.
@@ -428,6 +433,17 @@ impl CallControl {
     /// Whether an actor between turns would lose nothing by hibernating, apart from its children.
     pub fn can_hibernate(&self) -> bool {
         !self.holds_resources.load(Ordering::Relaxed) && !self.has_other_threads()
+    }
+
+    /// Starts the run-time limit again after `delay`, because the host is working for the guest.
+    pub(super) fn restart_run_limit(&self, delay: Duration) {
+        self.exempt_until.store(monotonic_ns() + delay.as_nanos() as u64, Ordering::Relaxed);
+    }
+
+    /// Whether the host has stored or restored an actor's memory within the last `limit`.
+    pub fn is_exempt_from_run_limit(&self, limit: Duration) -> bool {
+        let until = self.exempt_until.load(Ordering::Relaxed);
+        until != 0 && Duration::from_nanos(monotonic_ns().saturating_sub(until)) < limit
     }
 
     /// Runs `poll` and counts its duration as run time.

@@ -70,6 +70,12 @@ impl ValueViews {
         self.host.as_ref().ok_or(Errno::NoSys)
     }
 
+    /// Ends the access, as the end of a call does, unless anything is mapped or locked. It has an
+    /// entry for each key that was used, with which an actor would grow.
+    pub fn close_if_unused(&mut self) {
+        self.host.take_if(|host| self.windows == 0 && host.locked_keys().is_empty());
+    }
+
     /// The keys of the values that are mapped.
     pub fn mapped_keys(&self) -> impl Iterator<Item = &str> {
         self.by_key.keys().map(AsRef::as_ref)

@@ -73,6 +73,13 @@ impl Objects {
     }
 }
 
+impl ObjectClient {
+    /// Whether this node has any object of the owner.
+    pub fn owns_objects(&self) -> bool {
+        self.user.objects.node.table.lock().has_owner(&self.user.user, self.owner)
+    }
+}
+
 impl UserObjects {
     /// Begins an object of `len` bytes, which count towards the quota from now on.
     pub async fn create(&self, owner: ObjectOwner, len: u64) -> Result<ObjectWriter, ObjectError> {

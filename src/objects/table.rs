@@ -157,6 +157,10 @@ impl<T> ObjectTable<T> {
         Some(entry.data)
     }
 
+    pub fn has_owner(&self, user: &ObjectUser, owner: ObjectOwner) -> bool {
+        self.owners.contains_key(&(user.clone(), owner))
+    }
+
     /// Removes all objects of an owner.
     pub fn end_owner(&mut self, user: &ObjectUser, owner: ObjectOwner) -> Vec<T> {
         let Some(entry) = self.owners.get(&(user.clone(), owner)) else { return Vec::new() };

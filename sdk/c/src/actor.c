@@ -61,6 +61,10 @@ int __faasm_run_turn(int handle, int (*handler)(const faasm_message *))
         out_of_memory();
     const faasm_message message = read_into(handle, data, len);
     const int result = handler(&message);
+#ifdef __wasm_atomics__
+    // While other threads run, the host flushes no stream.
+    fflush(stdout);
+#endif
     if (!is_small)
         discard(data, len);
     return result;

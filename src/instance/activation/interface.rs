@@ -8,6 +8,7 @@ use bytes::Bytes;
 use faasm_types::errno::CallError;
 use faasm_wire::scheduling::SchedulingOptions;
 use futures_util::future::BoxFuture;
+use tokio::sync::mpsc;
 
 /// The node's services for an activation. They are called on guest workers, and must not block.
 pub trait ActivationHost: Send + Sync {
@@ -59,6 +60,9 @@ pub enum ActorCommand {
     /// Encodes the whole state, in records that can replace all earlier ones. Unless it is forced,
     /// this fails if waking would lose anything, such as a socket.
     Checkpoint { is_forced: bool },
+    /// A forced checkpoint that sends records as they fill up. Its answer has the remaining ones,
+    /// and is incomplete if the receiver was dropped.
+    StreamCheckpoint(mpsc::Sender<Bytes>),
     /// Runs the save hook. The records are a checkpoint for any version of the function.
     Save,
     /// Completes the call with exit code 0.

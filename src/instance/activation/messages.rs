@@ -72,6 +72,7 @@ impl InstanceState {
         let limit = self.limits.log;
         self.log.renew(limit);
         self.memory_account.forget_denial();
+        self.logged_failures.clear();
         self.control.activity.forget_polls();
         let actor = self.actor();
         if message.is_alarm {
@@ -107,6 +108,15 @@ impl InstanceState {
             false => self.send_reply(reply),
         }
         Ok(())
+    }
+
+    /// Logs the captured stdout, which no reply is going to use, as far as it fits.
+    pub(crate) fn log_captured_stdout(&mut self) {
+        let captured = self.wasi.captured_stdout.as_mut().map(std::mem::take).unwrap_or_default();
+        if !captured.is_empty() {
+            self.memory_account.discharge(captured.len() as u64);
+            self.log.append(&captured);
+        }
     }
 
     pub(super) fn send_reply(&mut self, reply: TurnReply) {

@@ -1,6 +1,7 @@
 //! Captures and restores an instance's state, apart from the contents of its memory.
 
 use std::ops::Range;
+use std::sync::atomic::Ordering;
 
 use faasm_rewrite::exports;
 use faasm_util::memfd::PAGE;
@@ -10,8 +11,9 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::format::{InstanceMetadata, StateFormatError};
 use crate::InstanceState;
 use crate::host::wasi::descriptors::OpenFile;
-use crate::memory::image::exclusive_memory;
-use crate::memory::regions::InstanceRegions;
+use crate::host::wasi::process::cpu_time_ns;
+use crate::memory::image::{exclusive_memory, restore_region};
+use crate::memory::regions::RegionKind;
 use crate::module::ReadyModule;
 use crate::snapshots::{FunctionSnapshot, from_bits, grow_uncharged, mutable_globals, to_bits};
 use crate::termination::abort_call;
@@ -61,6 +63,8 @@ impl MetadataAccess {
             is_heap_initialized: state.is_heap_initialized,
             globals,
             free_ranges: state.regions.free_ranges().to_vec(),
+            mappings: state.regions.private_ranges().collect(),
+            program_break: state.program_break,
             descriptors: added.map(|(fd, open)| (fd, state.is_actor_signal(open))).collect(),
             ..capture_portable(state)
         })
@@ -93,7 +97,7 @@ impl MetadataAccess {
     }
 
     /// The parts of the memory that hold state, in whole WebAssembly pages: all except the free
-    /// ranges and the unused C stack.
+    /// ranges, the unused C stack and what lies above the program break.
     pub fn live_ranges(
         &self,
         store: &mut Store<InstanceState>,
@@ -107,6 +111,9 @@ impl MetadataAccess {
         let size = metadata.memory_size;
         let mut gaps = metadata.free_ranges.clone();
         gaps.extend(stack.filter(|stack| !stack.is_empty() && stack.end <= size));
+        let above_break =
+            metadata.program_break.map(|it| it.current.next_multiple_of(PAGE)..it.region().end);
+        gaps.extend(above_break);
         gaps.sort_by_key(|gap| gap.start);
         gaps.push(size..size);
         let (mut ranges, mut start) = (Vec::new(), 0);
@@ -124,6 +131,8 @@ impl MetadataAccess {
 pub fn capture_portable(state: &InstanceState) -> InstanceMetadata {
     InstanceMetadata {
         monotonic_ns: state.clock.get_or_init(|| state.host.clock()).monotonic(),
+        monotonic_offset_ns: state.control.monotonic_offset_ns.load(Ordering::Relaxed),
+        cpu_time_ns: cpu_time_ns(state),
         next_child: state.host.next_child_handle(),
         next_http_request: state.network.next_http_handle(),
         alarm_input: state.activation.as_ref().map(|actor| actor.alarm_input.clone()),
@@ -132,28 +141,41 @@ pub fn capture_portable(state: &InstanceState) -> InstanceMetadata {
 }
 
 pub fn restore_portable(state: &mut InstanceState, metadata: &InstanceMetadata) {
-    state.host.clock().observe_monotonic(metadata.monotonic_ns);
+    let clock = state.host.clock();
+    clock.observe_monotonic(metadata.monotonic_ns);
+    // The user's clock starts again in a cluster that was restored from a backup.
+    let behind = metadata.monotonic_ns.saturating_sub(clock.monotonic());
+    let offset = metadata.monotonic_offset_ns.saturating_add(behind);
+    state.control.monotonic_offset_ns.store(offset, Ordering::Relaxed);
+    state.control.earlier_cpu_time_ns.store(metadata.cpu_time_ns, Ordering::Relaxed);
     state.host.set_next_child_handle(metadata.next_child);
     state.actor().alarm_input = metadata.alarm_input.clone().unwrap_or_default();
     state.network.first_http_handle = metadata.next_http_request.max(0);
 }
 
-/// Grows the memory, and charges for the part that is not free.
+/// Grows the memory, charges for the part that is in use, and restores the regions.
 async fn restore_size(store: &mut Store<InstanceState>, metadata: &InstanceMetadata) -> Result<()> {
     let total = |ranges: &[Range<u64>]| ranges.iter().map(|it| it.end - it.start).sum::<u64>();
     let size = exclusive_memory(store)?.len() as u64;
     let growth = metadata.memory_size.checked_sub(size).ok_or(StateFormatError::Damaged)?;
     let state = store.data_mut();
-    let private =
-        (growth + total(state.regions.free_ranges())).saturating_sub(total(&metadata.free_ranges));
+    let above_break = metadata.program_break.map_or(0, |it| it.region().end - it.current);
+    let unused = total(&metadata.free_ranges) + above_break;
+    let private = (growth + total(state.regions.free_ranges())).saturating_sub(unused);
     state.memory_account.restore_thread_stacks(metadata.thread_stacks);
     if !(state.wait_for_growth(private).await && state.memory_account.add_private(private)) {
         let denial = state.memory_account.last_denial().expect("a failure records its denial");
         return Err(abort_call(denial.error()));
     }
     grow_uncharged(store, growth / PAGE).await.ok_or(StateFormatError::Damaged)?;
+    store.data_mut().regions.release_all();
+    let mappings = metadata.mappings.iter().map(|range| (range.clone(), RegionKind::Private));
+    let program_break = metadata.program_break.map(|it| (it.region(), RegionKind::Break));
+    for (range, kind) in mappings.chain(program_break) {
+        restore_region(store, range, kind)?;
+    }
+    store.data_mut().program_break = metadata.program_break;
     let regions = &mut store.data_mut().regions;
-    *regions = InstanceRegions::default();
     metadata.free_ranges.iter().for_each(|range| regions.add_range(range.clone()));
     Ok(())
 }

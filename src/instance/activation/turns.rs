@@ -4,10 +4,12 @@
 //! the activation, whereas an inner [`CallError`] fails only one command.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bytes::Bytes;
 use faasm_rewrite::exports;
 use faasm_types::errno::{CallError, Errno};
+use tokio::sync::mpsc;
 use wasmtime::{Func, Instance, Result, TypedFunc, WasmParams, WasmResults};
 
 use super::format::{DecodedState, StateEncoder};
@@ -25,6 +27,11 @@ use crate::{GuestThread, InstanceState, WaitKind, bridges};
 
 /// The most bytes from the end of the log that the error of a hook quotes.
 const MAX_QUOTED_LOG: usize = 500;
+/// Storing and restoring memory take up to this long without counting as the function's run time.
+/// Otherwise a large actor with a low limit could neither hibernate nor wake.
+const IMAGE_TIMEOUT: Duration = Duration::from_secs(300);
+const FLUSH_WARNING: &str = "faasm: failed to write the buffered output of a stream, which is lost; \
+    an actor must open its files again in its wake hook\n";
 
 type Captured = Result<Result<Vec<Bytes>, CallError>>;
 
@@ -62,8 +69,9 @@ pub async fn run(
     let flush = instance.get_typed_func(&mut *store, exports::FLUSH).ok();
     let access = MetadataAccess::new(store, module, instance, snapshot.as_deref())?;
     let state = store.data_mut();
-    let tracker = MemoryTracker::new(snapshot, actor.is_durable, state.control_runtime.clone())?;
     state.acquire_resources().await;
+    let tracker =
+        MemoryTracker::new(snapshot, actor.is_durable, module.initial_bytes as usize, state)?;
     state.activation = Some(Box::new(actor));
     let mut turns = TurnLoop {
         wasm,
@@ -89,6 +97,7 @@ impl TurnLoop<'_> {
     }
 
     async fn start(&mut self, records: Vec<Bytes>, has_snapshot: bool) -> Result<()> {
+        self.state().control.restart_run_limit(IMAGE_TIMEOUT);
         let Some(DecodedState { metadata, is_saved, bodies }) = DecodedState::decode(records)?
         else {
             return self.initialize(has_snapshot).await;
@@ -104,10 +113,12 @@ impl TurnLoop<'_> {
         let ranges = self.access.live_ranges(store, &metadata);
         self.tracker.restore(store, &ranges, bodies).await?;
         self.can_append_delta = true;
+        self.state().control.restart_run_limit(Duration::ZERO);
         self.call_if_exported(exports::ACTOR_WAKE).await.map(drop)
     }
 
     async fn initialize(&mut self, has_snapshot: bool) -> Result<()> {
+        self.state().control.restart_run_limit(Duration::ZERO);
         if !has_snapshot && !self.call_if_exported(exports::SNAPSHOT_INITIALIZE).await? {
             self.state().release_resources();
             self.wasm.run_initializers(self.module, self.instance).await?;
@@ -129,7 +140,10 @@ impl TurnLoop<'_> {
             match command {
                 ActorCommand::Message(message) => self.run_turn(message).await?,
                 ActorCommand::Checkpoint { is_forced } => {
-                    host.on_captured(Box::pin(self.checkpoint(is_forced)).await?);
+                    host.on_captured(Box::pin(self.checkpoint(is_forced, None)).await?);
+                }
+                ActorCommand::StreamCheckpoint(sink) => {
+                    host.on_captured(Box::pin(self.checkpoint(true, Some(&sink))).await?);
                 }
                 ActorCommand::Save => {
                     // The host may replace the stored records with these.
@@ -146,10 +160,20 @@ impl TurnLoop<'_> {
         state.actor().is_in_turn = true;
         let handle = state.open_message(message);
         let input = state.actor().open[&handle].input.clone();
+        state.log_captured_stdout();
         state.exchange_io(input);
         let code = call(self.wasm, &self.turn, handle).await?;
+        if self.state().actor().is_durable {
+            self.wait_until_alone().await;
+        }
         self.flush_stdio().await?;
         let state = self.state();
+        if !state.actor().open.contains_key(&handle) {
+            state.log_captured_stdout();
+        }
+        if is_alone(state) {
+            state.views.close_if_unused();
+        }
         let output = state.exchange_io(Bytes::new());
         state.actor().is_in_turn = false;
         state.child_output = None;
@@ -174,7 +198,7 @@ impl TurnLoop<'_> {
             let detail = format!("a durable actor must unlock {key:?} before its handler returns");
             return Err(abort_call(CallError::new(Errno::Inval, detail)));
         }
-        let records = self.capture(!self.can_append_delta).await?.map_err(abort_call)?;
+        let records = self.capture(!self.can_append_delta, None).await?.map_err(abort_call)?;
         (self.can_append_delta, self.is_recorded) = (!self.has_fallen_back, true);
         let state = self.state();
         state.flush_files().await.map_err(abort_call)?;
@@ -184,21 +208,31 @@ impl TurnLoop<'_> {
         self.tracker.remap_if_due(&mut self.wasm.store).await
     }
 
-    async fn checkpoint(&mut self, is_forced: bool) -> Captured {
+    async fn checkpoint(
+        &mut self,
+        is_forced: bool,
+        sink: Option<&mpsc::Sender<Bytes>>,
+    ) -> Captured {
         if !is_forced {
             let mut held = self.image_obstacles();
             held.extend(obstacles::external_resources(self.state()));
             let child = self.state().host.running_child();
             held.extend(child.map(|call| format!("the running chained call {call}")));
+            let has_objects = self.state().host.objects().is_some_and(|it| it.owns_objects());
+            held.extend(has_objects.then(|| "an object".into()));
+            held.extend(self.state().actor().is_alarm_changed.then(|| "a new alarm".into()));
             if !held.is_empty() {
                 let detail = format!("the actor cannot hibernate with {}", obstacles::join(held));
                 return Ok(Err(CallError::new(Errno::Again, detail)));
             }
         }
-        let records = self.capture(true).await?;
+        self.wait_until_alone().await;
+        let records = self.capture(true, sink).await?;
         // The host may fail to store them, so a delta must fit both them and the earlier records.
         self.can_append_delta &= self.is_recorded && !self.has_fallen_back;
+        self.state().control.restart_run_limit(IMAGE_TIMEOUT);
         self.tracker.remap_if_due(&mut self.wasm.store).await?;
+        self.state().control.restart_run_limit(Duration::ZERO);
         Ok(records)
     }
 
@@ -209,25 +243,36 @@ impl TurnLoop<'_> {
     }
 
     fn image_obstacles(&mut self) -> Vec<String> {
-        let mut found = obstacles::outside_image(self.state());
+        let mut found = obstacles::outside_actor_image(self.state());
         if self.module.exports.snapshot.is_none() {
             found.push("state outside its memory and its numeric globals".into());
         }
         found
     }
 
-    /// Encodes an image if that is possible, and otherwise falls back to the save hook.
-    async fn capture(&mut self, is_checkpoint: bool) -> Captured {
-        if !self.has_fallen_back {
+    /// Lets joined threads exit, unless others are known to keep running.
+    async fn wait_until_alone(&mut self) {
+        if !self.has_fallen_back && !is_alone(self.state()) {
+            self.state().control.restart_run_limit(IMAGE_TIMEOUT);
             self.state().release_resources();
             self.wasm.wait_until_alone().await;
             self.state().acquire_resources().await;
+            self.state().control.restart_run_limit(Duration::ZERO);
         }
+    }
+
+    /// Encodes an image if that is possible, and otherwise falls back to the save hook.
+    async fn capture(
+        &mut self,
+        is_checkpoint: bool,
+        sink: Option<&mpsc::Sender<Bytes>>,
+    ) -> Captured {
         let found = self.image_obstacles();
         if !found.is_empty() {
             return Box::pin(self.fall_back(obstacles::join(found))).await;
         }
         let store = &mut self.wasm.store;
+        store.data().control.restart_run_limit(IMAGE_TIMEOUT);
         let mut metadata = self.access.capture(store)?;
         if !std::mem::take(&mut store.data_mut().actor().is_alarm_changed) && !is_checkpoint {
             metadata.alarm_input = None;
@@ -235,9 +280,10 @@ impl TurnLoop<'_> {
         let ranges = self.access.live_ranges(store, &metadata);
         let mut encoder = StateEncoder::image(&metadata, is_checkpoint);
         match is_checkpoint {
-            true => self.tracker.checkpoint(store, &ranges, &mut encoder).await?,
+            true => self.tracker.checkpoint(store, &ranges, &mut encoder, sink).await?,
             false => self.tracker.update_mirror(store, &ranges, Some(&mut encoder)).await?,
         }
+        store.data().control.restart_run_limit(Duration::ZERO);
         self.has_fallen_back = false;
         Ok(Ok(encoder.finish()))
     }
@@ -282,6 +328,7 @@ impl TurnLoop<'_> {
         let Some(hook) = self.export(name).and_then(|it| it.typed(&self.wasm.store).ok()) else {
             return Ok(Err(failure(format!("the actor's code has no hook `int {name}(void)`"))));
         };
+        self.state().log_captured_stdout();
         self.state().exchange_io(input);
         self.state().wasi.captured_stdout = None;
         let code: i32 = call(self.wasm, &hook, ()).await?;
@@ -308,10 +355,11 @@ impl TurnLoop<'_> {
 
     async fn flush_stdio(&mut self) -> Result<()> {
         // Another thread may be blocked in a read, with the lock of its stream.
-        if self.state().thread.as_ref().is_none_or(GuestThread::is_alone)
+        if is_alone(self.state())
             && let Some(flush) = &self.flush
+            && call(self.wasm, flush, 0).await? != 0
         {
-            call(self.wasm, flush, 0).await?;
+            self.state().log_host_message(FLUSH_WARNING);
         }
         Ok(())
     }
@@ -327,6 +375,10 @@ where
     let result = result.map_err(|error| bridges::explain_mismatch(&mut wasm.store, error))?;
     wasm.store.data_mut().acquire_resources().await;
     Ok(result)
+}
+
+fn is_alone(state: &InstanceState) -> bool {
+    state.thread.as_ref().is_none_or(GuestThread::is_alone)
 }
 
 fn failure(detail: impl Into<String>) -> CallError {

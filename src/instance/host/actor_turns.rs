@@ -79,6 +79,10 @@ async fn reply(caller: &mut Guest<'_>, handle: i32, result: u32, ptr: u32, len: 
     }
     let output = guest::read_large(caller, ptr, len).await?;
     caller.data_mut().memory_account.discharge(len.into());
+    // While other messages are open, it may still become the output of the turn's first one.
+    if try_errno!(actor(caller)).open.keys().eq([&handle]) {
+        caller.data_mut().log_captured_stdout();
+    }
     let replied = caller.data_mut().reply(handle, Ok(result), output.into()).await;
     Ok(replied.map(|()| 0))
 }

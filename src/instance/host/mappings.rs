@@ -1,8 +1,11 @@
 //! Imports of module `faasm` on which the SDK builds `mmap` and `brk`. Unlike memory from `malloc`,
 //! this memory returns to the node when the guest releases it.
 
+use std::ops::Range;
+
 use faasm_types::errno::Errno;
 use faasm_util::coop::yield_now;
+use faasm_util::memfd::PAGE;
 use wasmtime::Linker;
 
 use super::heap::map;
@@ -16,11 +19,18 @@ const DISCARD_CHUNK: u64 = 4 << 20;
 const MAX_BREAK_SIZE: u64 = 1 << 30;
 
 /// The address range reserved for `brk`, and the current break.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProgramBreak {
-    start: u64,
-    current: u64,
-    end: u64,
+    pub start: u64,
+    pub current: u64,
+    pub end: u64,
+}
+
+impl ProgramBreak {
+    /// The reserved WebAssembly pages.
+    pub fn region(self) -> Range<u64> {
+        self.start..self.end.next_multiple_of(PAGE)
+    }
 }
 
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
@@ -89,7 +99,7 @@ async fn discard(caller: &mut Guest<'_>, address: u64, len: u64) -> bool {
             yield_now().await;
         }
         let chunk = DISCARD_CHUNK.min(len - done);
-        if !caller.data().regions.discard(address + done..address + done + chunk) {
+        if !caller.data_mut().regions.discard(address + done..address + done + chunk) {
             return false;
         }
         done += chunk;

@@ -65,6 +65,8 @@ pub struct LoadedLibraries {
     table_slots: HashMap<usize, u32>,
     /// Whether `table_slots` includes the program's functions.
     is_program_indexed: bool,
+    /// Whether the lookup of a symbol has added its function to the table.
+    pub has_added_function: bool,
     /// Symbols that always resolve to the program's definition: its stubs for the libraries that it
     /// was linked against, and its copies of their data.
     linked: HashSet<String>,
@@ -123,6 +125,7 @@ impl LoadedLibraries {
             loaded: Vec::new(),
             table_slots: HashMap::new(),
             is_program_indexed: false,
+            has_added_function: false,
             linked: HashSet::new(),
             tags: HashMap::new(),
             host_objects: 0,

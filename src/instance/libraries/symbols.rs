@@ -111,6 +111,7 @@ pub fn table_slot(
     let index = grow_table(caller, table, 1, Ref::Func(Some(function))).map_err(full)?;
     let index = u32::try_from(index).unwrap_or(u32::MAX);
     caller.data_mut().libraries.table_slots.insert(key, index);
+    caller.data_mut().libraries.has_added_function = true;
     Ok(index)
 }
 

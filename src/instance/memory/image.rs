@@ -1,6 +1,7 @@
 //! The memory of a snapshot, which instances map copy-on-write and are reset to.
 
 use std::io;
+use std::ops::Range;
 use std::os::fd::AsFd;
 
 use faasm_util::memfd::{Memfd, PAGE};
@@ -9,6 +10,7 @@ use wasmtime::{Store, ensure, format_err};
 
 use super::image_layout::{ImageExtent, ImageLayout};
 use super::mapping::{avoid_huge_pages, map_private, map_zeros};
+use super::regions::RegionKind;
 use super::reset::discard_pages;
 use super::touched::{TouchedPages, scan_touched};
 use crate::engine::{WARM_PAGE_SIZE, supports_warm_pool};
@@ -173,7 +175,7 @@ pub fn clear_memory(memory: &mut [u8]) -> io::Result<()> {
 /// The caller must hold the call's resources.
 pub fn exclusive_memory(store: &mut Store<InstanceState>) -> wasmtime::Result<&mut [u8]> {
     let state = store.data();
-    ensure!(state.memory_handle.is_none() && state.regions.is_empty(), "the memory is in use");
+    ensure!(state.memory_handle.is_none() && !state.regions.has_windows(), "the memory is in use");
     if let Some(memory) = state.memory {
         return Ok(memory.data_mut(store));
     }
@@ -184,6 +186,24 @@ pub fn exclusive_memory(store: &mut Store<InstanceState>) -> wasmtime::Result<&m
     // run nor start another while the store is borrowed. There is no handle or shared region. Test:
     // `a_module_with_threads_starts_from_its_snapshot`.
     Ok(unsafe { std::slice::from_raw_parts_mut(base, len) })
+}
+
+/// Turns whole pages of a new instance's memory into a region. There must be no free range yet.
+pub fn restore_region(
+    store: &mut Store<InstanceState>,
+    range: Range<u64>,
+    kind: RegionKind,
+) -> wasmtime::Result<()> {
+    let memory = exclusive_memory(store)?;
+    ensure!(range.end <= memory.len() as u64, "a region lies outside the memory");
+    let base = memory.as_mut_ptr();
+    let regions = &mut store.data_mut().regions;
+    regions.add_range(range.clone());
+    // SAFETY: `base` is the memory of the store that holds these regions. The range lies within it,
+    // and the borrow has ended. Test: `random_mappings_are_restored_exactly`.
+    let mapped = unsafe { regions.map(base, range.end - range.start, kind)? };
+    ensure!(mapped == Some(range), "a region was restored at another address");
+    Ok(())
 }
 
 #[cfg(test)]

@@ -77,7 +77,7 @@ pub unsafe fn discard(address: *mut u8, len: usize) -> io::Result<()> {
 /// Zeroes a range of any alignment, and frees the host pages that lie entirely within it.
 ///
 /// # Safety
-/// The range must be accessible, private and anonymous memory, and no reference to it may exist.
+/// The range must be an accessible, private mapping of zeros, and no reference to it may exist.
 pub unsafe fn zero(address: *mut u8, len: usize) -> io::Result<()> {
     let pages = whole_pages(address.addr(), len, rustix::param::page_size());
     // SAFETY: the three parts make up the caller's range. Test: `zeroing_spares_the_neighbours`.

@@ -3,6 +3,7 @@
 use std::io;
 use std::ops::Range;
 use std::os::fd::AsFd;
+use std::sync::Arc;
 
 use faasm_util::memfd::Memfd;
 use faasm_wire::function::FunctionLimits;
@@ -16,7 +17,7 @@ const SIZE: usize = FunctionLimits::MAX_MEMORY as usize;
 
 /// Holds each page at its own address in an in-memory file.
 pub struct MemoryMirror {
-    file: Memfd,
+    file: Arc<Memfd>,
     /// The address of a shared mapping of `file`.
     view: usize,
     /// Reading a hole would allocate it, so the file is read only where this is set.
@@ -26,11 +27,23 @@ pub struct MemoryMirror {
 
 impl MemoryMirror {
     pub fn new() -> io::Result<Self> {
-        let file = Memfd::new(SIZE as u64)?;
+        let file = Arc::new(Memfd::new(SIZE as u64)?);
         let (address, protection) = (std::ptr::null_mut(), ProtFlags::READ | ProtFlags::WRITE);
         // SAFETY: the kernel chooses the address, so nothing is replaced.
         let view = unsafe { mmap(address, SIZE, protection, MapFlags::SHARED, file.as_fd(), 0)? };
         Ok(Self { file, view: view.expose_provenance(), is_stored: Vec::new(), count: 0 })
+    }
+
+    /// For the instance's regions, which clear parts of it only while the guest runs.
+    pub fn file(&self) -> &Arc<Memfd> {
+        &self.file
+    }
+
+    /// Records that a page of the file was cleared, and returns whether it was stored.
+    pub fn forget(&mut self, index: usize) -> bool {
+        let was_stored = self.is_stored.get_mut(index).is_some_and(std::mem::take);
+        self.count -= usize::from(was_stored);
+        was_stored
     }
 
     /// The number of stored pages.
@@ -49,7 +62,7 @@ impl MemoryMirror {
         self.is_stored.get(index).filter(|is_stored| **is_stored)?;
         let page = std::ptr::with_exposed_provenance_mut(self.view + index * IMAGE_PAGE);
         // SAFETY: `insert` has written this page, so it is within the view, which is mapped until
-        // `self` is dropped. All other mappings are private, so only `self` writes to the file.
+        // `self` is dropped. All other mappings are private, and the guest is not running.
         // Test: `random_turns_are_restored_exactly`.
         Some(unsafe { &mut *page })
     }

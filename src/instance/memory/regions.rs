@@ -7,6 +7,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use faasm_util::memfd::{Memfd, PAGE};
+use faasm_util::ranges::ByteRanges;
 
 use super::mapping::{map_shared, map_zeros, zero};
 
@@ -130,6 +131,9 @@ pub struct InstanceRegions {
     table: RegionTable,
     /// The host address of the memory. Set before the first mapping.
     base: usize,
+    windows: usize,
+    /// A durable actor's mirror, which its private regions may map, and what was cleared in it.
+    mirror: Option<Box<(Arc<Memfd>, ByteRanges)>>,
 }
 
 impl InstanceRegions {
@@ -138,9 +142,25 @@ impl InstanceRegions {
         self.table.add_free(range);
     }
 
-    /// Whether nothing is mapped.
-    pub fn is_empty(&self) -> bool {
-        self.table.used.is_empty()
+    /// Whether any region is shared.
+    pub fn has_windows(&self) -> bool {
+        self.windows > 0
+    }
+
+    /// Makes [`Self::discard`] clear the same offsets of this file.
+    pub fn set_mirror(&mut self, file: Arc<Memfd>) {
+        self.mirror = Some(Box::new((file, ByteRanges::default())));
+    }
+
+    /// Returns what was cleared in the mirror since the previous call.
+    pub fn take_discarded(&mut self) -> ByteRanges {
+        self.mirror.as_mut().map(|mirror| std::mem::take(&mut mirror.1)).unwrap_or_default()
+    }
+
+    /// The regions from `mmap`, in no particular order.
+    pub fn private_ranges(&self) -> impl Iterator<Item = Range<u64>> {
+        let used = self.table.used.iter();
+        used.filter(|it| matches!(it.kind, RegionKind::Private)).map(|it| it.range.clone())
     }
 
     /// The ranges in which nothing is mapped, in ascending order.
@@ -193,6 +213,7 @@ impl InstanceRegions {
             self.table.remove(range.start);
             return Err(error);
         }
+        self.windows += 1;
         Ok(Some(range))
     }
 
@@ -211,7 +232,7 @@ impl InstanceRegions {
 
     /// Zeroes whole 4 KiB pages and returns their physical memory to the kernel. Returns `false`
     /// unless they all lie in one region that is not shared.
-    pub fn discard(&self, part: Range<u64>) -> bool {
+    pub fn discard(&mut self, part: Range<u64>) -> bool {
         let contains = |it: &MemoryRegion| {
             it.range.start <= part.start && part.end <= it.range.end && it.kind.file().is_none()
         };
@@ -220,9 +241,13 @@ impl InstanceRegions {
         if !is_aligned || part.is_empty() || !self.table.used.iter().any(contains) {
             return false;
         }
-        // SAFETY: the range lies in an anonymous region of the memory at `base`, whose instance
-        // outlives these regions.
-        let discarded = unsafe { zero(self.address_of(&part), length(&part)) };
+        let cleared = self.mirror.as_deref_mut().map_or(Ok(()), |(file, discarded)| {
+            file.clear(part.start, part.end - part.start).map(|()| discarded.add(part.clone()))
+        });
+        // SAFETY: the range lies in a private region of the memory at `base`, whose instance
+        // outlives these regions. Any file behind it now has zeros there.
+        let discarded =
+            cleared.and_then(|()| unsafe { zero(self.address_of(&part), length(&part)) });
         discarded
             .inspect_err(|error| tracing::warn!(%error, "failed to discard guest memory"))
             .is_ok()
@@ -233,6 +258,7 @@ impl InstanceRegions {
     pub fn release(&mut self, start: u64) -> bool {
         let Some(region) = self.table.remove(start) else { return false };
         self.clear(&region.range);
+        self.windows -= usize::from(region.kind.file().is_some());
         true
     }
 
@@ -243,6 +269,7 @@ impl InstanceRegions {
         for region in regions.iter().filter(|region| region.kind.file().is_some()) {
             self.clear(&region.range);
         }
+        self.windows = 0;
     }
 
     fn clear(&self, range: &Range<u64>) {

@@ -22,6 +22,8 @@ const PREFIX: &str = "cannot take a snapshot: ";
 const MAX_NAMED: usize = 10;
 /// The most directory entries that are searched for the name of an open file.
 const MAX_SEARCHED_ENTRIES: usize = 100_000;
+/// The most regions from `mmap` in the image of an actor. Each of its deltas lists them.
+const MAX_ACTOR_MAPPINGS: usize = 1_024;
 
 pub fn unrestorable(reason: &str) -> wasmtime::Error {
     GuestStop::Fail(CallError::new(Errno::Inval, format!("{PREFIX}{reason}"))).into()
@@ -61,7 +63,9 @@ pub async fn check_resources(state: &mut InstanceState) -> Result<()> {
     let closed = (0..=PREOPEN_FD).filter(|fd| state.wasi.table.get(*fd).is_err());
     let mut found: Vec<_> = closed.map(|fd| format!("descriptor {fd} closed")).collect();
     found.extend(external_resources(state));
+    found.extend(locks(state));
     found.extend(outside_image(state));
+    found.extend(state.regions.private_kinds().map(|kind| format!("memory from {kind}")));
     let host = state.host.clone();
     for (child, call) in (0..).map_while(|child| Some((child, host.child_id(child)?))) {
         if host.wait_any(vec![child], Some(Duration::ZERO)).await.is_err() {
@@ -88,8 +92,9 @@ pub fn external_resources(state: &mut InstanceState) -> Vec<String> {
 pub fn has_resources(state: &mut InstanceState) -> bool {
     !state.wasi.table.iter().all(|(fd, open)| is_restorable(state, fd, open))
         || !other_resources(state).is_empty()
-        || !state.regions.is_empty()
+        || state.regions.has_windows()
         || state.libraries.requirements(0).is_some()
+        || !actor_obstacles(state).is_empty()
 }
 
 fn is_restorable(state: &InstanceState, fd: u32, open: &OpenFile) -> bool {
@@ -99,18 +104,36 @@ fn is_restorable(state: &InstanceState, fd: u32, open: &OpenFile) -> bool {
 fn other_resources(state: &mut InstanceState) -> Vec<String> {
     let mut found =
         Vec::from_iter(temporary_file(&state.wasi.files).map(|name| format!("the file {name:?}")));
-    found.extend(state.views.locked_keys().iter().map(|key| format!("a lock on {key:?}")));
     if state.network.http_requests().is_some_and(|requests| requests.has_open()) {
         found.push("an HTTP request".into());
     }
     found
 }
 
+fn locks(state: &InstanceState) -> Vec<String> {
+    state.views.locked_keys().iter().map(|key| format!("a lock on {key:?}")).collect()
+}
+
+/// Names what an actor could not continue without, and would not notice to be missing.
+pub fn outside_actor_image(state: &InstanceState) -> Vec<String> {
+    [outside_image(state), actor_obstacles(state)].concat()
+}
+
+fn actor_obstacles(state: &InstanceState) -> Vec<String> {
+    let mut found = locks(state);
+    if state.libraries.has_added_function && state.libraries.requirements(0).is_none() {
+        found.push("a function pointer from dlsym".into());
+    }
+    if state.regions.private_ranges().count() > MAX_ACTOR_MAPPINGS {
+        found.push(format!("memory from mmap in more than {MAX_ACTOR_MAPPINGS} regions"));
+    }
+    found
+}
+
 /// Names the parts of the instance itself that an image of its memory and globals would lack.
-pub fn outside_image(state: &InstanceState) -> Vec<String> {
+fn outside_image(state: &InstanceState) -> Vec<String> {
     let mapped = state.views.mapped_keys().map(|key| format!("a mapping of the value {key:?}"));
     let mut found: Vec<_> = mapped.collect();
-    found.extend(state.regions.private_kinds().map(|kind| format!("memory from {kind}")));
     let others = [
         (state.libraries.requirements(0).is_some(), "a loaded shared library"),
         (state.thread.as_ref().is_some_and(|thread| !thread.is_alone()), "a running thread"),

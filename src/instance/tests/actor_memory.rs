@@ -1,11 +1,13 @@
 //! An actor's records reproduce its memory exactly, and are no larger than its changes.
 
+use std::time::Duration;
+
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::actor_host::{TestActor, message};
 use super::snapshots::with_snapshot;
-use super::support::{FunctionFixture, error};
+use super::support::{FunctionFixture, error, wait_until};
 use crate::activation::ActorCommand;
 
 const PAGE: usize = 64 << 10;
@@ -123,4 +125,41 @@ fn an_image_is_rejected_by_other_code() {
     assert!(actor.execute(ActorCommand::Save).unwrap_err().detail.contains("has no hook"));
     let other = TestActor::volatile(&world, &with_snapshot(&world, &entry), actor.checkpoint());
     assert!(error(other.run.wait()).detail.contains("another module or snapshot"));
+}
+
+#[test]
+fn a_streamed_checkpoint_waits_for_its_receiver_outside_the_run_time_limit() {
+    let world = FunctionFixture::new(4);
+    let entry = world.module(&program(PLAIN));
+    let mut actor = TestActor::volatile(&world, &entry, Vec::new());
+    let fill =
+        MemoryEdit { pages: 32, start: PAGE, byte: 1, len: 63 * PAGE, output_len: 64 * PAGE };
+    let filled = actor.turn(message(&fill.input())).output;
+    let (abandoned, _) = tokio::sync::mpsc::channel(1);
+    actor.execute(ActorCommand::StreamCheckpoint(abandoned)).unwrap();
+
+    let ((sink, mut full), control) = (tokio::sync::mpsc::channel(1), actor.run.control.clone());
+    let receiver = std::thread::spawn(move || {
+        wait_until("a record is full", || !full.is_empty());
+        assert!(control.is_exempt_from_run_limit(Duration::from_nanos(1)));
+        std::iter::from_fn(|| full.blocking_recv()).collect()
+    });
+    let rest = actor.execute(ActorCommand::StreamCheckpoint(sink)).unwrap();
+    assert_eq!(rest.len(), 1);
+    let mut woken = TestActor::volatile(&world, &entry, [receiver.join().unwrap(), rest].concat());
+    let read = MemoryEdit { output_len: 64 * PAGE, ..MemoryEdit::default() };
+    assert!(woken.turn(message(&read.input())).output[PAGE..] == filled[PAGE..]);
+    assert!(!actor.run.control.is_exempt_from_run_limit(Duration::from_nanos(1)));
+}
+
+#[test]
+fn waking_does_not_charge_twice_for_untouched_memory() {
+    let world = FunctionFixture::new(4);
+    let entry = with_snapshot(&world, &world.module(&program(PLAIN)));
+    let mut actor = TestActor::durable(&world, &entry, Vec::new());
+    actor.turn(message(&MemoryEdit { pages: 500, ..MemoryEdit::default() }.input()));
+    let before = world.functions.memory_used();
+    let mut woken = TestActor::durable(&world, &entry, actor.stop());
+    woken.turn(message(&MemoryEdit::default().input()));
+    assert!(world.functions.memory_used() < before + (2 << 20));
 }

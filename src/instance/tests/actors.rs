@@ -19,6 +19,10 @@ const COUNT: &str = "(i32.store (i32.const 100) (i32.add (i32.load (i32.const 10
     (i32.load (i32.const 100))";
 const MAP: &str =
     "(i32.store (i32.const 104) (i32.wrap_i64 (call $map (i32.const 1)))) (i32.const 0)";
+/// One more mapping than an image can have.
+const MAP_MANY: &str = "(loop $more
+    (i32.store (i32.const 104) (i32.wrap_i64 (call $map (i32.const 1))))
+    (br_if $more (i32.le_u (memory.size) (i32.const 1025)))) (i32.const 0)";
 const IDLE: ActorCommand = ActorCommand::Checkpoint { is_forced: false };
 
 /// An actor whose message is the index of a handler. `$print` writes five bytes to a descriptor.
@@ -41,6 +45,7 @@ fn program(handlers: &[&str], hooks: &str) -> String {
     (import "faasm" "actor_call" (func $call (param i32 i32 i32) (result i32)))
     (import "faasm" "memory_map" (func $map (param i32) (result i64)))
     (import "faasm" "memory_unmap" (func $unmap (param i32) (result i32)))
+    (import "faasm" "library_find" (func $dlsym (param i32 i32 i32) (result i64)))
     (import "faasm" "descriptor_copy" (func $dup (param i32 i32 i32) (result i32)))
     (import "faasm" "descriptor_poll" (func $poll (param i32 i32 i64) (result i32)))
     (import "wasi_snapshot_preview1" "fd_read" (func $read (param i32 i32 i32 i32) (result i32)))
@@ -71,7 +76,7 @@ fn a_durable_turn_that_fails_never_replies() {
     for (ending, detail) in [
         ("unreachable", "unreachable"),
         ("(call $exit (i32.const 0))", "the actor exited with code 0"),
-        (MAP, "cannot be stored while it has memory from mmap"),
+        (MAP_MANY, "cannot be stored while it has memory from mmap"),
     ] {
         let handler = format!("(call $answer (local.get $message) (i32.const 0)) {ending}");
         let actor =
@@ -112,10 +117,11 @@ fn a_descriptor_prevents_idle_hibernation_and_is_stale_after_a_forced_one() {
 }
 
 #[test]
-fn the_save_hook_stands_in_for_an_image_while_there_is_a_mapping() {
+fn the_save_hook_stands_in_for_an_image_while_there_are_too_many_mappings() {
     let world = FunctionFixture::new(4);
-    let (unmap, size) = ("(call $unmap (i32.load (i32.const 104)))", "(memory.size)");
-    let entry = world.module(&program(&[COUNT, MAP, unmap, size], HOOKS));
+    let unmap = "(call $unmap (i32.load (i32.const 104)))";
+    let size = "(i32.rem_u (memory.size) (i32.const 1024))";
+    let entry = world.module(&program(&[COUNT, MAP_MANY, unmap, size, MAP], HOOKS));
     let mut actor = TestActor::durable(&world, &entry, Vec::new());
     assert_eq!(results(&mut actor, [0]), [1]);
     assert!(actor.turn(message(&[1])).log.ends_with(b"only what its save hook writes is stored\n"));
@@ -124,7 +130,7 @@ fn the_save_hook_stands_in_for_an_image_while_there_is_a_mapping() {
     assert_eq!(results(&mut loaded, [0, 3]), [3, 1]);
     assert_eq!(results(&mut actor, [2, 0]), [0, 3]);
     let mut woken = TestActor::durable(&world, &entry, actor.stop());
-    assert_eq!(results(&mut woken, [0, 3, 1, 3]), [4, 2, 0, 2], "the free range is reused");
+    assert_eq!(results(&mut woken, [0, 3, 4, 3]), [4, 2, 0, 2], "the free range is reused");
 }
 
 #[test]
@@ -209,4 +215,14 @@ fn misused_imports_return_errors() {
     let mut actor = TestActor::durable(&world, &world.module(&text), Vec::new());
     assert_eq!(results(&mut actor, [0, 1, 2, 3, 4]), misuses.map(|(_, error)| error as u8));
     assert_eq!(world.main(&text).result, Ok(Errno::Perm as u8));
+}
+
+#[test]
+fn a_function_that_dlsym_adds_to_the_table_prevents_an_image() {
+    let world = FunctionFixture::new(4);
+    let find = "(i32.wrap_i64 (call $dlsym (i32.const -1) (i32.const 16) (i32.const 5)))";
+    let parts = r#"(table (export "__indirect_function_table") 1 funcref) (func (export "hello"))"#;
+    let actor = TestActor::durable(&world, &world.module(&program(&[find], parts)), Vec::new());
+    actor.send(message(&[0]));
+    assert!(error(actor.run.wait()).detail.contains("a function pointer from dlsym"));
 }

@@ -4,6 +4,7 @@ mod snapshots;
 mod support;
 
 mod actor_host;
+mod actor_mappings;
 mod actor_memory;
 mod actors;
 mod basics;

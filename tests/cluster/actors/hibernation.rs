@@ -13,6 +13,8 @@ fn an_idle_actor_hibernates_and_wakes_with_its_variables() {
     upload_probe(cluster, "snapshot", "actor=durable&snapshot");
     let holder = cluster.actor("volatile", "holder");
     holder.ask("open file");
+    let owner = cluster.actor("durable", "owner");
+    owner.ask("put abc");
     for function in ["volatile", "durable", "snapshot"] {
         let actor = cluster.actor(function, "idle");
         actor.ask("add 5; fill 3");
@@ -26,7 +28,9 @@ fn an_idle_actor_hibernates_and_wakes_with_its_variables() {
         assert_eq!(cluster.actor(function, "idle").ask("add 0"), "6");
     }
     assert_eq!(holder.ask("write four"), "4", "an open file keeps an actor active");
+    assert_eq!([owner.ask("wakes"), owner.ask("take")], ["0", "3"], "and so does an object");
     waking_renews_only_the_variables_that_changed(cluster);
+    owner.wait_for_status("hibernated");
 }
 
 fn waking_renews_only_the_variables_that_changed(cluster: &Processes) {
@@ -114,6 +118,9 @@ fn a_restart_of_the_whole_cluster_keeps_volatile_actors() {
     let actors = [(1, "a"), (2, "b"), (3, "c")]
         .map(|(node, key)| cluster.actor("volatile", key).through(node));
     assert_eq!(actors.map(|actor| actor.ask("add 1")), ["1"; 3]);
+    // The other nodes must keep the quorum until this turn has ended.
+    actors[0].ask("alarm 0 signal busy, sleep 2000");
+    wait_for_signal(cluster, "busy");
     cluster.run_ok(&["cluster", "down"]);
     cluster.restart();
     assert_eq!(actors.map(|actor| actor.ask("add 1")), ["2"; 3]);

@@ -4,9 +4,12 @@ use std::thread;
 
 use faasm::errno::Errno;
 use faasm_testkit::actors::Batch;
+use faasm_testkit::guests::guest_bytes;
 use faasm_testkit::processes::Processes;
 
-use super::{MODES, cluster_with_probes, error, run_plain, signal, upload_probe, wait_for_signal};
+use super::{
+    MODES, cluster_with_probes, error, run_plain, signal, upload, upload_probe, wait_for_signal,
+};
 
 #[test]
 fn a_failure_affects_only_what_the_mode_allows() {
@@ -16,6 +19,8 @@ fn a_failure_affects_only_what_the_mode_allows() {
     a_volatile_actor_restarts_in_a_new_generation(cluster);
     the_run_time_limit_applies_to_each_message(cluster);
     a_lock_must_not_outlive_a_durable_turn(cluster);
+    an_image_never_claims_a_lock_that_was_released(cluster);
+    the_cpu_time_continues_and_a_stale_stream_is_reported(cluster);
     a_cancellation_notifies_the_handler(cluster);
     for mode in MODES {
         a_message_that_expires_in_the_mailbox_never_runs(cluster, mode);
@@ -68,6 +73,42 @@ fn the_run_time_limit_applies_to_each_message(cluster: &Processes) {
     assert_eq!([stuck.ask("add 0"), idle.ask("wakes")], ["1", "0"]);
 }
 
+fn an_image_never_claims_a_lock_that_was_released(cluster: &Processes) {
+    upload_probe(cluster, "holder", "actor=volatile");
+    let actor = cluster.actor("holder", "a");
+    actor.ask("add 1; fill 1; lock held");
+    cluster.run_ok(&["config", "alice/holder", "--log=1KiB"]);
+    cluster.run_ok(&["actors", "upgrade", "alice/holder"]);
+    assert_eq!([actor.ask("add 0"), actor.ask("verify")], ["1", "0 MiB"], "it used its hooks");
+}
+
+/// Returns the output and the log of a message.
+fn invoke(cluster: &Processes, function: &str, key: &str, message: &str) -> [String; 2] {
+    let function = format!("alice/{function}");
+    let output = cluster.faasm(&["invoke", &function, "--actor", key, "--input", message]);
+    [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).trim().to_owned())
+}
+
+fn the_cpu_time_continues_and_a_stale_stream_is_reported(cluster: &Processes) {
+    let run = |message| invoke(cluster, "durable", "libc", message);
+    run("cpu 100; fopen journal; fputs a");
+    run("trap");
+    let [cpu_ms, log] = run("fputs b; cpu 0");
+    assert!(cpu_ms.parse::<u32>().unwrap() >= 100, "{cpu_ms}");
+    assert!(log.contains("failed to write the buffered output"), "{log}");
+    assert_eq!(run("fopen journal"), ["1", ""]);
+    run("fputs c");
+    assert_eq!(cluster.admin().request(1, "GET /v1/files/alice/journal", b"").text(), "ac");
+}
+
+fn stdout_is_the_reply_or_else_in_the_log(cluster: &Processes) {
+    upload(cluster, "printer", "actor=volatile", &guest_bytes("actors/background"));
+    cluster.run_ok(&["config", "alice/printer", "--output=stdout"]);
+    assert_eq!(invoke(cluster, "printer", "a", "print"), ["print", ""]);
+    assert_eq!(invoke(cluster, "printer", "a", "reply"), ["explicit", "reply"]);
+    cluster.run_ok(&["actors", "rm", "alice/printer", "a"]);
+}
+
 fn a_lock_must_not_outlive_a_durable_turn(cluster: &Processes) {
     let actor = cluster.actor("durable", "locking");
     assert_eq!(actor.send("add 1; lock shared").code(), "FAASM_EINVAL");
@@ -100,6 +141,7 @@ fn handlers_use_the_whole_api() {
     }
     only_a_volatile_actor_replies_out_of_order(cluster);
     invalid_recipients_are_rejected(cluster);
+    stdout_is_the_reply_or_else_in_the_log(cluster);
 }
 
 fn each_message_has_its_own_input_and_log(cluster: &Processes, mode: &str) {

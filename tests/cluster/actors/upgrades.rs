@@ -33,6 +33,7 @@ fn an_upgrade_passes_the_saved_state_and_a_failed_one_changes_nothing() {
         assert!(errors.contains("failed for 4 actors"), "{errors}");
         let questions = ["version", "add 1", "verify"];
         assert_eq!(questions.map(|it| good.ask(it)), [NEW, "6", "0 MiB"]);
+        assert_eq!(cluster.actor(mode, "loads").ask("add 0"), "1", "the load hook runs once");
         for actor in failing {
             assert_eq!(questions.map(|it| actor.ask(it)), [OLD, "6", "1 MiB"], "{}", actor.key);
             assert!(actor.view().expect("the actor exists").outdated);

@@ -84,5 +84,5 @@ fn actors_use_the_whole_module() {
     home.write("next.wasm", [&module[..], b"\0\x02\x01x"].concat());
     run("upload alice/notes next.wasm --actor durable");
     run("actors upgrade alice/notes");
-    assert_eq!([actor.ask("quit"), actor.ask("")], ["one+alarm+woken", ""]);
+    assert_eq!([actor.ask("quit"), actor.ask("")], ["one+alarm+woken woken", ""]);
 }

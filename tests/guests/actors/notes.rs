@@ -29,6 +29,7 @@ fn check_handles() -> Outcome<()> {
 impl Actor for Notes {
     fn handle(&mut self, message: &Message) -> Outcome<Vec<u8>> {
         assert!(!message.is_cancelled());
+        assert_eq!(std::io::stdin().read_line(&mut String::new())?, 0);
         assert_eq!(message.is_alarm(), message.data() == b"alarm");
         match message.text()? {
             "" => {}

@@ -3,12 +3,14 @@
 //
 // An ACTOR is a key of this function, or FUNCTION/KEY. In a MESSAGE, commas stand for semicolons.
 #include <faasm/actor.h>
+#include <faasm/objects.h>
 
 #include <fcntl.h>
 #include <poll.h>
 #include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 #include <unistd.h>
 
 #define IS(name) (strcmp(command, name) == 0)
@@ -23,6 +25,8 @@ static struct {
     char text[256];
 } state;
 static int wakes, restores, alarms, file = -1;
+static FILE *stream;
+static faasm_object object;
 static uint32_t *heap;
 static size_t heap_words;
 static const faasm_message *current;
@@ -159,6 +163,14 @@ static bool run_on_libc(const char *command, const char *rest)
         file = open(rest, O_CREAT | O_WRONLY, 0600);
     else if (IS("write"))
         print_number(write(file, rest, strlen(rest)));
+    else if (IS("fopen"))
+        print_number((stream = stream != NULL ? freopen(rest, "a", stream) : fopen(rest, "a")) != NULL);
+    else if (IS("fputs"))
+        fputs(rest, stream);
+    else if (IS("cpu")) // Spins until the CPU time has reached these milliseconds.
+        do
+            print_number(clock() / (CLOCKS_PER_SEC / 1000));
+        while (atoi(output) < atoi(rest));
     else if (IS("sleep"))
         usleep((useconds_t)atoi(rest) * 1000);
     else if (IS("exit"))
@@ -195,6 +207,11 @@ static bool run_on_host(const char *command, char *rest)
             print_number(actor_post(NULL, actor_key(), current->data, current->len));
     } else if (IS("lock")) {
         print_number(lock_state_global_write(rest));
+    } else if (IS("put")) {
+        print_number(object_put(rest, strlen(rest), &object));
+    } else if (IS("take")) {
+        print_number(object_size(&object));
+        object_release(&object);
     } else if (IS("signal")) {
         create_state(rest, 1);
     } else if (IS("wait")) {
@@ -259,6 +276,8 @@ FAASM_ACTOR_SAVE()
 FAASM_ACTOR_LOAD(saved, len)
 {
     memcpy(&state, saved, len);
+    if (strcmp(state.text, "good") == 0)
+        await_call(actor_call(NULL, "loads", "add 1", 5));
     if (strcmp(state.text, "load traps") == 0)
         __builtin_trap();
     return strcmp(state.text, "load fails") == 0;

@@ -152,7 +152,7 @@ static __inline__ int actor_reply(const faasm_message *message, const void *data
 }
 
 // Returns 1 if the sender has cancelled the message or its deadline has passed, else 0. The handler
-// may then stop early.
+// may then stop early. That of a durable actor is aborted and undone if it runs for another 5 s.
 static __inline__ int actor_is_cancelled(const faasm_message *message)
 {
     const int flags = __faasm_actor_message_flags(message->handle);
@@ -164,7 +164,7 @@ static __inline__ const char *actor_key(void) { return __faasm_own_key(); }
 
 // Sends this actor a message of at most 64 KiB after `ms` milliseconds, even if it hibernates. An
 // actor has one alarm, which this replaces; a negative `ms` clears it.
-// Returns 0. Errors: FAASM_ETOOBIG.
+// Returns 0. Errors: FAASM_ETOOBIG; FAASM_EPERM a constructor or a hook of a durable actor calls it.
 static __inline__ int actor_alarm(int64_t ms, const void *data, size_t len)
 {
     return __faasm_actor_alarm(ms, data, len);
@@ -196,14 +196,15 @@ static __inline__ int actor_fd(void) { return __faasm_actor_fd(); }
 // --- Hooks ------------------------------------------------------------------------------------
 
 // Begins an optional function without a result, which runs whenever the actor's memory has been
-// restored: after a hibernation, a move or a trap. Descriptors and call_ids from before are invalid.
+// restored: after a hibernation, a move, a trap or most upgrades. Descriptors and call_ids from
+// before are invalid.
 #define FAASM_ACTOR_WAKE()                                                   \
     static void __faasm_wake_hook(void);                                     \
     __FAASM_ACTOR_EXPORT(void, __faasm_on_wake, (void), __faasm_wake_hook()) \
     static void __faasm_wake_hook(void)
 
-// Begins the function that passes the actor's state to write_call_output, without changing it, and
-// returns 0. An actor can be upgraded only if the code that it already runs has this hook.
+// Begins the function that passes the actor's state to one write_call_output, without changing it,
+// and returns 0. An actor can be upgraded only if the code that it already runs has this hook.
 #define FAASM_ACTOR_SAVE()                                                     \
     static int __faasm_save_hook(void);                                        \
     __FAASM_ACTOR_EXPORT(int, _faasm_save, (void), return __faasm_save_hook()) \

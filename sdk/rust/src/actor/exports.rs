@@ -1,6 +1,12 @@
 //! The functions through which the host enters an actor.
 
-use std::io::{self, Write};
+use std::fs::File;
+use std::io::{self, Read, Write};
+use std::mem::ManuallyDrop;
+#[cfg(unix)]
+use std::os::unix::io::FromRawFd;
+#[cfg(target_os = "wasi")]
+use std::os::wasi::io::FromRawFd;
 
 use super::environment::HostEnvironment;
 use super::handler::{Actor, Message, Outcome, Upgradable};
@@ -67,7 +73,7 @@ impl<A> Default for Resident<A> {
 impl<A: Actor> Resident<A> {
     pub fn turn(&mut self, handle: i32) -> i32 {
         let state = self.state.get_or_insert_with(A::default);
-        let (result, reply) = match state.handle(&Message { handle, data: input() }) {
+        let (result, reply) = match state.handle(&Message { handle, data: take_input() }) {
             Ok(reply) => (0, reply),
             Err(error) => (1, error.to_string().into()),
         };
@@ -91,8 +97,18 @@ impl<A: Upgradable> Resident<A> {
     }
 
     pub fn load(&mut self) -> i32 {
-        report(A::load(&input()).map(|state| self.state = Some(state)))
+        report(A::load(&take_input()).map(|state| self.state = Some(state)))
     }
+}
+
+/// Returns the input, and leaves stdin at its end. The buffer of `io::stdin` cannot be reset, and
+/// would pass the rest of one message to the handler of the next.
+fn take_input() -> Vec<u8> {
+    let data = input();
+    // SAFETY: the descriptor is only borrowed.
+    let stdin = ManuallyDrop::new(unsafe { File::from_raw_fd(0) });
+    let _closed = io::copy(&mut (&*stdin).take(data.len() as u64), &mut io::sink());
+    data
 }
 
 /// The host puts the end of the log into the error of a failed hook.

@@ -21,8 +21,8 @@ pub trait Actor: Default {
     /// a panic, a durable actor loses the changes of this message, and a volatile one its state.
     fn handle(&mut self, message: &Message) -> Outcome<Vec<u8>>;
 
-    /// Runs whenever the memory has been restored: after a hibernation, a move or a panic. Files,
-    /// sockets and calls from before are invalid.
+    /// Runs whenever the memory has been restored: after a hibernation, a move, a panic or most
+    /// upgrades. Files, sockets and calls from before are invalid.
     fn wake(&mut self) {}
 }
 

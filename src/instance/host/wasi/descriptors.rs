@@ -237,11 +237,11 @@ impl DescriptorTable {
     }
 
     /// Moves an open file to descriptor `to`, and returns the one that it replaces. `to` must be
-    /// open, unless it is the descriptor of a standard stream.
+    /// open or stale, unless it is the descriptor of a standard stream.
     pub fn renumber(&mut self, from: u32, to: u32) -> WasiResult<Option<Arc<OpenFile>>> {
         self.get(from)?;
-        if to >= PREOPEN_FD {
-            self.get(to)?;
+        if to >= PREOPEN_FD && self.entries().get(to as usize).is_none_or(Option::is_none) {
+            return Err(errno::BADF.into());
         }
         if from == to {
             return Ok(None);

@@ -25,7 +25,7 @@ mod locks;
 pub(super) mod paths;
 mod pipes;
 pub(super) mod poll;
-pub(super) mod process;
+pub(crate) mod process;
 pub(super) mod stdout;
 pub(super) mod streams;
 

@@ -1,5 +1,8 @@
 //! WASI arguments, clocks, randomness and exit.
 
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
 use faasm_util::coop::yield_now;
 use rand::RngCore;
 use wasmtime::Linker;
@@ -41,19 +44,33 @@ pub fn clock(state: &InstanceState, id: u32) -> Option<u64> {
     let clock = state.clock.get_or_init(|| state.host.clock());
     let time = match id {
         0 => clock.real(),
-        1 => clock.monotonic(),
+        1 => clock
+            .monotonic()
+            .saturating_add(state.control.monotonic_offset_ns.load(Ordering::Relaxed)),
         // The CPU time of the process and of the thread.
-        2 | 3 => {
-            let cpu_time = match (&state.thread, id) {
-                (None, _) => state.control.run_time(),
-                (Some(thread), 2) => state.control.run_time() + thread.current_poll_time(),
-                (Some(thread), _) => thread.run_time(),
-            };
-            u64::try_from(cpu_time.as_nanos()).unwrap_or(u64::MAX)
-        }
+        2 => cpu_time_ns(state),
+        3 => match &state.thread {
+            None => cpu_time_ns(state),
+            Some(main) if main.id == 0 => with_earlier_activations(state, main.run_time()),
+            Some(thread) => nanoseconds(thread.run_time()),
+        },
         _ => return None,
     };
     Some(time - time % resolution(state))
+}
+
+/// The CPU time of the process.
+pub fn cpu_time_ns(state: &InstanceState) -> u64 {
+    let current = state.thread.as_ref().map_or(Duration::ZERO, |it| it.current_poll_time());
+    with_earlier_activations(state, state.control.run_time() + current)
+}
+
+fn with_earlier_activations(state: &InstanceState, cpu_time: Duration) -> u64 {
+    nanoseconds(cpu_time).saturating_add(state.control.earlier_cpu_time_ns.load(Ordering::Relaxed))
+}
+
+fn nanoseconds(time: Duration) -> u64 {
+    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
 
 fn resolution(state: &InstanceState) -> u64 {
