@@ -41,6 +41,6 @@ pub use pins::{ActorCode, VersionWitnesses};
 pub use read::{RecordReader, StoredFragments};
 pub use record::{ActorRecord, RecordKind};
 pub use store::ActorStore;
-pub use stored::StoredActor;
+pub use stored::{DELETED_GENERATION, StoredActor};
 pub use transfer::{ActorExport, ActorImport, ActorManifest};
 pub use write::CheckpointWriter;

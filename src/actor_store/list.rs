@@ -12,7 +12,7 @@ use crate::store::{ActorStore, actor_id, key_prefix, state_key};
 use crate::stored::StoredActor;
 
 /// Each header takes a request to its primary, and a blocking thread there.
-const CONCURRENT_LOOKUPS: usize = 16;
+pub(crate) const CONCURRENT_LOOKUPS: usize = 16;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ActorScope {
@@ -23,7 +23,7 @@ pub enum ActorScope {
 
 #[derive(Debug)]
 pub struct ActorPage {
-    /// It omits actors that were deleted during the listing, so even an empty page may have a next.
+    /// It omits actors that were deleted recently, so even an empty page may have a next.
     pub actors: Vec<StoredActor>,
     /// The `after` of the next page, unless this is known to be the last.
     pub next: Option<ActorId>,
@@ -54,6 +54,17 @@ impl ActorStore {
         after: Option<&ActorId>,
         limit: u32,
     ) -> Result<ActorPage, ActorStoreError> {
+        let mut page = self.list_with_deleted(scope, after, limit).await?;
+        page.actors.retain(StoredActor::exists);
+        Ok(page)
+    }
+
+    async fn list_with_deleted(
+        &self,
+        scope: &ActorScope,
+        after: Option<&ActorId>,
+        limit: u32,
+    ) -> Result<ActorPage, ActorStoreError> {
         let limit = limit.clamp(1, MAX_LISTED);
         // One more shows whether there is a next page.
         let requested = MAX_LISTED.min(limit + 1);
@@ -61,7 +72,8 @@ impl ActorStore {
         let has_more = ids.len() == requested as usize;
         ids.truncate(limit as usize);
         let next = ids.last().filter(|_| has_more).cloned();
-        let lookups = stream::iter(ids).map(|id| async move { self.lookup(&id).await });
+        let lookups =
+            stream::iter(ids).map(|id| async move { self.lookup_with_deleted(&id).await });
         let found: Vec<_> = lookups.buffered(CONCURRENT_LOOKUPS).boxed().try_collect().await?;
         Ok(ActorPage { actors: found.into_iter().flatten().collect(), next })
     }
@@ -71,16 +83,25 @@ impl ActorStore {
         &'a self,
         scope: &'a ActorScope,
     ) -> BoxStream<'a, Result<StoredActor, ActorStoreError>> {
+        self.scan_with_deleted(scope).try_filter(|actor| std::future::ready(actor.exists())).boxed()
+    }
+
+    pub(crate) fn scan_with_deleted<'a>(
+        &'a self,
+        scope: &'a ActorScope,
+    ) -> BoxStream<'a, Result<StoredActor, ActorStoreError>> {
         let pages =
             stream::try_unfold(Some(None), move |cursor: Option<Option<ActorId>>| async move {
                 let Some(after) = cursor else { return Ok::<_, ActorStoreError>(None) };
-                let page = self.list(scope, after.as_ref(), MAX_LISTED).await?;
+                let page = self.list_with_deleted(scope, after.as_ref(), MAX_LISTED).await?;
                 Ok(Some((stream::iter(page.actors).map(Ok), page.next.map(Some))))
             });
         pages.try_flatten().boxed()
     }
 
     pub async fn has_actors(&self, function: &FunctionKey) -> Result<bool, ActorStoreError> {
-        Ok(!self.list_ids(&ActorScope::Function(function.clone()), None, 1).await?.is_empty())
+        let scope = ActorScope::Function(function.clone());
+        let ActorPage { actors, next } = self.list(&scope, None, 1).await?;
+        Ok(!actors.is_empty() || (next.is_some() && self.scan(&scope).try_next().await?.is_some()))
     }
 }

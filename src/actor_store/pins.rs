@@ -14,11 +14,11 @@ use faasm_cipher::CipherKey;
 use faasm_types::id::FunctionKey;
 use faasm_wire::actors::{ActorHeader, ActorId};
 use faasm_wire::function::FunctionEntry;
-use futures_util::TryStreamExt;
+use futures_util::{FutureExt, TryStreamExt};
 
 use crate::error::ActorStoreError;
 use crate::header::{PinnedCode, StoredHeader};
-use crate::list::ActorScope;
+use crate::list::{ActorScope, CONCURRENT_LOOKUPS};
 use crate::store::ActorStore;
 use crate::stored::StoredActor;
 use crate::write::CheckpointWriter;
@@ -189,19 +189,20 @@ impl ActorStore {
         Ok(unused)
     }
 
-    /// Deletes the actors that were created while their function was being deleted. Every node with
-    /// a session must already know of the deletion. Those of a new function of that name stay.
+    /// Deletes a deleted function's deletion markers, and the actors that were created meanwhile.
+    /// Every node with a session must already know of the deletion. The actors of a new function of
+    /// that name stay.
     pub async fn delete_orphans(&self, function: &FunctionKey) -> Result<(), ActorStoreError> {
         let scope = ActorScope::Function(function.clone());
-        let mut actors = self.scan(&scope);
-        while let Some(actor) = actors.try_next().await? {
+        let delete_if_orphan = |actor: StoredActor| async move {
             match self.find_code(&actor.id, Some(actor.header.code)).await {
                 Err(ActorStoreError::NoFunction(_) | ActorStoreError::VersionLost { .. }) => {
-                    self.delete_any_revision(&actor).await?;
+                    self.delete_any_revision(&actor).await
                 }
-                found => drop(found?),
+                found => found.map(drop),
             }
-        }
-        Ok(())
+        };
+        let actors = self.scan_with_deleted(&scope);
+        actors.try_for_each_concurrent(CONCURRENT_LOOKUPS, delete_if_orphan).boxed().await
     }
 }

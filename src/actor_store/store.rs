@@ -54,6 +54,14 @@ impl ActorStore {
 
     /// Reads the current revision, with one linearizable request.
     pub async fn lookup(&self, id: &ActorId) -> Result<Option<StoredActor>, ActorStoreError> {
+        Ok(self.lookup_with_deleted(id).await?.filter(StoredActor::exists))
+    }
+
+    /// Like [`Self::lookup`], but also finds a deletion marker, which a claim has to replace.
+    pub async fn lookup_with_deleted(
+        &self,
+        id: &ActorId,
+    ) -> Result<Option<StoredActor>, ActorStoreError> {
         let first = match self.value(id).read_first(ByteExtent { off: 0, len: CHUNK }).await {
             Err(StateError::Rejected(OpRejection::Missing)) => return Ok(None),
             first => first?,

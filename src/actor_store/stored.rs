@@ -8,6 +8,9 @@ use faasm_wire::state::ValueVersion;
 
 use crate::header::{HEADER_BYTES, StoredHeader};
 
+/// The generation of a deletion marker, which keeps the journal of an actor that has deleted itself.
+/// Lookups and listings omit it.
+pub const DELETED_GENERATION: u64 = 0;
 /// A smaller log is read in one request, so that compacting it would gain little.
 const MIN_COMPACTED_LOG: u64 = 1 << 20;
 
@@ -37,6 +40,10 @@ impl StoredActor {
 
     pub fn header(&self) -> ActorHeader {
         self.header.directory
+    }
+
+    pub(crate) fn exists(&self) -> bool {
+        self.header.directory.generation != DELETED_GENERATION
     }
 
     /// The mode of the version that it runs.

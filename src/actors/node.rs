@@ -14,6 +14,9 @@ use crate::routing::{Abandonment, RouteState, Router};
 use crate::step::{LocalEvent, Step};
 use crate::view::{ActorLimits, ClusterContext};
 
+/// An actor that has waited this long for its outbox can be evicted. A delivery takes milliseconds.
+const STALLED_OUTBOX_MS: u64 = 250;
+
 /// The messages that a node is sending to actors, and the actors that it runs.
 pub struct ActorNode {
     me: NodeId,
@@ -188,14 +191,37 @@ impl ActorNode {
     }
 
     fn evict(&mut self, user: Option<&Name>, count: usize, step: &mut Step) {
-        let mut idle: Vec<_> = (self.activations.iter())
-            .filter(|(_, it)| user.is_none_or(|user| it.actor().function.user == *user))
-            .filter_map(|(id, it)| Some((it.idle_since_ms(step)?, *id)))
-            .collect();
-        idle.sort_unstable();
         let view = step.view;
-        for (_, id) in idle.into_iter().filter(|(_, id)| view.can_hibernate(*id)).take(count) {
+        let idle = self.sorted_by_time(user, |it| it.idle_since_ms(step)).into_iter();
+        let mut victims: Vec<_> =
+            idle.filter(|(_, id)| view.can_hibernate(*id)).take(count).collect();
+        if victims.is_empty() {
+            // The recipients of outboxes may need the capacity that their senders hold. As in
+            // wound-wait, the youngest senders yield, so that the oldest always finish.
+            let mut senders = self.sorted_by_time(user, Activation::sending_since_ms);
+            senders.retain(|(_, id)| view.can_hibernate(*id));
+            victims = senders.split_off(senders.len() - count.min(senders.len() / 2));
+            victims.retain(|(since_ms, id)| {
+                since_ms + STALLED_OUTBOX_MS <= step.now_ms
+                    && self.activations[id].may_hibernate(step)
+            });
+        }
+        for (_, id) in victims {
             self.update(id, step, Activation::hibernate);
         }
+    }
+
+    /// The activations of one user or of all that have a time, earliest first.
+    fn sorted_by_time(
+        &self,
+        user: Option<&Name>,
+        time_ms: impl Fn(&Activation) -> Option<u64>,
+    ) -> Vec<(u64, CallId)> {
+        let mut found: Vec<_> = (self.activations.iter())
+            .filter(|(_, it)| user.is_none_or(|user| it.actor().function.user == *user))
+            .filter_map(|(id, it)| Some((time_ms(it)?, *id)))
+            .collect();
+        found.sort_unstable();
+        found
     }
 }

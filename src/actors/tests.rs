@@ -281,3 +281,11 @@ fn a_failed_start_does_not_deny_an_earlier_commit() {
     });
     assert_eq!(errors.collect::<Vec<_>>(), [(2, Errno::Unavailable), (3, Errno::Io)]);
 }
+
+#[test]
+fn a_failed_start_on_a_stopping_node_fails_no_message() {
+    let mut it = Fixture::claimed(ActorMode::Durable);
+    it.view.is_draining = true;
+    let effects = it.report(ActivationEvent::Started(Err(CallError::new(Errno::Failed, "gone"))));
+    assert!(matches!(effects[..], [Activation(ID, Write(_))]), "{effects:?}");
+}

@@ -6,6 +6,7 @@
 
 mod checker;
 mod clients;
+mod retries;
 
 use std::time::Duration;
 

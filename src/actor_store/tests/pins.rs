@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use faasm_wire::actors::ActorMode::{Durable, Volatile};
 
 use super::fixture::{FakeCluster, id, image, journal, start};
-use crate::{ActorStore, ActorStoreError, VersionWitnesses};
+use crate::{ActorStore, ActorStoreError, DELETED_GENERATION, VersionWitnesses};
 
 /// The numbers of the earlier versions that no actor uses.
 async fn unused(store: &ActorStore, witnesses: &mut VersionWitnesses) -> Vec<u64> {
@@ -95,4 +95,20 @@ async fn an_image_never_runs_in_a_new_function_of_the_same_name() {
     store.delete_orphans(&id("old").function).await.unwrap();
     assert!(store.lookup(&id("old")).await.unwrap().is_none());
     assert_eq!(store.wake("new").await.unwrap(), [image(2)]);
+}
+
+#[tokio::test]
+async fn a_deletion_marker_is_no_actor_and_ends_with_its_function() {
+    let (store, cluster) = start(Durable);
+    let (actor, function) = (store.activate("a").await.unwrap(), id("a").function);
+    let mut header = actor.header();
+    header.generation = DELETED_GENERATION;
+    store.append(&actor, header, &[]).await.unwrap();
+    assert!(store.lookup(&id("a")).await.unwrap().is_none());
+    assert!(!store.has_actors(&function).await.unwrap());
+    store.activate("b").await.unwrap();
+    assert!(store.has_actors(&function).await.unwrap());
+    cluster.versions.lock().clear();
+    store.delete_orphans(&function).await.unwrap();
+    assert!(store.lookup_with_deleted(&id("a")).await.unwrap().is_none());
 }

@@ -6,6 +6,7 @@
 //! earlier activation can succeed.
 
 use bytes::Bytes;
+use faasm_actor_store::DELETED_GENERATION;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::NodeId;
 use faasm_wire::actors::{ActorHeader, ActorLocation, ActorMessage, ActorMode, OpenOutcome};
@@ -13,7 +14,7 @@ use faasm_wire::consensus::SessionId;
 
 use super::journal::Journal;
 use super::writes::PendingWrite;
-use super::{Activation, PendingOperation, Phase, Purpose};
+use super::{Activation, PendingOperation, Phase, Purpose, deletion};
 use crate::event::{ActivationEffect, StopReason, StoredChange};
 use crate::message::is_transient;
 use crate::step::Step;
@@ -114,7 +115,7 @@ impl Activation {
 
     fn claim(
         &mut self,
-        stored: Option<(ActorHeader, ActorMode)>,
+        mut stored: Option<(ActorHeader, ActorMode)>,
         session: SessionId,
         step: &mut Step,
     ) {
@@ -125,14 +126,21 @@ impl Activation {
         if owner != Some(session) && (!is_free || step.view.is_draining()) {
             return self.stop(StopReason::NotStarted, step);
         }
+        let marker = stored.take_if(|(it, _)| it.generation == DELETED_GENERATION).map(|it| it.0);
         let header = match (self.purpose, stored) {
             (Purpose::Delete { creation }, Some((header, _))) if header.creation == creation => {
                 return self.write_last(StopReason::Deleted, StoredChange::Delete, step);
             }
             (Purpose::Serve { .. }, Some((header, _))) => header,
             (Purpose::Serve { create: Some(reservation) }, None) => {
-                let creation = step.view.random();
+                // A consecutive number tells routes that the journal continues.
+                let successor = marker.map(|marker| marker.creation.wrapping_add(1));
+                self.is_unused_successor = successor.is_some();
+                let creation = successor.unwrap_or_else(|| step.view.random());
                 ActorHeader { creation, generation: 1, reservation, ..ActorHeader::default() }
+            }
+            _ if marker.is_some_and(|marker| deletion::has_expired(&marker, step)) => {
+                return self.write_last(StopReason::NotStarted, StoredChange::Delete, step);
             }
             (Purpose::Serve { create: None }, None) | (Purpose::Delete { .. }, _) => {
                 self.answer_openers(&OpenOutcome::Missing, step);
@@ -207,7 +215,8 @@ impl Activation {
     }
 
     fn report_failure(&mut self, error: CallError, step: &mut Step) {
-        if !is_transient(&error) {
+        // The failure may be due to the shutdown of this node, and another one tries next.
+        if !is_transient(&error) && !step.view.is_draining() {
             self.warn("activate", error.clone(), step);
             self.answer_openers(&OpenOutcome::Failed(error), step);
         }

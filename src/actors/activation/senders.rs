@@ -13,10 +13,12 @@ const DAY_MS: u64 = 24 * 3600 * 1000;
 /// Every idempotency key is a client, so the oldest are forgotten beyond this number.
 const MAX_CLIENTS: usize = 1 << 16;
 const CLIENT_RETENTION_MS: u64 = DAY_MS;
-/// Nodes and outboxes are never forgotten early. Beyond this number, new outboxes must wait.
+/// At this number of nodes and outboxes, a new outbox waits until the oldest can be forgotten.
 const MAX_INTERNAL_SENDERS: usize = 1 << 20;
 /// An outbox resends its messages even after the cluster has been down for long.
 const INTERNAL_RETENTION_MS: u64 = 30 * DAY_MS;
+/// The retention in a table that is nearly full, so that it blocks no outbox for weeks.
+const MIN_INTERNAL_RETENTION_MS: u64 = 3600 * 1000;
 /// The oldest replies are dropped beyond this size, but never the newest.
 const MAX_REPLY_BYTES: usize = 64 << 20;
 /// The approximate memory of a reply without its output.
@@ -121,13 +123,16 @@ impl SenderTable {
     }
 
     pub fn expire(&mut self, wall_ms: u64) {
-        let pop = |by_age: &mut BTreeSet<(u64, SenderId)>, retention_ms, max| {
-            let is_old = wall_ms.saturating_sub(by_age.first()?.0) > retention_ms;
-            if is_old || by_age.len() > max { by_age.pop_first() } else { None }
+        let pop = |by_age: &mut BTreeSet<(u64, SenderId)>, (min_ms, max_ms), max_len| {
+            let age_ms = wall_ms.saturating_sub(by_age.first()?.0);
+            let is_excess = by_age.len() > max_len && age_ms >= min_ms;
+            if is_excess || age_ms > max_ms { by_age.pop_first() } else { None }
         };
+        let internal_ms = (MIN_INTERNAL_RETENTION_MS, INTERNAL_RETENTION_MS);
+        let max_internal = MAX_INTERNAL_SENDERS - MAX_INTERNAL_SENDERS / 8;
         while let Some((_, sender)) =
-            pop(&mut self.clients_by_age, CLIENT_RETENTION_MS, MAX_CLIENTS)
-                .or_else(|| pop(&mut self.internal_by_age, INTERNAL_RETENTION_MS, usize::MAX))
+            pop(&mut self.clients_by_age, (0, CLIENT_RETENTION_MS), MAX_CLIENTS)
+                .or_else(|| pop(&mut self.internal_by_age, internal_ms, max_internal))
         {
             self.senders.remove(&sender);
             self.drop_replies(sender, u64::MAX);
@@ -177,6 +182,18 @@ mod tests {
         handle(&mut table, new, 0, vec![0; MAX_REPLY_BYTES].into());
         assert!(table.reply(old).is_none() && table.reply(new).is_some());
         assert_eq!(table.handled(NODE), 2);
+    }
+
+    #[test]
+    fn a_full_table_admits_new_outboxes_after_an_hour() {
+        let sender = |n| (u64::from(n > 0), SenderId::Outbox(n));
+        let internal_by_age = (0..MAX_INTERNAL_SENDERS as u128).map(sender).collect();
+        let mut table = SenderTable { internal_by_age, ..SenderTable::default() };
+        let has_capacity = [1, 0].map(|early_ms| {
+            table.expire(MIN_INTERNAL_RETENTION_MS - early_ms);
+            table.has_capacity_for(SenderId::Outbox(u128::MAX))
+        });
+        assert_eq!(has_capacity, [false, true]);
     }
 
     #[test]

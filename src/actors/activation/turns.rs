@@ -9,9 +9,14 @@ use crate::event::{ActivationEffect, StopReason};
 use crate::message::{ActorReply, Mail, TurnChanges};
 use crate::step::Step;
 
-/// How long mail waits for an actor to finish deleting itself. It then fails, because the actor's
-/// outbox may be waiting for that mail.
+/// How long a call waits for an actor to finish deleting itself. It then fails, because the actor's
+/// outbox may be waiting for the caller.
 const DELETION_WAIT_MS: u64 = 5_000;
+/// A drain withholds mail so that a turn can end. If the turn sends no reply for this long, its
+/// handlers may be waiting for that mail, as the consumers of a queue do.
+const STALLED_TURN_MS: u64 = 1_000;
+/// How long such a turn gets mail again before the next attempt.
+const RESUMED_TURN_MS: u64 = 4_000;
 
 #[derive(Default)]
 pub(super) struct Turn {
@@ -20,6 +25,8 @@ pub(super) struct Turn {
     /// Whether it has found no mail, and has not been notified since.
     is_waiting: bool,
     was_told_to_yield: bool,
+    /// When it gets mail again despite a drain.
+    resume_ms: Option<u64>,
     /// A durable actor's reply, which a trap later in the turn discards.
     reply: Option<(MessageId, ActorReply)>,
 }
@@ -28,9 +35,25 @@ impl Activation {
     /// Whether the instance is needed for something else than mail.
     pub fn must_yield(&self, step: &Step) -> bool {
         self.journal.is_deleting
-            || self.must_leave(step)
+            || (self.must_leave(step) && !self.has_stalled_handlers(step))
             || self.must_compact(step)
             || self.is_upgrade_next()
+    }
+
+    fn has_stalled_handlers(&self, step: &Step) -> bool {
+        let resume_ms = self.turn.as_ref().and_then(|turn| turn.resume_ms);
+        resume_ms.is_some_and(|at_ms| at_ms <= step.now_ms)
+            && self.mailbox.first_running().is_some()
+    }
+
+    /// Begins the next attempt to end a volatile turn on a draining node, if one is due.
+    pub(super) fn withhold_mail_if_due(&mut self, step: &Step) {
+        let must_end = self.turn.is_some() && !self.is_durable() && self.must_leave(step);
+        if let Some(turn) = self.turn.as_mut().filter(|_| must_end)
+            && turn.resume_ms.is_none_or(|at_ms| at_ms + RESUMED_TURN_MS <= step.now_ms)
+        {
+            turn.resume_ms = Some(step.now_ms + STALLED_TURN_MS);
+        }
     }
 
     pub(super) fn is_upgrade_next(&self) -> bool {
@@ -80,6 +103,7 @@ impl Activation {
                 );
                 ActorReply::error(Errno::Stale, detail)
             }
+            _ if matches!(envelope.id.sender, SenderId::Outbox(_)) => return None,
             _ if self.journal.is_deleting && self.used_ms + DELETION_WAIT_MS < step.now_ms => {
                 self.deleted_reply()
             }
@@ -114,6 +138,7 @@ impl Activation {
         let turn = self.turn.as_mut()?;
         turn.has_received = true;
         turn.has_received_alarm |= is_alarm;
+        self.is_unused_successor = false;
         (self.alarm_was_last, self.is_dirty) = (is_alarm, !self.is_durable());
         if is_alarm {
             self.new_alarm = Some(None);
@@ -126,7 +151,12 @@ impl Activation {
     pub(super) fn on_replied(&mut self, id: MessageId, reply: ActorReply, step: &mut Step) {
         match (self.is_durable(), &mut self.turn) {
             (true, Some(turn)) => turn.reply = Some((id, reply)),
-            (false, Some(_)) => self.finish(id, reply, step),
+            (false, Some(turn)) => {
+                if turn.resume_ms.is_some_and(|at_ms| at_ms > step.now_ms) {
+                    turn.resume_ms = Some(step.now_ms + STALLED_TURN_MS);
+                }
+                self.finish(id, reply, step);
+            }
             (_, None) => {}
         }
     }

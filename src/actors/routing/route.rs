@@ -7,7 +7,7 @@ use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, NodeId};
 use faasm_wire::actors::{
     ActorId, ActorLocation, ActorMessage, ActorReservation, MailRejection, MailboxResponse,
-    MessageId, OpenOutcome, SenderId,
+    MessageId, MessageKind, OpenOutcome, SenderId,
 };
 
 use super::stream::{Abandonment, MessageStream, PendingMessage, retry_delay_ms};
@@ -21,6 +21,9 @@ const SILENCE_MS: u64 = 3_000;
 const CACHE_MS: u64 = 10_000;
 /// The pause after an actor has failed to start, unless a new message arrives.
 const FAILED_START_DELAY_MS: u64 = 5_000;
+/// An actor that inherits a deletion marker's journal increments its `creation`. Any other has a
+/// random one, which is further away than this.
+const MAX_SUCCESSORS: u128 = 1 << 32;
 
 /// What the routes of a node share.
 #[derive(Default)]
@@ -63,7 +66,12 @@ impl RouteIndex {
 
     fn fail(&mut self, messages: Vec<PendingMessage>, error: &CallError, step: &mut Step) {
         for message in messages {
-            self.complete(message, error.clone().into(), None, step);
+            let reply = match (message.envelope.kind, error.code) {
+                // The wake-ups of a deleted actor are not failed calls.
+                (MessageKind::Wake(_), Errno::NoEnt) => ActorReply::new(Ok(0), Bytes::new()),
+                _ => error.clone().into(),
+            };
+            self.complete(message, reply, None, step);
         }
     }
 }
@@ -215,6 +223,13 @@ impl Route {
                 self.relocate(step);
             }
             OpenOutcome::Failed(error) => {
+                // After an error such as a trap, a sender assumes that its message did not apply.
+                let detail = format!(
+                    "the actor may have handled the message, but failed to start again: {}",
+                    error.detail
+                );
+                let indeterminate = self.take(|it| !it.is_post() && it.may_have_run());
+                index.fail(indeterminate, &CallError::new(Errno::Unavailable, detail), step);
                 index.fail(self.take(|it| !it.is_post()), &error, step);
                 self.pause_after_failure(step);
             }
@@ -236,8 +251,9 @@ impl Route {
         if let Some(old) = self.location.replace(new).filter(|it| it.activation != new.activation) {
             index.activations.remove(&old.activation);
             // An actor that has lost its journal would not recognize a duplicate.
-            if (old.creation, old.generation) != (new.creation, new.generation) {
-                let (code, cause) = match old.creation == new.creation {
+            let is_related = new.creation.wrapping_sub(old.creation) < MAX_SUCCESSORS;
+            if !is_related || old.generation != new.generation {
+                let (code, cause) = match is_related {
                     true => (Errno::HostLost, "lost its variables and restarted"),
                     false => (Errno::NoEnt, "was deleted"),
                 };

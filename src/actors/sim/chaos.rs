@@ -7,7 +7,7 @@ use super::world::{LEASE_MS, NODES, World};
 use crate::{ActivationEvent, ActorEvent};
 
 const ROUNDS: usize = 120;
-const ACTORS: [&str; 7] = ["d1", "d1", "d2", "v1", "v2", "dx", "vx"];
+const ACTORS: [&str; 8] = ["d1", "d1", "d2", "v1", "v2", "dx", "dsx", "vx"];
 const CHAINS: [&[&str]; 4] = [&["d1"], &["d2"], &["v1"], &["v2", "d2"]];
 
 pub fn inject_faults(world: &mut World) {

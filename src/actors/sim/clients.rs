@@ -13,8 +13,8 @@ use super::guests::{decode_memory, encode_memory};
 use super::world::{NODES, World};
 use crate::{ActorEvent, ActorReply, OutgoingMessage};
 
-/// An actor is volatile if its key starts with `v`, and may be deleted if it ends with `x`. Only
-/// `v2` has threads.
+/// An actor is volatile if its key starts with `v`, and may be deleted if it ends with `x`. `dsx` is
+/// deleted only by itself, and only `v2` has threads.
 pub fn actor(key: &str) -> ActorId {
     ActorId { function: FunctionKey::new("alice", "f").unwrap(), key: ActorKey::new(key).unwrap() }
 }

@@ -5,12 +5,12 @@ use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::CallId;
 use faasm_wire::actors::{ActorId, ActorMode};
 
-use super::clients::{Action, Source, actor, is_deletable, mode_of};
+use super::clients::{Action, SimMessage, Source, actor, is_deletable, mode_of};
 use super::guests::FOLLOW_UP;
 use super::world::World;
 
 /// How long a healed cluster may take to answer everything and to hibernate all actors.
-const SETTLE_SECONDS: usize = 150;
+const SETTLE_SECONDS: u64 = 150;
 
 impl World {
     /// Guest code runs only in the activation that the stored header names.
@@ -30,11 +30,11 @@ impl World {
         assert_eq!(running.count(), 0, "two activations of {} are running", shell.actor);
     }
 
-    /// A client's resent message can create a deleted actor again, which then posts again.
+    /// A client's resent message runs again if somebody else has deleted its actor.
     pub fn check_once(&self, memory: &[u64], token: u64) {
         let may_repeat =
             self.workload.messages.get((token ^ FOLLOW_UP) as usize).is_some_and(|it| {
-                is_deletable(&it.actor)
+                it.actor == actor("dx")
                     && matches!((it.source, it.action), (Source::Client(_), Action::Post(_)))
             });
         assert!(may_repeat || !memory.contains(&token), "token {token:#x} is applied twice");
@@ -100,9 +100,14 @@ impl World {
 
     /// Runs until every message has its outcome and the nodes hold nothing, and checks the store.
     pub fn settle(&mut self) {
+        // Only the wake-ups that remove deletion markers are later.
+        let end_ms = self.now + SETTLE_SECONDS * 1_000;
+        let is_open = |it: &SimMessage| {
+            it.outcome.is_none() && !matches!(it.action, Action::Wake(at_ms) if at_ms > end_ms)
+        };
         for _ in 0..SETTLE_SECONDS {
             self.run_for(1_000);
-            if self.workload.messages.iter().all(|it| it.outcome.is_some())
+            if !self.workload.messages.iter().any(is_open)
                 && self.nodes.values().all(|it| it.machine.as_ref().unwrap().is_empty())
             {
                 assert!(self.shells.is_empty() && self.workload.calls.is_empty());
@@ -110,7 +115,7 @@ impl World {
                 return actors.for_each(|actor| self.check_stored(actor));
             }
         }
-        let open = self.workload.messages.iter().find(|it| it.outcome.is_none());
+        let open = self.workload.messages.iter().find(|it| is_open(it));
         let active: Vec<_> = self.shells.values().map(|it| it.actor.key.as_str()).collect();
         panic!("the cluster does not settle: {open:?} is unanswered, and {active:?} are active");
     }

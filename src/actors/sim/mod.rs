@@ -82,7 +82,10 @@ fn a_commit_without_fencing_is_found() {
 
 #[test]
 fn an_actor_that_forgets_its_senders_is_found() {
-    assert_detected(PlantedBug::ForgetsJournal, &["twice"]);
+    // The journal also has the alarm and the outbox, whose loss some seeds find first.
+    let mut violations =
+        (0..PLANTED_BUG_SEEDS).filter_map(|seed| run(seed, Some(PlantedBug::ForgetsJournal)).err());
+    assert!(violations.any(|reason| reason.0.contains("twice")));
 }
 
 #[test]

@@ -1,11 +1,12 @@
 //! Single situations, with outcomes that are more precise than the invariants require.
 
+use faasm_actor_store::DELETED_GENERATION;
 use faasm_types::errno::Errno;
 use faasm_types::id::NodeId;
 
 use super::clients::{Action, Source, actor};
 use super::guests::FOLLOW_UP;
-use super::world::{LEASE_MS, NODES, World};
+use super::world::{LEASE_MS, NODES, PlantedBug, World};
 use crate::ActorEvent;
 
 const SENDER: Source = Source::Node(NODES[0]);
@@ -133,8 +134,67 @@ fn an_actor_that_deletes_itself_first_empties_its_outbox() {
     assert_eq!(world.pipeline("dx", [Action::Post("d1"), Action::DeleteSelf]), [Ok(0), Ok(1)]);
     world.restart(world.owner("dx").unwrap(), 0);
     world.settle();
+    assert_eq!(world.call("dx", Action::AddToExisting(None)), Err(Errno::NoEnt));
+    world.run_for(12 * 60_000);
     assert!(!world.store.contains_key(&actor("dx")));
+    let mut wakes = world.workload.messages.iter().filter(|it| it.source == Source::Timer);
+    assert!(wakes.all(|it| it.outcome == Some(Ok(0))));
     assert_eq!(world.store[&actor("d1")].memory.last(), Some(&(1 | FOLLOW_UP)));
+}
+
+#[test]
+fn a_duplicate_does_not_run_after_its_actor_has_deleted_itself() {
+    let mut world = cluster();
+    let actions = [Action::Add, Action::Post("d1"), Action::DeleteSelf];
+    let [_, post, _] = actions.map(|action| world.send(Source::Client(1), "dsx", action));
+    world.settle();
+    world.workload.messages[post].outcome = None;
+    world.submit(post);
+    assert_eq!(world.outcome(post), Ok(1));
+    world.settle();
+    assert_eq!(world.store[&actor("dsx")].header.generation, DELETED_GENERATION);
+    assert_eq!(world.call("dsx", Action::Add), Ok(0));
+    world.settle();
+    assert_eq!(world.call("dsx", Action::Add), Ok(1));
+}
+
+#[test]
+fn a_one_way_message_creates_an_actor_again_that_is_still_deleting_itself() {
+    let mut world = cluster();
+    world.send(SENDER, "d1", Action::Sleep(20_000));
+    world.run_for(100);
+    assert_eq!(world.pipeline("dsx", [Action::Post("d1"), Action::DeleteSelf]), [Ok(0), Ok(1)]);
+    let post = world.send(SENDER, "d2", Action::Post("dsx")) as u64;
+    world.settle();
+    assert_eq!(world.store[&actor("dsx")].memory, [post | FOLLOW_UP]);
+    assert_eq!(world.store[&actor("d1")].memory, [0, 1 | FOLLOW_UP]);
+}
+
+#[test]
+fn later_alarms_survive_the_loss_of_a_wake_up() {
+    let mut world = World::new(0, Some(PlantedBug::SchedulesNoWake));
+    world.send(SENDER, "d1", Action::Alarm(20_000));
+    world.run_for(90_000);
+    world.bug = None;
+    let alarm = world.send(SENDER, "d1", Action::Alarm(20_000)) as u64;
+    world.run_for(21_000);
+    assert_eq!(world.store[&actor("d1")].memory.last(), Some(&(alarm | FOLLOW_UP)));
+}
+
+#[test]
+fn without_idle_actors_eviction_takes_the_youngest_that_waits_for_its_outbox() {
+    let mut world = cluster();
+    NODES[1..].iter().for_each(|node| world.node(*node).draining_until = u64::MAX);
+    world.send(SENDER, "d1", Action::Sleep(3_000));
+    for key in ["d2", "d3"] {
+        world.run_for(100);
+        assert_eq!(world.call(key, Action::Post("d1")), Ok(0));
+    }
+    world.run_for(1_000);
+    world.handle(NODES[0], ActorEvent::Evict { user: None, count: 2 });
+    world.run_for(1_000);
+    assert_eq!(["d2", "d3"].map(|key| world.owner(key)), [Some(NODES[0]), None]);
+    world.settle();
 }
 
 #[test]
