@@ -51,16 +51,23 @@ pub enum MembershipError {
     #[error("{0}")]
     UserConflict(String),
     #[error(
-        "user {0} was removed, but some of its values or actors remain ({1}); list them with \
-         `faasm state ls {0}` and `faasm actors ls`, and remove them"
+        "user {0} was removed, but some of its values, files or actors remain ({1}); run \
+         `faasm user rm {0}` again"
     )]
     ValuesRemain(Name, StateError),
     #[error(
-        "user {0} was removed, but its values, files and actors are still being deleted; until \
-         they are gone, keep this node running and do not reuse the name"
+        "user {0} was removed, but its values, files and actors are still being deleted; run \
+         `faasm user rm {0}` again to wait for that"
     )]
     StillDeleting(Name),
-    #[error("user {0} was removed, but some of its schedules or delayed calls may remain ({1})")]
+    #[error("data of an earlier user {0} remains; first delete it with `faasm user rm {0}`")]
+    RemovalIncomplete(Name),
+    #[error("failed to check for data of an earlier user {0}: {1}")]
+    RemovalUnknown(Name, StateError),
+    #[error(
+        "user {0} was removed, but some of its schedules or delayed calls may remain ({1}); run \
+         `faasm user rm {0}` again"
+    )]
     CallsRemain(Name, String),
 }
 
@@ -77,11 +84,11 @@ impl MembershipError {
             Self::NotDrained { .. } | Self::StillDraining { .. } | Self::OnlyReplica { .. } => {
                 Errno::Again
             }
-            Self::AdminLockout | Self::UserConflict(_) => Errno::Exist,
+            Self::AdminLockout | Self::UserConflict(_) | Self::RemovalIncomplete(_) => Errno::Exist,
             Self::NoSigningKey | Self::StillDeleting(_) | Self::CallsRemain(..) => {
                 Errno::Unavailable
             }
-            Self::ValuesRemain(_, error) => error.errno(),
+            Self::ValuesRemain(_, error) | Self::RemovalUnknown(_, error) => error.errno(),
         }
     }
 }

@@ -7,6 +7,7 @@
 //! | `removal` | Draining and removing a node |
 //! | `commit` | Changing the member table |
 //! | `users`, `user_cleanup` | Changing the user table, and what each node does afterwards |
+//! | `user_removal` | Removing a user with its stored data |
 //! | `error` | Errors and their codes |
 
 mod commit;
@@ -14,10 +15,12 @@ mod error;
 mod join;
 mod removal;
 mod user_cleanup;
+mod user_removal;
 mod users;
 
 pub use error::MembershipError;
 pub use join::{cluster_version, create_join_token, join, revoke_join_token, token_hash};
 pub use removal::{remove_node, set_draining};
 pub use user_cleanup::apply_user_changes;
-pub use users::{change_user, remove_user};
+pub use user_removal::{check_name_reusable, remove_user};
+pub use users::change_user;

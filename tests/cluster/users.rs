@@ -419,3 +419,30 @@ fn revocations_and_user_removals_take_effect_immediately_on_every_node() {
     assert_eq!(again.invoke(1, "sleep", "arg=1", b"").status, 404);
     assert_eq!(again.request(2, "GET /v1/state/carol/secret", b"").status, 404);
 }
+
+#[test]
+fn a_new_user_inherits_nothing_from_an_interrupted_removal() {
+    let cluster = Processes::up(1);
+    let (admin, dave) = (cluster.admin(), cluster.add_user("dave", &[]));
+    let mut wire = dave.connect(1);
+    for key in 0..200 {
+        assert_eq!(wire.request(&format!("PUT /v1/state/dave/private-{key}"), "", b"x").0, 201);
+    }
+    let mut removal = admin.connect(1);
+    removal.send("DELETE /v1/users/dave", "", b"");
+    // A pause between the requests would usually miss the deletion.
+    let deadline = Instant::now() + WAIT_TIMEOUT;
+    while wire.request("GET /v1/whoami", "", b"").0 != 401 {
+        assert!(Instant::now() < deadline, "the token should be revoked");
+    }
+    cluster.kill(1);
+    cluster.restart();
+
+    let added = admin.request(1, "PUT /v1/users/dave", b"");
+    if added.status != 200 {
+        assert!(added.text().contains("faasm user rm dave"), "{}", added.text());
+        cluster.run_ok(&["user", "rm", "dave"]);
+        cluster.add_user("dave", &[]);
+    }
+    assert!(!cluster.run_ok(&["state", "ls", "dave"]).contains("private"));
+}

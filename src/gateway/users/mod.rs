@@ -51,6 +51,7 @@ pub async fn add(
     let params = user_query::parse_change(uri.query())?;
     let quotas = params.quotas(Default::default());
     let role = params.role.unwrap_or(UserRole::User);
+    faasm_membership::check_name_reusable(&gateway.handles, &name).await?;
     put_user(&gateway, &name, (role, quotas), params, true).await?;
     tracing::info!(user = %name, %role, "user created");
     let first = TokenQuery { label: FIRST_TOKEN_LABEL.to_owned(), ..TokenQuery::default() };
