@@ -44,11 +44,6 @@ impl ActorManifest {
             .last()
             .is_some_and(|last| (self.first_version..self.code.number).contains(&last.meta.number))
     }
-
-    /// Whether its records are useless without its version's snapshot.
-    pub fn needs_snapshot(&self) -> bool {
-        self.layout.has_image && self.code.has_snapshot
-    }
 }
 
 pub struct ActorExport {

@@ -13,7 +13,7 @@ use faasm_wire::state::MAX_LISTED;
 use futures_util::TryStreamExt;
 
 use crate::error::{BackupError, about, invalid_record};
-use crate::format::record::{ActorSecrets, BackupActor, BackupRecord, MissingItem};
+use crate::format::record::{BackupActor, BackupRecord, MissingItem};
 use crate::functions::ExportedVersions;
 use crate::shared::{LIST_ATTEMPTS, WritePool, require_actor_support};
 use crate::sink::RecordSink;
@@ -105,14 +105,9 @@ async fn copy(
     sink: &mut RecordSink,
 ) -> Result<bool, BackupError> {
     let ActorExport { manifest, key, mut records } = export;
-    // Snapshots need the backup key, so an actor that needs one gets an encrypted payload too.
-    let secrets = match key.is_some() || manifest.needs_snapshot() {
-        true => serde_json::to_vec(&ActorSecrets { key: key.map(|key| key.expose()) })
-            .expect("a key is a string"),
-        false => Vec::new(),
-    };
+    let key = key.as_ref().map_or(&[][..], |key| &key.0);
     let actor = BackupActor { function: id.function.to_string(), key: id.key.clone(), manifest };
-    sink.push(BackupRecord::OpenActor(Box::new(actor)), &secrets).await?;
+    sink.push(BackupRecord::OpenActor(Box::new(actor)), key).await?;
     loop {
         match records.next().await {
             Ok(Some(bytes)) => sink.push(BackupRecord::ActorData, &bytes).await?,
@@ -159,13 +154,12 @@ fn parse_key(secrets: &[u8]) -> Result<Option<CipherKey>, BackupError> {
     if secrets.is_empty() {
         return Ok(None);
     }
-    let invalid = || invalid_record("the backup has an actor with an invalid encryption key");
-    let ActorSecrets { key } = serde_json::from_slice(secrets).map_err(|_| invalid())?;
-    key.map(|key| key.parse().map_err(|_| invalid())).transpose()
+    let invalid = |_| invalid_record("the backup has an actor with an invalid encryption key");
+    Ok(Some(CipherKey(secrets.try_into().map_err(invalid)?)))
 }
 
-/// Arranges for the actors with an alarm or an outbox to be woken. A backup reads calls before
-/// actors, so it may lack the call that would have done that.
+/// Arranges for the actors with an alarm or an outbox to be woken. A backup omits the calls that
+/// would have done that, because it reads them before the actors.
 pub async fn schedule_wakes(handles: &NodeHandles) -> Result<(), BackupError> {
     let (mut pool, scope) = (WritePool::new(handles), ActorScope::All);
     let mut stored = handles.actors.store().scan(&scope);

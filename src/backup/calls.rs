@@ -2,9 +2,10 @@
 
 use bytes::{Bytes, BytesMut};
 use faasm_handles::NodeHandles;
-use faasm_records::transfer::{ImportedAs, StoredSpec};
+use faasm_records::transfer::{ImportedAs, StoredSpec, TransferredCall};
 use faasm_types::id::CallId;
 use faasm_util::plural::counted;
+use faasm_wire::actors::MessageKind;
 use faasm_wire::function::FunctionLimits;
 use faasm_wire::records::{CallRow, ListRows, MAX_ROWS, RowPhase};
 use futures_util::future::try_join_all;
@@ -75,7 +76,7 @@ async fn export_group(
             .map_err(|error| about(format!("call {call}"), error))
     });
     for call in try_join_all(reads).await? {
-        let Some(call) = call else { continue };
+        let Some(call) = call.filter(|call| !wakes_actor(call)) else { continue };
         let (record, payloads) = to_backup(call)?;
         sink.push(BackupRecord::Call(Box::new(record)), &[]).await?;
         for payload in &payloads {
@@ -85,6 +86,12 @@ async fn export_group(
         }
     }
     Ok(())
+}
+
+/// A restore creates these calls from the actors. Duplicates could exceed the limit on calls.
+fn wakes_actor(call: &TransferredCall) -> bool {
+    let target = call.spec.as_ref().and_then(|(spec, _)| spec.actor.as_ref());
+    target.is_some_and(|target| matches!(target.kind, MessageKind::Wake(_)))
 }
 
 /// Returns warnings.

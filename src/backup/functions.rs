@@ -49,17 +49,21 @@ pub async fn export(
             let version = format!("version {} of {key}", entry.meta.number);
             let failed = |error| about(&version, error);
             let (is_current, mut has_code) = (index + 1 == versions.len(), true);
+            // A snapshot may contain secrets. Unless it does, losing the key must not lose the
+            // actors that are stored as differences from it.
+            let encrypts_snapshot =
+                entry.settings.actor.is_none() || entry.settings.needs_decryption();
             let blobs: Vec<StoredBlob> = entry.blobs().collect();
             for blob in blobs {
-                // A snapshot is encrypted, because it is the memory of a function with secrets.
                 let is_snapshot = entry.settings.image == Some(blob);
-                let loss = match exported.get(&(blob.hash, is_snapshot)) {
+                let encrypted = is_snapshot && encrypts_snapshot;
+                let loss = match exported.get(&(blob.hash, encrypted)) {
                     Some(loss) => loss.clone(),
                     None => {
-                        export_blob(handles, blob.hash, is_snapshot, sink).await.map_err(failed)?
+                        export_blob(handles, blob.hash, encrypted, sink).await.map_err(failed)?
                     }
                 };
-                exported.insert((blob.hash, is_snapshot), loss.clone());
+                exported.insert((blob.hash, encrypted), loss.clone());
                 let Some(reason) = loss else { continue };
                 has_code &= is_snapshot;
                 let what = match (is_snapshot, is_current) {

@@ -116,7 +116,8 @@ impl StoreCluster for FakeCluster {
     }
 
     fn unwrap_key<'a>(&'a self, _: &'a ActorId, wrapped: &'a str) -> StoreFuture<'a, CipherKey> {
-        Box::pin(ready(Ok(self.key.decrypt_text("", wrapped).unwrap().parse().unwrap())))
+        let key = self.key.decrypt_text("", wrapped).map(|key| key.parse().unwrap());
+        Box::pin(ready(key.map_err(|error| ActorStoreError::Key(error.into()))))
     }
 
     fn list(&self, list: ListValues) -> StoreFuture<'_, Vec<ListedValue>> {

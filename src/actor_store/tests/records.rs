@@ -5,6 +5,7 @@ use faasm_state::stream::{ValueCommit, ValueWriter};
 use faasm_wire::actors::ActorMode::{Durable, Volatile};
 use faasm_wire::actors::{ActorHeader, ActorId, MAX_ACTOR_KEY};
 use faasm_wire::state::{MAX_FRAGMENT, WriteCondition};
+use rand::prelude::*;
 
 use super::fixture::{id, image, journal, new_claim, start};
 use crate::header::HEADER_BYTES;
@@ -109,6 +110,12 @@ async fn records_are_encrypted_from_the_first_secret_on() {
     assert_eq!(store.wake("a").await.unwrap(), records);
 }
 
+async fn overwrite(store: &ActorStore, bytes: Vec<u8>) {
+    let mut writer = ValueWriter::new(store.value(&id("a")), 0);
+    writer.write_fragment(Bytes::from(bytes), ()).await.unwrap();
+    writer.commit(ValueCommit { replace: true, condition: WriteCondition::Any }).await.unwrap();
+}
+
 #[tokio::test]
 async fn truncated_and_changed_records_are_errors() {
     let (store, cluster) = start(Durable);
@@ -122,12 +129,39 @@ async fn truncated_and_changed_records_are_errors() {
         bytes
     });
     for bytes in truncated.chain(changed) {
-        let mut writer = ValueWriter::new(store.value(actor.id()), 0);
-        writer.write_fragment(Bytes::from(bytes), ()).await.unwrap();
-        writer.commit(ValueCommit { replace: true, condition: WriteCondition::Any }).await.unwrap();
+        overwrite(&store, bytes).await;
         let woken = store.wake("a").await;
         assert!(matches!(woken, Err(ActorStoreError::Damaged(..))), "{woken:?}");
     }
+}
+
+#[tokio::test]
+async fn arbitrary_damage_causes_no_panic() {
+    let ((store, cluster), mut random) = (start(Durable), StdRng::seed_from_u64(1));
+    let actor = store.commit("a", &[journal("reply"), image(20), image(5_000)]).await;
+    let (intact, mut rejected) = (cluster.stored_bytes(&actor), 0);
+    for _ in 0..500 {
+        let mut bytes = intact.clone();
+        for _ in 0..random.random_range(1..4) {
+            bytes[random.random_range(0..HEADER_BYTES + 64)] = random.random();
+        }
+        overwrite(&store, bytes).await;
+        rejected += u32::from(store.wake("a").await.is_err());
+    }
+    assert!(rejected > 0);
+}
+
+/// The golden encodings cover the header, but not these constants.
+#[tokio::test]
+async fn the_key_and_the_framing_never_change() {
+    let (store, cluster) = start(Durable);
+    let actor = store.commit("a", &[journal("hi"), image(2)]).await;
+    assert_eq!(state_key(actor.id()).key, "\0actors/f/a");
+    let records = b"\x01\x02\0\0\0\0\0\0\0hi\0\x02\0\0\0\0\0\0\0\0\x01";
+    assert_eq!(cluster.stored_bytes(&actor)[512..], *records);
+    cluster.upload_with_secret();
+    let encrypted = store.commit("b", &[journal("hi")]).await;
+    assert_eq!(cluster.stored_bytes(&encrypted)[512..514], [3, 30]);
 }
 
 #[test]

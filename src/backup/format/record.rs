@@ -77,8 +77,7 @@ pub enum BackupRecord {
         version: Box<StoredVersion>,
     },
 
-    /// Begins an actor. The payload is the JSON of [`ActorSecrets`], or empty if the actor can be
-    /// restored without the backup key.
+    /// Begins an actor. The payload is the key of its records, or empty if they are not encrypted.
     OpenActor(Box<BackupActor>),
     /// The payload is the next part of the open actor's records, as they are stored.
     ActorData,
@@ -230,12 +229,6 @@ pub struct BackupActor {
     pub function: String,
     pub key: ActorKey,
     pub manifest: ActorManifest,
-}
-
-#[derive(Serialize, Deserialize, Clone, PartialEq, Eq)]
-pub struct ActorSecrets {
-    /// The key of its records, if they are encrypted.
-    pub key: Option<String>,
 }
 
 /// A directory entry. Ids are unique within a tree, and a parent precedes its entries.

@@ -39,7 +39,7 @@ fn contains(path: &Path, needle: &str) -> bool {
 /// Stores an actor of each kind. That of `plain` runs a version that is retained only for it.
 fn store_actors(cluster: &Processes) {
     upload(cluster, "plain", &["--actor=durable"]);
-    upload(cluster, "secret", &["--actor=durable", "--secret=KEY=value"]);
+    upload(cluster, "secret", &["--actor=durable", "--secret=KEY=value", "--snapshot"]);
     upload(cluster, "snapshot", &["--actor=durable", "--snapshot"]);
     upload(cluster, "hibernated", &["--actor=volatile"]);
     upload(cluster, "active", &["--actor=volatile"]);
@@ -70,15 +70,18 @@ fn actors_are_restored_with_their_versions_keys_and_alarms() {
     send(&old, "snapshot", "alarm 100 wait restored, add 1, signal rang");
     let (delayed, key) = (request_line("plain") + "&in=1h", [("idempotency-key", "once")]);
     assert_eq!(old.admin().request_with(1, &delayed, b"add 1", &key).status, 202);
-    assert!(old.run_ok(&["backup", text(&file)]).contains("5 actors"));
+    let totals = old.run_ok(&["backup", text(&file)]);
+    assert!(totals.contains("1 durable call, 5 actors"), "{totals}");
     assert!(contains(&file, "in-the-clear") && !contains(&file, "confidential"));
     must(&old.admin(), "DELETE /v1/users/alice", b"");
     assert!(actors(&old).is_empty());
 
     let warnings = old.faasm(&["restore", text(&file), "--without-secrets"]).stderr;
     let warnings = String::from_utf8_lossy(&warnings);
-    assert_eq!(warnings.matches("because it needs the backup key").count(), 2, "{warnings}");
-    assert_eq!(actors(&old), ["alice/active", "alice/hibernated", "alice/plain"]);
+    assert_eq!(warnings.matches("because it needs the backup key").count(), 1, "{warnings}");
+    assert_eq!(actors(&old), ["alice/active", "alice/hibernated", "alice/plain", "alice/snapshot"]);
+    must(&old.admin(), "PUT /v1/state/alice/restored", b"");
+    old.actor("snapshot", "newest").ask_until("add 0", "6");
     drop(old);
 
     let new = cluster_with_key_in(dir.path(), 1, "state.user_bytes = '8MiB'");
