@@ -92,6 +92,11 @@ impl CliError {
             (_, None) => ExitCodes::Rejected,
         };
         let message = match &error.call {
+            None if predates_actors(error) => format!(
+                "{}: the node's release has no actors; upgrade all nodes, and then run \
+                 `faasm upgrade finalize`",
+                error.code
+            ),
             None => format!("{}: {}", error.code, error.detail),
             Some(call) => format!(
                 "call {call}: {}: {}\nfaasm: see `faasm status {call}` and `faasm logs {call}`",
@@ -100,6 +105,13 @@ impl CliError {
         };
         Self { response: Some(Box::new(error.clone())), ..Self::new(exit, message) }
     }
+}
+
+/// Whether a node of release 0.3 has rejected a request about actors.
+fn predates_actors(error: &ErrorView) -> bool {
+    ["unknown query parameter `actor`", "path /v1/actors"]
+        .iter()
+        .any(|it| error.detail.starts_with(it))
 }
 
 /// Returns [`CliError::file`] for `path`, as an argument for `map_err`.
@@ -159,6 +171,13 @@ mod tests {
         assert_eq!(exit_code("FAASM_EFAILED", Some("ab")), ExitCodes::CallFailed);
         assert_eq!(exit_code("FAASM_ETIMEDOUT", Some("ab")), ExitCodes::TimedOut);
         assert_eq!(exit_code("FAASM_ETIMEDOUT", None), ExitCodes::TimedOut);
+    }
+
+    #[test]
+    fn a_node_without_actors_gets_a_remedy() {
+        let (code, detail) = ("FAASM_ENOENT".into(), "path /v1/actors not found".into());
+        let error = CliError::from_response(&ErrorView { code, detail, call: None, limit: None });
+        assert!(error.message.contains("faasm upgrade finalize"), "{error}");
     }
 
     #[test]

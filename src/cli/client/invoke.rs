@@ -5,6 +5,7 @@ use std::time::Duration;
 use faasm_api::calls::{CALL_HEADER, NODE_HEADER, RESULT_HEADER, SubmittedView};
 use faasm_jobs::{HostSpec, RankMapping};
 use faasm_types::id::{FunctionKey, NodeId};
+use faasm_wire::actors::ActorMode;
 use faasm_wire::cpus::Cpus;
 use faasm_wire::function::PlacementPolicy;
 
@@ -14,7 +15,7 @@ use super::transport::header;
 use crate::exit::{CliError, CliResult, ExitCodes};
 
 /// The options of a call. `detached`, `at` and `delay` are only for [`ClusterClient::submit`].
-#[derive(Default)]
+#[derive(Default, Clone)]
 pub struct InvokeOptions<'a> {
     pub detached: bool,
     /// The start time, in RFC 3339 format.
@@ -30,6 +31,7 @@ pub struct InvokeOptions<'a> {
     pub batch: Option<&'a str>,
     /// The key of the actor that gets the input as a message.
     pub actor: Option<&'a str>,
+    pub actor_mode: Option<ActorMode>,
     pub environment: Vec<(String, String)>,
     pub args: &'a [String],
 }
@@ -71,7 +73,11 @@ impl ClusterClient {
     ) -> CliResult<CallReply> {
         let mut req = options.request(function).body(input).timeout(deadline + TIMEOUT_MARGIN);
         if options.actor.is_some() {
-            req = with_idempotency_key(req).repetition(Repetition::KeyedMessage);
+            req = with_idempotency_key(req);
+        }
+        // A volatile actor may have been lost with the node, and would handle the message again.
+        if options.actor_mode == Some(ActorMode::Durable) {
+            req = req.repetition(Repetition::KeyedMessage);
         }
         let reply = self.execute(req)?;
         let [call, node] = [CALL_HEADER, NODE_HEADER].map(|name| header(&reply, name).to_owned());

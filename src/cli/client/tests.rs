@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use faasm_jobs::{HostSpec, RankMapping};
 use faasm_types::id::{FunctionKey, Name, NodeId};
+use faasm_wire::actors::ActorMode;
 use faasm_wire::function::PlacementPolicy;
 use faasm_wire::users::UserRole;
 
@@ -122,6 +123,19 @@ fn a_durable_call_is_repeated_with_the_same_idempotency_key() {
         request.lines().find(|line| line.starts_with("idempotency-key")).unwrap().to_owned()
     };
     assert_eq!(key(first), key(second));
+}
+
+#[test]
+fn a_message_is_repeated_only_if_its_actor_is_durable() {
+    for (mode, is_repeated) in [(ActorMode::Durable, true), (ActorMode::Volatile, false)] {
+        let (broken, _) = mock_node(String::new());
+        let (good, _) = mock_member(response(200, "yes"), true);
+        let function = FunctionKey::new("a", "b").unwrap();
+        let options =
+            InvokeOptions { actor: Some("eu"), actor_mode: Some(mode), ..Default::default() };
+        let reply = client(vec![broken, good]).invoke(&function, &options, b"", RESPONSE_TIMEOUT);
+        assert_eq!(reply.is_ok(), is_repeated, "{mode}");
+    }
 }
 
 #[test]

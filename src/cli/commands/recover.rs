@@ -235,7 +235,7 @@ fn describe(report: &RecoveryReport) -> String {
         line(format!("  {entries} kept that may not have been committed."));
     }
     line(format!(
-        "Shards (values, files, schedules, durable calls): {} in sync, {} out of date, {} lost",
+        "Shards (values, files, actors, schedules, durable calls): {} in sync, {} out of date, {} lost",
         shards.in_sync.len(),
         shards.out_of_date.len(),
         shards.lost.len()

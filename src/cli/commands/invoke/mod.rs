@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use faasm_api::calls::FinishedView;
+use faasm_api::calls::{FinishedView, FunctionView};
 use faasm_calls::{DEFAULT_DEADLINE, MAX_DEADLINE, default_deadline};
 use faasm_config::units::{parse_duration, parse_size};
 use faasm_terminal::progress;
@@ -142,7 +142,12 @@ pub fn call(
         progress::silence();
     }
     let input = read_input(args)?;
-    let deadline = deadline(client, function, args)?;
+    let needs_view = args.timeout.is_none() || options.actor.is_some();
+    let view = if needs_view { describe(client, function)? } else { None };
+    let default = view.as_ref().map_or(MAX_DEADLINE, |view| default_deadline(&view.limits));
+    let deadline = args.timeout.unwrap_or(default);
+    let options =
+        &InvokeOptions { actor_mode: view.and_then(|view| view.actor), ..options.clone() };
     let shows_log = !args.quiet && !json;
     // A streamed request could not be repeated through another node.
     if shows_log && options.actor.is_none() {
@@ -183,15 +188,11 @@ fn print_log(client: &ClusterClient, reply: &CliResult<CallReply>) {
     }
 }
 
-/// The deadline that the node will give the call.
-fn deadline(client: &ClusterClient, key: &FunctionKey, args: &CallArgs) -> CliResult<Duration> {
-    if let Some(timeout) = args.timeout {
-        return Ok(timeout);
-    }
+fn describe(client: &ClusterClient, key: &FunctionKey) -> CliResult<Option<FunctionView>> {
     match client.function(key) {
-        Ok(view) => Ok(default_deadline(&view.limits)),
+        Ok(view) => Ok(Some(view)),
         // If the rejection also applies to the call, the call will report it.
-        Err(error) if error.exit == ExitCodes::Rejected => Ok(MAX_DEADLINE),
+        Err(error) if error.exit == ExitCodes::Rejected => Ok(None),
         Err(error) => Err(error),
     }
 }
