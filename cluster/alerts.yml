@@ -154,6 +154,21 @@ groups:
           summary: "More than 100 calls are waiting for capacity in {{ $labels.job }}."
           runbook: docs/operations/runbooks.md#faasmcallsqueued
 
+      - alert: FaasmActorErrors
+        expr: increase(faasm_actor_errors_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Actors on {{ $labels.instance }} failed to store their state, or to handle alarms or one-way messages."
+          runbook: docs/operations/runbooks.md#faasmactorerrors
+
+      - alert: FaasmActorMessagesQueued
+        expr: faasm_actor_queued_messages > 500
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "More than 500 messages are waiting for the actors on {{ $labels.instance }}."
+          runbook: docs/operations/runbooks.md#faasmactormessagesqueued
+
   - name: faasm-security
     rules:
       - alert: FaasmTokensRejected

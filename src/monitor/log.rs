@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use faasm_types::id::Name;
 use faasm_util::clock::now_us;
-use faasm_wire::calls::{CallEntry, CallTimes};
+use faasm_wire::calls::CallTimes;
 use faasm_wire::monitor::{ActivityQuery, NodeActivity};
 use parking_lot::Mutex;
 
@@ -109,8 +109,7 @@ impl SpanLog {
         let mut queues = self.queues.lock();
         queues.counts.all += 1;
         queues.counts.failed += u64::from(!span.has_succeeded());
-        // A job counts as one call of its function.
-        if span.rank().is_none() && span.entry != CallEntry::Initialize {
+        if span.is_request() {
             let CallTimes { accepted_us, ended_us, .. } = span.times;
             let has_failed = !span.has_succeeded() && !span.is_cancelled();
             queues.activity.record(

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{Attempt, CallId, FunctionKey, NodeId};
+use faasm_wire::actors::ActorKey;
 use faasm_wire::calls::{CallEntry, CallTimes};
 use faasm_wire::endpoint::HttpSummary;
 use faasm_wire::jobs::SentTraffic;
@@ -56,6 +57,10 @@ pub enum SpanRole {
     Rank(Box<RankSpan>),
     /// A call that serves an HTTP request, with the status that the function wrote.
     Endpoint(Box<HttpSummary>),
+    /// A message to the actor with this key.
+    Message(ActorKey),
+    /// One stay of that actor in memory.
+    Activation(ActorKey),
 }
 
 #[derive(Debug, Clone)]
@@ -119,6 +124,20 @@ impl CallSpan {
         }
     }
 
+    pub(super) fn actor(&self) -> Option<&str> {
+        match &self.role {
+            SpanRole::Message(key) | SpanRole::Activation(key) => Some(key.as_str()),
+            _ => None,
+        }
+    }
+
+    /// Whether it counts in its function's statistics. A job counts instead of its ranks, and
+    /// messages instead of their activation.
+    pub(super) fn is_request(&self) -> bool {
+        !matches!(self.role, SpanRole::Rank(_) | SpanRole::Activation(_))
+            && self.entry != CallEntry::Initialize
+    }
+
     pub(super) fn has_succeeded(&self) -> bool {
         matches!(self.result, Some(Ok(0))) && !self.http().is_some_and(HttpSummary::is_server_error)
     }
@@ -139,6 +158,7 @@ impl CallSpan {
         let error = self.result.as_ref().and_then(|result| result.as_ref().err());
         let rank = self.rank().map(|rank| size_of::<RankSpan>() + size_of_val(&rank.sent[..]));
         let role = rank.or_else(|| self.http().map(HttpSummary::bytes));
+        let role = role.or_else(|| self.actor().map(str::len));
         size_of::<Self>() + error.map_or(0, |error| error.detail.len()) + role.unwrap_or(0)
     }
 

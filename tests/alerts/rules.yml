@@ -258,6 +258,23 @@ tests:
         exp_samples:
           - {value: 1, labels: '{alertname="FaasmCallsQueued", severity="warning", job="a"}'}
 
+  - name: Actors that fail, or that stay behind their messages
+    interval: 1m
+    input_series:
+      - series: faasm_actor_errors_total{job="a", instance="1"}
+        values: 0x20 1x10
+      - series: faasm_actor_queued_messages{job="a", instance="1"}
+        values: 1024x5 0x5 1024x20
+    promql_expr_test:
+      - eval_time: 16m
+        expr: sum without (alertstate) (ALERTS{alertstate="firing"})
+        exp_samples: []
+      - eval_time: 30m
+        expr: sum without (alertstate) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {value: 1, labels: '{alertname="FaasmActorErrors", severity="warning", instance="1", job="a"}'}
+          - {value: 1, labels: '{alertname="FaasmActorMessagesQueued", severity="warning", instance="1", job="a"}'}
+
   - name: Rejected tokens and lost audit events
     interval: 1m
     input_series:

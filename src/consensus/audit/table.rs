@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use faasm_wire::audit::{AuditBatch, AuditEvent};
+use faasm_wire::audit::{AuditBatch, AuditEvent, AuditOutcome};
 use faasm_wire::consensus::{CommandResponse, RequestId};
 use serde::{Deserialize, Serialize};
 
@@ -13,10 +13,16 @@ use crate::rejection::InvalidMetadata;
 pub const MAX_CHANGES: usize = 10_000;
 /// Retained events of denied and failed requests.
 pub const MAX_FAILURES: usize = 2_000;
-/// Repeats of a failure within this time of the first are counted in its event.
+/// Repeats of a failure or a bulk change within this time of the first are counted in its event.
 const REPEAT_WINDOW_MS: u64 = 10 * 60_000;
-/// How many of a user's latest failures are compared with a new one.
+/// How many of a user's latest events are compared with a new one.
 const REPEAT_SEARCH_DEPTH: usize = 256;
+
+/// One command can change all actors of a function, which must not evict the user's other events.
+/// No such request succeeds before protocol version 13, so earlier builds compute the same table.
+fn is_bulk_change(event: &AuditEvent) -> bool {
+    event.outcome == AuditOutcome::Ok && event.action.starts_with("actor.")
+}
 
 /// Events by user, oldest first. When it is full, the user with the most events loses one, so that
 /// nobody can erase the events of others by causing new ones.
@@ -95,7 +101,11 @@ impl AuditTable {
         }
         self.last_batches.insert(id.node.0, position);
         for event in batch.events {
-            if event.is_change() || !self.failures.absorb(&event) {
+            let is_absorbed = match event.is_change() {
+                true => is_bulk_change(&event) && self.changes.absorb(&event),
+                false => self.failures.absorb(&event),
+            };
+            if !is_absorbed {
                 self.push(event);
             }
         }

@@ -71,3 +71,13 @@ fn the_queue_is_bounded_and_its_batches_fit_a_log_entry() {
         assert!(serde_json::to_vec(batch).unwrap().len() < MAX_ENTRY_BYTES - 1024);
     }
 }
+
+#[test]
+fn only_changes_to_actors_are_merged() {
+    let mut table = AuditTable::default();
+    let actions = ["actor.delete", "function.delete"].repeat(2).into_iter();
+    let events = actions.map(|action| AuditEvent { action: action.into(), ..change("alice", 1) });
+    apply(&mut table, 1, events.collect());
+    let events: Vec<_> = table.events().map(|event| (&*event.action, event.count)).collect();
+    assert_eq!(events, [("actor.delete", 2), ("function.delete", 1), ("function.delete", 1)]);
+}

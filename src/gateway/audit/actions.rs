@@ -8,7 +8,6 @@ use crate::input::query;
 
 /// Routes under these prefixes belong to the data plane, which is too fast for a Raft entry each.
 const DATA_PLANE: &[&str] = &[
-    "/v1/actors",
     "/v1/calls",
     "/v1/state",
     "/v1/files",

@@ -27,7 +27,10 @@ export function actorsView(page, user, name) {
     title,
     load: () => json(`actors${query({ ...filter, limit: PAGE, after })}`),
     render({ actors, next }) {
-      const none = empty('No actors. Create one with ', h('code', 'faasm invoke --actor KEY'), '.');
+      // A page omits recently deleted actors, so an empty one need not be the only one.
+      const none = after || next
+        ? empty('No actors on this page.')
+        : empty('No actors. Create one with ', h('code', 'faasm invoke --actor KEY'), '.');
       const pages = [
         after !== '' && button('First page', () => turnTo('')),
         next && button('Next page', () => turnTo(next)),

@@ -84,6 +84,10 @@ fn attributes(span: &CallSpan) -> Attributes {
         Err(error) => ("error.type", text(error.code)),
     }));
     all.extend(span.job_ranks().map(|ranks| ("faasm.mpi.ranks", Number(ranks.into()))));
+    if let Some(key) = span.actor() {
+        let operation = if span.is_request() { "message" } else { "activation" };
+        all.extend([("faasm.actor.key", text(key)), ("faasm.actor.operation", text(operation))]);
+    }
     if let Some(http) = span.http() {
         all.push(("http.request.method", text(&http.method)));
         all.push(("url.path", text(&http.path)));

@@ -42,6 +42,7 @@ fn a_function_keeps_its_mode_while_it_has_actors() {
     fails(&words("actors rm modes/f"), 120, "KEY");
     fails(&words("actors rm modes/misspelled --all"), 122, "not found");
     assert_eq!(ok(&words("actors rm modes/f --all")), "Deleted 1 actor\n");
+    assert!(ok(&words("audit --action actor.delete --outcome ok")).contains("modes/f"));
     ok(&words("rollback modes/f 1"));
 }
 

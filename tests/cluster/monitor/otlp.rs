@@ -6,8 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use axum::Router;
 use axum::routing::post;
 use bytes::Bytes;
+use faasm_testkit::guests::guest_bytes;
 use faasm_testkit::processes::Processes;
-use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
+use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for, wait_until};
 use http::StatusCode;
 use parking_lot::Mutex;
 use protobuf::Message;
@@ -63,9 +64,27 @@ fn a_tree_joins_its_clients_trace_although_the_collector_is_busy_at_first() {
         assert_eq!(fields(child, &[15, 2]).len(), 1, "its status says why it failed");
     }
 
+    an_actor_has_spans_and_metrics(&cluster, &spans);
+
     cluster.invoke(1, "fan", "arg=trap&arg=20&arg=x", b"");
     cluster.run_ok(&["cluster", "down"]);
     assert_eq!(spans.lock().len(), 3 + 21, "nodes that stop send their last spans");
+}
+
+/// Leaves `spans` as it was.
+fn an_actor_has_spans_and_metrics(cluster: &Processes, spans: &Mutex<Vec<Vec<u8>>>) {
+    let (before, module) = (spans.lock().len(), guest_bytes("actors/probe"));
+    cluster.request(1, "PUT /v1/functions/alice/probe?actor=volatile&pin=n1", &module);
+    cluster.actor("probe", "eu").ask("alarm 500 trap");
+    wait_until("both spans have arrived", || spans.lock().len() == before + 2);
+    let texts = spans.lock().split_off(before).into_iter().flat_map(|it| fields(&it, &[9, 2, 1]));
+    let texts: Vec<_> = texts.collect();
+    let count = |text: &str| texts.iter().filter(|it| *it == text.as_bytes()).count();
+    assert_eq!(["eu", "message", "activation"].map(count), [2, 1, 1]);
+    let metric = |name, label| cluster.metric(1, name, label);
+    wait_until("the alarm's trap counts", || metric("faasm_actor_errors_total", "") > Some(0.0));
+    let calls = || metric("faasm_function_call_seconds_count", "probe");
+    wait_until("only the message counts as a call", || calls() == Some(1.0));
 }
 
 #[test]
