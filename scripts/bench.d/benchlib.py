@@ -3,6 +3,7 @@ import json
 import os
 import re
 import shutil
+import signal
 import statistics
 import subprocess
 import sys
@@ -15,6 +16,9 @@ FAASM = os.environ.get("FAASM_BIN", os.path.join(TARGET, "dist", "faasm"))
 CARGO_BENCH = ["cargo", "bench", "--quiet", "--profile", "dist"]
 HERE = os.path.dirname(os.path.abspath(__file__))
 POST = 'wrk.method = "POST"\nwrk.body = ""\n'
+
+# The nodes are detached, so a terminated benchmark must still leave its `with` blocks.
+signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
 
 
 class Cluster:
