@@ -22,6 +22,8 @@ const MAX_PAUSE: Duration = Duration::from_millis(250);
 const HOUSEKEEPING_TICKS: u64 = 25;
 /// The interval between evictions while calls wait for memory.
 const EVICTION_TICKS: u64 = 5;
+/// A node without routes or activations sleeps for this many ticks at once.
+const IDLE_TICKS: u32 = 5;
 /// The victim of a deadlock is its queued message with the greatest id, so only those are probed.
 const MAX_PROBES_PER_CALL: usize = 8;
 
@@ -57,7 +59,12 @@ impl Actor for ActorTicker {
             self.0.update_gauges();
             self.0.warnings.store(0, Ordering::Relaxed);
         }
-        let pause = (clock::now() - started_at) * PAUSE_FACTOR;
+        let mut pause = (clock::now() - started_at) * PAUSE_FACTOR;
+        if self.0.tables.lock().node.is_empty() {
+            // The count must not skip a multiple of the other intervals.
+            *ticks = (*ticks + 1).next_multiple_of(IDLE_TICKS.into()) - 1;
+            pause = TICK * IDLE_TICKS;
+        }
         me.send_after(pause.clamp(TICK, MAX_PAUSE), || ());
         Ok(())
     }
