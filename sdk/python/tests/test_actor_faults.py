@@ -30,7 +30,9 @@ class ThreeNodes(unittest.TestCase):
             faasm.state.set("gate", b"closed")
             repeatable = sender.apply.options(max_task_retries=1)
             sender.apply.remote(lambda self: setattr(self, "late", repeatable.remote(wait_for_gate))).result()
-            futures = [durable.apply.remote(lambda self: time.sleep(0.002) or self.add(1)) for _ in range(500)]
+            # More than one batch. Only the calls around the kill need to be slow.
+            add_slowly = lambda self: time.sleep(0.02) or self.add(1)
+            futures = [durable.apply.remote(add_slowly) if 10 < n < 40 else durable.add.remote(1) for n in range(300)]
             futures[10].result()
             os.kill({cluster.nodes[0]["pid"]}, 9)
             print(faasm.get(futures))
@@ -38,4 +40,4 @@ class ThreeNodes(unittest.TestCase):
             faasm.state.set("gate", b"open")
             print(sender.apply.remote(lambda self: self.late).result().result())
             """)
-        self.assertEqual(done.stdout.splitlines(), [json.dumps(list(range(1, 501))), "1 ActorDiedError", "repeated"])
+        self.assertEqual(done.stdout.splitlines(), [json.dumps(list(range(1, 301))), "1 ActorDiedError", "repeated"])

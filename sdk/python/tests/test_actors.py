@@ -1,6 +1,5 @@
 """Actors, and what they do beyond Ray's. `drivers/actors.py` has what the two have in common."""
 
-import json
 import subprocess
 import sys
 import unittest
@@ -50,7 +49,7 @@ HANDLER = """
 
 
 def actors():
-    return json.loads(cluster.run("--json", "actors", "ls").stdout)["actors"]
+    return faasm._session.backend().request("GET", "/v1/actors").json()["actors"]
 
 
 @needs_runtime

@@ -3,6 +3,7 @@
 import asyncio
 import concurrent.futures
 import decimal
+import functools
 import importlib
 import os
 import pickle
@@ -13,6 +14,7 @@ import tempfile
 import threading
 import time
 import unittest
+from threading import Timer
 
 if os.environ.get("ACTORS_ON") == "ray":
     import ray
@@ -24,6 +26,7 @@ errors = ray.exceptions
 PATIENCE = 120
 SCALE = 1
 UNSET = object()
+ON_RAY = ray.__name__ == "ray"
 
 
 def get(futures):
@@ -115,6 +118,12 @@ def crash(status):
     os._exit(status)
 
 
+@functools.cache
+def shared(cls=Log):
+    """An actor for the tests that do not depend on its state."""
+    return cls.remote()
+
+
 class Serial(unittest.TestCase):
     def test_an_actor_is_one_process(self):
         @ray.remote
@@ -140,7 +149,7 @@ class Serial(unittest.TestCase):
         expected = [(10, True, "0.333", generator.random(), {count}) for count in (1, 2, 3)]
         self.assertEqual(get([worker.step.remote() for _ in range(3)]), expected)
 
-    @unittest.skipIf(ray.__name__ == "ray", "Ray 2.61 waits for the number of the cancelled call")
+    @unittest.skipIf(ON_RAY, "Ray 2.61 waits for the number of the cancelled call")
     def test_calls_keep_their_order_around_incomplete_failed_and_cancelled_ones(self):
         log, signal = Log.remote(), Signal.remote()
         log.add.remote(signal.wait.remote())
@@ -164,19 +173,19 @@ class Serial(unittest.TestCase):
         ray.cancel(task)
 
     def test_a_call_that_waits_for_its_argument_leaves_after_its_sender_has_replied(self):
-        sender, log, signal = Log.remote(), Log.remote(), Signal.remote()
+        sender, log, signal = shared(), Log.remote(), Signal.remote()
         get(sender.apply.remote(lambda _: log.add.remote(signal.wait.remote()) and None))
         signal.send.remote()
         eventually(lambda: get(log.read.remote()) == [None])
 
     def test_tasks_and_actors_create_actors_and_pass_handles(self):
         self.assertEqual(get(call.remote(lambda: get(Log.remote(1).read.remote()))), [1])
-        parent = Log.remote()
+        parent = shared()
         child = get(parent.apply.remote(lambda _: Log.remote(2)))
         self.assertEqual(get(pickle.loads(pickle.dumps(child)).read.remote()), [2])
 
     def test_several_results_generators_and_large_values(self):
-        for actor in (Log.remote(), Signal.remote()):
+        for actor in (shared(), shared(Signal)):
             self.assertEqual(get(actor.pair.remote()), [1, 2])
             self.assertEqual(get(list(actor.items.remote(3))), [0, 1, 2])
             self.assertEqual(get(call.remote(len, actor.apply.remote(lambda _: bytes(2 << 20)))), 2 << 20)
@@ -186,6 +195,41 @@ class Serial(unittest.TestCase):
         self.assertRaises(KeyError, get, log.fail.remote(KeyError))
         self.assertRaises(IndexError, get, log.fail.remote(IndexError))
         self.assertEqual(len(get(log.read.remote())), 4)
+
+    def test_an_error_has_the_original_exception_as_its_cause(self):
+        failed = call.remote(lambda: {}["key"])
+        for future in (failed, shared().apply.remote(lambda _: {}["key"]), shared().add.remote(failed)):
+            with self.assertRaises(errors.RayTaskError) as raised:
+                get(future)
+            self.assertIsInstance(raised.exception.cause, KeyError)
+            self.assertIn("'key'", str(raised.exception.cause))
+
+    def test_each_process_has_its_own_worker_id(self):
+        actors, context = (shared(), shared(), shared(Signal)), ray.get_runtime_context()
+        first, again, other = get(
+            [it.apply.remote(lambda _: ray.get_runtime_context().get_worker_id()) for it in actors]
+        )
+        self.assertEqual((again, len({first, other, context.get_worker_id()})), (first, 3))
+        self.assertIsNone(context.get_task_id())
+
+    def test_other_callers_do_not_overtake_the_latest_calls_of_the_driver(self):
+        def read(*_):
+            return get(ray.get_actor("latest").read.remote())
+
+        if not ON_RAY:  # A busy machine may need longer than a driver waits.
+            mailbox = sys.modules["faasm._actors.mailbox"]
+            self.addCleanup(setattr, mailbox, "_FLUSH_SECONDS", mailbox._FLUSH_SECONDS)
+            mailbox._FLUSH_SECONDS = PATIENCE
+        log = Log.options(name="latest").remote()
+        self.addCleanup(ray.kill, log)
+        for reader in (call, shared().apply):
+            before = get(reader.remote(read))
+            log.add.remote(1)
+            log.add.remote(2)
+            after = reader.remote(read)
+            # The reader may also lose the race by chance.
+            self.assertTrue(ON_RAY or all(it.has_arrived() for it in list(log._faasm_mailbox.calls)))
+            self.assertEqual(get(after), [*before, 1, 2])
 
     def test_pending_calls_are_limited(self):
         log, signal = Log.options(max_pending_calls=1).remote(), Signal.remote()
@@ -220,15 +264,21 @@ class Futures(unittest.TestCase):
         asyncio.run(main(Signal.remote()))
 
 
-@unittest.skipIf(ray.__name__ == "ray", "Ray deadlocks, or lacks the option")
+@unittest.skipIf(ON_RAY, "Ray deadlocks, or lacks the option")
 class BeyondRay(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        # Its detection takes seconds, during which the other tests run.
+        log = Log.remote()
+        cls.cycle = log.apply.remote(lambda _: ray.get(call.remote(lambda: ray.get(log.read.remote()))))
+
     def test_a_method_that_waits_for_nested_futures_starts_after_them(self):
         log = Log.remote()
         tasks = [call.remote(lambda: get(log.add.remote(0)))]
         self.assertEqual(get(log.gather.remote(tasks)), [1])
 
     def test_a_method_has_its_own_environment_and_its_timeout_starts_after_earlier_calls(self):
-        log, signal = Log.remote(), Signal.remote()
+        log, signal = shared(), Signal.remote()
         log.apply.remote(lambda _: get(signal.wait.remote()))
         methods = log.apply.options(env={"COLOUR": "red"}, timeout=PATIENCE), log.apply
         futures = [method.remote(lambda _: os.getenv("COLOUR")) for method in methods]
@@ -237,10 +287,32 @@ class BeyondRay(unittest.TestCase):
         signal.send.remote()
         self.assertEqual(get(futures), ["red", None])
 
-    def test_a_cycle_through_a_task_is_detected(self):
+    def test_a_method_has_its_own_upload_options(self):
+        def allocate(self):
+            return self.add(0), bytearray(100 << 20)
+
         log = Log.remote()
-        cycle = log.apply.remote(lambda _: ray.get(call.remote(lambda: ray.get(log.read.remote()))))
-        self.assertRaises(ray.errors.DeadlockError, get, cycle)
+        with self.assertWarnsRegex(RuntimeWarning, "runs as a task"):
+            self.assertRaises(MemoryError, get, log.apply.options(memory="96MiB").remote(allocate))
+            self.assertEqual(get([log.add.options(memory="96MiB").remote(1), log.read.remote()]), [2, [0, 1]])
+            self.assertEqual(get(list(log.items.options(memory="96MiB").remote(2))), [0, 1])
+        self.assertRaises(ray.errors.InvalidArgumentError, shared(Signal).read.options(memory="96MiB").remote)
+
+    def test_a_method_declares_its_environment(self):
+        read = ray.method(env={"COLOUR": "red"})(lambda _: os.getenv("COLOUR"))
+        self.assertEqual(get(ray.remote(type("Red", (), {"read": read})).remote().read.remote()), "red")
+
+    def test_an_unknown_id_is_an_error(self):
+        for name in ("get_node_id", "get_task_id", "get_worker_id"):
+            future = call.remote(lambda name: getattr(ray.get_runtime_context(), name)(), name)
+            self.assertRaisesRegex(ray.errors.NotSupportedError, name, get, future)
+
+    def test_both_spellings_of_a_timer_select_the_interpreter_with_threads(self):
+        for function in (lambda: threading.Timer, lambda: Timer):
+            self.assertIn("<threads>", ray.put(function).dependencies)
+
+    def test_waiting_in_a_cycle_through_a_task_is_detected(self):
+        self.assertRaises(ray.errors.DeadlockError, get, self.cycle)
 
     def test_a_changed_variable_causes_a_warning(self):
         rates = [1]
@@ -276,6 +348,14 @@ class Lifetimes(unittest.TestCase):
             actor = cls.options(max_restarts=1).remote()
             self.assertRaises(errors.RayActorError, get, actor.apply.remote(lambda _: ray.actor.exit_actor()))
             self.assertRaises(errors.RayActorError, get, actor.read.remote())
+
+    def test_sys_exit_ends_an_actor(self):
+        log = Log.remote()
+        exited = log.apply.remote(lambda _: sys.exit(3))
+        for future in (exited, log.read.remote()):
+            self.assertRaises(errors.ActorDiedError, get, future)
+        if not ON_RAY:
+            self.assertRaisesRegex(ray.RemoteError, "SystemExit: 3", get, exited)
 
     def test_an_actor_that_crashes_is_constructed_again_up_to_its_limit(self):
         for cls, ending in ((Log, crash), (Log, sys.exit), (Signal, crash)):
@@ -328,7 +408,7 @@ class Async(unittest.TestCase):
         self.assertEqual(get([*others, *items]), [None] * 19 + [2])
 
     def test_the_loop_awaits_futures_and_runs_between_calls(self):
-        signal, log = Signal.remote(), Log.remote()
+        signal, log = shared(Signal), Log.remote()
         self.assertEqual(get(signal.forward.remote(log)), [1, 5])
         signal.later.remote(log)
         eventually(lambda: get(log.read.remote()) == [0, "later"])
@@ -372,7 +452,7 @@ class Utilities(unittest.TestCase):
         def double(actor, value):
             return actor.apply.remote(lambda _, value: 2 * value, value)
 
-        pool = ray.util.ActorPool([Log.remote(), Log.remote()])
+        pool = ray.util.ActorPool([shared(), shared(Signal)])
         self.assertEqual(list(pool.map(double, range(5))), [0, 2, 4, 6, 8])
         self.assertEqual(sorted(pool.map_unordered(double, range(3))), [0, 2, 4])
         idle = pool.pop_idle()
@@ -406,16 +486,25 @@ class WithThreads(unittest.TestCase):
 
         self.assertEqual(sorted(get([actor.apply.remote(meet) for _ in range(3)])), [1, 2, 3])
 
-    def test_threads_continue_between_calls(self):
+    def test_timers_and_threads_continue_between_calls(self):
+        # A class that used the global `get` would need another deployment for tasks.
+        @ray.remote
+        class Timed:
+            def start(self, log, get):
+                threading.Timer(0.05, lambda: get(log.add.remote(0))).start()
+
         @ray.remote
         class Background:
-            def start(self, log):
+            def start(self, log, get):
                 self.pool = concurrent.futures.ThreadPoolExecutor()
                 self.pool.submit(lambda: (time.sleep(0.05), get(log.add.remote(1))))
 
-        actor, log = Background.remote(), Log.remote()
-        get(actor.start.remote(log))
-        eventually(lambda: get(log.read.remote()) == [1])
+        # The timer comes first, because all later deployments have threads.
+        log, timed, actor = Log.remote(), Timed.remote(), Background.remote()
+        get(timed.start.remote(log, get))
+        eventually(lambda: get(log.read.remote()) == [0])
+        get(actor.start.remote(log, get))
+        eventually(lambda: get(log.read.remote()) == [0, 1])
 
 
 unittest.main()

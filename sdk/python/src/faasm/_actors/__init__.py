@@ -7,7 +7,7 @@ Each driver has its own function for each variant of its classes, and each insta
   fail. `staleness` warns about changed variables.
 - The actor: `server` is its function's entry. It runs the methods of a `resident`, one at a time or in an
   `event_loop`, and `context` describes that to them. `alarms` wakes it, and `saving` and `own_modules` carry it to
-  new code.
+  new code. `delegation` passes a call with its own upload options to a task.
 - Incomplete futures: `early_calls` has those inside arguments, and `late_results` those inside results.
 
 `_tasks.console` brings what actors print to the driver, and `_tasks.actor_cleanup` deletes them with its session.

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 from .._session import INSIDE
 from .._tasks import current
+from ..errors import NotSupportedError
 from .errors import ActorExit
 from .handles import ActorHandle
 
@@ -61,6 +62,24 @@ class RuntimeContext:
     def get_job_id(self) -> str:
         """Returns the id of the driver's session."""
         return current.runner().target.store().prefix.split("/")[1]
+
+    def get_node_id(self) -> NoReturn:
+        """Raises `NotSupportedError`."""
+        reason = "a function is not told its node" if INSIDE else "a driver does not run on a node"
+        raise NotSupportedError(f"get_node_id(): {reason}; see `faasm ps`, `faasm actors ls` or faasm.nodes()")
+
+    def get_task_id(self) -> None:
+        """Returns None on a driver, as in Ray, and raises `NotSupportedError` elsewhere."""
+        if INSIDE:
+            raise NotSupportedError("get_task_id(): a function is not told the id of its call; pass an id to it")
+
+    def get_worker_id(self) -> str:
+        """Returns a driver's session, or an actor's key and number of restarts. A task has no worker."""
+        if resident is not None:
+            return f"{resident.info.key}-{resident.restarts}"
+        if INSIDE:
+            raise NotSupportedError("get_worker_id(): a task has no worker, because each runs in a new instance")
+        return self.get_job_id()
 
     def get_actor_id(self) -> str | None:
         """Returns this actor's key, or None outside an actor."""

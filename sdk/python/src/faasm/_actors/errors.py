@@ -40,7 +40,7 @@ def _died_as(kind: type) -> Any:
 
 
 def died_of(detail: str, cause: BaseException) -> BaseException:
-    """Returns the error of a failed constructor, which can also be caught as the type that the constructor raised."""
+    """Returns an `ActorDiedError` that can also be caught as the type of its cause."""
     error: Any = ActorDiedError(detail)
     with contextlib.suppress(TypeError):  # Not every class can be combined with another.
         combined = _died_as(type(cause))  # type: ignore[arg-type]

@@ -17,6 +17,7 @@ from .._tasks.options import Variant
 from .._tasks.refs import ObjectRef, split
 from .._tasks.streams import StreamReader
 from ..errors import InvalidArgumentError
+from .delegation import delegate_for
 from .mailbox import Mailbox, mailbox_of
 from .method_call import MethodCall
 from .options import MethodOptions
@@ -95,7 +96,10 @@ class ActorHandle(Generic[T]):
         defaults = self._faasm_info.methods.get(name)
         if defaults is None or name in ("__deepcopy__", "__array__"):
             raise AttributeError(f"the actor has no method {name!r}")
-        return ActorMethod(self, name, _parsed(*defaults.items()) if defaults else _DEFAULT_OPTIONS)
+        try:
+            return ActorMethod(self, name, _parsed(*defaults.items()) if defaults else _DEFAULT_OPTIONS)
+        except TypeError:  # An option such as `env` is not hashable.
+            return _method(self, name, defaults)
 
 
 @functools.lru_cache(maxsize=256)
@@ -139,14 +143,7 @@ class ActorMethod:
 
     def options(self, **options: Any) -> ActorMethod:
         """Returns the same method with some options changed."""
-        changed = _method(self._handle, self._name, {**self._options.given, **options})
-        variant = changed._options.task.variant
-        if variant.env and self._handle._faasm_info.concurrency:
-            raise InvalidArgumentError("concurrent calls share their environment; set env= on the actor's class")
-        if variant._replace(timeout=None, env=()) != Variant():
-            text = "upload options, such as memory= or net=, have no effect on a method; set them on the actor's class"
-            warnings.warn(text, RuntimeWarning, stacklevel=2)
-        return changed
+        return _method(self._handle, self._name, {**self._options.given, **options})
 
     def remote(self, /, *args: Any, **kwargs: Any) -> Any:
         """Calls the method after this process's earlier calls to the actor, and returns its future."""
@@ -190,9 +187,21 @@ class ActorMethod:
         encoder = mailbox.runner.encoder()
         positional, named = encoder.encode_arguments(args, kwargs)
         exceptions = encoder.encode(task.retry_exceptions) if "retry_exceptions" in task.given else None
+        delegate = None if self._options is _DEFAULT_OPTIONS else encoder.encode(self._delegate())
         for value in encoder.pending or ():
             encoder.expect(value.future)
         fields = classes.origin, mailbox.session, task.num_returns, task.retries, exceptions, group
-        call = MethodCall(mailbox, Message(self._name, positional, named, *fields, env=task.variant.env), encoder)
+        message = Message(self._name, positional, named, *fields, env=task.variant.env, delegate=delegate)
+        call = MethodCall(mailbox, message, encoder)
         call.timeout = task.variant.timeout
         return call
+
+    def _delegate(self) -> Any:
+        info, task = self._handle._faasm_info, self._options.task
+        delegate = delegate_for(info.variant, task)
+        if info.concurrency and (delegate is not None or task.variant.env):
+            raise InvalidArgumentError("concurrent calls share options such as env= and net=; set them on the class")
+        if delegate is not None:
+            text = f"{info.class_name}.{self._name} has its own upload options, so it runs as a task"
+            warnings.warn(f"{text}, and only its changes to attributes last", RuntimeWarning, stacklevel=4)
+        return delegate

@@ -228,7 +228,7 @@ class Mailbox:
             on_done = functools.partial(self._on_upgrade, ", ".join(sorted(missing)))
             self.runner.backend.start(self.info.function, b"", self._call_options(None, is_upgrade=True), on_done)
         variants = [entry for entry in dependencies if isinstance(entry, Variant)]
-        if not variants or not call.encoder.entries:
+        if not variants or not (call.encoder.entries or call.message.delegate):
             return data
         return call.message._replace(deployments=[target.retain(it, dependencies) for it in variants]).encode()
 

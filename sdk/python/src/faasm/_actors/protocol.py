@@ -88,6 +88,7 @@ class Message(NamedTuple):
     deployments: Sequence[Deployment] = ()  # Those of the remote functions among the arguments.
     promises_key: str = ""  # The channel for the outcomes of the promises in the arguments.
     env: Sequence[tuple[str, str]] = ()  # Is set for the duration of the call.
+    delegate: Serialized = None  # The remote function that runs the call in place of the actor.
     version: int = VERSION  # Stays the last field.
 
     def encode(self) -> bytes:

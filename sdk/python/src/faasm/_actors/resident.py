@@ -29,11 +29,12 @@ from .._tasks.actor_cleanup import spec_key
 from .._tasks.channel import delete_value
 from .._tasks.console import ConsoleWriter
 from .._tasks.encoder import SCALARS, Encoder
+from .._tasks.errors import RemoteError
 from .._tasks.options import exception_types
 from .._tasks.promises import Inbox
 from .._tasks.streams import StreamWriter
 from ..errors import FaasmError, TryAgainError, UnavailableError
-from . import context, names, own_modules, saving
+from . import context, delegation, names, own_modules, saving
 from .alarms import Alarms
 from .errors import ActorDiedError, ActorExit, ActorUnavailableError, died_of
 from .late_results import PartialResult, Tickets
@@ -139,6 +140,8 @@ class Resident:
                 args, kwargs = _load_arguments(message)
         elif kwargs or not ATOMS.issuperset(map(type, args)):
             args, kwargs = _load_arguments(message)
+        if message.delegate is not None:
+            return delegation.call(self, values.load(message.delegate), name, *args, **kwargs)
         return method(*args, **kwargs)
 
     def _own_method(self, name: str) -> Callable[..., Any] | None:
@@ -199,9 +202,9 @@ class Resident:
             return self.death
         if self.is_exiting or (isinstance(error, SystemExit) and not error.code and self.is_last_life()):
             self._shut_down()
-            return self.die("has exited")
+            return _with_status(self.die("has exited"), error)
         if self.is_last_life():
-            return self.die("has died: its process exited")
+            return _with_status(self.die("has died: its process exited"), error)
         if not self.info.is_durable:
             self._crash()
         self.restart()
@@ -312,6 +315,14 @@ class Resident:
             if stored.copy is None and (stored.owner is None or (self.info.is_durable and stored not in lent)):
                 with contextlib.suppress(FaasmError):  # The object is lost, which its future reports.
                     saving.keep(stored, retrying(stored.read, (TryAgainError, UnavailableError)))
+
+
+def _with_status(death: BaseException, error: BaseException | None) -> BaseException:
+    """Lets the caller of a method that has raised `SystemExit` catch `RemoteError`, as for a task."""
+    if not isinstance(error, SystemExit):
+        return death
+    summary = "".join(traceback.format_exception_only(error)).strip()
+    return died_of(f"{death} ({summary})", RemoteError(summary))
 
 
 def _stands_for_itself(result: Any) -> bool:

@@ -148,15 +148,19 @@ class Failure:
     traceback: str
 
     def exception(self) -> BaseException:
-        """Returns the exception, with its remote traceback as its cause."""
+        """Returns the exception, with its remote traceback as its `__cause__`, and a copy as Ray's `cause`."""
+        error = self._load()
+        if "cause" not in dir(error) and not hasattr(type(error), "__getattr__"):
+            vars(error)["cause"] = self._load()  # The exception itself would make a reference cycle.
+        object.__setattr__(error, "__cause__", RemoteTraceback("\n" + self.traceback.rstrip()))
+        return error
+
+    def _load(self) -> BaseException:
         try:
             error = load(self.error)
         except Exception as cause:  # noqa: BLE001 - Unpickling runs the user's code.
             error = RemoteError(f"{self.summary} (the exception could not be loaded here: {cause})")
-        if not isinstance(error, BaseException):
-            error = RemoteError(self.summary)
-        object.__setattr__(error, "__cause__", RemoteTraceback("\n" + self.traceback.rstrip()))
-        return error  # type: ignore[no-any-return]
+        return error if isinstance(error, BaseException) else RemoteError(self.summary)
 
 
 class ValueRef(ObjectRef[T]):
