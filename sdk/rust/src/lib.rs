@@ -17,6 +17,7 @@
 
 pub mod actor;
 mod call;
+mod environment;
 mod error;
 mod host;
 #[cfg(feature = "http")]
