@@ -1,5 +1,7 @@
 //! Keeps the removal of this node from interrupting a write, whose outcome would then be unknown.
 
+use std::sync::Arc;
+
 use axum::extract::Request;
 use axum::middleware::Next;
 
@@ -16,6 +18,9 @@ pub fn is_guarded(method: &str, path: &str) -> bool {
 
 /// Rejects the request if the removal has begun, and otherwise makes the removal wait for it.
 pub async fn guard_write(gateway: Gateway, request: Request, next: Next) -> HandlerResult {
-    let _pending = gateway.handles.records.begin_write()?;
-    Ok(next.run(request).await)
+    let pending = gateway.handles.records.begin_write()?;
+    let mut response = next.run(request).await;
+    // The response still waits for its audit event, which a removed node could not commit.
+    response.extensions_mut().insert(Arc::new(pending));
+    Ok(response)
 }
