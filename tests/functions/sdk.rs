@@ -126,11 +126,11 @@ fn our_header_and_the_existing_ones_can_be_included_together() {
         headers.map(|h| format!("#include \"faasm/{}\"\n", h.to_str().unwrap())).collect();
     includes.push("#include <faasm.h>\n".to_owned());
     includes.sort();
-    let forwards = includes.concat();
-    includes.reverse();
-    for source in [forwards, includes.concat()] {
-        let source = source + "int main(void) { return await_call(0) + (int)faasmAwaitCall(0); }\n";
-        for name in ["all.c", "all.cpp"] {
+    for name in ["all.cpp", "all.c"] {
+        includes.retain(|line| name.ends_with(".cpp") || !line.contains(".hpp"));
+        let backwards: String = includes.iter().rev().cloned().collect();
+        for mut source in [includes.concat(), backwards] {
+            source += "int main(void) { return await_call(0) + (int)faasmAwaitCall(0); }\n";
             let (output, _directory) = compile(name, &source, &["-Wall", "-Wextra", "-Werror"]);
             assert!(output.status.success(), "{name}: {}", text_of(&output));
         }
