@@ -17,8 +17,8 @@ use faasm_types::id::BlobHash;
 use parking_lot::Mutex;
 use rustix::fs::{Mode, OFlags};
 
-/// Smaller artifacts compile within a few seconds, and usually change with every edit.
-pub(super) const MIN_ARTIFACT_BYTES: usize = 4 << 20;
+/// Smaller artifacts compile in a fraction of a second. Any Fortran program with I/O is larger.
+pub(super) const MIN_ARTIFACT_BYTES: usize = 1 << 20;
 /// The least recently used entries are evicted above this size. It holds all variants of the Python
 /// interpreter for several versions of faasm.
 const MAX_CACHE_BYTES: u64 = 1 << 30;
