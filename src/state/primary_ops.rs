@@ -56,9 +56,12 @@ impl ShardDriver {
 
     /// The epoch in which this node may reply for a shard. It also checks consensus, because the
     /// replica may not know yet that another node took over before this node's session was opened.
+    /// A new primary must first apply the log that it has inherited, which can take many turns.
     pub(super) fn serving_epoch(&self, shard: ShardId) -> Option<u64> {
-        let epoch = self.replicas.get(&shard)?.replica.serving_epoch()?;
-        self.consensus.is_primary(shard, epoch).then_some(epoch)
+        let replica = &self.replicas.get(&shard)?.replica;
+        let epoch = replica.serving_epoch()?;
+        let is_current = self.store.is_current(shard, replica.next_seq());
+        (is_current && self.consensus.is_primary(shard, epoch)).then_some(epoch)
     }
 
     /// Checks the operation's session and fencing token. Returns `false` if this node has not yet
@@ -269,8 +272,8 @@ impl ShardDriver {
     /// checkpoints.
     pub(super) fn run_maintenance(&mut self, now: Instant) {
         self.expire_rows(now);
-        let served: Vec<ShardId> =
-            self.replicas.keys().copied().filter(|shard| self.shared.serving(*shard) > 0).collect();
+        let mut served: Vec<ShardId> = self.replicas.keys().copied().collect();
+        served.retain(|shard| self.serving_epoch(*shard).is_some());
         for shard in served {
             let has_ended = |session| self.is_session_expired(session);
             let overdue = self.store.cleanup_record(shard, self.elapsed_ms(now), &has_ended);

@@ -36,6 +36,11 @@ impl ShardStore {
         Ok(self.lock_usable(shard)?.values.decide(request, body, context))
     }
 
+    /// Whether every record before `next` is tracked or applied.
+    pub fn is_current(&self, shard: ShardId, next: u64) -> bool {
+        self.shard(shard).is_ok_and(|replica| replica.lock().values.logged_through() + 1 == next)
+    }
+
     /// Tracks a record that is being logged, so that later decisions take it into account.
     pub fn track_logged(&self, shard: ShardId, record: &ShardRecord) -> Result<(), StoreError> {
         if record.body.is_empty() {

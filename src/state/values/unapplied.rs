@@ -86,7 +86,7 @@ impl ShardValues {
         self.unapplied.staged_push.as_ref().map(|(seq, key, _)| (*seq, key))
     }
 
-    /// The last record that is tracked or applied.
+    /// All records up to this one are tracked or applied.
     pub fn logged_through(&self) -> u64 {
         self.unapplied.last.max(self.applied)
     }
@@ -101,7 +101,9 @@ impl ShardValues {
 
     /// Tracks a newly logged record, so that later decisions take it into account.
     pub fn track_logged(&mut self, seq: u64, change: &ShardChangeRecord) {
-        self.unapplied.last = seq;
+        if seq == self.logged_through() + 1 {
+            self.unapplied.last = seq;
+        }
         if let Some((user, added)) = charge(change) {
             match self.unapplied.charged.get_mut(user) {
                 Some(charged) => *charged = (charged.0 + added.0, charged.1 + added.1),

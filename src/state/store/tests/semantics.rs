@@ -465,6 +465,10 @@ fn nothing_is_decided_after_an_untracked_record() {
     let seq = node.log(body);
     // As on a new primary, the record is logged but neither tracked nor applied.
     node.store.clear_unapplied(SHARD).unwrap();
+    assert!(!node.store.is_current(SHARD, seq + 1));
+    // Tracking a later record must not hide that gap.
+    let cleanup = node.store.cleanup_record(SHARD, 0, &|_| true).unwrap().unwrap();
+    let seq = node.log(cleanup);
     for (op, body) in [(later.clone(), &three), (ValueOp::Stat, &Bytes::new())] {
         let decision = node.decide("list", op, body);
         let is_rejected =
