@@ -2,6 +2,7 @@
 //! a call that lost its lock is fenced.
 
 mod kills;
+mod replay;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
