@@ -48,7 +48,7 @@ mod toolchain;
 mod wide_arithmetic;
 
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use faasm_terminal::out;
 
@@ -78,7 +78,7 @@ pub fn main(wrapper: Wrapper, args: &[OsString]) -> u8 {
 }
 
 fn run(wrapper: Wrapper, args: &[OsString]) -> CcResult<()> {
-    let sdk = match std::env::var_os(SDK_VARIABLE) {
+    let sdk = match std::env::var_os(SDK_VARIABLE).filter(|it| !is_outdated(it.as_ref())) {
         Some(directory) => PathBuf::from(directory),
         None => faasm_embedded::files::ensure_unpacked()?.join("sdk/c"),
     };
@@ -92,6 +92,12 @@ fn run(wrapper: Wrapper, args: &[OsString]) -> CcResult<()> {
         }
         Command::Build(request) => build(*request, sdk, cache),
     }
+}
+
+/// Whether this is the SDK of release 0.3, which lacks sources that the driver needs. A build
+/// directory still uses that release's wrappers after the binary has been upgraded.
+fn is_outdated(sdk: &Path) -> bool {
+    sdk.join("src/libc/complex_division.c").is_file()
 }
 
 fn build(request: Request, sdk: PathBuf, cache: PathBuf) -> CcResult<()> {
