@@ -6,7 +6,7 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
-use faasm_harness::require;
+use faasm_harness::{NO_FORTRAN, require};
 use faasm_testkit::commands::binary;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
@@ -16,8 +16,6 @@ const FUNCTIONS: &str = r#"
     run() { faasm run --temporary --quiet --output stdout "$1" -- "${@:2}"; }
     run_with_log() { faasm run --temporary --output stdout "$1" -- "${@:2}"; }
 "#;
-
-pub const NO_FORTRAN: &str = "Fortran is not set up; run `./scripts/setup --all`";
 
 /// A directory with the programs, whose name has a space and is not ASCII.
 struct Workspace(tempfile::TempDir);

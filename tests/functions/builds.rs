@@ -3,7 +3,7 @@
 
 use std::process::Command;
 
-use faasm_harness::require;
+use faasm_harness::{NO_FORTRAN, require};
 
 use crate::toolchain::has_full_toolchain;
 
@@ -19,7 +19,7 @@ fn compare(name: &str) {
 
 /// Whether a shell command succeeds. Reports a skip if it does not.
 fn succeeds(command: &str) -> bool {
-    let output = Command::new("sh").args(["-ec", command]).env("FAASM", FAASM).output().unwrap();
+    let output = Command::new("sh").args(["-ec", command]).output().unwrap();
     require(output.status.success(), format!("`{command}` failed"))
 }
 
@@ -35,7 +35,8 @@ fn an_archive_member_initializes_a_common_symbol() {
 
 #[test]
 fn block_data_in_an_archive_initializes_a_common_block() {
-    if succeeds("gfortran --version; \"$FAASM\" fc --version") {
+    let compiler = Command::new(FAASM).args(["fc", "--version"]).output().unwrap();
+    if require(compiler.status.success(), NO_FORTRAN) && succeeds("gfortran --version") {
         compare("block_data");
     }
 }

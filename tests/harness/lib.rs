@@ -22,6 +22,9 @@ pub fn skip(reason: impl Display) {
     std::io::stderr().write_all(line.as_bytes()).expect("stderr should be writable");
 }
 
+/// The reason for a skip that CI expects on a machine without the Fortran toolchain.
+pub const NO_FORTRAN: &str = "Fortran is not set up; run `./scripts/setup --all`";
+
 /// Returns `is_met`, and reports a skip if it is false.
 #[must_use]
 pub fn require(is_met: bool, reason: impl Display) -> bool {

@@ -5,11 +5,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use faasm_harness::require;
+use faasm_harness::{NO_FORTRAN, require};
 use faasm_testkit::commands::binary;
 use faasm_testkit::processes::Processes;
-
-use crate::fortran::NO_FORTRAN;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 /// The macros with which `interface.h` selects `mpif.h`, `use mpi` and `use mpi_f08`.
