@@ -8,6 +8,8 @@ readonly previous_version=0.3 previous_commit=c1ba711d
 
 readonly step_dir=${RELEASE_STEP_DIR:?run this step through scripts/release-check}
 readonly release_binary=${step_dir%/*}/release-build/bin/faasm
+# What the README's Python example prints.
+readonly sum_of_squares=332833500
 
 work=$(mktemp -d "${TMPDIR:-/tmp}/faasm-release-XXXXXX")
 readonly work
@@ -40,6 +42,20 @@ without_cluster() {
     env -u FAASM_DATA_DIR HOME="$work" FAASM_CACHE="$faasm_cache" "$@"
 }
 
+# Gives `as_nobody` a home with an empty cache, and the system's commands except for its build tools and Python.
+prepare_nobody() {
+    mkdir bin
+    ln -s /usr/bin/* bin
+    rm -f bin/{*clang*,*llvm*,*lld*,wasm-ld*,*gcc*,*g++*,cc,c++,cpp,as,ld,ar,ranlib,make,patch,perl,xz,zstd,unzip} \
+        bin/{python*,pip*,npm,cargo,sudo,faasm}
+    chown nobody "$work"
+}
+
+as_nobody() {
+    setpriv --reuid nobody --regid nogroup --clear-groups env -u FAASM_CACHE --unset=XDG_{CACHE,CONFIG,DATA}_HOME \
+        -u XDG_RUNTIME_DIR -u WASI_SDK_PATH HOME="$work" TMPDIR="$work" PATH="$work/bin" LANG=C.UTF-8 LANGUAGE=de "$@"
+}
+
 run_quick_start() {
     faasm setup
     faasm new hello
@@ -53,18 +69,22 @@ run_quick_start() {
     cd ..
 }
 
+# Saves the example in the README of a directory as example.py.
+save_python_example() {
+    awk '/^```/ && inside { exit } inside; /^```python$/ { inside = 1 }' "$1/README.md" >example.py
+}
+
 # Installs the Python client of a git tree into `venv`, and saves the example in its README as example.py.
 install_python_client() {
     export_tree "$1" client-source
     python3 -m venv venv
     venv/bin/pip install --disable-pip-version-check ./client-source/sdk/python
-    awk '/^```/ && inside { exit } inside; /^```python$/ { inside = 1 }' client-source/README.md >example.py
+    save_python_example client-source
     rm -r client-source
 }
 
 # Runs the example on the node that it starts itself, and then on a cluster.
 run_python_example() {
-    local sum_of_squares=332833500
     expect_output $sum_of_squares without_cluster venv/bin/python3 example.py
     faasm cluster up --nodes 3
     expect_output $sum_of_squares venv/bin/python3 example.py

@@ -11,21 +11,26 @@ HERE = "scripts/release-check.d"
 MINUTE = 60
 HOUR = 60 * MINUTE
 BUILD = ("release-build",)
+WHEEL = (*BUILD, "wheel-build")
 
 # The deadlines only detect hangs. They allow for a busy machine with two cores and empty caches.
 STEPS = [
     Step("setup", "scripts/setup --all", 3 * HOUR, is_preparation=True),
     Step("check", "scripts/check", 90 * MINUTE),
     Step("tests", 'scripts/test --all --strict --resume "$RELEASE_STEP_DIR/results"', 8 * HOUR),
+    Step("mpi-restores", "FAASM_MPI_RESTORES=8 scripts/test functions::mpi", 2 * HOUR),
     Step("demo", "scripts/demo", HOUR),
     Step("demo-sgd", "scripts/demo sgd", HOUR),
     Step("demo-mpi", "scripts/demo mpi", HOUR),
     Step("demo-files", "scripts/demo files", HOUR),
     Step("demo-actors", "scripts/demo actors", HOUR),
+    Step("demo-checkpoint", "scripts/demo checkpoint", HOUR),
     Step("demo-python", "scripts/demo python --with numpy", 2 * HOUR),
     Step("release-build", f"{HERE}/release-build", 2 * HOUR, is_preparation=True),
     Step("cargo-install", f"{HERE}/cargo-install", 20 * MINUTE, BUILD),
-    Step("debian-package", f"{HERE}/debian-package", 20 * MINUTE, BUILD),
+    Step("wheel-build", f"{HERE}/wheel-build", 8 * HOUR, BUILD, is_preparation=True),
+    Step("wheel", f"{HERE}/wheel", 2 * HOUR, WHEEL),
+    Step("debian-package", f"{HERE}/debian-package", HOUR, WHEEL),
     Step("container-image", f"{HERE}/container-image", 30 * MINUTE, BUILD),
     Step("python-package", f"{HERE}/python-package", HOUR, BUILD),
     Step("unprivileged", f"{HERE}/unprivileged", 2 * HOUR, BUILD),
@@ -33,6 +38,8 @@ STEPS = [
     Step("upgrade", f"{HERE}/upgrade", 30 * MINUTE, (*BUILD, "previous-build")),
     Step("previous-client", f"{HERE}/previous-client", HOUR, BUILD),
     Step("cpython", f"{HERE}/cpython", 3 * HOUR, BUILD),
+    Step("python-extensions", f"{HERE}/python-extensions", 8 * HOUR, BUILD),
+    Step("lapack", f"{HERE}/lapack", 2 * HOUR, BUILD),
     Step("pnetcdf", f"{HERE}/pnetcdf", 2 * HOUR, BUILD),
 ]
 

@@ -12,7 +12,7 @@ readonly test_packages=(
     # The Debian package and the container image.
     binutils dpkg-dev umoci python3-yaml
     # Reference implementations.
-    gfortran libopenmpi-dev openmpi-bin
+    gfortran libopenmpi-dev openmpi-bin libopenblas-dev liblapacke-dev
     # Build systems that drive the SDK's compilers.
     autoconf automake libtool m4 cmake ninja-build pkg-config
 )
@@ -38,6 +38,10 @@ install_venv() {
     timeout --foreground "$most_seconds" "$venv/bin/pip" install --quiet --retries 2 --disable-pip-version-check \
         "${wanted[@]}" || fail "failed to install ${wanted[*]} from PyPI; check the network connection"
     echo "${wanted[*]}" >"$venv/installed"
+}
+
+install_wheel_tools() {
+    install_venv wheel-tools hatchling==1.33.0 wheel==0.48.0 auditwheel==6.8.2
 }
 
 # install_conda_package PROGRAM PACKAGE SHA256 unpacks a conda-forge package, which provides PROGRAM/bin/PROGRAM in the

@@ -31,7 +31,13 @@ THOROUGH_SECONDS = 3600
 # The settings of the first two tiers. The environment overrides them.
 SHORT = {"FAASM_SIM_SEEDS": "40", "FAASM_SIM_REPLAYS": "3"}
 # The settings of --all, which also chooses new values for the seeds.
-THOROUGH = {"FAASM_ACTOR_MESSAGES": "100000", "FAASM_DAMAGE": "3", "FAASM_MOVES": "2", "FAASM_OPENMP_CASES": "1000"}
+THOROUGH = {
+    "FAASM_ACTOR_MESSAGES": "100000",
+    "FAASM_CHECKPOINT_KILLS": "100",
+    "FAASM_DAMAGE": "3",
+    "FAASM_MOVES": "2",
+    "FAASM_OPENMP_CASES": "1000",
+}
 SEEDS = (
     "FAASM_ACTORS_SEED",
     "FAASM_CHAOS_SEED",
@@ -70,6 +76,12 @@ def parse(arguments: list[str]) -> argparse.Namespace:
     return options
 
 
+def network_settings(name: str) -> dict[str, str]:
+    """The suites that stress the data plane get several executors, which a small machine would not have."""
+    is_selected = name.startswith(("faults::", "functions::mpi", "cluster::jobs", "lib::mpi"))
+    return {"FAASM_TEST_EXECUTORS": "3"} if is_selected and not name.startswith("faults::idle_memory") else {}
+
+
 def plan(options: argparse.Namespace, tests: list[Test], lists: Path, logs: Path) -> list[Plan]:
     """The selected tests, in the order in which they start. `lists` is the directory of long.txt."""
     long, exclusive, online = (listed_in(lists / f"{name}.txt", tests) for name in ("long", "exclusive", "online"))
@@ -104,7 +116,7 @@ def plan(options: argparse.Namespace, tests: list[Test], lists: Path, logs: Path
         Plan(
             test=test,
             timeout=options.timeout or timeout(test),
-            environment=environment,
+            environment=network_settings(str(test)) | environment,
             wrapper=[] if test in online else wrapper,
             is_exclusive=test in exclusive,
             log=logs / f"{str(test).replace('::', '.')}.log",

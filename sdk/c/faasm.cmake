@@ -26,11 +26,12 @@ function(faasm_set_search_paths)
   # This directory has the libraries of the libc, for commands such as find_library(M m).
   execute_process(COMMAND "${CMAKE_C_COMPILER}" -print-file-name=libm.a OUTPUT_VARIABLE libm)
   get_filename_component(libraries "${libm}" DIRECTORY)
+  execute_process(COMMAND "${CMAKE_C_COMPILER}" --print-blas-prefix OUTPUT_VARIABLE blas OUTPUT_STRIP_TRAILING_WHITESPACE)
   # Programs are still found in PATH, but the packages that are installed beside them are not.
   file(TO_CMAKE_PATH "$ENV{PATH}" programs)
   set(CMAKE_FIND_USE_SYSTEM_ENVIRONMENT_PATH FALSE PARENT_SCOPE)
   set(CMAKE_FIND_USE_PACKAGE_REGISTRY FALSE PARENT_SCOPE)
-  set(CMAKE_SYSTEM_PREFIX_PATH ${programs} ${CMAKE_FIND_ROOT_PATH} ${libraries} ${CMAKE_INSTALL_PREFIX} PARENT_SCOPE)
+  set(CMAKE_SYSTEM_PREFIX_PATH ${programs} ${CMAKE_FIND_ROOT_PATH} ${libraries} ${CMAKE_INSTALL_PREFIX} ${blas} PARENT_SCOPE)
 
   # /usr/local is the default destination of an installation, so the user may ask for it.
   set(prefixes /usr /opt/local)
@@ -52,7 +53,7 @@ function(faasm_set_search_paths)
 
   # pkg-config still searches PKG_CONFIG_PATH, to which CMake adds CMAKE_PREFIX_PATH.
   if(NOT DEFINED ENV{PKG_CONFIG_LIBDIR})
-    set(ENV{PKG_CONFIG_LIBDIR} /nonexistent)
+    set(ENV{PKG_CONFIG_LIBDIR} "${CMAKE_CURRENT_LIST_DIR}/pkgconfig")
   endif()
 endfunction()
 

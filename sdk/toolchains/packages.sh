@@ -60,7 +60,7 @@ install_packages() {
 
 # Whether this user can install the system's packages. Only an administrator is asked for a password.
 can_install_packages() {
-    has apt-get || return
+    [ "${FAASM_SYSTEM_PACKAGES:-}" != no ] && has apt-get || return
     if [ "$(id -u)" = 0 ]; then return 0; fi
     has sudo || return
     sudo -n true 2>/dev/null || { [ -t 0 ] && [[ " $(id -Gn) " =~ \ (sudo|admin|wheel)\  ]] && sudo -v; }

@@ -14,8 +14,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::call_details::ChildrenView;
+use super::checkpoints::CheckpointsView;
 pub use super::errors::ErrorView;
-pub use super::jobs::{JobView, RankView, RanksView, TrafficView};
+pub use super::jobs::{JobView, RankView, RanksView, StdinView, TrafficView};
 pub use super::schedules::{ScheduleView, SchedulesView};
 
 /// The body of every error response.
@@ -67,6 +68,9 @@ pub struct CallView {
     /// The ranks, if it is an MPI job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<JobView>,
+    /// The checkpoints and restarts, if it is a job that takes checkpoints.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub checkpoints: Option<CheckpointsView>,
     /// The request, if the call serves HTTP.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub http: Option<HttpView>,
@@ -159,6 +163,7 @@ impl From<&CallRecord> for CallView {
                 .tries(),
             trace: format!("{:032x}", record.trace),
             job: record.job.as_ref().map(JobView::from),
+            checkpoints: record.details.checkpoints.as_deref().map(CheckpointsView::from),
             http: record.http.as_deref().map(HttpView::from),
             children: (record.details.children.as_deref())
                 .map(|children| ChildrenView::new(&record.user, children)),
@@ -230,6 +235,8 @@ impl From<&CallRow> for SummaryView {
             RowPhase::Succeeded | RowPhase::Failed => CallPhase::Done,
         };
         let error = Errno::ALL.iter().find(|error| row.is_completed() && error.code() == row.code);
+        let is_suspended = row.phase == RowPhase::Waiting && row.due_ms == u64::MAX;
+        let is_delayed = row.phase == RowPhase::Waiting && row.due_ms > 0 && !is_suspended;
         Self {
             call: row.call.to_string(),
             root: row.call.to_string(),
@@ -238,12 +245,12 @@ impl From<&CallRow> for SummaryView {
             depth: 0,
             phase: phase_name(phase).to_owned(),
             since_us: row.requested_us,
-            note: String::new(),
+            note: if is_suspended { "waiting to be resumed" } else { "" }.to_owned(),
             rank: None,
             result: row.is_completed().then_some(row.code),
             error: error.map(Errno::to_string),
             ended_ms: row.is_completed().then_some(row.ended_ms),
-            due_ms: (row.phase == RowPhase::Waiting && row.due_ms > 0).then_some(row.due_ms),
+            due_ms: is_delayed.then_some(row.due_ms),
             http: None,
         }
     }
@@ -444,13 +451,6 @@ pub struct CancelledView {
     /// The call's record, if it had already finished.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended: Option<CallView>,
-}
-
-/// The response to a write to a job's stdin.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct StdinView {
-    /// The number of bytes accepted so far, which is the offset of the next write.
-    pub at: u64,
 }
 
 /// The cluster, as one node sees it.

@@ -52,6 +52,13 @@ pub struct RankView {
     pub bytes: u64,
 }
 
+/// The response to a write to a job's stdin.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct StdinView {
+    /// The number of bytes accepted so far, which is the offset of the next write.
+    pub at: u64,
+}
+
 impl From<&JobRecord> for JobView {
     fn from(job: &JobRecord) -> Self {
         let name = |number: u64| match job.by_node {

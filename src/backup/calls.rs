@@ -100,7 +100,7 @@ pub async fn restore(
     source: &mut RecordSource,
 ) -> Result<Vec<String>, BackupError> {
     let mut pool = WritePool::new(handles);
-    let (mut retried, mut failed, mut unpinned) = (0, 0, 0);
+    let (mut retried, mut failed, mut jobs, mut unpinned) = (0, 0, 0, 0);
     while let Some(entry) = source.next_in_section().await? {
         let BackupRecord::Call(record) = entry.record else {
             return Err(BackupError::MisplacedRecord);
@@ -116,6 +116,7 @@ pub async fn restore(
         }
         retried += u64::from(call.imported_as() == ImportedAs::Retried);
         failed += u64::from(call.imported_as() == ImportedAs::Failed);
+        jobs += u64::from(call.imported_as() == ImportedAs::WithoutCheckpoints);
         let records = handles.records.clone();
         pool.start(bytes, async move {
             records.import_call(call).await.map_err(|error| about(what, error))
@@ -130,6 +131,7 @@ pub async fn restore(
             "running call",
             "had no retries left and failed with FAASM_EHOSTLOST; see `faasm retry`",
         ),
+        (jobs, "running or suspended job", "failed, because a backup has no checkpoints"),
         (
             unpinned,
             "waiting or scheduled call",

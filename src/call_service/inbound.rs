@@ -108,6 +108,7 @@ impl CallService {
             CallMessage::ReleaseOutput(call, attempt) => calls.payloads.unpin(call, attempt),
             CallMessage::WaitsForLock(call) => calls.handle(TreeEvent::WaitsForLock(call)),
             CallMessage::Job(job, message) => self.jobs.on_message(from.node, job, message, &body),
+            CallMessage::Adopt(job) => self.records.on_job_offered(job),
             CallMessage::StoreRecord(record) => self.store_record(*record, body)?,
             CallMessage::StoreEndpointRecord(record, http) => {
                 self.store_record(CallRecord { http: Some(http), ..*record }, body)?;

@@ -25,7 +25,7 @@ use faasm_calls::ports::CallPorts;
 use faasm_calls::{CallLockListener, Calls};
 use faasm_consensus::Consensus;
 use faasm_instance::RankProvider;
-use faasm_jobs::Jobs;
+use faasm_jobs::{CheckpointServices, Jobs};
 use faasm_net::{Net, ServiceId};
 use faasm_records::{CallStore, Invoker, Records};
 use faasm_util::actor::Supervised;
@@ -46,9 +46,10 @@ impl CallService {
         ports: CallPorts,
         worlds: Option<Arc<dyn RankProvider>>,
         store: Arc<dyn CallStore>,
+        checkpoints: Option<CheckpointServices>,
     ) -> Self {
         let calls = Calls::new(Arc::new(ports));
-        let jobs = Jobs::new(calls.clone(), worlds);
+        let jobs = Jobs::new(calls.clone(), worlds, checkpoints);
         let records = Records::new(calls.clone(), jobs.clone(), store);
         Self { calls, jobs, invoker: Invoker::new(records.clone()), records }
     }

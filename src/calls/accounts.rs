@@ -108,8 +108,11 @@ impl CallAccounts {
         key: FunctionKey,
         start: &StartCall,
     ) -> Result<LocalFunction, CallError> {
-        let is_requested = |function: &LocalFunction| {
-            function.entry.version == start.version && function.entry.wasm == start.wasm
+        // A launcher may have changed the settings with which its ranks run.
+        let rank_details = start.details.as_ref().filter(|_| start.rank_assignment.is_some());
+        let is_requested = |LocalFunction { entry, .. }: &LocalFunction| {
+            (entry.version, entry.wasm) == (start.version, start.wasm)
+                && rank_details.is_none_or(|details| details.settings == entry.settings.to_json())
         };
         let cached = self.functions.get(&key).map(|cached| cached.clone());
         let usage = match cached.filter(is_requested).or_else(|| self.function(&key).ok()) {

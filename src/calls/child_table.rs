@@ -53,6 +53,19 @@ impl ChildTable {
         self.children.last_key_value().map(|(_, (call, _))| *call)
     }
 
+    /// Names a handle that is in use. A checkpoint holds only the number of the next one.
+    pub fn checkpoint_obstacle(&self) -> Option<String> {
+        let Self {
+            children,
+            next_handle: _,
+            first_handle: _,
+            fetch_errors: _,
+            awaited: _,
+            turn: _,
+        } = self;
+        children.values().next().map(|(call, _)| format!("the handle of the chained call {call}"))
+    }
+
     /// A child that has not completed.
     pub fn running(&self) -> Option<CallId> {
         let mut children = self.children.values().rev();
@@ -104,6 +117,15 @@ mod tests {
         assert_eq!([kept, released, add(&mut table)], [0, 1, 2]);
         table.next_handle = HANDLE_MASK;
         assert_eq!([(); 3].map(|()| add(&mut table)), [HANDLE_MASK, 1, 3]);
+    }
+
+    #[test]
+    fn handles_from_before_a_restart_do_not_prevent_a_checkpoint() {
+        let mut table = ChildTable { first_handle: 3, next_handle: 3, ..ChildTable::default() };
+        let handle = add(&mut table);
+        assert!(table.checkpoint_obstacle().is_some());
+        table.remove(handle);
+        assert_eq!(table.checkpoint_obstacle(), None);
     }
 
     #[test]

@@ -275,6 +275,21 @@ impl CallHost for GuestHost {
         (children.first_handle, children.next_handle) = (handle, handle);
     }
 
+    /// There is no `..`, so that a new resource does not compile until it is handled here.
+    fn checkpoint_obstacle(&self) -> Option<String> {
+        let Self {
+            children,
+            live,
+            // The node and its scheduling.
+            calls: _,
+            has_threads: _,
+            is_backlog_stalled: _,
+        } = self;
+        let child = children.lock().checkpoint_obstacle();
+        let object = || self.objects()?.owns_objects().then_some("an object");
+        child.or_else(|| live.checkpoint_obstacle().or_else(object).map(String::from))
+    }
+
     fn call_actor(&self, target: GuestActorTarget, input: Bytes) -> HostFuture<'_, u32> {
         Box::pin(self.send_message(target, input))
     }

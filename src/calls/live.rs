@@ -119,6 +119,31 @@ impl LiveCall {
         self.resources.lock().phase
     }
 
+    /// Names something that a checkpoint cannot hold. There is no `..`, so that none is forgotten.
+    pub(super) fn checkpoint_obstacle(&self) -> Option<&'static str> {
+        let Self {
+            endpoint,
+            // The job saves its streams, and the instance its clocks.
+            rank: _,
+            control: _,
+            // Every attempt gets these from its job.
+            spec: _,
+            attempt: _,
+            caller: _,
+            child_ancestors: _,
+            // The node's scheduling and accounting.
+            accepted_us: _,
+            wait_tracking: _,
+            resources: _,
+            chained: _,
+            totals: _,
+            started_at: _,
+            ticket: _,
+            peak_memory: _,
+        } = self;
+        endpoint.get().map(|_| "the request of an HTTP client")
+    }
+
     /// The parent, which may request the output. `me` is this node.
     pub(super) fn output_reader(&self, me: NodeId) -> Option<OutputReader> {
         let node = self.caller.map_or(me, |peer| peer.node);

@@ -11,6 +11,7 @@ use faasm_instance::{CallTask, RankEvent, TerminationReason};
 use faasm_types::errno::CallError;
 use faasm_types::id::{CallId, NodeId};
 use faasm_wire::actors::{ActorId, ActorTarget, MessageContext};
+use faasm_wire::checkpoints::CheckpointHistory;
 use faasm_wire::endpoint::EndpointRequest;
 use faasm_wire::jobs::{JobRecord, RankExitReport, SentTraffic};
 use faasm_wire::mpi::RankAssignment;
@@ -160,6 +161,21 @@ pub trait JobCall: Send + Sync {
     fn status(&self) -> String;
     /// The job's part of its call record.
     fn record(&self) -> JobRecord;
+    /// `None` unless the job takes checkpoints.
+    fn history(&self) -> Option<CheckpointHistory>;
+    /// Sets the history of earlier attempts, before the job is launched.
+    fn inherit_history(&self, history: CheckpointHistory);
+    /// Set if the outcome of this attempt is not that of the job.
+    fn interruption(&self) -> Option<JobInterruption>;
+}
+
+/// Why a job with checkpoints continues in another attempt, without using a retry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum JobInterruption {
+    /// It continues when a user resumes it.
+    Suspended,
+    /// It continues at once.
+    Moved,
 }
 
 /// A rank that runs on this node.

@@ -1,6 +1,6 @@
 //! The context of one build, and the clang options that all of its steps share.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use faasm_terminal::out;
 
@@ -50,6 +50,11 @@ pub const INTERLEAVE: &str = "-force-vector-interleave=4";
 /// OpenMP without threads: the pragmas are ignored, except for those that vectorize loops.
 const SERIAL_OPENMP: &[&str] = &["-fopenmp-simd", "-D_OPENMP=201811"];
 
+/// The directory that `sdk/toolchains/lapack/build` installs, if it exists.
+pub fn installed_blas(cache: &Path) -> Option<PathBuf> {
+    Some(cache.join("lapack/3.12.1-1")).filter(|directory| directory.is_dir())
+}
+
 pub struct BuildContext {
     pub request: Request,
     pub toolchain: Toolchain,
@@ -92,6 +97,7 @@ impl BuildContext {
         let fortran = installed_compiler(&self.cache).map(|it| it.join("include"));
         self.clang(threaded, exceptions)
             .args(fortran.map(|directory| joined("-isystem", directory)))
+            .args(installed_blas(&self.cache).map(|it| joined("-idirafter", it.join("include"))))
             .args_if(!request.strict_standard, &["-Dunix=1"])
             .args_if(request.wrapper.cxx, &["--driver-mode=g++"])
             .args(GCC_COMPATIBILITY)

@@ -19,12 +19,14 @@
 //! | `objects` | Reading, resolving and patching the linker's inputs |
 //! | `link`, `dynamic` | Linking programs and shared libraries |
 //! | `library`, `inputs` | Building and caching the SDK library |
+//! | `blas` | Compiling the routines of BLAS and LAPACK on demand |
 //! | `process`, `error` | Running tools, and errors |
 //!
 //! There is one kind of object file. It always has atomic instructions and thread-local storage if
 //! the toolchain supports threads, and the link step lowers the latter for programs without threads.
 
 mod args;
+mod blas;
 mod common_symbols;
 mod compile;
 mod diagnostics;
@@ -55,7 +57,7 @@ use faasm_terminal::out;
 pub use args::Wrapper;
 use args::{Command, IgnoredOption, Request, SourceFile, Stage};
 use error::{CcError, CcResult};
-use flags::BuildContext;
+use flags::{BuildContext, installed_blas};
 use fortran::libraries::FortranToolchain;
 pub use fortran::options::is_fortran_source;
 pub use fortran::units::ProgramUnits;
@@ -90,6 +92,9 @@ fn run(wrapper: Wrapper, args: &[OsString]) -> CcResult<()> {
             let directory = FortranToolchain::get(&sdk, &cache)?.include_directories().next_back();
             Ok(directory.map_or(Ok(()), |directory| out::line(directory.display()))?)
         }
+        Command::PrintBlasPrefix => {
+            Ok(installed_blas(&cache).map_or(Ok(()), |prefix| out::line(prefix.display()))?)
+        }
         Command::Build(request) => build(*request, sdk, cache),
     }
 }
@@ -100,8 +105,9 @@ fn is_outdated(sdk: &Path) -> bool {
     sdk.join("src/libc/complex_division.c").is_file()
 }
 
-fn build(request: Request, sdk: PathBuf, cache: PathBuf) -> CcResult<()> {
+fn build(mut request: Request, sdk: PathBuf, cache: PathBuf) -> CcResult<()> {
     let toolchain = Toolchain::find(&sdk, &cache)?;
+    request.library_directories.extend(installed_blas(&cache).map(|it| it.join("lib")));
     if request.has_cxx() {
         toolchain.require_cxx()?;
     }

@@ -6,6 +6,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use super::args::{Stage, response_file};
+use super::blas;
 use super::common_symbols;
 use super::dynamic;
 use super::error::{CcError, CcResult};
@@ -368,7 +369,7 @@ impl<'a> LinkStep<'a> {
         let linker = if self.mode.has_fortran { linker.without("-v") } else { linker };
         let mut output = linker.capture_stderr()?;
         let module = self.context.request.module_path();
-        if self.mode.has_fortran {
+        if self.mode.has_fortran || blas::is_linked(self.context, &self.inputs) {
             output.stderr = fortran::link::review_warnings(&output.stderr).inspect_err(|_| {
                 // Otherwise make would take the module for complete.
                 let _best_effort = module.is_file().then(|| std::fs::remove_file(module));

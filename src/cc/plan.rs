@@ -15,7 +15,7 @@ use super::link::LinkStep;
 use super::objects::LinkerInputs;
 use super::process::{Invocation, ToolOutput};
 use super::threading::ThreadWarning;
-use super::{args, common_symbols, exceptions, lto};
+use super::{args, blas, common_symbols, exceptions, lto};
 
 pub enum Plan<'a> {
     /// One run of a compiler that needs nothing from the driver but its options.
@@ -150,6 +150,7 @@ impl<'a> BuildPlan<'a> {
         };
         let objects: Vec<_> = self.compilations.into_iter().filter_map(object).collect();
         self.inputs.add_compiled(request, &objects)?;
+        blas::add_routines(self.context, &mut self.inputs)?;
         lto::optimize(self.context, &mut self.inputs)?;
         LinkStep::new(self.context, self.inputs, self.exceptions).map(Some)
     }

@@ -68,6 +68,7 @@ impl Toolchain {
         if variable("FAASM_TOOLCHAIN").is_some_and(|name| name == "debian") {
             return Self::debian(sdk, newest_debian_clang().ok_or(CcError::NoDebianToolchain)?);
         }
+        faasm_embedded::prebuilt::install_c_toolchain(&cache.join(CACHED_TOOLCHAIN))?;
         if cache.join(CACHED_TOOLCHAIN).is_dir() {
             let toolchain = Self::cached(&cache.join(CACHED_TOOLCHAIN), sdk)?;
             return Ok(Self { has_accurate_math: true, ..toolchain });

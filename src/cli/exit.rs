@@ -84,6 +84,20 @@ impl CliError {
         Self::local(format!("{}: {error}", path.display()))
     }
 
+    /// The code in the cluster's error response, such as `FAASM_ENOENT`.
+    pub fn code(&self) -> Option<&str> {
+        self.response.as_ref().map(|error| error.code.as_str())
+    }
+
+    /// Whether the same request may succeed after a failover, or when the load has dropped.
+    pub fn is_transient(&self) -> bool {
+        matches!(self.exit, ExitCodes::Unreachable | ExitCodes::TimedOut)
+            || matches!(
+                self.code(),
+                Some("FAASM_EUNAVAILABLE" | "FAASM_EHOSTLOST" | "FAASM_EFULL" | "FAASM_EQUOTA")
+            )
+    }
+
     /// Converts a node's error response.
     pub fn from_response(error: &ErrorView) -> Self {
         let exit = match (error.code.as_str(), &error.call) {
@@ -91,14 +105,14 @@ impl CliError {
             (_, Some(_)) => ExitCodes::CallFailed,
             (_, None) => ExitCodes::Rejected,
         };
-        let message = match &error.call {
-            None if predates_actors(error) => format!(
-                "{}: the node's release has no actors; upgrade all nodes, and then run \
+        let message = match (&error.call, missing_feature(error)) {
+            (None, Some(feature)) => format!(
+                "{}: the node's release has no {feature}; upgrade all nodes, and then run \
                  `faasm upgrade finalize`",
                 error.code
             ),
-            None => format!("{}: {}", error.code, error.detail),
-            Some(call) => format!(
+            (None, None) => format!("{}: {}", error.code, error.detail),
+            (Some(call), _) => format!(
                 "call {call}: {}: {}\nfaasm: see `faasm status {call}` and `faasm logs {call}`",
                 error.code, error.detail
             ),
@@ -107,11 +121,15 @@ impl CliError {
     }
 }
 
-/// Whether a node of release 0.3 has rejected a request about actors.
-fn predates_actors(error: &ErrorView) -> bool {
-    ["unknown query parameter `actor`", "path /v1/actors"]
-        .iter()
-        .any(|it| error.detail.starts_with(it))
+/// The feature for whose lack a node of release 0.3 has rejected a request.
+fn missing_feature(error: &ErrorView) -> Option<&'static str> {
+    let rejections = [
+        ("unknown query parameter `actor`", "actors"),
+        ("path /v1/actors", "actors"),
+        ("unknown query parameter `checkpoint", "checkpoints"),
+        ("unknown query parameter `retries`", "--retries for jobs"),
+    ];
+    rejections.into_iter().find(|(start, _)| error.detail.starts_with(start)).map(|(_, name)| name)
 }
 
 /// Returns [`CliError::file`] for `path`, as an argument for `map_err`.

@@ -12,7 +12,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Clusters", &["cluster", "use", "nodes", "top", "audit"]),
     ("Functions", &["upload", "invoke", "mpirun", "schedule", "actors", "functions", "delete"]),
     ("Versions", &["config", "versions", "rollback", "download"]),
-    ("Calls", &["ps", "status", "output", "logs", "cancel", "retry"]),
+    ("Calls", &["ps", "status", "output", "logs", "cancel", "retry", "suspend", "resume"]),
     ("State and files", &["state", "files", "secret", "locks", "shards"]),
     ("Administration", &["node", "recover", "upgrade", "settings", "gc", "user", "cert"]),
     ("Backups", &["backup", "restore"]),

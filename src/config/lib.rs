@@ -16,6 +16,7 @@ pub mod ca_bundle;
 mod load;
 mod memory;
 mod monitor;
+mod net;
 mod objects;
 pub mod pem;
 mod quantity;
@@ -34,6 +35,7 @@ pub use address::{AddressError, Host, HostPort, LocalAddresses};
 pub use load::{ConfigError, ConfigProblem, MAX_NODES, read_toml};
 pub use memory::MemoryOptions;
 pub use monitor::{MonitorOptions, OtlpEndpoint};
+pub use net::{MAX_EXECUTORS, NetOptions};
 pub use objects::ObjectOptions;
 pub use state::StateOptions;
 pub use tls::CertificateFiles;
@@ -158,35 +160,6 @@ pub struct NodeOptions {
     /// Not a setting: the command line sets it from the options of `faasm node`.
     #[serde(skip)]
     pub addresses: LocalAddresses,
-}
-
-/// Settings of the connections between nodes.
-#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema, PartialEq)]
-#[serde(default, deny_unknown_fields)]
-pub struct NetOptions {
-    /// How long a peer may be silent before it is considered down; detection can take one
-    /// `keep_alive` longer. A lower value detects failures sooner, but may mistake a pause for a
-    /// failure.
-    #[serde(with = "TimeSetting")]
-    pub silence: Duration,
-    /// The interval between keep-alive packets on an idle connection. Must be less than a third of
-    /// `silence`.
-    #[serde(with = "TimeSetting")]
-    pub keep_alive: Duration,
-    /// The maximum number of bytes queued per peer and service; further messages are rejected.
-    /// Should be at least the size of the largest message, about 2.1 MiB.
-    #[serde(with = "SizeSetting")]
-    pub queue_bytes: usize,
-}
-
-impl Default for NetOptions {
-    fn default() -> Self {
-        Self {
-            silence: Duration::from_secs(3),
-            keep_alive: Duration::from_millis(500),
-            queue_bytes: 64 << 20,
-        }
-    }
 }
 
 /// Settings of Raft and of node sessions.

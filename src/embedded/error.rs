@@ -1,4 +1,4 @@
-//! Errors of the cache and the embedded SDK.
+//! Errors of the cache, the embedded SDK and the prebuilt runtimes.
 
 use std::io;
 use std::path::PathBuf;
@@ -13,4 +13,13 @@ pub enum SdkError {
     Write { path: PathBuf, error: io::Error },
     #[error("failed to locate this program: {0}")]
     NoProgram(io::Error),
+    #[error(
+        "failed to unpack {} into {}: {error}; set FAASM_CACHE to another directory, or reinstall \
+         faasm if the archive is damaged",
+        from.display(),
+        to.display()
+    )]
+    Unpack { from: PathBuf, to: PathBuf, error: io::Error },
+    #[error("failed to install clang 22 ({0}); run `faasm setup`")]
+    NoCompiler(io::Error),
 }

@@ -1,6 +1,8 @@
 //! The changes to a tree, and the format of its log. A log is a sequence of records. Each record
 //! consists of a header, an rkyv archive, and the inline file data of its changes.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use faasm_wire::MalformedMessage;
 use faasm_wire::consensus::SessionId;
@@ -62,6 +64,16 @@ impl PieceId {
     pub fn random(pack_len: u32) -> Self {
         let random = rand::random::<u64>() & !COMPACTED_PIECE;
         Self { created_ms: faasm_util::clock::now_ms(), random, pack_len }
+    }
+
+    /// Whether it holds a part of a job's lazily uploaded input.
+    pub fn is_lazy(self) -> bool {
+        self.created_ms == 0
+    }
+
+    /// The time up to which a pin must reach to cover these pieces.
+    pub fn newest_ms(pieces: &BTreeSet<Self>) -> u64 {
+        pieces.last().map_or(0, |piece| piece.created_ms)
     }
 
     /// A new id for a pack that compaction writes, which the quota does not reject.

@@ -41,7 +41,7 @@
 //! | `io` | Reads, writes and locks of open files |
 //! | `transfer` | Uploads, downloads and exports |
 //! | [`bulk`] | Walks and planned changes of many entries |
-//! | `job` | The working directory of an MPI job, and its results |
+//! | `job` | The working directory of an MPI job, its checkpoints and its results |
 
 pub mod bulk;
 mod cache;
@@ -63,12 +63,14 @@ pub use conditional::{ConditionalAction, EntryCondition, EntryGuard, VersionSet}
 pub use error::FileError;
 pub use io::locking::LockRequest;
 pub use io::patch::MAX_PATCH_RANGES;
+pub use job::checkpoint::{TreeCheckpoint, TreeCheckpointError, TreeCheckpoints};
 pub use job::client_paths::ClientPaths;
 pub use job::{JobDirectory, JobInput, JobResults, TreeListing};
 pub use locks::{FLOCK, FileLock, LockOwner, RECORD_LOCKS};
 pub use metadata::{FileKind, FileMetadata};
 pub use mount::TreeMount;
 pub use mount::notice::FirstChangeHook;
+pub use mount::private::SavedPrivateTree;
 pub use transfer::export::{CopyBatch, ExportedEntry, FileCopy, MAX_COPY_CHUNK, TreeExport};
 pub use transfer::pin::{PinnedReadError, PinnedTree};
 pub use transfer::put::{

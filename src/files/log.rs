@@ -1,6 +1,7 @@
 //! The storage that a tree needs: a log that orders records for all nodes, and pieces that hold
 //! large file data. Compaction replaces a log with a smaller one that begins with a snapshot.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -95,6 +96,26 @@ pub trait TreeLog: Send + Sync + 'static {
     fn session(&self) -> Option<SessionId>;
 
     fn is_session_expired(&self, session: SessionId) -> bool;
+}
+
+/// What [`TreeCheckpoints`](crate::TreeCheckpoints) needs of one attempt's storage. The attempts of
+/// a job share one pin, which only the latest can change.
+pub trait RollbackStorage: Send + Sync + 'static {
+    /// Creates the attempt's first log, unless it exists.
+    fn create_log(&self, log: u64, records: Bytes) -> StorageFuture<'_, ()>;
+
+    /// Pins these pieces and the lazy input, and deletes all other storage of earlier attempts in
+    /// the background. This attempt must not have stored a piece yet.
+    fn take_over<'a>(&'a self, pieces: &'a BTreeSet<PieceId>) -> StorageFuture<'a, ()>;
+
+    /// Sets the pin's [`PinnedStorage::pieces_until_ms`].
+    fn pin(&self, pieces_until_ms: u64) -> StorageFuture<'_, ()>;
+
+    /// The pieces whose deletion the pin has prevented.
+    fn deferred_pieces(&self) -> StorageFuture<'_, Vec<PieceId>>;
+
+    /// Deletes some of those despite the pin.
+    fn delete_deferred(&self, pieces: Vec<PieceId>) -> StorageFuture<'_, ()>;
 }
 
 /// A per-user cache of the data that was uploaded for jobs, addressed by hash, from which later

@@ -12,7 +12,9 @@ use http::Uri;
 
 use crate::admission::access::{RouteAccess, UserDirectory, guard};
 use crate::calls::{invoke, schedules};
-use crate::cluster::{backup, certs, gc, join, monitor, nodes, removal, restore_notice, upgrade};
+use crate::cluster::{
+    backup, certs, gc, join, links, monitor, nodes, removal, restore_notice, upgrade,
+};
 use crate::error::ApiError;
 use crate::functions::{secrets, versions};
 use crate::state::{self, GatewayState, HandlerResult};
@@ -61,6 +63,8 @@ fn tenant_routes() -> Vec<RouteRow<Arc<GatewayState>>> {
         row("GET", "/v1/calls/{id}", User, calls::show),
         row("DELETE", "/v1/calls/{id}", User, calls::cancel),
         row("POST", "/v1/calls/{id}/retry", User, calls::retry),
+        row("POST", "/v1/calls/{id}/suspend", User, calls::suspend),
+        row("POST", "/v1/calls/{id}/resume", User, calls::resume),
         row("GET", "/v1/calls/{id}/request", User, calls::request),
         row("GET", "/v1/calls/{id}/input", User, calls::input),
         row("GET", "/v1/calls/{id}/output", User, calls::output),
@@ -139,6 +143,7 @@ fn cluster_routes() -> Vec<RouteRow<Arc<GatewayState>>> {
         row("DELETE", "/v1/nodes/{id}", Admin, join::remove),
         row("PUT", "/v1/nodes/{id}/drain", Admin, join::drain),
         row("DELETE", "/v1/nodes/{id}/drain", Admin, join::undrain),
+        row("POST", "/v1/nodes/{id}/measure", Admin, links::measure),
         row("GET", "/v1/upgrade", Admin, upgrade::status),
         row("POST", "/v1/upgrade/finalize", Admin, upgrade::finalize),
         row("POST", "/v1/gc", Admin, gc::collect),

@@ -6,10 +6,11 @@
 //!
 //! - the retained versions of all functions, and the recorded artifacts;
 //! - the versions that queued and running calls hold, on any node;
+//! - the versions and rewritten modules in the headers of jobs with checkpoints;
 //! - [pins](faasm_blobs::BlobPins), which uploads, backups and restores hold.
 //!
-//! A durable call that waits, whether delayed, scheduled or between attempts, is not a root. It
-//! looks its function up by name when it starts.
+//! Any other durable call that waits, whether delayed, scheduled or between attempts, is not a root.
+//! It looks its function up by name when it starts.
 //!
 //! A sweep has these steps:
 //!
@@ -28,6 +29,8 @@
 //!   the pin, then either step 4 sees the commit, or the blob is written after step 1. A disk does
 //!   not delete such a blob. A bucket cannot check that, so in step 3 the members also grant a
 //!   lease, which delays their puts of the candidates until the deletion is over.
+//! - A launcher holds the blobs of its job until it has written the header, and the headers are read
+//!   after step 3.
 //! - A member that does not respond stops the sweep, until it has been without a session for
 //!   [`ABSENCE_TIMEOUT`](absence::ABSENCE_TIMEOUT). By then its calls are aborted and its proposals
 //!   have expired. An upload that outlasts its node's session stores its blobs again.
@@ -60,6 +63,7 @@ use faasm_blobs::{BlobError, Blobs};
 use faasm_calls::Calls;
 use faasm_consensus::{Consensus, ProposeError};
 use faasm_instance::Functions;
+use faasm_job_store::{JobStore, JobStoreError};
 use faasm_net::{Net, ServiceId};
 use faasm_types::id::NodeId;
 use faasm_wire::decode;
@@ -95,6 +99,8 @@ pub enum CollectError {
     Blobs(#[from] BlobError),
     #[error(transparent)]
     Actors(#[from] ActorStoreError),
+    #[error(transparent)]
+    Jobs(#[from] JobStoreError),
     /// Another node's error, or the failure to reach it.
     #[error(transparent)]
     Request(#[from] faasm_net::RequestError),
@@ -118,6 +124,7 @@ pub struct CollectorSetup {
     pub functions: Functions,
     pub calls: Arc<Calls>,
     pub actors: ActorStore,
+    pub jobs: JobStore,
 }
 
 /// The result of [`Collector::collect_everywhere`].

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use faasm_net::{Inbound, Peer, Replier, ServiceId};
 use faasm_types::id::{BlobHash, NodeId};
 use faasm_wire::gc::{GcRequest, MAX_QUERY_HASHES, UseQuery, UseReport};
+use faasm_wire::protocol::PROTOCOL_0_4;
 use faasm_wire::{MalformedMessage, decode};
 use futures_util::future::join_all;
 
@@ -43,7 +44,11 @@ impl Collector {
         candidates: &[BlobHash],
         lease: Option<u64>,
     ) -> Result<Vec<BlobHash>, CollectError> {
-        let used = self.query_members(candidates, lease).await?.blobs;
+        let mut used = self.query_members(candidates, lease).await?.blobs;
+        let may_have_jobs = self.node.consensus.cluster_version().allows(PROTOCOL_0_4);
+        if may_have_jobs && !candidates.iter().all(|hash| used.contains(hash)) {
+            used.extend(self.node.jobs.referenced_blobs().await?);
+        }
         let referenced = self.blocking(|node| node.referenced_blobs()).await?;
         let is_garbage = |hash: &BlobHash| !used.contains(hash) && !referenced.contains(hash);
         Ok(candidates.iter().copied().filter(is_garbage).collect())

@@ -17,6 +17,8 @@
 //! | `module_file` | modules that MPI ranks spawn from their job's files |
 //! | `snapshots` | starting calls from an initialized image |
 //! | `activation` | the instance of an actor: its turns, and the changes to its memory |
+//! | `checkpoint` | stopping an MPI rank, saving it, and continuing it in another instance |
+//! | `image` | the state that both actors and ranks save |
 //! | `time_slicing`, `turn_queue`, `contention`, `ticker` | preemption and fairness between CPU-bound guests |
 //! | `activity` | what a call waits for, and whether it may be spinning |
 //! | `count` | the limit on live instances |
@@ -37,6 +39,7 @@ mod actor;
 mod artifact;
 mod bridges;
 mod cache;
+pub mod checkpoint;
 mod contention;
 mod count;
 mod delivery;
@@ -46,6 +49,7 @@ mod eviction;
 pub mod files;
 pub mod guest_clock;
 pub mod host;
+mod image;
 pub mod layers;
 mod libraries;
 mod loader;
@@ -165,6 +169,11 @@ impl Functions {
     /// `wasm` must be the hash of `bytes`.
     pub async fn compile(&self, wasm: BlobHash, bytes: bytes::Bytes) -> Result<(), ModuleError> {
         self.inner.runner.modules.load(wasm, Some(bytes)).await.map(drop)
+    }
+
+    /// Returns the form of a program that ranks with [checkpoints](checkpoint) run.
+    pub async fn resumable_module(&self, wasm: BlobHash) -> Result<bytes::Bytes, ModuleError> {
+        self.inner.runner.modules.resumable(wasm).await
     }
 
     /// Downloads and compiles a module ahead of its first call, and records its artifact.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use faasm_rewrite::{ModuleProperties, rewrite};
+use faasm_rewrite::{ModuleProperties, make_resumable, rewrite};
 use faasm_types::id::BlobHash;
 use faasm_wire::gc::FreedSpace;
 use faasm_wire::module::{InvalidModule, MAX_MODULE};
@@ -217,26 +217,39 @@ impl ModuleLoader {
         if let Some(ready) = self.load_trusted(wasm).await {
             return Ok(ready);
         }
-        let unavailable = |error: io::Error| ModuleError::Unavailable(error.to_string());
         let bytes = match bytes {
             Some(bytes) => bytes,
             None => self.fetch_blob(wasm).await.map_err(unavailable)?,
         };
-        self.compile_in_pool(wasm, bytes).await
+        let this = self.clone();
+        self.in_compiler_pool(bytes.len(), move || this.compile(wasm, &bytes)).await
     }
 
-    /// Compiles on dedicated threads, so that a slow compilation does not starve the others.
-    async fn compile_in_pool(self: &Arc<Self>, wasm: BlobHash, bytes: Bytes) -> LoadedModule {
-        let weight = bytes.len().clamp(2 * MAX_MODULE / MAX_CONCURRENT_COMPILES, MAX_MODULE);
+    pub async fn resumable(&self, wasm: BlobHash) -> Result<Bytes, ModuleError> {
+        let bytes = self.fetch_blob(wasm).await.map_err(unavailable)?;
+        self.in_compiler_pool(bytes.len(), move || match make_resumable(&bytes) {
+            Ok(resumable) => Ok(resumable.into()),
+            Err(error) => Err(ModuleError::Invalid(error.to_string())),
+        })
+        .await
+    }
+
+    /// Works on a module of `size` bytes on dedicated threads, so that it does not starve others.
+    async fn in_compiler_pool<T: Send + 'static>(
+        &self,
+        size: usize,
+        work: impl FnOnce() -> Result<T, ModuleError> + Send + 'static,
+    ) -> Result<T, ModuleError> {
+        let weight = size.clamp(2 * MAX_MODULE / MAX_CONCURRENT_COMPILES, MAX_MODULE);
         let weight = u32::try_from(weight).unwrap_or(u32::MAX);
         let _permit = self.compiling.acquire_many(weight).await;
         let threads = (self.compilers)().map_err(|error| {
             ModuleError::Unavailable(format!("failed to start the compiler threads: {error}"))
         })?;
-        let (this, (send, receive)) = (self.clone(), oneshot::channel());
+        let (send, receive) = oneshot::channel();
         threads.spawn(move || {
             // The receiver may have been dropped.
-            let _ = send.send(this.compile(wasm, &bytes));
+            let _ = send.send(work());
         });
         let failed = |_| ModuleError::Unavailable("the compiler crashed".into());
         receive.await.map_err(failed)?
@@ -368,6 +381,10 @@ impl ModuleLoader {
             .await
             .map_err(timed_out)?
     }
+}
+
+fn unavailable(error: io::Error) -> ModuleError {
+    ModuleError::Unavailable(error.to_string())
 }
 
 fn threads_disabled() -> ModuleError {

@@ -93,7 +93,7 @@ async fn read(mount: &Arc<TreeMount>, inode: u64) -> Result<Bytes, ModuleFileErr
 
 /// Returns the file of a task's module, if it is a rank that was spawned from one.
 pub(super) fn of_task(task: &CallTask) -> Option<ModuleFile> {
-    task.rank.as_deref()?.downcast_ref::<AttachedRank>()?.module_file
+    AttachedRank::of(task)?.module_file
 }
 
 /// Loads a task's module from its file, and returns the task. If that fails, completes the task.

@@ -37,21 +37,32 @@ impl Serials {
 }
 
 /// An id that is reserved until it is dropped.
-pub struct ProcessId(u32);
+pub struct ProcessId {
+    id: u32,
+    is_reserved: bool,
+}
 
 impl ProcessId {
     pub fn allocate(node: NodeId) -> Self {
-        Self(SERIALS.lock().allocate() * NODE_MODULUS + (node.0 % u64::from(NODE_MODULUS)) as u32)
+        let remainder = (node.0 % u64::from(NODE_MODULUS)) as u32;
+        Self { id: SERIALS.lock().allocate() * NODE_MODULUS + remainder, is_reserved: true }
+    }
+
+    /// The id of a rank that continues from a checkpoint. Its first node no longer reserves it.
+    pub fn restored(id: u32) -> Self {
+        Self { id, is_reserved: false }
     }
 
     pub fn get(&self) -> u32 {
-        self.0
+        self.id
     }
 }
 
 impl Drop for ProcessId {
     fn drop(&mut self) {
-        SERIALS.lock().in_use.remove(&(self.0 / NODE_MODULUS));
+        if self.is_reserved {
+            SERIALS.lock().in_use.remove(&(self.id / NODE_MODULUS));
+        }
     }
 }
 

@@ -11,9 +11,11 @@ use faasm_types::id::CallId;
 use faasm_wire::jobs::{JobAbort, SentTraffic};
 use faasm_wire::mpi::{RankAssignment, WorldId};
 use faasm_wire::processes::{JobExpansion, ModuleFile, ProcessRequest, ProcessResult};
+use faasm_wire::stop::{StopOrder, StopReport};
 use futures_util::future::BoxFuture;
 
-use super::task::CallControl;
+use super::checkpoint::{RankPause, RankSaver};
+use super::task::{CallControl, CallTask};
 
 /// A rank's channel to its job's launcher, which starts ranks and keeps ports and service names.
 pub trait ProcessManager: Send + Sync {
@@ -51,6 +53,14 @@ pub trait RankProvider: Send + Sync {
     /// Removes added ranks that will not start. A range from 0 means that no further rank will.
     fn withdraw(&self, world: WorldId, ranks: Range<u32>);
 
+    /// Handles one round of a [stop](super::checkpoint::StopCoordinator) for the local ranks.
+    fn stop_ranks(&self, _world: WorldId, _order: &StopOrder) -> StopReport {
+        StopReport::default()
+    }
+
+    /// Ends a stop. No node may still be copying a rank, because messages change its memory.
+    fn release_ranks(&self, _world: WorldId, _stop: u64) {}
+
     /// Why this attempt was aborted, if it was. It is queried when a local rank has exited.
     fn aborted(&self, _world: CallId, _attempt: u32) -> Option<JobAbort> {
         None
@@ -65,9 +75,16 @@ pub struct AttachedRank {
     pub local_ranks: u32,
     /// Set if it was spawned from a module in the job's files.
     pub module_file: Option<ModuleFile>,
+    /// Set if its job has checkpoints. Its module must then be resumable.
+    pub pause: Option<Arc<RankPause>>,
+    pub saver: &'static dyn RankSaver,
 }
 
 impl AttachedRank {
+    pub(super) fn of(task: &CallTask) -> Option<&Self> {
+        task.rank.as_deref()?.downcast_ref()
+    }
+
     /// Splits an attached rank into its fields. A value of any other type is treated as the only
     /// rank on its node.
     pub(super) fn split(attached: Box<dyn Any + Send + Sync>) -> (Box<dyn Any + Send + Sync>, u32) {

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Instant;
 
-use faasm_files::FileError;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::BlobHash;
 use faasm_util::budget::ByteBudget;
@@ -25,6 +24,7 @@ use super::metrics::FunctionMetrics;
 use super::module::{ModuleImports, ReadyModule};
 use super::network::NodeNetwork;
 use super::outputs::InstanceOutputs;
+use super::ranks::AttachedRank;
 use super::run_next::RunNextExecutor;
 use super::snapshots::{FunctionSnapshot, FunctionSnapshotCache, IdleInstances};
 use super::state::InstanceState;
@@ -88,11 +88,15 @@ impl InstanceRunner {
     async fn run_to_outcome(&self, mut running: Box<RunningTask>) {
         let task = &mut running.task;
         let control = task.control.clone();
+        let pause = AttachedRank::of(task).and_then(|rank| rank.pause.clone());
         let mut instances = CallInstances::default();
         // Boxed to keep a blocked call small: every enclosing future would reserve space for this
         // one, some of them twice.
         let guest = Box::pin(self.execute(task, &mut instances));
         let mut result = self.poll_until_terminated(&control, guest).await;
+        if let Some(pause) = pause {
+            pause.on_rank_exit();
+        }
         // Free the pool slot before reporting the outcome.
         let mut outputs = match (instances.instance.take(), instances.threads.take()) {
             (Some(mut wasm_instance), _) => {
@@ -159,7 +163,8 @@ impl InstanceRunner {
         task: &mut CallTask,
         instances: &mut CallInstances,
     ) -> Result<u8, CallError> {
-        let (module, snapshot) = self.load(&task.call.entry, &*task.host).await?;
+        let has_checkpoints = AttachedRank::of(task).is_some_and(|rank| rank.pause.is_some());
+        let (module, snapshot) = self.load(&task.call.entry, &*task.host, has_checkpoints).await?;
         task.control.set_started_us(now_us());
         task.host.on_started();
         let is_timed = self.metrics.started();
@@ -226,9 +231,7 @@ impl InstanceRunner {
         task: &mut CallTask,
         path_mode: PathMode,
     ) -> Result<InstanceState, CallError> {
-        let failed = |error: FileError| {
-            CallError::new(Errno::Failed, format!("failed to set up the job's files: {error}"))
-        };
+        let failed = |error| files::setup_error("set up the job's files", error);
         let layers = self.layers.load(&task.call.entry.settings).await;
         let layers =
             layers.map_err(|error| CallError::new(Errno::Unavailable, error.to_string()))?;
@@ -258,11 +261,13 @@ impl InstanceRunner {
         &self,
         entry: &FunctionEntry,
         host: &dyn CallHost,
+        has_checkpoints: bool,
     ) -> Result<(Arc<ReadyModule>, Option<Arc<FunctionSnapshot>>), CallError> {
-        let image = entry.settings.image.as_ref().map(|image| &image.hash);
+        let image =
+            entry.settings.image.as_ref().filter(|_| !has_checkpoints).map(|image| &image.hash);
         let snapshot = match image.map(|hash| (hash, self.snapshots.get(hash))) {
-            // An actor replaces the mappings of its memory, which a pool does not allow.
-            None if host.activation().is_some() => {
+            // An image replaces the mappings of the memory, which a pool does not allow.
+            None if has_checkpoints || host.activation().is_some() => {
                 let module = self.load_module(entry.wasm).await?;
                 return Ok((self.modules.without_pool(&module).await.map_err(load_error)?, None));
             }

@@ -15,6 +15,7 @@ use faasm_wire::function::{FunctionLimits, FunctionSettings};
 use tokio::runtime::Handle;
 use wasmtime::{Caller, Memory};
 
+use super::checkpoint::{ThreadHostState, ThreadUnwinder, time_until};
 use super::files::InstanceFiles;
 use super::guest_clock::UserClock;
 use super::libraries::LoadedLibraries;
@@ -70,6 +71,8 @@ pub struct InstanceState {
     pub(super) is_rank: bool,
     /// Why this thread's last chained call with options could not be created.
     pub(super) chain_error: Option<Box<CallError>>,
+    /// Set if the call is a rank with checkpoints.
+    pub(super) unwinder: Option<Box<ThreadUnwinder>>,
     resources: Option<Box<CallResources>>,
     /// The number of the job's ranks on this node; 1 for an ordinary function.
     local_ranks: u32,
@@ -109,6 +112,8 @@ impl InstanceState {
             // A client that follows the job receives the whole log.
             limits.log = limits.log.max(FunctionLimits::MIN_RANK_STREAM);
         }
+        let unwinder = AttachedRank::of(task)
+            .and_then(|rank| Some(ThreadUnwinder::new(rank.pause.clone()?, rank.saver)));
         let (mpi, local_ranks) = task.rank.take().map(AttachedRank::split).unzip();
         let has_more_body = task.host.endpoint().is_some_and(|it| it.request().has_more_body);
         let resources = CallResources {
@@ -154,6 +159,7 @@ impl InstanceState {
             arbiter: runner.arbiter.clone(),
             is_rank: local_ranks.is_some(),
             chain_error: None,
+            unwinder,
             resources: Some(Box::new(resources)),
             local_ranks: local_ranks.unwrap_or(1),
             slices: SliceCounter::default(),
@@ -184,6 +190,7 @@ impl InstanceState {
             arbiter: self.arbiter.clone(),
             is_rank: self.is_rank,
             chain_error: None,
+            unwinder: self.unwinder.as_ref().map(|it| it.sibling()),
             resources: None,
             local_ranks: self.local_ranks,
             slices: SliceCounter::default(),
@@ -191,6 +198,46 @@ impl InstanceState {
             gate: self.gate.clone(),
             ticks: self.ticks.clone(),
             slice_start: self.ticks.now(),
+        }
+    }
+
+    /// What a checkpoint holds of this thread. There is no `..`, so that no field is forgotten.
+    pub(super) fn save_thread(&self) -> ThreadHostState {
+        let Self {
+            thread,
+            interrupt_deadline,
+            chain_error,
+            // These have their own savers.
+            unwinder: _,
+            resources: _,
+            memory: _,
+            clock: _,
+            // See `checkpoint_obstacle`.
+            libraries: _,
+            callback_depth: _,
+            host: _,
+            // Every attempt gets these from its job.
+            call: _,
+            control: _,
+            limits: _,
+            is_rank: _,
+            local_ranks: _,
+            // The node's scheduling and accounting.
+            callback_stacks: _,
+            workers: _,
+            control_runtime: _,
+            resident_budget: _,
+            arbiter: _,
+            slices: _,
+            ticks: _,
+            slice_start: _,
+            turns: _,
+            gate: _,
+        } = self;
+        ThreadHostState {
+            identity: thread.as_ref().map(GuestThread::save).unwrap_or_default(),
+            interrupt_after_ns: interrupt_deadline.map(time_until),
+            chain_error: chain_error.as_deref().cloned(),
         }
     }
 
@@ -251,6 +298,14 @@ impl InstanceState {
     pub fn single_threaded_rank(&mut self) -> Option<(&mut (dyn Any + Send + Sync), &Handle)> {
         let resources = self.resources.as_mut().filter(|_| self.thread.is_none())?;
         Some((resources.mpi.as_deref_mut()?, &self.workers))
+    }
+
+    /// The budget for native stacks. A thread does not need the call's resources for this.
+    pub(super) fn stack_budget(&self) -> &Arc<ByteBudget> {
+        match &self.thread {
+            Some(thread) => &thread.group.stack_budget,
+            None => self.memory_account.budget(),
+        }
     }
 
     pub(super) fn process_id(&mut self) -> u32 {

@@ -157,6 +157,10 @@ pub trait CallHost: Send + Sync {
     }
     /// Continues the numbering of an earlier activation, so that its handles stay invalid.
     fn set_next_child_handle(&self, _handle: u32) {}
+    /// Names something that the host keeps for the call, and that a checkpoint cannot hold.
+    fn checkpoint_obstacle(&self) -> Option<String> {
+        None
+    }
     /// Sends a message, and returns its handle as a child.
     fn call_actor(&self, _target: GuestActorTarget, _input: Bytes) -> HostFuture<'_, u32> {
         without_actors()

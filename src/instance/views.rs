@@ -86,6 +86,22 @@ impl ValueViews {
         self.host.as_ref().map_or_else(Vec::new, |host| host.locked_keys())
     }
 
+    /// Names something that a checkpoint cannot hold. There is no `..`, so that none is forgotten.
+    pub fn checkpoint_obstacle(&self) -> Option<String> {
+        let Self {
+            by_key,
+            host,
+            thread: _,
+            provider: _,
+            call: _,
+            user: _,
+            windows: _,
+            mappings: _,
+        } = self;
+        let mapping = by_key.keys().next().map(|key| format!("a mapping of the value {key:?}"));
+        mapping.or_else(|| Some(format!("a lock on {:?}", host.as_ref()?.locked_keys().first()?)))
+    }
+
     /// The fast path: returns a pointer to `part` (or to the whole value) and the value's size. It
     /// applies if the range is mapped and fetched, the cached value is current, and the call holds
     /// no global lock.

@@ -14,6 +14,7 @@ use wasmtime::{
     WasmResults,
 };
 
+use super::checkpoint::ThreadOrigin;
 use super::host::preemption;
 use super::memory::budget::{UNCHARGED_BYTES, UNCHARGED_WITH_STACK_BOUNDS};
 use super::memory::native_stack::NativeStacks;
@@ -32,7 +33,7 @@ use super::{activation, bridges};
 /// A store and its instance. Dropping it keeps the pool slot clean by working in this order: finish
 /// copies by other threads, unmap regions, clean the memory, and return it to the pool.
 pub struct WasmInstance {
-    module: Arc<ReadyModule>,
+    pub(super) module: Arc<ReadyModule>,
     pub(super) store: Store<InstanceState>,
     /// Set if the instance started from a snapshot.
     pub(super) restored: Option<Box<RestoredState>>,
@@ -97,13 +98,18 @@ impl WasmInstance {
     }
 
     /// Runs a spawned thread. Afterwards the instance can be reused for another thread.
-    pub async fn run_thread(&mut self, id: u32, argument: i32) -> Result<()> {
+    pub async fn run_thread(&mut self, id: u32, origin: ThreadOrigin) -> Result<()> {
         let instance = self.instantiate_thread().await?;
         let start = self.module.exports.thread_start.ok_or_else(|| {
             guest_error(Errno::Failed, "the module does not export `wasi_thread_start`".into())
         })?;
         let start = self.exported_function(instance, &start)?;
-        let result = self.call::<(u32, i32), ()>(start, (id, argument)).await;
+        let result = match origin {
+            ThreadOrigin::Argument(argument) if !self.store.data().has_checkpoints() => {
+                self.call::<(u32, i32), ()>(start, (id, argument)).await
+            }
+            origin => Box::pin(self.run_rank_thread(instance, start, id, origin)).await,
+        };
         let result = result.map_err(|error| self.explain_trap(error, instance, CStack::Thread));
         // The thread may have exited inside a callback from a host call.
         let state = self.store.data_mut();
@@ -203,6 +209,9 @@ impl WasmInstance {
             }
             (CallEntry::Initialize, _) => {
                 Box::pin(self.initialize(module, instance)).await.map(|()| 0)
+            }
+            _ if self.store.data().has_checkpoints() => {
+                Box::pin(self.run_rank(instance)).await.map(|()| 0)
             }
             _ if self.restored.is_some() => Box::pin(self.resume(module, instance, start)).await,
             (CallEntry::Main, _) => self.run_main(module, instance).await,
@@ -432,11 +441,10 @@ fn new_store(module: &ReadyModule, state: InstanceState) -> Store<InstanceState>
             preemption::exhaust_budgets(&mut context)?;
         }
         let state = context.data();
-        let budget = || match &state.thread {
-            Some(thread) => &thread.group.stack_budget,
-            None => state.memory_account.budget(),
-        };
-        stacks.on_transition(transition, budget).map_err(wasmtime::Error::new)
+        if matches!(transition, CallHook::ReturningFromWasm) && state.is_unwinding() {
+            stacks.retain_charges();
+        }
+        stacks.on_transition(transition, || state.stack_budget()).map_err(wasmtime::Error::new)
     });
     store
 }

@@ -18,6 +18,7 @@ use faasm_instance::ENV_ARG_PREFIX;
 use faasm_types::id::{Attempt, CallId, FunctionKey, Name, NodeId};
 use faasm_wire::bundle;
 use faasm_wire::calls::{CallEntry, CallReply};
+use faasm_wire::checkpoints::RankStart;
 use faasm_wire::jobs::{JobMessage, JobRequest};
 use faasm_wire::mpi::{MAX_RANKS, RankAssignment};
 use faasm_wire::processes::{
@@ -67,6 +68,7 @@ impl<'a> JobAttempt<'a> {
         live: &'a Arc<LiveCall>,
         number: u32,
         reservation: &GangReservation<'_>,
+        function: &LocalFunction,
     ) -> (Self, Vec<StartedRank>) {
         let job = &live.spec;
         let slots = run.candidate_hosts(&job.needs).into_iter().map(|host| host.cores);
@@ -85,7 +87,7 @@ impl<'a> JobAttempt<'a> {
                 0 => bundle::without_files(&job.input, true),
                 _ => attempt.input.clone(),
             };
-            let spec = attempt.rank_spec(job.function(), job.args.clone(), input);
+            let spec = attempt.rank_spec(function.clone(), job.args.clone(), input);
             attempt.create(spec, attempt.assignment(rank, &attempt.initial), reservation.ticket)
         };
         let ranks = (0..run.spec.ranks).map(start).collect();
@@ -120,7 +122,12 @@ impl<'a> JobAttempt<'a> {
             return Err(ProcessError::Limit(format!("{MAX_RANKS} ranks at once")));
         }
         let specs = request.commands.iter().map(|command| {
-            let function = self.function(&command.process)?;
+            let mut function = self.function(&command.process)?;
+            if self.run.checkpoints.is_some() {
+                // This selects the job's kind of file tree.
+                let settings = &mut Arc::make_mut(&mut function.entry).settings;
+                Arc::make_mut(settings).rank_start = Some(RankStart::Fresh);
+            }
             Ok(self.rank_spec(function, Vec::new(), Bytes::new()))
         });
         let specs = specs.collect::<Result<Vec<_>, ProcessError>>()?;
@@ -195,7 +202,8 @@ impl<'a> JobAttempt<'a> {
                 None => self.run.spec.map_by,
             };
             let hosts = self.hosts(command, spec, &load);
-            let request = GangRequest { job: self.live.spec.call, spec, sizes: &sizes, map_by };
+            let request =
+                GangRequest { job: self.live.spec.call, spec, sizes: &sizes, map_by, groups: None };
             let reservation = GangReservation::try_acquire(self.run, &request, hosts).await?;
             reservation.nodes.iter().for_each(|node| *load.entry(*node).or_default() += 1);
             reservations.insert(at, reservation);
@@ -212,8 +220,7 @@ impl<'a> JobAttempt<'a> {
         load: &BTreeMap<NodeId, u32>,
     ) -> Vec<HostCapacity> {
         let node = &self.run.jobs.calls.node;
-        let all = node.scheduler.node_capacities(&spec.needs).into_iter().map(HostCapacity::from);
-        let mut all: Vec<_> = all.collect();
+        let mut all = self.run.all_hosts(&spec.needs);
         if !command.hosts.is_empty() {
             let listed = command.hosts.iter().filter_map(|(node, slots)| {
                 let host = all.swap_remove(all.iter().position(|host| host.node == *node)?);

@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,15 +10,19 @@ use faasm_calls::spec::CallSpec;
 use faasm_scheduler::PlacementConstraints;
 use faasm_types::id::{CallId, NodeId};
 use faasm_util::backoff::Backoff;
+use faasm_util::clock;
 use faasm_util::plural::counted;
 use faasm_wire::calls::CallReply;
 use faasm_wire::jobs::{JobMessage, JobRequest, ReserveRanks};
 use futures_util::future::join_all;
 
+use super::checkpoints::RankGroups;
 use super::plan::{HostCapacity, RankMapping, plan};
 use super::queue::JobQueueEntry;
 use super::{JobRun, Jobs};
 
+/// For this long, the load reports of nodes may still count the ranks of a job's previous attempt.
+const STALE_REPORT_AGE: Duration = Duration::from_secs(2);
 /// The initial and maximum pause between attempts to reserve capacity.
 const RESERVE_BACKOFF: (Duration, Duration) =
     (Duration::from_millis(15), Duration::from_millis(350));
@@ -36,11 +41,13 @@ pub(super) struct GangRequest<'a> {
     /// The acceptable numbers of ranks, the preferred one first. It is not empty.
     pub sizes: &'a [u32],
     pub map_by: RankMapping,
+    /// Set if the job restarts. It overrides `map_by`.
+    pub groups: Option<RankGroups<'a>>,
 }
 
 /// The permits that nodes have reserved for a job. Dropping it releases the unused ones.
 pub(super) struct GangReservation<'a> {
-    jobs: &'a Jobs,
+    jobs: &'a Arc<Jobs>,
     job: CallId,
     /// Identifies this reservation, so that releasing it does not release a later one.
     pub ticket: u64,
@@ -59,18 +66,26 @@ impl Drop for GangReservation<'_> {
 impl<'a> GangReservation<'a> {
     /// Waits until the job is first in its queue and there is capacity. Meanwhile, the job's status
     /// says what it is waiting for.
-    pub async fn acquire(run: &'a JobRun, spec: &CallSpec) -> Self {
+    pub async fn acquire(run: &'a JobRun, spec: &CallSpec, groups: Option<RankGroups<'_>>) -> Self {
+        let stale_until = clock::now() + STALE_REPORT_AGE;
         let mut backoff = reserve_backoff();
         let (sizes, map_by) = ([run.spec.ranks], run.spec.map_by);
-        let request = GangRequest { job: spec.call, spec, sizes: &sizes, map_by };
+        let request = GangRequest { job: spec.call, spec, sizes: &sizes, map_by, groups };
         loop {
             let ahead = run.queue_entry.lock().as_ref().map_or(0, JobQueueEntry::jobs_ahead);
             if ahead > 0 {
                 let jobs = counted(ahead, "job");
                 run.set_status(format!("waiting behind {jobs} of the same user"));
             } else {
-                let hosts = run.candidate_hosts(&spec.needs);
-                if let Some(reservation) = Self::try_acquire(run, &request, hosts).await {
+                let hosts = match groups {
+                    None => run.candidate_hosts(&spec.needs),
+                    Some(_) => run.all_hosts(&spec.needs),
+                };
+                let may_be_stale =
+                    groups.is_some_and(|it| clock::now() < stale_until && !it.fit_at_home(&hosts));
+                if !may_be_stale
+                    && let Some(reservation) = Self::try_acquire(run, &request, hosts).await
+                {
                     return reservation;
                 }
             }
@@ -91,17 +106,23 @@ impl<'a> GangReservation<'a> {
         for _ in 0..MAX_PLANS {
             let free: u64 = hosts.iter().map(|host| u64::from(host.free)).sum();
             let size = request.sizes.iter().copied().find(|size| u64::from(*size) <= free);
-            let nodes = match plan(size.unwrap_or(smallest), request.map_by, &hosts) {
-                Ok(nodes) => nodes,
-                Err(shortage) => {
-                    let noun = if gang.hosts.is_empty() { "available node" } else { "listed host" };
-                    let (free, nodes) = (shortage.free, counted(shortage.nodes, noun));
-                    run.set_status(format!(
-                        "waiting for capacity for {ranks}; {free} would fit on {nodes}"
-                    ));
-                    return None;
+            let planned = match request.groups {
+                None => {
+                    plan(size.unwrap_or(smallest), request.map_by, &hosts).map_err(|shortage| {
+                        let noun =
+                            if gang.hosts.is_empty() { "available node" } else { "listed host" };
+                        format!("{} would fit on {}", shortage.free, counted(shortage.nodes, noun))
+                    })
                 }
+                Some(groups) => groups.place(&hosts).ok_or_else(|| {
+                    let mib = groups.memory.iter().sum::<u64>() >> 20;
+                    let nodes = counted(hosts.len(), "available node");
+                    format!("with {mib} MiB of memory, they do not fit on {nodes}")
+                }),
             };
+            let report =
+                |reason| run.set_status(format!("waiting for capacity for {ranks}; {reason}"));
+            let nodes = planned.map_err(report).ok()?;
             let ticket = jobs.calls.node.random_u128() as u64;
             let reservation = Self { jobs, job: request.job, ticket, nodes };
             let rejected = reservation.reserve(request.spec).await;
@@ -144,6 +165,12 @@ impl<'a> GangReservation<'a> {
 }
 
 impl JobRun {
+    /// The nodes that the function may use, whatever hosts the job has listed.
+    pub(super) fn all_hosts(&self, needs: &PlacementConstraints) -> Vec<HostCapacity> {
+        let nodes = self.jobs.calls.node.scheduler.node_capacities(needs);
+        nodes.into_iter().map(HostCapacity::from).collect()
+    }
+
     /// The nodes that the job's initial ranks may use, in order of preference.
     pub(super) fn candidate_hosts(&self, needs: &PlacementConstraints) -> Vec<HostCapacity> {
         let node = &self.jobs.calls.node;

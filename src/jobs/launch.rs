@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use faasm_calls::Calls;
+use faasm_calls::accounts::LocalFunction;
 use faasm_calls::completion::CallOutcome;
 use faasm_calls::live::LiveCall;
 use faasm_calls::role::JobCall;
@@ -29,7 +30,7 @@ use super::attempt::{JobAttempt, SpawnOutcome, StartedRank};
 use super::gang::GangReservation;
 use super::outcome::{JobAction, OutcomeTally, summarize_waits};
 use super::run::{JobRun, QueuedSpawn};
-use super::tree::JobFiles;
+use super::tree::{FILE_RETENTION, JobFiles};
 
 /// How long ranks may take to terminate by themselves after a failure or the deadline.
 const RANK_EXIT_GRACE: Duration = Duration::from_millis(500);
@@ -38,8 +39,6 @@ const RANK_EXIT_GRACE: Duration = Duration::from_millis(500);
 const FAILURE_CAUSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long collecting the ranks' output and files may take. It may start after the job's deadline.
 const COLLECT_TIMEOUT: Duration = Duration::from_secs(120);
-/// How long a job's files are kept if they do not all fit in its output.
-const OMITTED_FILES_RETENTION: Duration = Duration::from_secs(600);
 /// The maximum number of omitted files that the log lists. The output lists more.
 const MAX_LISTED_FILES: usize = 10;
 /// How long aborted ranks may take to terminate.
@@ -50,11 +49,19 @@ const MAX_CONCURRENT_SPAWNS: usize = 64;
 /// The errors of the ranks that failed, each with its job rank.
 type RankErrors = Vec<(u32, CallError)>;
 
+/// The initial ranks of an attempt that is over.
+pub(super) struct FinishedRanks {
+    pub ranks: Vec<StartedRank>,
+    pub errors: RankErrors,
+    /// Set if the job was aborted or timed out.
+    pub abort_reason: Option<TerminationReason>,
+}
+
 /// Runs one job. Dropping it finishes the job's call, even after a panic.
 pub(super) struct JobLauncher {
-    calls: Arc<Calls>,
-    run: Arc<JobRun>,
-    live: Arc<LiveCall>,
+    pub calls: Arc<Calls>,
+    pub run: Arc<JobRun>,
+    pub live: Arc<LiveCall>,
     /// The job's result and output, once known.
     outcome: Option<(Result<u8, CallError>, Bytes)>,
 }
@@ -81,7 +88,10 @@ impl JobLauncher {
         run.jobs.launched.lock().insert(live.spec.call, run.clone());
         let mut launcher = Self { calls: calls.clone(), run, live, outcome: None };
         calls.node.spawn(async move {
-            launcher.outcome = Some(launcher.run_attempts().await);
+            launcher.outcome = Some(match &launcher.run.checkpoints {
+                Some(state) => Box::pin(launcher.run_with_checkpoints(state)).await,
+                None => launcher.run_attempts().await,
+            });
             drop(launcher);
         });
     }
@@ -100,30 +110,11 @@ impl JobLauncher {
             };
             let reservation = tokio::select! {
                 biased;
-                reason = wait_for_abort(&live.control) => return (Err(queued_abort_error(run, reason)), Bytes::new()),
-                reservation = GangReservation::acquire(run, &live.spec) => reservation,
+                error = self.wait_for_abort_in_queue() => return (Err(error), Bytes::new()),
+                reservation = GangReservation::acquire(run, &live.spec, None) => reservation,
             };
-            *run.queue_entry.lock() = None;
-            let spawns = run.begin_attempt(attempt, &reservation.nodes);
-            live.set_running();
-            let (current, ranks) = JobAttempt::start(run, live, attempt, &reservation);
-            let mut errors = RankErrors::new();
-            let abort_reason = self.watch_ranks(&current, &ranks, spawns, &mut errors).await;
-            drop(reservation);
-            if abort_reason.is_some() || !errors.is_empty() {
-                // Some ranks may never have started, and their nodes would keep waiting for them.
-                for node in run.with_tally(|tally| tally.ranks_by_node()).into_keys() {
-                    let message = JobMessage::Withdraw(attempt, 0, run.spec.ranks);
-                    run.jobs.notify(node, live.spec.call, message, &[]);
-                }
-            }
-            let timed_out = || run.with_tally(|tally| tally.is_timed_out()).then_some(TimedOut);
-            if let Some(reason) = abort_reason.or_else(timed_out) {
-                let error = Err(abort_error(reason, errors));
-                return self.collect_results(&ranks, files, error).await;
-            }
-            let lost = run.with_tally(|tally| tally.has_lost_node());
-            let failure = run.with_tally(|tally| tally.failure_message());
+            let finished = self.run_ranks(attempt, reservation, live.spec.function()).await;
+            let lost = finished.abort_reason.is_none() && run.with_tally(|it| it.has_lost_node());
             let has_retries = Attempt(attempt).tries() < live.spec.entry.options.retries;
             // Stdin that rank 0 has consumed cannot be replayed.
             let may_retry = lost
@@ -132,21 +123,60 @@ impl JobLauncher {
                 && live.control.termination_reason().is_none();
             if may_retry && live.spec.record_retry(Attempt(attempt + 1)).await {
                 attempt += 1;
+                let failure = run.with_tally(|tally| tally.failure_message());
                 run.output.write_notice(&format!("{failure}; retrying the job"));
                 continue;
             }
-            if !failure.is_empty() {
-                run.output.write_notice(&failure);
-                run.set_status(failure);
-            }
-            let result = run.with_tally(|tally| tally.result());
-            return self.collect_results(&ranks, files, result).await;
+            return self.collect_results(&finished.ranks, files, self.result_of(&finished)).await;
         }
+    }
+
+    pub async fn wait_for_abort_in_queue(&self) -> CallError {
+        queued_abort_error(&self.run, wait_for_abort(&self.live.control).await)
+    }
+
+    /// Runs the ranks of one attempt until all have terminated.
+    pub async fn run_ranks(
+        &self,
+        attempt: u32,
+        reservation: GangReservation<'_>,
+        function: LocalFunction,
+    ) -> FinishedRanks {
+        let Self { run, live, .. } = self;
+        *run.queue_entry.lock() = None;
+        let spawns = run.begin_attempt(attempt, &reservation.nodes);
+        live.set_running();
+        let (current, ranks) = JobAttempt::start(run, live, attempt, &reservation, &function);
+        let mut errors = RankErrors::new();
+        let abort_reason = self.watch_ranks(&current, &ranks, spawns, &mut errors).await;
+        drop(reservation);
+        if abort_reason.is_some() || !errors.is_empty() {
+            // Some ranks may never have started, and their nodes would keep waiting for them.
+            for node in run.with_tally(|tally| tally.ranks_by_node()).into_keys() {
+                let message = JobMessage::Withdraw(attempt, 0, run.spec.ranks);
+                run.jobs.notify(node, live.spec.call, message, &[]);
+            }
+        }
+        let timed_out = || run.with_tally(|tally| tally.is_timed_out()).then_some(TimedOut);
+        FinishedRanks { ranks, errors, abort_reason: abort_reason.or_else(timed_out) }
+    }
+
+    /// The result of an attempt. The failure of a rank is also added to the log and the status.
+    pub fn result_of(&self, finished: &FinishedRanks) -> Result<u8, CallError> {
+        if let Some(reason) = finished.abort_reason {
+            return Err(abort_error(reason, finished.errors.clone()));
+        }
+        let failure = self.run.with_tally(|tally| tally.failure_message());
+        if !failure.is_empty() {
+            self.run.output.write_notice(&failure);
+            self.run.set_status(failure);
+        }
+        self.run.with_tally(|tally| tally.result())
     }
 
     /// Collects the output and files of the ranks, including aborted ones. If they cannot be
     /// fetched, a job that succeeded fails.
-    async fn collect_results(
+    pub async fn collect_results(
         &self,
         ranks: &[StartedRank],
         files: Option<JobFiles>,
@@ -174,10 +204,7 @@ impl JobLauncher {
                 if !omitted.is_empty() {
                     run.output.write_notice(&omitted_files_message(&omitted));
                     // Keep the files, so that the client can fetch them individually.
-                    calls.node.spawn(async move {
-                        tokio::time::sleep(OMITTED_FILES_RETENTION).await;
-                        drop(files);
-                    });
+                    run.retain_files();
                 }
                 (result, output)
             }
@@ -296,7 +323,7 @@ fn omitted_files_message(omitted: &[String]) -> String {
         0 => String::new(),
         more => format!(" and {more} more"),
     };
-    let minutes = OMITTED_FILES_RETENTION.as_secs() / 60;
+    let minutes = FILE_RETENTION.as_secs() / 60;
     let (files, names) = (counted(omitted.len(), "file"), listed.join(", "));
     format!(
         "the output is full; {files} left out can be fetched for {minutes} minutes: {names}{more}"

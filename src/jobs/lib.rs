@@ -13,10 +13,12 @@
 //! | `requests` | The requests of ranks to their launcher |
 //! | `ranks` | A rank on its node, and its messages to the launcher |
 //! | `outcome` | The job's outcome, from those of its ranks; pure |
+//! | `checkpoints` | Checkpoints, and restarts from them |
 //! | `tree` | The file tree that all ranks share |
 //! | [`output`], [`stdin`] | The merged output of the ranks, and streamed input |
 
 mod attempt;
+mod checkpoints;
 mod gang;
 mod launch;
 mod outcome;
@@ -50,18 +52,29 @@ use faasm_wire::mpi::{MAX_RANKS, RankAssignment, WorldId};
 use faasm_wire::processes::{MAX_JOB_RANKS, ProcessError};
 use parking_lot::Mutex;
 
-pub use plan::{HostSpec, InvalidJobSpec, JobSpec, RankMapping};
+pub use checkpoints::CheckpointServices;
+use checkpoints::LocalAttempts;
+use gang::GangReservation;
+use launch::{FinishedRanks, JobLauncher};
+use plan::HostCapacity;
+pub use plan::{CheckpointOptions, HostSpec, InvalidJobSpec, JobSpec, RankMapping};
 use queue::JobQueue;
 use ranks::LocalRank;
 use requests::{LauncherClient, PendingRequests};
 use reservations::Reservations;
 pub use run::JobRun;
+use run::SavedJobRun;
+pub use tree::FILE_RETENTION;
+use tree::JobFiles;
 
 /// The jobs that a node launches, and the ranks that it runs.
 pub struct Jobs {
     calls: Arc<Calls>,
     /// `None` on a node without MPI.
     worlds: Option<Arc<dyn RankProvider>>,
+    /// `None` in simulations.
+    services: Option<CheckpointServices>,
+    attempts: Mutex<LocalAttempts>,
     queue: Arc<JobQueue>,
     launched: Mutex<HashMap<CallId, Arc<JobRun>>>,
     reservations: Mutex<Reservations>,
@@ -72,10 +85,23 @@ pub struct Jobs {
 
 impl Jobs {
     /// Creates the job manager and registers it with `calls`.
-    pub fn new(calls: Arc<Calls>, worlds: Option<Arc<dyn RankProvider>>) -> Arc<Self> {
-        let (queue, launched, reservations, requests, unflushed) = Default::default();
-        let jobs =
-            Arc::new(Self { calls, worlds, queue, launched, reservations, requests, unflushed });
+    pub fn new(
+        calls: Arc<Calls>,
+        worlds: Option<Arc<dyn RankProvider>>,
+        services: Option<CheckpointServices>,
+    ) -> Arc<Self> {
+        let (attempts, queue, launched, reservations, requests, unflushed) = Default::default();
+        let jobs = Arc::new(Self {
+            calls,
+            worlds,
+            services,
+            attempts,
+            queue,
+            launched,
+            reservations,
+            requests,
+            unflushed,
+        });
         jobs.calls.set_jobs(Arc::<Self>::downgrade(&jobs));
         jobs
     }
@@ -83,6 +109,14 @@ impl Jobs {
     /// Validates and enqueues a job, and returns the role of its call.
     pub fn enqueue(self: &Arc<Self>, spec: &CallSpec, job: JobSpec) -> Result<CallRole, CallError> {
         job.validate().map_err(|error| CallError::new(Errno::Inval, error.to_string()))?;
+        if job.checkpoints.is_some() || job.retries.is_some() {
+            self.check_restart_options_allowed()?;
+        }
+        if job.checkpoints.is_some() && spec.tree.fencing_token == 0 {
+            let detail = "a job with checkpoints is a durable call; submit it asynchronously, and \
+                          follow its log";
+            return Err(CallError::new(Errno::Inval, detail));
+        }
         let Some(entry) = self.queue.join(&spec.key.user, spec.call) else {
             let detail = format!(
                 "the job queue on this node is full ({} jobs per user, {} in total); wait for \
@@ -103,7 +137,7 @@ impl Jobs {
     /// Writes bytes to a job's stdin at `offset`. Returns the offset for the next write, which is
     /// short of the end if the buffer is full.
     pub async fn write_stdin(
-        &self,
+        self: &Arc<Self>,
         (job, launcher): (CallId, NodeId),
         offset: u64,
         bytes: Bytes,
@@ -123,7 +157,7 @@ impl Jobs {
     pub fn on_message(&self, from: NodeId, job: CallId, message: JobMessage, body: &[u8]) {
         let run = |rank| self.launched(job).filter(|run| run.runs_rank_on(rank, from));
         match message {
-            JobMessage::Printed(rank) => _ = run(rank).inspect(|run| run.output.write(rank, body)),
+            JobMessage::Printed(rank) => _ = run(rank).inspect(|run| run.on_printed(rank, body)),
             JobMessage::ToleratesFailures(rank) => _ = run(rank).inspect(|run| run.set_tolerant()),
             JobMessage::Release(ticket) => self.reservations.lock().release((from, job, ticket)),
             JobMessage::Request(id, request) => match run(id.rank) {
@@ -133,6 +167,9 @@ impl Jobs {
                     self.notify(from, job, reply, &[]);
                 }
             },
+            JobMessage::Departing(attempt, departure) => {
+                self.launched(job).inspect(|run| run.on_departure(attempt, from, departure));
+            }
             JobMessage::Expire(id) => _ = run(id.rank).inspect(|run| run.on_wait_expired(id)),
             JobMessage::Reply(id, reply) => self.requests.lock().complete((from, job, id), *reply),
             JobMessage::Withdraw(attempt, first, count) => {
@@ -146,7 +183,7 @@ impl Jobs {
 
     /// Handles a request about a job.
     pub fn on_request(
-        &self,
+        self: &Arc<Self>,
         from: NodeId,
         job: CallId,
         request: JobRequest,
@@ -156,7 +193,7 @@ impl Jobs {
             (JobRequest::Reserve(ranks), _) => {
                 self.reservations.lock().reserve(&self.calls, (from, job, ranks.ticket), &ranks)
             }
-            (JobRequest::WriteStdin(offset, is_last), Some(run)) => {
+            (JobRequest::WriteStdin(offset, is_last), Some(run)) if run.accepts_stdin() => {
                 CallReply::AcceptedUpTo(run.stdin.lock().write(offset, body, is_last))
             }
             (JobRequest::ReadStdin(offset), Some(run)) if run.runs_rank_on(0, from) => {
@@ -170,6 +207,9 @@ impl Jobs {
                     _ => CallReply::Unknown,
                 }
             }
+            (JobRequest::Checkpoint(request), _) => {
+                CallReply::Checkpoint(Box::new(self.on_checkpoint_request(from, job, *request)))
+            }
             // Changes to the files of a completed job are never read.
             (JobRequest::WillWriteFiles, run) => {
                 run.inspect(|run| run.set_has_files());
@@ -179,10 +219,11 @@ impl Jobs {
         (reply, Bytes::new())
     }
 
-    /// Flushes the output of ranks, and releases expired reservations.
+    /// Flushes the output of ranks, releases expired reservations, and moves jobs off this node.
     pub fn tick(&self) {
         let unflushed = std::mem::take(&mut *self.unflushed.lock());
-        unflushed.iter().filter_map(Weak::upgrade).for_each(|rank| rank.flush());
+        unflushed.iter().filter_map(Weak::upgrade).for_each(|rank| _ = rank.flush());
+        self.announce_departure();
         self.reservations.lock().trim(clock::now());
     }
 
@@ -203,7 +244,7 @@ impl Jobs {
 
     /// Sends a request to a node, which may be this one. Returns `None` if it fails or times out.
     async fn request(
-        &self,
+        self: &Arc<Self>,
         to: NodeId,
         job: CallId,
         request: JobRequest,
@@ -245,18 +286,27 @@ impl JobPort for Jobs {
         assignment: &RankAssignment,
         task: &mut CallTask,
     ) -> Result<Arc<dyn RankCall>, CallError> {
-        let mut probe = None;
-        if let Some(worlds) = &self.worlds {
+        let attached = self.worlds.as_ref().map(|worlds| {
             let manager = LauncherClient::new(self.clone(), launcher, assignment);
-            let (rank, attached) = worlds.attach_rank(assignment, &task.control, manager)?;
-            task.rank = Some(rank);
-            probe = Some(attached);
+            worlds.attach_rank(assignment, &task.control, manager)
+        });
+        let (attached, probe) = attached.transpose()?.unzip();
+        let call = LocalRank::new(self.clone(), launcher, assignment, probe);
+        let start = task.call.entry.settings.rank_start;
+        if let Some(mut attached) = attached {
+            let start = start.filter(|_| assignment.spawned.is_none());
+            attached.pause = start.map(|it| self.add_pausable_rank(&call, assignment, task, it));
+            task.rank = Some(attached);
         }
-        if let Some(files) = &task.files {
-            let mount = files.job_tree(&task.call.key.user, assignment.world, assignment.attempt);
-            self.announce_changes(&mount, assignment.world, launcher);
-            task.job_tree = Some(mount);
-        }
-        Ok(LocalRank::new(self, launcher, assignment, probe))
+        let (user, job) = (&task.call.key.user, assignment.world);
+        task.job_tree = task.files.as_ref().map(|files| {
+            if start.is_some() {
+                return files.checkpointed_tree(user, job, assignment.attempt);
+            }
+            let mount = files.job_tree(user, job, assignment.attempt);
+            self.announce_changes(&mount, job, launcher);
+            mount
+        });
+        Ok(call)
     }
 }

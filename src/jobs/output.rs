@@ -15,6 +15,7 @@ use faasm_calls::budget::{OutputBudget, OutputShare};
 use faasm_util::clock;
 use faasm_util::plural::counted;
 use parking_lot::Mutex;
+use rkyv::{Archive, Deserialize, Serialize};
 use tokio::sync::Notify;
 
 /// Longer lines are split, in bytes.
@@ -51,7 +52,7 @@ struct PartialLine {
 }
 
 /// A line that was emitted without its newline.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Archive, Serialize, Deserialize, Debug, Clone, Copy, PartialEq, Eq)]
 enum OpenLine {
     /// This rank may continue it.
     Active(u32),
@@ -196,6 +197,16 @@ struct OutputBuffers {
     is_closed: bool,
 }
 
+/// A [`JobOutput`] in a checkpoint, apart from its log.
+#[derive(Archive, Serialize, Deserialize)]
+pub struct SavedJobOutput {
+    partial: Vec<(u32, Vec<u8>)>,
+    open: Option<OpenLine>,
+    is_log_full: bool,
+    /// The bytes beyond the log that no follower had read.
+    dropped: u64,
+}
+
 impl JobOutput {
     /// The log holds `bytes_per_rank` for each rank, up to [`MAX_LOG_BYTES`] in total.
     pub fn new(
@@ -208,6 +219,53 @@ impl JobOutput {
         let ranks = AtomicU64::new(ranks.into());
         let text = Mutex::new(OutputBuffers { merger: LineMerger::new(tag), ..Default::default() });
         Self { text, changed: Notify::new(), budget, user, bytes_per_rank, ranks }
+    }
+
+    /// Also returns the log.
+    pub fn save(&self) -> (SavedJobOutput, Bytes) {
+        let OutputBuffers {
+            merger,
+            log,
+            overflow,
+            overflow_offset,
+            read_offset,
+            has_follower: _,
+            dropped,
+            shares: _,
+            is_log_full,
+            is_closed: _,
+        } = &*self.text.lock();
+        let LineMerger { tag: _, partial, open, last_write: _, last_other_write: _ } = merger;
+        let partial = partial.iter().map(|(rank, line)| (*rank, line.text.clone())).collect();
+        let unread = overflow.len().saturating_sub(read_offset.saturating_sub(*overflow_offset));
+        let (open, is_log_full, dropped) = (*open, *is_log_full, (dropped + unread) as u64);
+        (SavedJobOutput { partial, open, is_log_full, dropped }, log.clone().into())
+    }
+
+    /// Fills an unused output. Returns `false` if the memory budget is exhausted.
+    pub fn restore(&self, saved: SavedJobOutput, log: &[u8]) -> bool {
+        let SavedJobOutput { partial, open, is_log_full, dropped } = saved;
+        let (text, since) = (&mut *self.text.lock(), clock::now());
+        if !self.try_reserve(text, log.len()) {
+            return false;
+        }
+        let partial = partial.into_iter().map(|(rank, text)| (rank, PartialLine { text, since }));
+        (text.merger.partial, text.merger.open) = (partial.collect(), open);
+        (text.log, text.is_log_full, text.dropped) = (log.to_vec(), is_log_full, dropped as usize);
+        text.overflow_offset = if is_log_full { log.len() } else { 0 };
+        true
+    }
+
+    /// Buffers the output beyond the log for a follower that has yet to connect.
+    pub fn expect_follower(&self) {
+        self.text.lock().has_follower = true;
+    }
+
+    /// The bytes beyond the log that no follower has read, and the offset that followers reached.
+    pub fn backlog(&self) -> (usize, usize) {
+        let text = self.text.lock();
+        let read = text.read_offset.saturating_sub(text.overflow_offset);
+        (text.overflow.len().saturating_sub(read), text.read_offset)
     }
 
     /// Enlarges the log for spawned ranks.

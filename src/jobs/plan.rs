@@ -4,6 +4,11 @@ use faasm_types::id::NodeId;
 use faasm_wire::mpi::MAX_RANKS;
 use serde::{Deserialize, Serialize};
 
+/// The same as the limit on a function's retries.
+const MAX_RETRIES: u32 = 100;
+/// Checkpoints would be of little use without retries, so such a job has at least these by default.
+const DEFAULT_CHECKPOINT_RETRIES: u32 = 3;
+
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidJobSpec {
     #[error("invalid rank mapping `{0}`; use `slot` or `node`")]
@@ -16,6 +21,8 @@ pub enum InvalidJobSpec {
     DuplicateHost(NodeId),
     #[error("the job has {0} ranks, but the hosts allow only {1}; allow more, as in n2:8")]
     TooFewSlots(u32, u64),
+    #[error("a job can have at most {MAX_RETRIES} retries, not {0}")]
+    Retries(u32),
 }
 
 /// How ranks are mapped to nodes, as with Open MPI's `--map-by`.
@@ -90,19 +97,46 @@ pub struct JobSpec {
     pub tag_output: bool,
     /// Whether stdin is streamed while the job runs.
     pub stdin: bool,
+    /// Since protocol version 13, as is `retries`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub checkpoints: Option<CheckpointOptions>,
+    /// Overrides the function's setting.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retries: Option<u32>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CheckpointOptions {
+    /// The time from the end of one checkpoint to the start of the next. With 0, a job takes one
+    /// only in order to be suspended or to move.
+    pub every_ms: u64,
 }
 
 impl JobSpec {
     /// A job with default options.
     pub fn with_ranks(ranks: u32) -> Self {
-        let map_by = RankMapping::Slot;
-        Self { ranks, map_by, hosts: Vec::new(), tag_output: false, stdin: false }
+        let (map_by, hosts, checkpoints, retries) = Default::default();
+        Self { ranks, map_by, hosts, tag_output: false, stdin: false, checkpoints, retries }
+    }
+
+    /// How often the job is retried, given its function's setting.
+    pub fn max_retries(&self, of_function: u32) -> u32 {
+        let least = self.checkpoints.map_or(0, |_| DEFAULT_CHECKPOINT_RETRIES);
+        self.retries.unwrap_or(of_function.max(least))
+    }
+
+    /// Whether another launcher can run it. Only with checkpoints does the client resend its stdin.
+    pub fn is_adoptable(&self) -> bool {
+        !self.stdin || self.checkpoints.is_some()
     }
 
     /// Rejects a job that could not run with any amount of capacity.
     pub fn validate(&self) -> Result<(), InvalidJobSpec> {
         if !(1..=MAX_RANKS).contains(&self.ranks) {
             return Err(InvalidJobSpec::RankCount(self.ranks));
+        }
+        if let Some(retries) = self.retries.filter(|retries| *retries > MAX_RETRIES) {
+            return Err(InvalidJobSpec::Retries(retries));
         }
         let occurrences =
             |host: &HostSpec| self.hosts.iter().filter(|h| h.node == host.node).count();
@@ -127,6 +161,8 @@ pub struct HostCapacity {
     pub free: u32,
     /// The number of ranks that it can run in parallel.
     pub cores: u32,
+    /// In bytes. It matters only for a restart, when the sizes of the ranks are known.
+    pub memory_free: u64,
 }
 
 impl HostCapacity {
@@ -138,7 +174,7 @@ impl HostCapacity {
 
 impl From<faasm_scheduler::NodeCapacity> for HostCapacity {
     fn from(host: faasm_scheduler::NodeCapacity) -> Self {
-        Self { node: host.node, free: host.free, cores: host.cores }
+        Self { node: host.node, free: host.free, cores: host.cores, memory_free: host.memory_free }
     }
 }
 
@@ -220,7 +256,12 @@ mod tests {
 
     fn host_list(list: &[(u64, u32, u32)]) -> Vec<HostCapacity> {
         list.iter()
-            .map(|(n, free, cores)| HostCapacity { node: NodeId(*n), free: *free, cores: *cores })
+            .map(|(n, free, cores)| HostCapacity {
+                node: NodeId(*n),
+                free: *free,
+                cores: *cores,
+                memory_free: 0,
+            })
             .collect()
     }
 

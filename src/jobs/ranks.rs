@@ -1,6 +1,7 @@
 //! A rank on the node that runs it, and its messages to the launcher.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,7 +12,7 @@ use faasm_types::id::{CallId, NodeId};
 use faasm_util::backoff::Backoff;
 use faasm_wire::calls::{CallReply, INLINE_MAX};
 use faasm_wire::jobs::{JobMessage, JobRequest, RankExitReport, SentTraffic};
-use faasm_wire::mpi::RankAssignment;
+use faasm_wire::mpi::{RankAssignment, WorldId};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
@@ -27,16 +28,18 @@ const STDIN_POLL_BACKOFF: (Duration, Duration) =
 
 pub(super) struct LocalRank {
     jobs: Arc<Jobs>,
-    launcher: NodeId,
+    pub launcher: NodeId,
     job: CallId,
     attempt: u32,
     /// The job rank.
-    rank: u32,
+    pub rank: u32,
     /// `None` on a node without MPI.
     probe: Option<Arc<dyn RankProbe>>,
     /// The final report, as far as it is known.
     report: Mutex<RankExitReport>,
     unsent: Mutex<Vec<u8>>,
+    /// The bytes of output that have been sent.
+    sent: AtomicU64,
 }
 
 impl LocalRank {
@@ -47,12 +50,13 @@ impl LocalRank {
         probe: Option<Arc<dyn RankProbe>>,
     ) -> Arc<Self> {
         let (job, attempt, rank) = (assignment.world, assignment.attempt, assignment.job_rank());
-        let (report, unsent) = Default::default();
-        Arc::new(Self { jobs, launcher, job, attempt, rank, probe, report, unsent })
+        let (report, unsent, sent) = Default::default();
+        Arc::new(Self { jobs, launcher, job, attempt, rank, probe, report, unsent, sent })
     }
 
     /// Sends the buffered output to the launcher. What cannot be sent is retried at the next tick.
-    pub fn flush(self: &Arc<Self>) {
+    /// Returns the length of all output so far.
+    pub fn flush(self: &Arc<Self>) -> u64 {
         // The lock is held while sending, to preserve the order.
         let mut unsent = self.unsent.lock();
         let message = || JobMessage::Printed(self.rank);
@@ -62,6 +66,7 @@ impl LocalRank {
         if !unsent.is_empty() {
             self.jobs.unflushed.lock().push(Arc::downgrade(self));
         }
+        self.sent.fetch_add(sent as u64, Ordering::Relaxed) + (sent + unsent.len()) as u64
     }
 }
 
@@ -122,6 +127,8 @@ impl RankCall for LocalRank {
 
     fn finish(self: Arc<Self>) -> RankExitReport {
         self.flush();
+        self.jobs
+            .remove_pausable_rank(WorldId { world: self.job, attempt: self.attempt }, self.rank);
         let sent = self.sent_traffic();
         let aborted = self.jobs.worlds.as_ref().and_then(|all| all.aborted(self.job, self.attempt));
         RankExitReport { sent, aborted, ..self.report.lock().clone() }

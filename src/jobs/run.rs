@@ -3,25 +3,36 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
+use bytes::Bytes;
 use faasm_calls::live::LiveCall;
-use faasm_calls::role::JobCall;
+use faasm_calls::role::{JobCall, JobInterruption};
 use faasm_calls::spec::CallSpec;
+use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, NodeId};
+use faasm_util::clock;
 use faasm_util::plural::counted;
+use faasm_wire::checkpoints::{CheckpointError, CheckpointHistory, Departure};
 use faasm_wire::jobs::{JobMessage, JobRecord, RankRequestId};
 use faasm_wire::mpi::MAX_RANKS;
 use faasm_wire::processes::{MAX_JOB_RANKS, ProcessError, ProcessRequest, SpawnRequest};
 use parking_lot::Mutex;
+use rkyv::{Archive, Deserialize, Serialize};
 use tokio::sync::mpsc;
 
+use super::checkpoints::JobCheckpoints;
 use super::launch::JobLauncher;
 use super::outcome::OutcomeTally;
-use super::output::JobOutput;
+use super::output::{JobOutput, SavedJobOutput};
 use super::ports::{PortReplies, PortTable};
 use super::queue::JobQueueEntry;
-use super::stdin::JobStdin;
+use super::stdin::{JobStdin, SavedJobStdin};
 use super::{JobSpec, Jobs};
+
+/// A follower that reads nothing for this long is considered gone. It covers a reconnection.
+const FOLLOWER_TIMEOUT: Duration = Duration::from_secs(5);
+const FOLLOWER_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A spawn that the launcher has yet to process.
 pub(super) type QueuedSpawn = (RankRequestId, SpawnRequest);
@@ -38,7 +49,17 @@ pub struct JobRun {
     is_tolerant: AtomicBool,
     /// Whether the job's file tree may be non-empty.
     has_files: AtomicBool,
+    /// Whether the client may still fetch the files after the job has completed.
+    retains_files: AtomicBool,
     progress: Mutex<JobProgress>,
+    pub(super) checkpoints: Option<JobCheckpoints>,
+}
+
+/// A [`JobRun`] in a checkpoint, apart from its log.
+#[derive(Archive, Serialize, Deserialize)]
+pub(super) struct SavedJobRun {
+    pub stdin: SavedJobStdin,
+    output: SavedJobOutput,
 }
 
 #[derive(Default)]
@@ -69,13 +90,90 @@ impl JobRun {
             jobs,
             call: spec.call,
             stdin: Mutex::new(JobStdin::new(job.stdin)),
+            checkpoints: job.checkpoints.map(|options| JobCheckpoints::new(options.every_ms)),
             spec: job,
             output,
             queue_entry: Mutex::new(Some(entry)),
             is_tolerant: AtomicBool::new(false),
             has_files: AtomicBool::new(false),
+            retains_files: AtomicBool::new(false),
             progress: Mutex::default(),
         })
+    }
+
+    /// Saves the job while its ranks are stopped. Also returns the log.
+    pub(super) fn save(
+        &self,
+        stdin: SavedJobStdin,
+    ) -> Result<(SavedJobRun, Bytes), CheckpointError> {
+        self.check_ranks_running()?;
+        // No `..`: a new field has to say how it survives a restart.
+        let Self {
+            jobs: _,
+            call: _,
+            spec: _,
+            output,
+            stdin: _,
+            queue_entry: _,
+            is_tolerant: _,
+            has_files: _,
+            retains_files: _,
+            progress,
+            checkpoints: _,
+        } = self;
+        // Ranks that have exited, spawned others or used ports prevent a checkpoint.
+        let JobProgress {
+            attempt: _,
+            status: _,
+            tally: _,
+            running: _,
+            next_rank: _,
+            ports: _,
+            spawns: _,
+        } = *progress.lock();
+        let (output, log) = output.save();
+        Ok((SavedJobRun { stdin, output }, log))
+    }
+
+    pub(super) fn restore(&self, saved: SavedJobRun, log: &[u8]) -> Result<(), CallError> {
+        let SavedJobRun { stdin, output } = saved;
+        *self.stdin.lock() = stdin.into();
+        let full =
+            || CallError::new(Errno::Unavailable, "the node has no memory for the job's log");
+        self.output.restore(output, log).then_some(()).ok_or_else(full)
+    }
+
+    /// Waits while a follower reads the output beyond the log, which is lost when the attempt ends.
+    pub(super) async fn wait_for_follower(&self) {
+        let (mut reached, mut deadline) = (0, clock::now() + FOLLOWER_TIMEOUT);
+        while let (1.., offset) = self.output.backlog()
+            && clock::now() < deadline
+        {
+            if std::mem::replace(&mut reached, offset) < offset {
+                deadline = clock::now() + FOLLOWER_TIMEOUT;
+            }
+            tokio::time::sleep(FOLLOWER_POLL_INTERVAL).await;
+        }
+    }
+
+    pub(super) fn check_ranks_running(&self) -> Result<(), CheckpointError> {
+        let (progress, ranks) = (self.progress.lock(), self.spec.ranks);
+        if progress.next_rank == ranks && progress.running.len() == ranks as usize {
+            return Ok(());
+        }
+        let exited = (0..ranks).find(|rank| !progress.running.contains_key(rank));
+        exited.map_or(Ok(()), |rank| Err(CheckpointError::of_rank(rank, "has exited or was lost")))
+    }
+
+    pub(super) fn on_printed(&self, rank: u32, text: &[u8]) {
+        self.output.write(rank, text);
+        self.checkpoints.iter().for_each(|state| state.on_printed(rank, text.len()));
+    }
+
+    pub(super) fn on_departure(&self, attempt: u32, node: NodeId, departure: Departure) {
+        if self.has_begun(attempt) {
+            self.checkpoints.iter().for_each(|state| state.on_departure(node, departure));
+        }
     }
 
     /// Sets the status line: what the job is waiting for, or why it failed.
@@ -101,6 +199,17 @@ impl JobRun {
             spawns: Some(sender),
         };
         receiver
+    }
+
+    /// Whether this is the latest attempt that has started its ranks here.
+    pub fn has_begun(&self, attempt: u32) -> bool {
+        let progress = self.progress.lock();
+        progress.attempt == attempt && progress.tally.is_some()
+    }
+
+    /// Before its ranks start, a job with checkpoints may not have restored its offset.
+    pub(super) fn accepts_stdin(&self) -> bool {
+        self.checkpoints.is_none() || self.progress.lock().tally.is_some()
     }
 
     /// Returns the ranks that have not terminated, with their nodes.
@@ -189,6 +298,14 @@ impl JobRun {
         self.has_files.store(true, Ordering::Release);
     }
 
+    pub(super) fn retain_files(&self) {
+        self.retains_files.store(true, Ordering::Release);
+    }
+
+    pub(super) fn retains_files(&self) -> bool {
+        self.retains_files.load(Ordering::Acquire)
+    }
+
     pub(super) fn has_files(&self) -> bool {
         self.has_files.load(Ordering::Acquire)
     }
@@ -212,6 +329,18 @@ impl JobCall for JobRun {
             traffic,
             by_node,
         }
+    }
+
+    fn history(&self) -> Option<CheckpointHistory> {
+        Some(self.checkpoints.as_ref()?.history.lock().clone())
+    }
+
+    fn inherit_history(&self, history: CheckpointHistory) {
+        *self.checkpoints.as_ref().expect("the job takes checkpoints").history.lock() = history;
+    }
+
+    fn interruption(&self) -> Option<JobInterruption> {
+        self.checkpoints.as_ref()?.interruption.get().copied()
     }
 
     fn status(&self) -> String {

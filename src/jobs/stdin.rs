@@ -2,6 +2,7 @@
 
 use bytes::{Buf, Bytes, BytesMut};
 use faasm_wire::calls::INLINE_MAX;
+use rkyv::{Archive, Deserialize, Serialize};
 
 const MAX_UNREAD_BYTES: usize = 256 << 10;
 
@@ -12,6 +13,27 @@ pub struct JobStdin {
     unread: BytesMut,
     read: u64,
     is_closed: bool,
+}
+
+/// A [`JobStdin`] in a checkpoint.
+#[derive(Archive, Serialize, Deserialize)]
+pub struct SavedJobStdin {
+    unread: Vec<u8>,
+    read: u64,
+    pub is_closed: bool,
+}
+
+impl SavedJobStdin {
+    /// The offset for the next write.
+    pub fn end(&self) -> u64 {
+        self.read + self.unread.len() as u64
+    }
+}
+
+impl From<SavedJobStdin> for JobStdin {
+    fn from(SavedJobStdin { unread, read, is_closed }: SavedJobStdin) -> Self {
+        Self { unread: unread.as_slice().into(), read, is_closed }
+    }
 }
 
 impl JobStdin {
@@ -42,6 +64,11 @@ impl JobStdin {
         self.read += known as u64;
         let chunk = &self.unread[..self.unread.len().min(INLINE_MAX)];
         (Bytes::copy_from_slice(chunk), self.is_closed && chunk.len() == self.unread.len())
+    }
+
+    pub fn save(&self) -> SavedJobStdin {
+        let Self { ref unread, read, is_closed } = *self;
+        SavedJobStdin { unread: unread.to_vec(), read, is_closed }
     }
 
     /// Whether a restarted rank 0 could still read the stream from its start.

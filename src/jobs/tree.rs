@@ -3,14 +3,14 @@
 //! does not depend on the nodes that store trees.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use faasm_calls::role::JobCall;
 use faasm_calls::spec::CallSpec;
 use faasm_files::{
-    FileError, FileTrees, JobDirectory, JobInput, JobResults, TreeListing, TreeMount,
+    FileError, FileTrees, JobDirectory, JobInput, JobResults, TreeCheckpointError, TreeCheckpoints,
+    TreeListing, TreeMount,
 };
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, Name, NodeId};
@@ -24,11 +24,11 @@ use super::{JobRun, Jobs};
 const MAX_NOTIFY_ATTEMPTS: u32 = 3;
 const NOTIFY_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// How long files are kept that the client did not request and that are not in the output.
-const UNREQUESTED_FILES_RETENTION: Duration = Duration::from_secs(600);
+/// How long files are kept that are not in the job's output.
+pub const FILE_RETENTION: Duration = Duration::from_secs(600);
 
 /// The files of one attempt of a job. They are deleted when this is dropped, or after
-/// [`UNREQUESTED_FILES_RETENTION`].
+/// [`FILE_RETENTION`]. Those of a job with checkpoints are deleted with its images instead.
 pub struct JobFiles {
     directory: JobDirectory,
     /// The files that were submitted with the job.
@@ -39,17 +39,16 @@ pub struct JobFiles {
     job: CallId,
     attempt: u32,
     run: Arc<JobRun>,
-    /// Whether the client may still fetch the files after the job has completed.
-    retain: AtomicBool,
 }
 
 impl Drop for JobFiles {
     fn drop(&mut self) {
         let (trees, user, job) = (self.trees.clone(), self.user.clone(), (self.job, self.attempt));
         let had_files = self.run.has_files();
-        match *self.retain.get_mut() {
+        match self.run.retains_files() {
+            _ if self.run.checkpoints.is_some() => {}
             true => self.run.jobs.calls.node.spawn(async move {
-                tokio::time::sleep(UNREQUESTED_FILES_RETENTION).await;
+                tokio::time::sleep(FILE_RETENTION).await;
                 trees.delete_job_tree(&user, job, had_files);
             }),
             false => trees.delete_job_tree(&user, job, had_files),
@@ -66,9 +65,7 @@ impl JobFiles {
         attempt: u32,
     ) -> Result<Option<JobFiles>, CallError> {
         let Some(trees) = run.jobs.calls.node.files.clone() else { return Ok(None) };
-        let invalid =
-            |reason: &str| CallError::new(Errno::Inval, format!("invalid job files: {reason}"));
-        let input = JobInput::parse(&spec.input).map_err(invalid)?;
+        let input = parse_input(spec)?;
         let (user, job) = (spec.key.user.clone(), spec.call);
         let (mount, run) = (trees.job_tree(&user, job, attempt), run.clone());
         let directory = match input.is_plain() {
@@ -78,20 +75,31 @@ impl JobFiles {
                 input.populate(mount).await
             }
         };
-        let directory = directory.map_err(|error| {
-            let code = match error {
-                FileError::Quota => Errno::Quota,
-                FileError::NoSpace => Errno::Full,
-                FileError::Unavailable => Errno::Unavailable,
-                _ => Errno::Inval,
-            };
-            CallError::new(code, format!("failed to store the job's files: {error}"))
-        })?;
+        let directory = directory.map_err(store_error)?;
         let (inputs, files_requested) = (directory.list(), input.wants_full_results);
-        let retain = AtomicBool::new(false);
-        let files =
-            Self { directory, inputs, files_requested, trees, user, job, attempt, run, retain };
-        Ok(Some(files))
+        Ok(Some(Self { directory, inputs, files_requested, trees, user, job, attempt, run }))
+    }
+
+    /// Creates the tree of an attempt from the job's last checkpoint, or else from its input.
+    pub(super) async fn with_checkpoints(
+        spec: &CallSpec,
+        run: &Arc<JobRun>,
+        attempt: u32,
+        saved: Option<Bytes>,
+    ) -> Result<(Self, TreeCheckpoints), CallError> {
+        let trees = run.jobs.calls.node.files.clone().expect("a node with checkpoints has files");
+        let (input, user, job) = (parse_input(spec)?, spec.key.user.clone(), spec.call);
+        let (mount, run) = (trees.checkpointed_tree(&user, job, attempt), run.clone());
+        run.set_has_files();
+        let tree = TreeCheckpoints::start(mount, &input, saved.as_deref()).await;
+        let tree = tree.map_err(|error| match error {
+            TreeCheckpointError::Start(error) => store_error(error),
+            _ if error.is_transient() => CallError::new(Errno::Unavailable, error.to_string()),
+            _ => CallError::new(Errno::Io, error.to_string()),
+        })?;
+        let (directory, inputs) = (tree.directory().clone(), tree.inputs().clone());
+        let files_requested = input.wants_full_results;
+        Ok((Self { directory, inputs, files_requested, trees, user, job, attempt, run }, tree))
     }
 
     /// Builds the job's output from rank 0's output and the files that the ranks wrote. If the
@@ -104,10 +112,27 @@ impl JobFiles {
             self.directory.results(&self.inputs, (output, self.files_requested), max_bytes).await?;
         if results.written > 0 && !self.files_requested {
             self.run.set_status(note_written_files(&self.run.record().note, results.written));
-            self.retain.store(!results.output.starts_with(MAGIC), Ordering::Relaxed);
+            if !results.output.starts_with(MAGIC) {
+                self.run.retain_files();
+            }
         }
         Ok(results)
     }
+}
+
+fn parse_input(spec: &CallSpec) -> Result<JobInput, CallError> {
+    let invalid = |reason| CallError::new(Errno::Inval, format!("invalid job files: {reason}"));
+    JobInput::parse(&spec.input).map_err(invalid)
+}
+
+fn store_error(error: FileError) -> CallError {
+    let code = match error {
+        FileError::Quota => Errno::Quota,
+        FileError::NoSpace => Errno::Full,
+        FileError::Unavailable => Errno::Unavailable,
+        _ => Errno::Inval,
+    };
+    CallError::new(code, format!("failed to store the job's files: {error}"))
 }
 
 impl Jobs {

@@ -21,8 +21,7 @@ const HISTORY_SAMPLES: usize = 60;
 /// The pause after measuring the data directory is this many times the duration of the measurement,
 /// so that a large directory is measured less often.
 const DISK_PAUSE_FACTOR: u32 = 50;
-/// The longest such pause, in case a stalled disk made one measurement slow.
-const MAX_DISK_PAUSE: Duration = Duration::from_secs(10);
+const MAX_DISK_PAUSE: Duration = Duration::from_secs(60);
 
 /// Measures the data directory, except for the free space. May block.
 pub type DiskMeter = Box<dyn Fn() -> DiskUsage + Send>;
@@ -38,6 +37,8 @@ pub struct UsageSampler {
     dir: PathBuf,
     disk: DiskMeter,
     disk_due: Instant,
+    /// How long the last measurement of the data directory took.
+    disk_time: Duration,
     scheduler: Scheduler,
     finished: Arc<SpanLog>,
     system: System,
@@ -63,8 +64,19 @@ impl UsageSampler {
         let latest = watch::Sender::new(NodeSample { usage, resources });
         let started = Instant::now();
         let last = (started, finished.counts());
-        let (system, disk_due) = (System::new()?, started);
-        Ok(Self { dir, disk, disk_due, scheduler, finished, system, started, last, latest })
+        let (system, disk_due, disk_time) = (System::new()?, started, Duration::ZERO);
+        Ok(Self {
+            dir,
+            disk,
+            disk_due,
+            disk_time,
+            scheduler,
+            finished,
+            system,
+            started,
+            last,
+            latest,
+        })
     }
 
     /// Subscribes to the latest sample.
@@ -117,7 +129,10 @@ impl UsageSampler {
         let started = Instant::now();
         if started >= self.disk_due {
             usage.disk = Some((self.disk)());
-            self.disk_due = started + (started.elapsed() * DISK_PAUSE_FACTOR).min(MAX_DISK_PAUSE);
+            // A disk that stalls once must not delay the next measurement.
+            let previous = std::mem::replace(&mut self.disk_time, started.elapsed());
+            self.disk_due =
+                started + (previous.min(self.disk_time) * DISK_PAUSE_FACTOR).min(MAX_DISK_PAUSE);
         }
         let Some(disk) = &mut usage.disk else { return };
         disk.free = usage.disk_total.saturating_sub(usage.disk_used);

@@ -10,8 +10,10 @@ use faasm_types::id::CallId;
 use faasm_wire::jobs::JobAbort;
 use faasm_wire::mpi::{RankAssignment, WorldId};
 use faasm_wire::processes::JobExpansion;
+use faasm_wire::stop::{StopOrder, StopReport};
 
 use crate::api::rank::MpiRank;
+use crate::api::saved::MpiSaver;
 use crate::engine::{RankEndpoint, Worlds};
 use crate::{api, constants as c};
 
@@ -35,6 +37,14 @@ impl RankProvider for Worlds {
         Self::withdraw(self, world, ranks);
     }
 
+    fn stop_ranks(&self, world: WorldId, order: &StopOrder) -> StopReport {
+        Self::stop_ranks(self, world, order)
+    }
+
+    fn release_ranks(&self, world: WorldId, stop: u64) {
+        Self::release_ranks(self, world, stop);
+    }
+
     fn aborted(&self, world: CallId, attempt: u32) -> Option<JobAbort> {
         let (code, reason) = Self::aborted(self, WorldId { world, attempt })?;
         // The engine uses this code when it aborts after a rank failure. It is not an exit code of
@@ -45,7 +55,7 @@ impl RankProvider for Worlds {
 }
 
 /// Creates the MPI state for an instance that runs as a rank of a world without a launcher.
-pub fn new_rank_state(endpoint: Arc<RankEndpoint>) -> Box<dyn std::any::Any + Send + Sync> {
+pub fn new_rank_state(endpoint: Arc<RankEndpoint>) -> Box<AttachedRank> {
     attached(MpiRank::new(endpoint))
 }
 
@@ -67,5 +77,11 @@ fn job_rank_state(
 fn attached(rank: MpiRank) -> Box<AttachedRank> {
     let local_ranks = u32::try_from(rank.endpoint.local_rank_count()).unwrap_or(u32::MAX);
     let module_file = rank.dynamic.spawned.as_ref().and_then(|spawned| spawned.process.module);
-    Box::new(AttachedRank { rank: Box::new(rank), local_ranks, module_file })
+    Box::new(AttachedRank {
+        rank: Box::new(rank),
+        local_ranks,
+        module_file,
+        saver: &MpiSaver,
+        pause: None,
+    })
 }

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::image::persist;
+
 /// The first keyval that a program can create. Lower ones are predefined.
 const FIRST_KEYVAL: i32 = 0x1001;
 /// The maximum number of live keys per rank.
@@ -136,6 +138,12 @@ impl AttributeKeys {
         true
     }
 }
+
+persist! { enum AttributeOwner { 0 => Comm, 1 => Type, 2 => Win } }
+persist! { struct AttributeKey { number, owner, copy, delete, extra_state } }
+persist! { struct AttributeValues(_) }
+persist! { struct AttributeKeys { next, known } }
+persist! { struct KnownKey { key, freed } }
 
 #[cfg(test)]
 mod tests {

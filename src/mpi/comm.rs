@@ -12,6 +12,8 @@ use super::group::{GroupComparison, ProcessGroup};
 use super::group_layout::GroupLayout;
 use super::hints::InfoHints;
 use super::topology::{Neighbours, Topology};
+use crate::engine::RankEndpoint;
+use crate::image::persist;
 
 /// An error handler.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -116,7 +118,8 @@ impl Communicator {
     }
 
     /// Starts a collective and returns the tag for its messages.
-    pub fn next_collective_tag(&self) -> i32 {
+    pub fn next_collective_tag(&self, endpoint: &RankEndpoint) -> i32 {
+        endpoint.gate().on_collective(self.context);
         (self.collectives_started.fetch_add(1, Ordering::Relaxed) & 0x3fff_ffff).cast_signed()
     }
 
@@ -140,4 +143,14 @@ impl Communicator {
             GroupComparison::Unequal => CommComparison::Unequal,
         }
     }
+}
+
+persist! { enum Errhandler { 0 => Fatal, 1 => Abort, 2 => Return, 3 => Guest(function, handle) } }
+persist! { struct CommunicatorState { name, errhandler, attributes, info } }
+persist! {
+    struct Communicator {
+        context, group, rank, remote, session, topology, resolved, collectives_started, state,
+    }
+    rebuilt { layout, cells, agreements }
+    if |it| it.rank < it.group.size()
 }

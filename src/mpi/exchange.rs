@@ -44,7 +44,7 @@ impl ExchangeGroup {
         Self {
             endpoint: endpoint.clone(),
             context: comm.collective_context(),
-            tag: comm.next_collective_tag() | local,
+            tag: comm.next_collective_tag(endpoint) | local,
             group: comm.group.clone(),
             rank: comm.rank,
             leader: 0,

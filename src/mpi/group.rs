@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use super::constants as c;
 use super::error::{Result, error};
+use crate::image::persist;
 
 /// Groups of at least this size build a hash index for rank lookups.
 const MIN_INDEXED_SIZE: usize = 16;
@@ -180,6 +181,9 @@ impl ProcessGroup {
         }
     }
 }
+
+persist! { struct ProcessGroup(_) }
+persist! { struct GroupMembers { list, session } rebuilt { index } }
 
 #[cfg(test)]
 mod tests {

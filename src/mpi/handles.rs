@@ -3,6 +3,8 @@
 //! A handle encodes the object's kind, a generation and a slot index. Every use checks all three,
 //! so that a stale or mistyped handle is an error instead of a reference to another object.
 
+use crate::image::{ImageReader, ImageWriter, Persist, Restored, require};
+
 /// Added to the slot index. Lower values are the standard's predefined handles.
 const FIRST_HANDLE: u32 = 0x1001;
 const INDEX_BITS: u32 = 20;
@@ -91,6 +93,24 @@ impl<T, const KIND: u32> HandleTable<T, KIND> {
         let kind = handle >> (INDEX_BITS + GENERATION_BITS);
         let slot = self.slots.get(index as usize)?;
         (kind == KIND && generation == slot.0).then_some(index as usize)
+    }
+}
+
+impl<T: Persist, const KIND: u32> Persist for HandleTable<T, KIND> {
+    fn save(&self, image: &mut ImageWriter) {
+        let Self { slots, free } = self;
+        image.write(slots).write(free);
+    }
+
+    fn restore(image: &mut ImageReader) -> Restored<Self> {
+        let table = Self { slots: image.read()?, free: image.read()? };
+        let mut free = table.free.clone();
+        free.sort_unstable();
+        let empty = (0..).zip(&table.slots).filter(|(_, slot)| slot.1.is_none());
+        let is_valid = empty.map(|(index, _): (u32, _)| index).eq(free)
+            && table.slots.len() <= MAX_HANDLES
+            && table.slots.iter().all(|slot| slot.0 >> GENERATION_BITS == 0);
+        require(is_valid, "table of handles").map(|()| table)
     }
 }
 

@@ -24,6 +24,7 @@
 //! | [`rma`] | one-sided communication |
 //! | [`io`] | files: views, data representations and collective buffering |
 //! | [`handoff`], [`polling`] | scheduling of woken ranks, and of ranks that test in a loop |
+//! | [`stop`], [`image`] | checkpoints: where a rank stops; the encoding of its state |
 //! | [`metrics`] | metric names |
 
 pub mod abi;
@@ -44,12 +45,14 @@ mod group_layout;
 mod handles;
 mod handoff;
 mod hints;
+mod image;
 mod io;
 mod memory;
 pub mod metrics;
 mod ops;
 mod polling;
 mod rma;
+mod stop;
 mod topology;
 mod types;
 

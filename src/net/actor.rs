@@ -143,9 +143,9 @@ impl PeerState {
         let EstablishedConnection { conns, hello, cert } = new;
         let peer = Peer { node: self.node, incarnation: hello.incarnation, link: link_id };
         let queue_bytes = self.shared.options.queue_bytes;
-        let executor = Arc::clone(&self.shared.executor);
+        let local = (self.shared.me(), &self.shared.executors[..]);
         let protocol = self.shared.hello.negotiate(&hello).expect("the handshake found a version");
-        let mut link = PeerLink::new((peer, protocol), conns, cert, queue_bytes, executor.clone());
+        let mut link = PeerLink::new((peer, protocol), conns, cert, queue_bytes, local);
         link.delays.clone_from(&self.shared.delays.lock());
         let link = Arc::new(link);
         if let Err(error) = self.shared.mark_up(&self.slot, &link) {
@@ -165,7 +165,7 @@ impl PeerState {
                 let _ = previous.await;
             }
             tracing::info!(incarnation = %peer.incarnation, "connected");
-            let reason = serving::serve(served, inbounds, &executor).await;
+            let reason = serving::serve(served, inbounds).await;
             let ended = PeerEvent::Disconnected { link: link_id, reason };
             let _ = myself.send_message(PeerMsg::Event(ended));
         };

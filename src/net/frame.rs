@@ -35,6 +35,9 @@ pub(super) enum FrameKind {
     Reply = 3,
     /// A request failed; the head is the reason, as text.
     Failure = 4,
+    /// Stands for the next frame on another connection, whose index replaces the request id. Since
+    /// protocol version 13.
+    Redirect = 5,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -77,6 +80,10 @@ pub(super) fn encode_header(
     Ok(out)
 }
 
+pub(super) fn encode_redirect(connection: usize) -> [u8; HEADER_LEN] {
+    encode_header(FrameKind::Redirect, connection as u64, 0, 0).expect("an empty frame is valid")
+}
+
 fn parse_header(bytes: &[u8; HEADER_LEN]) -> Result<FrameHeader, MalformedMessage> {
     let field = |at: usize| u32::from_le_bytes([0, 1, 2, 3].map(|i| bytes[at + i])) as usize;
     let kind = match bytes[0] {
@@ -84,6 +91,7 @@ fn parse_header(bytes: &[u8; HEADER_LEN]) -> Result<FrameHeader, MalformedMessag
         2 => FrameKind::Request,
         3 => FrameKind::Reply,
         4 => FrameKind::Failure,
+        5 => FrameKind::Redirect,
         other => return Err(malformed(format!("invalid frame kind {other}"))),
     };
     if bytes[1..4] != [0, 0, 0] {

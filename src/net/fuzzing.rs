@@ -19,8 +19,8 @@ pub async fn data_connection(
     name: &str,
 ) -> Option<Connection> {
     let mut ids = EndpointConfig::default();
-    ids.cid_generator(|| Box::new(RandomIds(Plane::Data)));
-    config.initial_dst_cid_provider(Arc::new(|| Plane::Data.connection_id()));
+    ids.cid_generator(|| Box::new(RandomIds(Plane::Data(0))));
+    config.initial_dst_cid_provider(Arc::new(|| Plane::Data(0).connection_id()));
     let socket = UdpSocket::bind("127.0.0.1:0").ok()?;
     let endpoint = Endpoint::new(ids, None, socket, Arc::new(TokioRuntime)).ok()?;
     let data = endpoint.connect_with(config, control.remote_address(), name).ok()?;

@@ -1,7 +1,8 @@
 //! The application handshake that follows TLS on a new connection. Both nodes send a hello on the
-//! first stream, and each validates the other's. The dialer then opens the data connection
-//! (`pairing.rs`) and confirms. A node that rejects the other closes the connection with the
-//! reason. Connections that only prove a new key are handled in `renew.rs`.
+//! first stream, and each validates the other's. Since protocol version 13, the acceptor adds a
+//! byte with its number of executors. The dialer then opens a data connection for each executor that
+//! both have (`pairing.rs`), and confirms with their number. A node that rejects the other closes
+//! the connection with the reason. Connections that only prove a new key are handled in `renew.rs`.
 
 use std::fmt::Display;
 use std::net::SocketAddr;
@@ -9,6 +10,8 @@ use std::time::Duration;
 
 use faasm_config::HostPort;
 use faasm_types::id::NodeId;
+use faasm_wire::protocol::PROTOCOL_0_4;
+use futures_util::future::try_join_all;
 use quinn::crypto::rustls::HandshakeData;
 use quinn::{Connecting, Connection, Incoming};
 use tokio::time::timeout;
@@ -25,8 +28,6 @@ use crate::shared::NetShared;
 use crate::tls::{ALPN_ADDRESSES, ALPN_RENEW};
 use crate::{discovery, pairing, renew};
 
-/// The byte with which the dialer confirms the handshake.
-const READY: u8 = 1;
 /// The time limit for the whole handshake with a peer that responds. It takes several round trips,
 /// and an overloaded node that started over sooner might never complete one.
 const LINK_TIMEOUT: Duration = Duration::from_secs(8);
@@ -76,18 +77,18 @@ fn connect(
         .map_err(|error| HandshakeError::Connect { peer: format!("{node} at {addr}"), error })
 }
 
-/// Pairs the two connections, provided that the peer presented the same certificate on both.
+/// Pairs the connections, provided that the peer presented the same certificate on all.
 fn pair_connections(
     control: &Connection,
-    data: Connection,
+    data: Vec<Connection>,
     cert: PresentedCert,
-) -> Result<[Connection; 2], HandshakeError> {
-    if peer_certificate(&data).ok() != Some(cert) {
+) -> Result<Vec<Connection>, HandshakeError> {
+    if data.iter().any(|data| peer_certificate(data).ok() != Some(cert)) {
         let reason =
             "the data connection presented a different certificate than the control connection";
         return Err(reject(control, reason));
     }
-    Ok([control.clone(), data])
+    Ok([vec![control.clone()], data].concat())
 }
 
 async fn handshake_as_dialer(
@@ -100,10 +101,16 @@ async fn handshake_as_dialer(
     send.write_all(&shared.hello.encode()).await.map_err(|error| lost(&error))?;
     let peer_hello = read_hello(conn, &mut recv, &node).await?;
     let cert = check_hello(shared, conn, &peer_hello, ConnectionSide::Dialer(node))?;
-    let data = connect(shared, Plane::Data, node, conn.remote_address())?;
-    let data = pairing::join(conn, data).await.map_err(|error| lost(&error))?;
+    let offered = recv.read_to_end(1).await.map_err(|error| lost(&error))?;
+    let count = offered.first().map_or(1, |count| usize::from(*count));
+    let count = count.clamp(1, shared.executors.len());
+    let mut data = Vec::new();
+    for plane in (0..count).map(Plane::Data) {
+        data.push(pairing::join(conn, connect(shared, plane, node, conn.remote_address())?));
+    }
+    let data = try_join_all(data).await.map_err(|error| lost(&error))?;
     let conns = pair_connections(conn, data, cert)?;
-    send.write_all(&[READY]).await.map_err(|error| lost(&error))?;
+    send.write_all(&[count as u8]).await.map_err(|error| lost(&error))?;
     send.finish().map_err(|error| lost(&error))?;
     Ok(EstablishedConnection { conns, hello: peer_hello, cert })
 }
@@ -123,8 +130,8 @@ pub(super) async fn accept(
     let conn = timeout(HANDSHAKE_TIMEOUT, incoming).await.map_err(timed_out)?;
     let conn = conn.map_err(|error| by_addr(HandshakeError::closed(from, error)))?;
     let accepted = timeout(LINK_TIMEOUT, async {
-        if plane == Plane::Data {
-            return shared.pairs.accept(conn).await.map(|()| None).map_err(by_addr);
+        if plane != Plane::Control {
+            return shared.pairs.accept(conn, plane).await.map(|()| None).map_err(by_addr);
         }
         let cert = peer_certificate(&conn).map_err(|reason| by_addr(reject(&conn, reason)))?;
         let node = cert.name.node;
@@ -157,14 +164,23 @@ async fn handshake_as_acceptor(
     let (mut send, mut recv) = conn.accept_bi().await.map_err(|error| lost(&error))?;
     let peer_hello = read_hello(conn, &mut recv, &node).await?;
     let cert = check_hello(shared, conn, &peer_hello, ConnectionSide::Acceptor)?;
-    let data = shared.pairs.register(conn)?;
-    send.write_all(&shared.hello.encode()).await.map_err(|error| lost(&error))?;
+    let planes = (0..shared.executors.len()).map(Plane::Data);
+    let data = planes.map(|plane| shared.pairs.register(conn, plane));
+    let mut data = data.collect::<Result<Vec<_>, _>>()?;
+    let mut response = shared.hello.encode();
+    if shared.hello.negotiate(&peer_hello) >= Some(PROTOCOL_0_4) {
+        response.push(data.len() as u8);
+    }
+    send.write_all(&response).await.map_err(|error| lost(&error))?;
     send.finish().map_err(|error| lost(&error))?;
-    let mut ready = [0];
-    recv.read_exact(&mut ready).await.map_err(|error| lost(&error))?;
-    if ready != [READY] {
+    let mut count = [0];
+    recv.read_exact(&mut count).await.map_err(|error| lost(&error))?;
+    let count = usize::from(count[0]);
+    if !(1..=data.len()).contains(&count) {
         return Err(lost(&"the peer did not confirm the handshake"));
     }
-    let conns = pair_connections(conn, data.await.map_err(|error| lost(&error))?, cert)?;
+    data.truncate(count);
+    let data = try_join_all(data).await.map_err(|error| lost(&error))?;
+    let conns = pair_connections(conn, data, cert)?;
     Ok(EstablishedConnection { conns, hello: peer_hello, cert })
 }

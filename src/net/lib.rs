@@ -1,6 +1,6 @@
 //! Connections between nodes: QUIC with mutual TLS. Each pair of nodes has a control connection and
-//! a data connection (`plane.rs`) on one UDP port (`port/`). The former runs on the control
-//! runtime, the latter on the data-plane executor (`executor/`).
+//! one or more data connections (`plane.rs`) on one UDP port (`port/`). The former runs on the
+//! control runtime, and each of the latter on a data-plane executor (`executor/`).
 //!
 //! Other components use [`Net`] and implement [`Inbound`]; they never see a connection.
 //!
@@ -16,17 +16,20 @@
 //! | `peer`, `actor`, `peer_message` | When to dial a peer, and which connection to keep |
 //! | `resolver`, `address_book`, `discovery` | The addresses of peers |
 //! | `handshake`, `hello`, `hello_exchange`, `pairing`, `renew` | Accepting a peer or its new key |
-//! | `link`, `serving`, `streams` | The connections to a peer, and their tasks |
-//! | `frame`, `outbox`, `pending`, `reply_body` | Messages, requests and replies |
+//! | `link`, `serving`, `streams`, `writer` | The connections to a peer, and their tasks |
+//! | `frame`, `outbox`, `pending`, `reply_body`, `redirect` | Messages, requests and replies |
+//! | `bulk`, `bulk_open` | Bulk streams and their stripes |
 //! | `transport`, `plane`, `port`, `executor` | The QUIC endpoints |
 //! | `tls`, `tls_identity`, `any_member` | Mutual TLS |
 //! | `identity`, `certificate_metadata`, `signing_request`, `ca_rotation`, `pem_files` | Certificates |
-//! | `error`, `identity_error`, `metrics`, `log_throttle` | Errors and diagnostics |
+//! | `error`, `identity_error`, `metrics`, `log_throttle`, `probe` | Errors and diagnostics |
 //! | `fuzzing`, `reordering` | Support for tests |
 
 mod actor;
 mod address_book;
 mod any_member;
+mod bulk;
+mod bulk_open;
 mod ca_rotation;
 mod certificate_metadata;
 mod discovery;
@@ -52,6 +55,8 @@ mod pem_files;
 mod pending;
 mod plane;
 mod port;
+mod probe;
+mod redirect;
 mod renew;
 mod reordering;
 mod reply_body;
@@ -68,6 +73,7 @@ mod tests;
 mod tls;
 mod tls_identity;
 mod transport;
+mod writer;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -79,17 +85,19 @@ use faasm_types::id::NodeId;
 use faasm_wire::{MalformedMessage, WireEncode};
 use tokio::sync::watch;
 
+pub use bulk::{BulkSender, BulkStream};
 pub use ca_rotation::CaBundle;
 pub use certificate_metadata::{CertName, CertificateStamp, PresentedCert, key_hash};
 pub use error::{NetError, RequestError, SendError};
 pub use executor::PacketReceiver;
 pub use identity::{CertificateAuthority, NodeIdentity, ca_cluster_id};
 pub use identity_error::IdentityError;
-use link::{PeerLink, with_encoded};
+use link::PeerLink;
 pub use peers::{Peer, PeerStatus, PeerTable};
 use plane::Plane;
+pub use probe::{LinkLimit, MeasureError};
+use reordering::MessageDelays;
 pub use reordering::Reordering;
-use reordering::{DelayPoint, MessageDelays};
 pub use reply_body::ReplyBody;
 pub use resolver::ResolveError;
 pub use setup::NetSetup;
@@ -129,10 +137,12 @@ pub enum ServiceId {
     Scheduler = 11,
     /// Messages to and from actors, since protocol version 13.
     Actors = 12,
+    /// Measurements of links, since protocol version 13.
+    Links = 13,
 }
 
 impl ServiceId {
-    pub const ALL: [ServiceId; 12] = [
+    pub const ALL: [ServiceId; 13] = [
         ServiceId::Consensus,
         ServiceId::Calls,
         ServiceId::Blobs,
@@ -145,6 +155,7 @@ impl ServiceId {
         ServiceId::Objects,
         ServiceId::Scheduler,
         ServiceId::Actors,
+        ServiceId::Links,
     ];
 
     /// The value of the `service` metric label.
@@ -162,6 +173,7 @@ impl ServiceId {
             Self::Objects => "objects",
             Self::Scheduler => "scheduler",
             Self::Actors => "actors",
+            Self::Links => "links",
         }
     }
 
@@ -170,13 +182,15 @@ impl ServiceId {
         self as usize - 1
     }
 
-    /// The connection that carries the service's ordered stream. Datagrams always use the control
-    /// connection, and bulk streams the data connection.
-    fn plane(self) -> Plane {
-        match self {
-            Self::Consensus | Self::Load | Self::Scheduler => Plane::Control,
-            _ => Plane::Data,
-        }
+    /// Whether the control connection carries the service's ordered stream. Datagrams always use
+    /// the control connection, and bulk streams a data connection.
+    fn is_control(self) -> bool {
+        matches!(self, Self::Consensus | Self::Load | Self::Scheduler)
+    }
+
+    /// Whether guest workers busy-poll for the service's messages.
+    fn is_awaited_by_guests(self) -> bool {
+        matches!(self, Self::Calls | Self::Mpi | Self::Actors | Self::State | Self::Objects)
     }
 
     /// The send priority of the service's stream when the network is the bottleneck. Heartbeats
@@ -185,7 +199,7 @@ impl ServiceId {
         match self {
             Self::Consensus => 3,
             Self::Calls | Self::Load | Self::Scheduler | Self::Mpi | Self::Actors => 2,
-            Self::Blobs | Self::State | Self::Shards | Self::Monitor | Self::Gc => 1,
+            Self::Blobs | Self::State | Self::Shards | Self::Monitor | Self::Gc | Self::Links => 1,
             Self::Objects => 0,
         }
     }
@@ -259,15 +273,6 @@ impl Drop for Replier {
     }
 }
 
-/// The sending half of a [`BulkStream`].
-pub type BulkSender = quinn::SendStream;
-
-/// A bidirectional, flow-controlled byte stream, independent of the services' ordered streams.
-pub struct BulkStream {
-    pub send: BulkSender,
-    pub recv: quinn::RecvStream,
-}
-
 /// The reply to a request.
 #[derive(Debug, Clone)]
 pub struct Reply<B = Bytes> {
@@ -292,6 +297,7 @@ impl Net {
         let shared = Arc::new(setup.prepare()?);
         let running = Arc::new(RunningNet::new(&shared));
         let net = Self { shared, running };
+        net.register(ServiceId::Links, Arc::new(probe::LinkService(Arc::downgrade(&net.shared))));
         if let Some(settings) = Reordering::from_environment()? {
             net.reorder_messages(settings);
         }
@@ -316,7 +322,7 @@ impl Net {
 
     /// A handle with which a thread that waits for a data-plane message can busy-poll the socket.
     pub fn packet_receiver(&self) -> PacketReceiver {
-        self.shared.executor.receiver()
+        PacketReceiver::new(&self.shared.executors)
     }
 
     /// The control runtime, which has timers and I/O. Components spawn their tasks through this
@@ -325,10 +331,11 @@ impl Net {
         &self.shared.runtime
     }
 
-    /// Spawns a task on the data-plane executor, typically to transfer a bulk stream. No packets
-    /// are processed while the task is being polled.
-    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.shared.executor.spawn_service(task);
+    /// Spawns a task on the executor that handles a peer's messages, typically to transfer a bulk
+    /// stream. That executor processes no packets while the task is being polled.
+    pub fn spawn(&self, peer: NodeId, task: impl Future<Output = ()> + Send + 'static) {
+        let index = self.shared.link(peer).map_or(0, |link| link.main);
+        self.shared.executors[index].spawn_service(task);
     }
 
     /// Changes a peer's address, for clusters whose ports the operating system assigns. The new
@@ -437,35 +444,6 @@ impl Net {
     ) -> Result<Reply<ReplyBody>, RequestError> {
         let ticket = self.shared.link(to)?.request(service, head, body)?;
         self.with_deadline(deadline, to, ticket.reply()).await?
-    }
-
-    /// Opens a bulk stream and sends `head` (at most 64 KiB) on it. At most 256 bulk streams can be
-    /// open to one peer; further calls wait until one closes or the deadline passes.
-    pub async fn open_bulk<T: WireEncode>(
-        &self,
-        to: NodeId,
-        service: ServiceId,
-        head: &T,
-        deadline: Instant,
-    ) -> Result<BulkStream, RequestError> {
-        let link = self.shared.link(to)?;
-        let start = with_encoded(head, |head| {
-            if head.len() > streams::MAX_BULK_HEAD {
-                return Err(SendError::TooLarge(head.len()));
-            }
-            Ok(streams::encode_bulk_prefix(service, head))
-        })?;
-        let open = async {
-            let (mut send, recv) = link.conn(Plane::Data).open_bi().await.ok()?;
-            send.write_all(&start).await.ok()?;
-            if let Some(delays) = link.delays.clone() {
-                // The caller's runtime may have no timers.
-                let pause = async move { delays.pause(to, service, DelayPoint::BulkOpen).await };
-                self.shared.runtime.spawn(pause).await.ok()?;
-            }
-            Some(BulkStream { send, recv })
-        };
-        self.with_deadline(deadline, to, open).await?.ok_or(RequestError::Lost(to))
     }
 
     /// Sends an unreliable datagram. It is silently dropped if it exceeds [`MAX_DATAGRAM`] bytes or

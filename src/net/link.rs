@@ -1,20 +1,22 @@
-//! A link is the pair of connections to a peer, which open and close together, with their send
+//! A link is the set of connections to a peer, which open and close together, with their send
 //! queues and pending requests. Its methods may be called from any thread and never block.
 
 use std::cell::Cell;
 use std::pin::pin;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_types::id::NodeId;
 use faasm_wire::{WireEncode, encode_into};
 use parking_lot::Mutex;
 use quinn::{Connection, ConnectionError, SendStream};
 use rkyv::util::AlignedVec;
 use tokio::runtime::{self, Handle};
 
+use crate::bulk::{DataConnection, PendingStripes};
 use crate::certificate_metadata::PresentedCert;
 use crate::error::{CloseCode, ProtocolFault, describe};
 use crate::executor::{DataPlaneExecutor, DirectSendGuard};
@@ -23,6 +25,7 @@ use crate::metrics::LinkMetrics;
 use crate::outbox::{LentStream, OutboxError, OutgoingFrame, StreamOutbox};
 use crate::pending::{MAX_PENDING, PendingRequestError, PendingRequests, RequestOutcome};
 use crate::plane::Plane;
+use crate::redirect::RedirectedFrames;
 use crate::reordering::MessageDelays;
 use crate::{Peer, Replier, RequestError, SendError, ServiceId};
 
@@ -44,8 +47,10 @@ pub(super) struct ServiceChannel {
     pub outbox: StreamOutbox<SendStream>,
     /// This node's requests that await a reply.
     pub pending: PendingRequests,
-    /// Whether the peer has opened its stream for this service. It may open only one.
-    pub reading: AtomicBool,
+    /// A bit for each connection on which the peer has opened its only stream for this service.
+    pub reading: AtomicU32,
+    /// Indexed by [`Plane::index`].
+    pub redirected: Vec<RedirectedFrames>,
     /// The number of the peer's requests that await a reply.
     inbound_requests: AtomicUsize,
 }
@@ -55,8 +60,14 @@ pub(super) struct PeerLink {
     pub peer: Peer,
     /// The protocol version that the handshake negotiated.
     pub protocol: u16,
-    /// Indexed by [`Plane`].
-    conns: [Connection; 2],
+    control: Connection,
+    /// One connection for each executor that both nodes have.
+    pub data: Vec<Arc<DataConnection>>,
+    /// The index of the data connection that carries the ordered streams.
+    pub main: usize,
+    /// The number of bulk transfers that this node has opened.
+    pub bulk_transfers: AtomicU64,
+    pub stripes: PendingStripes,
     pub metrics: LinkMetrics,
     /// Set only in tests that reorder messages.
     pub delays: Option<Arc<MessageDelays>>,
@@ -65,12 +76,11 @@ pub(super) struct PeerLink {
     peer_cert: Mutex<PresentedCert>,
     /// The control runtime.
     runtime: runtime::Id,
-    executor: Arc<DataPlaneExecutor>,
     /// When the last data-plane frame was queued.
     last_frame: Mutex<Instant>,
     /// The reason, if this node closed the link.
     fault: OnceLock<String>,
-    /// Otherwise, the error that closed the first of the two connections.
+    /// Otherwise, the error that closed the first of the connections.
     cause: OnceLock<ConnectionError>,
     /// The number of services whose queues have been closed and flushed.
     drained: AtomicUsize,
@@ -81,27 +91,37 @@ impl PeerLink {
     /// most `queue_bytes`.
     pub(super) fn new(
         (peer, protocol): (Peer, u16),
-        conns: [Connection; 2],
+        mut conns: Vec<Connection>,
         peer_cert: PresentedCert,
         queue_bytes: usize,
-        executor: Arc<DataPlaneExecutor>,
+        (me, executors): (NodeId, &[Arc<DataPlaneExecutor>]),
     ) -> Self {
+        let control = conns.remove(0);
+        let count = conns.len();
+        let data = conns.into_iter().zip(executors.iter().cloned());
         let channel = |_| ServiceChannel {
             outbox: StreamOutbox::new(queue_bytes),
             pending: PendingRequests::default(),
-            reading: AtomicBool::new(false),
+            reading: AtomicU32::new(0),
+            redirected: Plane::all(count).map(|_| RedirectedFrames::default()).collect(),
             inbound_requests: AtomicUsize::new(0),
         };
         Self {
             peer,
             protocol,
-            conns,
+            control,
+            data: data
+                .map(|(conn, executor)| Arc::new(DataConnection { conn, executor }))
+                .collect(),
+            // Both nodes get the same result, and consecutive peers get different executors.
+            main: me.0.wrapping_add(peer.node.0) as usize % count,
+            bulk_transfers: AtomicU64::new(0),
+            stripes: PendingStripes::default(),
             metrics: LinkMetrics::new(peer.node),
             delays: None,
             channels: ServiceId::ALL.map(channel),
             peer_cert: Mutex::new(peer_cert),
-            runtime: executor.control().id(),
-            executor,
+            runtime: executors[0].control().id(),
             last_frame: Mutex::new(Instant::now()),
             fault: OnceLock::new(),
             cause: OnceLock::new(),
@@ -119,7 +139,27 @@ impl PeerLink {
     }
 
     pub(super) fn conn(&self, plane: Plane) -> &Connection {
-        &self.conns[plane as usize]
+        match plane {
+            Plane::Control => &self.control,
+            Plane::Data(index) => &self.data[index].conn,
+        }
+    }
+
+    /// The connection that carries a service's ordered stream.
+    pub(super) fn plane_of(&self, service: ServiceId) -> Plane {
+        if service.is_control() { Plane::Control } else { Plane::Data(self.main) }
+    }
+
+    /// The executor of the main data connection.
+    pub(super) fn executor(&self) -> &DataPlaneExecutor {
+        &self.data[self.main].executor
+    }
+
+    /// Records that a frame of this service was sent or received.
+    pub(super) fn record_activity(&self, service: ServiceId) {
+        if service.is_awaited_by_guests() {
+            self.executor().mark_active();
+        }
     }
 
     /// The smoothed round-trip time of the control connection.
@@ -234,7 +274,7 @@ impl PeerLink {
         frame: OutgoingFrame<'_>,
         reserve: usize,
     ) -> Result<(), OutboxError> {
-        if service.plane() == Plane::Control {
+        if service.is_control() {
             // Write directly only on the control runtime. The transport's lock can be held for
             // several microseconds, and the Raft thread must not wait for it.
             let on_control_runtime =
@@ -248,6 +288,7 @@ impl PeerLink {
         let appended = self.append(service, frame, reserve, guard.is_some());
         drop(guard);
         *self.last_frame.lock() = Instant::now();
+        self.record_activity(service);
         appended
     }
 
@@ -266,7 +307,8 @@ impl PeerLink {
             self.channels.iter().all(has_few_requests)
                 && self.channel(service).pending.len() <= MAX_DIRECT_SEND_REQUESTS
         };
-        (is_small && is_isolated && is_lightly_loaded()).then(|| self.executor.try_direct_send())?
+        (is_small && is_isolated && is_lightly_loaded())
+            .then(|| self.executor().try_direct_send())?
     }
 
     fn append(
@@ -301,11 +343,13 @@ impl PeerLink {
         self.cause.get()
     }
 
-    /// Handles the loss of one connection by closing the other.
+    /// Handles the loss of one connection by closing the others.
     pub(super) fn on_connection_lost(&self, plane: Plane, cause: ConnectionError) {
         let reason = format!("the {} connection closed: {cause}", plane.name());
         if !self.was_closed_locally() && self.cause.set(cause).is_ok() {
-            self.conn(plane.other()).close(CloseCode::Internal.into(), reason.as_bytes());
+            for other in Plane::all(self.data.len()).filter(|other| *other != plane) {
+                self.conn(other).close(CloseCode::Internal.into(), reason.as_bytes());
+            }
         }
         self.drain();
     }
@@ -324,12 +368,12 @@ impl PeerLink {
         self.fault.get().is_some()
     }
 
-    /// Closes both connections immediately, and sends the reason to the peer.
+    /// Closes all connections immediately, and sends the reason to the peer.
     pub(super) fn close(&self, fault: &ProtocolFault) {
         // Keep the first fault; later ones are its consequences.
         let _ = self.fault.set(format!("closed by this node: {}", fault.reason));
-        for conn in &self.conns {
-            conn.close(fault.code.into(), fault.reason.as_bytes());
+        for plane in Plane::all(self.data.len()) {
+            self.conn(plane).close(fault.code.into(), fault.reason.as_bytes());
         }
     }
 
@@ -394,7 +438,7 @@ thread_local! {
 }
 
 /// Encodes `head` into a thread-local buffer and passes the bytes to `f`.
-pub(super) fn with_encoded<T: WireEncode, R>(head: &T, f: impl FnOnce(&[u8]) -> R) -> R {
+fn with_encoded<T: WireEncode, R>(head: &T, f: impl FnOnce(&[u8]) -> R) -> R {
     let mut scratch = SCRATCH.take();
     scratch.clear();
     let archive = encode_into(head, scratch);

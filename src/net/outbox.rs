@@ -14,6 +14,8 @@ use crate::frame::HEADER_LEN;
 /// Bodies up to this size are copied after their head, so that many small frames form one chunk.
 /// Larger bodies are passed to the transport without copying.
 const MAX_COPIED_BODY_BYTES: usize = 4 << 10;
+/// A frame with a body of this size is worth handing to another executor.
+const MIN_LARGE_BODY_BYTES: usize = 128 << 10;
 
 /// The reason why a frame was not queued.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,7 +56,7 @@ pub(super) struct StreamOutbox<S> {
 }
 
 struct OutboxInner<S> {
-    /// Completed chunks, which precede `tail`.
+    /// Completed chunks, which precede `tail`. Each large frame is between two empty chunks.
     chunks: Vec<Bytes>,
     /// The chunk that is being appended to.
     tail: BytesMut,
@@ -101,6 +103,8 @@ impl<S> StreamOutbox<S> {
         if inner.closed {
             return Err(OutboxError::Closed);
         }
+        // A borrower could return part of a large frame, without its first delimiter.
+        let write = write && frame.body.len() < MIN_LARGE_BODY_BYTES && inner.queued == 0;
         let size = HEADER_LEN + frame.head.len() + frame.body.len();
         if inner.bytes + size > self.limit + reserve {
             return Err(OutboxError::Full);
@@ -188,6 +192,11 @@ impl<S> OutboxInner<S> {
     fn append(&mut self, frame: OutgoingFrame<'_>, size: usize) {
         self.bytes += size;
         self.queued += size;
+        if frame.body.len() >= MIN_LARGE_BODY_BYTES {
+            self.chunks.extend((!self.tail.is_empty()).then(|| self.tail.split().freeze()));
+            let start = [frame.header, frame.head].concat().into();
+            return self.chunks.extend([Bytes::new(), start, frame.body, Bytes::new()]);
+        }
         self.tail.extend_from_slice(frame.header);
         self.tail.extend_from_slice(frame.head);
         if frame.body.len() <= MAX_COPIED_BODY_BYTES {
@@ -205,6 +214,13 @@ impl<S> OutboxInner<S> {
         }
         std::mem::take(&mut self.queued)
     }
+}
+
+/// Divides a batch into single large frames, marked with `true`, and the chunks between them.
+pub(super) fn split_large_frames(
+    batch: &mut [Bytes],
+) -> impl Iterator<Item = (bool, &mut [Bytes])> {
+    [false, true].into_iter().cycle().zip(batch.split_mut(Bytes::is_empty))
 }
 
 /// Releases the lock first: the task may run immediately on another thread and need it.

@@ -1,6 +1,6 @@
-//! Pairs a data connection with its control connection. The dialer opens the data connection during
-//! the handshake, and sends on it a secret exported from the control connection's TLS session. Each
-//! node must present the same certificate on both connections.
+//! Pairs data connections with their control connection. The dialer opens them during the
+//! handshake, and sends on each a secret exported from the control connection's TLS session. A node
+//! must present the same certificate on all of them.
 
 use std::collections::HashMap;
 
@@ -9,6 +9,7 @@ use quinn::{Connecting, Connection};
 use tokio::sync::oneshot;
 
 use crate::error::HandshakeError;
+use crate::plane::Plane;
 
 /// The TLS exporter label of the secret.
 const LABEL: &[u8] = b"faasm data connection";
@@ -38,29 +39,34 @@ pub(super) async fn join(
 /// The handshakes that are waiting for their data connection. The limit on concurrent handshakes
 /// bounds their number.
 #[derive(Default)]
-pub(super) struct PendingPairs(Mutex<HashMap<PairingSecret, oneshot::Sender<Connection>>>);
+pub(super) struct PendingPairs(Mutex<HashMap<(PairingSecret, Plane), oneshot::Sender<Connection>>>);
 
 impl PendingPairs {
-    /// Registers a handshake. The receiver yields the data connection for `control`.
+    /// Registers a handshake. The receiver yields the data connection for `control` on `plane`.
     pub(super) fn register(
         &self,
         control: &Connection,
+        plane: Plane,
     ) -> Result<oneshot::Receiver<Connection>, HandshakeError> {
         let (sender, receiver) = oneshot::channel();
         let mut pending = self.0.lock();
         pending.retain(|_, waiter| !waiter.is_closed());
-        pending.insert(export_secret(control)?, sender);
+        pending.insert((export_secret(control)?, plane), sender);
         Ok(receiver)
     }
 
     /// Passes an accepted data connection to the handshake that is waiting for it.
-    pub(super) async fn accept(&self, data: Connection) -> Result<(), HandshakeError> {
+    pub(super) async fn accept(
+        &self,
+        data: Connection,
+        plane: Plane,
+    ) -> Result<(), HandshakeError> {
         let from = data.remote_address();
         let (_, mut recv) =
             data.accept_bi().await.map_err(|error| HandshakeError::closed(from, error))?;
         let mut secret = PairingSecret::default();
         recv.read_exact(&mut secret).await?;
-        let waiter = self.0.lock().remove(&secret);
+        let waiter = self.0.lock().remove(&(secret, plane));
         let delivered = waiter.and_then(|waiter| waiter.send(data).ok());
         delivered.ok_or(HandshakeError::Unpaired)
     }

@@ -15,10 +15,10 @@ pub(super) enum PeerMsg {
     Panic,
 }
 
-/// A pair of connections that completed the handshake, with the peer's hello and certificate.
+/// The connections that completed the handshake, with the peer's hello and certificate.
 pub(super) struct EstablishedConnection {
-    /// The control and the data connection.
-    pub conns: [Connection; 2],
+    /// The control connection, followed by the data connections.
+    pub conns: Vec<Connection>,
     pub hello: HelloMessage,
     pub cert: PresentedCert,
 }

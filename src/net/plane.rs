@@ -1,12 +1,14 @@
-//! The control and data planes, and how a packet identifies its plane.
+//! The control plane and the executors of the data plane, and how a packet identifies them.
 //!
-//! Data-plane connection ids start with [`DATA_TAG`]. All other packets belong to the control
+//! A data-plane connection id starts with a tag, which is [`FIRST_TAG`] plus the index of its
+//! executor. A connection has the same index on both nodes. All other packets belong to the control
 //! plane, including those from nodes with an older protocol, whose hello is rejected there.
 
+use faasm_config::MAX_EXECUTORS;
 use quinn::ConnectionId;
 
-/// The prefix of data-plane connection ids.
-pub(super) const DATA_TAG: [u8; 4] = *b"data";
+/// The tag of the first executor, which is the only one before protocol version 13.
+pub(super) const FIRST_TAG: [u8; 4] = *b"data";
 /// The bit of a packet's first byte that marks a long header (RFC 8999, section 5).
 pub(super) const LONG_HEADER: u8 = 0x80;
 /// The offset of the destination connection id in a long header, after the version and length.
@@ -17,60 +19,69 @@ pub(super) const SHORT_HEADER_ID_OFFSET: usize = 1;
 /// initial id.
 const RANDOM_LEN: usize = 8;
 
-/// One of the two connections to a peer. Each has its own socket, flow-control windows and threads.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// One of the connections to a peer. Each has its own socket, flow-control windows and threads.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Plane {
     /// Low-volume, latency-sensitive traffic: Raft, sessions, locks and load reports.
-    Control = 0,
-    /// Traffic caused by functions: calls, MPI, state and blobs.
-    Data = 1,
+    Control,
+    /// Traffic caused by functions, on the executor with this index: calls, MPI, state and blobs.
+    Data(usize),
 }
 
 impl Plane {
-    /// Both planes, indexed by discriminant.
-    pub(super) const BOTH: [Self; 2] = [Self::Control, Self::Data];
-
-    /// Classifies a packet by its destination connection id.
-    pub(super) fn of_packet(packet: &[u8]) -> Self {
-        let long = packet.first().is_some_and(|first| first & LONG_HEADER != 0);
-        let offset = if long { LONG_HEADER_ID_OFFSET } else { SHORT_HEADER_ID_OFFSET };
-        let id = packet.get(offset..).unwrap_or_default();
-        if id.starts_with(&DATA_TAG) { Self::Data } else { Self::Control }
+    /// The control plane and this many executors, in the order of [`Self::index`].
+    pub(super) fn all(executors: usize) -> impl Iterator<Item = Self> {
+        std::iter::once(Self::Control).chain((0..executors).map(Self::Data))
     }
 
-    pub(super) fn other(self) -> Self {
+    /// The position among a node's sockets and a link's connections.
+    pub(super) fn index(self) -> usize {
         match self {
-            Self::Control => Self::Data,
-            Self::Data => Self::Control,
+            Self::Control => 0,
+            Self::Data(executor) => executor + 1,
         }
+    }
+
+    /// Classifies a packet by its destination connection id, on a node with this many executors.
+    pub(super) fn of_packet(packet: &[u8], executors: usize) -> Self {
+        let long = packet.first().is_some_and(|first| first & LONG_HEADER != 0);
+        let offset = if long { LONG_HEADER_ID_OFFSET } else { SHORT_HEADER_ID_OFFSET };
+        Self::of_id(packet.get(offset..).unwrap_or_default(), executors)
+    }
+
+    fn of_id(id: &[u8], executors: usize) -> Self {
+        let [prefix @ .., first] = FIRST_TAG;
+        let last = id.strip_prefix(&prefix).and_then(<[u8]>::first);
+        let executor = last.map(|last| usize::from(last.wrapping_sub(first)));
+        executor.filter(|executor| *executor < executors).map_or(Self::Control, Self::Data)
     }
 
     /// The name used in error messages.
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Control => "control",
-            Self::Data => "data",
+            Self::Data(_) => "data",
         }
     }
 
     /// Generates a random connection id for this plane.
     pub(super) fn connection_id(self) -> ConnectionId {
         let mut random: [u8; RANDOM_LEN] = rand::random();
-        while random.starts_with(&DATA_TAG) {
+        while Self::of_id(&random, MAX_EXECUTORS) != Self::Control {
             random = rand::random();
         }
-        ConnectionId::new(&[self.tag(), &random].concat())
+        ConnectionId::new(&self.tag().into_iter().flatten().chain(random).collect::<Vec<_>>())
     }
 
     /// The length of this plane's connection ids in bytes.
     pub(super) fn id_len(self) -> usize {
-        self.tag().len() + RANDOM_LEN
+        self.tag().map_or(0, |tag| tag.len()) + RANDOM_LEN
     }
 
-    fn tag(self) -> &'static [u8] {
-        match self {
-            Self::Control => &[],
-            Self::Data => &DATA_TAG,
-        }
+    pub(super) fn tag(self) -> Option<[u8; 4]> {
+        let Self::Data(executor) = self else { return None };
+        let mut tag = FIRST_TAG;
+        tag[3] += executor as u8;
+        Some(tag)
     }
 }

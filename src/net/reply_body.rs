@@ -58,6 +58,14 @@ impl ReplyBody {
         body
     }
 
+    /// The bytes of a body that is not streamed.
+    pub(super) fn into_complete(self) -> Bytes {
+        match self.source {
+            BodySource::Complete(bytes) => bytes,
+            BodySource::Streaming(_) => unreachable!("only replies are streamed"),
+        }
+    }
+
     /// The number of unread bytes, including those that have not arrived.
     pub fn remaining(&self) -> usize {
         self.len

@@ -1,4 +1,4 @@
-//! Runs the tasks of a link's two connections, and closes both when either fails.
+//! Runs the tasks of a link's connections, and closes all when one fails.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -6,29 +6,35 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use tokio::sync::oneshot;
+use tokio::sync::mpsc;
 use tracing::Instrument;
 
-use crate::ServiceId;
 use crate::error::{CloseCode, ProtocolFault};
-use crate::executor::DataPlaneExecutor;
 use crate::link::PeerLink;
 use crate::plane::Plane;
 use crate::streams::StreamTaskOutcome::{Bulk, Closed, Drained, Finished, Opened};
 use crate::streams::{self, ServiceReceivers, TaskResult};
+use crate::{ServiceId, writer};
 
-/// Serves both connections until they close, and returns the reason. No receiver is called for this
+/// Serves the connections until they close, and returns the reason. No receiver is called for this
 /// link after it returns.
-pub(super) async fn serve(
-    link: Arc<PeerLink>,
-    inbounds: ServiceReceivers,
-    executor: &DataPlaneExecutor,
-) -> String {
-    let (done_sender, data_done) = oneshot::channel::<()>();
-    let data = serve_plane(Arc::clone(&link), Plane::Data, inbounds.clone());
-    executor.spawn_service(data.map(move |()| drop(done_sender)).in_current_span());
+pub(super) async fn serve(link: Arc<PeerLink>, inbounds: ServiceReceivers) -> String {
+    let (running, mut data_done) = mpsc::channel::<()>(1);
+    for (index, data) in link.data.iter().enumerate() {
+        let (link, inbounds, running) = (Arc::clone(&link), inbounds.clone(), running.clone());
+        let task = async move {
+            let plane = Plane::Data(index);
+            serve_plane(Arc::clone(&link), plane, inbounds).await;
+            for service in ServiceId::ALL {
+                link.channel(service).redirected[plane.index()].end();
+            }
+            drop(running);
+        };
+        data.executor.spawn_service(task.in_current_span());
+    }
+    drop(running);
     serve_plane(Arc::clone(&link), Plane::Control, inbounds).await;
-    let _ = data_done.await;
+    data_done.recv().await;
     link.fail_pending();
     link.close_reason().unwrap_or_else(|| "the connection closed".to_owned())
 }
@@ -37,16 +43,21 @@ async fn serve_plane(link: Arc<PeerLink>, plane: Plane, inbounds: ServiceReceive
     let conn = link.conn(plane);
     let next_stream =
         || catch_panic(async { Ok(conn.accept_uni().await.map_or(Finished, Opened)) });
-    let next_bulk = || catch_panic(async { Ok(conn.accept_bi().await.map_or(Finished, Bulk)) });
+    let next_bulk = || {
+        catch_panic(async {
+            let Plane::Data(index) = plane else { return Ok(Finished) };
+            Ok(conn.accept_bi().await.map_or(Finished, |it| Bulk(link.data[index].bulk_stream(it))))
+        })
+    };
     let mut tasks = FuturesUnordered::new();
     tasks.push(catch_panic(async { Ok(Closed(conn.closed().await)) }));
     tasks.push(next_stream());
     tasks.push(match plane {
         Plane::Control => catch_panic(streams::read_datagrams(&link, &inbounds)),
-        Plane::Data => next_bulk(),
+        Plane::Data(_) => next_bulk(),
     });
-    for service in ServiceId::ALL.into_iter().filter(|service| service.plane() == plane) {
-        tasks.push(catch_panic(streams::write(&link, service)));
+    for service in ServiceId::ALL.into_iter().filter(|service| link.plane_of(*service) == plane) {
+        tasks.push(catch_panic(writer::write(&link, service)));
     }
     // Keep delivering what arrived before the peer closed the connection: it may be the last
     // results of a node that is stopping. Each task exits when it has no more input.

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use faasm_config::NetOptions;
+use faasm_config::{MAX_EXECUTORS, NetOptions};
 use faasm_types::id::{ClusterId, Incarnation, NodeId};
 use faasm_wire::MAX_ARCHIVE_BYTES;
 use faasm_wire::hello::HelloMessage;
@@ -66,6 +66,9 @@ fn check_options(options: &NetOptions) -> Result<(), NetError> {
     let invalid = |reason: String| Err(NetError::InvalidOptions(reason));
     if options.keep_alive.is_zero() || options.silence < options.keep_alive * MIN_KEEP_ALIVES {
         return invalid(format!("`silence` must be at least {MIN_KEEP_ALIVES} times `keep_alive`"));
+    }
+    if options.executor_count() > MAX_EXECUTORS {
+        return invalid(format!("`executors` must be at most {MAX_EXECUTORS}"));
     }
     let max_frame_bytes = HEADER_LEN + MAX_ARCHIVE_BYTES + MAX_BODY;
     if options.queue_bytes < max_frame_bytes {

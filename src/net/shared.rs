@@ -25,6 +25,7 @@ use crate::pairing::PendingPairs;
 use crate::peer::PeerEvent;
 use crate::peer_message::PeerMsg;
 use crate::plane::Plane;
+use crate::port::buffer_warning;
 use crate::reordering::MessageDelays;
 use crate::resolver::{Resolver, canonical};
 use crate::slots::{PeerSlot, PeerSpec};
@@ -41,9 +42,15 @@ pub(super) struct NetShared {
     pub options: NetOptions,
     /// The bound address.
     pub addr: SocketAddr,
-    /// Indexed by [`Plane`].
-    pub endpoints: [Endpoint; 2],
-    pub executor: Arc<DataPlaneExecutor>,
+    /// Indexed by [`Plane::index`].
+    pub endpoints: Vec<Endpoint>,
+    pub executors: Vec<Arc<DataPlaneExecutor>>,
+    /// The size of the smallest socket buffer.
+    pub buffer_bytes: usize,
+    /// Logged when the first peer connects, because it does not concern a single node.
+    buffer_warning: Mutex<Option<String>>,
+    /// Held while this node measures a link.
+    pub measuring: tokio::sync::Mutex<()>,
     pub pairs: PendingPairs,
     pub tls_identity: TlsIdentity,
     pub resolver: Resolver,
@@ -76,13 +83,16 @@ impl NetShared {
         bound: BoundEndpoints,
         runtime: Handle,
     ) -> Self {
-        let BoundEndpoints { addr, endpoints, executor, tls_identity } = bound;
+        let BoundEndpoints { addr, endpoints, executors, buffer_bytes, tls_identity } = bound;
         Self {
             hello,
             options,
             addr,
             endpoints,
-            executor,
+            executors,
+            buffer_bytes,
+            buffer_warning: Mutex::new(buffer_warning(buffer_bytes)),
+            measuring: tokio::sync::Mutex::default(),
             pairs: PendingPairs::default(),
             tls_identity,
             resolver: Resolver::new(runtime.clone(), addr),
@@ -109,7 +119,7 @@ impl NetShared {
     }
 
     pub(super) fn endpoint(&self, plane: Plane) -> &Endpoint {
-        &self.endpoints[plane as usize]
+        &self.endpoints[plane.index()]
     }
 
     /// Allocates a link id that is greater than all previous ones.
@@ -236,6 +246,9 @@ impl NetShared {
             return Err(HandshakeError::Revoked(slot.node));
         }
         slot.set_link(link);
+        if let Some(warning) = self.buffer_warning.lock().take() {
+            tracing::warn!("{warning}");
+        }
         self.removal_reporters.lock().remove(&link.peer.node);
         self.update(link.peer.node, |status| {
             status.up = Some(link.peer);
@@ -301,6 +314,7 @@ impl NetShared {
 
     /// Updates round-trip times and gauges, without waking the watchers of the peer table.
     pub(super) fn refresh(&self) {
+        self.executors.iter().for_each(|executor| executor.decay_activity());
         let slots = self.slots.load_full();
         let links: Vec<_> = slots.values().filter_map(|slot| slot.link.load_full()).collect();
         links.iter().for_each(|link| link.update_gauges());

@@ -1,27 +1,29 @@
-//! The tasks of a connection: a writer and a reader per service, and those that receive datagrams
+//! The receiving tasks of a connection: a reader per service, and those that receive datagrams
 //! and bulk streams. They exit when the connection closes.
 
-use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use faasm_wire::MalformedMessage;
-use quinn::{ConnectionError, ReadError, ReadExactError, RecvStream, SendStream, WriteError};
+use faasm_wire::decode;
+use faasm_wire::links::StripeHead;
+use quinn::{ConnectionError, ReadError, ReadExactError, RecvStream};
 
 use crate::error::{CloseCode, ProtocolFault};
 use crate::frame::{Frame, FrameDecoder, FrameKind};
 use crate::link::PeerLink;
-use crate::outbox::OutboxState;
 use crate::plane::Plane;
+use crate::redirect::{ReceivedFrame, RedirectedFrames};
 use crate::reordering::DelayPoint;
 use crate::reply_body::{BodyFeed, ReplyBody};
 use crate::{BulkStream, Inbound, Reply, RequestError, ServiceId};
 
 /// The maximum size of a bulk stream's head, which identifies what is transferred. At most 256
-/// heads per peer are in memory.
+/// heads per connection are in memory.
 pub(super) const MAX_BULK_HEAD: usize = 64 << 10;
+/// Replaces the service id of a bulk stream whose head is a [`StripeHead`].
+pub(super) const STRIPE: u8 = 0x80;
 /// How long a peer may take to send the head of a bulk stream it opened.
 const BULK_HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum number of chunks per read from a stream.
@@ -35,7 +37,7 @@ pub(super) enum StreamTaskOutcome {
     /// The peer has opened the stream of a service.
     Opened(RecvStream),
     /// The peer has opened a bulk stream.
-    Bulk((SendStream, RecvStream)),
+    Bulk(BulkStream),
     /// The connection has closed.
     Closed(ConnectionError),
     /// The peer has received everything that was queued for one service.
@@ -46,45 +48,6 @@ pub(super) enum StreamTaskOutcome {
 
 /// The result of a connection task. A fault closes the link.
 pub(super) type TaskResult = Result<StreamTaskOutcome, ProtocolFault>;
-
-/// Writes a service's queued frames in batches. The stream is opened for the first frame.
-pub(super) async fn write(link: &PeerLink, service: ServiceId) -> TaskResult {
-    let outbox = &link.channel(service).outbox;
-    let mut batch = Vec::new();
-    let mut open: Option<SendStream> = None;
-    while let OutboxState::Bytes(bytes) =
-        poll_fn(|cx| outbox.poll_take(cx, &mut open, &mut batch)).await
-    {
-        let stream = match &mut open {
-            Some(stream) => stream,
-            None => {
-                let Ok(stream) = link.conn(service.plane()).open_uni().await else {
-                    return Ok(StreamTaskOutcome::Finished);
-                };
-                batch.insert(0, Bytes::copy_from_slice(&[service as u8]));
-                // Fails only if the stream is closed, which the write below notices.
-                let _ = stream.set_priority(service.priority());
-                open.insert(stream)
-            }
-        };
-        match stream.write_all_chunks(&mut batch).await {
-            Ok(()) => {}
-            Err(WriteError::Stopped(_)) => {
-                return Err(protocol_violation("the peer stopped a service stream"));
-            }
-            Err(_) => return Ok(StreamTaskOutcome::Finished),
-        }
-        batch.clear();
-        outbox.mark_written(bytes);
-        link.metrics.bytes_sent.increment(bytes as u64);
-    }
-    if let Some(mut stream) = open {
-        // Both fail only if the connection does.
-        let _ = stream.finish();
-        let _ = stream.stopped().await;
-    }
-    Ok(StreamTaskOutcome::Drained)
-}
 
 /// Reads a service stream from the peer and delivers its frames.
 pub(super) async fn read(
@@ -102,12 +65,13 @@ pub(super) async fn read(
         Err(ReadExactError::ReadError(error)) => return on_read_error(&error),
     }
     let (service, inbound) = find_receiver(inbounds, service[0])?;
-    if service.plane() != plane {
+    if service.is_control() != (plane == Plane::Control) {
         let (service, plane) = (service.name(), plane.name());
         let reason = format!("the peer opened a stream for {service} on the {plane} connection");
         return Err(protocol_violation(&reason));
     }
-    if link.channel(service).reading.swap(true, Ordering::AcqRel) {
+    let bit = 1 << plane.index();
+    if link.channel(service).reading.fetch_or(bit, Ordering::AcqRel) & bit != 0 {
         return Err(protocol_violation("the peer opened a second stream for one service"));
     }
     let mut decoder = FrameDecoder::new();
@@ -122,19 +86,32 @@ pub(super) async fn read(
             }
             Err(error) => return on_read_error(&error),
         };
+        let bytes: usize = chunks[..count].iter().map(Bytes::len).sum();
+        link.metrics.bytes_received.increment(bytes as u64);
         for chunk in &mut chunks[..count] {
             let mut chunk = std::mem::take(chunk);
-            link.metrics.bytes_received.increment(chunk.len() as u64);
             loop {
                 if let (Some(feed), Some(body)) = (&feed, decoder.take_body_chunk(&mut chunk)) {
                     feed.push(body);
                 }
                 let Some(frame) = decoder.next(&mut chunk)? else { break };
-                link.metrics.frames_received.increment(1);
                 if let Some(delays) = &link.delays {
                     delays.pause(link.peer.node, service, DelayPoint::Frame).await;
                 }
-                feed = deliver(link, service, inbound, frame)?;
+                let received;
+                (received, feed) = attach_body(frame);
+                if plane != link.plane_of(service) {
+                    let queue = &link.channel(service).redirected[plane.index()];
+                    queue.push(received, link.conn(plane)).await;
+                } else if received.kind == FrameKind::Redirect {
+                    let queue = redirect_target(link, service, received.id)?;
+                    let Some(ReceivedFrame { kind, id, head, body }) = queue.pop().await else {
+                        return Ok(StreamTaskOutcome::Finished);
+                    };
+                    deliver(link, service, inbound, ReceivedFrame { kind, id, head: &head, body })?;
+                } else {
+                    deliver(link, service, inbound, received)?;
+                }
             }
         }
         // Yield, so that a peer that sends continuously cannot monopolize the thread.
@@ -142,37 +119,52 @@ pub(super) async fn read(
     }
 }
 
-/// Delivers a frame to its receiver or requester. Returns the feed if its body is streamed.
+/// Also returns the feed if the frame's body is streamed.
+fn attach_body(frame: Frame<'_>) -> (ReceivedFrame<&[u8]>, Option<BodyFeed>) {
+    let Frame { kind, id, head, body, streamed_len } = frame;
+    let (streamed, feed) = (streamed_len > 0).then(|| ReplyBody::streaming(streamed_len)).unzip();
+    (ReceivedFrame { kind, id, head, body: streamed.unwrap_or_else(|| body.into()) }, feed)
+}
+
+fn redirect_target(
+    link: &PeerLink,
+    service: ServiceId,
+    connection: u64,
+) -> Result<&RedirectedFrames, ProtocolFault> {
+    let index = connection as usize;
+    let is_valid = !service.is_control() && index != link.plane_of(service).index();
+    let queue = link.channel(service).redirected.get(index).filter(|_| is_valid);
+    queue.ok_or_else(|| protocol_violation("the peer redirected a frame to an invalid connection"))
+}
+
+/// Delivers a frame to its receiver or requester.
 fn deliver(
     link: &Arc<PeerLink>,
     service: ServiceId,
     inbound: &Arc<dyn Inbound>,
-    frame: Frame<'_>,
-) -> Result<Option<BodyFeed>, MalformedMessage> {
-    let Frame { kind, id, head, body, streamed_len } = frame;
+    frame: ReceivedFrame<&[u8]>,
+) -> Result<(), ProtocolFault> {
+    let ReceivedFrame { kind, id, head, body } = frame;
     let pending = &link.channel(service).pending;
-    let copy_head = || Bytes::copy_from_slice(head);
+    link.metrics.frames_received.increment(1);
+    link.record_activity(service);
     match kind {
-        FrameKind::Message => inbound.message(link.peer, head, body)?,
+        FrameKind::Message => inbound.message(link.peer, head, body.into_complete())?,
         FrameKind::Request => {
             if let Some(reply) = link.replier(service, id) {
-                inbound.request(link.peer, head, body, reply)?;
+                inbound.request(link.peer, head, body.into_complete(), reply)?;
             }
         }
-        FrameKind::Reply if streamed_len > 0 => {
-            let (body, feed) = ReplyBody::streaming(streamed_len);
-            pending.complete(id, Ok(Reply { head: copy_head(), body }));
-            return Ok(Some(feed));
-        }
         FrameKind::Reply => {
-            pending.complete(id, Ok(Reply { head: copy_head(), body: body.into() }))
+            pending.complete(id, Ok(Reply { head: Bytes::copy_from_slice(head), body }));
         }
+        FrameKind::Redirect => return Err(protocol_violation("the peer redirected a frame twice")),
         FrameKind::Failure => {
             let reason = crate::error::sanitize(head);
             pending.complete(id, Err(RequestError::Failed(link.peer.node, reason)));
         }
     }
-    Ok(None)
+    Ok(())
 }
 
 pub(super) async fn read_datagrams(link: &PeerLink, inbounds: &ServiceReceivers) -> TaskResult {
@@ -194,18 +186,25 @@ pub(super) async fn read_datagrams(link: &PeerLink, inbounds: &ServiceReceivers)
 pub(super) async fn accept_bulk(
     link: &PeerLink,
     inbounds: &ServiceReceivers,
-    (send, mut recv): (SendStream, RecvStream),
+    mut stream: BulkStream,
 ) -> TaskResult {
-    let read = tokio::time::timeout(BULK_HEAD_TIMEOUT, read_bulk_head(&mut recv)).await;
+    let read = tokio::time::timeout(BULK_HEAD_TIMEOUT, read_bulk_head(&mut stream.recv)).await;
     let late = "the peer opened a bulk stream but did not send its head in time";
-    let Some((service, head)) = read.map_err(|_| protocol_violation(late))?? else {
+    let Some((mut service, mut head)) = read.map_err(|_| protocol_violation(late))?? else {
         return Ok(StreamTaskOutcome::Finished);
     };
+    if service == STRIPE {
+        let stripe: StripeHead = decode("stripe", &head)?;
+        let Some(whole) = link.stripes.gather(&stripe, stream).await? else {
+            return Ok(StreamTaskOutcome::Finished);
+        };
+        (service, head, stream) = (stripe.service, stripe.head, whole);
+    }
     let (service, inbound) = find_receiver(inbounds, service)?;
     if let Some(delays) = &link.delays {
         delays.pause(link.peer.node, service, DelayPoint::BulkAccept).await;
     }
-    inbound.bulk(link.peer, &head, BulkStream { send, recv })?;
+    inbound.bulk(link.peer, &head, stream)?;
     Ok(StreamTaskOutcome::Finished)
 }
 
@@ -225,8 +224,8 @@ async fn read_bulk_head(recv: &mut RecvStream) -> Result<Option<(u8, Vec<u8>)>, 
 }
 
 /// Encodes the prefix of a bulk stream: the service id, the head's length and the head.
-pub(super) fn encode_bulk_prefix(service: ServiceId, head: &[u8]) -> Vec<u8> {
-    [&[service as u8][..], &(head.len() as u32).to_le_bytes()[..], head].concat()
+pub(super) fn encode_bulk_prefix(service: u8, head: &[u8]) -> Vec<u8> {
+    [&[service][..], &(head.len() as u32).to_le_bytes()[..], head].concat()
 }
 
 fn find_receiver(
@@ -247,6 +246,6 @@ fn on_read_error(error: &ReadError) -> TaskResult {
     }
 }
 
-fn protocol_violation(reason: &str) -> ProtocolFault {
+pub(super) fn protocol_violation(reason: &str) -> ProtocolFault {
     ProtocolFault { code: CloseCode::Malformed, reason: reason.to_owned() }
 }

@@ -175,7 +175,8 @@ impl NetSupervisorState {
     }
 
     fn start_accepting(&mut self, myself: ActorRef<NetSupervisorMessage>) {
-        let planes = Plane::BOTH.map(|plane| accept_all(Arc::clone(&self.shared), plane));
+        let planes = Plane::all(self.shared.executors.len())
+            .map(|plane| accept_all(Arc::clone(&self.shared), plane));
         let task = self.shared.runtime.spawn(futures_util::future::join_all(planes));
         self.accepting = Some(task.abort_handle());
         self.shared.runtime.spawn(async move {

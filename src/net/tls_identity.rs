@@ -1,6 +1,7 @@
 //! The TLS identity with which this node dials and accepts connections. It can be replaced while
 //! connections are open.
 
+use std::iter::{once, repeat};
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
@@ -19,7 +20,7 @@ const MAX_INCOMING: usize = 256;
 
 /// The client configurations for one identity.
 struct CurrentIdentity {
-    /// Indexed by [`Plane`].
+    /// For the control and the data plane.
     dial: [ClientConfig; 2],
     /// For proving a new key to a connected peer.
     renew: ClientConfig,
@@ -36,8 +37,9 @@ struct AcceptorConfig {
 }
 
 impl AcceptorConfig {
-    fn apply(&self, endpoints: &[Endpoint; 2]) {
-        for (endpoint, config) in endpoints.iter().zip(&self.config) {
+    fn apply(&self, endpoints: &[Endpoint]) {
+        let [control, data] = &self.config;
+        for (endpoint, config) in endpoints.iter().zip(once(control).chain(repeat(data))) {
             endpoint.set_server_config(self.open.then(|| config.clone()));
         }
     }
@@ -67,7 +69,7 @@ impl TlsIdentity {
     }
 
     /// Starts or stops accepting connections.
-    pub(super) fn set_accepting(&self, open: bool, endpoints: &[Endpoint; 2]) {
+    pub(super) fn set_accepting(&self, open: bool, endpoints: &[Endpoint]) {
         let mut acceptor = self.acceptor.lock();
         acceptor.open = open;
         acceptor.apply(endpoints);
@@ -77,7 +79,7 @@ impl TlsIdentity {
     pub(super) fn replace(
         &self,
         identity: NodeIdentity,
-        endpoints: &[Endpoint; 2],
+        endpoints: &[Endpoint],
     ) -> Result<(), IdentityError> {
         let (current, config) = build_configs(&identity, &self.transport)?;
         let mut acceptor = self.acceptor.lock();
@@ -89,7 +91,8 @@ impl TlsIdentity {
     }
 
     pub(super) fn dial_config(&self, plane: Plane) -> ClientConfig {
-        self.current.load().dial[plane as usize].clone()
+        let [control, data] = &self.current.load().dial;
+        with_initial_id(if plane == Plane::Control { control } else { data }.clone(), plane)
     }
 
     pub(super) fn renewal_config(&self) -> ClientConfig {
@@ -117,12 +120,11 @@ fn build_configs(
     let tls = tls::configs(identity)?;
     let client = |crypto, plane: Plane| {
         let mut config = ClientConfig::new(crypto);
-        config.transport_config(Arc::clone(&transport[plane as usize]));
-        config.initial_dst_cid_provider(Arc::new(move || plane.connection_id()));
-        config
+        config.transport_config(Arc::clone(&transport[plane.index()]));
+        with_initial_id(config, plane)
     };
     let generation = identity.presented_cert()?.stamp.generation;
-    let dial = Plane::BOTH.map(|plane| client(tls.dial.clone(), plane));
+    let dial = [Plane::Control, Plane::Data(0)].map(|plane| client(tls.dial.clone(), plane));
     let current = CurrentIdentity {
         dial,
         renew: client(tls.renew, Plane::Control),
@@ -131,6 +133,12 @@ fn build_configs(
     };
     let servers = transport.each_ref().map(|it| server_config(Arc::clone(&tls.server), it));
     Ok((current, servers))
+}
+
+/// Makes the first packet of a connection reach the peer's socket for this plane.
+fn with_initial_id(mut config: ClientConfig, plane: Plane) -> ClientConfig {
+    config.initial_dst_cid_provider(Arc::new(move || plane.connection_id()));
+    config
 }
 
 fn server_config(crypto: Arc<QuicServerConfig>, transport: &Arc<TransportConfig>) -> ServerConfig {

@@ -24,12 +24,12 @@ use crate::{ServiceId, tls};
 /// The maximum packet size. It fits loopback and jumbo frames, and still allows segmentation
 /// offload. A connection starts at 1,200 bytes and grows by path MTU discovery.
 const MAX_PACKET: u16 = 6_500;
-/// The maximum number of bidirectional streams that a peer may open on the data connection: its
+/// The maximum number of bidirectional streams that a peer may open on a data connection: its
 /// bulk streams and the handshake's stream.
 const MAX_BULK_STREAMS: u32 = 256;
 /// The receive window of one stream: the bandwidth of a fast network times the pause of a slow
 /// reader.
-const STREAM_WINDOW: u32 = 4 << 20;
+pub(super) const STREAM_WINDOW: u32 = 4 << 20;
 /// The window of a whole connection, which bounds the memory that a peer can occupy on this node.
 const CONNECTION_WINDOW: u32 = 16 << 20;
 /// The round-trip time assumed before the first measurement. It is far above that of a cluster, but
@@ -42,6 +42,9 @@ const INITIAL_WINDOW: u64 = 256 << 10;
 /// The number of packets received before an acknowledgement is required. Fewer acknowledgements
 /// increase throughput.
 const ACK_THRESHOLD: u32 = 10;
+/// How long a data connection may delay an acknowledgement. The sender waits this long before it
+/// probes for a lost last packet, and whenever loss has shrunk its window below [`ACK_THRESHOLD`].
+const MAX_DATA_ACK_DELAY: Duration = Duration::from_millis(2);
 /// The datagram buffer in each direction. Excess datagrams are dropped, which load reports
 /// tolerate.
 const DATAGRAM_BUFFER: usize = 64 << 10;
@@ -52,10 +55,11 @@ const DATA_TIMEOUT_FACTOR: u32 = 5;
 /// The QUIC endpoints that share one port.
 pub(super) struct BoundEndpoints {
     pub addr: SocketAddr,
-    /// Indexed by [`Plane`].
-    pub endpoints: [Endpoint; 2],
-    /// Runs the data-plane endpoint.
-    pub executor: Arc<DataPlaneExecutor>,
+    /// Indexed by [`Plane::index`].
+    pub endpoints: Vec<Endpoint>,
+    pub executors: Vec<Arc<DataPlaneExecutor>>,
+    /// The size of the smallest socket buffer.
+    pub buffer_bytes: usize,
     pub tls_identity: TlsIdentity,
 }
 
@@ -68,21 +72,32 @@ pub(super) fn bind(
 ) -> Result<BoundEndpoints, NetError> {
     let failed = |source| NetError::Bind { addr: listen, source };
     let transports =
-        [transport_config(options, Plane::Control)?, transport_config(options, Plane::Data)?];
+        [transport_config(options, Plane::Control)?, transport_config(options, Plane::Data(0))?];
     let tls_identity = TlsIdentity::new(identity.clone(), transports.map(Arc::new))?;
-    let [control, data] = port::bind(listen).map_err(failed)?;
-    let addr = control.local_addr().map_err(failed)?;
-    let control = TokioRuntime.wrap_udp_socket(control).map_err(failed)?;
-    let executor = DataPlaneExecutor::start(runtime).map_err(failed)?;
-    let data = executor.wrap_udp_socket(data).map_err(failed)?;
-    let [control, data] = SortingSocket::pair(&[control, data]);
-    let endpoint = |plane, socket: Arc<SortingSocket>, runtime: Arc<dyn Runtime>| {
-        let config = endpoint_config(identity, plane)?;
-        Endpoint::new_with_abstract_socket(config, None, socket, runtime).map_err(failed)
+    let count = options.executor_count();
+    let bound = port::bind(listen, count).map_err(failed)?;
+    let addr = bound[0].local_addr().map_err(failed)?;
+    let executors = (0..count).map(|_| DataPlaneExecutor::start(runtime));
+    let executors = executors.collect::<Result<Vec<_>, _>>().map_err(failed)?;
+    let runtime_of = |plane| -> Arc<dyn Runtime> {
+        match plane {
+            Plane::Control => Arc::new(TokioRuntime),
+            Plane::Data(index) => executors[index].clone(),
+        }
     };
-    let control = endpoint(Plane::Control, control, Arc::new(TokioRuntime))?;
-    let data = endpoint(Plane::Data, data, executor.clone())?;
-    Ok(BoundEndpoints { addr, endpoints: [control, data], executor, tls_identity })
+    let (mut sockets, mut buffer_bytes) = (Vec::new(), usize::MAX);
+    for (plane, socket) in Plane::all(count).zip(bound) {
+        let granted = port::resize_buffers(&socket, port::SOCKET_BUFFER_BYTES).map_err(failed)?;
+        buffer_bytes = buffer_bytes.min(granted);
+        sockets.push(runtime_of(plane).wrap_udp_socket(socket).map_err(failed)?);
+    }
+    let mut endpoints = Vec::new();
+    for (plane, socket) in Plane::all(count).zip(SortingSocket::wrap_all(sockets)) {
+        let config = endpoint_config(identity, plane)?;
+        let endpoint = Endpoint::new_with_abstract_socket(config, None, socket, runtime_of(plane));
+        endpoints.push(endpoint.map_err(failed)?);
+    }
+    Ok(BoundEndpoints { addr, endpoints, executors, buffer_bytes, tls_identity })
 }
 
 fn endpoint_config(identity: &NodeIdentity, plane: Plane) -> Result<EndpointConfig, NetError> {
@@ -102,7 +117,7 @@ fn transport_config(options: &NetOptions, plane: Plane) -> Result<TransportConfi
     let (timeout_factor, bidi_streams) = match plane {
         // The only bidirectional stream is that of the hello.
         Plane::Control => (1, 1),
-        Plane::Data => (DATA_TIMEOUT_FACTOR, MAX_BULK_STREAMS),
+        Plane::Data(_) => (DATA_TIMEOUT_FACTOR, MAX_BULK_STREAMS),
     };
     let idle_timeout = IdleTimeout::try_from(options.silence.saturating_mul(timeout_factor))
         .map_err(|_| NetError::InvalidOptions("`silence` is too long".to_owned()))?;
@@ -110,6 +125,7 @@ fn transport_config(options: &NetOptions, plane: Plane) -> Result<TransportConfi
     mtu.upper_bound(MAX_PACKET);
     let mut acks = AckFrequencyConfig::default();
     acks.ack_eliciting_threshold(VarInt::from_u32(ACK_THRESHOLD));
+    acks.max_ack_delay((plane != Plane::Control).then_some(MAX_DATA_ACK_DELAY));
     let mut congestion = CubicConfig::default();
     congestion.initial_window(INITIAL_WINDOW);
     let mut transport = TransportConfig::default();

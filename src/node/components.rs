@@ -14,6 +14,8 @@ use faasm_consensus::{Consensus, ConsensusSetup, FirstStart};
 use faasm_gc::{Collector, CollectorSetup};
 use faasm_handles::NodeHandles;
 use faasm_instance::{FunctionSetup, Functions};
+use faasm_job_store::JobStore;
+use faasm_jobs::CheckpointServices;
 use faasm_memory::NodeMemory;
 use faasm_monitor::otlp::OtlpExporter;
 use faasm_monitor::{Monitor, MonitorSetup, SpanLog};
@@ -165,6 +167,25 @@ fn start_functions(
     Ok(functions)
 }
 
+async fn start_state(
+    config: &NodeConfig,
+    net: &Net,
+    consensus: &Consensus,
+    memory: &Arc<NodeMemory>,
+    incarnation: Incarnation,
+) -> anyhow::Result<State> {
+    let setup = StateSetup {
+        me: config.node,
+        incarnation,
+        dir: config.data_dir.join(STATE_DIR),
+        options: config.options.state.clone(),
+        memory: memory.clone(),
+        net: net.clone(),
+        consensus: consensus.clone(),
+    };
+    Ok(State::start(setup).await?)
+}
+
 async fn start_actors(
     config: &NodeConfig,
     net: &Net,
@@ -199,20 +220,18 @@ pub(super) async fn start(
     })?;
     let functions = start_functions(config, &net, &consensus, &blobs, &memory)?;
     let scheduler = start_scheduler(config, &net, &consensus, &functions, &memory).await?;
-    let state = State::start(StateSetup {
-        me,
-        incarnation,
-        dir: dir.join(STATE_DIR),
-        options: options.state.clone(),
-        memory: memory.clone(),
-        net: net.clone(),
-        consensus: consensus.clone(),
-    })
-    .await?;
+    let state = start_state(config, &net, &consensus, &memory, incarnation).await?;
     let files = StateTrees::new(state.clone(), memory.budgets.files.clone())?;
     let worlds = Worlds::start(me, &net, functions.workers());
     let exporter = OtlpExporter::start(&options.monitor, &config.cluster.name, me, &control)?;
     let spans = SpanLog::new(memory.budgets.spans.limit() as usize, exporter);
+    let checkpoints = CheckpointServices {
+        store: JobStore::new(state.clone(), consensus.clone()),
+        blobs: blobs.clone(),
+        functions: functions.clone(),
+        consensus: consensus.clone(),
+        spill: spill.clone(),
+    };
     let ports = CallPorts {
         me,
         incarnation,
@@ -231,7 +250,7 @@ pub(super) async fn start(
         random: Box::new(rand::random),
     };
     let store = Arc::new(ShardCallStore(state.clone()));
-    let service = CallService::new(ports, Some(Arc::new(worlds.clone())), store);
+    let service = CallService::new(ports, Some(Arc::new(worlds.clone())), store, Some(checkpoints));
     objects.set_active_trees(active_trees(&service.calls));
     let actors =
         start_actors(config, &net, ActorStore::new(state.clone(), consensus.clone()), &service)
@@ -254,6 +273,7 @@ pub(super) async fn start(
         functions: functions.clone(),
         calls: calls.clone(),
         actors: actors.store().clone(),
+        jobs: JobStore::new(state.clone(), consensus.clone()),
     });
     let handles = NodeHandles {
         redundancy,

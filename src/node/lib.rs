@@ -202,6 +202,7 @@ impl Node {
             control.spawn(addresses).abort_handle(),
             control.spawn(gateway_identity).abort_handle(),
             control.spawn(sweep_trees(&handles)).abort_handle(),
+            control.spawn(handles.records.clone().free_completed_jobs()).abort_handle(),
             control.spawn(recovery::finish(dir.clone(), handles.state.clone())).abort_handle(),
             control.spawn(memory::maintain(handles.clone())).abort_handle(),
             control.spawn(handles.blobs.clone().run()).abort_handle(),

@@ -4,17 +4,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use faasm_types::errno::{CallError, Errno};
-use faasm_util::clock;
-use faasm_wire::calls::CallRequest;
+use faasm_types::id::CallId;
+use faasm_util::{clock, rendezvous};
+use faasm_wire::calls::{CallMessage, CallRequest};
 use faasm_wire::records::{CallRow, RowPhase};
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use tokio::sync::Semaphore;
 
 use super::durable::AdmittedCall;
+use super::encoding::StoredSpec;
 use super::invoker::Invoker;
-use super::schedules;
+use super::{Records, schedules};
 
 const MAX_ROWS_PER_ROUND: usize = 1_000;
 const MAX_CONCURRENT_ADOPTIONS: usize = 16;
@@ -43,7 +46,7 @@ impl Adopter {
         let invoker = self.invoker.clone();
         node.spawn(async move {
             let invoker = &invoker;
-            let unassigned = futures_util::stream::iter(invoker.records.rows.0.unassigned(MAX_ROWS_PER_ROUND).await);
+            let unassigned = futures_util::stream::iter(invoker.records.adoptable_rows().await);
             let adopted = unassigned.for_each_concurrent(MAX_CONCURRENT_ADOPTIONS, |row| async move {
                 if let Err(error) = adopt(invoker, &row).await {
                     tracing::debug!(call = %row.call, %error, "failed to adopt a call; will retry");
@@ -52,6 +55,41 @@ impl Adopter {
             adopted.await;
             drop(round);
         });
+    }
+}
+
+impl Records {
+    /// Handles a draining node's request to adopt a job. The node repeats it in each round.
+    pub fn on_job_offered(&self, job: CallId) {
+        let mut offered = self.offered.lock();
+        if offered.len() < MAX_ROWS_PER_ROUND {
+            offered.insert(job);
+        }
+    }
+
+    /// Offers a job to another node if this one is draining. Returns whether it did.
+    fn offer_job(&self, job: CallId) -> bool {
+        let node = &self.calls.node;
+        let (mut staying, connected) = (node.consensus.record_holders(), node.connected());
+        if staying.contains(&node.me) {
+            return false;
+        }
+        staying.retain(|other| connected.contains_key(other));
+        let ranked = rendezvous::ranked(staying, |other| rendezvous::call_weight(job, other));
+        ranked.first().inspect(|other| node.notify(**other, &CallMessage::Adopt(job))).is_some()
+    }
+
+    /// Each call appears once, because both of two concurrent takeovers by one node would succeed.
+    async fn adoptable_rows(&self) -> Vec<CallRow> {
+        let mut rows = self.rows.0.unassigned(MAX_ROWS_PER_ROUND).await;
+        let mut offered = std::mem::take(&mut *self.offered.lock());
+        rows.iter().for_each(|row| _ = offered.remove(&row.call));
+        let found = join_all(offered.into_iter().map(|job| self.rows.get(job))).await;
+        let found = found.into_iter().filter_map(|found| Some(found.ok()??.0));
+        rows.extend(found.filter(|row| {
+            !row.is_completed() && !self.has_coordinator(row) && row.due_ms <= clock::now_ms()
+        }));
+        rows
     }
 }
 
@@ -68,25 +106,29 @@ async fn adopt(invoker: &Invoker, row: &CallRow) -> Result<(), CallError> {
     if !row.schedule.is_empty() {
         return schedules::fire(&invoker.records, row, stored_spec, &input).await;
     }
+    let has_checkpoints = stored_spec.checkpoints().is_some();
+    if has_checkpoints && invoker.records.offer_job(row.call) {
+        return Ok(());
+    }
     let schedule = stored_spec.scheduled_by.clone().map(Box::new);
     // Sending a message again is not a retry, because its actor detects the duplicate.
     let was_lost = row.phase == RowPhase::Running && stored_spec.actor.is_none();
     let prior_attempts = row.prior_attempts + u32::from(was_lost);
-    if prior_attempts > 0 {
+    if prior_attempts > 0 || has_checkpoints {
         fence_on_all_nodes(invoker, row).await?;
     }
-    let may_retry = prior_attempts <= stored_spec.retries && stored_spec.is_retryable();
+    let may_retry =
+        prior_attempts <= stored_spec.retries && (has_checkpoints || stored_spec.is_retryable());
     let admitted = if was_lost && !may_retry {
-        let detail = format!(
-            "the call's coordinator {} was lost; set --retries with `faasm config` to retry \
-             such calls",
-            row.coordinator
-        );
+        let remedy = match has_checkpoints {
+            true => "the job has no retries left, so start it again with more --retries",
+            false => "set --retries with `faasm config` to retry such calls",
+        };
+        let detail = format!("the call's coordinator {} was lost; {remedy}", row.coordinator);
         Err(CallError::new(Errno::HostLost, detail))
     } else {
         let next = CallRow { fencing_token: row.fencing_token + 1, prior_attempts, ..row.clone() };
-        let request = stored_spec.into_request(&invoker.records.calls.node, row, input);
-        request.and_then(|request| invoker.admit(request, Some(&next)))
+        admit(invoker, &next, stored_spec, input).await
     };
     match admitted {
         Ok(call) => AdmittedCall { schedule, ..call }.take_over().await,
@@ -99,6 +141,20 @@ async fn adopt(invoker: &Invoker, row: &CallRow) -> Result<(), CallError> {
         },
     }
     Ok(())
+}
+
+async fn admit(
+    invoker: &Invoker,
+    next: &CallRow,
+    stored_spec: StoredSpec,
+    input: Bytes,
+) -> Result<AdmittedCall, CallError> {
+    let header = match stored_spec.checkpoints() {
+        Some(_) => invoker.records.job_header(next).await?,
+        None => None,
+    };
+    let request = stored_spec.into_request(&invoker.records.calls.node, next, input)?;
+    invoker.admit(request, Some(next), header)
 }
 
 /// Has every node with a session confirm that it has terminated and fenced the earlier attempts.

@@ -10,6 +10,7 @@ use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, Name, NodeId};
 use faasm_util::clock;
 use faasm_wire::calls::{CallPhase, CallRecord};
+use faasm_wire::checkpoints::CheckpointHistory;
 use faasm_wire::records::{
     CallRow, ListRows, MAX_ROW_FRAGMENT, RowOp, RowPhase, RowRequest, RowResponse,
 };
@@ -231,8 +232,14 @@ impl RowClient {
     }
 
     /// Fails a call that has no coordinator. Returns `false` if a node has adopted it meanwhile.
-    pub async fn fail(&self, row: &CallRow, error: CallError) -> Result<bool, CallStoreError> {
+    pub async fn fail(
+        &self,
+        row: &CallRow,
+        error: CallError,
+        history: Option<Box<CheckpointHistory>>,
+    ) -> Result<bool, CallStoreError> {
         let mut record = StoredRecord::from_row(row).record;
+        record.details.checkpoints = history;
         record.phase = CallPhase::Done;
         record.result = Some(Err(error));
         record.node = Some(row.coordinator);

@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use faasm_calls::accounts::{AdmissionGuard, CallPermit};
 use faasm_calls::completion::{CallOutcome, CallPayload};
+use faasm_calls::role::JobInterruption;
 use faasm_instance::TerminationReason;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::Attempt;
@@ -20,6 +21,7 @@ use tokio::sync::oneshot;
 
 use super::Records;
 use super::call_store::{CallStoreError, EncodedOutcome, deadline_for};
+use super::checkpoints::SUSPENDED_DUE_MS;
 use super::encoding::ScheduleOrigin;
 use super::retries::{self, ScheduledRetry};
 use super::root::{RootCall, RunningRoot};
@@ -38,7 +40,7 @@ pub(super) struct AdmittedCall {
     pub root: Arc<RootCall>,
     pub permit: Option<CallPermit>,
     pub admission: AdmissionGuard,
-    /// Whether the call can be retried at all. A job with streamed stdin cannot.
+    /// Whether the call can be retried at all. A job with streamed stdin needs checkpoints.
     pub is_retryable: bool,
     /// The schedule that created the call, if any.
     pub schedule: Option<Box<ScheduleOrigin>>,
@@ -130,13 +132,18 @@ async fn record_outcome(
     let job_attempt = spec.role.job().map_or(0, |job| job.record().attempt);
     let prior_attempts = outcome.attempt.max(Attempt(job_attempt)).tries();
     let (max_retries, settings) = (spec.entry.options.retries, &spec.entry.settings);
+    let interruption = spec.role.job().and_then(|job| job.interruption());
     let next = match spec.role.target() {
+        _ if interruption.is_some() => Some(ScheduledRetry { delay_ms: 0, prior_attempts }),
         Some(target) => retries::next_delivery(&outcome, target.kind, row.fencing_token),
         None => retries::next_retry(&outcome, prior_attempts, max_retries, settings),
     };
     let next = next.filter(|_| is_retryable && !root.is_cancelled());
     if let Some(ScheduledRetry { delay_ms, prior_attempts }) = next {
-        let due_ms = clock::now_ms() + delay_ms;
+        let due_ms = match interruption {
+            Some(JobInterruption::Suspended) => SUSPENDED_DUE_MS,
+            _ => clock::now_ms() + delay_ms,
+        };
         let op = RowOp::Reschedule { fencing_token: row.fencing_token, due_ms, prior_attempts };
         let response = change_while_coordinator(records, row, op).await;
         running.settle(None);
@@ -156,6 +163,12 @@ async fn record_outcome(
         EncodedOutcome::new(root.final_record(&records.calls, &outcome), &output, &log);
     let write = || records.rows.write_outcome(row, &encoded);
     let mut response = retry_while_coordinator(records, row, write).await?;
+    if matches!(response, Err(CallStoreError::Full(_)))
+        && spec.role.job().is_some_and(|job| job.history().is_some())
+    {
+        records.discard_images(row).await;
+        response = retry_while_coordinator(records, row, write).await?;
+    }
     if let Err(CallStoreError::Full(reason)) = response {
         // An outcome without output and log is exempt from the quota.
         outcome = outcome.with_error(CallError::new(Errno::Quota, reason));

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use faasm_calls::ports::CallPorts;
 use faasm_calls::spec::CallSpec;
-use faasm_jobs::JobSpec;
+use faasm_jobs::{CheckpointOptions, JobSpec};
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, FunctionKey, NodeId};
 use faasm_util::clock;
@@ -142,6 +142,11 @@ impl StoredSpec {
     /// Whether the call can run again. A job's streamed stdin is not stored.
     pub fn is_retryable(&self) -> bool {
         self.ranks.as_ref().map_or(!self.job, |job| !job.stdin)
+    }
+
+    /// Set if the call is a job with checkpoints, rather than a schedule of such jobs.
+    pub(super) fn checkpoints(&self) -> Option<CheckpointOptions> {
+        self.ranks.as_ref()?.checkpoints.filter(|_| self.schedule.is_none())
     }
 
     /// Rebuilds the request that created the call of `row`.

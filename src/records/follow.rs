@@ -12,11 +12,20 @@ use faasm_wire::calls::{CallReply, CallRequest, INLINE_MAX, PayloadKind};
 
 use super::Records;
 use super::root::RootCall;
+use super::stored::StoredRecord;
 
 /// The initial and maximum polling interval while a call prints nothing.
 const POLL_BACKOFF: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(100));
 
-/// Reads a call's log in chunks. If the call is retried, the next attempt's log follows.
+/// A position in the log of one attempt.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct LogPosition {
+    pub attempt: u32,
+    pub offset: u64,
+}
+
+/// Reads a call's log in chunks. If the call is retried, the next attempt's log follows. That of a job
+/// with checkpoints follows from the point to which it was rolled back.
 pub struct LogFollower {
     records: Arc<Records>,
     call: CallId,
@@ -26,6 +35,10 @@ pub struct LogFollower {
     source: LogSource,
     /// The initial and maximum polling interval.
     polling: (Duration, Duration),
+    /// Whether it ends with `attempt`, so that its reader always knows its position.
+    is_single_attempt: bool,
+    /// Whether another attempt may continue the log after its end.
+    has_checkpoints: bool,
 }
 
 enum LogSource {
@@ -46,9 +59,34 @@ impl LogFollower {
         Ok(Self::new(records.clone(), call))
     }
 
+    /// Follows only the current attempt, for a reader that had reached `position`. Also returns the
+    /// position at which it starts.
+    pub async fn open_at(
+        records: &Arc<Records>,
+        call: CallId,
+        position: LogPosition,
+    ) -> Result<(Self, LogPosition), CallError> {
+        let mut follower = Self::new(records.clone(), call);
+        (follower.attempt, follower.is_single_attempt) = (Attempt(position.attempt), true);
+        follower.offset = usize::try_from(position.offset).unwrap_or(usize::MAX);
+        follower.locate(&records.find_record(call).await?);
+        let position = LogPosition { attempt: follower.attempt.0, offset: follower.offset as u64 };
+        Ok((follower, position))
+    }
+
     fn new(records: Arc<Records>, call: CallId) -> Self {
-        let source = records.jobs.launched(call).map_or(LogSource::Record, LogSource::Job);
-        Self { records, call, attempt: Attempt(0), offset: 0, source, polling: POLL_BACKOFF }
+        let run = records.jobs.launched(call).filter(|run| run.spec.checkpoints.is_none());
+        let source = run.map_or(LogSource::Record, LogSource::Job);
+        Self {
+            records,
+            call,
+            attempt: Attempt(0),
+            offset: 0,
+            source,
+            polling: POLL_BACKOFF,
+            is_single_attempt: false,
+            has_checkpoints: false,
+        }
     }
 
     /// Returns the next chunk, or `None` at the end of the log.
@@ -65,14 +103,17 @@ impl LogFollower {
                 LogSource::Record => self.read_from_record().await?,
             };
             if is_eof {
-                self.source = LogSource::Finished;
+                let may_continue = self.has_checkpoints
+                    && !self.is_single_attempt
+                    && !matches!(self.source, LogSource::Finished);
+                self.source = if may_continue { LogSource::Record } else { LogSource::Finished };
             }
             if !chunk.is_empty() {
                 self.offset += chunk.len();
                 return Ok(Some(chunk));
             }
             match self.records.root(self.call) {
-                _ if is_eof => {}
+                _ if matches!(self.source, LogSource::Finished) => {}
                 Some(root) => {
                     _ = tokio::time::timeout(backoff.next_delay(), root.settled.wait()).await
                 }
@@ -95,19 +136,49 @@ impl LogFollower {
         }
     }
 
-    /// Finds out where the call runs, or returns the rest of its log if it has completed.
+    /// Moves to the latest attempt that has a log, and to its node. Returns whether it is a new one.
+    fn locate(&mut self, StoredRecord { record, .. }: &StoredRecord) -> bool {
+        let history = record.details.checkpoints.as_deref();
+        self.has_checkpoints |= history.is_some();
+        let latest = match self.has_checkpoints {
+            true => history.and_then(|history| history.attempt).map(Attempt),
+            false => Some(record.attempt),
+        };
+        let next = latest.filter(|latest| *latest > self.attempt);
+        if let Some(next) = next {
+            let kept = history.map(|it| it.log_offset_after(self.attempt.0, self.offset as u64));
+            (self.attempt, self.offset) = (next, kept.unwrap_or(0) as usize);
+        }
+        let run = self.records.jobs.launched(self.call).filter(|run| run.has_begun(self.attempt.0));
+        let remote = record.node.map_or(LogSource::Record, LogSource::Node);
+        self.source = run.map_or(remote, LogSource::Job);
+        next.is_some()
+    }
+
+    /// Finds out where the call runs, or returns the rest of its log if that is stored.
     async fn read_from_record(&mut self) -> Result<(Bytes, bool), CallError> {
         let stored = self.records.find_record(self.call).await?;
-        if stored.record.attempt > self.attempt {
-            self.attempt = stored.record.attempt;
-            self.offset = 0;
-        }
-        self.source = stored.record.node.map_or(LogSource::Record, LogSource::Node);
-        if !stored.is_complete() {
-            return Ok((Bytes::new(), false));
-        }
-        let log = self.records.payload(&stored, PayloadKind::Log).await?;
+        let record = &stored.record;
+        let is_over = self.locate(&stored) && self.is_single_attempt;
+        let is_suspended = record.details.checkpoints.as_ref().is_some_and(|it| it.suspended);
+        let log = match self.records.jobs.store() {
+            _ if is_over => Bytes::new(),
+            _ if stored.is_complete() => self.records.payload(&stored, PayloadKind::Log).await?,
+            Some(store) if is_suspended && self.is_behind_checkpoint(&stored) => {
+                let log = self.records.jobs.saved_log(store.job(&record.user, self.call)).await?;
+                return Ok((log.slice(self.offset.min(log.len())..), false));
+            }
+            _ => {
+                return Ok((Bytes::new(), self.is_single_attempt && record.attempt > self.attempt));
+            }
+        };
+        self.source = LogSource::Finished;
         Ok((log.slice(self.offset.min(log.len())..), true))
+    }
+
+    fn is_behind_checkpoint(&self, stored: &StoredRecord) -> bool {
+        let last = stored.record.details.checkpoints.as_ref().and_then(|history| history.last);
+        last.is_some_and(|last| (self.offset as u64) < last.log_offset)
     }
 }
 

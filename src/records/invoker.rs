@@ -9,6 +9,8 @@ use faasm_calls::ports::no_session_error;
 use faasm_calls::role::CallRole;
 use faasm_calls::spec::CallSpec;
 use faasm_instance::TerminationReason;
+use faasm_job_store::JobHeader;
+use faasm_jobs::JobSpec;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::CallId;
 use faasm_util::clock;
@@ -66,10 +68,11 @@ impl Invoker {
     }
 
     /// Creates a call and waits for its outcome. Dropping the future cancels the call, unless it
-    /// has an idempotency key. Fails if the call is not admitted: the function does not exist, or
-    /// there is no capacity or quorum.
+    /// has an idempotency key or checkpoints. Fails if the call is not admitted: the function does
+    /// not exist, or there is no capacity or quorum.
     pub async fn invoke(&self, request: InvokeRequest) -> Result<FinishedCall, CallError> {
-        if request.idempotency.is_some() {
+        let has_checkpoints = request.job.as_ref().is_some_and(|job| job.checkpoints.is_some());
+        if request.idempotency.is_some() || has_checkpoints {
             return Box::pin(self.invoke_keyed(request)).await;
         }
         let awaited = self.start_non_durable(request, CallRole::Plain).await?;
@@ -211,7 +214,7 @@ impl Invoker {
     ) -> Result<(Arc<RootCall>, bool), CallError> {
         let (job, timeout) = (request.job.clone(), request.timeout);
         let scheduling = request.scheduling.clone();
-        let admitted = self.admit(request, None)?;
+        let admitted = self.admit(request, None, None)?;
         let root = admitted.root.clone();
         let stored_spec =
             StoredSpec::from_spec(&root.spec, job, timeout, scheduling).encode(&root.spec.input);
@@ -226,15 +229,19 @@ impl Invoker {
         &self,
         request: InvokeRequest,
         next: Option<&CallRow>,
+        header: Option<JobHeader>,
     ) -> Result<AdmittedCall, CallError> {
         let records = self.records.clone();
         let accounts = &records.calls.accounts;
         let admission = accounts.begin_admission()?;
-        let is_retryable = request.job.as_ref().is_none_or(|job| !job.stdin);
+        let is_retryable = request.job.as_ref().is_none_or(JobSpec::is_adoptable);
         let fencing_token = next.map_or(FIRST_FENCING_TOKEN, |row| row.fencing_token);
         let call = next.map(|row| row.call);
         let call = call.or_else(|| request.idempotency.is_none().then(|| self.new_durable_id()));
-        let mut spec = request.into_spec(&records, call, fencing_token)?;
+        let mut spec = match header {
+            Some(header) => request.into_restart_spec(header, &records, call, fencing_token)?,
+            None => request.into_spec(&records, call, fencing_token)?,
+        };
         // An adopted call that no longer fits fails in the queue, which records its outcome.
         if next.is_none() {
             spec.check_feasible(&records.calls.node)?;

@@ -33,6 +33,7 @@
 //! | `logged` | Synchronous calls whose client also receives the log |
 //! | `root`, `durable`, `retries`, `attempt_log` | A root call on its coordinator, and a durable call's writes |
 //! | `adoption`, [`schedules`], `schedule_runs`, `cron` | Calls that have lost their coordinator, or are due |
+//! | `checkpoints` | Suspension of jobs with checkpoints, and deletion of their storage |
 //! | [`metrics`] | Metrics by schedule |
 //! | `removed_users` | Deletion of a removed user's calls |
 //! | `lookup`, `inspection`, `listing`, [`follow`] | [`Records`] answers queries about any call, on any node |
@@ -44,6 +45,7 @@ mod adoption;
 mod attempt_log;
 mod call_ids;
 mod call_store;
+mod checkpoints;
 mod cron;
 mod durable;
 mod encoding;
@@ -70,6 +72,7 @@ mod stored;
 mod table;
 pub mod transfer;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
@@ -117,6 +120,8 @@ pub struct Records {
     relay_closed_until: Mutex<Option<Instant>>,
     /// Each write that the gateway is handling holds a clone.
     pending_writes: Arc<()>,
+    /// Jobs that draining nodes have offered for the next round of adoptions.
+    offered: Mutex<BTreeSet<CallId>>,
 }
 
 impl Records {
@@ -134,6 +139,7 @@ impl Records {
             requested_us,
             relay_closed_until: Mutex::default(),
             pending_writes: Arc::default(),
+            offered: Mutex::default(),
         })
     }
 
@@ -219,8 +225,13 @@ impl Records {
         bytes: Bytes,
         is_last: bool,
     ) -> Result<u64, CallError> {
-        let launcher = self.record(job).await?.coordinator;
-        self.jobs.write_stdin((job, launcher), offset, bytes, is_last).await
+        let record = self.record(job).await?;
+        let write = self.jobs.write_stdin((job, record.coordinator), offset, bytes, is_last);
+        let restarting = CallError::new(Errno::Unavailable, "the job is not running; try again");
+        match record.details.checkpoints.filter(|_| record.phase != CallPhase::Done) {
+            None => write.await,
+            Some(_) => write.await.or(Err(restarting)),
+        }
     }
 
     /// The number of calls that are queued or running on this node, or that it coordinates.

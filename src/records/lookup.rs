@@ -235,7 +235,12 @@ impl Records {
         };
         let current =
             known.filter(|it| it.record.coordinator_session == row.session && !it.is_complete());
-        Ok(Some(current.unwrap_or_else(|| StoredRecord::from_row(&row))))
+        if current.is_some() {
+            return Ok(current);
+        }
+        let mut stored = StoredRecord::from_row(&row);
+        stored.record.details.checkpoints = self.stored_history(&row).await?;
+        Ok(Some(stored))
     }
 
     /// Returns the nodes that responded, and the records that they have of a call.

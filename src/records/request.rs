@@ -1,5 +1,6 @@
 //! A client's request, and its conversion into a root call.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,6 +11,7 @@ use faasm_calls::role::{CallRole, MessageCall};
 use faasm_calls::spec::{CallSpec, TreeSpec};
 use faasm_calls::{MAX_DEADLINE, default_deadline};
 use faasm_instance::CallDescription;
+use faasm_job_store::JobHeader;
 use faasm_jobs::JobSpec;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, FunctionKey, NodeId};
@@ -112,6 +114,26 @@ impl InvokeRequest {
         self.into_spec_of((function, CallEntry::Main), records, call, fencing_token)
     }
 
+    /// Like [`Self::into_spec`], for a job with checkpoints that has started before. It keeps its
+    /// version, even if the function has been replaced or deleted.
+    pub(super) fn into_restart_spec(
+        mut self,
+        header: JobHeader,
+        records: &Records,
+        call: Option<CallId>,
+        fencing_token: u32,
+    ) -> Result<CallSpec, CallError> {
+        if !header.layout.is_empty() {
+            self.job.iter_mut().for_each(|job| job.hosts.clear());
+        }
+        let usage = records.calls.accounts.function(&self.key).map(|current| current.usage);
+        let (key, entry) = (self.key.clone(), Arc::new(header.version.into_entry()));
+        let function = LocalFunction { key, entry, usage: usage.unwrap_or_default() };
+        let spec = self.into_spec_of((function, CallEntry::Main), records, call, fencing_token)?;
+        spec.role.job().expect("only a job has a header").inherit_history(header.history);
+        Ok(spec)
+    }
+
     /// Like [`Self::into_spec`], for a given version of the function and entry point.
     pub(super) fn into_spec_of(
         self,
@@ -122,7 +144,11 @@ impl InvokeRequest {
     ) -> Result<CallSpec, CallError> {
         let node = &records.calls.node;
         let accounts = &records.calls.accounts;
-        let LocalFunction { key, entry, usage } = function;
+        let LocalFunction { key, mut entry, usage } = function;
+        let retries = self.job.as_ref().map(|job| job.max_retries(entry.options.retries));
+        if let Some(retries) = retries.filter(|retries| *retries != entry.options.retries) {
+            Arc::make_mut(&mut entry).options.retries = retries;
+        }
         let call = call.unwrap_or_else(|| match &self.idempotency {
             None => CallId(node.random_u128()),
             Some(name) => {

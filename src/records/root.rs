@@ -113,6 +113,7 @@ impl RootCall {
             http: self.http().map(Box::new),
             details: RecordDetails {
                 request,
+                checkpoints: self.spec.role.job().and_then(|job| job.history()).map(Box::new),
                 ..RecordDetails::of_version(self.spec.entry.meta.number)
             },
             ..StoredRecord::from_row(&self.row).record

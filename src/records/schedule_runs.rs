@@ -96,7 +96,10 @@ impl Records {
         error: CallError,
     ) -> Result<bool, CallStoreError> {
         let result = BriefResult::from(&Err(error.clone()));
-        if !self.rows.fail(row, error).await? {
+        // A job must be able to fail while its header is unavailable.
+        let mut history = self.stored_history(row).await.unwrap_or(None);
+        history.iter_mut().for_each(|history| history.suspended = false);
+        if !self.rows.fail(row, error, history).await? {
             return Ok(false);
         }
         // A failed call keeps its spec. Another outcome may have been written first.

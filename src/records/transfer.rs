@@ -7,7 +7,8 @@ use faasm_wire::calls::{CallPhase, CallRecord, PayloadRef};
 use faasm_wire::records::{CallRow, ListRows, MAX_ROW_FRAGMENT, RowOp, RowPhase, RowResponse};
 
 use super::Records;
-use super::call_store::EncodedOutcome;
+use super::call_store::{EncodedOutcome, FIRST_FENCING_TOKEN};
+use super::checkpoints::is_suspended;
 pub use super::encoding::StoredSpec;
 use super::encoding::decode_outcome;
 
@@ -33,11 +34,23 @@ pub enum ImportedAs {
     Retried,
     /// It was running, and has no retries left.
     Failed,
+    /// It is a job that had started, and fails because its checkpoints and files are missing.
+    WithoutCheckpoints,
 }
 
 impl TransferredCall {
     pub fn imported_as(&self) -> ImportedAs {
+        let row = &self.row;
+        let has_started = row.phase == RowPhase::Running
+            || is_suspended(row)
+            || row.fencing_token > FIRST_FENCING_TOKEN
+            || row.prior_attempts > 0;
         match &self.spec {
+            Some((spec, _))
+                if spec.checkpoints().is_some() && has_started && !row.is_completed() =>
+            {
+                ImportedAs::WithoutCheckpoints
+            }
             _ if self.row.phase != RowPhase::Running => ImportedAs::Unchanged,
             Some((spec, _)) if self.row.prior_attempts < spec.retries && spec.is_retryable() => {
                 ImportedAs::Retried
@@ -105,26 +118,33 @@ impl Records {
         let TransferredCall { mut row, spec, outcome } = call;
         row.prior_attempts += u32::from(imported == ImportedAs::Retried);
         let spec = spec.map_or_else(Bytes::new, |(spec, input)| spec.encode(&input));
-        let is_one_write =
-            outcome.is_none() && imported != ImportedAs::Failed && spec.len() <= MAX_ROW_FRAGMENT;
+        let failure = match imported {
+            ImportedAs::Unchanged | ImportedAs::Retried => None,
+            ImportedAs::Failed => Some(
+                "the call was running when the backup was taken, and has no retries left; `faasm \
+                 retry` runs it again",
+            ),
+            ImportedAs::WithoutCheckpoints => {
+                Some("the job's checkpoints were not part of the backup; submit it again")
+            }
+        };
+        let is_one_write = outcome.is_none() && failure.is_none() && spec.len() <= MAX_ROW_FRAGMENT;
         let CallRow { due_ms, ended_ms, fencing_token, prior_attempts, .. } = row;
         let held_until = if is_one_write { due_ms } else { RESTORING_DUE_MS };
         let row = CallRow { phase: RowPhase::Waiting, session: 0, due_ms: held_until, ..row };
         if self.rows.add(&row, &spec).await?.is_some() || is_one_write {
             return Ok(());
         }
-        let response = match outcome {
-            Some((record, output, log)) => {
+        let response = match (outcome, failure) {
+            (Some((record, output, log)), _) => {
                 let outcome = EncodedOutcome::new(record, &output, &log).ended_at(ended_ms);
                 self.rows.write_outcome(&row, &outcome).await?
             }
-            None if imported == ImportedAs::Failed => {
-                let detail = "the call was running when the backup was taken, and has no retries \
-                              left; `faasm retry` runs it again";
+            (None, Some(detail)) => {
                 self.fail_row(&row, CallError::new(Errno::HostLost, detail)).await?;
                 return Ok(());
             }
-            None => {
+            (None, None) => {
                 let op = RowOp::Reschedule { fencing_token, due_ms, prior_attempts };
                 self.rows.change(&row, op).await?
             }

@@ -21,4 +21,10 @@ pub enum RewriteError {
     ReservedExport(&'static str),
     #[error("a module with threads must import exactly one 32-bit memory and define none")]
     ThreadMemory,
+    #[error(transparent)]
+    Unencodable(#[from] wasm_encoder::reencode::Error),
+    #[error("the program does not support checkpoints, because it {0}")]
+    NotResumable(&'static str),
+    #[error("a function is too large for checkpoints; split it, or build with -fno-inline")]
+    TooComplex,
 }

@@ -79,8 +79,13 @@ impl<'a> ModuleIndex<'a> {
     }
 
     pub fn parameters_of(&self, function: u32) -> Result<&[ValType]> {
-        let ty = self.functions.get(function as usize);
-        let parameters = ty.and_then(|ty| self.parameters.get(*ty as usize));
+        self.parameters(
+            *self.functions.get(function as usize).ok_or(RewriteError::IndexOutOfRange)?,
+        )
+    }
+
+    pub fn parameters(&self, type_index: u32) -> Result<&[ValType]> {
+        let parameters = self.parameters.get(type_index as usize);
         parameters.map(Vec::as_slice).ok_or(RewriteError::IndexOutOfRange)
     }
 

@@ -7,7 +7,7 @@
 //! | module | responsibility |
 //! |---|---|
 //! | `pipeline` | the order of the passes, and the version of their output |
-//! | `index`, `validation` | reading a module |
+//! | `index`, `validation`, `control` | reading a module |
 //! | `editor`, `patch` | changing a module |
 //! | `exports` | the exports that the host looks up |
 //! | `bridges`, `signature` | calls whose type differs from that of the function |
@@ -18,11 +18,15 @@
 //! | `threads` | host calls in place of the instructions that block a thread |
 //! | `pool_selection` | which programs may use the warm pool, whose free slots keep pages resident |
 //! | `preemption` | safepoints |
+//! | `resumable` | unwinding and rewinding the stack, for the checkpoints of MPI jobs |
 
 pub mod bridges;
+mod control;
 mod editor;
 mod error;
 pub mod exports;
+#[cfg(test)]
+mod generator;
 mod index;
 pub mod libraries;
 mod patch;
@@ -30,6 +34,7 @@ mod pipeline;
 mod pool_selection;
 pub mod preemption;
 mod pruning;
+pub mod resumable;
 mod signature;
 pub mod snapshots;
 mod stack_checks;
@@ -37,6 +42,7 @@ pub mod threads;
 mod validation;
 
 pub use error::RewriteError;
-pub use pipeline::{ModuleProperties, TRANSFORM_VERSION, rewrite};
+pub use pipeline::{ModuleProperties, TRANSFORM_VERSION, make_resumable, rewrite};
 pub use pool_selection::MAX_WARM_TABLE_ELEMENTS;
 pub use signature::{Scalar, Signature};
+pub use stack_checks::RED_ZONE;

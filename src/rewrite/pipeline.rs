@@ -2,15 +2,19 @@
 
 use std::borrow::Cow;
 
+use wasmparser::ExternalKind;
+
 use crate::error::Result;
 use crate::index::ModuleIndex;
 use crate::libraries::{self, LibraryRequirements};
 use crate::validation::validate;
-use crate::{bridges, pool_selection, preemption, pruning, snapshots, stack_checks, threads};
+use crate::{
+    bridges, pool_selection, preemption, pruning, resumable, snapshots, stack_checks, threads,
+};
 
 /// The version of the result of [`rewrite`]. Increment it when that changes, so that native code
 /// from older nodes is not reused. A test holds a hash of each version's output.
-pub const TRANSFORM_VERSION: u32 = 10;
+pub const TRANSFORM_VERSION: u32 = 11;
 
 /// What the passes found out about a module.
 #[derive(Debug, Default, Clone, Copy)]
@@ -19,6 +23,8 @@ pub struct ModuleProperties {
     pub uses_threads: bool,
     pub allows_warm_pool: bool,
     is_from_c: bool,
+    /// Whether it is the result of [`make_resumable`], whose passes must not be repeated.
+    is_resumable: bool,
 }
 
 /// The modules to which a pass applies.
@@ -32,18 +38,37 @@ enum PassScope {
 /// Returns the new module, or `None` if it changes nothing.
 type Pass = fn(&ModuleIndex<'_>, &mut ModuleProperties) -> Result<Option<Vec<u8>>>;
 
+/// This is first, because other passes drop the section that names the compiler.
+const INSPECT: Pass = |module, found| {
+    // A malformed custom section does not make a module invalid.
+    found.is_from_c = bridges::is_from_c(module).unwrap_or(false);
+    found.uses_threads = module.imports_shared_memory();
+    found.is_resumable = module.export(resumable::STATE_EXPORT, ExternalKind::Global).is_some();
+    Ok(None)
+};
+const BRIDGE_DIRECT_CALLS: Pass = |module, found| match found.is_resumable {
+    true => Ok(None),
+    false => bridges::bridge_direct_calls(module),
+};
+const PRUNE: Pass =
+    |module, found| if found.is_resumable { Ok(None) } else { pruning::prune(module) };
+
+/// Direct bridges come first, because they add calls.
+const RESUMABLE_PASSES: &[(PassScope, Pass)] = &[
+    (PassScope::All, INSPECT),
+    (PassScope::All, BRIDGE_DIRECT_CALLS),
+    (PassScope::Programs, PRUNE),
+    (PassScope::All, |module, found| resumable::prepare(module, found.is_from_c).map(Some)),
+    (PassScope::All, |module, _| resumable::add_imports(module).map(Some)),
+    (PassScope::All, |module, _| resumable::instrument(module).map(Some)),
+];
+
 const PASSES: &[(PassScope, Pass)] = &[
-    // This is first, because other passes drop the section that names the compiler.
-    (PassScope::All, |module, found| {
-        // A malformed custom section does not make a module invalid.
-        found.is_from_c = bridges::is_from_c(module).unwrap_or(false);
-        found.uses_threads = module.imports_shared_memory();
-        Ok(None)
-    }),
-    (PassScope::All, |module, _| bridges::bridge_direct_calls(module)),
+    (PassScope::All, INSPECT),
+    (PassScope::All, BRIDGE_DIRECT_CALLS),
     (PassScope::Libraries, |module, _| libraries::add_plt(module)),
     (PassScope::Libraries, |module, _| libraries::bind_self_imports(module)),
-    (PassScope::Programs, |module, _| pruning::prune(module)),
+    (PassScope::Programs, PRUNE),
     (PassScope::Programs, |module, _| snapshots::export_globals(module)),
     (PassScope::All, |module, _| stack_checks::add_stack_checks(module)),
     (PassScope::All, |module, _| threads::add_hooks(module)),
@@ -62,6 +87,14 @@ const PASSES: &[(PassScope, Pass)] = &[
 /// which validates it again.
 pub fn rewrite(wasm: &[u8]) -> Result<(Vec<u8>, ModuleProperties)> {
     run_passes(wasm, PASSES)
+}
+
+/// Returns the [resumable] form of an untrusted program, which is an input for [`rewrite`].
+pub fn make_resumable(wasm: &[u8]) -> Result<Vec<u8>> {
+    let (wasm, _) = run_passes(wasm, RESUMABLE_PASSES)?;
+    // The added locals and globals may exceed a limit.
+    validate(&wasm)?;
+    Ok(wasm)
 }
 
 fn run_passes(wasm: &[u8], passes: &[(PassScope, Pass)]) -> Result<(Vec<u8>, ModuleProperties)> {
@@ -88,7 +121,8 @@ mod tests {
 
     /// The hash of the output for [`INPUTS`] in each version. Replace the last hash only if the
     /// inputs have changed and the passes have not.
-    const GOLDEN_HASHES: &[(u32, &str)] = &[(9, "3c6a6c086479bc4b"), (10, "3c6a6c086479bc4b")];
+    const GOLDEN_HASHES: &[(u32, &str)] =
+        &[(9, "3c6a6c086479bc4b"), (10, "3c6a6c086479bc4b"), (11, "3c6a6c086479bc4b")];
     const INPUTS: [&str; 4] = [
         include_str!("golden/program.wat"),
         include_str!("golden/library.wat"),

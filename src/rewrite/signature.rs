@@ -8,7 +8,7 @@ use wasm_encoder::{InstructionSink, ValType};
 use wasmparser::FuncType;
 
 /// Functions with more parameters are not bridged, which bounds the size of the generated code.
-const MAX_PARAMETERS: usize = 32;
+const MAX_PARAMETERS: usize = 48;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Scalar {

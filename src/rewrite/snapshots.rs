@@ -30,15 +30,20 @@ pub(crate) fn export_globals(module: &ModuleIndex<'_>) -> Result<Option<Vec<u8>>
         return Ok(None);
     }
     let mut editor = ModuleEditor::new(module);
-    for (index, _) in (0..).zip(&module.globals).filter(|(_, (_, global))| global.ty.mutable) {
-        editor.add_export(&format!("{GLOBAL_PREFIX}{index}"), ExportKind::Global, index);
-    }
-    editor.add_export(MARKER, ExportKind::Func, entry.index);
+    add_exports(module, &mut editor, entry.index);
     editor.finish().map(Some)
 }
 
+/// Exports the mutable globals, and the function `entry` as the marker.
+pub(crate) fn add_exports(module: &ModuleIndex<'_>, editor: &mut ModuleEditor<'_>, entry: u32) {
+    for (index, _) in (0..).zip(&module.globals).filter(|(_, (_, global))| global.ty.mutable) {
+        editor.add_export(&format!("{GLOBAL_PREFIX}{index}"), ExportKind::Global, index);
+    }
+    editor.add_export(MARKER, ExportKind::Func, entry);
+}
+
 /// Whether a snapshot can hold all of the module's state.
-fn qualifies(module: &ModuleIndex<'_>) -> Result<bool> {
+pub(crate) fn qualifies(module: &ModuleIndex<'_>) -> Result<bool> {
     let [memory] = module.memories[..] else { return Ok(false) };
     let is_shared = module.imports_shared_memory();
     let is_plain = !memory.memory64 && !memory.shared && memory.page_size_log2.is_none();

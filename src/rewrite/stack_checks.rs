@@ -18,7 +18,7 @@ use crate::index::{ModuleIndex, i32_constant};
 use crate::patch::Immediate;
 
 /// The bytes below the stack pointer that LLVM lets a leaf function use without moving it.
-const RED_ZONE: i32 = 128;
+pub const RED_ZONE: i32 = 128;
 /// A library does not know the size of its program's stack, only that the stack starts at address
 /// 0 and that an overflow wraps around. It therefore traps if the pointer is above this address.
 const MAX_LIBRARY_STACK: u32 = 3 << 30;

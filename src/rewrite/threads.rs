@@ -12,6 +12,7 @@ use wasmparser::Operator;
 use crate::editor::{ModuleEditor, Renumbering};
 use crate::error::{Result, RewriteError};
 use crate::index::ModuleIndex;
+use crate::resumable;
 
 pub const HOOK_MODULE: &str = "faasm:threads";
 
@@ -38,15 +39,18 @@ const NOTIFY: u32 = 4;
 const GROW: u32 = 5;
 
 /// Imports that do not use the call's resources, so that threads can call them concurrently.
-const WITHOUT_RESOURCES: [(&str, &str); 8] = [
+const WITHOUT_RESOURCES: [(&str, &str); 11] = [
     ("wasi", "thread-spawn"),
     ("faasm", "thread_exit"),
     ("faasm", "thread_count"),
     ("faasm", "futex_wait"),
+    ("faasm", "gemm"),
     ("wasi_snapshot_preview1", "sched_yield"),
     ("wasi_snapshot_preview1", "clock_time_get"),
     ("env", "MPI_Wtime"),
     ("env", "PMPI_Wtime"),
+    (resumable::IMPORT_MODULE, resumable::PUSH_IMPORT),
+    (resumable::IMPORT_MODULE, resumable::POP_IMPORT),
 ];
 
 /// Returns the rewritten module, or `None` if it does not import a shared memory.
@@ -155,6 +159,25 @@ mod tests {
                 (return_call 9)))"#
         );
         assert_eq!(rewritten(&before).unwrap(), Some(wat::parse_str(after).unwrap()));
+    }
+
+    #[test]
+    fn threads_do_not_take_turns_in_matrix_products() {
+        let calls_in_wrapper = |name: &str| {
+            let module = rewritten(&format!(r#"(import "faasm" "{name}" (func)) {MEMORY} (func)"#));
+            let module = module.unwrap().unwrap();
+            let wrapper = wasmparser::Parser::new(0).parse_all(&module).find_map(|it| match it {
+                Ok(wasmparser::Payload::CodeSectionEntry(body)) => body.get_operators_reader().ok(),
+                _ => None,
+            });
+            wrapper
+                .unwrap()
+                .into_iter()
+                .filter(|it| matches!(it, Ok(Operator::Call { .. })))
+                .count()
+        };
+        assert_eq!(calls_in_wrapper("cancel"), 3);
+        assert_eq!(calls_in_wrapper("gemm"), 1);
     }
 
     #[test]

@@ -261,6 +261,10 @@ impl Scheduler {
         self.inner.draining.store(draining, Ordering::SeqCst);
     }
 
+    pub fn is_stopping(&self) -> bool {
+        self.inner.stopping.load(Ordering::SeqCst)
+    }
+
     pub fn is_draining(&self) -> bool {
         self.inner.draining.load(Ordering::SeqCst)
     }

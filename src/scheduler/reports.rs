@@ -26,6 +26,8 @@ pub struct NodeCapacity {
     pub free: u32,
     /// The number of its guest workers.
     pub cores: u32,
+    /// The bytes of memory that further calls can take.
+    pub memory_free: u64,
 }
 
 impl Scheduler {
@@ -125,6 +127,7 @@ impl Scheduler {
                 node,
                 free: report.capacity.free_instance_permits,
                 cores: report.workers.max(1),
+                memory_free: report.memory_free,
             })
             .collect();
         nodes.sort_by_key(|it| (it.node != me, it.node));

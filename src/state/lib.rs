@@ -29,7 +29,7 @@
 //! | `outbound`, `own_writes` | Replication messages |
 //! | `rows`, `row_ops` | Storage of durable calls |
 //! | `trees`, `tree_log`, `tree_values`, `content_cache` | Storage of file trees |
-//! | `tree_pins`, `tree_sweep`, `tree_repair` | Their garbage collection and repair |
+//! | `tree_pins`, `tree_sweep`, `tree_repair`, `tree_rollback` | Their garbage collection, repair and rollback |
 //! | `fake` | An in-memory global tier, for tests |
 
 pub mod access;
@@ -71,6 +71,7 @@ pub mod stream;
 mod tree_log;
 mod tree_pins;
 pub mod tree_repair;
+mod tree_rollback;
 #[cfg(test)]
 mod tree_sim;
 pub mod tree_sweep;

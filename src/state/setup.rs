@@ -164,8 +164,26 @@ impl State {
     }
 
     /// The quota of a user, in bytes.
-    pub(super) fn user_bytes(&self) -> u64 {
+    pub fn user_bytes(&self) -> u64 {
         self.inner.user_bytes
+    }
+
+    /// The bytes that a user stores on all shards, or `None` if a primary does not reply.
+    pub async fn used_bytes(&self, user: &str, deadline: Instant) -> Option<u64> {
+        let StateInner { me, net, consensus, driver_handle, .. } = &*self.inner;
+        let local = *driver_handle.usage(vec![user.to_owned()]).await?.first()?;
+        let nodes: BTreeSet<NodeId> = consensus.shards().iter().map(|(_, it)| it.owner).collect();
+        let request = &StateNodeRequest::Usage(vec![(user.to_owned(), local)]);
+        let requests = nodes.into_iter().filter(|node| node != me).map(|node| async move {
+            match query_node(net, node, request, deadline).await? {
+                StateNodeResponse::Usage(used) => used.first().copied(),
+                _ => None,
+            }
+        });
+        join_all(requests)
+            .await
+            .into_iter()
+            .try_fold(local, |sum, it| Some(sum.saturating_add(it?)))
     }
 
     pub fn local(&self) -> &LocalTier {
@@ -178,7 +196,7 @@ impl State {
     }
 
     /// Lists values on the shards that this node serves.
-    pub(super) async fn list_served(&self, list: ListValues) -> Vec<ListedValue> {
+    pub async fn list_served(&self, list: ListValues) -> Vec<ListedValue> {
         self.inner.driver_handle.list(list).await.map_or_else(Vec::new, |(values, _)| values)
     }
 

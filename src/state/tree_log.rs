@@ -69,17 +69,21 @@ impl StoredTreeLog {
         sessions: Arc<dyn NodeSessions>,
         (user, tree): (String, String),
     ) -> Self {
-        let values = TreeValues::new(global, &user, &tree);
-        let pins = Arc::new(StoredTreePins::new(values.clone()));
+        let log = Self::over(TreeValues::new(global, &user, &tree), sessions);
         // A node may have failed while it held a pin. The tree of a job is deleted as a whole.
         if tree == HOME {
-            pins.request_collection();
+            log.pins.request_collection();
         }
+        log
+    }
+
+    pub(super) fn over(values: TreeValues, sessions: Arc<dyn NodeSessions>) -> Self {
+        let pins = Arc::new(StoredTreePins::new(values.clone()));
         Self { values, sessions, pins, genuine: Mutex::default() }
     }
 
     fn value(&self, value: TreeValue) -> GlobalValue {
-        self.values.named(&value.name())
+        self.values.get(value)
     }
 
     fn log(&self, at: u64) -> GlobalValue {
@@ -321,7 +325,8 @@ impl TreeLog for StoredTreeLog {
     }
 
     fn may_have_pins(&self) -> bool {
-        self.pins.needs_collection()
+        // The pin of a job never expires, and its launcher frees what it has kept.
+        self.pins.needs_collection() && !self.values.shares_pieces()
     }
 
     fn fork_reader(&self) -> Arc<dyn TreeLog> {

@@ -132,9 +132,30 @@ impl StoredTreePins {
     }
 
     pub async fn change(&self, id: u64, change: TreePinChange) -> Result<(), StateError> {
+        self.update(|table| table.apply(id, change).map_err(StateError::Rejected)).await
+    }
+
+    /// Replaces all pins with one that keeps only pieces and never expires. Fails if there is a pin
+    /// with a higher id.
+    pub async fn supersede(&self, id: u64, pieces_until_ms: u64) -> Result<(), StateError> {
+        let storage = Some(PinnedStorage { log: u64::MAX, pieces_until_ms });
+        self.update(|table| {
+            if table.pins.keys().any(|other| *other > id) {
+                return Err(StateError::Unavailable("the job has restarted elsewhere".into()));
+            }
+            table.pins = [(id, StoredTreePin { lease_ms: u64::MAX, renewals: 0, storage })].into();
+            Ok(())
+        })
+        .await
+    }
+
+    async fn update(
+        &self,
+        change: impl Fn(&mut TreePinTable) -> Result<(), StateError>,
+    ) -> Result<(), StateError> {
         for _ in 0..MAX_ATTEMPTS {
             let (mut table, unchanged) = TreePinTable::load(&self.values).await?;
-            table.apply(id, change).map_err(StateError::Rejected)?;
+            change(&mut table)?;
             let stored = table.store(&self.values, unchanged).await;
             self.request_collection();
             if !matches!(stored, Err(StateError::Rejected(OpRejection::Mismatch(_)))) {
@@ -185,20 +206,33 @@ impl StoredTreePins {
 
     /// Returns whether no deferred deletion remains.
     async fn delete_deferred(&self) -> Result<bool, StateError> {
-        let list = self.values.named(DEFERRED);
-        let (names, unchanged) = read_whole(&list).await?;
-        if names.is_empty() {
+        let list = self.deferred().await?;
+        if list.0.is_empty() {
             return Ok(true);
         }
         // The pins are read after the list, which may have entries for a pin that is new.
         let (table, _) = TreePinTable::load(&self.values).await?;
-        let (mut kept, garbage): (Vec<_>, Vec<_>) = String::from_utf8_lossy(&names)
-            .lines()
-            .filter_map(TreeValue::parse)
-            .partition(|value| table.keeps(*value));
-        if garbage.is_empty() && !kept.is_empty() {
-            return Ok(false);
+        self.prune(list, |value| table.keeps(value)).await
+    }
+
+    /// The values whose deletion is deferred, and the condition that the list is unchanged.
+    pub async fn deferred(&self) -> Result<(Vec<TreeValue>, WriteCondition), StateError> {
+        let (names, unchanged) = read_whole(&self.values.named(DEFERRED)).await?;
+        let values = String::from_utf8_lossy(&names).lines().filter_map(TreeValue::parse).collect();
+        Ok((values, unchanged))
+    }
+
+    /// Deletes the values of that list that are not to be kept. Returns whether none remains.
+    pub async fn prune(
+        &self,
+        (values, unchanged): (Vec<TreeValue>, WriteCondition),
+        keeps: impl Fn(TreeValue) -> bool,
+    ) -> Result<bool, StateError> {
+        let (mut kept, garbage): (Vec<_>, Vec<_>) = values.into_iter().partition(|it| keeps(*it));
+        if garbage.is_empty() {
+            return Ok(kept.is_empty());
         }
+        let list = self.values.named(DEFERRED);
         kept.extend(self.values.delete(garbage).await);
         match replace_or_delete(list, lines(&kept).as_bytes(), unchanged).await {
             // Deleting the same values again later is harmless.

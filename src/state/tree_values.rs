@@ -40,6 +40,13 @@ impl TreeValue {
         Some(Self::Piece(PieceId { created_ms, random, pack_len }))
     }
 
+    pub fn piece(self) -> Option<PieceId> {
+        match self {
+            Self::Piece(piece) => Some(piece),
+            Self::Pointer | Self::Log(_) => None,
+        }
+    }
+
     pub fn name(self) -> String {
         match self {
             Self::Pointer => "newest".to_owned(),
@@ -57,11 +64,23 @@ pub struct TreeValues {
     global: Arc<dyn GlobalTier>,
     user: String,
     prefix: String,
+    /// The prefix of the logs and of the pointer to them.
+    log_prefix: String,
 }
 
 impl TreeValues {
     pub fn new(global: Arc<dyn GlobalTier>, user: &str, tree: &str) -> Self {
-        Self { global, user: user.to_owned(), prefix: format!("{FILE_KEY_PREFIX}{tree}/") }
+        let prefix = format!("{FILE_KEY_PREFIX}{tree}/");
+        Self { global, user: user.to_owned(), log_prefix: prefix.clone(), prefix }
+    }
+
+    /// The values of another tree, which shares this one's pieces and pins.
+    pub fn with_logs_in(self, tree: &str) -> Self {
+        Self { log_prefix: format!("{FILE_KEY_PREFIX}{tree}/"), ..self }
+    }
+
+    pub fn shares_pieces(&self) -> bool {
+        self.prefix != self.log_prefix
     }
 
     pub fn global(&self) -> &Arc<dyn GlobalTier> {
@@ -69,15 +88,24 @@ impl TreeValues {
     }
 
     pub fn named(&self, name: &str) -> GlobalValue {
-        let key = StateKey { user: self.user.clone(), key: format!("{}{name}", self.prefix) };
+        self.at(&self.prefix, name)
+    }
+
+    pub fn get(&self, value: TreeValue) -> GlobalValue {
+        let prefix = if value.piece().is_some() { &self.prefix } else { &self.log_prefix };
+        self.at(prefix, &value.name())
+    }
+
+    fn at(&self, prefix: &str, name: &str) -> GlobalValue {
+        let key = StateKey { user: self.user.clone(), key: format!("{prefix}{name}") };
         GlobalValue::new(self.global.clone(), key)
     }
 
     /// Deletes values, and returns those that may still exist.
     pub async fn delete(&self, values: Vec<TreeValue>) -> Vec<TreeValue> {
-        let values = values.into_iter().map(|value| self.named(&value.name())).collect();
+        let values = values.into_iter().map(|value| self.get(value)).collect();
         let remaining = delete_all(values).await;
-        let parse = |value: &GlobalValue| TreeValue::parse(&value.key().key[self.prefix.len()..]);
+        let parse = |value: &GlobalValue| TreeValue::parse(value.key().key.rsplit_once('/')?.1);
         remaining.iter().filter_map(parse).collect()
     }
 }

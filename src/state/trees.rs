@@ -19,6 +19,7 @@ use super::global::GlobalTier;
 use super::setup::State;
 use super::stream::GlobalValue;
 use super::tree_log::StoredTreeLog;
+use super::tree_rollback::{KeyLister, StoredRollback, attempt_tree_name};
 use super::tree_values::{HOME, delete_all};
 
 /// How long an unused tree stays mounted, so that its user's next call need not load it again.
@@ -28,6 +29,8 @@ const MAX_IDLE_TREES: usize = 1_000;
 /// Threads for all trees: with two, the compaction of one tree does not stop the others.
 const THREADS: usize = 2;
 const LIST_TIMEOUT: Duration = Duration::from_secs(15);
+/// A job that restarts waits for this listing, which only serves to free storage early.
+const RESTART_LIST_TIMEOUT: Duration = Duration::from_millis(500);
 pub(super) const PAGE_SIZE: u32 = 1_000;
 
 /// A tree, and when it was last requested.
@@ -91,24 +94,32 @@ impl StateTrees {
     }
 
     fn tree(&self, user: &Name, tree: String, is_job: bool) -> Arc<TreeMount> {
+        self.get_or_mount(user, &tree, || {
+            let (global, sessions) = (self.state.global(), self.state.sessions());
+            let log = StoredTreeLog::new(global, sessions, (user.to_string(), tree.clone()));
+            let new_cache =
+                || Arc::new(StoredContentCache::new(self.state.clone(), user.to_string()));
+            let cache = is_job.then(|| new_cache() as Arc<dyn ContentCache>);
+            TreeMount::with_content_cache(Arc::new(log), cache, self.budget.clone(), &self.handle)
+        })
+    }
+
+    fn get_or_mount(
+        &self,
+        user: &Name,
+        tree: &str,
+        mount: impl FnOnce() -> Arc<TreeMount>,
+    ) -> Arc<TreeMount> {
         let now = Instant::now();
         if self.mounted.lock().len() > MAX_IDLE_TREES {
             self.evict(Duration::ZERO);
         }
         let mut mounted = self.mounted.lock();
-        let key = (user.clone(), tree.clone());
+        let key = (user.clone(), tree.to_owned());
         if mounted.get(&key).is_some_and(|(mount, _)| mount.is_broken()) {
             mounted.remove(&key);
         }
-        let (mount, last_used) = mounted.entry(key).or_insert_with(|| {
-            let (global, sessions) = (self.state.global(), self.state.sessions());
-            let log = StoredTreeLog::new(global, sessions, (user.to_string(), tree));
-            let new_cache =
-                || Arc::new(StoredContentCache::new(self.state.clone(), user.to_string()));
-            let cache = is_job.then(|| new_cache() as Arc<dyn ContentCache>);
-            let budget = self.budget.clone();
-            (TreeMount::with_content_cache(Arc::new(log), cache, budget, &self.handle), now)
-        });
+        let (mount, last_used) = mounted.entry(key).or_insert_with(|| (mount(), now));
         *last_used = now;
         mount.quota.get_or_init(|| self.state.user_bytes());
         mount.clone()
@@ -128,6 +139,20 @@ impl FileTrees for StateTrees {
         self.tree(user, job_tree_name(job, attempt), true)
     }
 
+    fn checkpointed_tree(&self, user: &Name, job: CallId, attempt: u32) -> Arc<TreeMount> {
+        self.get_or_mount(user, &attempt_tree_name(job, attempt), || {
+            let (state, owner) = (self.state.clone(), user.to_string());
+            let list: KeyLister = Box::new(move |prefix| {
+                Box::pin(list_keys(state.clone(), owner.clone(), prefix, RESTART_LIST_TIMEOUT))
+            });
+            let storage = StoredRollback::new(self.global(), user.as_str(), (job, attempt), list);
+            let log = StoredTreeLog::over(storage.values(), self.state.sessions());
+            let mount = TreeMount::with_log(Arc::new(log), self.budget.clone(), &self.handle);
+            mount.rollback.get_or_init(|| Arc::new(storage));
+            mount
+        })
+    }
+
     fn delete_job_tree(&self, user: &Name, (job, attempt): (CallId, u32), had_files: bool) {
         let tree = job_tree_name(job, attempt);
         self.mounted.lock().remove(&(user.clone(), tree.clone()));
@@ -143,18 +168,23 @@ impl FileTrees for StateTrees {
 async fn delete_job_tree(state: State, user: String, prefix: String) {
     for delay in [Duration::ZERO, IDLE_TIMEOUT] {
         tokio::time::sleep(delay).await;
-        let mut after: Option<StateKey> = None;
-        loop {
-            let list =
-                ListValues { user: user.clone(), prefix: prefix.clone(), after, limit: PAGE_SIZE };
-            let (page, _) = state.list(list, Instant::now() + LIST_TIMEOUT).await;
-            after = page.last().map(|last| last.key.clone());
-            if after.is_none() {
-                break;
-            }
-            let values = page.into_iter().map(|value| GlobalValue::new(state.global(), value.key));
-            // The sweep deletes any that remain.
-            delete_all(values.collect()).await;
+        let keys = list_keys(state.clone(), user.clone(), prefix.clone(), LIST_TIMEOUT).await;
+        // The sweep deletes any that remain.
+        delete_all(keys.into_iter().map(|key| GlobalValue::new(state.global(), key)).collect())
+            .await;
+    }
+}
+
+/// Lists the keys with a prefix, without those of nodes that take longer than `timeout` for a page.
+async fn list_keys(state: State, user: String, prefix: String, timeout: Duration) -> Vec<StateKey> {
+    let mut keys = Vec::new();
+    loop {
+        let (user, prefix, after) = (user.clone(), prefix.clone(), keys.last().cloned());
+        let list = ListValues { user, prefix, after, limit: PAGE_SIZE };
+        let (page, _) = state.list(list, Instant::now() + timeout).await;
+        if page.is_empty() {
+            return keys;
         }
+        keys.extend(page.into_iter().map(|value| value.key));
     }
 }

@@ -6,6 +6,7 @@ use faasm_types::errno::CallError;
 use faasm_types::id::{Attempt, BlobHash, CallId, Incarnation, NodeId};
 use rkyv::{Archive, Deserialize, Serialize};
 
+use crate::checkpoints::CheckpointReply;
 use crate::endpoint::{EndpointMessage, EndpointRequest, HttpSummary};
 use crate::function::{FunctionLimits, PlacementPolicy, UploadOptions};
 use crate::jobs::{JobMessage, JobRecord, JobRequest, RankExitReport, RankSummary};
@@ -244,6 +245,8 @@ pub enum CallMessage {
     ScheduledDone(Box<CallDone>, Box<ResourceReport>, u64),
     /// The parent no longer needs this attempt's output. Since protocol version 13.
     ReleaseOutput(CallId, Attempt),
+    /// The sender is draining, so the receiver should adopt this job. Since protocol version 13.
+    Adopt(CallId),
 }
 
 /// The status of a root call.
@@ -396,6 +399,8 @@ pub enum CallReply {
     EndpointRecord(Box<CallRecord>, Box<HttpSummary>),
     /// The response to [`CallRequest::Children`]; `None` if the call has not chained any.
     Children(Option<Box<ChildSummary>>),
+    /// The response to [`JobRequest::Checkpoint`].
+    Checkpoint(Box<CheckpointReply>),
 }
 
 /// A line of `faasm ps`.

@@ -7,6 +7,7 @@ use faasm_types::id::{BlobHash, NodeId};
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::actors::ActorMode;
+use super::checkpoints::RankStart;
 use super::cpus::Cpus;
 use super::domain;
 use super::endpoint::OnDisconnect;
@@ -232,6 +233,10 @@ pub struct FunctionSettings {
     #[serde(skip_serializing_if = "String::is_empty")]
     #[schemars(skip)]
     pub encrypted_secrets: String,
+    /// Set only in the copy of a version that the ranks of a job with checkpoints run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(skip)]
+    pub rank_start: Option<RankStart>,
 }
 
 /// A blob that belongs to a function.
@@ -338,6 +343,7 @@ impl FunctionSettings {
             image: None,
             image_key: String::new(),
             encrypted_secrets: String::new(),
+            rank_start: None,
             ..self.clone()
         }
     }

@@ -4,6 +4,7 @@
 use faasm_types::id::NodeId;
 use rkyv::{Archive, Deserialize, Serialize};
 
+use super::checkpoints::{CheckpointRequest, Departure};
 use super::processes::{JobExpansion, ProcessRequest, ProcessResult};
 
 /// Up to this many ranks, traffic is recorded per pair of ranks; above it, per pair of nodes.
@@ -26,6 +27,8 @@ pub enum JobMessage {
     /// Announced ranks will not start. The fields are the attempt, the first rank and their number.
     /// Withdrawing the initial ranks ends the attempt; protocol version 12 ignores that.
     Withdraw(u32, u32, u32),
+    /// The ranks of this attempt should move off the sender. Since protocol version 13.
+    Departing(u32, Departure),
 }
 
 /// Identifies a request of a rank to its launcher.
@@ -50,6 +53,8 @@ pub enum JobRequest {
     WillWriteFiles,
     /// Announces spawned ranks. The reply is `Done` once the receiver can route their messages.
     Expand(Box<JobExpansion>),
+    /// Since protocol version 13.
+    Checkpoint(Box<CheckpointRequest>),
 }
 
 /// Reserves instance permits for ranks of a job, either for all of them or for none.

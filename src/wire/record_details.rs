@@ -8,6 +8,8 @@ use faasm_types::id::{CallId, NodeId};
 use rkyv::Archive;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use super::checkpoints::{CheckpointEvent, CheckpointHistory};
+
 /// The number of failed children that a summary identifies. Later ones are only counted.
 pub const MAX_LISTED_FAILURES: usize = 10;
 /// The length in bytes to which a summary truncates an error's explanation.
@@ -31,6 +33,9 @@ pub struct RecordDetails {
     /// What the call is waiting for. It is computed for each lookup, and never stored.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub wait_reason: Option<String>,
+    /// Set for a job with checkpoints.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub checkpoints: Option<Box<CheckpointHistory>>,
 }
 
 impl RecordDetails {
@@ -52,7 +57,10 @@ impl RecordDetails {
     /// The variable part of its size in memory.
     pub fn heap_size(&self) -> usize {
         let request = self.request.as_ref().map_or(0, |it| request_size(&it.args, &it.input));
-        request + self.children.as_ref().map_or(0, |children| children.heap_size())
+        let events = self.checkpoints.as_ref().map_or(0, |history| history.events.len());
+        request
+            + events * size_of::<CheckpointEvent>()
+            + self.children.as_ref().map_or(0, |children| children.heap_size())
     }
 }
 

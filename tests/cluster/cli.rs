@@ -1,6 +1,7 @@
 //! The command line as its users type it, against clusters of real processes.
 
 mod actors;
+mod checkpoints;
 mod endpoints;
 mod reservations;
 mod terminal;

@@ -98,6 +98,11 @@ fn array_expressions_and_arrays_larger_than_the_stack() {
 }
 
 #[test]
+fn matrix_products_and_lapack() {
+    assert_prints_as_with_gfortran("-fopenmp matmul.f90 -llapack -lblas");
+}
+
+#[test]
 fn assignments_of_sections_of_any_shape() {
     assert_prints_as_with_gfortran("sections.f90");
 }

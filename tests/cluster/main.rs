@@ -36,6 +36,7 @@ mod installed;
 mod jobs;
 mod large_listing;
 mod layers;
+mod links;
 mod listings;
 mod memory;
 mod monitor;

@@ -36,6 +36,7 @@ mod long {
         dependencies,
         deployment,
         examples,
+        extensions,
         functions,
         generated_client,
         mpi4py,

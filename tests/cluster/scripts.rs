@@ -19,3 +19,8 @@ fn release_check() {
 fn toolchain_setup() {
     unittest(DIRECTORY, "test_toolchains");
 }
+
+#[test]
+fn prebuilt_runtimes() {
+    unittest(DIRECTORY, "test_prebuilt");
+}

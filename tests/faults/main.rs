@@ -12,6 +12,7 @@ mod raft;
 
 mod actors;
 mod chaos;
+mod checkpoints;
 mod child_outputs;
 mod durable_calls;
 mod fanouts;

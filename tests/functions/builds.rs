@@ -59,6 +59,20 @@ fn cmake_finds_the_users_libraries_but_not_the_hosts() {
 }
 
 #[test]
+fn blas_computes_the_same_as_openblas() {
+    if succeeds("pkg-config openblas") {
+        compare("blas");
+    }
+}
+
+#[test]
+fn build_systems_find_blas_and_lapack() {
+    if succeeds("cmake --version; pkg-config lapacke openblas") {
+        compare("lapack");
+    }
+}
+
+#[test]
 fn x86_intrinsics_are_simd_instructions_with_the_same_results() {
     if succeeds("grep -qw avx2 /proc/cpuinfo") {
         compare("intrinsics");

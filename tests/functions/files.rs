@@ -29,6 +29,10 @@ impl FileTrees for Trees {
         self.user_tree(user)
     }
 
+    fn checkpointed_tree(&self, user: &Name, job: CallId, attempt: u32) -> Arc<TreeMount> {
+        self.job_tree(user, job, attempt)
+    }
+
     fn delete_job_tree(&self, _: &Name, _: (CallId, u32), _: bool) {}
 }
 

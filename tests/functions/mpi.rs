@@ -10,6 +10,7 @@ mod kernels;
 mod native;
 mod nodes;
 mod p2p;
+mod restores;
 mod rma;
 mod tools;
 mod topo;

@@ -1,5 +1,8 @@
 //! Runs MPI programs in the test process, on one or several nodes.
 
+mod files;
+mod restores;
+
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
@@ -15,8 +18,20 @@ use crate::guests::guest_bytes;
 use crate::instances::{InstancePool, main_call};
 use crate::mpi_nodes::{MpiNode, connect_nodes};
 use crate::reordering;
+use files::FileCluster;
+pub use restores::{RestoreSchedule, RestoredJob};
 
 const JOB_TIMEOUT: Duration = Duration::from_secs(300);
+/// Ranks of these programs continue after another has failed or finalized, which never happens in a
+/// job with checkpoints.
+const SURVIVE_FAILURES: [&str; 6] = [
+    "mpi/coll_failure",
+    "mpi/coll_interrupted",
+    "mpi/env_failures",
+    "mpi/env_pending",
+    "mpi/p2p_finalized",
+    "mpi/rma_failure",
+];
 
 /// A running rank, and the channel for its outcome.
 type Started = (Arc<CallControl>, mpsc::Receiver<TaskOutcome>);
@@ -38,10 +53,13 @@ enum Placement {
 pub struct Ranks {
     placement: Placement,
     nodes: Vec<MpiNode>,
+    files: Option<FileCluster>,
     /// Declared after the nodes, so that its runtime outlives them.
     pool: InstancePool,
     /// The input of each rank.
     pub input: Bytes,
+    /// Set by `FAASM_MPI_RESTORES`.
+    restores: Option<RestoreSchedule>,
     job: Mutex<CallId>,
 }
 
@@ -69,6 +87,13 @@ impl Ranks {
         Self { nodes, ..node }
     }
 
+    /// Like [`linked`](Self::linked), but the ranks of a job with restores share their files.
+    pub fn with_shared_files(nodes: u64) -> Self {
+        let linked = Self::linked(nodes);
+        let files = FileCluster::start(nodes as usize, linked.pool.control.handle().clone());
+        Self { files: Some(files), ..linked }
+    }
+
     /// Sets the node of each rank for the following jobs.
     pub fn place(&mut self, on: &[u64]) {
         self.placement = Placement::Nodes(on.to_vec());
@@ -87,29 +112,30 @@ impl Ranks {
             setup.imports = faasm::mpi::dispatch::link;
         });
         let (placement, nodes, job) = (Placement::SharedMemory, Vec::new(), Mutex::new(CallId(0)));
-        let input = Bytes::new();
-        Self { placement, nodes, pool, job, input }
+        let (input, restores) = (Bytes::new(), RestoreSchedule::from_environment());
+        Self { placement, nodes, files: None, pool, job, input, restores }
+    }
+
+    fn describe(&self, wasm: Bytes, args: &[&str]) -> CallDescription {
+        let mut entry = self.pool.register(wasm);
+        entry.limits.log = 1 << 20;
+        CallDescription { input: self.input.clone(), ..main_call("tester", entry, args) }
     }
 
     /// Starts the ranks of a job.
     fn start(&self, wasm: Bytes, ranks: u32, args: &[&str]) -> Vec<Started> {
-        let mut entry = self.pool.register(wasm);
-        entry.limits.log = 1 << 20;
-        let (entry, endpoint) = (Arc::new(entry), self.job(ranks));
+        let (call, endpoint) = (self.describe(wasm, args), self.job(ranks, 0));
         let start = |rank| {
-            let call = CallDescription {
-                input: self.input.clone(),
-                ..main_call("tester", entry.clone(), args)
-            };
-            self.pool.start(call, |task| {
+            self.pool.start(CallDescription { call: CallId::random(), ..call.clone() }, |task| {
                 task.rank = Some(new_rank_state(endpoint(rank, &task.control)));
             })
         };
         (0..ranks).map(start).collect()
     }
 
-    /// Creates the world of a new job.
-    fn job(&self, ranks: u32) -> EndpointFactory<'_> {
+    /// Creates the world of a new job, with each rank `rotation` nodes after its own. Every
+    /// third rotation puts all ranks on one node instead.
+    fn job(&self, ranks: u32, rotation: u64) -> EndpointFactory<'_> {
         let world = match &self.placement {
             Placement::SharedMemory => RankWorld::local(ranks, self.pool.control.handle().clone()),
             Placement::MessagesOnly => {
@@ -119,7 +145,9 @@ impl Ranks {
                 assert_eq!(on.len(), ranks as usize, "each rank needs a node");
                 let world = CallId::random();
                 *self.job.lock() = world;
-                let nodes: Vec<_> = on.iter().map(|node| NodeId(*node)).collect();
+                let count = if rotation % 3 == 2 { 1 } else { self.nodes.len() as u64 };
+                let rotate = |node| NodeId((node - 1 + rotation) % count + 1);
+                let nodes: Vec<_> = on.iter().copied().map(rotate).collect();
                 return Box::new(move |rank, control| {
                     let node = self.nodes.iter().find(|node| node.id == nodes[rank as usize]);
                     let assignment = RankAssignment::new(world, 1, rank, nodes.clone());
@@ -147,26 +175,12 @@ impl Ranks {
         ranks: u32,
         args: &[&str],
     ) -> Vec<TaskOutcome> {
-        let started = self.start(wasm.clone(), ranks, args);
-        let deadline = Instant::now() + JOB_TIMEOUT;
-        let mut outcomes: Vec<TaskOutcome> = Vec::new();
-        for (rank, (_, outcome)) in started.iter().enumerate() {
-            let left = deadline.saturating_duration_since(Instant::now());
-            if let Ok(outcome) = outcome.recv_timeout(left) {
-                outcomes.push(outcome);
-                continue;
-            }
-            started.iter().for_each(|(control, _)| control.terminate(TerminationReason::Cancelled));
-            let others = started[rank..].iter();
-            let others = others.filter_map(|(_, o)| o.recv_timeout(Duration::from_secs(5)).ok());
-            let logs: Vec<String> = (outcomes.into_iter().chain(others).enumerate())
-                .map(|(rank, o)| {
-                    format!("rank {rank}: {:?}: {}", o.result, String::from_utf8_lossy(&o.log))
-                })
-                .collect();
-            panic!("{program}: rank {rank} of {ranks} does not terminate\n{}", logs.join("\n"));
-        }
-        outcomes
+        let Some(schedule) = self.restores.filter(|_| !SURVIVE_FAILURES.contains(&program)) else {
+            return wait_for_ranks(program, &self.start(wasm.clone(), ranks, args));
+        };
+        let job = self.run_restoring((program, wasm), ranks, args, schedule);
+        job.assert_follows(program, schedule);
+        job.outcomes
     }
 
     /// Runs a module, and cancels the ranks that are still running after the timeout.
@@ -222,4 +236,27 @@ impl Ranks {
             .collect();
         assert!(failed.is_empty(), "{program} on {ranks} ranks\n{}", failed.join("\n"));
     }
+}
+
+fn wait_for_ranks(program: &str, started: &[Started]) -> Vec<TaskOutcome> {
+    let ranks = started.len();
+    let deadline = Instant::now() + JOB_TIMEOUT;
+    let mut outcomes: Vec<TaskOutcome> = Vec::new();
+    for (rank, (_, outcome)) in started.iter().enumerate() {
+        let left = deadline.saturating_duration_since(Instant::now());
+        if let Ok(outcome) = outcome.recv_timeout(left) {
+            outcomes.push(outcome);
+            continue;
+        }
+        started.iter().for_each(|(control, _)| control.terminate(TerminationReason::Cancelled));
+        let others = started[rank..].iter();
+        let others = others.filter_map(|(_, o)| o.recv_timeout(Duration::from_secs(5)).ok());
+        let logs: Vec<String> = (outcomes.into_iter().chain(others).enumerate())
+            .map(|(rank, o)| {
+                format!("rank {rank}: {:?}: {}", o.result, String::from_utf8_lossy(&o.log))
+            })
+            .collect();
+        panic!("{program}: rank {rank} of {ranks} does not terminate\n{}", logs.join("\n"));
+    }
+    outcomes
 }

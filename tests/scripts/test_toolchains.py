@@ -141,6 +141,8 @@ class Installers(unittest.TestCase):
         self.assertIn("missing: clang 22", self.shell("sdk/toolchains/setup --check --lang c", status=1))
         self.assertIn("MPI: installed", self.shell("sdk/toolchains/setup --lang c"))
         self.assertTrue((home / "bin/clang-22").exists())
+        # Only a build of the libraries would have needed this tool.
+        self.assertIn("Installing patch from conda-forge", self.shell("require_tools patch"))
         self.assertEqual(self.shell("require_tools patch; patch"), "patched\n")
 
     def test_a_failed_installation_names_the_cause_and_leaves_nothing(self) -> None:

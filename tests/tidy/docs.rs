@@ -22,6 +22,8 @@ const NOT_SETTINGS: &[&[&str]] = &[
     &["memory.atomic", "memory.copy", "memory.fill", "memory.grow", "memory.init"],
     // Files of a cgroup.
     &["memory.high", "memory.limit_in_bytes", "memory.max"],
+    // Kernel settings.
+    &["net.core"],
     // The Python API.
     &["state.buffer", "state.keys", "state.update"],
 ];

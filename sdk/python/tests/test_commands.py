@@ -66,6 +66,11 @@ class Commands(ProjectTest):
         with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"{url}?name=Ada") as response:
             self.assertEqual(response.read(), b"Hello, Ada!\n")
 
+    def test_the_fastapi_template_implies_python(self) -> None:
+        self.assertIn("requires --lang python", self.faasm("new", ".", "--template", "fastapi", "--lang", "c").stderr)
+        self.succeed("new", ".", "--template", "fastapi")
+        self.assertIn("fastapi", (self.root / "requirements.txt").read_text().splitlines())
+
     def test_a_script_runs_as_under_python_and_leaves_no_file(self) -> None:
         self.write({"cat.py": "import sys\nprint(open(sys.argv[1]).read())\nsys.exit(3)", "words.txt": "one"})
         done = self.faasm("run", "--temporary", "cat.py", "--", "words.txt")

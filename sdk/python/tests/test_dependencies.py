@@ -1,11 +1,13 @@
 """How `faasm build` installs requirements, from an index of wheels that each test creates."""
 
+import configparser
+import hashlib
 import shutil
 import unittest
 import zipfile
 
 from packages import Package, ProjectTest
-from support import needs_numpy, needs_runtime
+from support import SDK, needs_numpy, needs_runtime
 
 NATIVE_TAG = "cp311-cp311-manylinux_2_17_x86_64"
 EXTENSION = ".cpython-311-x86_64-linux-gnu.so"
@@ -122,6 +124,36 @@ class Dependencies(ProjectTest):
         self.write({"../old-1/pyproject.toml": BUILD_SYSTEM, "../old-1/backend.py": "def build_wheel(*_): 1 / 0"})
         shutil.make_archive(str(self.index / "old-1"), "gztar", self.parent, "old-1")
         self.assert_rejected("top", "old (required by top <- requirements.txt)")
+
+    def test_the_version_of_a_recipe_is_preferred_and_its_optional_extension_is_not_built_for_a_dependency(
+        self,
+    ) -> None:
+        sources = configparser.ConfigParser(interpolation=None)
+        sources.read(SDK.parent / "toolchains/sources.ini")
+        tested = sources["pyyaml"]["version"]
+        self.publish("top", requires="PyYAML")
+        for version in (tested, "999"):
+            self.publish("pyyaml", {"yaml/__init__.py": "", f"yaml/_yaml{EXTENSION}": ""}, version=version)
+        self.write({"requirements.txt": "top"})
+        files = self.install().files("packages")
+        self.assertIn(f"pyyaml-{tested}.dist-info/METADATA", files)
+        self.assertEqual([name for name in files if name.endswith(".so")], [])
+
+    def test_the_extensions_that_only_a_web_server_needs_are_not_built(self) -> None:
+        self.publish("uvicorn", requires="uvloop")
+        self.publish("uvloop", {"uvloop/__init__.py": "from . import loop", f"uvloop/loop{EXTENSION}": ""})
+        self.write({"requirements.txt": "uvicorn"})
+        self.assertNotIn(f"uvloop/loop{EXTENSION}", self.install().files("packages"))
+        self.assert_rejected("uvloop", "needs the extension module uvloop.loop")
+
+    def test_a_source_is_built_only_if_it_has_a_required_hash(self) -> None:
+        self.publish("core", {"core/__init__.py": "from . import _c", f"core/_c{EXTENSION}": ""})
+        self.write({"../core-1/pyproject.toml": BUILD_SYSTEM, "../core-1/backend.py": "def build_wheel(*_): 1 / 0"})
+        shutil.make_archive(str(self.index / "core-1"), "gztar", self.parent, "core-1")
+        wheel, source = (hashlib.sha256(path.read_bytes()).hexdigest() for path in sorted(self.index.iterdir()))
+        self.assert_rejected(f"core==1 --hash=sha256:{wheel}", "DO NOT MATCH THE HASHES")
+        causes = ["core 1 (required by requirements.txt)", "ZeroDivisionError", "The log is /", "ignore-native"]
+        self.assert_rejected(f"core==1 --hash=sha256:{wheel} --hash=sha256:{source}", *causes)
 
     def test_a_missing_package_is_an_error_that_names_it(self) -> None:
         self.assert_rejected("missing", "No matching distribution found for missing")

@@ -5,9 +5,11 @@ import sys
 import tempfile
 import unittest
 from pathlib import Path
+from unittest import mock
 
 import support  # noqa: F401
 
+from faasm._http import binary
 from faasm._tasks.distributions import Distribution, choose_requirements
 from faasm._tasks.errors import DeploymentError
 from faasm._tasks.modules import Modules
@@ -63,10 +65,22 @@ class Deployment(unittest.TestCase):
         installed = [Distribution(name, "9", True) for name in "abc"]
         self.assertEqual(choose_requirements(installed, [], ["a==3"], self.root), ["a==3", "b[extra]==2", "c==9"])
 
+    def test_the_drivers_version_of_a_native_package_is_only_preferred(self):
+        installed = [Distribution("a", "9", False)]
+        self.assertEqual(choose_requirements(installed, [], [], self.root), ["a==9  # preferred"])
+
     def test_the_projects_requirements_supply_a_module_that_is_not_installed(self):
         self.write("pyproject.toml", '[project]\ndependencies = ["faasm", "PyYAML", "six"]')
         self.assertEqual(choose_requirements([], ["six"], [], self.root / "src"), ["six"])
         self.assertEqual(choose_requirements([], ["yaml"], [], self.root), ["PyYAML", "six"])
+
+    def test_a_slow_command_shows_its_progress_while_it_runs(self):
+        shown = self.root / "shown"
+        messages = "faasm: warning: old\nfaasm: building a\nfaasm: error: failed\n  cause\n"
+        script = 'printf "$0" >&2; until [ -e "$1" ]; do sleep 0.01; done; exit 3'
+        with mock.patch.multiple(binary, _PROGRESS_DELAY=0.05, COMMAND_TIMEOUT=60):
+            done = binary.run_command(["sh", "-c", script, messages, str(shown)], {}, shown.write_text)
+        self.assertEqual((done.returncode, done.stderr.decode(), shown.read_text()), (3, messages, "faasm: building a"))
 
 
 if __name__ == "__main__":

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import runpy
 import subprocess
 import tempfile
 import unittest
@@ -40,6 +41,19 @@ class Examples(unittest.TestCase):
     def test_the_mpi_program_computes_pi(self) -> None:
         done = self.cluster.run("mpirun", "-n", "4", "pi_mpi.py", cwd=EXAMPLES)
         self.assertEqual(done.stdout, "4 ranks computed pi = 3.1415926536\n")
+
+
+class CsvSummary(unittest.TestCase):
+    """The release check runs the whole example, for which it builds pandas."""
+
+    def test_parts_of_any_size_contain_every_line_once(self) -> None:
+        read_part = runpy.run_path(str(EXAMPLES / "csv_summary.py"))["read_part"]
+        header, rows = b"city,sales\n", b"Oslo,1\n\nRio de Janeiro,22\r\nRome,3"
+        with tempfile.NamedTemporaryFile(buffering=0) as file:
+            size = file.write(header + rows)
+            for step in range(1, size + 2):
+                parts = [read_part(file.name, start, start + step) for start in range(0, size, step)]
+                self.assertEqual(b"".join(part.partition(header)[2] for part in parts), rows, step)
 
 
 @needs_runtime

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import functools
 import os
+import re
 import shutil
+import subprocess
+import time
 import unittest
 from pathlib import Path
 
 import native
-from support import Cluster, needs_numpy
+from support import BINARY, COMMAND_TIMEOUT, Cluster, eventually, needs_numpy
 
 PROGRAM = Path(__file__).parent / "scientific/messages.py"
 OPEN_MPI = shutil.which("mpirun.openmpi")
@@ -104,3 +107,32 @@ class Jobs(unittest.TestCase):
                     print(list(executor.map(abs, [-2, 1, -3])))
         """)
         self.assertEqual(cluster.run("mpirun", "-n", "3", "--hosts", "n1", script).stdout, "[2, 1, 3]\n")
+
+    def test_a_suspended_job_continues_with_its_variables(self) -> None:
+        script = cluster.write("resumed.py", """
+            import os, time
+            from faasm import state
+            from mpi4py import MPI
+            def steps(token):
+                state.append("tokens", token)
+                while not MPI.COMM_WORLD.bcast(state.exists("stop")):
+                    yield time.sleep(0.01)
+                state.append("tokens", token)
+            list(steps(MPI.COMM_WORLD.bcast(os.urandom(4).hex().encode())))
+        """)
+        command = [BINARY, "mpirun", "-n", "2", "--hosts", "n1", "--checkpoint", "--timeout", "15m", script]
+        messages = cluster.directory / "messages.txt"
+        with messages.open("w") as file:
+            client = subprocess.Popen(command, cwd=cluster.directory, stdin=subprocess.DEVNULL, stderr=file)
+        self.addCleanup(client.kill)
+
+        def tokens() -> str:
+            return cluster.run("state", "get", "admin/tokens", check=False).stdout
+
+        eventually(lambda: time.sleep(1) or tokens(), "the node compiles the interpreter and starts the ranks", 600)
+        (call,) = re.findall(r"submitted job (\w+)", messages.read_text())
+        cluster.run("suspend", call)
+        cluster.run("state", "put", "admin/stop", script)
+        cluster.run("resume", call, "--detach")
+        self.assertEqual(client.wait(COMMAND_TIMEOUT), 0, messages.read_text())
+        self.assertEqual(tokens(), 4 * tokens()[:8])

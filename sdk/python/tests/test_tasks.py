@@ -11,6 +11,7 @@ import subprocess
 import sys
 import textwrap
 import unittest
+from importlib.util import find_spec
 
 from support import COMMAND_TIMEOUT, SDK, Cluster, eventually, needs_numpy, needs_runtime
 
@@ -71,6 +72,10 @@ class Drivers(unittest.TestCase):
 
     def test_futures_outlive_a_restart_and_the_connection(self):
         self.run_driver(SDK / "tests/drivers/restart.py")
+
+    @unittest.skipUnless(all(map(find_spec, ["dask", "joblib"])), "Dask or joblib is not installed")
+    def test_dask_and_joblib(self):
+        self.run_driver(SDK / "tests/drivers/libraries.py")
 
     def test_reservations(self):
         self.run_driver(SDK / "tests/drivers/reservations.py")

@@ -87,13 +87,20 @@ build_libpython() {
     find . -name '*.o' -delete
 }
 
+# In an interpreter with extension modules, these objects replace those of libpython, and call cross/loader.c.
+build_dynload() {
+    printf '%s\n' "$tree"/Python/import{,dl}.c | compile_library dynload -fno-strict-overflow -DPy_BUILD_CORE \
+        -DHAVE_DYNAMIC_LOADING -I{"$include","$include/internal"}
+}
+
 # link_interpreter MODULE THREADS ARGUMENT... links the launcher, the arguments and libpython. THREADS is yes or no.
 link_interpreter() {
-    # The launcher makes a restored snapshot look like a fork to OpenSSL, which then reseeds its generators.
-    local options=(-O2 -DNDEBUG -I{"$include","$include/internal","$prefix/include"} "-Wl,--wrap=openssl_get_fork_id")
+    local options=(-O2 -DNDEBUG -I{"$include","$include/internal","$prefix/include"})
     if [ "$2" = yes ]; then options+=(-DFAASM_PYTHON_THREADS); fi
-    FAASM_CC_THREADS=$2 bounded "$cc" "${options[@]}" "$launcher"/*.c "${@:3}" "-L$prefix/lib" \
-        -l{python3.13,Hacl_Hash_SHA2,mpdec,ffi,expat,sqlite3,ssl,crypto,lzma,bz2,z} -o "$1.part"
+    # The builder also links with link.rsp. Through the function that it wraps, the launcher makes a restored snapshot
+    # look like a fork to OpenSSL, which then reseeds its generators.
+    FAASM_CC_THREADS=$2 bounded "$cc" "${options[@]}" "$launcher"/*.c "${@:3}" "-L$prefix/lib" "@$own/link.rsp" \
+        -o "$1.part"
     mv "$1.part" "$1"
 }
 
@@ -147,11 +154,13 @@ cpython_steps() {
     step configure "Configuring CPython" configure_cpython source:cpython "$own/config.site" "$patches/cpython" "$toolchain"
     step libpython "Compiling CPython" build_libpython "$own/Setup.local" "${hot_objects[*]}" \
         "$(declare -f compile_hot_objects)" @{configure,ffi,zlib,bzip2,xz,expat,sqlite,openssl}
+    rebuild_without loader "$prefix/lib/libdynload.a"
+    step loader "Compiling the loader of extension modules" build_dynload @libpython
     rebuild_without stdlib "$root/stdlib.tar"
     step stdlib "Packing the standard library" pack_stdlib @native @libpython source:certifi "$patches/stdlib" \
         "$(declare -f pack_layer)"
     # Everything that link_interpreters depends on.
-    link_inputs=(@libpython "$launcher" "$repo"/sdk/c/{src,include} "$(declare -f link_interpreter)"
+    link_inputs=(@libpython "$launcher" "$own/link.rsp" "$repo"/sdk/c/{src,include} "$(declare -f link_interpreter)"
         "$("$repo/sdk/toolchains/c/build" --key)")
     rebuild_without link "$root"/python{,-threads}.wasm
     step link "Linking the interpreter" link_plain_interpreters "${link_inputs[@]}"

@@ -25,6 +25,12 @@ build_zlib() {
     keep_license zlib LICENSE
 }
 
+# zlib's functions for gzip files, which only extension modules use.
+build_gzip() {
+    unpack zlib
+    printf '%s\n' gz{close,lib,read,write}.c | compile_library gz -DHAVE_UNISTD_H
+}
+
 build_bzip2() {
     unpack bzip2
     printf '%s\n' {blocksort,bzlib,compress,crctable,decompress,huffman,randtable}.c | compile_library bz2
@@ -91,6 +97,7 @@ build_ffi() {
 library_steps() {
     step ffi "Compiling the support for ctypes" build_ffi "$own/ffi" "$toolchain"
     step zlib "Compiling zlib" build_zlib source:zlib "$toolchain"
+    step gzip "Compiling zlib's file functions" build_gzip source:zlib "$toolchain"
     step bzip2 "Compiling bzip2" build_bzip2 source:bzip2 "$toolchain"
     step xz "Compiling liblzma" build_xz source:xz "$toolchain"
     step expat "Compiling Expat" build_expat source:expat "$toolchain"

@@ -3,7 +3,7 @@
 # shellcheck disable=SC2154 # shares its variables with ./build
 set -euo pipefail
 
-readonly numpy_files=$own/numpy.d
+readonly numpy_files=$own/numpy.d lapack_recipe=$repo/sdk/toolchains/lapack/build
 
 # Extracts both projects into `sources`, and patches their extension modules.
 unpack_numpy() {
@@ -29,9 +29,10 @@ build_numpy() {
 }
 
 link_numpy() {
+    "$lapack_recipe"
     # Only a weak reference names the list of modules, and that does not select a member of an archive.
     link_interpreters "$root/numpy" -Wl,--whole-archive "$prefix/lib/libnumpy.a" -Wl,--no-whole-archive \
-        -fexceptions -lstdc++
+        -llapack -fexceptions -lstdc++
 }
 
 pack_numpy() {
@@ -53,17 +54,20 @@ pack_numpy() {
         (cd sources/$project && sed -n 's/^License-File: //p' PKG-INFO | grep -v /svml/ |
             xargs cp --parents -t "$metadata/licenses")
     done
+    "$lapack_recipe"
+    cp "$("$lapack_recipe" --directory)/LICENSE" "layer/numpy-$(source_field numpy version).dist-info/licenses/LAPACK.txt"
     mkdir -p "$root/numpy"
     pack_layer layer "$root/numpy/packages.tar" /opt/numpy
 }
 
 numpy_steps() {
     rebuild_without numpy "$prefix/lib/libnumpy.a"
-    step numpy "Compiling numpy and mpi4py (about 12 minutes of CPU time)" build_numpy "$include" "$toolchain" \
-        source:{numpy,mpi4py} "$patches"/{numpy,mpi4py} "$numpy_files"/{build.py,blas.cpp,modules.c,sse2.h}
+    step numpy "Compiling numpy and mpi4py (up to 12 minutes of CPU time)" build_numpy "$include" "$toolchain" \
+        source:{numpy,mpi4py} "$patches"/{numpy,mpi4py} "$numpy_files"/{build.py,modules.c,sse2.h}
     rebuild_without numpy-layer "$root/numpy/packages.tar"
     step numpy-layer "Packing numpy and mpi4py" pack_numpy @numpy @native "$numpy_files"/{reseed,preload}.py \
         "$patches/numpy-layer" "$(declare -f pack_layer)"
     rebuild_without numpy-link "$root"/numpy/python{,-threads}.wasm
-    step numpy-link "Linking the interpreter with numpy" link_numpy @numpy "${link_inputs[@]}"
+    step numpy-link "Linking the interpreter with numpy" link_numpy @numpy "${link_inputs[@]}" \
+        "$(recipe_key lapack)" "$repo/sdk/c/blas"
 }

@@ -9,8 +9,11 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
+use faasm_instance::checkpoint::{RankSaver, SaveError, SavedMpi};
 use faasm_instance::ranks::{ProcessManager, RankProbe};
-use faasm_instance::{AttachedRank, CallControl, CallTask, RankProvider, TaskOutcome};
+use faasm_instance::{
+    AttachedRank, CallControl, CallTask, InstanceState, RankProvider, TaskOutcome,
+};
 use faasm_jobs::JobSpec;
 use faasm_records::InvokeRequest;
 use faasm_types::errno::{CallError, Errno};
@@ -21,6 +24,7 @@ use faasm_wire::mpi::{RankAssignment, WorldId};
 use faasm_wire::processes::{
     GroupOffer, JobExpansion, ProcessOptions, ProcessRequest, SpawnCommand, SpawnRequest,
 };
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
 use super::durable_calls::{on_node, on_three_nodes, request};
@@ -35,6 +39,22 @@ pub struct SimWorlds(Mutex<BTreeSet<(WorldId, u32)>>);
 
 /// The state of a simulated rank. Only initial ranks have a manager, and spawn.
 struct SimRank(Option<Arc<dyn ProcessManager>>);
+
+struct NoSaver;
+
+impl RankSaver for NoSaver {
+    fn save<'a>(&self, _: &'a mut InstanceState) -> BoxFuture<'a, Result<SavedMpi, SaveError>> {
+        unreachable!("a simulated rank has no instance")
+    }
+
+    fn restore<'a>(
+        &self,
+        _: &'a mut InstanceState,
+        _: Bytes,
+    ) -> BoxFuture<'a, Result<(), CallError>> {
+        unreachable!("a simulated rank has no instance")
+    }
+}
 
 struct SilentProbe;
 
@@ -61,7 +81,8 @@ impl RankProvider for SimWorlds {
             return Err(CallError::new(Errno::Io, "the rank started twice, or unannounced"));
         }
         let rank = Box::new(SimRank(is_initial.then_some(manager)));
-        let attached = AttachedRank { rank, local_ranks: 1, module_file: None };
+        let attached =
+            AttachedRank { rank, local_ranks: 1, module_file: None, pause: None, saver: &NoSaver };
         Ok((Box::new(attached), Arc::new(SilentProbe)))
     }
 

@@ -214,7 +214,7 @@ impl CallSimWorld {
         let ports = ports::create(self, &process, &table, scheduler.clone());
         let store = Arc::new(SimCallStore { world: self.clone(), process: process.clone() });
         let worlds = Arc::new(super::spawns::SimWorlds::default());
-        let service = process.with_clock(|| CallService::new(ports, Some(worlds), store));
+        let service = process.with_clock(|| CallService::new(ports, Some(worlds), store, None));
         let watch =
             Arc::new(Mutex::new(process.with_clock(|| CallMaintenance::new(service.clone()))));
         let node =

@@ -47,6 +47,7 @@ const PROBE_PATHS: &[&str] = &[
 pub enum Command {
     Print(String),
     PrintToolchain,
+    PrintBlasPrefix,
     PrintFortranIncludes,
     Build(Box<Request>),
 }
@@ -66,6 +67,9 @@ pub fn parse(mut wrapper: Wrapper, args: &[OsString], sdk: &Path) -> CcResult<Co
     }
     if args.iter().any(|arg| arg == "--print-toolchain") {
         return Ok(Command::PrintToolchain);
+    }
+    if args.iter().any(|arg| arg == "--print-blas-prefix") {
+        return Ok(Command::PrintBlasPrefix);
     }
     let mut request = ArgumentParser::parse(wrapper, args)?;
     request.thread_setting = match std::env::var_os("FAASM_CC_THREADS") {

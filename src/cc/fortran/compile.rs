@@ -13,7 +13,7 @@ use super::super::process::{Invocation, ToolOutput, joined, read_file, write_fil
 use super::dependencies::{self, DependencyRule};
 use super::extensions::{MissingExtensions, PreprocessedSource};
 use super::libraries::FortranToolchain;
-use super::{Untranslatable, fir, ir, openmp, options, overflow, repairs};
+use super::{Untranslatable, fir, ir, matmul, openmp, options, overflow, quad_constants, repairs};
 
 /// A target of flang whose types have the sizes and alignments of wasm32's.
 const STAND_IN: &str = "i686-w64-windows-gnu";
@@ -281,6 +281,14 @@ impl<'a> FortranStep<'a> {
 
     fn generate_ir(&self) -> CcResult<ToolOutput> {
         let (front_end, has_directives) = self.prepared_front_end()?;
+        let path = &self.source.path;
+        if !has_directives && path.is_file() && matmul::may_apply(&read_file(path)?) {
+            // This is only an optimization, so it must not reject a source that flang accepts.
+            let messages = self.compile_through_hlfir(front_end.clone())?;
+            if messages.code == 0 {
+                return Ok(messages);
+            }
+        }
         if !has_directives {
             let messages = run_flang(&self.emitting_ir(front_end.clone()))?;
             let stderr = &messages.stderr;
@@ -303,7 +311,8 @@ impl<'a> FortranStep<'a> {
         if self.context.request.openmp {
             text = openmp::repair_hlfir(&text).map_err(|it| self.rejection(it))?;
         }
-        write_file(&path, text)?;
+        let text = quad_constants::to_hexadecimal(&text);
+        write_file(&path, matmul::call_library(&text).unwrap_or(text))?;
         let rest = run_flang(&self.emitting_ir(self.flang().arg(&path)))?;
         messages.stderr.extend(rest.stderr);
         Ok(ToolOutput { code: rest.code, ..messages })

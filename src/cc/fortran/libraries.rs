@@ -25,7 +25,8 @@ use super::ir::RuntimeSignatures;
 /// The compiler's directory in the cache. `sdk/toolchains/fortran/build` has the same name.
 const COMPILER_DIRECTORY: &str = "fortran/flang-22-1";
 /// The libraries, each of which may use those before it, with what they read from `sdk/c`.
-const LIBRARIES: [(&str, &[&str]); 2] = [("support", &[]), ("mpi", &["mpi", "include/mpi.h"])];
+const LIBRARIES: [(&str, &[&str]); 2] =
+    [("support", &["blas"]), ("mpi", &["mpi", "include/mpi.h"])];
 /// Names the library that a `build` script is building, so that its compilations do not wait for it.
 const BUILDING_VARIABLE: &str = "FAASM_FORTRAN_BUILDING";
 /// The file in the first library that lists the types of the runtime's functions.

@@ -10,6 +10,8 @@
 //! | `backslashes` | The repair of backslashes in formats and Hollerith constants |
 //! | `overflow` | Arrays whose size overflows in flang |
 //! | `fir` | Working around what flang cannot generate for the stand-in |
+//! | `matmul` | Calling the matrix product of BLAS |
+//! | `quad_constants` | Keeping constants of quadruple precision exact |
 //! | `ir` | The translation |
 //! | `openmp` | Repairing flang's OpenMP |
 //! | `units` | The modules that a source defines and uses |
@@ -25,9 +27,11 @@ mod fir;
 mod ir;
 pub mod libraries;
 pub mod link;
+mod matmul;
 mod openmp;
 pub mod options;
 mod overflow;
+mod quad_constants;
 mod repairs;
 pub mod units;
 

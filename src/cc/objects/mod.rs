@@ -114,6 +114,24 @@ impl LinkerInputs {
         self.add_file(path, true, false)
     }
 
+    pub fn prepend_object(&mut self, path: &Path) -> CcResult<()> {
+        self.0.insert(0, LinkerInput::Objects(ObjectFile::parse(path, read_file(path)?, false)?));
+        Ok(())
+    }
+
+    pub fn empty_archives(&self) -> impl Iterator<Item = &Path> {
+        self.0.iter().filter_map(|input| match input {
+            LinkerInput::Objects(file) if file.objects.is_empty() => Some(&*file.path),
+            _ => None,
+        })
+    }
+
+    /// Whether `-l` names this library, but none of the request's directories has it.
+    pub fn lacks_library(&self, name: &str) -> bool {
+        let option = joined("-l", name);
+        self.0.iter().any(|input| matches!(input, LinkerInput::Opaque(arg) if *arg == option))
+    }
+
     fn add_file(&mut self, path: &Path, by_path: bool, is_whole_archive: bool) -> CcResult<()> {
         if is_shared_library(path) {
             self.0.push(LinkerInput::Shared(SharedLibrary { path: path.to_owned(), by_path }));

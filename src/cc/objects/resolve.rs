@@ -118,6 +118,10 @@ impl<'a> SymbolResolution<'a> {
         names.iter().any(|name| self.undefined.contains(name))
     }
 
+    pub fn undefined(&self) -> impl Iterator<Item = &'a str> {
+        self.undefined.iter().copied()
+    }
+
     pub fn defines_any(&self, names: &[&str]) -> bool {
         names.iter().any(|name| self.defined.contains_key(name))
     }

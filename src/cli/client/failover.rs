@@ -8,10 +8,13 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use faasm_api::calls::ReadyView;
+use faasm_net::ca_cluster_id;
+use faasm_node::setup::MemberClient;
 
 use super::ClusterClient;
 use super::request::request;
 use super::transport::CONNECT_TIMEOUT;
+use crate::connection::credentials::ClientCredentials;
 
 /// How long a probe may take before the next node is probed as well. This is all that a silent node
 /// costs a command.
@@ -28,6 +31,28 @@ enum NodeHealth {
 }
 
 impl ClusterClient {
+    /// Adds the addresses that the nodes advertise, so that a long command outlives the node that it
+    /// was given. If the cluster does not reveal them, the client stays as it is.
+    pub fn with_all_nodes(mut self) -> Self {
+        // Seen from this machine, an advertised address may belong to something else.
+        let own = || ca_cluster_id(&String::from_utf8_lossy(&self.ca_certs().ok()?)).ok();
+        let (Some(cluster), Ok(view)) = (self.cluster.or_else(own), self.nodes()) else {
+            return self;
+        };
+        let scheme = if self.uses_tls() { "https" } else { "http" };
+        let credentials = ClientCredentials { token: self.token.clone(), ca: None };
+        // The operator's certificate need not cover those addresses.
+        let is_verifiable = !self.uses_tls() || self.verifier.trusts_cluster_ca();
+        for node in view.nodes.iter().filter(|node| is_verifiable && !node.http.is_empty()) {
+            let base = format!("{scheme}://{}", node.http);
+            if !self.bases.contains(&base) && credentials.check(&base).is_ok() {
+                self.bases.push(base);
+            }
+        }
+        // Earlier clones have fewer addresses, so they must not see this client's choice.
+        Self { cluster: Some(cluster), chosen: Default::default(), ..self }
+    }
+
     /// Returns every node once, in the order in which a request should try them. The first is the
     /// one that was chosen last. Taking another one means that the previous one has failed, and
     /// probes those that remain.

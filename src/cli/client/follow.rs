@@ -1,6 +1,7 @@
 //! Follows a running call: streams its output, shows its progress and waits for its outcome.
 
-use std::io::Read;
+use std::io::{self, Read};
+use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
 use faasm_api::calls::{CallView, ErrorView};
@@ -34,7 +35,7 @@ pub fn print(
     body: impl Read + Send + 'static,
     mut write: impl FnMut(&[u8]) -> CliResult<bool>,
 ) -> CliResult<PrintOutcome> {
-    for read in input::read_ahead(body, CHUNK_SIZE, MAX_BUFFERED_CHUNKS) {
+    for read in read_ahead(body) {
         match read {
             Ok(chunk) if chunk.is_empty() => return Ok(PrintOutcome::Complete),
             Ok(chunk) if write(&chunk)? => {}
@@ -43,6 +44,11 @@ pub fn print(
         }
     }
     Ok(PrintOutcome::Interrupted)
+}
+
+/// Reads a body on a background thread. An empty chunk marks its end.
+pub fn read_ahead(body: impl Read + Send + 'static) -> Receiver<io::Result<Vec<u8>>> {
+    input::read_ahead(body, CHUNK_SIZE, MAX_BUFFERED_CHUNKS)
 }
 
 /// Shows the phase of a call, and what it is waiting for.

@@ -44,6 +44,7 @@ pub struct MpiOptions<'a> {
     pub tag_output: bool,
     /// Whether more input follows with [`ClusterClient::send_stdin`].
     pub has_more_stdin: bool,
+    pub retries: Option<u32>,
     pub timeout: Duration,
     pub args: &'a [String],
 }
@@ -118,6 +119,19 @@ impl ClusterClient {
         self.stream(options.request(function).body(input), options.timeout)
     }
 
+    /// Submits a durable job that takes checkpoints on request, and at the interval `every`.
+    pub fn submit_job(
+        &self,
+        function: &FunctionKey,
+        options: &MpiOptions<'_>,
+        every: Option<Duration>,
+        input: &[u8],
+    ) -> CliResult<SubmittedView> {
+        let req = with_idempotency_key(options.request(function)).query("async&checkpoint");
+        let req = req.duration("checkpoint_every", every);
+        self.json(req.repetition(Repetition::Idempotent).body(input))
+    }
+
     /// Returns the URL at which other HTTP clients can invoke a function.
     pub fn invoke_url(&self, function: &FunctionKey) -> Option<String> {
         self.failover_order().next().map(|base| format!("{base}{}", invocation(function).path))
@@ -161,6 +175,7 @@ impl MpiOptions<'_> {
             .list("hosts", self.hosts)
             .flag("tag_output", self.tag_output)
             .flag("stdin", self.has_more_stdin)
+            .param("retries", self.retries)
             .duration("timeout", Some(self.timeout))
             .param("arg", self.args)
     }

@@ -1,24 +1,61 @@
-//! Routes for running MPI jobs: their stdin, their files and lazy uploads.
+//! Routes for running MPI jobs: their stdin, their files, lazy uploads and suspension.
 
 use std::path::Path;
 use std::time::Duration;
 
-use faasm_api::calls::StdinView;
+use faasm_api::calls::{CallView, StdinView};
+use faasm_api::checkpoints::{LOG_ATTEMPT_HEADER, LOG_OFFSET_HEADER};
 use faasm_api::files::{JobFilesView, WantedView};
 use faasm_api::monitor::SpansView;
 use faasm_api::query::encode;
-use faasm_types::id::BlobHash;
+use faasm_types::id::{BlobHash, CallId};
 use faasm_wire::lazy_upload::LazyPartId;
+use ureq::BodyReader;
 
 use super::ClusterClient;
-use super::request::{TIMEOUT_MARGIN, request};
+use super::request::{Repetition, TIMEOUT_MARGIN, request};
 use super::streaming::BodySource;
-use super::transport::IncomingReply;
+use super::transport::{IncomingReply, header, parse_error};
 use crate::exit::CliResult;
+
+/// Storing the images of a large job takes minutes.
+const SUSPEND_TIMEOUT: Duration = Duration::from_secs(3600);
+
+/// An offset in the log of one attempt of a job with checkpoints.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct JobLogPosition {
+    pub attempt: u32,
+    pub offset: u64,
+}
 
 impl ClusterClient {
     pub fn jobs(&self, limit: usize) -> CliResult<SpansView> {
         self.json(request("GET", format!("/v1/jobs?limit={limit}")))
+    }
+
+    pub fn suspend_job(&self, call: CallId) -> CliResult<CallView> {
+        self.json(request("POST", format!("/v1/calls/{call}/suspend")).timeout(SUSPEND_TIMEOUT))
+    }
+
+    pub fn resume_job(&self, call: CallId) -> CliResult<CallView> {
+        let req = request("POST", format!("/v1/calls/{call}/resume"));
+        self.json(req.repetition(Repetition::Idempotent))
+    }
+
+    /// Streams the log until the current attempt ends, or for `timeout`. Also returns where the
+    /// stream starts, which is before `from` if the log has rolled back.
+    pub fn follow_job(
+        &self,
+        call: &str,
+        from: JobLogPosition,
+        timeout: Duration,
+    ) -> CliResult<(JobLogPosition, BodyReader<'static>)> {
+        let req = request("GET", format!("/v1/calls/{call}/logs?follow")).timeout(timeout);
+        let req = req.param("attempt", [from.attempt]).param("offset", [from.offset]);
+        let reply = self.execute_streaming(req)?;
+        let attempt = header(&reply, LOG_ATTEMPT_HEADER).parse().map_err(parse_error)?;
+        let offset = header(&reply, LOG_OFFSET_HEADER).parse().map_err(parse_error)?;
+        Ok((JobLogPosition { attempt, offset }, reply.into_body().into_reader()))
     }
 
     /// Sends input for rank 0 from offset `at`; `end` closes it. The job may accept only a prefix.

@@ -46,6 +46,7 @@ pub use self::file_name::FileName;
 #[cfg(test)]
 pub use self::functions::upload_query;
 pub use self::invoke::{CallReply, CallStream, InvokeOptions, MpiOptions};
+pub use self::jobs::JobLogPosition;
 pub use self::request::{RESPONSE_TIMEOUT, TIMEOUT_MARGIN};
 pub use self::schedules::NewSchedule;
 pub use self::state::VersionConditions;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use faasm_api::calls::{NodesView, ReadyView};
 use faasm_api::certs::{CaProofView, CertsView, RotatedView};
 use faasm_api::gc::CollectionView;
+use faasm_api::links::LinkView;
 use faasm_api::nodes::{
     ChangedView, JoinAnswer, JoinRequest, NewTokenView, RevokedView, SelfView, TokenRequest,
     TokensView,
@@ -23,6 +24,8 @@ use crate::exit::{CliError, CliResult};
 
 /// A node allows a minute each for its own disk, the other nodes and the bucket.
 const COLLECTION_TIMEOUT: Duration = Duration::from_secs(200);
+/// A node allows half a minute for the measurement of a link.
+const MEASUREMENT_TIMEOUT: Duration = Duration::from_secs(45);
 
 impl ClusterClient {
     /// Succeeds if any node is running.
@@ -43,6 +46,11 @@ impl ClusterClient {
     /// `T` is `ClusterUsageView`, or `serde_json::Value` to keep unknown fields.
     pub fn node_usage<T: DeserializeOwned>(&self) -> CliResult<T> {
         self.json(request("GET", "/v1/nodes/usage"))
+    }
+
+    pub fn measure_link(&self, from: &str, to: &str) -> CliResult<LinkView> {
+        let path = format!("/v1/nodes/{from}/measure?to={to}");
+        self.json(request("POST", &path).timeout(MEASUREMENT_TIMEOUT))
     }
 
     pub fn collect_garbage(&self) -> CliResult<CollectionView> {

@@ -254,6 +254,7 @@ fn the_options_of_a_job_become_the_query() {
         hosts: &hosts,
         tag_output: true,
         has_more_stdin: false,
+        retries: None,
         timeout: Duration::from_secs(5),
         args: &args,
     };

@@ -71,6 +71,10 @@ pub enum Command {
     Top(top::TopArgs),
     /// Retry a failed call.
     Retry(calls::RetryArgs),
+    /// Save an MPI job to a checkpoint and free its cores and memory.
+    Suspend(mpirun::suspend::SuspendArgs),
+    /// Continue a suspended MPI job, and stream its output.
+    Resume(mpirun::suspend::ResumeArgs),
     /// Call functions on a recurring schedule.
     Schedule(schedule::ScheduleArgs),
     /// List, delete and upgrade actors.
@@ -173,6 +177,8 @@ pub fn run(
         Command::Ps(args) => calls::ps(globals, &args),
         Command::Top(args) => top::run(globals, &args),
         Command::Retry(args) => calls::retry(globals, &args),
+        Command::Suspend(args) => mpirun::suspend::suspend(globals, &args),
+        Command::Resume(args) => return mpirun::suspend::resume(globals, &args),
         Command::Schedule(args) => schedule::run(globals, args),
         Command::Actors(args) => actors::run(globals, &args),
         Command::Nodes(args) => nodes::run(globals, &args),

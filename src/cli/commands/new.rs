@@ -24,12 +24,14 @@ Examples:
   faasm new hello --lang python
   faasm new solver --lang mpi
   faasm new hook --lang rust --template http
+  faasm new shop --template fastapi
   faasm new counter --template actor")]
 pub struct NewArgs {
     /// Directory to create; the function is named after it. Existing files are never overwritten.
     directory: PathBuf,
     /// Language of the function.
     #[arg(long, alias = "language", default_value = "c", ignore_case = true)]
+    #[arg(default_value_if("template", "fastapi", "python"))]
     lang: Language,
     /// Kind of function.
     #[arg(long, default_value = "function", ignore_case = true)]
@@ -44,12 +46,14 @@ enum ProjectTemplate {
     Http,
     /// A durable actor, in C, C++, Rust or Python.
     Actor,
+    /// A FastAPI application, in Python.
+    Fastapi,
 }
 
 impl NewArgs {
     /// The template's directory and its main source file.
     fn template(&self) -> CliResult<(&'static str, &'static str)> {
-        use ProjectTemplate::{Actor, Function, Http};
+        use ProjectTemplate::{Actor, Fastapi, Function, Http};
         Ok(match (self.template, &self.lang) {
             (Function, Language::C) => ("sdk/templates/c", "main.c"),
             (Function, Language::Cxx) => ("sdk/templates/c++", "main.cpp"),
@@ -65,6 +69,10 @@ impl NewArgs {
                 return Err(CliError::usage(
                     "--template actor requires --lang c, c++, rust or python",
                 ));
+            }
+            (Fastapi, Language::Python) => ("sdk/templates/python-fastapi", "main.py"),
+            (Fastapi, _) => {
+                return Err(CliError::usage("--template fastapi requires --lang python"));
             }
             (Http, Language::Python) => ("sdk/templates/python-http", "main.py"),
             (Http, Language::C) => ("sdk/templates/c-http", "main.c"),
@@ -110,7 +118,9 @@ pub fn run(globals: &GlobalArgs, args: &NewArgs) -> CliResult<()> {
         ProjectTemplate::Function | ProjectTemplate::Actor => {
             ("build and run it once", "rebuild and run it on every change")
         }
-        ProjectTemplate::Http => ("build and serve it", "serve it and rebuild it on every change"),
+        ProjectTemplate::Http | ProjectTemplate::Fastapi => {
+            ("build and serve it", "serve it and rebuild it on every change")
+        }
     };
     out::line(format_args!(
         "Created {}. Next:\n  cd {}\n  faasm run      # {run}\n  \

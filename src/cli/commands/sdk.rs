@@ -7,7 +7,7 @@ use std::process::Command;
 
 use clap::{Args, ValueEnum};
 use faasm_cc::Wrapper;
-use faasm_embedded::files;
+use faasm_embedded::{files, prebuilt};
 
 use crate::exit::{CliError, CliResult};
 use crate::out;
@@ -61,7 +61,8 @@ Packages are installed with apt-get, using sudo unless you are root. Where that 
 tools for C, C++ and Python are downloaded from conda-forge into the cache. The exit code is 1 if
 anything is still missing afterwards.
 
-The libraries for each language are built once from source, which takes several minutes.
+The libraries for each language are built once from source, which takes several minutes. The wheel
+and the Debian package faasm-runtimes have those for C, C++ and Python prebuilt.
 
 Examples:
   faasm setup
@@ -122,6 +123,7 @@ pub fn compile_directly(line: &[OsString]) -> Option<u8> {
 
 /// Runs the installers and returns the exit code. The last one replaces this process.
 pub fn setup(args: &SetupArgs) -> CliResult<u8> {
+    prebuilt::unpack_c_libraries()?;
     let others = args.lang.iter().filter(|language| **language != Language::Python);
     let others = others.map(|language| match language {
         Language::Rust => "rust",
@@ -154,6 +156,8 @@ pub fn setup(args: &SetupArgs) -> CliResult<u8> {
 
 /// Prints the directory of the C and C++ SDK.
 pub fn locate(_: &SdkArgs) -> CliResult<()> {
+    // Build systems look for libraries before they run a compiler.
+    prebuilt::unpack_c_libraries()?;
     out::line(files::ensure_unpacked()?.join("sdk/c").display())
 }
 

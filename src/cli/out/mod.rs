@@ -1,5 +1,6 @@
 //! Writes the results of commands, as text or as JSON.
 
+pub mod checkpoints;
 pub mod table;
 
 use std::fmt::Display;

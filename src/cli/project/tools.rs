@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use faasm_embedded::{cache, files};
+use faasm_embedded::{cache, files, prebuilt};
 
 use crate::exit::{CliError, CliResult};
 
@@ -16,10 +16,14 @@ pub fn script(path: &str) -> CliResult<Command> {
 /// instead of the embedded `sdk/python`.
 pub fn python_tool(name: &str) -> CliResult<Command> {
     let tool = Path::new("tools").join(name);
-    match std::env::var_os("FAASM_PYTHON_SDK").filter(|path| !path.is_empty()) {
+    let mut command = match std::env::var_os("FAASM_PYTHON_SDK").filter(|path| !path.is_empty()) {
         Some(sdk) => command_for(&Path::new(&sdk).join(tool)),
         None => command_for(&files::ensure_unpacked()?.join("sdk/python").join(tool)),
+    }?;
+    if let Some(runtime) = prebuilt::python_runtime()? {
+        command.env("FAASM_PYTHON_RUNTIME", runtime);
     }
+    Ok(command)
 }
 
 fn command_for(script: &Path) -> CliResult<Command> {

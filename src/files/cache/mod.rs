@@ -19,9 +19,11 @@ use faasm_util::budget::ByteBudget;
 use faasm_util::clock::now_ns;
 use faasm_util::ranges::ByteRanges;
 use faasm_wire::consensus::SessionId;
+use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::change::WriteTarget;
 use crate::error::FileError;
+use crate::tree::MAX_FILE_SIZE;
 use dirty::DirtyData;
 use pages::SparsePages;
 
@@ -47,6 +49,15 @@ pub struct FileCache {
     budget: Arc<ByteBudget>,
 }
 
+/// The contents of a file in a private tree.
+#[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+pub struct SavedFileData {
+    parts: Vec<(u64, Vec<u8>)>,
+    len: u64,
+    modified: Option<u64>,
+    was_written: bool,
+}
+
 impl FileCache {
     /// The data of a file in a private tree. The initial bytes are not charged to the budget.
     pub fn private(initial: Bytes, budget: Arc<ByteBudget>) -> Self {
@@ -62,6 +73,30 @@ impl FileCache {
             charged: 0,
             budget,
         }
+    }
+
+    /// Copies a file of a private tree.
+    pub fn save(&self) -> SavedFileData {
+        SavedFileData {
+            parts: self.pages.parts().map(|(offset, bytes)| (offset, bytes.to_vec())).collect(),
+            len: self.len(),
+            modified: self.modified,
+            was_written: self.was_written,
+        }
+    }
+
+    pub fn restore(saved: SavedFileData, budget: Arc<ByteBudget>) -> Result<Self, FileError> {
+        let SavedFileData { parts, len, modified, was_written } = saved;
+        if len > MAX_FILE_SIZE || parts.iter().any(|(offset, _)| *offset > len) {
+            return Err(FileError::Invalid);
+        }
+        let mut cache = Self::private(Bytes::new(), budget);
+        for (offset, bytes) in parts {
+            cache.write(Some(offset), &bytes, None)?;
+        }
+        cache.resize(len);
+        (cache.modified, cache.was_written) = (modified, was_written);
+        Ok(cache)
     }
 
     /// An empty cache for a stored file of this length.

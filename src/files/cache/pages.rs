@@ -86,6 +86,13 @@ impl SparsePages {
         self.len = self.len.max(offset);
     }
 
+    /// The data with its offsets, without holes. Later parts overwrite earlier ones, and the last
+    /// may extend beyond the end.
+    pub fn parts(&self) -> impl Iterator<Item = (u64, &[u8])> {
+        let pages = self.pages.iter().map(|(number, page)| (number * PAGE_SIZE as u64, &page[..]));
+        std::iter::once((0, &self.initial[..])).chain(pages)
+    }
+
     /// Frees the pages for whose range `keep` is false.
     pub fn retain(&mut self, keep: impl Fn(Range<u64>) -> bool) {
         let size = PAGE_SIZE as u64;

@@ -38,7 +38,7 @@ fn piece_of(part: LazyPartId) -> PieceId {
 
 fn part_of(piece: PieceId) -> Option<LazyPartId> {
     let (file, part) = ((piece.random >> 32) as u32, piece.random as u32);
-    (piece.created_ms == 0).then_some(LazyPartId { file, part })
+    piece.is_lazy().then_some(LazyPartId { file, part })
 }
 
 /// The parts of a lazy file of this length.
@@ -81,6 +81,23 @@ impl TreeMount {
         }
         tracing::warn!(%part, "timed out waiting for the client to upload a part of a file");
         Err(FileError::Unavailable)
+    }
+
+    /// Has the client upload all parts that the files use and that are still missing.
+    pub(super) async fn fetch_lazy_parts(&self) -> Result<(), FileError> {
+        let mut pieces: Vec<PieceId> = self.with_tree(|tree| {
+            tree.usage().pieces().map(|(piece, _)| piece).filter(|piece| piece.is_lazy()).collect()
+        });
+        // The client reads ahead in this order.
+        pieces.sort_unstable();
+        for piece in pieces {
+            // A file that the ranks have replaced may be gone from the client too.
+            self.refresh().await?;
+            if self.with_tree(|tree| tree.usage().uses(piece)) {
+                self.read_piece(self.shared_log()?.as_ref(), (piece, 0), 1).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Reads a lazy part that was uploaded for this job or is in the content cache.

@@ -4,9 +4,11 @@
 //!
 //! | File | Responsibility |
 //! |---|---|
+//! | `checkpoint` | Rolling the files back to a checkpoint |
 //! | `client_paths` | The client's paths, as ranks see them |
 //! | `lazy` | Lazy upload of input files |
 
+pub(crate) mod checkpoint;
 pub(crate) mod client_paths;
 mod lazy;
 

@@ -10,6 +10,7 @@
 //! | `flush` | Write-back |
 //! | `maintenance` | Periodic flushes, cache eviction and garbage collection |
 //! | `compact` | Log compaction |
+//! | `private` | Saving and restoring a private tree |
 
 mod applied;
 mod commit;
@@ -20,6 +21,7 @@ mod gather;
 mod lease;
 mod maintenance;
 pub(crate) mod notice;
+pub(crate) mod private;
 mod refresh;
 
 use std::collections::BTreeSet;
@@ -38,7 +40,7 @@ use crate::cache::file::CachedFile;
 use crate::cache::read_ahead::ReadAheadCache;
 use crate::change::{Inode, PieceId};
 use crate::error::FileError;
-use crate::log::{ContentCache, TreeLog};
+use crate::log::{ContentCache, RollbackStorage, TreeLog};
 use crate::metadata::FileMetadata;
 use crate::tree::FileTree;
 use applied::MountState;
@@ -71,7 +73,9 @@ pub struct TreeMount {
     pub first_change: FirstChangeNotifier,
     /// The storage quota of the tree's user in bytes, if it has one. The log enforces it.
     pub quota: OnceLock<u64>,
-    /// Present for the tree of a job.
+    /// Set for the tree of a job with checkpoints.
+    pub rollback: OnceLock<Arc<dyn RollbackStorage>>,
+    /// Present for the tree of any other job. Its entries could expire before a checkpoint does.
     pub(crate) content_cache: Option<ContentCacheIndex>,
     pub(crate) read_ahead: Mutex<ReadAheadCache>,
 }
@@ -133,6 +137,7 @@ impl TreeMount {
             broken: AtomicBool::new(false),
             first_change: FirstChangeNotifier::default(),
             quota: OnceLock::new(),
+            rollback: OnceLock::new(),
             content_cache: None,
             read_ahead: Mutex::default(),
         }
@@ -218,7 +223,7 @@ impl TreeMount {
     }
 
     pub fn is_job_tree(&self) -> bool {
-        self.content_cache.is_some()
+        self.content_cache.is_some() || self.rollback.get().is_some()
     }
 
     /// Fails if the tree is private or the mount is broken.

@@ -88,7 +88,8 @@ pub async fn invoke(
 /// The parameters of [`invoke`] that do not change what a status means.
 const CALL_PARAMETERS: &str = "async, at, in, timeout, arg, env, policy, node, mpi, map_by, hosts, \
      tag_output, stdin, cpus, reserve_memory, memory_estimate, near, near_object, batch, actor, \
-     must_exist, generation";
+     must_exist, generation, \
+     checkpoint, checkpoint_every, retries";
 
 /// `POST /v1/functions/{user}/{name}/call`: like [`invoke`], but 200 is always the output, and
 /// every error status has an error body.

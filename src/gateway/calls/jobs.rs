@@ -5,9 +5,11 @@ use std::convert::Infallible;
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use faasm_api::calls::CALL_HEADER;
-use faasm_jobs::{HostSpec, JobSpec, RankMapping};
+use faasm_api::checkpoints::{LOG_ATTEMPT_HEADER, LOG_OFFSET_HEADER};
+use faasm_config::units::parse_duration;
+use faasm_jobs::{CheckpointOptions, HostSpec, JobSpec, RankMapping};
 use faasm_records::InvokeRequest;
-use faasm_records::follow::{LogFollower, StreamedCall};
+use faasm_records::follow::{LogFollower, LogPosition, StreamedCall};
 use futures_util::stream;
 use http::header::{CONTENT_TYPE, HeaderName, HeaderValue};
 
@@ -25,6 +27,9 @@ pub struct JobParameters {
     hosts: Vec<HostSpec>,
     tag_output: bool,
     stdin: bool,
+    checkpoint: bool,
+    checkpoint_every_ms: Option<u64>,
+    retries: Option<u32>,
 }
 
 impl JobParameters {
@@ -49,6 +54,17 @@ impl JobParameters {
             }
             "tag_output" => self.tag_output = query::parse_bool(name, value)?,
             "stdin" => self.stdin = query::parse_bool(name, value)?,
+            "checkpoint" => self.checkpoint = query::parse_bool(name, value)?,
+            "checkpoint_every" => {
+                let every = parse_duration(value).map_err(|error| invalid(error.to_string()))?;
+                if every.as_millis() == 0 || every > faasm_calls::MAX_DEADLINE {
+                    return Err(invalid("must be between 1ms and 24h".into()));
+                }
+                self.checkpoint_every_ms = Some(every.as_millis() as u64);
+            }
+            "retries" => {
+                self.retries = Some(value.parse().map_err(|_| invalid("expected a number".into()))?)
+            }
             _ => return Ok(false),
         }
         Ok(true)
@@ -56,7 +72,13 @@ impl JobParameters {
 
     /// Builds the job specification; `None` if the invocation is not an MPI job.
     pub fn into_spec(self, invoke: &InvokeRequest) -> Result<Option<JobSpec>, ApiError> {
+        let every_ms = self.checkpoint_every_ms.or(self.checkpoint.then_some(0));
+        let checkpoints = every_ms.map(|every_ms| CheckpointOptions { every_ms });
         let Some(ranks) = self.ranks else {
+            if checkpoints.is_some() || self.retries.is_some() {
+                let reason = "checkpoint, checkpoint_every and retries require mpi=N";
+                return Err(ApiError::invalid(reason));
+            }
             let has_placement = self.map_by.is_some() || !self.hosts.is_empty();
             return match has_placement || self.tag_output || self.stdin {
                 true => Err(ApiError::invalid("map_by, hosts, tag_output and stdin require mpi=N")),
@@ -67,11 +89,42 @@ impl JobParameters {
             let reason = "use map_by and hosts instead of policy and node";
             return Err(query::invalid_parameter("mpi", reason));
         }
-        let Self { hosts, tag_output, stdin, .. } = self;
+        let Self { hosts, tag_output, stdin, retries, .. } = self;
         let map_by = self.map_by.unwrap_or_default();
-        let job = JobSpec { ranks, map_by, hosts, tag_output, stdin };
+        let job = JobSpec { ranks, map_by, hosts, tag_output, stdin, checkpoints, retries };
         job.validate().map_err(|reason| query::invalid_parameter("mpi", reason))?;
         Ok(Some(job))
+    }
+}
+
+/// What `GET /v1/calls/{id}/logs` asks for.
+pub enum LogQuery {
+    Stored,
+    Follow,
+    /// One attempt's log, for a client that has read up to this position.
+    FollowFrom(LogPosition),
+}
+
+impl LogQuery {
+    pub fn parse(text: Option<&str>) -> Result<Self, ApiError> {
+        let (mut follow, mut attempt, mut offset) = (false, None, None);
+        for (name, value) in query::parse(text)? {
+            let invalid = |_| query::invalid_parameter(&name, "expected a number");
+            match name.as_str() {
+                "follow" => follow = query::parse_bool(&name, &value)?,
+                "attempt" => attempt = Some(value.parse::<u32>().map_err(invalid)?),
+                "offset" => offset = Some(value.parse::<u64>().map_err(invalid)?),
+                _ => return Err(query::unknown_parameter(&name, "follow, attempt, offset")),
+            }
+        }
+        match (follow, attempt, offset) {
+            (false, None, None) => Ok(Self::Stored),
+            (true, None, None) => Ok(Self::Follow),
+            (true, Some(attempt), Some(offset)) => {
+                Ok(Self::FollowFrom(LogPosition { attempt, offset }))
+            }
+            _ => Err(ApiError::invalid("attempt and offset require each other, and follow")),
+        }
     }
 }
 
@@ -96,6 +149,14 @@ pub fn stream_log(follower: LogFollower) -> Response {
             Err(error) => Some((Err(std::io::Error::other(error.to_string())), follower)),
         }
     })))
+}
+
+/// Streams one attempt's log, with its starting position in the headers.
+pub fn stream_log_from(follower: LogFollower, start: LogPosition) -> Response {
+    let mut response = stream_log(follower);
+    response.headers_mut().insert(LOG_ATTEMPT_HEADER, start.attempt.into());
+    response.headers_mut().insert(LOG_OFFSET_HEADER, start.offset.into());
+    response
 }
 
 fn text_response(body: Body) -> Response {
@@ -124,10 +185,20 @@ mod tests {
             HostSpec { node: NodeId(1), slots: None },
             HostSpec { node: NodeId(2), slots: Some(4) },
         ];
-        let expected =
-            JobSpec { ranks: 8, map_by: RankMapping::Node, hosts, tag_output: true, stdin: true };
+        let expected = JobSpec {
+            map_by: RankMapping::Node,
+            hosts,
+            tag_output: true,
+            stdin: true,
+            ..JobSpec::with_ranks(8)
+        };
         assert_eq!(job, Some(expected));
         assert_eq!(parse("mpi=1").unwrap(), Some(JobSpec::with_ranks(1)));
+        for (query, every_ms) in [("checkpoint", 0), ("checkpoint_every=1m", 60_000)] {
+            let job = parse(&format!("mpi=2&retries=5&{query}")).unwrap().unwrap();
+            assert_eq!(job.checkpoints, Some(CheckpointOptions { every_ms }));
+            assert_eq!(job.retries, Some(5));
+        }
     }
 
     #[test]
@@ -142,6 +213,9 @@ mod tests {
             "map_by=node",
             "tag_output",
             "stdin",
+            "checkpoint",
+            "retries=1",
+            "mpi=2&checkpoint_every=0s",
             "mpi=2&node=1",
             "mpi=2&policy=spread",
             "mpi=2&stream&async",

@@ -21,6 +21,7 @@ use faasm_wire::calls::INLINE_MAX;
 use faasm_wire::records::{ListRows, MAX_ROWS};
 use http::{StatusCode, Uri};
 
+use self::jobs::LogQuery;
 use self::request::CallsFilter;
 use crate::admission::access::RequestPrincipal;
 use crate::input::body;
@@ -96,6 +97,20 @@ pub async fn retry(gateway: Gateway, CallPath(call): CallPath, _: EmptyQuery) ->
     state::json(StatusCode::ACCEPTED, &SubmittedView { call: call.to_string() })
 }
 
+/// `POST /v1/calls/{id}/suspend`: saves a job and stops its ranks. Responds once it is suspended.
+pub async fn suspend(gateway: Gateway, CallPath(call): CallPath, _: EmptyQuery) -> HandlerResult {
+    let records = &gateway.handles.records;
+    records.suspend(call).await?;
+    state::json_ok(&CallView::from(&records.record(call).await?))
+}
+
+/// `POST /v1/calls/{id}/resume`: queues a suspended job, and leaves a running one alone.
+pub async fn resume(gateway: Gateway, CallPath(call): CallPath, _: EmptyQuery) -> HandlerResult {
+    let records = &gateway.handles.records;
+    records.resume(call).await?;
+    state::json_ok(&CallView::from(&records.record(call).await?))
+}
+
 /// `DELETE /v1/calls/{id}`: cancels the call and its descendants.
 pub async fn cancel(gateway: Gateway, CallPath(call): CallPath, _: EmptyQuery) -> HandlerResult {
     let ended = gateway.handles.records.cancel(call).await?.as_ref().map(CallView::from);
@@ -117,10 +132,14 @@ pub async fn output(gateway: Gateway, CallPath(call): CallPath, uri: Uri) -> Han
 /// is written.
 pub async fn logs(gateway: Gateway, CallPath(call): CallPath, uri: Uri) -> HandlerResult {
     let records = &gateway.handles.records;
-    if request::parse_flag(uri.query(), "follow")? {
-        return Ok(jobs::stream_log(LogFollower::open(records, call).await?));
-    }
-    Ok(state::bytes(records.log(call).await?))
+    Ok(match LogQuery::parse(uri.query())? {
+        LogQuery::Stored => state::bytes(records.log(call).await?),
+        LogQuery::Follow => jobs::stream_log(LogFollower::open(records, call).await?),
+        LogQuery::FollowFrom(position) => {
+            let (follower, start) = LogFollower::open_at(records, call, position).await?;
+            jobs::stream_log_from(follower, start)
+        }
+    })
 }
 
 /// `PUT /v1/calls/{id}/stdin`: writes up to 64 KiB to a running job's stdin.

@@ -31,7 +31,8 @@ const MAX_DELAY_MS: u64 = 366 * 24 * 3_600_000;
 
 const ALLOWED_PARAMETERS: &str = "async, at, in, timeout, arg, env, policy, node, mpi, map_by, hosts, \
                        tag_output, stdin, stream, logs, fail, cpus, reserve_memory, \
-                       memory_estimate, near, near_object, batch, actor, must_exist, generation";
+                       memory_estimate, near, near_object, batch, actor, must_exist, generation, \
+     checkpoint, checkpoint_every, retries";
 
 /// A parsed invocation, without its input.
 #[derive(Debug)]

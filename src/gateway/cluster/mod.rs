@@ -4,6 +4,7 @@ pub mod backup;
 pub mod certs;
 pub mod gc;
 pub mod join;
+pub mod links;
 pub mod monitor;
 pub mod nodes;
 pub mod removal;

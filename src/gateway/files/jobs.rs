@@ -11,6 +11,7 @@ use faasm_files::tree::{EntryKind, FileTree};
 use faasm_files::{FileError, FileTrees, TreeMount};
 use faasm_types::errno::Errno;
 use faasm_types::id::{CallId, Name};
+use faasm_wire::calls::{CallPhase, CallRecord};
 use http::request::Parts;
 use http::{HeaderMap, Method, Uri};
 
@@ -41,14 +42,45 @@ pub(super) async fn job_tree(
     gateway: &GatewayState,
     call: CallId,
 ) -> Result<(Name, Arc<TreeMount>), ApiError> {
+    mount_tree(gateway, &gateway.handles.records.record(call).await?).await
+}
+
+/// Like [`job_tree`], but fails if the job is waiting to restart, which would undo a change.
+async fn writable_tree(
+    gateway: &GatewayState,
+    call: CallId,
+) -> Result<(Name, Arc<TreeMount>), ApiError> {
     let record = gateway.handles.records.record(call).await?;
-    let user = Name::new(&record.user)?;
-    let Some(job) = record.job else {
-        let detail = format!("call {call} is not an MPI job, so it has no files");
-        return Err(ApiError::new(Errno::NoEnt, detail));
+    if record.details.checkpoints.is_some() && record.phase != CallPhase::Running {
+        return Err(not_running(call));
+    }
+    mount_tree(gateway, &record).await
+}
+
+fn not_running(call: CallId) -> ApiError {
+    ApiError::new(Errno::Unavailable, format!("job {call} is not running; retry when it is"))
+}
+
+async fn mount_tree(
+    gateway: &GatewayState,
+    record: &CallRecord,
+) -> Result<(Name, Arc<TreeMount>), ApiError> {
+    let (user, call) = (Name::new(&record.user)?, record.call);
+    let mount = match (&record.details.checkpoints, &record.job) {
+        (Some(history), _) => {
+            let attempt = history.attempt.ok_or_else(|| not_running(call))?;
+            gateway.handles.files.checkpointed_tree(&user, call, attempt)
+        }
+        (None, Some(job)) => {
+            let mount = gateway.handles.files.job_tree(&user, call, job.attempt);
+            gateway.handles.jobs.announce_changes(&mount, call, record.coordinator);
+            mount
+        }
+        (None, None) => {
+            let detail = format!("call {call} is not an MPI job, so it has no files");
+            return Err(ApiError::new(Errno::NoEnt, detail));
+        }
     };
-    let mount = gateway.handles.files.job_tree(&user, call, job.attempt);
-    gateway.handles.jobs.announce_changes(&mount, call, record.coordinator);
     let path = FilePath::of(user.clone(), "")?;
     mount.refresh().await.map_err(|error| api_error(error, &path))?;
     Ok((user, mount))
@@ -124,7 +156,7 @@ pub async fn put(
         return Err(ApiError::invalid("?folder, ?link and ?unpack are not supported for jobs"));
     }
     let condition = HttpConditions::parse(&head.headers)?.entry_condition();
-    let (user, mount) = job_tree(&gateway, call).await?;
+    let (user, mount) = writable_tree(&gateway, call).await?;
     let path = FilePath::of(user, &path)?;
     let body = (body, gateway.budget.for_user(&principal.name));
     write::upload_file(mount, &path, (condition, options), body).await
@@ -138,7 +170,7 @@ pub async fn delete(
     headers: HeaderMap,
 ) -> HandlerResult {
     let condition = HttpConditions::parse(&headers)?.entry_condition();
-    let (user, mount) = job_tree(&gateway, call).await?;
+    let (user, mount) = writable_tree(&gateway, call).await?;
     let path = FilePath::of(user, &path)?;
     change::remove(&mount, &path, (condition, false)).await?;
     state::json_ok(&DeletedView { deleted: path.to_string() })

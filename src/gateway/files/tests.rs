@@ -38,6 +38,10 @@ impl FileTrees for MemoryTrees {
         self.user_tree(user)
     }
 
+    fn checkpointed_tree(&self, user: &Name, job: CallId, attempt: u32) -> Arc<TreeMount> {
+        self.job_tree(user, job, attempt)
+    }
+
     fn delete_job_tree(&self, _user: &Name, _job: (CallId, u32), _: bool) {}
 }
 

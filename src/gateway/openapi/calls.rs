@@ -2,6 +2,7 @@
 
 use faasm_api::call_details::CallRequestView;
 use faasm_api::calls::{CallView, CallsView, CancelledView, DeletedView, StdinView, SubmittedView};
+use faasm_api::checkpoints::{LOG_ATTEMPT_HEADER, LOG_OFFSET_HEADER};
 use faasm_api::files::{JobFilesView, WantedView};
 use faasm_api::monitor::SpansView;
 
@@ -51,7 +52,11 @@ fn calls(api: &mut OperationSet) {
         .raw(BYTES);
     api.add("GET /v1/calls/{id}/logs", "getLog", "Read the log of a call")
         .query("follow", Switch, "Stream the log until the call finishes.")
+        .query("attempt", Number, "With `offset`: the attempt that was read last, at first 0.")
+        .query("offset", Number, "With `follow`: continue a job's log here, until it restarts.")
         .response(200, "What the call wrote to stdout and stderr.")
+        .response_header(LOG_ATTEMPT_HEADER, "With `offset`: the attempt whose log this is.")
+        .response_header(LOG_OFFSET_HEADER, "With `offset`: where in that log the body starts.")
         .raw(BYTES)
         .raw(TEXT);
     api.add("GET /v1/calls/{id}/tree", "getTree", "Show the call tree that contains a call")
@@ -63,6 +68,10 @@ fn jobs(api: &mut OperationSet) {
     api.add("GET /v1/jobs", "listJobs", "List active and recently finished MPI jobs")
         .query("limit", Number, "The maximum number of jobs, 1 to 5,000. Defaults to 1,000.")
         .returns::<SpansView>();
+    api.add("POST /v1/calls/{id}/suspend", "suspendJob", "Save a job and stop its ranks")
+        .returns::<CallView>();
+    api.add("POST /v1/calls/{id}/resume", "resumeJob", "Continue a suspended job")
+        .returns::<CallView>();
     api.add("PUT /v1/calls/{id}/stdin", "sendStdin", "Send stdin to a job")
         .query("at", Number, "The offset of the body's first byte.")
         .query("end", Switch, "Close stdin after this body.")

@@ -4,6 +4,7 @@ use faasm_api::backup::{BackupStoredView, KEY_HEADER, RestoreStatusView, Restore
 use faasm_api::calls::{DeletedView, NodesView, ReadyView};
 use faasm_api::certs::{CaProofView, CertsView, RotatedView};
 use faasm_api::gc::CollectionView;
+use faasm_api::links::LinkView;
 use faasm_api::monitor::ClusterUsageView;
 use faasm_api::nodes::{self, ChangedView};
 use faasm_api::redundancy::RedundancyView;
@@ -80,6 +81,9 @@ fn members(api: &mut OperationSet) {
     api.add("PUT /v1/nodes/{id}/drain", "drainNode", "Drain a node").returns::<ChangedView>();
     api.add("DELETE /v1/nodes/{id}/drain", "undrainNode", "Return a drained node to service")
         .returns::<ChangedView>();
+    api.add("POST /v1/nodes/{id}/measure", "measureLink", "Measure the link to another node")
+        .required("to", "The node that receives the data.")
+        .returns::<LinkView>();
     api.add("GET /v1/upgrade", "getUpgrade", "Show the cluster version and each node's build")
         .returns::<UpgradeView>();
     api.add("POST /v1/upgrade/finalize", "finalizeUpgrade", "Raise the cluster version")

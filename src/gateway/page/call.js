@@ -1,6 +1,7 @@
 // One call or job: how it is doing, its tree, its traffic, its log and its output.
 
 import { json, path, unlessMissing } from './api.js';
+import { checkpointsCard } from './checkpoints.js';
 import { childrenCard } from './children.js';
 import { h } from './dom.js';
 import { flameGraph } from './flame.js';
@@ -84,7 +85,12 @@ export function callView(page, given) {
       h('section.card', about(call, tree)),
       call.children && childrenCard(call.children),
       h('div.columns', input, output && card('Output', null, output), log()),
-      card('Timeline', tree && extent(tree), roots ? charts.timeline(roots) : noSpans(call)),
+      card(
+        'Timeline',
+        tree && extent(tree),
+        roots ? charts.timeline(roots, call.checkpoints?.events) : noSpans(call),
+      ),
+      call.checkpoints && checkpointsCard(call.checkpoints),
       traffic && charts.matrix(traffic),
       roots?.some((root) => root.children.length) && charts.flame(roots),
       call.work?.length > 1 && card('Work by node', null, work(call.work)),

@@ -36,6 +36,7 @@ const FILES: &[(&str, &str)] = embedded![
     "nodes.js",
     "calls.js",
     "call.js",
+    "checkpoints.js",
     "children.js",
     "repeat.js",
     "timeline.js",

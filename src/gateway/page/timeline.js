@@ -1,5 +1,6 @@
 // A tree of calls, with where and when each one ran.
 
+import { checkpointTrack } from './checkpoints.js';
 import { h } from './dom.js';
 import { byName, count, duration, percent } from './format.js';
 import {
@@ -72,10 +73,11 @@ export function timeline(page) {
     );
   }
 
-  function chart(roots) {
+  function chart(roots, events) {
     const all = depthFirst(roots, () => true);
-    const from = Math.min(...all.map((span) => span.from));
-    const length = Math.max(...all.map((span) => span.end)) - from;
+    const times = events.map((event) => event.at_ms * 1000);
+    const from = Math.min(...all.map((span) => span.from), ...times);
+    const length = Math.max(...all.map((span) => span.end), ...times) - from;
     const place = (a, b) => ({ left: percent(a - from, length), width: percent(b - a, length) });
     const row = (span, at) =>
       h(
@@ -93,14 +95,15 @@ export function timeline(page) {
       );
     const ticks = [h('span', 0), h('span', duration(length / 2)), h('span', duration(length))];
     const rows = depthFirst(roots, (span) => !folded.has(span.key)).map(row);
+    if (events.length) rows.unshift(checkpointTrack(events, (at) => percent(at - from, length)));
     return [
       h('div.timeline', { onkeydown: arrowKeys() }, h('div.axis', h('div', ticks)), rows),
       h('div.foot', legend(all), 'Thin bar: queued. Thick bar: running.'),
     ];
   }
 
-  return (roots) => {
-    if (last.roots !== roots) last = { roots, chart: chart(roots) };
+  return (roots, events = []) => {
+    if (last.roots !== roots) last = { roots, chart: chart(roots, events) };
     return last.chart;
   };
 }

@@ -50,10 +50,11 @@ export const callLink = (call) =>
   h('a.id', { href: callHref(call), title: call }, call.slice(0, 8));
 
 /** How a call is doing, of a record, a span or a row of a list. */
-export function statusBadge({ phase, result, error, http, due_ms: due }) {
+export function statusBadge({ phase, result, error, http, due_ms: due, checkpoints }) {
   if (error?.code === 'FAASM_ECANCELLED') return badge('idle', 'cancelled');
   if (error?.code === 'FAASM_ETIMEDOUT') return badge('bad', 'timed out');
   if (error) return badge('bad', 'failed');
+  if (checkpoints?.suspended) return badge('idle', 'suspended');
   if (phase === 'running') return badge('live', 'running');
   if (phase === 'queued') return badge('warn', due ? 'scheduled' : 'queued');
   if (!result && http?.status >= 500) return badge('bad', 'failed');

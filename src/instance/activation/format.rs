@@ -1,7 +1,7 @@
 //! The encoding of an actor's state, which is independent of the engine and the CPU. Pure.
 //!
 //! A checkpoint or a delta is a sequence of records. Each starts with a version byte and a kind
-//! byte, which in the first one are followed by the [`InstanceMetadata`]. The rest is either the
+//! byte, which in the first one are followed by the [`ActorMetadata`]. The rest is either the
 //! output of the save hook, or page patches: a `u32` page index, a `u64` mask of the changed units
 //! of 64 bytes, for each of those a `u8` mask of its changed words, and then these words of 8 bytes.
 //! An empty mask discards the page. A checkpoint patches the function's snapshot, or zeros if it has
@@ -9,13 +9,9 @@
 //!
 //! All numbers are little-endian, and a list starts with a `u32` count.
 
-use std::ops::Range;
-
 use bytes::{Buf, BufMut, Bytes, TryGetError};
-use faasm_util::memfd::PAGE;
-use faasm_wire::function::FunctionLimits;
 
-use crate::host::mappings::ProgramBreak;
+use crate::image::{DamagedImage, InstanceMetadata, decode_list};
 use crate::memory::image::{IMAGE_PAGE, ImagePage};
 
 const VERSION: u8 = 1;
@@ -47,59 +43,25 @@ impl From<TryGetError> for StateFormatError {
     }
 }
 
-/// An instance's state, apart from the contents of its memory.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct InstanceMetadata {
-    /// Identifies the module and the snapshot.
-    pub base: u64,
-    /// The time of the user's monotonic clock, and how far the actor's is ahead of it.
-    pub monotonic_ns: u64,
-    pub monotonic_offset_ns: u64,
-    pub cpu_time_ns: u64,
-    /// In bytes, a multiple of the WebAssembly page size.
-    pub memory_size: u64,
-    /// The bytes of threads' stacks that are exempt from the memory limit.
-    pub thread_stacks: u64,
-    pub next_child: u32,
-    pub next_http_request: i32,
-    pub is_heap_initialized: bool,
-    pub globals: Vec<(u32, u128)>,
-    /// The address ranges that are free for the host's regions, in ascending order.
-    pub free_ranges: Vec<Range<u64>>,
-    /// The regions from `mmap`.
-    pub mappings: Vec<Range<u64>>,
-    pub program_break: Option<ProgramBreak>,
+impl From<DamagedImage> for StateFormatError {
+    fn from(_: DamagedImage) -> Self {
+        Self::Damaged
+    }
+}
+
+/// An actor's state, apart from the contents of its memory.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ActorMetadata {
+    pub instance: InstanceMetadata,
     /// The descriptors that a new instance lacks, and whether each is the one from `actor_fd`.
     pub descriptors: Vec<(u32, bool)>,
     /// A delta has none unless it has changed.
     pub alarm_input: Option<Bytes>,
 }
 
-impl InstanceMetadata {
+impl ActorMetadata {
     fn encode(&self, bytes: &mut Vec<u8>) {
-        let clocks = [self.monotonic_ns, self.monotonic_offset_ns, self.cpu_time_ns];
-        for number in [self.base, self.memory_size, self.thread_stacks].into_iter().chain(clocks) {
-            bytes.put_u64_le(number);
-        }
-        bytes.put_u32_le(self.next_child);
-        bytes.put_i32_le(self.next_http_request);
-        bytes.put_u8(self.is_heap_initialized.into());
-        bytes.put_u32_le(self.globals.len() as u32);
-        for (index, bits) in &self.globals {
-            bytes.put_u32_le(*index);
-            bytes.put_u128_le(*bits);
-        }
-        for ranges in [&self.free_ranges, &self.mappings] {
-            bytes.put_u32_le(ranges.len() as u32);
-            for range in ranges {
-                bytes.put_u64_le(range.start);
-                bytes.put_u64_le(range.end);
-            }
-        }
-        bytes.put_u8(self.program_break.is_some().into());
-        if let Some(ProgramBreak { start, current, end }) = self.program_break {
-            [start, current, end].into_iter().for_each(|address| bytes.put_u64_le(address));
-        }
+        self.instance.encode(bytes);
         bytes.put_u32_le(self.descriptors.len() as u32);
         for (fd, is_signal) in &self.descriptors {
             bytes.put_u32_le(*fd);
@@ -113,51 +75,17 @@ impl InstanceMetadata {
     }
 
     fn decode(bytes: &mut Bytes) -> Result<Self, StateFormatError> {
-        let metadata = Self {
-            base: bytes.try_get_u64_le()?,
-            memory_size: bytes.try_get_u64_le()?,
-            thread_stacks: bytes.try_get_u64_le()?,
-            monotonic_ns: bytes.try_get_u64_le()?,
-            monotonic_offset_ns: bytes.try_get_u64_le()?,
-            cpu_time_ns: bytes.try_get_u64_le()?,
-            next_child: bytes.try_get_u32_le()?,
-            next_http_request: bytes.try_get_i32_le()?,
-            is_heap_initialized: bytes.try_get_u8()? != 0,
-            globals: list(bytes, |it| Ok((it.try_get_u32_le()?, it.try_get_u128_le()?)))?,
-            free_ranges: list(bytes, |it| Ok(it.try_get_u64_le()?..it.try_get_u64_le()?))?,
-            mappings: list(bytes, |it| Ok(it.try_get_u64_le()?..it.try_get_u64_le()?))?,
-            program_break: match bytes.try_get_u8()? {
-                0 => None,
-                _ => Some(ProgramBreak {
-                    start: bytes.try_get_u64_le()?,
-                    current: bytes.try_get_u64_le()?,
-                    end: bytes.try_get_u64_le()?,
-                }),
-            },
-            descriptors: list(bytes, |it| Ok((it.try_get_u32_le()?, it.try_get_u8()? != 0)))?,
+        Ok(Self {
+            instance: InstanceMetadata::decode(bytes)?,
+            descriptors: decode_list(bytes, |it| {
+                Ok((it.try_get_u32_le()?, it.try_get_u8()? != 0))
+            })?,
             alarm_input: match bytes.try_get_u8()? {
                 0 => None,
-                _ => Some(list(bytes, Bytes::try_get_u8)?.into()),
+                _ => Some(decode_list(bytes, Bytes::try_get_u8)?.into()),
             },
-        };
-        let mut ranges = [&metadata.free_ranges[..], &metadata.mappings].concat();
-        if let Some(found @ ProgramBreak { start, current, end }) = metadata.program_break {
-            require([start, current, end, FunctionLimits::MAX_MEMORY].is_sorted())?;
-            ranges.push(found.region());
-        }
-        ranges.sort_by_key(|range| range.start);
-        let bounds = ranges.iter().flat_map(|range| [range.start, range.end]);
-        let mut bounds = bounds.chain([metadata.memory_size, FunctionLimits::MAX_MEMORY]);
-        require(bounds.clone().is_sorted() && bounds.all(|bound| bound.is_multiple_of(PAGE)))?;
-        Ok(metadata)
+        })
     }
-}
-
-fn list<T>(
-    bytes: &mut Bytes,
-    item: impl Fn(&mut Bytes) -> Result<T, TryGetError>,
-) -> Result<Vec<T>, TryGetError> {
-    (0..bytes.try_get_u32_le()?).map(|_| item(bytes)).collect()
 }
 
 fn require(condition: bool) -> Result<(), StateFormatError> {
@@ -171,18 +99,18 @@ pub struct StateEncoder {
 }
 
 impl StateEncoder {
-    fn new(kind: u8, metadata: &InstanceMetadata) -> Self {
+    fn new(kind: u8, metadata: &ActorMetadata) -> Self {
         let mut current = vec![VERSION, kind];
         metadata.encode(&mut current);
         Self { records: Vec::new(), current }
     }
 
-    pub fn image(metadata: &InstanceMetadata, is_checkpoint: bool) -> Self {
+    pub fn image(metadata: &ActorMetadata, is_checkpoint: bool) -> Self {
         Self::new(if is_checkpoint { KIND_CHECKPOINT } else { KIND_DELTA }, metadata)
     }
 
     /// Starts a checkpoint that holds the output of the save hook.
-    pub fn saved(metadata: &InstanceMetadata) -> Self {
+    pub fn saved(metadata: &ActorMetadata) -> Self {
         Self::new(KIND_SAVED, metadata)
     }
 
@@ -258,7 +186,7 @@ fn set_bits(mut mask: u64) -> impl Iterator<Item = usize> {
 #[derive(Debug)]
 pub struct DecodedState {
     /// That of the last delta.
-    pub metadata: InstanceMetadata,
+    pub metadata: ActorMetadata,
     /// Whether `bodies` are the output of the save hook, instead of patches.
     pub is_saved: bool,
     pub bodies: Vec<Bytes>,
@@ -271,12 +199,12 @@ impl DecodedState {
         for mut record in records {
             match (record.try_get_u8()?, record.try_get_u8()?, &mut state) {
                 (VERSION, kind @ (KIND_CHECKPOINT | KIND_SAVED), _) => {
-                    let metadata = InstanceMetadata::decode(&mut record)?;
+                    let metadata = ActorMetadata::decode(&mut record)?;
                     state =
                         Some(Self { metadata, is_saved: kind == KIND_SAVED, bodies: vec![record] });
                 }
                 (VERSION, KIND_DELTA, Some(state)) if !state.is_saved => {
-                    let mut next = InstanceMetadata::decode(&mut record)?;
+                    let mut next = ActorMetadata::decode(&mut record)?;
                     next.alarm_input = next.alarm_input.or(state.metadata.alarm_input.take());
                     state.metadata = next;
                     state.bodies.push(record);
@@ -328,11 +256,14 @@ impl<'a> PagePatch<'a> {
 
 #[cfg(test)]
 mod tests {
+    use faasm_util::memfd::PAGE;
+
     use super::*;
+    use crate::host::mappings::ProgramBreak;
     use crate::memory::image::ZERO_PAGE;
 
-    fn sample() -> (InstanceMetadata, ImagePage, Bytes) {
-        let metadata = InstanceMetadata {
+    fn sample() -> (ActorMetadata, ImagePage, Bytes) {
+        let instance = InstanceMetadata {
             base: 1,
             monotonic_ns: 2,
             monotonic_offset_ns: 13,
@@ -350,6 +281,9 @@ mod tests {
             is_heap_initialized: true,
             globals: vec![(6, 7)],
             free_ranges: vec![PAGE..2 * PAGE, 3 * PAGE..4 * PAGE],
+        };
+        let metadata = ActorMetadata {
+            instance,
             descriptors: vec![(8, true)],
             alarm_input: Some("alarm".into()),
         };
@@ -360,9 +294,9 @@ mod tests {
         (metadata, page, encoder.finish().remove(0))
     }
 
-    fn decode(record: Bytes) -> Result<(InstanceMetadata, ImagePage), StateFormatError> {
+    fn decode(record: Bytes) -> Result<(ActorMetadata, ImagePage), StateFormatError> {
         let (state, mut page) = (DecodedState::decode(vec![record])?.unwrap(), ZERO_PAGE);
-        PagePatch::take(&mut &*state.bodies[0], state.metadata.memory_size as usize)?
+        PagePatch::take(&mut &*state.bodies[0], state.metadata.instance.memory_size as usize)?
             .apply(&mut page);
         Ok((state.metadata, page))
     }

@@ -13,6 +13,7 @@
 //! | `layer_mounts` | The layers in `/opt` |
 //! | `layer_overlay` | Combining the working directory with a layer |
 //! | `ranks` | The files of an MPI rank |
+//! | `saved` | The namespace and open files in a checkpoint |
 
 mod layer_mounts;
 mod layer_overlay;
@@ -22,6 +23,7 @@ mod listing;
 mod namespace;
 mod overlay;
 mod ranks;
+mod saved;
 mod source;
 pub mod synthetic;
 #[cfg(test)]
@@ -30,6 +32,7 @@ mod walk;
 
 pub use layer_mounts::LayerEntry;
 pub use namespace::{FileNamespace, OpenFlags, OpenedPath, RegularFile};
-pub use ranks::{PrivateRankFiles, mount_shared};
+pub use ranks::{PrivateRankFiles, mount_shared, setup_error};
+pub use saved::{SavedFile, SavedInode, SavedNamespace};
 pub use source::{FileSource, InstanceFiles};
 pub use walk::{InodeRef, PathMode, PathStart, ResolvedPath};

@@ -37,7 +37,7 @@ pub struct FileNamespace {
     pub(super) layers: LayerSet,
     pub(super) lower: Option<LowerLayer>,
     /// The target of the program's latest `chdir`. Its libc keeps the working directory itself.
-    changed_directory: Mutex<Option<String>>,
+    pub(super) changed_directory: Mutex<Option<String>>,
 }
 
 /// An open regular file in one of the trees.
@@ -255,7 +255,11 @@ impl FileNamespace {
         }
     }
 
-    fn open_file(&self, inode: InodeRef, writes: bool) -> Result<RegularFile, FileError> {
+    pub(super) fn open_file(
+        &self,
+        inode: InodeRef,
+        writes: bool,
+    ) -> Result<RegularFile, FileError> {
         let (mount, number) = self.locate(inode)?;
         let cached = mount.open_file(number)?;
         let writer =

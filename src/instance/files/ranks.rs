@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use faasm_files::{FileError, JobDirectory, JobInput, TreeListing, TreeMount};
+use faasm_types::errno::{CallError, Errno};
 use faasm_util::budget::ByteBudget;
 
 use super::namespace::FileNamespace;
@@ -21,6 +22,17 @@ pub struct PrivateRankFiles {
     initial: TreeListing,
     /// Whether the results also list removed files, and include the rank's own output.
     full_report: bool,
+}
+
+/// The error of a rank that failed to `action`. Its code tells a job with checkpoints whether another
+/// attempt may succeed.
+pub fn setup_error(action: &str, error: FileError) -> CallError {
+    let code = match error {
+        FileError::Unavailable => Errno::Unavailable,
+        FileError::NoSpace => Errno::NoMem,
+        _ => Errno::Failed,
+    };
+    CallError::new(code, format!("failed to {action}: {error}"))
 }
 
 /// Mounts the job's shared tree for a rank. Returns the namespace and the environment, and replaces
@@ -74,5 +86,16 @@ impl PrivateRankFiles {
     pub async fn results(&self, output: Bytes, max_bytes: u64) -> Result<Bytes, FileError> {
         let results = self.directory.results(&self.initial, (output, self.full_report), max_bytes);
         Ok(results.await?.output)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unavailable_storage_is_not_a_permanent_failure() {
+        assert_eq!(setup_error("start", FileError::Unavailable).code, Errno::Unavailable);
+        assert_eq!(setup_error("start", FileError::NotFound).code, Errno::Failed);
     }
 }

@@ -4,6 +4,7 @@
 use std::sync::LazyLock;
 
 use bytes::Bytes;
+use rkyv::{Archive, Deserialize, Serialize};
 
 /// The path of the IANA time zone database. It is embedded in the binary, so that it does not depend
 /// on what is installed on a node.
@@ -12,7 +13,7 @@ pub const ZONE_DATABASE_PATH: &str = "/usr/share/zoneinfo";
 const MAX_MEMORY_KIB: u64 = 4 << 20;
 
 /// A device in `/dev`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Archive, Serialize, Deserialize, Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DeviceFile {
     Null,
     Zero,

@@ -2,9 +2,9 @@
 //! memory is ever created, because threads, pins and shared regions may write to it concurrently.
 
 use faasm_util::coop::yield_now;
-use wasmtime::{AsContextMut, Extern, Memory, Result, Trap};
+use wasmtime::{AsContextMut, Extern, Memory, Result, Store, Trap};
 
-use crate::Guest;
+use crate::{Guest, InstanceState};
 
 /// The maximum number of buffers in one read or write.
 pub(crate) const IOV_MAX: u32 = 1024;
@@ -53,6 +53,18 @@ pub fn memory(caller: &mut Guest<'_>) -> Result<GuestMemory> {
     }
     let own = unshared_memory(caller)?;
     Ok(GuestMemory { base: own.data_ptr(&*caller) as usize, size: own.data_size(&*caller) })
+}
+
+/// The same outside a host call.
+pub(crate) fn memory_of(store: &Store<InstanceState>) -> Result<GuestMemory> {
+    let (base, size) = match (&store.data().thread, store.data().memory) {
+        (Some(thread), _) => {
+            (thread.group.memory.data().as_ptr() as usize, thread.group.memory.data_size())
+        }
+        (None, Some(own)) => (own.data_ptr(store) as usize, own.data_size(store)),
+        (None, None) => wasmtime::bail!("the module does not export its memory"),
+    };
+    Ok(GuestMemory { base, size })
 }
 
 /// Returns the memory of an instance without threads.

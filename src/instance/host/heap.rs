@@ -1,17 +1,18 @@
 //! Host allocations in guest memory, and callbacks into the guest.
 
+use std::io;
 use std::sync::Arc;
 
 use faasm_rewrite::exports;
 use faasm_types::errno::{CallError, Errno};
 use faasm_util::memfd::PAGE;
-use wasmtime::{AsContextMut, Func, Result, TypedFunc, Val};
+use wasmtime::{AsContextMut, Func, Result, Store, TypedFunc, Val};
 
 use super::guest;
 use crate::memory::handle::MemoryHandle;
-use crate::memory::regions::{InstanceRegions, RegionKind};
+use crate::memory::regions::{FileWindow, InstanceRegions, RegionKind};
 use crate::termination::abort_call;
-use crate::{Guest, threads};
+use crate::{Guest, InstanceState, threads};
 
 /// Allocates memory with the guest's own `malloc`, which returns 0 if it is out of memory. Returns
 /// `FAASM_ENOSYS` if the module does not export `malloc`. The outer error fails the call.
@@ -53,19 +54,43 @@ pub async fn map(
 /// terminates.
 pub fn memory_handle(caller: &mut Guest<'_>) -> Result<Arc<MemoryHandle>> {
     let memory = guest::memory(caller)?;
+    Ok(open_handle(caller.data_mut(), memory))
+}
+
+/// The same outside a host call.
+pub(crate) fn memory_handle_of(store: &mut Store<InstanceState>) -> Result<Arc<MemoryHandle>> {
+    let memory = guest::memory_of(store)?;
+    Ok(open_handle(store.data_mut(), memory))
+}
+
+/// `memory` must be that of the store which holds `state`.
+#[inline]
+fn open_handle(state: &mut InstanceState, memory: guest::GuestMemory) -> Arc<MemoryHandle> {
     let size = memory.size;
-    if let Some(handle) = &caller.data().memory_handle {
+    if let Some(handle) = &state.memory_handle {
         // SAFETY: `size` bytes are accessible, and the memory never shrinks.
         unsafe { handle.set_len(size) };
-        return Ok(handle.clone());
+        return handle.clone();
     }
     let base = memory.base();
     // SAFETY: the store keeps the memory mapped until it is dropped, and the handle is closed
     // before that (by `WasmInstance`, or by `ThreadGroup` with threads). `size` bytes are
     // accessible, and the memory never shrinks.
     let handle = Arc::new(unsafe { MemoryHandle::open(base, size) });
-    caller.data_mut().memory_handle = Some(handle.clone());
-    Ok(handle)
+    state.memory_handle = Some(handle.clone());
+    handle
+}
+
+/// Maps a window at `start`, in a free range. The instance must have a memory handle.
+pub(crate) fn map_window_at(
+    state: &mut InstanceState,
+    start: u64,
+    window: FileWindow,
+) -> io::Result<()> {
+    let base = state.memory_handle.as_ref().ok_or(io::ErrorKind::InvalidInput)?.base();
+    // SAFETY: as in `try_map`; the handle is that of this instance's memory. Test:
+    // `a_shared_window_is_saved_once_and_restored_at_its_address`.
+    unsafe { state.regions.map_at(base, start, window) }
 }
 
 /// Unmaps the region that starts at `address`. Returns `false` if there is none.

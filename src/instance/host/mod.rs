@@ -8,6 +8,7 @@
 //! | `objects` | Module `faasm`: immutable objects |
 //! | `sockets`, `socket_options` | Module `faasm`: networking |
 //! | `http_client` | Module `faasm`: outgoing HTTP requests |
+//! | `gemm` | Module `faasm`: matrix products |
 //! | `wasi` | WASI preview 1 |
 //! | `file_calls` | Module `faasm`: file operations that WASI lacks |
 //! | `interrupts` | Module `faasm`: what signals and thread cancellation need |
@@ -27,6 +28,7 @@ pub(crate) mod calls;
 mod chain_options;
 pub(crate) mod faasm_compat;
 mod file_calls;
+mod gemm;
 pub mod guest;
 pub mod heap;
 mod http_client;
@@ -46,7 +48,7 @@ pub mod wasi;
 
 use wasmtime::{Engine, Linker};
 
-use crate::{InstanceState, threads};
+use crate::{InstanceState, checkpoint, threads};
 pub(crate) use register::{imports, try_errno};
 
 /// Creates a linker with all host imports.
@@ -61,9 +63,11 @@ pub fn linker(engine: &Engine) -> wasmtime::Result<Linker<InstanceState>> {
     sockets::add(&mut linker)?;
     http_client::add(&mut linker)?;
     state::add(&mut linker)?;
+    gemm::add(&mut linker)?;
     objects::add(&mut linker)?;
     threads::imports::add(&mut linker)?;
     preemption::add(&mut linker)?;
+    checkpoint::add_imports(&mut linker)?;
     interrupts::add(&mut linker)?;
     file_calls::add(&mut linker)?;
     faasm_compat::calls::add(&mut linker)?;

@@ -94,7 +94,7 @@ pub fn block_for<T>(
 }
 
 /// Like [`block_for`], but `kind` is called only if the future has to wait.
-pub(crate) async fn block_state<T>(
+pub async fn block_state<T>(
     state: &mut InstanceState,
     kind: impl FnOnce(&CallControl) -> WaitKind,
     future: impl Future<Output = T>,

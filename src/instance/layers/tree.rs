@@ -77,6 +77,10 @@ pub struct LayerTree {
 impl LayerTree {
     pub const ROOT: NodeIndex = 0;
 
+    pub fn contains(&self, index: NodeIndex) -> bool {
+        (index as usize) < self.nodes.len()
+    }
+
     /// Indexes an archive. Directories that it omits are implied by the paths in them.
     pub fn parse(archive: Bytes) -> Result<Self, InvalidLayer> {
         let mut reader = TarReader::default();

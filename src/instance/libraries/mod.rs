@@ -66,7 +66,7 @@ pub struct LoadedLibraries {
     /// Whether `table_slots` includes the program's functions.
     is_program_indexed: bool,
     /// Whether the lookup of a symbol has added its function to the table.
-    pub has_added_function: bool,
+    has_added_function: bool,
     /// Symbols that always resolve to the program's definition: its stubs for the libraries that it
     /// was linked against, and its copies of their data.
     linked: HashSet<String>,
@@ -141,6 +141,29 @@ impl LoadedLibraries {
     /// Whether the call has left the instance and its function table as they were created.
     pub fn is_unused(&self) -> bool {
         self.loaded.is_empty() && !self.is_program_indexed && self.host_objects == 0
+    }
+
+    /// Names what an image of the program's memory and globals would lack.
+    pub fn outside_image(&self) -> Option<&'static str> {
+        let Self {
+            loaded,
+            has_added_function,
+            // The node and the instantiation provide these.
+            modules: _,
+            permits: _,
+            program: _,
+            // An index of the table, which is built on demand.
+            table_slots: _,
+            is_program_indexed: _,
+            // These exist only together with a library.
+            linked: _,
+            tags: _,
+            host_objects: _,
+            // The SDK takes it right after the failure.
+            last_error: _,
+        } = self;
+        let library = (!loaded.is_empty()).then_some("a loaded shared library");
+        library.or(has_added_function.then_some("a function pointer from dlsym"))
     }
 
     pub fn requirements(&self, library: usize) -> Option<&LibraryRequirements> {

@@ -65,6 +65,10 @@ impl MemoryHandle {
         }
     }
 
+    pub(crate) fn base(&self) -> *mut u8 {
+        self.base as *mut u8
+    }
+
     /// Returns the number of accessible bytes.
     pub fn len(&self) -> u64 {
         self.len.load(Ordering::Acquire) as u64

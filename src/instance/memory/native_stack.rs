@@ -57,9 +57,19 @@ pub struct NativeStacks {
     current: Option<FiberStack>,
     /// The stacks that are waiting for a callback.
     suspended: Vec<FiberStack>,
+    /// The charges that the next stack starts with.
+    retained: Vec<ByteShare>,
 }
 
 impl NativeStacks {
+    /// Keeps the charges of a stack that has unwound for a checkpoint. If another call took that
+    /// memory, the rank would fail when it rebuilds the stack.
+    pub fn retain_charges(&mut self) {
+        if let Some(stack) = &mut self.current {
+            self.retained = std::mem::take(&mut stack.charges);
+        }
+    }
+
     /// Must be called on the guest's fiber, for every transition between the host and the guest.
     pub fn on_transition<'a>(
         &mut self,
@@ -68,7 +78,8 @@ impl NativeStacks {
     ) -> Result<(), NativeStackError> {
         match transition {
             CallHook::CallingWasm => {
-                self.suspended.extend(self.current.replace(FiberStack::new()));
+                let stack = FiberStack::new(std::mem::take(&mut self.retained));
+                self.suspended.extend(self.current.replace(stack));
             }
             CallHook::CallingHost => {
                 if let Some(stack) = &mut self.current
@@ -101,9 +112,9 @@ struct FiberStack {
 }
 
 impl FiberStack {
-    fn new() -> Self {
+    fn new(charges: Vec<ByteShare>) -> Self {
         let top = stack_address() / MAX_PAGE_SIZE * MAX_PAGE_SIZE;
-        Self { top, chunks: 0, charges: Vec::new(), tick: TICKS.load(Ordering::Relaxed) }
+        Self { top, chunks: 0, charges, tick: TICKS.load(Ordering::Relaxed) }
     }
 
     /// Whether there has been a tick since the previous call.

@@ -163,6 +163,11 @@ impl InstanceRegions {
         used.filter(|it| matches!(it.kind, RegionKind::Private)).map(|it| it.range.clone())
     }
 
+    /// The shared regions, in no particular order.
+    pub fn window_ranges(&self) -> impl Iterator<Item = Range<u64>> {
+        self.table.used.iter().filter(|it| it.kind.file().is_some()).map(|it| it.range.clone())
+    }
+
     /// The ranges in which nothing is mapped, in ascending order.
     pub fn free_ranges(&self) -> &[Range<u64>] {
         &self.table.free
@@ -215,6 +220,29 @@ impl InstanceRegions {
         }
         self.windows += 1;
         Ok(Some(range))
+    }
+
+    /// Maps a window at `start`. Fails unless its range is free.
+    ///
+    /// # Safety
+    /// As for [`InstanceRegions::map`].
+    pub unsafe fn map_at(
+        &mut self,
+        base: *mut u8,
+        start: u64,
+        window: FileWindow,
+    ) -> io::Result<()> {
+        let (free, end) = (&mut self.table.free, start.saturating_add(window.len));
+        let index = free.iter().position(|range| range.start <= start && end <= range.end);
+        let index =
+            index.filter(|_| start.is_multiple_of(PAGE)).ok_or(io::ErrorKind::InvalidInput)?;
+        // Without the free space below it, `start` is the first fit.
+        let mut below: Vec<_> = free.drain(..index).collect();
+        below.push(std::mem::replace(&mut free[0].start, start)..start);
+        // SAFETY: the caller guarantees the same conditions.
+        let mapped = unsafe { self.map(base, window.len, RegionKind::Window(Arc::new(window))) };
+        below.into_iter().filter(|range| !range.is_empty()).for_each(|range| self.add_range(range));
+        mapped.map(drop)
     }
 
     /// Returns the size of the private region that begins at `start`, if there is one.

@@ -111,6 +111,15 @@ impl GuestNetwork {
         requests.map_or(self.first_http_handle, |requests| requests.next_handle)
     }
 
+    /// Names something that a checkpoint cannot hold, apart from sockets, which are descriptors.
+    /// There is no `..`, so that nothing is forgotten.
+    pub fn checkpoint_obstacle(&self) -> Option<&'static str> {
+        let Self { active, node: _, entry: _, key: _, first_http_handle: _ } = self;
+        let ActiveNetwork { http, access: _, limiter: _, allowed: _, denials: _, pair_charges: _ } =
+            active.as_deref()?;
+        http.as_ref()?.has_open().then_some("an HTTP request")
+    }
+
     /// The call's HTTP requests, once [`Self::initialize_http`] has been called.
     pub fn http_requests(&mut self) -> Option<&mut CallRequests> {
         self.active.as_mut()?.http.as_mut()

@@ -93,7 +93,7 @@ pub fn has_resources(state: &mut InstanceState) -> bool {
     !state.wasi.table.iter().all(|(fd, open)| is_restorable(state, fd, open))
         || !other_resources(state).is_empty()
         || state.regions.has_windows()
-        || state.libraries.requirements(0).is_some()
+        || state.libraries.outside_image().is_some()
         || !actor_obstacles(state).is_empty()
 }
 
@@ -121,9 +121,6 @@ pub fn outside_actor_image(state: &InstanceState) -> Vec<String> {
 
 fn actor_obstacles(state: &InstanceState) -> Vec<String> {
     let mut found = locks(state);
-    if state.libraries.has_added_function && state.libraries.requirements(0).is_none() {
-        found.push("a function pointer from dlsym".into());
-    }
     if state.regions.private_ranges().count() > MAX_ACTOR_MAPPINGS {
         found.push(format!("memory from mmap in more than {MAX_ACTOR_MAPPINGS} regions"));
     }
@@ -134,8 +131,8 @@ fn actor_obstacles(state: &InstanceState) -> Vec<String> {
 fn outside_image(state: &InstanceState) -> Vec<String> {
     let mapped = state.views.mapped_keys().map(|key| format!("a mapping of the value {key:?}"));
     let mut found: Vec<_> = mapped.collect();
+    found.extend(state.libraries.outside_image().map(String::from));
     let others = [
-        (state.libraries.requirements(0).is_some(), "a loaded shared library"),
         (state.thread.as_ref().is_some_and(|thread| !thread.is_alone()), "a running thread"),
         (state.mpi.is_some(), "the state of MPI_Init"),
     ];

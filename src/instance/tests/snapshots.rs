@@ -183,3 +183,24 @@ fn a_missing_or_damaged_snapshot_fails_the_call() {
     world.source.blobs.lock().insert(hash, image);
     assert_eq!(world.run(TestCall::main(entry)).result, Ok(0));
 }
+
+/// A restored instance would lack the entry, or give its index to another function.
+#[test]
+fn a_function_that_dlsym_adds_to_the_table_prevents_a_snapshot() {
+    let world = FunctionFixture::new(4);
+    let program = |elements: &str| {
+        world.module(&format!(
+            r#"(module (import "faasm" "library_find" (func $dlsym (param i32 i32 i32) (result i64)))
+            (memory (export "memory") 1) (data (i32.const 16) "seven")
+            (table (export "__indirect_function_table") 2 funcref) {elements}
+            (func $seven (export "seven") (result i32) (i32.const 7))
+            (func (export "_faasm_zygote")
+                (i64.store (i32.const 0) (call $dlsym (i32.const -1) (i32.const 16) (i32.const 5))))
+            (func (export "main") (result i32) (call_indirect (result i32) (i32.load (i32.const 0)))))"#
+        ))
+    };
+    let failure = error(world.run(initialization(&program(""))));
+    assert!(unrestorable_reason(&failure, "").unwrap().contains("a function pointer from dlsym"));
+    let in_table = with_snapshot(&world, &program("(elem (i32.const 1) $seven)"));
+    assert_eq!(world.run(TestCall::main(in_table)).result, Ok(7));
+}

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
-use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
@@ -53,12 +52,13 @@ impl Drop for QueuedWaiter<'_> {
 }
 
 impl FutexTable {
-    /// Waits for [`FutexTable::notify`] if the address holds the expected value.
+    /// Waits for [`FutexTable::notify`] if the address holds the expected value. The wait times
+    /// out when `timeout` completes.
     pub async fn wait(
         &self,
         memory: &SharedMemory,
         (address, expected): (u64, FutexValue),
-        timeout: Option<Duration>,
+        timeout: impl Future<Output = ()>,
     ) -> Result<FutexResult, Trap> {
         let (key, woken) = {
             // A notifier changes the value before it takes this lock, so either this thread sees
@@ -67,18 +67,16 @@ impl FutexTable {
             if !has_value(memory, address, expected)? {
                 return Ok(FutexResult::NotEqual);
             }
-            if timeout.is_some_and(|timeout| timeout.is_zero()) {
-                return Ok(FutexResult::TimedOut);
-            }
             waiters.last_ticket += 1;
             let (key, (wake, woken)) = ((address, waiters.last_ticket), oneshot::channel());
             waiters.queued.insert(key, wake);
             (key, woken)
         };
         let mut queued = QueuedWaiter { table: self, key: Some(key) };
-        let timed_out = match timeout {
-            Some(timeout) => tokio::time::timeout(timeout, woken).await.is_err(),
-            None => woken.await.is_err(),
+        let timed_out = tokio::select! {
+            biased;
+            woken = woken => woken.is_err(),
+            () = timeout => true,
         };
         queued.key.take();
         // A waiter that is no longer in the table has been counted as woken.

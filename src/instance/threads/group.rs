@@ -1,6 +1,7 @@
 //! The threads of one call: their shared state, creation and termination.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ use super::futex::{FutexTable, FutexValue};
 use super::lock::ResourceLock;
 use super::scheduler::{ThreadClock, ThreadScheduler, ThreadedCallResult};
 use super::state_locks::ThreadStateLocks;
+use crate::checkpoint::{SavedThread, SavedThreadGroup, ThreadIdentity, ThreadOrigin};
 use crate::module::ReadyModule;
 use crate::outputs::InstanceOutputs;
 use crate::resources::CallResources;
@@ -38,8 +40,7 @@ pub struct ThreadGroup {
     pub memory: SharedMemory,
     pub futexes: FutexTable,
     pub state_locks: ThreadStateLocks,
-    /// The number of threads that the function may run in parallel.
-    pub count: u32,
+    count: AtomicU32,
     /// Limits the native stacks of all threads together, within the node's budget.
     pub stack_budget: Arc<ByteBudget>,
     resources: ResourceLock<Box<CallResources>>,
@@ -75,13 +76,19 @@ impl GuestThread {
         Self { id, group, interrupt_flag: None, clock }
     }
 
+    pub(crate) fn save(&self) -> ThreadIdentity {
+        let Self { id, interrupt_flag, clock, group: _ } = self;
+        let run_time_ns = u64::try_from(clock.run_time().as_nanos()).unwrap_or(u64::MAX);
+        ThreadIdentity { id: *id, interrupt_flag: *interrupt_flag, run_time_ns }
+    }
+
     /// Returns a future that completes when the thread's interrupt flag is set, if it has one.
     pub fn flagged(&self) -> Option<BoxFuture<'static, ()>> {
         let clear = (u64::from(self.interrupt_flag?), FutexValue::U32(0));
         let group = self.group.clone();
         Some(Box::pin(async move {
             // A flag at an invalid address counts as set.
-            let _ = group.futexes.wait(&group.memory, clear, None).await;
+            let _ = group.futexes.wait(&group.memory, clear, std::future::pending()).await;
         }))
     }
 
@@ -119,22 +126,82 @@ impl GuestThread {
 }
 
 impl ThreadGroup {
+    /// The number of threads that the function may run in parallel.
+    pub fn count(&self) -> u32 {
+        self.count.load(Ordering::Relaxed)
+    }
+
+    /// There is no `..`, so that a checkpoint forgets no field.
+    pub(crate) fn save(&self) -> SavedThreadGroup {
+        let Self {
+            count,
+            scheduler,
+            // These have their own savers.
+            memory: _,
+            resources: _,
+            // A stopped thread repeats its wait, and holds no state lock.
+            futexes: _,
+            state_locks: _,
+            // The node provides these.
+            stack_budget: _,
+            module: _,
+            instances: _,
+            mappings: _,
+            budget: _,
+        } = self;
+        SavedThreadGroup { count: count.load(Ordering::Relaxed), last_id: scheduler.last_id() }
+    }
+
+    /// Continues the threads of a checkpoint. Returns `None` if a limit prevents it.
+    pub(crate) fn restore(
+        self: &Arc<Self>,
+        main: &InstanceState,
+        saved: SavedThreadGroup,
+        threads: Vec<SavedThread>,
+    ) -> Option<()> {
+        self.count.store(saved.count, Ordering::Relaxed);
+        self.scheduler.set_last_id(saved.last_id);
+        threads.into_iter().try_for_each(|thread| {
+            let ThreadIdentity { id, run_time_ns, interrupt_flag: _ } = thread.host.identity;
+            let origin = ThreadOrigin::Checkpoint(Box::new(thread));
+            self.start(main, id, ThreadClock::starting_at(run_time_ns), origin)
+        })
+    }
+
     /// Starts a thread and returns its id, or `None` if a limit prevents it.
     pub fn spawn(self: &Arc<Self>, parent: &InstanceState, argument: i32) -> Option<u32> {
+        let id = self.scheduler.allocate_id();
+        self.start(parent, id, ThreadClock::default(), ThreadOrigin::Argument(argument))
+            .map(|()| id)
+    }
+
+    fn start(
+        self: &Arc<Self>,
+        parent: &InstanceState,
+        id: u32,
+        clock: ThreadClock,
+        origin: ThreadOrigin,
+    ) -> Option<()> {
         self.module.exports.thread_start.as_ref()?;
         let mut instance = self.acquire_instance(parent)?;
-        let (id, clock) = (self.scheduler.allocate_id(), Arc::<ThreadClock>::default());
+        let (clock, pause) = (Arc::new(clock), parent.unwinder.as_ref().map(|it| it.pause.clone()));
+        if let Some(pause) = &pause {
+            pause.on_thread_start();
+        }
         instance.assign_thread(GuestThread::new(id, self.clone(), clock.clone()));
         let group = self.clone();
         let thread = async move {
-            let result = call_result(instance.run_thread(id, argument).await.map(|()| None));
+            let result = call_result(instance.run_thread(id, origin).await.map(|()| None));
             if result.is_none() {
                 group.instances.lock().idle.push(instance);
+                if let Some(pause) = pause {
+                    pause.on_thread_exit();
+                }
             }
             result
         };
         self.scheduler.spawn(id, clock, Box::pin(thread));
-        Some(id)
+        Some(())
     }
 
     /// Reserves the mappings for a stack or heap from the user's quota.
@@ -204,7 +271,7 @@ impl ThreadedInstance {
             memory,
             futexes: FutexTable::default(),
             state_locks: ThreadStateLocks::default(),
-            count,
+            count: count.into(),
             stack_budget: ByteBudget::within(
                 &runner.budget,
                 state.limits.memory.max(FunctionLimits::MAX_STACK),

@@ -2,15 +2,16 @@
 //! `rewrite` inserts.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use faasm_rewrite::threads::HOOK_MODULE;
 use faasm_util::memfd::PAGE;
 use futures_util::future::OptionFuture;
+use tokio::time::{Instant, sleep_until};
 use wasmtime::{Linker, Result};
 
 use super::futex::{FutexResult, FutexValue};
 use super::group::ThreadGroup;
+use crate::checkpoint::{deadline_after, unwind};
 use crate::host::imports;
 use crate::host::interrupts::next_interrupt;
 use crate::host::wasi::errno;
@@ -28,7 +29,7 @@ pub fn add(linker: &mut Linker<InstanceState>) -> Result<()> {
     });
     imports!(linker, "faasm", |caller| {
         sync "thread_count"() -> u32 =>
-            Ok(caller.data().thread.as_ref().map_or(1, |thread| thread.group.count));
+            Ok(caller.data().thread.as_ref().map_or(1, |thread| thread.group.count()));
         sync "thread_exit"() -> () => Err(match caller.data().thread {
             Some(_) => wasmtime::Error::new(ThreadExit),
             None => wasmtime::Error::new(GuestStop::Exit(0)),
@@ -89,9 +90,22 @@ pub async fn grow(state: &mut InstanceState, pages: u64) -> Option<u64> {
 
 async fn wait(mut caller: Guest<'_>, expected: (u64, FutexValue), ns: i64) -> Result<i32> {
     let group = group(caller.data())?.clone();
-    let timeout = u64::try_from(ns).ok().map(Duration::from_nanos);
-    let mut waited = false;
+    let unwinder = caller.data_mut().unwinder.as_mut();
+    let deadline = unwinder.and_then(|it| it.wait_deadline.take());
+    let deadline = deadline.or_else(|| deadline_after(u64::try_from(ns).ok()?));
+    let stop = caller.data().stop_requested();
+    let (mut waited, mut is_stopped) = (false, false);
     let result = {
+        let timeout = async {
+            // A timer would wait for the next millisecond even if the deadline has passed.
+            if deadline.is_none_or(|deadline| Instant::now() < deadline) {
+                tokio::select! {
+                    biased;
+                    Some(()) = OptionFuture::from(deadline.map(sleep_until)) => {}
+                    () = stop => is_stopped = true,
+                }
+            }
+        };
         let mut wait = std::pin::pin!(group.futexes.wait(&group.memory, expected, timeout));
         let watched = std::future::poll_fn(|context| {
             let polled = wait.as_mut().poll(context);
@@ -103,6 +117,10 @@ async fn wait(mut caller: Guest<'_>, expected: (u64, FutexValue), ns: i64) -> Re
     if waited {
         // The ticks that passed during the wait do not count against the thread's slice.
         caller.data_mut().start_slice();
+    }
+    if is_stopped && result == FutexResult::TimedOut {
+        unwind(&mut caller)?;
+        caller.data_mut().unwinder()?.wait_deadline = deadline;
     }
     Ok(result as i32)
 }

@@ -49,6 +49,10 @@ pub struct ThreadClock {
 }
 
 impl ThreadClock {
+    pub fn starting_at(run_time_ns: u64) -> Self {
+        Self { before_ns: run_time_ns.into(), ..Self::default() }
+    }
+
     /// The time since the current poll started. Only the thread itself may call this.
     pub fn current_poll_time(&self) -> Duration {
         Duration::from_nanos(monotonic_ns().saturating_sub(self.polled_at.load(Ordering::Relaxed)))
@@ -159,6 +163,14 @@ impl ThreadScheduler {
                 return state.next_id;
             }
         }
+    }
+
+    pub fn last_id(&self) -> u32 {
+        self.state.lock().next_id
+    }
+
+    pub fn set_last_id(&self, id: u32) {
+        self.state.lock().next_id = id;
     }
 
     pub fn spawn(self: &Arc<Self>, id: u32, clock: Arc<ThreadClock>, future: ThreadFuture) {

@@ -11,6 +11,7 @@ use crate::attributes::{AttributeKey, AttributeKeys, AttributeOwner, AttributeVa
 use crate::comm::Communicator;
 use crate::constants as c;
 use crate::error::{MpiError, Result, callback_result, error};
+use crate::image::persist;
 
 #[derive(Debug, Default)]
 pub struct AttributeApiState {
@@ -307,3 +308,5 @@ pub async fn finalize(cx: &mut CallContext<'_>) -> Result<()> {
     delete_all(cx, &AttributeHolder::Comm(itself, c::MPI_COMM_SELF)).await?;
     delete_all(cx, &AttributeHolder::Comm(world, c::MPI_COMM_WORLD)).await
 }
+
+persist! { struct AttributeApiState { keys, types } }

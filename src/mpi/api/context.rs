@@ -16,6 +16,7 @@ use crate::engine::{MatchPattern, RankEndpoint, RankRequest, ReceiveTarget};
 use crate::error::{MpiError, Result};
 use crate::handoff;
 use crate::memory::RankMemory;
+use crate::stop::GatedCall;
 
 /// What the handler of an MPI call acts on.
 pub struct CallContext<'a> {
@@ -26,6 +27,10 @@ pub struct CallContext<'a> {
     memory: RankMemory,
     /// The name of the MPI function.
     function_name: &'static str,
+    /// Set in a job with checkpoints.
+    pub(super) gated: Option<GatedCall>,
+    /// The requests that the call had started before it was abandoned for a checkpoint.
+    pub(super) resumed: Vec<Arc<RankRequest>>,
 }
 
 impl<'a> CallContext<'a> {
@@ -40,13 +45,23 @@ impl<'a> CallContext<'a> {
             }
         };
         rank.handoff.on_call_start();
-        Ok(Self { caller, rank: Some(rank), memory, function_name: call })
+        Ok(Self {
+            caller,
+            rank: Some(rank),
+            memory,
+            function_name: call,
+            gated: None,
+            resumed: Vec::new(),
+        })
     }
 
     /// Finishes the call and returns the rank to the instance.
     pub fn end(mut self) -> Caller<'a, InstanceState> {
         if let Some(rank) = &mut self.rank {
             rank.handoff.on_call_end(&self.caller.data().workers);
+        }
+        if let Some(call) = self.gated.take() {
+            self.leave_gate(call);
         }
         self.restore_rank();
         self.caller
@@ -161,7 +176,14 @@ impl<'a> CallContext<'a> {
         if has_threads {
             self.restore_rank();
         }
-        let done = waits::block(&mut self.caller, future).await;
+        // A call on a file usually waits for the storage, which needs no help from a parked rank.
+        let call = self.gated.as_ref().filter(|_| !self.function_name.starts_with("MPI_File_"));
+        let mut future = std::pin::pin!(future);
+        let observed = std::future::poll_fn(|task| match call {
+            Some(call) => call.while_awake(|| future.as_mut().poll(task)),
+            None => future.as_mut().poll(task),
+        });
+        let done = waits::block(&mut self.caller, observed).await;
         if has_threads {
             self.take_rank();
         }
@@ -171,6 +193,7 @@ impl<'a> CallContext<'a> {
 
     /// Lets other ranks and threads run after a test or probe has found nothing.
     pub async fn yield_after_miss(&mut self) {
+        self.note_miss();
         let has_threads = self.thread().is_some();
         let rank = self.rank();
         if !has_threads {

@@ -12,7 +12,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use faasm_instance::InstanceState;
+use faasm_instance::{Guest, InstanceState, checkpoint};
 use wasmtime::{Caller, FuncType, Linker, Val, ValType};
 
 use crate::abi::{self, AbiFunction, PassingMode};
@@ -20,9 +20,11 @@ use crate::api;
 use crate::api::context::CallContext;
 use crate::api::fast_path::FastPath;
 use crate::api::handler::{AsyncHandler, EndRequest, HandlerTable, MpiHandler, RemainingWork};
+use crate::api::parking::{self, CallAbandoned};
 use crate::arguments::CallArguments;
 use crate::engine::RankRequest;
 use crate::error::{MpiError, Result};
+use crate::stop::CallClass;
 
 /// The handler tables of all sections except `env` and `tools`, which have their own lists.
 const TABLES: &[HandlerTable] = &[
@@ -51,11 +53,12 @@ pub fn link(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     for function in abi::functions() {
         let handler = *handlers.get(function.base_name).expect("every function has a handler");
         let consistency = api::io::ConsistencyPoint::of(function.base_name);
-        let import = MpiImport { function, handler, consistency };
+        let class = parking::class_of(function.base_name);
+        let import = MpiImport { function, handler, consistency, class };
         for name in [function.name.to_owned(), format!("P{}", function.name)] {
             match import.handler {
                 MpiHandler::Time(time) => {
-                    linker.func_wrap("env", &name, time)?;
+                    linker.func_wrap("env", &name, move |caller: Guest<'_>| time(caller.data()))?;
                 }
                 _ if import.is_all_i32() => import.link_typed(linker, &name)?,
                 _ => import.link_dynamic(linker, &name)?,
@@ -86,6 +89,7 @@ struct MpiImport {
     handler: MpiHandler,
     /// Which file writes must be flushed before the call.
     consistency: Option<api::io::ConsistencyPoint>,
+    class: CallClass,
 }
 
 /// The state of a call whose handler has started.
@@ -188,6 +192,9 @@ impl MpiImport {
             Ok(cx) => cx,
             Err(error) => return Box::new(std::future::ready(Err(into_trap(error)))),
         };
+        if cx.state().has_checkpoints() && !cx.enter_gate(self.class) {
+            return Box::new(self.complete_after_parking(cx, args));
+        }
         // Queued user-defined operations and file flushes come first, and may block.
         if cx.rank().coll.queue.is_used() || self.must_publish(&mut cx) {
             return Box::new(self.complete_async(cx, args, None));
@@ -227,12 +234,26 @@ impl MpiImport {
             MpiHandler::Now(call) => call(cx, args).map(|()| CallProgress::Done(0))?,
             MpiHandler::Value(call) => CallProgress::Done(call(cx, args)),
             MpiHandler::Wait(call) => CallProgress::Async(call),
-            MpiHandler::Request(begin, end) => CallProgress::Request(begin(cx, args)?, end),
+            MpiHandler::Request(begin, end) => {
+                let request = cx.resumed.pop().map_or_else(|| begin(cx, args), Ok)?;
+                CallProgress::Request(request, end)
+            }
             MpiHandler::Start(start) => {
                 start(cx, args)?.map_or(CallProgress::Done(0), CallProgress::Work)
             }
             MpiHandler::Time(_) => unreachable!("a clock is linked directly"),
         })
+    }
+
+    async fn complete_after_parking(
+        self,
+        mut cx: CallContext<'_>,
+        args: CallArguments,
+    ) -> wasmtime::Result<i32> {
+        match cx.park().await {
+            Ok(()) => self.complete_async(cx, args, None).await,
+            Err(error) => self.handle_error(cx, args, error).await,
+        }
     }
 
     /// Completes a call that may block. `progress` is `None` unless it has already started.
@@ -255,8 +276,9 @@ impl MpiImport {
             Ok(CallProgress::Done(code)) => Ok(code),
             Ok(CallProgress::Request(request, end)) => {
                 let endpoint = cx.rank().endpoint.clone();
-                let status = cx.wait(endpoint.wait_for_receive(&request)).await;
-                end(&mut cx, &args, &status).map(|()| 0)
+                let done = endpoint.wait_for_receive(&request);
+                let status = cx.wait_or_stop(std::slice::from_ref(&request), done).await;
+                status.and_then(|status| end(&mut cx, &args, &status)).map(|()| 0)
             }
             Ok(CallProgress::Work(work)) => cx.wait(work).await.map(|()| 0),
             Ok(CallProgress::Async(call)) => call(&mut cx, &args).await.map(|()| 0),
@@ -279,6 +301,9 @@ impl MpiImport {
         error: MpiError,
     ) -> wasmtime::Result<i32> {
         let code = match error {
+            MpiError::Terminate(error) if error.is::<CallAbandoned>() => {
+                return checkpoint::unwind(&mut cx.end()).map(|()| 0);
+            }
             MpiError::Terminate(error) => Err(error),
             error => api::env::raise(&mut cx, self.function, &args, error).await,
         };

@@ -19,10 +19,11 @@ fn variables(state: &InstanceState) -> Vec<String> {
     let rank = state.mpi.as_ref().and_then(|mpi| mpi.downcast_ref::<MpiRank>());
     let Some(MpiRank { endpoint, world, dynamic, .. }) = rank else { return Vec::new() };
     let (rank, size) = (world.rank, world.group.size());
-    let node = endpoint.node_of(endpoint.rank());
+    let home_of = |rank| endpoint.home_of(rank, world.group.members());
+    let node = home_of(endpoint.rank());
     let local_below = |end: u32| {
         let members = &world.group.members()[..end as usize];
-        members.iter().filter(|other| endpoint.node_of(**other) == node).count()
+        members.iter().filter(|other| home_of(**other) == node).count()
     };
     let (local_rank, local_size) = (local_below(rank), local_below(size));
     let mut entries = vec![

@@ -26,7 +26,8 @@ macro_rules! fast_paths {
 pub(crate) use fast_paths;
 
 /// Runs `call` on the rank, provided that MPI is initialised and the program has neither threads
-/// nor user-defined operations. File writes that must precede a signal also need the regular path.
+/// nor user-defined operations. File writes that must precede a signal also need the regular path,
+/// as do calls during a stop for a checkpoint, and the call that is repeated after it.
 pub fn with_rank<T>(
     caller: &mut Caller<'_, InstanceState>,
     call: impl FnOnce(&mut MpiRank, &tokio::runtime::Handle) -> Option<T>,
@@ -34,6 +35,9 @@ pub fn with_rank<T>(
     let (rank, workers) = caller.data_mut().single_threaded_rank()?;
     let rank = rank.downcast_mut::<MpiRank>()?;
     if rank.phase != InitPhase::Active || rank.coll.queue.is_used() || rank.io.must_release() {
+        return None;
+    }
+    if rank.endpoint.gate().is_mandatory() || !rank.interrupted.is_empty() {
         return None;
     }
     rank.handoff.on_call_start();

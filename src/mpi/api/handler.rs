@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use faasm_instance::InstanceState;
 use futures_util::future::BoxFuture;
 
 use crate::api::context::CallContext;
@@ -24,8 +25,8 @@ pub enum MpiHandler {
     Start(fn(&mut CallContext<'_>, &CallArguments) -> Result<Option<RemainingWork>>),
     /// Returns a handle, a number or an address instead of an error code.
     Value(fn(&mut CallContext<'_>, &CallArguments) -> i32),
-    /// Returns a time, and needs no rank.
-    Time(fn() -> f64),
+    /// Returns a time, and needs no [`CallContext`].
+    Time(fn(&InstanceState) -> f64),
 }
 
 pub type AsyncHandler =

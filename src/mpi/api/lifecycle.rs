@@ -3,7 +3,7 @@
 use std::sync::OnceLock;
 use std::time::Instant;
 
-use faasm_instance::RankEvent;
+use faasm_instance::{InstanceState, RankEvent};
 
 use crate::abi::AbiFunction;
 use crate::api::context::CallContext;
@@ -117,6 +117,9 @@ fn initialized(cx: &mut CallContext<'_>, args: MPI_Initialized) -> Result<()> {
 
 async fn finalize(cx: &mut CallContext<'_>, _args: MPI_Finalize) -> Result<()> {
     crate::api::attributes::finalize(cx).await?;
+    if cx.state().has_checkpoints() {
+        Box::pin(crate::api::p2p::wait_until_all_finalize(cx)).await?;
+    }
     Box::pin(crate::api::rma::finalize(cx)).await?;
     // This follows the steps above, because they may send messages too.
     crate::api::p2p::drain(cx).await;
@@ -156,11 +159,15 @@ fn abort(cx: &mut CallContext<'_>, args: MPI_Abort) -> Result<()> {
 }
 
 /// Seconds since a moment in the past that is the same for all ranks of a node.
-fn wtime() -> f64 {
+fn wtime(state: &InstanceState) -> f64 {
     static ORIGIN: OnceLock<Instant> = OnceLock::new();
+    if state.has_checkpoints() {
+        // This clock continues after a restore on another node.
+        return state.clock.get_or_init(|| state.host.clock()).monotonic() as f64 * 1e-9;
+    }
     ORIGIN.get_or_init(Instant::now).elapsed().as_secs_f64()
 }
 
-fn wtick() -> f64 {
+fn wtick(_: &InstanceState) -> f64 {
     1e-9
 }

@@ -13,13 +13,14 @@
 //! | [`environment`] | A rank's environment variables |
 //! | [`attributes`], [`user_ops`] | The program's callbacks, which several sections run |
 //! | [`lifecycle`], [`failures`] | Initialisation, finalisation and fault tolerance |
+//! | [`parking`], [`saved`] | Where calls stop for a checkpoint; saving and restoring a rank |
 //!
 //! Every section uses `context`, through which it reaches the state of the others. Apart from that,
 //! a section imports only from those before it:
 //!
 //! ```text
 //! attributes ◄ types ◄ user_ops ◄ p2p ◄ env, coll, tools ◄ comm
-//!   ◄ topo, dynamic, rma, io, failures ◄ lifecycle ◄ dispatch
+//!   ◄ topo, dynamic, rma, io, failures ◄ lifecycle ◄ saved, dispatch
 //! ```
 
 mod attributes;
@@ -36,8 +37,10 @@ mod handler;
 pub mod io;
 mod lifecycle;
 pub mod p2p;
+mod parking;
 pub mod rank;
 pub mod rma;
+pub mod saved;
 pub mod tools;
 pub mod topo;
 pub mod types;

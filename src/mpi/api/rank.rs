@@ -1,15 +1,17 @@
 //! The MPI state of one rank, which the rank's instance owns.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::api;
 use crate::comm::Communicator;
 use crate::constants as c;
-use crate::engine::RankEndpoint;
+use crate::engine::{RankEndpoint, RankRequest};
 use crate::error::{MpiError, Result, error};
 use crate::group::ProcessGroup;
 use crate::handles::HandleTable;
 use crate::handoff::HandoffPredictor;
+use crate::image::persist;
 use crate::polling::TestLoopState;
 
 /// Set in the contexts of `MPI_COMM_SELF`.
@@ -57,6 +59,9 @@ pub struct MpiRank {
     pub io: api::io::FileApiState,
     /// `None` unless the tool information interface is initialised.
     pub tools: Option<Box<api::tools::ToolsApiState>>,
+    /// For each thread that has abandoned a call for a checkpoint, the requests that it had
+    /// started.
+    pub interrupted: BTreeMap<Option<u32>, Vec<Arc<RankRequest>>>,
 }
 
 impl MpiRank {
@@ -101,6 +106,7 @@ impl MpiRank {
             rma: api::rma::OneSidedApiState::default(),
             io: api::io::FileApiState::default(),
             tools: None,
+            interrupted: BTreeMap::new(),
         }
     }
 
@@ -167,3 +173,5 @@ impl Drop for MpiRank {
         self.endpoint.exit(is_finalized);
     }
 }
+
+persist! { enum InitPhase { 0 => Uninitialized, 1 => Active, 2 => Finalized } }

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use super::queue::{UserOpQueue, UserOpRequest};
 use crate::constants as c;
 use crate::error::{MpiError, Result};
+use crate::image::persist;
 use crate::ops::ReductionOp;
 use crate::types::{BasicType, Datatype};
 
@@ -94,3 +95,7 @@ impl Combiner {
         }
     }
 }
+
+persist! { struct UserOp { function, commutes, large } }
+persist! { enum Combiner { 0 => Builtin(op, basic), 1 => User(op) } }
+persist! { struct BoundUserOp { queue, op, datatype, handle } }

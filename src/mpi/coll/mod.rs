@@ -54,6 +54,7 @@ use super::engine::{
 };
 use super::error::{MpiError, Result};
 use super::group::ProcessGroup;
+use crate::image::persist;
 use combine::Combiner;
 
 /// The largest buffer, in bytes, that counts as small. Within a node it is passed as a copy and
@@ -285,4 +286,23 @@ fn check_len(received: u64, expected: u64) -> Result<()> {
     let reason =
         format!("mismatched sizes in a collective: received {received}, expected {expected}");
     Err(MpiError::new(c::MPI_ERR_TRUNCATE, reason))
+}
+
+// A checkpoint contains the plans of persistent collectives.
+persist! { struct CollectivePlan { endpoint, comm, tag, operation } }
+persist! { enum CollectiveRoot { 0 => Rank(rank), 1 => ThisRank, 2 => NonParticipant } }
+persist! {
+    enum CollectiveOperation {
+        0 => Barrier,
+        1 => Bcast { root, buffer },
+        2 => Gather { root, send, receive, uniform_len },
+        3 => Scatter { root, send, receive, uniform_len },
+        4 => Allgather { send, receive, uniform_len },
+        5 => Alltoall { send, receive, uniform_len },
+        6 => Neighbours { send, receive },
+        7 => Reduce { root, send, receive, combine },
+        8 => Allreduce { send, receive, combine },
+        9 => ReduceScatter { send, receive, counts, combine },
+        10 => Scan { send, receive, combine, exclusive },
+    }
 }

@@ -12,6 +12,7 @@ use tokio::sync::oneshot;
 
 use super::combine::BoundUserOp;
 use crate::constants as c;
+use crate::image::persist;
 
 /// The reduced elements, or an error class.
 type UserOpResult = std::result::Result<Vec<u8>, i32>;
@@ -106,3 +107,6 @@ impl UserOpQueue {
         requests.into_iter().for_each(|request| request.complete(Err(c::MPI_ERR_OTHER)));
     }
 }
+
+// The queue is empty at a checkpoint, because no collective is in progress.
+persist! { struct UserOpQueue { used } rebuilt { state } }

@@ -75,7 +75,7 @@ impl CollectivePlan {
     }
 
     pub(super) fn layout(&self) -> &GroupLayout {
-        let node_of = |rank| self.endpoint.node_of(rank);
+        let node_of = |rank| self.endpoint.home_of(rank, self.comm.group.members());
         let new = || GroupLayout::new(&self.comm.group, self.comm.rank, node_of);
         self.comm.layout.get_or_init(new)
     }

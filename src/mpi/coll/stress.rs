@@ -102,7 +102,7 @@ async fn run_rank(
                 let plan = CollectivePlan {
                     endpoint: endpoint.clone(),
                     comm: comm.clone(),
-                    tag: comm.next_collective_tag(),
+                    tag: comm.next_collective_tag(&endpoint),
                     operation: CollectiveOperation::Barrier,
                 };
                 let remaining = match shared.below(2) {
@@ -117,7 +117,7 @@ async fn run_rank(
                 let peers = CollectivePeers::new(
                     &endpoint,
                     &comm,
-                    comm.next_collective_tag(),
+                    comm.next_collective_tag(&endpoint),
                     comm.group.clone(),
                 );
                 wait(&mut own, &mut turn, tree::barrier(&peers))

@@ -261,6 +261,16 @@ impl CellRegistry {
         Some(RankCells { table: table?, rank, size: group.size(), started, published_by_all })
     }
 
+    /// Returns a world rank that has published fewer cells of a communicator than another.
+    pub fn find_lagging_rank(&self) -> Option<u32> {
+        let tables = self.0.lock();
+        tables.live.iter().filter_map(|(_, table)| table.upgrade()).find_map(|table| {
+            let latest = table.cells.iter().map(|it| it.sequence.load(Ordering::Acquire)).max()?;
+            let rank = (0..table.group.size()).find(|rank| !table.has_published(*rank, latest))?;
+            table.group.world_rank(rank)
+        })
+    }
+
     /// Wakes all ranks that sleep in the communicators that `is_affected` selects by context and
     /// group, so that they check for failures.
     pub fn interrupt(&self, is_affected: impl Fn(u64, &ProcessGroup) -> bool) {

@@ -11,6 +11,7 @@ use faasm_instance::CallControl;
 use faasm_instance::ranks::RankProbe;
 use faasm_types::id::NodeId;
 use faasm_wire::mpi::{MpiMessageKind, RankRoute};
+use faasm_wire::stop::CollectiveCount;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
@@ -33,11 +34,11 @@ use crate::constants as c;
 #[repr(align(128))]
 pub struct RankEndpoint {
     pub(super) world: Arc<RankWorld>,
-    rank: u32,
-    local: Arc<LocalRank>,
-    has_exited: AtomicBool,
+    pub(super) rank: u32,
+    pub(super) local: Arc<LocalRank>,
+    pub(super) has_exited: AtomicBool,
     /// The contexts whose members this rank has registered.
-    contexts: Mutex<HashSet<u64>>,
+    pub(super) contexts: Mutex<HashSet<u64>>,
 }
 
 impl RankEndpoint {
@@ -126,6 +127,7 @@ impl RankEndpoint {
         self.world.on_rank_exit(self.rank, finalized, &reason);
         self.contexts.lock().drain().for_each(|context| self.world.unregister_members(context));
         self.world.remove_if_finished();
+        self.local.gate.set_trigger(None);
     }
 
     /// Records the MPI function in which the rank is blocked, for error messages.
@@ -290,7 +292,9 @@ impl RankEndpoint {
             return RankRequest::completed(RequestStatus::failed(class));
         }
         let bytes = payload.bytes();
-        self.world.record_send(&self.local, to, bytes);
+        if !self.local.sent.is_restoring() {
+            self.world.record_send(&self.local, to, bytes);
+        }
         let receiver = self.world.local_rank(to);
         let is_synchronous = mode == SendCompletion::Synchronous;
         // An unreadable buffer skips this fast path, and `send_local` reports the error.
@@ -530,12 +534,14 @@ impl RankEndpoint {
         let mut contexts = self.contexts.lock();
         if !contexts.contains(&context) && self.world.register_members(context, ranks) {
             contexts.insert(context);
+            self.local.gate.rank().add_communicator(CollectiveCount { context, started: 0 });
         }
     }
 
     /// Undoes [`Self::register_members`] when the rank frees the communicator.
     pub fn unregister_members(&self, context: u64) {
         if self.contexts.lock().remove(&context) {
+            self.local.gate.rank().remove_communicator(context);
             self.world.unregister_members(context);
         }
     }

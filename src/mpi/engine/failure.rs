@@ -80,6 +80,24 @@ impl ExitedRanks {
 }
 
 impl FailureState {
+    /// Says why a job whose state is not empty cannot have a checkpoint.
+    pub fn describe(&self) -> String {
+        match (&self.aborted, self.exited.all.first(), self.revoked.first()) {
+            (Some((_, reason)), ..) => reason.clone(),
+            (_, Some(exited), _) => format!("rank {} has exited", exited.start),
+            (_, _, Some(context_ids::FAILED_FLUSHES..)) => {
+                "a rank has failed to store its writes to an MPI file".to_owned()
+            }
+            (_, _, Some(_)) => "a rank has revoked a communicator".to_owned(),
+            (_, _, None) => "a collective has failed on a rank".to_owned(),
+        }
+    }
+
+    /// Returns the members of a communicator that a local rank has registered.
+    pub fn members_of(&self, context: u64) -> Vec<u32> {
+        self.members[&(context & !1)].0.to_vec()
+    }
+
     fn failed_ranks(&self) -> impl Iterator<Item = u32> {
         self.exited.failed.iter().copied()
     }

@@ -22,7 +22,7 @@ pub const MAX_LOCAL_EAGER_BYTES: u64 = 8 << 20;
 pub const MESSAGE_OVERHEAD: u64 = 128;
 
 /// A receive that is waiting for a message.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct PostedReceive {
     pub pattern: MatchPattern,
     pub target: ReceiveTarget,
@@ -249,6 +249,38 @@ impl RankInbox {
             }
             _ => false,
         }
+    }
+
+    /// Turns a restored message, given its sender and send id, into that of a sender on this node.
+    /// Returns its slot, or `None` if there is no such message.
+    pub fn make_local(
+        &mut self,
+        send: (u32, u64),
+        body: Option<MessageBody>,
+        request: Option<Arc<RankRequest>>,
+    ) -> Option<u32> {
+        let slot = self.remote_slots.remove(&send)?;
+        let message = self.unexpected.get_mut(slot)?;
+        if let MessageBody::Remote(..) = message.body {
+            message.body = body?;
+            self.local_eager_bytes += message.local_eager_bytes();
+        }
+        (message.request, message.send_id) = (request, 0);
+        Some(slot)
+    }
+
+    /// Returns both queues, oldest first.
+    pub fn in_order(&self) -> (Vec<&PostedReceive>, Vec<&UnexpectedMessage>) {
+        (self.posted.in_order(|_| true), self.unexpected.in_order(|_| true))
+    }
+
+    /// Returns the messages for which a local sender waits, oldest first.
+    pub fn waiting_sends_of(&self, from: u32) -> Vec<&UnexpectedMessage> {
+        self.unexpected.in_order(|message| message.from == from && message.request.is_some())
+    }
+
+    pub fn unexpected(&self) -> impl Iterator<Item = &UnexpectedMessage> {
+        self.unexpected.values()
     }
 
     pub fn posted(&self) -> impl Iterator<Item = &PostedReceive> {

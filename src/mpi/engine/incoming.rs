@@ -28,6 +28,17 @@ impl RankWorld {
         header: MpiMessageKind,
         body: Bytes,
     ) -> Result<(), MalformedMessage> {
+        let result = self.apply_message(peer, header, body);
+        self.stop.end_work();
+        result
+    }
+
+    fn apply_message(
+        self: &Arc<Self>,
+        peer: Peer,
+        header: MpiMessageKind,
+        body: Bytes,
+    ) -> Result<(), MalformedMessage> {
         let Some(remote) = &self.remote else { return Ok(()) };
         if !self.is_remote_member(peer) {
             // While a spawn is being announced, nodes disagree on the members.
@@ -296,7 +307,7 @@ impl RankWorld {
             pending.request.fail(c::MPI_ERR_OTHER);
             return Err(malformed("the requested length exceeds the size of the message"));
         }
-        self.stream_payload(pull, pending, stream);
+        self.stream_payload(peer.node, pull, pending, stream);
         Ok(())
     }
 }

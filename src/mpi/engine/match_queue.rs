@@ -160,6 +160,14 @@ impl<K: Copy + Eq + Hash, V> MatchQueue<K, V> {
         self.slots.iter().filter_map(|slot| slot.entry.as_ref()).map(|(_, _, value)| value)
     }
 
+    /// Returns the elements that satisfy a predicate, in sequence order.
+    pub fn in_order(&self, predicate: impl Fn(&V) -> bool) -> Vec<&V> {
+        let entries = self.slots.iter().filter_map(|slot| slot.entry.as_ref());
+        let mut found: Vec<_> = entries.filter(|(_, _, value)| predicate(value)).collect();
+        found.sort_unstable_by_key(|(_, sequence, _)| *sequence);
+        found.into_iter().map(|(_, _, value)| value).collect()
+    }
+
     /// Removes the elements that satisfy a predicate, and returns them in sequence order.
     pub fn drain_where(&mut self, predicate: impl Fn(&V) -> bool) -> Vec<V> {
         let entries = self.slots.iter().zip(0u32..).filter_map(|(slot, index)| {

@@ -72,6 +72,7 @@
 //! | `poller` | busy-polling before a rank sleeps |
 //! | `failure` | failed ranks and nodes, revoked communicators and aborted jobs |
 //! | `failed_collectives` | propagation of one rank's error in a collective |
+//! | `stop`, `saved` | checkpoints: what is still in progress; a rank's queues |
 
 mod bulk;
 pub(crate) mod cells;
@@ -88,9 +89,11 @@ mod message_ring;
 mod poller;
 mod remote_ranks;
 mod request;
+mod saved;
 mod sent;
 pub(crate) mod shared_memory;
 mod spawned;
+mod stop;
 #[cfg(test)]
 mod tests;
 mod window_table;
@@ -111,6 +114,7 @@ pub(crate) use incoming::malformed;
 pub use local_send::MAX_LOCAL_EAGER;
 pub use message_ring::{CachePadded, MAX_SHORT_MESSAGE};
 pub use request::{RankRequest, RequestStatus};
+pub(crate) use saved::SavedEndpoint;
 pub(crate) use window_table::RegisteredWindow;
 pub use world::{RankTraffic, RankWorld};
 pub use worlds::Worlds;

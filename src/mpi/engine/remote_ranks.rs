@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 
 use super::inbox::{MAX_QUEUED, MESSAGE_OVERHEAD, UnexpectedMessage};
 use super::request::QueueLocation;
+use super::saved::{RESTORED_SEND_IDS, SavedSend};
 use super::world::RankWorld;
 use super::{Envelope, RankRequest, RequestStatus, SendOperation, SendPayload};
 use crate::constants as c;
@@ -185,6 +186,34 @@ impl FlowControl {
         self.last_send_id
     }
 
+    /// Returns the pending sends of a rank, oldest first.
+    pub(super) fn save(&self, rank: u32) -> Vec<SavedSend> {
+        let Self { sends, last_send_id: _, pairs: _, buffered_bytes: _ } = self;
+        let sends: BTreeMap<_, _> = sends.iter().filter(|(_, send)| send.from == rank).collect();
+        let save = |send: &PendingRemoteSend| {
+            let PendingRemoteSend { request, payload, from: _, to, context, reservation } = send;
+            let request = reservation.is_none().then(|| request.clone());
+            SavedSend { to: *to, context: *context, payload: payload.clone(), request }
+        };
+        sends.into_values().map(save).collect()
+    }
+
+    /// Adds a saved send, unless it exceeds the limit on buffered bytes.
+    pub(super) fn restore(&mut self, from: u32, id: u64, send: SavedSend) -> Option<QueueLocation> {
+        let SavedSend { to, context, payload, request } = send;
+        let (request, reservation) = match request {
+            Some(request) => (request, None),
+            None => {
+                let bytes = payload.as_ref()?.bytes().min(MAX_BUFFERED_BYTES) + MESSAGE_OVERHEAD;
+                (RankRequest::pending(), Some(self.reserve_buffer(from, bytes)?))
+            }
+        };
+        self.last_send_id = self.last_send_id.max(RESTORED_SEND_IDS);
+        self.sends
+            .insert(id, PendingRemoteSend { request, payload, from, to, context, reservation });
+        Some(QueueLocation::Remote(id))
+    }
+
     /// Removes and returns a pending send, if it has this sender and receiver.
     pub fn remove_send(&mut self, send_id: u64, from: u32, to: u32) -> Option<PendingRemoteSend> {
         let entry = self.sends.get(&send_id)?;
@@ -345,6 +374,7 @@ impl RankWorld {
     ) -> bool {
         let Some(remote) = self.remote.as_ref().filter(|_| node != self.me) else { return false };
         let message = MpiMessage { world: self.id, kind: header };
+        self.stop.begin_work();
         match remote.net.send(node, ServiceId::Mpi, &message, body) {
             Ok(()) => true,
             Err(error) => {

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use super::Envelope;
 use crate::constants as c;
 use crate::handoff;
+use crate::image::persist;
 
 /// The outcome of a request, as in `MPI_Status`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -250,4 +251,15 @@ impl RequestState {
             }
         }
     }
+}
+
+persist! { struct RequestStatus { source, tag, error, bytes, cancelled } }
+persist! {
+    struct RequestState { status, bytes, is_cancelling }
+    rebuilt { location, waker, extra_wakers }
+}
+persist! {
+    struct RankRequest { done, state }
+    rebuilt { has_pending_failure, is_source_finalized }
+    if |it| it.is_done() == it.state.lock().status.is_some()
 }

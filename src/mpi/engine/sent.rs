@@ -1,7 +1,7 @@
 //! Counts the traffic that one rank sends, by destination.
 
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use faasm_types::id::NodeId;
 use faasm_wire::jobs::{MAX_RANKS_FOR_RANK_TRAFFIC, SentTraffic};
@@ -13,6 +13,8 @@ pub struct SentCounters {
     initial: OnceLock<Box<[SentCounts]>>,
     /// The traffic to spawned ranks, with their nodes.
     spawned: Mutex<Vec<(NodeId, SentTraffic)>>,
+    /// Set while the rank sends only the messages of its restore, which do not count.
+    is_restoring: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -24,8 +26,7 @@ struct SentCounts {
 impl SentCounters {
     /// Counts one message to one of the job's `initial_ranks`.
     pub fn record(&self, to: u32, initial_ranks: usize, bytes: u64) {
-        let new = || (0..initial_ranks).map(|_| SentCounts::default()).collect();
-        if let Some(sent) = self.initial.get_or_init(new).get(to as usize) {
+        if let Some(sent) = self.initial(initial_ranks).get(to as usize) {
             // These atomics are cheap, because there is rarely more than one writer.
             sent.messages.fetch_add(1, Ordering::Relaxed);
             sent.bytes.fetch_add(bytes, Ordering::Relaxed);
@@ -46,6 +47,28 @@ impl SentCounters {
             }
             None => all.push((node, SentTraffic { to, messages: 1, bytes })),
         }
+    }
+
+    /// Replaces the counts of the `initial_ranks` with those that [`Self::totals`] has returned.
+    pub fn restore(&self, totals: &[SentTraffic], initial_ranks: usize) {
+        let mut totals = totals.iter().peekable();
+        for (to, sent) in (0..).zip(self.initial(initial_ranks)) {
+            let total = totals.next_if(|total| total.to == to);
+            sent.messages.store(total.map_or(0, |total| total.messages), Ordering::Relaxed);
+            sent.bytes.store(total.map_or(0, |total| total.bytes), Ordering::Relaxed);
+        }
+    }
+
+    pub fn set_restoring(&self, is_restoring: bool) {
+        self.is_restoring.store(is_restoring, Ordering::Relaxed);
+    }
+
+    pub fn is_restoring(&self) -> bool {
+        self.is_restoring.load(Ordering::Relaxed)
+    }
+
+    fn initial(&self, ranks: usize) -> &[SentCounts] {
+        self.initial.get_or_init(|| (0..ranks).map(|_| SentCounts::default()).collect())
     }
 
     /// Returns the destinations that have received messages, in ascending order.

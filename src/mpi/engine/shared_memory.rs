@@ -195,6 +195,15 @@ impl SharedCollectives {
         self.cells.interrupt(|other, _| other == context);
     }
 
+    /// Returns a world rank that has not completed a collective that another one has started.
+    pub fn find_lagging_rank(&self) -> Option<u32> {
+        let Some(open) = self.active.lock().values().next().cloned() else {
+            return self.cells.find_lagging_rank();
+        };
+        let rank = open.state.lock().contributions.iter().position(Option::is_none);
+        Some(open.group.members()[rank.unwrap_or(0)])
+    }
+
     /// Makes all collectives use messages instead of shared memory.
     pub fn disable(&self) {
         self.disabled.store(true, Ordering::Release);

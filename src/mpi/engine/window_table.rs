@@ -26,6 +26,9 @@ pub trait RegisteredWindow: Any + Send + Sync {
         message: RmaMessageKind,
         body: Bytes,
     ) -> Result<(), MalformedMessage>;
+    /// Returns the world rank, if it has operations or lock requests in flight.
+    fn busy_origin(&self) -> Option<u32>;
+
     /// Fails all pending and future operations from and to this rank.
     fn fail(&self, class: i32);
     /// Fails what depends on a world rank that has exited.

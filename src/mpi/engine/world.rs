@@ -25,8 +25,10 @@ use super::remote_ranks::RemoteRanks;
 use super::sent::SentCounters;
 use super::shared_memory::SharedCollectives;
 use super::spawned::SpawnedRanks;
+use super::stop::WorldStop;
 use super::{ReceiveTarget, RequestStatus, copy};
 use crate::constants as c;
+use crate::stop::StopGate;
 
 /// A copy of more bytes than this runs on the blocking pool.
 const MAX_INLINE_COPY: u64 = 8 << 20;
@@ -38,6 +40,8 @@ pub struct RankWorld {
     pub(super) me: NodeId,
     /// The node of each initial rank.
     pub(super) nodes: Vec<NodeId>,
+    /// The same when the job first started, if this attempt was restored from a checkpoint.
+    pub(super) homes: OnceLock<Vec<NodeId>>,
     /// One entry for each initial rank. Only those of local ranks are used.
     pub(super) ranks: Vec<Arc<LocalRank>>,
     /// Lock order: after `failures`. The paths between initial ranks never lock it.
@@ -61,6 +65,7 @@ pub struct RankWorld {
     pub(super) has_failures: AtomicBool,
     /// Lock order: after an inbox.
     pub(super) failures: Mutex<FailureState>,
+    pub(super) stop: WorldStop,
     /// Runs background tasks.
     pub(super) runtime: Handle,
 }
@@ -81,7 +86,10 @@ pub(super) struct LocalRank {
     pub is_fault_tolerant: AtomicBool,
     /// Has a receiver for each payload that the rank has sent and that may still be in flight.
     pub payloads_in_flight: watch::Sender<()>,
-    sent: SentCounters,
+    pub sent: SentCounters,
+    pub gate: Arc<StopGate>,
+    /// The number of its background operations, for which a checkpoint waits.
+    pub operations: AtomicUsize,
 }
 
 /// The traffic from one rank to another.
@@ -136,6 +144,7 @@ impl RankWorld {
             id,
             me,
             nodes,
+            homes: OnceLock::new(),
             ranks,
             spawned: RwLock::default(),
             is_expanded: AtomicBool::new(false),
@@ -148,6 +157,7 @@ impl RankWorld {
             windows: Default::default(),
             has_failures,
             failures,
+            stop: WorldStop::default(),
             runtime,
         }
     }
@@ -321,11 +331,13 @@ impl RankWorld {
         let bytes = message.bytes().min(posted.target.capacity());
         if bytes > MAX_INLINE_COPY && matches!(posted.target, ReceiveTarget::Guest(_)) {
             let world = Arc::clone(self);
+            self.stop.begin_work();
             self.runtime.spawn_blocking(move || {
                 let copy = AssertUnwindSafe(|| world.copy(to, &posted, &message));
                 if let Err(panic) = catch_unwind(copy) {
                     world.abort_after_panic(&panic_text(&*panic));
                 }
+                world.stop.end_work();
             });
             return;
         }

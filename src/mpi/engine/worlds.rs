@@ -18,6 +18,7 @@ use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, NodeId};
 use faasm_wire::mpi::{MAX_RANKS, MpiMessage, MpiMessageKind, MpiPull, RankAssignment, WorldId};
 use faasm_wire::processes::JobExpansion;
+use faasm_wire::stop::{DelayKind, StopOrder, StopReport};
 use faasm_wire::{MalformedMessage, decode};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -259,13 +260,35 @@ impl Worlds {
         Ok(())
     }
 
+    pub(crate) fn stop_ranks(&self, world: WorldId, order: &StopOrder) -> StopReport {
+        if let Some(world) = self.find(world) {
+            return world.stop_ranks(order);
+        }
+        let (kind, state) = match self.0.table.lock().is_finished(world) {
+            true => (DelayKind::Unsupported, "exited"),
+            false => (DelayKind::Running, "not started"),
+        };
+        let mut report = StopReport::default();
+        report.add_delay(kind, || format!("the ranks on node {} have {state}", self.0.me));
+        report
+    }
+
+    pub(crate) fn release_ranks(&self, world: WorldId, stop: u64) {
+        if let Some(world) = self.find(world) {
+            world.release_ranks(stop);
+        }
+    }
+
+    fn find(&self, world: WorldId) -> Option<Arc<RankWorld>> {
+        self.0.table.lock().live.get(&world).map(|live| live.world.clone())
+    }
+
     /// Stops waiting for ranks that will not start.
     pub(crate) fn withdraw(&self, world: WorldId, ranks: Range<u32>) {
         if ranks.start == 0 {
             return self.0.end_attempt(world);
         }
-        let live = self.0.table.lock().live.get(&world).map(|live| live.world.clone());
-        if let Some(world) = live {
+        if let Some(world) = self.find(world) {
             world.withdraw(ranks);
             world.remove_if_finished();
         }

@@ -39,7 +39,7 @@ struct AccessDecision {
 impl CollectiveAccess {
     pub fn new(file: &MpiFile, has_deferred: Option<bool>) -> Self {
         let group = file.exchange();
-        let tags = [file.comm.next_collective_tag(), file.comm.next_collective_tag()];
+        let tags = [(); 2].map(|()| file.comm.next_collective_tag(&file.endpoint));
         Self { group, tags, has_deferred }
     }
 

@@ -22,6 +22,7 @@ use crate::constants as c;
 use crate::engine::{MemorySpan, RankEndpoint, RankRequest};
 use crate::error::{MpiError, Result};
 use crate::exchange::{ExchangeGroup, class_of};
+use crate::image::persist;
 use crate::rma::{CounterLock, SharedCounter};
 
 /// The number of accesses of one rank that may use collective buffering at the same time, which
@@ -94,7 +95,7 @@ pub struct MpiFileState {
     /// ranks and must not delay independent ones.
     pub last_collective: Option<Arc<RankRequest>>,
     /// The active split collective: the name of its functions without `_begin` or `_end`.
-    pub split: Option<(&'static str, Arc<RankRequest>)>,
+    pub split: Option<(String, Arc<RankRequest>)>,
 }
 
 /// A validated data access.
@@ -133,9 +134,9 @@ impl MpiFile {
         self.node_leaders.len() > 1
     }
 
-    /// Returns the node of a rank of the file's group.
+    /// Returns the [home](RankEndpoint::home_of) of a rank of the file's group.
     pub fn node_of(&self, rank: u32) -> Option<NodeId> {
-        self.endpoint.node_of(self.comm.group.world_rank(rank)?)
+        self.endpoint.home_of(self.comm.group.world_rank(rank)?, self.comm.group.members())
     }
 
     /// Stores this node's writes. After a failure, accesses on other nodes fail until a later flush
@@ -278,4 +279,24 @@ impl MpiFile {
         }
         Ok(stream.transferred())
     }
+}
+
+// At a checkpoint, all accesses are complete and all writes have been flushed.
+persist! {
+    struct RankFileActivity { writes, deferrable_writes, deferrals }
+    rebuilt { buffering_permits: Semaphore::new(MAX_BUFFERED_ACCESSES), failed_flushes }
+}
+persist! {
+    struct MpiFile {
+        endpoint, comm, storage, path, mode, shared, node_leaders, has_remote_users, defers_flushes,
+        activity, state,
+    }
+    if |it| it.node_leaders.iter().all(|rank| *rank < it.comm.group.size())
+}
+persist! {
+    struct MpiFileState {
+        view, position, is_atomic, hints, has_deferrable_writes, is_view_written, has_recent_writes,
+        is_recall_lost, split,
+    }
+    rebuilt { unflushed, last_independent, last_collective }
 }

@@ -2,6 +2,7 @@
 //! Unknown keys and invalid values are ignored, as the standard requires.
 
 use crate::hints::InfoHints;
+use crate::image::persist;
 
 /// The permissions of a new file, which are those that the usual umask leaves.
 const DEFAULT_PERMISSIONS: u32 = 0o644;
@@ -129,3 +130,5 @@ impl FileHints {
         number.expect("the hint has a default, and only valid values replace it")
     }
 }
+
+persist! { struct FileHints { values, nodes, implicit_sync } }

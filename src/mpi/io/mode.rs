@@ -2,6 +2,7 @@
 
 use crate::constants as c;
 use crate::error::{Result, error};
+use crate::image::persist;
 
 const DIRECTIONS: i32 = c::MPI_MODE_RDONLY | c::MPI_MODE_RDWR | c::MPI_MODE_WRONLY;
 const MODIFIERS: i32 = c::MPI_MODE_APPEND
@@ -67,3 +68,5 @@ impl AccessMode {
         Ok(())
     }
 }
+
+persist! { struct AccessMode(_) if |it| AccessMode::parse(it.0).is_ok() }

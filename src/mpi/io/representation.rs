@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 
 use crate::constants as c;
 use crate::error::{MpiError, Result};
+use crate::image::persist;
 use crate::types::{BasicType, Datatype, TypeBudget, TypeRecipe};
 
 #[derive(Debug, Clone)]
@@ -122,4 +123,13 @@ fn scalars(basic: BasicType) -> impl Iterator<Item = BasicType> {
         None => [Some(basic), None],
     };
     parts.into_iter().flatten()
+}
+
+persist! {
+    enum DataRepresentation { 0 => Native, 1 => Internal, 2 => External32, 3 => User(user) }
+}
+persist! {
+    struct UserDatarep {
+        name, read_function, write_function, extent_function, extra_state, large, extents,
+    }
 }

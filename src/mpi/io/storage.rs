@@ -4,11 +4,12 @@
 use bytes::Bytes;
 use faasm_files::FileError;
 use faasm_instance::files::synthetic::{DeviceFile, SyntheticKind};
-use faasm_instance::files::{FileNamespace, OpenFlags, OpenedPath, RegularFile};
+use faasm_instance::files::{FileNamespace, OpenFlags, OpenedPath, RegularFile, SavedFile};
 
 use super::mode::AccessMode;
 use crate::constants as c;
 use crate::error::{MpiError, Result, error};
+use crate::image::{ImageReader, ImageWriter, InvalidImage, Persist, Restored, persist};
 
 pub enum FileStorage {
     Regular(RegularFile),
@@ -167,4 +168,18 @@ fn path_error(action: &str, path: &str, reason: FileError) -> MpiError {
     // The namespace reports a missing permission with the same error.
     let cause = if reason == FileError::Outside { "permission denied, or " } else { "" };
     MpiError::new(class_of(reason), format!("failed to {action} {path}: {cause}{reason}"))
+}
+
+persist! { enum FileStorage { 0 => Regular(file), 1 => Constant(content) } }
+
+impl Persist for RegularFile {
+    fn save(&self, image: &mut ImageWriter) {
+        image.write(&Bytes::from_owner(faasm_wire::encode(&RegularFile::save(self))));
+    }
+
+    fn restore(image: &mut ImageReader) -> Restored<Self> {
+        let saved = faasm_wire::decode::<SavedFile>("file", &image.read::<Bytes>()?).ok();
+        let file = saved.and_then(|saved| image.files.as_ref()?.reopen(&saved).ok());
+        file.ok_or(InvalidImage("open file"))
+    }
 }

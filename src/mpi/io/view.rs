@@ -5,6 +5,7 @@ use super::representation::DataRepresentation;
 use super::runs::RunCursor;
 use crate::constants as c;
 use crate::error::{MpiError, Result, error};
+use crate::image::{ImageReader, ImageWriter, InvalidImage, Persist, Restored};
 use crate::types::{Datatype, TypeBudget};
 
 /// Limits the offset of a tile, so that adding the bounds of a datatype cannot overflow.
@@ -110,6 +111,28 @@ impl FileView {
             }
         }
         low
+    }
+}
+
+impl Persist for FileView {
+    fn save(&self, image: &mut ImageWriter) {
+        let Self {
+            displacement,
+            etype,
+            filetype,
+            handles,
+            representation,
+            layout: _,
+            etype_size: _,
+        } = self;
+        image.write(etype).write(filetype).write(&handles[0]).write(&handles[1]);
+        image.write(representation).write(displacement);
+    }
+
+    fn restore(image: &mut ImageReader) -> Restored<Self> {
+        let (types, handles) = ([image.read()?, image.read()?], [image.read()?, image.read()?]);
+        let view = Self::new(types, handles, image.read()?, &image.layout_budget);
+        Ok(Self { displacement: image.read()?, ..view.map_err(|_| InvalidImage("file view"))? })
     }
 }
 

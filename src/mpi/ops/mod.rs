@@ -9,6 +9,7 @@ mod tests;
 
 use super::constants as c;
 use super::types::BasicType;
+use crate::image::persist;
 use numbers::{
     ArithmeticElement, BitElement, LocatedValue, LogicalElement, OrderedElement, PackedElement,
 };
@@ -183,5 +184,24 @@ fn combine_elements<T: PackedElement>(input: &[u8], inout: &mut [u8], op: impl F
     let pairs = input.chunks_exact(T::SIZE).zip(inout.chunks_exact_mut(T::SIZE));
     for (a, b) in pairs {
         op(T::load(a), T::load(b)).store(b);
+    }
+}
+
+persist! {
+    enum ReductionOp {
+        0 => Sum,
+        1 => Prod,
+        2 => Min,
+        3 => Max,
+        4 => Band,
+        5 => Bor,
+        6 => Bxor,
+        7 => Land,
+        8 => Lor,
+        9 => Lxor,
+        10 => Minloc,
+        11 => Maxloc,
+        12 => Replace,
+        13 => NoOp,
     }
 }

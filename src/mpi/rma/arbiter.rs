@@ -14,6 +14,7 @@ use crate::constants as c;
 use crate::engine::{RankRequest, RequestStatus};
 use crate::error::Result;
 use crate::exchange::class_of;
+use crate::image::persist;
 
 /// The lock of a target, and what it knows about its origins, which are world ranks.
 #[derive(Debug, Default)]
@@ -194,4 +195,10 @@ impl Exposure {
             }
         }
     }
+}
+
+// No batch is in flight at a checkpoint, and channels number their operations anew after it.
+persist! {
+    struct ArbiterState { queue, is_poisoned }
+    rebuilt { waiters, denied, rejected, has_stall_timer }
 }

@@ -15,6 +15,7 @@ use crate::constants as c;
 use crate::engine::RankEndpoint;
 use crate::error::Result;
 use crate::exchange::ExchangeGroup;
+use crate::image::persist;
 use crate::memory::RankMemory;
 
 /// The rank that hosts the counter.
@@ -87,3 +88,5 @@ impl Drop for CounterLock {
         drop(self.window.unlock(HOST));
     }
 }
+
+persist! { struct SharedCounter { value, lock } rebuilt { turn } }

@@ -7,6 +7,7 @@ use faasm_wire::rma::LockKind;
 
 use crate::constants as c;
 use crate::error::{Result, error};
+use crate::image::persist;
 
 /// The state of the lock on one target during a passive target epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -221,4 +222,17 @@ impl Epochs {
 
 fn sync_error<T>(reason: impl Into<String>) -> Result<T> {
     error(c::MPI_ERR_RMA_SYNC, reason)
+}
+
+persist! { struct Epochs { fence, access, locks, is_exposed } }
+persist! { enum LockState { 0 => Unchecked, 1 => Deferred(kind), 2 => Requested } }
+persist! { enum FenceState { 0 => Closed, 1 => Unused, 2 => Used } }
+persist! {
+    enum AccessEpoch {
+        0 => Closed,
+        1 => Started(targets),
+        2 => Locked,
+        3 => AllLocked(state),
+        4 => UnlockingAll,
+    }
 }

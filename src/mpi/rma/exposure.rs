@@ -15,6 +15,7 @@ use super::regions::ExposedRegions;
 use crate::constants as c;
 use crate::engine::{CachePadded, RankEndpoint};
 use crate::error::{MpiError, Result};
+use crate::image::{ImageReader, ImageWriter, Persist, Restored};
 use crate::memory::RankMemory;
 
 #[derive(Debug)]
@@ -97,4 +98,23 @@ impl Exposure {
 /// Regions are always within the target's memory, so a copy fails only if the target has exited.
 pub fn target_lost(_: MpiError) -> MpiError {
     rma_error(c::MPIX_ERR_PROC_FAILED)
+}
+
+impl Persist for Exposure {
+    fn save(&self, image: &mut ImageWriter) {
+        let Self { window, regions, counter, lock, endpoint: _, memory: _, error: _, atomics: _ } =
+            self;
+        image.write(window).write(&*regions.read());
+        image.write(&counter.load(Ordering::Acquire)).write(&lock.0);
+    }
+
+    fn restore(image: &mut ImageReader) -> Restored<Self> {
+        let empty = Self::new(image.endpoint.clone(), image.read()?, image.memory.clone(), 0..0);
+        Ok(Self {
+            regions: RwLock::new(image.read()?),
+            counter: AtomicI64::new(image.read()?),
+            lock: CachePadded(image.read()?),
+            ..empty
+        })
+    }
 }

@@ -12,6 +12,8 @@ use std::time::Duration;
 
 use faasm_wire::rma::LockKind;
 
+use crate::image::persist;
+
 /// Much longer than a typical epoch, but a small price for resolving a deadlock.
 const FIRST_STALL_TIMEOUT: Duration = Duration::from_millis(10);
 
@@ -122,3 +124,7 @@ impl LockQueue {
         self.holders.first().is_none_or(|holder| [holder.kind, kind] == [LockKind::Shared; 2])
     }
 }
+
+// No rank waits for a lock at a checkpoint.
+persist! { struct LockQueue { holders } rebuilt { waiting, stall } }
+persist! { struct QueueHolder { rank, kind, has_overtaken } }

@@ -7,6 +7,7 @@ use faasm_wire::rma::RmaSegment;
 
 use crate::constants as c;
 use crate::error::{Result, error};
+use crate::image::persist;
 
 /// The most regions that a rank may attach to one window. Each takes about 30 bytes on the host.
 const MAX_REGIONS: usize = 1 << 20;
@@ -76,3 +77,5 @@ impl ExposedRegions {
         (*end > address).then_some(*end)
     }
 }
+
+persist! { struct ExposedRegions { ends, empty } }

@@ -17,6 +17,7 @@ use crate::constants as c;
 use crate::engine::{RankEndpoint, RankRequest, RegisteredWindow, malformed};
 use crate::error::Result;
 use crate::group::ProcessGroup;
+use crate::image::{ImageReader, ImageWriter, Persist, Restored};
 use crate::memory::RankMemory;
 
 /// What a rank contributes to a new window.
@@ -57,6 +58,11 @@ impl Window {
     pub fn open(endpoint: &Arc<RankEndpoint>, setup: WindowSetup) -> Arc<Self> {
         let WindowSetup { id, parent_context, group, memory, range } = setup;
         let exposure = Arc::new(Exposure::new(endpoint.clone(), id, memory, range));
+        Self::register(exposure, parent_context, group)
+    }
+
+    fn register(exposure: Arc<Exposure>, parent_context: u64, group: ProcessGroup) -> Arc<Self> {
+        let (id, endpoint) = (exposure.window, exposure.endpoint.clone());
         let links = group.members().iter().map(|_| OnceLock::new()).collect();
         let window = Arc::new(Self { id, parent_context, exposure, group, links });
         endpoint.windows().insert(id, endpoint.rank(), &window);
@@ -175,6 +181,13 @@ impl RegisteredWindow for Window {
         self.receive(from, message, body).map_err(|violation| malformed(&violation.to_string()))
     }
 
+    fn busy_origin(&self) -> Option<u32> {
+        let mut links = self.links.iter().filter_map(|link| link.get()?.as_ref());
+        links
+            .any(|link| matches!(link, Link::Remote(it) if !it.is_idle()))
+            .then(|| self.world_rank())
+    }
+
     fn fail(&self, class: i32) {
         self.exposure.close(class);
         let channels = (0..self.group.size()).filter_map(|target| self.channel(target));
@@ -197,5 +210,17 @@ impl Drop for Window {
     fn drop(&mut self) {
         self.exposure.endpoint.windows().remove(self.id, self.world_rank());
         self.exposure.close(c::MPI_ERR_WIN);
+    }
+}
+
+/// The links are idle at a checkpoint, and are created again on first use.
+impl Persist for Arc<Window> {
+    fn save(&self, image: &mut ImageWriter) {
+        let Window { exposure, parent_context, group, id: _, links: _ } = &**self;
+        image.write(exposure).write(parent_context).write(group);
+    }
+
+    fn restore(image: &mut ImageReader) -> Restored<Self> {
+        Ok(Window::register(image.read()?, image.read()?, image.read()?))
     }
 }

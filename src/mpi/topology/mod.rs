@@ -9,6 +9,7 @@ pub use dims::balanced_factors;
 pub use graph::{DistGraph, GraphTopology};
 
 use super::constants as c;
+use crate::image::persist;
 
 /// The topology of a communicator, as one rank stores it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,3 +55,8 @@ impl Topology {
         }
     }
 }
+
+persist! { enum Topology { 0 => Cart(grid), 1 => Graph(graph), 2 => Dist(graph) } }
+persist! { struct CartesianGrid { dims, periods } if |it| it.dims.len() == it.periods.len() }
+persist! { struct GraphTopology { index, edges } }
+persist! { struct DistGraph { sources, destinations, weights } }

@@ -4,6 +4,7 @@
 use std::sync::OnceLock;
 
 use crate::constants as c;
+use crate::image::persist;
 
 /// The handles of predefined datatypes lie in a range of `HANDLE_COUNT` values that starts here.
 const FIRST_HANDLE: i32 = c::MPI_DATATYPE_NULL;
@@ -177,6 +178,8 @@ impl BasicType {
         self.0 == c::MPI_AINT
     }
 }
+
+persist! { struct BasicType(_) if |it| row(it.0).is_some() }
 
 #[cfg(test)]
 mod tests {

@@ -7,6 +7,7 @@ use super::{
 };
 use crate::constants as c;
 use crate::error::{MpiError, Result, error};
+use crate::image::{ImageReader, ImageWriter, InvalidImage, Persist, Restored};
 
 /// The fixed amount that each datatype charges to the budget, in addition to its arguments.
 const BASE_COST: u64 = 16;
@@ -16,6 +17,18 @@ impl Datatype {
     pub fn derive(
         recipe: TypeRecipe,
         components: Vec<Self>,
+        large: bool,
+        budget: &TypeBudget,
+    ) -> Result<Self> {
+        let inner = DatatypeInner::derive(recipe, components, large, budget)?;
+        Ok(Self(DatatypeStorage::Derived(inner.into())))
+    }
+}
+
+impl DatatypeInner {
+    fn derive(
+        recipe: TypeRecipe,
+        components: Vec<Datatype>,
         large: bool,
         budget: &TypeBudget,
     ) -> Result<Self> {
@@ -35,7 +48,7 @@ impl Datatype {
         let map = build_map(&recipe, &components)?;
         let (size, extent) = (map.signature.bytes, map.extent());
         let _share = Some(share);
-        let inner = DatatypeInner {
+        Ok(Self {
             map,
             size,
             extent,
@@ -45,8 +58,7 @@ impl Datatype {
             large,
             depth,
             _share,
-        };
-        Ok(Self(DatatypeStorage::Derived(inner.into())))
+        })
     }
 }
 
@@ -167,5 +179,34 @@ pub fn find_f90(recipe: &TypeRecipe) -> Option<BasicType> {
             fit.and_then(|(_, handle)| BasicType::from_handle(handle))
         }
         _ => None,
+    }
+}
+
+/// A derived datatype is constructed again from its arguments.
+impl Persist for DatatypeInner {
+    fn save(&self, image: &mut ImageWriter) {
+        image.write(&self.recipe).write(&self.components).write(&self.large);
+    }
+
+    fn restore(image: &mut ImageReader) -> Restored<Self> {
+        let (recipe, components, large) = image.read()?;
+        Self::derive(recipe, components, large, &image.type_budget)
+            .map_err(|_| InvalidImage("datatype"))
+    }
+}
+
+impl Persist for Datatype {
+    fn save(&self, image: &mut ImageWriter) {
+        image.write(&self.predefined_type.map(BasicType::handle));
+        if let DatatypeStorage::Derived(inner) = &self.0 {
+            image.write(inner);
+        }
+    }
+
+    fn restore(image: &mut ImageReader) -> Restored<Self> {
+        match image.read()? {
+            Some(handle) => Self::predefined(handle).ok_or(InvalidImage("datatype")),
+            None => Ok(Self(DatatypeStorage::Derived(image.read()?))),
+        }
     }
 }

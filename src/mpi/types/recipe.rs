@@ -1,6 +1,7 @@
 //! The constructor arguments of a datatype, and their encoding for `MPI_Type_get_contents`.
 
 use crate::constants as c;
+use crate::image::persist;
 
 /// A datatype constructor and its arguments, except for the input datatypes.
 /// [`Datatype::derive`](super::Datatype::derive) validates the counts and lengths.
@@ -178,4 +179,33 @@ impl DarrayArgs {
         integers.push(i64::from(self.order));
         ContentsArrays { integers, counts, ..ContentsArrays::default() }
     }
+}
+
+persist! {
+    enum TypeRecipe {
+        0 => Named,
+        1 => Dup,
+        2 => Contiguous { count },
+        3 => Vector { count, length, stride },
+        4 => Hvector { count, length, stride },
+        5 => Indexed { lengths, displacements },
+        6 => Hindexed { lengths, displacements },
+        7 => IndexedBlock { length, displacements },
+        8 => HindexedBlock { length, displacements },
+        9 => Struct { lengths, displacements },
+        10 => Subarray(array),
+        11 => Darray(array),
+        12 => Resized { lb, extent },
+        13 => F90Real { p, r },
+        14 => F90Complex { p, r },
+        15 => F90Integer { r },
+    }
+}
+persist! {
+    struct SubarrayArgs { sizes, subsizes, starts, order }
+    if |it| [it.subsizes.len(), it.starts.len()] == [it.sizes.len(); 2]
+}
+persist! {
+    struct DarrayArgs { size, rank, gsizes, distribs, dargs, psizes, order }
+    if |it| it.psizes.len() == it.gsizes.len()
 }

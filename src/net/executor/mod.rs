@@ -1,5 +1,5 @@
-//! The data-plane executor. It runs the QUIC drivers for all peers, and the receivers of their
-//! messages, as tasks that one thread at a time polls.
+//! A data-plane executor. It runs the QUIC drivers of one connection to each peer, and the
+//! receivers of their messages, as tasks that one thread at a time polls.
 //!
 //! Waking a thread takes longer than sending a small message, so any thread may drive the executor:
 //! a sender transmits its own packet, and an idle worker busy-polls the socket. The dedicated
@@ -9,10 +9,16 @@
 //! |---|---|
 //! | `tasks.rs` | the run queue, and which thread polls it |
 //! | `socket.rs` | the UDP socket, and whether it wakes the dedicated thread |
+//! | `batch.rs` | larger segmented sends |
+//! | `receiver.rs` | busy-polling by other threads |
+//! | `load.rs` | how busy the dedicated thread is |
 //! | `timers.rs` | QUIC's timers |
 //! | `poller.rs` | the epoll instance on which the dedicated thread sleeps |
 
+mod batch;
+mod load;
 mod poller;
+mod receiver;
 mod socket;
 mod tasks;
 mod timers;
@@ -20,6 +26,7 @@ mod timers;
 use std::future::poll_fn;
 use std::io;
 use std::pin::{Pin, pin};
+use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -29,7 +36,9 @@ use quinn::{AsyncTimer, AsyncUdpSocket};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
+use load::ThreadLoad;
 use poller::ExecutorPoller;
+pub use receiver::PacketReceiver;
 use socket::DataPlaneSocket;
 pub(super) use tasks::DirectSendGuard;
 use tasks::{ExecutorTaskKind, ExecutorTasks};
@@ -37,6 +46,8 @@ use timers::ExecutorTimers;
 
 /// How long tasks run before the socket and the timers are checked again.
 const TIME_SLICE: Duration = Duration::from_micros(50);
+/// After a message, an executor is busy-polled until its activity has decayed this many times.
+const FULL_ACTIVITY: u8 = 2;
 
 /// The handle to the executor, which the endpoint and its connections also hold. The thread exits
 /// when the last handle is dropped or the control runtime shuts down.
@@ -52,6 +63,10 @@ struct ExecutorParts {
     timers: Arc<ExecutorTimers>,
     /// Owned by the endpoint, so that dropping the endpoint frees the port.
     socket: OnceLock<Weak<DataPlaneSocket>>,
+    /// Waiting threads busy-poll the executor while this is positive.
+    activity: AtomicU8,
+    /// Set by the dedicated thread.
+    load: OnceLock<Option<ThreadLoad>>,
 }
 
 impl DataPlaneExecutor {
@@ -62,6 +77,8 @@ impl DataPlaneExecutor {
             tasks: ExecutorTasks::new(poller.clone()),
             timers: ExecutorTimers::new(poller.clone()),
             socket: OnceLock::new(),
+            activity: AtomicU8::new(FULL_ACTIVITY),
+            load: OnceLock::new(),
             poller,
         });
         let thread_parts = parts.clone();
@@ -100,38 +117,26 @@ impl DataPlaneExecutor {
         self.parts.tasks.try_direct_send()
     }
 
-    pub(super) fn receiver(&self) -> PacketReceiver {
-        PacketReceiver(self.parts.clone())
-    }
-}
-
-/// Lets a thread that waits for a message from another node busy-poll the socket itself.
-#[derive(Clone)]
-pub struct PacketReceiver(Arc<ExecutorParts>);
-
-impl PacketReceiver {
-    /// Busy-polls the socket until `done` returns true or `until` passes, and returns whether
-    /// `done` did. The deadline must be short, because the dedicated thread does not read the
-    /// socket meanwhile.
-    ///
-    /// The receivers of all services may run on this thread, so it must not hold any lock that they
-    /// take.
-    pub fn receive_until(&self, until: Instant, mut done: impl FnMut() -> bool) -> bool {
-        let socket = self.0.socket();
-        let driver = self.0.tasks.enter();
-        let _reader = socket.as_deref().map(DataPlaneSocket::start_polling);
-        loop {
-            socket.as_deref().inspect(|socket| socket.mark_readable());
-            driver.try_run(TIME_SLICE);
-            if done() {
-                // Transmit anything that `done` has queued.
-                driver.try_run(TIME_SLICE);
-                return true;
-            }
-            if Instant::now() >= until {
-                return false;
-            }
+    /// Records a message of the kind for which threads busy-poll.
+    pub(super) fn mark_active(&self) {
+        if self.parts.activity.load(Ordering::Relaxed) < FULL_ACTIVITY {
+            self.parts.activity.store(FULL_ACTIVITY, Ordering::Relaxed);
         }
+    }
+
+    /// Called periodically, so that an idle executor is no longer busy-polled.
+    pub(super) fn decay_activity(&self) {
+        let activity = &self.parts.activity;
+        activity.store(activity.load(Ordering::Relaxed).saturating_sub(1), Ordering::Relaxed);
+    }
+
+    /// How long the dedicated thread has run or waited for a core, if that is known.
+    pub(super) fn busy_time(&self) -> Option<Duration> {
+        self.parts.load.get()?.as_ref()?.runnable_time()
+    }
+
+    pub(super) fn has_segmentation_offload(&self) -> bool {
+        self.parts.socket().is_some_and(|socket| socket.max_transmit_segments() > 1)
     }
 }
 
@@ -142,6 +147,7 @@ impl ExecutorParts {
 
     /// The main loop of the dedicated thread.
     fn run_thread(&self) {
+        self.load.get_or_init(ThreadLoad::of_current_thread);
         while !self.tasks.is_stopped() {
             let mut events = self.poller.wait(self.timers.prepare_sleep());
             let driver = self.tasks.enter();
@@ -176,7 +182,8 @@ impl quinn::Runtime for DataPlaneExecutor {
     fn wrap_udp_socket(&self, socket: std::net::UdpSocket) -> io::Result<Arc<dyn AsyncUdpSocket>> {
         let socket = Arc::new(DataPlaneSocket::new(socket, self.parts.poller.clone())?);
         let first = self.parts.socket.set(Arc::downgrade(&socket));
-        first.map_err(|_| io::Error::other("the data plane already has a socket"))?;
+        first.map_err(|_| io::Error::other("the executor already has a socket"))?;
+        self.spawn(Box::pin(DataPlaneSocket::run_flusher(Arc::downgrade(&socket))));
         Ok(socket)
     }
 }

@@ -1,18 +1,20 @@
 //! The data-plane socket. While another thread busy-polls it, incoming packets do not wake the
 //! executor's thread.
 
+use std::future::poll_fn;
 use std::io::{self, IoSliceMut};
 use std::net::{SocketAddr, UdpSocket};
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::{Context, Poll, Waker};
+use std::sync::{Arc, Weak};
+use std::task::{Context, Poll, Waker, ready};
 
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 use quinn::udp::{RecvMeta, Transmit, UdpSocketState};
 use quinn::{AsyncUdpSocket, UdpPoller};
 
+use super::batch::SendBatch;
 use super::poller::{ExecutorPoller, SocketEvents};
 
 #[derive(Debug)]
@@ -27,6 +29,11 @@ pub(super) struct DataPlaneSocket {
     /// The last send found the buffer full.
     full: AtomicBool,
     waiters: Mutex<SocketWaiters>,
+    /// Packets that were accepted but not yet sent.
+    batch: Mutex<SendBatch>,
+    /// Whether the batch has grown since the flusher was last polled.
+    has_grown: AtomicBool,
+    flusher: AtomicWaker,
 }
 
 #[derive(Debug, Default)]
@@ -44,7 +51,7 @@ impl SocketWaiters {
 }
 
 /// Marks its thread as busy-polling the socket until it is dropped.
-pub(super) struct SocketReader<'a>(&'a DataPlaneSocket);
+pub(super) struct SocketReader(Arc<DataPlaneSocket>);
 
 impl DataPlaneSocket {
     /// Makes the socket non-blocking and registers it with `poller`.
@@ -59,6 +66,9 @@ impl DataPlaneSocket {
             endpoint: AtomicWaker::new(),
             full: AtomicBool::new(false),
             waiters: Mutex::default(),
+            batch: Mutex::default(),
+            has_grown: AtomicBool::new(false),
+            flusher: AtomicWaker::new(),
         })
     }
 
@@ -81,9 +91,50 @@ impl DataPlaneSocket {
     }
 
     /// Stops packets from waking the executor's thread while the caller polls the socket.
-    pub fn start_polling(&self) -> SocketReader<'_> {
+    pub fn start_polling(self: &Arc<Self>) -> SocketReader {
         self.update_waiters(|waiters| waiters.readers += 1);
-        SocketReader(self)
+        SocketReader(Arc::clone(self))
+    }
+
+    /// Sends the batch whenever a pass through the run queue has added nothing to it.
+    pub async fn run_flusher(socket: Weak<Self>) {
+        poll_fn(|cx| {
+            let Some(socket) = socket.upgrade() else { return Poll::Ready(()) };
+            socket.flusher.register(cx.waker());
+            ready!(socket.poll_writable(cx));
+            let has_grown = socket.has_grown.swap(false, Ordering::Relaxed);
+            if has_grown || socket.flush(&mut socket.batch.lock()).is_err() {
+                cx.waker().wake_by_ref();
+            }
+            Poll::Pending
+        })
+        .await;
+    }
+
+    fn flush(&self, batch: &mut SendBatch) -> io::Result<()> {
+        if let Some(joined) = batch.joined() {
+            self.send(&joined)?;
+            batch.clear();
+        }
+        Ok(())
+    }
+
+    /// The only possible error is a full send buffer.
+    fn send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
+        let sent = self.state.send((&self.socket).into(), transmit);
+        sent.inspect_err(|_| self.full.store(true, Ordering::Release))
+    }
+
+    fn poll_writable(&self, cx: &Context<'_>) -> Poll<()> {
+        if !self.full.load(Ordering::Acquire) {
+            return Poll::Ready(());
+        }
+        self.update_waiters(|waiters| {
+            if !waiters.writers.iter().any(|known| known.will_wake(cx.waker())) {
+                waiters.writers.push(cx.waker().clone());
+            }
+        });
+        Poll::Pending
     }
 
     fn update_waiters<T>(&self, change: impl FnOnce(&mut SocketWaiters) -> T) -> T {
@@ -97,7 +148,13 @@ impl DataPlaneSocket {
     }
 }
 
-impl Drop for SocketReader<'_> {
+impl SocketReader {
+    pub fn mark_readable(&self) {
+        self.0.mark_readable();
+    }
+}
+
+impl Drop for SocketReader {
     fn drop(&mut self) {
         self.0.update_waiters(|waiters| waiters.readers -= 1);
     }
@@ -125,9 +182,18 @@ impl AsyncUdpSocket for DataPlaneSocket {
     }
 
     fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
-        // The only possible error is a full send buffer.
-        let sent = self.state.send((&self.socket).into(), transmit);
-        sent.inspect_err(|_| self.full.store(true, Ordering::Release))
+        let mut batch = self.batch.lock();
+        if !batch.try_push(transmit) {
+            self.flush(&mut batch)?;
+            if !batch.try_push(transmit) {
+                return self.send(transmit);
+            }
+        }
+        if batch.expects_more() || self.flush(&mut batch).is_err() {
+            self.has_grown.store(true, Ordering::Relaxed);
+            self.flusher.wake();
+        }
+        Ok(())
     }
 
     fn create_io_poller(self: Arc<Self>) -> Pin<Box<dyn UdpPoller>> {
@@ -157,15 +223,7 @@ struct WritablePoller(Arc<DataPlaneSocket>);
 
 impl UdpPoller for WritablePoller {
     fn poll_writable(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if !self.0.full.load(Ordering::Acquire) {
-            return Poll::Ready(Ok(()));
-        }
-        self.0.update_waiters(|waiters| {
-            if !waiters.writers.iter().any(|known| known.will_wake(cx.waker())) {
-                waiters.writers.push(cx.waker().clone());
-            }
-        });
-        Poll::Pending
+        self.0.poll_writable(cx).map(Ok)
     }
 }
 

@@ -1,4 +1,4 @@
-//! Forwards packets that arrive on the other plane's socket. Generic receive offload coalesces
+//! Forwards packets that arrive on another plane's socket. Generic receive offload may coalesce
 //! packets from one sender before the kernel selects a socket, so the first packet determines the
 //! socket for all of them.
 
@@ -13,13 +13,13 @@ use futures_util::task::AtomicWaker;
 use quinn::udp::{RecvMeta, Transmit};
 use quinn::{AsyncUdpSocket, UdpPoller};
 
-use crate::plane::{DATA_TAG, LONG_HEADER, Plane, SHORT_HEADER_ID_OFFSET};
+use crate::plane::{LONG_HEADER, Plane, SHORT_HEADER_ID_OFFSET};
 
 /// The maximum number of forwarded packets queued for a plane. Further ones are dropped, as by a
 /// full socket buffer.
 const MAX_STRAYS: usize = 256;
 
-/// Packets for one plane that arrived on the other plane's socket.
+/// Packets for one plane that arrived on another plane's socket.
 #[derive(Debug)]
 struct StrayPackets {
     packets: ArrayQueue<(RecvMeta, Vec<u8>)>,
@@ -31,23 +31,26 @@ struct StrayPackets {
 pub struct SortingSocket {
     plane: Plane,
     socket: Arc<dyn AsyncUdpSocket>,
-    strays: Arc<[StrayPackets; 2]>,
+    strays: Arc<[StrayPackets]>,
 }
 
 impl SortingSocket {
-    /// Wraps the two sockets of a port, given in the order of [`Plane::BOTH`].
-    pub fn pair(sockets: &[Arc<dyn AsyncUdpSocket>; 2]) -> [Arc<Self>; 2] {
-        let strays = Arc::new(Plane::BOTH.map(|_| StrayPackets {
-            packets: ArrayQueue::new(MAX_STRAYS),
-            reader: AtomicWaker::new(),
-        }));
-        Plane::BOTH.map(|plane| {
-            let socket = Arc::clone(&sockets[plane as usize]);
-            Arc::new(Self { plane, socket, strays: Arc::clone(&strays) })
-        })
+    /// Wraps the sockets of a port, given in the order of [`Plane::all`].
+    pub fn wrap_all(sockets: Vec<Arc<dyn AsyncUdpSocket>>) -> Vec<Arc<Self>> {
+        let queue =
+            |_| StrayPackets { packets: ArrayQueue::new(MAX_STRAYS), reader: AtomicWaker::new() };
+        let strays: Arc<[_]> = (0..sockets.len()).map(queue).collect();
+        Plane::all(sockets.len() - 1)
+            .zip(sockets)
+            .map(|(plane, socket)| Arc::new(Self { plane, socket, strays: Arc::clone(&strays) }))
+            .collect()
     }
 
-    /// Removes the other plane's packets from a buffer and forwards them. Only the last packet in a
+    fn plane_of(&self, packet: &[u8]) -> Plane {
+        Plane::of_packet(packet, self.strays.len() - 1)
+    }
+
+    /// Removes the other planes' packets from a buffer and forwards them. Only the last packet in a
     /// buffer can be shorter than the stride, so the stride stays valid for the remaining ones.
     fn sort(&self, buffer: &mut [u8], meta: &mut RecvMeta) {
         let stride = meta.stride.max(1);
@@ -55,13 +58,14 @@ impl SortingSocket {
         for start in (0..meta.len).step_by(stride) {
             let packet = start..meta.len.min(start + stride);
             let len = packet.len();
-            if Plane::of_packet(&buffer[packet.clone()]) == self.plane {
+            let plane = self.plane_of(&buffer[packet.clone()]);
+            if plane == self.plane {
                 if kept < start {
                     buffer.copy_within(packet, kept);
                 }
                 kept += len;
             } else {
-                let strays = &self.strays[self.plane.other() as usize];
+                let strays = &self.strays[plane.index()];
                 let _ = strays.packets.push((*meta, buffer[packet].to_vec()));
                 strays.reader.wake();
             }
@@ -77,7 +81,7 @@ impl AsyncUdpSocket for SortingSocket {
         buffers: &mut [IoSliceMut<'_>],
         metas: &mut [RecvMeta],
     ) -> Poll<io::Result<usize>> {
-        let strays = &self.strays[self.plane as usize];
+        let strays = &self.strays[self.plane.index()];
         strays.reader.register(cx.waker());
         if let Some((meta, packet)) = strays.packets.pop() {
             let len = packet.len().min(buffers[0].len());
@@ -94,16 +98,15 @@ impl AsyncUdpSocket for SortingSocket {
 
     fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
         let short = transmit.contents.first().is_some_and(|first| first & LONG_HEADER == 0);
-        let is_untagged =
-            self.plane == Plane::Data && Plane::of_packet(transmit.contents) != Plane::Data;
-        if !short || !is_untagged {
+        let is_untagged = short && self.plane_of(transmit.contents) != self.plane;
+        let Some(tag) = self.plane.tag().filter(|_| is_untagged) else {
             return self.socket.try_send(transmit);
-        }
+        };
         // A stateless reset has random bytes in place of a connection id, and only its trailing
         // token matters (RFC 9000, section 10.3). Tag it, so that it reaches the peer's data plane.
         let mut reset = transmit.contents.to_vec();
         let id = reset.iter_mut().skip(SHORT_HEADER_ID_OFFSET);
-        id.zip(DATA_TAG).for_each(|(byte, tag)| *byte = tag);
+        id.zip(tag).for_each(|(byte, tag)| *byte = tag);
         self.socket.try_send(&Transmit { contents: &reset, ..*transmit })
     }
 
@@ -138,9 +141,9 @@ mod tests {
 
     #[tokio::test]
     async fn packets_that_were_joined_reach_their_planes() {
-        let sockets = Plane::BOTH.map(|_| std::net::UdpSocket::bind("127.0.0.1:0").unwrap());
+        let sockets = Plane::all(1).map(|_| std::net::UdpSocket::bind("127.0.0.1:0").unwrap());
         let sockets = sockets.map(|socket| TokioRuntime.wrap_udp_socket(socket).unwrap());
-        let [control, data] = SortingSocket::pair(&sockets);
+        let [control, data] = SortingSocket::wrap_all(sockets.collect()).try_into().unwrap();
         let mut joined = *b"@data-1@raft-1@data-2@raft";
         let mut meta = RecvMeta { len: joined.len(), stride: 7, ..RecvMeta::default() };
         data.sort(&mut joined, &mut meta);

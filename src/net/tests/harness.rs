@@ -21,6 +21,9 @@ use crate::{
 /// The timeout of every wait, and of requests that are expected to succeed.
 pub const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// The number of executors of a test node, whatever the number of cores.
+pub const EXECUTORS: usize = 2;
+
 /// A message of the tests.
 #[derive(rkyv::Archive, rkyv::Serialize, rkyv::Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct TestNote {
@@ -173,7 +176,7 @@ impl TestCa {
             listen: SocketAddr::from(([127, 0, 0, 1], 0)),
             peers: peers.iter().map(|peer| PeerSpec::new(NodeId(*peer), nowhere)).collect(),
             identity: self.0.issue(NodeId(me), &[]).unwrap(),
-            options: NetOptions::default(),
+            options: NetOptions { executors: EXECUTORS, ..NetOptions::default() },
         }
     }
 

@@ -111,6 +111,8 @@ fn bad_streams() -> Vec<(Vec<u8>, &'static str)> {
         (header_with(|header| header[12] = 1), "invalid request id 1 for frame kind Message"),
         (header_with(|header| header[2] = 1), "must be zero"),
         (no_note, "malformed note"),
+        ([&[CALLS][..], &frame::encode_redirect(1)].concat(), "to an invalid connection"),
+        ([&[CALLS][..], &frame::encode_redirect(99)].concat(), "to an invalid connection"),
         (vec![99], "service 99 is not available on this node"),
         (vec![ServiceId::Consensus as u8], "consensus on the data connection"),
         (vec![0], "service 0 is not available on this node"),

@@ -9,7 +9,7 @@ use faasm_wire::MalformedMessage;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::harness::{TestCa, TestNode, connect, note, test_deadline};
+use super::harness::{EXECUTORS, TestCa, TestNode, connect, note, test_deadline};
 use crate::plane::Plane;
 use crate::{Inbound, Peer, Replier, SendError, ServiceId};
 
@@ -86,7 +86,7 @@ async fn heartbeats_are_timely_while_unread_streams_fill_the_window() {
     let pair = WorkingNode::pair().await;
     let [one, two] = &pair;
     let mut streams = Vec::new();
-    for _ in 0..8 {
+    for _ in 0..8 * EXECUTORS {
         streams.push(
             one.node
                 .net
@@ -102,7 +102,7 @@ async fn heartbeats_are_timely_while_unread_streams_fill_the_window() {
     }
     let link = one.node.net.shared.link(two.node.id).unwrap();
     let deadline = test_deadline();
-    while link.conn(Plane::Data).stats().udp_tx.bytes < 16 << 20 {
+    while link.data.iter().any(|data| data.conn.stats().udp_tx.bytes < 16 << 20) {
         assert!(Instant::now() < deadline, "the window was not filled");
         sleep(Duration::from_millis(10)).await;
     }
@@ -121,8 +121,8 @@ async fn heartbeats_are_timely_while_the_data_plane_is_saturated() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn when_one_connection_ends_both_are_made_again() {
-    for plane in Plane::BOTH {
+async fn when_one_connection_ends_all_are_made_again() {
+    for plane in Plane::all(EXECUTORS) {
         let [one, two] = WorkingNode::pair().await;
         let link = one.node.net.shared.link(two.node.id).unwrap();
         link.conn(plane).close(0u32.into(), b"");
@@ -130,7 +130,7 @@ async fn when_one_connection_ends_both_are_made_again() {
         one.node
             .wait_for_status(two.node.id, "up again", |status| status.up.is_some_and(newer))
             .await;
-        assert!(link.conn(plane.other()).close_reason().is_some());
+        assert!(Plane::all(EXECUTORS).all(|other| link.conn(other).close_reason().is_some()));
         assert_ne!(one.ask(&two, ServiceId::Consensus).await, "faasm-data");
         assert_eq!(one.ask(&two, ServiceId::Calls).await, "faasm-data");
     }
@@ -139,6 +139,7 @@ async fn when_one_connection_ends_both_are_made_again() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_thread_that_waits_for_a_message_receives_it_by_itself() {
     let [one, two] = WorkingNode::pair().await;
+    one.ask(&two, ServiceId::Calls).await;
     let (packets, over) = (two.node.net.packet_receiver(), Arc::new(AtomicBool::new(false)));
     let is_over = over.clone();
     let waits = move || packets.receive_until(test_deadline(), || is_over.load(Ordering::Acquire));

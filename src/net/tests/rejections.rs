@@ -17,7 +17,7 @@ const ONE: NodeId = NodeId(1);
 const TWO: NodeId = NodeId(2);
 
 /// A node whose hello differs from its setup.
-fn node_with_forged_hello(setup: NetSetup, change: impl Fn(&mut HelloMessage)) -> TestNode {
+pub fn node_with_forged_hello(setup: NetSetup, change: impl Fn(&mut HelloMessage)) -> TestNode {
     let id = setup.me;
     let mut shared = setup.prepare().unwrap();
     change(&mut shared.hello);

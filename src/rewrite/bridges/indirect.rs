@@ -20,7 +20,9 @@ use crate::error::Result;
 use crate::exports;
 use crate::index::{ModuleIndex, payloads};
 use crate::patch::ModulePatch;
+use crate::resumable::FROM_C_EXPORT;
 use crate::signature::{Scalar, Signature};
+use crate::validation::MAX_BODY_BYTES;
 
 /// Bound the generated code. Calls and callees beyond these limits still trap on a mismatch.
 const MAX_CALL_SITES: usize = 1 << 18;
@@ -30,8 +32,7 @@ const MAX_CALLEE_TYPES: usize = 256;
 /// functions come first, so those without a name are usually from libraries.
 const MAX_NAMED_CALLEES: usize = 512;
 const MAX_NAME_LEN: usize = 300;
-/// The limits of a valid function, which a rewritten one must not exceed.
-const MAX_BODY_BYTES: usize = 7_654_321;
+/// A rewritten function must not exceed the limit of a valid one.
 const MAX_DECLARED_LOCALS: u64 = 49_000;
 
 /// Rewrites the indirect calls of a valid module. Returns `None` if there are none to rewrite.
@@ -73,7 +74,7 @@ pub fn bridge_indirect_calls(module: &ModuleIndex<'_>, is_c: bool) -> Result<Opt
 /// Whether the SDK linked the module, or clang compiled it. The C library of a Rust or TinyGo
 /// program does not count, because these languages call no function through another type.
 pub fn is_from_c(module: &ModuleIndex<'_>) -> Result<bool> {
-    if module.exports.iter().any(|it| it.name == exports::BEGINS_IN_PWD) {
+    if module.exports.iter().any(|it| [exports::BEGINS_IN_PWD, FROM_C_EXPORT].contains(&it.name)) {
         return Ok(true);
     }
     let (mut has_c, mut has_other) = (false, false);

@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 
 use wasmparser::{FunctionBody, Operator, Result};
 
-use super::control::{Callee, callee, is_tail_call};
+use crate::control::{Callee, callee, is_tail_call};
 
 const SHORT_FUNCTION_COST: u32 = 256;
 

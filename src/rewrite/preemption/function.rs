@@ -19,7 +19,7 @@ const MAX_LOCALS: usize = 50_000;
 #[derive(Default)]
 pub struct InstrumentedFunction {
     pub body: Vec<u8>,
-    /// Marks the branch of every safepoint as unlikely.
+    /// Marks the branch of every safepoint, and the code for unwinding, as unlikely.
     pub hints: Vec<BranchHint>,
     /// The number of slots up to the last one that the function uses.
     pub slots: u32,
@@ -30,6 +30,8 @@ pub struct FunctionInstrumenter<'a> {
     pub wasm: &'a [u8],
     pub layout: Layout,
     pub calls: CallCosts<'a>,
+    /// The global of a resumable module that is set only while its stack moves.
+    pub unwinding: Option<u32>,
 }
 
 struct Safepoint {
@@ -100,6 +102,12 @@ impl FunctionInstrumenter<'_> {
                 let budget = caching.last().map_or(BudgetLocation::Global, |it| it.1);
                 let safepoint = Safepoint { charge, saved: take(&mut saved), budget };
                 self.write_safepoint(patch.replace(*at..*at)?, &safepoint, &mut result);
+            }
+            if let [.., (Operator::GlobalGet { global_index }, _), (Operator::If { .. }, _)] =
+                instructions[..=position]
+                && self.unwinding == Some(global_index)
+            {
+                result.hints.push(unlikely_after(patch.replace(*at..*at)?));
             }
             if let Some(BoundedBulk::Replaced(operation)) = bulk(position) {
                 // The function's last instruction is `end`, so another one follows.
@@ -188,8 +196,7 @@ impl FunctionInstrumenter<'_> {
                 test.i32_const(0).i32_le_s();
             }
         }
-        let branch_func_offset = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
-        result.hints.push(BranchHint { branch_func_offset, branch_hint_value: 0 });
+        result.hints.push(unlikely_after(bytes));
         let code = &mut InstructionSink::new(bytes);
         code.if_(BlockType::Empty);
         for &SavedLocal { local, ty, global } in &safepoint.saved {
@@ -218,6 +225,12 @@ impl FunctionInstrumenter<'_> {
         }
         code.end();
     }
+}
+
+/// The hint for the branch that follows this code.
+fn unlikely_after(code: &[u8]) -> BranchHint {
+    let branch_func_offset = u32::try_from(code.len()).unwrap_or(u32::MAX);
+    BranchHint { branch_func_offset, branch_hint_value: 0 }
 }
 
 /// The types of the locals that liveness analysis tracks, and the number of all locals.

@@ -6,7 +6,7 @@
 
 use wasmparser::{Operator, Result};
 
-use super::control::{callee, for_each_target, is_slow, never_falls_through};
+use crate::control::{callee, for_each_target, is_slow, never_falls_through};
 
 const WORDS: usize = 8;
 

@@ -14,7 +14,7 @@
 //!
 //! | file | responsibility |
 //! |---|---|
-//! | `placement`, `call_costs`, `control` | where safepoints go, and what each one charges |
+//! | `placement`, `call_costs` | where safepoints go, and what each one charges |
 //! | `loops` | which locals a safepoint saves, and how a loop can be left |
 //! | `function` | the code of a safepoint |
 //! | `bulk` | `memory.copy` and `memory.fill` |
@@ -22,7 +22,6 @@
 
 mod bulk;
 mod call_costs;
-mod control;
 mod function;
 mod layout;
 mod loops;

@@ -15,8 +15,8 @@
 use wasmparser::{Operator, Result};
 
 use super::call_costs::CallCosts;
-use super::control::{for_each_target, is_slow, is_tail_call, never_falls_through};
 use super::layout::BUDGET;
+use crate::control::{for_each_target, is_slow, is_tail_call, never_falls_through};
 
 const MAX_COST: u32 = 2_048;
 /// The least that a safepoint charges, because even a tiny loop may wait for memory.

@@ -82,6 +82,17 @@ struct PullSegment {
     modified_chunks: Vec<(u64, u64)>,
 }
 
+impl PullSegment {
+    /// Divides a segment that may need many replies, so that several requests can be in flight.
+    fn divide(self) -> impl Iterator<Item = Self> {
+        let Range { start, end } = self.range;
+        let share = end.saturating_sub(start).div_ceil(MAX_IN_FLIGHT as u64);
+        let step = share.max(1).next_multiple_of(MAX_FRAGMENT as u64);
+        let part = move |at| Self { range: at..end.min(at + step), ..self.clone() };
+        (start..end).step_by(step as usize).map(part)
+    }
+}
+
 /// Performs a pull, retrying up to [`MAX_ATTEMPTS`] times.
 pub async fn pull(
     shared: &Arc<LocalTierShared>,
@@ -146,7 +157,7 @@ async fn try_pull(
             charge(shared, cached, &request.range, request.absent).await?;
             first.range.start = pulled.next_offset.max(first.range.start);
             apply_reply(cached, pulled, body, request.overwrite_rule()).await?;
-            remaining.push(first);
+            remaining.extend(first.divide());
             (version, len)
         }
     };

@@ -147,21 +147,24 @@ impl ShardValues {
         self.keys.get(key).and_then(stat)
     }
 
-    /// Lists values in key order.
+    /// Lists values in key order. It seeks to each user's keys with the prefix, because periodic
+    /// listings of all users must not scan the whole shard.
     pub fn list(&self, list: &ListValues) -> Vec<ListedValue> {
         use std::ops::Bound::{Excluded, Included, Unbounded};
-        let first = StateKey { user: list.user.clone(), key: list.prefix.clone() };
-        let from = match &list.after {
-            Some(after) if *after >= first => Excluded(after),
-            _ if list.user.is_empty() => Unbounded,
-            _ => Included(&first),
+        let user_from = |user: String| {
+            let (key, _) = self.keys.range(StateKey { user, key: String::new() }..).next()?;
+            Some(&key.user)
         };
-        self.keys
-            .range::<StateKey, _>((from, Unbounded))
-            .take_while(|(key, _)| {
-                list.user.is_empty() || (key.user == list.user && key.key.starts_with(&list.prefix))
+        let start = list.after.as_ref().map_or(&list.user, |after| (&after.user).max(&list.user));
+        std::iter::successors(user_from(start.clone()), |user| user_from(format!("{user}\0")))
+            .take_while(|user| list.user.is_empty() || **user == list.user)
+            .flat_map(|user| {
+                let first = StateKey { user: user.clone(), key: list.prefix.clone() };
+                let after = list.after.as_ref().filter(|after| **after >= first);
+                let from = after.map_or(Included(&first), Excluded);
+                let keys = self.keys.range::<StateKey, _>((from, Unbounded));
+                keys.take_while(move |(it, _)| it.user == *user && it.key.starts_with(&list.prefix))
             })
-            .filter(|(key, _)| key.key.starts_with(&list.prefix))
             // The keys of file trees are listed only if the prefix selects them.
             .filter(|(key, _)| !key.is_file_key() || list.prefix.starts_with(FILE_KEY_PREFIX))
             .filter_map(|(key, entry)| Some(ListedValue { key: key.clone(), stat: stat(entry)? }))
@@ -191,4 +194,33 @@ fn stat(entry: &KeyEntry) -> Option<ValueStat> {
     let value = entry.value.as_ref()?;
     let (version, len, appended) = (value.version, value.len, value.elements.count);
     Some(ValueStat { version, len, appended, token: entry.token })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_listing_finds_the_same_keys_as_a_scan() {
+        let of_user = |user: &str| {
+            ["a", "b", "b1", "c"].map(|key| StateKey { user: user.into(), key: key.into() })
+        };
+        let (keys, mut shard) = (["u", "u1", "w"].map(of_user).concat(), ShardValues::default());
+        let (len, file, elements, chunks) = Default::default();
+        let version = ValueVersion { generation: 1, seq: 1 };
+        let value = Some(StoredValue { version, len, file, elements, chunks });
+        let entry = KeyEntry { value, ..KeyEntry::default() };
+        shard.keys.extend(keys.iter().map(|key| (key.clone(), entry.clone())));
+        for (user, prefix) in [("", ""), ("", "b"), ("", "z"), ("u", ""), ("u1", "b"), ("v", "")] {
+            for after in keys.iter().cloned().chain(of_user("v")).map(Some).chain([None]) {
+                let mut expected = keys.clone();
+                expected.retain(|it| Some(it) > after.as_ref() && it.key.starts_with(prefix));
+                expected.retain(|it| user.is_empty() || it.user == user);
+                let list =
+                    ListValues { user: user.into(), prefix: prefix.into(), after, limit: 99 };
+                let listed = Vec::from_iter(shard.list(&list).into_iter().map(|it| it.key));
+                assert_eq!(listed, expected, "{list:?}");
+            }
+        }
+    }
 }

@@ -58,7 +58,7 @@ fn an_invocation_has_reservations_and_hints() {
 }
 
 #[test]
-fn reservations_require_a_finalized_upgrade() {
+fn reservations_and_checkpoints_require_a_finalized_upgrade() {
     let cluster = Processes::with_environment(1, "", vec![("FAASM_TEST_PROTOCOL", "12-12".into())]);
     cluster.must_upload(1, "echo", "");
     for command in ["config alice/echo", "invoke alice/echo --input hi"] {
@@ -68,6 +68,10 @@ fn reservations_require_a_finalized_upgrade() {
     }
     assert_eq!(cluster.run_ok(&words("invoke alice/echo --input hi --near key --batch b")), "hi");
     assert_rejected(&cluster, "config alice/echo --actor durable", "faasm upgrade finalize");
+    for flag in ["--checkpoint", "--retries 1"] {
+        let line = format!("mpirun -n 1 {flag} alice/echo");
+        assert_rejected(&cluster, &line, "faasm upgrade finalize");
+    }
     let usage: Value = cluster.request(1, "GET /v1/nodes/usage", b"").json();
     assert_eq!(usage["features"], Value::Array(Vec::new()));
 }

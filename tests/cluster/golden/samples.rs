@@ -81,7 +81,7 @@ impl Shape {
             "Option" => Self::Choice(String::new(), vec![(1, vec![next()]), (0, vec![])]),
             "Result" => Self::Choice(String::new(), vec![(0, vec![next()]), (1, vec![next()])]),
             _ => {
-                let mut paths = [&*owner.component, "wire", "cipher", "id", "errno"]
+                let mut paths = [&*owner.component, "wire", "cipher", "id", "errno", "files"]
                     .into_iter()
                     .map(|component| format!("{component}::{name}"));
                 match (paths.find(|path| all.types.contains_key(path)), all.aliases.get(name)) {

@@ -27,6 +27,14 @@ const LOCAL_COMPONENTS: &[&str] = &[
     "telemetry",
     "terminal",
 ];
+/// The files of those components that define parts of a job's checkpoint.
+const CHECKPOINT_FILES: [&str; 5] = [
+    "instance/checkpoint/format",
+    "instance/files/saved",
+    "instance/files/synthetic",
+    "instance/host/wasi/descriptors",
+    "instance/host/wasi/saved",
+];
 /// Crates of unrelated modules, each of which counts as a component, as in `id::NodeId`.
 const COLLECTIONS: [&str; 2] = ["types/", "util/"];
 /// Files that only convert numbers for a guest's memory or for an external service.
@@ -109,7 +117,8 @@ impl Definitions {
     pub fn add_file(&mut self, module: &str, text: &str) {
         let module = COLLECTIONS.iter().find_map(|it| module.strip_prefix(it)).unwrap_or(module);
         let component = module.split('/').next().unwrap_or(module);
-        if !LOCAL_COMPONENTS.contains(&component) {
+        let is_in_checkpoints = CHECKPOINT_FILES.iter().any(|file| module.starts_with(file));
+        if is_in_checkpoints || !LOCAL_COMPONENTS.contains(&component) {
             let file = syn::parse_file(text).unwrap_or_else(|error| panic!("{module}: {error}"));
             Collector { all: self, module, component }.visit_file(&file);
         }
@@ -129,6 +138,7 @@ impl Visit<'_> for Collector<'_> {
             syn::Item::Mod(it) if it.ident == "tests" => return,
             syn::Item::Const(it) => self.add_constant(&it.ident, &it.expr),
             syn::Item::Fn(it) => self.add_function(&it.sig.ident, &it.block),
+            syn::Item::Macro(it) if self.is_mpi_image(&it.mac) => self.add_mpi_image(&it.mac),
             syn::Item::Struct(it) => self.add_type(&it.clone().into()),
             syn::Item::Enum(it) => self.add_type(&it.clone().into()),
             syn::Item::Macro(it) if it.mac.path.is_ident("codes") => {
@@ -155,6 +165,7 @@ impl Visit<'_> for Collector<'_> {
     fn visit_impl_item(&mut self, item: &syn::ImplItem) {
         match item {
             syn::ImplItem::Const(it) => self.add_constant(&it.ident, &it.expr),
+            syn::ImplItem::Fn(it) if self.is_mpi_image(&it.sig) => self.add_mpi_image(&it.block),
             syn::ImplItem::Fn(it) => self.add_function(&it.sig.ident, &it.block),
             _ => {}
         }
@@ -172,6 +183,18 @@ impl Visit<'_> for Collector<'_> {
 impl Collector<'_> {
     fn key(&self, name: &Ident) -> String {
         format!("{}::{name}", self.module.replace('/', "::"))
+    }
+
+    /// Whether a macro or a signature belongs to the encoding of MPI's state in a checkpoint.
+    fn is_mpi_image(&self, syntax: &impl ToTokens) -> bool {
+        let is_marker = |token: &String| token == "persist" || token == "ImageWriter";
+        self.module.starts_with("mpi/image/")
+            || (self.component == "mpi" && tokens(syntax).iter().any(is_marker))
+    }
+
+    fn add_mpi_image(&mut self, syntax: &impl ToTokens) {
+        let key = format!("{}::persist", self.module.replace('/', "::"));
+        self.all.functions.entry(key).or_default().extend(tokens(syntax));
     }
 
     fn converts_bytes(&self, tokens: &[String]) -> bool {

@@ -8,6 +8,7 @@ use std::process::{Command, Stdio};
 use faasm_harness::{NO_FORTRAN, require};
 use faasm_testkit::commands::binary;
 use faasm_testkit::processes::Processes;
+use faasm_testkit::ranks::{Ranks, RestoreSchedule};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 /// The macros with which `interface.h` selects `mpif.h`, `use mpi` and `use mpi_f08`.
@@ -135,6 +136,19 @@ fn array_sections_work_in_non_blocking_calls() {
     // The result of gfortran on one rank. On more, Open MPI 4.1 loses the rows in transit.
     let heat = workspace.run(r#""$ROOT"/examples/heat_mpi.f90"#);
     assert_eq!(heat, "Mean temperature after 500 iterations: 5.695213\n");
+}
+
+#[test]
+fn a_solver_continues_from_checkpoints_on_other_nodes() {
+    let Some(workspace) = Workspace::new() else { return };
+    workspace.shell(r#"faasm mpifort "$ROOT"/examples/heat_mpi.f90 -o heat.wasm"#);
+    let module = fs::read(workspace.path("heat.wasm")).expect("the module should exist").into();
+    let mut nodes = Ranks::linked(2);
+    nodes.place(&[1, 2, 1]);
+    let schedule = RestoreSchedule { count: 10, growth: 1.2 };
+    let job = nodes.run_restoring(("heat", &module), 3, &[], schedule);
+    assert_eq!(job.outcomes[0].log, "Mean temperature after 500 iterations: 5.695213\n");
+    assert_eq!(job.restores, schedule.count, "{:?}", job.skipped);
 }
 
 #[test]

@@ -23,6 +23,7 @@ fn the_page_supports_the_basic_workflows() {
     explore_a_tree(&browser);
     watch_a_job(&browser);
     find_who_holds_a_lock(&browser);
+    see_the_checkpoints_of_a_job(&browser);
     let background = "getComputedStyle(document.body).backgroundColor.match(/\\d+/)[0] < 50";
     assert_eq!(browser.evaluate(background), false);
     browser.prefer_dark();
@@ -88,6 +89,21 @@ fn watch_a_job(browser: &Browser) {
     browser.expect(1, ".log", "waiting\nwent");
     browser.expect(1, ".title .badge", "ok");
     browser.expect(1, ".matrix [title^='rank 2 to rank 3']", "300 B");
+}
+
+fn see_the_checkpoints_of_a_job(browser: &Browser) {
+    let module = std::fs::read(guest("mpi/checkpoint_files")).unwrap();
+    CLUSTER.request(1, "PUT /v1/functions/alice/saved", &module);
+    let job = CLUSTER.submit(1, "saved", "mpi=2&stdin&checkpoint", b"a");
+    browser.evaluate(&format!("location.hash = '#/calls/{job}'"));
+    browser.expect(1, ".log", "step a");
+    CLUSTER.run_ok(&["suspend", &job]);
+    browser.expect(1, ".title .badge", "suspended");
+    CLUSTER.run_ok(&["resume", &job, "--detach"]);
+    browser.expect(1, ".events tbody tr", "From checkpoint 1");
+    browser.expect(3, ".timeline .mark", "");
+    fits_a_phone(browser);
+    CLUSTER.run_ok(&["cancel", &job]);
 }
 
 fn find_who_holds_a_lock(browser: &Browser) {

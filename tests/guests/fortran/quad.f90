@@ -3,7 +3,8 @@ program quad
   implicit none
   real(16), volatile :: q = 0.7_16, large = 123.456_16, small = 1e-20_16
   complex(16), volatile :: z = (0.7_16, -0.4_16)
-  real(16) :: a(2, 2)
+  real(16) :: a(2, 2), table(3) = [0.1_16, -1e-4000_16, -0.0_16], same(2) = 0.3_16
+  complex(16) :: pairs(2) = [(0.1_16, 0.2_16), (0.3_16, 1e4000_16)]
   integer, volatile :: i = 5
   character(60) :: text
   character(*), parameter :: form = '(2es40.28e4)'
@@ -16,7 +17,7 @@ program quad
   print form, aint(large), anint(large), fraction(large), scale(q, i), spacing(q), nearest(q, 1.0_16) - q
   print '(*(i0,1x))', nint(large), nint(-large*1e10_16, 8), floor(-large), ceiling(large), exponent(large)
   print form, z*z, z/conjg(z), sqrt(z), sqrt(-z), exp(z), log(z), z**i, z**z, sin(z), cos(z), sinh(z), cosh(z), tan(z), tanh(z)
-  print form, abs(z), halve(z)
+  print form, abs(z), halve(z), table, same, pairs, huge(q)
   a = reshape([q, large, small, -q], [2, 2])
   print form, sum(a), maxval(a), matmul(a, a), dot_product(a(:, 1), a(:, 2)), norm2(a), sum([z, z])
   text = '1.2345678901234567890123456789012e-4000'

@@ -115,6 +115,12 @@ THREAD_CASES = {
         atexit.register(print, "atexit")
         threading.Thread(target=lambda: (time.sleep(0.05), print("thread"))).start()
     """,
+    "ids": """
+        import threading
+        main = threading.get_native_id()
+        thread = threading.Thread(target=lambda: print(main != threading.get_native_id() == thread.native_id))
+        thread.start()
+    """,
     "daemons": """
         import socket, threading, time
         near, far = socket.socketpair()

@@ -133,7 +133,7 @@ def long_doubles() -> Results:
 
 
 def products() -> Results:
-    """Matrix products of sizes around the tiles and blocks of blas.cpp, in all layouts."""
+    """Matrix products of sizes that the guest and the host compute, in all layouts."""
     shapes = ((1, 1, 1), (3, 2, 4), (1, 40, 9), (9, 40, 1), (9, 1, 40), (13, 17, 11), (201, 197, 6), (6, 197, 201))
     for dtype, (rows, depth, columns) in itertools.product(FLOATS, shapes):
         a, b = sample(dtype, rows, depth), sample(dtype, depth, columns)

@@ -11,6 +11,8 @@
 | `selection` | The files that are uploaded |
 | `requirements` | Finding the project's requirements |
 | `dependencies` | The layer with the installed packages, and its caching |
+| `installation` | Installing requirements, and choosing those to cross-build |
+| `cross` | Building and linking extension modules |
 | `run_pip`, `installer` | Running pip for another platform |
 | `native` | Whether a distribution works without its native code |
 | `runtime` | The choice of the interpreter |

@@ -1,7 +1,10 @@
 """usage: build ROOT OUTPUT [--mpi] (--script FILE | --settings JSON)
+       build --wheels DIRECTORY [NAME...]
 
 Writes the package of the project in ROOT to OUTPUT. JSON is the `[build]` table of the project's manifest. The report on
 stdout is a JSON object: `inputs` lists the files on which the result depends, and `error` is the message of a failure.
+
+The second form writes the wheels of the named recipes, or of all supported ones, to DIRECTORY.
 """
 
 import json
@@ -10,18 +13,20 @@ import posixpath
 import re
 import signal
 import sys
+import tempfile
 from pathlib import Path
 
 from . import dependencies, layers, requirements, settings
 from .cache import BuildCache
+from .cross import trees
 from .dependencies import Dependencies
 from .messages import BuildError, warn
 from .program import Program, SourceFiles
-from .runtime import NUMPY_PACKAGES, NUMPY_SETUP, Runtime
+from .runtime import CROSS_FILES, NUMPY_PACKAGES, NUMPY_SETUP, SDK, Runtime
 from .selection import FileSelection
 from .settings import BuildSettings
 
-SDK_SOURCES = Path(__file__).resolve().parents[2] / "src"
+SDK_SOURCES = SDK / "src"
 SDK_PACKAGES = ("faasm", "pyfaasm")
 # What a project's tests import has no bearing on the function.
 TEST_FILE = re.compile(r"(.*/)?(tests?/.*|test_[^/]*|[^/]*_test\.py|conftest\.py)")
@@ -31,9 +36,7 @@ OUTPUT_NAMES = re.compile(rb"\b(faasm_main|write_output)\b")
 
 def build(project: BuildSettings, output: Path, is_mpi: bool, inputs: set[Path]) -> None:
     """Writes the package, and adds the files that it depends on to `inputs`."""
-    cache_root = Path(os.environ["FAASM_CACHE"])
-    cache = BuildCache(cache_root / "python-builds")
-    runtime = Runtime(cache_root / "python", cache)
+    cache, runtime = _open_runtime()
     sources = SourceFiles(project.root, cache, inputs)
     program = Program(project, sources)
     files = {name: sources.read(name) for name in FileSelection(project, program).select()}
@@ -53,6 +56,11 @@ def build(project: BuildSettings, output: Path, is_mpi: bool, inputs: set[Path])
     # Web frameworks derive the validators of static files from these times.
     modified = {name: int((project.root / name).stat().st_mtime) for name in files if not name.endswith(".py")}
     files[".faasm.json"] = json.dumps(description).encode()
+    # The project's own copy of a package precedes the installed one in sys.path, so it needs the extensions too.
+    for extension in installed.extensions:
+        for directory in ("", "src/"):
+            if f"{directory}{extension.path.partition('/')[0]}/__init__.py" in files:
+                files[directory + extension.path] = extension.symbol.encode()
     parts: dict[str, bytes | Path] = {"python": runtime.standard_library, "faasm": _sdk_layer(cache)}
     if with_numpy:
         parts["numpy"] = runtime.numpy_layer
@@ -67,8 +75,32 @@ def build(project: BuildSettings, output: Path, is_mpi: bool, inputs: set[Path])
         # What a plain script prints is its result, as under `python`.
         if ":" not in project.entry and not any(OUTPUT_NAMES.search(files.get(name, b"")) for name in program.modules):
             defaults["stdout_is_output"] = True
-    layers.write_package(output, runtime.interpreter(with_numpy, with_threads), parts, defaults)
+    layers.write_package(output, _interpreter(installed, runtime, cache, with_numpy, with_threads), parts, defaults)
     cache.evict()
+
+
+def _open_runtime() -> tuple[BuildCache, Runtime]:
+    cache = BuildCache(Path(os.environ["FAASM_CACHE"], "python-builds"))
+    return cache, Runtime(Path(os.environ["FAASM_PYTHON_RUNTIME"]).absolute(), cache)
+
+
+def _interpreter(
+    installed: Dependencies, runtime: Runtime, cache: BuildCache, with_numpy: bool, with_threads: bool
+) -> bytes | Path:
+    """One of the runtime's interpreters, or else one that is linked from the same parts and the extensions."""
+    plain = runtime.interpreter(with_numpy, with_threads)
+    if not installed.extensions:
+        return plain
+    symbols = (it.symbol for it in installed.extensions)
+    key = cache.key("interpreter", f"{plain} {plain.stat().st_mtime_ns}", trees.fingerprint(CROSS_FILES), *symbols)
+    module = cache.get(key)
+    if module is None:
+        # Imported here, because most builds link nothing.
+        from .cross import link
+
+        module = link.interpreter(list(installed.extensions), runtime, with_numpy, with_threads)
+        cache.put(key, module)
+    return module
 
 
 def _needs_threads(program: Program, code: list[str]) -> bool:
@@ -110,8 +142,23 @@ def _sdk_layer(cache: BuildCache) -> bytes:
     return layer
 
 
+def _export_wheels(directory: Path, names: list[str]) -> None:
+    from .cross.wheels import WheelCache
+    from .run_pip import Pip
+
+    try:
+        _, runtime = _open_runtime()
+        with tempfile.TemporaryDirectory() as scratch:
+            WheelCache(runtime).export(names, directory, Pip(runtime, Path.cwd(), Path(scratch)))
+    except BuildError as error:
+        sys.exit(f"faasm: error: {error}")
+
+
 def main() -> None:
     """Builds a package and prints the report."""
+    if sys.argv[1] == "--wheels":
+        _export_wheels(Path(sys.argv[2]), sys.argv[3:])
+        return
     root, output, *options, source = sys.argv[1:]
     inputs: set[Path] = set()
     message = None

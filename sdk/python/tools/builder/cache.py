@@ -34,7 +34,8 @@ class BuildCache:
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         self._directory = directory
         # Another interpreter or another version of this code may produce other results.
-        self._version = digest(sys.version, *(path.read_bytes() for path in sorted(Path(__file__).parent.glob("*.py"))))
+        sources = sorted(Path(__file__).parent.rglob("*.py"))
+        self._version = digest(sys.version, *(path.read_bytes() for path in sources))
 
     def key(self, *parts: bytes | str) -> str:
         """The name of the entry that the given values determine."""

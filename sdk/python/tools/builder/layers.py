@@ -11,6 +11,7 @@ import warnings
 from collections.abc import Callable
 from pathlib import Path
 
+from .cross import objects
 from .messages import BuildError, format_size
 
 # The limit of a node, from src/wire/package.rs.
@@ -61,17 +62,22 @@ def pack(
     return b"".join([*parts, bytes(2 * tarfile.BLOCKSIZE)])
 
 
-def write_package(output: Path, module: Path, layers: dict[str, bytes | Path], defaults: dict[str, object]) -> None:
+def write_package(
+    output: Path, module: bytes | Path, layers: dict[str, bytes | Path], defaults: dict[str, object]
+) -> None:
     """Writes the module, followed by a custom section for each layer and one for the default settings."""
-    sizes = {name: len(part) if isinstance(part, bytes) else part.stat().st_size for name, part in layers.items()}
-    total = module.stat().st_size + sum(sizes.values())
+    sizes = {name: _size(part) for name, part in layers.items()}
+    total = _size(module) + sum(sizes.values())
     if total > MAX_PACKAGE_BYTES:
         details = ", ".join(f"{name} {format_size(size)}" for name, size in sizes.items())
         raise BuildError(
             f"the function takes {format_size(total)} ({details}), which exceeds the limit of "
             f"{format_size(MAX_PACKAGE_BYTES)}; exclude data in faasm.toml, and upload it with `faasm files put`"
         )
-    shutil.copyfile(module, output)
+    if isinstance(module, bytes):
+        output.write_bytes(module)
+    else:
+        shutil.copyfile(module, output)
     with output.open("ab") as package:
         for name, part in layers.items():
             package.write(_section_header(f"faasm.layer.{name}", sizes[name]))
@@ -84,14 +90,10 @@ def write_package(output: Path, module: Path, layers: dict[str, bytes | Path], d
         package.write(_section_header("faasm.defaults", len(encoded)) + encoded)
 
 
+def _size(part: bytes | Path) -> int:
+    return len(part) if isinstance(part, bytes) else part.stat().st_size
+
+
 def _section_header(name: str, size: int) -> bytes:
-    encoded_name = _leb128(len(name)) + name.encode()
-    return b"\0" + _leb128(len(encoded_name) + size) + encoded_name
-
-
-def _leb128(value: int) -> bytes:
-    encoded = bytearray()
-    while value >= 0x80:
-        encoded.append(value & 0x7F | 0x80)
-        value >>= 7
-    return bytes([*encoded, value])
+    encoded_name = objects.sized(name.encode())
+    return b"\0" + objects.number(len(encoded_name) + size) + encoded_name

@@ -8,12 +8,29 @@ its public interface broken.
 
 import posixpath
 import re
+from typing import NamedTuple
 
 from . import analysis
+from .cache import digest
 from .layers import COMPILE_ERRORS
 
 SHARED_LIBRARY = re.compile(r".*\.so(\.\d+)*")
 TEST_NAMES = re.compile(r"tests?|testing|test_.*|conftest|benchmarks?")
+
+
+class Extension(NamedTuple):
+    """An extension module that was built for functions."""
+
+    package: str
+    path: str
+    # The name of its entry point in an interpreter, which also identifies its content.
+    symbol: str
+    bundle: bytes
+
+
+def extension(package: str, path: str, bundle: bytes) -> Extension:
+    """Describes a file of a wheel."""
+    return Extension(package, path, f"extension_{digest(path, bundle)}", bundle)
 
 
 def is_native(name: str) -> bool:
@@ -25,7 +42,7 @@ def find_required_extension(files: dict[str, bytes]) -> str | None:
     """Returns an extension without which the distribution with these files does not work, or None."""
     graph = _ImportGraph({name: data for name, data in files.items() if name.endswith(".py")})
     for name in sorted(filter(is_native, files)):
-        module = _module_name(name)
+        module = module_name(name)
         # These serve only other extensions: bundled libraries, and the code that mypyc's modules share.
         is_helper = name.split("/")[0].endswith(".libs") or module.endswith("__mypyc")
         if is_helper or _is_test(module) or graph.has_source(module):
@@ -35,7 +52,8 @@ def find_required_extension(files: dict[str, bytes]) -> str | None:
     return None
 
 
-def _module_name(path: str) -> str:
+def module_name(path: str) -> str:
+    """The name under which a file is imported."""
     directory, base = posixpath.split(path)
     return posixpath.join(directory, base.split(".")[0]).removesuffix("/__init__").replace("/", ".")
 
@@ -49,7 +67,7 @@ class _ImportGraph:
 
     def __init__(self, files: dict[str, bytes]) -> None:
         self._files = files
-        self._paths = {_module_name(path): path for path in files}
+        self._paths = {module_name(path): path for path in files}
         self._imports: dict[str, list[tuple[str, analysis.Import]]] = {}
 
     def has_source(self, module: str) -> bool:

@@ -16,6 +16,7 @@ BYTE_ORDER_MARKS = (
     (codecs.BOM_UTF16_LE, "utf-16"),
     (codecs.BOM_UTF16_BE, "utf-16"),
 )
+EXTENSION_DECLARATION = re.compile(rb"""(?m)^[^#\n]*(ext[-_]modules|build-backend *= *["'](mesonpy|maturin))""")
 REQUIREMENT_NAME = re.compile(r"\s*([A-Za-z0-9][A-Za-z0-9._-]*)")
 
 
@@ -44,6 +45,8 @@ def find(settings: BuildSettings, program: Program) -> Requirements | None:
         text = decode("requirements.txt", program.sources.read("requirements.txt"))
         if any(line.strip() and not line.lstrip().startswith("#") for line in text.splitlines()):
             return Requirements("requirements.txt", text)
+    if not settings.is_single_script and _declares_extensions(settings, program):
+        return Requirements("the project", ".\n")
     if (settings.root / "pyproject.toml").is_file():
         declared = _from_pyproject(decode("pyproject.toml", program.sources.read("pyproject.toml")))
         if declared:
@@ -60,6 +63,11 @@ def decode(name: str, data: bytes) -> str:
     if "\0" in text:
         raise BuildError(f"{name} is not a text file, or is UTF-16 without a byte order mark; save it as UTF-8")
     return "\n".join(text.splitlines()) + "\n"
+
+
+def _declares_extensions(settings: BuildSettings, program: Program) -> bool:
+    names = (name for name in ("pyproject.toml", "setup.py") if (settings.root / name).is_file())
+    return any(EXTENSION_DECLARATION.search(program.sources.read(name)) for name in names)
 
 
 def _needs_packages(program: Program) -> bool:

@@ -2,16 +2,17 @@
 
 import json
 import os
-import re
 import shutil
 import signal
 import subprocess
+import sys
 import tempfile
 from pathlib import Path
 from typing import Any
 
+from .cross.trees import empty_directory
 from .messages import BuildError
-from .requirements import normalize
+from .runtime import Runtime
 
 # installer.py depends on the internals of this version, which sdk/toolchains/sources.ini pins.
 PIP_VERSION = "26.3.1"
@@ -24,11 +25,6 @@ PROBE_TIMEOUT_SECONDS = 60
 # The end of pip's output names the cause of a failure.
 MAX_ERROR_LINES = 25
 MAX_ERROR_LINE_LENGTH = 300
-# The line with which pip starts on a package, from an index or from a file, with the requirements that lead to it.
-COLLECTED = re.compile(
-    r"^(?:Collecting |Processing (?:[^(\n]*/)?)(\w[\w.-]*?)(?:-\d[\w.]*)?(?![\w.-]).*?(?: \(from (.*)\))?$",
-    re.MULTILINE,
-)
 # uv's variables, with those of pip that they stand in for.
 INDEX_ALIASES = {
     "UV_DEFAULT_INDEX": "PIP_INDEX_URL",
@@ -45,34 +41,50 @@ def describe_origin(chain: list[str], origin: str) -> str:
 class Pip:
     """The pinned pip, under one of the system's interpreters. The runtime's own has no TLS."""
 
-    def __init__(self, runtime_directory: Path, scratch: Path) -> None:
-        self._scratch = scratch
+    def __init__(self, runtime: Runtime, root: Path, scratch: Path) -> None:
+        # Relative paths in requirements start at `root`.
+        self.root, self._scratch = root, scratch
+        self._versions = {"python": ".".join(map(str, sys.version_info[:3])), **runtime.package_versions()}
         # The wheels that are built here lack their extensions, so the user's own pip must not find them.
-        self._environment = _environment() | {"PIP_CACHE_DIR": str(runtime_directory / "pip-cache")}
+        self.environment = _environment() | {"PIP_CACHE_DIR": str(runtime.directory / "pip-cache")}
         self._python = self._find_python()
-        self._directory = runtime_directory / f"pip-{PIP_VERSION}"
-        if not self._directory.is_dir():
+        self.directory = runtime.directory / f"pip-{PIP_VERSION}"
+        if not self.directory.is_dir():
             raise BuildError(f"pip {PIP_VERSION} is not installed; run `faasm setup --lang python`")
 
-    def install(self, file: Path, origin: str, root: Path, versions: dict[str, str]) -> tuple[Path, dict[str, Any]]:
+    def install(self, file: Path, origin: str, plan: dict[str, Any]) -> tuple[Path, dict[str, Any]]:
         """Installs a file of requirements. Returns the directory with the packages, and the installer's report."""
-        target, report = self._scratch / "packages", self._scratch / "report.json"
-        target.mkdir()
-        script = Path(__file__).with_name("installer.py")
-        command: list[str | Path] = [self._python, script, self._directory, json.dumps(versions), report, "install"]
+        output = empty_directory(self._scratch / "output")
+        target, report = empty_directory(output / "packages"), output / "report.json"
+        command = self._command(plan | {"output": str(output)}, "install")
         command += ["--requirement", file, "--target", target, "--no-compile", "--no-warn-conflicts"]
-        succeeded, output = self._run(command, root, INSTALL_TIMEOUT_SECONDS)
-        resolved = json.loads(report.read_bytes()) if report.exists() else {"packages": {}}
+        succeeded, messages = self._run(command, self.root, INSTALL_TIMEOUT_SECONDS)
         if not succeeded:
-            raise _install_error(output.replace(str(file), origin), origin, resolved["packages"])
+            details = _tail(messages.replace(str(file), origin))
+            raise BuildError(f"failed to install the requirements in {origin}:\n{details}")
+        resolved = json.loads(report.read_bytes())
+        # Build tools come from the indexes that the requirements name.
+        self.environment |= resolved.get("index_variables", {})
         return target, resolved
+
+    def download_command(self, requires: list[str], constraint: str, destination: Path) -> list[str | Path]:
+        """The command that downloads the wheels of build tools for the runtime's native interpreter."""
+        constraints = self._scratch / "constraints.txt"
+        constraints.write_text(constraint, encoding="utf-8")
+        return self._command({}, "download", "--only-binary=:all:", "-c", constraints, "--dest", destination, *requires)
+
+    def _command(self, plan: dict[str, Any], *arguments: str | Path) -> list[str | Path]:
+        script = Path(__file__).with_name("installer.py")
+        with tempfile.NamedTemporaryFile("w", encoding="utf-8", dir=self._scratch, delete=False) as file:
+            json.dump(plan | {"versions": self._versions}, file)
+        return [self._python, script, self.directory, file.name, *arguments]
 
     def _run(self, command: list[str | Path], directory: Path, timeout: int) -> tuple[bool, str]:
         # A file rather than a pipe, which a process that a build leaves behind would hold open.
         with tempfile.TemporaryFile() as log:
             options: dict[str, Any] = {"cwd": directory, "stdin": subprocess.DEVNULL, "stdout": log, "stderr": log}
             try:
-                done = subprocess.run(command, env=self._environment, timeout=timeout, check=False, **options)
+                done = subprocess.run(command, env=self.environment, timeout=timeout, check=False, **options)
             except subprocess.TimeoutExpired:
                 raise BuildError(f"pip did not finish within {timeout} s; check the network connection") from None
             if done.returncode == -signal.SIGINT:
@@ -107,22 +119,3 @@ def _tail(output: str) -> str:
     routine = ("Collecting ", "Downloading ", "Using cached ", "Looking in ", "Processing ", "copying ", "creating ")
     lines = [line for line in output.splitlines() if line.strip() and not line.lstrip().startswith(routine)]
     return "\n".join(f"  {line[:MAX_ERROR_LINE_LENGTH]}" for line in lines[-MAX_ERROR_LINES:])
-
-
-def _install_error(output: str, origin: str, packages: dict[str, Any]) -> BuildError:
-    """Explains a failure, with the package that could not be built if that was the cause."""
-    name, chain = None, []
-    if failed := re.search(r"^Failed to build (\S+)", output, re.MULTILINE):
-        name = normalize(failed[1])
-        chain = packages.get(name, {}).get("chain", [])
-    elif "subprocess-exited-with-error" in output:
-        # pip runs a package's build backend for its metadata right after collecting it.
-        for collected in COLLECTED.finditer(output):
-            parents = (re.match(r"\w[\w.-]*", parent) for parent in reversed((collected[2] or "").split("->")))
-            name, chain = normalize(collected[1]), [normalize(parent[0]) for parent in parents if parent]
-    if name is None:
-        return BuildError(f"failed to install the requirements in {origin}:\n{_tail(output)}")
-    return BuildError(
-        f"{name} ({describe_origin(chain, origin)}) has no pure-Python wheel and failed to build from source, probably "
-        f"because it has native code, which functions cannot load:\n{_tail(output)}"
-    )

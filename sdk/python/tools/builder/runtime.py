@@ -8,6 +8,9 @@ from pathlib import Path
 from .cache import BuildCache
 from .messages import BuildError
 
+SDK = Path(__file__).resolve().parents[2]
+LAUNCHER, TOOLCHAINS = SDK / "runtime", SDK.parent / "toolchains"
+CROSS_FILES, RECIPES = TOOLCHAINS / "python/cross", TOOLCHAINS / "python/packages"
 # The packages with native code that the second interpreter has.
 NUMPY_PACKAGES = frozenset({"numpy", "mpi4py"})
 NUMPY_SETUP = "run `faasm setup --lang python --with numpy`"
@@ -18,6 +21,8 @@ class Runtime:
 
     def __init__(self, directory: Path, cache: BuildCache) -> None:
         self.directory, self._cache = directory, cache
+        # The headers and static libraries.
+        self.prefix = directory / "prefix"
         self.standard_library = directory / "stdlib.tar"
         self.numpy_layer = directory / "numpy/packages.tar"
         if not (self.standard_library.is_file() and (directory / "python.wasm").is_file()):

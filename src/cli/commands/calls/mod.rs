@@ -370,7 +370,8 @@ fn describe(call: &CallView) -> String {
     if let Some(number) = call.version_number {
         add("version", number.to_string());
     }
-    add("phase", call.phase.clone());
+    let is_suspended = call.checkpoints.as_ref().is_some_and(|history| history.suspended);
+    add("phase", if is_suspended { "suspended".to_owned() } else { call.phase.clone() });
     // That of a job is among the job's rows.
     if let (Some(reason), None) = (&call.wait_reason, &call.job) {
         add("reason", reason.clone());
@@ -403,8 +404,11 @@ fn describe(call: &CallView) -> String {
     add("trace", call.trace.clone());
     let traffic =
         call.job.as_ref().map(|job| jobs::add_job_rows(&mut table, job)).unwrap_or_default();
+    let history = call.checkpoints.as_ref();
+    let events = history.map(|it| out::checkpoints::add_rows(&mut table, it, now_us() / 1000));
     let failures = call.children.as_ref().map(failed_children).unwrap_or_default();
     let text = append_section(table.to_string(), failures);
+    let text = append_section(text, events.unwrap_or_default());
     if call.work.is_empty() {
         return append_section(text, traffic);
     }
@@ -474,6 +478,7 @@ mod tests {
             attempt: 0,
             trace: "0f".into(),
             job: None,
+            checkpoints: None,
             http: None,
             children: None,
         }

@@ -24,7 +24,7 @@ use crate::out;
 
 /// Duration of one long poll for requested parts.
 const POLL_WAIT: Duration = Duration::from_secs(5);
-/// The uploader stops after this many consecutive failures.
+/// The uploader stops after this many consecutive failures, not counting outages.
 const MAX_FAILURES: u32 = 50;
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// Bytes uploaded beyond a requested part, since reads are usually sequential.
@@ -127,11 +127,13 @@ pub fn spawn_uploader(client: Arc<ClusterClient>, call: String, files: LazyUploa
     std::thread::spawn(move || {
         let mut failures = 0;
         while failures < MAX_FAILURES {
-            if sender.step().is_ok() {
-                failures = 0;
-            } else {
-                failures += 1;
-                std::thread::sleep(RETRY_DELAY);
+            match sender.step() {
+                Ok(()) => failures = 0,
+                Err(error) if error.is_transient() => std::thread::sleep(RETRY_DELAY),
+                Err(_) => {
+                    failures += 1;
+                    std::thread::sleep(RETRY_DELAY);
+                }
             }
         }
     });

@@ -9,9 +9,11 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use faasm_api::checkpoints::CheckpointsView;
 use parking_lot::Mutex;
 
 use super::signals::TerminationSignal;
+use super::sync_journal::SyncJournal;
 use super::workdir::{FileStamp, JobWorkdir, stamp};
 use crate::client::ClusterClient;
 use crate::exit::CliResult;
@@ -40,11 +42,21 @@ impl WorkdirSync {
         call: String,
         workdir: Arc<Mutex<JobWorkdir>>,
         signal: TerminationSignal,
+        has_checkpoints: bool,
     ) -> Self {
         let (stop, stopped) = mpsc::channel::<()>();
         let root = workdir.lock().root().to_owned();
-        let mut live =
-            WorkdirSyncState { client, call, workdir, signal, since: 0, seen: scan(&root), root };
+        let mut live = WorkdirSyncState {
+            client,
+            call,
+            workdir,
+            signal,
+            since: 0,
+            seen: scan(&root),
+            root,
+            has_checkpoints,
+            journal: SyncJournal::default(),
+        };
         let thread = std::thread::spawn(move || {
             let (mut failures, mut pause) = (0, MIN_SYNC_INTERVAL);
             while failures < MAX_FAILURES
@@ -52,7 +64,11 @@ impl WorkdirSync {
             {
                 let started = Instant::now();
                 // The final download makes up for a failed round.
-                failures = if live.step().is_ok() { 0 } else { failures + 1 };
+                failures = match live.step() {
+                    Ok(()) => 0,
+                    Err(error) if has_checkpoints && error.is_transient() => continue,
+                    Err(_) => failures + 1,
+                };
                 pause = MIN_SYNC_INTERVAL.max(started.elapsed() * PAUSE_FACTOR);
             }
         });
@@ -79,10 +95,19 @@ struct WorkdirSyncState {
     since: u64,
     /// The local files at the last scan.
     seen: HashMap<PathBuf, FileStamp>,
+    has_checkpoints: bool,
+    journal: SyncJournal,
 }
 
 impl WorkdirSyncState {
     fn step(&mut self) -> CliResult<()> {
+        if self.has_checkpoints {
+            let record = self.client.call(&self.call)?;
+            match record.checkpoints {
+                Some(history) if record.phase == "running" => self.follow_rollback(&history)?,
+                _ => return Ok(()),
+            }
+        }
         let written = self.client.job_files(&self.call, Some(self.since))?;
         let mut conflicts = HashSet::new();
         for file in written.files.iter().filter(|file| file.size <= MAX_SYNCED_FILE_BYTES) {
@@ -90,19 +115,62 @@ impl WorkdirSyncState {
             if !self.workdir.lock().accepts(path) {
                 continue;
             }
-            let content = self.client.read_job_file(&self.call, path)?;
             if self.signal.exit_code().is_some() {
                 return Ok(());
             }
-            let mode = u32::from_str_radix(&file.mode, 8).ok();
-            if !self.workdir.lock().receive(path, &content, mode) {
+            if !self.download(path, u32::from_str_radix(&file.mode, 8).ok())? {
                 conflicts.insert(path.to_owned());
-            } else if let Ok(metadata) = path.metadata() {
-                self.seen.insert(path.to_owned(), stamp(&metadata));
             }
         }
         self.since = written.at;
         self.upload_changes(&conflicts)
+    }
+
+    /// After a restart, repeats the local changes that the job has lost, and reverts the local
+    /// copies of its files.
+    fn follow_rollback(&mut self, history: &CheckpointsView) -> CliResult<()> {
+        if let Some(lost) = self.journal.lost_uploads(history) {
+            lost.iter().try_for_each(|path| self.upload(path))?;
+            for path in self.journal.downloads.clone() {
+                // A file that the ranks do not create again is removed when the job completes.
+                unless_missing(self.download(&path, None).map(drop))?;
+            }
+            self.since = 0;
+        }
+        self.journal.advance(history);
+        Ok(())
+    }
+
+    /// Returns whether the local file was replaced.
+    fn download(&mut self, path: &Path, mode: Option<u32>) -> CliResult<bool> {
+        let content = self.client.read_job_file(&self.call, path)?;
+        let mut workdir = self.workdir.lock();
+        let is_echo = workdir.was_synced(path, &content);
+        if self.signal.exit_code().is_some() || !workdir.receive(path, &content, mode) {
+            return Ok(false);
+        }
+        if !is_echo {
+            self.journal.record_download(path);
+        }
+        if let Ok(metadata) = path.metadata() {
+            self.seen.insert(path.to_owned(), stamp(&metadata));
+        }
+        Ok(true)
+    }
+
+    /// Sends a local file to the job, or removes it there if it is gone.
+    fn upload(&mut self, path: &Path) -> CliResult<()> {
+        match fs::read(path) {
+            Ok(content) => {
+                self.client.put_job_file(&self.call, path, &content)?;
+                self.workdir.lock().record_upload(path, &content);
+            }
+            Err(_) if path.exists() => return Ok(()),
+            // The ranks may not have it, or have removed it too.
+            Err(_) => unless_missing(self.client.delete_job_file(&self.call, path))?,
+        }
+        self.journal.record_upload(path);
+        Ok(())
     }
 
     /// Uploads the local changes since the last scan, except for `conflicts`, which the ranks
@@ -113,18 +181,18 @@ impl WorkdirSyncState {
             return Ok(());
         }
         let changed = now.iter().filter(|(path, stamp)| self.seen.get(*path) != Some(*stamp));
-        for (path, _) in changed.filter(|(path, _)| !conflicts.contains(*path)) {
-            let Ok(content) = fs::read(path) else { continue };
-            self.client.put_job_file(&self.call, path, &content)?;
-            self.workdir.lock().record_upload(path, &content);
-        }
-        for path in self.seen.keys().filter(|path| !now.contains_key(*path) && !path.exists()) {
-            // The ranks may not have it, or have removed it too.
-            let _gone = self.client.delete_job_file(&self.call, path);
-        }
+        let changed = changed.map(|(path, _)| path).filter(|path| !conflicts.contains(*path));
+        let removed = self.seen.keys().filter(|path| !now.contains_key(*path) && !path.exists());
+        let paths: Vec<PathBuf> = changed.chain(removed).cloned().collect();
+        paths.iter().try_for_each(|path| self.upload(path))?;
         self.seen = now;
         Ok(())
     }
+}
+
+/// Ignores the rejection of a request for a path at which the job has no file.
+fn unless_missing(result: CliResult<()>) -> CliResult<()> {
+    result.or_else(|error| if error.is_transient() { Err(error) } else { Ok(()) })
 }
 
 /// Returns the stamps of the local files that may be uploaded to a running job.

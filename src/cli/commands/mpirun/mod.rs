@@ -11,7 +11,10 @@
 //! | `output_bundle`, `job_output` | The files that the ranks wrote |
 //! | `workdir`, `live_sync` | The working directory, during and after the job |
 //! | `signals` | Cancellation |
+//! | `attach`, `stdin_replay`, `sync_journal` | Output, stdin and files of a job that restarts |
+//! | `suspend` | `faasm suspend` and `faasm resume` |
 
+mod attach;
 mod bundle;
 pub mod dialects;
 mod environment;
@@ -27,6 +30,9 @@ mod policy;
 mod program;
 mod signals;
 mod stdin;
+mod stdin_replay;
+pub mod suspend;
+mod sync_journal;
 mod workdir;
 
 use std::ffi::OsString;
@@ -36,6 +42,7 @@ use std::time::Duration;
 
 use clap::Args;
 use faasm_api::calls::CallView;
+use faasm_api::checkpoints::CheckpointsView;
 use faasm_api::monitor::{ClusterUsageView, NodeUsageView};
 use faasm_calls::MAX_DEADLINE;
 use faasm_jobs::HostSpec;
@@ -44,14 +51,18 @@ use faasm_types::id::FunctionKey;
 use faasm_util::plural::counted;
 use faasm_wire::function::FunctionSettings;
 use parking_lot::Mutex;
+use tokio::sync::watch;
+use ureq::BodyReader;
 
+use self::attach::{JobAttachment, MAX_RESULT_OUTAGE, retry_during_outage};
 use self::bundle::InputSelection;
 use self::environment::RankEnvironmentArgs;
 use self::live_sync::WorkdirSync;
 use self::placement::{AvailableNode, JobPlacement};
 use self::policy::{RankPlacementArgs, RankPolicy};
 use self::signals::TerminationSignal;
-use self::stdin::MpirunStdin;
+use self::stdin::{MpirunStdin, StdinRemainder};
+use self::stdin_replay::StdinReplay;
 use self::workdir::JobWorkdir;
 use crate::client::follow::{self, PrintOutcome};
 use crate::client::{CallStream, ClusterClient, MpiOptions};
@@ -72,6 +83,7 @@ rank 0 while the job runs.
 The exit code is 0 if all ranks exit with 0. Otherwise it is the code of the first rank that failed,
 or the code passed to MPI_Abort. It is 125 if output files could not be retrieved. If this command
 exits early, the job is cancelled; on SIGINT, SIGTERM or SIGHUP, its files are retrieved first.
+A job with checkpoints outlives this command, unless SIGINT or SIGTERM cancels it while it runs.
 
 Use --in-place or --save to download the files that the ranks wrote. Otherwise they stay on the
 cluster for 10 minutes, and a message on stderr says how to download them.
@@ -82,6 +94,7 @@ Examples:
   faasm mpirun -n 8 ./jacobi.wasm 1024 400
   faasm mpirun -n 8 alice/jacobi
   faasm mpirun -n 4 script.py
+  faasm mpirun -n 8 --checkpoint-every 60s --retries 3 ./solver
   faasm mpirun -n 8 --map-by node --tag-output -x DEBUG=1 alice/jacobi -- 1024 400
   faasm mpirun --map-by ppr:2:node:PE=4 ./hybrid.wasm
   faasm mpirun -n 4 --file in.lj --file pots --save results ./md.wasm -i in.lj
@@ -95,6 +108,17 @@ pub struct MpirunArgs {
     /// Time limit for the job, including the wait for capacity [default: one day].
     #[arg(long, value_name = "TIME", value_parser = timeout)]
     timeout: Option<Duration>,
+    /// Save the job at this interval, so that it continues after the loss of a node. Implies
+    /// --checkpoint.
+    #[arg(long, value_name = "TIME", value_parser = timeout)]
+    checkpoint_every: Option<Duration>,
+    /// Allow the job to be suspended, and to move when a node drains.
+    #[arg(long)]
+    checkpoint: bool,
+    /// How often to restart the job after the loss of a node [default: the function's setting, and
+    /// at least 3 with checkpoints].
+    #[arg(long, value_name = "N")]
+    retries: Option<u32>,
     /// File that rank 0 reads as stdin; with -, read all of stdin before starting the job.
     #[arg(long, value_name = "FILE")]
     stdin: Option<PathBuf>,
@@ -176,6 +200,10 @@ impl MpirunArgs {
                 "missing number of ranks: specify -n, or a placement such as -N 2 or --hosts n1:4",
             )),
         }
+    }
+
+    fn has_checkpoints(&self) -> bool {
+        self.checkpoint || self.checkpoint_every.is_some()
     }
 
     fn writes_in_place(&self) -> bool {
@@ -285,7 +313,8 @@ fn run_job(globals: &GlobalArgs, args: &MpirunArgs) -> CliResult<u8> {
     let listed = hosts::resolve(&entries, args.placement.hostfile.as_deref())?;
     let ranks = args.ranks(&policy, &listed)?;
     program::check(globals, program)?;
-    let client = Arc::new(ClusterClient::find(globals)?);
+    let client = ClusterClient::find(globals)?;
+    let client = Arc::new(if args.has_checkpoints() { client.with_all_nodes() } else { client });
     let stdin = MpirunStdin::open(args.stdin.as_deref())?;
     let function = program::function(&client, program)?;
     let placement = place(&client, &function, &policy, ranks, &listed)?;
@@ -309,27 +338,63 @@ fn run_job(globals: &GlobalArgs, args: &MpirunArgs) -> CliResult<u8> {
         hosts: &placement.hosts,
         tag_output: args.tag_output,
         has_more_stdin: stdin.rest.is_some(),
+        retries: args.retries,
         timeout: args.time_limit(),
         args: program_args,
     };
-    let CallStream { call, body } = client.start_job(&function, &options, &input.bytes)?;
+    let (call, stream) = if args.has_checkpoints() {
+        let call =
+            client.submit_job(&function, &options, args.checkpoint_every, &input.bytes)?.call;
+        out::note(format_args!("faasm: submitted job {call}"));
+        (call, None)
+    } else {
+        let CallStream { call, body } = client.start_job(&function, &options, &input.bytes)?;
+        (call, Some(body))
+    };
     drop(input.bytes);
-    let signals = TerminationSignal::watch(client.clone(), call.clone())?;
-    if let Some(rest) = stdin.rest {
-        rest.spawn_forwarder(client.clone(), call.clone());
-    }
     lazy_upload::spawn_uploader(client.clone(), call.clone(), input.lazy_files);
+    supervise(globals, args, StartedJob { client, call, stream, stdin: stdin.rest, workdir })
+}
+
+struct StartedJob {
+    client: Arc<ClusterClient>,
+    call: String,
+    /// The output of a job without checkpoints, which is cancelled if this is closed.
+    stream: Option<BodyReader<'static>>,
+    stdin: Option<StdinRemainder>,
+    workdir: JobWorkdir,
+}
+
+/// Exchanges stdin, output and files with a job until it completes, and returns its exit code.
+fn supervise(globals: &GlobalArgs, args: &MpirunArgs, job: StartedJob) -> CliResult<u8> {
+    let StartedJob { client, call, stream, stdin, workdir } = job;
+    let has_checkpoints = args.has_checkpoints();
+    let (updates, history) = watch::channel(CheckpointsView::default());
+    let history = has_checkpoints.then_some(history);
+    let signals = TerminationSignal::watch(client.clone(), call.clone(), history.clone())?;
+    if let Some(stdin) = stdin {
+        let (client, call) = (client.clone(), call.clone());
+        match history {
+            Some(history) => StdinReplay { client, call, history }.spawn(stdin),
+            None => stdin.spawn_forwarder(client, call),
+        }
+    }
     let workdir = Arc::new(Mutex::new(workdir));
     let live = args.writes_in_place().then(|| {
-        WorkdirSync::start(client.clone(), call.clone(), workdir.clone(), signals.clone())
+        let (client, call) = (client.clone(), call.clone());
+        WorkdirSync::start(client, call, workdir.clone(), signals.clone(), has_checkpoints)
     });
-    let mut waiting = Some(follow::show_progress(&client, &call));
     // Retrieve the files even if printing fails.
-    let printed = follow::print(body, |chunk| {
-        drop(waiting.take());
-        out::try_write(chunk)
-    });
-    drop(waiting);
+    let printed = match stream {
+        Some(body) => {
+            let mut waiting = Some(follow::show_progress(&client, &call));
+            follow::print(body, |chunk| {
+                drop(waiting.take());
+                out::try_write(chunk)
+            })
+        }
+        None => JobAttachment::new(&client, &call, updates).follow(),
+    };
     match printed {
         Ok(PrintOutcome::Interrupted) => out::note(format_args!(
             "faasm: lost the connection to the node that launched the job; waiting for the \
@@ -339,17 +404,20 @@ fn run_job(globals: &GlobalArgs, args: &MpirunArgs) -> CliResult<u8> {
         Ok(PrintOutcome::StdoutClosed) => signals::cancel(&client, &call),
         Ok(PrintOutcome::Complete) | Err(_) => {}
     }
-    let record = follow::final_record(&client, &call)?;
+    let max_outage = if has_checkpoints { MAX_RESULT_OUTAGE } else { Duration::ZERO };
+    let record = retry_during_outage(max_outage, || follow::final_record(&client, &call))?;
     if globals.json {
         out::json(&record)?;
     }
     live.into_iter().for_each(WorkdirSync::finish);
-    if record.job.as_ref().is_none_or(|job| job.epoch > 0) {
+    let has_all_files = has_checkpoints && record.result.is_some();
+    if !has_all_files && record.job.as_ref().is_none_or(|job| job.epoch > 0) {
         // The files of an earlier attempt are missing from the output, although no rank removed
         // them.
         workdir.lock().keep_downloaded();
     }
-    let retrieved = retrieve_files(&client, &record, args, &workdir.lock());
+    let retrieved =
+        retry_during_outage(max_outage, || retrieve_files(&client, &record, args, &workdir.lock()));
     let result = match (record.result, record.error) {
         (Some(result), _) => Ok(result),
         (None, _) if printed == Ok(PrintOutcome::StdoutClosed) => Ok(0),

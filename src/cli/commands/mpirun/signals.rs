@@ -3,15 +3,19 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
+use std::time::Duration;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
+use super::attach::JobHistory;
 use crate::client::ClusterClient;
 use crate::exit::{CliError, CliResult};
 use crate::out;
 
 /// Shells report termination by a signal as this value plus the signal number.
 const SIGNAL_EXIT_BASE: i32 = 128;
+/// Short, because a second signal has no effect meanwhile.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The number of the first signal received, or 0.
 #[derive(Clone)]
@@ -19,8 +23,13 @@ pub struct TerminationSignal(Arc<AtomicI32>);
 
 impl TerminationSignal {
     /// Handles SIGINT, SIGTERM and SIGHUP on a background thread. The first signal cancels `call`,
-    /// and the second exits the process immediately.
-    pub fn watch(client: Arc<ClusterClient>, call: String) -> CliResult<Self> {
+    /// and the second exits the process immediately. A job with a `history` of checkpoints is not
+    /// cancelled by SIGHUP, or while it is suspended.
+    pub fn watch(
+        client: Arc<ClusterClient>,
+        call: String,
+        history: Option<JobHistory>,
+    ) -> CliResult<Self> {
         let failed = |error| CliError::local(format!("failed to install signal handlers: {error}"));
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(failed)?;
@@ -41,7 +50,22 @@ impl TerminationSignal {
         let first = received.clone();
         std::thread::spawn(move || {
             runtime.block_on(async {
-                first.store(next_signal(&mut signals).await, Ordering::Release);
+                let number = next_signal(&mut signals).await;
+                let is_hangup = number == SignalKind::hangup().as_raw_value();
+                // The history may not show a suspension of the last second yet.
+                let is_suspended = |history: JobHistory| match client.await_call(
+                    &call,
+                    Duration::ZERO,
+                    LOOKUP_TIMEOUT,
+                ) {
+                    Ok(record) => record.checkpoints.is_some_and(|it| it.suspended),
+                    Err(_) => history.borrow().suspended,
+                };
+                if history.is_some_and(|history| is_hangup || is_suspended(history)) {
+                    out::note(format_args!("faasm: detached; continue with `faasm resume {call}`"));
+                    std::process::exit(SIGNAL_EXIT_BASE + number);
+                }
+                first.store(number, Ordering::Release);
                 std::thread::spawn(move || cancel(&client, &call));
                 std::process::exit(SIGNAL_EXIT_BASE + next_signal(&mut signals).await);
             });

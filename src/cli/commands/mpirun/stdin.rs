@@ -17,7 +17,7 @@ use crate::{input, out};
 /// How long to wait for the end of stdin before starting the job.
 const INITIAL_READ_TIMEOUT: Duration = Duration::from_millis(100);
 /// Delay before sending again when rank 0 has not consumed its input.
-const RETRY_DELAY: Duration = Duration::from_millis(20);
+pub const RETRY_DELAY: Duration = Duration::from_millis(20);
 const READ_AHEAD_CHUNKS: usize = 4;
 
 pub struct MpirunStdin {
@@ -28,7 +28,7 @@ pub struct MpirunStdin {
 }
 
 /// Chunks of stdin that arrive after the job has started. The last one is empty.
-pub struct StdinRemainder(Receiver<io::Result<Vec<u8>>>);
+pub struct StdinRemainder(pub Receiver<io::Result<Vec<u8>>>);
 
 impl MpirunStdin {
     /// Reads `file` completely, where `-` means stdin. Without a file, streams stdin.
@@ -38,9 +38,7 @@ impl MpirunStdin {
             Some(_) => input::from_args(None, file).map(all),
             // A background process that reads from its terminal is stopped by SIGTTIN.
             None if io::stdin().is_terminal() && !is_in_foreground() => Ok(all(Vec::new())),
-            None => {
-                Self::from_chunks(input::read_ahead(io::stdin(), INLINE_MAX, READ_AHEAD_CHUNKS))
-            }
+            None => Self::from_chunks(StdinRemainder::open().0),
         }
     }
 
@@ -61,6 +59,10 @@ impl MpirunStdin {
 }
 
 impl StdinRemainder {
+    pub fn open() -> Self {
+        Self(input::read_ahead(io::stdin(), INLINE_MAX, READ_AHEAD_CHUNKS))
+    }
+
     /// Forwards the chunks on a background thread, until stdin ends or the job completes.
     pub fn spawn_forwarder(self, client: Arc<ClusterClient>, call: String) {
         std::thread::spawn(move || {
@@ -92,7 +94,7 @@ impl StdinRemainder {
     }
 }
 
-fn has_completed(client: &ClusterClient, call: &str) -> bool {
+pub fn has_completed(client: &ClusterClient, call: &str) -> bool {
     let record = client.await_call(call, Duration::from_secs(1), RESPONSE_TIMEOUT);
     record.is_ok_and(|record| record.result.is_some() || record.error.is_some())
 }

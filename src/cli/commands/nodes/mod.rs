@@ -1,6 +1,7 @@
 //! `faasm nodes`.
 
 mod change;
+mod links;
 mod token;
 mod usage;
 
@@ -21,6 +22,7 @@ use crate::{GlobalArgs, out};
 #[command(after_help = "\
 Examples:
   faasm nodes --json
+  faasm nodes links
   faasm nodes token
   faasm nodes drain n3
   faasm nodes remove n3")]
@@ -31,6 +33,21 @@ pub struct NodesArgs {
 
 #[derive(Debug, Subcommand)]
 enum NodesCommand {
+    /// Measure the latency, bandwidth, MTU and loss between nodes, and name each bottleneck.
+    #[command(after_help = "\
+Examples:
+  faasm nodes links
+  faasm nodes links --from n1 --to n2
+
+Saturates each direction of each link in turn for a second, which slows its other traffic.")]
+    Links {
+        /// Measure only the links from this node.
+        #[arg(long, value_name = "NODE")]
+        from: Option<NodeId>,
+        /// Measure only the links to this node.
+        #[arg(long, value_name = "NODE")]
+        to: Option<NodeId>,
+    },
     /// Create, list or revoke the tokens with which new nodes join.
     #[command(after_help = "\
 Examples:
@@ -97,6 +114,7 @@ join with an empty data directory.")]
 pub fn run(globals: &GlobalArgs, args: &NodesArgs) -> CliResult<()> {
     match &args.command {
         None => list(globals),
+        Some(NodesCommand::Links { from, to }) => links::run(globals, *from, *to),
         Some(NodesCommand::Token { revoke: Some(name), .. }) => token::revoke(globals, name),
         Some(NodesCommand::Token { list: true, .. }) => token::list(globals),
         Some(NodesCommand::Token { expires, uses, .. }) => token::create(globals, *expires, *uses),

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use rkyv::{Archive, Deserialize, Serialize};
 
 use super::errors::{WasiResult, errno};
 use super::pipes::PipeEnd;
@@ -74,7 +75,7 @@ pub enum OpenFileKind {
 }
 
 /// The mutable state of an open file.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Archive, Serialize, Deserialize, Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct OpenState {
     pub offset: u64,
     pub flags: u16,
@@ -175,9 +176,9 @@ impl OpenFile {
 #[derive(Default)]
 pub struct DescriptorTable {
     /// Empty until first use, which opens the standard streams and the preopened directory.
-    open: Vec<Option<Arc<OpenFile>>>,
+    pub(super) open: Vec<Option<Arc<OpenFile>>>,
     /// The program's `RLIMIT_NOFILE`, if it has set one.
-    limit: Option<u32>,
+    pub(super) limit: Option<u32>,
 }
 
 impl DescriptorTable {

@@ -12,6 +12,7 @@
 //! | `locks`, `held_locks` | Extension: `flock` and `fcntl` locks |
 //! | `attributes` | Extension: permissions, `statvfs` and `chdir` |
 //! | `pipes` | Extension: `dup` and pipes |
+//! | `saved`, `saved_descriptors` | The state in a rank's checkpoint |
 //! | `errors` | Error numbers |
 
 mod attributes;
@@ -26,6 +27,8 @@ pub(super) mod paths;
 mod pipes;
 pub(super) mod poll;
 pub(crate) mod process;
+pub mod saved;
+mod saved_descriptors;
 pub(super) mod stdout;
 pub(super) mod streams;
 

@@ -222,7 +222,7 @@ fn generate(caller: &mut Guest<'_>, file: SyntheticFile) -> WasiResult<Bytes> {
     let state = caller.data();
     let info = GuestProcessInfo {
         memory,
-        threads: state.thread.as_ref().map_or(1, |thread| thread.group.count),
+        threads: state.thread.as_ref().map_or(1, |thread| thread.group.count()),
         user: state.call.key.user.as_str(),
         arguments: &process::args(state),
         clock: process::clock(state, 1).expect("clock 1 is the monotonic clock"),

@@ -49,6 +49,15 @@ impl PipeEnd {
         self.is_writer
     }
 
+    pub fn is_same_pipe(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.pipe, &other.pipe)
+    }
+
+    /// Copies the buffered bytes without consuming them.
+    pub fn unread(&self) -> Vec<u8> {
+        self.pipe.lock().bytes.iter().copied().collect()
+    }
+
     /// Reads without blocking. Fails with `EAGAIN` if the pipe is empty and the write end is open.
     pub fn read(&self, into: &mut [u8]) -> WasiResult<usize> {
         let mut pipe = self.pipe.lock();

@@ -10,7 +10,7 @@ use wasmtime::Linker;
 use super::environment::{write_sizes, write_strings};
 use super::{MODULE, errno};
 use crate::host::{guest, imports};
-use crate::{Guest, GuestStop, InstanceState};
+use crate::{Guest, GuestStop, InstanceState, checkpoint};
 
 /// The random bytes generated between yields to the worker's other tasks.
 const RANDOM_CHUNK: usize = 16 << 10;
@@ -27,6 +27,10 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
         async "random_get"(at: u32, len: u32) -> i32 => random_get(&mut caller, at, len).await;
         async "sched_yield"() -> i32 => {
             yield_now().await;
+            // The thread may be spinning on one that has stopped for a checkpoint.
+            if caller.data().thread.is_some() && caller.data().is_stop_requested() {
+                checkpoint::unwind(&mut caller)?;
+            }
             Ok(errno::SUCCESS)
         };
         sync "proc_exit"(code: i32) -> () => {

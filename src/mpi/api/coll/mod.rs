@@ -13,7 +13,7 @@ use std::task::{Context, Waker};
 
 use futures_util::FutureExt;
 
-use super::p2p::{PersistentOperation, RankTasks, RequestEntry};
+use super::p2p::{PersistentKind, PersistentOperation, RankTasks, RequestEntry};
 use crate::api::context::CallContext;
 use crate::api::handler::{HandlerTable, RemainingWork, handlers};
 use crate::api::user_ops::UserOpWaiters;
@@ -25,6 +25,7 @@ use crate::constants as c;
 use crate::engine::{RankRequest, RequestStatus};
 use crate::error::{MpiError, Result};
 use crate::handles::HandleTable;
+use crate::image::{ImageWriter, persist};
 use data_movement as m;
 use neighbours as n;
 use reductions as r;
@@ -106,7 +107,8 @@ type PrepareCollective<'a> = &'a dyn Fn(&mut CallContext<'_>) -> Prepared;
 
 fn build_plan(cx: &mut CallContext<'_>, prepare: PrepareCollective<'_>) -> Result<CollectivePlan> {
     let (comm, operation) = prepare(cx)?;
-    let (endpoint, tag) = (cx.rank().endpoint.clone(), comm.next_collective_tag());
+    let endpoint = cx.rank().endpoint.clone();
+    let tag = comm.next_collective_tag(&endpoint);
     Ok(CollectivePlan { endpoint, comm, tag, operation })
 }
 
@@ -187,16 +189,24 @@ fn launch(
 /// A persistent collective. Each start has its own number, which keeps its shared-memory phase
 /// separate from those of other starts. The messages of successive starts match in order.
 #[derive(Debug)]
-struct PersistentCollective {
+pub(super) struct PersistentCollective {
     plan: Arc<CollectivePlan>,
     starts: AtomicU32,
 }
 
 impl PersistentOperation for PersistentCollective {
+    fn save_with_kind(&self, image: &mut ImageWriter) {
+        image.write(&PersistentKind::Collective).write(self);
+    }
+
     fn start(&self, cx: &mut CallContext<'_>) -> Result<Arc<RankRequest>> {
         let request = RankRequest::pending();
         let start = self.starts.fetch_add(1, Ordering::Relaxed);
+        self.plan.endpoint.gate().on_collective(self.plan.comm.context);
         launch(cx, self.plan.clone(), start, request.clone());
         Ok(request)
     }
 }
+
+persist! { struct CollectiveApiState { ops, queue } rebuilt { waiters, fatal_error } }
+persist! { struct PersistentCollective { plan, starts } }

@@ -106,7 +106,7 @@ async fn start_duplicate(
     let (exchange_group, parent) = (ExchangeGroup::for_comm(&endpoint, &comm), comm.clone());
     let request = RankRequest::pending();
     let completed = request.clone();
-    cx.rank().endpoint.spawn(async move {
+    cx.rank().endpoint.spawn_operation(async move {
         let round = exchange::allgather_comm(exchange_group, comm.clone(), contribution).await;
         let context = round.and_then(|round| CommPlans::decode(&round)?.duplicate_context(&comm));
         match context {

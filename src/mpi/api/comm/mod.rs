@@ -20,6 +20,7 @@ use crate::attributes::AttributeOwner::{Comm, Type, Win};
 use crate::constants as c;
 use crate::error::MpiError;
 use crate::group::ProcessGroup;
+use crate::image::persist;
 
 pub const TABLE: HandlerTable = handlers! {
     MPI_Group_size => Now(groups::size),
@@ -106,3 +107,5 @@ pub fn world_context(first: u32) -> u64 {
 fn too_many_handles() -> MpiError {
     MpiError::new(c::MPI_ERR_NO_MEM, "too many communicators or groups; free those that are unused")
 }
+
+persist! { struct CommApiState { allocated_contexts, predefined } }

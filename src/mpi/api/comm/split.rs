@@ -132,8 +132,8 @@ pub async fn split_type(cx: &mut CallContext<'_>, args: MPI_Comm_split_type) -> 
 /// this node.
 fn lowest_local_rank(cx: &mut CallContext<'_>, ranks: &[u32]) -> (u32, bool) {
     let endpoint = &cx.rank().endpoint;
-    let this_node = endpoint.node_of(endpoint.rank());
+    let this_node = endpoint.home_of(endpoint.rank(), ranks);
     let local_ranks: Vec<_> =
-        ranks.iter().filter(|rank| endpoint.node_of(**rank) == this_node).collect();
+        ranks.iter().filter(|rank| endpoint.home_of(**rank, ranks) == this_node).collect();
     (local_ranks.iter().copied().min().copied().unwrap_or(0), local_ranks.len() == ranks.len())
 }

@@ -31,6 +31,7 @@ use crate::engine::RankRequest;
 use crate::error::{MpiError, Result, error};
 use crate::exchange::{ExchangeGroup, class_of};
 use crate::group::ProcessGroup;
+use crate::image::persist;
 
 pub const TABLE: HandlerTable = handlers! {
     MPI_Comm_spawn => Wait(spawn::single),
@@ -167,3 +168,5 @@ impl RootedCall {
         write_comm(cx, self.output, comm)
     }
 }
+
+persist! { struct DynamicApiState { universe, spawned, parent, freed } rebuilt { manager } }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::constants as c;
 use crate::error::{Result, error};
+use crate::image::persist;
 
 /// The maximum number of user-defined classes and codes, in total.
 const MAX_USER_CODES: usize = 4096;
@@ -218,3 +219,5 @@ names! {
     MPIX_ERR_PROC_FAILED_PENDING "a potential sender has failed",
     MPIX_ERR_REVOKED "the communicator was revoked",
 }
+
+persist! { struct ErrorClasses { added, texts } }

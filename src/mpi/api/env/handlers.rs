@@ -13,6 +13,7 @@ use crate::comm::Errhandler;
 use crate::constants as c;
 use crate::error::{MpiError, Result, error};
 use crate::handles::HandleTable;
+use crate::image::persist;
 
 pub const TABLE: HandlerTable = handlers! {
     MPI_Comm_create_errhandler => Now(|cx, args| create(cx, args, HandleKind::Comm)),
@@ -223,7 +224,9 @@ fn set(cx: &mut CallContext<'_>, subject: ErrorSubject, errhandler: i32) -> Resu
     // Errors of files return by default, so a program that asks for that has not prepared for the
     // failure of other ranks.
     let communicates = matches!(subject, ErrorSubject::Comm(_) | ErrorSubject::Win(_));
-    if communicates && !matches!(handler, Errhandler::Fatal | Errhandler::Abort) {
+    let handles_errors = !matches!(handler, Errhandler::Fatal | Errhandler::Abort);
+    // A job with checkpoints restarts after a failure, instead of continuing without some ranks.
+    if communicates && handles_errors && !cx.state().has_checkpoints() {
         cx.state().host.on_rank_event(RankEvent::ToleratesFailures);
         cx.rank().endpoint.set_fault_tolerant(true);
     }
@@ -240,4 +243,22 @@ async fn call(cx: &mut CallContext<'_>, subject: ErrorSubject, errorcode: i32) -
     let handler = subject.errhandler(cx.rank())?;
     let reason = format!("the program called MPI_{:?}_call_errhandler", subject.kind());
     invoke_handler(cx, handler, subject.handle(), errorcode, &reason).await
+}
+
+persist! { struct Errhandlers { user_defined, file, scratch } }
+persist! { struct UserErrhandler { function, kind, references } }
+persist! {
+    enum HandleKind {
+        0 => Comm,
+        1 => Group,
+        2 => Datatype,
+        3 => Op,
+        4 => Request,
+        5 => Message,
+        6 => Errhandler,
+        7 => Info,
+        8 => Win,
+        9 => File,
+        10 => Session,
+    }
 }

@@ -13,6 +13,7 @@ pub mod session;
 pub use handlers::{Errhandlers, raise};
 
 use crate::api::handler::HandlerTable;
+use crate::image::persist;
 
 pub const TABLES: &[HandlerTable] =
     &[errors::TABLE, handlers::TABLE, info::TABLE, memory::TABLE, names::TABLE, session::TABLE];
@@ -33,4 +34,11 @@ pub struct EnvironmentApiState {
     pub main_thread: Option<u32>,
     /// The failed world ranks that the program has acknowledged, by communicator context.
     pub acknowledged: std::collections::BTreeMap<u64, Vec<u32>>,
+}
+
+persist! {
+    struct EnvironmentApiState {
+        classes, handlers, infos, sessions, aligned_allocations, thread_level, main_thread,
+        acknowledged,
+    }
 }

@@ -12,6 +12,7 @@ use crate::constants as c;
 use crate::error::{Result, error};
 use crate::group::ProcessGroup;
 use crate::handles::HandleTable;
+use crate::image::persist;
 
 pub const TABLE: HandlerTable = handlers! {
     MPI_Session_init => Now(init),
@@ -123,3 +124,6 @@ fn pset_info(cx: &mut CallContext<'_>, args: MPI_Session_get_pset_info) -> Resul
     let hints = [(b"mpi_size".to_vec(), size.into_bytes())].into();
     info::write_info(cx, args.info, hints)
 }
+
+persist! { struct MpiSession { errhandler, hints } }
+persist! { struct MpiSessions(_) }

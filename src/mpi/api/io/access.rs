@@ -146,7 +146,7 @@ async fn finish(
         }
         Synchronism::Split => {
             let request = enqueue(cx, file, work, true);
-            file.state.lock().split = Some((split_name(cx), request));
+            file.state.lock().split = Some((split_name(cx).to_owned(), request));
             Ok(())
         }
     }

@@ -31,6 +31,7 @@ use crate::comm::Communicator;
 use crate::constants as c;
 use crate::error::{MpiError, Result};
 use crate::handles::HandleTable;
+use crate::image::{ImageReader, ImageWriter, Persist, Restored};
 use crate::io::file::{MpiFile, RankFileActivity};
 use crate::io::recall::RecallServer;
 use crate::io::representation::UserDatarep;
@@ -51,6 +52,13 @@ pub struct FileApiState {
 }
 
 impl FileApiState {
+    /// Starts the background tasks of restored files, and returns the files.
+    pub fn resume(&mut self) -> Vec<Arc<MpiFile>> {
+        let start = |(handle, file)| Some((handle, RecallServer::start(file)?));
+        self.recall_servers = self.files.iter().filter_map(start).collect();
+        self.files.iter().map(|(_, file)| file.clone()).collect()
+    }
+
     /// Returns a file's private communicator, which holds its error handler.
     pub fn comm(&self, handle: i32) -> Option<Arc<Communicator>> {
         self.files.get(handle).map(|file| file.comm.clone())
@@ -76,4 +84,23 @@ fn file_arg(cx: &mut CallContext<'_>, handle: i32) -> Result<Arc<MpiFile>> {
 /// Validates an `MPI_Offset` argument.
 fn non_negative(value: i64, name: &str) -> Result<u64> {
     u64::try_from(value).map_err(|_| MpiError::arg(format!("invalid {name} {value}")))
+}
+
+impl Persist for FileApiState {
+    fn save(&self, image: &mut ImageWriter) {
+        let Self { files, datareps, activity, published, layout_budget: _, recall_servers: _ } =
+            self;
+        image.write(files).write(datareps).write(activity).write(published);
+    }
+
+    fn restore(image: &mut ImageReader) -> Restored<Self> {
+        Ok(Self {
+            files: image.read()?,
+            datareps: image.read()?,
+            activity: image.read()?,
+            published: image.read()?,
+            layout_budget: image.layout_budget.clone(),
+            recall_servers: HashMap::new(),
+        })
+    }
 }

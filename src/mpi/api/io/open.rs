@@ -74,7 +74,8 @@ pub async fn open(cx: &mut CallContext<'_>, args: MPI_File_open) -> Result<()> {
         cx.state().wasi.flush_at_exit(regular);
     }
     let is_private = storage.regular().is_none_or(|regular| regular.mount.is_private());
-    let may_be_opened_elsewhere = endpoint.is_distributed() && !mode.has(c::MPI_MODE_UNIQUE_OPEN);
+    let may_be_opened_elsewhere =
+        endpoint.has_several_homes() && !mode.has(c::MPI_MODE_UNIQUE_OPEN);
     let state = MpiFileState {
         view: Arc::default(),
         position: first.position,
@@ -135,7 +136,7 @@ fn node_leaders(endpoint: &RankEndpoint, comm: &Communicator) -> Vec<u32> {
     let mut seen = HashSet::new();
     let ranks = (0..).zip(comm.group.members());
     ranks
-        .filter(|(_, world)| seen.insert(endpoint.node_of(**world)))
+        .filter(|(_, world)| seen.insert(endpoint.home_of(**world, comm.group.members())))
         .map(|(rank, _)| rank)
         .collect()
 }
@@ -216,7 +217,7 @@ async fn open_everywhere(
     let set_pointer = async {
         shared.swap(first.position.cast_signed()).await?;
         let is_supported = |rank: &u32| endpoint.supports_protocol(*rank, PROTOCOL_0_4);
-        let defers_flushes = endpoint.is_distributed()
+        let defers_flushes = endpoint.has_several_homes()
             && !request.mode.has(c::MPI_MODE_RDONLY)
             && comm.group.members().iter().all(is_supported);
         // Earlier versions always send an empty reply.

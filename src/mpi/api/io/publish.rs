@@ -16,6 +16,7 @@ use std::sync::atomic::Ordering;
 
 use super::FileApiState;
 use crate::api::context::CallContext;
+use crate::image::persist;
 use crate::io::file::MpiFile;
 use crate::io::recall::{recall, wait_for_replies};
 
@@ -210,6 +211,8 @@ async fn defer_or_publish(cx: &mut CallContext<'_>, file: &MpiFile) -> bool {
     publish(cx, ConsistencyPoint::Release).await;
     false
 }
+
+persist! { struct FileActivityCounts { writes, deferrable_writes, deferrals } }
 
 #[cfg(test)]
 mod tests {

@@ -14,6 +14,7 @@ use crate::comm::Communicator;
 use crate::constants as c;
 use crate::engine::{RankRequest, RequestStatus, SendCompletion, SendPayload};
 use crate::error::{MpiError, Result, error};
+use crate::image::persist;
 
 use super::RequestEntry;
 use super::check::{CheckedSend, check_non_null};
@@ -146,15 +147,15 @@ pub async fn drain(cx: &mut CallContext<'_>) {
     for buffer in p2p.buffers.by_owner.values_mut() {
         pending.extend(buffer.pending_requests());
     }
-    wait_all(cx, pending).await;
+    cx.wait(all_done(pending)).await;
     // This node may stop as soon as the rank has exited.
     let endpoint = cx.rank().endpoint.clone();
     cx.wait(endpoint.wait_for_payloads()).await;
 }
 
-async fn wait_all(cx: &mut CallContext<'_>, pending: Vec<Arc<RankRequest>>) {
+pub(super) async fn all_done(pending: Vec<Arc<RankRequest>>) {
     for request in pending {
-        cx.wait(request.done()).await;
+        request.done().await;
     }
 }
 
@@ -205,7 +206,7 @@ pub async fn detach(
     check_non_null(buffer_addr, "buffer_addr")?;
     check_non_null(size_addr, "size")?;
     let pending = cx.rank().p2p.buffers.get(owner)?.pending_requests();
-    wait_all(cx, pending).await;
+    cx.wait_or_stop(&[], all_done(pending)).await?;
     let Some(buffer) = cx.rank().p2p.buffers.by_owner.remove(&owner) else { return Ok(()) };
     cx.memory().write_i32(buffer_addr, buffer.address.cast_signed())?;
     // The size that was passed with `MPI_BUFFER_AUTOMATIC` is ignored.
@@ -217,7 +218,7 @@ pub async fn detach(
 pub async fn flush(cx: &mut CallContext<'_>, owner: OwnerHandle) -> Result<()> {
     let owner = owner_arg(cx, owner)?;
     let pending = cx.rank().p2p.buffers.get(owner)?.pending_requests();
-    wait_all(cx, pending).await;
+    cx.wait_or_stop(&[], all_done(pending)).await?;
     Ok(())
 }
 
@@ -233,12 +234,14 @@ pub fn iflush(cx: &mut CallContext<'_>, owner: OwnerHandle, output: u32) -> Resu
     } else {
         let request = request.clone();
         RankTasks::spawn(cx, async move {
-            for message in pending {
-                message.done().await;
-            }
+            all_done(pending).await;
             request.complete(RequestStatus::EMPTY, None);
         });
     }
     let handle = cx.rank().p2p.insert(RequestEntry::Once(request))?;
     cx.memory().write_i32(output, handle)
 }
+
+persist! { enum BufferOwner { 0 => Process, 1 => Comm(context), 2 => Session(handle) } }
+persist! { struct AttachedBuffers { by_owner } }
+persist! { struct AttachedBuffer { address, size, messages } }

@@ -13,6 +13,7 @@ use crate::engine::{
     SendPayload,
 };
 use crate::error::{Result, error};
+use crate::image::persist;
 
 use super::{TAG_UB, status};
 
@@ -183,3 +184,6 @@ pub fn describe_error(class: i32) -> &'static str {
         _ => "the message could not be delivered",
     }
 }
+
+persist! { struct CheckedSend { comm, destination, envelope, span } }
+persist! { struct CheckedReceive { comm, pattern, span } }

@@ -7,6 +7,7 @@ use crate::api::context::CallContext;
 use crate::comm::Communicator;
 use crate::engine::{RankRequest, RequestStatus};
 use crate::error::Result;
+use crate::image::{ImageWriter, persist};
 
 use super::generalized::GeneralizedRequest;
 
@@ -34,10 +35,20 @@ pub enum RequestEntry {
 pub trait PersistentOperation: std::fmt::Debug + Send + Sync {
     fn start(&self, cx: &mut CallContext<'_>) -> Result<Arc<RankRequest>>;
 
+    /// Writes a [`PersistentKind`], followed by the operation.
+    fn save_with_kind(&self, image: &mut ImageWriter);
+
     /// Returns the partitions if this is a partitioned operation.
     fn partitions(&self) -> Option<&dyn PartitionedOperation> {
         None
     }
+}
+
+/// Identifies the type of a [`PersistentOperation`] in a checkpoint.
+pub enum PersistentKind {
+    Send,
+    Receive,
+    Collective,
 }
 
 /// The per-partition operations of a partitioned request.
@@ -180,4 +191,16 @@ impl RequestProgress {
 pub fn combine_statuses(send: &RequestStatus, receive: RequestStatus) -> RequestStatus {
     let error = if receive.error == 0 { send.error } else { receive.error };
     RequestStatus { error, ..receive }
+}
+
+persist! { enum PersistentKind { 0 => Send, 1 => Receive, 2 => Collective } }
+persist! { enum RequestKind { 0 => Send, 1 => Receive, 2 => Other } }
+persist! { struct RegisteredRequest { entry, comm, kind } }
+persist! {
+    enum RequestEntry {
+        0 => Once(request),
+        1 => Pair { send, receive },
+        2 => Persistent { operation, active },
+        3 => Generalized(request),
+    }
 }

@@ -11,6 +11,7 @@ use crate::arguments::*;
 use crate::constants as c;
 use crate::engine::{RankRequest, RequestStatus};
 use crate::error::{Result, callback_result, error};
+use crate::image::persist;
 
 use super::RequestEntry;
 use super::check::check_non_null;
@@ -115,3 +116,5 @@ async fn call(cx: &mut CallContext<'_>, function: u32, args: &[u32]) -> Result<i
     let args: Vec<Val> = args.iter().map(|arg| Val::I32(arg.cast_signed())).collect();
     Ok(cx.call_guest(function, &args, true).await?.unwrap_or(c::MPI_SUCCESS))
 }
+
+persist! { struct GeneralizedRequest { query, free, cancel, extra_state, done, freed } }

@@ -12,6 +12,7 @@
 //! | `fast_path` | The fast path for small messages within a node |
 //! | `wait`, `test`, `completion`, `free`, `get_status` | Complete, free, cancel and query requests |
 //! | `freed_receives` | Waits for freed receives in `MPI_Finalize` |
+//! | `final_barrier` | Waits for the other ranks in `MPI_Finalize`, if the job has checkpoints |
 //! | `probe` | Probes and matched receives |
 //! | `tasks` | Background tasks that advance requests |
 //! | `buffer` | Buffered sends |
@@ -22,6 +23,7 @@ mod check;
 mod completion;
 pub mod entry;
 mod fast_path;
+mod final_barrier;
 mod free;
 mod freed_receives;
 mod generalized;
@@ -41,10 +43,14 @@ mod wait;
 use std::sync::Arc;
 
 pub use buffer::{BufferOwner, drain};
-pub use check::{check_buffer, describe_error};
-pub use entry::{PersistentOperation, RegisteredRequest, RequestEntry, RequestKind};
+pub use check::{CheckedReceive, check_buffer, describe_error};
+pub use entry::{
+    PersistentKind, PersistentOperation, RegisteredRequest, RequestEntry, RequestKind,
+};
 pub use fast_path::FAST_PATHS;
+pub use final_barrier::wait_until_all_finalize;
 pub use freed_receives::wait_for_freed_receives;
+pub use persistent::PersistentSend;
 pub use table::TABLE;
 pub use tasks::RankTasks;
 
@@ -53,6 +59,7 @@ use super::super::constants as c;
 use super::super::engine::RankRequest;
 use super::super::error::{MpiError, Result};
 use super::super::handles::HandleTable;
+use crate::image::persist;
 
 /// The value of the attribute `MPI_TAG_UB`. No internal message shares a context with the program's
 /// messages, so no tags are reserved.
@@ -130,6 +137,11 @@ impl PointToPointApiState {
         }
     }
 
+    /// A matched message is in no inbox, so its sender could not be connected to it again.
+    pub fn checkpoint_obstacle(&self) -> Option<&'static str> {
+        (self.messages.count() > 0).then_some("has not received a message from MPI_Mprobe")
+    }
+
     /// Tracks a send that no longer has a handle, so that `MPI_Finalize` can wait for it.
     fn track_orphan(&mut self, request: Arc<RankRequest>) {
         if self.orphans.len() >= 64 && self.orphans.len().is_power_of_two() {
@@ -145,4 +157,9 @@ fn too_many_requests() -> MpiError {
 
 fn invalid_request(handle: i32) -> MpiError {
     MpiError::new(c::MPI_ERR_REQUEST, format!("invalid request {handle:#x}"))
+}
+
+persist! {
+    struct PointToPointApiState { requests, messages, buffers, orphans, channels, error_comm }
+    rebuilt { tasks }
 }

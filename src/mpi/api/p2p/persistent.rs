@@ -7,25 +7,34 @@ use crate::arguments::*;
 use crate::constants as c;
 use crate::engine::RankRequest;
 use crate::error::{Result, error};
+use crate::image::{ImageWriter, persist};
 
 use super::check::{CheckedReceive, CheckedSend, check_non_null, check_receive, check_send};
 use super::completion::{RequestRef, read_handles};
 use super::send::{SendMode, start_send};
-use super::{PersistentOperation, RequestEntry, RequestKind};
+use super::{PersistentKind, PersistentOperation, RequestEntry, RequestKind};
 
 #[derive(Debug)]
-struct PersistentSend {
+pub struct PersistentSend {
     message: CheckedSend,
     mode: SendMode,
 }
 
 impl PersistentOperation for PersistentSend {
+    fn save_with_kind(&self, image: &mut ImageWriter) {
+        image.write(&PersistentKind::Send).write(self);
+    }
+
     fn start(&self, cx: &mut CallContext<'_>) -> Result<Arc<RankRequest>> {
         start_send(cx, self.message.clone(), self.mode)
     }
 }
 
 impl PersistentOperation for CheckedReceive {
+    fn save_with_kind(&self, image: &mut ImageWriter) {
+        image.write(&PersistentKind::Receive).write(self);
+    }
+
     fn start(&self, cx: &mut CallContext<'_>) -> Result<Arc<RankRequest>> {
         Ok(CheckedReceive::start(self.clone(), cx))
     }
@@ -89,3 +98,5 @@ fn start_one(cx: &mut CallContext<'_>, handle: i32) -> Result<()> {
     }
     Ok(())
 }
+
+persist! { struct PersistentSend { message, mode } }

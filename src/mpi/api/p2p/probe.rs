@@ -10,6 +10,7 @@ use crate::engine::{
     MatchPattern, MemorySpan, ProbeResult, ProbedMessage, RankRequest, ReceiveTarget, RequestStatus,
 };
 use crate::error::{Result, error};
+use crate::image::persist;
 
 use super::check::{
     check_buffer, check_non_null, describe_error, match_pattern, span_arg, status_result,
@@ -52,7 +53,8 @@ fn try_probe(cx: &mut CallContext<'_>, pattern: &MatchPattern) -> Result<Option<
 
 async fn wait_for_message(cx: &mut CallContext<'_>, pattern: &MatchPattern) -> Result<ProbeResult> {
     let endpoint = cx.rank().endpoint.clone();
-    cx.wait(endpoint.wait_probe(pattern)).await.or_else(|class| error(class, describe_error(class)))
+    let found = cx.wait_or_stop(&[], endpoint.wait_probe(pattern)).await?;
+    found.or_else(|class| error(class, describe_error(class)))
 }
 
 pub async fn probe(cx: &mut CallContext<'_>, args: MPI_Probe) -> Result<()> {
@@ -192,3 +194,5 @@ pub fn imrecv(cx: &mut CallContext<'_>, args: MPI_Imrecv) -> Result<()> {
     };
     cx.memory().write_i32(args.request, handle)
 }
+
+persist! { opaque MatchedMessage, "has not received a message from MPI_Mprobe" }

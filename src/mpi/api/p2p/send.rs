@@ -6,6 +6,7 @@ use crate::api::context::CallContext;
 use crate::arguments::*;
 use crate::engine::{RankRequest, RequestStatus, SendCompletion};
 use crate::error::Result;
+use crate::image::persist;
 
 use super::check::{CheckedSend, check_non_null, check_send, status_result};
 use super::{RequestEntry, RequestKind, buffer};
@@ -58,3 +59,6 @@ pub fn nonblocking(cx: &mut CallContext<'_>, args: MPI_Isend, mode: SendMode) ->
     let handle = cx.rank().p2p.insert_message(&comm, entry, RequestKind::Send)?;
     cx.memory().write_i32(args.request, handle)
 }
+
+persist! { enum SendMode { 0 => Direct(completion), 1 => Buffered } }
+persist! { enum SendCompletion { 0 => Standard, 1 => Synchronous, 2 => Ready } }

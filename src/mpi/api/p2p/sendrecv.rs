@@ -81,12 +81,18 @@ pub async fn blocking(
     in_place: bool,
     output: u32,
 ) -> Result<()> {
-    let messages = check_arguments(cx, args)?;
-    let (send, receive) = start(cx, messages, in_place)?;
+    let requests: [_; 2] = match cx.take_resumed().try_into() {
+        Ok(resumed) => resumed,
+        Err(_) => {
+            let messages = check_arguments(cx, args)?;
+            start(cx, messages, in_place)?.into()
+        }
+    };
+    let [send, receive] = &requests;
     let endpoint = cx.rank().endpoint.clone();
     let completion =
-        async { combine_statuses(&send.done().await, endpoint.wait_for_receive(&receive).await) };
-    let status = cx.wait(completion).await;
+        async { combine_statuses(&send.done().await, endpoint.wait_for_receive(receive).await) };
+    let status = cx.wait_or_stop(&requests, completion).await?;
     write_status(cx.memory(), output, &status, false)?;
     status_result(&status)
 }

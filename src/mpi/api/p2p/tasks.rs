@@ -14,7 +14,7 @@ pub struct RankTasks {
 
 impl RankTasks {
     pub fn spawn(cx: &mut CallContext<'_>, task: impl Future<Output = ()> + Send + 'static) {
-        let task = cx.rank().endpoint.spawn(task);
+        let task = cx.rank().endpoint.spawn_operation(task);
         let tasks = &mut cx.rank().p2p.tasks;
         if tasks.handles.len() >= tasks.prune_at {
             tasks.handles.retain(|task| !task.is_finished());

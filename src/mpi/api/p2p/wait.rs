@@ -24,7 +24,7 @@ pub async fn one(cx: &mut CallContext<'_>, args: MPI_Wait) -> Result<()> {
         return write_status(cx.memory(), args.status, &RequestStatus::EMPTY, true);
     }
     if !request.progress.is_done() {
-        cx.wait(request.progress.done()).await;
+        cx.wait_or_stop(&[], request.progress.done()).await?;
     }
     complete_one(cx, request.reference, args.status).await
 }
@@ -37,7 +37,7 @@ pub async fn any(cx: &mut CallContext<'_>, args: MPI_Waitany) -> Result<()> {
         return write_status(cx.memory(), args.status, &RequestStatus::EMPTY, true);
     }
     let (index, request) = loop {
-        cx.wait(any_done(&items)).await;
+        cx.wait_or_stop(&[], any_done(&items)).await?;
         // Another thread may have acknowledged the failure that ended the wait.
         if let Some(done) = first_done(&items) {
             break done;
@@ -51,7 +51,7 @@ pub async fn some(cx: &mut CallContext<'_>, args: MPI_Waitsome) -> Result<()> {
     let Some((items, outputs)) = read_some_args(cx, args)? else { return Ok(()) };
     // As in `any`, the condition that ended a wait may no longer hold.
     while first_done(&items).is_none() {
-        cx.wait(any_done(&items)).await;
+        cx.wait_or_stop(&[], any_done(&items)).await?;
     }
     complete_some(cx, &items, outputs).await
 }
@@ -59,7 +59,7 @@ pub async fn some(cx: &mut CallContext<'_>, args: MPI_Waitsome) -> Result<()> {
 pub async fn all(cx: &mut CallContext<'_>, args: MPI_Waitall) -> Result<()> {
     let items = read_requests(cx, args.count.into(), args.array_of_requests)?;
     if !items.iter().all(|request| request.progress.is_done()) {
-        cx.wait(all_done(&items)).await;
+        cx.wait_or_stop(&[], all_done(&items)).await?;
     }
     complete_all(cx, &items, args.array_of_statuses).await
 }

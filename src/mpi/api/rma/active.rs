@@ -40,7 +40,8 @@ pub async fn fence(cx: &mut CallContext<'_>, args: MPI_Win_fence) -> Result<()> 
 
 pub async fn barrier(cx: &mut CallContext<'_>, handle: i32) -> Result<()> {
     let comm = cx.rank().rma.comm(handle)?;
-    let (endpoint, tag) = (cx.rank().endpoint.clone(), comm.next_collective_tag());
+    let endpoint = cx.rank().endpoint.clone();
+    let tag = comm.next_collective_tag(&endpoint);
     let plan = CollectivePlan { endpoint, comm, tag, operation: CollectiveOperation::Barrier };
     let remaining = plan.start_blocking(|done| cx.busy_poll_until(done))?;
     match remaining {
@@ -73,9 +74,11 @@ pub async fn start(cx: &mut CallContext<'_>, args: MPI_Win_start) -> Result<()> 
     cx.rank().rma.window(handle)?.epochs.check_can_open()?;
     if args.assert & c::MPI_MODE_NOCHECK == 0 {
         let (comm, endpoint) = (cx.rank().rma.comm(handle)?, cx.rank().endpoint.clone());
-        let receives: Vec<_> =
-            targets.iter().map(|target| expect(&endpoint, &comm, *target, POSTED)).collect();
-        cx.wait(wait_for_notifications(&endpoint, &receives)).await?;
+        let mut receives = cx.take_resumed();
+        if receives.is_empty() {
+            receives.extend(targets.iter().map(|target| expect(&endpoint, &comm, *target, POSTED)));
+        }
+        cx.wait_or_stop(&receives, wait_for_notifications(&endpoint, &receives)).await??;
     }
     cx.rank().rma.window(handle)?.epochs.start(targets)
 }
@@ -99,8 +102,9 @@ pub async fn complete(cx: &mut CallContext<'_>, args: MPI_Win_complete) -> Resul
 
 pub async fn wait(cx: &mut CallContext<'_>, args: MPI_Win_wait) -> Result<()> {
     let endpoint = cx.rank().endpoint.clone();
-    let receives = std::mem::take(expect_origins(cx.rank(), args.win)?);
-    let result = cx.wait(wait_for_notifications(&endpoint, &receives)).await;
+    let mut receives = cx.take_resumed();
+    receives.append(expect_origins(cx.rank(), args.win)?);
+    let result = cx.wait_or_stop(&receives, wait_for_notifications(&endpoint, &receives)).await?;
     cx.rank().rma.window(args.win)?.epochs.end_exposure();
     result
 }

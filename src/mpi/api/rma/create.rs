@@ -87,7 +87,8 @@ pub async fn allocate(
     let arguments = WindowArguments::parse(cx, flavor, size, (args.info, args.comm), args.win)?;
     cx.memory().write_i32(args.baseptr, 0)?;
     let endpoint = &cx.rank().endpoint;
-    let is_local = |rank: &u32| endpoint.node_of(*rank) == endpoint.node_of(endpoint.rank());
+    let home_of = |rank| endpoint.home_of(rank, arguments.parent.group.members());
+    let is_local = |rank: &u32| home_of(*rank) == home_of(endpoint.rank());
     if flavor == Flavor::Shared && !arguments.parent.group.members().iter().all(is_local) {
         let reason = "the ranks are not all on one node; split the communicator with \
                       MPI_Comm_split_type and MPI_COMM_TYPE_SHARED";

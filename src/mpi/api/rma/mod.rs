@@ -22,6 +22,7 @@
 //! | `properties`, `hints` | Attributes, names, info, queries, and attached memory |
 //! | `arguments`, `access` | Validate and issue operations |
 //! | `active`, `passive` | Active and passive target synchronisation |
+//! | `saved` | Shared windows in a checkpoint |
 //! | `spin` | Yields in programs that poll a window |
 //! | `fast_path` | Calls that complete at once within a node |
 
@@ -33,6 +34,7 @@ mod fast_path;
 mod hints;
 mod passive;
 mod properties;
+mod saved;
 mod spin;
 mod state;
 mod storage;

@@ -39,6 +39,7 @@ pub fn count_poll(rank: &mut MpiRank) {
 
 /// Counts a poll, and yields to other ranks and threads if that is due.
 pub async fn on_poll(cx: &mut CallContext<'_>) {
+    cx.note_miss();
     let is_due = cx.rank().rma.spin.is_yield_due();
     count_poll(cx.rank());
     if is_due && (cx.thread().is_some() || has_waiting_guests()) {

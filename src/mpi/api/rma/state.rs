@@ -12,6 +12,7 @@ use crate::constants as c;
 use crate::engine::RankRequest;
 use crate::error::{MpiError, Result, error};
 use crate::handles::HandleTable;
+use crate::image::persist;
 use crate::rma::{Completion, Epochs, Link, Window, wait_for_all};
 
 /// The most windows that a rank may have at once. Each takes about 40 bytes for each of its ranks.
@@ -19,7 +20,7 @@ const MAX_WINDOWS: usize = 4096;
 
 #[derive(Debug, Default)]
 pub struct OneSidedApiState {
-    windows: HandleTable<Box<RankWindow>, 10>,
+    pub(super) windows: HandleTable<Box<RankWindow>, 10>,
     /// The window and target of the lock that `MPI_Win_lock` has returned without waiting for.
     pub(super) pending_lock: Option<(i32, u32)>,
     pub(super) spin: SpinDetector,
@@ -167,4 +168,15 @@ fn invalid_window(handle: i32) -> MpiError {
 
 fn too_many_windows() -> MpiError {
     MpiError::new(c::MPI_ERR_NO_MEM, format!("too many windows (the maximum is {MAX_WINDOWS})"))
+}
+
+persist! { struct OneSidedApiState { windows, pending_lock } rebuilt { spin } }
+persist! { struct MemberMemory { base, size, displacement_unit } }
+persist! { struct ExposureEpoch { origins, receives } }
+persist! {
+    struct RankWindow {
+        core, comm, flavor, members, storage, epochs, exposure_epoch, attribute_values,
+    }
+    rebuilt { active_targets }
+    if |it| it.members.len() == it.comm.group.members().len()
 }

@@ -11,6 +11,7 @@ use faasm_util::memfd::{Memfd, PAGE};
 use crate::api::context::CallContext;
 use crate::constants as c;
 use crate::error::{MpiError, Result};
+use crate::image::persist;
 
 /// The alignment of the segments of a non-contiguous shared window, which is the host's page size.
 const NONCONTIGUOUS_ALIGNMENT: u64 = 4096;
@@ -45,7 +46,7 @@ pub enum WindowStorage {
     /// `allocation` comes from the program's `malloc`, and `base` is aligned within it.
     Heap { allocation: u32, base: u32 },
     /// `offsets` gives the position of each rank's segment in the mapping.
-    Shared { mapping: u32, base: u32, size: u32, offsets: Vec<u32> },
+    Shared { mapping: u32, len: u64, base: u32, size: u32, offsets: Vec<u32> },
 }
 
 impl WindowStorage {
@@ -76,7 +77,7 @@ impl WindowStorage {
             return Err(no_memory(len));
         };
         let base = mapping.wrapping_add(layout.offsets[rank as usize]);
-        Ok(Self::Shared { mapping, base, size, offsets: layout.offsets })
+        Ok(Self::Shared { mapping, len, base, size, offsets: layout.offsets })
     }
 
     pub fn base(&self) -> u32 {
@@ -132,4 +133,13 @@ fn no_memory(bytes: u64) -> MpiError {
          4 GiB address space"
     );
     MpiError::new(c::MPI_ERR_NO_MEM, reason)
+}
+
+persist! { enum Flavor { 0 => Created, 1 => Allocated, 2 => Shared, 3 => Dynamic } }
+persist! {
+    enum WindowStorage {
+        0 => Program { base },
+        1 => Heap { allocation, base },
+        2 => Shared { mapping, len, base, size, offsets },
+    }
 }

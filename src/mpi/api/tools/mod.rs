@@ -20,6 +20,7 @@ use crate::api::handler::{HandlerTable, handlers};
 use crate::arguments::*;
 use crate::constants as c;
 use crate::error::{MpiError, Result};
+use crate::image::persist;
 
 pub const TABLES: &[HandlerTable] = &[TABLE, query::TABLE, control::TABLE, performance::TABLE];
 
@@ -60,4 +61,10 @@ fn finalize(cx: &mut CallContext<'_>, _args: MPI_T_finalize) -> Result<()> {
 /// Fails unless the interface is initialised.
 fn state<'a>(cx: &'a mut CallContext<'_>) -> Result<&'a mut ToolsApiState> {
     cx.rank().tools.as_deref_mut().ok_or(MpiError::Code(c::MPI_T_ERR_NOT_INITIALIZED))
+}
+
+persist! {
+    struct ToolsApiState { initializations, control, performance }
+    if |it| it.initializations > 0
+        && it.control.iter().all(|(_, index)| *index < catalog::CONTROL_VARIABLES.len())
 }

@@ -14,6 +14,7 @@ use crate::engine::{RankEndpoint, RankTraffic};
 use crate::error::{MpiError, Result};
 use crate::group::ProcessGroup;
 use crate::handles::HandleTable;
+use crate::image::persist;
 
 pub const TABLE: HandlerTable = handlers! {
     MPI_T_pvar_session_create => Now(create_session),
@@ -223,4 +224,10 @@ fn write(cx: &mut CallContext<'_>, args: MPI_T_pvar_write) -> Result<()> {
     let measurement = state(cx)?.performance.measurement(args.session, args.handle)?;
     measurement.values = values.into_iter().map(i64::cast_unsigned).collect();
     Ok(())
+}
+
+persist! { struct PerformanceSessions { sessions, measurements } }
+persist! {
+    struct Measurement { session, variable, destinations, values, baseline }
+    if |it| it.variable < PERFORMANCE_VARIABLES.len()
 }

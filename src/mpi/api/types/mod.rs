@@ -14,6 +14,7 @@ use crate::api::handler::{HandlerTable, handlers};
 use crate::constants as c;
 use crate::error::{MpiError, Result, error};
 use crate::handles::HandleTable;
+use crate::image::{ImageReader, ImageWriter, Persist, Restored, persist};
 use crate::types::{BasicType, Datatype, TypeBudget};
 
 pub const TABLE: HandlerTable = handlers! {
@@ -185,4 +186,18 @@ fn write_output(cx: &CallContext<'_>, address: u32, value: i64, wide: bool) -> R
         return error(c::MPI_ERR_ARG, "an output argument is a null pointer");
     }
     cx.memory().write_array(address, &[value], wide)
+}
+
+persist! { struct TypeEntry { datatype, committed, permanent, name } }
+
+impl Persist for DatatypeApiState {
+    fn save(&self, image: &mut ImageWriter) {
+        let Self { derived, predefined, f90, budget: _ } = self;
+        image.write(derived).write(predefined).write(f90);
+    }
+
+    fn restore(image: &mut ImageReader) -> Restored<Self> {
+        let (derived, predefined, f90) = image.read()?;
+        Ok(Self { derived, predefined, f90, budget: image.type_budget.clone() })
+    }
 }

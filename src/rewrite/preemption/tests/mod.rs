@@ -1,12 +1,11 @@
 //! Compares modules with and without safepoints. `instance::tests::fairness` cancels real calls.
 
-mod generator;
-
 use wasmtime::{
     Caller, Config, Engine, Instance, Linker, Module, Result, Store, Trap, WasmParams, WasmResults,
 };
 
 use super::layout::{BUDGET, BUDGET_EXPORT, CHECK_IMPORT, IMPORT_MODULE, YIELD_IMPORT};
+use crate::generator;
 use crate::index::ModuleIndex;
 
 const SEEDS: u64 = 40;

@@ -48,6 +48,21 @@ async fn only_requested_and_changed_chunks_are_transferred() {
 }
 
 #[tokio::test]
+async fn a_refresh_of_many_fragments_fetches_each_chunk_once() {
+    let world = TierFixture::new();
+    let bytes = pattern(7 * MIB + 5);
+    world.memory.put(&key("k"), &bytes);
+    let node = world.node();
+    let host = call(&node);
+    let map = MappedValue::get(&host, "k").await.unwrap();
+    map.poke(CHUNK, &vec![1; bytes.len() - CHUNK as usize]);
+    world.memory.moved();
+    host.pull("k", PullScope::All).await.unwrap();
+    assert_eq!(world.memory.moved(), (bytes.len() as u64 - CHUNK, 0));
+    assert!(map.peek() == bytes);
+}
+
+#[tokio::test]
 async fn a_pull_restarts_when_its_version_expires() {
     let world = TierFixture::new();
     let bytes = pattern(5 * MIB);

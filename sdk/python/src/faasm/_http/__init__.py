@@ -3,7 +3,7 @@
 | Module | Purpose |
 |---|---|
 | `config`, `user_files` | Which cluster to use, by the rules of the command line |
-| `local_node` | The `faasm` binary, and a temporary node |
+| `binary`, `local_node` | The `faasm` binary, and a temporary node |
 | `node`, `cluster` | The nodes, their health and their discovery |
 | `blocking`, `response` | Ordinary requests, on the caller's thread |
 | `call`, `connection` | One invocation, and the non-blocking connection that carries it |

@@ -11,13 +11,13 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from .._call import CallOptions
-from ..errors import NotSupportedError, TimedOutError
+from ..errors import NotSupportedError
 from .actors import HttpActors, messages_path
+from .binary import find_binary, run_command
 from .blocking import BlockingClient, Request
 from .call import Call, invocation_path, scheduling_query
 from .cluster import Cluster
 from .config import Target
-from .local_node import find_binary
 from .loop import EventLoop
 from .messages import Message
 from .objects import HttpObjects
@@ -28,8 +28,6 @@ if TYPE_CHECKING:
     from .._call import Bytes, OnDone, OnLog
 
 MAX_CACHED_PATHS = 1024
-# A command may have to build the Python runtime.
-COMMAND_TIMEOUT = 2 * 3600
 
 
 class Capacity(NamedTuple):
@@ -176,12 +174,7 @@ class HttpBackend(HttpState, HttpObjects, HttpActors):
             self._paths.clear()
         return answer
 
-    def command(
-        self,
-        args: Sequence[str | os.PathLike[str]],
-        input: bytes | None = None,
-        cwd: str | os.PathLike[str] | None = None,
-    ) -> subprocess.CompletedProcess[bytes]:
+    def command(self, args: Sequence[str], on_progress: Callable[[str], None]) -> subprocess.CompletedProcess[bytes]:
         """Runs the `faasm` binary against this cluster, and captures its output. The exit code is not checked."""
         node = self.cluster.choose()
         if node is None:
@@ -189,19 +182,7 @@ class HttpBackend(HttpState, HttpObjects, HttpActors):
         # The token goes into the environment, because other users can read arguments.
         target = self.cluster.target
         selection = {"FAASM_CLUSTER": node.url, "FAASM_TOKEN": target.token or "", "FAASM_CA": str(target.ca or "")}
-        command = [find_binary("deploying a function"), *args]
-        try:
-            return subprocess.run(
-                command,
-                input=input or b"",
-                cwd=cwd,
-                env={**os.environ, **selection},
-                capture_output=True,
-                timeout=COMMAND_TIMEOUT,
-                check=False,
-            )
-        except subprocess.TimeoutExpired as error:
-            raise TimedOutError(str(error)) from None
+        return run_command([find_binary("deploying a function"), *args], {**os.environ, **selection}, on_progress)
 
     def on_close(self, callback: Callable[[], object]) -> None:
         """Registers a callback for shutdown. It can still send requests, and does not run in a forked child."""

@@ -1,4 +1,4 @@
-"""The `faasm` binary, and a temporary node that lives as long as this process."""
+"""A temporary node that lives as long as this process."""
 
 from __future__ import annotations
 
@@ -6,30 +6,18 @@ import contextlib
 import json
 import os
 import selectors
-import shutil
 import subprocess
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
 from ..errors import UnavailableError
+from .binary import find_binary
 from .config import Target
 
 # Generous: the node only has to elect itself.
 START_TIMEOUT = 60
 STOP_TIMEOUT = 5
-
-
-def find_binary(purpose: str) -> str:
-    """Returns the binary that `FAASM` names, else the one in `PATH`. `purpose` is for the error."""
-    name = os.environ.get("FAASM") or "faasm"
-    found = shutil.which(name)
-    if found is None:
-        raise UnavailableError(
-            f"{purpose} requires the faasm command, but `{name}` was not found or is not executable; "
-            "install it in PATH, or set FAASM to its path"
-        )
-    return os.path.abspath(found)
 
 
 class LocalNode:

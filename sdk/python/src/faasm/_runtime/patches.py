@@ -48,6 +48,8 @@ def install() -> None:
     _patches["django.test.client"] = frameworks.patch_django_testing
     _patches["joblib.parallel"] = joblib_backends.patch
     _patches["numpy._core._ufunc_config"] = _warn_about_error_modes
+    # WASI has no other ids, and libraries only use them to tell threads apart.
+    _thread.get_native_id = _thread.get_ident
     if not _faasm.HAS_THREADS:
         for name in ("start_new", "start_new_thread", "start_joinable_thread"):
             setattr(_thread, name, _reject_thread)
@@ -102,10 +104,12 @@ def _warn_about_error_modes(config: Any) -> None:
     import warnings
 
     original = config._make_extobj
+    # These modules check only integers in this way, or also test their results.
+    unaffected = ("numpy.", "pandas.", "scipy.interpolate.", "scipy.optimize.", "scipy.stats._stats_py")
 
     def make_extobj(**modes: object) -> object:
         is_checked = "raise" in modes.values() or "call" in modes.values()
-        if is_checked and not sys._getframe(2).f_globals.get("__name__", "").startswith("numpy."):
+        if is_checked and not sys._getframe(2).f_globals.get("__name__", "").startswith(unaffected):
             message = "numpy cannot detect floating-point errors in WebAssembly; test results with np.isfinite"
             warnings.warn(message, RuntimeWarning, stacklevel=3)
         return original(**modes)

@@ -261,7 +261,7 @@ class Deployer:
         """Returns the command's error, if it failed."""
         with tempfile.TemporaryDirectory(prefix="faasm-tasks-") as directory:
             project.write(Path(directory), variant, with_optional, self._file_server)
-            done = self._backend.command(["--json", "upload", name, directory])
+            done = self._backend.command(["--json", "upload", name, directory], progress.note)
         messages: str = done.stderr.decode("utf-8", "replace")
         if done.returncode:
             return messages.strip().replace("faasm: error: ", "") or f"faasm exited with status {done.returncode}"

@@ -23,6 +23,10 @@ class Distribution(NamedTuple):
     version: str
     is_pure: bool
 
+    def requirement(self) -> str:
+        """Pins this version. For native code, the comment lets the builder choose the version that it supports."""
+        return f"{self.name}=={self.version}" + ("" if self.is_pure else "  # preferred")
+
 
 def name_of(requirement: str) -> str:
     """Returns the normalized name of the distribution in a requirement."""
@@ -111,5 +115,5 @@ def choose_requirements(
     listed = {name_of(line) for line in project}
     # Nothing tells which distribution has a module that is not installed, unless their names are the same.
     wanted = listed if unknown - chosen - listed and not explicit else unknown | {item.name for item in installed}
-    pins = [f"{item.name}=={item.version}" for item in installed if item.name not in chosen | listed]
+    pins = [item.requirement() for item in installed if item.name not in chosen | listed]
     return sorted({*explicit, *pins, *(line for line in project if name_of(line) in wanted)})

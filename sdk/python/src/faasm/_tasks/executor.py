@@ -6,6 +6,7 @@ import collections
 import concurrent.futures
 import functools
 import itertools
+import sys
 import threading
 from collections.abc import Callable, Iterable, Iterator, Sized
 from typing import Any, TypeVar
@@ -18,6 +19,8 @@ from .runner import Batch, label_of
 
 T = TypeVar("T")
 Gate = concurrent.futures.Future[None]
+# One runs, while the data of the other is in transit.
+_TASKS_PER_CORE = 2
 
 
 def _run_chunk(function: Callable[..., T], chunk: list[tuple[Any, ...]]) -> list[T]:
@@ -61,12 +64,19 @@ class Executor(concurrent.futures.Executor):
         self._initializer = initializer
         self._initargs = initargs
         self._initialized: tuple[Any, Any] = (None, None)
-        self._max_workers = max_workers
+        self._limit = max_workers
         self._lock = threading.Lock()
         self._is_shut_down = False
         self._futures: dict[concurrent.futures.Future[Any], None] = {}
         # The tasks beyond `max_workers`, each with the future that holds it back.
         self._gates: collections.OrderedDict[concurrent.futures.Future[Any], Gate] = collections.OrderedDict()
+
+    @property
+    def _max_workers(self) -> int:
+        """Dask keeps this many tasks in flight. Its default would be the number of the driver's cores."""
+        dask = sys.modules.get("dask.config")
+        configured = dask.get("num_workers", None) if dask else None
+        return self._limit or configured or _TASKS_PER_CORE * runner().target.limits().cores
 
     def submit(self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> ObjectRef[T]:
         """Submits `fn(*args, **kwargs)` as a task."""
@@ -89,7 +99,7 @@ class Executor(concurrent.futures.Executor):
     def _submit(self, function: Any, args: tuple[Any, ...], kwargs: dict[str, Any], options: Options) -> ObjectRef[Any]:
         if self._is_shut_down:
             raise RuntimeError("cannot schedule new futures after shutdown")
-        gate = None if self._max_workers is None else Gate()
+        gate = None if self._limit is None else Gate()
         future = runner().submit(self._initialize_first(function), args, kwargs, options, gate)
         future._kept = []
         with self._lock:
@@ -107,9 +117,9 @@ class Executor(concurrent.futures.Executor):
         self._open_gates()
 
     def _open_gates(self) -> None:
-        while self._max_workers is not None:
+        while self._limit is not None:
             with self._lock:
-                if not self._gates or len(self._futures) - len(self._gates) >= self._max_workers:
+                if not self._gates or len(self._futures) - len(self._gates) >= self._limit:
                     return
                 _, gate = self._gates.popitem(last=False)
             gate.set_result(None)

@@ -17,6 +17,7 @@ from .dependencies import COMMON_MODULES
 from .distributions import Distribution, find_distribution
 from .errors import DeploymentError
 from .loaded_code import edited_function, parse
+from .own_extensions import requirement_for
 
 _PROVIDED = {"faasm", "pyfaasm", "__main__", "__mp_main__", "__future__"}
 # These are part of the numpy runtime, whatever version the driver has.
@@ -85,6 +86,8 @@ class Modules:
     distributions: dict[Distribution, bool] = dataclasses.field(default_factory=dict)
     # Top-level modules that the driver does not have.
     missing: set[str] = dataclasses.field(default_factory=set)
+    # The requirements that build the user's own extension modules, each with whether it is certainly needed.
+    extensions: dict[str, bool] = dataclasses.field(default_factory=dict)
     uses_numpy: bool = False
 
     @classmethod
@@ -140,6 +143,9 @@ class Modules:
             self._preload(name)
         elif origin is not None and (distribution := find_distribution(origin)) is not None:
             self.distributions[distribution] = is_certain or self.distributions.get(distribution, False)
+            self._preload(name)
+        elif origin is not None and origin.suffix == ".so" and (requirement := requirement_for(origin)):
+            self.extensions[requirement] = is_certain or self.extensions.get(requirement, False)
             self._preload(name)
         elif origin is not None:
             return self._add_own(name, spec, origin, is_certain)

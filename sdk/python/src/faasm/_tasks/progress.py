@@ -43,6 +43,13 @@ def erase() -> None:
         _write("\r\x1b[K")
 
 
+def note(line: str) -> None:
+    """Prints a line that stays, also in a notebook or a log."""
+    if sys.stderr is not None:
+        erase()
+        _write(f"{line}\n")
+
+
 class Bar:
     """The progress of one map."""
 

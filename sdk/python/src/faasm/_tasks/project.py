@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from .._driver_files.protocol import HOST, NODE_ROOT, PROJECT
-from .._http.local_node import find_binary
+from .._http.binary import find_binary
 from .._imports import source_of
 from .distributions import choose_requirements, read_requirements
 from .errors import DeploymentError
@@ -166,7 +166,8 @@ class Project:
         ]
         explicit = _explicit_requirements(self._defaults.requirements + variant.requirements)
         missing = modules.missing if with_optional else ()
-        return files, choose_requirements(installed, missing, explicit, script_directory())
+        own = sorted(item for item, is_certain in modules.extensions.items() if is_certain or with_optional)
+        return files, choose_requirements(installed, missing, explicit, script_directory()) + own
 
     def has_optional_requirements(self, variant: Variant) -> bool:
         """Tells whether some requirements serve only imports that may never run."""

@@ -1,4 +1,4 @@
-"""Utilities for actors, with the names and the behaviour of those in `ray.util`."""
+"""Utilities for actors and joblib, with the names and the behaviour of those in `ray.util`."""
 
 from .._actors.classes import list_named_actors
 from . import queue

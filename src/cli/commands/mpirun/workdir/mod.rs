@@ -338,6 +338,11 @@ impl JobWorkdir {
         }
     }
 
+    /// Whether this is what was last exchanged at `path`.
+    pub fn was_synced(&self, path: &Path, content: &[u8]) -> bool {
+        self.synced.get(path) == Some(&xxh3_64(content))
+    }
+
     fn is_unchanged_since_sync(&self, path: &Path) -> bool {
         let known = self.synced.get(path);
         known.is_some_and(|known| fs::read(path).is_ok_and(|bytes| xxh3_64(&bytes) == *known))
@@ -396,7 +401,7 @@ impl JobWorkdir {
         if let Some(target) = file.target.as_ref().filter(|_| !self.is_behind_link(&path)) {
             return self.link(&path, target).map_err(|error| failed(error, &path));
         }
-        let is_same = self.synced.get(&path) == Some(&xxh3_64(&file.content));
+        let is_same = self.was_synced(&path, &file.content);
         if is_same && path.is_file() && !self.is_behind_link(&path) {
             return set_executable(&path, file.mode).map_err(|error| failed(error, &path));
         }

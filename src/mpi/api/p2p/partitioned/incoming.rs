@@ -16,6 +16,7 @@ use crate::engine::{
     MatchPattern, MemorySpan, RankEndpoint, RankRequest, ReceiveTarget, RequestStatus,
 };
 use crate::error::{Result, error};
+use crate::image::ImageWriter;
 use crate::types::Datatype;
 
 use super::super::{PersistentOperation, check, status};
@@ -88,6 +89,10 @@ impl PartitionedReceive {
 }
 
 impl PersistentOperation for PartitionedReceive {
+    fn save_with_kind(&self, image: &mut ImageWriter) {
+        image.reject("has a partitioned request");
+    }
+
     fn start(&self, cx: &mut CallContext<'_>) -> Result<Arc<RankRequest>> {
         let request = RankRequest::pending();
         let round = Arc::new(ReceiveRound { request: request.clone(), arrived: OnceLock::new() });

@@ -13,6 +13,7 @@ use crate::engine::{
     Envelope, MemorySpan, RankRequest, RequestStatus, SendCompletion, SendPayload,
 };
 use crate::error::{Result, error};
+use crate::image::ImageWriter;
 
 use super::super::PersistentOperation;
 use super::super::check;
@@ -61,6 +62,10 @@ impl PartitionedSend {
 }
 
 impl PersistentOperation for PartitionedSend {
+    fn save_with_kind(&self, image: &mut ImageWriter) {
+        image.reject("has a partitioned request");
+    }
+
     fn start(&self, _cx: &mut CallContext<'_>) -> Result<Arc<RankRequest>> {
         let request = RankRequest::pending();
         if self.partitions == 0 || self.destination.is_none() {

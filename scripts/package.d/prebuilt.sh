@@ -1,0 +1,93 @@
+#!/usr/bin/env bash
+# The packages with prebuilt runtimes: the wheel, and the Debian package faasm-runtimes. Sourced, never run.
+# shellcheck disable=SC2154 # shares its variables with scripts/package
+set -euo pipefail
+
+# The default limit of package indexes.
+readonly max_wheel_bytes=100000000
+# The only program for the host among the runtimes.
+native_python=$(realpath -m "$faasm_cache/python/native/bin/python3.13")
+
+# Builds what the cache lacks, and writes the directories `runtimes` and `licenses` into DIRECTORY.
+pack_runtimes() ( # DIRECTORY
+    local recipes=$repo/sdk/toolchains names
+    FAASM_CACHE=$(realpath -m "$faasm_cache")
+    export FAASM=$binary FAASM_CACHE
+    unset WASI_SDK_PATH FAASM_TOOLCHAIN FAASM_PYTHON_RUNTIME
+    "$recipes/c/build"
+    "$recipes/lapack/build" --all
+    "$recipes/python/build" --with numpy
+    mkdir "$work/wheels"
+    if [ "$python_packages" != none ]; then
+        IFS=, read -ra names <<<"$python_packages"
+        "$repo/sdk/python/tools/build" --wheels "$work/wheels" "${names[@]}"
+    fi
+    python3 "$parts/runtimes.py" --python "$FAASM_CACHE/python" --wheels "$work/wheels" --cache "$target/runtimes" \
+        --out "$1" "$("$recipes/c/build" --directory)" "$("$recipes/lapack/build" --directory)"
+)
+
+# Prints the oldest version of glibc with which all the programs run.
+required_glibc() { # PROGRAM...
+    objdump --private-headers "$@" | grep -oP '\bGLIBC_\K2\.\d+' | sort -V | tail -n 1
+}
+
+# Builds the client's own project, with the binary and the runtimes added. Prints the path of the wheel.
+build_wheel() { # BINARY OUTPUT_DIRECTORY
+    local project=$work/wheel python=$faasm_cache/wheel-tools/bin/python3 licenses glibc name size
+    install_wheel_tools
+    pack_runtimes "$project"
+    python3 -X utf8 "$parts/crate_licenses.py" >"$project/licenses/rust-crates.txt"
+    mv "$project/licenses" "$project/bundled"
+    cp -r "$repo"/sdk/python/{src,README.md} "$repo/LICENSE" "$1" "$project"
+    # hatchling's patterns are not recursive.
+    licenses=$(cd "$project" && find LICENSE bundled -type f -printf '"%p", ')
+    sed "/^license = /a license-files = [$licenses]" "$repo/sdk/python/pyproject.toml" - \
+        >"$project/pyproject.toml" <<'TOML'
+
+[tool.hatch.build.targets.wheel.shared-scripts]
+faasm = "faasm"
+
+[tool.hatch.build.targets.wheel.shared-data]
+runtimes = "lib/faasm/runtimes"
+TOML
+    glibc=$(required_glibc "$1" "$native_python")
+    python=$(realpath --no-symlinks "$python")
+    (cd "$project" && "$python" -m hatchling build --target wheel >/dev/null)
+    name=$("$python" -m wheel tags --platform-tag "manylinux_${glibc/./_}_$(uname -m)" "$project"/dist/*.whl)
+    [[ $name == "faasm-$version-"* ]] || fail "$name cannot contain a binary of version $version"
+    size=$(stat -c %s "$project/dist/$name")
+    [ "$size" -lt $max_wheel_bytes ] ||
+        fail "the wheel has $size bytes, which exceeds $max_wheel_bytes; use a release binary, or fewer --packages"
+    install -D -m 0644 "$project/dist/$name" "$2/$name"
+    echo "$2/$name"
+}
+
+# Prints the path of the package.
+build_runtimes_package() { # OUTPUT_DIRECTORY
+    local tree=$work/faasm-runtimes architecture glibc
+    local documents=$tree/usr/share/doc/faasm-runtimes
+    architecture=$(dpkg --print-architecture)
+    mkdir -p "$tree/DEBIAN" "$documents" "$1"
+    pack_runtimes "$tree/usr/lib/faasm"
+    mv "$tree/usr/lib/faasm/licenses" "$documents"
+    echo "The licence of each component is in /usr/share/doc/faasm-runtimes/licenses." >"$documents/copyright"
+    (cd "$tree" && find usr -type f -print0 | sort -z | xargs -0 md5sum >DEBIAN/md5sums)
+    glibc=$(required_glibc "$native_python")
+    cat >"$tree/DEBIAN/control" <<CONTROL
+Package: faasm-runtimes
+Version: $version
+Architecture: $architecture
+Maintainer: $maintainer
+Installed-Size: $(du -sk "$tree" | cut -f 1)
+Depends: faasm (= $version), libc6 (>= $glibc)
+Recommends: curl, python3
+Section: devel
+Priority: optional
+Description: prebuilt runtimes for faasm functions
+ CPython with numpy and other native packages, the C and C++ libraries, BLAS and
+ LAPACK, all for WebAssembly. Only machines that build functions need them.
+CONTROL
+    # The archives are already compressed.
+    dpkg-deb --root-owner-group -Zgzip -z1 --build "$tree" "$1/faasm-runtimes_${version}_$architecture.deb" >/dev/null
+    echo "$1/faasm-runtimes_${version}_$architecture.deb"
+}

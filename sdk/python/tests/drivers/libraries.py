@@ -1,0 +1,84 @@
+"""Dask and joblib on a cluster, compared with their own schedulers."""
+
+import multiprocessing
+import threading
+import time
+import unittest
+from importlib.metadata import version
+
+import dask
+import dask.bag
+from joblib import Parallel, delayed, effective_n_jobs, parallel_config
+
+import faasm
+from faasm.util.joblib import register_faasm
+
+register_faasm()
+# Otherwise each package that a test adds would cause another installation.
+faasm.init(runtime_env={"pip": [f"{name}=={version(name)}" for name in ("dask", "joblib", "toolz")]})
+
+
+def scale(value: int, table: list[int], factor: int = 1) -> int:
+    return table[value] * factor
+
+
+class Dask(unittest.TestCase):
+    def test_graphs_run_in_the_cluster_and_give_the_local_results(self) -> None:
+        squares = dask.delayed(sum)([dask.delayed(lambda x: x * x)(x) for x in range(10)])
+        counts = dask.bag.from_sequence(range(100), npartitions=4).map(lambda x: x % 7).frequencies()
+        place = dask.delayed(faasm.in_function)()
+        with faasm.Executor() as executor, dask.config.set(scheduler=executor):
+            self.assertEqual(dask.compute(squares, counts), dask.compute(squares, counts, scheduler="sync"))
+            self.assertTrue(place.compute())
+            self.assertRaises(ZeroDivisionError, (squares / 0).compute)
+
+    def test_the_cluster_determines_how_many_tasks_are_in_flight(self) -> None:
+        for limit, expected in [(None, 2 * faasm.cluster_resources()["CPU"]), (3, 3)]:
+            self.assertEqual(dask.base.get_scheduler(scheduler=faasm.Executor(limit)).args[1], expected)
+
+
+class Joblib(unittest.TestCase):
+    def test_jobs_run_in_the_cluster_and_give_the_local_results(self) -> None:
+        table = list(range(30_000))
+        jobs = [delayed(scale)(x, table, factor=x) for x in range(60)]
+        expected = Parallel()(jobs)
+        with parallel_config(backend="faasm", retries=1):
+            self.assertEqual(effective_n_jobs(-1), max(2, faasm.cluster_resources()["CPU"]))
+            self.assertEqual(Parallel()(iter(jobs)), expected)
+            self.assertEqual(sorted(Parallel(return_as="generator_unordered", batch_size=7)(jobs)), expected)
+            self.assertEqual(Parallel()([delayed(faasm.in_function)()]), [True])
+            self.assertEqual(Parallel()([delayed(faasm.get)(faasm.put(7))]), [7])
+
+    def test_a_failure_cancels_the_other_jobs_and_leaves_the_backend_usable(self) -> None:
+        with Parallel(2, backend="faasm") as parallel:
+            for _ in range(2):  # Otherwise the two sleeping jobs would occupy both workers.
+                self.assertRaises(ValueError, parallel, [delayed(time.sleep)(3600), delayed(int)("x")])
+            self.assertEqual(parallel([delayed(abs)(-1)]), [1])
+
+    def test_a_failure_spares_another_parallel_with_the_same_backend(self) -> None:
+        with parallel_config(backend="faasm"):
+            failing = Parallel(return_as="generator")([delayed(int)("x")])
+            other = Parallel(return_as="generator")([delayed(time.sleep)(0.5)])
+            self.assertRaises(ValueError, list, failing)
+            self.assertEqual(list(other), [None])
+
+    def test_a_late_job_that_cannot_be_sent_raises(self) -> None:
+        jobs = (delayed(str)(value) for value in [*range(20), threading.Lock()])
+        self.assertRaises(faasm.SerializationError, Parallel(2, backend="faasm", batch_size=1), jobs)
+
+    def test_the_timeout_applies(self) -> None:
+        parallel = Parallel(backend="faasm", timeout=0.1)
+        self.assertRaises(multiprocessing.TimeoutError, parallel, [delayed(time.sleep)(3600)])
+
+    def test_a_task_can_use_the_backend(self) -> None:
+        @faasm.function
+        def outer() -> list[int]:
+            register_faasm()
+            with parallel_config(backend="faasm"):
+                return Parallel(2)(delayed(abs)(-x) for x in range(20))
+
+        self.assertEqual(outer.remote().result(), list(range(20)))
+
+
+if __name__ == "__main__":
+    unittest.main()

@@ -1,0 +1,23 @@
+cimport numpy as cnp
+from libc.stdlib cimport labs
+
+cnp.import_array()
+
+ctypedef fused integer:
+    long
+    long long
+
+
+cdef integer twice(integer value):
+    return 2 * value
+
+
+def total(long[:] values):
+    cdef long result = 0, index
+    for index in range(values.shape[0]):
+        result += labs(values[index])
+    return twice(result)
+
+
+def last_index(cnp.ndarray[cnp.intp_t] indices):
+    return indices[indices.shape[0] - 1]

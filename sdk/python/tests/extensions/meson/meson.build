@@ -1,0 +1,3 @@
+project('loops', 'c', 'cython')
+python = import('python').find_installation(pure: false)
+python.extension_module('loops', 'loops.pyx', dependencies: dependency('numpy'), install: true)

@@ -1,0 +1,105 @@
+"""Links extension modules into an interpreter."""
+
+import os
+import re
+import subprocess
+import tempfile
+from pathlib import Path
+from typing import Any
+
+from .. import native
+from ..messages import BuildError, note, warn
+from ..native import Extension
+from ..runtime import CROSS_FILES, LAUNCHER, Runtime
+from . import bundles, recipes
+from .build_log import summarize
+
+# The first use of the compiler may download it, and compile the SDK's library.
+TIMEOUT_SECONDS = 3600
+MAX_REPORTED_SYMBOLS = 10
+ERRNO_WARNING = re.compile(r"warning: (\S+).* uses EDOM, but sqrt does not set errno")
+
+
+def find_archiver() -> str:
+    """Returns the path of the toolchain's `ar`."""
+    return _query_compiler("-print-prog-name=llvm-ar")
+
+
+def _run_compiler(arguments: list[str | Path], **options: Any) -> subprocess.CompletedProcess[bytes]:
+    try:
+        return subprocess.run([os.environ["FAASM"], "cc", *arguments], timeout=TIMEOUT_SECONDS, check=False, **options)
+    except subprocess.TimeoutExpired:
+        raise BuildError(f"the compiler did not finish within {TIMEOUT_SECONDS} s") from None
+
+
+def _query_compiler(option: str) -> str:
+    # This installs the compiler if faasm came with prebuilt libraries, and shows the progress on stderr.
+    done = _run_compiler([option], stdout=subprocess.PIPE)
+    if done.returncode:
+        raise BuildError("packages with native code need the C toolchain; run `faasm setup --lang c`")
+    return os.fsdecode(done.stdout.strip())
+
+
+def interpreter(extensions: list[Extension], runtime: Runtime, with_numpy: bool, with_threads: bool) -> bytes:
+    """Returns the module of an interpreter that contains the extensions."""
+    prefix = runtime.prefix
+    if not all((prefix / f"lib/lib{name}.a").is_file() for name in ("dynload", "gz")):
+        raise BuildError("this Python runtime cannot load extension modules; run `faasm setup --lang python`")
+    _query_compiler("--print-toolchain")
+    note(f"linking an interpreter with {', '.join(sorted({it.package for it in extensions}))}")
+    # The options follow link_interpreter in sdk/toolchains/python/cpython.sh.
+    command: list[str | Path] = ["-O2", "-DNDEBUG", "-fexceptions", "-o", "python.wasm"]
+    command += [f"-I{prefix}/include/{it}" for it in ("python3.13", "python3.13/internal", "")]
+    command += [*sorted(LAUNCHER.glob("*.c")), CROSS_FILES / "loader.c", f"-I{CROSS_FILES}"]
+    command += ["-DFAASM_PYTHON_THREADS"] if with_threads else []
+    archives = [prefix / f"lib/lib{name}.a" for name in (["dynload", "numpy"] if with_numpy else ["dynload"])]
+    command += ["-Wl,--whole-archive", *archives, "-Wl,--no-whole-archive", f"-L{prefix}/lib"]
+    command += ["-lgz", "-llapack"] if with_numpy else ["-lgz"]
+    environment = os.environ | {"FAASM_CC_THREADS": "yes" if with_threads else "no"}
+    with tempfile.TemporaryDirectory() as scratch:
+        command += [*_write_inputs(extensions, Path(scratch)), f"@{CROSS_FILES.parent / 'link.rsp'}", "-lstdc++"]
+        _check(_run_compiler(command, cwd=scratch, env=environment, capture_output=True), extensions)
+        return Path(scratch, "python.wasm").read_bytes()
+
+
+def _write_inputs(extensions: list[Extension], directory: Path) -> list[str]:
+    """Writes the isolated objects and the table that loader.h declares, and returns the arguments that link them."""
+    objects, libraries = [], set()
+    declarations, entries = ['#include "loader.h"'], []
+    for extension in extensions:
+        symbol, module = extension.symbol, native.module_name(extension.path)
+        try:
+            bundle = bundles.decode(extension.bundle)
+            bundle.isolate(f"PyInit_{module.rpartition('.')[2]}".encode(), symbol.encode())
+            constructors = bundle.defer_constructors(symbol)
+        except (ValueError, IndexError, OverflowError) as error:
+            raise BuildError(f"{extension.package}: {module} is not a valid extension module: {error}") from None
+        libraries.update(bundle.libraries)
+        for index, member in enumerate(bundle.objects):
+            objects.append(f"{symbol}-{index}.o")
+            (directory / objects[-1]).write_bytes(member.encode())
+        calls = " ".join(f"CALL_IF_LINKED({name})" for name in constructors)
+        declarations.append(f"void *{symbol}(void);\nstatic void construct_{symbol}(void) {{ {calls} }}")
+        entries.append(f'{{"{symbol}", construct_{symbol}, {symbol}}},')
+    table = [*declarations, "struct Extension faasm_py_extensions[] = {", *entries, "{0}};"]
+    (directory / "extensions.c").write_text("\n".join(table), encoding="utf-8")
+    return ["extensions.c", *objects, *(f"-l{name}" for name in bundles.SHARED_LIBRARIES if name in libraries)]
+
+
+def _check(done: subprocess.CompletedProcess[bytes], extensions: list[Extension]) -> None:
+    """Reports the linker's messages in terms of packages. It only warns about an undefined function."""
+    output = done.stderr.decode(errors="replace")
+    owners = {it.symbol: f"{it.package} (module {native.module_name(it.path)})" for it in extensions}
+    output = re.sub(r"\S*?(extension_[0-9a-f]+)-\d+\.o", lambda match: owners[match[1]], output)
+    undefined = sorted(set(re.findall(r"(?:warning|error): (.*undefined symbol: .*)", output)))
+    if undefined or done.returncode:
+        log = Path(os.environ["FAASM_CACHE"], "python-wheels/logs/link.log")
+        log.parent.mkdir(parents=True, exist_ok=True)
+        log.write_text(output, encoding="utf-8")
+        causes = "".join(f"\n  {line}" for line in undefined[:MAX_REPORTED_SYMBOLS]) or summarize(output)
+        raise BuildError(f"failed to link the extension modules:{causes}\nThe log is {log}")
+    # Neither CPython nor a package with a recipe depends on the errno of an extension's sqrt.
+    unknown = {it.package for it in extensions} - recipes.all_recipes().keys()
+    for line in filter(None, output.splitlines()):
+        if not (errno := ERRNO_WARNING.search(line)) or errno[1] in unknown:
+            warn(line.removeprefix("faasm-cc: warning: "))

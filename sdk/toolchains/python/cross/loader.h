@@ -1,0 +1,19 @@
+// The table of an interpreter's extension modules, which the builder generates.
+#pragma once
+
+struct Extension {
+    // The content of the module's file.
+    const char *symbol;
+    // Runs the module's static constructors. It is NULL once they have run.
+    void (*construct)(void);
+    // The module's PyInit function.
+    void *(*initialize)(void);
+};
+
+// Ends with an entry whose symbol is NULL.
+extern struct Extension faasm_py_extensions[];
+
+#define CALL_IF_LINKED(name) \
+    extern void name(void) __attribute__((weak)); \
+    if (name) \
+        name();

@@ -1,0 +1,12 @@
+# For the C libraries of recipes. They find each other and the libraries of the interpreter, but none of this machine's.
+set(CMAKE_SYSTEM_NAME Generic)
+set(CMAKE_SYSTEM_PROCESSOR wasm32)
+set(CMAKE_C_COMPILER wasm-library-cc)
+set(CMAKE_CXX_COMPILER wasm-c++)
+set(CMAKE_AR "{ar}" CACHE FILEPATH "")
+set(CMAKE_RANLIB true CACHE STRING "")
+set(CMAKE_FIND_ROOT_PATH "{libraries}" "{prefix}")
+set(CMAKE_PREFIX_PATH /)
+set(CMAKE_FIND_ROOT_PATH_MODE_INCLUDE ONLY)
+set(CMAKE_FIND_ROOT_PATH_MODE_LIBRARY ONLY)
+set(CMAKE_FIND_ROOT_PATH_MODE_PACKAGE ONLY)

@@ -1,0 +1,112 @@
+//! `faasm suspend` and `faasm resume`.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use clap::Args;
+use faasm_terminal::progress::Progress;
+use faasm_types::id::CallId;
+use tokio::sync::watch;
+
+use super::attach::{JobAttachment, MAX_RESULT_OUTAGE, retry_during_outage};
+use super::job_output;
+use super::stdin::StdinRemainder;
+use super::stdin_replay::StdinReplay;
+use crate::client::ClusterClient;
+use crate::client::follow::{self, PrintOutcome};
+use crate::exit::CliResult;
+use crate::out::table::size;
+use crate::{GlobalArgs, out};
+
+/// Arguments of `faasm suspend`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+If the job cannot be saved, it keeps running, and the error names the rank and the cause.
+
+Example:
+  faasm suspend 0123456789abcdef0123456789abcdef")]
+pub struct SuspendArgs {
+    /// Id of a job that was started with --checkpoint or --checkpoint-every.
+    call: CallId,
+}
+
+/// Arguments of `faasm resume`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+This prints the job's output from its last checkpoint on, and exits with the job's exit code. It
+also attaches to a job that is running or has completed. Interrupting it does not affect the job.
+
+Examples:
+  faasm resume 0123456789abcdef0123456789abcdef --save results
+  faasm resume 0123456789abcdef0123456789abcdef --detach")]
+pub struct ResumeArgs {
+    /// Id of the job.
+    call: CallId,
+    /// Return at once instead of following the job.
+    #[arg(short, long, conflicts_with_all = ["save", "stdin"])]
+    detach: bool,
+    /// Download the files that the ranks wrote to this directory.
+    #[arg(long, value_name = "DIR")]
+    save: Option<PathBuf>,
+    /// Append stdin to the input of rank 0, in place of an mpirun that has exited.
+    #[arg(long)]
+    stdin: bool,
+}
+
+pub fn suspend(globals: &GlobalArgs, args: &SuspendArgs) -> CliResult<()> {
+    let (client, call) = (ClusterClient::find(globals)?, args.call);
+    let waiting = Progress::step("taking a checkpoint");
+    let record = client.suspend_job(call)?;
+    drop(waiting);
+    let at = match record.checkpoints.as_ref().and_then(|history| history.last) {
+        Some(last) => format!("at checkpoint {} ({})", last.number, size(last.bytes)),
+        None => "without a checkpoint; it will start from the beginning".to_owned(),
+    };
+    out::report(globals, &record, format!("Suspended {call} {at}"))
+}
+
+/// Returns the job's exit code.
+pub fn resume(globals: &GlobalArgs, args: &ResumeArgs) -> CliResult<u8> {
+    let (client, call) = (ClusterClient::find(globals)?, args.call.to_string());
+    let mut record = client.call(&call)?;
+    // The job may have completed since its client detached.
+    let is_done = record.phase == "done" && record.checkpoints.is_some();
+    let known = record.checkpoints.take().unwrap_or_default();
+    if !is_done || args.detach {
+        record = client.resume_job(args.call)?;
+    }
+    if args.detach {
+        let done = if known.suspended { "Resumed" } else { "Already running:" };
+        return out::report(globals, &record, format!("{done} {call}")).map(|()| 0);
+    }
+    if let Some(last) = known.last.filter(|last| !last.stdin_closed && !args.stdin && !is_done) {
+        out::note(format_args!(
+            "faasm: the job's stdin is still open, after {} of streamed input; if its mpirun has \
+             exited, use --stdin to send the rest",
+            size(last.stdin_offset)
+        ));
+    }
+    let client = Arc::new(client.with_all_nodes());
+    let (updates, history) = watch::channel(known);
+    if args.stdin {
+        let saved = history.borrow().last.map_or(0, |last| last.stdin_offset);
+        out::note(format_args!(
+            "faasm: warning: if the job has restarted, it has lost the stdin that its mpirun \
+             streamed after the first {saved} bytes"
+        ));
+        let (client, call) = (client.clone(), call.clone());
+        StdinReplay { client, call, history }.spawn(StdinRemainder::open());
+    }
+    if JobAttachment::new(&client, &call, updates).follow()? == PrintOutcome::StdoutClosed {
+        return Ok(0);
+    }
+    let record = retry_during_outage(MAX_RESULT_OUTAGE, || client.call(&call))?;
+    if globals.json {
+        out::json(&record)?;
+    }
+    match &args.save {
+        Some(directory) => job_output::save(&client, &call, directory)?,
+        None => job_output::print_download_hint(&record),
+    }
+    record.result.ok_or_else(|| follow::no_result_error("job", call, record.error))
+}

@@ -1,0 +1,58 @@
+//! What a rank's job and the MPI implementation provide for its checkpoints.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use faasm_types::errno::CallError;
+use futures_util::future::BoxFuture;
+use futures_util::stream::BoxStream;
+
+use crate::InstanceState;
+use crate::host::wasi::saved::WasiSaveError;
+
+/// Why a rank was not saved. Each message completes a sentence that starts with the rank.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum SaveError {
+    #[error("has exited")]
+    Exited,
+    #[error("continued before its memory was copied")]
+    Continued,
+    #[error("has a call stack that is too deep to copy in the available memory")]
+    DeepStack,
+    /// It has something that an image cannot hold.
+    #[error("{0}")]
+    Unsupported(String),
+    #[error(transparent)]
+    Files(#[from] WasiSaveError),
+    #[error("could not be saved: {0}")]
+    Failed(String),
+}
+
+/// A stored rank. Its provider verifies the checksums, and must not block the guest worker that
+/// polls it. An error fails the rank before any of its code runs.
+pub struct RankImage {
+    pub state: BoxFuture<'static, Result<Bytes, CallError>>,
+    /// The chunks that are not zeros, with their indices, in any order.
+    pub memory: BoxStream<'static, Result<(u32, Bytes), CallError>>,
+}
+
+/// Saves and restores the MPI implementation's state of a rank.
+pub trait RankSaver: Send + Sync {
+    /// Runs when all ranks of the node have stopped, and before this one's files are flushed. The
+    /// rank must be able to continue afterwards.
+    fn save<'a>(&self, state: &'a mut InstanceState) -> BoxFuture<'a, Result<SavedMpi, SaveError>>;
+
+    /// Runs after everything else is restored, and before any of the rank's code. It must call
+    /// [`InstanceState::restore_window`] for each shared window.
+    fn restore<'a>(
+        &self,
+        state: &'a mut InstanceState,
+        saved: Bytes,
+    ) -> BoxFuture<'a, Result<(), CallError>>;
+}
+
+pub struct SavedMpi {
+    pub state: Bytes,
+    /// The mappings of the shared windows whose contents belong in this rank's image.
+    pub windows: Vec<Range<u64>>,
+}

@@ -1,0 +1,80 @@
+//! The image of a rank, which has one section for its host state and one for its memory.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use faasm_instance::checkpoint::{MEMORY_CHUNK, RankImage, SavedRank};
+use faasm_job_store::{ImageIndex, ImageSection, JobImages, SEGMENT_BYTES, byte_section};
+use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::{Name, NodeId};
+use faasm_util::clock;
+use faasm_wire::checkpoints::{CheckpointError, CheckpointReply, CheckpointRequest};
+use faasm_wire::mpi::WorldId;
+use futures_util::{FutureExt, StreamExt, TryFutureExt, TryStreamExt, stream};
+
+use crate::Jobs;
+
+const STATE_SECTION: usize = 0;
+const MEMORY_SECTION: usize = 1;
+/// How long a rank tries to reach its launcher, and the pause between two requests.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(20);
+const OPEN_RETRY_DELAY: Duration = Duration::from_millis(100);
+
+const _: () = assert!(MEMORY_CHUNK <= SEGMENT_BYTES, "a chunk of memory is one segment");
+
+/// A chunk of zeros is an empty segment.
+pub fn sections(saved: SavedRank) -> Vec<ImageSection> {
+    let memory = saved.memory;
+    let chunks = (0..memory.chunks()).map(move |chunk| match memory.read(chunk) {
+        Ok(bytes) => Ok(bytes.map_or(Bytes::new(), Bytes::from)),
+        Err(error) => Err(CheckpointError(format!("it {error}"))),
+    });
+    vec![byte_section(saved.state), Box::new(chunks)]
+}
+
+/// Where a rank that restarts finds its image.
+pub struct RankImageSource {
+    pub jobs: Arc<Jobs>,
+    pub launcher: NodeId,
+    pub user: Name,
+    pub world: WorldId,
+    pub rank: u32,
+}
+
+impl RankImageSource {
+    /// Nothing is read until the rank's instance polls the result.
+    pub fn into_image(self) -> RankImage {
+        let for_state = self.open().boxed().shared();
+        let for_memory = for_state.clone();
+        let state = async move {
+            let (images, index) = for_state.await?;
+            Ok(images.bytes(&index, STATE_SECTION).await?)
+        };
+        let memory = async move {
+            let (images, index) = for_memory.await?;
+            let chunks = images.segments(&index, MEMORY_SECTION)?.zip(stream::iter(0..));
+            Ok::<_, CallError>(chunks.map(|(bytes, chunk)| Ok((chunk, bytes?))))
+        };
+        let is_used = |(_, bytes): &(u32, Bytes)| std::future::ready(!bytes.is_empty());
+        let memory = memory.try_flatten_stream().try_filter(is_used).boxed();
+        RankImage { state: state.boxed(), memory }
+    }
+
+    async fn open(self) -> Result<(JobImages, ImageIndex), CallError> {
+        let Self { jobs, launcher, user, world: WorldId { world: call, attempt }, rank } = self;
+        let deadline = clock::now() + OPEN_TIMEOUT;
+        while clock::now() < deadline {
+            let request = CheckpointRequest::Open { attempt, rank };
+            let reply = jobs.checkpoint_request(launcher, call, request).await;
+            if let CheckpointReply::Opened(key, index) = reply {
+                let images =
+                    JobImages { job: jobs.services()?.store.job(user.as_str(), call), key };
+                let index = images.index(index).await?;
+                return Ok((images, index));
+            }
+            tokio::time::sleep(OPEN_RETRY_DELAY).await;
+        }
+        Err(CallError::new(Errno::Unavailable, format!("launcher {launcher} does not respond")))
+    }
+}

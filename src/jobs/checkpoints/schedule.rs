@@ -1,0 +1,136 @@
+//! Decides when a job takes a checkpoint, and whether it continues afterwards. Pure.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::{Duration, Instant};
+
+use faasm_types::id::NodeId;
+use faasm_wire::checkpoints::{CheckpointError, Departure};
+
+/// How long ranks may take to stop, and the least pause after a failure. Both double with each
+/// failure in a row.
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+const FAILURE_DELAY: Duration = Duration::from_secs(1);
+const MAX_DOUBLINGS: u32 = 6;
+/// A node repeats that it is leaving, so a drain that was cancelled expires after this time.
+const DEPARTURE_LEASE: Duration = Duration::from_secs(2);
+/// The number of requests to suspend that are remembered. A forgotten one counts as new.
+const MAX_SUSPENSIONS: usize = 64;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CheckpointCause {
+    Interval,
+    Suspension,
+    Departure(NodeId, Departure),
+}
+
+#[derive(Debug, Default)]
+pub struct CheckpointSchedule {
+    every: Option<Duration>,
+    /// When the ranks started, or the last try ended.
+    since: Option<Instant>,
+    failures: u32,
+    departures: BTreeMap<NodeId, (Departure, Instant)>,
+    /// Each request, and its error once it has failed.
+    suspensions: VecDeque<(u64, Option<CheckpointError>)>,
+}
+
+impl CheckpointSchedule {
+    /// An interval of 0 means none.
+    pub fn new(every_ms: u64) -> Self {
+        Self { every: (every_ms > 0).then(|| Duration::from_millis(every_ms)), ..Self::default() }
+    }
+
+    pub fn on_started(&mut self, now: Instant) {
+        self.since = Some(now);
+    }
+
+    pub fn on_departure(&mut self, node: NodeId, departure: Departure, now: Instant) {
+        let known = self.departures.insert(node, (departure, now + DEPARTURE_LEASE));
+        if known.is_none_or(|(known, until)| known != departure || until <= now) {
+            self.failures = 0;
+        }
+    }
+
+    /// Adds a request unless it is known. Returns its error if it has failed.
+    pub fn suspend(&mut self, request: u64) -> Option<CheckpointError> {
+        if let Some((_, error)) = self.suspensions.iter().find(|(id, _)| *id == request) {
+            return error.clone();
+        }
+        self.suspensions.truncate(MAX_SUSPENSIONS - 1);
+        self.suspensions.push_front((request, None));
+        None
+    }
+
+    pub fn on_finished(
+        &mut self,
+        cause: CheckpointCause,
+        error: Option<&CheckpointError>,
+        now: Instant,
+    ) {
+        self.since = Some(now);
+        self.failures = error.map_or(0, |_| (self.failures + 1).min(MAX_DOUBLINGS));
+        if let (CheckpointCause::Suspension, Some(error)) = (cause, error) {
+            self.suspensions
+                .iter_mut()
+                .for_each(|it| _ = it.1.get_or_insert_with(|| error.clone()));
+        }
+    }
+
+    pub fn stop_timeout(&self) -> Duration {
+        STOP_TIMEOUT * (1 << self.failures)
+    }
+
+    pub fn is_leaving(&self, node: NodeId, now: Instant) -> bool {
+        self.departures.get(&node).is_some_and(|(_, until)| now < *until)
+    }
+
+    pub fn due(&self, now: Instant) -> Option<CheckpointCause> {
+        if self.suspensions.iter().any(|(_, error)| error.is_none()) {
+            return Some(CheckpointCause::Suspension);
+        }
+        let elapsed = self.since.map_or(Duration::ZERO, |at| now.saturating_duration_since(at));
+        let is_delayed = self.failures > 0 && elapsed < FAILURE_DELAY * (1 << self.failures);
+        let leaving = self.departures.iter().filter(|(node, _)| self.is_leaving(**node, now));
+        match leaving.max_by_key(|(_, (departure, _))| *departure == Departure::Shutdown) {
+            _ if is_delayed => None,
+            Some((node, (departure, _))) => Some(CheckpointCause::Departure(*node, *departure)),
+            None => self.is_interval_over(now).then_some(CheckpointCause::Interval),
+        }
+    }
+
+    pub fn is_interval_over(&self, now: Instant) -> bool {
+        let is_over = |(since, every)| now.saturating_duration_since(since) >= every;
+        self.since.zip(self.every).is_some_and(is_over)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::CheckpointCause::{Interval, Suspension};
+    use super::*;
+
+    #[test]
+    fn a_failure_delays_the_next_try_unless_a_node_begins_to_leave() {
+        let (start, mut schedule) = (Instant::now(), CheckpointSchedule::new(100));
+        let at = |ms| start + Duration::from_millis(ms);
+        assert_eq!(schedule.due(at(500)), None, "the job is queued");
+        schedule.on_started(at(500));
+        assert_eq!([599, 600].map(|ms| schedule.due(at(ms))), [None, Some(Interval)]);
+        schedule.on_finished(Interval, Some(&CheckpointError("no".into())), at(1000));
+        assert_eq!([2999, 3000].map(|ms| schedule.due(at(ms))), [None, Some(Interval)]);
+        assert_eq!(schedule.stop_timeout(), 2 * STOP_TIMEOUT);
+        schedule.on_departure(NodeId(2), Departure::Drain, at(1001));
+        let drain = CheckpointCause::Departure(NodeId(2), Departure::Drain);
+        assert_eq!([1001, 3001].map(|ms| schedule.due(at(ms))), [Some(drain), Some(Interval)]);
+    }
+
+    #[test]
+    fn a_failed_suspension_is_reported_and_not_repeated() {
+        let (now, mut schedule) = (Instant::now(), CheckpointSchedule::new(0));
+        let error = CheckpointError::of_rank(3, "has an open socket");
+        assert_eq!((schedule.suspend(1), schedule.due(now)), (None, Some(Suspension)));
+        schedule.on_finished(Suspension, Some(&error), now);
+        assert_eq!((schedule.suspend(1), schedule.due(now)), (Some(error), None));
+        assert_eq!((schedule.suspend(2), schedule.due(now)), (None, Some(Suspension)));
+    }
+}

@@ -1,0 +1,159 @@
+//! The stored state of a job, as the launcher of one attempt sees and changes it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use faasm_blobs::BlobError;
+use faasm_calls::spec::CallSpec;
+use faasm_cipher::CipherKey;
+use faasm_instance::ModuleError;
+use faasm_job_store::{ImageBaseline, JobHeader, JobImages, JobStoreError, StoredJob};
+use faasm_types::errno::{CallError, Errno};
+use faasm_util::clock;
+use faasm_wire::checkpoints::{
+    CheckpointError, CheckpointEventKind, CheckpointId, ImagePart, RankStart,
+};
+use faasm_wire::function::{FunctionEntry, StoredBlob};
+
+use super::CheckpointServices;
+use super::manifest::LauncherImage;
+use super::placement::RankGroups;
+use super::state::JobCheckpoints;
+
+/// How long storing the rewritten module may take.
+const MODULE_TIMEOUT: Duration = Duration::from_secs(60);
+
+pub struct AttemptStorage<'a> {
+    pub services: &'a CheckpointServices,
+    pub state: &'a JobCheckpoints,
+    pub images: JobImages,
+    /// After a failed write, the stored header may differ until the next one succeeds.
+    pub header: JobHeader,
+    /// All parts of the header's checkpoint.
+    pub parts: Vec<ImagePart>,
+    /// That of the launcher's image in that checkpoint.
+    pub baseline: Arc<ImageBaseline>,
+}
+
+/// The associated data of a job's wrapped key.
+fn key_context(job: &StoredJob) -> String {
+    format!("job {}", job.call)
+}
+
+impl CheckpointServices {
+    pub(super) async fn images(
+        &self,
+        job: StoredJob,
+        header: &JobHeader,
+    ) -> Result<JobImages, CallError> {
+        let key = match &header.key {
+            Some(wrapped) => Some(self.consensus.unwrap_key(&key_context(&job), wrapped).await?),
+            None => None,
+        };
+        Ok(JobImages { job, key })
+    }
+
+    /// Rewrites the module of a new job. From then on, its header keeps the blobs alive.
+    async fn create_header(
+        &self,
+        job: &StoredJob,
+        attempt: u32,
+        entry: &FunctionEntry,
+        every_ms: u64,
+    ) -> Result<JobHeader, CallError> {
+        let module = self.functions.resumable_module(entry.wasm).await.map_err(|error| {
+            let is_invalid = matches!(error, ModuleError::Invalid(_));
+            let code = if is_invalid { Errno::Inval } else { Errno::Unavailable };
+            CallError::new(code, format!("failed to prepare the program for checkpoints: {error}"))
+        })?;
+        let (size, pins) = (module.len() as u64, self.blobs.pin([]));
+        let stored = self.blobs.put_pinned(module, clock::now() + MODULE_TIMEOUT, &pins).await;
+        let hash = stored.map_err(|error| {
+            let code = match error {
+                BlobError::TooFewReplicas { .. } | BlobError::Unavailable(_) => Errno::Unavailable,
+                _ => Errno::Io,
+            };
+            CallError::new(code, format!("failed to store the program for checkpoints: {error}"))
+        })?;
+        let mut header = JobHeader::new(attempt, entry, StoredBlob { hash, size });
+        header.history.every_ms = every_ms;
+        if entry.settings.has_secrets() {
+            let key = CipherKey::generate();
+            header.key = Some(self.consensus.wrap_key(&key_context(job), &key).await?);
+        }
+        job.create(&header).await?;
+        Ok(header)
+    }
+}
+
+impl<'a> AttemptStorage<'a> {
+    /// Takes over from earlier attempts, and reads the launcher's image in their last checkpoint.
+    pub async fn claim(
+        services: &'a CheckpointServices,
+        state: &'a JobCheckpoints,
+        spec: &CallSpec,
+        attempt: u32,
+    ) -> Result<(Self, Option<LauncherImage>), CallError> {
+        let job = services.store.job(spec.key.user.as_str(), spec.call);
+        let every_ms = state.history.lock().every_ms;
+        let header = match job.claim(attempt).await? {
+            Some(header) => header,
+            None => services.create_header(&job, attempt, &spec.entry, every_ms).await?,
+        };
+        let images = services.images(job, &header).await?;
+        let saved = LauncherImage::load(&images, &header).await?;
+        let mut indexes = saved.as_ref().map_or_else(Vec::new, |saved| saved.ranks.clone());
+        indexes.extend(header.checkpoint);
+        let parts = images.parts(indexes).await?;
+        Ok((Self { services, state, images, header, parts, baseline: Arc::default() }, saved))
+    }
+
+    pub fn groups(&self) -> RankGroups<'_> {
+        RankGroups { homes: &self.header.layout, memory: &self.header.memory }
+    }
+
+    /// The version that the ranks run. A snapshot fits only the original module.
+    pub fn rank_entry(&self) -> FunctionEntry {
+        let mut version = self.header.version.clone();
+        let start = self.header.checkpoint.map_or(RankStart::Fresh, |_| RankStart::Restored);
+        version.module = self.header.module;
+        (version.settings.image, version.settings.rank_start) = (None, Some(start));
+        version.settings.image_key.clear();
+        version.into_entry()
+    }
+
+    /// Changes the header. The change applies here, and shows in the record, only once it is stored.
+    pub async fn update(
+        &mut self,
+        change: impl FnOnce(&mut JobHeader),
+    ) -> Result<(), JobStoreError> {
+        let mut header = self.header.clone();
+        change(&mut header);
+        self.images.job.update(&header).await?;
+        self.header = header;
+        self.publish_history();
+        Ok(())
+    }
+
+    /// Reports a failed checkpoint, even if the state is unavailable. Returns whether the header was
+    /// stored.
+    pub async fn record_skip(&mut self, error: &CheckpointError) -> bool {
+        tracing::warn!(job = %self.images.job.call, %error, "skipped a checkpoint");
+        let event = CheckpointEventKind::Skipped { reason: error.to_string() };
+        self.header.history.record(clock::now_ms(), event);
+        self.publish_history();
+        self.images.job.update(&self.header).await.is_ok()
+    }
+
+    fn publish_history(&self) {
+        self.state.history.lock().clone_from(&self.header.history);
+    }
+
+    /// Deletes all other checkpoints up to this round. The last update must have succeeded.
+    pub async fn prune(&self, round: u32) {
+        let (job, last) = (&self.images.job, CheckpointId { attempt: self.header.attempt, round });
+        if let Err(error) = self.services.store.prune(job, last, &self.parts).await {
+            tracing::warn!(job = %job.call, %error, "failed to delete old images; will retry");
+        }
+    }
+}

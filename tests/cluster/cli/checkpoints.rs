@@ -1,0 +1,128 @@
+//! What the user of a job with checkpoints sees: its output, stdin and files across a suspension and
+//! the loss of the only node that `mpirun` was given.
+
+use std::fs::{self, File};
+use std::io::Write;
+use std::process::{Child, Stdio};
+use std::time::Duration;
+
+use faasm_testkit::guests::guest;
+use faasm_testkit::processes::Processes;
+use faasm_testkit::wait::wait_for;
+use tempfile::TempDir;
+
+const LIMIT: Duration = Duration::from_secs(90);
+/// A file of this size is uploaded lazily.
+const LAZY_BYTES: usize = 9 << 20;
+
+/// A command that runs in its own directory, where its output goes to hidden files.
+struct Client {
+    child: Child,
+    dir: TempDir,
+}
+
+impl Drop for Client {
+    fn drop(&mut self) {
+        let _exited = self.child.kill().and_then(|()| self.child.wait());
+    }
+}
+
+impl Client {
+    fn start(cluster: &Processes, node: usize, args: &[&str]) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join("input"), vec![b'z'; LAZY_BYTES]).unwrap();
+        let file = |name| File::create(dir.path().join(name)).unwrap();
+        let mut command = cluster.command(&[&["--cluster", cluster.base(node)], args].concat());
+        command.current_dir(&dir).stdin(Stdio::piped()).stdout(file(".out")).stderr(file(".err"));
+        Self { child: command.spawn().unwrap(), dir }
+    }
+
+    /// Also returns the job's id.
+    fn mpirun(cluster: &Processes, options: &[&str], args: &[&str]) -> (Self, String) {
+        let program = guest("mpi/checkpoint_files");
+        let common = ["mpirun", "-n", "2", "--map-by", "node", "--checkpoint"];
+        let args = [&common, options, &[program.to_str().unwrap()], args].concat();
+        let client = Self::start(cluster, 1, &args);
+        let call = wait_for("the job's id", LIMIT, || {
+            Some(client.read(".err").split_once("submitted job ")?.1.get(..32)?.to_owned())
+        });
+        (client, call)
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.dir.path().join(name)).unwrap_or_default()
+    }
+
+    fn run_step(&mut self, letter: char) {
+        write!(self.child.stdin.as_ref().unwrap(), "{letter}").unwrap();
+        wait_for("the step's output", LIMIT, || {
+            assert_eq!(self.child.try_wait().unwrap(), None, "{}", self.printed());
+            self.read(".out").contains(&format!("step {letter}\n")).then_some(())
+        });
+    }
+
+    fn printed(&self) -> String {
+        self.read(".out") + &self.read(".err")
+    }
+
+    fn finish(&mut self) {
+        drop(self.child.stdin.take());
+        let status = wait_for("the client's exit", LIMIT, || self.child.try_wait().unwrap());
+        assert!(status.success(), "{status}: {}", self.printed());
+    }
+}
+
+#[test]
+fn descriptors_stdin_and_files_survive_a_suspension_and_the_loss_of_the_launcher() {
+    let cluster = Processes::up(3);
+    a_new_client_resumes_a_job(&cluster, &[], &[], "step b\n");
+    a_new_client_resumes_a_job(&cluster, &["--file", "input"], &["input"], "step b\ninput z\n");
+    mpirun_follows_a_rollback(&cluster);
+}
+
+/// A job without input files has a private `/tmp`; one with them needs them after its client is gone.
+fn a_new_client_resumes_a_job(cluster: &Processes, options: &[&str], args: &[&str], rest: &str) {
+    let (mut first, call) = Client::mpirun(cluster, options, args);
+    first.run_step('a');
+    assert!(cluster.run_ok(&["suspend", &call]).contains("at checkpoint 1"));
+    drop(first);
+    assert!(cluster.record(2, &call, "0s").checkpoints.unwrap().suspended);
+    let mut second = Client::start(cluster, 2, &["resume", &call, "--stdin", "--save", "."]);
+    second.run_step('b');
+    second.finish();
+    let mut late = Client::start(cluster, 3, &["resume", &call, "--save", "."]);
+    late.finish();
+    for client in [second, late] {
+        assert_eq!([client.read(".out"), client.read("out/log-1")], [rest, "ab"]);
+    }
+}
+
+fn mpirun_follows_a_rollback(cluster: &Processes) {
+    let (mut client, call) = Client::mpirun(cluster, &["--in-place"], &[]);
+    client.run_step('a');
+    cluster.run_ok(&["suspend", &call]);
+    cluster.run_ok(&["resume", &call, "--detach"]);
+    client.run_step('b');
+    let local = client.dir.path().canonicalize().unwrap().join("local");
+    fs::write(&local, "edited").unwrap();
+    let request = format!("GET /v1/calls/{call}/files{}", local.display());
+    let is_uploaded = || (cluster.request(2, &request, b"").text() == "edited").then_some(());
+    wait_for("the upload of a local file", LIMIT, is_uploaded);
+
+    // The launcher may have changed when the job was resumed.
+    let launcher: usize = cluster.record(2, &call, "0s").home[1..].parse().unwrap();
+    cluster.kill(launcher);
+    if launcher != 1 {
+        cluster.restart();
+        cluster.kill(1);
+    }
+    client.run_step('c');
+    wait_for("the local file in the new attempt", LIMIT, is_uploaded);
+    client.finish();
+    assert!(client.read(".out").starts_with("step a\nstep b\nstep b\n"), "{}", client.printed());
+    assert!(client.read(".err").contains("output since then is repeated"), "{}", client.printed());
+    assert_eq!([client.read("out/log-0"), client.read("out/log-1")], ["abc", "abc"]);
+    assert_eq!(cluster.run_ok(&["logs", &call]).trim(), "step a\nstep b\nstep c");
+    let status = cluster.run_ok(&["status", &call]);
+    assert!(status.contains("1 committed") && status.contains("from checkpoint 1"), "{status}");
+}
