@@ -196,10 +196,8 @@ impl ExecutorDriver<'_> {
     }
 
     /// Like [`Self::run`], but does nothing if another thread holds the poll lock.
-    pub fn try_run(&self, slice: Duration) {
-        if let Some(guard) = self.0.poll_lock.try_lock() {
-            self.0.poll_for(guard, slice);
-        }
+    pub fn try_run(&self, slice: Duration) -> bool {
+        self.0.poll_lock.try_lock().is_some_and(|guard| self.0.poll_for(guard, slice))
     }
 }
 
