@@ -35,7 +35,8 @@ impl LinkLimit {
             return limit("offload", &format!("{from} lacks UDP segmentation offload; {remedy}"));
         }
         let warning = buffer_warning(link.receiver.buffer_bytes as usize);
-        if let Some(warning) = warning.filter(|_| link.lost_packets > 0) {
+        let is_lossy = link.lost_packets as f64 > HIGH_LOSS * link.sent_packets as f64;
+        if let Some(warning) = warning.filter(|_| is_lossy) {
             return limit("buffers", &format!("on {to}, {warning}"));
         }
         if is_busy {
@@ -49,7 +50,7 @@ impl LinkLimit {
             let advice = "the flow-control windows are full; raise net.executors on both nodes";
             return limit("latency", advice);
         }
-        if link.lost_packets as f64 > HIGH_LOSS * link.sent_packets as f64 {
+        if is_lossy {
             let advice = "the network drops packets; look for congestion, a rate limit or a fault";
             return limit("loss", advice);
         }
@@ -93,12 +94,17 @@ mod tests {
             link.sender.has_segmentation_offload = false;
             link.sender.busy_us[0] = 990_000;
         };
+        let with_overflows = |link: &mut LinkMeasurement| {
+            link.receiver.buffer_bytes = 208 << 10;
+            link.lost_packets = 800;
+        };
         for (found, expected) in [
             (limit_with(|_| {}), "network:"),
             (limit_with(|link| link.lost_packets = 800), "loss:"),
             (limit_with(|link| link.rtt_us = 70_000), "latency:"),
             (limit_with(|link| link.receiver.busy_us[1] = 990_000), "cpu: an executor of n2"),
-            (limit_with(|link| link.receiver.buffer_bytes = 208 << 10), "buffers: on n2"),
+            (limit_with(|link| link.receiver.buffer_bytes = 208 << 10), "network:"),
+            (limit_with(with_overflows), "buffers: on n2"),
             (limit_with(|link| link.sender.busy_us.clear()), "unknown:"),
             (limit_with(without_offload), "offload: n1"),
         ] {

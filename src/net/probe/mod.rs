@@ -37,10 +37,7 @@ const IPV6_OVERHEAD: u16 = 48;
 /// Why a link could not be measured.
 #[derive(Debug, thiserror::Error)]
 pub enum MeasureError {
-    #[error(
-        "node {0} runs a release that cannot measure links; upgrade all nodes, and run `faasm \
-         upgrade finalize`"
-    )]
+    #[error("node {0} runs a release that cannot measure links; upgrade it")]
     OldRelease(NodeId),
     #[error("node {0} is already measuring a link; try again later")]
     Busy(NodeId),

@@ -28,8 +28,7 @@ pub fn run(globals: &GlobalArgs, from: Option<NodeId>, to: Option<NodeId>) -> Cl
                 }
                 // An older release does not have the route.
                 Err(error) if error.message.contains("/measure not found") => {
-                    let message = "the node runs a release that cannot measure links; upgrade all \
-                                   nodes, and run `faasm upgrade finalize`";
+                    let message = "the node runs a release that cannot measure links; upgrade it";
                     return Err(CliError::new(ExitCodes::Rejected, message));
                 }
                 Err(error) => return Err(error),
