@@ -40,12 +40,12 @@ static int fast(const char *what, const char *key, int rounds)
     return print_median(rounds);
 }
 
-static int pull(int count, char **keys)
+static int pull(int count, char **keys, int flags)
 {
     for (int i = 0; i < count; ++i) {
         uint64_t len;
         const double begun = now();
-        if (get_state(keys[i], &len, 0) == NULL)
+        if (get_state(keys[i], &len, flags) == NULL)
             return fail(keys[i], faasm_errno());
         printf("%.1f\n", now() - begun);
     }
@@ -135,7 +135,9 @@ int main(int argc, char **argv)
     if ((strcmp(what, "get") == 0 || strcmp(what, "lock") == 0) && a > 0 && a <= MOST)
         return fast(what, key, a);
     if (strcmp(what, "pull") == 0)
-        return pull(argc - 2, argv + 2);
+        return pull(argc - 2, argv + 2, 0);
+    if (strcmp(what, "refresh") == 0)
+        return pull(argc - 2, argv + 2, FAASM_STATE_PULL);
     if (strcmp(what, "push") == 0 && argc > 6)
         return push(key, strtoull(argv[3], NULL, 10), strtoull(argv[4], NULL, 10),
                     strtoll(argv[5], NULL, 10), atoi(argv[6]));
