@@ -22,6 +22,12 @@ BACKEND = """
 BUILD_SYSTEM = '[build-system]\nrequires = []\nbuild-backend = "backend"\nbackend-path = ["."]\n'
 
 
+def tested_version(name: str) -> str:
+    sources = configparser.ConfigParser(interpolation=None)
+    sources.read(SDK.parent / "toolchains/sources.ini")
+    return sources[name]["version"]
+
+
 @needs_runtime
 class Dependencies(ProjectTest):
     def setUp(self) -> None:
@@ -128,9 +134,7 @@ class Dependencies(ProjectTest):
     def test_the_version_of_a_recipe_is_preferred_and_its_optional_extension_is_not_built_for_a_dependency(
         self,
     ) -> None:
-        sources = configparser.ConfigParser(interpolation=None)
-        sources.read(SDK.parent / "toolchains/sources.ini")
-        tested = sources["pyyaml"]["version"]
+        tested = tested_version("pyyaml")
         self.publish("top", requires="PyYAML")
         for version in (tested, "999"):
             self.publish("pyyaml", {"yaml/__init__.py": "", f"yaml/_yaml{EXTENSION}": ""}, version=version)
@@ -138,6 +142,23 @@ class Dependencies(ProjectTest):
         files = self.install().files("packages")
         self.assertIn(f"pyyaml-{tested}.dist-info/METADATA", files)
         self.assertEqual([name for name in files if name.endswith(".so")], [])
+
+    def test_an_optional_extension_that_does_not_build_is_removed_with_a_warning(self) -> None:
+        version = tested_version("pyyaml")
+        self.publish("pyyaml", {"yaml/__init__.py": "", f"yaml/_yaml{EXTENSION}": ""}, version=version)
+        self.write({f"../pyyaml-{version}/pyproject.toml": BUILD_SYSTEM, "requirements.txt": "PyYAML"})
+        shutil.make_archive(str(self.index / f"pyyaml-{version}"), "gztar", self.parent, f"pyyaml-{version}")
+        package = self.install(FAASM_PYTHON_REFRESH="yes")
+        self.assertIn("Continuing without the optional extension modules of pyyaml", package.messages)
+        self.assertEqual({name for name in package.files("packages") if "yaml/" in name}, {"yaml/__init__.py"})
+
+    def test_a_local_package_with_c_only_in_its_tests_is_built_in_place(self) -> None:
+        self.publish("a")
+        backend = BACKEND.replace("*.whl", "../*.whl").replace("return wheel", "return wheel[3:]")
+        self.write({"../lib/pyproject.toml": BUILD_SYSTEM, "../lib/backend.py": backend, "../lib/tests/helper.c": ""})
+        self.write({"requirements.txt": "../lib"})
+        shutil.move(self.index / "a-1-py3-none-any.whl", self.parent)
+        self.assertEqual(self.installed(), {"a.py"})
 
     def test_the_extensions_that_only_a_web_server_needs_are_not_built(self) -> None:
         self.publish("uvicorn", requires="uvloop")

@@ -4,6 +4,7 @@ Each set of extensions is another interpreter for the node to compile, so most t
 adds those that need others. package_suite.py runs the tests of the supported packages, which also cover maturin.
 """
 
+import configparser
 import os
 import re
 import shutil
@@ -51,6 +52,18 @@ def on_linux(project: Path, *arguments: str) -> str:
     return subprocess.check_output([sys.executable, *arguments], cwd=project, text=True, timeout=COMMAND_TIMEOUT)
 
 
+class Manual(unittest.TestCase):
+    def test_the_table_has_the_version_and_the_passed_tests_of_each_recipe(self) -> None:
+        sources, expected = configparser.ConfigParser(interpolation=None), {}
+        sources.read(SDK.parent / "toolchains/sources.ini")
+        for tests in SDK.parent.glob("toolchains/python/packages/*/tests.toml"):
+            passed = "".join(re.findall(r"^passed = (\d+)$", tests.read_text(), re.MULTILINE))
+            expected[tests.parent.name] = (sources[tests.parent.name]["version"], "Yes" if passed else "No", passed)
+        page = (SDK.parent.parent / "docs/guides/python-packages.md").read_text()
+        rows = re.findall(r"^\| ([\w-]+)[^|]*\| (\S+) \| (Yes|No)[^|]*\| ([\d,]*)", page, re.MULTILINE)
+        self.assertEqual({name.lower(): (*row, count.replace(",", "")) for name, *row, count in rows}, expected)
+
+
 @needs_runtime
 class Builds(ProjectTest):
     def test_a_built_wheel_gives_another_project_the_same_interpreter(self) -> None:
@@ -73,7 +86,10 @@ class Builds(ProjectTest):
         )
         self.write({"tiny/tiny.c": "#include <absent.h>"})
         self.assert_build_fails("tiny (required by requirements.txt)", "'absent.h' file not found", "The log is /")
-        self.write({"tiny/tiny.c": "void *absent(void); void *PyInit_tiny(void) { return absent(); }"})
+        self.write({"common/absent.h": "void *absent(void);"})
+        (self.root / "tiny/linked").symlink_to("../common")
+        (self.root / "common/cycle").symlink_to("../tiny")
+        self.write({"tiny/tiny.c": '#include "linked/absent.h"\nvoid *PyInit_tiny(void) { return absent(); }'})
         self.assert_build_fails("tiny (module tiny): undefined symbol: absent", "The log is /")
 
 

@@ -102,7 +102,11 @@ class Installer:
         except BuildError as error:
             if package.name not in self._plan["from_source"]:
                 raise
-            raise BuildError(f"{error}\n{IGNORE_NATIVE}") from None
+            if _needs_extensions(package.name):
+                raise BuildError(f"{error}\n{IGNORE_NATIVE}") from None
+            warn(f"{error}\nContinuing without the optional extension modules of {package.name}.")
+            self._ignored.add(package.name)
+            del self._plan["from_source"][package.name]
 
     def _plan_builds(self, missing: dict[str, str], packages: dict[str, Any]) -> None:
         rejected = {}
@@ -170,16 +174,19 @@ def _wants_extensions(name: str, package: dict[str, Any]) -> bool:
     if name in SERVER_PACKAGES:
         return {"fastapi", "fastapi-cli", "uvicorn"}.isdisjoint(package["chain"])
     recipe = recipes.find(name)
-    if not recipe.optional or environment_switch("FAASM_PYTHON_KEEP_TESTS"):
-        return True
-    return recipe.is_supported and not package["chain"] and package["version"] == recipe.version
+    is_tested = recipe.is_supported and package["version"] == recipe.version
+    return _needs_extensions(name) or (is_tested and not package["chain"])
+
+
+def _needs_extensions(name: str) -> bool:
+    return not recipes.find(name).optional or bool(environment_switch("FAASM_PYTHON_KEEP_TESTS"))
 
 
 def _tested_version(match: re.Match[str]) -> str:
     """Removes the driver's version from a requirement, so that pip chooses that of the recipe."""
     name, version = match.groups()
     recipe = recipes.find(normalize(name))
-    if recipe.version in (None, version) or recipe.optional:
+    if recipe.version in (None, version) or recipe.optional or not recipe.is_supported:
         return match[0]
     warn(
         f"the driver has {name} {version}, but tasks get the tested version {recipe.version} unless you require another"

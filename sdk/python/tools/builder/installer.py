@@ -35,6 +35,8 @@ LINUX_PLATFORMS = [
     *(f"{name}_x86_64" for name in ("manylinux2014", "manylinux2010", "manylinux1", "linux")),
 ]
 NATIVE_SOURCES = (".c", ".cc", ".cpp", ".cxx", ".pyx", ".rs")
+# Native sources in these directories do not make a package native.
+AUXILIARY_DIRECTORIES = ("build", "dist", "docs", "examples", "node_modules", "target", "test", "tests")
 
 
 def pip_module(name: str) -> Any:
@@ -144,7 +146,8 @@ class SourceInterceptor:
         if not requirement.link.is_existing_dir() or name in self._plan["ignored"]:
             return name in self._plan["from_source"]
         for directory, children, files in os.walk(requirement.unpacked_source_directory):
-            children[:] = [it for it in children if it[0] != "." and not Path(directory, it, "pyvenv.cfg").exists()]
+            visible = (it for it in children if it[0] != "." and it not in AUXILIARY_DIRECTORIES)
+            children[:] = [it for it in visible if not Path(directory, it, "pyvenv.cfg").exists()]
             if any(it.endswith(NATIVE_SOURCES) for it in files):
                 return True
         return False

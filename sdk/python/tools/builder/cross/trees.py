@@ -20,8 +20,11 @@ def files_in(path: Path) -> list[Path]:
     if not path.is_dir():
         return [path]
     found = []
-    for directory, children, names in path.walk():
-        children[:] = [it for it in children if not _is_generated(directory / it)]
+    for directory, children, names in path.walk(follow_symlinks=True):
+        ancestors = {it.resolve() for it in (directory, *directory.parents)}
+        children[:] = [
+            it for it in children if not _is_generated(directory / it) and (directory / it).resolve() not in ancestors
+        ]
         omitted = OBJECT_SUFFIXES + OUTPUT_SUFFIXES if directory == path else OBJECT_SUFFIXES
         found += [directory / name for name in names if not name.endswith(omitted)]
     return sorted(found)
