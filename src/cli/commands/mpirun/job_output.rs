@@ -1,7 +1,7 @@
 //! Downloads the output files of a job, which stay on the cluster unless the job was started with
 //! `--in-place` or `--save`.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use faasm_api::calls::CallView;
 use faasm_util::plural::counted;
@@ -18,9 +18,10 @@ pub fn print_download_hint(record: &CallView) {
     let note = record.job.as_ref().map_or("", |job| &job.note);
     if let Some(files) = jobs::parse_written_files(note) {
         let (call, files) = (&record.call, counted(files, "file"));
+        let time = if record.checkpoints.is_some() { "with its record" } else { "for 10 minutes" };
         out::note(format_args!(
-            "faasm: the ranks wrote {files}, which the cluster keeps for 10 minutes; download \
-             with `faasm output {call} --save .`, or run the job with --in-place"
+            "faasm: the ranks wrote {files}, which the cluster keeps {time}; download with `faasm \
+             output {call} --save .`, or run the job with --in-place"
         ));
     }
 }
@@ -28,6 +29,13 @@ pub fn print_download_hint(record: &CallView) {
 /// Downloads one file of a job. `from` is its absolute path in the job.
 pub fn download(client: &ClusterClient, call: &str, from: &Path, to: &Path) -> CliResult<()> {
     transfer::save(client.download_job_file(call, from)?, Some(to))
+}
+
+/// Finds a file of a job that was started in another directory, unless its name is ambiguous.
+fn find(client: &ClusterClient, call: &str, name: &str) -> CliResult<Option<PathBuf>> {
+    let paths = client.job_files(call, None)?.files.into_iter().map(|it| PathBuf::from(it.path));
+    let mut matching = paths.filter(|path| path.ends_with(name));
+    Ok(matching.next().filter(|_| matching.next().is_none()))
 }
 
 /// Downloads all files that a job wrote into `directory`.
@@ -39,6 +47,9 @@ pub fn save(client: &ClusterClient, call: &str, directory: &Path) -> CliResult<(
         let fetch = |name: &str, to: &Path| {
             download(client, call, &cwd.join(name), to)
                 .or_else(|_| download(client, call, &Path::new("/").join(name), to))
+                .or_else(|error| {
+                    download(client, call, &find(client, call, name)?.ok_or(error)?, to)
+                })
         };
         output_bundle::save(output, directory, &fetch)?
     } else {

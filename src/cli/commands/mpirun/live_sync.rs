@@ -102,16 +102,23 @@ struct WorkdirSyncState {
 impl WorkdirSyncState {
     fn step(&mut self) -> CliResult<()> {
         if self.has_checkpoints {
+            let requested = Instant::now();
             let record = self.client.call(&self.call)?;
             match record.checkpoints {
-                Some(history) if record.phase == "running" => self.follow_rollback(&history)?,
+                Some(history) if record.phase == "running" => {
+                    self.follow_rollback(&history, requested)?
+                }
                 _ => return Ok(()),
             }
         }
         let written = self.client.job_files(&self.call, Some(self.since))?;
         let mut conflicts = HashSet::new();
-        for file in written.files.iter().filter(|file| file.size <= MAX_SYNCED_FILE_BYTES) {
+        for file in &written.files {
             let path = Path::new(&file.path);
+            if file.size > MAX_SYNCED_FILE_BYTES {
+                self.journal.forget_upload(path);
+                continue;
+            }
             if !self.workdir.lock().accepts(path) {
                 continue;
             }
@@ -128,8 +135,8 @@ impl WorkdirSyncState {
 
     /// After a restart, repeats the local changes that the job has lost, and reverts the local
     /// copies of its files.
-    fn follow_rollback(&mut self, history: &CheckpointsView) -> CliResult<()> {
-        if let Some(lost) = self.journal.lost_uploads(history) {
+    fn follow_rollback(&mut self, history: &CheckpointsView, requested: Instant) -> CliResult<()> {
+        if let Some(lost) = self.journal.lost_uploads(history, requested) {
             lost.iter().try_for_each(|path| self.upload(path))?;
             for path in self.journal.downloads.clone() {
                 // A file that the ranks do not create again is removed when the job completes.
@@ -137,7 +144,7 @@ impl WorkdirSyncState {
             }
             self.since = 0;
         }
-        self.journal.advance(history);
+        self.journal.acknowledge(history);
         Ok(())
     }
 
@@ -169,7 +176,7 @@ impl WorkdirSyncState {
             // The ranks may not have it, or have removed it too.
             Err(_) => unless_missing(self.client.delete_job_file(&self.call, path))?,
         }
-        self.journal.record_upload(path);
+        self.journal.record_upload(path, Instant::now());
         Ok(())
     }
 

@@ -400,6 +400,11 @@ fn supervise(globals: &GlobalArgs, args: &MpirunArgs, job: StartedJob) -> CliRes
             "faasm: lost the connection to the node that launched the job; waiting for the \
              job's final status"
         )),
+        Ok(PrintOutcome::StdoutClosed) if has_checkpoints => {
+            live.into_iter().for_each(WorkdirSync::finish);
+            out::note(format_args!("faasm: detached; continue with `faasm resume {call}`"));
+            return Ok(0);
+        }
         // As with SIGPIPE, a closed stdout terminates the job.
         Ok(PrintOutcome::StdoutClosed) => signals::cancel(&client, &call),
         Ok(PrintOutcome::Complete) | Err(_) => {}
