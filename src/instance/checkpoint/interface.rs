@@ -55,4 +55,6 @@ pub struct SavedMpi {
     pub state: Bytes,
     /// The mappings of the shared windows whose contents belong in this rank's image.
     pub windows: Vec<Range<u64>>,
+    /// The number of shared windows that a restore maps again, including those of other ranks.
+    pub mapped_windows: usize,
 }

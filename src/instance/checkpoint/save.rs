@@ -42,6 +42,10 @@ pub async fn save_rank(
         return Err(SaveError::Unsupported(obstacle));
     }
     let mpi = saver.save(state).await?;
+    // The image treats every shared mapping as free, so something has to restore each.
+    if state.regions.window_ranges().count() > mpi.mapped_windows {
+        return Err(SaveError::Unsupported("holds a shared mapping".into()));
+    }
     let metadata = capture_metadata(state, handle.len());
     let mut live =
         metadata.live_ranges(order.threads.iter().filter_map(|it| it.unused_stack.clone()));

@@ -27,6 +27,9 @@ const IMPORTS: &str = r#"(import "env" "MPI_Park" (func $park))
 const MEMORY: &str = r#"(memory (export "memory") 1)"#;
 const SHARED_MEMORY: &str = r#"(import "env" "memory" (memory 1 1 shared))"#;
 
+/// Further shared mappings are not MPI's.
+const MAX_WINDOWS: usize = 2;
+
 /// Saves the page of each window, and the contents of only the last.
 struct FakeSaver;
 
@@ -34,7 +37,8 @@ impl RankSaver for FakeSaver {
     fn save<'a>(&self, state: &'a mut InstanceState) -> BoxFuture<'a, Result<SavedMpi, SaveError>> {
         let pages = state.regions.window_ranges().map(|it| (it.start / PAGE) as u8).collect();
         let windows = Vec::from_iter(state.regions.window_ranges().last());
-        std::future::ready(Ok(SavedMpi { state: pages, windows })).boxed()
+        let mapped_windows = state.regions.window_ranges().count().min(MAX_WINDOWS);
+        std::future::ready(Ok(SavedMpi { state: pages, windows, mapped_windows })).boxed()
     }
 
     fn restore<'a>(
@@ -167,6 +171,15 @@ fn a_shared_window_is_saved_once_and_restored_at_its_address() {
         (call $exit (i32.add (i32.load (local.get $other)) (i32.load (local.get $own))))",
     );
     assert_eq!(rank.start(Some(rank.store())).1.wait().result, Ok(8));
+}
+
+#[test]
+fn a_shared_mapping_that_nothing_saves_prevents_a_checkpoint() {
+    let start = format!("{} (call $park)", "(drop (call $window))".repeat(MAX_WINDOWS + 1));
+    let rank = RankFixture::new(MEMORY, &start);
+    let (pause, _call) = rank.start(None);
+    let saved = rank.world.control.block_on(rank.stop(&pause).unwrap().save());
+    assert_eq!(saved.err().unwrap().to_string(), "holds a shared mapping");
 }
 
 #[test]

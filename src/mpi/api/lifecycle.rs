@@ -163,7 +163,7 @@ fn wtime(state: &InstanceState) -> f64 {
     static ORIGIN: OnceLock<Instant> = OnceLock::new();
     if state.has_checkpoints() {
         // This clock continues after a restore on another node.
-        return state.clock.get_or_init(|| state.host.clock()).monotonic() as f64 * 1e-9;
+        return state.monotonic_ns() as f64 * 1e-9;
     }
     ORIGIN.get_or_init(Instant::now).elapsed().as_secs_f64()
 }

@@ -36,7 +36,9 @@ impl RankSaver for MpiSaver {
             if !rank.endpoint.is_stopped() {
                 image.reject("continued after the job had stopped");
             }
-            Ok(SavedMpi { state: image.finish()?, windows: rank.rma.saved_mappings() })
+            let (windows, mapped_windows) =
+                (rank.rma.saved_mappings(), rank.rma.shared_mappings().len());
+            Ok(SavedMpi { state: image.finish()?, windows, mapped_windows })
         })
     }
 

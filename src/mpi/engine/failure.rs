@@ -95,7 +95,13 @@ impl FailureState {
 
     /// Returns the members of a communicator that a local rank has registered.
     pub fn members_of(&self, context: u64) -> Vec<u32> {
-        self.members[&(context & !1)].0.to_vec()
+        #[rustfmt::skip]
+        let Self {
+            members,
+            // A job stops for a checkpoint only if these are empty.
+            exited: _, revoked: _, revoking: _, aborted: _, acknowledged: _, abandoned_collectives: _,
+        } = self;
+        members[&(context & !1)].0.to_vec()
     }
 
     fn failed_ranks(&self) -> impl Iterator<Item = u32> {

@@ -271,7 +271,13 @@ impl RankInbox {
 
     /// Returns both queues, oldest first.
     pub fn in_order(&self) -> (Vec<&PostedReceive>, Vec<&UnexpectedMessage>) {
-        (self.posted.in_order(|_| true), self.unexpected.in_order(|_| true))
+        #[rustfmt::skip]
+        let Self {
+            posted, unexpected,
+            // A checkpoint omits these, because filling the queues rebuilds them.
+            wildcard_count: _, remote_slots: _, local_eager_bytes: _, sequence: _,
+        } = self;
+        (posted.in_order(|_| true), unexpected.in_order(|_| true))
     }
 
     /// Returns the messages for which a local sender waits, oldest first.

@@ -58,6 +58,15 @@ pub struct RemoteRanks {
     links: Mutex<BTreeMap<NodeId, u64>>,
 }
 
+impl RemoteRanks {
+    /// Returns the waiting sends of a rank whose job has stopped.
+    pub(super) fn saved_sends(&self, rank: u32) -> Vec<SavedSend> {
+        // The other fields belong to one attempt.
+        let Self { flow, net: _, packets: _, registry: _, links: _ } = self;
+        flow.lock().save(rank)
+    }
+}
+
 impl std::fmt::Debug for RemoteRanks {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("RemoteRanks").finish_non_exhaustive()

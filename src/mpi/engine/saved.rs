@@ -141,7 +141,7 @@ impl RankEndpoint {
             polling_core: _, control: _, blocked_call: _, has_started: _,
         } = &**local;
 
-        let mut sends = remote.as_ref().map_or_else(Vec::new, |it| it.flow.lock().save(*rank));
+        let mut sends = remote.as_ref().map_or_else(Vec::new, |it| it.saved_sends(*rank));
         sends.extend(self.local_sends());
         let members = |context: &u64| (*context, failures.lock().members_of(*context));
         let members = contexts.lock().iter().map(members).collect();

@@ -185,7 +185,13 @@ pub fn find_f90(recipe: &TypeRecipe) -> Option<BasicType> {
 /// A derived datatype is constructed again from its arguments.
 impl Persist for DatatypeInner {
     fn save(&self, image: &mut ImageWriter) {
-        image.write(&self.recipe).write(&self.components).write(&self.large);
+        #[rustfmt::skip]
+        let Self {
+            recipe, components, large,
+            // These are derived from the others.
+            map: _, size: _, extent: _, predefined_type: _, depth: _, _share: _,
+        } = self;
+        image.write(recipe).write(components).write(large);
     }
 
     fn restore(image: &mut ImageReader) -> Restored<Self> {

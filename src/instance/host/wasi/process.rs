@@ -42,15 +42,21 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     Ok(())
 }
 
+impl InstanceState {
+    /// The time of `CLOCK_MONOTONIC`, which does not go back when an image is restored.
+    pub fn monotonic_ns(&self) -> u64 {
+        let offset = self.control.monotonic_offset_ns.load(Ordering::Relaxed);
+        self.clock.get_or_init(|| self.host.clock()).monotonic().saturating_add(offset)
+    }
+}
+
 /// Reads a clock in nanoseconds, rounded down to the function's clock resolution. Returns `None`
 /// for an unknown clock.
 pub fn clock(state: &InstanceState, id: u32) -> Option<u64> {
     let clock = state.clock.get_or_init(|| state.host.clock());
     let time = match id {
         0 => clock.real(),
-        1 => clock
-            .monotonic()
-            .saturating_add(state.control.monotonic_offset_ns.load(Ordering::Relaxed)),
+        1 => state.monotonic_ns(),
         // The CPU time of the process and of the thread.
         2 => cpu_time_ns(state),
         3 => match &state.thread {
