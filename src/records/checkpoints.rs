@@ -168,15 +168,18 @@ impl Records {
         if last_pass.is_some_and(|at| clock::now() < at) {
             return Ok(last_pass);
         }
-        if self.rows.get(job.call).await?.is_some_and(|(row, _)| !row.is_completed()) {
+        let row = self.rows.get(job.call).await?;
+        if row.as_ref().is_some_and(|(row, _)| !row.is_completed()) {
             return Ok(None);
         }
-        if last_pass.is_some() {
+        // The job may have no client, so the files that its output omits last as long as its record.
+        let may_retain = !matches!(job.header().await, Ok(Some(header)) if !header.retains_files);
+        if last_pass.is_some() && !(may_retain && row.is_some()) {
             store.delete_images_and_files(job).await?;
             job.delete_header().await?;
             return Ok(None);
         }
-        if matches!(job.header().await, Ok(Some(header)) if !header.retains_files) {
+        if !may_retain {
             store.delete_images_and_files(job).await?;
             return Ok(Some(clock::now() + LATE_WRITE_DELAY));
         }

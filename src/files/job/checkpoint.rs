@@ -180,6 +180,13 @@ impl TreeCheckpoints {
         Ok(checkpoint)
     }
 
+    /// Call this if the capture has failed. It may have left all pieces pinned, also later ones.
+    pub async fn reset_pin(&self) -> Result<(), FileError> {
+        let (until_ms, storage) =
+            (self.pinned_until_ms.clone().lock_owned().await, self.storage.clone());
+        self.directory.mount.uninterrupted(async move { storage.pin(*until_ms).await }).await
+    }
+
     /// Frees what only earlier checkpoints needed. Call it before the next capture.
     pub async fn committed(&self, checkpoint: TreeCheckpoint) {
         *self.retained.lock() = vec![checkpoint.pieces];

@@ -27,8 +27,12 @@ const IDLE_STEP: Duration = Duration::from_millis(1);
 /// already ahead then starts another collective.
 const ADMIT_PLAIN_PERIOD: u32 = 7;
 const ADMIT_ALL_PERIOD: u32 = 63;
-/// When a running rank is first suspected of spinning on a parked one. The time then doubles.
+/// When a running rank is first suspected of spinning on a parked one. The time then grows by a
+/// quarter.
 const FIRST_SPIN_TIMEOUT: Duration = Duration::from_millis(500);
+/// Only the first of this many parts of a stop's timeout has such admissions. The rank may just be
+/// computing, and then they make the parked ranks start another long computation.
+const SPIN_PERIOD_DIVISOR: u32 = 8;
 /// How long ranks may hold something that cannot be saved. The job is slow meanwhile.
 const MAX_HOLDING: Duration = Duration::from_secs(2);
 
@@ -52,14 +56,16 @@ pub struct StopCoordinator {
     idle_since: Duration,
     holding_since: Option<Duration>,
     spin_deadline: Duration,
+    spin_period: Duration,
     stalls: u32,
     /// What the latest stall admitted, and the reports before that.
     last_stall: Option<(StopAdmission, Vec<StopReport>)>,
 }
 
 impl StopCoordinator {
-    /// `stop` must exceed that of every earlier stop of the attempt.
-    pub fn new(stop: u64) -> Self {
+    /// `stop` must exceed that of every earlier stop of the attempt. The caller gives up after
+    /// `timeout`.
+    pub fn new(stop: u64, timeout: Duration) -> Self {
         Self {
             order: StopOrder {
                 stop,
@@ -73,6 +79,7 @@ impl StopCoordinator {
             idle_since: Duration::ZERO,
             holding_since: None,
             spin_deadline: FIRST_SPIN_TIMEOUT,
+            spin_period: timeout / SPIN_PERIOD_DIVISOR,
             stalls: 0,
             last_stall: None,
         }
@@ -108,8 +115,8 @@ impl StopCoordinator {
                 return StopProgress::Failed(self.delay());
             }
             Some(DelayKind::Blocked | DelayKind::Holding) if is_quiet => self.on_idle(now),
-            Some(_) if now >= self.spin_deadline => {
-                self.spin_deadline = now * 2;
+            Some(_) if (self.spin_deadline..=self.spin_period).contains(&now) => {
+                self.spin_deadline = now + now / 4;
                 StopAdmission::All
             }
             _ => {
@@ -171,5 +178,22 @@ impl StopCoordinator {
             pending.extend(awaited.remove(&rank).into_iter().flatten());
         }
         needed.into_iter().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ranks_that_compute_are_undisturbed_for_most_of_the_timeout() {
+        let mut coordinator = StopCoordinator::new(1, Duration::from_secs(10));
+        let delay = Some(StopDelay { kind: DelayKind::Running, cause: "it computes".into() });
+        let report = StopReport { delay, ..StopReport::default() };
+        let admissions = (0..10_000).step_by(10).filter(|ms| {
+            coordinator.on_reports(Duration::from_millis(*ms), vec![report.clone()]);
+            coordinator.order().admission == StopAdmission::All
+        });
+        assert_eq!(Vec::from_iter(admissions), [500, 630, 790, 990, 1240]);
     }
 }

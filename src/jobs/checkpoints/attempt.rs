@@ -55,8 +55,7 @@ impl JobLauncher {
                 if error.code == Errno::Unavailable {
                     tracing::warn!(job = %self.live.spec.call, %error, "failed to start a job");
                     self.run.set_status(format!("waiting to start: {}", error.detail));
-                    tokio::time::sleep(UNAVAILABLE_DELAY).await;
-                    state.interruption.get_or_init(|| JobInterruption::Moved);
+                    restart_without_retry(state).await;
                 }
                 return (Err(error), Bytes::new());
             }
@@ -79,10 +78,15 @@ impl JobLauncher {
         }
         let connected = calls.node.connected();
         let lost = nodes.iter().find(|node| links.get(node) != connected.get(node));
-        let (mut result, output) = match self.loss(&finished, lost.copied()) {
-            Some(error) if live.attempt.tries() < live.spec.entry.options.retries => {
-                (Err(error), Bytes::new())
-            }
+        let loss = self.loss(&finished, lost.copied());
+        // The ranks read other shards than the launcher does.
+        let lacks_storage = loss.is_some()
+            && lost.is_none()
+            && state.restored.get().is_some()
+            && finished.errors.iter().any(|(_, error)| error.code == Errno::Unavailable);
+        let can_restart = lacks_storage || live.attempt.tries() < live.spec.entry.options.retries;
+        let (mut result, output) = match loss {
+            Some(error) if can_restart => (Err(error), Bytes::new()),
             _ => {
                 let result = self.result_of(&finished);
                 let results = self.collect_results(&finished.ranks, Some(files), result).await;
@@ -101,12 +105,28 @@ impl JobLauncher {
                 error.detail.clone()
             }
         };
-        let (end, retains) = (Some(AttemptEnd { reason, planned: false }), run.retains_files());
-        let update = storage.update(|header| (header.end, header.retains_files) = (end, retains));
-        if let Err(error) = update.await {
-            tracing::warn!(job = %live.spec.call, %error, "failed to record how an attempt ended");
+        self.record_end(&mut storage, AttemptEnd { reason, planned: false }).await;
+        if lacks_storage {
+            restart_without_retry(state).await;
         }
         (result, output)
+    }
+
+    /// Files that the output omits are deleted unless the header retains them. That write is
+    /// therefore repeated until the job is cancelled, times out or loses its launcher.
+    async fn record_end(&self, storage: &mut AttemptStorage<'_>, end: AttemptEnd) {
+        let retains = self.run.retains_files();
+        let change = |header: &mut JobHeader| {
+            (header.end, header.retains_files) = (Some(end.clone()), retains);
+        };
+        while let Err(error) = storage.update(change).await {
+            let job = self.live.spec.call;
+            tracing::warn!(%job, %error, "failed to record how an attempt ended");
+            if !retains || self.live.control.termination_reason().is_some() {
+                return;
+            }
+            tokio::time::sleep(UNAVAILABLE_DELAY).await;
+        }
     }
 
     /// Restores what the launcher holds, and waits for capacity.
@@ -120,6 +140,7 @@ impl JobLauncher {
         run.output.expect_follower();
         let mut saved_files = None;
         if let Some(saved) = saved {
+            storage.check_secrets(&live.spec.key).await?;
             run.restore(saved.run, &saved.log)?;
             let images = RestoredImages { attempt, key: storage.images.key, indexes: saved.ranks };
             state.restored.get_or_init(|| images);
@@ -152,10 +173,11 @@ impl JobLauncher {
             let cause = self.wait_until_due(state, Some((storage, placement))).await;
             let (id, user) = (CheckpointId { attempt: live.attempt.0, round }, &*live.spec.user);
             let can_move = &|groups: RankGroups<'_>| self.can_move(state, groups, placement);
+            let start = clock::now();
             let result = CheckpointRound { run, user, storage, tree, nodes, id, cause, can_move }
                 .run()
                 .await;
-            state.schedule.lock().on_finished(cause, result.as_ref().err(), clock::now());
+            state.schedule.lock().on_finished(cause, result.as_ref().err(), start..clock::now());
             if result.is_ok_and(|cause| cause != CheckpointCause::Interval) {
                 self.interrupt(state, cause);
                 break;
@@ -251,6 +273,11 @@ impl JobLauncher {
         };
         Some(CallError::new(Errno::HostLost, reason))
     }
+}
+
+async fn restart_without_retry(state: &JobCheckpoints) {
+    tokio::time::sleep(UNAVAILABLE_DELAY).await;
+    state.interruption.get_or_init(|| JobInterruption::Moved);
 }
 
 /// Records that the header's attempt starts its ranks on `placement`.

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use faasm_calls::accounts::UserAccount;
-use faasm_files::{TreeCheckpoint, TreeCheckpointError, TreeCheckpoints};
+use faasm_files::{FileError, TreeCheckpoint, TreeCheckpointError, TreeCheckpoints};
 use faasm_instance::checkpoint::{StopCoordinator, StopProgress};
 use faasm_job_store::{AttemptEnd, ImageEncoder};
 use faasm_types::id::NodeId;
@@ -66,8 +66,12 @@ impl CheckpointRound<'_, '_> {
         if let Err(error) = &result {
             self.abandon().await;
             tokio::time::sleep(EXIT_GRACE).await;
+            let is_recorded = self.storage.record_skip(error).await;
+            while files.is_none() && self.tree.reset_pin().await == Err(FileError::Unavailable) {
+                tokio::time::sleep(EXIT_GRACE).await;
+            }
             // Until the header has been written again, it may refer to this checkpoint.
-            if !self.storage.record_skip(error).await {
+            if !is_recorded {
                 return result;
             }
         }
@@ -124,7 +128,8 @@ impl CheckpointRound<'_, '_> {
 
     /// Runs the stop protocol, and returns how long it took once all ranks had started.
     async fn stop_ranks(&self, timeout: Duration) -> Result<Duration, CheckpointError> {
-        let (mut coordinator, mut start) = (StopCoordinator::new(self.id.round.into()), None);
+        let mut coordinator = StopCoordinator::new(self.id.round.into(), timeout);
+        let mut start = None;
         loop {
             let replies =
                 self.step(CheckpointStep::Stop(coordinator.order()), STEP_TIMEOUT).await?;

@@ -1,16 +1,21 @@
 //! Decides when a job takes a checkpoint, and whether it continues afterwards. Pure.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use faasm_types::id::NodeId;
 use faasm_wire::checkpoints::{CheckpointError, Departure};
 
-/// How long ranks may take to stop, and the least pause after a failure. Both double with each
-/// failure in a row.
+/// How long ranks may take to stop. It doubles whenever a try has used it up, and stays so, because
+/// the program's later phases are likely to be as long.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+/// The least pause after a failure. It doubles with each failure in a row.
 const FAILURE_DELAY: Duration = Duration::from_secs(1);
 const MAX_DOUBLINGS: u32 = 6;
+/// After a failed try, the job runs this many times as long as the try took. A job that can never
+/// be saved is therefore stopped for at most a fifth of the time.
+const RUNNING_FACTOR: u32 = 4;
 /// A node repeats that it is leaving, so a drain that was cancelled expires after this time.
 const DEPARTURE_LEASE: Duration = Duration::from_secs(2);
 /// The number of requests to suspend that are remembered. A forgotten one counts as new.
@@ -29,6 +34,9 @@ pub struct CheckpointSchedule {
     /// When the ranks started, or the last try ended.
     since: Option<Instant>,
     failures: u32,
+    timeouts: u32,
+    /// After a failure, only a suspension or a new departure causes a try before this time.
+    delayed_until: Option<Instant>,
     departures: BTreeMap<NodeId, (Departure, Instant)>,
     /// Each request, and its error once it has failed.
     suspensions: VecDeque<(u64, Option<CheckpointError>)>,
@@ -47,7 +55,7 @@ impl CheckpointSchedule {
     pub fn on_departure(&mut self, node: NodeId, departure: Departure, now: Instant) {
         let known = self.departures.insert(node, (departure, now + DEPARTURE_LEASE));
         if known.is_none_or(|(known, until)| known != departure || until <= now) {
-            self.failures = 0;
+            (self.failures, self.delayed_until) = (0, None);
         }
     }
 
@@ -61,14 +69,21 @@ impl CheckpointSchedule {
         None
     }
 
+    /// Records the end of a try, which ran for `period`.
     pub fn on_finished(
         &mut self,
         cause: CheckpointCause,
         error: Option<&CheckpointError>,
-        now: Instant,
+        period: Range<Instant>,
     ) {
-        self.since = Some(now);
+        let duration = period.end.saturating_duration_since(period.start);
+        self.since = Some(period.end);
         self.failures = error.map_or(0, |_| (self.failures + 1).min(MAX_DOUBLINGS));
+        let delay = (FAILURE_DELAY * (1 << self.failures)).max(duration * RUNNING_FACTOR);
+        self.delayed_until = error.map(|_| period.end + delay);
+        if error.is_some() && duration >= self.stop_timeout() {
+            self.timeouts = (self.timeouts + 1).min(MAX_DOUBLINGS);
+        }
         if let (CheckpointCause::Suspension, Some(error)) = (cause, error) {
             self.suspensions
                 .iter_mut()
@@ -77,7 +92,7 @@ impl CheckpointSchedule {
     }
 
     pub fn stop_timeout(&self) -> Duration {
-        STOP_TIMEOUT * (1 << self.failures)
+        STOP_TIMEOUT * (1 << self.timeouts)
     }
 
     pub fn is_leaving(&self, node: NodeId, now: Instant) -> bool {
@@ -88,8 +103,7 @@ impl CheckpointSchedule {
         if self.suspensions.iter().any(|(_, error)| error.is_none()) {
             return Some(CheckpointCause::Suspension);
         }
-        let elapsed = self.since.map_or(Duration::ZERO, |at| now.saturating_duration_since(at));
-        let is_delayed = self.failures > 0 && elapsed < FAILURE_DELAY * (1 << self.failures);
+        let is_delayed = self.delayed_until.is_some_and(|until| now < until);
         let leaving = self.departures.iter().filter(|(node, _)| self.is_leaving(**node, now));
         match leaving.max_by_key(|(_, (departure, _))| *departure == Departure::Shutdown) {
             _ if is_delayed => None,
@@ -116,12 +130,23 @@ mod tests {
         assert_eq!(schedule.due(at(500)), None, "the job is queued");
         schedule.on_started(at(500));
         assert_eq!([599, 600].map(|ms| schedule.due(at(ms))), [None, Some(Interval)]);
-        schedule.on_finished(Interval, Some(&CheckpointError("no".into())), at(1000));
+        schedule.on_finished(Interval, Some(&CheckpointError("no".into())), at(900)..at(1000));
         assert_eq!([2999, 3000].map(|ms| schedule.due(at(ms))), [None, Some(Interval)]);
-        assert_eq!(schedule.stop_timeout(), 2 * STOP_TIMEOUT);
+        assert_eq!(schedule.stop_timeout(), STOP_TIMEOUT);
         schedule.on_departure(NodeId(2), Departure::Drain, at(1001));
         let drain = CheckpointCause::Departure(NodeId(2), Departure::Drain);
         assert_eq!([1001, 3001].map(|ms| schedule.due(at(ms))), [Some(drain), Some(Interval)]);
+    }
+
+    #[test]
+    fn a_job_that_does_not_stop_in_time_mostly_runs_and_keeps_a_longer_timeout() {
+        let (start, mut schedule) = (Instant::now(), CheckpointSchedule::new(100));
+        let at = |seconds| start + Duration::from_secs(seconds);
+        schedule.on_finished(Interval, Some(&CheckpointError("no".into())), at(0)..at(10));
+        assert_eq!([49, 50].map(|seconds| schedule.due(at(seconds))), [None, Some(Interval)]);
+        schedule.on_finished(Interval, None, at(50)..at(65));
+        assert_eq!(schedule.due(at(66)), Some(Interval));
+        assert_eq!(schedule.stop_timeout(), 2 * STOP_TIMEOUT);
     }
 
     #[test]
@@ -129,7 +154,7 @@ mod tests {
         let (now, mut schedule) = (Instant::now(), CheckpointSchedule::new(0));
         let error = CheckpointError::of_rank(3, "has an open socket");
         assert_eq!((schedule.suspend(1), schedule.due(now)), (None, Some(Suspension)));
-        schedule.on_finished(Suspension, Some(&error), now);
+        schedule.on_finished(Suspension, Some(&error), now..now);
         assert_eq!((schedule.suspend(1), schedule.due(now)), (Some(error), None));
         assert_eq!((schedule.suspend(2), schedule.due(now)), (None, Some(Suspension)));
     }

@@ -9,6 +9,7 @@ use faasm_cipher::CipherKey;
 use faasm_instance::ModuleError;
 use faasm_job_store::{ImageBaseline, JobHeader, JobImages, JobStoreError, StoredJob};
 use faasm_types::errno::{CallError, Errno};
+use faasm_types::id::FunctionKey;
 use faasm_util::clock;
 use faasm_wire::checkpoints::{
     CheckpointError, CheckpointEventKind, CheckpointId, ImagePart, RankStart,
@@ -120,6 +121,13 @@ impl<'a> AttemptStorage<'a> {
         (version.settings.image, version.settings.rank_start) = (None, Some(start));
         version.settings.image_key.clear();
         version.into_entry()
+    }
+
+    /// A missing secret would fail the ranks, and with them the job. It waits for the secret instead.
+    pub async fn check_secrets(&self, function: &FunctionKey) -> Result<(), CallError> {
+        let entry = Arc::new(self.rank_entry());
+        let resolved = self.services.consensus.fetch_and_resolve_secrets(function, &entry).await;
+        resolved.map(drop).map_err(|error| CallError::new(Errno::Unavailable, error.to_string()))
     }
 
     /// Changes the header. The change applies here, and shows in the record, only once it is stored.

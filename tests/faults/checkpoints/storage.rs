@@ -69,7 +69,9 @@ impl StorageNode<'_> {
     }
 
     fn a_suspended_job_keeps_its_secrets_and_outlives_its_function(&self) {
-        self.gateway.upload(&[("Faasm-Settings", r#"{"secrets":{"KEY":"hidden"}}"#)]);
+        const SECRET: &str = "/v1/secrets/alice/key";
+        self.gateway.expect(&format!("PUT {SECRET}"), b"hidden");
+        self.gateway.upload(&[("Faasm-Settings", r#"{"secret_refs":{"KEY":"key"}}"#)]);
         let job = self.gateway.start(2, "checkpoint_every=50ms");
         job.wait_for("an incremental checkpoint", |history| {
             history.last.is_some_and(|it| it.bytes > 8 << 20 && it.written_bytes < it.bytes / 10)
@@ -79,8 +81,17 @@ impl StorageNode<'_> {
         assert_eq!(history.last.map(|it| it.bytes), Some(stored), "only the last one is kept");
         assert!(history.suspended && !self.has_plaintext(&job));
         self.gateway.expect(&format!("DELETE {FUNCTION}"), b"");
+        self.gateway.expect(&format!("DELETE {SECRET}"), b"");
         self.gateway.expect("POST /v1/gc", b"");
         job.post("resume");
+        wait_for("the job waits for its secret", RESTART_TIMEOUT, || {
+            let record = job.record();
+            assert!(record.phase != "done", "{record:?}");
+            record
+                .job
+                .filter(|it| it.note.contains("waiting to start") && it.note.contains("secret"))
+        });
+        self.gateway.expect(&format!("PUT {SECRET}"), b"hidden");
         job.wait_for("another checkpoint", |it| it.restarts == 1 && it.last != history.last);
         self.gateway.upload(&[]);
         job.finish();

@@ -1,6 +1,8 @@
 //! Runs a job with checkpoints. After every other one, all instances and worlds are discarded, and
 //! the job continues from its images with each rank on the next node.
 
+use std::fs::File;
+use std::io::Write;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -71,6 +73,8 @@ impl RestoredJob {
         let has_aborted = self.outcomes.iter().any(|outcome| outcome.result != Ok(0));
         let is_final = FINAL_CAUSES.iter().any(|part| cause.contains(part));
         assert!(is_final || has_aborted, "{program} skipped a checkpoint: {cause}");
+        assert!(!cause.starts_with("timed out"), "{program} did not stop: {cause}");
+        assert!(self.restores > 0, "{program} was never restored: {cause}");
     }
 }
 
@@ -127,7 +131,9 @@ impl Ranks {
             outcome.log = [&earlier, &outcome.log[..]].concat().into();
         }
         skipped.dedup();
-        eprintln!("{program} on {ranks} ranks: {restores} restores; skipped: {skipped:?}");
+        report(&format!(
+            "{restores} restores of {program} on {ranks} ranks; skipped: {skipped:?}\n"
+        ));
         RestoredJob { outcomes, restores, skipped }
     }
 
@@ -180,7 +186,7 @@ impl Attempt {
     }
 
     async fn park(&self, stop: u64) -> Result<(), String> {
-        let (mut coordinator, start) = (StopCoordinator::new(stop), Instant::now());
+        let (mut coordinator, start) = (StopCoordinator::new(stop, STOP_TIMEOUT), Instant::now());
         while start.elapsed() < STOP_TIMEOUT {
             let order = coordinator.order();
             let reports = self.worlds.iter().map(|world| world.stop_ranks(&order)).collect();
@@ -204,6 +210,15 @@ impl Attempt {
     fn discard(self, program: &str) -> Vec<TaskOutcome> {
         self.started.iter().for_each(|it| it.0.terminate(TerminationReason::Cancelled));
         wait_for_ranks(program, &self.started)
+    }
+}
+
+/// Also appends the line to the file `FAASM_MPI_RESTORES_LOG`, which has the totals of a suite.
+fn report(line: &str) {
+    eprint!("{line}");
+    if let Some(path) = std::env::var_os("FAASM_MPI_RESTORES_LOG") {
+        let file = File::options().create(true).append(true).open(path);
+        file.and_then(|mut it| it.write_all(line.as_bytes())).expect("the log should be writable");
     }
 }
 

@@ -146,7 +146,8 @@ impl<'a> Job<'a> {
         while !matches!(self.launcher, Launcher::Idle) || self.rng.random_bool(0.99) {
             self.step(Duration::ZERO);
         }
-        let (coordinator, next_round) = (StopCoordinator::new(1).into(), Duration::ZERO);
+        let coordinator = StopCoordinator::new(1, STEP * MAX_STEPS).into();
+        let next_round = Duration::ZERO;
         self.launcher = Launcher::Stopping { coordinator, reports: Vec::new(), next_round };
         for step in 0..max_steps {
             self.step(STEP * step);
