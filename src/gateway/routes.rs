@@ -71,6 +71,7 @@ fn tenant_routes() -> Vec<RouteRow<Arc<GatewayState>>> {
         row("GET", "/v1/calls/{id}/logs", User, calls::logs),
         row("PUT", "/v1/calls/{id}/stdin", User, calls::stdin),
         row("GET", "/v1/calls/{id}/files", User, files::jobs::list),
+        row("DELETE", "/v1/calls/{id}/files", User, files::jobs::delete_all),
         row("GET", "/v1/calls/{id}/files/{*path}", User, files::jobs::get),
         row("PUT", "/v1/calls/{id}/files/{*path}", User, files::jobs::put),
         row("DELETE", "/v1/calls/{id}/files/{*path}", User, files::jobs::delete),

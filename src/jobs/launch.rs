@@ -202,7 +202,8 @@ impl JobLauncher {
         match results.unwrap_or(Err(FileError::Unavailable)) {
             Ok(JobResults { output, omitted, .. }) => {
                 if !omitted.is_empty() {
-                    run.output.write_notice(&omitted_files_message(&omitted));
+                    run.output
+                        .write_notice(&omitted_files_message(&omitted, run.checkpoints.is_some()));
                     // Keep the files, so that the client can fetch them individually.
                     run.retain_files();
                 }
@@ -317,7 +318,7 @@ fn queued_abort_error(run: &JobRun, reason: TerminationReason) -> CallError {
 }
 
 /// The log line about files that did not fit in the output.
-fn omitted_files_message(omitted: &[String]) -> String {
+fn omitted_files_message(omitted: &[String], has_checkpoints: bool) -> String {
     let listed: Vec<_> = omitted.iter().take(MAX_LISTED_FILES).map(String::as_str).collect();
     let more = match omitted.len() - listed.len() {
         0 => String::new(),
@@ -325,9 +326,8 @@ fn omitted_files_message(omitted: &[String]) -> String {
     };
     let minutes = FILE_RETENTION.as_secs() / 60;
     let (files, names) = (counted(omitted.len(), "file"), listed.join(", "));
-    format!(
-        "the output is full; {files} left out can be fetched for {minutes} minutes: {names}{more}"
-    )
+    let time = if has_checkpoints { String::new() } else { format!(" for {minutes} minutes") };
+    format!("the output is full; {files} left out can be fetched{time}: {names}{more}")
 }
 
 /// The error of a job that was aborted or timed out, with where its ranks were waiting.

@@ -139,6 +139,21 @@ impl Records {
         }
     }
 
+    /// Deletes the files that a completed job with checkpoints keeps beside its output.
+    pub async fn delete_job_files(&self, call: CallId) -> Result<(), CallError> {
+        let record = self.record(call).await?;
+        let row = self.rows.get(call).await?.filter(|(row, _)| row.is_completed());
+        match (record.details.checkpoints, row, self.jobs.store()) {
+            (Some(_), Some((row, _)), Some(store)) => {
+                Ok(store.delete_images_and_files(&store.job(&row.user, call)).await?)
+            }
+            _ => Err(CallError::new(
+                Errno::Inval,
+                "the call is not a completed job with checkpoints",
+            )),
+        }
+    }
+
     /// Frees the images and files of jobs that have completed, until the future is dropped. Their
     /// launchers cannot do so, because a job restarts unless its outcome has been recorded.
     pub async fn free_completed_jobs(self: Arc<Self>) {

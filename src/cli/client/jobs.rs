@@ -81,6 +81,10 @@ impl ClusterClient {
         self.execute(request("PUT", file_url(call, path)).query("parents").body(content)).map(drop)
     }
 
+    pub fn delete_job_files(&self, call: &str) -> CliResult<()> {
+        self.execute(request("DELETE", format!("/v1/calls/{call}/files"))).map(drop)
+    }
+
     pub fn delete_job_file(&self, call: &str, path: &Path) -> CliResult<()> {
         self.execute(request("DELETE", file_url(call, path))).map(drop)
     }

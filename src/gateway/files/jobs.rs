@@ -162,6 +162,16 @@ pub async fn put(
     write::upload_file(mount, &path, (condition, options), body).await
 }
 
+/// `DELETE /v1/calls/{id}/files`: frees the files that a completed job with checkpoints retains.
+pub async fn delete_all(
+    gateway: Gateway,
+    CallPath(call): CallPath,
+    _: EmptyQuery,
+) -> HandlerResult {
+    gateway.handles.records.delete_job_files(call).await?;
+    state::json_ok(&DeletedView { deleted: call.to_string() })
+}
+
 /// `DELETE /v1/calls/{id}/files/{*path}`: removes a file from the job's tree.
 pub async fn delete(
     gateway: Gateway,

@@ -80,6 +80,8 @@ fn jobs(api: &mut OperationSet) {
     api.add("GET /v1/calls/{id}/files", "listJobFiles", "List the files that ranks wrote")
         .query("since", Number, "List only changes since the response that had this `at` value.")
         .returns::<JobFilesView>();
+    api.add("DELETE /v1/calls/{id}/files", "deleteJobFiles", "Free the files of a completed job")
+        .returns::<DeletedView>();
     api.add("GET /v1/calls/{id}/files/{path}", "getJobFile", "Read a file of a job")
         .with(ranged_read);
     api.add("PUT /v1/calls/{id}/files/{path}", "putJobFile", "Write a file of a job")

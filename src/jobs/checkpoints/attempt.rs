@@ -53,9 +53,7 @@ impl JobLauncher {
             Ok(prepared) => prepared,
             Err(error) => {
                 if error.code == Errno::Unavailable {
-                    tracing::warn!(job = %self.live.spec.call, %error, "failed to start a job");
-                    self.run.set_status(format!("waiting to start: {}", error.detail));
-                    restart_without_retry(state).await;
+                    self.restart_without_retry(state, &error.detail).await;
                 }
                 return (Err(error), Bytes::new());
             }
@@ -83,7 +81,7 @@ impl JobLauncher {
         let lacks_storage = loss.is_some()
             && lost.is_none()
             && state.restored.get().is_some()
-            && finished.errors.iter().any(|(_, error)| error.code == Errno::Unavailable);
+            && finished.errors.iter().any(|(_, error)| error.code == Errno::Again);
         let can_restart = lacks_storage || live.attempt.tries() < live.spec.entry.options.retries;
         let (mut result, output) = match loss {
             Some(error) if can_restart => (Err(error), Bytes::new()),
@@ -105,11 +103,18 @@ impl JobLauncher {
                 error.detail.clone()
             }
         };
-        self.record_end(&mut storage, AttemptEnd { reason, planned: false }).await;
+        self.record_end(&mut storage, AttemptEnd { reason: reason.clone(), planned: false }).await;
         if lacks_storage {
-            restart_without_retry(state).await;
+            self.restart_without_retry(state, &reason).await;
         }
         (result, output)
+    }
+
+    async fn restart_without_retry(&self, state: &JobCheckpoints, cause: &str) {
+        tracing::warn!(job = %self.live.spec.call, cause, "failed to start a job");
+        self.run.set_status(format!("waiting to start: {cause}"));
+        tokio::time::sleep(UNAVAILABLE_DELAY).await;
+        state.interruption.get_or_init(|| JobInterruption::Moved);
     }
 
     /// Files that the output omits are deleted unless the header retains them. That write is
@@ -173,11 +178,11 @@ impl JobLauncher {
             let cause = self.wait_until_due(state, Some((storage, placement))).await;
             let (id, user) = (CheckpointId { attempt: live.attempt.0, round }, &*live.spec.user);
             let can_move = &|groups: RankGroups<'_>| self.can_move(state, groups, placement);
-            let start = clock::now();
-            let result = CheckpointRound { run, user, storage, tree, nodes, id, cause, can_move }
-                .run()
-                .await;
-            state.schedule.lock().on_finished(cause, result.as_ref().err(), start..clock::now());
+            let (result, stopped) =
+                CheckpointRound { run, user, storage, tree, nodes, id, cause, can_move }
+                    .run()
+                    .await;
+            state.schedule.lock().on_finished(cause, result.as_ref().err(), stopped, clock::now());
             if result.is_ok_and(|cause| cause != CheckpointCause::Interval) {
                 self.interrupt(state, cause);
                 break;
@@ -261,7 +266,7 @@ impl JobLauncher {
         let is_restored = self.run.checkpoints.as_ref()?.restored.get().is_some();
         let is_loss = |code| match code {
             Errno::HostLost | Errno::Unavailable | Errno::Full => true,
-            code => code == Errno::NoMem && is_restored,
+            code => matches!(code, Errno::NoMem | Errno::Again) && is_restored,
         };
         let reason = match (disconnected, finished.errors.iter().find(|it| is_loss(it.1.code))) {
             (Some(node), _) => format!("node {node} was lost"),
@@ -273,11 +278,6 @@ impl JobLauncher {
         };
         Some(CallError::new(Errno::HostLost, reason))
     }
-}
-
-async fn restart_without_retry(state: &JobCheckpoints) {
-    tokio::time::sleep(UNAVAILABLE_DELAY).await;
-    state.interruption.get_or_init(|| JobInterruption::Moved);
 }
 
 /// Records that the header's attempt starts its ranks on `placement`.

@@ -57,8 +57,11 @@ impl RankImageSource {
             Ok::<_, CallError>(chunks.map(|(bytes, chunk)| Ok((chunk, bytes?))))
         };
         let is_used = |(_, bytes): &(u32, Bytes)| std::future::ready(!bytes.is_empty());
-        let memory = memory.try_flatten_stream().try_filter(is_used).boxed();
-        RankImage { state: state.boxed(), memory }
+        let memory = memory.try_flatten_stream().try_filter(is_used);
+        RankImage {
+            state: state.map_err(mark_retryable).boxed(),
+            memory: memory.map_err(mark_retryable).boxed(),
+        }
     }
 
     async fn open(self) -> Result<(JobImages, ImageIndex), CallError> {
@@ -76,5 +79,13 @@ impl RankImageSource {
             tokio::time::sleep(OPEN_RETRY_DELAY).await;
         }
         Err(CallError::new(Errno::Unavailable, format!("launcher {launcher} does not respond")))
+    }
+}
+
+/// Lets the launcher tell an unavailable image, which uses no retry, from a failure of the program.
+fn mark_retryable(error: CallError) -> CallError {
+    match error.code {
+        Errno::Unavailable => CallError { code: Errno::Again, ..error },
+        _ => error,
     }
 }

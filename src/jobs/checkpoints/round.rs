@@ -45,6 +45,13 @@ pub struct CheckpointRound<'a, 's> {
     pub can_move: &'a (dyn Fn(RankGroups<'_>) -> bool + Sync),
 }
 
+/// How far a capture got, also if it has failed.
+#[derive(Default)]
+struct CaptureProgress {
+    stopped: Duration,
+    has_reached_files: bool,
+}
+
 /// The state of a job at one instant, which is not stored yet.
 struct CapturedJob {
     ranks: Vec<CapturedRank>,
@@ -54,11 +61,20 @@ struct CapturedJob {
 
 impl CheckpointRound<'_, '_> {
     /// Commits a checkpoint, or records why not. Returns its cause, which becomes the interval if
-    /// the ranks turn out to be too large to move. With any other cause, they stay stopped.
-    pub async fn run(mut self) -> Result<CheckpointCause, CheckpointError> {
+    /// the ranks turn out to be too large to move. With any other cause, they stay stopped. Also
+    /// returns how long stopping and copying the ranks took.
+    pub async fn run(self) -> (Result<CheckpointCause, CheckpointError>, Duration) {
+        let mut progress = CaptureProgress::default();
+        (self.try_checkpoint(&mut progress).await, progress.stopped)
+    }
+
+    async fn try_checkpoint(
+        mut self,
+        progress: &mut CaptureProgress,
+    ) -> Result<CheckpointCause, CheckpointError> {
         let mut files = None;
         let taken = async {
-            let (captured, tree) = self.capture().await?;
+            let (captured, tree) = self.capture(progress).await?;
             files = Some(tree);
             self.commit(captured).await
         };
@@ -67,7 +83,8 @@ impl CheckpointRound<'_, '_> {
             self.abandon().await;
             tokio::time::sleep(EXIT_GRACE).await;
             let is_recorded = self.storage.record_skip(error).await;
-            while files.is_none() && self.tree.reset_pin().await == Err(FileError::Unavailable) {
+            let may_have_pinned = progress.has_reached_files && files.is_none();
+            while may_have_pinned && self.tree.reset_pin().await == Err(FileError::Unavailable) {
                 tokio::time::sleep(EXIT_GRACE).await;
             }
             // Until the header has been written again, it may refer to this checkpoint.
@@ -87,15 +104,21 @@ impl CheckpointRound<'_, '_> {
         result
     }
 
-    async fn capture(&mut self) -> Result<(CapturedJob, TreeCheckpoint), CheckpointError> {
+    async fn capture(
+        &mut self,
+        progress: &mut CaptureProgress,
+    ) -> Result<(CapturedJob, TreeCheckpoint), CheckpointError> {
         let file_error = |error: TreeCheckpointError| CheckpointError(error.to_string());
         self.tree.fetch_inputs().await.map_err(file_error)?;
         let timeout = self.storage.state.schedule.lock().stop_timeout();
-        let stop_ms = self.stop_ranks(timeout).await?.as_millis() as u64;
+        self.stop_ranks(timeout, &mut progress.stopped).await?;
+        let stop_ms = progress.stopped.as_millis() as u64;
         let (stopped_at, taken_ms) = (clock::now(), clock::now_ms());
         // Rank 0 reads ahead, so bytes that its image lacks might be gone afterwards.
         let stdin = self.run.stdin.lock().save();
-        let ranks = self.capture_ranks(timeout).await?;
+        let ranks = self.capture_ranks(timeout).await;
+        progress.stopped += elapsed(stopped_at);
+        let ranks = ranks?;
         let memory = Vec::from_iter(ranks.iter().map(|rank| rank.memory_bytes));
         if matches!(self.cause, CheckpointCause::Departure(_, Departure::Drain))
             && !(self.can_move)(RankGroups { memory: &memory, ..self.storage.groups() })
@@ -106,6 +129,7 @@ impl CheckpointRound<'_, '_> {
             self.run.wait_for_follower().await;
         }
         let (run, log) = self.run.save(stdin)?;
+        progress.has_reached_files = true;
         let tree = self.tree.capture().await.map_err(file_error)?;
         if self.cause == CheckpointCause::Interval {
             self.step(CheckpointStep::Release, STEP_TIMEOUT).await?;
@@ -126,8 +150,12 @@ impl CheckpointRound<'_, '_> {
         Ok((CapturedJob { ranks, launcher, summary }, tree))
     }
 
-    /// Runs the stop protocol, and returns how long it took once all ranks had started.
-    async fn stop_ranks(&self, timeout: Duration) -> Result<Duration, CheckpointError> {
+    /// Runs the stop protocol, and sets `waited` to how long it took once all ranks had started.
+    async fn stop_ranks(
+        &self,
+        timeout: Duration,
+        waited: &mut Duration,
+    ) -> Result<(), CheckpointError> {
         let mut coordinator = StopCoordinator::new(self.id.round.into(), timeout);
         let mut start = None;
         loop {
@@ -137,11 +165,13 @@ impl CheckpointRound<'_, '_> {
                 CheckpointReply::Stopping(report) => Ok(report),
                 _ => Err(unexpected_reply()),
             });
-            let waited = elapsed(*start.get_or_insert_with(clock::now));
-            match coordinator.on_reports(waited, reports.collect::<Result<_, _>>()?) {
-                StopProgress::Stopped => return Ok(waited),
+            *waited = elapsed(*start.get_or_insert_with(clock::now));
+            match coordinator.on_reports(*waited, reports.collect::<Result<_, _>>()?) {
+                StopProgress::Stopped => return Ok(()),
                 StopProgress::Failed(reason) => return Err(CheckpointError(reason)),
-                StopProgress::Pending(pause) if waited < timeout => tokio::time::sleep(pause).await,
+                StopProgress::Pending(pause) if *waited < timeout => {
+                    tokio::time::sleep(pause).await
+                }
                 StopProgress::Pending(_) => {
                     let (delay, seconds) = (coordinator.delay(), timeout.as_secs());
                     return Err(CheckpointError(format!("{delay} after {seconds} s")));

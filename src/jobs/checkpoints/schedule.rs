@@ -1,7 +1,6 @@
 //! Decides when a job takes a checkpoint, and whether it continues afterwards. Pure.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use faasm_types::id::NodeId;
@@ -13,7 +12,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The least pause after a failure. It doubles with each failure in a row.
 const FAILURE_DELAY: Duration = Duration::from_secs(1);
 const MAX_DOUBLINGS: u32 = 6;
-/// After a failed try, the job runs this many times as long as the try took. A job that can never
+/// After a failed try, the job runs this many times as long as it was stopped. A job that can never
 /// be saved is therefore stopped for at most a fifth of the time.
 const RUNNING_FACTOR: u32 = 4;
 /// A node repeats that it is leaving, so a drain that was cancelled expires after this time.
@@ -69,18 +68,18 @@ impl CheckpointSchedule {
         None
     }
 
-    /// Records the end of a try, which ran for `period`.
+    /// Records the end of a try, and for how long it kept the ranks from running.
     pub fn on_finished(
         &mut self,
         cause: CheckpointCause,
         error: Option<&CheckpointError>,
-        period: Range<Instant>,
+        duration: Duration,
+        now: Instant,
     ) {
-        let duration = period.end.saturating_duration_since(period.start);
-        self.since = Some(period.end);
+        self.since = Some(now);
         self.failures = error.map_or(0, |_| (self.failures + 1).min(MAX_DOUBLINGS));
         let delay = (FAILURE_DELAY * (1 << self.failures)).max(duration * RUNNING_FACTOR);
-        self.delayed_until = error.map(|_| period.end + delay);
+        self.delayed_until = error.map(|_| now + delay);
         if error.is_some() && duration >= self.stop_timeout() {
             self.timeouts = (self.timeouts + 1).min(MAX_DOUBLINGS);
         }
@@ -130,7 +129,12 @@ mod tests {
         assert_eq!(schedule.due(at(500)), None, "the job is queued");
         schedule.on_started(at(500));
         assert_eq!([599, 600].map(|ms| schedule.due(at(ms))), [None, Some(Interval)]);
-        schedule.on_finished(Interval, Some(&CheckpointError("no".into())), at(900)..at(1000));
+        schedule.on_finished(
+            Interval,
+            Some(&CheckpointError("no".into())),
+            Duration::ZERO,
+            at(1000),
+        );
         assert_eq!([2999, 3000].map(|ms| schedule.due(at(ms))), [None, Some(Interval)]);
         assert_eq!(schedule.stop_timeout(), STOP_TIMEOUT);
         schedule.on_departure(NodeId(2), Departure::Drain, at(1001));
@@ -142,9 +146,9 @@ mod tests {
     fn a_job_that_does_not_stop_in_time_mostly_runs_and_keeps_a_longer_timeout() {
         let (start, mut schedule) = (Instant::now(), CheckpointSchedule::new(100));
         let at = |seconds| start + Duration::from_secs(seconds);
-        schedule.on_finished(Interval, Some(&CheckpointError("no".into())), at(0)..at(10));
+        schedule.on_finished(Interval, Some(&CheckpointError("no".into())), STOP_TIMEOUT, at(10));
         assert_eq!([49, 50].map(|seconds| schedule.due(at(seconds))), [None, Some(Interval)]);
-        schedule.on_finished(Interval, None, at(50)..at(65));
+        schedule.on_finished(Interval, None, Duration::from_secs(15), at(65));
         assert_eq!(schedule.due(at(66)), Some(Interval));
         assert_eq!(schedule.stop_timeout(), 2 * STOP_TIMEOUT);
     }
@@ -154,7 +158,7 @@ mod tests {
         let (now, mut schedule) = (Instant::now(), CheckpointSchedule::new(0));
         let error = CheckpointError::of_rank(3, "has an open socket");
         assert_eq!((schedule.suspend(1), schedule.due(now)), (None, Some(Suspension)));
-        schedule.on_finished(Suspension, Some(&error), now..now);
+        schedule.on_finished(Suspension, Some(&error), Duration::ZERO, now);
         assert_eq!((schedule.suspend(1), schedule.due(now)), (Some(error), None));
         assert_eq!((schedule.suspend(2), schedule.due(now)), (None, Some(Suspension)));
     }

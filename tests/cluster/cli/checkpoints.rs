@@ -77,7 +77,28 @@ fn descriptors_stdin_and_files_survive_a_suspension_and_the_loss_of_the_launcher
     let cluster = Processes::up(3);
     a_new_client_resumes_a_job(&cluster, &[], &[], "step b\n");
     a_new_client_resumes_a_job(&cluster, &["--file", "input"], &["input"], "step b\ninput z\n");
+    a_closed_stdout_detaches(&cluster);
     mpirun_follows_a_rollback(&cluster);
+}
+
+fn a_closed_stdout_detaches(cluster: &Processes) {
+    let program = guest("mpi/checkpoint_files");
+    let mut command =
+        cluster.command(&["mpirun", "--checkpoint", "-n", "1", program.to_str().unwrap()]);
+    let mut child = command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    drop(child.stdout.take());
+    write!(child.stdin.as_ref().unwrap(), "a").unwrap();
+    wait_for("the client's exit", LIMIT, || child.try_wait().unwrap());
+    let messages = String::from_utf8(child.wait_with_output().unwrap().stderr).unwrap();
+    let call = &messages.split_once("`faasm resume ").expect(&messages).1[..32];
+    assert_eq!(cluster.record(2, call, "1s").phase, "running");
+    assert_eq!(cluster.request(2, &format!("DELETE /v1/calls/{call}/files"), b"").status, 400);
+    cluster.run_ok(&["cancel", call]);
 }
 
 /// A job without input files has a private `/tmp`; one with them needs them after its client is gone.
@@ -122,6 +143,7 @@ fn mpirun_follows_a_rollback(cluster: &Processes) {
     assert!(client.read(".out").starts_with("step a\nstep b\nstep b\n"), "{}", client.printed());
     assert!(client.read(".err").contains("output since then is repeated"), "{}", client.printed());
     assert_eq!([client.read("out/log-0"), client.read("out/log-1")], ["abc", "abc"]);
+    assert_eq!(cluster.request(2, &format!("DELETE /v1/calls/{call}/files"), b"").status, 200);
     assert_eq!(cluster.run_ok(&["logs", &call]).trim(), "step a\nstep b\nstep c");
     let status = cluster.run_ok(&["status", &call]);
     assert!(status.contains("1 committed") && status.contains("from checkpoint 1"), "{status}");

@@ -26,6 +26,13 @@ pub fn print_download_hint(record: &CallView) {
     }
 }
 
+/// Frees the quota that the downloaded files of a job with checkpoints take.
+pub fn free_files(client: &ClusterClient, call: &str) {
+    if let Err(error) = client.delete_job_files(call) {
+        out::note(format_args!("faasm: warning: failed to free the job's files: {error}"));
+    }
+}
+
 /// Downloads one file of a job. `from` is its absolute path in the job.
 pub fn download(client: &ClusterClient, call: &str, from: &Path, to: &Path) -> CliResult<()> {
     transfer::save(client.download_job_file(call, from)?, Some(to))

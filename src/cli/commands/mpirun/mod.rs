@@ -86,7 +86,7 @@ exits early, the job is cancelled; on SIGINT, SIGTERM or SIGHUP, its files are r
 A job with checkpoints outlives this command, unless SIGINT or SIGTERM cancels it while it runs.
 
 Use --in-place or --save to download the files that the ranks wrote. Otherwise they stay on the
-cluster for 10 minutes, and a message on stderr says how to download them.
+cluster for 10 minutes, or for a day with checkpoints, and a message says how to download them.
 
 The options of Open MPI and MPICH are accepted as well, such as -np, -ppn, -pernode and -genv.
 
@@ -401,9 +401,12 @@ fn supervise(globals: &GlobalArgs, args: &MpirunArgs, job: StartedJob) -> CliRes
              job's final status"
         )),
         Ok(PrintOutcome::StdoutClosed) if has_checkpoints => {
-            live.into_iter().for_each(WorkdirSync::finish);
-            out::note(format_args!("faasm: detached; continue with `faasm resume {call}`"));
-            return Ok(0);
+            // Ctrl-C also terminates the rest of a pipeline, and still has to cancel the job.
+            if client.call(&call)?.phase != "done" && signals.exit_code().is_none() {
+                live.into_iter().for_each(WorkdirSync::finish);
+                out::note(format_args!("faasm: detached; continue with `faasm resume {call}`"));
+                return Ok(0);
+            }
         }
         // As with SIGPIPE, a closed stdout terminates the job.
         Ok(PrintOutcome::StdoutClosed) => signals::cancel(&client, &call),
@@ -423,6 +426,9 @@ fn supervise(globals: &GlobalArgs, args: &MpirunArgs, job: StartedJob) -> CliRes
     }
     let retrieved =
         retry_during_outage(max_outage, || retrieve_files(&client, &record, args, &workdir.lock()));
+    if has_all_files && args.returns_files() && retrieved.is_ok() {
+        job_output::free_files(&client, &call);
+    }
     let result = match (record.result, record.error) {
         (Some(result), _) => Ok(result),
         (None, _) if printed == Ok(PrintOutcome::StdoutClosed) => Ok(0),

@@ -51,6 +51,7 @@ impl TerminationSignal {
         std::thread::spawn(move || {
             runtime.block_on(async {
                 let number = next_signal(&mut signals).await;
+                first.store(number, Ordering::Release);
                 let is_hangup = number == SignalKind::hangup().as_raw_value();
                 // The history may not show a suspension of the last second yet.
                 let is_suspended = |history: JobHistory| match client.await_call(
@@ -65,7 +66,6 @@ impl TerminationSignal {
                     out::note(format_args!("faasm: detached; continue with `faasm resume {call}`"));
                     std::process::exit(SIGNAL_EXIT_BASE + number);
                 }
-                first.store(number, Ordering::Release);
                 std::thread::spawn(move || cancel(&client, &call));
                 std::process::exit(SIGNAL_EXIT_BASE + next_signal(&mut signals).await);
             });

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use faasm_api::checkpoints::CheckpointsView;
+use faasm_api::checkpoints::{CheckpointView, CheckpointsView};
 
 /// How long after its event a commit may appear in the job's record: the timeout of a write.
 const MAX_COMMIT_DELAY: Duration = Duration::from_secs(20);
@@ -12,6 +12,7 @@ const MAX_COMMIT_DELAY: Duration = Duration::from_secs(20);
 #[derive(Default)]
 pub struct SyncJournal {
     attempt: Option<u32>,
+    restarts: u32,
     /// The number of the last checkpoint in the latest record, and when that record was requested.
     seen: Option<(u32, Instant)>,
     /// The local changes that a rollback may undo, each with the time when it was complete and the
@@ -46,25 +47,33 @@ impl SyncJournal {
         history: &CheckpointsView,
         requested: Instant,
     ) -> Option<Vec<PathBuf>> {
+        let has_restarted = history.attempt != self.attempt;
+        // A checkpoint of a later attempt lacks the uploads that have yet to be repeated.
+        let restart = history.events.iter().rfind(|event| event.kind == "restarted");
+        let checkpoint = match history.restarts.wrapping_sub(self.restarts) {
+            0 => history.last,
+            1 => restart.and_then(|event| event.checkpoint),
+            _ => None,
+        };
         let number = history.last.map_or(0, |last| last.number);
-        let taken_after = self.earliest_capture(history);
+        let saved = checkpoint.map_or(0, |it| it.number);
+        let taken_after = checkpoint.and_then(|it| self.earliest_capture(history, it));
         self.uploads.retain(|_, (at, seen)| {
             // The next checkpoint may have been taken before the upload, but not the one after it.
-            number < *seen.get_or_insert(number) + 2 && taken_after.is_none_or(|it| it < *at)
+            saved < *seen.get_or_insert(number) + 2 && taken_after.is_none_or(|it| it < *at)
         });
         self.seen = Some((number, requested));
-        (history.attempt != self.attempt).then(|| self.uploads.keys().cloned().collect())
+        has_restarted.then(|| self.uploads.keys().cloned().collect())
     }
 
     /// Records that the lost uploads have been repeated.
     pub fn acknowledge(&mut self, history: &CheckpointsView) {
-        self.attempt = history.attempt;
+        (self.attempt, self.restarts) = (history.attempt, history.restarts);
     }
 
-    /// The earliest time at which the last checkpoint can have been taken, if it is new. It does not
+    /// The earliest time at which a checkpoint can have been taken, if it is new. It does not
     /// depend on the difference between the clocks of this machine and the cluster.
-    fn earliest_capture(&self, history: &CheckpointsView) -> Option<Instant> {
-        let last = history.last?;
+    fn earliest_capture(&self, history: &CheckpointsView, last: CheckpointView) -> Option<Instant> {
         let (_, absent_at) = self.seen.filter(|(number, _)| *number < last.number)?;
         let commit = history.events.iter().find(|event| event.checkpoint == Some(last));
         let storing = Duration::from_millis(commit?.at_ms.checked_sub(last.taken_ms)?);
@@ -74,16 +83,31 @@ impl SyncJournal {
 
 #[cfg(test)]
 mod tests {
-    use faasm_api::checkpoints::{CheckpointEventView, CheckpointView};
+    use faasm_api::checkpoints::CheckpointEventView;
 
     use super::*;
 
-    /// The last checkpoint took 5 s to store.
-    fn history(attempt: u32, number: u32) -> CheckpointsView {
+    /// The job last restarted from checkpoint `number`, which took 5 s to store.
+    fn history(restarts: u32, number: u32) -> CheckpointsView {
         let last = Some(CheckpointView { number, ..CheckpointView::default() });
-        let events =
-            vec![CheckpointEventView { at_ms: 5000, checkpoint: last, ..Default::default() }];
-        CheckpointsView { attempt: Some(attempt), last, events, ..CheckpointsView::default() }
+        let event = |kind: &str| CheckpointEventView {
+            at_ms: 5000,
+            kind: kind.into(),
+            checkpoint: last,
+            ..Default::default()
+        };
+        let events = vec![event("committed"), event("restarted")];
+        CheckpointsView { attempt: Some(restarts), restarts, last, events, ..Default::default() }
+    }
+
+    #[test]
+    fn checkpoints_after_a_restart_do_not_include_a_lost_upload() {
+        let (mut journal, now) = (SyncJournal::default(), Instant::now());
+        journal.acknowledge(&history(0, 1));
+        journal.record_upload(Path::new("lost"), now);
+        assert_eq!(journal.lost_uploads(&history(0, 1), now), None);
+        let later = CheckpointsView { last: history(1, 5).last, ..history(1, 1) };
+        assert_eq!(journal.lost_uploads(&later, now), Some(vec!["lost".into()]));
     }
 
     #[test]
