@@ -66,9 +66,12 @@ pub fn add_rows(table: &mut TextTable, history: &CheckpointsView, now_ms: u64) -
     for event in older.iter().filter(|event| event.kind == "restarted").chain(latest) {
         let details = match event.checkpoint {
             _ if event.kind == "restarted" => describe_restart(event),
-            Some(CheckpointView { number, bytes, written_bytes, pause_ms, .. }) => {
+            Some(CheckpointView { number, bytes, written_bytes, stop_ms, pause_ms, .. }) => {
                 let (total, new, pause) = (size(bytes), size(written_bytes), millis(pause_ms));
-                format!("checkpoint {number}: {total}, {new} new, paused {pause}")
+                let stop = millis(stop_ms);
+                format!(
+                    "checkpoint {number}: {total}, {new} new, stopped in {stop}, paused {pause}"
+                )
             }
             None => event.reason.clone(),
         };

@@ -12,8 +12,9 @@ function details({ kind, checkpoint, reason, nodes }) {
     return `From ${from}, on ${nodes.join(', ')}: ${reason}`;
   }
   if (!checkpoint) return reason;
-  const { number, bytes, written_bytes: written, pause_ms: pause } = checkpoint;
-  return `Checkpoint ${number}: ${size(bytes)}, ${size(written)} new, paused ${duration(pause * 1000)}`;
+  const { number, bytes, written_bytes: written, stop_ms: stop, pause_ms: pause } = checkpoint;
+  const times = `stopped in ${duration(stop * 1000)}, paused ${duration(pause * 1000)}`;
+  return `Checkpoint ${number}: ${size(bytes)}, ${size(written)} new, ${times}`;
 }
 
 /** A row of the timeline. `position` maps a time in microseconds to a CSS length. */

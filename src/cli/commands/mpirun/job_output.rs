@@ -23,6 +23,13 @@ pub fn print_download_hint(record: &CallView) {
             "faasm: the ranks wrote {files}, which the cluster keeps {time}; download with `faasm \
              output {call} --save .`, or run the job with --in-place"
         ));
+    } else if record.checkpoints.is_some() && record.output_bytes > 0 {
+        // The job was started by a client that would have downloaded its files.
+        out::note(format_args!(
+            "faasm: the job's results are on the cluster; download them with `faasm resume {} \
+             --save .`",
+            record.call
+        ));
     }
 }
 
