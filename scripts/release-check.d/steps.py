@@ -18,7 +18,7 @@ STEPS = [
     Step("setup", "scripts/setup --all", 3 * HOUR, is_preparation=True),
     Step("check", "scripts/check", 90 * MINUTE),
     Step("tests", 'scripts/test --all --strict --resume "$RELEASE_STEP_DIR/results"', 8 * HOUR),
-    Step("mpi-restores", "FAASM_MPI_RESTORES=8 scripts/test functions::mpi", 2 * HOUR),
+    Step("mpi-restores", f"{HERE}/mpi-restores", 2 * HOUR),
     Step("demo", "scripts/demo", HOUR),
     Step("demo-sgd", "scripts/demo sgd", HOUR),
     Step("demo-mpi", "scripts/demo mpi", HOUR),

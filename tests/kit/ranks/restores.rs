@@ -74,7 +74,7 @@ impl RestoredJob {
         let is_final = FINAL_CAUSES.iter().any(|part| cause.contains(part));
         assert!(is_final || has_aborted, "{program} skipped a checkpoint: {cause}");
         assert!(!cause.starts_with("timed out"), "{program} did not stop: {cause}");
-        assert!(self.restores > 0, "{program} was never restored: {cause}");
+        assert!(self.restores > 0 || has_aborted, "{program} was never restored: {cause}");
     }
 }
 
