@@ -142,13 +142,18 @@ async fn a_thread_that_waits_for_a_message_receives_it_by_itself() {
     one.ask(&two, ServiceId::Calls).await;
     let (packets, over) = (two.node.net.packet_receiver(), Arc::new(AtomicBool::new(false)));
     let is_over = over.clone();
-    let waits = move || packets.receive_until(test_deadline(), || is_over.load(Ordering::Acquire));
-    let waiter = std::thread::Builder::new().name("waiter".to_owned()).spawn(waits).unwrap();
+    // Each poll is short, like a worker's, because it stays with the executors that it chose first.
+    let poll = move || {
+        let until = Instant::now() + Duration::from_millis(5);
+        packets.receive_until(until, || is_over.load(Ordering::Acquire))
+    };
     let deadline = test_deadline();
+    let waits = move || std::iter::repeat_with(poll).find(|met| *met || Instant::now() > deadline);
+    let waiter = std::thread::Builder::new().name("waiter".to_owned()).spawn(waits).unwrap();
     while one.ask(&two, ServiceId::Calls).await != "waiter" {
         assert!(Instant::now() < deadline, "the executor's thread receives every packet");
     }
     over.store(true, Ordering::Release);
-    assert!(waiter.join().unwrap());
+    assert_eq!(waiter.join().unwrap(), Some(true));
     assert_eq!(one.ask(&two, ServiceId::Calls).await, "faasm-data");
 }
