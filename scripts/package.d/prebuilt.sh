@@ -8,12 +8,26 @@ readonly max_wheel_bytes=100000000
 # The only program for the host among the runtimes.
 native_python=$(realpath -m "$faasm_cache/python/native/bin/python3.13")
 
+# Installs what the builds of the Python packages need, so that none fails hours later.
+install_package_tools() {
+    local triple=wasm32-wasip1-threads
+    if [[ ,${python_packages:-scipy}, == *,@(scipy|scikit-learn),* ]]; then
+        has pkg-config || install_packages pkg-config
+    fi
+    if [[ ,${python_packages:-rpds-py}, == *,@(pydantic-core|rpds-py),* ]]; then
+        has rustc || fail "some Python packages are written in Rust; run ./scripts/setup"
+        [ -d "$(rustc --print sysroot)/lib/rustlib/$triple" ] || timeout "$most_seconds" rustup target add $triple ||
+            fail "failed to add the target $triple to Rust; add it, or choose other --packages"
+    fi
+}
+
 # Builds what the cache lacks, and writes the directories `runtimes` and `licenses` into DIRECTORY.
 pack_runtimes() ( # DIRECTORY
     local recipes=$repo/sdk/toolchains names
     FAASM_CACHE=$(realpath -m "$faasm_cache")
     export FAASM=$binary FAASM_CACHE
     unset WASI_SDK_PATH FAASM_TOOLCHAIN FAASM_PYTHON_RUNTIME
+    install_package_tools
     "$recipes/c/build"
     "$recipes/lapack/build" --all
     "$recipes/python/build" --with numpy
