@@ -14,6 +14,8 @@ fn a_link_is_measured_through_any_node_and_a_broken_one_is_reported() {
         let line = format!("POST /v1/nodes/n2/measure{query}");
         assert_eq!(cluster.request(1, &line, b"").status, status, "{line}");
     }
+    let same = cluster.try_run(1, &["nodes", "links", "--from", "n1", "--to", "n1"]);
+    assert!(same.unwrap_err().1.contains("different nodes"));
 
     cluster.kill(3);
     let output = cluster.faasm(&["nodes", "links", "--from", "n1"]);

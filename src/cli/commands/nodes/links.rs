@@ -14,6 +14,9 @@ use crate::{GlobalArgs, out};
 
 /// Measures one link at a time, so that the measurements do not disturb each other.
 pub fn run(globals: &GlobalArgs, from: Option<NodeId>, to: Option<NodeId>) -> CliResult<()> {
+    if from.is_some() && from == to {
+        return Err(CliError::usage("--from and --to must name different nodes"));
+    }
     let client = ClusterClient::find(globals)?;
     let members: Vec<String> = client.nodes()?.nodes.into_iter().map(|it| it.node).collect();
     let select = |node: Option<NodeId>| node.map_or(members.clone(), |it| vec![it.to_string()]);
