@@ -10,7 +10,7 @@ use faasm_calls::accounts::LocalFunction;
 use faasm_calls::role::JobInterruption;
 use faasm_files::TreeCheckpoints;
 use faasm_instance::TerminationReason;
-use faasm_job_store::{AttemptEnd, JobHeader};
+use faasm_job_store::{AttemptEnd, JobHeader, JobStoreError};
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::NodeId;
 use faasm_util::clock;
@@ -27,6 +27,8 @@ use crate::{FinishedRanks, GangReservation, JobFiles, JobLauncher};
 const SCHEDULE_INTERVAL: Duration = Duration::from_millis(20);
 /// The pause before the next attempt, if this one could not read or write the job's state.
 const UNAVAILABLE_DELAY: Duration = Duration::from_secs(1);
+/// How long a job that was cancelled or timed out tries to retain its files. It outlasts a failover.
+const RETAIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// An attempt whose ranks can start.
 struct PreparedAttempt<'a> {
@@ -118,16 +120,22 @@ impl JobLauncher {
     }
 
     /// Files that the output omits are deleted unless the header retains them. That write is
-    /// therefore repeated until the job is cancelled, times out or loses its launcher.
+    /// therefore repeated while the storage is unavailable.
     async fn record_end(&self, storage: &mut AttemptStorage<'_>, end: AttemptEnd) {
         let retains = self.run.retains_files();
         let change = |header: &mut JobHeader| {
             (header.end, header.retains_files) = (Some(end.clone()), retains);
         };
+        let deadline = clock::now() + RETAIN_TIMEOUT;
         while let Err(error) = storage.update(change).await {
             let job = self.live.spec.call;
             tracing::warn!(%job, %error, "failed to record how an attempt ended");
-            if !retains || self.live.control.termination_reason().is_some() {
+            let is_transient =
+                matches!(error, JobStoreError::Unavailable(_) | JobStoreError::DiskFull);
+            let termination = self.live.control.termination_reason();
+            let may_wait =
+                termination.is_none_or(|it| it.is_user_requested() && clock::now() < deadline);
+            if !(retains && is_transient && may_wait) {
                 return;
             }
             tokio::time::sleep(UNAVAILABLE_DELAY).await;

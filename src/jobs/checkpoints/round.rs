@@ -17,7 +17,7 @@ use futures_util::future::try_join_all;
 
 use super::manifest::{LAUNCHER, LauncherImage};
 use super::placement::RankGroups;
-use super::schedule::CheckpointCause;
+use super::schedule::{CheckpointCause, RankPauseTimes};
 use super::storage::AttemptStorage;
 use crate::JobRun;
 
@@ -48,8 +48,16 @@ pub struct CheckpointRound<'a, 's> {
 /// How far a capture got, also if it has failed.
 #[derive(Default)]
 struct CaptureProgress {
-    stopped: Duration,
+    pause: RankPauseTimes,
+    /// Since when the ranks have been waiting for the launcher, after they were copied.
+    held_since: Option<Instant>,
     has_reached_files: bool,
+}
+
+impl CaptureProgress {
+    fn on_released(&mut self) {
+        self.pause.held += self.held_since.take().map_or(Duration::ZERO, elapsed);
+    }
 }
 
 /// The state of a job at one instant, which is not stored yet.
@@ -62,10 +70,10 @@ struct CapturedJob {
 impl CheckpointRound<'_, '_> {
     /// Commits a checkpoint, or records why not. Returns its cause, which becomes the interval if
     /// the ranks turn out to be too large to move. With any other cause, they stay stopped. Also
-    /// returns how long stopping and copying the ranks took.
-    pub async fn run(self) -> (Result<CheckpointCause, CheckpointError>, Duration) {
+    /// returns how long the ranks were kept from running.
+    pub async fn run(self) -> (Result<CheckpointCause, CheckpointError>, RankPauseTimes) {
         let mut progress = CaptureProgress::default();
-        (self.try_checkpoint(&mut progress).await, progress.stopped)
+        (self.try_checkpoint(&mut progress).await, progress.pause)
     }
 
     async fn try_checkpoint(
@@ -81,6 +89,7 @@ impl CheckpointRound<'_, '_> {
         let result = taken.await.map(|()| self.cause);
         if let Err(error) = &result {
             self.abandon().await;
+            progress.on_released();
             tokio::time::sleep(EXIT_GRACE).await;
             let is_recorded = self.storage.record_skip(error).await;
             let may_have_pinned = progress.has_reached_files && files.is_none();
@@ -111,13 +120,14 @@ impl CheckpointRound<'_, '_> {
         let file_error = |error: TreeCheckpointError| CheckpointError(error.to_string());
         self.tree.fetch_inputs().await.map_err(file_error)?;
         let timeout = self.storage.state.schedule.lock().stop_timeout();
-        self.stop_ranks(timeout, &mut progress.stopped).await?;
-        let stop_ms = progress.stopped.as_millis() as u64;
+        self.stop_ranks(timeout, &mut progress.pause.stopping).await?;
+        let stop_ms = progress.pause.stopping.as_millis() as u64;
         let (stopped_at, taken_ms) = (clock::now(), clock::now_ms());
         // Rank 0 reads ahead, so bytes that its image lacks might be gone afterwards.
         let stdin = self.run.stdin.lock().save();
         let ranks = self.capture_ranks(timeout).await;
-        progress.stopped += elapsed(stopped_at);
+        progress.pause.stopping += elapsed(stopped_at);
+        progress.held_since = Some(clock::now());
         let ranks = ranks?;
         let memory = Vec::from_iter(ranks.iter().map(|rank| rank.memory_bytes));
         if matches!(self.cause, CheckpointCause::Departure(_, Departure::Drain))
@@ -133,6 +143,7 @@ impl CheckpointRound<'_, '_> {
         let tree = self.tree.capture().await.map_err(file_error)?;
         if self.cause == CheckpointCause::Interval {
             self.step(CheckpointStep::Release, STEP_TIMEOUT).await?;
+            progress.on_released();
         }
         let summary = CheckpointSummary {
             number: self.storage.header.history.last.map_or(0, |last| last.number) + 1,
@@ -290,11 +301,11 @@ fn check_quota(ranks: &[CapturedRank], needed: u64, available: u64) -> Result<()
         return Ok(());
     }
     let largest = ranks.iter().max_by_key(|it| it.bytes).expect("a job has a rank");
-    let [needed, most] = [needed, largest.bytes].map(|bytes| bytes.div_ceil(1 << 20));
+    let mib = |bytes: u64| format!("{:.2} MiB", bytes as f64 / f64::from(1 << 20));
+    let [available, needed, most] = [available, needed, largest.bytes].map(mib);
     Err(CheckpointError(format!(
-        "the quota (`state.user_bytes`) leaves {} MiB for images, but they need {needed} MiB, of \
-         which rank {} needs {most} MiB",
-        available >> 20,
+        "the quota (`state.user_bytes`) leaves {available} for images, but they need {needed}, of \
+         which rank {} needs {most}",
         largest.rank
     )))
 }

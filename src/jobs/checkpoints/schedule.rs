@@ -27,6 +27,15 @@ pub enum CheckpointCause {
     Departure(NodeId, Departure),
 }
 
+/// How long a try kept the ranks from running.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct RankPauseTimes {
+    /// Stopping and copying them, which the stop timeout limits.
+    pub stopping: Duration,
+    /// The time after that, which for a move includes storing the images.
+    pub held: Duration,
+}
+
 #[derive(Debug, Default)]
 pub struct CheckpointSchedule {
     every: Option<Duration>,
@@ -68,19 +77,19 @@ impl CheckpointSchedule {
         None
     }
 
-    /// Records the end of a try, and for how long it kept the ranks from running.
+    /// Records the end of a try.
     pub fn on_finished(
         &mut self,
         cause: CheckpointCause,
         error: Option<&CheckpointError>,
-        duration: Duration,
+        RankPauseTimes { stopping, held }: RankPauseTimes,
         now: Instant,
     ) {
         self.since = Some(now);
         self.failures = error.map_or(0, |_| (self.failures + 1).min(MAX_DOUBLINGS));
-        let delay = (FAILURE_DELAY * (1 << self.failures)).max(duration * RUNNING_FACTOR);
+        let delay = (FAILURE_DELAY * (1 << self.failures)).max((stopping + held) * RUNNING_FACTOR);
         self.delayed_until = error.map(|_| now + delay);
-        if error.is_some() && duration >= self.stop_timeout() {
+        if error.is_some() && stopping >= self.stop_timeout() {
             self.timeouts = (self.timeouts + 1).min(MAX_DOUBLINGS);
         }
         if let (CheckpointCause::Suspension, Some(error)) = (cause, error) {
@@ -122,6 +131,20 @@ mod tests {
     use super::CheckpointCause::{Interval, Suspension};
     use super::*;
 
+    fn stopped(seconds: u64) -> RankPauseTimes {
+        RankPauseTimes { stopping: Duration::from_secs(seconds), held: Duration::ZERO }
+    }
+
+    #[test]
+    fn a_slow_failure_after_the_stop_delays_the_next_try_but_keeps_the_timeout() {
+        let (start, mut schedule) = (Instant::now(), CheckpointSchedule::new(100));
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let pause = RankPauseTimes { held: Duration::from_secs(99), ..stopped(1) };
+        schedule.on_finished(Interval, Some(&CheckpointError("no".into())), pause, at(100));
+        assert_eq!([499, 500].map(|seconds| schedule.due(at(seconds))), [None, Some(Interval)]);
+        assert_eq!(schedule.stop_timeout(), STOP_TIMEOUT);
+    }
+
     #[test]
     fn a_failure_delays_the_next_try_unless_a_node_begins_to_leave() {
         let (start, mut schedule) = (Instant::now(), CheckpointSchedule::new(100));
@@ -132,7 +155,7 @@ mod tests {
         schedule.on_finished(
             Interval,
             Some(&CheckpointError("no".into())),
-            Duration::ZERO,
+            RankPauseTimes::default(),
             at(1000),
         );
         assert_eq!([2999, 3000].map(|ms| schedule.due(at(ms))), [None, Some(Interval)]);
@@ -146,9 +169,9 @@ mod tests {
     fn a_job_that_does_not_stop_in_time_mostly_runs_and_keeps_a_longer_timeout() {
         let (start, mut schedule) = (Instant::now(), CheckpointSchedule::new(100));
         let at = |seconds| start + Duration::from_secs(seconds);
-        schedule.on_finished(Interval, Some(&CheckpointError("no".into())), STOP_TIMEOUT, at(10));
+        schedule.on_finished(Interval, Some(&CheckpointError("no".into())), stopped(10), at(10));
         assert_eq!([49, 50].map(|seconds| schedule.due(at(seconds))), [None, Some(Interval)]);
-        schedule.on_finished(Interval, None, Duration::from_secs(15), at(65));
+        schedule.on_finished(Interval, None, stopped(15), at(65));
         assert_eq!(schedule.due(at(66)), Some(Interval));
         assert_eq!(schedule.stop_timeout(), 2 * STOP_TIMEOUT);
     }
@@ -158,7 +181,7 @@ mod tests {
         let (now, mut schedule) = (Instant::now(), CheckpointSchedule::new(0));
         let error = CheckpointError::of_rank(3, "has an open socket");
         assert_eq!((schedule.suspend(1), schedule.due(now)), (None, Some(Suspension)));
-        schedule.on_finished(Suspension, Some(&error), Duration::ZERO, now);
+        schedule.on_finished(Suspension, Some(&error), RankPauseTimes::default(), now);
         assert_eq!((schedule.suspend(1), schedule.due(now)), (Some(error), None));
         assert_eq!((schedule.suspend(2), schedule.due(now)), (None, Some(Suspension)));
     }
