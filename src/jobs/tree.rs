@@ -111,7 +111,8 @@ impl JobFiles {
         let results =
             self.directory.results(&self.inputs, (output, self.files_requested), max_bytes).await?;
         if results.written > 0 && !self.files_requested {
-            self.run.set_status(note_written_files(&self.run.record().note, results.written));
+            let (note, has_checkpoints) = (self.run.record().note, self.run.checkpoints.is_some());
+            self.run.set_status(note_written_files(&note, results.written, has_checkpoints));
             if !results.output.starts_with(MAGIC) {
                 self.run.retain_files();
             }

@@ -81,17 +81,23 @@ pub fn rank_location_suffix(rank: u32, call: Option<&str>) -> String {
 /// The text around the number of written files that the client did not download. Released clients
 /// parse it, so it must not change.
 const WRITTEN_FILES_NOTE: (&str, &str) = ("files that its ranks wrote: ", ", kept for 10 minutes");
+/// Replaces its end for a job with checkpoints, which those clients cannot start.
+const RETAINED_FILES_SUFFIX: &str = ", kept with its record";
 
 /// Appends the number of files that the ranks wrote to a job's note.
-pub fn note_written_files(note: &str, files: usize) -> String {
+pub fn note_written_files(note: &str, files: usize, has_checkpoints: bool) -> String {
     let separator = if note.is_empty() { "" } else { "; " };
-    format!("{note}{separator}{}{files}{}", WRITTEN_FILES_NOTE.0, WRITTEN_FILES_NOTE.1)
+    let suffix = if has_checkpoints { RETAINED_FILES_SUFFIX } else { WRITTEN_FILES_NOTE.1 };
+    format!("{note}{separator}{}{files}{suffix}", WRITTEN_FILES_NOTE.0)
 }
 
 /// Extracts the number that [`note_written_files`] added, if any.
 pub fn parse_written_files(note: &str) -> Option<usize> {
     let (_, rest) = note.rsplit_once(WRITTEN_FILES_NOTE.0)?;
-    rest.strip_suffix(WRITTEN_FILES_NOTE.1)?.parse().ok()
+    rest.strip_suffix(WRITTEN_FILES_NOTE.1)
+        .or(rest.strip_suffix(RETAINED_FILES_SUFFIX))?
+        .parse()
+        .ok()
 }
 
 /// The traffic from one rank to another.
@@ -169,8 +175,8 @@ mod tests {
 
     #[test]
     fn how_many_files_ranks_wrote_is_read_from_a_record() {
-        assert_eq!(parse_written_files(&note_written_files("", 3)), Some(3));
-        assert_eq!(parse_written_files(&note_written_files("rank 1 failed", 12)), Some(12));
+        assert_eq!(parse_written_files(&note_written_files("", 3, false)), Some(3));
+        assert_eq!(parse_written_files(&note_written_files("rank 1 failed", 12, true)), Some(12));
         assert_eq!(parse_written_files("rank 1 failed"), None);
     }
 }
