@@ -1,11 +1,15 @@
 //! Downloads the output files of a job, which stay on the cluster unless the job was started with
 //! `--in-place` or `--save`.
 
+use std::cell::OnceCell;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashSet};
 use std::path::{Path, PathBuf};
 
+use bytes::Bytes;
 use faasm_api::calls::CallView;
 use faasm_util::plural::counted;
-use faasm_wire::bundle::MAGIC;
+use faasm_wire::bundle::{MAGIC, OUTSIDE_PREFIX};
 use faasm_wire::jobs;
 
 use super::output_bundle;
@@ -45,27 +49,41 @@ pub fn download(client: &ClusterClient, call: &str, from: &Path, to: &Path) -> C
     transfer::save(client.download_job_file(call, from)?, Some(to))
 }
 
-/// Finds a file of a job that was started in another directory, unless its name is ambiguous.
-fn find(client: &ClusterClient, call: &str, name: &str) -> CliResult<Option<PathBuf>> {
-    let paths = client.job_files(call, None)?.files.into_iter().map(|it| PathBuf::from(it.path));
-    let mut matching = paths.filter(|path| path.ends_with(name));
-    Ok(matching.next().filter(|_| matching.next().is_none()))
+/// Infers the directory in which a job ran: the one in which the names in its output match the most
+/// of the absolute paths to which it wrote. Empty and renamed files have a name, but no such path.
+fn working_directory(names: &HashSet<String>, paths: &[String]) -> Option<PathBuf> {
+    let mut matches = BTreeMap::<&str, usize>::new();
+    for path in paths {
+        if names.contains(&path.replacen('/', OUTSIDE_PREFIX, 1)) {
+            continue;
+        }
+        for (at, _) in path.match_indices('/').filter(|(at, _)| names.contains(&path[at + 1..])) {
+            *matches.entry(&path[..at]).or_default() += 1;
+        }
+    }
+    let (home, _) = matches.into_iter().min_by_key(|(_, count)| Reverse(*count))?;
+    Some(Path::new("/").join(home))
 }
 
 /// Downloads all files that a job wrote into `directory`.
 pub fn save(client: &ClusterClient, call: &str, directory: &Path) -> CliResult<()> {
-    let output = client.call_output(call, true)?;
+    let output = Bytes::from(client.call_output(call, true)?);
     let cwd = std::env::current_dir().unwrap_or_default();
     let count = if output.starts_with(MAGIC) {
-        // The ranks ran in the directory in which the job was started, or in the root.
-        let fetch = |name: &str, to: &Path| {
-            download(client, call, &cwd.join(name), to)
-                .or_else(|_| download(client, call, &Path::new("/").join(name), to))
-                .or_else(|error| {
-                    download(client, call, &find(client, call, name)?.ok_or(error)?, to)
-                })
+        let (names, home) = (output_bundle::file_names(&output)?, OnceCell::new());
+        let find_home = || {
+            let paths = client.job_files(call, None).ok()?.files.into_iter().map(|it| it.path);
+            working_directory(&names, &Vec::from_iter(paths))
         };
-        output_bundle::save(output, directory, &fetch)?
+        let fetch = |name: &str, to: &Path| {
+            let from = |home: &Path| download(client, call, &home.join(name), to);
+            match (name.strip_prefix(OUTSIDE_PREFIX), home.get_or_init(find_home)) {
+                (Some(outside), _) => download(client, call, &Path::new("/").join(outside), to),
+                (None, Some(home)) => from(home),
+                (None, None) => from(&cwd).or_else(|_| from(Path::new("/"))),
+            }
+        };
+        output_bundle::save(output.into(), directory, &fetch)?
     } else {
         let written = client.job_files(call, None)?;
         for file in &written.files {
@@ -80,4 +98,19 @@ pub fn save(client: &ClusterClient, call: &str, directory: &Path) -> CliResult<(
     };
     out::note(format_args!("faasm: saved {} to {}", counted(count, "file"), directory.display()));
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_working_directory_is_found_although_names_repeat_or_have_no_path() {
+        let names = ["out", "run/out", "an-empty-file", ".faasm/outside/a/run/out"];
+        for home in ["", "/home", "/home/run"] {
+            let paths = [format!("{home}/out"), format!("{home}/run/out"), "/a/run/out".into()];
+            let found = working_directory(&names.map(String::from).into(), &paths);
+            assert_eq!(found, Some(Path::new("/").join(home)));
+        }
+    }
 }

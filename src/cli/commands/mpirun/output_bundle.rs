@@ -1,5 +1,6 @@
 //! Unpacks the output bundle of an MPI job.
 
+use std::collections::HashSet;
 use std::os::unix::fs::{MetadataExt, chown};
 use std::path::Path;
 use std::{fs, io};
@@ -15,7 +16,34 @@ pub fn parse_output(output: Vec<u8>) -> CliResult<Vec<BundleMember>> {
     if !output.starts_with(bundle::MAGIC) {
         return Ok(Vec::new());
     }
-    bundle::members(&Bytes::from(output)).map_err(|reason| {
+    members(&output.into())
+}
+
+/// The names of the regular files that a job wrote, including those that its bundle omits.
+pub fn file_names(output: &Bytes) -> CliResult<HashSet<String>> {
+    let mut names = HashSet::new();
+    for BundleMember { path, content, target, .. } in members(output)? {
+        match path.as_str() {
+            bundle::OMITTED => names.extend(
+                String::from_utf8_lossy(&content)
+                    .lines()
+                    .filter(|it| is_valid(it))
+                    .map(String::from),
+            ),
+            bundle::REMOVED | bundle::OUTPUT | bundle::WORKING_DIRECTORY => {}
+            _ if path.ends_with('/') || target.is_some() => {}
+            _ => _ = names.insert(path),
+        }
+    }
+    Ok(names)
+}
+
+fn is_valid(name: &str) -> bool {
+    bundle::normalize_path(name).is_some_and(|normal| normal == name)
+}
+
+fn members(output: &Bytes) -> CliResult<Vec<BundleMember>> {
+    bundle::members(output).map_err(|reason| {
         CliError::local(format!(
             "failed to retrieve the job's output files: invalid archive: {reason}"
         ))
@@ -54,8 +82,6 @@ pub fn save(
             bundle::OMITTED => {
                 let names = String::from_utf8_lossy(&content);
                 let all = names.lines().count();
-                let is_valid =
-                    |name: &str| bundle::normalize_path(name).is_some_and(|is| is == name);
                 let download = |name: &str| {
                     let to = local_path(name);
                     let created = fs::create_dir_all(to.parent().unwrap_or(directory));
