@@ -116,7 +116,7 @@ impl WorkdirSyncState {
         for file in &written.files {
             let path = Path::new(&file.path);
             if file.size > MAX_SYNCED_FILE_BYTES {
-                self.journal.forget_upload(path);
+                self.journal.record_overwrite(path);
                 continue;
             }
             if !self.workdir.lock().accepts(path) {

@@ -15,29 +15,42 @@ pub struct SyncJournal {
     restarts: u32,
     /// The number of the last checkpoint in the latest record, and when that record was requested.
     seen: Option<(u32, Instant)>,
-    /// The local changes that a rollback may undo, each with the time when it was complete and the
-    /// number of the last checkpoint that was seen right after it.
-    uploads: BTreeMap<PathBuf, (Instant, Option<u32>)>,
+    /// The local changes that a rollback may undo.
+    uploads: BTreeMap<PathBuf, JournalUpload>,
     /// The files whose local version came from the ranks.
     pub downloads: BTreeSet<PathBuf>,
+}
+
+struct JournalUpload {
+    completed_at: Instant,
+    /// The numbers of the last checkpoints that were seen right before and right after it.
+    before: u32,
+    after: Option<u32>,
+    is_overwritten: bool,
 }
 
 impl SyncJournal {
     /// Records that a local change or removal was sent to the job.
     pub fn record_upload(&mut self, path: &Path, now: Instant) {
         self.downloads.remove(path);
-        self.uploads.insert(path.to_owned(), (now, None));
+        let before = self.seen.map_or(0, |(number, _)| number);
+        let upload =
+            JournalUpload { completed_at: now, before, after: None, is_overwritten: false };
+        self.uploads.insert(path.to_owned(), upload);
     }
 
     /// Records that the ranks' version has replaced a local file.
     pub fn record_download(&mut self, path: &Path) {
-        self.forget_upload(path);
+        self.uploads.remove(path);
         self.downloads.insert(path.to_owned());
     }
 
-    /// Records that the ranks have overwritten a local change.
-    pub fn forget_upload(&mut self, path: &Path) {
-        self.uploads.remove(path);
+    /// Records that the ranks have changed a file that is too large to download. Its upload is then
+    /// repeated only after a rollback that has certainly undone both changes.
+    pub fn record_overwrite(&mut self, path: &Path) {
+        if let Some(upload) = self.uploads.get_mut(path) {
+            upload.is_overwritten = true;
+        }
     }
 
     /// Forgets the uploads that a checkpoint includes. If the job has restarted, returns the others,
@@ -58,9 +71,11 @@ impl SyncJournal {
         let number = history.last.map_or(0, |last| last.number);
         let saved = checkpoint.map_or(0, |it| it.number);
         let taken_after = checkpoint.and_then(|it| self.earliest_capture(history, it));
-        self.uploads.retain(|_, (at, seen)| {
+        self.uploads.retain(|_, upload| {
             // The next checkpoint may have been taken before the upload, but not the one after it.
-            saved < *seen.get_or_insert(number) + 2 && taken_after.is_none_or(|it| it < *at)
+            saved < *upload.after.get_or_insert(number) + 2
+                && taken_after.is_none_or(|it| it < upload.completed_at)
+                && (!upload.is_overwritten || saved <= upload.before)
         });
         self.seen = Some((number, requested));
         has_restarted.then(|| self.uploads.keys().cloned().collect())
@@ -120,6 +135,18 @@ mod tests {
         }
         journal.record_download(Path::new("replaced"));
         assert_eq!(journal.lost_uploads(&history(1, 3), now), Some(vec!["recent".into()]));
+    }
+
+    #[test]
+    fn an_overwritten_upload_is_repeated_only_if_no_checkpoint_can_have_it() {
+        for (restored, lost) in [(1, vec![PathBuf::from("grown")]), (2, Vec::new())] {
+            let (mut journal, now) = (SyncJournal::default(), Instant::now());
+            journal.acknowledge(&history(0, 1));
+            assert_eq!(journal.lost_uploads(&history(0, 1), now), None);
+            journal.record_upload(Path::new("grown"), now);
+            journal.record_overwrite(Path::new("grown"));
+            assert_eq!(journal.lost_uploads(&history(1, restored), now), Some(lost));
+        }
     }
 
     #[test]
