@@ -4,9 +4,9 @@ use std::time::{Duration, Instant};
 use faasm_net::{Peer, PeerStatus};
 use faasm_types::errno::CallError;
 use faasm_types::errno::Errno;
-use faasm_types::id::{Attempt, BlobHash, CallId};
+use faasm_types::id::{Attempt, BlobHash, CallId, FunctionKey};
 use faasm_wire::calls::{CallTimes, FunctionWork, PayloadRef};
-use faasm_wire::function::{PlacementPolicy, UploadOptions};
+use faasm_wire::function::{FunctionEntry, FunctionLimits, PlacementPolicy, UploadOptions};
 use serde_json::json;
 
 use super::*;

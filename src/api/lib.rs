@@ -11,6 +11,7 @@ pub mod checkpoints;
 pub mod errors;
 pub mod files;
 pub mod function_config;
+mod functions;
 pub mod gc;
 pub mod jobs;
 pub mod links;

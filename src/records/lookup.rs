@@ -46,9 +46,16 @@ impl Records {
         self.payload(&self.find_record(call).await?, PayloadKind::Output).await
     }
 
-    /// Returns the log of a completed call.
+    /// Returns the log of a completed call or a suspended job.
     pub async fn log(&self, call: CallId) -> Result<Bytes, CallError> {
-        self.payload(&self.find_record(call).await?, PayloadKind::Log).await
+        let stored = self.find_record(call).await?;
+        let history = stored.record.details.checkpoints.as_ref().filter(|it| it.suspended);
+        let (Some(history), Some(store)) = (history, self.jobs.store()) else {
+            return self.payload(&stored, PayloadKind::Log).await;
+        };
+        let (user, len) = (owner(&stored)?, history.last.map_or(0, |last| last.log_offset));
+        let log = self.jobs.saved_log(store.job(user.as_str(), call));
+        self.charge_to_user(&user, call, len, log).await
     }
 
     /// Checks that a call's record satisfies `is_visible`. Any other call is treated like one that
@@ -137,9 +144,7 @@ impl Records {
         if !stored.is_complete() {
             return Err(CallError::new(Errno::Again, "the call has not completed; wait for it"));
         }
-        let call = stored.record.call;
-        let user = Name::new(&stored.record.user);
-        let user = user.map_err(|error| CallError::new(Errno::NoEnt, error.to_string()))?;
+        let (call, user) = (stored.record.call, owner(stored)?);
         let (reference, inline) = match kind {
             PayloadKind::Output => (stored.record.output, &stored.output),
             PayloadKind::Log => (stored.record.log, &stored.log),
@@ -273,6 +278,10 @@ impl Records {
         );
         CallError::new(Errno::Unavailable, detail)
     }
+}
+
+fn owner(stored: &StoredRecord) -> Result<Name, CallError> {
+    Name::new(&stored.record.user).map_err(|error| CallError::new(Errno::NoEnt, error.to_string()))
 }
 
 fn parse_record_reply(reply: CallReply, body: Bytes) -> Option<StoredRecord> {

@@ -7,7 +7,7 @@ use axum::response::{IntoResponse, Response};
 use faasm_api::calls::CALL_HEADER;
 use faasm_api::checkpoints::{LOG_ATTEMPT_HEADER, LOG_OFFSET_HEADER};
 use faasm_config::units::parse_duration;
-use faasm_jobs::{CheckpointOptions, HostSpec, JobSpec, RankMapping};
+use faasm_jobs::{CheckpointOptions, HostSpec, InvalidJobSpec, JobSpec, RankMapping};
 use faasm_records::InvokeRequest;
 use faasm_records::follow::{LogFollower, LogPosition, StreamedCall};
 use futures_util::stream;
@@ -92,7 +92,10 @@ impl JobParameters {
         let Self { hosts, tag_output, stdin, retries, .. } = self;
         let map_by = self.map_by.unwrap_or_default();
         let job = JobSpec { ranks, map_by, hosts, tag_output, stdin, checkpoints, retries };
-        job.validate().map_err(|reason| query::invalid_parameter("mpi", reason))?;
+        job.validate().map_err(|reason| match reason {
+            InvalidJobSpec::Retries(_) => query::invalid_parameter("retries", reason),
+            _ => query::invalid_parameter("mpi", reason),
+        })?;
         Ok(Some(job))
     }
 }

@@ -128,8 +128,8 @@ pub async fn output(gateway: Gateway, CallPath(call): CallPath, uri: Uri) -> Han
     Ok(state::bytes(output))
 }
 
-/// `GET /v1/calls/{id}/logs`: returns a completed call's log. With `?follow`, streams the log as it
-/// is written.
+/// `GET /v1/calls/{id}/logs`: returns the log of a completed call or a suspended job. With
+/// `?follow`, streams the log as it is written.
 pub async fn logs(gateway: Gateway, CallPath(call): CallPath, uri: Uri) -> HandlerResult {
     let records = &gateway.handles.records;
     Ok(match LogQuery::parse(uri.query())? {

@@ -78,6 +78,7 @@ fn descriptors_stdin_and_files_survive_a_suspension_and_the_loss_of_the_launcher
     a_new_client_resumes_a_job(&cluster, &[], &[], "step b\n");
     a_new_client_resumes_a_job(&cluster, &["--file", "input"], &["input"], "step b\ninput z\n");
     a_closed_stdout_detaches(&cluster);
+    a_closed_stdout_does_not_end_a_lazy_upload(&cluster);
     mpirun_follows_a_rollback(&cluster);
 }
 
@@ -101,6 +102,43 @@ fn a_closed_stdout_detaches(cluster: &Processes) {
     cluster.run_ok(&["cancel", call]);
 }
 
+fn a_closed_stdout_does_not_end_a_lazy_upload(cluster: &Processes) {
+    let (program, dir) = (guest("mpi/checkpoint_files"), tempfile::tempdir().unwrap());
+    fs::write(dir.path().join("input"), vec![b'z'; LAZY_BYTES]).unwrap();
+    let mut command = cluster.command(&["mpirun", "--checkpoint", "-n", "1", "--save", "."]);
+    command.args(["--file", "input"]).arg(program).arg("input").current_dir(&dir);
+    let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    let mut client = Client { child, dir };
+    drop(client.child.stdout.take());
+    for letter in ["a", "b"] {
+        write!(client.child.stdin.as_ref().unwrap(), "{letter}").unwrap();
+        std::thread::sleep(Duration::from_secs(1));
+    }
+    client.finish();
+    assert_eq!(client.read("out/log-0"), "ab");
+}
+
+#[test]
+fn a_drain_that_times_out_says_why_a_job_has_not_moved() {
+    let cluster = Processes::up(2);
+    let program = guest("mpi/checkpoint_files");
+    cluster.run_ok(&["upload", "alice/pinned", program.to_str().unwrap(), "--instances", "1"]);
+    for (option, cause) in
+        [("--checkpoint", "fit nowhere else"), ("--tag-output", "without --checkpoint")]
+    {
+        let args = ["mpirun", "-n", "2", "--map-by", "node", option, "alice/pinned"];
+        let mut client = Client::start(&cluster, 1, &args);
+        client.run_step('a');
+        wait_for("an explanation", LIMIT, || {
+            let drained = cluster.try_run(1, &["nodes", "drain", "n2", "--timeout", "1s"]);
+            drained.unwrap_err().1.contains(cause).then_some(())
+        });
+        client.run_step('b');
+        client.finish();
+        cluster.run_ok(&["nodes", "undrain", "n2"]);
+    }
+}
+
 /// A job without input files has a private `/tmp`; one with them needs them after its client is gone.
 fn a_new_client_resumes_a_job(cluster: &Processes, options: &[&str], args: &[&str], rest: &str) {
     let (mut first, call) = Client::mpirun(cluster, options, args);
@@ -108,6 +146,12 @@ fn a_new_client_resumes_a_job(cluster: &Processes, options: &[&str], args: &[&st
     assert!(cluster.run_ok(&["suspend", &call]).contains("at checkpoint 1"));
     drop(first);
     assert!(cluster.record(2, &call, "0s").checkpoints.unwrap().suspended);
+    assert_eq!(cluster.run_ok(&["logs", &call]).trim(), "step a");
+    let listing = cluster.run_ok(&["ps", "--all"]);
+    assert!(
+        listing.lines().any(|it| it.contains(&call) && it.contains(" suspended ")),
+        "{listing}"
+    );
     let mut second = Client::start(cluster, 2, &["resume", &call, "--stdin", "--save", "."]);
     second.run_step('b');
     second.finish();

@@ -355,7 +355,8 @@ fn history_table(view: &CallsView, now_us: u64) -> TextTable {
         let took =
             or_dash(call.ended_ms.map(|ms| micros((ms * 1000).saturating_sub(call.since_us))));
         let http = call.http.iter().flat_map(|http| [or_dash(http.status), request_line(http)]);
-        let cells = [&call.call, &call.function, &call.node, &call.phase, &result, &age, &took];
+        let phase = if call.is_suspended() { "suspended" } else { &call.phase }.to_owned();
+        let cells = [&call.call, &call.function, &call.node, &phase, &result, &age, &took];
         let reason = has_reasons.then(|| or_dash(call.wait_reason()));
         table.row_from(cells.into_iter().cloned().chain(reason).chain(http));
     }
@@ -392,7 +393,8 @@ fn describe(call: &CallView) -> String {
         add("children", child_counts(children));
     }
     add("output", size(call.output_bytes));
-    add("log", size(call.log_bytes));
+    let saved = call.checkpoints.as_ref().and_then(|history| history.last).filter(|_| is_suspended);
+    add("log", size(saved.map_or(call.log_bytes, |last| last.log_offset)));
     let times = &call.times;
     if times.started_us > 0 {
         add("waited", micros(times.started_us.saturating_sub(times.accepted_us)));
@@ -401,7 +403,9 @@ fn describe(call: &CallView) -> String {
         add("ran", micros(times.ended_us.saturating_sub(times.started_us)));
     }
     add("attempt", call.attempt.to_string());
-    add("trace", call.trace.clone());
+    if !is_suspended {
+        add("trace", call.trace.clone());
+    }
     let traffic =
         call.job.as_ref().map(|job| jobs::add_job_rows(&mut table, job)).unwrap_or_default();
     let history = call.checkpoints.as_ref();

@@ -40,6 +40,7 @@ pub struct JobAttachment<'a> {
     waiting: Option<Progress>,
     /// The latest attempt after which a delayed restart was reported.
     delayed_after: Option<u32>,
+    has_lazy_inputs: bool,
 }
 
 impl<'a> JobAttachment<'a> {
@@ -54,7 +55,14 @@ impl<'a> JobAttachment<'a> {
         let position = JobLogPosition { attempt: known.attempt.unwrap_or(0), offset };
         let waiting = Some(follow::show_progress(client, call));
         let seen_ms = known.events.last().map(|event| event.at_ms);
-        Self { client, call, history, position, seen_ms, waiting, delayed_after: None }
+        let (delayed_after, has_lazy_inputs) = (None, false);
+        Self { client, call, history, position, seen_ms, waiting, delayed_after, has_lazy_inputs }
+    }
+
+    /// Such a job needs this process until its first checkpoint. If stdout is closed earlier, the
+    /// output is discarded until then.
+    pub fn with_lazy_inputs(self, has_lazy_inputs: bool) -> Self {
+        Self { has_lazy_inputs, ..self }
     }
 
     /// Prints until the job has completed or stdout is closed.
@@ -123,7 +131,8 @@ impl<'a> JobAttachment<'a> {
                 Ok(Ok(chunk)) if chunk.is_empty() => return Ok(PrintOutcome::Complete),
                 Ok(Ok(chunk)) => {
                     self.waiting = None;
-                    if !out::try_write(&chunk)? {
+                    let is_needed = self.has_lazy_inputs && self.history.borrow().last.is_none();
+                    if !out::try_write(&chunk)? && !is_needed {
                         return Ok(PrintOutcome::StdoutClosed);
                     }
                     self.position.offset += chunk.len() as u64;

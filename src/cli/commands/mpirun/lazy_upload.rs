@@ -68,6 +68,10 @@ impl LazyUploadSet {
         Self { files, packs }
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.files.is_empty()
+    }
+
     /// Returns the files that `number` identifies: a single file, or the files of a pack.
     fn files_of(&self, number: u32) -> Vec<&LazyUploadFile> {
         let index = match pack_index(number) {
@@ -119,7 +123,7 @@ impl LazyUploadSet {
 
 /// Serves the job's requests for parts on a background thread, until the process exits.
 pub fn spawn_uploader(client: Arc<ClusterClient>, call: String, files: LazyUploadSet) {
-    if files.files.is_empty() {
+    if files.is_empty() {
         return;
     }
     let (sent, use_offers) = (HashSet::new(), AtomicBool::new(true));

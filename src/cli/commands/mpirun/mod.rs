@@ -352,8 +352,9 @@ fn run_job(globals: &GlobalArgs, args: &MpirunArgs) -> CliResult<u8> {
         (call, Some(body))
     };
     drop(input.bytes);
+    let (stdin, has_lazy_inputs) = (stdin.rest, !input.lazy_files.is_empty());
     lazy_upload::spawn_uploader(client.clone(), call.clone(), input.lazy_files);
-    supervise(globals, args, StartedJob { client, call, stream, stdin: stdin.rest, workdir })
+    supervise(globals, args, StartedJob { client, call, stream, stdin, has_lazy_inputs, workdir })
 }
 
 struct StartedJob {
@@ -362,13 +363,15 @@ struct StartedJob {
     /// The output of a job without checkpoints, which is cancelled if this is closed.
     stream: Option<BodyReader<'static>>,
     stdin: Option<StdinRemainder>,
+    has_lazy_inputs: bool,
     workdir: JobWorkdir,
 }
 
 /// Exchanges stdin, output and files with a job until it completes, and returns its exit code.
 fn supervise(globals: &GlobalArgs, args: &MpirunArgs, job: StartedJob) -> CliResult<u8> {
-    let StartedJob { client, call, stream, stdin, workdir } = job;
+    let StartedJob { client, call, stream, stdin, has_lazy_inputs, workdir } = job;
     let has_checkpoints = args.has_checkpoints();
+    let stdin_hint = if stdin.is_some() { ", and add --stdin if it reads more input" } else { "" };
     let (updates, history) = watch::channel(CheckpointsView::default());
     let history = has_checkpoints.then_some(history);
     let signals = TerminationSignal::watch(client.clone(), call.clone(), history.clone())?;
@@ -393,7 +396,9 @@ fn supervise(globals: &GlobalArgs, args: &MpirunArgs, job: StartedJob) -> CliRes
                 out::try_write(chunk)
             })
         }
-        None => JobAttachment::new(&client, &call, updates).follow(),
+        None => {
+            JobAttachment::new(&client, &call, updates).with_lazy_inputs(has_lazy_inputs).follow()
+        }
     };
     match printed {
         Ok(PrintOutcome::Interrupted) => out::note(format_args!(
@@ -404,7 +409,9 @@ fn supervise(globals: &GlobalArgs, args: &MpirunArgs, job: StartedJob) -> CliRes
             // Ctrl-C also terminates the rest of a pipeline, and still has to cancel the job.
             if client.call(&call)?.phase != "done" && signals.exit_code().is_none() {
                 live.into_iter().for_each(WorkdirSync::finish);
-                out::note(format_args!("faasm: detached; continue with `faasm resume {call}`"));
+                out::note(format_args!(
+                    "faasm: detached; continue with `faasm resume {call}`{stdin_hint}"
+                ));
                 return Ok(0);
             }
         }
@@ -426,12 +433,13 @@ fn supervise(globals: &GlobalArgs, args: &MpirunArgs, job: StartedJob) -> CliRes
     }
     let retrieved =
         retry_during_outage(max_outage, || retrieve_files(&client, &record, args, &workdir.lock()));
-    if has_all_files && args.returns_files() && retrieved.is_ok() {
+    let has_results = has_all_files || (has_checkpoints && record.output_bytes > 0);
+    if has_results && args.returns_files() && retrieved.is_ok() {
         job_output::free_files(&client, &call);
     }
     let result = match (record.result, record.error) {
         (Some(result), _) => Ok(result),
-        (None, _) if printed == Ok(PrintOutcome::StdoutClosed) => Ok(0),
+        (None, _) if printed == Ok(PrintOutcome::StdoutClosed) && !has_checkpoints => Ok(0),
         (None, error) => Err(follow::no_result_error("job", call, error)),
     };
     let missing = printed.map(|_| ()).and(retrieved);

@@ -62,9 +62,13 @@ impl TerminationSignal {
                     Ok(record) => record.checkpoints.is_some_and(|it| it.suspended),
                     Err(_) => history.borrow().suspended,
                 };
+                let has_checkpoints = history.is_some();
                 if history.is_some_and(|history| is_hangup || is_suspended(history)) {
                     out::note(format_args!("faasm: detached; continue with `faasm resume {call}`"));
                     std::process::exit(SIGNAL_EXIT_BASE + number);
+                }
+                if has_checkpoints {
+                    out::note("faasm: cancelling the job and discarding its checkpoints");
                 }
                 std::thread::spawn(move || cancel(&client, &call));
                 std::process::exit(SIGNAL_EXIT_BASE + next_signal(&mut signals).await);

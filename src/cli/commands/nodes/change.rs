@@ -1,5 +1,6 @@
 //! `faasm nodes drain|undrain|remove`.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use faasm_api::nodes::{ChangedView, SelfView};
@@ -7,12 +8,16 @@ use faasm_terminal::progress::Progress;
 use faasm_types::id::NodeId;
 use faasm_util::plural::counted;
 
-use crate::client::ClusterClient;
+use crate::client::{CallQuery, ClusterClient};
 use crate::exit::{CliError, CliResult, ExitCodes};
 use crate::local::interrupt::InterruptSignal;
 use crate::{GlobalArgs, out};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The largest page of a listing.
+const MAX_LISTED_CALLS: usize = 10_000;
+/// Keeps the error of a drain readable.
+const MAX_LISTED_JOBS: usize = 10;
 
 /// Drains a node, and waits until nothing in the cluster depends on it.
 pub fn drain(globals: &GlobalArgs, node: NodeId, timeout: Duration) -> CliResult<()> {
@@ -65,8 +70,11 @@ fn drain_and_wait(client: &ClusterClient, node: NodeId, timeout: Duration) -> Cl
             if Instant::now() > deadline {
                 let message = format!(
                     "node {node} is still draining after {} s, waiting for {what}; repeat the \
-                     command to keep waiting; {hint}",
+                     command to keep waiting; {hint}{}",
                     timeout.as_secs(),
+                    describe_jobs(client, node).unwrap_or_else(|error| {
+                        format!("\nfailed to list the jobs on it: {error}")
+                    }),
                 );
                 return Err(CliError::new(ExitCodes::TimedOut, message));
             }
@@ -77,6 +85,23 @@ fn drain_and_wait(client: &ClusterClient, node: NodeId, timeout: Duration) -> Cl
             )));
         }
     }
+}
+
+/// Says for each job with ranks on `node` why it has not moved, on a line of its own.
+fn describe_jobs(client: &ClusterClient, node: NodeId) -> CliResult<String> {
+    let query = CallQuery { limit: Some(MAX_LISTED_CALLS), ..CallQuery::default() };
+    let (calls, node) = (client.calls(query)?.calls.into_iter(), node.to_string());
+    let ranks = calls.filter(|call| call.rank.is_some() && call.node == node);
+    let mut text = String::new();
+    for job in BTreeSet::from_iter(ranks.map(|rank| rank.root)).into_iter().take(MAX_LISTED_JOBS) {
+        let reason = match client.call(&job)?.checkpoints.map(|mut history| history.events.pop()) {
+            None => "it was started without --checkpoint".to_owned(),
+            Some(Some(event)) if event.kind == "skipped" => event.reason,
+            Some(_) => format!("see `faasm status {job}`"),
+        };
+        text += &format!("\njob {job} has not moved: {reason}");
+    }
+    Ok(text)
 }
 
 /// What a drain is waiting for, and the alternative to waiting.
