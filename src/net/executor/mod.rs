@@ -26,7 +26,7 @@ mod timers;
 use std::future::poll_fn;
 use std::io;
 use std::pin::{Pin, pin};
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -46,8 +46,9 @@ use timers::ExecutorTimers;
 
 /// How long tasks run before the socket and the timers are checked again.
 const TIME_SLICE: Duration = Duration::from_micros(50);
-/// After a message, an executor is busy-polled until its activity has decayed this many times.
-const FULL_ACTIVITY: u8 = 2;
+/// A message adds this to an executor's activity, and each decay divides the activity by it. A single
+/// message therefore counts until the second decay.
+const MESSAGE_WEIGHT: u32 = 16;
 
 /// The handle to the executor, which the endpoint and its connections also hold. The thread exits
 /// when the last handle is dropped or the control runtime shuts down.
@@ -63,8 +64,8 @@ struct ExecutorParts {
     timers: Arc<ExecutorTimers>,
     /// Owned by the endpoint, so that dropping the endpoint frees the port.
     socket: OnceLock<Weak<DataPlaneSocket>>,
-    /// Waiting threads busy-poll the executor while this is positive.
-    activity: AtomicU8,
+    /// A decaying count of messages, by which waiting threads choose the executors to busy-poll.
+    activity: AtomicU32,
     /// Set by the dedicated thread.
     load: OnceLock<Option<ThreadLoad>>,
 }
@@ -77,7 +78,7 @@ impl DataPlaneExecutor {
             tasks: ExecutorTasks::new(poller.clone()),
             timers: ExecutorTimers::new(poller.clone()),
             socket: OnceLock::new(),
-            activity: AtomicU8::new(FULL_ACTIVITY),
+            activity: AtomicU32::new(MESSAGE_WEIGHT),
             load: OnceLock::new(),
             poller,
         });
@@ -119,15 +120,14 @@ impl DataPlaneExecutor {
 
     /// Records a message of the kind for which threads busy-poll.
     pub(super) fn mark_active(&self) {
-        if self.parts.activity.load(Ordering::Relaxed) < FULL_ACTIVITY {
-            self.parts.activity.store(FULL_ACTIVITY, Ordering::Relaxed);
-        }
+        // The count is only a hint, so a concurrent update may be lost.
+        let activity = self.parts.activity().saturating_add(MESSAGE_WEIGHT);
+        self.parts.activity.store(activity, Ordering::Relaxed);
     }
 
     /// Called periodically, so that an idle executor is no longer busy-polled.
     pub(super) fn decay_activity(&self) {
-        let activity = &self.parts.activity;
-        activity.store(activity.load(Ordering::Relaxed).saturating_sub(1), Ordering::Relaxed);
+        self.parts.activity.store(self.parts.activity() / MESSAGE_WEIGHT, Ordering::Relaxed);
     }
 
     /// How long the dedicated thread has run or waited for a core, if that is known.
@@ -141,6 +141,10 @@ impl DataPlaneExecutor {
 }
 
 impl ExecutorParts {
+    fn activity(&self) -> u32 {
+        self.activity.load(Ordering::Relaxed)
+    }
+
     fn socket(&self) -> Option<Arc<DataPlaneSocket>> {
         self.socket.get()?.upgrade()
     }
