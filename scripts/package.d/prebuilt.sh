@@ -10,14 +10,12 @@ native_python=$(realpath -m "$faasm_cache/python/native/bin/python3.13")
 
 # Installs what the builds of the Python packages need, so that none fails hours later.
 install_package_tools() {
-    local triple=wasm32-wasip1-threads
     if [[ ,${python_packages:-scipy}, == *,@(scipy|scikit-learn),* ]]; then
         has pkg-config || install_packages pkg-config
     fi
     if [[ ,${python_packages:-rpds-py}, == *,@(pydantic-core|rpds-py),* ]]; then
         has rustc || fail "some Python packages are written in Rust; run ./scripts/setup"
-        [ -d "$(rustc --print sysroot)/lib/rustlib/$triple" ] || timeout "$most_seconds" rustup target add $triple ||
-            fail "failed to add the target $triple to Rust; add it, or choose other --packages"
+        add_rust_threads_target || fail "failed to add the target $rust_threads_target to Rust; add it, or choose other --packages"
     fi
 }
 

@@ -26,6 +26,17 @@ fortran_is_cached() {
     [ -e "$faasm_cache/fortran-required" ] || compgen -G "$faasm_cache/fortran/*/bin/flang" >/dev/null
 }
 
+# Python packages that are written in Rust are built for this target.
+readonly rust_threads_target=wasm32-wasip1-threads
+
+has_rust_threads_target() {
+    has rustc && [ -d "$(rustc --print sysroot)/lib/rustlib/$rust_threads_target" ]
+}
+
+add_rust_threads_target() {
+    has_rust_threads_target || timeout --foreground "$most_seconds" rustup target add $rust_threads_target
+}
+
 # install_venv NAME REQUIREMENT... creates a virtual environment in the cache.
 install_venv() {
     local venv=$faasm_cache/$1 wanted=("${@:2}")

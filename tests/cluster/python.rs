@@ -29,6 +29,7 @@ mod long {
     modules!(
         actor_faults,
         actors,
+        backends,
         builder,
         client_faults,
         commands,

@@ -20,6 +20,8 @@ from support import PATIENCE, eventually
 
 from .project import cluster
 
+Body = bytes | Iterable[bytes] | None
+
 needs_reference_servers = unittest.skipUnless(
     all(map(importlib.util.find_spec, ("gunicorn", "uvicorn", "flask", "starlette", "django"))),
     "gunicorn, uvicorn and the web frameworks are not installed: run `./scripts/setup --ci`",
@@ -40,18 +42,16 @@ class Server(NamedTuple):
 
     @contextlib.contextmanager
     def send(
-        self, path: str, body: bytes | Iterable[bytes] | None = None, headers: dict[str, str] | None = None
+        self, path: str, body: Body = None, headers: dict[str, str] | None = None, method: str = ""
     ) -> Iterator[http.client.HTTPConnection]:
         """Sends a request, and disconnects at the end of the block."""
         with contextlib.closing(http.client.HTTPConnection(self.address, timeout=PATIENCE)) as connection:
-            method = "GET" if body is None else "POST"
+            method = method or ("GET" if body is None else "POST")
             connection.request(method, self.prefix + path, body, {"Host": "localhost", **(headers or {})})
             yield connection
 
-    def request(
-        self, path: str, body: bytes | Iterable[bytes] | None = None, headers: dict[str, str] | None = None
-    ) -> Reply:
-        with self.send(path, body, headers) as connection:
+    def request(self, path: str, body: Body = None, headers: dict[str, str] | None = None, method: str = "") -> Reply:
+        with self.send(path, body, headers, method) as connection:
             response = connection.getresponse()
             return Reply(response.status, response.headers, response.read().decode())
 
