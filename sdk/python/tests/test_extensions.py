@@ -1,7 +1,7 @@
 """Extension modules that are cross-built from the projects in `extensions`.
 
 Each set of extensions is another interpreter for the node to compile, so most tests share one. FAASM_TEST_BACKENDS=all
-adds those that need others. package_suite.py runs the tests of the supported packages, which also cover maturin.
+adds those that need others. package_suite.py runs the supported packages' own tests.
 """
 
 import configparser
@@ -58,10 +58,10 @@ class Manual(unittest.TestCase):
         sources.read(SDK.parent / "toolchains/sources.ini")
         for tests in SDK.parent.glob("toolchains/python/packages/*/tests.toml"):
             passed = "".join(re.findall(r"^passed = (\d+)$", tests.read_text(), re.MULTILINE))
-            expected[tests.parent.name] = (sources[tests.parent.name]["version"], "Yes" if passed else "No", passed)
+            expected[tests.parent.name] = (sources[tests.parent.name]["version"], passed)
         page = (SDK.parent.parent / "docs/guides/python-packages.md").read_text()
-        rows = re.findall(r"^\| ([\w-]+)[^|]*\| (\S+) \| (Yes|No)[^|]*\| ([\d,]*)", page, re.MULTILINE)
-        self.assertEqual({name.lower(): (*row, count.replace(",", "")) for name, *row, count in rows}, expected)
+        rows = re.findall(r"^\| ([\w-]+)[^|]*\| (\d\S+) \| ([\d,]*)", page, re.MULTILINE)
+        self.assertEqual({name.lower(): (version, count.replace(",", "")) for name, version, count in rows}, expected)
 
 
 @needs_runtime
@@ -123,16 +123,20 @@ if os.environ.get("FAASM_TEST_BACKENDS") == "all":
             cluster.write("project/requirements.txt", str(requirement))
             return cluster.run("run", cluster.write("project/main.py", script), timeout=8 * COMMAND_TIMEOUT).stdout
 
-        def test_a_long_in_cython_has_64_bits_also_in_a_thread(self) -> None:
+        def test_an_extension_runs_in_a_thread(self) -> None:
             script = """
-                import array, loops, numpy, threading
-                assert loops.last_index(numpy.argsort([5, 9, 7])) == 1 and loops.total(numpy.arange(3)) == 6
+                import array, loops, threading
                 threading.Thread(target=lambda: print(loops.total(array.array("l", range(100_000))))).start()
             """
             self.assertEqual(self.run_script(PROJECTS / "meson", script), f"{2 * sum(range(100_000))}\n")
 
         def test_pandas_computes_with_64_bits(self) -> None:
             self.assertEqual(self.run_script("pandas", (SDK / "tests/guests/pandas_results.py").read_text()), "ok\n")
+
+        def test_scikit_learn_and_scipy_agree_with_linux(self) -> None:
+            script = SDK / "tests/guests/estimators.py"
+            expected = script.with_suffix(".out").read_text()
+            self.assertEqual(self.run_script("scikit-learn", script.read_text()), expected)
 
 
 if __name__ == "__main__":

@@ -1,8 +1,9 @@
-"""Prints results of scikit-learn and SciPy, which must equal those on Linux."""
+"""Prints results of scikit-learn and SciPy. estimators.out is its output on x86-64 Linux, with the recipes' versions."""
 
 import numpy as np
-from scipy import fft, optimize, sparse, spatial, stats
+from scipy import fft, ndimage, optimize, sparse, spatial, stats
 from sklearn import cluster, datasets, ensemble, linear_model, model_selection, pipeline, preprocessing, svm
+from sklearn.feature_extraction import text
 
 x, y = datasets.load_iris(return_X_y=True)
 for estimator in (
@@ -23,3 +24,16 @@ print(abs(fft.rfft(x[:, 0])[:3]).round(6), round(stats.kendalltau(x[:, 0], x[:, 
 tree, ranks = spatial.KDTree(np.arange(70_000.0)[:, None]), np.arange(100_000)
 print(tree.count_neighbors(tree, 1e6), (sparse.csr_array(ranks[None]) @ ranks)[0])
 print(round(stats.kendalltau(ranks, -ranks).statistic, 9))
+print(round(stats.qmc.discrepancy(ranks[:50_000, None] / 60_000, method="WD"), 6))
+image = np.arange(1e6).reshape(1000, 1000)
+for mode in ("nearest", "grid-constant", "reflect"):
+    print(ndimage.map_coordinates(image, [[3e5, -1e10], [5, 5]], order=1, mode=mode))
+
+# The last centre stays empty, so it is reassigned.
+centres = np.vstack([x[::50], np.full(4, 1e3)])
+print(round(cluster.MiniBatchKMeans(4, init=centres, random_state=0).fit(sparse.csr_array(x)).inertia_, 3))
+print(text.TfidfTransformer().fit(sparse.csr_array(([1.0, 2, 3], (ranks[[0, 1, 1]], ranks[[0, 0, 1]])))).idf_.round(6))
+# The intermediate results are negative.
+print(ndimage.laplace(np.array([[0, 4, 0], [10, 5, 10], [0, 4, 0]], np.uint8)).tolist())
+# This is the size of a node in a pickle.
+print(spatial.cKDTree([[0]]).__getstate__()[0].size)
