@@ -16,7 +16,7 @@ from support import COMMAND_TIMEOUT, RUNTIME, SDK, needs_numpy, needs_runtime
 
 setUpModule, tearDownModule = cluster.start, cluster.stop
 
-MESON_PROJECT = f"{SDK / 'tests/extensions/meson'}\n" if (RUNTIME / "numpy/python.wasm").exists() else ""
+SHARED_REQUIREMENTS = f"{SDK}/tests/extensions/meson\n{'numpy' if (RUNTIME / 'numpy/python.wasm').exists() else ''}"
 JSON = {"Content-Type": "application/json"}
 
 
@@ -34,7 +34,7 @@ def has_rust_target() -> bool:
 class Backends(unittest.TestCase):
     @classmethod
     def setUpClass(cls) -> None:
-        cls.files = {"requirements.txt": f"{same_version('fastapi')}\n{MESON_PROJECT}"}
+        cls.files = {"requirements.txt": f"{same_version('fastapi')}\n{SHARED_REQUIREMENTS}"}
         source = (SDK / "tests/applications/fastapi_app.py").read_text()
         project = Project("orders", source, "--http", "--public", files=cls.files)
         cls.servers = endpoint(project.name), reference(cls, "uvicorn", project.directory, "main:app", {})
@@ -67,21 +67,24 @@ class Backends(unittest.TestCase):
     def test_the_fastapi_template_keeps_an_item(self) -> None:
         cluster.run("new", "shop", "--template", "fastapi")
         with (cluster.directory / "shop/requirements.txt").open("a") as requirements:
-            requirements.write(MESON_PROJECT)
+            requirements.write(SHARED_REQUIREMENTS)
         cluster.run("upload", "admin/shop", "shop", "--public")
         shop, item = endpoint("admin/shop"), '{"name":"tea","price":2.5}'
         self.assertEqual(shop.request("/items/1").status, 404)
         self.assertEqual(shop.request("/items/1", item.encode(), JSON, "PUT").status, 200)
         self.assertEqual(shop.request("/items/1").text, item)
 
+    def test_a_long_has_64_bits_in_cython(self) -> None:
+        script = 'import array, loops; print(loops.total(array.array("l", range(100_000))))'
+        self.assertEqual(Project("sum", script, files=self.files).output(), f"{2 * sum(range(100_000))}\n")
+
     @needs_numpy
-    def test_long_and_intp_have_64_bits_in_cython(self) -> None:
+    def test_cython_accepts_arrays_of_the_default_integer(self) -> None:
         script = """
-            import array, loops, numpy
-            print(loops.last_index(numpy.argsort([5, 9, 7])), loops.total(numpy.arange(3)))
-            print(loops.total(array.array("l", range(100_000))))
+            import indices, loops, numpy
+            print(indices.last_index(numpy.argsort([5, 9, 7])), loops.total(numpy.arange(3)))
         """
-        self.assertEqual(Project("loops", script, files=self.files).output(), f"1 6\n{2 * sum(range(100_000))}\n")
+        self.assertEqual(Project("arrays", script, files=self.files).output(), "1 6\n")
 
 
 if __name__ == "__main__":

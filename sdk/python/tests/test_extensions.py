@@ -14,7 +14,7 @@ import unittest
 from pathlib import Path
 
 from packages import ProjectTest
-from support import COMMAND_TIMEOUT, SDK, Cluster, needs_runtime
+from support import COMMAND_TIMEOUT, RUNTIME, SDK, Cluster, needs_runtime
 
 PROJECTS = SDK / "tests/extensions"
 cluster = Cluster()
@@ -78,6 +78,19 @@ class Builds(ProjectTest):
         team = self.build("team", FAASM_PYTHON_REFRESH="yes")
         self.assertNotRegex(team.messages, "building|linking")
         self.assertTrue(team.module == own.module)
+
+    def test_a_long_step_shows_its_progress(self) -> None:
+        script = """if True:
+            import pathlib
+            from builder.cross import build_log
+            build_log.PROGRESS_INTERVAL_SECONDS = 0
+            command = ["sh", "-c", "echo [1/9] a; echo [2/9] b; sleep 3"]
+            build_log.BuildLog(pathlib.Path("log"), "tiny 1", "").run("compiling", command)
+        """
+        variables = os.environ | {"PYTHONPATH": str(SDK / "tools")}
+        command = [RUNTIME / "native/bin/python3.13", "-c", script]
+        options = {"cwd": self.root, "env": variables, "stderr": subprocess.STDOUT, "timeout": COMMAND_TIMEOUT}
+        self.assertRegex(subprocess.check_output(command, text=True, **options), r"tiny 1: compiling: \[2/9\] \(\d+ s\)")
 
     def test_a_failure_names_the_package_the_cause_and_the_log(self) -> None:
         system = '[build-system]\nrequires = []\nbuild-backend = "backend"\nbackend-path = ["."]\n'

@@ -533,5 +533,29 @@ class Failover(unittest.TestCase):
         self.assertEqual(done.stdout, "True\n")
 
 
+@needs_runtime
+class MissingPackages(unittest.TestCase):
+    def test_a_failed_import_names_the_option(self):
+        driver = """
+            import faasm
+            load = faasm.function(lambda name: __import__(name))
+            try:
+                load.remote("absent").result()
+            except ModuleNotFoundError as error:
+                print(*error.__notes__)
+        """
+        self.assertIn("requirements=", cluster.python(driver).stdout)
+
+    def test_a_failed_deployment_starts_with_its_cause(self):
+        driver = """
+            import faasm
+            try:
+                faasm.function(requirements=["./absent"])(lambda: 0).remote().result()
+            except faasm.DeploymentError as error:
+                print(error)
+        """
+        self.assertRegex(cluster.python(driver).stdout, "^cannot deploy the task: failed to install")
+
+
 if __name__ == "__main__":
     unittest.main()

@@ -7,7 +7,7 @@ program environment
   integer :: n, status, total, values(8), count, rate, three(3)
   integer(8) :: start, finish, rate8
   integer, allocatable :: seed(:), never(:)
-  real :: times(2), seconds, first(3), second(3)
+  real :: times(2), seconds, step, first(3), second(3)
   real(8) :: cpu
   integer :: iargc, irand, time, hostnm, lnblnk, access
   integer(8) :: time8
@@ -39,6 +39,15 @@ program environment
   CHECK(cpu >= 0)
   seconds = etime(times)
   CHECK(seconds >= 0)
+  ! The resolution is fine enough for a short benchmark.
+  step = huge(step)
+  do n = 1, 20
+    seconds = etime(times)
+    do while (etime(times) == seconds)
+    end do
+    step = min(step, times(1) + times(2) - seconds)
+  end do
+  CHECK(step < 0.005)
   seconds = dtime(times)
   CHECK(seconds >= 0)
   call date_and_time(date=text, values=values)

@@ -28,12 +28,16 @@ print(round(stats.qmc.discrepancy(ranks[:50_000, None] / 60_000, method="WD"), 6
 image = np.arange(1e6).reshape(1000, 1000)
 for mode in ("nearest", "grid-constant", "reflect"):
     print(ndimage.map_coordinates(image, [[3e5, -1e10], [5, 5]], order=1, mode=mode))
+print(ndimage.shift(image[:2, :2], 3e9, mode="nearest").round(6).tolist())
+print(ndimage.find_objects(np.array([1, 2**40]), 1))
 
 # The last centre stays empty, so it is reassigned.
 centres = np.vstack([x[::50], np.full(4, 1e3)])
 print(round(cluster.MiniBatchKMeans(4, init=centres, random_state=0).fit(sparse.csr_array(x)).inertia_, 3))
 print(text.TfidfTransformer().fit(sparse.csr_array(([1.0, 2, 3], (ranks[[0, 1, 1]], ranks[[0, 0, 1]])))).idf_.round(6))
-# The intermediate results are negative.
+# The intermediate results do not fit the type.
+print(ndimage.sobel(np.array([[0, 90, 250, 30] * 8] * 2, np.uint8))[0, :4])
 print(ndimage.laplace(np.array([[0, 4, 0], [10, 5, 10], [0, 4, 0]], np.uint8)).tolist())
+print(ndimage.grey_erosion(np.arange(50, 59, dtype=np.uint8).reshape(3, 3), structure=np.full((3, 3), 5)).tolist())
 # This is the size of a node in a pickle.
 print(spatial.cKDTree([[0]]).__getstate__()[0].size)

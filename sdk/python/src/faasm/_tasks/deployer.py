@@ -14,6 +14,7 @@ The function of an actor class belongs to one driver, and each environment uploa
 from __future__ import annotations
 
 import contextlib
+import re
 import sys
 import tempfile
 import threading
@@ -51,6 +52,8 @@ _MAX_PRELOADED = 4
 _MIN_EARLY, _EARLY_PER_CORE = 32, 8
 # They may take this part of the calls on one node, and of the cluster's memory.
 _EARLY_DIVISOR = 4
+# The steps of a build, as opposed to its warnings and to what the modules printed during their import.
+_PROGRESS_LINE = re.compile(r"^faasm: (installing|building|built|linking|.*\(\d+ s\)$).*\n", re.MULTILINE)
 
 
 class _Environment:
@@ -264,7 +267,8 @@ class Deployer:
             done = self._backend.command(["--json", "upload", name, directory], progress.note)
         messages: str = done.stderr.decode("utf-8", "replace")
         if done.returncode:
-            return messages.strip().replace("faasm: error: ", "") or f"faasm exited with status {done.returncode}"
+            before, _, error = messages.partition("faasm: error: ")
+            return (_PROGRESS_LINE.sub("", before) + error).strip() or f"faasm exited with status {done.returncode}"
         for line in messages.splitlines():
             if line.startswith("faasm: warning: ") and "faasm actors upgrade" not in line:
                 warnings.warn(line.removeprefix("faasm: warning: "), RuntimeWarning, stacklevel=1)

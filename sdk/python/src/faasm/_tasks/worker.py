@@ -209,6 +209,8 @@ def _serve(data: bytes) -> bytes:
     try:
         reply = Reply(_run(request))
     except BaseException as error:  # noqa: BLE001 - The caller re-raises it.
+        if isinstance(error, ModuleNotFoundError):
+            error.add_note("If a library imports this module only on demand, add its package to requirements=[...]")
         # The traceback starts at the task's function.
         frames = error.__traceback__
         while frames is not None and frames.tb_next is not None and frames.tb_frame.f_globals is globals():

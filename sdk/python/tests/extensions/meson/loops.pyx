@@ -1,7 +1,4 @@
-cimport numpy as cnp
 from libc.stdlib cimport labs
-
-cnp.import_array()
 
 ctypedef fused integer:
     long
@@ -17,7 +14,3 @@ def total(long[:] values):
     for index in range(values.shape[0]):
         result += labs(values[index])
     return twice(result)
-
-
-def last_index(cnp.ndarray[cnp.intp_t] indices):
-    return indices[indices.shape[0] - 1]

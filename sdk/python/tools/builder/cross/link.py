@@ -46,7 +46,8 @@ def interpreter(extensions: list[Extension], runtime: Runtime, with_numpy: bool,
     if not all((prefix / f"lib/lib{name}.a").is_file() for name in ("dynload", "gz")):
         raise BuildError("this Python runtime cannot load extension modules; run `faasm setup --lang python`")
     _query_compiler("--print-toolchain")
-    note(f"linking an interpreter with {', '.join(sorted({it.package for it in extensions}))}")
+    packages = ", ".join(sorted({it.package for it in extensions}))
+    note(f"linking an interpreter with {packages}; its first upload compiles it, which can take minutes")
     # The options follow link_interpreter in sdk/toolchains/python/cpython.sh.
     command: list[str | Path] = ["-O2", "-DNDEBUG", "-fexceptions", "-o", "python.wasm"]
     command += [f"-I{prefix}/include/{it}" for it in ("python3.13", "python3.13/internal", "")]

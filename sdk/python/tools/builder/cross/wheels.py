@@ -82,7 +82,8 @@ class WheelCache:
                 raise BuildError(f"cannot build {subject} in {work}, which has a space or a quote; set FAASM_CACHE")
             self._evict()
             log = BuildLog(self._directory / f"logs/{work.name}.log", subject, package.origin)
-            note(f"building {subject} for WebAssembly; the log is {log.path}")
+            caveat = "" if package.is_local or _recipe_for(package).name else ", where it is untested"
+            note(f"building {subject} for WebAssembly{caveat}; the log is {log.path}")
             try:
                 files = _build(package, work, self._runtime, pip, log)
             except (ValueError, OSError, zipfile.BadZipFile) as error:
