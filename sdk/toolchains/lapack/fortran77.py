@@ -68,7 +68,8 @@ def statements(source: str, is_free_form: bool) -> str:
 def lower_kinds(text: str, kind: RealKind) -> str:
     """Replaces the kind WP, and the constants and functions that depend on it."""
     constants = kind.constants()
-    names = set(re.findall(r"PARAMETER::(\w+)", text) + re.findall(r"(\w+)=>", text)) - {"WP"}
+    imports = ",".join(re.findall(r"USELA_CONSTANTS,ONLY:(.*)", text))
+    names = set(re.findall(r"PARAMETER::(\w+)", text) + re.findall(r"(\w+)(?:=>\w+)?", imports)) - {"WP"}
     text = re.sub(r"\n(USELA_|.*PARAMETER::).*", "", text)
     text = re.sub(r"\w+", lambda word: constants[word[0]] if word[0] in names else word[0], text)
     text = re.sub(r"LA_ISNAN\((\w+)\)", r"(\1.NE.\1)", text)

@@ -43,6 +43,7 @@ int main(void)
         scheck(shape, shape + 1, shape + 2), dcheck(shape, shape + 1, shape + 2);
         ccheck(shape, shape + 1, shape + 2), zcheck(shape, shape + 1, shape + 2);
     }
+    srotate(), drotate(), crotate(), zrotate();
 }
 #else
 static void P(print)(const char *name, T *c)
@@ -51,6 +52,18 @@ static void P(print)(const char *name, T *c)
     for (int i = 0; i < SIZE; i++)
         sum += (creal(c[i]) + 3 * cimag(c[i])) * (i + 1);
     printf("%c%s %.1f\n", __func__[0], name, sum);
+}
+
+// These routines are translated from Fortran 90, and take their constants from a module.
+static void P(rotate)(void)
+{
+    int P(lartg_)();
+    for (int i = 1; i < 4; i++) {
+        T f = (i & 1) * 3, g = (i & 2) * (2 + I), sine, r;
+        __typeof__(__real__ f) cosine;
+        P(lartg_)(&f, &g, &cosine, &sine, &r);
+        printf("%clartg %.3f %.3f %.3f\n", __func__[0], cosine, cabs(sine - 1 - I), cabs(r - 1 - I));
+    }
 }
 
 static void P(check)(int *m, int *n, int *k)
