@@ -7,7 +7,7 @@ import unittest
 import zipfile
 
 from packages import Package, ProjectTest
-from support import SDK, needs_numpy, needs_runtime
+from support import CACHE, SDK, needs_numpy, needs_runtime
 
 NATIVE_TAG = "cp311-cp311-manylinux_2_17_x86_64"
 EXTENSION = ".cpython-311-x86_64-linux-gnu.so"
@@ -148,7 +148,13 @@ class Dependencies(ProjectTest):
         self.publish("pyyaml", {"yaml/__init__.py": "", f"yaml/_yaml{EXTENSION}": ""}, version=version)
         self.write({f"../pyyaml-{version}/pyproject.toml": BUILD_SYSTEM, "requirements.txt": "PyYAML"})
         shutil.make_archive(str(self.index / f"pyyaml-{version}"), "gztar", self.parent, f"pyyaml-{version}")
-        package = self.install(FAASM_PYTHON_REFRESH="yes")
+        # This cache has the toolchains, but no wheel of PyYAML that this machine has built.
+        cache = self.parent / "cache"
+        cache.mkdir()
+        for path in CACHE.iterdir():
+            if path.name not in ("python-wheels", "python-builds"):
+                (cache / path.name).symlink_to(path.absolute())
+        package = self.install(FAASM_CACHE=str(cache))
         self.assertIn("Continuing without the optional extension modules of pyyaml", package.messages)
         self.assertEqual({name for name in package.files("packages") if "yaml/" in name}, {"yaml/__init__.py"})
 
