@@ -52,6 +52,17 @@ def integers() -> Results:
     yield "hashed", np.sort(np.unique(sample("int8", 999), sorted=False))
 
 
+def conversions() -> Results:
+    """Floats that do not fit an integer type wrap around or warn, as on x86-64."""
+    values = (-1.5, 2.5, 300, 7e4, -(2.0**31), 2.0**31, -3e9, 5e9, 2.0**63, 1e19, -1e19, 2e19, np.nan, np.inf, -np.inf)
+    for source, target, value in itertools.product(("float16", *FLOATS), REALS[:8], values):
+        number = np.array([value], source)
+        with warnings.catch_warnings(record=True) as caught:
+            warnings.simplefilter("always")
+            yield f"{source} {value} to {target}", [number.astype(target), len(caught)]
+    yield "image", np.arange(-300, 600, dtype="float32").astype("uint8")
+
+
 def index_results() -> Results:
     """Indices and counts are int64."""
     values, matrix = sample("uint8", 300), sample("float64", 4, 5)
@@ -225,7 +236,8 @@ def check(name: str, actual: Any, expected: Any) -> None:
 
 warnings.simplefilter("ignore", RuntimeWarning)
 PARTS = (
-    integers, index_results, index_arguments, elementwise, long_doubles, products, linear_algebra, random, miscellaneous
+    integers, conversions, index_results, index_arguments, elementwise, long_doubles, products, linear_algebra, random,
+    miscellaneous,
 )  # fmt: skip
 results = dict(result for part in PARTS for result in part())
 if sys.argv[1:] == ["--compare"]:
