@@ -56,17 +56,9 @@ impl StoredActor {
         self.header.code.number
     }
 
-    pub fn revision(&self) -> ValueVersion {
-        self.revision
-    }
-
     /// The length of its value.
     pub fn stored_bytes(&self) -> u64 {
         self.len
-    }
-
-    pub fn has_records(&self) -> bool {
-        self.record_bytes() > 0
     }
 
     pub(crate) fn record_bytes(&self) -> u64 {

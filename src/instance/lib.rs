@@ -194,11 +194,6 @@ impl Functions {
         self.inner.source.recorded_artifact(wasm, self.inner.fingerprint).is_some()
     }
 
-    /// Whether the compiled module is in this node's memory.
-    pub fn has_module(&self, wasm: &BlobHash) -> bool {
-        self.inner.runner.modules.keys().contains(wasm)
-    }
-
     /// The first 8 bytes (big-endian) of the hashes of the modules in memory, most recently used
     /// first.
     pub fn cached_modules(&self, max: usize) -> Vec<u64> {

@@ -81,7 +81,7 @@ async fn waking_takes_two_requests_if_the_actor_is_small_or_the_local_replica_is
     let ((store, cluster), large) = (start(Durable), [image(2 * MAX_FRAGMENT)]);
     store.commit("small", &[image(3_000)]).await;
     let actor = store.commit("large", &large).await;
-    *cluster.replica.lock() = Some((actor.revision(), cluster.stored_bytes(&actor)));
+    *cluster.replica.lock() = Some((actor.revision, cluster.stored_bytes(&actor)));
     cluster.take_requests();
     assert!(store.wake("small").await.unwrap() == [image(3_000)]);
     assert!(store.wake("large").await.unwrap() == large);

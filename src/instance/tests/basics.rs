@@ -14,7 +14,7 @@ fn a_no_op_returns_zero_and_releases_its_instance() {
         assert!(outcome.times.started_us <= outcome.times.ended_us);
         assert_eq!(world.functions.live(), 0);
     }
-    assert!(world.functions.has_module(&entry.wasm));
+    assert_eq!(world.functions.cached_modules(10).len(), 1);
 }
 
 #[test]
