@@ -10,22 +10,15 @@
 pub use faasm_api as api;
 pub use faasm_backup as backup;
 pub use faasm_blobs as blobs;
-pub use faasm_call_service as call_service;
 pub use faasm_calls as calls;
-pub use faasm_certs as certs;
-pub use faasm_cipher as cipher;
 pub use faasm_cli as cli;
 pub use faasm_config as config;
 pub use faasm_consensus as consensus;
 pub use faasm_deploy as deploy;
 pub use faasm_files as files;
 pub use faasm_gateway as gateway;
-pub use faasm_gc as gc;
-pub use faasm_handles as handles;
 pub use faasm_instance as instance;
-pub use faasm_jobs as jobs;
 pub use faasm_memory as memory;
-pub use faasm_monitor as monitor;
 pub use faasm_mpi as mpi;
 pub use faasm_net as net;
 pub use faasm_node as node;
@@ -37,7 +30,5 @@ pub use faasm_state as state;
 pub use faasm_tar as tar;
 pub use faasm_telemetry as telemetry;
 pub use faasm_types::{errno, id};
-pub use faasm_util::{
-    actor, backoff, budget, busy_poll, clock, coop, memfd, plural, quota, ranges, rendezvous,
-};
+pub use faasm_util::{budget, clock, rendezvous};
 pub use faasm_wire as wire;
