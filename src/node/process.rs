@@ -65,7 +65,7 @@ pub(crate) fn control_runtime() -> Result<tokio::runtime::Runtime, RunError> {
 
 /// The number of threads of the control runtime: half the cores, but at least one. On small
 /// machines a second thread mostly adds handoffs between threads (measured in
-/// docs/reference/performance.md).
+/// docs/internals/consensus.md).
 fn control_workers() -> usize {
     std::thread::available_parallelism().map_or(1, |cores| (cores.get() / 2).max(1))
 }
