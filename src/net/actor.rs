@@ -119,7 +119,9 @@ impl PeerState {
         self.cancel_dial();
         let (node, addr) = (self.node, self.shared.address_of(&self.slot));
         let shared = Arc::clone(&self.shared);
-        let span = tracing::info_span!("dial", peer = %node, %addr, attempt);
+        // A message carries its sender's span, so with parents, the spans of all attempts and links
+        // would form a chain that is never freed.
+        let span = tracing::info_span!(parent: None, "dial", peer = %node, %addr, attempt);
         let task = async move {
             let message = match handshake::dial(&shared, node, &addr, attempt).await {
                 Ok(established) => PeerMsg::Connected(established),
@@ -157,7 +159,7 @@ impl PeerState {
         }
         let inbounds = self.shared.inbounds.lock().clone();
         let previous = self.serving.take();
-        let span = tracing::info_span!("link", peer = %self.node, link = link_id);
+        let span = tracing::info_span!(parent: None, "link", peer = %self.node, link = link_id);
         let served = Arc::clone(&link);
         let task = async move {
             // Deliver the previous link's messages first, to preserve their order.

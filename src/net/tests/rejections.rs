@@ -131,6 +131,19 @@ async fn an_older_incarnation_is_rejected_while_the_newer_one_stays() {
 #[derive(Clone, Default)]
 struct CapturedLog(Arc<Mutex<Vec<u8>>>);
 
+impl CapturedLog {
+    /// Captures the events of this thread until the result is dropped.
+    fn install(&self) -> impl Sized {
+        let writer = self.clone();
+        let subscriber =
+            tracing_subscriber::fmt().with_ansi(false).with_writer(move || writer.clone()).finish();
+        let logging = tracing::subscriber::set_default(subscriber);
+        // With one dispatcher alone, a thread that logs a line first and listens to nothing turns that
+        // line off for all threads; with two, each is asked.
+        (logging, tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new()))
+    }
+}
+
 impl Write for CapturedLog {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
         self.0.lock().extend_from_slice(bytes);
@@ -146,13 +159,7 @@ impl Write for CapturedLog {
 #[tokio::test]
 async fn a_node_that_is_not_configured_is_rejected_and_both_log_it() {
     let log = CapturedLog::default();
-    let writer = log.clone();
-    let subscriber =
-        tracing_subscriber::fmt().with_ansi(false).with_writer(move || writer.clone()).finish();
-    let _logging = tracing::subscriber::set_default(subscriber);
-    // With one dispatcher alone, a thread that logs a line first and listens to nothing turns that
-    // line off for all threads; with two, each is asked.
-    let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
+    let _logging = log.install();
     let authority = TestCa::new();
     let one = TestNode::start(authority.setup(1, &[2]));
     let two = TestNode::start(authority.setup(2, &[3]));
@@ -167,4 +174,15 @@ async fn a_node_that_is_not_configured_is_rejected_and_both_log_it() {
         assert!(Instant::now() < until, "{}", read());
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
+}
+
+#[tokio::test]
+async fn the_span_of_a_link_does_not_retain_earlier_spans() {
+    let log = CapturedLog::default();
+    let _logging = log.install();
+    let (one, two) = TestCa::new().pair().await;
+    drop(two);
+    one.wait_for_error(TWO, "stopping").await;
+    let text = String::from_utf8(log.0.lock().clone()).unwrap();
+    assert!(text.contains("link{peer=n2") && !text.contains("}:link{"), "{text}");
 }
