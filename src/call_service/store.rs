@@ -43,9 +43,7 @@ impl CallStore for ShardCallStore {
 fn call_store_error(error: StateError) -> CallStoreError {
     match error {
         StateError::Rejected(OpRejection::TooBig(reason)) => CallStoreError::Full(reason),
-        StateError::Rejected(OpRejection::NoSpace) => {
-            CallStoreError::Full("the cluster's disks are full".into())
-        }
+        StateError::Rejected(OpRejection::NoSpace) => CallStoreError::DiskFull,
         error => CallStoreError::Unavailable(error.to_string()),
     }
 }

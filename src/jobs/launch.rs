@@ -212,6 +212,8 @@ impl JobLauncher {
             Err(error) => {
                 let reason = format!("failed to collect the files that the ranks wrote: {error}");
                 run.output.write_notice(&reason);
+                // The client can still fetch them when their storage has recovered.
+                run.retain_files();
                 (result.and(Err(CallError::new(Errno::Unavailable, reason))), Bytes::new())
             }
         }

@@ -31,9 +31,11 @@ pub enum CallStoreError {
     /// There was no quorum, or the request timed out. The result of a write is indeterminate.
     #[error("{0}")]
     Unavailable(String),
-    /// The user's quota is exhausted, or the disks are full.
+    /// The user's quota is exhausted.
     #[error("{0}")]
     Full(String),
+    #[error("the cluster's disks are full")]
+    DiskFull,
 }
 
 impl From<CallStoreError> for CallError {
@@ -43,7 +45,9 @@ impl From<CallStoreError> for CallError {
                 let detail = format!("failed to access the call's record: {reason}; try again");
                 Self::new(Errno::Unavailable, detail)
             }
-            CallStoreError::Full(reason) => Self::new(Errno::Quota, reason),
+            CallStoreError::Full(_) | CallStoreError::DiskFull => {
+                Self::new(Errno::Quota, error.to_string())
+            }
         }
     }
 }
@@ -95,6 +99,11 @@ pub(super) struct EncodedOutcome {
 }
 
 impl EncodedOutcome {
+    /// Whether it counts towards the quota and the disk's reserve when it is written.
+    pub fn is_large(&self) -> bool {
+        self.bytes.len() > MAX_ROW_FRAGMENT
+    }
+
     pub fn new(record: CallRecord, output: &Bytes, log: &Bytes) -> Self {
         Self {
             ended_ms: clock::now_ms(),
@@ -175,8 +184,10 @@ impl RowClient {
                 false => RowOp::Append { fencing_token, offset: spec_len },
             };
             response = self.write(row, op, next, deadline).await;
-            if let Err(CallStoreError::Full(_)) = response {
-                self.withdraw(row).await?;
+            if let Err(CallStoreError::Full(_) | CallStoreError::DiskFull) = response {
+                // If the row remains, its coordinator must not give up.
+                let withdrawn = self.withdraw(row).await;
+                withdrawn.map_err(|error| CallStoreError::Unavailable(error.to_string()))?;
             }
         }
         match response? {

@@ -29,6 +29,8 @@ use super::schedule_runs::record_result;
 
 /// The initial and maximum pause before a request to the call store is repeated.
 const STORE_BACKOFF: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
+/// How long a large output waits in memory for disk space, before its call fails without it.
+const DISK_SPACE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// `None` if this request created the call, or else the row of an earlier request.
 pub(super) type CreateResult = Result<Option<CallRow>, CallStoreError>;
@@ -77,7 +79,13 @@ impl AdmittedCall {
         let CallRow { coordinator, session, prior_attempts, .. } = *row;
         let fencing_token = row.fencing_token - 1;
         let op = RowOp::TakeOver { fencing_token, coordinator, session, prior_attempts };
-        let taken = change_while_coordinator(&self.records, row, op).await;
+        let taken = match self.records.rows.change(row, op.clone()).await {
+            Err(CallStoreError::Unavailable(_)) => {
+                change_while_coordinator(&self.records, row, op).await
+            }
+            // After a rejection, a later round of adoptions tries again.
+            response => Some(response),
+        };
         if let Some(Ok(RowResponse::Done(_))) = taken {
             self.records.calls.node.clone().spawn(self.start());
         }
@@ -161,7 +169,17 @@ async fn record_outcome(
     }
     let mut encoded =
         EncodedOutcome::new(root.final_record(&records.calls, &outcome), &output, &log);
-    let write = || records.rows.write_outcome(row, &encoded);
+    let deadline = tokio::time::Instant::now() + DISK_SPACE_TIMEOUT;
+    let write = || async {
+        records.rows.write_outcome(row, &encoded).await.map_err(|error| match error {
+            CallStoreError::DiskFull
+                if encoded.is_large() && tokio::time::Instant::now() >= deadline =>
+            {
+                CallStoreError::Full(error.to_string())
+            }
+            error => error,
+        })
+    };
     let mut response = retry_while_coordinator(records, row, write).await?;
     if matches!(response, Err(CallStoreError::Full(_)))
         && spec.role.job().is_some_and(|job| job.history().is_some())
@@ -170,6 +188,7 @@ async fn record_outcome(
         response = retry_while_coordinator(records, row, write).await?;
     }
     if let Err(CallStoreError::Full(reason)) = response {
+        drop((output, log));
         // An outcome without output and log is exempt from the quota.
         outcome = outcome.with_error(CallError::new(Errno::Quota, reason));
         if let Some(schedule) = &schedule {
@@ -211,7 +230,8 @@ pub(super) async fn change_while_coordinator(
     retry_while_coordinator(records, row, || records.rows.change(row, op.clone())).await
 }
 
-/// Repeats a request until the call store responds. Returns `None` if the row's session ends first.
+/// Repeats a request while the call store is unavailable or its disk is full, because no other node
+/// advances a row that has a coordinator. Returns `None` if the row's session ends first.
 pub(super) async fn retry_while_coordinator<T, F: Future<Output = Result<T, CallStoreError>>>(
     records: &Records,
     row: &CallRow,
@@ -220,8 +240,8 @@ pub(super) async fn retry_while_coordinator<T, F: Future<Output = Result<T, Call
     let mut backoff = Backoff::new(STORE_BACKOFF.0, STORE_BACKOFF.1);
     while records.has_coordinator(row) {
         match operation().await {
-            Err(CallStoreError::Unavailable(reason)) => {
-                tracing::debug!(call = %row.call, reason, "failed to write a call's row; retrying");
+            Err(error @ (CallStoreError::Unavailable(_) | CallStoreError::DiskFull)) => {
+                tracing::debug!(call = %row.call, %error, "failed to write a call's row; retrying");
             }
             response => return Some(response),
         }

@@ -117,7 +117,8 @@ impl StateClient {
                 ShardAttemptOutcome::Retry(reason) => last_error = reason,
                 ShardAttemptOutcome::Indeterminate(reason) => {
                     last_error = reason;
-                    indeterminate |= matches!(op, ValueOp::Write { .. });
+                    indeterminate |= matches!(op, ValueOp::Write { .. })
+                        || matches!(op, ValueOp::Row(row) if !row.op.is_read_only());
                 }
                 ShardAttemptOutcome::SessionExpired(reason) => {
                     return Err(StateError::Indeterminate(reason));

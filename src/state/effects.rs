@@ -7,7 +7,7 @@ use faasm_net::ServiceId;
 use faasm_wire::consensus::CommandResponse;
 use faasm_wire::replicas::{LogPoint, ReplicaEpoch};
 use faasm_wire::shards::{ShardChange, ShardCommand, ShardEntry, ShardId};
-use faasm_wire::state::{OpRejection, OwnerResponse};
+use faasm_wire::state::{OpRejection, OwnerResponse, ValueOp};
 
 use super::driver::{ShardDriver, ShardInput};
 use super::hosted_replica::HostedReplica;
@@ -188,11 +188,16 @@ impl ShardDriver {
         let unblocked = hosted.ops.take_blocked();
         match (logged, written) {
             (AfterCommit::Nothing, _) => {}
-            (AfterCommit::Reply(op), _) if seq.is_none() => {
+            // Only a fencing token was logged, so the operation itself has had no effect.
+            (AfterCommit::Retry(op), _)
+                if seq.is_none() && !matches!(op.request.op, ValueOp::Row(_)) =>
+            {
+                op.reject(OpRejection::NotOwner)
+            }
+            (AfterCommit::Reply(op) | AfterCommit::Retry(op), _) if seq.is_none() => {
                 let reason = "the shard's primary changed before the write was durable";
                 op.reject(OpRejection::Unavailable(reason.into()));
             }
-            (AfterCommit::Retry(op), _) if seq.is_none() => op.reject(OpRejection::NotOwner),
             (AfterCommit::Reply(op), Some(written)) if self.consensus.session_is_live() => {
                 self.reply(op, OwnerResponse::Written(written), now);
             }

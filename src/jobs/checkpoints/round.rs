@@ -93,7 +93,12 @@ impl CheckpointRound<'_, '_> {
             tokio::time::sleep(EXIT_GRACE).await;
             let is_recorded = self.storage.record_skip(error).await;
             let may_have_pinned = progress.has_reached_files && files.is_none();
-            while may_have_pinned && self.tree.reset_pin().await == Err(FileError::Unavailable) {
+            while may_have_pinned
+                && matches!(
+                    self.tree.reset_pin().await,
+                    Err(FileError::Unavailable | FileError::NoSpace)
+                )
+            {
                 tokio::time::sleep(EXIT_GRACE).await;
             }
             // Until the header has been written again, it may refer to this checkpoint.

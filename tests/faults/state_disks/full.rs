@@ -149,3 +149,21 @@ fn a_full_disk_on_one_node_is_reported_loses_nothing_and_recovers() {
     let gone = Command::new("umount").arg("-l").arg(&disk).status().expect("umount should start");
     assert!(gone.success());
 }
+
+#[test]
+fn a_durable_call_that_ends_on_a_full_disk_completes_when_space_is_freed() {
+    let setup = r#"mount -t tmpfs -o size=96m none "$DIR" && export TMPDIR="$DIR""#;
+    let Some(disk) = isolated(&["--map-root-user", "--mount"], setup) else { return };
+    let cluster =
+        Processes::with_options(1, "state.reserve_bytes = '64MiB'\nblobs.reserve_bytes = '1MiB'");
+    cluster.must_upload(1, "sleep", "");
+    let call = cluster.submit(1, "sleep", "", b"3000");
+    // The rest suffices for the Raft log, but is less than the state needs for any write.
+    let filler = tempfile::tempfile_in(&disk).unwrap();
+    let flags = rustix::fs::FallocateFlags::empty();
+    rustix::fs::fallocate(&filler, flags, 0, free(&disk) - 8 * MIB).unwrap();
+    assert_ne!(cluster.record(1, &call, "5s").phase, "done");
+    drop(filler);
+    assert_eq!(cluster.record(1, &call, "20s").result, Some(0));
+    assert_eq!(cluster.request(1, &format!("GET /v1/calls/{call}/output"), b"").text(), "3000");
+}
