@@ -89,7 +89,10 @@ async fn close_all(
 async fn flush_file(file: RegularFile) -> Result<(), FileError> {
     let flushed = timeout(FLUSH_TIMEOUT, file.sync()).await;
     let Err(error) = flushed.unwrap_or(Err(FileError::Unavailable)) else { return Ok(()) };
-    file.writer.iter().for_each(|writer| writer.abandon_flush(error));
+    if let Some(writer) = &file.writer {
+        writer.abandon_flush(error);
+        writer.discard_locked_writes();
+    }
     // Losing the data of a deleted file is harmless.
     if file.is_linked() { Err(error) } else { Ok(()) }
 }

@@ -98,3 +98,16 @@ fn acknowledged_writes_survive_intact_and_exactly_once() {
         written.iter().filter_map(|(_, turns)| turns.values().filter_map(|t| t.0).max()).min();
     assert!(least.is_some_and(|least| least > 10), "a writer reached only {least:?}");
 }
+
+/// If such a write stayed buffered, a later flush would overwrite what other nodes have written.
+#[test]
+fn a_write_that_cannot_be_flushed_does_not_outlive_its_lock() {
+    let cluster = Processes::with_options(1, "state.user_bytes = '512KiB'");
+    cluster.must_upload(1, "unlock_at_quota", "");
+    for query in ["", "arg=close"] {
+        let call = cluster.submit(1, "unlock_at_quota", query, b"");
+        assert_eq!(cluster.record(1, &call, "20s").error.unwrap().code, "FAASM_EQUOTA");
+        let log = cluster.request(1, &format!("GET /v1/calls/{call}/logs"), b"").text();
+        assert!(log.contains("size 0\n"), "{query}: {log}");
+    }
+}

@@ -92,6 +92,16 @@ impl FileWriter {
     pub fn abandon_flush(&self, reason: FileError) {
         self.file.cache.lock().dirty.set_failure(Some(reason));
     }
+
+    /// Call before a lock is released. Discards data that was written under a lock and has failed to
+    /// be flushed, because a later flush could overwrite what the next holder writes.
+    pub fn discard_locked_writes(&self) {
+        let mut cache = self.file.cache.lock();
+        let is_locked = !cache.dirty.is_empty() && cache.dirty.fence().is_some();
+        if let Some(reason) = cache.dirty.failure().filter(|_| is_locked) {
+            cache.discard(reason);
+        }
+    }
 }
 
 impl Drop for FileWriter {

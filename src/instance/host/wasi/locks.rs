@@ -176,6 +176,10 @@ async fn set_lock(caller: &mut Guest<'_>, lock: GuestLock, timeout: Duration) ->
     if is_in_layer(&lock.open) {
         return Ok(());
     }
+    if lock.lock_type != UNLOCK {
+        // Otherwise it could wait for a lock of its own that a `close` has failed to release.
+        release_ended(caller, None).await?;
+    }
     let (target, request) = build_request(caller, &lock).await?;
     let (mount, id) = (&target.mount, request.owner);
     // Converting a lock lets others in, just as releasing it does.
@@ -188,6 +192,7 @@ async fn set_lock(caller: &mut Guest<'_>, lock: GuestLock, timeout: Duration) ->
     let result = match (lock.lock_type, request.session) {
         (UNLOCK, None) => Ok(None),
         (UNLOCK, Some(session)) => {
+            discard_locked_writes(caller);
             let unlock = mount.unlock_file(target.file, LockOwner { session, id }, lock.range);
             wait_io(caller, unlock).await.map(|()| None)
         }
@@ -253,6 +258,7 @@ async fn release_ended(caller: &mut Guest<'_>, closed: Option<&LockTarget>) -> W
             return Ok(all?);
         };
         all = all.and(flush_all(caller).await);
+        discard_locked_writes(caller);
         let LockTarget { mount, file } = &claim.target;
         match wait_io(caller, mount.unlock_file(*file, claim.owner()?, 0..u64::MAX)).await {
             // The claim stays, for the next attempt or the end of the call.
@@ -261,6 +267,14 @@ async fn release_ended(caller: &mut Guest<'_>, closed: Option<&LockTarget>) -> W
         }
         wasi_state(caller).locks.mark_released(&claim);
     }
+}
+
+/// Discards the writes that must not outlive a lock, also in the files whose `close` has failed.
+fn discard_locked_writes(caller: &mut Guest<'_>) {
+    let state = wasi_state(caller);
+    let files = state.table.files().chain(state.unflushed.iter().cloned());
+    let failed = files.filter(|file| !file.is_clean() && file.is_linked());
+    failed.filter_map(|file| file.writer).for_each(|writer| writer.discard_locked_writes());
 }
 
 /// Flushes every file that the instance has open: a lock often guards other files than its own.
