@@ -90,20 +90,6 @@ impl StoredTreeLog {
         self.value(TreeValue::Log(at))
     }
 
-    /// Reads the pointer to the newest log. Also returns the condition for updating it atomically.
-    async fn read_newest(&self) -> Result<(u64, WriteCondition), FileError> {
-        let pointer = self.value(TreeValue::Pointer);
-        match pointer.read_first(ByteExtent { off: 0, len: 8 }).await {
-            Ok(found) => {
-                let number = found.bytes.first_chunk::<8>().map(|bytes| u64::from_le_bytes(*bytes));
-                let number = number.ok_or(FileError::Unavailable)?;
-                Ok((number, WriteCondition::Version(found.version)))
-            }
-            Err(StateError::Rejected(OpRejection::Missing)) => Ok((0, WriteCondition::Missing)),
-            Err(error) => Err(to_file_error(&error)),
-        }
-    }
-
     /// Whether this version of a log's value is the real log. A lagging node can recreate a log
     /// after it was deleted, but a log is deleted only once `newest` points past it.
     async fn is_genuine(&self, log: u64, version: ValueVersion) -> Result<bool, FileError> {
@@ -119,7 +105,7 @@ impl StoredTreeLog {
                 None => {}
             }
         }
-        if self.read_newest().await?.0 > log {
+        if read_newest(&self.values).await?.0 > log {
             return Ok(false);
         }
         let mut genuine = self.genuine.lock();
@@ -136,11 +122,13 @@ impl StoredTreeLog {
         if values.is_empty() {
             return;
         }
-        let pins = self.pins.clone();
+        let (pins, tree) = (self.pins.clone(), self.values.clone());
         self.values.global().runtime().spawn(async move {
             tokio::time::sleep(delay).await;
             for _ in 0..DELETE_ATTEMPTS {
-                values = pins.delete_or_defer(values).await;
+                if spare_current_logs(&tree, &mut values).await.is_ok() {
+                    values = pins.delete_or_defer(values).await;
+                }
                 if values.is_empty() {
                     return;
                 }
@@ -167,6 +155,33 @@ impl StoredTreeLog {
         }
         writer.commit(ValueCommit { replace: true, condition }).await.map(drop)
     }
+}
+
+/// Reads the pointer to the newest log. Also returns the condition for updating it atomically.
+async fn read_newest(values: &TreeValues) -> Result<(u64, WriteCondition), FileError> {
+    let pointer = values.get(TreeValue::Pointer);
+    match pointer.read_first(ByteExtent { off: 0, len: 8 }).await {
+        Ok(found) => {
+            let number = found.bytes.first_chunk::<8>().map(|bytes| u64::from_le_bytes(*bytes));
+            let number = number.ok_or(FileError::Unavailable)?;
+            Ok((number, WriteCondition::Version(found.version)))
+        }
+        Err(StateError::Rejected(OpRejection::Missing)) => Ok((0, WriteCondition::Missing)),
+        Err(error) => Err(to_file_error(&error)),
+    }
+}
+
+/// Drops the logs that the pointer has not passed from `unused`. If the tree was deleted with its
+/// user, a new tree may be using their names.
+async fn spare_current_logs(
+    tree: &TreeValues,
+    unused: &mut Vec<TreeValue>,
+) -> Result<(), FileError> {
+    if unused.iter().any(|value| matches!(value, TreeValue::Log(_))) {
+        let (newest, _) = read_newest(tree).await?;
+        unused.retain(|value| !matches!(value, TreeValue::Log(at) if *at >= newest));
+    }
+    Ok(())
 }
 
 pub(super) fn to_file_error(error: &StateError) -> FileError {
@@ -197,7 +212,7 @@ impl TreeLog for StoredTreeLog {
     }
 
     fn newest(&self) -> StorageFuture<'_, u64> {
-        Box::pin(async move { self.read_newest().await.map(|(log, _)| log) })
+        Box::pin(async move { read_newest(&self.values).await.map(|(log, _)| log) })
     }
 
     fn len(&self, log: u64) -> StorageFuture<'_, Option<u64>> {
@@ -237,7 +252,7 @@ impl TreeLog for StoredTreeLog {
             let written =
                 value.write(append, record).await.map_err(|error| to_file_error(&error))?;
             // The append created the value, so the log had been deleted, unless the tree is new.
-            if written.version.is_first() && (log > 0 || self.read_newest().await?.0 > 0) {
+            if written.version.is_first() && (log > 0 || read_newest(&self.values).await?.0 > 0) {
                 let created = WriteCondition::Generation(written.version.generation);
                 if let Err(error) = value.delete(created).await {
                     tracing::debug!(%error, "failed to delete a recreated log; leaving it to the sweep");
@@ -261,7 +276,7 @@ impl TreeLog for StoredTreeLog {
             // Update the pointer before deleting the old log, or new readers could not find the
             // tree.
             loop {
-                let (newest, condition) = self.read_newest().await?;
+                let (newest, condition) = read_newest(&self.values).await?;
                 if newest > new {
                     // This node lags. It may have recreated the log or really have been the first,
                     // so the sweep decides about both its packs and the old ones.

@@ -240,3 +240,19 @@ fn only_what_compaction_writes_is_exempt_from_the_quota() {
     );
     assert!(!StateKey { user: "u".into(), key: "home/newest".into() }.is_compaction_output());
 }
+
+/// This happens when a user is removed and added again.
+#[tokio::test(start_paused = true)]
+async fn a_compaction_of_a_deleted_tree_does_not_delete_the_log_of_its_successor() {
+    let owner = MemoryPrimary::new();
+    let old = tree_log(owner.clone(), &Name::new("u").unwrap(), 1);
+    old.create_next(0, 100, vec![Bytes::from_static(b"snapshot")]).await.unwrap();
+    for (key, _) in owner.keys() {
+        GlobalValue::new(owner.clone(), key).delete(WriteCondition::Any).await.unwrap();
+    }
+    let file = mount(&owner).commit_change(create_file("f")).await.unwrap();
+    tokio::time::sleep(2 * LOG_RETENTION).await;
+    let reader = mount(&owner);
+    reader.refresh().await.unwrap();
+    assert_eq!(reader.with_tree(|tree| tree.child(ROOT, "f")), Ok(file));
+}
