@@ -15,7 +15,9 @@ use crate::exit::{CliError, CliResult};
 use crate::function::request::read_module;
 
 /// The entry scripts that the builder tries if the manifest names none.
-const DEFAULT_ENTRIES: [&str; 2] = ["main.py", "app.py"];
+const DEFAULT_ENTRIES: [&str; 3] = ["main.py", "app.py", "__main__.py"];
+/// The scripts that it ignores when it falls back to the project's only script.
+const TOOL_SCRIPTS: [&str; 4] = ["setup.py", "conftest.py", "noxfile.py", "__init__.py"];
 
 /// What the builder packages.
 #[derive(Debug)]
@@ -56,6 +58,17 @@ pub fn is_project(root: &Path, build: &toml::Table) -> CliResult<bool> {
         && sources::default_sources(root)?.is_empty())
 }
 
+/// The entry that `sdk/python/tools/builder/settings.py` chooses if the manifest names none.
+fn default_entry(root: &Path) -> Option<PathBuf> {
+    DEFAULT_ENTRIES.iter().map(|name| root.join(name)).find(|it| it.is_file()).or_else(|| {
+        let is_own = |name: &str| !name.starts_with('.') && !TOOL_SCRIPTS.contains(&name);
+        let entries = fs::read_dir(root).ok()?.flatten();
+        let own = entries.filter(|entry| is_own(&entry.file_name().to_string_lossy()));
+        let mut scripts = own.map(|entry| entry.path()).filter(|path| is_script(path));
+        scripts.next().filter(|_| scripts.next().is_none())
+    })
+}
+
 impl PythonRecipe {
     /// Whether the entry script imports mpi4py.
     pub fn imports_mpi(&self, root: &Path) -> bool {
@@ -63,7 +76,7 @@ impl PythonRecipe {
             Self::Script(script) => Some(root.join(script)),
             Self::Directory(build) => match build.get("entry").and_then(toml::Value::as_str) {
                 Some(entry) => Some(root.join(entry)),
-                None => DEFAULT_ENTRIES.iter().map(|name| root.join(name)).find(|it| it.is_file()),
+                None => default_entry(root),
             },
         };
         // The builder reports an entry that is missing, unreadable or too large.
@@ -132,6 +145,18 @@ mod tests {
         for line in ["    import mpi4py", "import os # not mpi4py", "import mpi4py_fft", "mpi4py"] {
             assert!(!is_mpi_import(line), "{line}");
         }
+    }
+
+    #[test]
+    fn the_only_script_of_a_project_can_be_an_mpi_program() {
+        let root = tempfile::tempdir().unwrap();
+        let is_mpi_with = |name: &str, text: &str| {
+            fs::write(root.path().join(name), text).unwrap();
+            PythonRecipe::Directory(toml::Table::new()).imports_mpi(root.path())
+        };
+        assert!(is_mpi_with("solver.py", "import mpi4py") && is_mpi_with("setup.py", ""));
+        assert!(!is_mpi_with("other.py", "import mpi4py"));
+        assert!(is_mpi_with("__main__.py", "import mpi4py"));
     }
 
     #[test]
