@@ -12,6 +12,7 @@ MINUTE = 60
 HOUR = 60 * MINUTE
 BUILD = ("release-build",)
 WHEEL = (*BUILD, "wheel-build")
+COMBINED = f"FAASM_COMBINED_FAULTS=1000 scripts/test --strict --timeout {3 * HOUR} faults::combined::nothing"
 
 # The deadlines only detect hangs. They allow for a busy machine with two cores and empty caches.
 STEPS = [
@@ -19,6 +20,8 @@ STEPS = [
     Step("check", "scripts/check", 90 * MINUTE),
     Step("tests", 'scripts/test --all --strict --resume "$RELEASE_STEP_DIR/results"', 8 * HOUR),
     Step("mpi-restores", f"{HERE}/mpi-restores", 2 * HOUR),
+    Step("faults-3", f"FAASM_COMBINED_NODES=3 {COMBINED}", 4 * HOUR),
+    Step("faults-5", f"FAASM_COMBINED_NODES=5 {COMBINED}", 4 * HOUR),
     Step("demo", "scripts/demo", HOUR),
     Step("demo-sgd", "scripts/demo sgd", HOUR),
     Step("demo-mpi", "scripts/demo mpi", HOUR),

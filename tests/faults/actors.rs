@@ -5,7 +5,7 @@
 //! durable actors have replied to that many messages. `FAASM_ACTORS_SEED` seeds the faults and the load.
 
 mod checker;
-mod clients;
+pub mod clients;
 mod retries;
 
 use std::time::Duration;
@@ -19,7 +19,7 @@ use faasm_testkit::wait::{StopOnDrop, wait_for};
 use self::checker::Applied;
 use self::clients::{DURABLE, Load, RECOVERY_TIMEOUT, SENDERS, SLEEPY, Target, VOLATILE};
 use crate::histories::plan::{self, Fault, Kind, NODES};
-use crate::histories::testbed::{Loopback, Namespaces, Testbed};
+use crate::histories::testbed::{Loopback, Testbed};
 
 /// The plan of faults is longer than any run.
 const PLAN_DURATION: Duration = Duration::from_secs(24 * 3600);
@@ -39,7 +39,7 @@ fn messages_apply_once_under_partitions() {
     if let Some(why) = netns::missing() {
         return skip(why);
     }
-    check(&Namespaces(Hosts::up(NODES)), &[Kind::Isolate, Kind::OneWay]);
+    check(&Hosts::up(NODES), &[Kind::Isolate, Kind::OneWay]);
 }
 
 fn check(testbed: &dyn Testbed, short_round: &[Kind]) {
@@ -47,17 +47,7 @@ fn check(testbed: &dyn Testbed, short_round: &[Kind]) {
     let kinds = messages.map_or_else(|| short_round.to_vec(), |_| testbed.kinds());
     let wanted = messages.unwrap_or(0);
     let load = &Load::new(testbed, seed);
-    for (name, query) in
-        [("durable", "actor=durable"), ("volatile", "actor=volatile"), ("relay", "")]
-    {
-        let line = format!("PUT /v1/functions/alice/{name}?{query}");
-        load.until_success(&line, &guest_bytes("actors/sequence"));
-    }
-    let (applied, relayed) = std::thread::scope(|scope| {
-        let stop = StopOnDrop(&load.stop);
-        let senders: Vec<_> =
-            (0..SENDERS.len()).map(|it| scope.spawn(move || load.send(it))).collect();
-        let relay = scope.spawn(|| load.relay());
+    verify_during(load, || {
         let mut healed = Duration::ZERO;
         for (index, mut fault) in plan::faults(seed, &kinds, PLAN_DURATION).into_iter().enumerate()
         {
@@ -72,8 +62,25 @@ fn check(testbed: &dyn Testbed, short_round: &[Kind]) {
             if index < kinds.len() && fault.kind.delays_messages() {
                 fault.until = fault.from + FAILOVER_DURATION;
             }
-            inject(load, fault, if index % 3 == 2 { VOLATILE } else { DURABLE });
+            inject(testbed, load, fault, if index % 3 == 2 { VOLATILE } else { DURABLE });
         }
+    });
+}
+
+/// Sends messages while `inject_faults` runs, and then checks their replies and the actors.
+pub fn verify_during(load: &Load<'_>, inject_faults: impl FnOnce()) {
+    for (name, query) in
+        [("durable", "actor=durable"), ("volatile", "actor=volatile"), ("relay", "")]
+    {
+        let line = format!("PUT /v1/functions/alice/{name}?{query}");
+        load.until_success(&line, &guest_bytes("actors/sequence"));
+    }
+    let (applied, relayed) = std::thread::scope(|scope| {
+        let stop = StopOnDrop(&load.stop);
+        let senders: Vec<_> =
+            (0..SENDERS.len()).map(|it| scope.spawn(move || load.send(it))).collect();
+        let relay = scope.spawn(|| load.relay());
+        inject_faults();
         drop(stop);
         let applied = senders.into_iter().flat_map(|sender| sender.join().unwrap());
         (applied.collect::<Vec<_>>(), relay.join().unwrap())
@@ -85,7 +92,7 @@ fn check(testbed: &dyn Testbed, short_round: &[Kind]) {
 }
 
 /// Injects a fault at the node of an actor, and heals it.
-fn inject(load: &Load<'_>, mut fault: Fault, target: Target) {
+fn inject(testbed: &dyn Testbed, load: &Load<'_>, mut fault: Fault, target: Target) {
     let line = format!("GET /v1/actors/alice/{}?actor={}", target.function, target.key);
     if let Some(owner) = load.until_success(&line, b"").json::<ActorView>().node {
         let owner = owner.trim_start_matches('n').parse().expect("the number of a node");
@@ -93,9 +100,9 @@ fn inject(load: &Load<'_>, mut fault: Fault, target: Target) {
         fault.node = owner;
     }
     println!("{:8.1?} after {} replies: {fault:?}", load.now(), load.durable_replies());
-    load.testbed.begin(&fault);
+    testbed.begin(&fault);
     std::thread::sleep(fault.until - fault.from);
-    load.testbed.end(&fault);
+    testbed.end(&fault);
 }
 
 fn verify(load: &Load<'_>, applied: &[Applied]) {

@@ -9,7 +9,7 @@
 mod checker;
 mod client;
 mod history;
-mod leftovers;
+pub mod leftovers;
 mod plan;
 mod planted;
 

@@ -1,6 +1,6 @@
 //! Jobs with checkpoints survive kills, drains and shutdowns with the results of an undisturbed run.
 
-mod solver;
+pub mod solver;
 mod storage;
 
 use std::thread::sleep;

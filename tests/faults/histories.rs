@@ -25,7 +25,7 @@ use faasm_testkit::netns::{self, Hosts};
 use client::{Client, DataType, Run};
 use history::Histories;
 use plan::NODES;
-use testbed::{Loopback, Namespaces, Testbed};
+use testbed::{Loopback, Testbed};
 
 /// The default duration of the faults. It is extended until each kind has occurred.
 const SECONDS: u64 = 10;
@@ -53,7 +53,7 @@ fn histories_under_cut_links_are_linearizable() {
     if let Some(why) = netns::missing() {
         return skip(why);
     }
-    check(&Namespaces(Hosts::up(NODES)), "histories_under_cut_links");
+    check(&Hosts::up(NODES), "histories_under_cut_links");
 }
 
 fn check(testbed: &dyn Testbed, name: &str) {
@@ -142,7 +142,7 @@ fn wait_until_held(run: &Run<'_>, node: usize, key: &str) {
     let request = HttpRequest { line: "GET /v1/locks", body: b"", headers: &[], timeout };
     let mut has: Option<(String, Duration)> = None;
     while run.now() < until {
-        let locks = run.testbed.request(node % NODES + 1, &request);
+        let locks = run.testbed.send(node % NODES + 1, &request);
         let locks =
             locks.map_or_else(|_| Vec::new(), |response| response.json::<LocksView>().locks);
         let held = locks.into_iter().find(|lock| lock.key == key && lock.mode == "write");
@@ -189,7 +189,7 @@ fn unreadable(testbed: &dyn Testbed, node: usize, key: &str) -> String {
             let timeout = Duration::from_secs(40);
             let request = HttpRequest { line: &line, body: b"", headers: &[], timeout };
             let reply = testbed
-                .request(node, &request)
+                .send(node, &request)
                 .map_or_else(|why| why.to_string(), |reply| reply.text());
             let about = format!("{{\"shard\":{},", shard.0);
             let from = reply.find(&about).unwrap_or(0);

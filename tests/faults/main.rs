@@ -14,6 +14,7 @@ mod actors;
 mod chaos;
 mod checkpoints;
 mod child_outputs;
+mod combined;
 mod durable_calls;
 mod fanouts;
 mod file_model;

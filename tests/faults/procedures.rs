@@ -5,9 +5,9 @@
 //! report of success has consequences. The data is checked only when a cluster is given up, because
 //! reading it would repair missing replicas.
 
-mod data;
+pub mod data;
 mod operator;
-mod writers;
+pub mod writers;
 
 use faasm_harness::{isolated, seed, setting};
 use rand::SeedableRng;

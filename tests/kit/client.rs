@@ -37,6 +37,14 @@ impl<'a> HttpRequest<'a> {
     }
 }
 
+/// The HTTP APIs of a cluster's nodes, for clients that work with any kind of test cluster.
+pub trait Gateways: Send + Sync {
+    /// The numbers of the nodes that may be running.
+    fn node_numbers(&self) -> Vec<usize>;
+    /// Sends a request as the admin. Only a failed connection is an error.
+    fn send(&self, node: usize, request: &HttpRequest<'_>) -> Result<Response, ureq::Error>;
+}
+
 /// A complete HTTP response.
 #[derive(Debug)]
 pub struct Response {

@@ -15,7 +15,7 @@ use faasm::id::NodeId;
 use faasm_harness::cache_directory;
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::client::{HttpRequest, Response, agent};
+use crate::client::{Gateways, HttpRequest, Response, agent};
 use crate::commands::{binary, reaper, succeeds};
 use crate::wait::{WAIT_TIMEOUT, wait_for};
 
@@ -269,6 +269,18 @@ impl ElasticCluster {
         let text = String::from_utf8_lossy(&text).into_owned();
         let lines: Vec<&str> = text.lines().collect();
         lines[lines.len().saturating_sub(LOG_TAIL_LINES)..].join("\n")
+    }
+}
+
+impl Gateways for ElasticCluster {
+    fn node_numbers(&self) -> Vec<usize> {
+        self.up().iter().map(|(node, _)| node[1..].parse().expect("a node's number")).collect()
+    }
+
+    fn send(&self, node: usize, request: &HttpRequest<'_>) -> Result<Response, ureq::Error> {
+        let running = self.up().into_iter().find(|(name, _)| *name == format!("n{node}"));
+        let (_, base) = running.ok_or(ureq::Error::ConnectionFailed)?;
+        self.try_request_with(&base, request.line, request.body, request.headers)
     }
 }
 

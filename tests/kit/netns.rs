@@ -10,8 +10,10 @@ use std::time::Duration;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use ureq::tls::{RootCerts, TlsConfig, parse_pem};
 
-use crate::client::{HttpRequest, Response};
+use crate::client::{Gateways, HttpRequest, Response};
 use crate::commands::{REPORT_PANICS, binary, succeeds};
+
+const API_PORT: u16 = 7001;
 
 /// Hosts with one node each. They are removed when this is dropped or the test process exits.
 pub struct Hosts {
@@ -90,9 +92,14 @@ fn script() -> Command {
 impl Hosts {
     /// Creates `count` hosts, and waits until their nodes are ready.
     pub fn up(count: usize) -> Self {
+        Self::with_arguments(count, &[])
+    }
+
+    /// Like [`up`](Self::up), with further arguments for `scripts/netns up`.
+    pub fn with_arguments(count: usize, arguments: &[&str]) -> Self {
         let binary = binary();
         let binary = binary.to_str().expect("UTF-8");
-        let mut hosts = Self::create(count, &["--binary", binary]);
+        let mut hosts = Self::create(count, &[&["--binary", binary], arguments].concat());
         hosts.access = Some(ClientAccess::of(&hosts.dir));
         hosts
     }
@@ -172,7 +179,7 @@ impl Hosts {
 
     /// The URL of a node, from any host.
     pub fn base(&self, host: usize) -> String {
-        format!("https://10.77.0.{host}:7001")
+        url(host, API_PORT)
     }
 
     /// The process id of a node.
@@ -190,14 +197,39 @@ impl Hosts {
         line: &str,
         request: Request<'_>,
     ) -> Result<Response, ureq::Error> {
-        let access = self.access.as_ref().expect("these hosts have nodes");
-        let mut headers = vec![("authorization", &*access.token)];
-        headers.extend(request.key.map(|key| ("idempotency-key", key)));
+        let mut headers = Vec::from_iter(request.key.map(|key| ("idempotency-key", key)));
         headers.extend_from_slice(request.headers);
         let request =
             HttpRequest { line, body: request.body, headers: &headers, timeout: request.timeout };
-        self.on(host, || request.send(&agent(access.tls.clone()), &self.base(host)))
+        self.send(host, &request)
     }
+
+    /// Like [`Gateways::send`], for any listener of the node.
+    pub fn send_to_port(
+        &self,
+        host: usize,
+        port: u16,
+        request: &HttpRequest<'_>,
+    ) -> Result<Response, ureq::Error> {
+        let access = self.access.as_ref().expect("these hosts have nodes");
+        let headers = [&[("authorization", &*access.token)], request.headers].concat();
+        let request = HttpRequest { headers: &headers, ..*request };
+        self.on(host, || request.send(&agent(access.tls.clone()), &url(host, port)))
+    }
+}
+
+impl Gateways for Hosts {
+    fn node_numbers(&self) -> Vec<usize> {
+        (1..=self.count).collect()
+    }
+
+    fn send(&self, node: usize, request: &HttpRequest<'_>) -> Result<Response, ureq::Error> {
+        self.send_to_port(node, API_PORT, request)
+    }
+}
+
+fn url(host: usize, port: u16) -> String {
+    format!("https://10.77.0.{host}:{port}")
 }
 
 /// The optional parts of a request.

@@ -37,6 +37,16 @@ fn poll_every<T>(
     }
 }
 
+/// Runs `work`, and logs its duration if that exceeds the duration of a failover.
+pub fn report_delay<T>(what: &str, work: impl FnOnce() -> T) -> T {
+    let started = Instant::now();
+    let result = work();
+    if started.elapsed() > Duration::from_secs(12) {
+        println!("  waited {:.1?}: {what}", started.elapsed());
+    }
+    result
+}
+
 /// Sets a stop flag when dropped, so that scoped threads also exit if an assertion fails.
 pub struct StopOnDrop<'a>(pub &'a AtomicBool);
 

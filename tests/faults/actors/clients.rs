@@ -5,14 +5,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use faasm_testkit::actors::{Batch, batch_outcomes};
-use faasm_testkit::client::{HttpRequest, Response};
+use faasm_testkit::client::{Gateways, HttpRequest, Response};
 use faasm_testkit::wait::{StopOnDrop, wait_for};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::checker::Applied;
-use crate::histories::plan::NODES;
-use crate::histories::testbed::Testbed;
 
 /// How long a fault and the recovery from it may take on a busy machine.
 pub const RECOVERY_TIMEOUT: Duration = Duration::from_secs(90);
@@ -54,7 +52,10 @@ pub struct Audit {
 }
 
 pub struct Load<'a> {
-    pub testbed: &'a dyn Testbed,
+    cluster: &'a dyn Gateways,
+    nodes: usize,
+    /// Multiplies the pauses of the senders.
+    pub slowdown: u32,
     /// Set at the end of the run, or when a client fails.
     pub stop: AtomicBool,
     seed: u64,
@@ -68,9 +69,11 @@ fn numbers<const N: usize>(text: &str) -> [u64; N] {
 }
 
 impl<'a> Load<'a> {
-    pub fn new(testbed: &'a dyn Testbed, seed: u64) -> Self {
+    pub fn new(cluster: &'a dyn Gateways, seed: u64) -> Self {
         Self {
-            testbed,
+            cluster,
+            nodes: cluster.node_numbers().len(),
+            slowdown: 1,
             stop: false.into(),
             seed,
             started: Instant::now(),
@@ -103,7 +106,7 @@ impl<'a> Load<'a> {
     /// Repeats a request while the cluster is unavailable.
     pub fn until_success(&self, line: &str, body: &[u8]) -> Response {
         let response = wait_for(line, RECOVERY_TIMEOUT, || {
-            let response = self.testbed.request(1, &HttpRequest::new(line, body, &[]));
+            let response = self.cluster.send(1, &HttpRequest::new(line, body, &[]));
             response.ok().filter(|response| !is_retryable(response))
         });
         assert_eq!(response.status, 200, "{line}: {}", response.text());
@@ -120,7 +123,7 @@ impl<'a> Load<'a> {
 
     fn attempt(&self, node: usize, line: &str, body: &[u8]) -> Option<Response> {
         let request = HttpRequest { line, body, headers: &[], timeout: ATTEMPT_TIMEOUT };
-        self.testbed.request(node, &request).ok().filter(|response| !is_retryable(response))
+        self.cluster.send(node, &request).ok().filter(|response| !is_retryable(response))
     }
 
     /// Runs a sender until the end, and returns its messages that succeeded.
@@ -131,7 +134,7 @@ impl<'a> Load<'a> {
         while !self.stop.load(Ordering::SeqCst) {
             let (last, sent) = (next + random.random_range(0..MAX_BATCH), self.now());
             // A sender prefers one node, so that a partitioned owner keeps getting messages.
-            let mut node = sender % NODES + 1;
+            let mut node = sender % self.nodes + 1;
             loop {
                 let outcomes = self.send_batch(sender, node, next..=last, sent);
                 next += outcomes.len() as u64;
@@ -143,13 +146,12 @@ impl<'a> Load<'a> {
                     self.now() - sent < RECOVERY_TIMEOUT,
                     "message {next} of {sender} is stuck"
                 );
-                node = random.random_range(1..=NODES);
+                node = random.random_range(1..=self.nodes);
                 std::thread::sleep(RETRY_PAUSE);
             }
             self.replies[sender].store(history.len() as u64, Ordering::SeqCst);
-            std::thread::sleep(Duration::from_millis(
-                random.random_range(0..SENDERS[sender].max_pause_ms),
-            ));
+            let pause_ms = random.random_range(0..SENDERS[sender].max_pause_ms);
+            std::thread::sleep(Duration::from_millis(pause_ms) * self.slowdown);
         }
         history
     }
@@ -191,6 +193,7 @@ impl<'a> Load<'a> {
             Err(error) => match error.code.as_str() {
                 "FAASM_EAGAIN" | "FAASM_EUNAVAILABLE" => None,
                 "FAASM_EFAILED" if traps(number) => Some(None),
+                "FAASM_EIO" | "FAASM_EQUOTA" if error.detail.ends_with("are full") => Some(None),
                 "FAASM_EHOSTLOST" if !target.is_durable() => Some(None),
                 _ => panic!("message {number} of {sender} through n{node}: {error:?}"),
             },
@@ -206,12 +209,12 @@ impl<'a> Load<'a> {
         while !self.stop.load(Ordering::SeqCst) {
             calls += 1;
             let line = "POST /v1/functions/alice/relay/invoke";
-            let response = self.attempt(calls % NODES + 1, line, calls.to_string().as_bytes());
+            let response = self.attempt(calls % self.nodes + 1, line, calls.to_string().as_bytes());
             if let Some(response) = response.filter(|response| response.status == 200) {
                 assert_eq!(response.header("faasm-result"), "0", "burst {calls} was out of order");
                 replies += numbers::<1>(&response.text())[0];
             }
-            std::thread::sleep(RETRY_PAUSE);
+            std::thread::sleep(RETRY_PAUSE * self.slowdown);
         }
         assert!(replies > 0, "no function got a reply");
         replies..=calls as u64 * RELAY_BURST

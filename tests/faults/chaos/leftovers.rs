@@ -74,12 +74,12 @@ fn kinds(pid: u32) -> BTreeMap<String, usize> {
     kinds
 }
 
-fn metrics(hosts: &Hosts, host: usize) -> String {
+pub fn metrics(hosts: &Hosts, host: usize) -> String {
     let response = hosts.request(host, "GET /metrics", Request::default());
     response.map(|response| response.text()).unwrap_or_default()
 }
 
-fn gauge(text: &str, name: &str) -> Option<f64> {
+pub fn gauge(text: &str, name: &str) -> Option<f64> {
     let values = text.lines().filter_map(|line| {
         let rest = line.strip_prefix(name)?;
         rest.starts_with(['{', ' ']).then(|| rest.rsplit(' ').next()?.parse::<f64>().ok())?
@@ -100,7 +100,7 @@ pub fn left(hosts: &Hosts, host: usize, before: &Resources, calls: usize) -> Vec
     }
 }
 
-fn left_now(hosts: &Hosts, host: usize, before: &Resources, calls: usize) -> Vec<String> {
+pub fn left_now(hosts: &Hosts, host: usize, before: &Resources, calls: usize) -> Vec<String> {
     let text = metrics(hosts, host);
     let mut left: Vec<String> = IDLE
         .iter()

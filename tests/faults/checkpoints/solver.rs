@@ -16,10 +16,9 @@ pub const RESTART_TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub const FUNCTION: &str = "/v1/functions/alice/solver";
 
-pub struct Gateway {
-    base: String,
-    agent: ureq::Agent,
-}
+type Transport = dyn Fn(&HttpRequest<'_>) -> Result<Response, ureq::Error> + Send + Sync;
+
+pub struct Gateway(pub Box<Transport>);
 
 pub struct SolverJob<'a> {
     gateway: &'a Gateway,
@@ -31,7 +30,8 @@ pub struct SolverJob<'a> {
 
 impl Gateway {
     pub fn new(base: &str) -> Self {
-        Self { base: base.to_owned(), agent: agent() }
+        let (base, agent) = (base.to_owned(), agent());
+        Self(Box::new(move |request| request.send(&agent, &base)))
     }
 
     /// Repeats a request while the cluster is unavailable.
@@ -41,7 +41,7 @@ impl Gateway {
 
     fn send_with(&self, line: &str, body: &[u8], headers: &[(&str, &str)]) -> Response {
         wait_for(line, RESTART_TIMEOUT, || {
-            let response = HttpRequest::new(line, body, headers).send(&self.agent, &self.base);
+            let response = self.0(&HttpRequest::new(line, body, headers));
             response.ok().filter(|response| response.status != 503)
         })
     }

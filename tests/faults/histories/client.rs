@@ -132,7 +132,7 @@ impl<'a> Client<'a> {
     }
 
     fn request(&self, request: &HttpRequest<'_>) -> Reply {
-        match self.run.testbed.request(self.node, request) {
+        match self.run.testbed.send(self.node, request) {
             Ok(response) => Reply::Response(response),
             Err(ureq::Error::Io(error)) if error.kind() == ErrorKind::ConnectionRefused => {
                 Reply::NotSent

@@ -3,9 +3,9 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use faasm_testkit::client::{HttpRequest, Response, agent};
+use faasm_testkit::client::{Gateways, HttpRequest, Response, agent};
 use faasm_testkit::guests::guest_bytes;
-use faasm_testkit::netns::{Hosts, Request};
+use faasm_testkit::netns::Hosts;
 use faasm_testkit::processes::Processes;
 use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 use rustix::process::{Pid, Signal};
@@ -14,9 +14,7 @@ use super::plan::{Fault, Kind, NODES};
 use super::power::Power;
 
 /// A cluster of [`NODES`] nodes.
-pub trait Testbed: Sync {
-    /// Sends a request from the node's own host.
-    fn request(&self, node: usize, request: &HttpRequest<'_>) -> Result<Response, ureq::Error>;
+pub trait Testbed: Gateways {
     /// Injects a fault, and returns a note for the log.
     fn begin(&self, fault: &Fault) -> String;
     /// Heals a fault.
@@ -56,11 +54,17 @@ fn gone(pid: Pid) -> bool {
     stat.map_or(true, |stat| stat.contains(") Z "))
 }
 
-impl Testbed for Loopback {
-    fn request(&self, node: usize, request: &HttpRequest<'_>) -> Result<Response, ureq::Error> {
-        request.send(&self.agent, self.cluster.base(node))
+impl Gateways for Loopback {
+    fn node_numbers(&self) -> Vec<usize> {
+        (1..=NODES).collect()
     }
 
+    fn send(&self, node: usize, request: &HttpRequest<'_>) -> Result<Response, ureq::Error> {
+        request.send(&self.agent, self.cluster.base(node))
+    }
+}
+
+impl Testbed for Loopback {
     fn begin(&self, fault: &Fault) -> String {
         match fault.kind {
             Kind::Kill => self.cluster.kill(fault.node),
@@ -95,23 +99,15 @@ impl Testbed for Loopback {
     }
 }
 
-/// Hosts with links between them.
-pub struct Namespaces(pub Hosts);
-
-impl Testbed for Namespaces {
-    fn request(&self, node: usize, request: &HttpRequest<'_>) -> Result<Response, ureq::Error> {
-        let HttpRequest { line, body, headers, timeout } = *request;
-        self.0.request(node, line, Request { body, headers, timeout, key: None })
-    }
-
+impl Testbed for Hosts {
     fn begin(&self, fault: &Fault) -> String {
         let (node, other) = (fault.node.to_string(), fault.other.to_string());
         match fault.kind {
-            Kind::Kill => self.0.must(&["kill", &node]),
-            Kind::Pause | Kind::Usurp => self.0.must(&["pause", &node]),
-            Kind::Isolate => self.0.must(&["cut", &node]),
-            Kind::OneWay => self.0.must(&["cut", &node, &other, "--one-way"]),
-            Kind::TwoWay => self.0.must(&["cut", &node, &other]),
+            Kind::Kill => self.must(&["kill", &node]),
+            Kind::Pause | Kind::Usurp => self.must(&["pause", &node]),
+            Kind::Isolate => self.must(&["cut", &node]),
+            Kind::OneWay => self.must(&["cut", &node, &other, "--one-way"]),
+            Kind::TwoWay => self.must(&["cut", &node, &other]),
             Kind::KillAll | Kind::PowerCut => panic!("this is for processes on loopback"),
         }
     }
@@ -119,10 +115,10 @@ impl Testbed for Namespaces {
     fn end(&self, fault: &Fault) {
         let (node, other) = (fault.node.to_string(), fault.other.to_string());
         match fault.kind {
-            Kind::Kill => self.0.must(&["start", &node]),
-            Kind::Pause | Kind::Usurp => self.0.must(&["resume", &node]),
-            Kind::OneWay | Kind::TwoWay => self.0.must(&["heal", &node, &other]),
-            _ => self.0.must(&["heal", &node]),
+            Kind::Kill => self.must(&["start", &node]),
+            Kind::Pause | Kind::Usurp => self.must(&["resume", &node]),
+            Kind::OneWay | Kind::TwoWay => self.must(&["heal", &node, &other]),
+            _ => self.must(&["heal", &node]),
         };
     }
 
@@ -136,15 +132,14 @@ pub fn prepare(testbed: &dyn Testbed) {
     let wasm = guest_bytes("history");
     let (headers, timeout) = (&[][..], WAIT_TIMEOUT);
     let line = "PUT /v1/functions/alice/history";
-    let upload = testbed
-        .request(1, &HttpRequest { line, body: &wasm, headers, timeout })
-        .expect("n1 responds");
+    let upload =
+        testbed.send(1, &HttpRequest { line, body: &wasm, headers, timeout }).expect("n1 responds");
     assert_eq!(upload.status, 200, "{}", upload.text());
     for node in 1..=NODES {
         let line = invocation(node, &["look", "none"], Duration::from_secs(5));
         wait_for("the function runs", WAIT_TIMEOUT, || {
             let request = HttpRequest { line: &line, body: b"", headers, timeout };
-            testbed.request(node, &request).ok().filter(|response| response.status == 200)
+            testbed.send(node, &request).ok().filter(|response| response.status == 200)
         });
     }
 }

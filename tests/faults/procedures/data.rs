@@ -6,8 +6,7 @@ use std::process::Command;
 
 use faasm::api::calls::SubmittedView;
 use faasm_harness::{cache_directory, require};
-use faasm_testkit::client::Response;
-use faasm_testkit::elastic::ElasticCluster;
+use faasm_testkit::client::{Gateways, HttpRequest, Response};
 use faasm_testkit::modules::{content, environment_module, padded_module};
 use faasm_testkit::wait::wait_until;
 use serde_json::{Value, json};
@@ -43,13 +42,18 @@ pub type Acknowledged = (u64, String);
 
 /// Sends requests to one node.
 pub struct Client<'a> {
-    pub cluster: &'a ElasticCluster,
-    pub base: String,
+    pub cluster: &'a dyn Gateways,
+    pub node: usize,
 }
 
 impl Client<'_> {
-    fn send(&self, line: &str, body: &[u8], headers: &[(&str, &str)]) -> Result<Response, String> {
-        match self.cluster.try_request_with(&self.base, line, body, headers) {
+    pub fn send(
+        &self,
+        line: &str,
+        body: &[u8],
+        headers: &[(&str, &str)],
+    ) -> Result<Response, String> {
+        match self.cluster.send(self.node, &HttpRequest::new(line, body, headers)) {
             Ok(it) if it.status < 300 && matches!(it.header("faasm-result"), "" | "0") => Ok(it),
             Ok(response) => Err(format!("{line}: {} {}", response.status, response.text())),
             Err(error) => Err(format!("{line}: {error}")),
@@ -81,7 +85,7 @@ impl Client<'_> {
     }
 
     /// The field `name` of all entries of a listing.
-    fn names(&self, list: &str, query: &str, name: &str) -> BTreeSet<String> {
+    pub fn names(&self, list: &str, query: &str, name: &str) -> BTreeSet<String> {
         let listing: Value = serde_json::from_slice(&self.get(&format!("{list}{query}"))).unwrap();
         let entries = listing[list].as_array().expect("the listing should have entries");
         entries.iter().map(|entry| entry[name].as_str().expect(name).to_owned()).collect()

@@ -16,8 +16,7 @@ use faasm_testkit::guests::{guest, guest_bytes};
 use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 use rand::prelude::*;
 
-use super::data::{Client, Kind};
-use super::writers::{Acknowledgements, Writers};
+use super::writers::{Acknowledgements, Writers, check_writes};
 
 /// Slow repair, frequent compaction of both logs, and early hibernation.
 const OPTIONS: &str = "blobs.repair_rate = '1MiB'\nstate.log_bytes = '4MiB'\n\
@@ -116,13 +115,7 @@ impl Operator {
     /// Checks that the cluster accepts writes, stops the writers, and checks all data.
     pub fn check(&mut self) {
         self.writers.wait_for_progress();
-        let acknowledgements = self.writers.stop();
-        for kind in Kind::ALL {
-            let node = self.any_node();
-            let client = Client { cluster: &self.cluster, base: self.cluster.base(&node) };
-            kind.check(&client, &acknowledgements[&kind]);
-        }
-        println!("  checked {} writes", acknowledgements.values().map(Vec::len).sum::<usize>());
+        check_writes(&*self.cluster, &self.writers.stop());
     }
 
     fn shuffled_nodes(&mut self) -> Vec<String> {

@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use faasm_testkit::elastic::ElasticCluster;
+use faasm_testkit::client::Gateways;
+use faasm_testkit::wait::report_delay;
 use parking_lot::Mutex;
 
 use super::data::{Acknowledged, Client, Kind};
@@ -36,14 +37,17 @@ struct Shared {
 }
 
 impl Writers {
-    pub fn start(cluster: &Arc<ElasticCluster>, acknowledgements: Acknowledgements) -> Self {
+    pub fn start(
+        cluster: &Arc<impl Gateways + 'static>,
+        acknowledgements: Acknowledgements,
+    ) -> Self {
         let shared = Arc::new(Shared {
             acknowledgements: Mutex::new(acknowledgements),
             ..Shared::default()
         });
         let spawn = |kind| {
             let (cluster, shared) = (cluster.clone(), shared.clone());
-            std::thread::spawn(move || write_until_stopped(kind, &cluster, &shared))
+            std::thread::spawn(move || write_until_stopped(kind, &*cluster, &shared))
         };
         Self { threads: Kind::ALL.map(spawn).into(), shared }
     }
@@ -68,7 +72,6 @@ impl Writers {
     pub fn stop(&mut self) -> Acknowledgements {
         self.shared.stopping.store(true, Ordering::Relaxed);
         for thread in self.threads.drain(..) {
-            thread.thread().unpark();
             assert!(thread.join().is_ok() || std::thread::panicking(), "a writer has panicked");
         }
         self.acknowledgements()
@@ -81,15 +84,24 @@ impl Drop for Writers {
     }
 }
 
-fn write_until_stopped(kind: Kind, cluster: &ElasticCluster, shared: &Shared) {
+/// Panics unless all these writes have taken effect. The reads go through all nodes.
+pub fn check_writes(cluster: &dyn Gateways, acknowledgements: &Acknowledgements) {
+    for (kind, node) in Kind::ALL.into_iter().zip(cluster.node_numbers().into_iter().cycle()) {
+        let check = || kind.check(&Client { cluster, node }, &acknowledgements[&kind]);
+        report_delay(&format!("the check of {kind:?}"), check);
+    }
+    println!("  checked {} writes", acknowledgements.values().map(Vec::len).sum::<usize>());
+}
+
+fn write_until_stopped(kind: Kind, cluster: &dyn Gateways, shared: &Shared) {
     for turn in (0..MAX_WRITES).take_while(|_| !shared.stopping.load(Ordering::Relaxed)) {
-        if let Some((_, base)) = cluster.up().into_iter().cycle().nth(turn) {
+        if let Some(node) = cluster.node_numbers().into_iter().cycle().nth(turn) {
             let number = NEXT_NUMBER.fetch_add(1, Ordering::Relaxed);
-            match kind.write(&Client { cluster, base }, number) {
+            match kind.write(&Client { cluster, node }, number) {
                 Ok(write) => shared.acknowledgements.lock().entry(kind).or_default().push(write),
                 Err(error) => drop(shared.last_errors.lock().insert(kind, error)),
             }
         }
-        std::thread::park_timeout(if kind.is_in_registry() { PAUSE.1 } else { PAUSE.0 });
+        std::thread::sleep(if kind.is_in_registry() { PAUSE.1 } else { PAUSE.0 });
     }
 }

@@ -3,12 +3,21 @@
 //
 // The arguments are the MiB of memory for each rank, and either a number of steps or a state key.
 // With a key, it runs slowly until that value exists. A third argument is the MiB to print at the end.
+#include <errno.h>
 #include <faasm.h>
 #include <fcntl.h>
 #include <mpi.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
+
+// Repeats an operation while a disk is full or replicas are unreachable. The job's deadline bounds that.
+#define RETRY(operation) \
+    ({ \
+        long result; \
+        while ((result = (operation)) < 0 && (errno == ENOSPC || errno == EIO)) usleep(100000); \
+        result; \
+    })
 
 static int create(const char *prefix, int rank, int flags) {
     char path[32];
@@ -43,8 +52,8 @@ int main(int argc, char **argv) {
         MPI_Wait(&request, MPI_STATUS_IGNORE);
         sent = *cell = *cell * 31 + received + sum;
         if (rank == 0) printf(" %u\n", sent);
-        if (dprintf(log, "%u %u\n", step, sent) < 0 || (step % 8 == 0 && fsync(log)) ||
-            pwrite(dump, cells, 100000, step % 64 * 1000) != 100000) {
+        if (RETRY(dprintf(log, "%u %u\n", step, sent)) < 0 || (step % 8 == 0 && RETRY(fsync(log))) ||
+            RETRY(pwrite(dump, cells, 100000, step % 64 * 1000)) != 100000) {
             perror("write");
             return 1;
         }

@@ -1,0 +1,185 @@
+//! Runs every kind of workload at once, under kills, pauses, partitions, power failures and full
+//! disks. Nothing that was acknowledged may be lost, and no resource may leak.
+//!
+//! A run consists of rounds on one cluster. Each round checks all its data, also in a restored
+//! backup, and then deletes it. `FAASM_COMBINED_FAULTS` sets the number of faults,
+//! `FAASM_COMBINED_NODES` the size of the cluster, and `FAASM_COMBINED_SEED` the seed.
+
+mod backups;
+mod disk;
+mod idle;
+mod nemesis;
+mod requests;
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::{Duration, Instant};
+
+use faasm::api::redundancy::RedundancyView;
+use faasm_harness::{isolated, seed, setting};
+use faasm_testkit::client::Gateways;
+use faasm_testkit::elastic::ElasticCluster;
+use faasm_testkit::guests::guest_bytes;
+use faasm_testkit::netns::Hosts;
+use faasm_testkit::wait::{StopOnDrop, report_delay};
+
+use self::nemesis::Nemesis;
+use self::requests::{Requests, WEB_PORT};
+use crate::actors::clients::{Load, RECOVERY_TIMEOUT};
+use crate::checkpoints::solver::Gateway;
+use crate::procedures::data::{Client, build_sqlite_function};
+use crate::procedures::writers::{Acknowledgements, Writers, check_writes};
+
+/// The nodes have mount namespaces of their own, to which the unmounting of a disk must propagate.
+const SETUP: &str = "losetup --find >/dev/null && command -v mkfs.ext4 >/dev/null && \
+    mkdir -p /run/netns && mount -t tmpfs none /run/netns && mount --make-rshared /";
+/// Frequent compaction and hibernation, and small reserves for the small disks.
+const OPTIONS: &str = "state.log_bytes = '4MiB'\nconsensus.snapshot_after = 300\n\
+    actors.idle = '2s'\nstate.reserve_bytes = '32MiB'\nblobs.reserve_bytes = '64MiB'\n\
+    function.busy_poll_percent = 0\n";
+/// After this many faults, every workload must make progress again.
+const BURST: u64 = 10;
+/// The faults of a round must not use up the retries of its job.
+const BURSTS_PER_ROUND: u64 = 5;
+
+#[test]
+fn nothing_is_lost_or_leaked_with_all_workloads_under_all_faults() {
+    let Some(scratch) = isolated(&["--mount"], SETUP) else { return };
+    let Some(sqlite) = build_sqlite_function(&scratch) else { return };
+    let seed = seed("FAASM_COMBINED_SEED");
+    let bursts = setting("FAASM_COMBINED_FAULTS").unwrap_or(BURST).div_ceil(BURST);
+    let nodes = setting("FAASM_COMBINED_NODES").unwrap_or(3) as usize;
+    let options = scratch.join("options.toml");
+    std::fs::write(&options, format!("{OPTIONS}web.address = '0.0.0.0:{WEB_PORT}'")).unwrap();
+    let hosts = Arc::new(Hosts::with_arguments(nodes, &["--options", options.to_str().unwrap()]));
+    let mut nemesis = Nemesis::new(&hosts, &scratch, seed);
+    let transport = hosts.clone();
+    let gateway = Gateway(Box::new(move |request| transport.send(1, request)));
+    let run = Run { hosts: &hosts, gateway, scratch: &scratch, seed };
+    run.wait_until_in_sync();
+    let baseline = idle::Baseline::measure(&hosts);
+    for done in (0..bursts).step_by(BURSTS_PER_ROUND as usize) {
+        // Only a process that has run for a long time can reveal a slow leak.
+        nemesis.survivor = (2 * done >= bursts).then_some(1);
+        run.deploy(&sqlite);
+        run.round(&mut nemesis, BURSTS_PER_ROUND.min(bursts - done));
+        run.delete_everything();
+    }
+    baseline.wait_until_restored(&hosts);
+    println!("{:?}", nemesis.injected);
+}
+
+/// Polls until `attempt` succeeds. Panics with its last error if the cluster does not recover.
+fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Result<T, String>) -> T {
+    let deadline = Instant::now() + RECOVERY_TIMEOUT;
+    report_delay(what, || {
+        loop {
+            match attempt() {
+                Ok(value) => return value,
+                Err(error) => {
+                    assert!(Instant::now() < deadline, "timed out before {what}: {error}")
+                }
+            }
+            std::thread::sleep(Duration::from_millis(200));
+        }
+    })
+}
+
+struct Run<'a> {
+    hosts: &'a Arc<Hosts>,
+    gateway: Gateway,
+    scratch: &'a Path,
+    seed: u64,
+}
+
+impl Run<'_> {
+    fn client(&self) -> Client<'_> {
+        Client { cluster: &**self.hosts, node: 1 }
+    }
+
+    fn deploy(&self, sqlite: &[u8]) {
+        self.gateway.expect("PUT /v1/users/alice", b"");
+        self.gateway.upload(&[]);
+        let secret = [("faasm-settings", r#"{"secrets": {"A": "b"}}"#)];
+        for (target, module) in [
+            ("entries?output=stdout", sqlite),
+            ("echo?retries=10", &guest_bytes("echo")),
+            ("probe?actor=durable", &guest_bytes("actors/probe")),
+            ("tree", &guest_bytes("tree")),
+            ("objects", &guest_bytes("objects")),
+            ("cgi?http", &guest_bytes("cgi")),
+        ] {
+            let line = format!("PUT /v1/functions/alice/{target}");
+            eventually("an upload", || self.client().send(&line, module, &secret));
+        }
+    }
+
+    fn round(&self, nemesis: &mut Nemesis<'_>, bursts: u64) {
+        let hosts: &Hosts = self.hosts;
+        let job = self.gateway.start(1, "checkpoint_every=1s&retries=100&timeout=1h");
+        let mut writers = Writers::start(self.hosts, Acknowledgements::new());
+        let (requests, stop) = (Requests::new(hosts), AtomicBool::new(false));
+        let mut messages = Load::new(hosts, self.seed);
+        messages.slowdown = 5;
+        let wait_for_progress = || {
+            let now_ms = faasm::clock::now_ms();
+            std::thread::scope(|scope| {
+                scope.spawn(|| report_delay("writes", || writers.wait_for_progress()));
+                scope.spawn(|| report_delay("requests", || requests.wait_for_progress()));
+                scope.spawn(|| report_delay("messages", || messages.wait_for_progress()));
+                scope.spawn(|| self.wait_until_ready());
+                report_delay("the job", || {
+                    job.wait_for("a checkpoint", |it| {
+                        it.last.is_some_and(|it| it.taken_ms > now_ms)
+                    })
+                });
+            });
+        };
+        writers.wait_for_progress();
+        let backup = std::thread::scope(|scope| {
+            let stopping = StopOnDrop(&stop);
+            requests.spawn(scope, &stop);
+            let backups = scope.spawn(|| backups::take(hosts, self.scratch, &writers, &stop));
+            crate::actors::verify_during(&messages, || {
+                wait_for_progress();
+                for _ in 0..bursts {
+                    // An object has two replicas, so it need survive only one fault.
+                    requests.check_objects_across(|| nemesis.inject_one());
+                    nemesis.inject_overlapping(BURST - 1);
+                    nemesis.supervise_during(wait_for_progress);
+                }
+                drop(stopping);
+                job.stop();
+            });
+            backups.join().expect("the backups should not panic")
+        });
+        let acknowledgements = writers.stop();
+        self.wait_until_in_sync();
+        job.finish();
+        check_writes(hosts, &acknowledgements);
+        println!("  {}", requests.summary());
+        backup.check_in(&ElasticCluster::with_options(OPTIONS));
+    }
+
+    fn wait_until_ready(&self) {
+        for node in self.hosts.node_numbers() {
+            let client = Client { node, ..self.client() };
+            eventually("a node is ready", || client.send("GET /readyz", b"", &[]));
+        }
+    }
+
+    fn wait_until_in_sync(&self) {
+        eventually("the cluster is in sync", || {
+            let response = self.client().send("GET /v1/nodes/redundancy", b"", &[])?;
+            let view: RedundancyView = response.json();
+            if view.in_sync && view.lost.is_empty() { Ok(()) } else { Err(format!("{view:?}")) }
+        });
+    }
+
+    fn delete_everything(&self) {
+        for user in self.client().names("users", "", "user").iter().filter(|it| *it != "admin") {
+            self.gateway.expect(&format!("DELETE /v1/users/{user}"), b"");
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! A backup that reports success during faults has every write that was acknowledged before it.
+
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use faasm_testkit::commands::{binary, succeeds};
+use faasm_testkit::elastic::ElasticCluster;
+use faasm_testkit::netns::Hosts;
+
+use crate::procedures::writers::{Acknowledgements, Writers, check_writes};
+
+const PAUSE: Duration = Duration::from_secs(3);
+const FILES: [&str; 3] = ["backup", "--key-file", "backup.key"];
+
+pub struct Backup {
+    directory: PathBuf,
+    acknowledgements: Acknowledgements,
+}
+
+/// Takes backups until `stop` is set, and returns the last one that succeeded. All have the same
+/// name, because one that fails must not replace its predecessor.
+pub fn take(hosts: &Hosts, scratch: &Path, writers: &Writers, stop: &AtomicBool) -> Backup {
+    let (mut last, mut successes, mut failures) = (None, 0, Vec::new());
+    while !stop.load(Ordering::SeqCst) {
+        let acknowledgements = writers.acknowledgements();
+        let mut command = hosts.command(&["exec", "0"]);
+        command.arg(binary()).arg("backup").args(FILES).arg("--data-dir").arg(hosts.dir());
+        let output = command.current_dir(scratch).output().expect("faasm should start");
+        if output.status.success() {
+            (last, successes) = (Some(acknowledgements), successes + 1);
+        } else {
+            failures.push(String::from_utf8_lossy(&output.stderr).into_owned());
+        }
+        std::thread::sleep(PAUSE);
+    }
+    println!("  {successes} backups succeeded, and {} failed", failures.len());
+    let acknowledgements = last.unwrap_or_else(|| panic!("all backups failed: {failures:?}"));
+    Backup { directory: scratch.to_owned(), acknowledgements }
+}
+
+impl Backup {
+    /// Restores the backup into an empty cluster, and checks its data.
+    pub fn check_in(&self, cluster: &ElasticCluster) {
+        succeeds(
+            cluster.admin_command("n1", &["restore"]).args(FILES).current_dir(&self.directory),
+        );
+        println!("  restored the last backup");
+        check_writes(cluster, &self.acknowledgements);
+    }
+}
