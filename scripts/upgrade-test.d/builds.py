@@ -1,0 +1,50 @@
+"""Finds or builds the two binaries."""
+
+import os
+import shutil
+import subprocess
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from checks import TestError, say
+
+REPO = Path(__file__).resolve().parents[2]
+TARGET = Path(os.environ.get("CARGO_TARGET_DIR", REPO / "target")).resolve()
+
+
+@dataclass
+class Build:
+    name: str
+    binary: Path
+    environment: dict[str, str] = field(default_factory=dict)
+
+
+def cargo_build(source: Path, target: Path) -> Path:
+    command = ["cargo", "build", "--locked", "--bin", "faasm", "--target-dir", str(target)]
+    subprocess.run(command, cwd=source, check=True)
+    return target / "debug/faasm"
+
+
+def old_binary(given: str) -> Path:
+    """Returns `given` if it is a file, and otherwise builds that commit."""
+    if Path(given).is_file():
+        return Path(given).resolve()
+    verify = ["git", "rev-parse", "--quiet", "--verify", f"{given}^{{commit}}"]
+    commit = subprocess.run(verify, cwd=REPO, capture_output=True, text=True, check=False).stdout
+    if not commit:
+        raise TestError(f"`{given}` is neither a file nor a commit")
+    root = TARGET / "upgrade-test"
+    binary = root / f"faasm-{commit[:12]}"
+    if not binary.exists():
+        say(f"Building {commit[:12]}")
+        source = root / "source"
+        shutil.rmtree(source, ignore_errors=True)
+        source.mkdir(parents=True)
+        archive = subprocess.check_output(["git", "archive", commit.strip()], cwd=REPO)
+        # With the commit's own file times, cargo could mistake an earlier build for a current one.
+        subprocess.run(["tar", "--touch", "-xC", source], input=archive, check=True)
+        # An interrupted copy must not be mistaken for a cached binary.
+        partial = binary.with_suffix(".part")
+        shutil.copy(cargo_build(source, root / "target"), partial)
+        partial.replace(binary)
+    return binary
