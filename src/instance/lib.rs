@@ -168,7 +168,11 @@ impl Functions {
     /// Validates and compiles a module, and stores the artifact. Unknown imports are accepted.
     /// `wasm` must be the hash of `bytes`.
     pub async fn compile(&self, wasm: BlobHash, bytes: bytes::Bytes) -> Result<(), ModuleError> {
-        self.inner.runner.modules.load(wasm, Some(bytes)).await.map(drop)
+        let modules = &self.inner.runner.modules;
+        match modules.cached(&wasm) {
+            Some(module) => modules.publish(wasm, module).await,
+            None => modules.load(wasm, Some(bytes)).await.map(drop),
+        }
     }
 
     /// Returns the form of a program that ranks with [checkpoints](checkpoint) run.

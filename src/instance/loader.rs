@@ -213,6 +213,25 @@ impl ModuleLoader {
         })
     }
 
+    /// Records the artifact of a module in memory if the cluster has none, as after the deletion of
+    /// its function. Otherwise each of the other nodes would compile the module.
+    pub async fn publish(
+        &self,
+        wasm: BlobHash,
+        ready: Arc<ReadyModule>,
+    ) -> Result<(), ModuleError> {
+        self.source.wait_recorded(&wasm).await;
+        if self.source.recorded_artifact(&wasm, self.fingerprint).is_none() {
+            let serialize =
+                move || TrustedArtifact::from_module(&ready.module, ready.warm.is_some());
+            let artifact = self.control.spawn_blocking(serialize).await.map_err(task_error)?;
+            let artifact =
+                artifact.map_err(|error| ModuleError::Unavailable(format!("{error:#}")))?;
+            self.source.clone().record_artifact(wasm, self.fingerprint, artifact.bytes().clone());
+        }
+        Ok(())
+    }
+
     async fn fetch(self: &Arc<Self>, wasm: BlobHash, bytes: Option<Bytes>) -> LoadedModule {
         if let Some(ready) = self.load_trusted(wasm).await {
             return Ok(ready);

@@ -227,3 +227,18 @@ fn a_cluster_collects_only_its_own_objects_in_a_shared_bucket() {
     assert_eq!(keys(&server), foreign);
     assert!(is_empty(&first, 1));
 }
+
+#[test]
+fn no_node_compiles_a_module_again_that_is_uploaded_after_its_collection() {
+    let cluster = Processes::up(2);
+    upload(&cluster, 1, "f", &module(0));
+    delete(&cluster, "f");
+    wait_for("the module is collected", WAIT_TIMEOUT, || {
+        must_collect(&cluster);
+        (is_empty(&cluster, 1) && is_empty(&cluster, 2)).then_some(())
+    });
+    upload(&cluster, 1, "f", &module(0));
+    request(&cluster, 2, "POST /v1/functions/alice/f/invoke?node=2", b"");
+    let compilations = |node| cluster.metric(node, "faasm_module_compile_seconds_count", "");
+    assert_eq!([1, 2].map(|node| compilations(node).unwrap_or(0.0)), [1.0, 0.0]);
+}
