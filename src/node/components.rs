@@ -175,6 +175,7 @@ async fn start_state(
     incarnation: Incarnation,
 ) -> anyhow::Result<State> {
     let setup = StateSetup {
+        is_temporary: config.options.blobs.is_temporary,
         me: config.node,
         incarnation,
         dir: config.data_dir.join(STATE_DIR),

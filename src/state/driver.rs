@@ -430,6 +430,7 @@ impl ShardDriver {
         self.shared.stop_serving();
         // A final checkpoint leaves little to replay at the next start.
         if self.failed.is_none()
+            && !self.store.is_temporary()
             && let Err(error) = self.store.checkpoint(self.elapsed_ms(Instant::now()))
         {
             tracing::warn!(%error, "failed to write a final checkpoint; the log is intact");

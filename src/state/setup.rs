@@ -37,6 +37,8 @@ pub struct StateSetup {
     pub incarnation: Incarnation,
     /// The directory of this node's replicas.
     pub dir: PathBuf,
+    /// Whether `dir` is deleted when the node stops.
+    pub is_temporary: bool,
     pub options: StateOptions,
     pub memory: Arc<NodeMemory>,
     pub net: Net,
@@ -76,12 +78,14 @@ struct StateInner {
 impl State {
     /// Opens this node's replicas, starts the driver and registers the network services.
     pub async fn start(setup: StateSetup) -> Result<Self, StateStartError> {
-        let StateSetup { me, incarnation, dir, options, memory, net, consensus } = setup;
+        let StateSetup { me, incarnation, dir, is_temporary, options, memory, net, consensus } =
+            setup;
         let runtime = net.runtime().clone();
         let store_options = StoreOptions {
             reserve: options.reserve_bytes,
             log_bytes: options.log_bytes,
             has_peers: !net.peers().borrow().is_empty(),
+            is_temporary,
             ..StoreOptions::new(dir)
         };
         let open_options = store_options.clone();

@@ -73,11 +73,13 @@ pub struct StoreOptions {
     /// Whether the cluster has other nodes, from which a corrupt log can be recovered. Without them
     /// a corrupt log is an error, and nothing is wiped.
     pub has_peers: bool,
+    /// Whether the directory is deleted when the node stops.
+    pub is_temporary: bool,
 }
 
 impl StoreOptions {
     pub fn new(dir: PathBuf) -> Self {
-        Self { dir, reserve: 256 << 20, log_bytes: 128 << 20, has_peers: true }
+        Self { dir, reserve: 256 << 20, log_bytes: 128 << 20, has_peers: true, is_temporary: false }
     }
 }
 
@@ -144,6 +146,10 @@ impl ShardStore {
     /// Whether a client write of this size leaves the whole reserve free.
     pub fn has_space(&self, bytes: u64) -> bool {
         self.free_bytes() >= bytes.saturating_add(self.options.reserve)
+    }
+
+    pub fn is_temporary(&self) -> bool {
+        self.options.is_temporary
     }
 
     /// The free space beyond the reserve.
