@@ -38,7 +38,7 @@ STEPS = [
     Step("python-package", f"{HERE}/python-package", HOUR, BUILD),
     Step("unprivileged", f"{HERE}/unprivileged", 2 * HOUR, BUILD),
     Step("previous-build", f"{HERE}/previous-build", 90 * MINUTE, is_preparation=True),
-    Step("upgrade", f"{HERE}/upgrade", 30 * MINUTE, (*BUILD, "previous-build")),
+    Step("upgrade", f"{HERE}/upgrade", HOUR, (*BUILD, "previous-build")),
     Step("previous-client", f"{HERE}/previous-client", HOUR, BUILD),
     Step("cpython", f"{HERE}/cpython", 3 * HOUR, BUILD),
     Step("python-extensions", f"{HERE}/python-extensions", 8 * HOUR, BUILD),

@@ -11,7 +11,7 @@ use faasm_wire::calls::{CallMessage, CallRecord, CallReply, CallRequest};
 use faasm_wire::load::NodeLoad;
 use faasm_wire::{MalformedMessage, decode};
 
-use super::CallService;
+use super::{CallService, old_nodes};
 
 /// How long a peer may take to fetch an input or an output.
 const BULK_TIMEOUT: Duration = Duration::from_secs(60);
@@ -94,7 +94,9 @@ impl CallService {
                 scheduler.record_resources(from.node, *resources);
                 calls.on_start_response(from.node, (call, attempt), error);
             }
-            CallMessage::Done(done) => {
+            CallMessage::Done(mut done) => {
+                // Nodes send this form only until the upgrade is finalized.
+                done.result = done.result.map_err(|error| old_nodes::explain(error, from.node));
                 scheduler.record_capacity(from.node, done.capacity);
                 calls.on_report(from.node, done, 0, body)?;
             }

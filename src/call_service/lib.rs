@@ -4,6 +4,7 @@
 //! | File | Purpose |
 //! |---|---|
 //! | `inbound` | Dispatches messages from other nodes |
+//! | `old_nodes` | Explains the errors of nodes that run the previous release |
 //! | `actor` | Runs the periodic work |
 //! | `shutdown` | Drains the node's calls at shutdown |
 //! | `store` | The store of durable calls on a real node; `sim` has a simulated one |
@@ -14,6 +15,7 @@
 
 mod actor;
 mod inbound;
+mod old_nodes;
 mod shutdown;
 #[cfg(test)]
 mod sim;

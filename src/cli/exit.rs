@@ -128,6 +128,9 @@ fn missing_feature(error: &ErrorView) -> Option<&'static str> {
         ("path /v1/actors", "actors"),
         ("unknown query parameter `checkpoint", "checkpoints"),
         ("unknown query parameter `retries`", "--retries for jobs"),
+        ("unknown query parameter `cpus`", "reservations"),
+        ("unknown query parameter `reserve_memory`", "reservations"),
+        ("unknown query parameter `on_disconnect`", "--on-disconnect"),
     ];
     rejections.into_iter().find(|(start, _)| error.detail.starts_with(start)).map(|(_, name)| name)
 }
