@@ -155,9 +155,9 @@ impl ShardDriver {
                     Ok(part) => {
                         self.notify(shard, ReplicaEvent::Exported { to, round, number, part }, now);
                     }
-                    // The peer sent an invalid request.
+                    // The request is invalid, or has come too early.
                     Err(StoreError::InvalidRequest(reason)) => {
-                        tracing::warn!(%shard, %to, reason, "rejected an invalid export request");
+                        tracing::warn!(%shard, %to, reason, "rejected an export request");
                     }
                     Err(error) => self.fail_replica(shard, &error, now),
                 }

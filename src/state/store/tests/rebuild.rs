@@ -241,3 +241,27 @@ fn a_reset_invalidates_earlier_imports_and_checkpoints() {
         .unwrap();
     assert_eq!(opened, OpenedShard { is_new: true, ..OpenedShard::default() });
 }
+
+#[test]
+fn an_export_before_the_replay_does_not_mistake_newer_files_for_corruption() {
+    let (source, target) = (temp_dir(), temp_dir());
+    let (mut from, to) = (StoreFixture::open(source.path()), StoreFixture::open(target.path()));
+    from.write("a", push(&[(0, &[1; 10_000])])).unwrap();
+    from.store.checkpoint(0).unwrap();
+    let base = (from.epoch, from.last());
+    from.write("a", push(&[(0, &[2; 10_000])])).unwrap();
+    drop(from);
+    let store = ShardStore::open(StoreFixture::options(source.path()), 0).unwrap();
+    let from = StoreFixture::of(store, source.path());
+    let mut request = to.store.import_begin(SHARD, base).unwrap();
+    while let Ok(part) = from.store.export(SHARD, &request, 0) {
+        request = to.store.import(SHARD, &part).unwrap().expect("the pages should be withheld");
+    }
+    assert_eq!(from.store.shard_status(SHARD).unwrap().damage, None);
+    from.store.apply(SHARD, from.last(), 0).unwrap();
+    while let Some(next) = step(&from, &to.store, &request) {
+        request = next;
+    }
+    follow(&from, &to.store);
+    assert_same_values(&from.store, &to.store);
+}
