@@ -95,6 +95,9 @@ pub trait TreeLog: Send + Sync + 'static {
     /// This node's current session, in which it acquires locks.
     fn session(&self) -> Option<SessionId>;
 
+    /// The same, even while its lease has lapsed. Such a session may be renewed, with its locks.
+    fn latest_session(&self) -> Option<SessionId>;
+
     fn is_session_expired(&self, session: SessionId) -> bool;
 }
 

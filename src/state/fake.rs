@@ -269,6 +269,10 @@ impl NodeSessions for FakeSessions {
         Some(SessionId { node: NodeId(self.0), incarnation: Incarnation(1), opened: 1 })
     }
 
+    fn has_lease(&self) -> bool {
+        true
+    }
+
     fn is_expired(&self, session: SessionId) -> bool {
         session.node == NodeId(1)
     }

@@ -35,14 +35,19 @@ const MAX_KNOWN_LOGS: usize = 4;
 
 /// This node's view of the sessions in the cluster.
 pub trait NodeSessions: Send + Sync + 'static {
-    /// This node's session, if it is live.
+    /// This node's session, whose lease may have lapsed.
     fn own(&self) -> Option<SessionId>;
+    fn has_lease(&self) -> bool;
     fn is_expired(&self, session: SessionId) -> bool;
 }
 
 impl NodeSessions for Consensus {
     fn own(&self) -> Option<SessionId> {
-        self.own_session().filter(|_| self.session_is_live())
+        self.own_session()
+    }
+
+    fn has_lease(&self) -> bool {
+        self.session_is_live()
     }
 
     fn is_expired(&self, session: SessionId) -> bool {
@@ -319,6 +324,10 @@ impl TreeLog for StoredTreeLog {
     }
 
     fn session(&self) -> Option<SessionId> {
+        self.sessions.own().filter(|_| self.sessions.has_lease())
+    }
+
+    fn latest_session(&self) -> Option<SessionId> {
         self.sessions.own()
     }
 

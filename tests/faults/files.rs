@@ -104,10 +104,32 @@ fn acknowledged_writes_survive_intact_and_exactly_once() {
 fn a_write_that_cannot_be_flushed_does_not_outlive_its_lock() {
     let cluster = Processes::with_options(1, "state.user_bytes = '512KiB'");
     cluster.must_upload(1, "unlock_at_quota", "");
-    for query in ["", "arg=close"] {
+    let quota = Some("FAASM_EQUOTA");
+    for (query, code) in [("arg=unlock", quota), ("arg=close", quota), ("arg=sync", None)] {
         let call = cluster.submit(1, "unlock_at_quota", query, b"");
-        assert_eq!(cluster.record(1, &call, "20s").error.unwrap().code, "FAASM_EQUOTA");
+        let error = cluster.record(1, &call, "20s").error;
         let log = cluster.request(1, &format!("GET /v1/calls/{call}/logs"), b"").text();
         assert!(log.contains("size 0\n"), "{query}: {log}");
+        assert_eq!(error.as_ref().map(|error| &*error.code), code, "{query}: {log}");
     }
+}
+
+/// Without a quorum, nobody ends the node's session, so the node renews it afterwards.
+#[test]
+fn a_lock_request_that_is_aborted_without_a_quorum_leaves_no_lock() {
+    let cluster = Processes::up(3);
+    cluster.must_upload(1, "late_lock", "");
+    std::thread::scope(|scope| {
+        let call = scope.spawn(|| cluster.invoke(1, "late_lock", "node=1&arg=1000", b""));
+        wait_for("the file is open", WAIT_TIMEOUT, || {
+            (cluster.request(1, "GET /v1/files/alice/lock", b"").status == 200).then_some(())
+        });
+        let _frozen = [2, 3].map(|node| cluster.freeze(node));
+        println!("{}", call.join().unwrap().text());
+    });
+    // On this node, the earlier request is committed first.
+    wait_for("the lock is free", WAIT_TIMEOUT, || {
+        let response = cluster.invoke(1, "late_lock", "node=1&arg=0&timeout=3s", b"");
+        (response.header("faasm-result") == "0").then_some(())
+    });
 }

@@ -1,7 +1,7 @@
 //! Handles of files that are open on this node.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 use tokio::sync::Mutex as AsyncMutex;
@@ -28,7 +28,9 @@ pub struct CachedFile {
 /// be stored is kept and retried until the last claim is dropped.
 pub struct FileWriter {
     file: Arc<CachedFile>,
-    generation: u64,
+    generation: AtomicU64,
+    /// The error that the program got from its last write or sync.
+    reported: Mutex<Option<FileError>>,
 }
 
 impl FileMetadata {
@@ -79,12 +81,17 @@ impl FileWriter {
             file.writers.fetch_add(1, Ordering::Relaxed);
             cache.dirty.generation()
         };
-        Self { file, generation }
+        Self { file, generation: generation.into(), reported: Mutex::default() }
     }
 
     /// Fails if unflushed data of the file was discarded since the claim was made.
     pub fn check(&self) -> Result<(), FileError> {
-        self.file.cache.lock().dirty.check(self.generation)
+        self.file.cache.lock().dirty.check(self.generation.load(Ordering::Relaxed))
+    }
+
+    /// Records the result that the program gets from a write or a sync.
+    pub fn note_result(&self, result: Result<(), FileError>) {
+        *self.reported.lock() = result.err();
     }
 
     /// Call when the writer has stopped waiting for a flush and has reported this error, so that
@@ -94,12 +101,17 @@ impl FileWriter {
     }
 
     /// Call before a lock is released. Discards data that was written under a lock and has failed to
-    /// be flushed, because a later flush could overwrite what the next holder writes.
+    /// be flushed, because a later flush could overwrite what the next holder writes. This writer
+    /// stays usable if its program already knows of the failure, as a database that rolls back does.
     pub fn discard_locked_writes(&self) {
         let mut cache = self.file.cache.lock();
         let is_locked = !cache.dirty.is_empty() && cache.dirty.fence().is_some();
         if let Some(reason) = cache.dirty.failure().filter(|_| is_locked) {
+            let was_intact = cache.dirty.check(self.generation.load(Ordering::Relaxed)).is_ok();
             cache.discard(reason);
+            if was_intact && *self.reported.lock() == Some(reason) {
+                self.generation.store(cache.dirty.generation(), Ordering::Relaxed);
+            }
         }
     }
 }

@@ -137,8 +137,14 @@ impl TreeMount {
         self.unlocked.notify_waiters();
     }
 
+    /// The session in which a request of unknown outcome may have acquired a lock.
+    pub fn latest_session(&self) -> Result<SessionId, FileError> {
+        let Some(log) = &self.log else { return Ok(PRIVATE_SESSION) };
+        log.latest_session().ok_or(FileError::Unavailable)
+    }
+
     /// The session in which this node currently acquires locks.
-    pub fn lock_session(&self) -> Result<SessionId, FileError> {
+    fn lock_session(&self) -> Result<SessionId, FileError> {
         let Some(log) = &self.log else { return Ok(PRIVATE_SESSION) };
         log.session().ok_or(FileError::Unavailable)
     }

@@ -68,6 +68,12 @@ impl RegularFile {
         self.check_writeback()
     }
 
+    /// Passes the result of a write or a sync on to the program.
+    pub fn report(&self, result: Result<(), FileError>) -> Result<(), FileError> {
+        self.writer.iter().for_each(|writer| writer.note_result(result));
+        result
+    }
+
     /// Whether the file still has a name. The data of an unlinked file need not outlive its
     /// descriptors.
     pub fn is_linked(&self) -> bool {

@@ -129,7 +129,7 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
                     Err(error) => return return_errno(Err(error)),
                 };
                 let Some(file) = open.file() else { return Ok(errno::SUCCESS) };
-                let sent = wait_io(&mut caller, file.sync()).await;
+                let sent = file.report(wait_io(&mut caller, file.sync()).await);
                 return_errno(sent.map_err(Into::into))
             };
         });

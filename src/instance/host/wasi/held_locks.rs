@@ -53,7 +53,7 @@ pub struct LockClaim {
 impl LockClaim {
     /// The owner in the tree. Without a known session, a lock may still exist in the current one.
     pub fn owner(&self) -> Result<LockOwner, FileError> {
-        let session = self.session.map_or_else(|| self.target.mount.lock_session(), Ok)?;
+        let session = self.session.map_or_else(|| self.target.mount.latest_session(), Ok)?;
         Ok(LockOwner { session, id: self.id })
     }
 }
@@ -197,6 +197,12 @@ impl HeldLocks {
     pub fn fence(&self, mount: &Arc<TreeMount>) -> Option<SessionId> {
         let on_mount = self.claims.iter().filter(|claim| Arc::ptr_eq(&claim.target.mount, mount));
         on_mount.filter_map(|claim| claim.session).min_by_key(|session| session.opened)
+    }
+
+    /// Whether the instance still holds a lock on `file` after it has unlocked `released`.
+    pub fn keeps(&self, file: &LockTarget, released: &LockTarget) -> bool {
+        let holds = |claim: &LockClaim| claim.session.is_some() && claim.target.is_same(file);
+        !file.is_same(released) && self.claims.iter().any(holds)
     }
 
     /// Fails if the instance has lost a lock that it has not released yet.

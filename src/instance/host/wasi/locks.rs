@@ -192,7 +192,7 @@ async fn set_lock(caller: &mut Guest<'_>, lock: GuestLock, timeout: Duration) ->
     let result = match (lock.lock_type, request.session) {
         (UNLOCK, None) => Ok(None),
         (UNLOCK, Some(session)) => {
-            discard_locked_writes(caller);
+            discard_locked_writes(caller, &target);
             let unlock = mount.unlock_file(target.file, LockOwner { session, id }, lock.range);
             wait_io(caller, unlock).await.map(|()| None)
         }
@@ -258,7 +258,7 @@ async fn release_ended(caller: &mut Guest<'_>, closed: Option<&LockTarget>) -> W
             return Ok(all?);
         };
         all = all.and(flush_all(caller).await);
-        discard_locked_writes(caller);
+        discard_locked_writes(caller, &claim.target);
         let LockTarget { mount, file } = &claim.target;
         match wait_io(caller, mount.unlock_file(*file, claim.owner()?, 0..u64::MAX)).await {
             // The claim stays, for the next attempt or the end of the call.
@@ -270,11 +270,16 @@ async fn release_ended(caller: &mut Guest<'_>, closed: Option<&LockTarget>) -> W
 }
 
 /// Discards the writes that must not outlive a lock, also in the files whose `close` has failed.
-fn discard_locked_writes(caller: &mut Guest<'_>) {
+/// The lock may be guarding any file that has none of its own.
+fn discard_locked_writes(caller: &mut Guest<'_>, released: &LockTarget) {
     let state = wasi_state(caller);
     let files = state.table.files().chain(state.unflushed.iter().cloned());
-    let failed = files.filter(|file| !file.is_clean() && file.is_linked());
-    failed.filter_map(|file| file.writer).for_each(|writer| writer.discard_locked_writes());
+    for file in files.filter(|file| !file.is_clean() && file.is_linked()) {
+        let target = LockTarget { mount: file.mount, file: file.cached.inode };
+        if let Some(writer) = file.writer.filter(|_| !state.locks.keeps(&target, released)) {
+            writer.discard_locked_writes();
+        }
+    }
 }
 
 /// Flushes every file that the instance has open: a lock often guards other files than its own.

@@ -288,7 +288,7 @@ async fn write(
         wasi_state(caller).buffer = bytes;
     }
     if let Some(file) = open.file().filter(|_| state.flags & flags::ANY_SYNC != 0 && done > 0) {
-        wait_io(caller, file.sync()).await?;
+        file.report(wait_io(caller, file.sync()).await)?;
     }
     if offset.is_none() && done > 0 {
         open.state.lock().offset = position;
@@ -310,7 +310,8 @@ async fn write_chunk(
         (OpenFileKind::File(file), offset) => {
             file.check_writeback()?;
             let fence = wasi_state(caller).locks.fence(&file.mount);
-            wait_io(caller, file.mount.write(&file.cached, offset, bytes, fence)).await?;
+            let write = file.mount.write(&file.cached, offset, bytes, fence);
+            file.report(wait_io(caller, write).await)?;
             if offset.is_none() {
                 return Ok((file.cached.len(), bytes.len()));
             }
