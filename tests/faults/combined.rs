@@ -13,7 +13,7 @@ mod requests;
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use faasm::api::redundancy::RedundancyView;
@@ -120,6 +120,7 @@ impl Run<'_> {
         let job = self.gateway.start(1, "checkpoint_every=1s&retries=100&timeout=1h");
         let mut writers = Writers::start(self.hosts, Acknowledgements::new());
         let (requests, stop) = (Requests::new(hosts), AtomicBool::new(false));
+        let faults_over = AtomicBool::new(false);
         let mut messages = Load::new(hosts, self.seed);
         messages.slowdown = 5;
         let wait_for_progress = || {
@@ -138,15 +139,17 @@ impl Run<'_> {
         };
         writers.wait_for_progress();
         let backup = std::thread::scope(|scope| {
-            let stopping = StopOnDrop(&stop);
+            let stopping = [&stop, &faults_over].map(StopOnDrop);
             requests.spawn(scope, &stop);
-            let backups = scope.spawn(|| backups::take(hosts, self.scratch, &writers, &stop));
+            let backups =
+                scope.spawn(|| backups::take(hosts, self.scratch, &writers, &faults_over));
             crate::actors::verify_during(&messages, || {
                 wait_for_progress();
-                for _ in 0..bursts {
+                for burst in 1..=bursts {
                     // An object has two replicas, so it need survive only one fault.
                     requests.check_objects_across(|| nemesis.inject_one());
                     nemesis.inject_overlapping(BURST - 1);
+                    faults_over.store(burst == bursts, Ordering::SeqCst);
                     nemesis.supervise_during(wait_for_progress);
                 }
                 drop(stopping);

@@ -11,6 +11,8 @@ use faasm_testkit::netns::Hosts;
 use crate::procedures::writers::{Acknowledgements, Writers, check_writes};
 
 const PAUSE: Duration = Duration::from_secs(3);
+/// On a busy machine, no backup may succeed until the faults are over.
+const MAX_FAILURES: usize = 30;
 const FILES: [&str; 3] = ["backup", "--key-file", "backup.key"];
 
 pub struct Backup {
@@ -22,7 +24,7 @@ pub struct Backup {
 /// name, because one that fails must not replace its predecessor.
 pub fn take(hosts: &Hosts, scratch: &Path, writers: &Writers, stop: &AtomicBool) -> Backup {
     let (mut last, mut successes, mut failures) = (None, 0, Vec::new());
-    while !stop.load(Ordering::SeqCst) {
+    while !stop.load(Ordering::SeqCst) || (last.is_none() && failures.len() < MAX_FAILURES) {
         let acknowledgements = writers.acknowledgements();
         let mut command = hosts.command(&["exec", "0"]);
         command.arg(binary()).arg("backup").args(FILES).arg("--data-dir").arg(hosts.dir());

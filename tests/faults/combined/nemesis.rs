@@ -49,7 +49,7 @@ pub struct Nemesis<'a> {
     pub injected: BTreeMap<Kind, u64>,
     hosts: &'a Hosts,
     disks: Vec<Disk>,
-    /// The nodes whose disks were full since their start. A node stops if its Raft log cannot grow.
+    /// The nodes whose disks have just been full. A node stops if its Raft log cannot grow.
     may_stop: Mutex<BTreeSet<usize>>,
     /// Every kind occurs once before any is repeated.
     upcoming: Vec<Kind>,
@@ -202,6 +202,7 @@ impl<'a> Nemesis<'a> {
                 sleep(Duration::from_millis(100));
             }
         });
+        self.may_stop.lock().clear();
         let faults: u64 = self.injected.values().sum();
         println!("{:8.1?} recovered after {faults} faults", self.started.elapsed());
     }
