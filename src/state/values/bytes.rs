@@ -166,6 +166,10 @@ impl ShardValues {
         let current = value.chunks.get(chunk);
         let slot = match current {
             None => None,
+            // The file is ahead of this record, so the version that an importer has pinned is gone.
+            Some(old) if record.is_replay && chunk_hash(bytes) != old.hash => {
+                return self.snapshots.invalidate(record.key);
+            }
             Some(_) => match files.retain_chunk(bytes) {
                 Some(slot) => Some(slot),
                 None => return self.snapshots.invalidate(record.key),
