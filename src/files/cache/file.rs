@@ -109,7 +109,7 @@ impl FileWriter {
         if let Some(reason) = cache.dirty.failure().filter(|_| is_locked) {
             let was_intact = cache.dirty.check(self.generation.load(Ordering::Relaxed)).is_ok();
             cache.discard(reason);
-            if was_intact && *self.reported.lock() == Some(reason) {
+            if was_intact && self.reported.lock().take() == Some(reason) {
                 self.generation.store(cache.dirty.generation(), Ordering::Relaxed);
             }
         }

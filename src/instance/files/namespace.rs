@@ -74,6 +74,11 @@ impl RegularFile {
         result
     }
 
+    /// Makes a later loss of its data fail the call, whatever was reported before.
+    pub fn clear_report(&self) {
+        self.writer.iter().for_each(|writer| writer.note_result(Ok(())));
+    }
+
     /// Whether the file still has a name. The data of an unlinked file need not outlive its
     /// descriptors.
     pub fn is_linked(&self) -> bool {

@@ -210,6 +210,7 @@ pub async fn finish_close(caller: &mut Guest<'_>, open: Arc<OpenFile>) -> WasiRe
     let file = open.file().cloned();
     let mut flushed = Ok(());
     if let Some(file) = file.as_ref().filter(|file| !file.is_clean()) {
+        file.clear_report();
         wasi_state(caller).unflushed.push(file.clone());
         flushed = wait_io(caller, file.sync()).await.or_else(|error| match file.is_linked() {
             true => Err(error),

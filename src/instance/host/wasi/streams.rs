@@ -275,7 +275,13 @@ async fn write(
         }
         let (end, count) =
             match write_chunk(caller, &open, (!appends).then_some(position), &bytes).await {
-                Err(WasiFailure::Errno(_)) if done > 0 => break,
+                Err(WasiFailure::Errno(_)) if done > 0 => {
+                    // The program sees a short write instead of the error.
+                    if let Some(file) = open.file() {
+                        file.clear_report();
+                    }
+                    break;
+                }
                 written => written?,
             };
         position = end;
