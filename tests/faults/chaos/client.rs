@@ -16,6 +16,8 @@ use super::history::{Call, CallKind, Observation, Outcome, Read, Status, Upload}
 const LIMIT: Duration = Duration::from_secs(5);
 /// The timeout of a request that does not wait for a call.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(6);
+/// A lookup waits for 1 s, and may then need two requests of 3 s each: for the row and its spec.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(8);
 /// The timeout of a synchronous call: its deadline, plus the time to detect a lost node.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(14);
 /// How long a client keeps polling a call after its deadline.
@@ -58,7 +60,8 @@ impl Run<'_> {
     /// Polls a call through a node.
     pub fn poll(&self, call: &str, through: usize) -> Observation {
         let line = format!("GET /v1/calls/{call}?wait=1s");
-        let response = self.hosts.request(through, &line, Request::default());
+        let request = Request { timeout: LOOKUP_TIMEOUT, ..Request::default() };
+        let response = self.hosts.request(through, &line, request);
         let what = match response {
             Err(_) => Status::NoResponse,
             Ok(response) if response.status == 404 => Status::Unknown,
