@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use faasm_net::ServiceId;
 use faasm_wire::consensus::CommandResponse;
+use faasm_wire::protocol::PROTOCOL_0_4;
 use faasm_wire::replicas::{LogPoint, ReplicaEpoch};
 use faasm_wire::shards::{ShardChange, ShardCommand, ShardEntry, ShardId};
 use faasm_wire::state::{OpRejection, OwnerResponse, ValueOp};
@@ -16,7 +17,7 @@ use super::replica::{
     OpenedLog, ProposalOutcome, ReplicaEffect, ReplicaEvent, ReplicaRecord, ShardReplica,
     WriteResult,
 };
-use super::store::{self, LogWrite, StoreError};
+use super::store::{self, LogWrite, StoreError, UnreplayedData};
 
 /// After this timeout, the outcome of a proposal is indeterminate.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -151,7 +152,8 @@ impl ShardDriver {
             }
             ReplicaEffect::Propose(change) => self.propose(change),
             ReplicaEffect::Export { to, round, number, request } => {
-                match self.store.export(shard, &request, self.elapsed_ms(now)) {
+                let unreplayed = self.unreplayed_data(shard);
+                match self.store.export(shard, &request, unreplayed, self.elapsed_ms(now)) {
                     Ok(part) => {
                         self.notify(shard, ReplicaEvent::Exported { to, round, number, part }, now);
                     }
@@ -332,6 +334,16 @@ impl ShardDriver {
     /// corrupt: it could not be rebuilt, and most of its values are intact.
     fn is_only_replica(&self, shard: ShardId) -> bool {
         self.table.get(shard).is_some_and(|entry| entry.in_sync == [self.me])
+    }
+
+    /// A primary replays its log only once it has a quorum, for which it may need the importer.
+    fn unreplayed_data(&self, shard: ShardId) -> UnreplayedData {
+        let lacks_quorum = self.table.get(shard).is_some_and(|it| it.in_sync.len() < it.quorum());
+        if lacks_quorum && self.consensus.cluster_version().allows(PROTOCOL_0_4) {
+            UnreplayedData::Send
+        } else {
+            UnreplayedData::Withhold
+        }
     }
 
     fn propose(&self, change: ShardChange) {

@@ -5,6 +5,9 @@
 //! calls. It fetches only chunks whose hashes differ from what it has. The exporter keeps accepting
 //! writes, so each value is consistent only with its own version. Replaying the log from the diff's
 //! base record makes the replica consistent as a whole.
+//!
+//! A restarted primary can export before it has replayed its log, when its files may be ahead of
+//! their checksums; see [`UnreplayedData`].
 
 use std::ops::Bound::{Excluded, Unbounded};
 
@@ -13,17 +16,17 @@ use faasm_types::id::CallId;
 use faasm_wire::consensus::SessionId;
 use faasm_wire::records::CallRow;
 use faasm_wire::shards::{ShardId, StateKey};
-use faasm_wire::state::{CHUNK, ValueVersion};
+use faasm_wire::state::{CHUNK, ValueVersion, chunk_hash};
 use faasm_wire::{MalformedMessage, WireEncode};
 use rkyv::{Archive, Deserialize, Serialize};
-use xxhash_rust::xxh3::xxh3_64;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 use super::checkpoint_file::{ChunkMetadata, KeyMetadata, StageMetadata, WriterSessionMetadata};
 use super::shard::{EXPORT_TIMEOUT_MS, StoredShard};
 use super::{ShardStore, StoreError};
 use crate::values::{
     ApplyFault, BOUND_BYTES, ChunkSource, FileId, RowFragment, SNAPSHOT_PIN_MS, ShardFileSystem,
-    StageId, StoredValue,
+    StageId, StagedBytes, StoredValue, checksum_mismatch,
 };
 
 /// Nothing more is added to a part of this size.
@@ -34,6 +37,16 @@ pub const MAX_PAGES: u64 = 224;
 const CHUNK_METADATA_BYTES: usize = 40;
 /// The most keys in one part, because each pins a version.
 const MAX_KEYS: usize = 4_096;
+
+/// What an exporter that has not replayed its log does with data that differs from its checksum.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UnreplayedData {
+    /// Rejects the request, which the importer repeats.
+    Withhold,
+    /// Sends the data as it is, because the log cannot be committed without the importer. The
+    /// importer keeps the listed checksums, and then replays the log as if it had crashed itself.
+    Send,
+}
 
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 pub enum DiffRequest {
@@ -78,10 +91,12 @@ pub enum DiffPart {
     Key { row: Option<(KeyMetadata, Vec<ChunkMetadata>)>, first: u64, more: Option<u64> },
     /// The ranges in the payload, and the keys whose requested version is no longer available.
     Pages { ranges: Vec<DiffPageRange>, unavailable: Vec<StateKey> },
-    /// Write outcomes, and the exporter's last applied record.
+    /// Write outcomes, and the last record that the exported data may reflect.
     Sessions { rows: Vec<WriterSessionMetadata>, next: Option<SessionId>, applied: u64 },
     /// Rows, and the position at which to continue.
     Rows { rows: Vec<DiffRow>, next: Option<(CallId, u64, u64)>, applied: u64 },
+    /// Like `Pages`, but the pages may be ahead of their checksums.
+    UnreplayedPages { ranges: Vec<DiffPageRange>, unavailable: Vec<StateKey> },
 }
 
 /// A row with some of its fragments.
@@ -117,7 +132,13 @@ pub fn unframe(bytes: &Bytes) -> Result<(Bytes, Bytes), MalformedMessage> {
 impl ShardStore {
     /// Builds the part that another replica's [`import_begin`](Self::import_begin) or
     /// [`import`](Self::import) requested.
-    pub fn export(&self, shard: ShardId, request: &Bytes, now: u64) -> Result<Bytes, StoreError> {
+    pub fn export(
+        &self,
+        shard: ShardId,
+        request: &Bytes,
+        unreplayed: UnreplayedData,
+        now: u64,
+    ) -> Result<Bytes, StoreError> {
         let malformed = |error: MalformedMessage| StoreError::InvalidRequest(error.to_string());
         let (header, _) = unframe(request).map_err(malformed)?;
         let request: DiffRequest =
@@ -126,9 +147,13 @@ impl ShardStore {
             let reason = format!("cannot export {shard}: the replica is incomplete");
             return Err(StoreError::InvalidRequest(reason));
         }
+        let ahead_through = self.ahead_through(shard)?;
+        let unreplayed = ahead_through.map(|_| unreplayed);
+        let reflected =
+            |replica: &StoredShard| replica.values.applied.max(ahead_through.unwrap_or(0));
         let mut bytes = BytesMut::new();
         let part = match request {
-            DiffRequest::Staged(from) => self.export_staged(shard, from, &mut bytes)?,
+            DiffRequest::Staged(from) => self.export_staged(shard, from, unreplayed, &mut bytes)?,
             DiffRequest::Keys(after) => {
                 export_keys(&mut *self.lock_usable(shard)?, after.as_ref(), now)
             }
@@ -141,21 +166,35 @@ impl ShardStore {
                     None => export_key(&mut replica, &key, now),
                 }
             }
-            DiffRequest::Pages(requested) => self.export_pages(shard, requested, &mut bytes)?,
-            DiffRequest::Sessions(after) => export_sessions(&*self.lock_usable(shard)?, after),
+            DiffRequest::Pages(requested) => {
+                self.export_pages(shard, requested, unreplayed, &mut bytes)?
+            }
+            DiffRequest::Sessions(after) => {
+                let replica = self.lock_usable(shard)?;
+                export_sessions(&replica, after, reflected(&replica))
+            }
             DiffRequest::Rows(from) => export_rows(&*self.lock_usable(shard)?, from, &mut bytes)
                 .map_err(|fault| StoreError::from_fault(shard, &fault))?,
         };
         Ok(frame(&part, &bytes))
     }
 
+    /// The last record that the files may reflect, if it has not been replayed yet.
+    fn ahead_through(&self, shard: ShardId) -> Result<Option<u64>, StoreError> {
+        let last = self.log_state(shard)?.lock().last;
+        let values = &self.lock_usable(shard)?.values;
+        Ok(Some(values.replay_through.min(last)).filter(|through| values.applied < *through))
+    }
+
+    /// Here and below, `unreplayed` is `None` once the log has been replayed.
     fn export_staged(
         &self,
         shard: ShardId,
         from: Option<(StageId, u64)>,
+        unreplayed: Option<UnreplayedData>,
         bytes: &mut BytesMut,
     ) -> Result<DiffPart, StoreError> {
-        let replica = self.lock_usable(shard)?;
+        let mut replica = self.lock_usable(shard)?;
         let start = from.map(|(id, _)| id);
         let mut rows = Vec::new();
         let mut size = 0;
@@ -178,6 +217,17 @@ impl ShardStore {
                     size += more;
                     let data = staged.read(fragment, &replica.files);
                     let data = data.map_err(|fault| StoreError::from_fault(shard, &fault))?;
+                    // The importer computes the checksums of the chunks from these bytes.
+                    if xxh3_128(&data) != fragment.hash {
+                        match unreplayed {
+                            Some(UnreplayedData::Withhold) => return Err(withheld()),
+                            Some(UnreplayedData::Send) if has_become_value(&replica, staged) => {}
+                            _ => {
+                                let fault = checksum_mismatch(&staged.key, "the staged data");
+                                return Err(replica.record_fault(shard, &fault));
+                            }
+                        }
+                    }
                     bytes.extend_from_slice(&data);
                     row.fragments.push((fragment.extents.clone(), fragment.hash));
                 }
@@ -191,6 +241,7 @@ impl ShardStore {
         &self,
         shard: ShardId,
         requested: Vec<DiffPageRange>,
+        unreplayed: Option<UnreplayedData>,
         bytes: &mut BytesMut,
     ) -> Result<DiffPart, StoreError> {
         let (mut ranges, mut unavailable) = (Vec::new(), Vec::new());
@@ -204,14 +255,17 @@ impl ShardStore {
             let end = range.pages.0.checked_add(range.pages.1).and_then(page_offset);
             end.ok_or_else(|| StoreError::InvalidRequest("a page range overflows".into()))?;
             let before = bytes.len();
-            if self.export_range(shard, &range, bytes)? {
+            if self.export_range(shard, &range, unreplayed, bytes)? {
                 ranges.push(range);
             } else {
                 bytes.truncate(before);
                 unavailable.push(range.key);
             }
         }
-        Ok(DiffPart::Pages { ranges, unavailable })
+        Ok(match unreplayed {
+            Some(UnreplayedData::Send) => DiffPart::UnreplayedPages { ranges, unavailable },
+            Some(UnreplayedData::Withhold) | None => DiffPart::Pages { ranges, unavailable },
+        })
     }
 
     /// Appends the requested pages to `bytes`. Returns false if they are no longer available.
@@ -219,6 +273,7 @@ impl ShardStore {
         &self,
         shard: ShardId,
         range: &DiffPageRange,
+        unreplayed: Option<UnreplayedData>,
         bytes: &mut BytesMut,
     ) -> Result<bool, StoreError> {
         let mut page = [0; CHUNK as usize];
@@ -237,7 +292,20 @@ impl ShardStore {
                 else {
                     return Ok(false);
                 };
-                if !self.read_chunk(shard, &range.key, range.version, (at, source), &mut page)? {
+                if let (Some(unreplayed), ChunkSource::File(file, hash)) = (unreplayed, source) {
+                    let mut replica = self.lock_usable(shard)?;
+                    let read = replica.files.read(FileId::Value(file), at * CHUNK, &mut page);
+                    read.map_err(|fault| replica.record_fault(shard, &fault))?;
+                    if unreplayed == UnreplayedData::Withhold && chunk_hash(&page) != hash {
+                        return Err(withheld());
+                    }
+                } else if !self.read_chunk(
+                    shard,
+                    &range.key,
+                    range.version,
+                    (at, source),
+                    &mut page,
+                )? {
                     return Ok(false);
                 }
             }
@@ -245,6 +313,17 @@ impl ShardStore {
         }
         Ok(true)
     }
+}
+
+fn withheld() -> StoreError {
+    StoreError::InvalidRequest("the log has not been replayed yet".into())
+}
+
+/// Whether a record that awaits its replay had made the staging file a value's file, which later
+/// records may have modified.
+fn has_become_value(replica: &StoredShard, staged: &StagedBytes) -> bool {
+    (replica.values.applied + 1..=replica.values.replay_through)
+        .any(|seq| replica.files.is_same_file(FileId::Stage(staged.file), FileId::Value(seq)))
 }
 
 /// The byte offset of a page, or `None` if it is not a valid file offset.
@@ -347,10 +426,9 @@ fn export_more_chunks(
     DiffPart::Key { row: Some((row, chunks)), first: from, more }
 }
 
-fn export_sessions(replica: &StoredShard, after: Option<SessionId>) -> DiffPart {
+fn export_sessions(replica: &StoredShard, after: Option<SessionId>, applied: u64) -> DiffPart {
     let (mut rows, mut size) = (Vec::new(), 0);
     let all = replica.values.sessions.all.iter();
-    let applied = replica.values.applied;
     for (id, session) in all.filter(|(id, _)| after.is_none_or(|after| **id > after)) {
         let row = WriterSessionMetadata::new(*id, session);
         let parts: usize =

@@ -154,6 +154,7 @@ impl StoreImport {
         bytes: &Bytes,
         files: &mut dyn ShardFileSystem,
     ) -> Result<Option<DiffRequest>, ApplyFault> {
+        let is_verifiable = !matches!(part, DiffPart::UnreplayedPages { .. });
         match part {
             DiffPart::Staged { rows, next } => {
                 self.import_staged(rows, bytes, files)?;
@@ -175,8 +176,10 @@ impl StoreImport {
             DiffPart::Key { row: Some((row, chunks)), first, more } => {
                 self.import_key(row, &chunks, first, more, files)?;
             }
-            DiffPart::Pages { ranges, unavailable } => {
-                self.import_pages(&ranges, unavailable, bytes, files)?
+            DiffPart::Pages { ranges, unavailable }
+            | DiffPart::UnreplayedPages { ranges, unavailable } => {
+                self.import_pages(&ranges, is_verifiable, bytes, files)?;
+                self.relist(unavailable);
             }
             DiffPart::Sessions { rows, next, applied } => {
                 for row in rows {
@@ -350,7 +353,7 @@ impl StoreImport {
     fn import_pages(
         &mut self,
         ranges: &[DiffPageRange],
-        unavailable: Vec<StateKey>,
+        is_verifiable: bool,
         bytes: &Bytes,
         files: &mut dyn ShardFileSystem,
     ) -> Result<(), ApplyFault> {
@@ -371,7 +374,7 @@ impl StoreImport {
                 None => {
                     for (at, page) in (range.pages.0..).zip(data.chunks(CHUNK as usize)) {
                         let hash = value.chunks.get(at).map(|chunk| chunk.hash);
-                        if hash != Some(chunk_hash(page)) {
+                        if is_verifiable && hash != Some(chunk_hash(page)) {
                             let reason = "checksum mismatch in an imported chunk";
                             return Err(ApplyFault::Damaged(reason.into()));
                         }
@@ -388,6 +391,10 @@ impl StoreImport {
                 self.values.put(&range.key, entry);
             }
         }
+        Ok(())
+    }
+
+    fn relist(&mut self, unavailable: Vec<StateKey>) {
         for key in unavailable {
             self.missing.remove(&key);
             self.page_requests.retain(|range| range.key != key);
@@ -395,7 +402,6 @@ impl StoreImport {
                 self.keys_to_relist.push_back(key);
             }
         }
-        Ok(())
     }
 }
 

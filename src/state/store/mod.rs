@@ -53,6 +53,7 @@ use faasm_wire::shards::ShardId;
 use parking_lot::{Mutex, MutexGuard};
 
 pub use checkpoint::CompactedShards;
+pub use diff::UnreplayedData;
 pub use error::StoreError;
 pub use log::{RecordPoint, ShardRecord};
 pub use shard::OpenedShard;

@@ -265,21 +265,10 @@ impl ShardStore {
             Ok(()) => Ok(true),
             Err(StoreReadError::Expired) => Ok(false),
             Err(StoreReadError::Store(error)) => Err(error),
-            // A primary exports before it serves, and the importer repeats its request.
-            Err(StoreReadError::Fault(ApplyFault::Damaged(_))) if self.is_replaying(shard)? => {
-                Err(StoreError::InvalidRequest("the log has not been replayed yet".into()))
-            }
             Err(StoreReadError::Fault(fault)) => {
                 Err(self.shard(shard)?.lock().record_fault(shard, &fault))
             }
         }
-    }
-
-    /// Whether the files may be ahead of their checksums, so that a mismatch is not corruption.
-    fn is_replaying(&self, shard: ShardId) -> Result<bool, StoreError> {
-        let last = self.log_state(shard)?.lock().last;
-        let values = &self.lock_usable(shard)?.values;
-        Ok(values.applied < values.replay_through.min(last))
     }
 
     fn read_elements(

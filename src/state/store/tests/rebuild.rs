@@ -9,10 +9,11 @@ use rand::Rng;
 use super::model::{StoreModelWorld, seeds};
 use super::support::*;
 use super::*;
+use crate::store::UnreplayedData::{self, Withhold};
 
 /// Transfers one part, and returns the next request. Finishes the import after the last part.
 fn step(from: &StoreFixture, to: &ShardStore, request: &Bytes) -> Option<Bytes> {
-    let part = from.store.export(SHARD, request, from.now).unwrap();
+    let part = from.store.export(SHARD, request, Withhold, from.now).unwrap();
     assert!(part.len() <= (1 << 20) + (64 << 10), "{} bytes", part.len());
     let next = to.import(SHARD, &part).unwrap();
     if next.is_none() {
@@ -171,9 +172,15 @@ fn a_blank_replica_exports_nothing() {
     let dir = temp_dir();
     let node = StoreFixture::open(dir.path());
     let request = node.store.import_begin(SHARD, (0, 0)).unwrap();
-    assert!(matches!(node.store.export(SHARD, &request, 0), Err(StoreError::InvalidRequest(_))));
+    assert!(matches!(
+        node.store.export(SHARD, &request, Withhold, 0),
+        Err(StoreError::InvalidRequest(_))
+    ));
     let bad = Bytes::from_static(b"\x05\0\0\0nonsense");
-    assert!(matches!(node.store.export(SHARD, &bad, 0), Err(StoreError::InvalidRequest(_))));
+    assert!(matches!(
+        node.store.export(SHARD, &bad, Withhold, 0),
+        Err(StoreError::InvalidRequest(_))
+    ));
     assert!(matches!(node.store.import(SHARD, &bad), Err(StoreError::Replica { .. })));
 }
 
@@ -189,7 +196,7 @@ fn a_slow_checkpoint_does_not_block_imports_or_wipes() {
     let worker = std::thread::spawn(move || {
         let mut next = Some(store.import_begin(SHARD, base).unwrap());
         while let Some(request) = next {
-            let part = node.store.export(SHARD, &request, node.now).unwrap();
+            let part = node.store.export(SHARD, &request, Withhold, node.now).unwrap();
             next = store.import(SHARD, &part).unwrap();
         }
         store.wipe_all(&[ShardId(8), ShardId(9)], false).unwrap();
@@ -217,7 +224,9 @@ fn a_reset_invalidates_earlier_imports_and_checkpoints() {
     let fill = || {
         let mut next = Some(to.import_begin(SHARD, base).unwrap());
         while let Some(request) = next {
-            next = to.import(SHARD, &node.store.export(SHARD, &request, 0).unwrap()).unwrap();
+            next = to
+                .import(SHARD, &node.store.export(SHARD, &request, Withhold, 0).unwrap())
+                .unwrap();
         }
     };
     fill();
@@ -254,7 +263,7 @@ fn an_export_before_the_replay_does_not_mistake_newer_files_for_corruption() {
     let store = ShardStore::open(StoreFixture::options(source.path()), 0).unwrap();
     let from = StoreFixture::of(store, source.path());
     let mut request = to.store.import_begin(SHARD, base).unwrap();
-    while let Ok(part) = from.store.export(SHARD, &request, 0) {
+    while let Ok(part) = from.store.export(SHARD, &request, Withhold, 0) {
         request = to.store.import(SHARD, &part).unwrap().expect("the pages should be withheld");
     }
     assert_eq!(from.store.shard_status(SHARD).unwrap().damage, None);
@@ -264,4 +273,57 @@ fn an_export_before_the_replay_does_not_mistake_newer_files_for_corruption() {
     }
     follow(&from, &to.store);
     assert_same_values(&from.store, &to.store);
+}
+
+/// Stages two chunks, and returns the push that makes them the value "staged".
+fn stage(node: &mut StoreFixture) -> WriteOp {
+    let (id, (extents, bytes)) = (node.id(), split(&[(0, &[7; 8_192])]));
+    let staged = Some(id.number);
+    let stage = WriteWithPayload(WriteOp::Stage { push: id.number, extents }, bytes);
+    node.write_as("staged", id, stage).unwrap();
+    WriteOp::Push(PushOp { staged, ..plain() })
+}
+
+#[test]
+fn a_primary_without_a_quorum_rebuilds_a_replica_before_its_own_replay() {
+    let (source, target) = (temp_dir(), temp_dir());
+    let (mut from, mut to) = (StoreFixture::open(source.path()), StoreFixture::open(target.path()));
+    from.write("a", push(&[(0, &[1; 10_000])])).unwrap();
+    let commit = stage(&mut from);
+    from.store.checkpoint(0).unwrap();
+    let base = (from.epoch, from.last());
+    from.write("staged", commit).unwrap();
+    let expected = ["a", "staged"].map(|name| {
+        from.write(name, push(&[(100, &[2; 5_000])])).unwrap();
+        (name, from.bytes(name))
+    });
+    drop(from);
+    let store = ShardStore::open(StoreFixture::options(source.path()), 0).unwrap();
+    let from = StoreFixture::of(store, source.path());
+    let mut next = Some(to.store.import_begin(SHARD, base).unwrap());
+    while let Some(request) = next {
+        let part = from.store.export(SHARD, &request, UnreplayedData::Send, 0).unwrap();
+        next = to.store.import(SHARD, &part).unwrap();
+    }
+    assert_eq!(to.store.import_finish(&[SHARD]).unwrap(), []);
+    follow(&from, &to.store);
+    from.store.apply(SHARD, from.last(), 0).unwrap();
+    assert_same_values(&from.store, &to.store);
+    for (name, bytes) in expected {
+        assert_eq!(to.bytes(name), bytes, "{name}");
+    }
+}
+
+#[test]
+fn corrupt_staged_data_is_not_exported() {
+    use crate::values::{FileId, ShardFileSystem};
+    let (source, target) = (temp_dir(), temp_dir());
+    let (mut from, to) = (StoreFixture::open(source.path()), StoreFixture::open(target.path()));
+    stage(&mut from);
+    let base = (from.epoch, from.last());
+    from.store.shard(SHARD).unwrap().lock().files.write(FileId::Stage(base.1), 9, b"x").unwrap();
+    let request = to.store.import_begin(SHARD, base).unwrap();
+    let error = from.store.export(SHARD, &request, Withhold, 0).unwrap_err();
+    assert!(error.to_string().contains("the staged data"), "{error}");
+    assert!(from.store.shard_status(SHARD).unwrap().damage.is_some());
 }
