@@ -92,11 +92,7 @@ impl JobFiles {
         let (mount, run) = (trees.checkpointed_tree(&user, job, attempt), run.clone());
         run.set_has_files();
         let tree = TreeCheckpoints::start(mount, &input, saved.as_deref()).await;
-        let tree = tree.map_err(|error| match error {
-            TreeCheckpointError::Start(error) => store_error(error),
-            _ if error.is_transient() => CallError::new(Errno::Unavailable, error.to_string()),
-            _ => CallError::new(Errno::Io, error.to_string()),
-        })?;
+        let tree = tree.map_err(start_error)?;
         let (directory, inputs) = (tree.directory().clone(), tree.inputs().clone());
         let files_requested = input.wants_full_results;
         Ok((Self { directory, inputs, files_requested, trees, user, job, attempt, run }, tree))
@@ -124,6 +120,15 @@ impl JobFiles {
 fn parse_input(spec: &CallSpec) -> Result<JobInput, CallError> {
     let invalid = |reason| CallError::new(Errno::Inval, format!("invalid job files: {reason}"));
     JobInput::parse(&spec.input).map_err(invalid)
+}
+
+/// A job with checkpoints starts again after `FAASM_EUNAVAILABLE`, without using a retry.
+fn start_error(error: TreeCheckpointError) -> CallError {
+    match error {
+        TreeCheckpointError::Start(error) if error != FileError::NoSpace => store_error(error),
+        _ if error.is_transient() => CallError::new(Errno::Unavailable, error.to_string()),
+        _ => CallError::new(Errno::Io, error.to_string()),
+    }
 }
 
 fn store_error(error: FileError) -> CallError {
@@ -155,5 +160,17 @@ impl Jobs {
                 Err(FileError::Unavailable)
             })
         }));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_job_with_checkpoints_waits_for_disk_space_but_not_for_quota_to_store_its_input() {
+        let code = |error| start_error(TreeCheckpointError::Start(error)).code;
+        assert_eq!(code(FileError::NoSpace), Errno::Unavailable);
+        assert_eq!(code(FileError::Quota), Errno::Quota);
     }
 }

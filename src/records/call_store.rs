@@ -45,9 +45,8 @@ impl From<CallStoreError> for CallError {
                 let detail = format!("failed to access the call's record: {reason}; try again");
                 Self::new(Errno::Unavailable, detail)
             }
-            CallStoreError::Full(_) | CallStoreError::DiskFull => {
-                Self::new(Errno::Quota, error.to_string())
-            }
+            CallStoreError::Full(reason) => Self::new(Errno::Quota, reason),
+            CallStoreError::DiskFull => Self::new(Errno::Full, error.to_string()),
         }
     }
 }
@@ -317,4 +316,15 @@ impl RowClient {
 
 fn chunk_at(bytes: &Bytes, from: usize) -> Bytes {
     bytes.slice(from.min(bytes.len())..bytes.len().min(from.saturating_add(MAX_ROW_FRAGMENT)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_disk_is_not_reported_as_an_exhausted_quota() {
+        assert_eq!(CallError::from(CallStoreError::DiskFull).code, Errno::Full);
+        assert_eq!(CallError::from(CallStoreError::Full("quota".into())).code, Errno::Quota);
+    }
 }

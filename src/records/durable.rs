@@ -164,40 +164,45 @@ async fn record_outcome(
     }
     // The schedule is updated first. If this node fails in between, the call's next coordinator
     // updates it again, whereas nobody would do so for a completed call.
+    let mut deferred = None;
     if let Some(schedule) = &schedule {
-        record_result(records, row, schedule, (&outcome.result).into()).await;
+        deferred = record_result(records, row, schedule, (&outcome.result).into()).await;
     }
     let mut encoded =
         EncodedOutcome::new(root.final_record(&records.calls, &outcome), &output, &log);
     let deadline = tokio::time::Instant::now() + DISK_SPACE_TIMEOUT;
     let write = || async {
-        records.rows.write_outcome(row, &encoded).await.map_err(|error| match error {
-            CallStoreError::DiskFull
+        match records.rows.write_outcome(row, &encoded).await {
+            // The inner error is not retried.
+            Err(CallStoreError::DiskFull)
                 if encoded.is_large() && tokio::time::Instant::now() >= deadline =>
             {
-                CallStoreError::Full(error.to_string())
+                Ok(Err(CallStoreError::DiskFull))
             }
-            error => error,
-        })
+            response => response.map(Ok),
+        }
     };
-    let mut response = retry_while_coordinator(records, row, write).await?;
-    if matches!(response, Err(CallStoreError::Full(_)))
+    let mut response = retry_while_coordinator(records, row, write).await?.flatten();
+    if matches!(response, Err(CallStoreError::Full(_) | CallStoreError::DiskFull))
         && spec.role.job().is_some_and(|job| job.history().is_some())
     {
         records.discard_images(row).await;
-        response = retry_while_coordinator(records, row, write).await?;
+        response = retry_while_coordinator(records, row, write).await?.flatten();
     }
-    if let Err(CallStoreError::Full(reason)) = response {
+    if let Err(error @ (CallStoreError::Full(_) | CallStoreError::DiskFull)) = response {
         drop((output, log));
         // An outcome without output and log is exempt from the quota.
-        outcome = outcome.with_error(CallError::new(Errno::Quota, reason));
+        outcome = outcome.with_error(CallError::from(error));
         if let Some(schedule) = &schedule {
-            record_result(records, row, schedule, (&outcome.result).into()).await;
+            deferred = record_result(records, row, schedule, (&outcome.result).into()).await;
         }
         let record = root.final_record(&records.calls, &outcome);
         encoded = EncodedOutcome::new(record, &Bytes::new(), &Bytes::new());
         let write = || records.rows.write_outcome(row, &encoded);
         response = retry_while_coordinator(records, row, write).await?;
+    }
+    if let (Some(deferred), Ok(RowResponse::Done(_))) = (deferred, &response) {
+        records.calls.node.spawn(deferred.store(Arc::clone(records)));
     }
     // The row is missing if its user was removed.
     matches!(response, Ok(RowResponse::Done(_) | RowResponse::Missing)).then(|| Arc::new(outcome))

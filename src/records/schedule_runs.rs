@@ -1,6 +1,7 @@
 //! The last result of a schedule. It is stored in the schedule's spec, because the record of the
 //! call may expire long before the schedule is due again.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use faasm_types::errno::{CallError, Errno};
@@ -21,15 +22,44 @@ const MAX_ATTEMPTS: usize = 8;
 const RETRY_BACKOFF: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
 /// A replacement that began to be staged this many microseconds ago is presumed to have failed.
 const STAGING_GRACE_US: u64 = 60_000_000;
+/// How long a result waits for disk space. This bounds the waiting results of a frequent schedule.
+const DEFERRAL_TIMEOUT: Duration = Duration::from_secs(600);
+const DEFERRAL_BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
+
+/// A result that a full disk has kept out of its schedule.
+pub(super) struct DeferredResult {
+    user: String,
+    origin: ScheduleOrigin,
+    run: LastRun,
+    staged_by: Option<RowWriter>,
+}
+
+impl DeferredResult {
+    /// Repeats the write. The result must be final, or it could replace its own correction.
+    pub async fn store(self, records: Arc<Records>) {
+        let Self { user, origin, run, mut staged_by } = self;
+        let deadline = tokio::time::Instant::now() + DEFERRAL_TIMEOUT;
+        let mut backoff = Backoff::new(DEFERRAL_BACKOFF.0, DEFERRAL_BACKOFF.1);
+        while tokio::time::Instant::now() < deadline {
+            tokio::time::sleep(backoff.next_delay()).await;
+            if let Ok(true) = try_record(&records, &user, &origin, &run, &mut staged_by).await {
+                return;
+            }
+        }
+        let (user, schedule) = (&user, &origin.name);
+        tracing::warn!(user, schedule, call = %run.call, "gave up storing a schedule's result");
+    }
+}
 
 /// Stores the result of the call in `row` in the schedule that created it. A failure is only
-/// logged, because the call must complete even if the schedule's shard is unavailable.
+/// logged, because the call must complete even if the schedule's shard is unavailable. Returns the
+/// result if the disk is full.
 pub(super) async fn record_result(
     records: &Records,
     row: &CallRow,
     origin: &ScheduleOrigin,
     result: BriefResult,
-) {
+) -> Option<DeferredResult> {
     records.schedule_metrics.count_run(&row.user, &origin.name, result.code);
     let run = LastRun {
         call: row.call,
@@ -43,7 +73,7 @@ pub(super) async fn record_result(
     let mut staged_by = None;
     for _ in 0..MAX_ATTEMPTS {
         match try_record(records, &row.user, origin, &run, &mut staged_by).await {
-            Ok(true) => return,
+            Ok(true) => return None,
             Ok(false) => tokio::time::sleep(backoff.next_delay()).await,
             Err(failure) => {
                 error = failure;
@@ -53,6 +83,8 @@ pub(super) async fn record_result(
     }
     let (user, schedule) = (&row.user, &origin.name);
     tracing::warn!(user, schedule, call = %row.call, %error, "failed to store a schedule's result");
+    let deferred = DeferredResult { user: user.clone(), origin: origin.clone(), run, staged_by };
+    (error.code == Errno::Full).then_some(deferred)
 }
 
 /// Returns `false` if another request is changing the schedule. `staged_by` is the writer of the

@@ -10,6 +10,8 @@ const INITIAL_DELAY: Duration = Duration::from_secs(5);
 const MAX_DOUBLINGS: u32 = 5;
 /// A replica that has worked for this long has recovered, so its next failure starts a new backoff.
 const RECOVERED_AFTER: Duration = Duration::from_secs(300);
+/// An in-sync replica is known to fit. This delay only limits the retries of one that keeps failing.
+const IN_SYNC_RECOVERED_AFTER: Duration = INITIAL_DELAY;
 
 #[derive(Default)]
 pub struct DiskFullBackoff {
@@ -31,6 +33,15 @@ impl DiskFullBackoff {
         }
         self.retry_at = Some(now + INITIAL_DELAY * (1 << self.failures.min(MAX_DOUBLINGS)));
         self.failures += 1;
+    }
+
+    /// Called periodically while the replica is in the in-sync set, where it may be although it has
+    /// failed.
+    pub fn record_in_sync(&mut self, now: Instant) {
+        let has_lasted = self.last_retry.is_some_and(|at| now >= at + IN_SYNC_RECOVERED_AFTER);
+        if has_lasted && !self.is_waiting() {
+            self.reset();
+        }
     }
 
     /// Forgets the earlier failures, but keeps a pending retry.
@@ -70,6 +81,29 @@ mod tests {
         let delays = [0, 0, 0, 0, 0, 0, 0, 100].map(|spare| delay(&mut backoff, &mut now, spare));
         assert_eq!(delays, [5, 10, 20, 40, 80, 160, 160, 0]);
         assert!(!backoff.take_retry(now, u64::MAX), "a working replica should not be retried");
+    }
+
+    #[test]
+    fn separate_fills_do_not_share_a_backoff() {
+        let (mut backoff, mut now) = (DiskFullBackoff::default(), Instant::now());
+        for _ in 0..3 {
+            assert_eq!([0, 0, 100].map(|spare| delay(&mut backoff, &mut now, spare)), [5, 10, 0]);
+            now += INITIAL_DELAY;
+            backoff.record_in_sync(now);
+        }
+    }
+
+    #[test]
+    fn an_in_sync_replica_that_keeps_failing_backs_off() {
+        let (mut backoff, mut now) = (DiskFullBackoff::default(), Instant::now());
+        for expected in [0, 10, 20] {
+            assert_eq!(delay(&mut backoff, &mut now, 100), expected);
+            backoff.record_in_sync(now);
+        }
+        backoff.record_failure(now);
+        now += INITIAL_DELAY;
+        backoff.record_in_sync(now);
+        assert!(!backoff.take_retry(now, 100));
     }
 
     #[test]

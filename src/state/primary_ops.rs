@@ -285,6 +285,9 @@ impl ShardDriver {
         }
         let (mut due, spare) = (Vec::new(), self.store.spare_bytes());
         for (shard, hosted) in &mut self.replicas {
+            if self.table.get(*shard).is_some_and(|entry| entry.in_sync.contains(&self.me)) {
+                hosted.disk_full.record_in_sync(now);
+            }
             due.extend(hosted.disk_full.take_retry(now, spare).then_some(*shard));
         }
         for shard in due {

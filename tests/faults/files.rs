@@ -125,7 +125,8 @@ fn a_lock_request_that_is_aborted_without_a_quorum_leaves_no_lock() {
             (cluster.request(1, "GET /v1/files/alice/lock", b"").status == 200).then_some(())
         });
         let _frozen = [2, 3].map(|node| cluster.freeze(node));
-        println!("{}", call.join().unwrap().text());
+        let response = call.join().unwrap();
+        assert_ne!(response.header("faasm-result"), "0", "locking should fail without a quorum");
     });
     // On this node, the earlier request is committed first.
     wait_for("the lock is free", WAIT_TIMEOUT, || {

@@ -4,6 +4,7 @@
 use std::path::Path;
 use std::process::Command;
 
+use faasm::api::calls::{SchedulesView, SubmittedView};
 use faasm_harness::isolated;
 
 use super::*;
@@ -166,4 +167,28 @@ fn a_durable_call_that_ends_on_a_full_disk_completes_when_space_is_freed() {
     drop(filler);
     assert_eq!(cluster.record(1, &call, "20s").result, Some(0));
     assert_eq!(cluster.request(1, &format!("GET /v1/calls/{call}/output"), b"").text(), "3000");
+}
+
+#[test]
+fn a_schedule_gets_its_last_result_when_space_is_freed() {
+    let setup = r#"mount -t tmpfs -o size=96m none "$DIR" && export TMPDIR="$DIR""#;
+    let Some(disk) = isolated(&["--map-root-user", "--mount"], setup) else { return };
+    let cluster =
+        Processes::with_options(1, "state.reserve_bytes = '64MiB'\nblobs.reserve_bytes = '1MiB'");
+    cluster.must_upload(1, "sleep", "");
+    cluster.run_ok(&["schedule", "add", "s", "@yearly", "alice/sleep", "--input", "3000"]);
+    let run: SubmittedView = cluster.request(1, "POST /v1/schedules/alice/s/run", b"").json();
+    cluster.running(1, &run.call);
+    // A small outcome may use the reserve, but a schedule may not.
+    let filler = tempfile::tempfile_in(&disk).unwrap();
+    let flags = rustix::fs::FallocateFlags::empty();
+    rustix::fs::fallocate(&filler, flags, 0, free(&disk) - 48 * MIB).unwrap();
+    let last_run = || {
+        let mut listed: SchedulesView = cluster.request(1, "GET /v1/schedules", b"").json();
+        listed.schedules.remove(0).last_run
+    };
+    assert_eq!(cluster.record(1, &run.call, "20s").result, Some(0));
+    assert_eq!(last_run(), None);
+    drop(filler);
+    assert_eq!(wait_for("the result is stored", WAIT_TIMEOUT, last_run).result, Some(0));
 }

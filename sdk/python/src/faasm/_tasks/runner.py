@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from .target import Target
     from .variables import ModuleVariables
 
-# A label has at most 128 bytes, and a character at most 4.
+# A character has at most 4 bytes, so a label with its prefix stays well below the limit of 256.
 _LABEL_CHARACTERS = 28
 # In a chain of tasks that start early, the delays of their polling add up.
 _MAX_PROMISE_DEPTH = 3
