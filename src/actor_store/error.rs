@@ -8,6 +8,9 @@ use faasm_types::id::FunctionKey;
 use faasm_wire::actors::ActorId;
 use faasm_wire::state::OpRejection;
 
+/// Starts the errors for a lack of space. Other nodes recognize them by it, so it must not change.
+const NO_SPACE_PREFIX: &str = "failed to store the actor: ";
+
 /// A write that fails has changed nothing, unless the error is [`Self::Indeterminate`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ActorStoreError {
@@ -19,9 +22,9 @@ pub enum ActorStoreError {
     Indeterminate(String),
     #[error("the state of actors is unavailable: {0}")]
     Unavailable(String),
-    #[error("failed to store the actor: {0}")]
+    #[error("{prefix}{0}", prefix = NO_SPACE_PREFIX)]
     Quota(String),
-    #[error("failed to store the actor: the disks of its replicas are full")]
+    #[error("{prefix}the disks of its replicas are full", prefix = NO_SPACE_PREFIX)]
     DiskFull,
     #[error("function {0} not found")]
     NoFunction(FunctionKey),
@@ -39,6 +42,12 @@ pub enum ActorStoreError {
 }
 
 impl ActorStoreError {
+    /// Whether `error` was [`Self::Quota`] or [`Self::DiskFull`]. Its code is not enough, because
+    /// a damaged actor or the committed failure of a turn can have the same.
+    pub fn is_out_of_space(error: &CallError) -> bool {
+        matches!(error.code, Errno::Quota | Errno::Io) && error.detail.starts_with(NO_SPACE_PREFIX)
+    }
+
     pub fn code(&self) -> Errno {
         match self {
             Self::Conflict => Errno::Again,

@@ -31,6 +31,8 @@ pub use self::event::{
     ActivationEffect, ActivationEvent, ActorEffect, ActorEvent, ActorWrite, StopReason,
     StoredChange, WriteFailure, WriteReceipt,
 };
-pub use self::message::{ActorPost, ActorReply, Mail, OutgoingMessage, TurnChanges, is_transient};
+pub use self::message::{
+    ActorPost, ActorReply, Mail, MessageWaiter, OutgoingMessage, TurnChanges, is_transient,
+};
 pub use self::node::ActorNode;
 pub use self::view::{ActorLimits, ClusterContext, PROBE_DELAY, TICK};

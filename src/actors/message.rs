@@ -8,11 +8,23 @@ use faasm_wire::actors::{
 };
 use faasm_wire::calls::CallTimes;
 
+/// Who awaits a message, which matters when its actor cannot be stored.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub enum MessageWaiter {
+    /// A call or an activation, whose earlier one-way messages it must not overtake.
+    Guest,
+    /// A client or the runtime. The message is ordered only if it has a sequence.
+    Client,
+    /// Its sender was told that it was accepted: it is a one-way message or a durable call.
+    Nobody,
+}
+
 #[derive(Debug, Clone)]
 pub struct OutgoingMessage {
     pub function: FunctionKey,
     pub target: ActorTarget,
     pub context: MessageContext,
+    pub waiter: MessageWaiter,
     /// Applies if the message creates the actor.
     pub reservation: ActorReservation,
     pub input: Bytes,

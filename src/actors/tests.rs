@@ -12,7 +12,8 @@ use crate::ActivationEffect::{Cancel, Committed, Notify, RunTurn, Write};
 use crate::ActorEffect::{Activation, Complete};
 use crate::{
     ActivationEvent, ActorEffect, ActorEvent, ActorLimits, ActorNode, ActorReply, ActorWrite,
-    ClusterContext, Mail, OutgoingMessage, StoredChange, TurnChanges, WriteFailure, WriteReceipt,
+    ClusterContext, Mail, MessageWaiter, OutgoingMessage, StoredChange, TurnChanges, WriteFailure,
+    WriteReceipt,
 };
 
 const ME: NodeId = NodeId(1);
@@ -126,6 +127,7 @@ impl Fixture {
             function: actor().function,
             target: ActorTarget::new(actor().key),
             context: MessageContext { call: CallId(call), trace: 0 },
+            waiter: MessageWaiter::Guest,
             reservation: Default::default(),
             input: Bytes::new(),
         }))

@@ -258,6 +258,7 @@ impl Activation {
             PendingWrite::Reset | PendingWrite::Claim => self.abort(error, step),
             PendingWrite::Commit(batch) | PendingWrite::Last(_, batch) => {
                 // The instance is ahead of the store. Outboxes resend their messages to the next.
+                // Only its sender knows whether any other message is awaited or must be retried.
                 let ids = batch.replies.into_iter().map(|(id, _)| id);
                 for id in ids.filter(|id| !matches!(id.sender, SenderId::Outbox(_))) {
                     self.mailbox.reply(id, error.clone().into(), step);

@@ -20,19 +20,21 @@ use self::route::{Route, RouteIndex};
 pub(crate) use self::stream::Abandonment;
 use self::stream::PendingMessage;
 use crate::event::ActorEffect;
-use crate::message::{ActorPost, ActorReply, OutgoingMessage};
+use crate::message::{ActorPost, ActorReply, MessageWaiter, OutgoingMessage};
 use crate::step::Step;
 
 pub(crate) struct Router {
     sender: SenderId,
+    /// Sends unordered messages while `sender` waits for space, which they may be meant to free.
+    bypass_sender: SenderId,
     routes: BTreeMap<ActorId, Route>,
     index: RouteIndex,
 }
 
 impl Router {
     pub fn new(sender: u128) -> Self {
-        let sender = SenderId::Node(sender);
-        Self { sender, routes: BTreeMap::new(), index: RouteIndex::default() }
+        let (sender, bypass_sender) = (SenderId::Node(sender), SenderId::Node(!sender));
+        Self { sender, bypass_sender, routes: BTreeMap::new(), index: RouteIndex::default() }
     }
 
     pub fn is_empty(&self) -> bool {
@@ -41,10 +43,14 @@ impl Router {
     }
 
     pub fn submit(&mut self, message: OutgoingMessage, step: &mut Step) {
-        let OutgoingMessage { function, target, context, reservation, input } = message;
+        let OutgoingMessage { function, target, context, waiter, reservation, input } = message;
         let (call, serial) = (context.call, self.index.next_serial());
+        let actor = ActorId { function, key: target.key };
+        let bypasses = waiter == MessageWaiter::Client
+            && self.routes.get(&actor).is_some_and(|route| route.is_blocked(self.sender));
         let (sender, number, ack) = match target.sequence {
             Some(it) => (SenderId::Client(it.sender), it.number, it.ack),
+            None if bypasses => (self.bypass_sender, serial, 0),
             None => (self.sender, serial, 0),
         };
         if number <= ack {
@@ -56,9 +62,10 @@ impl Router {
         let envelope = MessageEnvelope { id, after: 0, ack, kind, generation, context };
         let creates = kind == MessageKind::Call && !target.must_exist && generation.is_none();
         let create = creates.then_some(reservation);
-        let actor = ActorId { function, key: target.key };
         self.index.calls.insert(call, (actor.clone(), id));
-        self.enqueue(actor, PendingMessage::new(envelope, input, call, serial, create), step);
+        let mut message = PendingMessage::new(envelope, input, call, serial, create);
+        message.is_unawaited = waiter == MessageWaiter::Nobody;
+        self.enqueue(actor, message, step);
     }
 
     pub fn post(&mut self, activation: CallId, id: MessageId, post: ActorPost, step: &mut Step) {

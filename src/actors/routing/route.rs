@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
+use faasm_actor_store::ActorStoreError;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, NodeId};
 use faasm_wire::actors::{
@@ -124,6 +125,10 @@ impl Route {
         self.state
     }
 
+    pub fn is_blocked(&self, sender: SenderId) -> bool {
+        self.streams.get(&sender).is_some_and(MessageStream::is_blocked)
+    }
+
     pub fn enqueue(&mut self, message: PendingMessage, step: &mut Step) {
         if self.streams.is_empty() {
             self.heard_ms = step.now_ms;
@@ -156,7 +161,7 @@ impl Route {
 
     fn locate_if_due(&mut self, step: &mut Step) {
         if matches!(self.state, RouteState::Unknown { retry_ms } if retry_ms <= step.now_ms)
-            && self.streams.values().any(|stream| stream.first().is_some())
+            && self.streams.values().any(|it| it.first().is_some() && !it.is_backing_off(step))
         {
             self.state = RouteState::Locating;
             self.attempts = self.attempts.saturating_add(1);
@@ -228,15 +233,18 @@ impl Route {
                     "the actor may have handled the message, but failed to start again: {}",
                     error.detail
                 );
-                let indeterminate = self.take(|it| !it.is_post() && it.may_have_run());
+                let is_out_of_space = ActorStoreError::is_out_of_space(&error);
+                let is_kept =
+                    |it: &PendingMessage| it.is_post() || (is_out_of_space && it.waits_for_space());
+                let indeterminate = self.take(|it| !is_kept(it) && it.may_have_run());
                 index.fail(indeterminate, &CallError::new(Errno::Unavailable, detail), step);
-                index.fail(self.take(|it| !it.is_post()), &error, step);
+                index.fail(self.take(|it| !is_kept(it)), &error, step);
                 self.pause_after_failure(step);
             }
         }
     }
 
-    /// Only the messages of outboxes are left, which have no caller that could retry them.
+    /// The remaining messages have no caller that could retry them.
     fn pause_after_failure(&mut self, step: &Step) {
         self.attempts = 0;
         self.state = RouteState::Unknown { retry_ms: step.now_ms + FAILED_START_DELAY_MS };
@@ -264,8 +272,12 @@ impl Route {
             self.streams.values_mut().for_each(MessageStream::rewind);
         }
         index.activations.insert(new.activation, self.actor.clone());
+        // A retry is likely to end this activation too, so awaited messages go first.
+        let is_blocked = self.streams.values().any(MessageStream::is_blocked);
         let mut streams: Vec<_> = self.streams.values_mut().collect();
-        streams.sort_by_key(|stream| stream.first().map(|message| message.serial));
+        streams.sort_by_cached_key(|stream| {
+            (is_blocked && !stream.is_awaited(), stream.first().map(|message| message.serial))
+        });
         streams.into_iter().for_each(|stream| stream.flush(Some(new), step));
     }
 
@@ -291,7 +303,15 @@ impl Route {
         let Some(stream) = self.streams.get_mut(&sender) else { return };
         match response {
             Reply(id, head) => {
-                let Some(message) = stream.on_reply(id.number) else { return };
+                if let Err(error) = &head.result
+                    && ActorStoreError::is_out_of_space(error)
+                    && stream.waits_for_space(id.number)
+                {
+                    let successors = stream.on_out_of_space(id.number, step);
+                    let detail = format!("an earlier one-way message is waiting: {}", error.detail);
+                    return index.fail(successors, &CallError::new(error.code, detail), step);
+                }
+                let Some(message) = stream.on_reply(id.number, step) else { return };
                 self.attempts = 0;
                 let served_by = self.location.map(|it| (it.owner.node, it.generation));
                 index.complete(message, ActorReply::from_wire(head, body), served_by, step);

@@ -26,6 +26,10 @@ const MAX_POLLED: usize = 8_192;
 const GAP_TIMEOUT_MS: u64 = 1_000;
 /// How long a cancellation is retried. This outlasts a failover.
 const TOMBSTONE_MS: u64 = 30_000;
+/// The backoff after a commit has found no space. Each attempt restarts the actor and runs its
+/// handler again.
+const MIN_SPACE_BACKOFF_MS: u64 = 250;
+const MAX_SPACE_BACKOFF_MS: u64 = 16_000;
 
 /// An exponential backoff, from no delay up to 320 ms.
 pub(super) fn retry_delay_ms(failures: u32) -> u64 {
@@ -48,6 +52,8 @@ pub(super) struct PendingMessage {
     pub serial: u64,
     /// Set if it may create the actor.
     pub create: Option<ActorReservation>,
+    /// Whether it was submitted by a sender that does not await its outcome.
+    pub is_unawaited: bool,
     /// The number of its deliveries that were not rejected.
     deliveries: u32,
     first_gap_ms: Option<u64>,
@@ -68,6 +74,7 @@ impl PendingMessage {
             waiters: vec![waiter],
             serial,
             create,
+            is_unawaited: false,
             deliveries: 0,
             first_gap_ms: None,
             abandoned_ms: 0,
@@ -76,6 +83,11 @@ impl PendingMessage {
 
     pub fn is_post(&self) -> bool {
         matches!(self.envelope.id.sender, SenderId::Outbox(_))
+    }
+
+    /// Whether it is retried, until its call ends, if there is no space to store its actor.
+    pub fn waits_for_space(&self) -> bool {
+        self.is_unawaited && self.envelope.kind == MessageKind::Call
     }
 
     pub fn may_have_run(&self) -> bool {
@@ -96,6 +108,10 @@ pub(super) struct MessageStream {
     /// The number of pauses since the last admission.
     pauses: u32,
     resume_ms: u64,
+    /// The last backoff for a lack of space, or 0 if a retry has been answered since.
+    space_backoff_ms: u64,
+    /// When that backoff ends. Unlike `resume_ms`, it also applies to a new activation.
+    space_retry_ms: u64,
     poll_ms: u64,
     is_polling: bool,
     /// A client's highest acknowledgement, or another sender's highest number.
@@ -113,6 +129,8 @@ impl MessageStream {
             window: WINDOW,
             pauses: 0,
             resume_ms: 0,
+            space_backoff_ms: 0,
+            space_retry_ms: 0,
             poll_ms: step.now_ms + POLL_INTERVAL_MS,
             is_polling: false,
             ack_limit: 0,
@@ -128,6 +146,34 @@ impl MessageStream {
         self.pending.values().next().map(Box::as_ref)
     }
 
+    /// Whether it is retrying a message for which there was no space.
+    pub fn is_blocked(&self) -> bool {
+        self.space_backoff_ms > 0
+    }
+
+    pub fn is_backing_off(&self, step: &Step) -> bool {
+        step.now_ms < self.space_retry_ms
+    }
+
+    pub fn is_awaited(&self) -> bool {
+        self.pending.values().any(|it| !it.is_unawaited && !it.is_post())
+    }
+
+    pub fn waits_for_space(&self, number: u64) -> bool {
+        self.pending.get(&number).is_some_and(|it| it.waits_for_space())
+    }
+
+    /// Schedules the retry of a message whose commit was rejected. Returns the later ones that
+    /// must neither wait nor overtake it. They have not applied, since commits are in order.
+    pub fn on_out_of_space(&mut self, number: u64, step: &Step) -> Vec<PendingMessage> {
+        if !self.is_backing_off(step) {
+            self.space_backoff_ms =
+                (2 * self.space_backoff_ms).clamp(MIN_SPACE_BACKOFF_MS, MAX_SPACE_BACKOFF_MS);
+            self.space_retry_ms = step.now_ms + self.space_backoff_ms;
+        }
+        self.take(|it| it.envelope.id.number > number && !it.waits_for_space())
+    }
+
     fn ack(&self) -> u64 {
         match self.pending.keys().next() {
             Some(first) if !self.is_client() => first.saturating_sub(1),
@@ -141,7 +187,12 @@ impl MessageStream {
             true => (id.number - 1, self.ack_limit.max(ack)),
             false => (self.pending.keys().next_back().copied().unwrap_or(0), id.number),
         };
+        if !message.is_unawaited {
+            // Its caller needs an outcome now, and there may be space again.
+            self.space_retry_ms = 0;
+        }
         if let Some(original) = self.pending.get_mut(&id.number) {
+            original.is_unawaited |= message.is_unawaited;
             original.waiters.extend(message.waiters);
             if kind == MessageKind::Tombstone {
                 self.cancel(id.number);
@@ -223,10 +274,13 @@ impl MessageStream {
         }
     }
 
-    pub fn on_reply(&mut self, number: u64) -> Option<PendingMessage> {
+    pub fn on_reply(&mut self, number: u64, step: &Step) -> Option<PendingMessage> {
         self.on_admitted(number);
         // The mailbox has capacity again.
         self.resume_ms = 0;
+        if self.is_blocked() && !self.is_backing_off(step) && self.waits_for_space(number) {
+            self.space_backoff_ms = 0;
+        }
         self.remove(number)
     }
 
@@ -264,7 +318,8 @@ impl MessageStream {
 
     /// Sends what the window allows.
     pub fn flush(&mut self, location: Option<ActorLocation>, step: &mut Step) {
-        let Some(to) = location.filter(|_| self.resume_ms <= step.now_ms) else { return };
+        let is_due = self.resume_ms <= step.now_ms && !self.is_backing_off(step);
+        let Some(to) = location.filter(|_| is_due) else { return };
         let ack = self.ack();
         while self.in_flight.len() < self.window && self.in_flight_bytes < WINDOW_BYTES {
             let Some(number) = self.unsent.pop_first() else { return };

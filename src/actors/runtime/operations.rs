@@ -106,7 +106,11 @@ impl ActivationState {
         let ActorWrite { schedule_wake_ms, header, change } = write;
         let (store, actor) = (&self.shell.store, &self.instance.actor);
         if let Some(at_ms) = schedule_wake_ms {
-            self.shell.schedule_wake(actor, at_ms).await.map_err(write_failure)?;
+            self.shell.schedule_wake(actor, at_ms).await.map_err(|error| match error.code {
+                Errno::Quota => WriteFailure::from(ActorStoreError::Quota(error.detail)),
+                Errno::Full => WriteFailure::from(ActorStoreError::DiskFull),
+                _ => write_failure(error),
+            })?;
         }
         let written = match change {
             StoredChange::Claim => {

@@ -17,7 +17,7 @@ use faasm_net::Net;
 use faasm_records::Invoker;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, FunctionKey, Name, NodeId};
-use faasm_wire::actors::{ActorId, ActorReservation, MessageContext};
+use faasm_wire::actors::{ActorId, ActorReservation, MessageContext, MessageKind};
 use futures_util::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
 use ractor::ActorCell;
@@ -32,7 +32,7 @@ use super::transport::SendQueues;
 use super::view::ShellView;
 use crate::{
     ActivationEffect, ActorEffect, ActorEvent, ActorLimits, ActorNode, ActorReply, ClusterContext,
-    OutgoingMessage, StopReason,
+    MessageWaiter, OutgoingMessage, StopReason,
 };
 
 /// Guests can cause warnings, and must not flood the node's log.
@@ -229,6 +229,21 @@ impl ActorShell {
     }
 }
 
+fn waiter_of(live: &LiveCall) -> MessageWaiter {
+    let spec = &live.spec;
+    let message = spec.role.message().expect("the call is a message");
+    let is_root = spec.tree.root == spec.call;
+    let is_durable = is_root && spec.tree.fencing_token > 0;
+    // The coordinator of a wake-up awaits it, and repeats it after any failure.
+    if message.is_one_way || (is_durable && message.target.kind == MessageKind::Call) {
+        MessageWaiter::Nobody
+    } else if is_root {
+        MessageWaiter::Client
+    } else {
+        MessageWaiter::Guest
+    }
+}
+
 impl ActorPort for ActorShell {
     fn submit(self: Arc<Self>, live: Arc<LiveCall>) {
         let spec = &live.spec;
@@ -236,6 +251,7 @@ impl ActorPort for ActorShell {
             function: spec.key.clone(),
             target: spec.role.target().expect("the call is a message").clone(),
             context: MessageContext { call: spec.call, trace: spec.tree.trace },
+            waiter: waiter_of(&live),
             reservation: spec.actor_reservation(),
             input: spec.input.clone(),
         });

@@ -4,7 +4,7 @@
 use faasm_calls::live::LiveCall;
 use faasm_records::{UnawaitedTurn, is_worth_recording};
 use faasm_types::id::{CallId, NodeId};
-use faasm_wire::actors::{MessageContext, SenderId};
+use faasm_wire::actors::{ActorId, MessageContext, SenderId};
 
 use super::instance::{ActorInstance, OpenMessage};
 use super::shell::ActorShell;
@@ -36,6 +36,10 @@ impl ActorShell {
     pub fn record_if_one_way(&self, message: &LiveCall, reply: &ActorReply, node: Option<NodeId>) {
         let spec = &message.spec;
         let is_one_way = spec.role.message().is_some_and(|message| message.is_one_way);
+        if is_one_way && let (Some(target), Err(error)) = (spec.role.target(), &reply.result) {
+            let actor = ActorId { function: spec.key.clone(), key: target.key.clone() };
+            self.warn(&actor, "handle a one-way message", error);
+        }
         if is_one_way && is_worth_recording(&reply.result, &reply.log) {
             self.invoker.record_turn(UnawaitedTurn {
                 function: &spec.key,

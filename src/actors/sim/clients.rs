@@ -11,7 +11,7 @@ use faasm_wire::actors::{
 
 use super::guests::{decode_memory, encode_memory};
 use super::world::{NODES, World};
-use crate::{ActorEvent, ActorReply, OutgoingMessage};
+use crate::{ActorEvent, ActorReply, MessageWaiter, OutgoingMessage};
 
 /// An actor is volatile if its key starts with `v`, and may be deleted if it ends with `x`. `dsx` is
 /// deleted only by itself, and only `v2` has threads.
@@ -58,6 +58,7 @@ pub struct SimMessage {
     pub source: Source,
     pub actor: ActorId,
     pub action: Action,
+    pub waiter: MessageWaiter,
     number: u64,
     pub is_cancelled: bool,
     /// Whether its sender's node has crashed, which ends that sender's order.
@@ -75,6 +76,11 @@ pub struct Workload {
     streams: BTreeMap<(Source, ActorId), Vec<usize>>,
     pub save_hook_traps: bool,
     pub quota_exhausted_until: u64,
+    /// Rejects claims as well as commits.
+    pub is_disk_full: bool,
+    /// The token of a message whose changes exceed the quota.
+    pub oversized: Option<u64>,
+    pub rejected_writes: usize,
 }
 
 impl World {
@@ -87,6 +93,7 @@ impl World {
             source,
             actor,
             action,
+            waiter: MessageWaiter::Guest,
             number,
             is_cancelled: false,
             is_orphaned: false,
@@ -146,6 +153,7 @@ impl World {
             function: message.actor.function.clone(),
             target,
             context: MessageContext { call, trace: 0 },
+            waiter: message.waiter,
             reservation: ActorReservation::default(),
             input: encode_memory(&[token as u64]),
         };

@@ -8,6 +8,7 @@ use faasm_wire::actors::{ActorId, ActorMode};
 use super::clients::{Action, SimMessage, Source, actor, is_deletable, mode_of};
 use super::guests::FOLLOW_UP;
 use super::world::World;
+use crate::MessageWaiter;
 
 /// How long a healed cluster may take to answer everything and to hibernate all actors.
 const SETTLE_SECONDS: u64 = 150;
@@ -50,7 +51,9 @@ impl World {
             assert_eq!(message.actor, shell.actor);
             let later = shell.memory.iter().filter(|it| **it > token);
             let mut later = later.filter_map(|it| messages.get(*it as usize));
-            let is_overtaken = !message.is_orphaned && later.any(|it| it.source == message.source);
+            let is_overtaken = !message.is_orphaned
+                && later
+                    .any(|it| it.source == message.source && it.waiter != MessageWaiter::Client);
             assert!(!is_overtaken, "{message:?} is out of order");
         }
         if mode_of(&shell.actor) == ActorMode::Volatile {
@@ -90,7 +93,10 @@ impl World {
             Errno::HostLost => is_volatile,
             Errno::NoEnt => is_deletable(&message.actor) || is_control,
             Errno::Cancelled => message.is_cancelled,
-            Errno::Quota => self.workload.quota_exhausted_until > 0,
+            Errno::Quota => {
+                self.workload.quota_exhausted_until > 0 || self.workload.oversized.is_some()
+            }
+            Errno::Io => self.workload.is_disk_full,
             Errno::DeadLk => matches!(message.action, Action::Ask(_)),
             Errno::Stale => matches!(message.action, Action::AddToExisting(Some(_))),
             _ => false,

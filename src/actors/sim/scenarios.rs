@@ -7,7 +7,7 @@ use faasm_types::id::NodeId;
 use super::clients::{Action, Source, actor};
 use super::guests::FOLLOW_UP;
 use super::world::{LEASE_MS, NODES, PlantedBug, World};
-use crate::ActorEvent;
+use crate::{ActorEvent, MessageWaiter};
 
 const SENDER: Source = Source::Node(NODES[0]);
 
@@ -40,6 +40,13 @@ impl World {
         actions: [Action; N],
     ) -> [Result<u64, Errno>; N] {
         actions.map(|action| self.send(SENDER, key, action)).map(|token| self.outcome(token))
+    }
+
+    fn add_for(&mut self, waiter: MessageWaiter, source: Source) -> usize {
+        let token = self.create(source, &actor("d1"), Action::Add);
+        self.workload.messages[token].waiter = waiter;
+        self.submit(token);
+        token
     }
 
     fn owner(&self, key: &str) -> Option<NodeId> {
@@ -234,4 +241,56 @@ fn a_long_wait_for_a_busy_actor_is_no_deadlock() {
     world.run_for(100);
     assert_eq!(world.call("d1", Action::Ask(&["v1", "d2"])), Ok(0));
     assert_eq!(world.errors(), []);
+}
+
+#[test]
+fn unawaited_messages_outlast_an_exhausted_quota_in_order_and_with_backoff() {
+    for source in [SENDER, Source::Client(0)] {
+        let mut world = cluster();
+        world.workload.quota_exhausted_until = world.now + 30_000;
+        let tokens = [MessageWaiter::Nobody; 3].map(|waiter| world.add_for(waiter, source));
+        assert_eq!(tokens.map(|it| world.outcome(it)), [Ok(0), Ok(1), Ok(2)]);
+        assert!(world.workload.rejected_writes < 10, "the retries should back off");
+        world.settle();
+    }
+}
+
+#[test]
+fn an_unawaited_message_outlasts_a_full_disk_that_also_rejects_claims() {
+    let mut world = cluster();
+    assert_eq!(world.call("d1", Action::Add), Ok(0));
+    world.workload.is_disk_full = true;
+    let post = world.add_for(MessageWaiter::Nobody, SENDER);
+    world.run_for(10_000);
+    assert_eq!(world.call("d1", Action::Add), Err(Errno::Io));
+    world.workload.is_disk_full = false;
+    assert_eq!(world.outcome(post), Ok(1));
+    world.settle();
+}
+
+#[test]
+fn an_unawaited_message_that_exceeds_the_quota_delays_no_caller() {
+    let mut world = cluster();
+    let post = world.add_for(MessageWaiter::Nobody, SENDER);
+    world.workload.oversized = Some(post as u64);
+    world.run_for(20_000);
+    let started_ms = world.now;
+    assert_eq!(world.call("d1", Action::Add), Err(Errno::Quota));
+    let request = world.add_for(MessageWaiter::Client, SENDER);
+    assert_eq!(world.outcome(request), Ok(0));
+    assert!(world.now < started_ms + 3_000, "callers should not wait for the backoff");
+    world.workload.oversized = None;
+    assert_eq!(world.outcome(post), Ok(1));
+    world.settle();
+}
+
+#[test]
+fn an_unawaited_message_is_retried_only_until_its_call_is_aborted() {
+    let mut world = cluster();
+    world.workload.quota_exhausted_until = u64::MAX;
+    let post = world.add_for(MessageWaiter::Nobody, SENDER);
+    world.run_for(5_000);
+    assert_eq!(world.workload.messages[post].outcome, None);
+    world.cancel(post);
+    world.settle();
 }

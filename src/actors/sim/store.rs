@@ -1,6 +1,7 @@
 //! A linearizable store with conditional writes, whose responses can be late or lost.
 
 use bytes::Bytes;
+use faasm_actor_store::ActorStoreError;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::CallId;
 use faasm_wire::actors::{ActorHeader, ActorId, ActorMode};
@@ -66,8 +67,16 @@ impl World {
                 world.respond(id, rejected(Errno::Failed));
             });
         }
-        if (captures || is_commit) && self.workload.quota_exhausted_until > self.now {
-            return self.respond(id, rejected(Errno::Quota));
+        let exceeds_quota = self.workload.quota_exhausted_until > self.now
+            || self.workload.oversized.is_some_and(|token| shell.memory.contains(&token));
+        if self.workload.is_disk_full || ((captures || is_commit) && exceeds_quota) {
+            let error = match self.workload.is_disk_full {
+                true => ActorStoreError::DiskFull,
+                false => ActorStoreError::Quota("injected".into()),
+            };
+            self.workload.rejected_writes += 1;
+            let failure = WriteFailure::Rejected(error.into());
+            return self.respond(id, ActivationEvent::Written(Err(failure)));
         }
         if let (Some(owner), StoredChange::Claim) = (write.header.owner, &write.change) {
             self.shell(id).claimed_by = Some(owner);
