@@ -79,6 +79,8 @@ const SHUTDOWN_IDLE_TIMEOUT: Duration = Duration::from_millis(100);
 const SHUTDOWN_CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long handshakes in progress have to complete after new connections are blocked.
 const SHUTDOWN_ACCEPT_TIMEOUT: Duration = Duration::from_millis(100);
+/// A loopback handshake has no network delay, so none is in progress after this long a pause.
+const SHUTDOWN_LOOPBACK_PAUSE: Duration = Duration::from_millis(10);
 /// How long sending the error responses to aborted requests may take.
 const SHUTDOWN_ABORT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Backoff after a failed accept, which nearly always means that file descriptors are exhausted.
@@ -247,7 +249,10 @@ impl<S: HttpService> ConnectionAcceptor<S> {
             tracing::debug!(%error, "failed to block new connections; some may be reset");
         }
         let deadline = Instant::now() + SHUTDOWN_ACCEPT_TIMEOUT;
-        while let Ok(accepted) = tokio::time::timeout_at(deadline, listener.accept()).await {
+        let is_loopback = listener.local_addr().is_ok_and(|local| local.ip().is_loopback());
+        let pause = if is_loopback { SHUTDOWN_LOOPBACK_PAUSE } else { SHUTDOWN_ACCEPT_TIMEOUT };
+        let next_deadline = || deadline.min(Instant::now() + pause);
+        while let Ok(accepted) = tokio::time::timeout_at(next_deadline(), listener.accept()).await {
             self.handle_accepted(accepted, &mut open).await;
         }
         drop(listener);
