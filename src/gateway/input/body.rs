@@ -23,6 +23,9 @@ pub const TRANSFER_GRACE_PERIOD: Duration = Duration::from_secs(10);
 const MIN_TRANSFER_RATE: u64 = 64 << 10;
 /// Maximum bytes preallocated for a body, because its declared length may be false.
 const MAX_PREALLOCATION: usize = 1 << 20;
+/// A full buffer grows by this factor, up to the declared length. Each step copies it into new
+/// pages, whereas unused capacity is never touched.
+const GROWTH_FACTOR: usize = 8;
 
 /// The memory budget for the bodies of all requests. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -155,6 +158,9 @@ pub async fn read(
         if rest.is_empty() {
             rest.reserve(declared_len.min(MAX_PREALLOCATION).max(first.len() + data.len()));
             rest.extend_from_slice(&std::mem::take(&mut first));
+        } else if reservation.bytes > rest.capacity() {
+            let capacity = declared_len.min(rest.len().saturating_mul(GROWTH_FACTOR));
+            rest.reserve(capacity.saturating_sub(rest.len()));
         }
         rest.extend_from_slice(&data);
     }
