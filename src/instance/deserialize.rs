@@ -41,9 +41,27 @@ impl TrustedArtifact {
     }
 }
 
+/// Loads a module's code into another engine.
+pub fn copy_module(module: &Module, engine: &Engine) -> wasmtime::Result<Module> {
+    let code = module.serialize()?;
+    // SAFETY: the bytes come straight from `serialize`, and wasmtime rejects them if the engines
+    // are incompatible. Test: `a_copied_module_runs_in_the_other_engine`.
+    unsafe { Module::deserialize(engine, code) }
+}
+
 #[cfg(test)]
 mod tests {
+    use wasmtime::{Instance, Store};
+
     use super::*;
+
+    #[test]
+    fn a_copied_module_runs_in_the_other_engine() {
+        let (first, second) = (Engine::default(), Engine::default());
+        let module = Module::new(&first, "(module (func $run) (start $run))").unwrap();
+        let copy = copy_module(&module, &second).unwrap();
+        Instance::new(Store::new(&second, ()), &copy, &[]).unwrap();
+    }
 
     #[test]
     fn bytes_with_the_wrong_hash_are_not_trusted() {

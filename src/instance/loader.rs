@@ -20,7 +20,7 @@ use wasmtime::{Engine, Extern, Linker, Module, StoreContextMut};
 
 use super::artifact::{ArtifactDirectory, ArtifactFile};
 use super::cache::{LoadingCache, SharedLoad};
-use super::deserialize::TrustedArtifact;
+use super::deserialize::{TrustedArtifact, copy_module};
 use super::metrics::FunctionMetrics;
 use super::module::{ReadyModule, WarmModule, shared_memory};
 use super::state::InstanceState;
@@ -149,8 +149,7 @@ impl ModuleLoader {
         }
         let (this, module) = (self.clone(), module.clone());
         let copy = move || {
-            let code = TrustedArtifact::from_module(&module.module, false)
-                .and_then(|artifact| artifact.load(this.without_pool.engine()))
+            let code = copy_module(&module.module, this.without_pool.engine())
                 .map_err(|error| ModuleError::Unavailable(format!("{error:#}")))?;
             let copy = Arc::new(ReadyModule::new(&this.without_pool, &code)?);
             Ok(module.without_pool.get_or_init(|| copy).clone())
