@@ -157,6 +157,14 @@ impl ModuleLoader {
         self.control.spawn_blocking(copy).await.map_err(task_error)?
     }
 
+    /// Runs [`Self::without_pool`] in the background. A failure is left to the call that needs it.
+    pub fn preload_without_pool(self: &Arc<Self>, module: Arc<ReadyModule>) {
+        let this = self.clone();
+        self.control.spawn(async move {
+            let _best_effort = this.without_pool(&module).await;
+        });
+    }
+
     /// Hashes a large buffer without blocking a guest worker.
     pub async fn hash(&self, bytes: Bytes) -> wasmtime::Result<BlobHash> {
         Ok(self.control.spawn_blocking(move || BlobHash::of(&bytes)).await?)

@@ -72,7 +72,7 @@ pub struct ReadyModule {
     pub initial_pages: Option<InitialPages>,
     /// The same module in the warm pool, if it is eligible.
     pub warm: Option<WarmModule>,
-    /// The same module in the engine without a pool, once a call from a snapshot has needed it.
+    /// The same module in the engine without a pool, once a snapshot has needed it.
     pub without_pool: OnceLock<Arc<ReadyModule>>,
     /// Bytes of its code and data in memory.
     pub size: usize,

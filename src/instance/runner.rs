@@ -9,7 +9,7 @@ use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::BlobHash;
 use faasm_util::budget::ByteBudget;
 use faasm_util::clock::now_us;
-use faasm_wire::calls::CallTimes;
+use faasm_wire::calls::{CallEntry, CallTimes};
 use faasm_wire::function::FunctionEntry;
 use tokio::runtime::Handle;
 
@@ -165,6 +165,10 @@ impl InstanceRunner {
     ) -> Result<u8, CallError> {
         let has_checkpoints = AttachedRank::of(task).is_some_and(|rank| rank.pause.is_some());
         let (module, snapshot) = self.load(&task.call.entry, &*task.host, has_checkpoints).await?;
+        if task.call.start == CallEntry::Initialize {
+            // The first call from the new snapshot would otherwise wait for this.
+            self.modules.preload_without_pool(module.clone());
+        }
         task.control.set_started_us(now_us());
         task.host.on_started();
         let is_timed = self.metrics.started();
