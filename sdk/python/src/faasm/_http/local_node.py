@@ -64,14 +64,16 @@ class LocalNode:
 
     def stop(self) -> None:
         """Stops the node and waits for its exit."""
-        self.close_pipes()
         # A process that was forked by native code may still hold the pipe.
         self._process.terminate()
         try:
-            self._process.wait(STOP_TIMEOUT)
+            # This wakes when the node's stdout closes, whereas `wait` alone polls every 50 ms.
+            self._process.communicate(timeout=STOP_TIMEOUT)
         except subprocess.TimeoutExpired:
             self._process.kill()
             self._process.wait(STOP_TIMEOUT)
+        finally:
+            self.close_pipes()
 
 
 @contextlib.contextmanager
