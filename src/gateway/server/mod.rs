@@ -255,11 +255,20 @@ impl<S: HttpService> ConnectionAcceptor<S> {
         while let Ok(accepted) = tokio::time::timeout_at(next_deadline(), listener.accept()).await {
             self.handle_accepted(accepted, &mut open).await;
         }
-        drop(listener);
+        self.close(listener, &mut open).await;
         while open.serving.join_next().await.is_some() {
             self.shared.record_disconnect();
         }
         while open.rejecting.join_next().await.is_some() {}
+    }
+
+    /// Accepts what the reactor has not reported yet, because a stall can outlast the deadline.
+    async fn close(&self, listener: TcpListener, open: &mut OpenConnections) {
+        let Ok(listener) = listener.into_std() else { return };
+        for (stream, peer) in (0..self.limits.total).map_while(|_| listener.accept().ok()) {
+            let stream = stream.set_nonblocking(true).and_then(|()| TcpStream::from_std(stream));
+            self.handle_accepted(stream.map(|stream| (stream, peer)), open).await;
+        }
     }
 
     /// Serves an accepted connection, or rejects it if a limit is reached.

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use faasm_config::{AddressError, Host, HostPort, NodeAddress};
 use faasm_types::id::NodeId;
+use tokio::net::TcpSocket;
 
 use super::error::SetupError;
 
@@ -21,9 +22,15 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub fn wait_until_free(http: SocketAddr, quic: SocketAddr) {
     let taken =
         |bound: std::io::Result<()>| bound.is_err_and(|error| error.kind() == ErrorKind::AddrInUse);
-    wait_for_release(|| {
-        taken(TcpListener::bind(http).map(drop)) || taken(UdpSocket::bind(quic).map(drop))
-    });
+    wait_for_release(|| taken(probe_tcp(http)) || taken(UdpSocket::bind(quic).map(drop)));
+}
+
+/// Checks that a listener could bind `address`. It does not listen, because a client that
+/// connected meanwhile would be reset.
+pub fn probe_tcp(address: SocketAddr) -> std::io::Result<()> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)
 }
 
 /// Waits briefly for something that a killed node may still hold. Returns whether it was released.

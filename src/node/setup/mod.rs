@@ -23,6 +23,8 @@ pub use self::directory::NodeDirectory;
 pub use self::error::SetupError;
 pub use self::formation::{Formation, form};
 pub use self::join::{JoinArguments, MemberAccess, MemberClient, join};
-pub use self::listen::{ListenAddresses, NodeBindings, OtherNode, socket_address, wait_until_free};
+pub use self::listen::{
+    ListenAddresses, NodeBindings, OtherNode, probe_tcp, socket_address, wait_until_free,
+};
 pub use self::membership::Membership;
 pub(crate) use self::membership::track_peers;

@@ -2,11 +2,11 @@
 //! could be mistaken for the node.
 
 use std::io::ErrorKind;
-use std::net::{SocketAddr, TcpListener, UdpSocket};
+use std::net::{SocketAddr, UdpSocket};
 use std::path::Path;
 
 use faasm_config::NodeAddress;
-use faasm_node::setup::{socket_address, wait_until_free};
+use faasm_node::setup::{probe_tcp, socket_address, wait_until_free};
 use faasm_types::id::NodeId;
 
 use crate::exit::{CliError, CliResult};
@@ -18,10 +18,7 @@ const TCP_LISTEN: &str = "0A";
 pub fn check_free(node: &NodeAddress) -> CliResult<()> {
     let (http, quic) = (socket_address(&node.http)?, socket_address(&node.quic)?);
     wait_until_free(http, quic);
-    let bound = [
-        (http, "tcp", TcpListener::bind(http).map(drop)),
-        (quic, "udp", UdpSocket::bind(quic).map(drop)),
-    ];
+    let bound = [(http, "tcp", probe_tcp(http)), (quic, "udp", UdpSocket::bind(quic).map(drop))];
     for (address, table, bound) in bound {
         if bound.is_err_and(|error| error.kind() == ErrorKind::AddrInUse) {
             let who =
@@ -38,7 +35,7 @@ pub fn check_free(node: &NodeAddress) -> CliResult<()> {
 
 /// Like [`check_free`], for the address of a node's web listener, which can be changed.
 pub fn check_web_free(node: NodeId, address: SocketAddr) -> CliResult<()> {
-    if !TcpListener::bind(address).is_err_and(|error| error.kind() == ErrorKind::AddrInUse) {
+    if !probe_tcp(address).is_err_and(|error| error.kind() == ErrorKind::AddrInUse) {
         return Ok(());
     }
     let who = describe_holder(address, "tcp").unwrap_or_else(|| "another program".to_owned());
@@ -97,7 +94,23 @@ fn describe_node(words: &[String]) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use std::net::{TcpListener, TcpStream};
+
     use super::*;
+
+    #[test]
+    fn a_probe_accepts_no_connection() {
+        // No other test listens on this host, and it is not the client's source address.
+        let address = TcpListener::bind("127.0.0.77:0").unwrap().local_addr().unwrap();
+        let client = std::thread::spawn(move || {
+            let is_refused = |error: std::io::Error| error.kind() == ErrorKind::ConnectionRefused;
+            (0..20_000).all(|_| TcpStream::connect(address).is_err_and(is_refused))
+        });
+        while !client.is_finished() {
+            check_web_free(NodeId(1), address).unwrap();
+        }
+        assert!(client.join().unwrap(), "every connection should be refused");
+    }
 
     #[test]
     fn the_error_names_the_process_that_uses_the_address() {
