@@ -306,6 +306,7 @@ fn a_primary_without_a_quorum_rebuilds_a_replica_before_its_own_replay() {
         next = to.store.import(SHARD, &part).unwrap();
     }
     assert_eq!(to.store.import_finish(&[SHARD]).unwrap(), []);
+    to = to.restart();
     follow(&from, &to.store);
     from.store.apply(SHARD, from.last(), 0).unwrap();
     assert_same_values(&from.store, &to.store);
