@@ -210,7 +210,10 @@ impl CallAccounts {
     pub fn acquire_permit(&self, spec: &CallSpec) -> Result<Option<CallPermit>, CallError> {
         let user = &spec.user;
         if spec.role.target().is_some() {
-            let share = user.messages.share(1).ok_or_else(|| {
+            // Messages that wait for space must leave capacity for those that could free it.
+            let reserved = if spec.is_unawaited_message() { user.messages.limit() / 8 } else { 0 };
+            let limit = user.messages.limit() - reserved;
+            let share = user.messages.share_within(1, limit).ok_or_else(|| {
                 let detail = format!(
                     "user {} has too many messages in flight on this node; try again later",
                     user.name

@@ -7,7 +7,7 @@ use faasm_instance::{TaskOutcome, TerminationReason};
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{FunctionKey, NodeId};
 use faasm_util::clock::now_us;
-use faasm_wire::actors::{ActorReservation, ClientSequence};
+use faasm_wire::actors::{ActorReservation, ClientSequence, MessageKind};
 use faasm_wire::function::FunctionEntry;
 
 use super::Calls;
@@ -51,6 +51,15 @@ impl CallSpec {
     /// Whether it is an activation, or descends from one.
     pub(super) fn is_in_actor(&self) -> bool {
         self.role.activation().is_some() || self.ancestors.first() == Some(&self.tree.root)
+    }
+
+    /// Whether this is a message whose sender was told that it was accepted. A wake-up is not: its
+    /// coordinator awaits it, and repeats it after any failure.
+    pub fn is_unawaited_message(&self) -> bool {
+        let is_durable = self.tree.root == self.call && self.tree.fencing_token > 0;
+        self.role.message().is_some_and(|message| {
+            message.is_one_way || (is_durable && message.target.kind == MessageKind::Call)
+        })
     }
 
     /// What an actor reserves if this message creates it.

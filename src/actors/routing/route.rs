@@ -272,11 +272,13 @@ impl Route {
             self.streams.values_mut().for_each(MessageStream::rewind);
         }
         index.activations.insert(new.activation, self.actor.clone());
-        // A retry is likely to end this activation too, so awaited messages go first.
+        // A retry is likely to end this activation too, so awaited messages go first. The retries
+        // go last, and take turns.
         let is_blocked = self.streams.values().any(MessageStream::is_blocked);
         let mut streams: Vec<_> = self.streams.values_mut().collect();
         streams.sort_by_cached_key(|stream| {
-            (is_blocked && !stream.is_awaited(), stream.first().map(|message| message.serial))
+            let serial = stream.first().map(|message| message.serial);
+            (is_blocked && !stream.is_awaited(), stream.rejected_ms(), serial)
         });
         streams.into_iter().for_each(|stream| stream.flush(Some(new), step));
     }
@@ -308,6 +310,7 @@ impl Route {
                     && stream.waits_for_space(id.number)
                 {
                     let successors = stream.on_out_of_space(id.number, step);
+                    self.streams.values_mut().for_each(|stream| stream.postpone_retry(step));
                     let detail = format!("an earlier one-way message is waiting: {}", error.detail);
                     return index.fail(successors, &CallError::new(error.code, detail), step);
                 }

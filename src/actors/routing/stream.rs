@@ -30,6 +30,8 @@ const TOMBSTONE_MS: u64 = 30_000;
 /// handler again.
 const MIN_SPACE_BACKOFF_MS: u64 = 250;
 const MAX_SPACE_BACKOFF_MS: u64 = 16_000;
+/// The rejections of other senders must not hold back a message that would now fit for ever.
+const MAX_POSTPONEMENT_MS: u64 = 300_000;
 
 /// An exponential backoff, from no delay up to 320 ms.
 pub(super) fn retry_delay_ms(failures: u32) -> u64 {
@@ -112,6 +114,7 @@ pub(super) struct MessageStream {
     space_backoff_ms: u64,
     /// When that backoff ends. Unlike `resume_ms`, it also applies to a new activation.
     space_retry_ms: u64,
+    rejected_ms: u64,
     poll_ms: u64,
     is_polling: bool,
     /// A client's highest acknowledgement, or another sender's highest number.
@@ -131,6 +134,7 @@ impl MessageStream {
             resume_ms: 0,
             space_backoff_ms: 0,
             space_retry_ms: 0,
+            rejected_ms: 0,
             poll_ms: step.now_ms + POLL_INTERVAL_MS,
             is_polling: false,
             ack_limit: 0,
@@ -149,6 +153,20 @@ impl MessageStream {
     /// Whether it is retrying a message for which there was no space.
     pub fn is_blocked(&self) -> bool {
         self.space_backoff_ms > 0
+    }
+
+    /// When its commit was last rejected, if it is blocked.
+    pub fn rejected_ms(&self) -> Option<u64> {
+        self.is_blocked().then_some(self.rejected_ms)
+    }
+
+    /// Follows the rejection of any sender's commit, so that many blocked senders do not restart
+    /// the actor continuously.
+    pub fn postpone_retry(&mut self, step: &Step) {
+        if self.is_blocked() && !self.is_awaited() {
+            let latest_ms = self.rejected_ms + MAX_POSTPONEMENT_MS;
+            self.space_retry_ms = latest_ms.min(step.now_ms + self.space_backoff_ms);
+        }
     }
 
     pub fn is_backing_off(&self, step: &Step) -> bool {
@@ -171,6 +189,7 @@ impl MessageStream {
                 (2 * self.space_backoff_ms).clamp(MIN_SPACE_BACKOFF_MS, MAX_SPACE_BACKOFF_MS);
             self.space_retry_ms = step.now_ms + self.space_backoff_ms;
         }
+        self.rejected_ms = step.now_ms;
         self.take(|it| it.envelope.id.number > number && !it.waits_for_space())
     }
 

@@ -17,7 +17,7 @@ use faasm_net::Net;
 use faasm_records::Invoker;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, FunctionKey, Name, NodeId};
-use faasm_wire::actors::{ActorId, ActorReservation, MessageContext, MessageKind};
+use faasm_wire::actors::{ActorId, ActorReservation, MessageContext};
 use futures_util::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
 use ractor::ActorCell;
@@ -231,13 +231,9 @@ impl ActorShell {
 
 fn waiter_of(live: &LiveCall) -> MessageWaiter {
     let spec = &live.spec;
-    let message = spec.role.message().expect("the call is a message");
-    let is_root = spec.tree.root == spec.call;
-    let is_durable = is_root && spec.tree.fencing_token > 0;
-    // The coordinator of a wake-up awaits it, and repeats it after any failure.
-    if message.is_one_way || (is_durable && message.target.kind == MessageKind::Call) {
+    if spec.is_unawaited_message() {
         MessageWaiter::Nobody
-    } else if is_root {
+    } else if spec.tree.root == spec.call {
         MessageWaiter::Client
     } else {
         MessageWaiter::Guest
