@@ -145,7 +145,7 @@ impl Records {
 
     /// Cancels a call and its descendants. If the call had already completed, returns its record,
     /// and still cancels the descendants that are running.
-    pub async fn cancel(&self, call: CallId) -> Result<Option<CallRecord>, CallError> {
+    pub async fn cancel(self: &Arc<Self>, call: CallId) -> Result<Option<CallRecord>, CallError> {
         if self.cancel_here(call) {
             return Ok(None);
         }

@@ -123,7 +123,7 @@ impl Records {
     /// Fails a durable call that is not running, and stores the result in its schedule, if any.
     /// Returns `false` if a node has adopted the call meanwhile.
     pub(super) async fn fail_row(
-        &self,
+        self: &Arc<Self>,
         row: &CallRow,
         error: CallError,
     ) -> Result<bool, CallStoreError> {
@@ -138,8 +138,10 @@ impl Records {
         match self.rows.peek(row.call).await {
             Ok(Some((failed, spec))) if failed.code == result.code => {
                 let origin = StoredSpec::decode(&spec).ok().and_then(|(spec, _)| spec.scheduled_by);
-                if let Some(origin) = origin {
-                    record_result(self, &failed, &origin, result).await;
+                if let Some(origin) = origin
+                    && let Some(deferred) = record_result(self, &failed, &origin, result).await
+                {
+                    self.calls.node.spawn(deferred.store(self.clone()));
                 }
             }
             Ok(_) => {}

@@ -1,5 +1,7 @@
 //! Copies durable calls and schedules out of a cluster and into another, for backups.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::CallId;
@@ -113,7 +115,7 @@ impl Records {
     /// Creates the row of an exported call, which starts as soon as it is due. A call that was
     /// running is treated as if its coordinator had been lost. Idempotent: a row that has moved on
     /// since an earlier import is left alone.
-    pub async fn import_call(&self, call: TransferredCall) -> Result<(), CallError> {
+    pub async fn import_call(self: &Arc<Self>, call: TransferredCall) -> Result<(), CallError> {
         let imported = call.imported_as();
         let TransferredCall { mut row, spec, outcome } = call;
         row.prior_attempts += u32::from(imported == ImportedAs::Retried);
