@@ -5,11 +5,8 @@ use faasm_consensus::secrets::SecretError;
 use faasm_state::global::StateError;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::FunctionKey;
-use faasm_wire::actors::ActorId;
+use faasm_wire::actors::{ActorId, NO_SPACE_PREFIX};
 use faasm_wire::state::OpRejection;
-
-/// Starts the errors for a lack of space. Other nodes recognize them by it, so it must not change.
-const NO_SPACE_PREFIX: &str = "failed to store the actor: ";
 
 /// A write that fails has changed nothing, unless the error is [`Self::Indeterminate`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -12,6 +12,9 @@ use rkyv::{Archive, Deserialize, Serialize};
 use crate::calls::CallTimes;
 use crate::consensus::SessionId;
 
+/// Starts the errors for a lack of space. Nodes and clients recognize them by it.
+pub const NO_SPACE_PREFIX: &str = "failed to store the actor: ";
+
 /// Maximum length of an actor's key in bytes. It becomes part of a key in the state.
 pub const MAX_ACTOR_KEY: usize = 256;
 

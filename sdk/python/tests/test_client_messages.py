@@ -55,6 +55,15 @@ class Senders(unittest.TestCase):
         self.requests[3].on_done(CallResult(b"", 0))
         self.assertEqual((len(self.requests), [outcome.output for outcome in self.outcomes]), (5, [b"reply"]))
 
+    def test_a_full_disk_fails_a_message_only_if_no_earlier_copy_may_have_applied(self):
+        full = json.dumps({"error": {"code": "FAASM_EIO", "detail": "failed to store the actor: full"}}).encode()
+        self.requests[0].on_done(NodeLostError("reset"))
+        self.respond(1, b"A", 3)
+        self.respond(1, b"E", 3, full)
+        self.respond(1, b"E", 1, full)
+        self.assertEqual(len(self.outcomes), 1)
+        self.assert_last(first=1, ack=0, frames=b"MaMbC")
+
     def test_a_rejected_or_cancelled_message_leaves_no_gap(self):
         self.messages[1].cancel()
         self.requests[0].on_done(TooLargeError("input"))

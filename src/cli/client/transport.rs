@@ -8,6 +8,7 @@ use faasm_api::MAX_URI;
 use faasm_api::calls::{ErrorBody, ErrorView, ReadyView};
 use faasm_node::setup::MemberClient;
 use faasm_terminal::progress::{self, Progress};
+use faasm_wire::actors::NO_SPACE_PREFIX;
 use rustls::CertificateError;
 use serde::de::DeserializeOwned;
 use ureq::{Agent, SendBody};
@@ -150,8 +151,16 @@ impl ClusterClient {
         check_length(req)?;
         let (mut last, mut rejection) = (None, None);
         for base in self.failover_order() {
+            let is_repeated_message = matches!(req.repetition, Repetition::KeyedMessage)
+                && (last.is_some() || rejection.is_some());
+            let attempt = self.try_node(base, req, &send).map_err(|mut error| {
+                if is_repeated_message && error.message.contains(NO_SPACE_PREFIX) {
+                    error.message += "; an earlier attempt through another node may have applied";
+                }
+                error
+            });
             // An error from a node is more informative than a later connection failure.
-            match self.try_node(base, req, &send)? {
+            match attempt? {
                 NodeAttempt::Done(reply) => return Ok(reply),
                 NodeAttempt::Retryable(error) if error.exit != ExitCodes::Rejected => {
                     last = Some(error)

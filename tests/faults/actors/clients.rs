@@ -135,8 +135,8 @@ impl<'a> Load<'a> {
             let (last, sent) = (next + random.random_range(0..MAX_BATCH), self.now());
             // A sender prefers one node, so that a partitioned owner keeps getting messages.
             let mut node = sender % self.nodes + 1;
-            loop {
-                let outcomes = self.send_batch(sender, node, next..=last, sent);
+            for attempt in 0.. {
+                let outcomes = self.send_batch(sender, node, next..=last, (sent, attempt > 0));
                 next += outcomes.len() as u64;
                 history.extend(outcomes.into_iter().flatten());
                 if next > last {
@@ -162,7 +162,7 @@ impl<'a> Load<'a> {
         sender: usize,
         node: usize,
         range: RangeInclusive<u64>,
-        sent: Duration,
+        (sent, is_repeated): (Duration, bool),
     ) -> Vec<Option<Applied>> {
         let target = SENDERS[sender];
         let traps = |number: u64| target.is_durable() && number.is_multiple_of(TRAP_PERIOD);
@@ -193,7 +193,8 @@ impl<'a> Load<'a> {
             Err(error) => match error.code.as_str() {
                 "FAASM_EAGAIN" | "FAASM_EUNAVAILABLE" => None,
                 "FAASM_EFAILED" if traps(number) => Some(None),
-                "FAASM_EIO" | "FAASM_EQUOTA" if error.detail.ends_with("are full") => Some(None),
+                // An earlier attempt may have applied.
+                "FAASM_EIO" if error.detail.ends_with("are full") => (!is_repeated).then_some(None),
                 "FAASM_EHOSTLOST" if !target.is_durable() => Some(None),
                 _ => panic!("message {number} of {sender} through n{node}: {error:?}"),
             },

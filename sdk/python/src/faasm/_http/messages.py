@@ -33,6 +33,7 @@ _BATCH_MESSAGES, _BATCH_BYTES = 256, 1 << 20
 # Each batch in flight takes a connection. An actor that handles one message at a time gains nothing from more.
 _SERIAL_BATCHES = 4
 _RESEND_DELAY = 0.1
+_NO_SPACE = "failed to store the actor: "
 
 
 class Message:
@@ -92,6 +93,8 @@ class Sender:
         self._open: dict[int, Message] = {}
         # The last number that was assigned, sent and admitted, and up to which all have an outcome.
         self._last = self._sent = self._admitted = self._acknowledged = 0
+        # Messages up to this number may have reached the actor in an earlier batch.
+        self._repeated = 0
         self._batches: dict[_Batch, Call] = {}
         # Batches that take the same route do not overtake each other.
         self._node: Node | None = None
@@ -175,13 +178,18 @@ class Sender:
                     self._complete(number, CallResult(payload[_OUTPUT_OFFSET:], payload[0]))
                 elif kind == b"E":
                     error = Response(500, {}, payload).error()
-                    if isinstance(error, TryAgainError | UnavailableError) and number in self._open:
+                    if number in self._open and not self._is_outcome(number, error):
                         self._go_back(error)
                         break
                     self._complete(number, error)
                 elif kind == b"L" and (message := self._open.get(number)) and message.on_log:
                     self._loop.call_soon(message.on_log, payload)
             self._continue()
+
+    def _is_outcome(self, number: int, error: Exception) -> bool:
+        # An actor that has no space cannot start, and so cannot tell whether it has handled an earlier copy.
+        hides_outcome = number <= self._repeated and _NO_SPACE in str(error)
+        return not (hides_outcome or isinstance(error, TryAgainError | UnavailableError))
 
     def _on_end(self, batch: _Batch, outcome: CallResult | Exception) -> None:
         with self._lock:
@@ -227,5 +235,6 @@ class Sender:
     def _drop_batches(self) -> None:
         while self._batches:
             self._batches.popitem()[1].cancel()
+        self._repeated = max(self._repeated, self._sent)
         self._sent = self._admitted = self._acknowledged
         self._node = None
