@@ -12,6 +12,9 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use crate::setup::{NodeDirectory, SetupError, track_peers, wait_until_free};
 use crate::{Node, NodeExitReason};
 
+/// Blocking threads take turns, so an idle node's periodic tasks keep about two of them alive for
+/// each second of this. Each holds megabytes of free pages until it exits.
+const BLOCKING_KEEP_ALIVE: Duration = Duration::from_secs(1);
 /// The initial size of the file descriptor table, at 8 bytes per entry.
 const RESERVED_DESCRIPTORS: i32 = 1 << 14;
 /// How long running calls get to complete when the node is stopped.
@@ -58,6 +61,7 @@ pub(crate) fn control_runtime() -> Result<tokio::runtime::Runtime, RunError> {
     tokio::runtime::Builder::new_multi_thread()
         .worker_threads(control_workers())
         .thread_name("control")
+        .thread_keep_alive(BLOCKING_KEEP_ALIVE)
         .enable_all()
         .build()
         .map_err(RunError::Threads)

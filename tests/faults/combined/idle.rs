@@ -11,6 +11,8 @@ use crate::chaos::leftovers::{Resources, gauge, held, left_now, metrics};
 const EXTRA_DISK_KIB: u64 = 24 << 10;
 /// The state's write-ahead log is purged above 64 MiB, in files of 16 MiB.
 const MAX_LOG_KIB: u64 = 96 << 10;
+/// The blocking threads that periodic tasks and the polls keep alive.
+const EXTRA_THREADS: u64 = 5;
 /// Frequent requests would keep a node's idle threads alive.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// More than the clients can make in the ten minutes for which records are kept.
@@ -43,6 +45,10 @@ impl Baseline {
                     let value = gauge(&metrics, name).filter(|value| *value != 0.0)?;
                     Some(format!("{name} {value}"))
                 }));
+                let threads = held(hosts, node).threads;
+                if threads > resources.threads + EXTRA_THREADS {
+                    leaks.push(format!("{threads} threads, {} before", resources.threads));
+                }
                 let (disk, listing) = disk_use(hosts, node);
                 if disk > disk_before + EXTRA_DISK_KIB {
                     leaks.push(format!("{disk} KiB on disk, {disk_before} before:\n{listing}"));
