@@ -34,7 +34,7 @@ const IDLE: [&str; 7] = [
 pub struct Resources {
     /// Open files.
     pub files: usize,
-    /// Resident memory, in KiB.
+    /// Resident memory in KiB, without files: a node pages in its own code as it runs it.
     pub memory: u64,
     pub threads: u64,
     /// Free run permits.
@@ -54,7 +54,7 @@ pub fn held(hosts: &Hosts, host: usize) -> Resources {
         files: std::fs::read_dir(format!("/proc/{pid}/fd"))
             .expect("the node should be running")
             .count(),
-        memory: number("VmRSS:"),
+        memory: number("VmRSS:") - number("RssFile:"),
         threads: number("Threads:"),
         slots: gauge(&metrics(hosts, host), "faasm_scheduler_free_slots").unwrap_or(0.0),
     }

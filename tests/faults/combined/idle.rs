@@ -7,10 +7,12 @@ use faasm_testkit::netns::Hosts;
 
 use crate::chaos::leftovers::{Resources, gauge, held, left_now, metrics};
 
-/// For the Raft log, the audit log and the metadata of the shards.
-const EXTRA_DISK_KIB: u64 = 24 << 10;
+/// For the Raft snapshot with the audit log, and the metadata of the shards.
+const EXTRA_DISK_KIB: u64 = 20 << 10;
 /// The state's write-ahead log is purged above 64 MiB, in files of 16 MiB.
 const MAX_LOG_KIB: u64 = 96 << 10;
+/// The Raft log is purged above 32 MiB, in files of 8 MiB.
+const MAX_RAFT_LOG_KIB: u64 = 48 << 10;
 /// The blocking threads that periodic tasks and the polls keep alive.
 const EXTRA_THREADS: u64 = 5;
 /// Frequent requests would keep a node's idle threads alive.
@@ -65,7 +67,7 @@ impl Baseline {
     }
 }
 
-/// The KiB in a node's data directory apart from the usual size of the state's log, and a
+/// The KiB in a node's data directory apart from the usual size of its two logs, and a
 /// listing of its larger parts.
 fn disk_use(hosts: &Hosts, node: usize) -> (u64, String) {
     let mut command = Command::new("du");
@@ -73,6 +75,7 @@ fn disk_use(hosts: &Hosts, node: usize) -> (u64, String) {
     // It also prints the total if it fails because a file has just been deleted.
     let listing = String::from_utf8(command.output().expect("du should start").stdout).unwrap();
     let size = |end| listing.lines().find_map(|line| line.strip_suffix(end)?.parse::<u64>().ok());
-    let log = size("\t./state/log").unwrap_or(0).min(MAX_LOG_KIB);
+    let log = size("\t./state/log").unwrap_or(0).min(MAX_LOG_KIB)
+        + size("\t./raft/log").unwrap_or(0).min(MAX_RAFT_LOG_KIB);
     (size("\t.").expect("du should print a total") - log, listing)
 }
