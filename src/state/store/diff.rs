@@ -218,7 +218,8 @@ impl ShardStore {
                     let data = staged.read(fragment, &replica.files);
                     let data = data.map_err(|fault| StoreError::from_fault(shard, &fault))?;
                     // The importer computes the checksums of the chunks from these bytes.
-                    if xxh3_128(&data) != fragment.hash {
+                    let hash = xxh3_128(&data);
+                    if hash != fragment.hash {
                         match unreplayed {
                             Some(UnreplayedData::Withhold) => return Err(withheld()),
                             Some(UnreplayedData::Send) if has_become_value(&replica, staged) => {}
@@ -229,7 +230,7 @@ impl ShardStore {
                         }
                     }
                     bytes.extend_from_slice(&data);
-                    row.fragments.push((fragment.extents.clone(), fragment.hash));
+                    row.fragments.push((fragment.extents.clone(), hash));
                 }
             }
             rows.push((row, first));

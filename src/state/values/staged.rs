@@ -145,19 +145,14 @@ impl StagedBytes {
         Ok(())
     }
 
-    /// Stores a fragment received from another replica. It is hashed again, because a replica that
-    /// has not replayed its log may send the bytes of later records.
+    /// Stores a fragment received from another replica.
     pub fn import(
         &mut self,
         fragment: &StagedFragment,
         bytes: &[u8],
         files: &mut dyn ShardFileSystem,
     ) -> Result<(), ApplyFault> {
-        self.write(
-            (self.bytes, &fragment.extents),
-            (xxhash_rust::xxh3::xxh3_128(bytes), bytes),
-            files,
-        )
+        self.write((self.bytes, &fragment.extents), (fragment.hash, bytes), files)
     }
 
     fn write_fragment(
