@@ -115,6 +115,8 @@ pub(super) struct MessageStream {
     /// When that backoff ends. Unlike `resume_ms`, it also applies to a new activation.
     space_retry_ms: u64,
     rejected_ms: u64,
+    /// When the pause for the rejections of other senders ends.
+    postponed_ms: u64,
     poll_ms: u64,
     is_polling: bool,
     /// A client's highest acknowledgement, or another sender's highest number.
@@ -135,6 +137,7 @@ impl MessageStream {
             space_backoff_ms: 0,
             space_retry_ms: 0,
             rejected_ms: 0,
+            postponed_ms: 0,
             poll_ms: step.now_ms + POLL_INTERVAL_MS,
             is_polling: false,
             ack_limit: 0,
@@ -165,12 +168,12 @@ impl MessageStream {
     pub fn postpone_retry(&mut self, step: &Step) {
         if self.is_blocked() && !self.is_awaited() {
             let latest_ms = self.rejected_ms + MAX_POSTPONEMENT_MS;
-            self.space_retry_ms = latest_ms.min(step.now_ms + self.space_backoff_ms);
+            self.postponed_ms = latest_ms.min(step.now_ms + self.space_backoff_ms);
         }
     }
 
     pub fn is_backing_off(&self, step: &Step) -> bool {
-        step.now_ms < self.space_retry_ms
+        step.now_ms < self.space_retry_ms.max(self.postponed_ms)
     }
 
     pub fn is_awaited(&self) -> bool {
@@ -184,7 +187,7 @@ impl MessageStream {
     /// Schedules the retry of a message whose commit was rejected. Returns the later ones that
     /// must neither wait nor overtake it. They have not applied, since commits are in order.
     pub fn on_out_of_space(&mut self, number: u64, step: &Step) -> Vec<PendingMessage> {
-        if !self.is_backing_off(step) {
+        if self.space_retry_ms <= step.now_ms {
             self.space_backoff_ms =
                 (2 * self.space_backoff_ms).clamp(MIN_SPACE_BACKOFF_MS, MAX_SPACE_BACKOFF_MS);
             self.space_retry_ms = step.now_ms + self.space_backoff_ms;
@@ -208,7 +211,7 @@ impl MessageStream {
         };
         if !message.is_unawaited {
             // Its caller needs an outcome now, and there may be space again.
-            self.space_retry_ms = 0;
+            (self.space_retry_ms, self.postponed_ms) = (0, 0);
         }
         if let Some(original) = self.pending.get_mut(&id.number) {
             original.is_unawaited |= message.is_unawaited;
@@ -297,8 +300,8 @@ impl MessageStream {
         self.on_admitted(number);
         // The mailbox has capacity again.
         self.resume_ms = 0;
-        if self.is_blocked() && !self.is_backing_off(step) && self.waits_for_space(number) {
-            self.space_backoff_ms = 0;
+        if self.is_blocked() && self.space_retry_ms <= step.now_ms && self.waits_for_space(number) {
+            (self.space_backoff_ms, self.postponed_ms) = (0, 0);
         }
         self.remove(number)
     }
