@@ -8,7 +8,7 @@ import support  # noqa: F401
 
 from faasm._call import ActorTarget, CallResult
 from faasm._http.messages import Message, Sender
-from faasm.errors import NodeLostError, TooLargeError
+from faasm.errors import NodeLostError, TooLargeError, UnavailableError
 
 
 class Senders(unittest.TestCase):
@@ -55,14 +55,13 @@ class Senders(unittest.TestCase):
         self.requests[3].on_done(CallResult(b"", 0))
         self.assertEqual((len(self.requests), [outcome.output for outcome in self.outcomes]), (5, [b"reply"]))
 
-    def test_a_full_disk_fails_a_message_only_if_no_earlier_copy_may_have_applied(self):
+    def test_a_full_disk_leaves_the_outcome_of_a_repeated_message_indeterminate(self):
         full = json.dumps({"error": {"code": "FAASM_EIO", "detail": "failed to store the actor: full"}}).encode()
         self.requests[0].on_done(NodeLostError("reset"))
         self.respond(1, b"A", 3)
         self.respond(1, b"E", 3, full)
         self.respond(1, b"E", 1, full)
-        self.assertEqual(len(self.outcomes), 1)
-        self.assert_last(first=1, ack=0, frames=b"MaMbC")
+        self.assertEqual([isinstance(outcome, UnavailableError) for outcome in self.outcomes], [False, True])
 
     def test_a_rejected_or_cancelled_message_leaves_no_gap(self):
         self.messages[1].cancel()

@@ -178,18 +178,16 @@ class Sender:
                     self._complete(number, CallResult(payload[_OUTPUT_OFFSET:], payload[0]))
                 elif kind == b"E":
                     error = Response(500, {}, payload).error()
-                    if number in self._open and not self._is_outcome(number, error):
+                    if isinstance(error, TryAgainError | UnavailableError) and number in self._open:
                         self._go_back(error)
                         break
+                    # An actor that has no space cannot start, so it cannot tell whether it has handled an earlier copy.
+                    if number <= self._repeated and _NO_SPACE in str(error):
+                        error = UnavailableError(f"the actor may or may not have handled the message: {error}")
                     self._complete(number, error)
                 elif kind == b"L" and (message := self._open.get(number)) and message.on_log:
                     self._loop.call_soon(message.on_log, payload)
             self._continue()
-
-    def _is_outcome(self, number: int, error: Exception) -> bool:
-        # An actor that has no space cannot start, and so cannot tell whether it has handled an earlier copy.
-        hides_outcome = number <= self._repeated and _NO_SPACE in str(error)
-        return not (hides_outcome or isinstance(error, TryAgainError | UnavailableError))
 
     def _on_end(self, batch: _Batch, outcome: CallResult | Exception) -> None:
         with self._lock:
