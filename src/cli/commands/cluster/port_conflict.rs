@@ -102,6 +102,8 @@ mod tests {
     fn a_probe_accepts_no_connection() {
         // No other test listens on this host, and it is not the client's source address.
         let address = TcpListener::bind("127.0.0.77:0").unwrap().local_addr().unwrap();
+        // A process that another test is spawning may have inherited the listener.
+        wait_until_free(address, address);
         let client = std::thread::spawn(move || {
             let is_refused = |error: std::io::Error| error.kind() == ErrorKind::ConnectionRefused;
             (0..20_000).all(|_| TcpStream::connect(address).is_err_and(is_refused))

@@ -68,7 +68,8 @@ class LocalNode:
         self._process.terminate()
         try:
             # This wakes when the node's stdout closes, whereas `wait` alone polls every 50 ms.
-            self._process.communicate(timeout=STOP_TIMEOUT)
+            if self._process.poll() is None:
+                self._process.communicate(timeout=STOP_TIMEOUT)
         except subprocess.TimeoutExpired:
             self._process.kill()
             self._process.wait(STOP_TIMEOUT)
