@@ -13,8 +13,8 @@ use super::{ShardStore, StoreError, checkpoint_file};
 use crate::values::FileId;
 
 /// A checkpoint file is appended to until it exceeds both this size and twice its last full size.
-/// Then it is rewritten.
-const MIN_REWRITE_BYTES: u64 = 1 << 20;
+/// Then it is rewritten. Even an empty shard can occupy this much.
+const MIN_REWRITE_BYTES: u64 = 64 << 10;
 
 /// The shards whose logs were compacted, each with the last record removed.
 pub type CompactedShards = Vec<(ShardId, u64)>;

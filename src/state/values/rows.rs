@@ -55,7 +55,7 @@ struct RowSegment {
 pub struct CallRows {
     all: BTreeMap<CallId, StoredRow>,
     files: BTreeMap<u64, RowSegment>,
-    /// The segment file that is being appended to.
+    /// The segment file that is being appended to, unless it has been removed with its last row.
     current: Option<u64>,
     /// Unfinished calls with their due times, by coordinator and session.
     unfinished: BTreeMap<(NodeId, u64), BTreeSet<(u64, CallId)>>,
@@ -271,7 +271,7 @@ impl CallRows {
             let file =
                 self.files.get_mut(&fragment.file).expect("a file with live fragments is tracked");
             file.live_fragments -= 1;
-            if file.live_fragments == 0 && Some(fragment.file) != self.current {
+            if file.live_fragments == 0 {
                 self.files.remove(&fragment.file);
                 self.obsolete_files.push(fragment.file);
             }

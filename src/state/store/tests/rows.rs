@@ -184,5 +184,5 @@ fn segment_files_are_removed_with_their_expired_calls() {
     let seq = node.log(record);
     node.store.apply(SHARD, seq, 0).unwrap();
     assert_eq!(node.row(3, RowOp::Get, b"").0, RowResponse::Missing);
-    assert!(files(&node) <= 1);
+    assert_eq!(files(&node), 0);
 }
