@@ -105,13 +105,13 @@ mod tests {
         // A process that another test is spawning may have inherited the listener.
         wait_until_free(address, address);
         let client = std::thread::spawn(move || {
-            let is_refused = |error: std::io::Error| error.kind() == ErrorKind::ConnectionRefused;
-            (0..20_000).all(|_| TcpStream::connect(address).is_err_and(is_refused))
+            let is_rejected = |error: std::io::Error| error.kind() == ErrorKind::ConnectionRefused;
+            (0..20_000).all(|_| TcpStream::connect(address).is_err_and(is_rejected))
         });
         while !client.is_finished() {
             check_web_free(NodeId(1), address).unwrap();
         }
-        assert!(client.join().unwrap(), "every connection should be refused");
+        assert!(client.join().unwrap(), "every connection should be rejected");
     }
 
     #[test]
