@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 // Links the library that defines `mi_collect`.
 use mimalloc as _;
@@ -79,6 +79,25 @@ pub fn release_periodically(runtime: &Handle, control: &Handle) {
     });
 }
 
+/// The counterpart of [`release_periodically`] for a thread that runs its own loop.
+pub struct ReleaseSchedule {
+    next: Instant,
+}
+
+impl ReleaseSchedule {
+    pub fn starting_at(now: Instant) -> Self {
+        Self { next: now + RELEASE_INTERVAL }
+    }
+
+    /// Returns the current thread's free memory to the kernel, at most once in each interval.
+    pub fn release_if_due(&mut self, now: Instant) {
+        if now >= self.next {
+            mi_collect(true);
+            *self = Self::starting_at(now);
+        }
+    }
+}
+
 /// Runs `work` once for each worker. Tokio cannot address a worker, so each task occupies its
 /// thread until all have started, for at most `timeout`. A busy worker may therefore be skipped.
 /// Returns false if the runtime has shut down.
@@ -109,17 +128,44 @@ async fn on_each_worker(
 #[cfg(test)]
 mod tests {
     use std::collections::HashSet;
+    use std::os::unix::fs::FileExt;
 
     use super::*;
 
+    #[global_allocator]
+    static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+    fn resident_pages(blocks: &[usize]) -> usize {
+        let pagemap = std::fs::File::open("/proc/self/pagemap").unwrap();
+        let is_resident = |address: &&usize| {
+            let mut entry = [0; 8];
+            let offset = **address / rustix::param::page_size() * entry.len();
+            pagemap.read_exact_at(&mut entry, offset as u64).unwrap();
+            u64::from_ne_bytes(entry) >> 63 == 1
+        };
+        blocks.iter().filter(is_resident).count()
+    }
+
+    #[test]
+    fn a_thread_returns_what_another_has_freed_once_the_interval_has_passed() {
+        let start = Instant::now();
+        let mut schedule = ReleaseSchedule::starting_at(start);
+        let blocks: Vec<Vec<u8>> = (0..8).map(|_| vec![1; 200_000]).collect();
+        let addresses: Vec<usize> = blocks.iter().map(|block| block.as_ptr().addr()).collect();
+        std::thread::spawn(move || drop(blocks)).join().unwrap();
+        schedule.release_if_due(start + RELEASE_INTERVAL / 2);
+        assert_eq!(resident_pages(&addresses), 8);
+        schedule.release_if_due(start + RELEASE_INTERVAL);
+        assert_eq!(resident_pages(&addresses), 0);
+    }
+
     #[tokio::test]
-    async fn every_idle_worker_collects_until_its_runtime_shuts_down() {
+    async fn every_idle_worker_takes_a_turn_until_its_runtime_shuts_down() {
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(4).build().unwrap();
         let (handle, threads) = (runtime.handle().clone(), Arc::new(Mutex::new(HashSet::new())));
         let seen = threads.clone();
         let work = move || {
-            mi_collect(true);
             seen.lock().insert(std::thread::current().id());
         };
         let ran = on_each_worker(&handle, Duration::from_secs(20), work.clone()).await;

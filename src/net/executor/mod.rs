@@ -31,6 +31,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use faasm_telemetry::allocator::ReleaseSchedule;
 use futures_util::future::BoxFuture;
 use quinn::{AsyncTimer, AsyncUdpSocket};
 use tokio::runtime::Handle;
@@ -152,7 +153,10 @@ impl ExecutorParts {
     /// The main loop of the dedicated thread.
     fn run_thread(&self) {
         self.load.get_or_init(ThreadLoad::of_current_thread);
+        let mut release = ReleaseSchedule::starting_at(Instant::now());
         while !self.tasks.is_stopped() {
+            // QUIC's keep-alive timers also wake an idle thread.
+            release.release_if_due(Instant::now());
             let mut events = self.poller.wait(self.timers.prepare_sleep());
             let driver = self.tasks.enter();
             loop {
