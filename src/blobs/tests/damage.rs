@@ -1,7 +1,8 @@
 use std::fs;
 use std::path::Path;
 
-use faasm_types::id::NodeId;
+use faasm_config::BlobOptions;
+use faasm_types::id::{BlobHash, NodeId};
 
 use super::fabric::{FabricCluster, blob, soon};
 use crate::{BlobError, MAX_BLOB};
@@ -20,9 +21,9 @@ fn truncate(path: &Path, len: u64) {
 
 #[tokio::test]
 async fn a_damaged_file_is_found_on_read_and_healed_from_another_copy() {
-    let cluster = FabricCluster::start(3).await;
     let bytes = blob(1, 10_000);
-    let hash = cluster.put_everywhere(N1, &bytes).await;
+    let hash = BlobHash::of(&bytes);
+    let cluster = FabricCluster::with_blobs(3, BlobOptions::default(), &[&bytes]).await;
     let path = cluster.file(N1, &hash);
     let whole = fs::read(&path).unwrap();
     let damages: [(&str, &dyn Fn()); 7] = [
@@ -43,8 +44,9 @@ async fn a_damaged_file_is_found_on_read_and_healed_from_another_copy() {
 
 #[tokio::test]
 async fn a_damaged_copy_is_not_served_to_others() {
-    let mut cluster = FabricCluster::start(3).await;
-    let hash = cluster.put_everywhere(N1, &blob(1, 10_000)).await;
+    let bytes = blob(1, 10_000);
+    let hash = BlobHash::of(&bytes);
+    let mut cluster = FabricCluster::with_blobs(3, BlobOptions::default(), &[&bytes]).await;
     for node in [NodeId(2), NodeId(3)] {
         flip(&cluster.file(node, &hash), 3000);
     }

@@ -19,6 +19,7 @@ use tempfile::TempDir;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
+use crate::disk::{BlobDisk, WriteDurability};
 use crate::members::BlobMembers;
 use crate::remote::{BlobSink, RemoteBlobs, RemoteStream};
 use crate::serve::BlobServer;
@@ -197,6 +198,12 @@ impl FabricCluster {
     }
 
     pub async fn with_options(count: u64, options: BlobOptions) -> Self {
+        Self::with_blobs(count, options, &[]).await
+    }
+
+    /// Starts nodes that already have `blobs` on their disks, for tests that damage the files.
+    /// After a put, the first repair round could write a replica again and so undo the damage.
+    pub async fn with_blobs(count: u64, options: BlobOptions, blobs: &[&Bytes]) -> Self {
         let mut cluster = Self {
             fabric: TestFabric::default(),
             blobs: BTreeMap::new(),
@@ -205,6 +212,12 @@ impl FabricCluster {
             dir: tempfile::tempdir().unwrap(),
         };
         for id in 1..=count {
+            for &bytes in blobs {
+                let dir = cluster.dir(NodeId(id));
+                let (disk, _) = BlobDisk::open(dir, 0, Handle::current()).await.unwrap();
+                let hash = BlobHash::of(bytes);
+                disk.write(&hash, bytes.clone(), WriteDurability::Synced).await.unwrap();
+            }
             cluster.up(NodeId(id)).await;
         }
         cluster

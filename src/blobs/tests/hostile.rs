@@ -240,9 +240,9 @@ async fn a_fetch_from_a_stalled_peer_times_out_and_names_it() {
 
 #[tokio::test]
 async fn an_honest_node_is_asked_after_one_that_lies() {
-    let mut cluster = FabricCluster::start(3).await;
     let bytes = blob(9, 5000);
-    let hash = cluster.put_everywhere(N1, &bytes).await;
+    let hash = BlobHash::of(&bytes);
+    let mut cluster = FabricCluster::with_blobs(3, BlobOptions::default(), &[&bytes]).await;
     let [a, b, c] = cluster.blobs[&N1].targets(&hash)[..] else { panic!("not three targets") };
     std::fs::remove_file(cluster.file(c, &hash)).unwrap();
     cluster.down(a).await;

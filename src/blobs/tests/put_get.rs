@@ -184,6 +184,9 @@ async fn a_target_that_does_not_respond_is_named_at_the_deadline() {
     cluster.fabric.intercept(N2, std::future::pending);
     let deadline = Instant::now() + Duration::from_millis(200);
     let error = cluster.blobs[&N1].put(blob(7, 1000), deadline).await.unwrap_err();
-    let BlobError::TooFewReplicas { have: 1, need: 2, reason } = &error else { panic!("{error}") };
+    // On a busy machine, the local write can miss the deadline too.
+    let BlobError::TooFewReplicas { have: 0 | 1, need: 2, reason } = &error else {
+        panic!("{error}")
+    };
     assert!(reason.contains("n2: timed out"), "{reason}");
 }

@@ -22,8 +22,9 @@ fn continuous_scrub() -> BlobOptions {
 
 #[tokio::test]
 async fn damage_that_nobody_reads_is_found_and_healed() {
-    let cluster = FabricCluster::with_options(3, continuous_scrub()).await;
-    let hash = cluster.put_everywhere(N1, &blob(1, 10_000)).await;
+    let bytes = blob(1, 10_000);
+    let hash = BlobHash::of(&bytes);
+    let cluster = FabricCluster::with_blobs(3, continuous_scrub(), &[&bytes]).await;
     let path = cluster.file(N2, &hash);
     let whole = fs::read(&path).unwrap();
     let mut flipped = whole.clone();
@@ -46,8 +47,9 @@ async fn damage_that_nobody_reads_is_found_and_healed() {
 
 #[tokio::test]
 async fn a_lost_blob_is_restored_once_a_replica_is_reachable() {
-    let cluster = FabricCluster::with_options(3, continuous_scrub()).await;
-    let hash = cluster.put_everywhere(N1, &blob(1, 10_000)).await;
+    let bytes = blob(1, 10_000);
+    let hash = BlobHash::of(&bytes);
+    let cluster = FabricCluster::with_blobs(3, continuous_scrub(), &[&bytes]).await;
     let open = Arc::new(AtomicBool::new(false));
     for node in [N1, N3] {
         cluster.fabric.gate(node, open.clone());
@@ -64,13 +66,14 @@ async fn a_lost_blob_is_restored_once_a_replica_is_reachable() {
 
 #[tokio::test]
 async fn an_unreadable_directory_affects_only_its_own_blobs() {
-    let cluster = FabricCluster::with_options(3, continuous_scrub()).await;
     let bytes = blob(1, 10_000);
-    let hash = cluster.put_everywhere(N1, &bytes).await;
+    let hash = BlobHash::of(&bytes);
     let other = (2..).map(|seed| blob(seed, 500));
     let other =
         other.into_iter().find(|b| BlobHash::of(b).to_string()[..1] != hash.to_string()[..1]);
-    let other_hash = cluster.put_everywhere(N1, &other.unwrap()).await;
+    let other = other.unwrap();
+    let other_hash = BlobHash::of(&other);
+    let cluster = FabricCluster::with_blobs(3, continuous_scrub(), &[&bytes, &other]).await;
     let sub = cluster.file(N2, &hash).parent().unwrap().to_owned();
     fs::remove_dir_all(&sub).unwrap();
     fs::write(&sub, "no directory").unwrap();
