@@ -5,7 +5,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, FunctionKey, Incarnation, NodeId};
-use faasm_wire::actors::{ActorId, ActorKey, ActorMode, ActorTarget, MessageContext, MessageId};
+use faasm_wire::actors::{
+    ActorId, ActorKey, ActorMode, ActorTarget, ClientSequence, MessageContext, MessageId,
+};
 use faasm_wire::consensus::SessionId;
 
 use crate::ActivationEffect::{Cancel, Committed, Notify, RunTurn, Write};
@@ -282,6 +284,30 @@ fn a_failed_start_does_not_deny_an_earlier_commit() {
         _ => None,
     });
     assert_eq!(errors.collect::<Vec<_>>(), [(2, Errno::Unavailable), (3, Errno::Io)]);
+}
+
+#[test]
+fn a_failed_placement_does_not_deny_an_earlier_delivery() {
+    let mut it = Fixture::started(ActorMode::Durable);
+    it.turn();
+    it.report(ActivationEvent::Written(Err(WriteFailure::Indeterminate)));
+    let sequence = Some(ClientSequence { sender: 7, number: 1, ack: 0 });
+    it.handle(ActorEvent::Submit(OutgoingMessage {
+        function: actor().function,
+        target: ActorTarget { sequence, ..ActorTarget::new(actor().key) },
+        context: MessageContext { call: CallId(2), trace: 0 },
+        waiter: MessageWaiter::Client,
+        reservation: Default::default(),
+        input: Bytes::new(),
+    }));
+    it.view.now_ms += 100;
+    it.handle(ActorEvent::Tick);
+    let effects = it.handle(ActorEvent::Located(actor(), Err(CallError::new(Errno::Limit, "x"))));
+    let [Complete { reply: sent, .. }, Complete { reply: numbered, .. }] = &effects[..] else {
+        panic!("{effects:?}");
+    };
+    assert_eq!(sent.result.as_ref().unwrap_err().code, Errno::Unavailable);
+    assert_eq!(numbered.result, Err(CallError::new(Errno::Limit, "failed to start the actor: x")));
 }
 
 #[test]

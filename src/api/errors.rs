@@ -22,7 +22,10 @@ pub struct ErrorView {
 
 impl From<&CallError> for ErrorView {
     fn from(error: &CallError) -> Self {
-        let limit = (*error == CallError::run_time_limit()).then(|| "run-time".to_owned());
+        // The error of an actor that fails to start has a prefix.
+        let CallError { code, detail } = CallError::run_time_limit();
+        let limit =
+            (error.code == code && error.detail.ends_with(&detail)).then(|| "run-time".to_owned());
         Self { code: error.code.name().to_owned(), detail: error.detail.clone(), call: None, limit }
     }
 }

@@ -63,6 +63,14 @@ class Senders(unittest.TestCase):
         self.respond(1, b"E", 1, full)
         self.assertEqual([isinstance(outcome, UnavailableError) for outcome in self.outcomes], [False, True])
 
+    def test_a_failed_start_or_a_rejected_batch_does_not_deny_an_earlier_delivery(self):
+        error = json.dumps({"error": {"code": "FAASM_EIO", "detail": "failed to start the actor: damaged"}}).encode()
+        self.respond(0, b"A", 1)
+        self.requests[0].on_done(NodeLostError("reset"))
+        self.respond(2, b"E", 1, error)
+        self.requests[2].on_done(TooLargeError("input"))
+        self.assertEqual(list(map(type, self.outcomes)), [UnavailableError] * 3)
+
     def test_a_rejected_or_cancelled_message_leaves_no_gap(self):
         self.messages[1].cancel()
         self.requests[0].on_done(TooLargeError("input"))

@@ -8,7 +8,7 @@ use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, NodeId};
 use faasm_wire::actors::{
     ActorId, ActorLocation, ActorMessage, ActorReservation, MailRejection, MailboxResponse,
-    MessageId, MessageKind, OpenOutcome, SenderId,
+    MessageId, MessageKind, NO_START_PREFIX, OpenOutcome, SenderId,
 };
 
 use super::stream::{Abandonment, MessageStream, PendingMessage, retry_delay_ms};
@@ -190,11 +190,12 @@ impl Route {
                 step.send(node, open, Bytes::new());
             }
             Err(error) if is_transient(&error) => self.relocate(step),
-            Err(error) => {
-                let has_no_function = matches!(error.code, Errno::NoEnt | Errno::Inval);
-                index.fail(self.take(|it| has_no_function || !it.is_post()), &error, step);
+            // The function no longer exists, or is no longer an actor.
+            Err(error) if matches!(error.code, Errno::NoEnt | Errno::Inval) => {
+                index.fail(self.take(|_| true), &error, step);
                 self.pause_after_failure(step);
             }
+            Err(error) => self.on_failed_start(&error, index, step),
         }
     }
 
@@ -227,21 +228,30 @@ impl Route {
                 self.attempts = 0;
                 self.relocate(step);
             }
-            OpenOutcome::Failed(error) => {
-                // After an error such as a trap, a sender assumes that its message did not apply.
-                let detail = format!(
-                    "the actor may have handled the message, but failed to start again: {}",
-                    error.detail
-                );
-                let is_out_of_space = ActorStoreError::is_out_of_space(&error);
-                let is_kept =
-                    |it: &PendingMessage| it.is_post() || (is_out_of_space && it.waits_for_space());
-                let indeterminate = self.take(|it| !is_kept(it) && it.may_have_run());
-                index.fail(indeterminate, &CallError::new(Errno::Unavailable, detail), step);
-                index.fail(self.take(|it| !is_kept(it)), &error, step);
-                self.pause_after_failure(step);
-            }
+            OpenOutcome::Failed(error) => self.on_failed_start(&error, index, step),
         }
+    }
+
+    fn on_failed_start(&mut self, error: &CallError, index: &mut RouteIndex, step: &mut Step) {
+        // After an error such as a trap, a sender assumes that its message did not apply.
+        let detail = format!(
+            "the actor may have handled the message, but failed to start again: {}",
+            error.detail
+        );
+        let is_out_of_space = ActorStoreError::is_out_of_space(error);
+        let is_kept =
+            |it: &PendingMessage| it.is_post() || (is_out_of_space && it.waits_for_space());
+        let indeterminate = self.take(|it| !is_kept(it) && it.may_have_run());
+        index.fail(indeterminate, &CallError::new(Errno::Unavailable, detail), step);
+        if !is_out_of_space && error.code != Errno::NoEnt {
+            // Only a client knows whether it has sent its message before.
+            let numbered = self
+                .take(|it| !is_kept(it) && matches!(it.envelope.id.sender, SenderId::Client(_)));
+            let detail = format!("{NO_START_PREFIX}{}", error.detail);
+            index.fail(numbered, &CallError::new(error.code, detail), step);
+        }
+        index.fail(self.take(|it| !is_kept(it)), error, step);
+        self.pause_after_failure(step);
     }
 
     /// The remaining messages have no caller that could retry them.

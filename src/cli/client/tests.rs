@@ -126,13 +126,15 @@ fn a_durable_call_is_repeated_with_the_same_idempotency_key() {
 }
 
 #[test]
-fn a_full_disk_does_not_hide_that_a_repeated_message_may_have_applied() {
-    let full = r#"{"error":{"code":"FAASM_EIO","detail":"failed to store the actor: full"}}"#;
-    let (broken, _) = mock_node(String::new());
-    let (second, _) = mock_member(response(500, full), true);
-    let message = post().repetition(super::request::Repetition::KeyedMessage);
-    let error = client(vec![broken, second]).execute(message).unwrap_err();
-    assert!(error.message.ends_with("may have applied"), "{error}");
+fn a_failed_actor_does_not_hide_that_a_repeated_message_may_have_applied() {
+    for detail in ["failed to store the actor: full", "failed to start the actor: damaged"] {
+        let body = format!(r#"{{"error":{{"code":"FAASM_EIO","detail":"{detail}"}}}}"#);
+        let (broken, _) = mock_node(String::new());
+        let (second, _) = mock_member(response(500, &body), true);
+        let message = post().repetition(super::request::Repetition::KeyedMessage);
+        let error = client(vec![broken, second]).execute(message).unwrap_err();
+        assert!(error.message.ends_with("may have applied"), "{error}");
+    }
 }
 
 #[test]

@@ -8,7 +8,7 @@ use faasm_api::MAX_URI;
 use faasm_api::calls::{ErrorBody, ErrorView, ReadyView};
 use faasm_node::setup::MemberClient;
 use faasm_terminal::progress::{self, Progress};
-use faasm_wire::actors::NO_SPACE_PREFIX;
+use faasm_wire::actors::{NO_SPACE_PREFIX, NO_START_PREFIX};
 use rustls::CertificateError;
 use serde::de::DeserializeOwned;
 use ureq::{Agent, SendBody};
@@ -154,7 +154,11 @@ impl ClusterClient {
             let is_repeated_message = matches!(req.repetition, Repetition::KeyedMessage)
                 && (last.is_some() || rejection.is_some());
             let attempt = self.try_node(base, req, &send).map_err(|mut error| {
-                if is_repeated_message && error.message.contains(NO_SPACE_PREFIX) {
+                if is_repeated_message
+                    && [NO_SPACE_PREFIX, NO_START_PREFIX]
+                        .iter()
+                        .any(|it| error.message.contains(it))
+                {
                     error.message += "; an earlier attempt through another node may have applied";
                 }
                 error

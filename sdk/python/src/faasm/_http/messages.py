@@ -15,7 +15,7 @@ import time
 from typing import TYPE_CHECKING
 
 from .._call import CallResult
-from ..errors import FaasmError, NodeLostError, TryAgainError, UnavailableError
+from ..errors import FaasmError, NodeLostError, NotFoundError, TryAgainError, UnavailableError
 from .call import FRAME_HEADER_BYTES, Call
 from .cluster import CAPACITY_PATIENCE
 from .response import Response
@@ -33,7 +33,8 @@ _BATCH_MESSAGES, _BATCH_BYTES = 256, 1 << 20
 # Each batch in flight takes a connection. An actor that handles one message at a time gains nothing from more.
 _SERIAL_BATCHES = 4
 _RESEND_DELAY = 0.1
-_NO_SPACE = "failed to store the actor: "
+# An actor that has no space or cannot start cannot tell whether it has handled an earlier copy of a message.
+_ACTOR_FAILURES = ("failed to store the actor: ", "failed to start the actor: ")
 
 
 class Message:
@@ -181,10 +182,10 @@ class Sender:
                     if isinstance(error, TryAgainError | UnavailableError) and number in self._open:
                         self._go_back(error)
                         break
-                    # An actor that has no space cannot start, so it cannot tell whether it has handled an earlier copy.
-                    if number <= self._repeated and _NO_SPACE in str(error):
-                        error = UnavailableError(f"the actor may or may not have handled the message: {error}")
-                    self._complete(number, error)
+                    if any(text in str(error) for text in _ACTOR_FAILURES):
+                        self._reject(number, error)
+                    else:
+                        self._complete(number, error)
                 elif kind == b"L" and (message := self._open.get(number)) and message.on_log:
                     self._loop.call_soon(message.on_log, payload)
             self._continue()
@@ -198,7 +199,7 @@ class Sender:
             elif isinstance(outcome, Exception):
                 if not isinstance(outcome, NodeLostError):
                     for number in batch.numbers:
-                        self._complete(number, outcome)
+                        self._reject(number, outcome)
                 self._go_back(outcome)
             elif self._admitted + 1 < batch.numbers.stop or any(map(self._open.__contains__, batch.numbers)):
                 self._go_back(NodeLostError("the node ended its response early"))
@@ -215,6 +216,12 @@ class Sender:
         if (message := self._open.pop(number, None)) is not None:
             self._failing_since = math.inf
             self._loop.call_soon(message.on_done, outcome)
+
+    def _reject(self, number: int, error: Exception) -> None:
+        """Fails a message with an error that says nothing about an earlier copy of it."""
+        if number <= self._repeated and not isinstance(error, NotFoundError):
+            error = UnavailableError(f"the actor may or may not have handled the message: {error}")
+        self._complete(number, error)
 
     def _go_back(self, error: Exception) -> None:
         now = time.monotonic()
