@@ -24,6 +24,8 @@ signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
 class Cluster:
     """Nodes of their own in a folder of their own."""
 
+    binary = FAASM
+
     def __init__(self, nodes, settings=""):
         self.dir = tempfile.mkdtemp(prefix="faasm-bench-")
         with tempfile.NamedTemporaryFile("w", suffix=".toml") as options:
@@ -38,14 +40,14 @@ class Cluster:
         return self
 
     def __exit__(self, *_):
-        subprocess.run([FAASM, "cluster", "down", "--data-dir", self.dir], check=False,
+        subprocess.run([self.binary, "cluster", "down", "--data-dir", self.dir], check=False,
                        stdout=subprocess.DEVNULL)
         shutil.rmtree(self.dir, ignore_errors=True)
 
     def run(self, *words, timeout=120):
         """Runs the client; its output, or its error."""
         at = words.index("--") if "--" in words else len(words)
-        command = [FAASM, *words[:at], "--data-dir", self.dir, *words[at:]]
+        command = [self.binary, *words[:at], "--data-dir", self.dir, *words[at:]]
         done = subprocess.run(command, capture_output=True, text=True, timeout=timeout)
         if done.returncode:
             sys.exit(f"{' '.join(command)}\n{done.stdout}{done.stderr}")

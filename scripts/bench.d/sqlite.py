@@ -49,5 +49,8 @@ def program(folder: str, main: Path = LEDGER) -> Path:
 def native(folder: str, main: Path = INSERTS) -> str:
     """The same program for this machine."""
     code, binary = source(), os.path.join(folder, main.stem)
-    subprocess.run(["cc", *OPTIONS, f"-I{code}", str(main), str(code / "sqlite3.c"), "-lm", "-o", binary], check=True)
+    library = code / "sqlite3-native.o"
+    if not library.exists():
+        subprocess.run(["cc", *OPTIONS, "-c", str(code / "sqlite3.c"), "-o", str(library)], check=True)
+    subprocess.run(["cc", *OPTIONS, f"-I{code}", str(main), str(library), "-lm", "-o", binary], check=True)
     return binary
