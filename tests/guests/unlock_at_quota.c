@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/file.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 static char data[900 << 10];
@@ -14,7 +15,10 @@ static char data[900 << 10];
 int main(int argc, char **argv)
 {
     memset(data, 1, sizeof data);
-    const int first = open(argv[1], O_RDWR | O_CREAT, 0644), second = open(argv[1], O_RDONLY);
+    char path[32];
+    snprintf(path, sizeof path, "%s/file", argv[1]);
+    assert(mkdir(argv[1], 0755) == 0 && mkdir("other", 0755) == 0);
+    const int first = open(path, O_RDWR | O_CREAT, 0644), second = open(path, O_RDONLY);
     const int unrelated = open("unrelated", O_RDWR | O_CREAT, 0644), syncs = strcmp(argv[1], "sync") == 0;
     assert(flock(first, LOCK_EX) == 0 && flock(unrelated, LOCK_EX) == 0);
     assert(write(first, data, sizeof data) == sizeof data);
@@ -22,6 +26,11 @@ int main(int argc, char **argv)
     assert(!syncs || fsync(first) < 0);
     assert((strcmp(argv[1], "close") == 0 ? close(first) : flock(first, LOCK_UN)) < 0 && errno == EDQUOT);
     assert(flock(second, LOCK_EX | LOCK_NB) == 0);
+    // A file that has lost data must not replace a complete one, unless its writer has been told.
+    assert(syncs || (rename(path, "published") < 0 && errno == EDQUOT));
+    assert(syncs || (link(path, "published") < 0 && errno == EDQUOT));
+    assert(syncs ? rename(argv[1], "published") == 0 : rename(argv[1], "published") < 0 && errno == EDQUOT);
+    assert(rename("other", "moved") == 0 && rmdir("moved") == 0);
     printf("size %lld\n", (long long)lseek(second, 0, SEEK_END));
     assert(!syncs || (pwrite(first, data, 1, 0) == 1 && fsync(first) == 0));
 }

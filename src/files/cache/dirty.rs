@@ -41,6 +41,9 @@ pub struct DirtyData {
     generation: u64,
     /// The cause of the last discard.
     discarded: Option<FileError>,
+    writers: usize,
+    /// How many of the writers belong to an earlier generation, and may therefore have lost data.
+    failed_writers: usize,
 }
 
 impl DirtyData {
@@ -78,6 +81,24 @@ impl DirtyData {
     /// Fails if data was discarded after this generation began.
     pub fn check(&self, generation: u64) -> Result<(), FileError> {
         self.discarded.filter(|_| generation != self.generation).map_or(Ok(()), Err)
+    }
+
+    /// Fails as long as any writer's data may have been discarded.
+    pub fn check_writers(&self) -> Result<(), FileError> {
+        self.discarded.filter(|_| self.failed_writers > 0).map_or(Ok(()), Err)
+    }
+
+    /// Returns the generation of the new writer.
+    pub fn add_writer(&mut self) -> u64 {
+        self.writers += 1;
+        self.generation
+    }
+
+    /// Returns whether this was the last writer.
+    pub fn remove_writer(&mut self, generation: u64) -> bool {
+        self.failed_writers -= usize::from(generation != self.generation);
+        self.writers -= 1;
+        self.writers == 0
     }
 
     /// The dirty parts of a range; they may overlap.
@@ -180,7 +201,12 @@ impl DirtyData {
 
     /// Discards all data. [`check`](Self::check) reports the reason from now on.
     pub fn discard(&mut self, reason: FileError) {
-        *self =
-            Self { generation: self.generation + 1, discarded: Some(reason), ..Self::default() };
+        *self = Self {
+            generation: self.generation + 1,
+            discarded: Some(reason),
+            writers: self.writers,
+            failed_writers: self.writers,
+            ..Self::default()
+        };
     }
 }

@@ -1,7 +1,7 @@
 //! Handles of files that are open on this node.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use tokio::sync::Mutex as AsyncMutex;
@@ -20,8 +20,6 @@ pub struct CachedFile {
     pub(crate) flushing: Arc<AsyncMutex<()>>,
     /// The number of maintenance ticks since it was last open.
     pub(crate) idle_ticks: AtomicU32,
-    /// The number of its [`FileWriter`]s.
-    writers: AtomicUsize,
 }
 
 /// A claim on the unflushed data of a file, held by each open file that can write. Data that cannot
@@ -47,7 +45,7 @@ impl FileMetadata {
 impl CachedFile {
     pub(crate) fn new(inode: Inode, cache: FileCache) -> Self {
         let (cache, flushing) = (Mutex::new(cache), Arc::default());
-        Self { inode, cache, flushing, idle_ticks: AtomicU32::new(0), writers: AtomicUsize::new(0) }
+        Self { inode, cache, flushing, idle_ticks: AtomicU32::new(0) }
     }
 
     pub fn len(&self) -> u64 {
@@ -76,11 +74,7 @@ impl CachedFile {
 impl FileWriter {
     /// Claims whatever is written to the file from now on.
     pub fn new(file: Arc<CachedFile>) -> Self {
-        let generation = {
-            let cache = file.cache.lock();
-            file.writers.fetch_add(1, Ordering::Relaxed);
-            cache.dirty.generation()
-        };
+        let generation = file.cache.lock().dirty.add_writer();
         Self { file, generation: generation.into(), reported: Mutex::default() }
     }
 
@@ -107,10 +101,12 @@ impl FileWriter {
         let mut cache = self.file.cache.lock();
         let is_locked = !cache.dirty.is_empty() && cache.dirty.fence().is_some();
         if let Some(reason) = cache.dirty.failure().filter(|_| is_locked) {
-            let was_intact = cache.dirty.check(self.generation.load(Ordering::Relaxed)).is_ok();
+            let generation = self.generation.load(Ordering::Relaxed);
+            let was_intact = cache.dirty.check(generation).is_ok();
             cache.discard(reason);
             if was_intact && self.reported.lock().take() == Some(reason) {
-                self.generation.store(cache.dirty.generation(), Ordering::Relaxed);
+                cache.dirty.remove_writer(generation);
+                self.generation.store(cache.dirty.add_writer(), Ordering::Relaxed);
             }
         }
     }
@@ -119,7 +115,7 @@ impl FileWriter {
 impl Drop for FileWriter {
     fn drop(&mut self) {
         let mut cache = self.file.cache.lock();
-        if self.file.writers.fetch_sub(1, Ordering::Relaxed) == 1
+        if cache.dirty.remove_writer(self.generation.load(Ordering::Relaxed))
             && let Some(reason) = cache.dirty.failure()
         {
             cache.discard(reason);

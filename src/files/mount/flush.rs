@@ -33,19 +33,25 @@ impl TreeMount {
         file.cache.lock().dirty.check(generation)
     }
 
-    /// Flushes a file, or every file below a directory.
+    /// Flushes a file, or every file below a directory. Also fails if a writer of such a file has
+    /// lost data, since the file is then incomplete although nothing is left to flush.
     pub async fn flush_subtree(self: &Arc<Self>, entry: Inode) -> Result<(), FileError> {
-        let dirty: Vec<Arc<CachedFile>> = {
+        let is_incomplete = |cached: &&Arc<CachedFile>| {
+            let cache = cached.cache.lock();
+            !cache.dirty.is_empty() || cache.dirty.check_writers().is_err()
+        };
+        let incomplete: Vec<Arc<CachedFile>> = {
             let state = self.state.lock();
             let files = &state.cached_files;
             match state.replay.tree.directory(entry) {
                 // Files do not know their directories; it is cheaper to flush them all.
-                Ok(_) => files.values().filter(|cached| cached.is_dirty()).cloned().collect(),
+                Ok(_) => files.values().filter(is_incomplete).cloned().collect(),
                 Err(_) => files.get(&entry).cloned().into_iter().collect(),
             }
         };
-        for file in dirty {
-            if let Err(error) = self.flush_file(&file).await
+        for file in incomplete {
+            let flushed = self.flush_file(&file).await;
+            if let Err(error) = flushed.and_then(|()| file.cache.lock().dirty.check_writers())
                 && self.with_tree(|tree| contains(tree, entry, file.inode))
             {
                 return Err(error);
