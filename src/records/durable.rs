@@ -162,6 +162,9 @@ async fn record_outcome(
         }
         return None;
     }
+    if spec.role.target().is_some() {
+        retries::allow_for_earlier_deliveries(&mut outcome, row.fencing_token);
+    }
     // The schedule is updated first. If this node fails in between, the call's next coordinator
     // updates it again, whereas nobody would do so for a completed call.
     let mut deferred = None;

@@ -1,8 +1,8 @@
 //! Decides whether and when a durable call is retried. Pure.
 
 use faasm_calls::completion::CallOutcome;
-use faasm_types::errno::Errno;
-use faasm_wire::actors::MessageKind;
+use faasm_types::errno::{CallError, Errno};
+use faasm_wire::actors::{MessageKind, NO_START_PREFIX};
 use faasm_wire::function::{FunctionSettings, RetryCause};
 
 /// Limits the exponent of the backoff.
@@ -38,6 +38,19 @@ pub(super) fn next_delivery(
     is_repeated.then_some(ScheduledRetry { delay_ms, prior_attempts: 0 })
 }
 
+/// Makes the failure of a message's delivery number `count` indeterminate if its actor could not
+/// start, and therefore could not tell whether an earlier delivery has applied.
+pub(super) fn allow_for_earlier_deliveries(outcome: &mut CallOutcome, count: u32) {
+    if count > 1
+        && outcome.generation == 0
+        && let Err(error) = &mut outcome.result
+        && error.detail.starts_with(NO_START_PREFIX)
+    {
+        let detail = format!("{}; an earlier delivery may have applied", error.detail);
+        *error = CallError::new(Errno::Unavailable, detail);
+    }
+}
+
 /// Decides what follows an attempt with this many prior attempts; `None` if the outcome is final.
 pub(super) fn next_retry(
     outcome: &CallOutcome,
@@ -66,7 +79,6 @@ pub(super) fn next_retry(
 
 #[cfg(test)]
 mod tests {
-    use faasm_types::errno::CallError;
     use faasm_types::id::{Attempt, NodeId};
 
     use super::*;
@@ -98,6 +110,21 @@ mod tests {
         assert!(!is_resent(MessageKind::Call, Errno::TimedOut, 0));
         assert!(is_resent(MessageKind::Wake(1), Errno::TimedOut, 0));
         assert!(!is_resent(MessageKind::Wake(1), Errno::NoEnt, 0));
+    }
+
+    #[test]
+    fn a_resent_message_is_indeterminate_if_its_actor_cannot_start() {
+        let code = |detail: &str, count, generation| {
+            let error = CallError::new(Errno::Limit, detail);
+            let failed = CallOutcome::failed(NodeId(1), Attempt(0), error);
+            let mut outcome = CallOutcome { generation, ..failed };
+            allow_for_earlier_deliveries(&mut outcome, count);
+            outcome.result.unwrap_err().code
+        };
+        assert_eq!(code(NO_START_PREFIX, 2, 0), Errno::Unavailable);
+        assert_eq!(code(NO_START_PREFIX, 1, 0), Errno::Limit);
+        assert_eq!(code(NO_START_PREFIX, 2, 1), Errno::Limit);
+        assert_eq!(code("the message is too large", 2, 0), Errno::Limit);
     }
 
     #[test]
