@@ -19,10 +19,10 @@ class Build:
     environment: dict[str, str] = field(default_factory=dict)
 
 
-def cargo_build(source: Path, target: Path) -> Path:
+def cargo_build(source: Path, target: Path, is_release: bool = False) -> Path:
     command = ["cargo", "build", "--locked", "--bin", "faasm", "--target-dir", str(target)]
-    subprocess.run(command, cwd=source, check=True)
-    return target / "debug/faasm"
+    subprocess.run([*command, "--release"] if is_release else command, cwd=source, check=True)
+    return target / ("release/faasm" if is_release else "debug/faasm")
 
 
 def old_binary(given: str) -> Path:
@@ -34,7 +34,7 @@ def old_binary(given: str) -> Path:
     if not commit:
         raise TestError(f"`{given}` is neither a file nor a commit")
     root = TARGET / "upgrade-test"
-    binary = root / f"faasm-{commit[:12]}"
+    binary = root / f"faasm-release-{commit[:12]}"
     if not binary.exists():
         say(f"Building {commit[:12]}")
         source = root / "source"
@@ -45,6 +45,7 @@ def old_binary(given: str) -> Path:
         subprocess.run(["tar", "--touch", "-xC", source], input=archive, check=True)
         # An interrupted copy must not be mistaken for a cached binary.
         partial = binary.with_suffix(".part")
-        shutil.copy(cargo_build(source, root / "target"), partial)
+        # Under the test's load, a debug build takes more than ten minutes to compile Python.
+        shutil.copy(cargo_build(source, root / "target", is_release=True), partial)
         partial.replace(binary)
     return binary
