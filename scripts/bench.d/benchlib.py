@@ -92,6 +92,8 @@ def wrk(url, connections, seconds, threads=1):
     bad = re.search(r"Non-2xx or 3xx responses: (\d+)", out)
     if bad:
         sys.exit(f"{url}: {bad[1]} requests failed")
+    if errors := re.search(r"Socket errors: .*", out):
+        sys.exit(f"{url}: {errors[0]}")
     return percentile(50), percentile(99), float(re.search(r"Requests/sec:\s+([\d.]+)", out)[1])
 
 

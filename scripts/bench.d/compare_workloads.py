@@ -82,7 +82,7 @@ def local(cluster: BuildCluster) -> Workloads:
 
 def remote(cluster: BuildCluster) -> Workloads:
     yield from chained_calls(cluster, "remote", "--pin", "n2")
-    yield from requests("durable call", cluster.url("noop") + "?async", 256)
+    yield from requests("durable call accepted", cluster.url("noop") + "?async", 256)
 
 
 def scale(cluster: BuildCluster) -> Workloads:
@@ -133,7 +133,7 @@ def files(cluster: BuildCluster) -> Workloads:
     def crowd(count: int) -> float:
         return run("crowd", f"crowd{next(serial)}", count)
 
-    yield "create a file (µs)", partial(run, "create", ".", 50)
+    yield "rewrite a file (µs)", partial(run, "create", ".", 50)
     for count in (2, 10):
         yield f"create a file, 512 callers of {count} each (µs)", reciprocal(crowd, count)
 
