@@ -39,7 +39,8 @@ pub(super) fn next_delivery(
 }
 
 /// Makes the failure of a message's delivery number `count` indeterminate if its actor could not
-/// start, and therefore could not tell whether an earlier delivery has applied.
+/// start, and therefore could not tell whether an earlier delivery has applied. The count is one
+/// too high for a delayed message, which errs on the safe side.
 pub(super) fn allow_for_earlier_deliveries(outcome: &mut CallOutcome, count: u32) {
     if count > 1
         && outcome.generation == 0

@@ -105,12 +105,12 @@ fn a_write_that_cannot_be_flushed_does_not_outlive_its_lock() {
     let cluster = Processes::with_options(1, "state.user_bytes = '512KiB'");
     cluster.must_upload(1, "unlock_at_quota", "");
     let quota = Some("FAASM_EQUOTA");
-    for (query, code) in [("arg=unlock", quota), ("arg=close", quota), ("arg=sync", None)] {
-        let call = cluster.submit(1, "unlock_at_quota", query, b"");
+    for (mode, code) in [("unlock", quota), ("close", quota), ("guard", quota), ("sync", None)] {
+        let call = cluster.submit(1, "unlock_at_quota", &format!("arg={mode}"), b"");
         let error = cluster.record(1, &call, "20s").error;
         let log = cluster.request(1, &format!("GET /v1/calls/{call}/logs"), b"").text();
-        assert!(log.contains("size 0\n"), "{query}: {log}");
-        assert_eq!(error.as_ref().map(|error| &*error.code), code, "{query}: {log}");
+        assert!(log.contains("size 0\n"), "{mode}: {log}");
+        assert_eq!(error.as_ref().map(|error| &*error.code), code, "{mode}: {log}");
     }
 }
 

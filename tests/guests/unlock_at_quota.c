@@ -1,5 +1,6 @@
 // Fails to flush a write under a lock because of the quota, and releases the lock. Logs the size of the file as the
 // next holder sees it. The argument is `unlock`, `close`, or `sync` to learn of the failure before unlocking.
+// With `guard`, the lock is on another file, and the written one is closed first.
 #undef NDEBUG
 #include <assert.h>
 #include <errno.h>
@@ -12,9 +13,20 @@
 
 static char data[900 << 10];
 
+static int close_under_guard(void)
+{
+    const int guard = open("guard", O_RDWR | O_CREAT, 0644), file = open("guarded", O_RDWR | O_CREAT, 0644);
+    assert(flock(guard, LOCK_EX) == 0 && write(file, data, sizeof data) == sizeof data && close(file) < 0);
+    assert(flock(guard, LOCK_UN) < 0 && errno == EDQUOT);
+    printf("size %lld\n", (long long)lseek(open("guarded", O_RDONLY), 0, SEEK_END));
+    return 0;
+}
+
 int main(int argc, char **argv)
 {
     memset(data, 1, sizeof data);
+    if (strcmp(argv[1], "guard") == 0)
+        return close_under_guard();
     char path[32];
     snprintf(path, sizeof path, "%s/file", argv[1]);
     assert(mkdir(argv[1], 0755) == 0 && mkdir("other", 0755) == 0);
@@ -26,6 +38,7 @@ int main(int argc, char **argv)
     assert(!syncs || fsync(first) < 0);
     assert((strcmp(argv[1], "close") == 0 ? close(first) : flock(first, LOCK_UN)) < 0 && errno == EDQUOT);
     assert(flock(second, LOCK_EX | LOCK_NB) == 0);
+    assert(syncs ? fsync(second) == 0 : fsync(second) < 0 && errno == EDQUOT);
     // A file that has lost data must not replace a complete one, unless its writer has been told.
     assert(syncs || (rename(path, "published") < 0 && errno == EDQUOT));
     assert(syncs || (link(path, "published") < 0 && errno == EDQUOT));

@@ -61,6 +61,11 @@ impl CachedFile {
         !self.cache.lock().dirty.is_empty()
     }
 
+    /// Fails as long as any [`FileWriter`] may have lost data.
+    pub fn check_writers(&self) -> Result<(), FileError> {
+        self.cache.lock().dirty.check_writers()
+    }
+
     /// The fast path of a read: returns the number of bytes, or `None` if I/O is needed.
     pub fn try_read_cached(&self, offset: u64, buffer: &mut [u8]) -> Option<usize> {
         let cache = self.cache.lock();

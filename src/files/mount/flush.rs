@@ -36,10 +36,8 @@ impl TreeMount {
     /// Flushes a file, or every file below a directory. Also fails if a writer of such a file has
     /// lost data, since the file is then incomplete although nothing is left to flush.
     pub async fn flush_subtree(self: &Arc<Self>, entry: Inode) -> Result<(), FileError> {
-        let is_incomplete = |cached: &&Arc<CachedFile>| {
-            let cache = cached.cache.lock();
-            !cache.dirty.is_empty() || cache.dirty.check_writers().is_err()
-        };
+        let is_incomplete =
+            |cached: &&Arc<CachedFile>| cached.is_dirty() || cached.check_writers().is_err();
         let incomplete: Vec<Arc<CachedFile>> = {
             let state = self.state.lock();
             let files = &state.cached_files;
@@ -51,7 +49,7 @@ impl TreeMount {
         };
         for file in incomplete {
             let flushed = self.flush_file(&file).await;
-            if let Err(error) = flushed.and_then(|()| file.cache.lock().dirty.check_writers())
+            if let Err(error) = flushed.and_then(|()| file.check_writers())
                 && self.with_tree(|tree| contains(tree, entry, file.inode))
             {
                 return Err(error);

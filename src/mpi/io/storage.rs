@@ -75,9 +75,9 @@ impl FileStorage {
         }
     }
 
-    /// Whether this node has writes to the file that are not stored yet.
+    /// Whether this node has writes to the file that are not stored yet, or have been discarded.
     pub fn is_dirty(&self) -> bool {
-        self.regular().is_some_and(|file| file.cached.is_dirty())
+        self.regular().is_some_and(|file| file.cached.is_dirty() || file.check_writeback().is_err())
     }
 
     /// Returns the number of bytes read, which is smaller than the buffer only at the end of the

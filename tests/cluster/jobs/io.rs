@@ -50,9 +50,9 @@ fn a_series_of_collective_writes_is_consistent_without_a_flush_for_each() {
 fn a_failed_implicit_flush_fails_the_accesses_of_other_nodes() {
     let cluster = Processes::reordering(3, "[state]\nuser_bytes = 1048576\n");
     let directory = tempfile::tempdir().unwrap();
-    for signal in ["recall", "message"] {
+    for (signal, code) in [("recall", 0), ("message", 0), ("discard", 42)] {
         let output = run_in(&cluster, directory.path(), THREE_NODES, &["io_unflushed", signal]);
-        assert!(output.status.success(), "{signal}: {output:?}");
+        assert_eq!(output.status.code(), Some(code), "{signal}: {output:?}");
     }
 }
 

@@ -129,7 +129,11 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
                     Err(error) => return return_errno(Err(error)),
                 };
                 let Some(file) = open.file() else { return Ok(errno::SUCCESS) };
-                let sent = file.report(wait_io(&mut caller, file.sync()).await);
+                let mut sent = file.report(wait_io(&mut caller, file.sync()).await);
+                if file.writer.is_none() {
+                    // A read-only descriptor is synced only for the sake of the file's writers.
+                    sent = sent.and_then(|()| file.cached.check_writers());
+                }
                 return_errno(sent.map_err(Into::into))
             };
         });

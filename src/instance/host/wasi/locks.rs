@@ -282,9 +282,13 @@ fn discard_locked_writes(caller: &mut Guest<'_>, released: &LockTarget) {
     }
 }
 
-/// Flushes every file that the instance has open: a lock often guards other files than its own.
+/// Flushes every file that the instance has open or has failed to close: a lock often guards other
+/// files than its own.
 async fn flush_all(caller: &mut Guest<'_>) -> Result<(), FileError> {
-    let dirty: Vec<_> = wasi_state(caller).table.files().filter(|file| !file.is_clean()).collect();
+    let state = wasi_state(caller);
+    let open = state.table.files().filter(|file| !file.is_clean());
+    let closed = state.unflushed.iter().filter(|file| file.cached.is_dirty() && file.is_linked());
+    let dirty: Vec<_> = open.chain(closed.cloned()).collect();
     let mut all = Ok(());
     for file in dirty {
         all = all.and(wait_io(caller, file.sync()).await);
