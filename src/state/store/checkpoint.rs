@@ -10,11 +10,33 @@ use faasm_wire::shards::ShardId;
 
 use super::log::LogStep;
 use super::{ShardStore, StoreError, checkpoint_file};
-use crate::values::FileId;
+use crate::values::{FileId, ShardValues};
 
-/// A checkpoint file is appended to until it exceeds both this size and twice its last full size.
-/// Then it is rewritten. Even an empty shard can occupy this much.
+/// A smaller checkpoint file is never rewritten, so even an empty shard can occupy this much.
 const MIN_REWRITE_BYTES: u64 = 64 << 10;
+
+/// The size of the full checkpoint with which a checkpoint file begins.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct FullCheckpointSize {
+    bytes: u64,
+    entries: usize,
+}
+
+impl FullCheckpointSize {
+    pub fn new(bytes: u64, values: &ShardValues) -> Self {
+        Self { bytes, entries: count_entries(values) }
+    }
+
+    /// Whether the file, which now has `len` bytes, has doubled or describes mostly deleted entries.
+    fn needs_rewrite(self, len: u64, values: &ShardValues) -> bool {
+        len > MIN_REWRITE_BYTES
+            && (len > 2 * self.bytes || 2 * count_entries(values) < self.entries)
+    }
+}
+
+fn count_entries(values: &ShardValues) -> usize {
+    values.keys.len() + values.rows.count() + values.sessions.all.len()
+}
 
 /// The shards whose logs were compacted, each with the last record removed.
 pub type CompactedShards = Vec<(ShardId, u64)>;
@@ -120,7 +142,7 @@ impl ShardStore {
         let (number, len) = committed.map_or((1, 0), |(number, len, _)| (number, len));
         let is_full = committed.is_none()
             || stored.needs_full_checkpoint
-            || len > MIN_REWRITE_BYTES.max(2 * stored.full_checkpoint_len);
+            || stored.full_checkpoint.needs_rewrite(len, &stored.values);
         let at = if is_full && committed.is_some() { (number + 1, 0) } else { (number, len) };
         let dir = stored.files.dir().to_owned();
         let flushed = stored.files.flush();
@@ -130,7 +152,8 @@ impl ShardStore {
         });
         let len = result.map_err(|fault| stored.record_fault(shard, &fault))?;
         if is_full {
-            (stored.full_checkpoint_len, stored.needs_full_checkpoint) = (len, false);
+            stored.full_checkpoint = FullCheckpointSize::new(len, &stored.values);
+            stored.needs_full_checkpoint = false;
         }
         let position = (at.0, len, stored.values.applied);
         let obsolete_files = std::mem::take(&mut stored.files.obsolete);

@@ -13,6 +13,7 @@ use faasm_wire::state::{ByteExtent, ValueVersion, WriteOutcome};
 use rkyv::{Archive, Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::checkpoint::FullCheckpointSize;
 use super::error::{CheckpointDamage, ShardLoadError};
 use crate::values::{
     AppendedElements, KeyEntry, RowFragment, ShardValues, StageId, StagedBytes, StoredChunk,
@@ -266,7 +267,11 @@ pub fn write(
 }
 
 /// Loads a checkpoint from `at`, a file number and valid length.
-pub(super) fn read(dir: &Path, at: (u64, u64), now: u64) -> Result<ShardValues, ShardLoadError> {
+pub(super) fn read(
+    dir: &Path,
+    at: (u64, u64),
+    now: u64,
+) -> Result<(ShardValues, FullCheckpointSize), ShardLoadError> {
     let (number, len) = at;
     let path = path(dir, number);
     let file = File::open(&path).map_err(|error| ShardLoadError::Open(path.clone(), error))?;
@@ -277,18 +282,20 @@ pub(super) fn read(dir: &Path, at: (u64, u64), now: u64) -> Result<ShardValues, 
     let mut reader = BufReader::with_capacity(1 << 18, file.take(len));
     let mut values = ShardValues::default();
     let mut last: Option<StateKey> = None;
-    let mut done = false;
+    let (mut done, mut full) = (false, None);
     while let Some(item) = read_item(&mut reader).map_err(corrupt)? {
         done = matches!(item, CheckpointItem::Done(..));
         load_item(&mut values, &mut last, item, now);
+        if done && full.is_none() {
+            let unread = reader.get_ref().limit() + reader.buffer().len() as u64;
+            full = Some(FullCheckpointSize::new(len - unread, &values));
+        }
     }
-    if !done {
-        return Err(corrupt(CheckpointDamage::NoEndMarker));
-    }
+    let full = full.filter(|_| done).ok_or_else(|| corrupt(CheckpointDamage::NoEndMarker))?;
     values.dirty.clear();
     values.sessions.dirty.clear();
     values.rows.finish_loading();
-    Ok(values)
+    Ok((values, full))
 }
 
 /// The last applied record of any checkpoint file in `dir`, even one that was never committed. The

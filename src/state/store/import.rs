@@ -6,6 +6,7 @@ use bytes::Bytes;
 use faasm_wire::shards::{ShardId, StateKey};
 use faasm_wire::state::{CHUNK, chunk_hash};
 
+use super::checkpoint::FullCheckpointSize;
 use super::checkpoint_file::{self, ChunkMetadata, KeyMetadata, StageMetadata};
 use super::diff::{
     DiffPageRange, DiffPart, DiffRequest, DiffRow, MAX_PAGES, bound_pages, frame, page_offset,
@@ -118,9 +119,9 @@ impl ShardStore {
             else {
                 continue;
             };
-            replica.full_checkpoint_len =
-                import.checkpoint_len.expect("only imports with a checkpoint are taken");
-            let checkpoint = Some((1, replica.full_checkpoint_len, import.base.1));
+            let len = import.checkpoint_len.expect("only imports with a checkpoint are taken");
+            replica.full_checkpoint = FullCheckpointSize::new(len, &replica.values);
+            let checkpoint = Some((1, len, import.base.1));
             let metadata =
                 ShardLogMetadata { base: import.base, checkpoint, ..ShardLogMetadata::default() };
             logs.push((*shard, Some(metadata)));

@@ -285,11 +285,11 @@ fn load_shard(
         return Ok(Some(log_state));
     }
     if let Some((number, len, applied)) = log_state.metadata.checkpoint {
-        replica.values = checkpoint_file::read(replica.files.dir(), (number, len), now)?;
+        (replica.values, replica.full_checkpoint) =
+            checkpoint_file::read(replica.files.dir(), (number, len), now)?;
         if replica.values.applied != applied {
             return Err(ShardLoadError::CheckpointMismatch);
         }
-        replica.full_checkpoint_len = len;
     }
     let applied = replica.values.applied;
     if applied < log_state.metadata.base.1 || applied > log_state.last {

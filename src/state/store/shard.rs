@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use faasm_wire::shards::{ShardId, StateKey};
 
 use super::StoreError;
+use super::checkpoint::FullCheckpointSize;
 use super::files::ShardFiles;
 use super::import::StoreImport;
 use super::log::{RecordPoint, ShardLogMetadata, ShardRecord};
@@ -95,8 +96,7 @@ pub struct StoredShard {
     pub files: ShardFiles,
     /// The failure that makes the replica unusable, if any.
     pub damage: Option<String>,
-    /// The size of the last full checkpoint.
-    pub full_checkpoint_len: u64,
+    pub full_checkpoint: FullCheckpointSize,
     /// Set if the log may not have committed the last checkpoint.
     pub needs_full_checkpoint: bool,
     /// The partially applied record.
@@ -112,7 +112,7 @@ impl StoredShard {
             values: ShardValues::default(),
             files,
             damage: None,
-            full_checkpoint_len: 0,
+            full_checkpoint: FullCheckpointSize::default(),
             needs_full_checkpoint: false,
             partial_record: None,
             import: None,
@@ -126,7 +126,7 @@ impl StoredShard {
         self.files.retained().free(&mut self.values.snapshots.freed_slots);
         self.files.discard_pending();
         (self.values, self.damage) = (ShardValues::default(), None);
-        (self.full_checkpoint_len, self.needs_full_checkpoint) = (0, false);
+        (self.full_checkpoint, self.needs_full_checkpoint) = (FullCheckpointSize::default(), false);
         (self.partial_record, self.import) = (None, None);
         self.exports.clear();
     }

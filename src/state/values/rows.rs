@@ -94,6 +94,10 @@ fn expiry_ms(row: &CallRow) -> u64 {
 }
 
 impl CallRows {
+    pub fn count(&self) -> usize {
+        self.all.len()
+    }
+
     pub fn get(&self, call: CallId) -> Option<&StoredRow> {
         self.all.get(&call)
     }

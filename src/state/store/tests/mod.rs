@@ -1,5 +1,6 @@
 //! Tests of the store on real files.
 
+mod checkpoint_size;
 mod durability;
 mod faults;
 mod large_pushes;
