@@ -375,7 +375,11 @@ impl ModuleLoader {
         if uses_threads && self.threaded.is_none() {
             return Err(threads_disabled());
         }
-        let module = Module::from_binary(self.without_pool.engine(), &bytes).map_err(invalid)?;
+        // An engine never frees its compiler's buffers, which take the size of the largest function
+        // for each thread. This one is dropped with the module.
+        let module = engine::build_without_pool()
+            .and_then(|engine| Module::from_binary(&engine, &bytes))
+            .map_err(invalid)?;
         let trusted = TrustedArtifact::from_module(&module, allows_warm_pool).map_err(invalid)?;
         drop(module);
         let ready = self.link(&trusted)?;
