@@ -4,11 +4,13 @@
 //! to that metadata in the log. Obsolete files are removed only after this, so a crash at any point
 //! leaves a usable checkpoint.
 
+use std::io;
 use std::sync::atomic::Ordering;
 
 use faasm_wire::shards::ShardId;
 
 use super::log::LogStep;
+use super::shard::StoredShard;
 use super::{ShardStore, StoreError, checkpoint_file};
 use crate::values::{FileId, ShardValues};
 
@@ -139,23 +141,12 @@ impl ShardStore {
         if is_unchanged && stored.files.obsolete.is_empty() {
             return Ok(None);
         }
-        let (number, len) = committed.map_or((1, 0), |(number, len, _)| (number, len));
-        let is_full = committed.is_none()
-            || stored.needs_full_checkpoint
-            || stored.full_checkpoint.needs_rewrite(len, &stored.values);
-        let at = if is_full && committed.is_some() { (number + 1, 0) } else { (number, len) };
-        let dir = stored.files.dir().to_owned();
-        let flushed = stored.files.flush();
-        let result = flushed.and_then(|()| {
-            let written = checkpoint_file::write(&dir, at, &mut stored.values, is_full);
+        let result = stored.files.flush().and_then(|()| {
+            let written = write_file(stored, committed.map(|(number, len, _)| (number, len)));
             written.map_err(|error| super::files::io_fault("failed to write a checkpoint", &error))
         });
-        let len = result.map_err(|fault| stored.record_fault(shard, &fault))?;
-        if is_full {
-            stored.full_checkpoint = FullCheckpointSize::new(len, &stored.values);
-            stored.needs_full_checkpoint = false;
-        }
-        let position = (at.0, len, stored.values.applied);
+        let (number, len) = result.map_err(|fault| stored.record_fault(shard, &fault))?;
+        let position = (number, len, stored.values.applied);
         let obsolete_files = std::mem::take(&mut stored.files.obsolete);
         Ok(Some(WrittenCheckpoint { shard, generation, position, obsolete_files }))
     }
@@ -232,4 +223,29 @@ impl ShardStore {
         obsolete_files.iter().for_each(|path| drop(std::fs::remove_file(path)));
         Ok(())
     }
+}
+
+/// Appends to the committed checkpoint file, or writes the next one. Returns its number and length.
+fn write_file(stored: &mut StoredShard, committed: Option<(u64, u64)>) -> io::Result<(u64, u64)> {
+    let next = committed.map_or(1, |(number, _)| number + 1);
+    let Some((number, len)) = committed.filter(|_| !stored.needs_full_checkpoint) else {
+        return write_full(stored, next);
+    };
+    if stored.full_checkpoint.needs_rewrite(len, &stored.values) {
+        match write_full(stored, next) {
+            Ok(position) => return Ok(position),
+            // A nearly full disk may still take an append, which frees the deleted values.
+            Err(error) => tracing::warn!(%error, "failed to rewrite a checkpoint file; will retry"),
+        }
+        super::open::remove_checkpoints_except(stored, Some(number));
+    }
+    let len = checkpoint_file::write(stored.files.dir(), (number, len), &mut stored.values, false)?;
+    Ok((number, len))
+}
+
+fn write_full(stored: &mut StoredShard, number: u64) -> io::Result<(u64, u64)> {
+    let len = checkpoint_file::write(stored.files.dir(), (number, 0), &mut stored.values, true)?;
+    stored.full_checkpoint = FullCheckpointSize::new(len, &stored.values);
+    stored.needs_full_checkpoint = false;
+    Ok((number, len))
 }
