@@ -11,11 +11,17 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+// A background flush could otherwise store a part of the data that fits the quota.
+#define ATOMIC_WRITES (O_RDWR | O_CREAT | O_APPEND)
+
 static char data[900 << 10];
 
 static int close_under_guard(void)
 {
-    const int guard = open("guard", O_RDWR | O_CREAT, 0644), file = open("guarded", O_RDWR | O_CREAT, 0644);
+    const int guard = open("guard", O_RDWR | O_CREAT, 0644), file = open("guarded", ATOMIC_WRITES, 0644);
+    const int unguarded = open("unguarded", ATOMIC_WRITES, 0644);
+    assert(write(unguarded, data, sizeof data) == sizeof data && close(unguarded) < 0);
+    assert(flock(guard, LOCK_EX) == 0 && flock(guard, LOCK_UN) == 0);
     assert(flock(guard, LOCK_EX) == 0 && write(file, data, sizeof data) == sizeof data && close(file) < 0);
     assert(flock(guard, LOCK_UN) < 0 && errno == EDQUOT);
     printf("size %lld\n", (long long)lseek(open("guarded", O_RDONLY), 0, SEEK_END));
@@ -30,7 +36,7 @@ int main(int argc, char **argv)
     char path[32];
     snprintf(path, sizeof path, "%s/file", argv[1]);
     assert(mkdir(argv[1], 0755) == 0 && mkdir("other", 0755) == 0);
-    const int first = open(path, O_RDWR | O_CREAT, 0644), second = open(path, O_RDONLY);
+    const int first = open(path, ATOMIC_WRITES, 0644), second = open(path, O_RDONLY);
     const int unrelated = open("unrelated", O_RDWR | O_CREAT, 0644), syncs = strcmp(argv[1], "sync") == 0;
     assert(flock(first, LOCK_EX) == 0 && flock(unrelated, LOCK_EX) == 0);
     assert(write(first, data, sizeof data) == sizeof data);

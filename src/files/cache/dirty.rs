@@ -65,6 +65,10 @@ impl DirtyData {
         self.fence
     }
 
+    pub fn has_locked_writes(&self) -> bool {
+        !self.is_empty() && self.fence.is_some()
+    }
+
     /// The error of the last flush, as long as dirty data remains.
     pub fn failure(&self) -> Option<FileError> {
         self.failure

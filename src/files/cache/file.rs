@@ -61,6 +61,11 @@ impl CachedFile {
         !self.cache.lock().dirty.is_empty()
     }
 
+    /// Whether any of its dirty data was written under a lock.
+    pub fn has_locked_writes(&self) -> bool {
+        self.cache.lock().dirty.has_locked_writes()
+    }
+
     /// Fails as long as any [`FileWriter`] may have lost data.
     pub fn check_writers(&self) -> Result<(), FileError> {
         self.cache.lock().dirty.check_writers()
@@ -104,8 +109,7 @@ impl FileWriter {
     /// stays usable if its program already knows of the failure, as a database that rolls back does.
     pub fn discard_locked_writes(&self) {
         let mut cache = self.file.cache.lock();
-        let is_locked = !cache.dirty.is_empty() && cache.dirty.fence().is_some();
-        if let Some(reason) = cache.dirty.failure().filter(|_| is_locked) {
+        if let Some(reason) = cache.dirty.failure().filter(|_| cache.dirty.has_locked_writes()) {
             let generation = self.generation.load(Ordering::Relaxed);
             let was_intact = cache.dirty.check(generation).is_ok();
             cache.discard(reason);

@@ -282,12 +282,13 @@ fn discard_locked_writes(caller: &mut Guest<'_>, released: &LockTarget) {
     }
 }
 
-/// Flushes every file that the instance has open or has failed to close: a lock often guards other
-/// files than its own.
+/// Flushes every file that the instance has open, or has written under a lock and failed to close:
+/// a lock often guards other files than its own.
 async fn flush_all(caller: &mut Guest<'_>) -> Result<(), FileError> {
     let state = wasi_state(caller);
     let open = state.table.files().filter(|file| !file.is_clean());
-    let closed = state.unflushed.iter().filter(|file| file.cached.is_dirty() && file.is_linked());
+    let closed =
+        state.unflushed.iter().filter(|file| file.cached.has_locked_writes() && file.is_linked());
     let dirty: Vec<_> = open.chain(closed.cloned()).collect();
     let mut all = Ok(());
     for file in dirty {
