@@ -10,6 +10,8 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Literal
@@ -138,6 +140,21 @@ class ReleaseCheck:
         return result
 
 
+@contextmanager
+def lock_steps(steps: list[Step], directory: Path) -> Iterator[None]:
+    """Prevents other runs from selecting these steps, or those whose output they use."""
+    modes = {name: fcntl.LOCK_SH for step in steps for name in step.needs}
+    modes |= {step.name: fcntl.LOCK_EX for step in steps}
+    directory.mkdir(parents=True, exist_ok=True)
+    with ExitStack() as files:
+        for name, mode in modes.items():
+            try:
+                fcntl.flock(files.enter_context((directory / name).open("a+")), mode | fcntl.LOCK_NB)
+            except BlockingIOError:
+                sys.exit(f"release-check: another release check is using the step {name}; wait for it, or stop it")
+        yield
+
+
 def parse_arguments(names: list[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="release-check")
     parser.add_argument("steps", nargs="*", metavar="STEP")
@@ -165,12 +182,7 @@ def main(steps: list[Step], repository: Path, state: Path) -> int:
         print_table({step.name: check.recorded(step.name) for step in selected})
         return 0
 
-    state.mkdir(parents=True, exist_ok=True)
-    with (state / "lock").open("w") as lock:
-        try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            sys.exit(f"release-check: another release check is using {state}; wait for it, or stop it")
+    with lock_steps(selected, state / "locks"):
         if arguments.restart:
             for step in selected:
                 check.discard(step.name)

@@ -130,6 +130,19 @@ class ReleaseCheck(unittest.TestCase):
         self.check(code=1)
         self.assertIn("another release check", self.output)
 
+    def test_a_concurrent_run_may_select_other_steps(self):
+        self.add_step("build")
+        self.add_step("demo", f"{START_DAEMON}; sleep 600", needs=["build"])
+        self.add_step("package", needs=["build"])
+        self.check("build")
+        self.start("demo")
+        daemon = self.wait_for_pid()
+        self.assertEqual(self.check("package"), {"package": "passed"})
+        self.assertTrue(Path(f"/proc/{daemon}").exists())
+        self.check("--restart", "build", code=1)
+        self.assertIn("another release check is using the step build", self.output)
+        self.assertEqual(self.check("--list", "build"), {"build": "passed"})
+
     def test_an_unknown_step_runs_nothing(self):
         self.add_step("lint")
         self.check("lint", "typo", code=2)
