@@ -22,6 +22,8 @@ static int close_under_guard(void)
     const int unguarded = open("unguarded", ATOMIC_WRITES, 0644);
     assert(write(unguarded, data, sizeof data) == sizeof data && close(unguarded) < 0);
     assert(flock(guard, LOCK_EX) == 0 && flock(guard, LOCK_UN) == 0);
+    // Only the guarded file may fail the call when it exits.
+    assert(unlink("unguarded") == 0);
     assert(flock(guard, LOCK_EX) == 0 && write(file, data, sizeof data) == sizeof data && close(file) < 0);
     assert(flock(guard, LOCK_UN) < 0 && errno == EDQUOT);
     printf("size %lld\n", (long long)lseek(open("guarded", O_RDONLY), 0, SEEK_END));
