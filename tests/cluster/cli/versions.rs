@@ -198,10 +198,13 @@ fn the_commands_that_cluster_up_suggests_work_when_pasted() {
         assert!(output.status.success(), "{script}: {}", err(&output));
         out(&output)
     };
-    let message = shell("faasm cluster up --nodes 1 --data-dir \"$0\"");
-    let printed = shell(message.split_once("\nNext:\n").unwrap().1);
-    assert!(printed.lines().last().unwrap().starts_with('A'), "{printed}");
-    shell(message.split('`').find(|text| text.starts_with("faasm cluster down")).unwrap());
+    for directory in [".", "hello"] {
+        let shell = |script: &str| shell(&format!("cd {directory}; {script}"));
+        let message = shell("faasm cluster up --nodes 1 --data-dir \"$0\"");
+        let printed = shell(message.split_once("\nNext:\n").unwrap().1);
+        assert!(printed.lines().last().unwrap().starts_with('A'), "{printed}");
+        shell(message.split('`').find(|text| text.starts_with("faasm cluster down")).unwrap());
+    }
     drop(cleanup.stdin.take());
     cleanup.wait().unwrap();
 }

@@ -19,11 +19,12 @@ pub fn text(globals: &GlobalArgs, data_dir: &Path, nodes: &[LocalNodeStatus]) ->
         false => format!("faasm {words} --data-dir {}", hint::quote(data_dir)),
     };
     let (project, exists) = project();
+    let function = if project == "." { "hello" } else { &project };
     let lines: Vec<String> = path_export_line()
         .into_iter()
         .chain((!exists).then(|| format!("faasm new {project}")))
         .chain([command(&format!("upload {project}"))])
-        .chain([command(&format!("invoke {project} --input world"))])
+        .chain([command(&format!("invoke {function} --input world"))])
         .collect();
     let url = nodes.iter().find_map(|node| node.web.as_ref());
     let web = url.map_or_else(String::new, |url| {
@@ -41,9 +42,11 @@ pub fn text(globals: &GlobalArgs, data_dir: &Path, nodes: &[LocalNodeStatus]) ->
 /// The directory of an example project, and whether it exists already.
 fn project() -> (String, bool) {
     let is_callable = |project: Project| project.name.is("hello") && project.ranks.is_none();
-    let directory = Path::new("hello");
-    if directory.join(MANIFEST).exists() && Project::find(Some(directory)).is_ok_and(is_callable) {
-        return ("hello".to_owned(), true);
+    for directory in [".", "hello"] {
+        let path = Path::new(directory);
+        if path.join(MANIFEST).exists() && Project::find(Some(path)).is_ok_and(is_callable) {
+            return (directory.to_owned(), true);
+        }
     }
     let mut names = std::iter::once("hello".to_owned()).chain((2..).map(|n| format!("hello{n}")));
     (names.find(|name| !Path::new(name).exists()).expect("the names are endless"), false)
