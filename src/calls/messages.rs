@@ -86,10 +86,11 @@ impl Calls {
     #[inline(never)]
     pub(super) fn submit_message(self: &Arc<Self>, live: Arc<LiveCall>) {
         live.set_running();
-        match self.actors() {
-            Ok(actors) => actors.submit(live.clone()),
-            Err(error) => return self.finish_unstarted(&live, error),
-        }
+        let Ok(actors) = self.actors() else {
+            let error = live.spec.role.termination_error(TerminationReason::Stopping);
+            return self.finish_unstarted(&live, error);
+        };
+        actors.submit(live.clone());
         // It may have been aborted before it was submitted.
         if let Some(reason) = live.control.termination_reason() {
             self.abandon_message(&live, reason);

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use faasm_instance::activation::SharedActivationHost;
 use faasm_instance::{CallTask, RankEvent, TerminationReason};
-use faasm_types::errno::CallError;
+use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, NodeId};
 use faasm_wire::actors::{ActorId, ActorTarget, MessageContext};
 use faasm_wire::checkpoints::CheckpointHistory;
@@ -67,6 +67,22 @@ impl CallRole {
             Self::Message(message) => message.is_one_way,
             _ => false,
         }
+    }
+
+    /// Whether the call is a message that its sender resends after a termination for `reason`.
+    pub fn is_resent_after(&self, reason: TerminationReason) -> bool {
+        use TerminationReason::{ParentLost, SessionLapsed, Stopping};
+        matches!(reason, Stopping | SessionLapsed | ParentLost)
+            && self.target().is_some_and(|target| target.sequence.is_some())
+    }
+
+    /// The error of a call that is terminated without having an instance.
+    pub fn termination_error(&self, reason: TerminationReason) -> CallError {
+        if !self.is_resent_after(reason) {
+            return reason.error();
+        }
+        let detail = "this node can no longer deliver the message; resend it through another";
+        CallError::new(Errno::Unavailable, detail)
     }
 
     /// The recipient, if the call is a message.

@@ -15,7 +15,7 @@ use faasm_config::ActorOptions;
 use faasm_instance::{TaskOutcome, TerminationReason};
 use faasm_net::Net;
 use faasm_records::Invoker;
-use faasm_types::errno::{CallError, Errno};
+use faasm_types::errno::CallError;
 use faasm_types::id::{CallId, FunctionKey, Name, NodeId};
 use faasm_wire::actors::{ActorId, ActorReservation, MessageContext};
 use futures_util::future::BoxFuture;
@@ -257,20 +257,14 @@ impl ActorPort for ActorShell {
     }
 
     fn abandon(self: Arc<Self>, call: CallId, reason: TerminationReason) {
-        use TerminationReason::{ParentLost, SessionLapsed, Stopping};
         let mut tables = self.tables.lock();
         let Some(live) = tables.messages.remove(&call) else { return };
         let message = live.spec.role.message().expect("the call is a message");
-        let can_be_resent = message.target.sequence.is_some();
-        let (event, error) = match reason {
-            Stopping | SessionLapsed | ParentLost if can_be_resent => {
-                let detail =
-                    "this node can no longer deliver the message; resend it through another";
-                (ActorEvent::Detach(call), CallError::new(Errno::Unavailable, detail))
-            }
-            _ if message.has_idempotency_key => (ActorEvent::Detach(call), reason.error()),
-            _ => (ActorEvent::Abandon(call), reason.error()),
+        let event = match message.has_idempotency_key || live.spec.role.is_resent_after(reason) {
+            true => ActorEvent::Detach(call),
+            false => ActorEvent::Abandon(call),
         };
+        let error = live.spec.role.termination_error(reason);
         self.update_locked(tables, |node, view| ((), node.handle(event, view)));
         self.perform(DeferredEffect::Finish(live, error.into(), None));
     }

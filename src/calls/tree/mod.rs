@@ -291,7 +291,8 @@ impl CallTree {
             let is_active = hosted.stage != HostedStage::Finished && hosted.aborted.is_none();
             *known >= id || (is_active && caller(&hosted.live) != caller(live))
         });
-        cancelled.map(TerminationReason::error).or_else(|| conflicts.then(duplicate_error))
+        let error = cancelled.map(|reason| live.spec.role.termination_error(reason));
+        error.or_else(|| conflicts.then(duplicate_error))
     }
 
     /// Starts the oldest unfinished attempt of a call, if it is held back.

@@ -6,7 +6,7 @@ use faasm_instance::CallDescription;
 use faasm_net::Peer;
 use faasm_scheduler::{Scheduler, SchedulerParts};
 use faasm_types::id::{BlobHash, FunctionKey, Incarnation};
-use faasm_wire::actors::ActorTarget;
+use faasm_wire::actors::{ActorTarget, ClientSequence};
 use faasm_wire::calls::CallEntry;
 use faasm_wire::function::{FunctionEntry, UploadOptions};
 use faasm_wire::load::{StartMode, StartTerms};
@@ -151,6 +151,26 @@ fn a_one_way_message_outlives_the_session_but_not_its_deadline() {
     assert_eq!(node.on(TreeEvent::DeadlinesDue), "");
     node.now += TIMEOUT;
     assert_eq!(node.on(TreeEvent::DeadlinesDue), "stop 1.0 TimedOut");
+}
+
+#[test]
+fn a_numbered_message_that_is_abandoned_before_its_admission_can_be_resent() {
+    let numbered = Some(ClientSequence { sender: 1, number: 1, ack: 0 });
+    for (sequence, reason, code) in [
+        (numbered, TerminationReason::SessionLapsed, "Unavailable"),
+        (numbered, TerminationReason::Stopping, "Unavailable"),
+        (numbered, TerminationReason::Cancelled, "Cancelled"),
+        (None, TerminationReason::SessionLapsed, "HostLost"),
+    ] {
+        let mut node = TreeFixture::new(0);
+        let target = ActorTarget { sequence, ..ActorTarget::new("a".parse().unwrap()) };
+        let message = MessageCall { target, is_one_way: false, has_idempotency_key: false };
+        Arc::get_mut(&mut node.spec).unwrap().role = CallRole::Message(message.into());
+        node.create(node.spec.clone(), None);
+        assert_eq!(node.on(TreeEvent::AbandonRoots(reason)), "");
+        let live = LiveCall::new(node.spec.clone(), FIRST.1, None, None, None);
+        assert_eq!(node.admit(&live), format!("reject 1.0, complete 1 Err({code})"));
+    }
 }
 
 #[test]
