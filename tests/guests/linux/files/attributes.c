@@ -24,6 +24,13 @@ static struct stat status_of(const char *path)
     return status;
 }
 
+// Without root, the tests run in a user namespace in which root's id is invalid.
+static int is_root_unmapped(void)
+{
+    struct stat status;
+    return stat("/proc/1", &status) == 0 && status.st_uid != 0;
+}
+
 static void print_mode(const char *path)
 {
     const struct stat status = status_of(path);
@@ -72,7 +79,7 @@ static void permissions(void)
     DENIED(open("read-only", O_RDONLY), EACCES);
     SHOW(chmod("read-only", 0600) == 0 && close(open("read-only", O_RDWR)) == 0);
     SHOW(chown("opened", geteuid(), (gid_t)-1) == 0 && lchown("link", (uid_t)-1, getegid()) == 0);
-    DENIED(chown("opened", 0, 0), EPERM);
+    DENIED(chown("opened", 0, 0), is_root_unmapped() ? EINVAL : EPERM);
     DENIED(access("/etc/passwd", W_OK), EACCES);
     SHOW(access("/dev/null", R_OK | W_OK) == 0);
     FAILS(open("directory", O_RDWR), EISDIR);
