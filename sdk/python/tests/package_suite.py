@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs the tests of packages with native code in one function, on a temporary cluster. It needs Python 3.11.
+"""Runs the tests of packages with native code on a temporary cluster. It needs Python 3.11.
 
 Exits with 1 if a test fails that the package's tests.toml does not explain, or if fewer pass than it states. `FAASM` names
 the binary.
@@ -29,10 +29,12 @@ FILES_PER_CALL = 10
 # The upload builds the packages that are not cached.
 UPLOAD_TIMEOUT = 8 * 3600
 CALL_TIMEOUT = 3600
+# These get a second function, because all packages with their tests exceed the size limit of one.
+SCIPY_PACKAGES = {"scipy", "scikit-learn"}
 
 
 def upload(cluster: Cluster, suites: dict[str, dict[str, Any]]) -> None:
-    """Uploads a function with all the packages, because compiling an interpreter takes a minute."""
+    """Uploads a function with several packages, because compiling an interpreter takes a minute."""
     sources = configparser.ConfigParser(interpolation=None)
     sources.read(TOOLCHAINS / "sources.ini")
     requirements, imports = ["pytest"], []
@@ -147,9 +149,12 @@ def main() -> int:
     if unknown := set(options.packages).difference(suites):
         parser.error(f"there is no recipe for {', '.join(sorted(unknown))}")
     names = options.packages or [name for name, suite in suites.items() if "passed" in suite]
+    groups = [sorted(set(names) - SCIPY_PACKAGES), sorted(set(names) & SCIPY_PACKAGES)]
+    results: list[bool] = []
     with Cluster() as cluster:
-        upload(cluster, {name: suites[name] for name in names})
-        results = [PackageRun(cluster, name, suites[name], options).run() for name in names]
+        for group in filter(None, groups):
+            upload(cluster, {name: suites[name] for name in group})
+            results += [PackageRun(cluster, name, suites[name], options).run() for name in group]
     return int(not results or not all(results))
 
 
