@@ -6,8 +6,10 @@ import concurrent.futures
 import errno
 import importlib.util
 import os
+import tarfile
 import time
 import unittest
+from unittest import mock
 
 from support import Cluster
 
@@ -151,6 +153,22 @@ class Files(unittest.TestCase):
         self.assertEqual(sorted(os.listdir(copy)), ["again", "empty", "link", "single", "sub dir"])
         self.assertEqual({(copy / name).read_text() for name in ("again", "link", "single")}, {"content"})
         self.assertTrue((copy / "link").is_symlink())
+
+    def test_a_download_without_extraction_filters_stays_in_its_target(self) -> None:
+        source = cluster.write("unfiltered/sub/file", "new").parents[1]
+        (source / "link").symlink_to("sub/file")
+        files.upload(source, "unfiltered")
+        outside, copy = cluster.write("outside/file", "old"), cluster.directory / "unfiltered-copy"
+        with mock.patch.dict(vars(tarfile)):
+            vars(tarfile).pop("tar_filter", None)
+            for _ in range(2):
+                files.download("unfiltered", copy)
+                self.assertEqual((copy / "link").read_text(), "new")
+            for name, destination in (("sub/file", outside), ("sub", outside.parent)):
+                (copy / name).rename(copy / f"{name}.moved")
+                (copy / name).symlink_to(destination)
+                self.assertRaisesRegex(tarfile.TarError, "outside", files.download, "unfiltered", copy)
+        self.assertEqual(outside.read_text(), "old")
 
 
 if __name__ == "__main__":

@@ -11,11 +11,12 @@ import tempfile
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from datetime import datetime, timezone
+from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any
 from urllib.parse import quote
 
 from .._file_info import FileInfo
-from ..errors import AlreadyExistsError, NodeLostError, NotFoundError, NotSupportedError
+from ..errors import AlreadyExistsError, NodeLostError, NotFoundError
 from .blocking import BLOCK_BYTES, BlockingClient, Download, Request, SourceError
 
 if TYPE_CHECKING:
@@ -109,13 +110,15 @@ class HttpFiles:
             return "etag" not in download.headers
 
     def _download_directory(self, source: str, target: str) -> None:
-        if not hasattr(tarfile, "tar_filter"):
-            raise NotSupportedError("this Python cannot extract archives safely; use `faasm files get -r`")
         with _os_errors(source):
             download = self._client.stream(Request("GET", self._url(source, "pack")))
         stream: Any = download
         with closing(download), tarfile.open(fileobj=stream, mode="r|") as archive:
-            archive.extractall(target, filter=_without_owner)
+            if hasattr(tarfile, "tar_filter"):
+                archive.extractall(target, filter=_without_owner)
+            else:
+                # Each member is checked after the earlier ones, which may be links, have been extracted.
+                archive.extractall(target, (_confined(member, target) for member in archive), numeric_owner=True)
 
     def _json(self, method: str, path: str, query: str) -> Any:
         request = Request(method, self._url(path, query), repeat_if_unavailable=method in ("GET", "PUT"))
@@ -223,6 +226,23 @@ class _Writer(io.RawIOBase):
             super().close()
             with self._spool:
                 self._files.write(self.name, self._spool)
+
+
+def _confined(member: tarfile.TarInfo, target: str) -> tarfile.TarInfo:
+    """Replaces the extraction filters, which Debian 12's Python lacks. It never follows a symbolic link."""
+
+    def is_outside(name: str) -> bool:
+        path = Path(name)
+        prefixes = (path, *path.parents)[:-1]
+        return bool(path.anchor) or ".." in path.parts or any((target / it).is_symlink() for it in prefixes)
+
+    # A link replaces an existing one instead of following it.
+    followed = os.path.dirname(member.name.rstrip("/")) if member.issym() else member.name
+    if member.isdev() or is_outside(followed) or (member.islnk() and is_outside(member.linkname)):
+        raise tarfile.TarError(f"extracting {member.name!r} could write outside {target!r}")
+    member.mode &= 0o755
+    member.uid = member.gid = -1
+    return member
 
 
 def _without_owner(member: tarfile.TarInfo, target: str) -> tarfile.TarInfo:
