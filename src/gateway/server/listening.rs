@@ -31,6 +31,8 @@ const fn bpf_instruction(code: u32, jump_if_false: u8, k: u32) -> libc::sock_fil
 }
 
 /// Blocks new connections to `listener`. Handshakes in progress still complete.
+///
+/// On recent kernels, this fails without `CAP_NET_ADMIN`.
 pub fn block_new_connections(listener: &TcpListener) -> io::Result<()> {
     let mut instructions = DROP_SYN_FILTER;
     let program =
@@ -63,7 +65,12 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let _before = TcpStream::connect(address).await.unwrap();
-        block_new_connections(&listener).unwrap();
+        match block_new_connections(&listener) {
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                return faasm_harness::skip("a TCP socket filter needs CAP_NET_ADMIN");
+            }
+            result => result.unwrap(),
+        }
         listener.accept().await.unwrap();
         let late = tokio::spawn(TcpStream::connect(address));
         let none = tokio::time::timeout(Duration::from_millis(50), listener.accept()).await;
