@@ -153,6 +153,9 @@ class Files(unittest.TestCase):
         self.assertEqual(sorted(os.listdir(copy)), ["again", "empty", "link", "single", "sub dir"])
         self.assertEqual({(copy / name).read_text() for name in ("again", "link", "single")}, {"content"})
         self.assertTrue((copy / "link").is_symlink())
+        (copy / "link").unlink()
+        (copy / "link").mkdir()
+        self.assertRaises(IsADirectoryError, files.download, "up/tree", copy)
 
     def test_a_download_without_extraction_filters_stays_in_its_target(self) -> None:
         source = cluster.write("unfiltered/sub/file", "new").parents[1]

@@ -117,8 +117,7 @@ class HttpFiles:
             if hasattr(tarfile, "tar_filter"):
                 archive.extractall(target, filter=_without_owner)
             else:
-                # Each member is checked after the earlier ones, which may be links, have been extracted.
-                archive.extractall(target, (_confined(member, target) for member in archive), numeric_owner=True)
+                archive.extractall(target, _confined_members(archive, target), numeric_owner=True)
 
     def _json(self, method: str, path: str, query: str) -> Any:
         request = Request(method, self._url(path, query), repeat_if_unavailable=method in ("GET", "PUT"))
@@ -228,25 +227,36 @@ class _Writer(io.RawIOBase):
                 self._files.write(self.name, self._spool)
 
 
-def _confined(member: tarfile.TarInfo, target: str) -> tarfile.TarInfo:
-    """Replaces the extraction filters, which Debian 12's Python lacks. It never follows a symbolic link."""
+def _confined_members(archive: tarfile.TarFile, target: str) -> Iterator[tarfile.TarInfo]:
+    """Replaces the extraction filters, which Debian 12's Python lacks. It never follows a symbolic link.
 
-    def is_outside(name: str) -> bool:
-        path = Path(name)
-        prefixes = (path, *path.parents)[:-1]
-        return bool(path.anchor) or ".." in path.parts or any((target / it).is_symlink() for it in prefixes)
-
-    # A link replaces an existing one instead of following it.
-    followed = os.path.dirname(member.name.rstrip("/")) if member.issym() else member.name
-    if member.isdev() or is_outside(followed) or (member.islnk() and is_outside(member.linkname)):
-        raise tarfile.TarError(f"extracting {member.name!r} could write outside {target!r}")
-    member.mode &= 0o755
-    member.uid = member.gid = -1
-    return member
+    It creates links itself, because `tarfile` substitutes an unchecked member for a link that it cannot create.
+    """
+    for member in archive:
+        name = Path(member.name)
+        followed = name.parent if member.issym() else name
+        is_behind_link = any((target / prefix).is_symlink() for prefix in (followed, *followed.parents)[:-1])
+        if name.anchor or ".." in name.parts or is_behind_link:
+            raise tarfile.TarError(f"extracting {member.name!r} could write outside {target!r}")
+        if member.issym() and name.parts:
+            link = target / name
+            link.parent.mkdir(parents=True, exist_ok=True)
+            link.unlink(missing_ok=True)
+            link.symlink_to(member.linkname)
+        elif member.isfile() or member.isdir():
+            member.mode &= 0o755
+            member.uid = member.gid = -1
+            yield member
+        else:
+            raise tarfile.TarError(f"{member.name!r} has an unexpected type")
 
 
 def _without_owner(member: tarfile.TarInfo, target: str) -> tarfile.TarInfo:
     """Rejects members outside the target. Extracted files belong to this process's user."""
+    path = Path(target, member.name)
+    if member.issym() and path.is_dir() and not path.is_symlink():
+        # `tarfile` could omit the link without an error.
+        raise _os_error(errno.EISDIR, str(path))
     unset: Any = None
     return tarfile.tar_filter(member, target).replace(uid=unset, gid=unset, uname=unset, gname=unset)
 
