@@ -1,5 +1,5 @@
-//! Runs the tests of the scripts that install toolchains, and that decide whether a test run or a
-//! release has passed.
+//! Runs the tests of the scripts that install toolchains, that start benchmarks, and that decide
+//! whether a test run or a release has passed.
 
 use crate::python::unittest;
 
@@ -23,4 +23,9 @@ fn toolchain_setup() {
 #[test]
 fn prebuilt_runtimes() {
     unittest(DIRECTORY, "test_prebuilt");
+}
+
+#[test]
+fn benchmark_help() {
+    unittest(DIRECTORY, "test_bench");
 }
