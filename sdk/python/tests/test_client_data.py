@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import concurrent.futures
+import contextlib
 import errno
 import importlib.util
 import os
@@ -157,21 +158,41 @@ class Files(unittest.TestCase):
         (copy / "link").mkdir()
         self.assertRaises(IsADirectoryError, files.download, "up/tree", copy)
 
-    def test_a_download_without_extraction_filters_stays_in_its_target(self) -> None:
-        source = cluster.write("unfiltered/sub/file", "new").parents[1]
+    def check_repeated_downloads(self, tree: str) -> None:
+        source = cluster.write(f"{tree}/sub/file", "new").parents[1]
+        outside, copy = cluster.write(f"{tree}-outside/file", "old"), cluster.directory / f"{tree}-copy"
+        (source / "empty").mkdir()
         (source / "link").symlink_to("sub/file")
-        files.upload(source, "unfiltered")
-        outside, copy = cluster.write("outside/file", "old"), cluster.directory / "unfiltered-copy"
+        (source / "sub/outward").symlink_to(f"../../{tree}-outside/file")
+        files.upload(source, tree)
+        for _ in range(2):
+            files.download(tree, copy)
+            self.assertEqual([(copy / name).read_text() for name in ("link", "sub/outward")], ["new", "old"])
+        (copy / "empty").rmdir()
+        (copy / "empty").write_text("local")
+        self.assertRaises(FileExistsError, files.download, tree, copy)
+        (copy / "empty").unlink()
+        files.remove(f"{tree}/link")
+        files.write(f"{tree}/link", b"a file")
+        # Without the filters, the link is not replaced.
+        with contextlib.suppress(tarfile.TarError):
+            files.download(tree, copy)
+            self.assertEqual((copy / "link").read_text(), "a file")
+        self.assertEqual((copy / "sub/file").read_text(), "new")
+        files.remove(f"{tree}/link")
+        for name, destination in (("sub/file", outside), ("sub", outside.parent)):
+            (copy / name).rename(copy / f"{name}.moved")
+            (copy / name).symlink_to(destination)
+            self.assertRaisesRegex(tarfile.TarError, "outside", files.download, tree, copy)
+        self.assertEqual((os.listdir(outside.parent), outside.read_text()), (["file"], "old"))
+
+    def test_a_download_can_be_repeated_and_stays_in_its_target(self) -> None:
+        self.check_repeated_downloads("filtered")
+
+    def test_the_same_holds_without_extraction_filters(self) -> None:
         with mock.patch.dict(vars(tarfile)):
             vars(tarfile).pop("tar_filter", None)
-            for _ in range(2):
-                files.download("unfiltered", copy)
-                self.assertEqual((copy / "link").read_text(), "new")
-            for name, destination in (("sub/file", outside), ("sub", outside.parent)):
-                (copy / name).rename(copy / f"{name}.moved")
-                (copy / name).symlink_to(destination)
-                self.assertRaisesRegex(tarfile.TarError, "outside", files.download, "unfiltered", copy)
-        self.assertEqual(outside.read_text(), "old")
+            self.check_repeated_downloads("unfiltered")
 
 
 if __name__ == "__main__":

@@ -238,6 +238,7 @@ def _confined_members(archive: tarfile.TarFile, target: str) -> Iterator[tarfile
         is_behind_link = any((target / prefix).is_symlink() for prefix in (followed, *followed.parents)[:-1])
         if name.anchor or ".." in name.parts or is_behind_link:
             raise tarfile.TarError(f"extracting {member.name!r} could write outside {target!r}")
+        _check_type(member, target / name)
         if member.issym() and name.parts:
             link = target / name
             link.parent.mkdir(parents=True, exist_ok=True)
@@ -253,12 +254,24 @@ def _confined_members(archive: tarfile.TarFile, target: str) -> Iterator[tarfile
 
 def _without_owner(member: tarfile.TarInfo, target: str) -> tarfile.TarInfo:
     """Rejects members outside the target. Extracted files belong to this process's user."""
-    path = Path(target, member.name)
-    if member.issym() and path.is_dir() and not path.is_symlink():
-        # `tarfile` could omit the link without an error.
-        raise _os_error(errno.EISDIR, str(path))
+    name = Path(member.name.lstrip("/"))
+    path = target / name
+    if name.parts and path.is_symlink():
+        # The filter and the extraction would follow the old link. A new link may replace one that leads outside.
+        tarfile.tar_filter(member.replace(name=str(name.parent)) if member.issym() else member, target)
+        path.unlink()
+    member = tarfile.tar_filter(member, target)
+    _check_type(member, path)
     unset: Any = None
-    return tarfile.tar_filter(member, target).replace(uid=unset, gid=unset, uname=unset, gname=unset)
+    return member.replace(uid=unset, gid=unset, uname=unset, gname=unset)
+
+
+def _check_type(member: tarfile.TarInfo, path: Path) -> None:
+    """Rejects a member that cannot replace what is at its path. `tarfile` could omit it without an error."""
+    if member.issym() and path.is_dir() and not path.is_symlink():
+        raise _os_error(errno.EISDIR, str(path))
+    if member.isdir() and os.path.lexists(path) and not path.is_dir():
+        raise _os_error(errno.EEXIST, str(path))
 
 
 def _info(view: dict[str, Any]) -> FileInfo:
