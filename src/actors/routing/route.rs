@@ -315,8 +315,9 @@ impl Route {
         let Some(stream) = self.streams.get_mut(&sender) else { return };
         match response {
             Reply(id, head) => {
-                if let Err(error) = &head.result
-                    && ActorStoreError::is_out_of_space(error)
+                let no_space = head.result.as_ref().err();
+                let no_space = no_space.filter(|it| ActorStoreError::is_out_of_space(it)).cloned();
+                if let Some(error) = &no_space
                     && stream.waits_for_space(id.number)
                 {
                     let successors = stream.on_out_of_space(id.number, step);
@@ -326,8 +327,14 @@ impl Route {
                 }
                 let Some(message) = stream.on_reply(id.number, step) else { return };
                 self.attempts = 0;
+                let is_call = message.envelope.kind == MessageKind::Call;
                 let served_by = self.location.map(|it| (it.owner.node, it.generation));
                 index.complete(message, ActorReply::from_wire(head, body), served_by, step);
+                // The journal lacks this failure, and the client may resend the message. If a
+                // successor applied first, the actor would take it for an old duplicate.
+                if let Some(error) = no_space.filter(|_| is_call && stream.is_client()) {
+                    index.fail(stream.take_successors(id.number), &error, step);
+                }
             }
             Rejected(id, reason) => {
                 for message in stream.on_rejected(id.number, reason, step) {

@@ -145,7 +145,7 @@ impl MessageStream {
     }
 
     /// Whether some of the sender's messages may pass through other nodes.
-    fn is_client(&self) -> bool {
+    pub fn is_client(&self) -> bool {
         matches!(self.sender, SenderId::Client(_))
     }
 
@@ -184,8 +184,7 @@ impl MessageStream {
         self.pending.get(&number).is_some_and(|it| it.waits_for_space())
     }
 
-    /// Schedules the retry of a message whose commit was rejected. Returns the later ones that
-    /// must neither wait nor overtake it. They have not applied, since commits are in order.
+    /// Schedules the retry of a message whose commit was rejected. Returns its successors.
     pub fn on_out_of_space(&mut self, number: u64, step: &Step) -> Vec<PendingMessage> {
         if self.space_retry_ms <= step.now_ms {
             self.space_backoff_ms =
@@ -193,6 +192,12 @@ impl MessageStream {
             self.space_retry_ms = step.now_ms + self.space_backoff_ms;
         }
         self.rejected_ms = step.now_ms;
+        self.take_successors(number)
+    }
+
+    /// Removes the messages that must neither wait for nor overtake one whose commit was rejected.
+    /// They have not applied, since commits are in order.
+    pub fn take_successors(&mut self, number: u64) -> Vec<PendingMessage> {
         self.take(|it| it.envelope.id.number > number && !it.waits_for_space())
     }
 

@@ -63,6 +63,8 @@ pub struct SimMessage {
     pub is_cancelled: bool,
     /// Whether its sender's node has crashed, which ends that sender's order.
     pub is_orphaned: bool,
+    /// Whether its client has missed an outcome, and has therefore resent it.
+    pub has_lost_outcome: bool,
     /// Its position in the actor's memory, or its error.
     pub outcome: Option<Result<u64, Errno>>,
 }
@@ -97,6 +99,7 @@ impl World {
             number,
             is_cancelled: false,
             is_orphaned: false,
+            has_lost_outcome: false,
             outcome: None,
         });
         token
@@ -182,6 +185,7 @@ impl World {
         match (message.source, reply.result) {
             _ if message.outcome.is_some() => {}
             (Source::Client(_), Err(CallError { code: Errno::Again, .. })) => self.resend(token),
+            (Source::Client(_), _) if self.is_faulty() => self.lose_outcome(token),
             (Source::Timer, Err(error)) if error.code != Errno::NoEnt => self.resend(token),
             (_, result) => {
                 let outcome = result.map(|_| position);
@@ -189,6 +193,13 @@ impl World {
                 self.workload.messages[token].outcome = Some(outcome.map_err(|error| error.code));
             }
         }
+    }
+
+    /// Resends a client's message as if its response had been lost.
+    pub fn lose_outcome(&mut self, token: usize) {
+        let message = &mut self.workload.messages[token];
+        (message.outcome, message.has_lost_outcome) = (None, true);
+        self.resend(token);
     }
 
     pub fn cancel(&mut self, token: usize) {

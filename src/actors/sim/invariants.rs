@@ -98,7 +98,11 @@ impl World {
             }
             Errno::Io => self.workload.is_disk_full,
             Errno::DeadLk => matches!(message.action, Action::Ask(_)),
-            Errno::Stale => matches!(message.action, Action::AddToExisting(Some(_))),
+            // A durable actor can answer every call that a client resends.
+            Errno::Stale => {
+                matches!(message.action, Action::AddToExisting(Some(_)))
+                    || (message.has_lost_outcome && (may_forget || is_control))
+            }
             _ => false,
         };
         assert!(has_cause, "{message:?} failed without a cause: {error}");

@@ -2,7 +2,7 @@
 //!
 //! Each node runs the product's [`ActorNode`](crate::ActorNode). The network, the sessions, the
 //! store and the guests are simulated. The injected faults are:
-//! - lost, delayed and reordered messages, partitions, and the loss of the quorum;
+//! - lost, delayed and reordered messages, lost responses, partitions, and the loss of the quorum;
 //! - paused, crashed and draining nodes, power failures, and skewed clocks;
 //! - writes that are rejected, or that time out and may take effect much later;
 //! - traps, failed starts and upgrades, evictions, cancellations and deletions.

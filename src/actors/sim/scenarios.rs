@@ -294,3 +294,33 @@ fn an_unawaited_message_is_retried_only_until_its_call_is_aborted() {
     world.cancel(post);
     world.settle();
 }
+
+#[test]
+fn a_client_can_resend_a_message_whose_commit_was_rejected() {
+    let mut world = cluster();
+    let tokens =
+        [Action::Add, Action::Sleep(500)].map(|it| world.send(Source::Client(0), "d1", it));
+    world.workload.oversized = Some(tokens[0] as u64);
+    assert_eq!(tokens.map(|it| world.outcome(it)), [Err(Errno::Quota); 2]);
+    world.workload.oversized = None;
+    tokens.into_iter().for_each(|token| world.lose_outcome(token));
+    assert_eq!(tokens.map(|it| world.outcome(it)), [Ok(0), Ok(1)]);
+}
+
+#[test]
+fn a_message_that_a_volatile_actor_has_lost_does_not_run_after_its_successor() {
+    let (mut world, gateway) = (cluster(), NODES[0]);
+    world.node(gateway).draining_until = u64::MAX;
+    let [lost, successor] = [Action::Sleep(60_000), Action::Add]
+        .map(|action| world.create(Source::Client(0), &actor("v1"), action));
+    world.submit_on(gateway, lost);
+    world.run_for(100);
+    world.restart(world.owner("v1").unwrap(), 0);
+    // The successor arrives while the gateway is looking for the actor.
+    world.node(gateway).isolated_until = world.now + 5_000;
+    world.run_for(4_000);
+    world.submit_on(gateway, successor);
+    assert_eq!([lost, successor].map(|it| world.outcome(it)), [Err(Errno::HostLost), Ok(0)]);
+    world.lose_outcome(lost);
+    assert_eq!(world.outcome(lost), Err(Errno::Stale));
+}

@@ -196,6 +196,8 @@ impl<'a> Load<'a> {
                 // An earlier attempt may have applied.
                 "FAASM_EIO" if error.detail.ends_with("are full") => (!is_repeated).then_some(None),
                 "FAASM_EHOSTLOST" if !target.is_durable() => Some(None),
+                // An earlier attempt got that error, and a successor has applied since.
+                "FAASM_ESTALE" if !target.is_durable() && is_repeated => Some(None),
                 _ => panic!("message {number} of {sender} through n{node}: {error:?}"),
             },
         };
