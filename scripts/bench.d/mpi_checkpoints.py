@@ -41,6 +41,15 @@ def slowdown(cluster: Any, words: list[str], runs: int) -> float:
     return (statistics.median(ratios) - 1) * 100
 
 
+def python_slowdown(cluster: Any, runs: int) -> float:
+    """Needs `faasm setup --lang python --with numpy`."""
+    cluster.run("upload", "bench/python", str(Path(benchlib.HERE, "mpi_interpreter.py")), timeout=TIMEOUT_SECONDS)
+    words = ["-n", "2", "--hosts", "n1", "bench/python", "--"]
+    # The first job with checkpoints compiles the interpreter again.
+    cluster.run("mpirun", "--checkpoint", *words, timeout=TIMEOUT_SECONDS)
+    return slowdown(cluster, words, runs)
+
+
 def wait_for(what: str, probe: Callable[[], Any]) -> Any:
     """Returns the first true result of `probe`."""
     deadline = time.monotonic() + TIMEOUT_SECONDS
@@ -97,3 +106,4 @@ def measure(cluster: Any, runs: int) -> Iterator[tuple[str, float]]:
     yield "second image after a change of 5 % (% of the first)", statistics.median(it[1] for it in drains + kills)
     yield "running again after a drain (s)", statistics.median(it[2] for it in drains)
     yield "running again after kill -9 (s)", statistics.median(it[2] for it in kills)
+    yield "slowdown between checkpoints, pure Python with mpi4py (%)", python_slowdown(cluster, runs)
