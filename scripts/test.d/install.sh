@@ -11,6 +11,8 @@ readonly test_packages=(
     iproute2 procps mount e2fsprogs openssh-client systemd vagrant vagrant-libvirt
     # The Debian package and the container image.
     binutils dpkg-dev umoci python3-yaml
+    # Native builds of Python extensions, and the wheel's virtual environment, with the system's Python.
+    python3-dev python3-setuptools python3-venv
     # Reference implementations.
     gfortran libopenmpi-dev openmpi-bin libopenblas-dev liblapacke-dev
     # Build systems that drive the SDK's compilers.
