@@ -94,7 +94,10 @@ async fn run_until_stopped(config: NodeConfig, owns_cluster_file: bool) -> Resul
         () = track_peers(&dir, cluster, node.handles()), if owns_cluster_file => {}
         ending = node.wait_for_exit() => match ending {
             NodeExitReason::Removed => {
-                tracing::info!("node {id} was removed from the cluster; stopping");
+                tracing::info!(
+                    "node {id} was removed from the cluster; stopping. To rejoin, start it with an \
+                     empty data directory and `--join`"
+                );
                 if let Err(error) = std::fs::write(&removed, "") {
                     tracing::warn!(%error, "failed to write {}", removed.display());
                 }

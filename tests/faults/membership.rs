@@ -368,6 +368,10 @@ fn a_drained_node_can_resume_but_a_removed_one_cannot() {
     let last = cluster.run_ok("n1", &["nodes", "remove", "n2", "--timeout", "20s"]);
     assert_eq!(last, "Node n2 is removed");
     assert!(cluster.wait_for_exit("n2").success());
+    let log = cluster.log("n2");
+    let reason = log.lines().find(|line| line.contains("removed from the cluster; stopping"));
+    assert!(reason.is_some_and(|line| line.contains("empty data directory")), "no remedy: {log}");
+    std::fs::remove_file(cluster.directory("n2").join("node.log")).expect("the first run's log");
     let (status, log) = cluster.run_until_exit("n2", &[]);
     assert!(log.contains("removed from the cluster"), "{status}: {log}");
     assert!(log.contains("empty data directory"), "the log has no remedy: {log}");

@@ -264,7 +264,8 @@ impl ElasticCluster {
         serde_json::from_slice(&self.try_request(base, "GET /readyz", b"").ok()?.body).ok()
     }
 
-    fn log(&self, directory: &str) -> String {
+    /// The last lines of the log of the node in `directory`.
+    pub fn log(&self, directory: &str) -> String {
         let text = std::fs::read(self.directory(directory).join("node.log")).unwrap_or_default();
         let text = String::from_utf8_lossy(&text).into_owned();
         let lines: Vec<&str> = text.lines().collect();
