@@ -24,6 +24,8 @@ const LEADER_FAILOVER: Duration = Duration::from_secs(8);
 const CONCURRENCY: usize = 8;
 /// The size of a value, which exceeds two chunks.
 const LEN: usize = 10_000;
+/// The offset of the byte that is changed to corrupt a value.
+const CORRUPT_OFFSET: u64 = 5_000;
 
 /// A key in each shard.
 fn keys() -> Vec<String> {
@@ -160,18 +162,20 @@ fn files(dir: &Path, wanted: &dyn Fn(&str) -> bool) -> Vec<PathBuf> {
     found
 }
 
-/// The files of all values on a node, once it has them.
+/// The files of all values on a node, once it has them. Skips files that are still too short to
+/// corrupt, because the node creates a file before it writes it.
 fn values(cluster: &Processes, node: usize) -> Vec<PathBuf> {
     let dir = cluster.dir().join(format!("n{node}/state/values"));
     wait_for("the node has all values", WAIT_TIMEOUT, || {
-        let values = files(&dir, &|name| name.starts_with('v'));
+        let mut values = files(&dir, &|name| name.starts_with('v'));
+        values.retain(|path| path.metadata().is_ok_and(|file| file.len() > CORRUPT_OFFSET));
         (values.len() >= usize::from(SHARDS)).then_some(values)
     })
 }
 
 /// Changes a byte of every value on a node.
 fn damage_values(cluster: &Processes, node: usize) {
-    values(cluster, node).iter().for_each(|path| flip(path, 5_000));
+    values(cluster, node).iter().for_each(|path| flip(path, CORRUPT_OFFSET));
 }
 
 #[test]
