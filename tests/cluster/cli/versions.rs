@@ -109,16 +109,19 @@ fn concurrent_changes_are_all_applied() {
     let directory = tempfile::tempdir().unwrap();
     let [old, new] = ['A', 'B'].map(|tag| write(directory.path(), &tag.to_string(), module(tag)));
     ok(&["upload", "raced", &old, "--output", "stdout"]);
-    std::thread::scope(|scope| {
+    let uploaded = std::thread::scope(|scope| {
         for number in 0..11 {
             scope.spawn(move || ok(&["config", "raced", "--env", &format!("V{number}=set")]));
         }
-        ok(&["upload", "raced", &new, "--keep-settings"]);
+        json(&["upload", "raced", &new, "--keep-settings"])
     });
     let output = ok(&["invoke", "raced"]);
     assert!(output.starts_with('B'), "{output}");
     assert_eq!(output.matches("=set").count(), 11, "{output}");
-    assert_eq!(numbers("raced"), Vec::from_iter((4..=13).rev()));
+    // The last version of the old module is retained even if it is not among the last ten.
+    let last_of_old = uploaded["version_number"].as_u64().unwrap() - 1;
+    let retained = (1..=13).rev().filter(|number| *number >= 4 || *number == last_of_old);
+    assert_eq!(numbers("raced"), Vec::from_iter(retained));
     assert!(ok(&["config", "raced", "--env", "V0=set"]).starts_with("Nothing changed"));
 }
 
