@@ -160,9 +160,10 @@ fn a_write_immediately_after_an_unlock_succeeds() {
             assert_eq!(invoke(&cluster, node, &["after", key]), [0], "{key} on n{node}");
         }
     }
-    // While it is held, others are rejected.
-    cluster.submit(1, "holder", &query(1, &["line", "kept", "write", "3000"]), b"");
-    wait_for("the lock is held", WAIT_TIMEOUT, || lock(&cluster, "kept"));
+    // Other writes are rejected once the holder has used the value. The lock table does not show
+    // whether the value's primary knows of the grant yet.
+    cluster.submit(1, "holder", &query(1, &["end", "kept", "sleep"]), b"");
+    wait_held(&cluster, 1, "kept", 1);
     assert_eq!(cluster.request(2, "PUT /v1/state/alice/kept", b"x").status, 423);
 }
 

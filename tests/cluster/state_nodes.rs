@@ -136,7 +136,7 @@ fn http_clients_are_told_when_a_call_holds_the_write_lock() {
     let cluster = Processes::up(3);
     cluster.must_upload(1, "ledger", "");
     put(&cluster, "locked", 10);
-    let call = cluster.submit(2, "ledger", "node=2&arg=hold&arg=locked&arg=2000", b"");
+    let call = cluster.submit(2, "ledger", "node=2&arg=hold&arg=locked&arg=5000", b"");
     wait_for("the lock is held", WAIT_TIMEOUT, || {
         let held = cluster.request(1, "GET /v1/state/alice/locked.holds", b"");
         (held.status == 200).then_some(())

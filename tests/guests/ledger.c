@@ -7,7 +7,7 @@
 //   elements KEY [N]: gives all elements, or the first N.
 //   range KEY OFF LEN: reads these bytes; tells their sum.
 //   map KEY MS: maps a value and reads a byte of each page, says so by an element of KEY.maps, waits.
-//   hold KEY MS: under the lock, says so by an element of KEY.holds, waits, then writes and pushes.
+//   hold KEY MS: under the lock, pulls, says so by an element of KEY.holds, waits, then writes and pushes.
 #include <faasm.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -69,6 +69,7 @@ static int hold(const char *key, long ms) {
     char holds[128];
     snprintf(holds, sizeof(holds), "%s.holds", key);
     int error = lock_state_global_write(key);
+    if (!error) error = pull_state(key);
     if (!error) error = append_state(holds, "x", 1);
     if (error) return say(error, "held", 0);
     nanosleep(&(struct timespec){ ms / 1000, ms % 1000 * 1000000 }, NULL);
