@@ -7,10 +7,13 @@ use faasm_consensus::membership::members::configured_members;
 use faasm_consensus::{Consensus, ConsensusSetup, FirstStart};
 use faasm_memory::NodeMemory;
 use faasm_net::{CertificateAuthority, Net, NetSetup, PeerSpec};
-use faasm_types::id::{ClusterId, Incarnation, NodeId};
+use faasm_types::id::{CallId, ClusterId, Incarnation, NodeId};
+use faasm_wire::locks::{LockMode, LockProof};
 use faasm_wire::members::MemberCommand;
 use faasm_wire::shards::StateKey;
-use faasm_wire::state::{CHUNK, ListValues, ValueOp, WriteOp};
+use faasm_wire::state::{
+    CHUNK, ListValues, OpRejection, OwnerRequest, OwnerResponse, ValueOp, WriteId, WriteOp,
+};
 use futures_util::FutureExt;
 
 use super::*;
@@ -135,6 +138,16 @@ impl TestNode {
         written.map(drop)
     }
 
+    /// Takes the global write lock for a call that never releases it, and uses it at the primary.
+    async fn lock(&self, key: &str) {
+        let mut to = destination(key, TIMEOUT);
+        let locked = self.consensus.lock(&to.key, LockMode::Write, CallId::random(), to.deadline);
+        let grant = locked.await.unwrap();
+        to.proof =
+            Some(LockProof { token: grant.token, epoch: grant.epoch, mode: LockMode::Write });
+        self.state.global().read(to, ValueOp::Stat).await.unwrap();
+    }
+
     async fn appended(&self, key: &str) -> Bytes {
         let all = ValueOp::Appended { limit: u64::MAX, off: 0, at: None };
         self.state.global().read(destination(key, TIMEOUT), all).await.unwrap().1
@@ -190,6 +203,54 @@ async fn a_panic_in_the_watchers_stops_the_driver() {
     assert!(reason.contains("watchers panicked") && reason.contains("injected"), "{reason}");
     let error = node.append("log", b"y", Duration::from_secs(1)).await.unwrap_err();
     assert!(error.to_string().contains(&reason), "{error}");
+    nodes.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_resent_write_gets_its_outcome_although_the_value_is_now_locked() {
+    let nodes = TestNodes::start(1).await;
+    let (node, to) = (&nodes.all[0], destination("log", TIMEOUT));
+    let body = Bytes::from_static(b"once");
+    let global = node.state.global();
+    let written = global.write(destination("log", TIMEOUT), WriteOp::Append, body.clone());
+    let (number, outcome) = written.await.unwrap();
+    node.lock("log").await;
+    let send = async |number| {
+        let session = node.consensus.own_session().unwrap();
+        let id = WriteId { session, number, acknowledged_below: number };
+        let op = ValueOp::Write { id, write: WriteOp::Append };
+        let request = OwnerRequest { key: (*to.key).clone(), proof: None, op, wait_ms: 10_000 };
+        node.state.driver_handle().request(request, body.clone(), to.deadline).await.0
+    };
+    assert_eq!(send(number).await, OwnerResponse::Written(outcome));
+    assert_eq!(send(number + 1).await, OwnerResponse::Rejected(OpRejection::Locked));
+    assert_eq!(node.appended("log").await, body);
+    nodes.stop().await;
+}
+
+/// The unanswered attempt could still reach the primary after the lock is released.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_to_a_locked_value_is_indeterminate_after_an_unanswered_attempt() {
+    let nodes = TestNodes::start(3).await;
+    nodes.all[0].append("log", b"x", TIMEOUT).await.unwrap();
+    let shard = destination("log", TIMEOUT).key.shard();
+    let primary = nodes.all[0].consensus.shard(shard).unwrap().owner;
+    let writer = &nodes.all[usize::from(primary == NodeId(1))];
+    writer.append("log", b"x", TIMEOUT).await.unwrap();
+    writer.lock("log").await;
+    let rejected = writer.append("log", b"y", TIMEOUT).await;
+    assert_eq!(rejected, Err(StateError::Rejected(OpRejection::Locked)));
+
+    // The first poll makes the first attempt, which fails because the primary is not a peer.
+    let peers =
+        (1..).zip(&nodes.all).map(|(id, at)| PeerSpec::new(NodeId(id), at.net.local_addr()));
+    writer.net.set_peers(peers.clone().filter(|peer| peer.node != primary).collect());
+    let mut write = Box::pin(writer.append("log", b"z", TIMEOUT));
+    assert_eq!(write.as_mut().now_or_never(), None);
+    writer.net.set_peers(peers.collect());
+    let written = write.await;
+    let Err(StateError::Indeterminate(reason)) = written else { panic!("{written:?}") };
+    assert!(reason.contains("global write lock"), "{reason}");
     nodes.stop().await;
 }
 

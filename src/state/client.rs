@@ -110,6 +110,15 @@ impl StateClient {
                     let reason = "the disks of the shard's replicas are full";
                     return Err(StateError::Indeterminate(reason.into()));
                 }
+                // An earlier attempt can still be admitted after the lock is released. A primary
+                // of version 0.3 also rejects a write that it has already applied.
+                ShardAttemptOutcome::Done(OwnerResponse::Rejected(OpRejection::Locked), _)
+                    if indeterminate =>
+                {
+                    let reason = "an attempt got no reply, and a call now holds the value's global \
+                                  write lock";
+                    return Err(StateError::Indeterminate(reason.into()));
+                }
                 ShardAttemptOutcome::Done(OwnerResponse::Rejected(rejection), _) => {
                     return Err(StateError::Rejected(rejection));
                 }

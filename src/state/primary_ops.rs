@@ -96,10 +96,15 @@ impl ShardDriver {
         if write_proof.is_some_and(|proof| holder_token != Some(proof.token)) {
             return Err(OpRejection::LockLost);
         }
-        let is_value_write = matches!(op.request.op, ValueOp::Write { .. });
+        // A resent write may have been logged before the grant. It must get its outcome, because
+        // a client that is told `Locked` repeats the change.
+        let is_new_write = || {
+            matches!(&op.request.op, ValueOp::Write { id, .. }
+                if !self.store.has_write(op.request.key.shard(), id))
+        };
         match holder_token {
             Some(held) if token.is_some_and(|token| token < held) => Err(OpRejection::LockLost),
-            Some(held) if token != Some(held) && is_value_write => Err(OpRejection::Locked),
+            Some(held) if token != Some(held) && is_new_write() => Err(OpRejection::Locked),
             _ => Ok(true),
         }
     }
