@@ -228,13 +228,27 @@ async fn a_resent_write_gets_its_outcome_although_the_value_is_now_locked() {
     nodes.stop().await;
 }
 
-/// The unanswered attempt could still reach the primary after the lock is released.
+/// The client cannot tell whether a failed attempt will reach the primary after the lock is released.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_write_to_a_locked_value_is_indeterminate_after_an_unanswered_attempt() {
     let nodes = TestNodes::start(3).await;
     nodes.all[0].append("log", b"x", TIMEOUT).await.unwrap();
     let shard = destination("log", TIMEOUT).key.shard();
-    let primary = nodes.all[0].consensus.shard(shard).unwrap().owner;
+    // A shard that was created before all nodes had a session may still move.
+    let until = Instant::now() + TIMEOUT;
+    let settled = |node: &TestNode| {
+        let entry = node.consensus.shard(shard)?;
+        (entry.in_sync.len() == 3 && entry.owner == entry.targets[0]).then_some(entry.owner)
+    };
+    let primary = loop {
+        if let Some(primary) = settled(&nodes.all[0])
+            && nodes.all.iter().all(|node| settled(node) == Some(primary))
+        {
+            break primary;
+        }
+        assert!(Instant::now() < until, "the shard did not settle");
+        tokio::time::sleep(POLL_INTERVAL).await;
+    };
     let writer = &nodes.all[usize::from(primary == NodeId(1))];
     writer.append("log", b"x", TIMEOUT).await.unwrap();
     writer.lock("log").await;

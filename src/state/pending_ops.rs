@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use faasm_net::Replier;
 use faasm_wire::state::{
-    OpRejection, OwnerRequest, OwnerResponse, StateNodeResponse, WriteOutcome,
+    OpRejection, OwnerRequest, OwnerResponse, StateNodeResponse, ValueOp, WriteOutcome,
 };
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
@@ -28,6 +28,8 @@ pub struct PendingOp {
     pub deadline: Instant,
     /// Set if the key is locked. The operation is rejected if the key is still locked at this time.
     pub unlock_deadline: Option<Instant>,
+    /// Whether the operation's own change is committed, although it has no reply yet.
+    is_committed: bool,
     reply_to: OpReplyTarget,
 }
 
@@ -39,7 +41,8 @@ impl PendingOp {
         reply_to: OpReplyTarget,
     ) -> Self {
         let requested = Instant::now() + Duration::from_millis(u64::from(request.wait_ms));
-        Self { request, body, deadline: deadline.min(requested), unlock_deadline: None, reply_to }
+        let deadline = deadline.min(requested);
+        Self { request, body, deadline, unlock_deadline: None, is_committed: false, reply_to }
     }
 
     pub fn reply(self, response: OwnerResponse, bytes: Bytes) {
@@ -53,6 +56,14 @@ impl PendingOp {
     }
 
     pub fn reject(self, rejection: OpRejection) {
+        let rejection = match rejection {
+            // These would tell the client that the operation has had no effect.
+            OpRejection::NotOwner | OpRejection::NoSpace if self.is_committed => {
+                let reason = "the shard's primary stopped serving before it could reply";
+                OpRejection::Unavailable(reason.into())
+            }
+            rejection => rejection,
+        };
         self.reply(OwnerResponse::Rejected(rejection), Bytes::new());
     }
 
@@ -162,7 +173,16 @@ impl PendingOps {
         seq: Option<u64>,
     ) -> Option<(AfterCommit, Option<WriteOutcome>)> {
         let written = seq.and_then(|seq| self.outcomes.remove(&seq));
-        Some((self.logged.remove(&ticket)?, written))
+        let mut logged = self.logged.remove(&ticket)?;
+        match &mut logged {
+            AfterCommit::Reply(op) => op.is_committed |= seq.is_some(),
+            AfterCommit::Retry(op) if matches!(op.request.op, ValueOp::Row(_)) => {
+                op.is_committed |= seq.is_some();
+            }
+            // The record was only a fencing token, or maintenance.
+            AfterCommit::Retry(_) | AfterCommit::Nothing => {}
+        }
+        Some((logged, written))
     }
 
     /// Rejects the operations whose deadline has passed or whose caller has gone.
@@ -200,4 +220,50 @@ impl PendingOps {
 fn reject_as_timed_out(op: PendingOp) {
     let reason = "timed out waiting for an earlier write to become durable on enough nodes";
     op.reject(OpRejection::Unavailable(reason.into()));
+}
+
+#[cfg(test)]
+mod tests {
+    use faasm_types::id::CallId;
+    use faasm_wire::records::{RowOp, RowRequest};
+    use faasm_wire::shards::StateKey;
+
+    use super::*;
+
+    /// Commits a record for an operation, rejects the operation, and returns what its client gets.
+    fn reject_after_commit(
+        op: ValueOp,
+        action: fn(PendingOp) -> AfterCommit,
+        rejection: OpRejection,
+    ) -> OwnerResponse {
+        let key = StateKey { user: "alice".into(), key: "value".into() };
+        let request = OwnerRequest { key, proof: None, op, wait_ms: 0 };
+        let (reply, mut response) = oneshot::channel();
+        let op = PendingOp::new(request, Bytes::new(), Instant::now(), OpReplyTarget::Local(reply));
+        let mut ops = PendingOps::default();
+        let ticket = ops.issue_ticket(action(op));
+        match ops.take_settled(ticket, Some(1)).unwrap().0 {
+            AfterCommit::Reply(op) | AfterCommit::Retry(op) => op.reject(rejection),
+            AfterCommit::Nothing => panic!("the record should have an operation"),
+        }
+        response.try_recv().unwrap().0
+    }
+
+    #[test]
+    fn a_committed_change_is_never_reported_as_not_performed() {
+        for rejection in [OpRejection::NotOwner, OpRejection::NoSpace] {
+            let (call, op) = (CallId::random(), RowOp::Prepared { fencing_token: 1 });
+            let row = ValueOp::Row(Box::new(RowRequest { call, user: "alice".into(), op }));
+            for action in [AfterCommit::Reply, AfterCommit::Retry] {
+                let response = reject_after_commit(row.clone(), action, rejection.clone());
+                let is_indeterminate =
+                    matches!(response, OwnerResponse::Rejected(OpRejection::Unavailable(_)));
+                assert!(is_indeterminate, "{response:?}");
+            }
+            // A read has logged only its fencing token.
+            let response =
+                reject_after_commit(ValueOp::Stat, AfterCommit::Retry, rejection.clone());
+            assert_eq!(response, OwnerResponse::Rejected(rejection));
+        }
+    }
 }
