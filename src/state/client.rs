@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use faasm_consensus::Consensus;
-use faasm_net::{Net, ReplyBody, ServiceId};
+use faasm_net::{Net, ReplyBody, RequestError, ServiceId};
 use faasm_types::id::NodeId;
 use faasm_wire::shards::{ShardId, StateKey};
 use faasm_wire::state::{
@@ -16,6 +16,7 @@ use faasm_wire::state::{
 use tokio::runtime::Handle;
 use tokio::time::{sleep_until, timeout_at};
 
+use super::attempts::{PrimarySession, UnsettledAttempts};
 use super::driver::ShardDriverHandle;
 use super::global::{Destination, GlobalTier, StateError, StateFuture};
 use super::write_ids::{WriteNumber, WriteNumbers};
@@ -39,7 +40,7 @@ pub struct StateClient {
 #[derive(Debug, thiserror::Error)]
 enum PrimaryRequestError {
     #[error(transparent)]
-    Request(#[from] faasm_net::RequestError),
+    Request(#[from] RequestError),
     #[error("node {0} sent an unexpected reply")]
     Unexpected(NodeId),
     #[error("node {0}: {1}")]
@@ -48,10 +49,13 @@ enum PrimaryRequestError {
 
 enum ShardAttemptOutcome {
     Done(OwnerResponse, ReplyBody),
+    Rejected(PrimarySession, OpRejection),
     /// The operation was not performed.
     Retry(String),
     /// The primary may have performed the operation, or may still do so.
     Indeterminate(String),
+    /// Like `Indeterminate`, but the primary may process the request even after the next attempt.
+    Unanswered(PrimarySession, String),
     /// Like `Indeterminate`, but a retry cannot help because the writer's session has expired.
     SessionExpired(String),
 }
@@ -85,14 +89,12 @@ impl StateClient {
         op: &ValueOp,
         body: &Bytes,
     ) -> Result<(OwnerResponse, ReplyBody), StateError> {
-        let (mut last_error, mut indeterminate) = (String::from("no primary was found"), false);
+        let mut last_error = String::from("no primary was found");
+        let mut unsettled = UnsettledAttempts::new(op);
         loop {
             let now = Instant::now();
             if now >= to.deadline {
-                return Err(match indeterminate {
-                    true => StateError::Indeterminate(last_error),
-                    false => StateError::Unavailable(last_error),
-                });
+                return Err(unsettled.expired(last_error));
             }
             let remaining = (to.deadline - now).min(MAX_REQUEST_TIMEOUT);
             let request = OwnerRequest {
@@ -102,32 +104,18 @@ impl StateClient {
                 wait_ms: u32::try_from(remaining.as_millis()).unwrap_or(u32::MAX),
             };
             match self.try_once(to.key.shard(), request, body.clone(), to.deadline).await {
-                // A primary that has stopped serving does not know the outcome of an earlier
-                // attempt.
-                ShardAttemptOutcome::Done(OwnerResponse::Rejected(OpRejection::NoSpace), _)
-                    if indeterminate =>
-                {
-                    let reason = "the disks of the shard's replicas are full";
-                    return Err(StateError::Indeterminate(reason.into()));
-                }
-                // An earlier attempt can still be admitted after the lock is released. A primary
-                // of version 0.3 also rejects a write that it has already applied.
-                ShardAttemptOutcome::Done(OwnerResponse::Rejected(OpRejection::Locked), _)
-                    if indeterminate =>
-                {
-                    let reason = "an attempt got no reply, and a call now holds the value's global \
-                                  write lock";
-                    return Err(StateError::Indeterminate(reason.into()));
-                }
-                ShardAttemptOutcome::Done(OwnerResponse::Rejected(rejection), _) => {
-                    return Err(StateError::Rejected(rejection));
+                ShardAttemptOutcome::Rejected(primary, rejection) => {
+                    return Err(unsettled.rejected(primary, rejection));
                 }
                 ShardAttemptOutcome::Done(reply, bytes) => return Ok((reply, bytes)),
                 ShardAttemptOutcome::Retry(reason) => last_error = reason,
                 ShardAttemptOutcome::Indeterminate(reason) => {
                     last_error = reason;
-                    indeterminate |= matches!(op, ValueOp::Write { .. })
-                        || matches!(op, ValueOp::Row(row) if !row.op.is_read_only());
+                    unsettled.record_failure();
+                }
+                ShardAttemptOutcome::Unanswered(primary, reason) => {
+                    last_error = reason;
+                    unsettled.record_unanswered(primary);
                 }
                 ShardAttemptOutcome::SessionExpired(reason) => {
                     return Err(StateError::Indeterminate(reason));
@@ -151,6 +139,8 @@ impl StateClient {
         let Some(entry) = self.consensus.shard(shard) else {
             return ShardAttemptOutcome::Retry("the shard table is not initialised yet".into());
         };
+        let primary =
+            PrimarySession { node: entry.owner, opened: self.consensus.session_of(entry.owner) };
         let until = deadline.min(Instant::now() + ATTEMPT_TIMEOUT);
         // A primary performs no new writes for an expired session, so its reply is final.
         let session = self.consensus.own_session();
@@ -162,12 +152,17 @@ impl StateClient {
                 Err(_) => {
                     let reason =
                         format!("timed out waiting for the primary of {shard} on this node");
-                    return ShardAttemptOutcome::Indeterminate(reason);
+                    return ShardAttemptOutcome::Unanswered(primary, reason);
                 }
             }
         } else {
             match self.request_peer(entry.owner, request, body, until).await {
                 Ok(response) => response,
+                Err(PrimaryRequestError::Request(
+                    error @ (RequestError::TimedOut(_) | RequestError::Lost(_)),
+                )) => {
+                    return ShardAttemptOutcome::Unanswered(primary, error.to_string());
+                }
                 Err(error) => return ShardAttemptOutcome::Indeterminate(error.to_string()),
             }
         };
@@ -182,6 +177,7 @@ impl StateClient {
             OwnerResponse::Rejected(OpRejection::Unavailable(reason)) => {
                 ShardAttemptOutcome::Indeterminate(reason)
             }
+            OwnerResponse::Rejected(rejection) => ShardAttemptOutcome::Rejected(primary, rejection),
             reply => ShardAttemptOutcome::Done(reply, bytes),
         }
     }

@@ -35,6 +35,7 @@
 pub mod access;
 mod actor;
 mod apply;
+mod attempts;
 mod client;
 mod content_cache;
 mod disk_full;

@@ -46,6 +46,16 @@ impl PendingOp {
     }
 
     pub fn reply(self, response: OwnerResponse, bytes: Bytes) {
+        let response = match response {
+            // These would tell the client that the operation has had no effect.
+            OwnerResponse::Rejected(OpRejection::NotOwner | OpRejection::NoSpace)
+                if self.is_committed =>
+            {
+                let reason = "the shard's primary stopped serving before it could reply";
+                OwnerResponse::Rejected(OpRejection::Unavailable(reason.into()))
+            }
+            response => response,
+        };
         match self.reply_to {
             // Sending fails only if the caller has terminated.
             OpReplyTarget::Local(reply) => drop(reply.send((response, bytes))),
@@ -56,14 +66,6 @@ impl PendingOp {
     }
 
     pub fn reject(self, rejection: OpRejection) {
-        let rejection = match rejection {
-            // These would tell the client that the operation has had no effect.
-            OpRejection::NotOwner | OpRejection::NoSpace if self.is_committed => {
-                let reason = "the shard's primary stopped serving before it could reply";
-                OpRejection::Unavailable(reason.into())
-            }
-            rejection => rejection,
-        };
         self.reply(OwnerResponse::Rejected(rejection), Bytes::new());
     }
 
@@ -227,8 +229,10 @@ mod tests {
     use faasm_types::id::CallId;
     use faasm_wire::records::{RowOp, RowRequest};
     use faasm_wire::shards::StateKey;
+    use faasm_wire::state::WriteOp;
 
     use super::*;
+    use crate::attempts::tests::write;
 
     /// Commits a record for an operation, rejects the operation, and returns what its client gets.
     fn reject_after_commit(
@@ -243,7 +247,9 @@ mod tests {
         let mut ops = PendingOps::default();
         let ticket = ops.issue_ticket(action(op));
         match ops.take_settled(ticket, Some(1)).unwrap().0 {
-            AfterCommit::Reply(op) | AfterCommit::Retry(op) => op.reject(rejection),
+            AfterCommit::Reply(op) | AfterCommit::Retry(op) => {
+                op.reply(OwnerResponse::Rejected(rejection), Bytes::new());
+            }
             AfterCommit::Nothing => panic!("the record should have an operation"),
         }
         response.try_recv().unwrap().0
@@ -254,8 +260,12 @@ mod tests {
         for rejection in [OpRejection::NotOwner, OpRejection::NoSpace] {
             let (call, op) = (CallId::random(), RowOp::Prepared { fencing_token: 1 });
             let row = ValueOp::Row(Box::new(RowRequest { call, user: "alice".into(), op }));
-            for action in [AfterCommit::Reply, AfterCommit::Retry] {
-                let response = reject_after_commit(row.clone(), action, rejection.clone());
+            let responses = [
+                reject_after_commit(row.clone(), AfterCommit::Reply, rejection.clone()),
+                reject_after_commit(row, AfterCommit::Retry, rejection.clone()),
+                reject_after_commit(write(WriteOp::Append), AfterCommit::Reply, rejection.clone()),
+            ];
+            for response in responses {
                 let is_indeterminate =
                     matches!(response, OwnerResponse::Rejected(OpRejection::Unavailable(_)));
                 assert!(is_indeterminate, "{response:?}");

@@ -10,6 +10,7 @@ use faasm_wire::locks::LockMode;
 use faasm_wire::shards::ShardId;
 use faasm_wire::state::{OpRejection, OwnerResponse, ValueOp};
 
+use super::attempts::is_write;
 use super::driver::{CHECKPOINT_INTERVAL, CheckpointOutcome, ShardDriver, ShardInput};
 use super::hosted_replica::HostedReplica;
 use super::metrics::StateGaugeValues;
@@ -365,14 +366,5 @@ impl ShardDriver {
         if self.store.shard_status(shard).is_ok_and(|opened| opened.damage.is_some()) {
             self.fail_replica(shard, error, now);
         }
-    }
-}
-
-/// Whether an operation may append to the log.
-fn is_write(op: &ValueOp) -> bool {
-    match op {
-        ValueOp::Write { .. } => true,
-        ValueOp::Row(request) => !request.op.is_read_only(),
-        _ => false,
     }
 }
