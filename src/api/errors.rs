@@ -12,7 +12,7 @@ pub struct ErrorView {
     pub code: String,
     /// The cause and, if there is one, the remedy.
     pub detail: String,
-    /// The id of the failed call; absent if no call was started.
+    /// The id of the call that has failed, or whose outcome is unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub call: Option<String>,
     /// `run-time` if the call exceeded that limit of its function; otherwise absent.

@@ -19,9 +19,9 @@ pub enum ExitCodes {
     Usage = 120,
     /// No node of the cluster responds.
     Unreachable = 121,
-    /// The cluster rejected the request, which had no effect.
+    /// The cluster rejected the request. See the help text for when it may still take effect.
     Rejected = 122,
-    /// The call was started but failed without returning a result.
+    /// The call failed without returning a result, or its outcome is unknown.
     CallFailed = 123,
     /// A deadline expired.
     TimedOut = 124,
@@ -37,8 +37,10 @@ Exit codes:
   119      for `backup`, the backup was written, but lacks data that is on no reachable node
   120      invalid command line
   121      no node of the cluster responds, or not all nodes are ready
-  122      the cluster rejected the request; nothing was changed
-  123      the call failed without a result (trap, exceeded limit, cancellation or lost node)
+  122      the cluster rejected the request; nothing was changed, unless the error says otherwise or
+           is FAASM_EUNAVAILABLE
+  123      the call failed without a result (trap, exceeded limit, cancellation or lost node),
+           or its outcome is unknown
   124      a deadline expired
   125      a local file or process operation failed
 A function can also return 120 to 125. To tell the cases apart, note that only faasm's own errors

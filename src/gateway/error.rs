@@ -35,6 +35,7 @@ use faasm_consensus::secrets::SecretError;
 use faasm_deploy::{DeployError, SettingsError};
 use faasm_handles::ComponentError;
 use faasm_membership::MembershipError;
+use faasm_records::InvokeError;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, IdError};
 use http::header::{ALLOW, CONNECTION, CONTENT_TYPE, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
@@ -159,6 +160,12 @@ impl From<CallError> for ApiError {
     }
 }
 
+impl From<InvokeError> for ApiError {
+    fn from(InvokeError { error, call }: InvokeError) -> Self {
+        Self { call, ..error.into() }
+    }
+}
+
 /// Converts errors through another type, which knows their codes.
 macro_rules! convert_through {
     ($through:ty: $($source:ty),*) => {$(
@@ -273,6 +280,14 @@ mod tests {
             let cell = format!("| `{code}` | {}{retry} |", status.as_u16());
             assert!(table.contains(&cell), "the table lacks {cell}");
         }
+    }
+
+    #[test]
+    fn a_failed_invocation_names_the_call_that_may_run() {
+        let error = CallError::new(Errno::Unavailable, "unconfirmed");
+        let error = ApiError::from(InvokeError { error, call: Some(CallId(1)) });
+        let body: ErrorBody = serde_json::from_str(&error.body()).unwrap();
+        assert_eq!(body.error.call, Some(CallId(1).to_string()));
     }
 
     #[test]

@@ -26,6 +26,7 @@ use super::call_store::FIRST_FENCING_TOKEN;
 use super::durable::AdmittedCall;
 use super::encoding::StoredSpec;
 use super::follow::StreamedCall;
+use super::invoke_error::InvokeError;
 use super::request::{FinishedCall, InvokeRequest, is_wake};
 use super::root::{RootCall, RunningRoot};
 
@@ -68,16 +69,18 @@ impl Invoker {
     }
 
     /// Creates a call and waits for its outcome. Dropping the future cancels the call, unless it
-    /// has an idempotency key or checkpoints. Fails if the call is not admitted: the function does
-    /// not exist, or there is no capacity or quorum.
-    pub async fn invoke(&self, request: InvokeRequest) -> Result<FinishedCall, CallError> {
+    /// has an idempotency key or checkpoints. Fails if the call is not admitted, or if its outcome
+    /// cannot be read.
+    pub async fn invoke(&self, request: InvokeRequest) -> Result<FinishedCall, InvokeError> {
         let has_checkpoints = request.job.as_ref().is_some_and(|job| job.checkpoints.is_some());
         if request.idempotency.is_some() || has_checkpoints {
-            return Box::pin(self.invoke_keyed(request)).await;
+            return Box::pin(self.invoke_durable(request)).await;
         }
         let awaited = self.start_non_durable(request, CallRole::Plain).await?;
         let outcome = awaited.running.wait_and_publish().await;
-        self.fetch_result(&awaited.running.root.spec, &outcome).await
+        let spec = &awaited.running.root.spec;
+        let finished = self.fetch_result(spec, &outcome).await;
+        finished.map_err(|error| InvokeError { error, call: Some(spec.call) })
     }
 
     /// Creates a non-durable call whose log is streamed while it runs.
@@ -90,7 +93,7 @@ impl Invoker {
     }
 
     /// Creates a durable call, and returns once its row is committed.
-    pub async fn submit(&self, request: InvokeRequest) -> Result<CallId, CallError> {
+    pub async fn submit(&self, request: InvokeRequest) -> Result<CallId, InvokeError> {
         Ok(self.create_durable(request).await?.0.spec.call)
     }
 
@@ -99,16 +102,19 @@ impl Invoker {
         &self,
         request: InvokeRequest,
         due_ms: u64,
-    ) -> Result<CallId, CallError> {
-        let input = request.input.clone();
+    ) -> Result<CallId, InvokeError> {
+        let (input, is_unkeyed) = (request.input.clone(), request.idempotency.is_none());
         let (row, stored_spec) = self.waiting_row(request, due_ms)?;
-        let existing = self.records.rows.add(&row, &stored_spec.encode(&input)).await?;
-        check_same_function(existing.as_ref(), &row).map(|()| row.call)
+        let added = self.records.rows.add(&row, &stored_spec.encode(&input)).await;
+        let existing =
+            added.map_err(|error| InvokeError::not_stored(error, row.call, is_unkeyed))?;
+        check_same_function(existing.as_ref(), &row)?;
+        Ok(row.call)
     }
 
     /// Submits a failed durable call again, as a new call.
-    pub async fn retry(&self, call: CallId) -> Result<CallId, CallError> {
-        let (code, detail) = match self.records.rows.get(call).await? {
+    pub async fn retry(&self, call: CallId) -> Result<CallId, InvokeError> {
+        let (code, detail) = match self.records.rows.get(call).await.map_err(CallError::from)? {
             Some((row, _)) if row.phase == RowPhase::Failed && row.spec_len > 0 => {
                 let (stored_spec, input) = self.records.rows.read_spec(&row).await?;
                 if stored_spec.is_retryable() {
@@ -131,7 +137,7 @@ impl Invoker {
                  have an idempotency key can be retried",
             ),
         };
-        Err(CallError::new(code, detail))
+        Err(CallError::new(code, detail).into())
     }
 
     /// `role` applies unless the request is for a job or an actor.
@@ -161,9 +167,19 @@ impl Invoker {
         Ok(awaited)
     }
 
-    /// Waits for the outcome of the call with this idempotency key, whichever request created it.
-    async fn invoke_keyed(&self, request: InvokeRequest) -> Result<FinishedCall, CallError> {
+    /// Creates a durable call, unless its idempotency key has one, and waits for the outcome.
+    async fn invoke_durable(&self, request: InvokeRequest) -> Result<FinishedCall, InvokeError> {
+        let is_unkeyed = request.idempotency.is_none();
         let (root, is_new) = self.create_durable(request).await?;
+        let call = is_unkeyed.then_some(root.spec.call);
+        self.wait_for_durable(root, is_new).await.map_err(|error| InvokeError { error, call })
+    }
+
+    async fn wait_for_durable(
+        &self,
+        root: Arc<RootCall>,
+        is_new: bool,
+    ) -> Result<FinishedCall, CallError> {
         let call = root.spec.call;
         let deadline = root.spec.tree.deadline;
         let until = clock::at(deadline + RECORDING_TIMEOUT);
@@ -211,7 +227,8 @@ impl Invoker {
     async fn create_durable(
         &self,
         request: InvokeRequest,
-    ) -> Result<(Arc<RootCall>, bool), CallError> {
+    ) -> Result<(Arc<RootCall>, bool), InvokeError> {
+        let is_unkeyed = request.idempotency.is_none();
         let (job, timeout) = (request.job.clone(), request.timeout);
         let scheduling = request.scheduling.clone();
         let admitted = self.admit(request, None, None)?;
@@ -220,8 +237,14 @@ impl Invoker {
             StoredSpec::from_spec(&root.spec, job, timeout, scheduling).encode(&root.spec.input);
         let (client, response) = oneshot::channel();
         self.records.calls.node.spawn(admitted.create(stored_spec, client));
-        let existing = response.await.map_err(|_| TerminationReason::Stopping.error())??;
-        check_same_function(existing.as_ref(), &root.row).map(|()| (root, existing.is_none()))
+        let call = root.spec.call;
+        let added = response.await.map_err(|_| InvokeError {
+            error: TerminationReason::Stopping.error(),
+            call: is_unkeyed.then_some(call),
+        })?;
+        let existing = added.map_err(|error| InvokeError::not_stored(error, call, is_unkeyed))?;
+        check_same_function(existing.as_ref(), &root.row)?;
+        Ok((root, existing.is_none()))
     }
 
     /// Runs admission control for a new durable call, or an adopted one whose new row is `next`.

@@ -122,7 +122,8 @@ impl Cluster {
     ) -> Result<FinishedCall, CallError> {
         let request = request(name, input, args);
         let invoked = self.node(index).handles().invoker.invoke(request);
-        tokio::time::timeout(CALL_TIMEOUT, invoked).await.expect("the call should complete")
+        let finished = tokio::time::timeout(CALL_TIMEOUT, invoked).await;
+        finished.expect("the call should complete").map_err(|failure| failure.error)
     }
 }
 

@@ -126,6 +126,6 @@ impl ActorShell {
 
     pub async fn schedule_wake(&self, actor: &ActorId, at_ms: u64) -> Result<(), CallError> {
         let request = control_message(actor, MessageKind::Wake(at_ms));
-        self.invoker.submit_at(request, at_ms).await.map(drop)
+        self.invoker.submit_at(request, at_ms).await.map(drop).map_err(|failure| failure.error)
     }
 }

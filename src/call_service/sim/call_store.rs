@@ -26,6 +26,8 @@ pub struct SimRows {
     rows: CallRows,
     files: SimRowFiles,
     seq: u64,
+    /// Whether every response is lost, although its request is applied.
+    pub loses_responses: bool,
 }
 
 impl SimRows {
@@ -120,7 +122,8 @@ impl CallStore for SimCallStore {
                 if let Some(latency) = self.message_latency() {
                     tokio::time::sleep(latency).await;
                     let response = self.world.state().rows.apply_request(&request, &body);
-                    if let Some(latency) = self.message_latency() {
+                    let is_lost = self.world.state().rows.loses_responses;
+                    if let (Some(latency), false) = (self.message_latency(), is_lost) {
                         tokio::time::sleep(latency).await;
                         return Ok(response);
                     }

@@ -213,7 +213,7 @@ impl CallSimWorld {
             world.state().checks.open.remove(&open);
             match result {
                 None => {}
-                Some(Err(error)) => world.on_rejected("an invocation", &error),
+                Some(Err(failure)) => world.on_rejected("an invocation", &failure.error),
                 Some(Ok(finished)) => {
                     let call = finished.call;
                     world.on_acknowledged((call, keyed), program, timeout, node.process.node);
@@ -247,7 +247,7 @@ impl CallSimWorld {
                 Ok(call) => {
                     world.on_acknowledged((call, true), program, timeout, node.process.node)
                 }
-                Err(error) => world.on_rejected("a submission", &error),
+                Err(failure) => world.on_rejected("a submission", &failure.error),
             }
         }));
     }

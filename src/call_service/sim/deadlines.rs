@@ -15,9 +15,9 @@ fn assert_deadline(function: &'static str, timeout: Option<Duration>, expected: 
         let key = FunctionKey::new("alice", function).unwrap();
         let request = InvokeRequest { key, timeout, idempotency: None, ..request() };
         let made = on_node(&nodes[0], |service| async move {
-            service.invoker.invoke(request.clone()).await?;
-            service.invoker.submit(request.clone()).await?;
-            service.invoker.submit_at(request.clone(), clock::now_ms() + 500).await?;
+            service.invoker.invoke(request.clone()).await.unwrap();
+            service.invoker.submit(request.clone()).await.unwrap();
+            service.invoker.submit_at(request.clone(), clock::now_ms() + 500).await.unwrap();
             let rule = ScheduleRule::new("8 0 0 * * *".into(), String::new());
             schedules::add(&service.invoker, &Name::new("once").unwrap(), rule, request).await
         });

@@ -113,6 +113,27 @@ fn requests_with_one_key_at_once_make_one_call() {
 }
 
 #[test]
+fn an_unconfirmed_submission_names_its_call_unless_it_is_safe_to_repeat() {
+    on_three_nodes(|world, nodes| async move {
+        let invoker = &nodes[0].service.invoker;
+        let unkeyed = || InvokeRequest { idempotency: None, ..request() };
+        world.state().rows.loses_responses = true;
+        let (immediate, delayed, keyed) = tokio::join!(
+            invoker.submit(unkeyed()),
+            invoker.submit_at(unkeyed(), faasm_util::clock::now_ms() + 5_000),
+            invoker.submit(request())
+        );
+        world.state().rows.loses_responses = false;
+        assert_eq!(keyed.unwrap_err().call, None);
+        for failure in [immediate.unwrap_err(), delayed.unwrap_err()] {
+            assert_eq!(failure.error.code, Errno::Unavailable);
+            let call = failure.call.expect("the error should name the call");
+            assert_eq!(agreed_outcome(&nodes, call).await, Ok(0));
+        }
+    });
+}
+
+#[test]
 fn durable_calls_and_their_outcomes_survive_a_full_restart() {
     on_three_nodes(|world, nodes| async move {
         let mut calls = Vec::new();

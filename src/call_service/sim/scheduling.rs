@@ -143,7 +143,8 @@ fn a_call_that_can_never_fit_fails_at_once_with_both_sizes() {
             (memory(900 << 20), Errno::NoMem, ["900", "800"]),
             (memory(2 << 30), Errno::Inval, ["2147483648", "1073741824"]),
         ] {
-            let error = nodes[0].service.invoker.submit(long_call(options)).await.unwrap_err();
+            let error =
+                nodes[0].service.invoker.submit(long_call(options)).await.unwrap_err().error;
             assert_eq!(error.code, code);
             assert!(sizes.iter().all(|size| error.detail.contains(size)), "{error}");
         }
@@ -154,7 +155,7 @@ fn a_call_that_can_never_fit_fails_at_once_with_both_sizes() {
 fn reservations_are_rejected_until_the_upgrade_is_finalized() {
     let upgrading = CallSimSetup { finalize_after: Some(Duration::from_secs(5)), ..setup(0, None) };
     on_three_nodes_with(upgrading, |_, nodes| async move {
-        let error = nodes[0].service.invoker.submit(long_call(cores(1))).await.unwrap_err();
+        let error = nodes[0].service.invoker.submit(long_call(cores(1))).await.unwrap_err().error;
         assert!(error.detail.contains("faasm upgrade finalize"), "{error}");
         sleep(Duration::from_secs(6)).await;
         let call = submit(&nodes[0], long_call(cores(1))).await;

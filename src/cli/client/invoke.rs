@@ -107,7 +107,7 @@ impl ClusterClient {
     ) -> CliResult<SubmittedView> {
         // A node that fails may have recorded the call. The key lets another node find it.
         let req = with_idempotency_key(options.request(function));
-        self.json(req.repetition(Repetition::Idempotent).body(input))
+        self.json(req.repetition(Repetition::KeyedCall).body(input))
     }
 
     pub fn start_job(
@@ -129,7 +129,7 @@ impl ClusterClient {
     ) -> CliResult<SubmittedView> {
         let req = with_idempotency_key(options.request(function)).query("async&checkpoint");
         let req = req.duration("checkpoint_every", every);
-        self.json(req.repetition(Repetition::Idempotent).body(input))
+        self.json(req.repetition(Repetition::KeyedCall).body(input))
     }
 
     /// Returns the URL at which other HTTP clients can invoke a function.

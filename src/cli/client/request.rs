@@ -29,6 +29,8 @@ pub struct ClientRequest<'a> {
 pub enum Repetition {
     /// Always, because sending it twice has the same effect as sending it once.
     Idempotent,
+    /// Always, because all requests name the same durable call. One that fails may have stored it.
+    KeyedCall,
     /// Always, and even after its call has failed, because the actor discards a duplicate.
     KeyedMessage,
     /// If it was not sent, or if the node rejected it without naming a call.

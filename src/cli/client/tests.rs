@@ -126,6 +126,21 @@ fn a_durable_call_is_repeated_with_the_same_idempotency_key() {
 }
 
 #[test]
+fn a_failed_submission_says_whether_its_call_may_have_been_stored() {
+    let function = FunctionKey::new("a", "b").unwrap();
+    let unavailable = response(503, &FULL.replace("EFULL", "EUNAVAILABLE"));
+    for (first, may_be_stored) in
+        [(String::new(), true), (unavailable, true), (response(503, FULL), false)]
+    {
+        let (first, _) = mock_node(first);
+        let (second, _) = mock_member(response(503, FULL), true);
+        let client = client(vec![first, second, closed_address()]);
+        let error = client.submit(&function, &InvokeOptions::default(), b"").unwrap_err();
+        assert_eq!(error.message.contains("may have been stored"), may_be_stored, "{error}");
+    }
+}
+
+#[test]
 fn a_failed_actor_does_not_hide_that_a_repeated_message_may_have_applied() {
     for detail in ["failed to store the actor: full", "failed to start the actor: damaged"] {
         let body = format!(r#"{{"error":{{"code":"FAASM_EIO","detail":"{detail}"}}}}"#);

@@ -1,5 +1,6 @@
 //! Sends requests whose bodies fit in memory, and fails over between the nodes of the cluster.
 
+use std::cell::Cell;
 use std::io::{self, Read};
 use std::sync::Arc;
 use std::time::Duration;
@@ -149,6 +150,40 @@ impl ClusterClient {
         send: impl Fn(&str) -> ExchangeResult<T>,
     ) -> CliResult<T> {
         check_length(req)?;
+        let may_be_stored = Cell::new(false);
+        let result = self.try_nodes(req, |base| {
+            let exchange = send(base);
+            if req.repetition == Repetition::KeyedCall && self.is_inconclusive(base, &exchange) {
+                may_be_stored.set(true);
+            }
+            exchange
+        });
+        result.map_err(|mut error| {
+            if may_be_stored.get() {
+                error.message +=
+                    "\nfaasm: the call may have been stored; see `faasm ps --all` before you repeat it";
+            }
+            error
+        })
+    }
+
+    /// Whether a request may have taken effect although it has failed.
+    fn is_inconclusive<T>(&self, base: &str, exchange: &ExchangeResult<T>) -> bool {
+        match exchange {
+            Ok(Ok(_)) => false,
+            Ok(Err((status, body))) => {
+                let code = parse_error_body(*status, body).code;
+                matches!(code.as_str(), "FAASM_EUNAVAILABLE" | "FAASM_EHOSTLOST")
+            }
+            Err(error) => !is_unsent(error) && self.untrusted_error(base, error).is_none(),
+        }
+    }
+
+    fn try_nodes<T>(
+        &self,
+        req: &ClientRequest<'_>,
+        send: impl Fn(&str) -> ExchangeResult<T>,
+    ) -> CliResult<T> {
         let (mut last, mut rejection) = (None, None);
         for base in self.failover_order() {
             let is_repeated_message = matches!(req.repetition, Repetition::KeyedMessage)
@@ -233,7 +268,7 @@ impl ClusterClient {
                 let failure = transport_error(base, &error);
                 let consequence = match req.repetition {
                     _ if is_unsent(&error) => return Ok(NodeAttempt::Retryable(failure)),
-                    Repetition::Idempotent | Repetition::KeyedMessage => {
+                    Repetition::Idempotent | Repetition::KeyedCall | Repetition::KeyedMessage => {
                         return Ok(NodeAttempt::Retryable(failure));
                     }
                     // If the node is still running, it cancels the call of a disconnected client.

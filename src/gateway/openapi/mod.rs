@@ -104,7 +104,7 @@ fn error_response(api: &mut OperationSet) -> Value {
             "Retry-After": header("With 429 and 503: the seconds to wait before retrying."),
             "Allow": header("With 405: the methods that the path supports."),
             "WWW-Authenticate": header("With 401: the bearer token challenge."),
-            CALL_HEADER: header("The id of the failed call, if one was started."),
+            CALL_HEADER: header("The id of the call that failed, or whose outcome is unknown."),
         },
     })
 }
