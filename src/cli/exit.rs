@@ -86,6 +86,15 @@ impl CliError {
         Self::local(format!("{}: {error}", path.display()))
     }
 
+    /// Appends a note to the message, and to the response that `--json` prints.
+    pub fn with_note(mut self, note: &str) -> Self {
+        self.message += &format!("\nfaasm: {note}");
+        if let Some(response) = &mut self.response {
+            response.detail += &format!("; {note}");
+        }
+        self
+    }
+
     /// The code in the cluster's error response, such as `FAASM_ENOENT`.
     pub fn code(&self) -> Option<&str> {
         self.response.as_ref().map(|error| error.code.as_str())

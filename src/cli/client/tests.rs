@@ -136,7 +136,9 @@ fn a_failed_submission_says_whether_its_call_may_have_been_stored() {
         let (second, _) = mock_member(response(503, FULL), true);
         let client = client(vec![first, second, closed_address()]);
         let error = client.submit(&function, &InvokeOptions::default(), b"").unwrap_err();
-        assert_eq!(error.message.contains("may have been stored"), may_be_stored, "{error}");
+        for text in [error.message, error.response.unwrap().detail] {
+            assert_eq!(text.contains("may have been stored"), may_be_stored, "{text}");
+        }
     }
 }
 

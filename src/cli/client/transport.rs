@@ -158,13 +158,9 @@ impl ClusterClient {
             }
             exchange
         });
-        result.map_err(|mut error| {
-            if may_be_stored.get() {
-                error.message +=
-                    "\nfaasm: the call may have been stored; see `faasm ps --all` before you repeat it";
-            }
-            error
-        })
+        let note =
+            "the call may have been stored; if so, it will run and appear in `faasm ps --all`";
+        result.map_err(|error| if may_be_stored.get() { error.with_note(note) } else { error })
     }
 
     /// Whether a request may have taken effect although it has failed.
