@@ -7,6 +7,7 @@ use std::time::Duration;
 use faasm_records::InvokeRequest;
 use faasm_types::errno::Errno;
 use faasm_types::id::{CallId, FunctionKey, NodeId};
+use faasm_util::clock;
 use faasm_wire::calls::CallPhase;
 
 use super::guests::GuestProgram;
@@ -115,20 +116,24 @@ fn requests_with_one_key_at_once_make_one_call() {
 #[test]
 fn an_unconfirmed_submission_names_its_call_unless_it_is_safe_to_repeat() {
     on_three_nodes(|world, nodes| async move {
-        let invoker = &nodes[0].service.invoker;
         let unkeyed = || InvokeRequest { idempotency: None, ..request() };
         world.state().rows.loses_responses = true;
-        let (immediate, delayed, keyed) = tokio::join!(
-            invoker.submit(unkeyed()),
-            invoker.submit_at(unkeyed(), faasm_util::clock::now_ms() + 5_000),
-            invoker.submit(request())
-        );
+        let submitted = on_node(&nodes[0], |CallService { invoker, .. }| async move {
+            tokio::join!(
+                invoker.submit(unkeyed()),
+                invoker.submit_at(unkeyed(), clock::now_ms() + 5_000),
+                invoker.submit(request())
+            )
+        });
+        let (immediate, delayed, keyed) = submitted.await.unwrap();
         world.state().rows.loses_responses = false;
         assert_eq!(keyed.unwrap_err().call, None);
         for failure in [immediate.unwrap_err(), delayed.unwrap_err()] {
             assert_eq!(failure.error.code, Errno::Unavailable);
             let call = failure.call.expect("the error should name the call");
-            assert_eq!(agreed_outcome(&nodes, call).await, Ok(0));
+            agreed_outcome(&nodes, call).await.expect("the call should run");
+            let runs = world.state().checks.executions.iter().filter(|e| e.call == call).count();
+            assert_eq!(runs, 1);
         }
     });
 }
