@@ -19,7 +19,7 @@ pub struct ReplicaCore {
     pub shard: ShardId,
     pub table: Option<ShardEntry>,
     pub log: ReplicaLogIndex,
-    /// The highest epoch seen. Messages from older epochs are ignored.
+    /// The highest epoch seen. Messages and table entries from older epochs are ignored.
     pub max_epoch: ReplicaEpoch,
     /// The last record in the local log that is known to be committed.
     pub commit: u64,

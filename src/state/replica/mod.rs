@@ -22,6 +22,8 @@
 //! - A follower ignores messages from an epoch older than any that it has seen or logged. It
 //!   truncates records that conflict with the primary's log, and acknowledges only records that
 //!   match it and are durable.
+//! - A follower can hear from a new primary before its own table names it. It then ignores table
+//!   entries of earlier epochs, which could promote it or discard what it has acknowledged.
 //! - A primary that has proposed a handover serves nothing until it knows the outcome.
 //! - Raft must reject its leader's `Promote` while the primary has a live session. Otherwise two
 //!   nodes could serve at once.
@@ -292,7 +294,9 @@ impl ShardReplica {
 
     fn on_table_changed(&mut self, now: Instant, table: Option<ShardEntry>) {
         let is_newer = match (&self.core.table, &table) {
-            (Some(old), Some(new)) => new.revision > old.revision,
+            (Some(old), Some(new)) => {
+                new.revision > old.revision && new.epoch >= self.core.max_epoch.shard_epoch()
+            }
             (None, Some(_)) => true,
             (_, None) => false,
         };

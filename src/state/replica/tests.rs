@@ -217,6 +217,30 @@ fn a_follower_acknowledges_synced_records_and_truncates_conflicts() {
     assert_eq!(effects, [send(3, 2, 1, ReplicaMessageKind::Ack { through: 2 })]);
 }
 
+/// A node whose Raft log lags can hear from a new primary before it applies earlier table entries.
+#[test]
+fn a_follower_ignores_table_entries_that_its_primary_has_superseded() {
+    let all = [1, 2, 3];
+    for superseded in [table(2, 2, 1, &[1, 2], &all), table(2, 2, 2, &[2, 3], &[2, 3, 4])] {
+        let (mut replica, now) = (new_replica(1), Instant::now());
+        deliver(&mut replica, now, [table(1, 1, 2, &all, &all)]);
+        let first = append(LogPoint::default(), &[(3, 1)], 0);
+        deliver(&mut replica, now, [message_from(3, 3, 1, first, b"a")]);
+        deliver(&mut replica, now, [ReplicaEvent::Synced { op: 1 }]);
+
+        let empty = ReplicaMessageKind::Position(ReplicaLogStatus::default());
+        let events = [superseded, message_from(2, 2, 1, empty, b"")];
+        assert_eq!(deliver(&mut replica, now, events), []);
+
+        let second = append(point(3, 1), &[(3, 1)], 0);
+        let events = [table(3, 3, 3, &all, &all), message_from(3, 3, 1, second, b"b")];
+        let appended = ReplicaEffect::Append { op: 2, records: vec![record(3, 2, b"b")] };
+        assert_eq!(deliver(&mut replica, now, events), [appended]);
+        deliver(&mut replica, now, [table(4, 4, 1, &all, &all)]);
+        assert_eq!(replica.primary_epoch(), Some(primary_epoch(4)));
+    }
+}
+
 /// The only other member is permanently down, and the third replica has not been admitted yet.
 #[test]
 fn a_complete_primary_takes_over_without_a_dead_member() {
