@@ -73,6 +73,8 @@ pub enum ShardInput {
     /// Messages from the replicas on another node, and their total payload size.
     Messages(NodeId, Vec<(ReplicaMessage, Bytes)>, usize),
     TableChanged,
+    /// The read barrier that a replica requested at this revision of its shard has completed.
+    TableConfirmed(ShardId, u64),
     /// A connection to this node was established.
     Connected(NodeId),
     /// A proposal by this node has an outcome.
@@ -471,6 +473,10 @@ impl ShardDriver {
                 }
             }
             ShardInput::TableChanged => self.on_table_changed(now),
+            ShardInput::TableConfirmed(shard, revision) => {
+                self.on_table_changed(now);
+                self.notify(shard, ReplicaEvent::TableConfirmed { revision }, now);
+            }
             ShardInput::Connected(node) => self.notify_all(&ReplicaEvent::Connected(node), now),
             ShardInput::Proposed(change, outcome) => {
                 // The replica must see the new table before the outcome.

@@ -18,9 +18,12 @@ use super::replica::{
     WriteResult,
 };
 use super::store::{self, LogWrite, StoreError, UnreplayedData};
+use super::watchers::READ_BARRIER_TIMEOUT;
 
 /// After this timeout, the outcome of a proposal is indeterminate.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
+/// The delay before a failed read barrier is repeated.
+const BARRIER_RETRY_DELAY: Duration = Duration::from_millis(500);
 /// A round with fewer records does not delay the next batch.
 const MIN_RECORDS_TO_DELAY: u32 = 4;
 /// Each record of a round delays the next batch by this much, up to [`MAX_BATCHING_DELAY`].
@@ -176,6 +179,7 @@ impl ShardDriver {
                     self.fail_replica(shard, &error, now);
                 }
             }
+            ReplicaEffect::ConfirmTable { revision } => self.confirm_table(shard, revision),
             ReplicaEffect::Discard => self.discard(shard, now),
         }
     }
@@ -281,9 +285,9 @@ impl ShardDriver {
         }
     }
 
-    /// Resumes a replica with the data that it has, if disk space is available again. An in-sync
-    /// replica is never wiped to free space: if all replicas' disks were full at once, the values
-    /// would be lost.
+    /// Resumes a replica with the data that it has, if disk space is available again. A replica
+    /// that the table shows in sync is never wiped to free space: if all replicas' disks were full
+    /// at once, the values would be lost.
     pub(super) fn resume(&mut self, shard: ShardId, now: Instant) {
         let entry = self.table.get(shard);
         let is_primary = entry.is_some_and(|entry| entry.owner == self.me);
@@ -295,7 +299,8 @@ impl ShardDriver {
         self.abort_applying(shard, now);
         if !has_space {
             // This replica may be what fills the disk. If it is not in sync, it can be rebuilt from
-            // the others.
+            // the others. The table may be stale, but a read barrier could need the space. The
+            // replica becomes blank, so no takeover relies on it.
             if !is_in_sync && let Err(error) = self.store.wipe(shard, true) {
                 tracing::warn!(%shard, %error, "failed to remove a replica to free disk space");
             }
@@ -359,6 +364,20 @@ impl ShardDriver {
             };
             shared.history.record_outcome(&change, outcome);
             shared.enqueue(ShardInput::Proposed(change, outcome)).await;
+        });
+    }
+
+    /// Retries a read barrier until it succeeds. A node without a majority receives no further
+    /// revisions, so these tasks cannot accumulate.
+    fn confirm_table(&self, shard: ShardId, revision: u64) {
+        let (consensus, shared) = (self.consensus.clone(), self.shared.clone());
+        self.runtime.spawn(async move {
+            while !shared.stopped() {
+                if consensus.read_barrier(Instant::now() + READ_BARRIER_TIMEOUT).await.is_ok() {
+                    return shared.enqueue(ShardInput::TableConfirmed(shard, revision)).await;
+                }
+                tokio::time::sleep(BARRIER_RETRY_DELAY).await;
+            }
         });
     }
 

@@ -66,6 +66,11 @@ pub enum ReplicaEvent {
     /// The shard's entry in the table, as this node has applied it. It must be delivered before the
     /// [`ReplicaEvent::Proposed`] of the change that produced it.
     Table(Option<ShardEntry>),
+    /// The result of [`ReplicaEffect::ConfirmTable`]. The table as of the barrier has been delivered.
+    TableConfirmed {
+        /// The revision at which the barrier was requested.
+        revision: u64,
+    },
     Message {
         from: NodeId,
         message: ReplicaMessage,
@@ -167,6 +172,9 @@ pub enum ReplicaEffect {
     /// Allows the store to remove the log up to `through`, as far as a checkpoint covers it. The
     /// caller reports the removal with [`on_compacted`](super::ShardReplica::on_compacted).
     Compact { through: u64 },
+    /// Waits for a Raft read barrier, however long that takes, and then delivers the table and
+    /// [`ReplicaEvent::TableConfirmed`].
+    ConfirmTable { revision: u64 },
     /// The shard is no longer assigned to this node: delete the log, the values and this replica.
     Discard,
 }

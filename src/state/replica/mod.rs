@@ -23,7 +23,11 @@
 //!   truncates records that conflict with the primary's log, and acknowledges only records that
 //!   match it and are durable.
 //! - A follower can hear from a new primary before its own table names it. It then ignores table
-//!   entries of earlier epochs, which could promote it or discard what it has acknowledged.
+//!   entries of earlier epochs, which could promote it.
+//! - An entry that removes a replica may be stale, and the replica may since have been readmitted.
+//!   The replica stops responding, but deletes its data only if the entry is still current after a
+//!   Raft read barrier. A primary that skips a revision requires a new acknowledgement before it
+//!   admits a target.
 //! - A primary that has proposed a handover serves nothing until it knows the outcome.
 //! - Raft must reject its leader's `Promote` while the primary has a live session. Otherwise two
 //!   nodes could serve at once.
@@ -220,6 +224,11 @@ impl ShardReplica {
     pub fn handle(&mut self, now: Instant, event: ReplicaEvent) -> Result<(), MalformedMessage> {
         match event {
             ReplicaEvent::Table(table) => self.on_table_changed(now, table),
+            ReplicaEvent::TableConfirmed { revision } => {
+                if self.core.table.as_ref().is_some_and(|table| table.revision == revision) {
+                    self.core.effects.push(ReplicaEffect::Discard);
+                }
+            }
             ReplicaEvent::Message { from, message, body } => match &mut self.state {
                 ReplicaRoleState::None => {}
                 ReplicaRoleState::Follower(follower) => {
@@ -303,14 +312,17 @@ impl ShardReplica {
         if !is_newer {
             return;
         }
+        // A removal that has not been flushed no longer applies.
+        self.core.effects.retain(|effect| *effect != ReplicaEffect::Discard);
+        let previous_revision = self.core.table.as_ref().map_or(0, |table| table.revision);
         self.core.table = table;
         let Some(table) = &self.core.table else { return };
-        let (me, shard_epoch) = (self.core.me, table.epoch);
+        let (me, shard_epoch, revision) = (self.core.me, table.epoch, table.revision);
         let is_primary = table.owner == me;
         let is_assigned = table.in_sync.contains(&me) || table.targets.contains(&me);
         if let ReplicaRoleState::Primary(primary) = &mut self.state {
             if is_primary && primary.epoch().shard_epoch() == shard_epoch {
-                primary.on_table_changed(&mut self.core, now);
+                primary.on_table_changed(&mut self.core, now, previous_revision);
                 return;
             }
             primary.abandon_pending_writes(&mut self.core);
@@ -337,7 +349,7 @@ impl ShardReplica {
             }
         } else {
             self.state = ReplicaRoleState::None;
-            self.core.effects.push(ReplicaEffect::Discard);
+            self.core.effects.push(ReplicaEffect::ConfirmTable { revision });
         }
     }
 

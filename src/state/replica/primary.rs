@@ -204,13 +204,15 @@ impl ReplicaPrimary {
         Ok(())
     }
 
-    /// Handles a new revision of the table within the same shard epoch.
-    pub fn on_table_changed(&mut self, core: &mut ReplicaCore, now: Instant) {
+    /// Handles a revision of the table that follows `previous` within the same shard epoch.
+    pub fn on_table_changed(&mut self, core: &mut ReplicaCore, now: Instant, previous: u64) {
         self.close_superseded_proposal(core);
         if let Some(table) = &core.table {
-            let is_assigned =
-                |node: &NodeId| table.in_sync.contains(node) || table.targets.contains(node);
-            self.followers.retain(|node, _| is_assigned(node));
+            // A skipped revision may have removed a target, which then deleted its data.
+            let is_next = table.revision == previous + 1;
+            self.followers.retain(|node, _| {
+                table.in_sync.contains(node) || (is_next && table.targets.contains(node))
+            });
         }
         self.try_finish_survey(core, now);
         self.track_followers(core, now);

@@ -241,6 +241,50 @@ fn a_follower_ignores_table_entries_that_its_primary_has_superseded() {
     }
 }
 
+/// A node whose Raft log lags can be removed and readmitted before it applies the removal.
+#[test]
+fn a_removed_replica_is_discarded_only_if_a_barrier_confirms_the_removal() {
+    let (mut replica, now, all) = (new_replica(1), Instant::now(), [1, 2, 3]);
+    let first = append(LogPoint::default(), &[(1, 1)], 0);
+    deliver(&mut replica, now, [table(1, 1, 2, &all, &all), message_from(2, 1, 1, first, b"a")]);
+    deliver(&mut replica, now, [ReplicaEvent::Synced { op: 1 }]);
+
+    let heartbeat = || message_from(2, 1, 2, append(point(1, 1), &[], 0), b"");
+    let effects = deliver(&mut replica, now, [table(3, 1, 2, &[2, 3], &[2, 3]), heartbeat()]);
+    assert_eq!(effects, [ReplicaEffect::ConfirmTable { revision: 3 }]);
+
+    let stale = || ReplicaEvent::TableConfirmed { revision: 3 };
+    deliver(&mut replica, now, [table(5, 1, 2, &all, &all)]);
+    let effects = deliver(&mut replica, now, [stale(), heartbeat()]);
+    assert_eq!(effects, [send(2, 1, 2, ReplicaMessageKind::Ack { through: 1 })]);
+
+    let effects = deliver(&mut replica, now, [table(7, 1, 2, &[2, 3], &[2, 3]), stale()]);
+    assert_eq!(effects, [ReplicaEffect::ConfirmTable { revision: 7 }]);
+    let confirmed = |revision| ReplicaEvent::TableConfirmed { revision };
+    let effects = deliver(&mut replica, now, [confirmed(7), table(8, 1, 2, &[2, 3], &all)]);
+    assert!(!effects.contains(&ReplicaEffect::Discard), "it is a target again: {effects:?}");
+
+    deliver(&mut replica, now, [table(9, 1, 2, &[2, 3], &[2, 3])]);
+    assert_eq!(deliver(&mut replica, now, [confirmed(9)]), [ReplicaEffect::Discard]);
+}
+
+/// In the skipped revision, the target may have been removed and have deleted its data.
+#[test]
+fn a_primary_that_skips_a_revision_needs_a_new_acknowledgement_to_admit_a_target() {
+    let ack = |round| message_from(2, 1, round, ReplicaMessageKind::Ack { through: 1 }, b"");
+    let admits = |effects: Vec<ReplicaEffect>| {
+        effects.iter().any(|effect| matches!(effect, ReplicaEffect::Propose(_)))
+    };
+    for (revision, is_skipped) in [(2, false), (3, true)] {
+        let (mut replica, now) = (new_replica(1), Instant::now());
+        deliver(&mut replica, now, [table(1, 1, 1, &[1], &[1, 2])]);
+        deliver(&mut replica, now, [ReplicaEvent::Synced { op: 1 }, ack(2)]);
+        let events = [table(revision, 1, 1, &[1], &[1, 2]), ack(2), ReplicaEvent::Tick];
+        assert_eq!(admits(deliver(&mut replica, now, events)), !is_skipped);
+        assert_eq!(admits(deliver(&mut replica, now, [ack(3), ReplicaEvent::Tick])), is_skipped);
+    }
+}
+
 /// The only other member is permanently down, and the third replica has not been admitted yet.
 #[test]
 fn a_complete_primary_takes_over_without_a_dead_member() {

@@ -17,10 +17,13 @@ const SECOND: u64 = 1_000_000;
 const STEPS: usize = 40;
 
 /// Injects random faults while the clients run.
-pub fn inject_faults(world: &mut StateSimWorld) -> Result<(), Violation> {
+pub fn inject_faults(
+    world: &mut StateSimWorld,
+    inject: fn(&mut StateSimWorld),
+) -> Result<(), Violation> {
     world.run_until(world.now + SECOND)?;
     for _ in 0..STEPS {
-        inject_fault(world);
+        inject(world);
         let length = [50_000, 500_000, 3 * SECOND][world.rng.random_range(0..3)];
         let length = world.rng.random_range(1_000..length);
         world.run_until(world.now + length)?;
@@ -28,7 +31,28 @@ pub fn inject_faults(world: &mut StateSimWorld) -> Result<(), Violation> {
     Ok(())
 }
 
-fn inject_fault(world: &mut StateSimWorld) {
+/// Delays a node's Raft log and changes the membership, so that replicas move while some nodes
+/// still use an old shard table. Other faults occur less often.
+pub fn inject_raft_lag(world: &mut StateSimWorld) {
+    let Some(node) = world.ids().choose(&mut world.rng).copied() else { return };
+    world.skips_revisions = world.rng.random();
+    match world.rng.random_range(0..8) {
+        0 | 1 => {
+            let until = world.now + world.rng.random_range(SECOND..10 * SECOND);
+            if let Some(node) = world.nodes.get_mut(&node) {
+                node.lags_until = until;
+            }
+        }
+        2 | 3 => world.table.members.extend(world.ids()),
+        4 | 5 if world.table.members.len() > 2 => {
+            world.table.members.remove(&node);
+        }
+        _ => inject_fault(world),
+    }
+}
+
+/// Injects a fault of the network, a process or a disk, or changes the membership.
+pub fn inject_fault(world: &mut StateSimWorld) {
     let ids = world.ids();
     let Some(node) = ids.choose(&mut world.rng).copied() else { return };
     match world.rng.random_range(0..25) {
@@ -161,6 +185,7 @@ pub fn heal(world: &mut StateSimWorld) -> Result<(), Violation> {
     for id in world.ids() {
         if let Some(node) = world.nodes.get_mut(&id) {
             node.paused_until = node.paused_until.min(world.now);
+            node.lags_until = 0;
             node.disk_latency = node.disk_latency.min(5_000);
         }
         world.start(id);

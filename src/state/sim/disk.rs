@@ -119,11 +119,13 @@ impl SimStore {
     }
 
     pub fn append(&mut self, op: u64, records: Vec<ReplicaRecord>) -> Result<(), Violation> {
-        let last = self.live.last();
-        for (at, record) in records.iter().enumerate() {
-            if record.seq != last + 1 + at as u64 {
-                return Err(violation!("record {} was appended after record {last}", record.seq));
+        let point = |record: &ReplicaRecord| LogPoint { epoch: record.epoch, seq: record.seq };
+        let mut last = self.live.records.last().map_or(self.live.base, point);
+        for next in records.iter().map(point) {
+            if next.seq != last.seq + 1 || next.epoch < last.epoch {
+                return Err(violation!("{next:?} was appended after {last:?}"));
             }
+            last = next;
         }
         self.write(op, SimWrite::Append(records));
         Ok(())

@@ -36,9 +36,20 @@ impl StateSimWorld {
         is_leased || self.bug == Some(InjectedStateBug::NoLease)
     }
 
-    /// Applies Raft's log on a node up to entry `to`. A new process starts from the latest state
-    /// instead.
+    /// Applies Raft's log on a node up to entry `to`, and completes the barriers that it reaches.
     pub fn apply_raft_log(&mut self, id: NodeId, to: usize) {
+        self.apply_entries(id, to);
+        let Some(process) = self.process(id) else { return };
+        let applied = process.raft_applied;
+        let reached = process.barriers.extract_if(.., |(index, ..)| *index <= applied);
+        for (_, shard, revision) in reached.collect::<Vec<_>>() {
+            let result = self.deliver(id, shard, ReplicaEvent::TableConfirmed { revision });
+            self.checks.record(result);
+        }
+    }
+
+    /// Applies the entries up to `to`. A new process starts from the latest state instead.
+    fn apply_entries(&mut self, id: NodeId, to: usize) {
         let session = self.table.sessions.get(&id).copied();
         if let Some(process) = self.process(id).filter(|process| process.raft_applied == 0) {
             process.raft_applied = to;
@@ -65,7 +76,14 @@ impl StateSimWorld {
                         process.session = None;
                     }
                 }
-                Some(TableEntry::Shard(shard, table)) => self.deliver_table(id, shard, table),
+                Some(TableEntry::Shard(shard, table)) => {
+                    let mut later = self.table.log[at + 1..to].iter();
+                    let is_skipped = self.skips_revisions
+                        && later.any(|it| matches!(it, TableEntry::Shard(of, _) if *of == shard));
+                    if !is_skipped {
+                        self.deliver_table(id, shard, table);
+                    }
+                }
                 _ => {}
             }
         }
@@ -202,6 +220,16 @@ impl StateSimWorld {
                         ReplicaEvent::Proposed { change, outcome: ProposalOutcome::Unknown };
                     self.schedule(self.now + 1_500_000, replica_event(event));
                 }
+            }
+            ReplicaEffect::ConfirmTable { revision } => {
+                let waits = self.bug != Some(InjectedStateBug::NoBarrier);
+                let index = if waits { self.table.log.len() } else { 0 };
+                if let Some(process) = self.process(id) {
+                    process.barriers.push((index, shard, revision));
+                }
+            }
+            ReplicaEffect::Discard if self.table.shards[&shard].in_sync.contains(&id) => {
+                return Err(violation!("{id} discards {shard} while it is in the in-sync set"));
             }
             effect => self.perform_store_effect(id, incarnation, shard, effect),
         }

@@ -5,7 +5,7 @@
 //! - lost, duplicated and delayed messages, and one-way or two-way partitions;
 //! - paused nodes, and crashes that lose unsynced writes;
 //! - full disks, and truncated logs or wiped disks on one replica of a shard at a time;
-//! - nodes that join and leave.
+//! - nodes that join and leave, and nodes that apply Raft's log late.
 //!
 //! The [`invariants`] are checked throughout. At the end all faults are healed, and every shard
 //! must serve and converge within a time limit.
@@ -33,9 +33,17 @@ const INJECTED_BUG_SEEDS: u64 = 200;
 
 /// Runs one seed: faults, and then healing. Returns a digest of all events.
 fn run(seed: u64, bug: Option<InjectedStateBug>) -> Result<u64, Violation> {
+    run_with(chaos::inject_fault, seed, bug)
+}
+
+fn run_with(
+    inject: fn(&mut StateSimWorld),
+    seed: u64,
+    bug: Option<InjectedStateBug>,
+) -> Result<u64, Violation> {
     catch_violation(|| {
         let mut world = StateSimWorld::new(seed, bug);
-        chaos::inject_faults(&mut world)?;
+        chaos::inject_faults(&mut world, inject)?;
         chaos::heal(&mut world)?;
         Ok(world.digest())
     })
@@ -44,6 +52,13 @@ fn run(seed: u64, bug: Option<InjectedStateBug>) -> Result<u64, Violation> {
 #[test]
 fn no_schedule_of_failures_breaks_an_invariant() {
     assert_seeds_pass("state::sim::no_schedule", SEEDS, |seed| run(seed, None));
+}
+
+#[test]
+fn lagging_shard_tables_break_no_invariant() {
+    assert_seeds_pass("state::sim::lagging", SEEDS, |seed| {
+        run_with(chaos::inject_raft_lag, seed, None)
+    });
 }
 
 /// The primary's disk failed and lost a record that it had sent. A follower acknowledged the record
@@ -106,6 +121,14 @@ fn an_owner_that_serves_without_a_lease_is_found() {
 #[test]
 fn an_acknowledgement_before_the_sync_is_found() {
     assert_detected(InjectedStateBug::AckBeforeSync, &["is not durable"]);
+}
+
+#[test]
+fn a_discard_that_relies_on_a_stale_table_is_found() {
+    let run = |seed| run_with(chaos::inject_raft_lag, seed, Some(InjectedStateBug::NoBarrier));
+    let (seed, reason) = first_failure(0..INJECTED_BUG_SEEDS, run)
+        .expect("some seed should detect the injected bug");
+    assert!(reason.0.contains("discards"), "seed {seed} found something else: {reason}");
 }
 
 #[test]

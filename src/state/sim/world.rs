@@ -28,6 +28,8 @@ pub enum InjectedStateBug {
     AckBeforeSync,
     /// Retried appends are not deduplicated.
     NoDedup,
+    /// A read barrier does not wait for the entries that have been committed.
+    NoBarrier,
 }
 
 pub struct SimProcess {
@@ -35,6 +37,8 @@ pub struct SimProcess {
     pub replicas: BTreeMap<ShardId, ShardReplica>,
     /// The number of Raft entries applied.
     pub raft_applied: usize,
+    /// The pending read barriers: the number of entries to apply, and the shard and its revision.
+    pub barriers: Vec<(usize, ShardId, u64)>,
     /// The latest lease: its session, and its expiry on this node's clock. It counts only once the
     /// node has applied the entry that opened the session, and thus all earlier promotions.
     pub lease: Option<(usize, u64)>,
@@ -51,6 +55,8 @@ pub struct SimStateNode {
     pub starts: u64,
     /// The process is paused until this time.
     pub paused_until: u64,
+    /// The process applies no Raft entries until this time, but still exchanges messages.
+    pub lags_until: u64,
     /// The speed of its clock, as a percentage of true time.
     pub clock_rate: u64,
     /// The maximum disk latency, in microseconds.
@@ -95,6 +101,8 @@ pub struct StateSimWorld {
     pub now: u64,
     /// Proposals that fail, per thousand.
     pub raft_fails: u32,
+    /// Whether a node that applies several entries at once delivers only the last of each shard.
+    pub skips_revisions: bool,
     pub tickets: u64,
     began: Instant,
     queue: BTreeMap<(u64, u64), StateSimEvent>,
@@ -120,6 +128,7 @@ impl StateSimWorld {
             clients: Vec::new(),
             now: 0,
             raft_fails: 0,
+            skips_revisions: false,
             tickets: 0,
             began: Instant::now(),
             queue: BTreeMap::new(),
@@ -133,6 +142,7 @@ impl StateSimWorld {
                 stores: BTreeMap::new(),
                 starts: 0,
                 paused_until: 0,
+                lags_until: 0,
                 clock_rate: world.rng.random_range(92..=109),
                 disk_latency: [1_000, 5_000, 60_000][world.rng.random_range(0..3)],
             };
@@ -208,6 +218,7 @@ impl StateSimWorld {
             incarnation,
             replicas,
             raft_applied: 0,
+            barriers: Vec::new(),
             lease: None,
             session: None,
             tickets,
@@ -290,7 +301,7 @@ impl StateSimWorld {
             }
             StateSimEvent::ApplyRaftLog(id, incarnation) => {
                 self.schedule_soon(20_000, StateSimEvent::ApplyRaftLog(id, incarnation));
-                if self.reaches_raft(id) {
+                if self.reaches_raft(id) && self.nodes[&id].lags_until <= self.now {
                     let applied = self.nodes[&id].process.as_ref().map_or(0, |p| p.raft_applied);
                     let newest = self.table.log.len();
                     // A new process first reads everything that was committed before it started.
