@@ -4,6 +4,8 @@
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
+use faasm::id::CallId;
+use faasm::wire::records::row_shard;
 use faasm_testkit::guests::guest_bytes;
 use faasm_testkit::processes::Processes;
 use faasm_testkit::users::{RawConnection, User};
@@ -153,19 +155,21 @@ fn calls_of_others_look_like_calls_that_do_not_exist() {
 /// The latency of a lookup does not reveal whether another user has that call.
 #[test]
 fn lookup_latency_does_not_reveal_another_users_call() {
+    // Any lookup is slower if the shard of its id is on the other node, so both ids share a shard.
+    let existing: CallId = FIXTURE.calls[0].parse().unwrap();
+    let mut other_ids = (1..10_000).map(|bits| CallId(existing.0 ^ bits));
+    let missing = other_ids.find(|id| row_shard(*id) == row_shard(existing)).unwrap();
     let mut wire = alice().connect(1);
-    let mut took = [Vec::new(), Vec::new()];
-    for _ in 0..200 {
-        for (times, id) in took.iter_mut().zip([FIXTURE.calls[0].as_str(), RANDOM]) {
-            let started = Instant::now();
+    // Other processes only add delays, so the fastest lookups are compared.
+    let mut fastest = [Duration::MAX; 2];
+    for round in 0..400 {
+        for which in [round % 2, 1 - round % 2] {
+            let (id, started) = ([existing, missing][which], Instant::now());
             assert_eq!(wire.request(&format!("GET /v1/calls/{id}"), "", b"").0, 404);
-            times.push(started.elapsed());
+            fastest[which] = fastest[which].min(started.elapsed());
         }
     }
-    let [theirs, none] = took.map(|mut times| {
-        times.sort();
-        times[times.len() / 2]
-    });
+    let [theirs, none] = fastest;
     // If a hit were served locally, it would be much faster than a miss, which queries the other
     // node.
     assert!(theirs < none * 2 && none < theirs * 2, "{theirs:?} and {none:?}");
