@@ -269,7 +269,8 @@ impl Records {
         let is_unresponsive = |other: &NodeId| *other != node.me && !responded.contains(other);
         let Some(unresponsive) = self.in_memory.holders(call).into_iter().find(is_unresponsive)
         else {
-            let detail = "call not found: the id is wrong, or the record has expired";
+            let detail = "call not found: the id is wrong, the call was never stored, or its \
+                          record has expired";
             return CallError::new(Errno::NoEnt, detail);
         };
         let detail = format!(
