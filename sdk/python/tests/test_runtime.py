@@ -91,6 +91,17 @@ class BuildScripts(unittest.TestCase):
         (self.root / "broken").unlink()
         self.assertEqual(self.build(), (0, "second,"))
 
+    def test_a_step_that_reaches_its_deadline_says_so(self) -> None:
+        done = self.bash(
+            """
+            timeout() { command timeout "$1" 0.1 "${@:3}"; }
+            slow() { bounded sleep 60; }
+            step slow Slow slow
+            """
+        )
+        self.assertEqual(done.returncode, 1)
+        self.assertIn("sleep did not finish within 3600 s", done.stderr)
+
     def fetch(self, snapshot: str) -> subprocess.CompletedProcess[str]:
         """Fetches zlib through a fake curl. Mirrors lack the file, and snapshot.debian.org has the given content."""
         pinned = hashlib.sha256(b"genuine").hexdigest()

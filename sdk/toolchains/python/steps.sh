@@ -14,7 +14,10 @@ outdated_steps=()
 readonly command_seconds=3600
 
 bounded() {
-    timeout --foreground "$command_seconds" "$@"
+    local status=0
+    timeout --foreground "$command_seconds" "$@" || status=$?
+    if [ $status -eq 124 ]; then echo "$1 did not finish within $command_seconds s" >&2; fi
+    return $status
 }
 
 # unpack NAME [TAR_ARGUMENT...] extracts a source into the working directory.
