@@ -1,15 +1,9 @@
-use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
-use faasm_config::{ClusterConfig, ConsensusOptions, NetOptions, NodeAddress, StateOptions};
-use faasm_consensus::membership::members::configured_members;
-use faasm_consensus::{Consensus, ConsensusSetup, FirstStart};
-use faasm_memory::NodeMemory;
-use faasm_net::{CertificateAuthority, Net, NetSetup, PeerSpec};
-use faasm_types::id::{CallId, ClusterId, Incarnation, NodeId};
+use faasm_net::PeerSpec;
+use faasm_types::id::{CallId, NodeId};
 use faasm_wire::locks::{LockMode, LockProof};
-use faasm_wire::members::MemberCommand;
 use faasm_wire::shards::StateKey;
 use faasm_wire::state::{
     CHUNK, ListValues, OpRejection, OwnerRequest, OwnerResponse, ValueOp, WriteId, WriteOp,
@@ -19,114 +13,12 @@ use futures_util::FutureExt;
 use super::*;
 use crate::driver::ShardInput;
 use crate::global::{Destination, StateError};
-use crate::{State, StateSetup};
+use crate::test_nodes::{TIMEOUT, TestNode, TestNodes};
 
-/// Longer than any successful wait.
-const TIMEOUT: Duration = Duration::from_secs(60);
 /// Large enough that the primary does not send the payload back to its writer.
 const LARGE_WRITE: usize = 32 << 10;
 
-/// A node without functions and a gateway.
-struct TestNode {
-    net: Net,
-    consensus: Consensus,
-    state: State,
-}
-
-/// Nodes that know each other, on real disks and connections.
-struct TestNodes {
-    all: Vec<TestNode>,
-    _dir: tempfile::TempDir,
-}
-
-fn loopback() -> SocketAddr {
-    SocketAddr::from(([127, 0, 0, 1], 0))
-}
-
-impl TestNodes {
-    async fn start(count: u64) -> Self {
-        let authority = CertificateAuthority::create(ClusterId::random()).unwrap();
-        let dir = tempfile::tempdir().unwrap();
-        let net = |me| {
-            let setup = NetSetup {
-                me,
-                incarnation: Incarnation(1),
-                cluster: authority.cluster(),
-                listen: loopback(),
-                peers: Vec::new(),
-                identity: authority.issue(me, &[]).unwrap(),
-                options: NetOptions::default(),
-            };
-            Net::start(setup).unwrap()
-        };
-        let nets: Vec<(NodeId, Net)> =
-            (1..=count).map(|id| (NodeId(id), net(NodeId(id)))).collect();
-        for (me, net) in &nets {
-            let others = nets.iter().filter(|(id, _)| id != me);
-            net.set_peers(others.map(|(id, at)| PeerSpec::new(*id, at.local_addr())).collect());
-        }
-        let address =
-            |id: u64| NodeAddress { id, quic: loopback().into(), http: loopback().into() };
-        let config = ClusterConfig {
-            name: "test".into(),
-            id: None,
-            admin_token_hash: None,
-            founders: Vec::new(),
-            nodes: (1..=count).map(address).collect(),
-        };
-        let mut all = Vec::new();
-        for (me, net) in nets {
-            all.push(TestNode::start(me, net, &config, &dir.path().join(me.to_string())).await);
-        }
-        Self { all, _dir: dir }
-    }
-
-    async fn stop(self) {
-        for node in self.all {
-            node.consensus.stop(TIMEOUT).await;
-            node.state.stop(TIMEOUT).await;
-            node.net.close(Duration::from_secs(1)).await;
-        }
-    }
-}
-
 impl TestNode {
-    async fn start(me: NodeId, net: Net, config: &ClusterConfig, dir: &std::path::Path) -> Self {
-        let founding = MemberCommand::Bootstrap {
-            members: configured_members(config),
-            ca: None,
-            admin: None,
-            now_ms: 0,
-        };
-        let setup = ConsensusSetup {
-            me,
-            incarnation: Incarnation(1),
-            start: FirstStart::Bootstrap(config.clone()),
-            dir: dir.join("raft"),
-            http: String::new(),
-            key: None,
-            bootstrap_command: Some(founding),
-            options: ConsensusOptions {
-                tick: Duration::from_millis(50),
-                ..ConsensusOptions::default()
-            },
-        };
-        let consensus = Consensus::start(setup, &net).await.unwrap();
-        let state = State::start(StateSetup {
-            is_temporary: false,
-            me,
-            incarnation: Incarnation(1),
-            dir: dir.join("state"),
-            options: StateOptions { reserve_bytes: 0, ..StateOptions::default() },
-            memory: NodeMemory::with_limit(4 << 30),
-            net: net.clone(),
-            consensus: consensus.clone(),
-        });
-        let state = state.await.unwrap();
-        net.open();
-        Self { net, consensus, state }
-    }
-
     fn panic(&self) {
         assert!(self.state.driver_handle().try_send(ShardInput::Panic));
     }

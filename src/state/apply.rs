@@ -135,7 +135,7 @@ impl ShardDriver {
             self.handle_op(op, now);
         }
         for effect in ready {
-            self.run_effect(shard, effect, now);
+            self.perform_effect(shard, effect, now);
         }
     }
 

@@ -1,21 +1,20 @@
-//! Performs the effects of the replicas: log writes, messages, proposals and recovery from
-//! failures.
+//! Performs the effects of the replicas: log writes, messages and proposals.
 
 use std::time::{Duration, Instant};
 
 use faasm_net::ServiceId;
 use faasm_wire::consensus::CommandResponse;
 use faasm_wire::protocol::PROTOCOL_0_4;
-use faasm_wire::replicas::{LogPoint, ReplicaEpoch};
+use faasm_wire::replicas::ReplicaEpoch;
 use faasm_wire::shards::{ShardChange, ShardCommand, ShardEntry, ShardId};
 use faasm_wire::state::{OpRejection, OwnerResponse, ValueOp};
 
 use super::driver::{ShardDriver, ShardInput};
 use super::hosted_replica::HostedReplica;
 use super::pending_ops::{AfterCommit, PendingOp};
+use super::recovery::to_opened_log;
 use super::replica::{
-    OpenedLog, ProposalOutcome, ReplicaEffect, ReplicaEvent, ReplicaRecord, ShardReplica,
-    WriteResult,
+    ProposalOutcome, ReplicaEffect, ReplicaEvent, ReplicaRecord, ShardReplica, WriteResult,
 };
 use super::store::{self, LogWrite, StoreError, UnreplayedData};
 use super::watchers::READ_BARRIER_TIMEOUT;
@@ -65,7 +64,7 @@ impl ShardDriver {
     /// the rest.
     fn flush_replica(&mut self, shard: ShardId, now: Instant) -> Vec<ReplicaEffect> {
         let Some(hosted) = self.replicas.get_mut(&shard) else { return Vec::new() };
-        hosted.dirty = false;
+        (hosted.dirty, hosted.failed_since_flush) = (false, false);
         let mut effects = hosted.replica.flush(now).into_iter();
         let epoch = hosted.replica.serving_epoch();
         let primary_epoch = hosted.replica.primary_epoch();
@@ -73,8 +72,8 @@ impl ShardDriver {
             if let Some(epoch) = primary_epoch {
                 self.shared.history.record_epoch(shard, epoch);
             }
-            // Keep the head if serving merely pauses, as in a failed handover: the records logged
-            // by then commit later, and new writes must follow them.
+            // Keep tracking the unapplied records if serving merely pauses, as in a failed
+            // handover: they commit later, and new writes must follow them.
             let _ = self.store.clear_unapplied(shard);
         }
         let previous = self.shared.serving(shard);
@@ -116,8 +115,17 @@ impl ShardDriver {
         }
     }
 
+    /// Performs an effect, once the records that it depends on have been applied.
     pub(super) fn run_effect(&mut self, shard: ShardId, effect: ReplicaEffect, now: Instant) {
-        let Some(effect) = self.defer_effect(shard, effect) else { return };
+        if let Some(effect) = self.defer_effect(shard, effect) {
+            self.perform_effect(shard, effect, now);
+        }
+    }
+
+    pub(super) fn perform_effect(&mut self, shard: ShardId, effect: ReplicaEffect, now: Instant) {
+        if effect.changes_log() && self.has_failed_since_flush(shard) {
+            return;
+        }
         match effect {
             ReplicaEffect::Append { op, records } => {
                 let bytes: usize = records.iter().map(|record| record.body.len()).sum();
@@ -255,90 +263,6 @@ impl ShardDriver {
         for shard in shards {
             self.fail_replica(shard, &error, now);
         }
-    }
-
-    /// Takes a failed replica out of service, and rebuilds it from the others if the disk allows.
-    pub(super) fn fail_replica(&mut self, shard: ShardId, error: &StoreError, now: Instant) {
-        let reason = error.to_string();
-        if let StoreError::Log(_) = error {
-            if self.failed.is_none() {
-                tracing::error!(
-                    reason,
-                    "the write-ahead log failed; all replicas on this node are out of service"
-                );
-                self.shared.fail(&reason);
-            }
-            self.failed = Some(reason.clone());
-            return self.notify_all(&ReplicaEvent::Failed(reason), now);
-        }
-        tracing::error!(%shard, reason, "the replica failed and is out of service");
-        self.notify(shard, ReplicaEvent::Failed(reason), now);
-        if matches!(error, StoreError::Full) {
-            return self.schedule_retry(shard, now);
-        }
-        self.reopen(shard, now);
-    }
-
-    fn schedule_retry(&mut self, shard: ShardId, now: Instant) {
-        if let Some(hosted) = self.replicas.get_mut(&shard) {
-            hosted.disk_full.record_failure(now);
-        }
-    }
-
-    /// Resumes a replica with the data that it has, if disk space is available again. A replica
-    /// that the table shows in sync is never wiped to free space: if all replicas' disks were full
-    /// at once, the values would be lost.
-    pub(super) fn resume(&mut self, shard: ShardId, now: Instant) {
-        let entry = self.table.get(shard);
-        let is_primary = entry.is_some_and(|entry| entry.owner == self.me);
-        let is_in_sync = entry.is_none_or(|entry| entry.in_sync.contains(&self.me));
-        // A follower needs space beyond the reserve, or it would stall the next write again. A
-        // primary resumes with any space, because reads depend on it.
-        let has_space =
-            if is_primary { self.store.free_bytes() > 0 } else { self.store.has_space(0) };
-        self.abort_applying(shard, now);
-        if !has_space {
-            // This replica may be what fills the disk. If it is not in sync, it can be rebuilt from
-            // the others. The table may be stale, but a read barrier could need the space. The
-            // replica becomes blank, so no takeover relies on it.
-            if !is_in_sync && let Err(error) = self.store.wipe(shard, true) {
-                tracing::warn!(%shard, %error, "failed to remove a replica to free disk space");
-            }
-            return self.schedule_retry(shard, now);
-        }
-        match self.store.shard_status(shard) {
-            Ok(opened) if opened.damage.is_none() => {
-                self.notify(shard, ReplicaEvent::Reopened(to_opened_log(&opened)), now);
-            }
-            _ => self.reopen(shard, now),
-        }
-    }
-
-    /// Reopens a failed replica. Unless it is intact, it is wiped and rebuilt from the others.
-    pub(super) fn reopen(&mut self, shard: ShardId, now: Instant) {
-        self.abort_applying(shard, now);
-        // A replica that failed because the disk was full is intact, and the other disks may be
-        // full too.
-        let intact = self.store.shard_status(shard).ok();
-        if intact.as_ref().is_some_and(|opened| opened.damage.is_some())
-            && self.is_only_replica(shard)
-        {
-            return;
-        }
-        let intact = intact.filter(|opened| !opened.blank && opened.damage.is_none());
-        match intact.map_or_else(|| self.store.wipe(shard, true), Ok) {
-            Ok(opened) => self.notify(shard, ReplicaEvent::Reopened(to_opened_log(&opened)), now),
-            Err(error) => {
-                tracing::error!(%shard, %error, "failed to remove a corrupt replica");
-                self.schedule_retry(shard, now);
-            }
-        }
-    }
-
-    /// Whether no other node has the shard's data. Such a replica is never wiped when it is
-    /// corrupt: it could not be rebuilt, and most of its values are intact.
-    fn is_only_replica(&self, shard: ShardId) -> bool {
-        self.table.get(shard).is_some_and(|entry| entry.in_sync == [self.me])
     }
 
     /// A primary replays its log only once it has a quorum, for which it may need the importer.
@@ -484,16 +408,4 @@ fn batching_delay(writes: &[LogWrite]) -> Duration {
 
 fn to_replica_record(record: store::ShardRecord) -> ReplicaRecord {
     ReplicaRecord { epoch: ReplicaEpoch(record.epoch), seq: record.seq, body: record.body }
-}
-
-fn to_opened_log(opened: &store::OpenedShard) -> OpenedLog {
-    let point = |(epoch, seq)| LogPoint { epoch: ReplicaEpoch(epoch), seq };
-    let starts = opened.epoch_starts.iter().map(|(epoch, seq)| (ReplicaEpoch(*epoch), *seq));
-    OpenedLog {
-        base: point(opened.base),
-        epoch_starts: starts.collect(),
-        last: opened.last,
-        applied: opened.applied,
-        blank: opened.blank,
-    }
 }

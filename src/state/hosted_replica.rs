@@ -19,6 +19,8 @@ pub struct HostedReplica {
     pub ops: PendingOps,
     /// Whether the replica has handled an event since it was last flushed.
     pub dirty: bool,
+    /// Whether the replica has failed since it was last flushed.
+    pub failed_since_flush: bool,
     pub disk_full: DiskFullBackoff,
 }
 
@@ -30,6 +32,7 @@ impl HostedReplica {
             primary_epoch: None,
             ops,
             dirty: true,
+            failed_since_flush: false,
             disk_full: DiskFullBackoff::default(),
         }
     }

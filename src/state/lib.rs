@@ -40,6 +40,8 @@ mod client;
 mod content_cache;
 mod disk_full;
 mod driver;
+#[cfg(test)]
+mod driver_tests;
 mod effects;
 pub mod export;
 pub mod fake;
@@ -60,6 +62,7 @@ mod primary_ops;
 mod quota;
 mod read_leases;
 mod rebuild;
+mod recovery;
 mod replica;
 mod row_ops;
 mod rows;
@@ -69,6 +72,8 @@ mod setup;
 mod sim;
 pub mod store;
 pub mod stream;
+#[cfg(test)]
+mod test_nodes;
 mod tree_log;
 mod tree_pins;
 pub mod tree_repair;

@@ -118,7 +118,9 @@ pub enum ReplicaEvent {
     ImportDone {
         round: u64,
     },
-    /// The disk failed or the data is corrupt, which takes the replica out of service.
+    /// The disk failed or the data is corrupt, which takes the replica out of service. The caller
+    /// must drop any [log changes](ReplicaEffect::changes_log) that it has flushed but not yet
+    /// performed.
     Failed(String),
     /// Follows [`ReplicaEvent::Failed`] when the replica has been wiped or has recovered.
     Reopened(OpenedLog),
@@ -177,4 +179,17 @@ pub enum ReplicaEffect {
     ConfirmTable { revision: u64 },
     /// The shard is no longer assigned to this node: delete the log, the values and this replica.
     Discard,
+}
+
+impl ReplicaEffect {
+    /// Whether the effect changes the log, and so relies on all earlier changes having been made.
+    pub fn changes_log(&self) -> bool {
+        matches!(
+            self,
+            Self::Append { .. }
+                | Self::Truncate { .. }
+                | Self::ImportBegin { .. }
+                | Self::Import { .. }
+        )
+    }
 }

@@ -355,6 +355,7 @@ impl ShardReplica {
 
     fn on_failed(&mut self, reason: String) {
         self.core.failure = Some(reason);
+        self.core.effects.retain(|effect| !effect.changes_log());
         if let ReplicaRoleState::Primary(primary) = &mut self.state {
             primary.step_down(&mut self.core);
         }

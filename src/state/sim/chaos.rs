@@ -35,7 +35,7 @@ pub fn inject_faults(
 /// still use an old shard table. Other faults occur less often.
 pub fn inject_raft_lag(world: &mut StateSimWorld) {
     let Some(node) = world.ids().choose(&mut world.rng).copied() else { return };
-    world.skips_revisions = world.rng.random();
+    world.batches_events = world.rng.random();
     match world.rng.random_range(0..8) {
         0 | 1 => {
             let until = world.now + world.rng.random_range(SECOND..10 * SECOND);
@@ -181,7 +181,7 @@ pub fn lose_two_of_five(world: &mut StateSimWorld) -> Result<(), Violation> {
 pub fn heal(world: &mut StateSimWorld) -> Result<(), Violation> {
     world.network.cut.clear();
     (world.network.loss, world.network.duplicated, world.network.delayed) = (0, 0, 0);
-    world.raft_fails = 0;
+    (world.raft_fails, world.batches_events) = (0, false);
     for id in world.ids() {
         if let Some(node) = world.nodes.get_mut(&id) {
             node.paused_until = node.paused_until.min(world.now);

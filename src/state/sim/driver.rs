@@ -78,7 +78,7 @@ impl StateSimWorld {
                 }
                 Some(TableEntry::Shard(shard, table)) => {
                     let mut later = self.table.log[at + 1..to].iter();
-                    let is_skipped = self.skips_revisions
+                    let is_skipped = self.batches_events
                         && later.any(|it| matches!(it, TableEntry::Shard(of, _) if *of == shard));
                     if !is_skipped {
                         self.deliver_table(id, shard, table);
@@ -119,6 +119,9 @@ impl StateSimWorld {
         replica
             .handle(now, event)
             .map_err(|error| violation!("{id} rejected an event: {error}"))?;
+        if self.batches_events && self.rng.random_bool(0.4) {
+            return Ok(());
+        }
         self.flush(id, shard)
     }
 

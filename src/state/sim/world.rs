@@ -101,8 +101,9 @@ pub struct StateSimWorld {
     pub now: u64,
     /// Proposals that fail, per thousand.
     pub raft_fails: u32,
-    /// Whether a node that applies several entries at once delivers only the last of each shard.
-    pub skips_revisions: bool,
+    /// Whether nodes work in batches, like the real driver: they deliver only the last of a shard's
+    /// new table entries, and may handle several events before they perform the effects.
+    pub batches_events: bool,
     pub tickets: u64,
     began: Instant,
     queue: BTreeMap<(u64, u64), StateSimEvent>,
@@ -128,7 +129,7 @@ impl StateSimWorld {
             clients: Vec::new(),
             now: 0,
             raft_fails: 0,
-            skips_revisions: false,
+            batches_events: false,
             tickets: 0,
             began: Instant::now(),
             queue: BTreeMap::new(),

@@ -180,7 +180,7 @@ impl ShardStore {
     }
 
     /// The last record that the files may reflect, if it has not been replayed yet.
-    fn ahead_through(&self, shard: ShardId) -> Result<Option<u64>, StoreError> {
+    pub(super) fn ahead_through(&self, shard: ShardId) -> Result<Option<u64>, StoreError> {
         let last = self.log_state(shard)?.lock().last;
         let values = &self.lock_usable(shard)?.values;
         Ok(Some(values.replay_through.min(last)).filter(|through| values.applied < *through))

@@ -180,6 +180,12 @@ impl ShardStore {
         free.1
     }
 
+    /// Replaces the measurement of free disk space for the rest of a test.
+    #[cfg(test)]
+    pub fn assume_free_bytes(&self, bytes: u64) {
+        *self.free_space.lock() = (Some(Instant::now() + Duration::from_secs(3600)), bytes);
+    }
+
     /// Deducts an upcoming write from the estimate of free space.
     fn deduct_space(&self, bytes: u64) {
         let mut free = self.free_space.lock();

@@ -158,6 +158,10 @@ impl ShardStore {
             Err(StoreReadError::Expired) => {
                 Ok((OwnerResponse::Rejected(OpRejection::Retry), Bytes::new()))
             }
+            // The replica was rolled back during the read, so its files are ahead of its hashes.
+            Err(StoreReadError::Fault(_)) if self.ahead_through(shard)?.is_some() => {
+                Ok((OwnerResponse::Rejected(OpRejection::Retry), Bytes::new()))
+            }
             Err(StoreReadError::Store(error)) => Err(error),
             Err(StoreReadError::Fault(fault)) => {
                 Err(self.shard(shard)?.lock().record_fault(shard, &fault))

@@ -31,7 +31,7 @@ const APPLY_BATCH_BYTES: usize = 1 << 20;
 const RECORD_COST: usize = 512;
 
 impl LogWrite {
-    fn shard(&self) -> ShardId {
+    pub fn shard(&self) -> ShardId {
         match self {
             Self::Append(shard, _) | Self::Truncate(shard, _) => *shard,
         }

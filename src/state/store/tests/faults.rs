@@ -3,6 +3,7 @@
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
+use bytes::Bytes;
 use faasm_harness::isolated;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -308,6 +309,27 @@ fn fill_from_outside(dir: &Path) {
     assert_eq!(node.bytes("a"), bytes);
     drop(node);
     std::fs::remove_dir_all(&dir).unwrap();
+}
+
+/// A full disk rolls the metadata back to the checkpoint, but the files keep the later bytes.
+#[test]
+fn a_read_during_a_rollback_does_not_mark_the_replica_as_corrupt() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut node = StoreFixture::open(dir.path());
+    node.write("a", push(&[(0, &[1; 1 << 16])])).unwrap();
+    node.store.checkpoint(0).unwrap();
+    let decision = node.decide("a", ValueOp::Pull(range(0, 1 << 16)), &Bytes::new());
+    let OpDecision::Read(plan) = decision else { panic!("{decision:?}") };
+    node.write("a", push(&[(0, &[2; 1 << 16])])).unwrap();
+    {
+        let mut replica = node.store.shard(SHARD).unwrap().lock();
+        replica.files.flush().unwrap();
+        assert_eq!(node.store.roll_back(SHARD, &mut replica, 0), StoreError::Full);
+    }
+    let response = node.store.read(SHARD, &plan).map(|(response, _)| response);
+    assert_eq!(response, Ok(OwnerResponse::Rejected(OpRejection::Retry)));
+    node.store.apply(SHARD, node.last(), 0).unwrap();
+    assert_eq!(node.bytes("a"), [2; 1 << 16]);
 }
 
 fn fill(dir: &Path) {
