@@ -1,5 +1,7 @@
 //! Files, environment, input and clocks as functions use them, on instances of this process.
 
+mod indeterminate_locks;
+
 use std::collections::HashMap;
 use std::process::Command;
 use std::sync::Arc;

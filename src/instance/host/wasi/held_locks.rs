@@ -48,6 +48,8 @@ pub struct LockClaim {
     scope: LockScope,
     /// The number of requests in flight.
     pending: u32,
+    /// A request has failed as indeterminate, so the owner may hold a lock that it is unaware of.
+    is_in_doubt: bool,
 }
 
 impl LockClaim {
@@ -55,6 +57,10 @@ impl LockClaim {
     pub fn owner(&self) -> Result<LockOwner, FileError> {
         let session = self.session.map_or_else(|| self.target.mount.latest_session(), Ok)?;
         Ok(LockOwner { session, id: self.id })
+    }
+
+    fn belongs_to(&self, id: u64, target: &LockTarget) -> bool {
+        self.id == id && self.target.is_same(target)
     }
 }
 
@@ -100,8 +106,14 @@ impl HeldLocks {
                 self.claims.iter().find(is_own).map_or_else(|| new_owner(-1), |claim| claim.id)
             }
         };
-        let own = self.claims.iter().filter(|claim| claim.id == id && claim.target.is_same(target));
+        let own = self.claims.iter().filter(|claim| claim.belongs_to(id, target));
         (id, own.filter_map(|claim| claim.session).next())
+    }
+
+    /// The session in which an indeterminate request may have given the owner a lock on the target.
+    pub fn session_in_doubt(&self, target: &LockTarget, id: u64) -> Option<SessionId> {
+        let mut own = self.claims.iter().filter(|claim| claim.belongs_to(id, target));
+        Some(own.find(|claim| claim.is_in_doubt)?.owner().ok()?.session)
     }
 
     /// Records a request before it is sent, so that the lock is released even if the call is
@@ -118,7 +130,15 @@ impl HeldLocks {
             return;
         }
         let (target, open) = (target.clone(), Arc::downgrade(open));
-        self.claims.push(LockClaim { target, id, session: None, open, scope, pending: 1 });
+        self.claims.push(LockClaim {
+            target,
+            id,
+            session: None,
+            open,
+            scope,
+            pending: 1,
+            is_in_doubt: false,
+        });
     }
 
     /// Records the result of a request: the session of an acquired lock, or `None` for an unlock.
@@ -132,19 +152,23 @@ impl HeldLocks {
         claim.pending -= 1;
         claim.session = result.ok().flatten().or(claim.session);
         let target = claim.target.clone();
-        // The request may still take effect.
         if result == Err(FileError::Unavailable) {
+            claim.is_in_doubt = true;
             return;
         }
         self.claims.retain_mut(|claim| {
-            if claim.id != id || !claim.target.is_same(&target) {
+            if !claim.belongs_to(id, &target) {
                 return true;
+            }
+            // A successful commit settles the outcome of all earlier requests.
+            if result.is_ok() && std::mem::take(&mut claim.is_in_doubt) {
+                claim.session = claim.owner().ok().map(|owner| owner.session);
             }
             claim.session = claim.session.filter(|&session| {
                 let owner = LockOwner { session, id };
                 target.mount.with_tree(|tree| tree.locks().holds(target.file, owner))
             });
-            claim.session.is_some() || claim.pending > 0
+            claim.session.is_some() || claim.pending > 0 || claim.is_in_doubt
         });
     }
 
@@ -173,9 +197,8 @@ impl HeldLocks {
         loop {
             let index = self.claims.iter().position(is_due)?;
             let claim = self.claims[index].clone();
-            let shares = |other: &LockClaim| {
-                other.id == claim.id && other.target.is_same(&claim.target) && !has_ended(other)
-            };
+            let shares =
+                |other: &LockClaim| other.belongs_to(claim.id, &claim.target) && !has_ended(other);
             if claim.scope != LockScope::Unspecified || !self.claims.iter().any(shares) {
                 return Some(claim);
             }
@@ -186,7 +209,7 @@ impl HeldLocks {
     /// Records that the claim's owner no longer holds any lock on its target.
     pub fn mark_released(&mut self, ended: &LockClaim) {
         self.claims.retain_mut(|claim| {
-            let is_same = claim.id == ended.id && claim.target.is_same(&ended.target);
+            let is_same = claim.belongs_to(ended.id, &ended.target);
             claim.session = claim.session.filter(|_| !is_same);
             !is_same || claim.pending > 0
         });

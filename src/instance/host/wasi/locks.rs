@@ -158,7 +158,11 @@ async fn build_request(
     lock: &GuestLock,
 ) -> WasiResult<(LockTarget, LockRequest)> {
     let target = target_of(caller, &lock.open).await?;
-    let (owner, session) = wasi_state(caller).locks.owner(&lock.open, &target, lock.scope);
+    let locks = &mut wasi_state(caller).locks;
+    let (owner, mut session) = locks.owner(&lock.open, &target, lock.scope);
+    if lock.lock_type == UNLOCK {
+        session = session.or_else(|| locks.session_in_doubt(&target, owner));
+    }
     let (file, range, exclusive) = (target.file, lock.range.clone(), lock.lock_type == WRITE);
     Ok((target, LockRequest { file, owner, session, range, exclusive }))
 }
