@@ -364,6 +364,13 @@ impl Consensus {
         self.inner.shared.sessions().get(&node).map(|session| session.id.opened)
     }
 
+    /// Whether the session that `node` opened at this log index is known to have ended.
+    pub fn has_session_ended(&self, node: NodeId, opened: u64) -> bool {
+        // In the other order, a session that opens between the two reads would seem to have ended.
+        let is_applied = self.applied_index() >= opened;
+        self.session_of(node).map_or(is_applied, |newest| newest > opened)
+    }
+
     /// Subscribes to the applied index.
     pub fn watch_applied(&self) -> watch::Receiver<u64> {
         self.inner.shared.applied()

@@ -4,7 +4,6 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use faasm_types::id::NodeId;
 use faasm_wire::consensus::SessionId;
 use faasm_wire::locks::LockMode;
 use faasm_wire::shards::ShardId;
@@ -112,16 +111,7 @@ impl ShardDriver {
 
     /// Whether a session has expired, as far as this node knows.
     pub(super) fn is_session_expired(&self, session: SessionId) -> bool {
-        self.has_session_ended(session.node, session.opened)
-    }
-
-    /// Whether the node's session that was opened at this Raft index has ended, as far as this node
-    /// knows.
-    pub(super) fn has_session_ended(&self, node: NodeId, opened: u64) -> bool {
-        match self.consensus.session_of(node) {
-            Some(newest) => newest > opened,
-            None => self.consensus.applied_index() >= opened,
-        }
+        self.consensus.has_session_ended(session.node, session.opened)
     }
 
     /// Retries the operation once this node has applied the entry that granted its lock.

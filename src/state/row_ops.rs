@@ -68,7 +68,7 @@ impl ShardDriver {
 
     /// Finds the rows of calls that have no coordinator, on the shards that this node serves.
     pub(super) fn orphaned_rows(&self, max: usize, reply: oneshot::Sender<Vec<CallRow>>) {
-        let has_ended = |node, opened| self.has_session_ended(node, opened);
+        let has_ended = |node, opened| self.consensus.has_session_ended(node, opened);
         let mut found = Vec::new();
         for shard in self.replicas.keys().filter(|shard| self.serving_epoch(**shard).is_some()) {
             let remaining = max.saturating_sub(found.len());

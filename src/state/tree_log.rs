@@ -51,10 +51,7 @@ impl NodeSessions for Consensus {
     }
 
     fn is_expired(&self, session: SessionId) -> bool {
-        match self.session_of(session.node) {
-            Some(opened) => opened > session.opened,
-            None => self.applied_index() >= session.opened,
-        }
+        self.has_session_ended(session.node, session.opened)
     }
 }
 
