@@ -184,20 +184,17 @@ impl ElasticCluster {
         line: &str,
         body: &[u8],
     ) -> Result<Response, ureq::Error> {
-        self.try_request_with(base, line, body, &[])
+        self.send_as_admin(base, &HttpRequest::new(line, body, &[]))
     }
 
-    /// Like [`try_request`](Self::try_request), with headers.
-    pub fn try_request_with(
+    fn send_as_admin(
         &self,
         base: &str,
-        line: &str,
-        body: &[u8],
-        headers: &[(&str, &str)],
+        request: &HttpRequest<'_>,
     ) -> Result<Response, ureq::Error> {
         let bearer = format!("Bearer {}", self.admin);
-        let headers = [&[("authorization", &*bearer)], headers].concat();
-        HttpRequest::new(line, body, &headers).send(&self.agent, base)
+        let headers = [&[("authorization", &*bearer)], request.headers].concat();
+        HttpRequest { headers: &headers, ..*request }.send(&self.agent, base)
     }
 
     /// Sends a request as the admin to a node, which must respond with 200.
@@ -281,7 +278,7 @@ impl Gateways for ElasticCluster {
     fn send(&self, node: usize, request: &HttpRequest<'_>) -> Result<Response, ureq::Error> {
         let running = self.up().into_iter().find(|(name, _)| *name == format!("n{node}"));
         let (_, base) = running.ok_or(ureq::Error::ConnectionFailed)?;
-        self.try_request_with(&base, request.line, request.body, request.headers)
+        self.send_as_admin(&base, request)
     }
 }
 

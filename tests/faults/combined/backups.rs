@@ -4,15 +4,19 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use faasm_testkit::client::{Gateways, HttpRequest};
 use faasm_testkit::commands::{binary, succeeds};
 use faasm_testkit::elastic::ElasticCluster;
 use faasm_testkit::netns::Hosts;
+use faasm_testkit::wait::report_delay;
 
 use crate::procedures::writers::{Acknowledgements, Writers, check_writes};
 
 const PAUSE: Duration = Duration::from_secs(3);
 /// On a busy machine, no backup may succeed until the faults are over.
 const MAX_FAILURES: usize = 30;
+/// A backup has no compiled code, and a node compiles at a low priority.
+const COMPILE_TIMEOUT: Duration = Duration::from_secs(300);
 const FILES: [&str; 3] = ["backup", "--key-file", "backup.key"];
 
 pub struct Backup {
@@ -48,6 +52,11 @@ impl Backup {
             cluster.admin_command("n1", &["restore"]).args(FILES).current_dir(&self.directory),
         );
         println!("  restored the last backup");
+        let mut request = HttpRequest::new("POST /v1/functions/alice/entries/invoke", b"", &[]);
+        request.timeout = COMPILE_TIMEOUT;
+        let response = report_delay("the first call of SQLite", || cluster.send(1, &request));
+        let output = response.expect("the node should compile SQLite").text();
+        assert!(output.starts_with("ok\n"), "the restored database is unusable: {output}");
         check_writes(cluster, &self.acknowledgements);
     }
 }
