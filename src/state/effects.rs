@@ -162,8 +162,8 @@ impl ShardDriver {
                 self.on_settled(shard, ticket, outcome, now)
             }
             ReplicaEffect::Propose(change) => self.propose(change),
-            ReplicaEffect::Export { to, round, number, request } => {
-                let unreplayed = self.unreplayed_data(shard);
+            ReplicaEffect::Export { to, round, number, request, lacks_quorum } => {
+                let unreplayed = self.unreplayed_data(lacks_quorum);
                 match self.store.export(shard, &request, unreplayed, self.elapsed_ms(now)) {
                     Ok(part) => {
                         self.notify(shard, ReplicaEvent::Exported { to, round, number, part }, now);
@@ -176,6 +176,9 @@ impl ShardDriver {
                 }
             }
             ReplicaEffect::ImportBegin { round, base } => {
+                if self.table.get(shard).is_some_and(|entry| entry.in_sync.contains(&self.me)) {
+                    tracing::warn!(%shard, "rebuilding a replica that is in the in-sync set");
+                }
                 self.queue_import(shard, round, (base.epoch.0, base.seq));
             }
             ReplicaEffect::Import { round, part } => {
@@ -266,8 +269,7 @@ impl ShardDriver {
     }
 
     /// A primary replays its log only once it has a quorum, for which it may need the importer.
-    fn unreplayed_data(&self, shard: ShardId) -> UnreplayedData {
-        let lacks_quorum = self.table.get(shard).is_some_and(|it| it.in_sync.len() < it.quorum());
+    fn unreplayed_data(&self, lacks_quorum: bool) -> UnreplayedData {
         if lacks_quorum && self.consensus.cluster_version().allows(PROTOCOL_0_4) {
             UnreplayedData::Send
         } else {

@@ -76,8 +76,11 @@ impl ShardDriver {
             // This replica may be what fills the disk. If it is not in sync, it can be rebuilt from
             // the others. The table may be stale, but a read barrier could need the space. The
             // replica becomes blank, so no takeover relies on it.
-            if !is_in_sync && let Err(error) = self.store.wipe(shard, true) {
-                tracing::warn!(%shard, %error, "failed to remove a replica to free disk space");
+            if !is_in_sync {
+                tracing::info!(%shard, "removing a replica that is not in sync to free disk space");
+                if let Err(error) = self.store.wipe(shard, true) {
+                    tracing::warn!(%shard, %error, "failed to remove a replica to free disk space");
+                }
             }
             return self.schedule_retry(shard, now);
         }

@@ -129,6 +129,38 @@ fn a_node_rebuilds_lost_replicas_and_never_serves_empty_ones() {
     check(&cluster, 3, &keys, 2);
 }
 
+/// The survivor's files are ahead of their checksums, and it needs a quorum to replay its log.
+#[test]
+fn a_node_rebuilds_both_other_replicas_after_its_own_crash() {
+    let cluster = Processes::up(3);
+    let keys = keys();
+    put(&cluster, 1, &keys, 1);
+    // A shutdown writes a checkpoint.
+    cluster.run_ok(&["cluster", "down"]);
+    cluster.restart();
+    wait_in_sync(&cluster);
+    each(&keys, |key| {
+        let line = format!("PUT /v1/state/alice/{key}?offset=0");
+        assert_eq!(cluster.request(1, &line, &bytes(key, 2)).status, 200, "{key}");
+    });
+    check(&cluster, 1, &keys, 2);
+    (1..=3).for_each(|node| cluster.kill(node));
+    for state in ["n2/state", "n3/state"] {
+        std::fs::remove_dir_all(cluster.dir().join(state)).expect("the state should be removed");
+    }
+    cluster.restart();
+    each(&keys, |key| {
+        wait_for("the shard is available", WAIT_TIMEOUT, || {
+            let response = cluster.request(1, &format!("GET /v1/state/alice/{key}"), b"");
+            (response.status < 500).then_some(())
+        });
+    });
+    check(&cluster, 1, &keys, 2);
+    wait_in_sync(&cluster);
+    cluster.kill(1);
+    check(&cluster, 2, &keys, 2);
+}
+
 #[test]
 fn a_cluster_that_is_killed_before_it_wrote_anything_has_owners_for_all_shards() {
     let cluster = Processes::up(3);

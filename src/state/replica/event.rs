@@ -155,6 +155,8 @@ pub enum ReplicaEffect {
         number: u64,
         /// The request from the peer's store.
         request: Bytes,
+        /// The primary may need the importer to replay its log, so this must not wait for that.
+        lacks_quorum: bool,
     },
     /// Starts to rebuild the values from the primary's, as of `base` or later. The replica is blank
     /// until [`ReplicaEvent::ImportDone`], even across a restart. Any import in progress is

@@ -11,7 +11,7 @@ use super::common::ReplicaCore;
 use super::event::{ProposalOutcome, ReplicaEffect};
 use super::handover::HandoverStage;
 use super::primary::{PrimaryStage, ReplicaPrimary};
-use super::progress::CatchUpMode;
+use super::progress::{CatchUpMode, FollowerProgress};
 
 /// The delay after a proposal completes. It is also the initial delay before a failed replica
 /// proposes a successor again, which doubles up to [`MAX_BACKOFF_DOUBLINGS`] times.
@@ -30,8 +30,8 @@ pub struct ShardChangeProposals {
     pending: Option<PendingShardChange>,
     /// Nothing is proposed before this time.
     not_before: Instant,
-    /// A member that must be dropped because it lost data.
-    damaged: Option<NodeId>,
+    /// A member that has reported a disk failure. It repeats the report until it recovers.
+    failed: Option<NodeId>,
     /// The successor that was proposed last.
     last_successor: Option<NodeId>,
 }
@@ -43,7 +43,7 @@ impl ShardChangeProposals {
         let retries = successor_proposals.checked_sub(1);
         let factor = retries.map_or(0, |retries| 1 << retries.min(MAX_BACKOFF_DOUBLINGS));
         let not_before = now + PROPOSAL_BACKOFF * factor;
-        Self { pending: None, not_before, damaged: None, last_successor: None }
+        Self { pending: None, not_before, failed: None, last_successor: None }
     }
 }
 
@@ -129,6 +129,15 @@ impl ReplicaPrimary {
         }
     }
 
+    /// Raft rejects a drop that breaks the quorum, so a replacement must be admitted first. A blank
+    /// primary must not drop what may be the only member with the data.
+    pub fn can_drop_member(&self, core: &ReplicaCore) -> bool {
+        let has_found_data =
+            matches!(&self.stage, PrimaryStage::Surveying(survey) if survey.has_found_data());
+        (!core.blank || has_found_data)
+            && core.table.as_ref().is_some_and(|table| table.in_sync.len() > table.quorum())
+    }
+
     /// Proposes to drop a damaged or unresponsive member, or else to admit a replica that has
     /// caught up.
     pub fn propose_membership_change(&mut self, core: &mut ReplicaCore, now: Instant) {
@@ -136,15 +145,15 @@ impl ReplicaPrimary {
             return;
         }
         let Some(table) = &core.table else { return };
-        if let Some(node) = self.proposals.damaged.take().filter(|n| table.in_sync.contains(n)) {
-            return self.propose(core, now, ShardStep::Drop { node });
-        }
-        let is_unresponsive = |node: &&NodeId| {
-            self.followers.get(node).is_some_and(|follower| follower.is_unresponsive(now))
+        let failed = self.proposals.failed.take();
+        let find_member = |matches: &dyn Fn(&FollowerProgress) -> bool| {
+            table.in_sync.iter().copied().find(|node| self.followers.get(node).is_some_and(matches))
         };
-        if let Some(node) = table.in_sync.iter().find(is_unresponsive).copied()
-            && table.in_sync.len() > table.quorum()
-        {
+        // The quorum may allow only one drop, so the members that still have their data come last.
+        let blocking = find_member(&|it| matches!(it.mode, CatchUpMode::Diff(_)))
+            .or(failed.filter(|node| table.in_sync.contains(node)))
+            .or_else(|| find_member(&|it| it.is_unresponsive(now)));
+        if let Some(node) = blocking.filter(|_| self.can_drop_member(core)) {
             return self.propose(core, now, ShardStep::Drop { node });
         }
         let needed = match self.stage {
@@ -173,14 +182,8 @@ impl ReplicaPrimary {
         }
         // A takeover needs the logs of all members, so it waits until Raft drops this one or it
         // recovers.
-        self.drop_damaged_member(core, now, from);
-    }
-
-    /// Proposes to drop a member that has lost acknowledged records, so that commits do not wait
-    /// for it.
-    pub fn drop_damaged_member(&mut self, core: &mut ReplicaCore, now: Instant, node: NodeId) {
-        if core.table.as_ref().is_some_and(|table| table.in_sync.contains(&node)) {
-            self.proposals.damaged = Some(node);
+        if core.table.as_ref().is_some_and(|table| table.in_sync.contains(&from)) {
+            self.proposals.failed = Some(from);
             self.propose_membership_change(core, now);
         }
     }

@@ -109,7 +109,7 @@ impl ReplicaPrimary {
         let round = self.next_round();
         if let Some(follower) = self.followers.get_mut(&node) {
             follower.restart(round, CatchUpMode::Diff(point), point.seq + 1);
-            self.drop_damaged_member(core, now, node);
+            self.propose_membership_change(core, now);
         }
     }
 
@@ -132,8 +132,16 @@ impl ReplicaPrimary {
             .is_some_and(|(of, since)| of == number && now < since + HEARTBEAT_INTERVAL);
         if !busy && matches!(follower.mode, CatchUpMode::Diff(_)) {
             follower.exporting = Some((number, now));
-            core.effects.push(ReplicaEffect::Export { to, round, number, request });
+            let lacks_quorum = self.lacks_quorum(core);
+            core.effects.push(ReplicaEffect::Export { to, round, number, request, lacks_quorum });
         }
+    }
+
+    /// Whether too few replicas are following the log to commit it. The size of the in-sync set
+    /// does not show that, because its members can be blank or down.
+    fn lacks_quorum(&self, core: &ReplicaCore) -> bool {
+        let streaming = self.followers.values().filter(|it| it.mode == CatchUpMode::Streaming);
+        core.table.as_ref().is_some_and(|table| 1 + streaming.count() < table.quorum())
     }
 
     /// Sends a part that the store has exported.

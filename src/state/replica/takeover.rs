@@ -33,6 +33,11 @@ impl TailSurvey {
         Self { logs: BTreeMap::new(), next_probe: now, started: now }
     }
 
+    /// Whether a member that is not blank has responded.
+    pub fn has_found_data(&self) -> bool {
+        self.logs.values().any(|status| !status.needs_diff)
+    }
+
     /// Makes the next probe due immediately.
     pub fn probe_now(&mut self, now: Instant) {
         self.next_probe = now;
@@ -72,7 +77,7 @@ impl ReplicaPrimary {
             core.send(*node, epoch, round, ReplicaMessageKind::Probe, Bytes::new());
         }
         if let (true, Some(node)) = (timed_out, silent.first().copied())
-            && core.table.as_ref().is_some_and(|table| table.in_sync.len() > table.quorum())
+            && self.can_drop_member(core)
         {
             self.propose(core, now, ShardStep::Drop { node });
         }

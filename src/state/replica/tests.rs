@@ -1,5 +1,7 @@
 //! Tests of a replica's exact effects, and of its robustness against invalid messages.
 
+mod membership;
+
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;

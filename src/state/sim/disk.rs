@@ -106,6 +106,8 @@ pub struct SimStore {
     pub durable: SimStoreState,
     writes: Vec<(u64, SimWrite)>,
     import: Option<(u64, LogPoint)>,
+    /// The last record that was applied before a crash.
+    replay_through: u64,
 }
 
 impl SimStore {
@@ -189,6 +191,11 @@ impl SimStore {
         records
     }
 
+    /// Whether records that were applied before a crash have yet to be applied again.
+    pub fn awaits_replay(&self) -> bool {
+        self.live.applied.seq < self.replay_through.min(self.live.last())
+    }
+
     /// Builds one part of a diff: the elements after the requested one.
     pub fn export(&self, request: &[u8]) -> Bytes {
         let after = request.first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes));
@@ -245,6 +252,7 @@ impl SimStore {
             self.durable.write(&SimWrite::Append(records.into_iter().take(torn).collect()));
         }
         self.import = None;
+        self.replay_through = self.replay_through.max(self.live.applied.seq);
         self.repair();
         self.live = self.durable.clone();
     }

@@ -251,7 +251,9 @@ impl StateSimWorld {
         let replica_event = |event| StateSimEvent::Deliver(id, incarnation, shard, event);
         let Some(store) = self.store(id, shard) else { return };
         match effect {
-            ReplicaEffect::Export { to, round, number, request } => {
+            // The real store withholds data that is ahead of its checksums.
+            ReplicaEffect::Export { lacks_quorum: false, .. } if store.awaits_replay() => {}
+            ReplicaEffect::Export { to, round, number, request, .. } => {
                 let part = store.export(&request);
                 self.schedule_soon(
                     max_delay,

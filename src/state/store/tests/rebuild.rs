@@ -286,6 +286,15 @@ fn stage(node: &mut StoreFixture) -> WriteOp {
 
 #[test]
 fn a_primary_without_a_quorum_rebuilds_a_replica_before_its_own_replay() {
+    rebuild_from_restarted_primary(None);
+}
+
+#[test]
+fn a_primary_can_regain_its_quorum_and_replay_between_any_parts_of_a_diff() {
+    (1..=4).for_each(|parts| rebuild_from_restarted_primary(Some(parts)));
+}
+
+fn rebuild_from_restarted_primary(replay_after_parts: Option<usize>) {
     let (source, target) = (temp_dir(), temp_dir());
     let (mut from, mut to) = (StoreFixture::open(source.path()), StoreFixture::open(target.path()));
     from.write("a", push(&[(0, &[1; 10_000])])).unwrap();
@@ -301,7 +310,11 @@ fn a_primary_without_a_quorum_rebuilds_a_replica_before_its_own_replay() {
     let store = ShardStore::open(StoreFixture::options(source.path()), 0).unwrap();
     let from = StoreFixture::of(store, source.path());
     let mut next = Some(to.store.import_begin(SHARD, base).unwrap());
-    while let Some(request) = next {
+    for parts in 0.. {
+        let Some(request) = next else { break };
+        if replay_after_parts == Some(parts) {
+            from.store.apply(SHARD, from.last(), 0).unwrap();
+        }
         let part = from.store.export(SHARD, &request, UnreplayedData::Send, 0).unwrap();
         next = to.store.import(SHARD, &part).unwrap();
     }
