@@ -155,8 +155,13 @@ impl OutcomeTally {
         let Some(aborted) = self.aborted.as_ref().filter(|_| !self.is_cause_known()) else {
             return;
         };
+        // Nodes that notice a failure at the same time each abort with a reason of their own.
+        let local = report.aborted.as_ref().filter(|it| it.code.is_none());
+        let is_induced = |error: &CallError| {
+            local.into_iter().chain([aborted]).any(|it| error.detail.starts_with(&it.reason))
+        };
         let fault = match result {
-            Err(error) if error.detail.starts_with(&aborted.reason) => return,
+            Err(error) if is_induced(error) => return,
             Err(error) if error.code == Errno::Cancelled => return,
             Err(error) => RankFault::Failed(error.clone()),
             Ok(code) if report.initialized && !report.finalized => RankFault::NotFinalized(*code),
@@ -428,6 +433,20 @@ mod tests {
         tally.begin_abort();
         tally.add_outcome(1, &lost(), None, false);
         assert!(!tally.is_cause_known());
+    }
+
+    #[test]
+    fn a_late_rank_that_its_own_node_aborted_is_not_the_cause() {
+        let mut tally = OutcomeTally::new(&NODES);
+        tally.add_outcome(0, &induced(), Some(&rank_report(false, Some(None))), false);
+        tally.begin_abort();
+        let reason = "MPI_Allreduce: MPIX_ERR_PROC_FAILED";
+        let aborted = Some(JobAbort { code: None, reason: reason.to_owned() });
+        let report = RankExitReport { aborted, ..rank_report(false, None) };
+        tally.add_outcome(2, &Err(CallError::new(Errno::Failed, reason)), Some(&report), false);
+        assert!(tally.has_lost_node(), "{}", tally.failure_message());
+        tally.add_outcome(1, &lost(), None, false);
+        assert_eq!(tally.result().unwrap_err().detail, "rank 1: n2 was lost");
     }
 
     #[test]
