@@ -8,13 +8,13 @@
 //!   recently from its host.
 
 use std::fs::File;
-use std::io::{self, Seek, SeekFrom, Write};
+use std::io::{self, BufReader, Read, Seek, SeekFrom, Write};
 use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use raft_engine::env::{DefaultFileSystem, FileSystem, Handle, Permission, WriteExt};
-use raft_engine::{Config, Engine};
+use raft_engine::{Config, Engine, Error};
 use rustix::fs::{Advice, fadvise};
 
 /// The file system's block size.
@@ -32,7 +32,56 @@ pub type LogEngine = Engine<LogFiles>;
 /// Opens or creates a log, with file recycling disabled.
 pub fn open(config: Config) -> raft_engine::Result<LogEngine> {
     let config = Config { enable_log_recycle: false, ..config };
-    Engine::open_with_file_system(config, Arc::new(LogFiles))
+    let open = || Engine::open_with_file_system(config.clone(), Arc::new(LogFiles));
+    let dir = Path::new(&config.dir);
+    // This comes first, because recovery also empties a last file whose header is corrupt.
+    let abandoned = if dir.exists() { abandoned_files(dir)? } else { Vec::new() };
+    match open() {
+        Err(error) if corruption_of(&error).is_some() && !abandoned.is_empty() => {
+            tracing::warn!(files = ?abandoned, "removing empty files, and opening the log again");
+            abandoned.iter().try_for_each(std::fs::remove_file)?;
+            File::open(dir)?.sync_all()?;
+            open()
+        }
+        opened => opened,
+    }
+}
+
+/// Describes an error of [`open`] if it means that the log is corrupt.
+pub fn corruption_of(error: &Error) -> Option<String> {
+    match error {
+        Error::Corruption(reason) | Error::InvalidArgument(reason) => Some(reason.clone()),
+        // The engine tries to truncate a corrupt file that is not the last, and that it has opened
+        // read-only.
+        Error::Io(error) if error.kind() == io::ErrorKind::InvalidInput => Some(error.to_string()),
+        _ => None,
+    }
+}
+
+/// The last file of each queue, if it has a predecessor and no data.
+///
+/// On a full disk, the engine can create the next file but fail to write its header. It then
+/// continues in the previous file, although its recovery accepts a torn end only in the last one.
+fn abandoned_files(dir: &Path) -> io::Result<Vec<PathBuf>> {
+    let paths = std::fs::read_dir(dir)?.map(|entry| Ok(entry?.path()));
+    let mut paths = paths.collect::<io::Result<Vec<_>>>()?;
+    // The names are sequence numbers of a fixed width.
+    paths.sort();
+    let mut abandoned = Vec::new();
+    for queue in ["raftlog", "rewrite"] {
+        let files = paths.iter().filter(|path| path.extension().is_some_and(|it| it == queue));
+        if let [.., _, last] = files.collect::<Vec<_>>()[..]
+            && has_only_zeros(last)?
+        {
+            abandoned.push(last.clone());
+        }
+    }
+    Ok(abandoned)
+}
+
+fn has_only_zeros(path: &Path) -> io::Result<bool> {
+    let mut bytes = BufReader::new(File::open(path)?).bytes();
+    Ok(bytes.find(|byte| !matches!(byte, Ok(0))).transpose()?.is_none())
 }
 
 pub struct LogFiles;
@@ -228,6 +277,29 @@ mod tests {
         // Compare with dropping everything, which has no effect on an in-memory file system.
         fadvise(File::open(&path).unwrap(), 0, None, Advice::DontNeed).unwrap();
         assert!(left >= uncached(&path).map(|all| all / 2), "only {left:?} bytes were evicted");
+    }
+
+    #[test]
+    fn a_torn_end_is_accepted_only_if_the_next_file_has_no_data() {
+        assert!(opens_after_crash(|_| Vec::new()));
+        assert!(opens_after_crash(|_| ZEROS.to_vec()));
+        assert!(!opens_after_crash(<[u8]>::to_vec), "a file with records must not be removed");
+    }
+
+    /// Opens a log whose first file ends in preallocated zeros. `second` derives the content of the
+    /// second file from the first.
+    fn opens_after_crash(second: impl Fn(&[u8]) -> Vec<u8>) -> bool {
+        let dir = tempfile::tempdir().unwrap();
+        let config = Config { dir: dir.path().to_str().unwrap().into(), ..Config::default() };
+        let file = |number: u64| dir.path().join(format!("{number:016}.raftlog"));
+        let mut batch = LogBatch::default();
+        batch.put(1, b"key".to_vec(), b"value".to_vec()).unwrap();
+        open(config.clone()).unwrap().write(&mut batch, true).unwrap();
+        let first = std::fs::read(file(1)).unwrap();
+        std::fs::write(file(1), [&first[..], &ZEROS].concat()).unwrap();
+        std::fs::write(file(2), second(&first)).unwrap();
+        let check = |engine: LogEngine| assert_eq!(engine.get(1, b"key").unwrap(), b"value");
+        open(config).map(check).is_ok()
     }
 
     #[test]

@@ -1,7 +1,6 @@
 //! Recovery of the store at startup, and wiping of replicas.
 
 use std::fs::File;
-use std::io::ErrorKind;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
@@ -11,6 +10,7 @@ use parking_lot::Mutex;
 use super::error::ShardLoadError;
 use super::files::{ReplacedChunks, ShardFiles, io_fault};
 use super::log::{CONFIRMED_FILE, LogStep, ShardLog, ShardLogMetadata};
+use super::log_files::corruption_of;
 use super::shard::{OpenedShard, ShardLogState, StoredShard};
 use super::{ShardStore, StoreError, StoreOptions, checkpoint_file};
 use crate::values::{ApplyFault, FIRST_IMPORTED_FILE, FileId};
@@ -204,16 +204,8 @@ fn open_log(options: &StoreOptions) -> Result<(ShardLog, Option<String>), StoreE
             return Ok((log, None));
         }
         Ok(log) => return Ok((log, None)),
-        Err(raft_engine::Error::Corruption(reason)) => reason,
-        Err(raft_engine::Error::InvalidArgument(reason)) => reason,
-        // The engine tries to truncate a corrupt file that is not the last, and that it has opened
-        // read-only.
-        Err(raft_engine::Error::Io(error)) if error.kind() == ErrorKind::InvalidInput => {
-            error.to_string()
-        }
-        Err(other) => {
-            return Err(StoreError::Log(format!("failed to open {}: {other}", dir.display())));
-        }
+        Err(error) => corruption_of(&error)
+            .ok_or_else(|| StoreError::Log(format!("failed to open {}: {error}", dir.display())))?,
     };
     if !options.has_peers {
         return Err(StoreError::Log(format!(
