@@ -64,6 +64,7 @@ fn nothing_is_lost_or_leaked_with_all_workloads_under_all_faults() {
         nemesis.survivor = (2 * done >= bursts).then_some(1);
         run.deploy(&sqlite);
         run.round(&mut nemesis, BURSTS_PER_ROUND.min(bursts - done));
+        nemesis.assert_no_log_is_corrupt();
         run.delete_everything();
     }
     baseline.wait_until_restored(&hosts);

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::symlink;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -206,12 +206,27 @@ impl<'a> Nemesis<'a> {
         let faults: u64 = self.injected.values().sum();
         println!("{:8.1?} recovered after {faults} faults", self.started.elapsed());
     }
+
+    /// No fault damages synced data. A node that discards its log recovers from the other replicas,
+    /// so the workloads would not reveal it.
+    pub fn assert_no_log_is_corrupt(&self) {
+        for node in 1..=self.hosts.count {
+            let output = std::fs::read(self.node_log(node)).unwrap();
+            for line in String::from_utf8_lossy(&output).lines() {
+                assert!(!line.contains("log is corrupt"), "n{node} has reported: {line}");
+            }
+        }
+    }
+
+    fn node_log(&self, node: usize) -> PathBuf {
+        self.hosts.dir().join(format!("n{node}-node.log"))
+    }
 }
 
 impl Drop for Nemesis<'_> {
     fn drop(&mut self) {
         for node in (1..=self.hosts.count).filter(|_| std::thread::panicking()) {
-            let log = self.hosts.dir().join(format!("n{node}-node.log"));
+            let log = self.node_log(node);
             let _status = Command::new("tail").args(["-vn", LOG_TAIL_LINES]).arg(log).status();
         }
     }

@@ -6,6 +6,7 @@ use std::process::Command;
 
 use faasm::api::calls::{SchedulesView, SubmittedView};
 use faasm_harness::isolated;
+use faasm_testkit::commands::succeeds;
 
 use super::*;
 
@@ -149,6 +150,43 @@ fn a_full_disk_on_one_node_is_reported_loses_nothing_and_recovers() {
     check_values(&cluster, &up, &kept);
     let gone = Command::new("umount").arg("-l").arg(&disk).status().expect("umount should start");
     assert!(gone.success());
+}
+
+/// Only the log is on the small disk, so the reserve does not reject a write before it is logged.
+#[test]
+fn a_crash_after_a_failed_log_rotation_loses_nothing() {
+    let setup = r#"mount -t tmpfs -o size=32m none "$DIR""#;
+    let Some(disk) = isolated(&["--map-root-user", "--mount"], setup) else { return };
+    let (cluster, keys) = (Processes::up(1), keys());
+    cluster.run_ok(&["cluster", "down"]);
+    let log = cluster.dir().join("n1/state/log");
+    succeeds(Command::new("mv").args([&log, &disk]));
+    std::os::unix::fs::symlink(disk.join("log"), &log).unwrap();
+    cluster.restart();
+    put(&cluster, 1, &keys[..1], 1);
+
+    let mut filler = tempfile::tempfile_in(&disk).unwrap();
+    let large = vec![1; 900_000];
+    let has_rotation_failed = keys[2..14].iter().any(|key| {
+        // A failed write releases the log's preallocated space, so fill the disk each time.
+        let error = std::io::copy(&mut std::io::repeat(0), &mut filler).unwrap_err();
+        assert_eq!(error.kind(), std::io::ErrorKind::StorageFull);
+        let response = cluster.request(1, &format!("PUT /v1/state/alice/{key}"), &large);
+        println!("{key}: {}", response.text());
+        let logs = files(&log, &|name| name.ends_with(".raftlog"));
+        logs.iter().any(|path| path.metadata().is_ok_and(|file| file.len() == 0))
+    });
+    assert!(has_rotation_failed, "a rotation should have left an empty file");
+    drop(filler);
+    // A replica that has failed on the full disk resumes after a delay.
+    wait_for("the shard accepts writes", WAIT_TIMEOUT, || {
+        let line = format!("PUT /v1/state/alice/{}", keys[1]);
+        (cluster.request(1, &line, &bytes(&keys[1], 1)).status < 300).then_some(())
+    });
+
+    one_node::kill(&cluster);
+    cluster.restart();
+    check(&cluster, 1, &keys[..2], 1);
 }
 
 #[test]

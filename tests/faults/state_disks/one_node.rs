@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn kill(cluster: &Processes) {
+pub(super) fn kill(cluster: &Processes) {
     cluster.kill(1);
     wait_for("the node has exited", WAIT_TIMEOUT, || cluster.ready(1).is_none().then_some(()));
 }
