@@ -15,6 +15,27 @@ use super::table::{PartialPush, ShardValues, StoredValue};
 const MAX_RETAINED_ON_TRUNCATE: usize = 1 << 14;
 const CHUNK_LEN: usize = CHUNK as usize;
 
+/// How a chunk in a file compares with its hash before a partial write.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OldContents {
+    Verified,
+    /// It matches up to the end of the value. Records that await their replay wrote the rest.
+    Extended,
+    /// It is damaged, or a record that awaits its replay has overwritten it.
+    Unverified,
+}
+
+/// Zeroes the part of a chunk that lies beyond a value of `len` bytes, if the chunk then matches
+/// `hash`. Returns whether it does.
+pub fn clear_tail(contents: &mut [u8; CHUNK_LEN], chunk: u64, len: u64, hash: u128) -> bool {
+    let used = len.saturating_sub(chunk * CHUNK).min(CHUNK) as usize;
+    let matches = chunk_hash(&contents[..used]) == hash;
+    if matches {
+        contents[used..].fill(0);
+    }
+    matches
+}
+
 impl ShardValues {
     /// Writes the next staged fragment, or all of them if their file can become the value's file.
     /// Returns whether the push is complete.
@@ -128,11 +149,15 @@ impl ShardValues {
         }
         let mut contents = [0; CHUNK_LEN];
         // Verify the old contents, so that corruption does not get a valid hash.
+        let mut found = OldContents::Verified;
         if let Some(old) = old {
             files.read(FileId::Value(value.file), chunk * CHUNK, &mut contents)?;
-            let intact = chunk_hash(&contents) == old.hash;
-            if !intact && !record.is_replay {
-                return Err(checksum_mismatch(record.key, "a chunk"));
+            if chunk_hash(&contents) != old.hash {
+                if !record.is_replay {
+                    return Err(checksum_mismatch(record.key, "a chunk"));
+                }
+                let is_verified = clear_tail(&mut contents, chunk, value.len, old.hash);
+                found = if is_verified { OldContents::Extended } else { OldContents::Unverified };
             }
         }
         if has_readers {
@@ -146,11 +171,18 @@ impl ShardValues {
         }
         if !is_whole {
             // The file may hold stale bytes, from before a rebuild or from a later record.
-            let written = if old.is_none() { 0..CHUNK_LEN } else { start..end };
+            let is_stale = old.is_none() || found == OldContents::Extended;
+            let written = if is_stale { 0..CHUNK_LEN } else { start..end };
             let at = chunk * CHUNK + written.start as u64;
             files.write(FileId::Value(value.file), at, &contents[written])?;
         }
-        let hash = chunk_hash(&contents);
+        let mut hash = chunk_hash(&contents);
+        let is_overwrite = chunk * CHUNK + (start as u64) < value.len;
+        if found == OldContents::Unverified && !is_overwrite && !is_whole {
+            // Only an overwrite explains the mismatch. Unless the replay reaches one, the chunk
+            // keeps a hash that does not match, so that its next reader finds the damage.
+            hash = !hash;
+        }
         value.chunks.set(chunk, StoredChunk { seq: record.seq, hash });
         Ok((!is_whole).then_some((chunk, hash)))
     }

@@ -13,8 +13,8 @@
 //! # Applying
 //! [`ShardValues::apply`] applies a committed record and returns the outcome of its write. Records
 //! contain resolved offsets, lengths and versions, so they can be replayed: after a crash, the
-//! files may be ahead of the metadata. Records up to [`ShardValues::replay_through`] are therefore
-//! not checked against the existing data.
+//! files may be ahead of the metadata. A record up to [`ShardValues::replay_through`] therefore
+//! tolerates a chunk that differs from its hash, but only an overwrite gives it a valid hash again.
 //!
 //! A version's `seq` is the record that produced it. Its generation is `epoch << 40 | seq` of the
 //! record that created the value.
@@ -46,6 +46,7 @@ mod staged;
 mod table;
 mod unapplied;
 
+pub use self::bytes::clear_tail;
 pub use apply::{
     AppliedRecord, ApplyFault, ApplyProgress, BOUND_BYTES, ElementBound, FileId, ShardFileSystem,
     checksum_mismatch,
