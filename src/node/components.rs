@@ -179,6 +179,7 @@ async fn start_state(
         me: config.node,
         incarnation,
         dir: config.data_dir.join(STATE_DIR),
+        has_existed: config.data_dir.join("members.json").exists(),
         options: config.options.state.clone(),
         memory: memory.clone(),
         net: net.clone(),
@@ -210,6 +211,9 @@ pub(super) async fn start(
     let consensus = start_consensus(config, &net, incarnation, http, key).await?;
     let blobs = start_blobs(config, &net, consensus.clone(), &memory).await?;
     let (objects, spill) = start_objects(config, &net, &consensus, &memory, incarnation)?;
+    let functions = start_functions(config, &net, &consensus, &blobs, &memory)?;
+    let scheduler = start_scheduler(config, &net, &consensus, &functions, &memory).await?;
+    let state = start_state(config, &net, &consensus, &memory, incarnation).await?;
     let redundancy = Redundancy::new(RedundancySetup {
         me,
         incarnation,
@@ -218,10 +222,8 @@ pub(super) async fn start(
         consensus: consensus.clone(),
         blobs: blobs.clone(),
         objects: objects.clone(),
+        shards: super::shard_health::inspector(state.clone()),
     })?;
-    let functions = start_functions(config, &net, &consensus, &blobs, &memory)?;
-    let scheduler = start_scheduler(config, &net, &consensus, &functions, &memory).await?;
-    let state = start_state(config, &net, &consensus, &memory, incarnation).await?;
     let files = StateTrees::new(state.clone(), memory.budgets.files.clone())?;
     let worlds = Worlds::start(me, &net, functions.workers());
     let exporter = OtlpExporter::start(&options.monitor, &config.cluster.name, me, &control)?;

@@ -2,12 +2,13 @@
 //!
 //! | File | Responsibility |
 //! |---|---|
-//! | [`setup`], `bootstrap`, [`recovery`] | Creating, joining and rebuilding a cluster |
+//! | [`setup`], `bootstrap`, [`recovery`], [`shard_report`] | Creating, joining and rebuilding a cluster |
 //! | [`process`], `temporary` | Running a node in the foreground or the background |
 //! | `components` | Starting the components |
 //! | `addresses`, `peers`, `draining` | Following the membership |
 //! | `data_dir`, `scheme`, `blob_location`, `disk_usage` | The data directory |
 //! | `modules`, `precompile`, `artifact_cache` | Modules and their compiled code |
+//! | `shard_health` | Reporting incomplete shards, and repairing file trees after a loss |
 //! | `memory` | The memory budgets |
 //!
 //! A [`Node`] runs on the *control* runtime. ARCHITECTURE.md lists all threads of a node.
@@ -58,6 +59,8 @@ pub mod process;
 pub mod recovery;
 mod scheme;
 pub mod setup;
+mod shard_health;
+pub mod shard_report;
 mod temporary;
 
 use std::net::SocketAddr;
@@ -203,7 +206,9 @@ impl Node {
             control.spawn(gateway_identity).abort_handle(),
             control.spawn(sweep_trees(&handles)).abort_handle(),
             control.spawn(handles.records.clone().free_completed_jobs()).abort_handle(),
-            control.spawn(recovery::finish(dir.clone(), handles.state.clone())).abort_handle(),
+            control
+                .spawn(shard_health::repair_after_losses(dir.clone(), handles.clone()))
+                .abort_handle(),
             control.spawn(memory::maintain(handles.clone())).abort_handle(),
             control.spawn(handles.blobs.clone().run()).abort_handle(),
             control.spawn(handles.objects.clone().run()).abort_handle(),

@@ -1,35 +1,34 @@
-//! Rebuilds a cluster from the data directory of one stopped node, after a majority was lost.
+//! Recovers from the data directory of one stopped node: it rebuilds the cluster after a majority
+//! was lost, and salvages shards that have no complete replica.
 //!
-//! The Raft log is rewritten last. The steps before it are harmless to the old cluster and are
-//! repeated by the next attempt, so an interrupted recovery can simply be run again.
+//! An inspection changes nothing. The Raft log is rewritten last. The steps before it are harmless
+//! to the old cluster and are repeated by the next attempt, so an interrupted recovery can simply be
+//! run again.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 use faasm_blobs::offline::has_intact_blob;
 use faasm_consensus::membership::identity::{DataIdentityError, read_identity};
 use faasm_consensus::protocol::marker::{self, VersionMarkerError};
 use faasm_consensus::recovery::{OfflineLog, RaftRecoveryError, RecoveryInput};
-use faasm_state::State;
-use faasm_state::store::{OpenedShard, ShardStore, StoreError, StoreOptions};
-use faasm_state::tree_repair::repair_trees;
+use faasm_state::store::StoreError;
+use faasm_state::store::offline::OfflineStore;
 use faasm_types::id::{ClusterId, NodeId};
 use faasm_util::clock::now_ms;
 use faasm_wire::members::TokenHash;
 use faasm_wire::protocol::ProtocolRange;
 use faasm_wire::replicas::ReplicaEpoch;
-use faasm_wire::shards::{ShardEntry, ShardId};
+use faasm_wire::shards::{SHARDS, ShardId};
 use faasm_wire::users::{UserRole, UserToken};
 use rustix::fs::{FlockOperation, flock};
 use serde::Serialize;
 
+use super::shard_health::request_repair;
+use super::shard_report::ShardReport;
 use super::{BLOBS_DIR, KEYS_DIR, RAFT_DIR, STATE_DIR};
-
-/// Exists from a recovery until the node has repaired the file trees, which needs a running cluster.
-const REPAIR_MARKER: &str = "repair-files";
-const REPAIR_RETRY_DELAY: Duration = Duration::from_millis(200);
 
 #[derive(Debug, thiserror::Error)]
 pub enum RecoveryError {
@@ -37,6 +36,10 @@ pub enum RecoveryError {
     NotANode(PathBuf),
     #[error("{} is in use by a running node or by another recovery; stop it first", .0.display())]
     InUse(PathBuf),
+    #[error(
+        "{0} is not assigned to {1}; choose one of the nodes that `faasm shards --all` lists for it"
+    )]
+    NotAssigned(ShardId, NodeId),
     #[error("failed to access {}: {}", .0.display(), .1)]
     Io(PathBuf, std::io::Error),
     #[error(transparent)]
@@ -81,17 +84,6 @@ pub struct RemovedMember {
     pub http: String,
 }
 
-/// The shards by the state of the survivor's replica.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
-pub struct ShardReport {
-    /// The replica was in sync when the survivor last heard from the cluster.
-    pub in_sync: Vec<u16>,
-    /// The replica may lack acknowledged writes.
-    pub out_of_date: Vec<u16>,
-    /// There is no usable replica, so the shard starts empty.
-    pub lost: Vec<u16>,
-}
-
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct IncompleteFunction {
     pub function: String,
@@ -100,23 +92,32 @@ pub struct IncompleteFunction {
     pub blobs: Vec<String>,
 }
 
+/// What a recovery covers.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum RecoveryScope {
+    /// The node becomes the only member, and serves all shards.
+    Cluster,
+    /// The node's replicas of these shards serve if no other is complete. The members stay.
+    Shards(BTreeSet<ShardId>),
+}
+
 /// A stopped node that was inspected for recovery. It cannot start while this value exists.
 pub struct Recovery {
     dir: PathBuf,
     cluster: ClusterId,
+    scope: RecoveryScope,
+    others: Vec<RemovedMember>,
     log: OfflineLog,
-    /// `None` if the node has no state directory. Opening would create one, and the node could then
-    /// no longer tell that it has lost its replicas.
-    store: Option<ShardStore>,
+    store: OfflineStore,
     shard_epochs: BTreeMap<ShardId, u64>,
-    /// The replicas that are corrupt or partly imported.
-    unusable: Vec<ShardId>,
+    /// The replicas whose loss must be accepted before they can serve.
+    incomplete: Vec<ShardId>,
     report: RecoveryReport,
 }
 
 impl Recovery {
     /// Reads the data directory and works out what recovery would lose. Blocks on disk I/O.
-    pub fn inspect(dir: &Path) -> Result<Self, RecoveryError> {
+    pub fn inspect(dir: &Path, scope: RecoveryScope) -> Result<Self, RecoveryError> {
         marker::check(dir, ProtocolRange::supported())?;
         let raft_dir = dir.join(RAFT_DIR);
         let identity = read_identity(dir)?.filter(|_| raft_dir.exists());
@@ -126,45 +127,62 @@ impl Recovery {
         }
         let last_write_ms = modified_ms(&raft_dir.join("confirmed"));
         let log = OfflineLog::open(&raft_dir, me)?;
-        let has_store = dir.join(STATE_DIR).join("log").exists();
-        let store = has_store.then(|| open_store(dir)).transpose()?;
+        let store = OfflineStore::open(&dir.join(STATE_DIR))?;
         let others = log.members().all().values().filter(|member| member.node != me);
-        let removed = others.map(|member| RemovedMember {
-            node: member.node.to_string(),
-            http: member.http.clone(),
-        });
+        let others: Vec<_> = others
+            .map(|it| RemovedMember { node: it.node.to_string(), http: it.http.clone() })
+            .collect();
         let keys_dir = dir.join(KEYS_DIR);
         let missing_keys =
             log.missing_keys(&keys_dir).map_err(|error| RecoveryError::Io(keys_dir, error))?;
         let report = RecoveryReport {
             missing_keys: missing_keys.iter().map(ToString::to_string).collect(),
             node: me.to_string(),
-            removed: removed.collect(),
+            removed: if scope == RecoveryScope::Cluster { others.clone() } else { Vec::new() },
             last_index: log.last_index(),
             last_write_ms,
             unconfirmed_entries: log.unconfirmed_entries(),
             functions: log.functions().len(),
             ..RecoveryReport::default()
         };
-        let (dir, shard_epochs, unusable) = (dir.to_owned(), BTreeMap::new(), Vec::new());
-        let mut recovery = Self { dir, cluster, log, store, shard_epochs, unusable, report };
+        let mut recovery = Self {
+            dir: dir.to_owned(),
+            cluster,
+            scope,
+            others,
+            log,
+            store,
+            shard_epochs: BTreeMap::new(),
+            incomplete: Vec::new(),
+            report,
+        };
         recovery.inspect_shards(me)?;
-        recovery.inspect_functions(me)?;
+        if recovery.scope == RecoveryScope::Cluster {
+            recovery.inspect_functions(me)?;
+        }
         Ok(recovery)
     }
 
     fn inspect_shards(&mut self, me: NodeId) -> Result<(), RecoveryError> {
-        for (id, entry) in self.log.shards().iter() {
-            let replica = match &self.store {
-                Some(store) => store.shard_status(id)?,
-                None => OpenedShard { is_new: true, ..OpenedShard::default() },
-            };
-            let (epoch, _) = *replica.epoch_starts.last().unwrap_or(&replica.base);
-            self.shard_epochs.insert(id, ReplicaEpoch(epoch).shard_epoch());
-            if replica.blank {
-                self.unusable.push(id);
+        for id in (0..SHARDS).map(ShardId) {
+            if matches!(&self.scope, RecoveryScope::Shards(shards) if !shards.contains(&id)) {
+                continue;
             }
-            self.report.shards.add(id, entry, &replica, me);
+            let replica = self.store.inspect(id)?;
+            self.shard_epochs.insert(id, ReplicaEpoch(replica.salvage.epoch).shard_epoch());
+            let entry = self.log.shards().get(id);
+            let is_in_sync = entry.is_none_or(|entry| entry.in_sync.contains(&me));
+            // The only member of a cluster is in sync by definition.
+            let must_rejoin = !is_in_sync && self.scope != RecoveryScope::Cluster;
+            if must_rejoin && entry.is_some_and(|entry| !entry.targets.contains(&me)) {
+                return Err(RecoveryError::NotAssigned(id, me));
+            }
+            if must_rejoin || !replica.salvage.is_intact() {
+                self.incomplete.push(id);
+            }
+            if entry.is_some() {
+                self.report.shards.add(id, &replica, is_in_sync);
+            }
         }
         Ok(())
     }
@@ -207,13 +225,23 @@ impl Recovery {
         &self.report
     }
 
+    /// The other members, which must be stopped.
+    pub fn other_members(&self) -> &[RemovedMember] {
+        &self.others
+    }
+
     pub fn cluster(&self) -> ClusterId {
         self.cluster
     }
 
-    /// Whether the node depends on other members. It does not after a recovery.
+    /// Whether the recovery would change anything. It would not after a recovery.
     pub fn is_needed(&self) -> bool {
-        !self.log.is_sole_member()
+        self.changes_members() || !self.incomplete.is_empty()
+    }
+
+    /// Whether the recovery makes the node the only member, which it is not yet.
+    pub fn changes_members(&self) -> bool {
+        self.scope == RecoveryScope::Cluster && !self.log.is_sole_member()
     }
 
     /// Whether `token` authenticates an admin according to the survivor.
@@ -227,7 +255,8 @@ impl Recovery {
         self.log.admin()
     }
 
-    /// Makes the node the only member of its cluster, and registers `admin_token` if there is one.
+    /// Accepts the loss in the report. If that [changes the members](Self::changes_members), it also
+    /// registers `admin_token`.
     pub fn apply(self, admin_token: Option<&str>) -> Result<(), RecoveryError> {
         let admin_token = admin_token.map(|token| UserToken {
             hash: TokenHash::of(token),
@@ -235,49 +264,13 @@ impl Recovery {
             created_ms: now_ms(),
             expires_ms: 0,
         });
+        let changes_members = self.changes_members();
         let input = RecoveryInput { shard_epochs: self.shard_epochs, admin_token };
-        let state = self.log.prepare(input)?;
-        let store = self.store.map_or_else(|| open_store(&self.dir), Ok)?;
-        let marker = self.dir.join(REPAIR_MARKER);
-        std::fs::write(&marker, "")
-            .and_then(|()| std::fs::File::open(&self.dir)?.sync_all())
-            .map_err(|error| RecoveryError::Io(marker, error))?;
-        // A blank replica would wait forever for another one to be rebuilt from.
-        store.wipe_all(&self.unusable, false)?;
-        Ok(self.log.commit(&state)?)
+        let state = changes_members.then(|| self.log.prepare(input)).transpose()?;
+        request_repair(&self.dir).map_err(|error| RecoveryError::Io(self.dir.clone(), error))?;
+        self.store.accept_loss(&self.incomplete)?;
+        Ok(state.map_or(Ok(()), |state| self.log.commit(&state))?)
     }
-}
-
-/// Completes a recovery on the running node. Does nothing if there was none.
-pub(super) async fn finish(dir: PathBuf, state: State) {
-    let marker = dir.join(REPAIR_MARKER);
-    if !marker.exists() {
-        return;
-    }
-    while let Err(error) = repair_trees(&state).await {
-        tracing::debug!(%error, "failed to repair the file trees; retrying");
-        tokio::time::sleep(REPAIR_RETRY_DELAY).await;
-    }
-    tracing::info!("checked the file trees after the recovery");
-    if let Err(error) = std::fs::remove_file(&marker) {
-        tracing::warn!(%error, "failed to remove {}", marker.display());
-    }
-}
-
-impl ShardReport {
-    fn add(&mut self, id: ShardId, entry: &ShardEntry, replica: &OpenedShard, me: NodeId) {
-        let list = match (replica.blank || replica.is_new, entry.in_sync.contains(&me)) {
-            (true, _) => &mut self.lost,
-            (false, true) => &mut self.in_sync,
-            (false, false) => &mut self.out_of_date,
-        };
-        list.push(id.0);
-    }
-}
-
-/// Without peers, the store reports a corrupt log instead of discarding it.
-fn open_store(dir: &Path) -> Result<ShardStore, StoreError> {
-    ShardStore::open(StoreOptions { has_peers: false, ..StoreOptions::new(dir.join(STATE_DIR)) }, 0)
 }
 
 /// Whether another process holds raft-engine's lock. This only improves the error message: opening
@@ -290,33 +283,4 @@ fn is_locked(raft_dir: &Path) -> bool {
 fn modified_ms(path: &Path) -> Option<u64> {
     let since = std::fs::metadata(path).ok()?.modified().ok()?.duration_since(UNIX_EPOCH).ok()?;
     u64::try_from(since.as_millis()).ok()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn shards_are_classified_by_the_survivors_replica() {
-        let (me, other) = (NodeId(1), NodeId(2));
-        let entry = |in_sync: &[NodeId]| ShardEntry {
-            epoch: 1,
-            revision: 1,
-            owner: other,
-            in_sync: in_sync.to_vec(),
-            targets: vec![other, me],
-        };
-        let intact = OpenedShard::default();
-        let blank = OpenedShard { blank: true, ..OpenedShard::default() };
-        let absent = OpenedShard { is_new: true, ..OpenedShard::default() };
-        let mut report = ShardReport::default();
-        report.add(ShardId(0), &entry(&[other, me]), &intact, me);
-        report.add(ShardId(1), &entry(&[other]), &intact, me);
-        report.add(ShardId(2), &entry(&[other, me]), &blank, me);
-        report.add(ShardId(3), &entry(&[other]), &absent, me);
-        assert_eq!(
-            report,
-            ShardReport { in_sync: vec![0], out_of_date: vec![1], lost: vec![2, 3] }
-        );
-    }
 }

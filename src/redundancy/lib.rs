@@ -31,6 +31,7 @@ use tokio::sync::{Semaphore, watch};
 
 use self::readiness::CatchUp;
 pub use self::report::{Deficit, RedundancyReport};
+pub use self::shards::{ShardFindings, ShardInspector};
 pub use self::store::Store;
 pub use self::survey::RedundancySetup;
 use self::survey::SurveyScope;

@@ -30,7 +30,11 @@ impl Redundancy {
         for (report, store) in samples() {
             out.sample(MISSING_REPLICAS, label(store), report.missing_replicas(store));
         }
-        out.describe(LOST_ITEMS, "gauge", "Blobs and keys that are needed, but that no member has");
+        out.describe(
+            LOST_ITEMS,
+            "gauge",
+            "Shards, blobs and keys that are needed, but that no member has",
+        );
         for (report, store) in samples() {
             let lost = report.lost.iter().find(|lost| lost.store == store);
             out.sample(LOST_ITEMS, label(store), lost.map_or(0, |lost| lost.count));

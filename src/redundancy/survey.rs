@@ -15,7 +15,7 @@ use faasm_util::plural::counted;
 use futures_util::future::join_all;
 
 use super::report::{StoreCensus, Survey};
-use super::shards;
+use super::shards::{self, ShardInspector};
 use super::store::Store;
 
 /// The timeout of the read barrier, and then of the queries.
@@ -30,6 +30,7 @@ pub struct RedundancySetup {
     pub consensus: Consensus,
     pub blobs: Blobs,
     pub objects: Objects,
+    pub shards: ShardInspector,
 }
 
 /// Whose replicas a survey counts.
@@ -90,7 +91,10 @@ impl RedundancySetup {
         match store {
             Store::Raft => self.raft_census(nodes, index).await,
             Store::Keys => self.key_census(nodes).await,
-            Store::Shards => shards::census(&self.consensus.shards(), nodes),
+            Store::Shards => {
+                let findings = (self.shards)(Instant::now() + STEP_TIMEOUT).await;
+                shards::census(&self.consensus.shards(), nodes, self.me, &findings)
+            }
             Store::Blobs => self.blob_census(nodes).await.unwrap_or_else(|error| StoreCensus {
                 failure: Some(error.to_string()),
                 ..StoreCensus::default()

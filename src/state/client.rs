@@ -168,7 +168,10 @@ impl StateClient {
         };
         match reply {
             OwnerResponse::Rejected(OpRejection::NotOwner) => {
-                let reason = format!("node {} is not currently serving {shard}", entry.owner);
+                let reason = format!(
+                    "node {} is not currently serving {shard}; if this persists, see `faasm cluster status`",
+                    entry.owner
+                );
                 ShardAttemptOutcome::Retry(reason)
             }
             OwnerResponse::Rejected(OpRejection::Unavailable(reason)) if session_expired => {

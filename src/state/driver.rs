@@ -22,6 +22,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::apply::PendingApplies;
+use super::health::ReplicaHealth;
 use super::hosted_replica::{HostedReplica, PrimaryHistory};
 use super::listing::ValuePage;
 use super::metrics::StateGauges;
@@ -83,8 +84,7 @@ pub enum ShardInput {
     Checkpoint(ShardDriverGeneration, CheckpointOutcome),
     /// Rebuilt replicas were synced to disk.
     RebuildFinished(ShardDriverGeneration, RebuildResult),
-    /// A read found a replica to be corrupt.
-    Corrupt(ShardId, StoreError),
+    ReadFailed(ShardId, StoreError),
     Stop,
     #[cfg(test)]
     Panic,
@@ -111,6 +111,7 @@ pub struct ShardDriverShared {
     /// Why the write-ahead log or the driver has failed, if it has.
     failure: OnceLock<String>,
     pub(super) history: PrimaryHistory,
+    pub(super) health: Mutex<ReplicaHealth>,
     /// The store of the running driver.
     store: Mutex<Weak<ShardStore>>,
     own_writes: OwnWrites,
@@ -131,6 +132,7 @@ impl ShardDriverShared {
             stopped,
             failure,
             history,
+            health: Mutex::default(),
             store: Mutex::default(),
             own_writes: OwnWrites::default(),
             #[cfg(test)]
@@ -291,6 +293,10 @@ impl ShardDriverHandle {
         self.shared.failure()
     }
 
+    pub fn health(&self) -> ReplicaHealth {
+        self.shared.health.lock().clone()
+    }
+
     pub fn stop(&self) {
         self.shared.stopped.store(true, Ordering::Release);
         self.send(ShardInput::Stop);
@@ -351,6 +357,8 @@ pub struct ShardDriver {
     /// The messages to send at the end of this round.
     pub(super) outbound: Outbound,
     pub(super) omitted: OmittedWrites,
+    /// Whether a replica has changed what the store must remember about it.
+    pub(super) has_new_doubts: bool,
     /// The next batch is delayed until this time, so that more inputs accumulate.
     pub(super) batch_until: Instant,
     /// Why the write-ahead log has failed, which takes all replicas out of service.
@@ -388,6 +396,7 @@ impl ShardDriver {
             rebuild: ReplicaRebuild::default(),
             outbound: Outbound::default(),
             omitted: OmittedWrites::default(),
+            has_new_doubts: false,
             batch_until: now,
             failed: None,
             started_at: now,
@@ -490,7 +499,7 @@ impl ShardDriver {
                 self.on_rebuild_finished(result, now)
             }
             ShardInput::Checkpoint(..) | ShardInput::RebuildFinished(..) => {}
-            ShardInput::Corrupt(shard, error) => self.on_corruption(shard, &error, now),
+            ShardInput::ReadFailed(shard, error) => self.on_read_error(shard, &error, now),
             ShardInput::Stop => {}
             #[cfg(test)]
             ShardInput::Panic => panic!("injected panic"),
@@ -502,6 +511,7 @@ impl ShardDriver {
         for hosted in self.replicas.values_mut() {
             hosted.ops.reject_expired(now);
         }
+        self.update_health(now);
         if now.saturating_duration_since(self.last_maintenance) >= MAINTENANCE_INTERVAL {
             self.last_maintenance = now;
             self.run_maintenance(now);

@@ -6,16 +6,12 @@ use faasm_net::ServiceId;
 use faasm_wire::consensus::CommandResponse;
 use faasm_wire::protocol::PROTOCOL_0_4;
 use faasm_wire::replicas::ReplicaEpoch;
-use faasm_wire::shards::{ShardChange, ShardCommand, ShardEntry, ShardId};
+use faasm_wire::shards::{ShardChange, ShardCommand, ShardId};
 use faasm_wire::state::{OpRejection, OwnerResponse, ValueOp};
 
 use super::driver::{ShardDriver, ShardInput};
-use super::hosted_replica::HostedReplica;
 use super::pending_ops::{AfterCommit, PendingOp};
-use super::recovery::to_opened_log;
-use super::replica::{
-    ProposalOutcome, ReplicaEffect, ReplicaEvent, ReplicaRecord, ShardReplica, WriteResult,
-};
+use super::replica::{ProposalOutcome, ReplicaEffect, ReplicaEvent, ReplicaRecord, WriteResult};
 use super::store::{self, LogWrite, StoreError, UnreplayedData};
 use super::watchers::READ_BARRIER_TIMEOUT;
 
@@ -43,6 +39,9 @@ impl ShardDriver {
             for shard in shards {
                 after_sync.push((shard, self.flush_replica(shard, now)));
             }
+            if std::mem::take(&mut self.has_new_doubts) {
+                self.save_doubts();
+            }
             // Send before the fsync, so that the other nodes write in parallel.
             self.send_messages();
             self.sync(now);
@@ -66,6 +65,10 @@ impl ShardDriver {
         let Some(hosted) = self.replicas.get_mut(&shard) else { return Vec::new() };
         (hosted.dirty, hosted.failed_since_flush) = (false, false);
         let mut effects = hosted.replica.flush(now).into_iter();
+        if let Some(doubt) = hosted.replica.take_new_doubt() {
+            self.store.set_doubt(shard, doubt);
+            self.has_new_doubts = true;
+        }
         let epoch = hosted.replica.serving_epoch();
         let primary_epoch = hosted.replica.primary_epoch();
         if primary_epoch != std::mem::replace(&mut hosted.primary_epoch, primary_epoch) {
@@ -97,6 +100,14 @@ impl ShardDriver {
             self.run_effect(shard, effect, now);
         }
         Vec::new()
+    }
+
+    /// The store itself records that a replica has become suspect. If saving the end of that fails,
+    /// the replica is merely suspect again after a restart.
+    pub(super) fn save_doubts(&self) {
+        if let Err(error) = self.store.save_doubts() {
+            tracing::warn!(%error, "failed to record which replicas are suspect; it will be retried");
+        }
     }
 
     /// Handles this node starting or ceasing to serve a shard.
@@ -317,54 +328,13 @@ impl ShardDriver {
             let is_assigned = entry.in_sync.contains(&self.me) || entry.targets.contains(&self.me);
             if !self.replicas.contains_key(&shard) {
                 if is_assigned {
-                    self.open_replica(shard, &entry, now);
+                    self.open_replica(shard, now);
                 } else if self.store.shard_status(shard).is_ok_and(|opened| !opened.is_new) {
                     // The replica was moved to another node while this one was down.
                     self.discard(shard, now);
                 }
             }
             self.notify(shard, ReplicaEvent::Table(Some((*entry).clone())), now);
-        }
-    }
-
-    fn open_replica(&mut self, shard: ShardId, entry: &ShardEntry, now: Instant) {
-        // Finish any pending removal of this shard's previous replica first.
-        self.start_rebuilds(now);
-        let mut opened = match self.store.shard_status(shard) {
-            Ok(opened) => opened,
-            Err(error) => {
-                tracing::error!(%shard, %error, "failed to open the replica");
-                return;
-            }
-        };
-        // A shard that is missing from an existing store was never written here. But if the store
-        // is newer than the node, the previous store was lost and may have held the shard.
-        let lost = opened.is_new
-            && self.store.is_new()
-            && self.incarnation.0 > 1
-            && entry.revision > 1
-            && entry.in_sync.contains(&self.me);
-        if let Some(reason) = opened.damage.as_ref().filter(|_| self.is_only_replica(shard)) {
-            tracing::error!(%shard, reason, "the only replica of the shard is corrupt and is not served");
-        } else if lost || opened.damage.is_some() {
-            let reason = opened.damage.take().unwrap_or_else(|| "its files are missing".into());
-            tracing::error!(%shard, reason, "rebuilding the replica from the other nodes");
-            match self.store.wipe(shard, true) {
-                Ok(wiped) => opened = wiped,
-                Err(error) => {
-                    tracing::error!(%shard, %error, "failed to remove a corrupt replica");
-                    return;
-                }
-            }
-        }
-        let mut replica =
-            ShardReplica::new(self.me, self.incarnation, shard, &to_opened_log(&opened));
-        if let Some(past) = self.shared.history.last(shard) {
-            replica.set_previous_primary(past);
-        }
-        self.replicas.insert(shard, HostedReplica::new(replica));
-        if let Some(reason) = self.failed.clone() {
-            self.notify(shard, ReplicaEvent::Failed(reason), now);
         }
     }
 

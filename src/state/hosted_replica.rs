@@ -1,15 +1,15 @@
 //! The driver's bookkeeping for each replica on this node.
 
 use std::collections::BTreeMap;
+use std::time::Instant;
 
 use faasm_wire::replicas::ReplicaEpoch;
 use faasm_wire::shards::{ShardChange, ShardId};
 use parking_lot::Mutex;
 
-use super::disk_full::DiskFullBackoff;
 use super::pending_ops::PendingOps;
 use super::replica::{PreviousPrimary, ProposalOutcome, ShardReplica};
-use super::store::StoreError;
+use super::retry_backoff::ReplicaBackoff;
 
 /// A replica's state machine and the operations that wait for it.
 pub struct HostedReplica {
@@ -21,7 +21,13 @@ pub struct HostedReplica {
     pub dirty: bool,
     /// Whether the replica has failed since it was last flushed.
     pub failed_since_flush: bool,
-    pub disk_full: DiskFullBackoff,
+    /// Whether its last failure was a full disk.
+    pub has_full_disk: bool,
+    pub backoff: ReplicaBackoff,
+    /// Set until the replica has been rebuilt.
+    pub is_damaged: bool,
+    /// When a read first failed for a reason other than damage.
+    pub read_error_at: Option<Instant>,
 }
 
 impl HostedReplica {
@@ -33,14 +39,16 @@ impl HostedReplica {
             ops,
             dirty: true,
             failed_since_flush: false,
-            disk_full: DiskFullBackoff::default(),
+            has_full_disk: false,
+            backoff: ReplicaBackoff::default(),
+            is_damaged: false,
+            read_error_at: None,
         }
     }
 
     /// Whether no node can serve the shard because the replicas' disks are full.
     pub fn is_out_of_space(&self) -> bool {
-        let full = || StoreError::Full.to_string();
-        self.replica.failure().is_some_and(|reason| reason == full()) && self.replica.is_stuck()
+        self.has_full_disk && self.replica.is_stuck()
     }
 }
 

@@ -25,7 +25,8 @@
 //! | `export` | Sparse reads of one version, for backups |
 //! | `serve`, `primary_ops`, `pending_ops` | Operations at the primary |
 //! | `read_leases`, `quota`, `listing` | Read leases, user quotas and listings at the primary |
-//! | `driver`, `effects`, `apply`, `rebuild`, `hosted_replica`, `disk_full` | The driver thread |
+//! | `driver`, `effects`, `apply`, `rebuild`, `hosted_replica` | The driver thread |
+//! | `recovery`, `retry_backoff`, `health` | Its response to failures, and their report |
 //! | `outbound`, `own_writes` | Replication messages |
 //! | `rows`, `row_ops` | Storage of durable calls |
 //! | `trees`, `tree_log`, `tree_values`, `content_cache` | Storage of file trees |
@@ -38,7 +39,6 @@ mod apply;
 mod attempts;
 mod client;
 mod content_cache;
-mod disk_full;
 mod driver;
 #[cfg(test)]
 mod driver_tests;
@@ -47,6 +47,7 @@ pub mod export;
 pub mod fake;
 pub mod global;
 mod grants;
+pub mod health;
 mod hosted_replica;
 #[cfg(test)]
 mod lazy_upload_tests;
@@ -64,6 +65,7 @@ mod read_leases;
 mod rebuild;
 mod recovery;
 mod replica;
+mod retry_backoff;
 mod row_ops;
 mod rows;
 mod serve;

@@ -11,7 +11,6 @@ use faasm_wire::state::{OpRejection, OwnerResponse, ValueOp};
 
 use super::attempts::is_write;
 use super::driver::{CHECKPOINT_INTERVAL, CheckpointOutcome, ShardDriver, ShardInput};
-use super::hosted_replica::HostedReplica;
 use super::metrics::StateGaugeValues;
 use super::pending_ops::{AfterCommit, PendingOp};
 use super::store::StoreError;
@@ -28,8 +27,7 @@ impl ShardDriver {
     pub(super) fn handle_op(&mut self, op: PendingOp, now: Instant) {
         let shard = op.request.key.shard();
         let Some(epoch) = self.serving_epoch(shard) else {
-            let is_full = self.replicas.get(&shard).is_some_and(HostedReplica::is_out_of_space);
-            return op.reject(if is_full { OpRejection::NoSpace } else { OpRejection::NotOwner });
+            return op.reject(self.unserved_rejection(shard, now));
         };
         match self.admit(&op, epoch) {
             Ok(true) => {}
@@ -257,15 +255,17 @@ impl ShardDriver {
                 Ok((reply, bytes)) if is_serving => op.reply(reply, bytes),
                 Ok(_) => op.reject(OpRejection::NotOwner),
                 Err(error) => {
-                    op.reject(OpRejection::NotOwner);
-                    let _ = shared.try_enqueue(ShardInput::Corrupt(shard, error));
+                    op.reject(match &error {
+                        StoreError::Io(reason) => OpRejection::Unavailable(reason.clone()),
+                        _ => OpRejection::NotOwner,
+                    });
+                    let _ = shared.try_enqueue(ShardInput::ReadFailed(shard, error));
                 }
             }
         });
     }
 
-    /// Expires rows and staged bytes, retries replicas that ran out of space, and starts
-    /// checkpoints.
+    /// Expires rows and staged bytes, retries failed replicas, and starts checkpoints.
     pub(super) fn run_maintenance(&mut self, now: Instant) {
         self.expire_rows(now);
         let mut served: Vec<ShardId> = self.replicas.keys().copied().collect();
@@ -279,16 +279,9 @@ impl ShardDriver {
                 Err(error) => self.fail_replica(shard, &error, now),
             }
         }
-        let (mut due, spare) = (Vec::new(), self.store.spare_bytes());
-        for (shard, hosted) in &mut self.replicas {
-            if self.table.get(*shard).is_some_and(|entry| entry.in_sync.contains(&self.me)) {
-                hosted.disk_full.record_in_sync(now);
-            }
-            due.extend(hosted.disk_full.take_retry(now, spare).then_some(*shard));
-        }
-        for shard in due {
-            self.resume(shard, now);
-        }
+        self.retry_replicas(now);
+        self.save_doubts();
+        self.release_quarantine();
         self.store.release_idle_resources();
         self.update_gauges();
         self.checkpoint_if_due(now);
@@ -299,12 +292,12 @@ impl ShardDriver {
         let owned: Vec<_> = entries.filter(|entry| entry.owner == self.me).collect();
         let under_replicated =
             owned.iter().filter(|it| it.targets.iter().any(|node| !it.in_sync.contains(node)));
-        let failed = self.replicas.values().filter(|hosted| hosted.disk_full.is_waiting()).count();
         self.gauges.set(&StateGaugeValues {
             free: self.store.free_bytes(),
+            spare_inodes: self.store.spare_inodes(),
             owned: owned.len(),
             under_replicated: under_replicated.count(),
-            failed: if self.failed.is_some() { self.replicas.len() } else { failed },
+            quarantined: self.store.quarantine_size(),
         });
     }
 
@@ -336,25 +329,18 @@ impl ShardDriver {
                         hosted.replica.on_compacted(through);
                     }
                 }
-                for error in failed {
-                    if let StoreError::Replica { shard, .. } = &error {
-                        self.fail_replica(*shard, &error, now);
-                    }
+                self.gauges.set_failed_checkpoints(failed.len());
+                // Nothing is lost: the log has every record, and the next checkpoint tries again.
+                if let Some(error) = failed.first() {
+                    let shards = failed.len();
+                    tracing::warn!(%error, shards, "failed to write checkpoints; the log is kept");
                 }
             }
-            // Nothing is lost: the log has every record, and the checkpoint is retried soon.
-            Err(StoreError::Full) => {
-                tracing::warn!("failed to write a checkpoint: the disk is full; the log is kept")
+            Err(error @ (StoreError::Full | StoreError::Io(_))) => {
+                self.gauges.set_failed_checkpoints(self.replicas.len());
+                tracing::warn!(%error, "failed to write a checkpoint; the log is kept");
             }
             Err(error) => self.fail_replica(ShardId(0), &error, now),
-        }
-    }
-
-    /// Handles corruption that a read has found.
-    pub(super) fn on_corruption(&mut self, shard: ShardId, error: &StoreError, now: Instant) {
-        // The replica may have been rebuilt since the read.
-        if self.store.shard_status(shard).is_ok_and(|opened| opened.damage.is_some()) {
-            self.fail_replica(shard, error, now);
         }
     }
 }

@@ -8,7 +8,7 @@ use faasm_wire::shards::ShardId;
 
 use super::driver::{ShardDriver, ShardInput};
 use super::replica::ReplicaEvent;
-use super::store::{RecordPoint, StoreError};
+use super::store::{DeletionProof, OldReplica, RecordPoint, StoreError};
 
 /// The replicas that failed, or an error that applies to all of them.
 pub type RebuildResult = Result<Vec<(ShardId, StoreError)>, StoreError>;
@@ -16,8 +16,8 @@ pub type RebuildResult = Result<Vec<(ShardId, StoreError)>, StoreError>;
 /// The removals and rebuilds that are pending or in progress.
 #[derive(Default)]
 pub struct ReplicaRebuild {
-    /// Replicas to wipe because they are no longer needed.
-    discarded: Vec<ShardId>,
+    /// Replicas to delete because they are no longer needed.
+    discarded: Vec<DeletionProof>,
     /// Replicas to rebuild, each with its round and the base record of the import.
     starting: Vec<(ShardId, u64, RecordPoint)>,
     /// Replicas that are fully imported and wait to be synced.
@@ -37,14 +37,18 @@ impl ReplicaRebuild {
 }
 
 impl ShardDriver {
-    /// Removes a replica that is no longer needed.
+    /// Removes a replica that is no longer assigned to this node, once all its replacements are in
+    /// sync. Until then, each new revision of the table leads here again.
     pub(super) fn discard(&mut self, shard: ShardId, now: Instant) {
+        let entry = self.table.get(shard);
+        let proof = entry.and_then(|entry| DeletionProof::reassigned(shard, entry, self.me));
+        let Some(proof) = proof else { return };
         self.shared.set_serving(shard, 0);
         self.abort_applying(shard, now);
         if let Some(mut hosted) = self.replicas.remove(&shard) {
             hosted.ops.reject_all();
         }
-        self.rebuild.discarded.push(shard);
+        self.rebuild.discarded.push(proof);
     }
 
     /// Queues the start of a rebuild from the primary.
@@ -52,11 +56,11 @@ impl ShardDriver {
         self.rebuild.starting.push((shard, round, base));
     }
 
-    /// Wipes the discarded replicas and starts the queued rebuilds.
+    /// Deletes the discarded replicas and starts the queued rebuilds.
     pub(super) fn start_rebuilds(&mut self, now: Instant) {
         let discarded = std::mem::take(&mut self.rebuild.discarded);
         if !discarded.is_empty()
-            && let Err(error) = self.store.wipe_all(&discarded, false)
+            && let Err(error) = self.store.delete_replicas(&discarded)
         {
             tracing::warn!(%error, "failed to remove replicas that are no longer needed");
         }
@@ -64,10 +68,16 @@ impl ShardDriver {
         if starting.is_empty() {
             return;
         }
-        let shards: Vec<ShardId> = starting.iter().map(|(shard, ..)| *shard).collect();
-        let blank = self.store.mark_blank(&shards);
-        for (shard, round, base) in starting {
-            let started = blank.clone().and_then(|()| self.store.import_begin(shard, base));
+        let old_replica = |(shard, ..): &(ShardId, u64, RecordPoint)| {
+            let has_diverged = self.replicas.get(shard).is_some_and(|it| it.replica.has_diverged());
+            (*shard, if has_diverged { OldReplica::Diverged } else { OldReplica::Outdated })
+        };
+        let imports: Vec<_> = starting.iter().map(old_replica).collect();
+        let all = self.store.prepare_imports(&imports);
+        for ((shard, round, base), import) in starting.into_iter().zip(imports) {
+            // One replica's failure must not hold up the others.
+            let prepared = all.clone().or_else(|_| self.store.prepare_imports(&[import]));
+            let started = prepared.and_then(|()| self.store.import_begin(shard, base));
             self.on_imported(shard, round, started.map(Some), now);
         }
     }
@@ -131,7 +141,8 @@ impl ShardDriver {
                 Some((_, error)) => self.fail_replica(shard, error, now),
                 None => {
                     if let Some(hosted) = self.replicas.get_mut(&shard) {
-                        hosted.disk_full.reset();
+                        hosted.backoff.reset();
+                        hosted.is_damaged = false;
                     }
                     self.notify(shard, ReplicaEvent::ImportDone { round }, now);
                 }

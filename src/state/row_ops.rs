@@ -38,7 +38,7 @@ impl ShardDriver {
             Ok(bytes) => op.reply(OwnerResponse::Row(Box::new(response)), bytes),
             Err(error) => {
                 op.reject(OpRejection::NotOwner);
-                self.fail_replica(shard, &error, now);
+                self.on_read_error(shard, &error, now);
             }
         }
     }

@@ -39,6 +39,8 @@ pub struct StateSetup {
     pub dir: PathBuf,
     /// Whether `dir` is deleted when the node stops.
     pub is_temporary: bool,
+    /// Whether the node has completed a start before, so that an empty `dir` means a lost store.
+    pub has_existed: bool,
     pub options: StateOptions,
     pub memory: Arc<NodeMemory>,
     pub net: Net,
@@ -78,13 +80,23 @@ struct StateInner {
 impl State {
     /// Opens this node's replicas, starts the driver and registers the network services.
     pub async fn start(setup: StateSetup) -> Result<Self, StateStartError> {
-        let StateSetup { me, incarnation, dir, is_temporary, options, memory, net, consensus } =
-            setup;
+        let StateSetup {
+            me,
+            incarnation,
+            dir,
+            is_temporary,
+            has_existed,
+            options,
+            memory,
+            net,
+            consensus,
+        } = setup;
         let runtime = net.runtime().clone();
         let store_options = StoreOptions {
             reserve: options.reserve_bytes,
             log_bytes: options.log_bytes,
             has_peers: !net.peers().borrow().is_empty(),
+            has_existed,
             is_temporary,
             ..StoreOptions::new(dir)
         };

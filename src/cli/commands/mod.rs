@@ -23,6 +23,7 @@ mod schedule;
 pub mod sdk;
 mod secrets;
 mod settings;
+mod shard_list;
 mod state;
 mod top;
 mod upgrade;
@@ -117,7 +118,7 @@ pub enum Command {
     Cert(cert::CertArgs),
     /// Run a node in the foreground until SIGTERM or SIGINT.
     Node(node::NodeArgs),
-    /// Rebuild a cluster from one stopped node, after a majority of the voters was lost.
+    /// Salvage the data of a stopped node, after it was damaged or a majority was lost.
     Recover(recover::RecoverArgs),
     /// Show the state of a rolling upgrade, or finalize it.
     Upgrade(upgrade::UpgradeArgs),

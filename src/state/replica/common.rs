@@ -1,5 +1,7 @@
 //! The state that a replica has in every role, and log matching.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use faasm_types::id::{Incarnation, NodeId};
 use faasm_wire::MalformedMessage;
@@ -9,7 +11,9 @@ use faasm_wire::replicas::{
 };
 use faasm_wire::shards::{ShardEntry, ShardId};
 
-use super::event::{OpenedLog, PreviousPrimary, ReplicaEffect, ReplicaRecord};
+use super::event::{
+    OpenedLog, PreviousPrimary, ReplicaDoubt, ReplicaEffect, ReplicaRecord, ReplicaTrust,
+};
 use super::log::ReplicaLogIndex;
 
 /// The part of a replica that does not depend on its role.
@@ -30,6 +34,15 @@ pub struct ReplicaCore {
     /// Whether the replica has been shown to hold all committed records since the store was opened.
     /// This cannot be assumed, because a damaged disk can silently lose the end of the log.
     pub known_complete: bool,
+    pub doubt: ReplicaDoubt,
+    /// Whether `doubt` has changed since the caller last stored it.
+    pub has_new_doubt: bool,
+    /// How often this replica, while incomplete, has proposed each member as the primary.
+    pub handovers: BTreeMap<NodeId, u32>,
+    /// Whether a committed record differs from the primary's, so that a rebuild would lose it.
+    pub has_diverged: bool,
+    /// The last record that a primary is known to have committed in its own epoch.
+    pub committed_elsewhere: u64,
     /// The disk failure that took the replica out of service, if any.
     pub failure: Option<String>,
     /// How often the replica has proposed another primary since it failed.
@@ -54,7 +67,7 @@ pub enum MergeOutcome {
 impl ReplicaCore {
     pub fn new(me: NodeId, incarnation: Incarnation, shard: ShardId, opened: &OpenedLog) -> Self {
         let log = ReplicaLogIndex::new(opened);
-        Self {
+        let mut core = Self {
             me,
             incarnation,
             shard,
@@ -63,15 +76,30 @@ impl ReplicaCore {
             log,
             commit: opened.applied,
             applied: opened.applied,
-            blank: opened.blank,
+            blank: false,
             known_complete: false,
+            doubt: opened.doubt.clone(),
+            has_new_doubt: false,
+            handovers: BTreeMap::new(),
+            has_diverged: false,
+            committed_elsewhere: 0,
             failure: None,
             successor_proposals: 0,
             attempt: 0,
             previous_primary: None,
             last_import_id: 0,
             effects: Vec::new(),
+        };
+        core.set_blank(opened.blank);
+        core
+    }
+
+    /// An accepted replica counts as blank until it takes over. It can do that only with its data.
+    fn set_blank(&mut self, is_store_blank: bool) {
+        if is_store_blank && self.doubt.trust == ReplicaTrust::Accepted {
+            self.doubt.trust = ReplicaTrust::Suspect;
         }
+        self.blank = is_store_blank || self.doubt.trust == ReplicaTrust::Accepted;
     }
 
     /// Resets the state to what the store recovered after a failure.
@@ -79,7 +107,7 @@ impl ReplicaCore {
         self.log.reopen(opened);
         self.commit = opened.applied;
         self.applied = opened.applied;
-        self.blank = opened.blank;
+        self.set_blank(opened.blank);
         self.known_complete = false;
         self.failure = None;
         self.successor_proposals = 0;
@@ -93,6 +121,47 @@ impl ReplicaCore {
         self.applied = base.seq;
         self.blank = false;
         self.known_complete = false;
+        self.has_diverged = false;
+        self.set_doubt(ReplicaDoubt { trust: ReplicaTrust::Suspect, witnesses: Vec::new() });
+    }
+
+    /// Whether the replica may lack acknowledged records, and so must not serve.
+    pub fn is_incomplete(&self) -> bool {
+        self.blank || self.doubt.trust != ReplicaTrust::Trusted
+    }
+
+    fn set_doubt(&mut self, doubt: ReplicaDoubt) {
+        self.has_new_doubt |= doubt != self.doubt;
+        self.doubt = doubt;
+    }
+
+    /// Records that the log has every committed record.
+    pub fn mark_complete(&mut self) {
+        self.set_doubt(ReplicaDoubt::default());
+        self.handovers.clear();
+    }
+
+    /// Adds the members of the process's first table to the witnesses of an incomplete replica.
+    /// Later tables may be stale.
+    pub fn record_witnesses(&mut self, table: &ShardEntry) {
+        let mut witnesses = Vec::new();
+        if self.is_incomplete() && table.in_sync.contains(&self.me) {
+            witnesses.extend(self.doubt.witnesses.iter().chain(&table.in_sync));
+            witnesses.retain(|node| *node != self.me);
+            witnesses.sort();
+            witnesses.dedup();
+        }
+        self.set_doubt(ReplicaDoubt { trust: self.doubt.trust, witnesses });
+    }
+
+    /// Records that a primary has completed its takeover, and may commit records from now on.
+    pub fn forget_witnesses(&mut self) {
+        self.set_doubt(ReplicaDoubt { trust: self.doubt.trust, witnesses: Vec::new() });
+    }
+
+    /// Whether the operator has accepted this replica, and no primary has begun to replace it.
+    pub fn is_accepted(&self) -> bool {
+        self.doubt.trust == ReplicaTrust::Accepted && !self.has_diverged
     }
 
     /// Summarises the log for a peer.
@@ -141,7 +210,8 @@ impl ReplicaCore {
         // Compacted records were committed, so they match.
         if prev.seq >= base && !self.log.contains(prev) {
             // A committed record can only differ if this replica is corrupt.
-            self.blank |= prev.seq <= self.commit;
+            self.has_diverged |= prev.seq <= self.commit;
+            self.blank |= self.has_diverged;
             return MergeOutcome::Mismatch;
         }
         let through = prev.seq + records.len() as u64;
@@ -151,6 +221,7 @@ impl ReplicaCore {
             }
             if record.seq <= self.log.last().seq {
                 if record.seq <= self.commit {
+                    self.has_diverged = true;
                     self.blank = true;
                     return MergeOutcome::Mismatch;
                 }

@@ -29,6 +29,26 @@ pub struct OpenedLog {
     pub applied: u64,
     /// Whether the values are incomplete, because of corruption or an unfinished import.
     pub blank: bool,
+    pub doubt: ReplicaDoubt,
+}
+
+/// Whether a replica can be relied on to have every record that it has acknowledged.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum ReplicaTrust {
+    #[default]
+    Trusted,
+    /// It has lost the end of its log, or has not caught up since its import.
+    Suspect,
+    /// The operator has chosen it to serve the shard if no replica is complete.
+    Accepted,
+}
+
+/// What a replica must remember across restarts about records that it may lack.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ReplicaDoubt {
+    pub trust: ReplicaTrust,
+    /// The nodes that have been members since this replica became incomplete.
+    pub witnesses: Vec<NodeId>,
 }
 
 /// What a primary leaves to its successor in the same process when the driver restarts.
@@ -113,8 +133,8 @@ pub enum ReplicaEvent {
         request: Bytes,
     },
     /// A result of [`ReplicaEffect::ImportBegin`] or [`ReplicaEffect::Import`]: the values are
-    /// complete as of the base or later, the log is empty and starts after the base, and both are
-    /// durable.
+    /// complete as of the base or later, the log is empty and starts after the base, the replica is
+    /// [suspect](ReplicaTrust::Suspect), and all that is durable.
     ImportDone {
         round: u64,
     },
@@ -122,7 +142,7 @@ pub enum ReplicaEvent {
     /// must drop any [log changes](ReplicaEffect::changes_log) that it has flushed but not yet
     /// performed.
     Failed(String),
-    /// Follows [`ReplicaEvent::Failed`] when the replica has been wiped or has recovered.
+    /// Follows [`ReplicaEvent::Failed`] when the replica has recovered, or is to be rebuilt.
     Reopened(OpenedLog),
 }
 

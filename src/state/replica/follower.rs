@@ -11,6 +11,7 @@ use faasm_wire::replicas::{
 };
 
 use super::common::{MergeOutcome, ReplicaCore, split_records};
+use super::doubt::ACCEPTED_STATUS;
 use super::event::{ReplicaEffect, ReplicaRecord};
 use super::import::ReplicaImport;
 use super::window::{concat_bodies, count_fitting, record_header};
@@ -136,13 +137,23 @@ impl ReplicaFollower {
         if !is_from_primary || !self.accept_sender(core, from, epoch, round) {
             return Ok(());
         }
+        match kind {
+            ReplicaMessageKind::Append { prev, commit, .. } => {
+                core.forget_witnesses();
+                if prev.epoch == epoch && prev.seq <= commit {
+                    core.committed_elsewhere = core.committed_elsewhere.max(commit);
+                }
+            }
+            ReplicaMessageKind::BeginDiff { .. } => core.forget_witnesses(),
+            _ => {}
+        }
         if let Some(reason) = core.failure.clone() {
             core.send(from, epoch, round, ReplicaMessageKind::Failed { reason }, Bytes::new());
             return Ok(());
         }
         match kind {
             ReplicaMessageKind::Probe => {
-                let status = core.log_summary();
+                let status = if core.is_accepted() { ACCEPTED_STATUS } else { core.log_summary() };
                 core.send(from, epoch, round, ReplicaMessageKind::Position(status), Bytes::new());
             }
             ReplicaMessageKind::Fetch(status) => {
@@ -224,6 +235,10 @@ impl ReplicaFollower {
         // A commit point in the primary's own epoch covers everything committed in earlier epochs.
         core.known_complete |= through >= self.primary_commit
             && core.log.epoch_at(self.primary_commit) == Some(core.max_epoch);
+        // The primary had those when it appended its first record.
+        if through >= self.primary_commit && core.log.epoch_at(through) == Some(core.max_epoch) {
+            core.mark_complete();
+        }
         let kind = ReplicaMessageKind::Ack { through };
         core.send(primary, core.max_epoch, self.round, kind, Bytes::new());
     }

@@ -39,6 +39,7 @@ impl ReplicaFollower {
             return;
         }
         core.blank = true;
+        core.has_diverged |= core.is_accepted();
         core.last_import_id += 1;
         let id = core.last_import_id;
         self.import = Some(ReplicaImport { origin, base, id, number: 0, pending_request: None });

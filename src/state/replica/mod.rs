@@ -28,6 +28,8 @@
 //!   The replica stops responding, but deletes its data only if the entry is still current after a
 //!   Raft read barrier. A primary that skips a revision requires a new acknowledgement before it
 //!   admits a target.
+//! - A replica that has lost the end of its log, or has just been imported, is *suspect*. It follows
+//!   a primary, but does not complete a takeover; see `doubt`.
 //! - A primary that has proposed a handover serves nothing until it knows the outcome.
 //! - Raft must reject its leader's `Promote` while the primary has a live session. Otherwise two
 //!   nodes could serve at once.
@@ -43,6 +45,7 @@
 //! - Call [`ShardReplica::handle`] and [`ShardReplica::write`] any number of times before
 //!   [`ShardReplica::flush`] returns the effects, so that they share messages and an fsync. Perform
 //!   the effects in order. Asynchronous effects report their results as events.
+//! - After a flush, store the result of [`ShardReplica::take_new_doubt`].
 //! - A primary accepts operations while [`ShardReplica::serving_epoch`] returns an epoch. Before it
 //!   responds, even to a read, the caller must check that the epoch is unchanged *and* that the
 //!   node's session is live.
@@ -53,6 +56,7 @@
 //!   Duplicated, delayed and reordered messages are harmless.
 
 mod common;
+mod doubt;
 mod event;
 mod follower;
 mod handover;
@@ -77,8 +81,8 @@ use faasm_wire::shards::{ShardEntry, ShardId};
 
 use common::ReplicaCore;
 pub use event::{
-    OpenedLog, PreviousPrimary, ProposalOutcome, ReplicaEffect, ReplicaEvent, ReplicaRecord,
-    WriteResult, WriteTicket,
+    OpenedLog, PreviousPrimary, ProposalOutcome, ReplicaDoubt, ReplicaEffect, ReplicaEvent,
+    ReplicaRecord, ReplicaTrust, WriteResult, WriteTicket,
 };
 use follower::ReplicaFollower;
 use primary::ReplicaPrimary;
@@ -206,6 +210,41 @@ impl ShardReplica {
         self.core.failure.is_some() && (members <= 1 || tried)
     }
 
+    /// Whether this is an incomplete primary that has found no complete replica to hand over to.
+    pub fn lacks_complete_replica(&self, now: Instant) -> bool {
+        let ReplicaRoleState::Primary(primary) = &self.state else { return false };
+        self.core.is_incomplete() && primary.has_found_no_successor(&self.core, now)
+    }
+
+    /// Whether the replica has been shown to hold all committed records, and is in service.
+    pub fn is_known_complete(&self) -> bool {
+        self.core.known_complete && !self.core.is_incomplete() && self.core.failure.is_none()
+    }
+
+    /// Whether its values are incomplete.
+    pub fn is_blank(&self) -> bool {
+        self.core.blank
+    }
+
+    pub fn trust(&self) -> ReplicaTrust {
+        self.core.doubt.trust
+    }
+
+    /// Whether it has committed records that its primary lacks, and that a rebuild would lose.
+    pub fn has_diverged(&self) -> bool {
+        self.core.has_diverged
+    }
+
+    /// Whether a quorum of other replicas has committed records beyond the end of this log.
+    pub fn is_superseded(&self) -> bool {
+        self.core.committed_elsewhere > self.core.log.last().seq && !self.core.has_diverged
+    }
+
+    /// Returns what the store must remember for the next start, if that has changed.
+    pub fn take_new_doubt(&mut self) -> Option<ReplicaDoubt> {
+        std::mem::take(&mut self.core.has_new_doubt).then(|| self.core.doubt.clone())
+    }
+
     /// Appends a record and returns its sequence number. A later [`ReplicaEffect::CompleteWrite`]
     /// reports the result under `ticket`.
     pub fn write(&mut self, ticket: WriteTicket, body: Bytes) -> Result<u64, WriteError> {
@@ -315,6 +354,9 @@ impl ShardReplica {
         // A removal that has not been flushed no longer applies.
         self.core.effects.retain(|effect| *effect != ReplicaEffect::Discard);
         let previous_revision = self.core.table.as_ref().map_or(0, |table| table.revision);
+        if let Some(first) = table.as_ref().filter(|_| self.core.table.is_none()) {
+            self.core.record_witnesses(first);
+        }
         self.core.table = table;
         let Some(table) = &self.core.table else { return };
         let (me, shard_epoch, revision) = (self.core.me, table.epoch, table.revision);

@@ -310,7 +310,7 @@ impl ReplicaPrimary {
     /// Restarts the takeover if the disk has recovered and no other node was promoted. This needs a
     /// new epoch, because followers may hold records of the old one that this replica has lost.
     fn restart_if_recovered(&mut self, core: &mut ReplicaCore, now: Instant) {
-        if core.failure.is_some() || core.blank || !self.can_propose(now) {
+        if core.failure.is_some() || (core.blank && !core.is_accepted()) || !self.can_propose(now) {
             return;
         }
         let Some(attempt) = core.attempt.checked_add(1) else { return };

@@ -8,7 +8,7 @@ use faasm_types::id::NodeId;
 use faasm_wire::shards::{ShardChange, ShardStep};
 
 use super::common::ReplicaCore;
-use super::event::{ProposalOutcome, ReplicaEffect};
+use super::event::{ProposalOutcome, ReplicaEffect, ReplicaTrust};
 use super::handover::HandoverStage;
 use super::primary::{PrimaryStage, ReplicaPrimary};
 use super::progress::{CatchUpMode, FollowerProgress};
@@ -129,13 +129,15 @@ impl ReplicaPrimary {
         }
     }
 
-    /// Raft rejects a drop that breaks the quorum, so a replacement must be admitted first. A blank
-    /// primary must not drop what may be the only member with the data.
+    /// Raft rejects a drop that breaks the quorum, so a replacement must be admitted first. An
+    /// incomplete primary must not drop what may be the only member with the data.
     pub fn can_drop_member(&self, core: &ReplicaCore) -> bool {
-        let has_found_data =
-            matches!(&self.stage, PrimaryStage::Surveying(survey) if survey.has_found_data());
-        (!core.blank || has_found_data)
-            && core.table.as_ref().is_some_and(|table| table.in_sync.len() > table.quorum())
+        let Some(table) = &core.table else { return false };
+        let has_found_data = matches!(&self.stage,
+            PrimaryStage::Surveying(survey) if survey.has_found_data(&table.in_sync));
+        core.doubt.trust == ReplicaTrust::Trusted
+            && (!core.blank || has_found_data)
+            && table.in_sync.len() > table.quorum()
     }
 
     /// Proposes to drop a damaged or unresponsive member, or else to admit a replica that has

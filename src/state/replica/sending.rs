@@ -35,6 +35,10 @@ impl ReplicaPrimary {
     /// Restarts replication to a follower that has just started or has not heard from this primary.
     pub fn on_hello(&mut self, core: &mut ReplicaCore, now: Instant, from: NodeId) {
         if let PrimaryStage::Surveying(survey) = &mut self.stage {
+            // The node may have restarted with other data.
+            if core.is_incomplete() {
+                survey.logs.remove(&from);
+            }
             survey.probe_now(now);
             return self.send_probes(core, now);
         }

@@ -16,26 +16,28 @@ use faasm_wire::MalformedMessage;
 use faasm_wire::replicas::{LogPoint, ReplicaLogStatus, ReplicaMessageKind, ReplicaRecordHeader};
 use faasm_wire::shards::ShardStep;
 
-use super::TICK;
 use super::common::{MergeOutcome, ReplicaCore, split_records};
 use super::primary::{PrimaryStage, ReplicaPrimary};
 use super::progress::{RETRANSMIT_TIMEOUT, UNRESPONSIVE_TIMEOUT};
+use super::{ReplicaTrust, TICK};
 
 /// The members' responses so far.
 pub struct TailSurvey {
-    logs: BTreeMap<NodeId, ReplicaLogStatus>,
+    pub logs: BTreeMap<NodeId, ReplicaLogStatus>,
     next_probe: Instant,
-    started: Instant,
+    pub started: Instant,
+    /// When an incomplete primary last proposed a successor.
+    pub last_handover: Instant,
 }
 
 impl TailSurvey {
     pub fn new(now: Instant) -> Self {
-        Self { logs: BTreeMap::new(), next_probe: now, started: now }
+        Self { logs: BTreeMap::new(), next_probe: now, started: now, last_handover: now }
     }
 
-    /// Whether a member that is not blank has responded.
-    pub fn has_found_data(&self) -> bool {
-        self.logs.values().any(|status| !status.needs_diff)
+    /// Whether one of these members has responded and is not blank.
+    pub fn has_found_data(&self, members: &[NodeId]) -> bool {
+        members.iter().filter_map(|node| self.logs.get(node)).any(|status| !status.needs_diff)
     }
 
     /// Makes the next probe due immediately.
@@ -57,9 +59,18 @@ pub struct TailAdoption {
 }
 
 impl ReplicaPrimary {
-    fn other_members(core: &ReplicaCore) -> Vec<NodeId> {
+    pub fn other_members(core: &ReplicaCore) -> Vec<NodeId> {
         let members = core.table.iter().flat_map(|table| &table.in_sync);
         members.filter(|node| **node != core.me).copied().collect()
+    }
+
+    /// The other members. An incomplete primary also asks the targets outside the in-sync set.
+    fn surveyed_nodes(core: &ReplicaCore) -> Vec<NodeId> {
+        let mut nodes = Self::other_members(core);
+        if let Some(table) = core.table.as_ref().filter(|_| core.is_incomplete()) {
+            nodes.extend(table.targets.iter().filter(|node| !table.in_sync.contains(node)));
+        }
+        nodes
     }
 
     /// Probes the members that have not responded, if a probe is due.
@@ -70,13 +81,14 @@ impl ReplicaPrimary {
             return;
         }
         survey.next_probe = now + TICK;
-        let mut silent = Self::other_members(core);
+        let mut silent = Self::surveyed_nodes(core);
         silent.retain(|node| !survey.logs.contains_key(node));
         let timed_out = now >= survey.started + UNRESPONSIVE_TIMEOUT;
         for node in &silent {
             core.send(*node, epoch, round, ReplicaMessageKind::Probe, Bytes::new());
         }
-        if let (true, Some(node)) = (timed_out, silent.first().copied())
+        let silent_member = Self::other_members(core).into_iter().find(|it| silent.contains(it));
+        if let Some(node) = silent_member.filter(|_| timed_out)
             && self.can_drop_member(core)
         {
             self.propose(core, now, ShardStep::Drop { node });
@@ -92,7 +104,7 @@ impl ReplicaPrimary {
         status: ReplicaLogStatus,
     ) {
         let PrimaryStage::Surveying(survey) = &mut self.stage else { return };
-        if core.table.as_ref().is_some_and(|table| table.in_sync.contains(&from)) {
+        if Self::surveyed_nodes(core).contains(&from) {
             survey.logs.insert(from, status);
             self.try_finish_survey(core, now);
         }
@@ -102,6 +114,11 @@ impl ReplicaPrimary {
     pub fn try_finish_survey(&mut self, core: &mut ReplicaCore, now: Instant) {
         let PrimaryStage::Surveying(survey) = &self.stage else { return };
         let others = Self::other_members(core);
+        // A blank primary knows from the responses whether another member has any data.
+        let can_choose = core.blank && survey.has_found_data(&others);
+        if core.doubt.trust != ReplicaTrust::Trusted || (core.blank && !can_choose) {
+            return self.seek_complete_replica(core, now);
+        }
         let is_at_quorum = core.table.as_ref().is_some_and(|t| t.in_sync.len() <= t.quorum());
         let mut silent = others.iter().filter(|node| !survey.logs.contains_key(node));
         let is_target = |node| core.table.as_ref().is_some_and(|t| t.targets.contains(node));
@@ -128,7 +145,6 @@ impl ReplicaPrimary {
                 self.stage = PrimaryStage::Adopting(adoption);
                 self.retry_adoption(core, now);
             }
-            None if core.blank => {}
             _ => self.append_first_record(core, now),
         }
     }
@@ -199,7 +215,8 @@ impl ReplicaPrimary {
         }
     }
 
-    fn append_first_record(&mut self, core: &mut ReplicaCore, now: Instant) {
+    pub fn append_first_record(&mut self, core: &mut ReplicaCore, now: Instant) {
+        debug_assert!(!core.is_incomplete(), "an incomplete replica completed a takeover");
         let first = core.log.last().seq + 1;
         self.stage = PrimaryStage::Committing { first };
         // Track the followers first, so that the record is sent to them immediately.

@@ -1,5 +1,6 @@
 //! Tests of a replica's exact effects, and of its robustness against invalid messages.
 
+mod doubt;
 mod membership;
 
 use std::time::{Duration, Instant};

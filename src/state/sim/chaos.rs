@@ -122,13 +122,13 @@ fn damage(world: &mut StateSimWorld, node: NodeId) {
     }
     world.kill(node);
     let wipe = world.rng.random_bool(0.5);
-    let lost_records = world.rng.random_range(1..20);
+    let lost_records: usize = world.rng.random_range(1..20);
     let Some(damaged) = world.nodes.get_mut(&node) else { return };
     for (shard, store) in &mut damaged.stores {
         world.checks.damaged.insert((node, *shard));
         match wipe {
             true => *store = Default::default(),
-            false => store.lose_tail(lost_records),
+            false => store.lose_tail(lost_records, lost_records.is_multiple_of(2)),
         }
     }
 }

@@ -9,7 +9,7 @@ use faasm_wire::replicas::{LogPoint, ReplicaEpoch};
 use rand::Rng;
 use rand::rngs::StdRng;
 
-use crate::replica::{OpenedLog, ReplicaRecord};
+use crate::replica::{OpenedLog, ReplicaDoubt, ReplicaRecord, ReplicaTrust};
 
 /// An append, identified by its client and request number.
 pub type SimAppend = (u32, u32);
@@ -94,6 +94,7 @@ impl SimStoreState {
             last: self.last(),
             applied: self.applied.seq,
             blank: self.blank,
+            doubt: ReplicaDoubt::default(),
         }
     }
 }
@@ -104,6 +105,8 @@ pub struct SimStore {
     pub live: SimStoreState,
     /// The state that survives a crash.
     pub durable: SimStoreState,
+    /// Always durable.
+    pub doubt: ReplicaDoubt,
     writes: Vec<(u64, SimWrite)>,
     import: Option<(u64, LogPoint)>,
     /// The last record that was applied before a crash.
@@ -112,7 +115,7 @@ pub struct SimStore {
 
 impl SimStore {
     pub fn opened(&self) -> OpenedLog {
-        self.live.opened()
+        OpenedLog { doubt: self.doubt.clone(), ..self.live.opened() }
     }
 
     fn write(&mut self, op: u64, write: SimWrite) {
@@ -232,6 +235,7 @@ impl SimStore {
         self.live =
             SimStoreState { base, records: Vec::new(), values, applied: base, blank: false };
         self.durable = self.live.clone();
+        self.doubt.trust = ReplicaTrust::Suspect;
         self.writes.clear();
         None
     }
@@ -266,8 +270,11 @@ impl SimStore {
         }
     }
 
-    /// Drops records from the end of the log.
-    pub fn lose_tail(&mut self, records: usize) {
+    /// Drops records from the end of the log. After a power failure, the store may not detect that.
+    pub fn lose_tail(&mut self, records: usize, is_detected: bool) {
+        if is_detected {
+            self.doubt.trust = ReplicaTrust::Suspect;
+        }
         let left = self.durable.records.len().saturating_sub(records);
         self.durable.records.truncate(left);
         self.repair();

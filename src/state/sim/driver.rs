@@ -142,6 +142,11 @@ impl StateSimWorld {
         let incarnation = process.incarnation;
         let Some(replica) = process.replicas.get_mut(&shard) else { return Ok(()) };
         let effects = replica.flush(now);
+        if let Some(doubt) = replica.take_new_doubt()
+            && let Some(store) = self.store(id, shard)
+        {
+            store.doubt = doubt;
+        }
         let mut synced = None;
         for effect in effects {
             match effect {

@@ -9,6 +9,8 @@ use std::sync::atomic::Ordering;
 
 use faasm_wire::shards::ShardId;
 
+use super::error::io_fault;
+use super::load::remove_checkpoints_except;
 use super::log::LogStep;
 use super::shard::StoredShard;
 use super::{ShardStore, StoreError, checkpoint_file};
@@ -95,7 +97,7 @@ impl ShardStore {
         self.log.purge();
         self.log_size_after_checkpoint.store(self.log.size(), Ordering::Relaxed);
         // Space was freed, so measure it again.
-        self.free_space.lock().0 = None;
+        self.free_space.lock().measured_at = None;
         Ok((compacted, failed))
     }
 
@@ -129,7 +131,7 @@ impl ShardStore {
             let log_state = self.log_state(shard)?.lock();
             (log_state.metadata.checkpoint, log_state.metadata.blank, log_state.generation)
         };
-        if replica.damage.is_some() || blank {
+        if replica.fault.is_some() || blank {
             return Ok(None);
         }
         let stored = &mut *replica;
@@ -143,7 +145,12 @@ impl ShardStore {
         }
         let result = stored.files.flush().and_then(|()| {
             let written = write_file(stored, committed.map(|(number, len, _)| (number, len)));
-            written.map_err(|error| super::files::io_fault("failed to write a checkpoint", &error))
+            written.map_err(|error| {
+                io_fault(
+                    &format!("failed to write a checkpoint in {}", stored.files.dir().display()),
+                    &error,
+                )
+            })
         });
         let (number, len) = result.map_err(|fault| stored.record_fault(shard, &fault))?;
         let position = (number, len, stored.values.applied);
@@ -215,7 +222,7 @@ impl ShardStore {
             if self.log_state(checkpoint.shard)?.lock().generation != checkpoint.generation {
                 return Ok(());
             }
-            super::open::remove_checkpoints_except(&replica, Some(checkpoint.position.0));
+            remove_checkpoints_except(&replica, Some(checkpoint.position.0));
             replica.files.close(&checkpoint.obsolete_files)
         };
         // Removing a large file is slow, so the shard is not locked. The next start removes any
@@ -228,7 +235,13 @@ impl ShardStore {
 /// Appends to the committed checkpoint file, or writes the next one. Returns its number and length.
 fn write_file(stored: &mut StoredShard, committed: Option<(u64, u64)>) -> io::Result<(u64, u64)> {
     let next = committed.map_or(1, |(number, _)| number + 1);
-    let Some((number, len)) = committed.filter(|_| !stored.needs_full_checkpoint) else {
+    // Appending to a file that was removed or truncated would leave a gap of zeros.
+    let is_whole = |(number, len): &(u64, u64)| {
+        let file = std::fs::metadata(checkpoint_file::path(stored.files.dir(), *number));
+        file.is_ok_and(|file| file.len() >= *len)
+    };
+    let Some((number, len)) = committed.filter(|it| !stored.needs_full_checkpoint && is_whole(it))
+    else {
         return write_full(stored, next);
     };
     if stored.full_checkpoint.needs_rewrite(len, &stored.values) {
@@ -237,7 +250,7 @@ fn write_file(stored: &mut StoredShard, committed: Option<(u64, u64)>) -> io::Re
             // A nearly full disk may still take an append, which frees the deleted values.
             Err(error) => tracing::warn!(%error, "failed to rewrite a checkpoint file; will retry"),
         }
-        super::open::remove_checkpoints_except(stored, Some(number));
+        remove_checkpoints_except(stored, Some(number));
     }
     let len = checkpoint_file::write(stored.files.dir(), (number, len), &mut stored.values, false)?;
     Ok((number, len))

@@ -274,9 +274,9 @@ pub(super) fn read(
 ) -> Result<(ShardValues, FullCheckpointSize), ShardLoadError> {
     let (number, len) = at;
     let path = path(dir, number);
-    let file = File::open(&path).map_err(|error| ShardLoadError::Open(path.clone(), error))?;
-    let corrupt = |damage| ShardLoadError::Corrupt(path.clone(), damage);
-    if file.metadata().map_err(|error| corrupt(CheckpointDamage::Io(error)))?.len() < len {
+    let corrupt = |damage: CheckpointDamage| ShardLoadError::reading(path.clone(), damage);
+    let file = File::open(&path).map_err(|error| corrupt(error.into()))?;
+    if file.metadata().map_err(|error| corrupt(error.into()))?.len() < len {
         return Err(corrupt(CheckpointDamage::Truncated));
     }
     let mut reader = BufReader::with_capacity(1 << 18, file.take(len));
@@ -300,13 +300,11 @@ pub(super) fn read(
 
 /// The last applied record of any checkpoint file in `dir`, even one that was never committed. The
 /// log must have contained that record.
-pub fn newest_applied(dir: &Path) -> u64 {
+pub(super) fn newest_applied(dir: &Path) -> Result<u64, ShardLoadError> {
     let mut newest = 0;
-    for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
-        if entry.file_name().to_str().and_then(parse_number).is_none() {
-            continue;
-        }
-        let Ok(file) = File::open(entry.path()) else { continue };
+    for number in numbers(dir).map_err(|error| ShardLoadError::reading(dir.to_owned(), error))? {
+        let path = path(dir, number);
+        let file = File::open(&path).map_err(|error| ShardLoadError::reading(path, error))?;
         let mut reader = BufReader::with_capacity(1 << 18, file);
         while let Ok(Some(found)) = read_item(&mut reader) {
             if let CheckpointItem::Done(applied, ..) = found {
@@ -314,7 +312,64 @@ pub fn newest_applied(dir: &Path) -> u64 {
             }
         }
     }
-    newest
+    Ok(newest)
+}
+
+/// The numbers of the checkpoint files in `dir`, in ascending order.
+pub fn numbers(dir: &Path) -> std::io::Result<Vec<u64>> {
+    let mut numbers = Vec::new();
+    for entry in std::fs::read_dir(dir)? {
+        numbers.extend(entry?.file_name().to_str().and_then(parse_number));
+    }
+    numbers.sort_unstable();
+    Ok(numbers)
+}
+
+/// What remains of a checkpoint file that may be damaged.
+#[derive(Default)]
+pub(super) struct SalvagedCheckpoint {
+    pub values: ShardValues,
+    /// The number of damaged stretches before the last end marker.
+    pub gaps: usize,
+    /// Whether the file has an end marker.
+    pub is_complete: bool,
+}
+
+/// Loads every intact item of a checkpoint file, and skips the others.
+pub(super) fn salvage(mut bytes: &[u8]) -> SalvagedCheckpoint {
+    let mut found = SalvagedCheckpoint::default();
+    let mut last: Option<StateKey> = None;
+    let mut may_have_more_chunks = false;
+    let mut is_in_gap = false;
+    let mut gaps = 0;
+    while !bytes.is_empty() {
+        let mut rest = bytes;
+        let Ok(Some(item)) = read_item(&mut rest) else {
+            // A value without the rest of its chunk list would read as zeros.
+            if let Some(key) = last.take().filter(|_| may_have_more_chunks) {
+                found.values.put(&key, KeyEntry::default());
+            }
+            gaps += usize::from(!is_in_gap);
+            is_in_gap = true;
+            bytes = &bytes[1..];
+            continue;
+        };
+        bytes = rest;
+        is_in_gap = false;
+        may_have_more_chunks = matches!(&item,
+            CheckpointItem::Key(_, chunks) | CheckpointItem::MoreChunks(chunks)
+                if chunks.len() == MAX_ITEM_CHUNKS);
+        if matches!(item, CheckpointItem::Done(..)) {
+            found.is_complete = true;
+            found.gaps = gaps;
+        }
+        load_item(&mut found.values, &mut last, item, 0);
+    }
+    if let Some(key) = last.filter(|_| may_have_more_chunks) {
+        found.values.put(&key, KeyEntry::default());
+    }
+    found.values.rows.finish_loading();
+    found
 }
 
 fn read_item(reader: &mut impl Read) -> Result<Option<CheckpointItem>, CheckpointDamage> {

@@ -173,8 +173,11 @@ impl ShardStore {
                 let replica = self.lock_usable(shard)?;
                 export_sessions(&replica, after, reflected(&replica))
             }
-            DiffRequest::Rows(from) => export_rows(&*self.lock_usable(shard)?, from, &mut bytes)
-                .map_err(|fault| StoreError::from_fault(shard, &fault))?,
+            DiffRequest::Rows(from) => {
+                let mut replica = self.lock_usable(shard)?;
+                let part = export_rows(&replica, from, &mut bytes);
+                part.map_err(|fault| replica.record_fault(shard, &fault))?
+            }
         };
         Ok(frame(&part, &bytes))
     }

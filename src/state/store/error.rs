@@ -1,10 +1,15 @@
-//! The errors of the store.
+//! The errors of the store, and the one place that decides which of them are evidence of damage.
+//!
+//! Only a failed checksum, missing data, or a medium error on a read is such evidence. A lack of
+//! descriptors, permissions or space, and any unknown error, says nothing about the data, and
+//! usually affects all nodes at once.
 
-use std::io;
+use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 
 use faasm_wire::MalformedMessage;
 use faasm_wire::shards::ShardId;
+use rustix::io::Errno;
 
 use crate::values::ApplyFault;
 
@@ -17,7 +22,10 @@ pub enum StoreError {
     /// The replica is intact.
     #[error("the disk is full; free some space on the file system of the data directory")]
     Full,
-    /// Corruption or an I/O error. The replica must be wiped and rebuilt from another.
+    /// The replica is intact, and the operation can be retried.
+    #[error("{0}")]
+    Io(String),
+    /// The replica is damaged, and must be rebuilt from another.
     #[error("the replica of {shard} cannot be used: {reason}")]
     Replica { shard: ShardId, reason: String },
     /// The request is invalid in the current state, and had no effect.
@@ -29,18 +37,47 @@ impl StoreError {
     pub(super) fn from_fault(shard: ShardId, fault: &ApplyFault) -> Self {
         match fault {
             ApplyFault::Full => Self::Full,
-            fault => Self::Replica { shard, reason: fault.to_string() },
+            ApplyFault::Io(reason) => Self::Io(format!("cannot access {shard}: {reason}")),
+            ApplyFault::Damaged(reason) => Self::Replica { shard, reason: reason.clone() },
         }
+    }
+
+    /// Classifies an error that concerns no single replica.
+    pub(super) fn from_io(context: &str, error: &io::Error) -> Self {
+        if is_full(error) { Self::Full } else { Self::Io(format!("{context}: {error}")) }
+    }
+}
+
+fn is_full(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
+}
+
+/// Whether the device or the file system has reported that stored data is bad.
+pub(super) fn is_medium_error(error: &io::Error) -> bool {
+    matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::BADMSG | Errno::UCLEAN))
+}
+
+/// Classifies the error of anything but a read, and prefixes its message with `context`.
+pub(super) fn io_fault(context: &str, error: &io::Error) -> ApplyFault {
+    if is_full(error) { ApplyFault::Full } else { ApplyFault::Io(format!("{context}: {error}")) }
+}
+
+/// Classifies the error of a read, and prefixes its message with `context`.
+pub(super) fn read_fault(context: &str, error: &io::Error) -> ApplyFault {
+    if is_medium_error(error) {
+        ApplyFault::Damaged(format!("{context}: {error}"))
+    } else {
+        io_fault(context, error)
     }
 }
 
 /// Why a replica cannot be loaded from disk.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ShardLoadError {
-    #[error("failed to create {0}: {1}")]
-    Create(PathBuf, io::Error),
-    #[error("failed to open {0}: {1}")]
-    Open(PathBuf, io::Error),
+    #[error("failed to access {0}: {1}")]
+    Access(PathBuf, io::Error),
+    #[error("{0} is missing")]
+    Missing(PathBuf),
     #[error("{0} is corrupt: {1}")]
     Corrupt(PathBuf, CheckpointDamage),
     #[error(transparent)]
@@ -62,7 +99,7 @@ pub(super) enum ShardLoadError {
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CheckpointDamage {
     #[error(transparent)]
-    Io(#[from] io::Error),
+    Io(io::Error),
     #[error(transparent)]
     Malformed(#[from] MalformedMessage),
     #[error("the file is truncated")]
@@ -73,4 +110,92 @@ pub(super) enum CheckpointDamage {
     ItemTooLarge,
     #[error("checksum mismatch")]
     Checksum,
+}
+
+impl From<io::Error> for CheckpointDamage {
+    fn from(error: io::Error) -> Self {
+        if error.kind() == ErrorKind::UnexpectedEof { Self::Truncated } else { Self::Io(error) }
+    }
+}
+
+impl ShardLoadError {
+    /// Classifies an error in opening or reading a file that the replica needs.
+    pub fn reading(path: PathBuf, damage: impl Into<CheckpointDamage>) -> Self {
+        match damage.into() {
+            CheckpointDamage::Io(error) if error.kind() == ErrorKind::NotFound => {
+                Self::Missing(path)
+            }
+            CheckpointDamage::Io(error) if !is_medium_error(&error) => Self::Access(path, error),
+            damage => Self::Corrupt(path, damage),
+        }
+    }
+}
+
+/// Why a replica is out of service.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum ReplicaFault {
+    /// It must be rebuilt. Its files stay unchanged until a rebuild begins.
+    Damaged(String),
+    /// Like `Damaged`, but it recovers if this file or directory is put back before that.
+    Missing(PathBuf),
+    /// It is intact, but could not be loaded.
+    Inaccessible(String),
+}
+
+impl ReplicaFault {
+    /// Describes the damage, if there is any.
+    pub fn damage(&self) -> Option<String> {
+        match self {
+            Self::Damaged(reason) => Some(reason.clone()),
+            Self::Missing(path) => Some(format!("{} is missing", path.display())),
+            Self::Inaccessible(_) => None,
+        }
+    }
+
+    pub fn to_error(&self, shard: ShardId) -> StoreError {
+        match self {
+            Self::Inaccessible(reason) => {
+                StoreError::from_fault(shard, &ApplyFault::Io(reason.clone()))
+            }
+            Self::Damaged(_) | Self::Missing(_) => {
+                StoreError::Replica { shard, reason: self.damage().unwrap_or_default() }
+            }
+        }
+    }
+}
+
+impl From<ShardLoadError> for ReplicaFault {
+    fn from(error: ShardLoadError) -> Self {
+        match error {
+            ShardLoadError::Access(..) => Self::Inaccessible(error.to_string()),
+            ShardLoadError::Missing(path) => Self::Missing(path),
+            ShardLoadError::Corrupt(..)
+            | ShardLoadError::Metadata(_)
+            | ShardLoadError::NoLog
+            | ShardLoadError::NoMetadata
+            | ShardLoadError::MissingRecords(_)
+            | ShardLoadError::CheckpointMismatch
+            | ShardLoadError::CheckpointOutsideLog(..)
+            | ShardLoadError::LogTruncated(..) => Self::Damaged(error.to_string()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_medium_error_on_a_read_is_damage() {
+        let is_damage = |fault| matches!(fault, ApplyFault::Damaged(_));
+        let harmless =
+            [Errno::MFILE, Errno::NFILE, Errno::ACCESS, Errno::ROFS, Errno::FBIG, Errno::NOMEM];
+        for errno in harmless {
+            assert!(!is_damage(read_fault("read", &errno.into())), "{errno}");
+            let load = ShardLoadError::reading(PathBuf::new(), io::Error::from(errno));
+            assert_eq!(ReplicaFault::from(load).damage(), None, "{errno}");
+        }
+        assert!(is_damage(read_fault("read", &Errno::IO.into())));
+        assert!(!is_damage(io_fault("write", &Errno::IO.into())));
+    }
 }

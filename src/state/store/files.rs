@@ -1,20 +1,20 @@
 //! The files of a shard's values, and the store of overwritten chunks that readers still need.
 
-use std::collections::HashMap;
 use std::fs::{File, OpenOptions};
 use std::io::ErrorKind;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use faasm_wire::shards::ShardId;
 use faasm_wire::state::CHUNK;
 use parking_lot::Mutex;
 
+use super::error::{io_fault, read_fault};
+use super::open_files::OpenValueFiles;
 use super::write_back::WriteBackBuffer;
 use crate::values::{ApplyFault, FileId, ShardFileSystem};
 
-/// The most open files per shard.
-const MAX_OPEN_FILES: usize = 16;
 /// The most chunks retained for readers: 1 GiB.
 const MAX_RETAINED_CHUNKS: u64 = (1 << 30) / CHUNK;
 
@@ -76,26 +76,24 @@ impl ReplacedChunks {
 }
 
 #[derive(Debug)]
-struct OpenFile {
-    file: Arc<File>,
-    /// Whether it was used since the last [`ShardFiles::close_idle`].
-    used: bool,
-}
-
-#[derive(Debug)]
 pub struct ShardFiles {
+    shard: ShardId,
     dir: PathBuf,
     retained: Arc<ReplacedChunks>,
-    open: Mutex<HashMap<FileId, OpenFile>>,
+    open: Arc<OpenValueFiles>,
     write_back: Mutex<WriteBackBuffer>,
     /// Files to remove after the next checkpoint.
     pub obsolete: Vec<FileId>,
 }
 
 impl ShardFiles {
-    pub fn new(dir: PathBuf, retained: Arc<ReplacedChunks>) -> Self {
-        let (open, write_back) = (Mutex::default(), Mutex::default());
-        Self { dir, retained, open, write_back, obsolete: Vec::new() }
+    pub fn new(
+        shard: ShardId,
+        dir: PathBuf,
+        retained: Arc<ReplacedChunks>,
+        open: Arc<OpenValueFiles>,
+    ) -> Self {
+        Self { shard, dir, retained, open, write_back: Mutex::default(), obsolete: Vec::new() }
     }
 
     pub fn dir(&self) -> &Path {
@@ -106,44 +104,39 @@ impl ShardFiles {
         self.dir.join(file_name(file))
     }
 
+    /// Opens a file for reading and writing. Returns `None` if it does not exist and `create` is
+    /// not set.
     fn open_file(&self, file: FileId, create: bool) -> Result<Option<Arc<File>>, ApplyFault> {
-        let mut open = self.open.lock();
-        if let Some(open) = open.get_mut(&file) {
-            open.used = true;
-            return Ok(Some(Arc::clone(&open.file)));
-        }
-        let path = self.path(file);
-        let mut options = OpenOptions::new();
-        options.read(true).write(true).create(create).truncate(false);
-        let opened = options.open(&path).or_else(|error| {
-            // The process may be out of descriptors, so close this shard's files and retry.
-            if is_not_found(&error) {
-                return Err(error);
-            }
-            open.clear();
-            options.open(&path)
-        });
-        let opened = match opened {
-            Ok(file) => Arc::new(file),
-            Err(error) if is_not_found(&error) && !create => return Ok(None),
-            Err(error) => return Err(file_fault("open", file, &error)),
+        let open = || {
+            let mut options = OpenOptions::new();
+            options.read(true).write(true).create(create).truncate(false).open(self.path(file))
         };
-        if open.len() >= MAX_OPEN_FILES
-            && let Some(first) = open.keys().next().copied()
-        {
-            open.remove(&first);
+        match self.open.get_or_open(self.shard, file, open) {
+            Ok(file) => Ok(Some(file)),
+            // A directory that was renamed or unmounted says nothing about its files.
+            Err(error) if is_not_found(&error) && !create && self.dir.is_dir() => Ok(None),
+            Err(error) => Err(io_fault(&self.failed_to("open", file), &error)),
         }
-        open.insert(file, OpenFile { file: Arc::clone(&opened), used: true });
-        Ok(Some(opened))
+    }
+
+    /// Like [`Self::open_file`], but also succeeds for a file that cannot be written.
+    fn open_for_reading(&self, file: FileId) -> Result<Option<Arc<File>>, ApplyFault> {
+        self.open_file(file, false).or_else(|fault| {
+            File::open(self.path(file)).map(|file| Some(Arc::new(file))).map_err(|_| fault)
+        })
+    }
+
+    fn failed_to(&self, operation: &str, file: FileId) -> String {
+        format!("failed to {operation} {}", self.path(file).display())
     }
 
     /// Flushes a file and returns it, so that it can be read without the shard's lock. Returns
     /// `None` if it does not exist or cannot be flushed.
     pub fn reader(&self, file: FileId) -> Result<Option<Arc<File>>, ApplyFault> {
         match self.flush_one(file) {
+            Ok(()) => self.open_for_reading(file),
             // The file alone is stale, so it must be read through the write-back buffer.
-            Err(ApplyFault::Full) => Ok(None),
-            flushed => flushed.and_then(|()| self.open_file(file, false)),
+            Err(_) => Ok(None),
         }
     }
 
@@ -160,12 +153,8 @@ impl ShardFiles {
 
     fn write_through(&self, file: FileId, off: u64, bytes: &[u8]) -> Result<(), ApplyFault> {
         let Some(open) = self.open_file(file, true)? else { return Ok(()) };
-        open.write_all_at(bytes, off).map_err(|error| file_fault("write", file, &error))
-    }
-
-    /// Closes the files that were unused since the last call.
-    pub fn close_idle(&self) {
-        self.open.lock().retain(|_, open| std::mem::take(&mut open.used));
+        let written = open.write_all_at(bytes, off);
+        written.map_err(|error| io_fault(&self.failed_to("write", file), &error))
     }
 
     pub fn retained(&self) -> &Arc<ReplacedChunks> {
@@ -174,10 +163,10 @@ impl ShardFiles {
 
     /// Closes obsolete files, discards their buffered writes, and returns their paths.
     pub fn close(&self, files: &[FileId]) -> Vec<PathBuf> {
-        let (mut write_back, mut open) = (self.write_back.lock(), self.open.lock());
+        let mut write_back = self.write_back.lock();
         let close = |file: &FileId| {
             write_back.discard(*file);
-            open.remove(file);
+            self.open.close(self.shard, *file);
             self.path(*file)
         };
         files.iter().map(close).collect()
@@ -188,27 +177,38 @@ impl ShardFiles {
         self.close(files).iter().for_each(|path| drop(std::fs::remove_file(path)));
     }
 
-    /// Discards buffered writes and scheduled removals.
+    /// Closes all files, and discards buffered writes and scheduled removals.
     pub fn discard_pending(&mut self) {
+        self.open.close_shard(self.shard);
         self.write_back.lock().clear();
         self.obsolete.clear();
     }
+}
 
-    /// Removes all files, including checkpoints.
-    pub fn wipe(&mut self) -> std::io::Result<()> {
-        self.open.lock().clear();
-        self.discard_pending();
-        match std::fs::remove_dir_all(&self.dir) {
-            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
-        std::fs::create_dir_all(&self.dir)
+/// The files in a shard's directory, without its checkpoints.
+pub fn list_files(dir: &Path) -> std::io::Result<Vec<FileId>> {
+    let mut files = Vec::new();
+    for entry in std::fs::read_dir(dir)? {
+        files.extend(entry?.file_name().to_str().and_then(parse_file_name));
     }
+    Ok(files)
+}
 
-    pub fn list(&self) -> std::io::Result<Vec<FileId>> {
-        let entries = std::fs::read_dir(&self.dir)?;
-        let names = entries.filter_map(|entry| parse_file_name(entry.ok()?.file_name().to_str()?));
-        Ok(names.collect())
+/// Whether a directory exists and has an entry.
+pub fn has_entries(dir: &Path) -> std::io::Result<bool> {
+    match std::fs::read_dir(dir) {
+        Ok(mut entries) => Ok(entries.next().transpose()?.is_some()),
+        Err(error) if is_not_found(&error) => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+/// Creates a directory unless it exists. It does not create a missing parent, which may only have
+/// been moved.
+pub fn ensure_dir(dir: &Path) -> std::io::Result<()> {
+    match std::fs::create_dir(dir) {
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
+        created => created,
     }
 }
 
@@ -233,35 +233,39 @@ impl ShardFileSystem for ShardFiles {
         let mut write_back = self.write_back.lock();
         let covered = write_back.covers(file, off, into.len());
         if !covered {
-            let open = self.open_file(file, false)?;
+            let open = self.open_for_reading(file)?;
             read_at(open.as_deref(), off, into)
-                .map_err(|error| file_fault("read", file, &error))?;
+                .map_err(|error| read_fault(&self.failed_to("read", file), &error))?;
         }
         write_back.overlay(file, off, into);
         if covered || !matches!(file, FileId::Value(_)) {
             return Ok(());
         }
         let put = |file, off, bytes: &[u8]| self.write_through(file, off, bytes);
-        match write_back.cache_read(file, (off, into), &put) {
-            // Caching is optional.
-            Err(ApplyFault::Full) => Ok(()),
-            result => result,
-        }
+        // Caching is optional, and data that it fails to evict stays buffered.
+        let _optional = write_back.cache_read(file, (off, into), &put);
+        Ok(())
     }
 
     fn write(&self, file: FileId, off: u64, bytes: &[u8]) -> Result<(), ApplyFault> {
+        let mut write_back = self.write_back.lock();
+        if !write_back.contains(file) {
+            // Take the inode now, while admission control knows that there is one. If that fails,
+            // the flush tries again and reports the error.
+            let _retried = self.open_file(file, true);
+        }
         let put = |file, off, bytes: &[u8]| self.write_through(file, off, bytes);
-        self.write_back.lock().write(file, (off, bytes), &put)
+        write_back.write(file, (off, bytes), &put)
     }
 
     fn truncate(&self, file: FileId, len: u64) -> Result<(), ApplyFault> {
         self.flush_one(file)?;
         let Some(open) = self.open_file(file, false)? else { return Ok(()) };
-        let current_len = open.metadata().map_err(|error| file_fault("stat", file, &error))?.len();
-        if current_len <= len {
+        let failed = |error| io_fault(&self.failed_to("truncate", file), &error);
+        if open.metadata().map_err(failed)?.len() <= len {
             return Ok(());
         }
-        open.set_len(len).map_err(|error| file_fault("truncate", file, &error))
+        open.set_len(len).map_err(failed)
     }
 
     fn hard_link(&mut self, file: FileId, name: FileId) -> Result<bool, ApplyFault> {
@@ -280,8 +284,7 @@ impl ShardFileSystem for ShardFiles {
     }
 
     fn is_same_file(&self, one: FileId, other: FileId) -> bool {
-        let inode = |file| std::fs::metadata(self.path(file)).map(|found| found.ino()).ok();
-        inode(one).is_some() && inode(one) == inode(other)
+        is_same_inode(&self.path(one), &self.path(other))
     }
 
     fn schedule_removal(&mut self, file: FileId) {
@@ -293,11 +296,16 @@ impl ShardFileSystem for ShardFiles {
     }
 }
 
-fn is_not_found(error: &std::io::Error) -> bool {
+pub fn is_same_inode(one: &Path, other: &Path) -> bool {
+    let inode = |path| std::fs::metadata(path).map(|found| found.ino()).ok();
+    inode(one).is_some() && inode(one) == inode(other)
+}
+
+pub fn is_not_found(error: &std::io::Error) -> bool {
     error.kind() == ErrorKind::NotFound
 }
 
-fn file_name(file: FileId) -> String {
+pub fn file_name(file: FileId) -> String {
     match file {
         FileId::Value(seq) => format!("v{seq:016x}"),
         FileId::Bounds(seq) => format!("b{seq:016x}"),
@@ -317,17 +325,5 @@ fn parse_file_name(name: &str) -> Option<FileId> {
         'p' => Some(FileId::Packed(seq)),
         'r' => Some(FileId::Rows(seq)),
         _ => None,
-    }
-}
-
-fn file_fault(operation: &str, file: FileId, error: &std::io::Error) -> ApplyFault {
-    io_fault(&format!("failed to {operation} file {}", file_name(file)), error)
-}
-
-/// Classifies an I/O error, and prefixes its message with `context`.
-pub fn io_fault(context: &str, error: &std::io::Error) -> ApplyFault {
-    match error.kind() {
-        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => ApplyFault::Full,
-        _ => ApplyFault::Io(format!("{context}: {error}")),
     }
 }

@@ -1,6 +1,8 @@
 //! The importing side of a diff, which rebuilds a replica.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::fs::File;
+use std::path::PathBuf;
 
 use bytes::Bytes;
 use faasm_wire::shards::{ShardId, StateKey};
@@ -12,8 +14,11 @@ use super::diff::{
     DiffPageRange, DiffPart, DiffRequest, DiffRow, MAX_PAGES, bound_pages, frame, page_offset,
     unframe,
 };
-use super::files::io_fault;
+use super::error::io_fault;
+use super::files::{file_name, list_files, read_at};
+use super::load::remove_unused_files;
 use super::log::{RecordPoint, ShardLogMetadata};
+use super::removal::OldReplica;
 use super::shard::StoredShard;
 use super::{ShardStore, StoreError};
 use crate::values::{
@@ -24,6 +29,9 @@ use crate::values::{
 #[derive(Debug, Default)]
 pub struct StoreImport {
     base: RecordPoint,
+    /// The quarantined directories of the shard. Their intact chunks are copied instead of fetched,
+    /// so replicas that are damaged in different values can still rebuild each other.
+    quarantined: Vec<PathBuf>,
     /// The values that are complete so far.
     values: ShardValues,
     /// The last key listed.
@@ -51,23 +59,17 @@ impl ShardStore {
     /// [`export`](Self::export). The replica is blank, with an empty log, until the import
     /// finishes.
     pub fn import_begin(&self, shard: ShardId, base: RecordPoint) -> Result<Bytes, StoreError> {
+        self.prepare_imports(&[(shard, OldReplica::Outdated)])?;
+        let quarantined = self.quarantined_directories(shard)?;
         let mut replica = self.shard(shard)?.lock();
-        self.mark_blank(&[shard])?;
-        let failed = |context: &str, error: std::io::Error| {
-            StoreError::from_fault(shard, &io_fault(context, &error))
-        };
-        let created = std::fs::create_dir_all(replica.files.dir());
-        created.map_err(|error| failed("failed to create the shard's directory", error))?;
-        // Older checkpoints refer to records that are no longer in the log.
-        super::open::remove_checkpoints_except(&replica, None);
         // A staging file may be a hard link to a value's file, so it must not be reused.
-        let listed = replica.files.list();
-        let mut staged =
-            listed.map_err(|error| failed("failed to list the shard's files", error))?;
+        let mut staged = list_files(replica.files.dir())
+            .map_err(|error| StoreError::from_io("failed to list a shard's files", &error))?;
         staged.retain(|id| matches!(id, FileId::Stage(_) | FileId::Packed(_) | FileId::Rows(_)));
         replica.files.remove(&staged);
         replica.reset();
-        replica.import = Some(StoreImport { base, has_more_keys: true, ..StoreImport::default() });
+        replica.import =
+            Some(StoreImport { base, quarantined, has_more_keys: true, ..StoreImport::default() });
         Ok(frame(&DiffRequest::Staged(None), &[]))
     }
 
@@ -113,23 +115,25 @@ impl ShardStore {
         // Hold the locks until the log marks the replicas as complete, so that a concurrent restart
         // of an import is not overwritten.
         let mut replicas = self.lock_shards(shards)?;
-        let mut logs = Vec::new();
-        for (shard, replica) in &mut replicas {
-            let Some(import) = replica.import.take_if(|import| import.checkpoint_len.is_some())
-            else {
-                continue;
-            };
-            let len = import.checkpoint_len.expect("only imports with a checkpoint are taken");
-            replica.full_checkpoint = FullCheckpointSize::new(len, &replica.values);
-            let checkpoint = Some((1, len, import.base.1));
-            let metadata =
-                ShardLogMetadata { base: import.base, checkpoint, ..ShardLogMetadata::default() };
-            logs.push((*shard, Some(metadata)));
-            replica.values = import.values;
-            replica.values.rows.finish_loading();
-            super::open::remove_unused_files(replica, Some(1), true);
-        }
+        let metadata = |replica: &StoredShard| {
+            let import = replica.import.as_ref()?;
+            let checkpoint = Some((1, import.checkpoint_len?, import.base.1));
+            Some(ShardLogMetadata { base: import.base, checkpoint, ..ShardLogMetadata::default() })
+        };
+        replicas.retain(|(_, replica)| metadata(replica).is_some());
+        let logs: Vec<_> = replicas.iter().map(|(id, replica)| (*id, metadata(replica))).collect();
+        // The records after the base may have been acknowledged in this replica's name.
+        self.doubts.suspect(logs.iter().map(|(shard, _)| *shard));
+        self.doubts.save()?;
         self.reset_logs(&logs)?;
+        for (_, replica) in &mut replicas {
+            let import = replica.import.take().expect("only replicas with an import are retained");
+            let len = import.checkpoint_len.expect("only imports with a checkpoint are retained");
+            replica.values = import.values;
+            replica.full_checkpoint = FullCheckpointSize::new(len, &replica.values);
+            replica.values.rows.finish_loading();
+            remove_unused_files(replica, Some(1), true);
+        }
         Ok(failed)
     }
 }
@@ -332,10 +336,11 @@ impl StoreImport {
                 }
             }
         };
-        let mut page = [0; CHUNK as usize];
+        // A file that cannot be opened only means that its chunks are fetched.
+        let open = |dir: &PathBuf| File::open(dir.join(file_name(file))).ok();
+        let quarantined: Vec<File> = self.quarantined.iter().filter_map(open).collect();
         for (at, _, hash) in chunks {
-            files.read(file, imported_offset(*at)?, &mut page)?;
-            if chunk_hash(&page) != *hash {
+            if !reuse_chunk(files, (file, imported_offset(*at)?), *hash, &quarantined)? {
                 request_pages(None, *at, 1);
             }
         }
@@ -404,6 +409,28 @@ impl StoreImport {
             }
         }
     }
+}
+
+/// Whether this node has the chunk with this hash. Copies it into place if it is quarantined.
+fn reuse_chunk(
+    files: &dyn ShardFileSystem,
+    (file, off): (FileId, u64),
+    hash: u128,
+    quarantined: &[File],
+) -> Result<bool, ApplyFault> {
+    let mut page = [0; CHUNK as usize];
+    match files.read(file, off, &mut page) {
+        Ok(()) if chunk_hash(&page) == hash => return Ok(true),
+        // Overwriting a chunk also repairs one that cannot be read.
+        Ok(()) | Err(ApplyFault::Damaged(_)) => {}
+        Err(fault) => return Err(fault),
+    }
+    for old in quarantined {
+        if read_at(Some(old), off, &mut page).is_ok() && chunk_hash(&page) == hash {
+            return files.write(file, off, &page).map(|()| true);
+        }
+    }
+    Ok(false)
 }
 
 /// Trims a page range of a bounds file to the file's length `end`, and verifies it.

@@ -53,7 +53,7 @@ impl ShardStore {
 /// Returns the value, unless its file may contain chunks of another version.
 fn consistent_value<'a>(replica: &'a StoredShard, key: &StateKey) -> Option<&'a StoredValue> {
     let values = &replica.values;
-    let is_consistent = replica.damage.is_none()
+    let is_consistent = replica.fault.is_none()
         && replica.import.is_none()
         && values.applied >= values.replay_through;
     values.keys.get(key)?.value.as_ref().filter(|_| is_consistent && values.partial_seq().is_none())

@@ -7,7 +7,6 @@
 //! log](faasm_consensus::durability_marker). A log that ends before that commit has lost acknowledged
 //! writes.
 
-use std::io::ErrorKind;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,20 +14,22 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use faasm_consensus::durability_marker::{DurabilityMarker, DurabilityMarkerFile};
 use faasm_wire::MalformedMessage;
-use faasm_wire::shards::ShardId;
+use faasm_wire::shards::{SHARDS, ShardId};
 use parking_lot::Mutex;
 use raft::eraftpb::Entry;
-use raft_engine::{Command, Config, LogBatch, MessageExt, ReadableSize};
+use raft_engine::{Command, Config, LogBatch, MessageExt, ReadableSize, RecoveryMode};
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::StoreError;
-use super::log_files::{self, LogEngine};
+use super::error::is_medium_error;
+use super::log_files::{self, LogEngine, TailHandler};
 
 /// The size at which the engine starts a new file.
 const FILE_SIZE: ReadableSize = ReadableSize::mb(16);
 /// Above this total size, the engine rewrites the live entries of old files and removes those
 /// files.
 const PURGE_SIZE: ReadableSize = ReadableSize::mb(64);
+const RECOVERY_THREADS: usize = 2;
 /// The most records returned by one read.
 const MAX_READ_RECORDS: u64 = 4_096;
 
@@ -71,6 +72,21 @@ pub struct ShardLogMetadata {
     pub blank: bool,
 }
 
+impl ShardLogMetadata {
+    /// The metadata of a replica that must be rebuilt.
+    pub const BLANK: Self =
+        Self { base: (0, 0), epoch_starts: Vec::new(), end: None, checkpoint: None, blank: true };
+}
+
+#[derive(Clone, Default)]
+pub struct LogOptions {
+    pub on_tail: Option<TailHandler>,
+    /// Whether an empty log replaces one that was lost. All its replicas then start blank.
+    pub replaces_lost: bool,
+    /// Whether to continue after damage in any file, which can leave gaps.
+    pub skips_damage: bool,
+}
+
 struct EngineEntries;
 
 impl MessageExt for EngineEntries {
@@ -106,19 +122,25 @@ pub struct ShardLog {
 
 impl ShardLog {
     /// Opens or creates the log.
-    pub fn open(dir: &Path) -> Result<Self, raft_engine::Error> {
+    pub fn open(dir: &Path, options: &LogOptions) -> Result<Self, raft_engine::Error> {
         let config = Config {
             dir: dir.to_string_lossy().into_owned(),
             target_file_size: FILE_SIZE,
             purge_threshold: PURGE_SIZE,
-            recovery_threads: 2,
+            recovery_threads: RECOVERY_THREADS,
+            recovery_mode: if options.skips_damage {
+                RecoveryMode::TolerateAnyCorruption
+            } else {
+                RecoveryMode::TolerateTailCorruption
+            },
             // Records are mostly bytes of values, which compress badly.
             batch_compression_threshold: ReadableSize(0),
             ..Config::default()
         };
-        let opened = catch_unwind(AssertUnwindSafe(|| log_files::open(config)));
-        let engine =
-            opened.map_err(|_| raft_engine::Error::Corruption(ENGINE_PANICKED.into()))??;
+        let open = || log_files::open(config, options.on_tail.clone());
+        let engine = catch_unwind(AssertUnwindSafe(open)).map_err(|_| cause_of_panic(dir))??;
+        let (file, confirmed) = DurabilityMarkerFile::open(&dir.with_file_name(CONFIRMED_FILE))?;
+        let confirmed = confirmed.map_or(0, |confirmed| confirmed.writes);
         match engine.get(NODE_REGION, KEY_FORMAT) {
             Some(format) if format == [FORMAT] => {}
             Some(other) => {
@@ -130,6 +152,14 @@ impl ShardLog {
             None => {
                 let mut batch = LogBatch::default();
                 batch.put(NODE_REGION, KEY_FORMAT.to_vec(), vec![FORMAT])?;
+                if options.replaces_lost && engine.raft_groups().is_empty() {
+                    // This is not counted as a commit, so the lost log can still be put back.
+                    let number = confirmed.to_be_bytes().to_vec();
+                    batch.put(NODE_REGION, KEY_COMMITS.to_vec(), number)?;
+                    for shard in (0..SHARDS).map(ShardId) {
+                        add_step(&mut batch, &LogStep::Metadata(shard, &ShardLogMetadata::BLANK))?;
+                    }
+                }
                 engine.write(&mut batch, true)?;
             }
         }
@@ -140,8 +170,6 @@ impl ShardLog {
                 return Err(raft_engine::Error::Corruption("invalid commit number".into()));
             }
         };
-        let (file, confirmed) = DurabilityMarkerFile::open(&dir.with_file_name(CONFIRMED_FILE))?;
-        let confirmed = confirmed.map_or(0, |confirmed| confirmed.writes);
         Ok(Self {
             engine,
             failed: AtomicBool::new(false),
@@ -186,8 +214,12 @@ impl ShardLog {
                 *self.batch.lock() = batch;
                 return Ok(());
             }
-            // The engine has rolled back the partial write.
-            Ok(Err(error)) if is_full(&error) => return Err(StoreError::Full),
+            // In these cases, the engine has rolled back the partial write. It returns the first
+            // only for a full disk, after trying a new file.
+            Ok(Err(raft_engine::Error::TryAgain(_))) => return Err(StoreError::Full),
+            Ok(Err(raft_engine::Error::Io(error))) if !is_medium_error(&error) => {
+                return Err(StoreError::from_io("failed to write the state log", &error));
+            }
             Ok(Err(error)) => error.to_string(),
             Err(_) => ENGINE_PANICKED.into(),
         };
@@ -245,6 +277,9 @@ impl ShardLog {
                     |it: Entry| ShardRecord { epoch: it.term, seq: it.index, body: it.data };
                 return Ok(entries.into_iter().map(record).collect());
             }
+            Ok(Err(raft_engine::Error::Io(error))) if !is_medium_error(&error) => {
+                return Err(StoreError::from_io("failed to read the state log", &error));
+            }
             Ok(Err(error)) => format!("failed to read the log: {error}"),
             Err(_) => format!("failed to read the log: {ENGINE_PANICKED}"),
         };
@@ -271,14 +306,18 @@ impl ShardLog {
     }
 }
 
-fn is_full(error: &raft_engine::Error) -> bool {
-    match error {
-        // The engine returns this only for a full disk, after trying a new file.
-        raft_engine::Error::TryAgain(_) => true,
-        raft_engine::Error::Io(error) => {
-            matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
-        }
-        _ => false,
+/// The engine panics on some kinds of corruption, but also if it cannot start its threads or open
+/// its directory. Only a panic that has neither cause is evidence.
+fn cause_of_panic(dir: &Path) -> raft_engine::Error {
+    let start = |_| std::thread::Builder::new().spawn(|| {});
+    let threads: std::io::Result<Vec<_>> = (0..=RECOVERY_THREADS).map(start).collect();
+    let files = std::fs::read_dir(dir).and_then(|entries| {
+        let paths = entries.map(|entry| Ok(entry?.path())).chain([Ok(dir.to_owned())]);
+        paths.map(|path| path.and_then(std::fs::File::open)).collect::<std::io::Result<Vec<_>>>()
+    });
+    match threads.and(files) {
+        Ok(_) => raft_engine::Error::Corruption(ENGINE_PANICKED.into()),
+        Err(error) => raft_engine::Error::Other(error.into()),
     }
 }
 

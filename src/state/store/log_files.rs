@@ -29,10 +29,15 @@ type DefaultLogWriter = <DefaultFileSystem as FileSystem>::Writer;
 
 pub type LogEngine = Engine<LogFiles>;
 
+/// Receives a file and an offset before recovery cuts off a tail that is not all zeros. If it
+/// fails, the file stays unchanged and the log is not opened.
+pub type TailHandler = Arc<dyn Fn(&Path, u64) -> io::Result<()> + Send + Sync>;
+
 /// Opens or creates a log, with file recycling disabled.
-pub fn open(config: Config) -> raft_engine::Result<LogEngine> {
+pub fn open(config: Config, on_tail: Option<TailHandler>) -> raft_engine::Result<LogEngine> {
     let config = Config { enable_log_recycle: false, ..config };
-    let open = || Engine::open_with_file_system(config.clone(), Arc::new(LogFiles));
+    let files = Arc::new(LogFiles { on_tail });
+    let open = || Engine::open_with_file_system(config.clone(), files.clone());
     let dir = Path::new(&config.dir);
     // This comes first, because recovery also empties a last file whose header is corrupt.
     let abandoned = if dir.exists() { abandoned_files(dir)? } else { Vec::new() };
@@ -71,7 +76,7 @@ fn abandoned_files(dir: &Path) -> io::Result<Vec<PathBuf>> {
     for queue in ["raftlog", "rewrite"] {
         let files = paths.iter().filter(|path| path.extension().is_some_and(|it| it == queue));
         if let [.., _, last] = files.collect::<Vec<_>>()[..]
-            && has_only_zeros(last)?
+            && has_only_zeros(last, 0)?
         {
             abandoned.push(last.clone());
         }
@@ -79,16 +84,22 @@ fn abandoned_files(dir: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(abandoned)
 }
 
-fn has_only_zeros(path: &Path) -> io::Result<bool> {
-    let mut bytes = BufReader::new(File::open(path)?).bytes();
+fn has_only_zeros(path: &Path, from: u64) -> io::Result<bool> {
+    let mut file = File::open(path)?;
+    file.seek(SeekFrom::Start(from))?;
+    let mut bytes = BufReader::new(file).bytes();
     Ok(bytes.find(|byte| !matches!(byte, Ok(0))).transpose()?.is_none())
 }
 
-pub struct LogFiles;
+#[derive(Default)]
+pub struct LogFiles {
+    on_tail: Option<TailHandler>,
+}
 
 pub struct LogFile {
     inner: Arc<DefaultLogHandle>,
     path: PathBuf,
+    on_tail: Option<TailHandler>,
 }
 
 pub struct LogWriter {
@@ -102,7 +113,13 @@ pub struct LogWriter {
 }
 
 impl Handle for LogFile {
+    /// Only recovery truncates through a handle.
     fn truncate(&self, offset: usize) -> io::Result<()> {
+        if let Some(on_tail) = &self.on_tail
+            && !has_only_zeros(&self.path, offset as u64)?
+        {
+            on_tail(&self.path, offset as u64)?;
+        }
         self.inner.truncate(offset)
     }
 
@@ -122,12 +139,13 @@ impl FileSystem for LogFiles {
 
     fn create<P: AsRef<Path>>(&self, path: P) -> io::Result<LogFile> {
         let inner = Arc::new(DefaultFileSystem.create(&path)?);
-        Ok(LogFile { inner, path: path.as_ref().to_owned() })
+        Ok(LogFile { inner, path: path.as_ref().to_owned(), on_tail: None })
     }
 
     fn open<P: AsRef<Path>>(&self, path: P, permission: Permission) -> io::Result<LogFile> {
         let inner = Arc::new(DefaultFileSystem.open(&path, permission)?);
-        Ok(LogFile { inner, path: path.as_ref().to_owned() })
+        let on_tail = self.on_tail.clone().filter(|_| permission == Permission::ReadWrite);
+        Ok(LogFile { inner, path: path.as_ref().to_owned(), on_tail })
     }
 
     fn delete<P: AsRef<Path>>(&self, path: P) -> io::Result<()> {
@@ -233,7 +251,9 @@ mod tests {
     fn zero_filling_preserves_data_and_stays_within_the_allocation() {
         let dir = tempfile::tempdir().unwrap();
         let (path, mut random) = (dir.path().join("log"), StdRng::seed_from_u64(1));
-        let mut writer = LogFiles.new_writer(Arc::new(LogFiles.create(&path).unwrap())).unwrap();
+        let mut writer = LogFiles::default()
+            .new_writer(Arc::new(LogFiles::default().create(&path).unwrap()))
+            .unwrap();
         let (mut expected, mut allocated, mut fills) = (Vec::new(), 0, 0);
         for _ in 0..60 {
             let bytes = bytes(&mut random);
@@ -267,8 +287,8 @@ mod tests {
     fn a_large_write_evicts_synced_pages() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("log");
-        let file = Arc::new(LogFiles.create(&path).unwrap());
-        let mut writer = LogFiles.new_writer(file.clone()).unwrap();
+        let file = Arc::new(LogFiles::default().create(&path).unwrap());
+        let mut writer = LogFiles::default().new_writer(file.clone()).unwrap();
         for _ in 0..16 {
             writer.write_all(&ZEROS).unwrap();
             file.sync().unwrap();
@@ -294,12 +314,12 @@ mod tests {
         let file = |number: u64| dir.path().join(format!("{number:016}.raftlog"));
         let mut batch = LogBatch::default();
         batch.put(1, b"key".to_vec(), b"value".to_vec()).unwrap();
-        open(config.clone()).unwrap().write(&mut batch, true).unwrap();
+        open(config.clone(), None).unwrap().write(&mut batch, true).unwrap();
         let first = std::fs::read(file(1)).unwrap();
         std::fs::write(file(1), [&first[..], &ZEROS].concat()).unwrap();
         std::fs::write(file(2), second(&first)).unwrap();
         let check = |engine: LogEngine| assert_eq!(engine.get(1, b"key").unwrap(), b"value");
-        open(config).map(check).is_ok()
+        open(config, None).map(check).is_ok()
     }
 
     #[test]
@@ -324,7 +344,7 @@ mod tests {
         };
         let (mut kept, mut random) = (Vec::new(), StdRng::seed_from_u64(3));
         for _ in 0..2 {
-            add(&open(config.clone()).unwrap(), &mut kept, &mut random);
+            add(&open(config.clone(), None).unwrap(), &mut kept, &mut random);
             add(&Engine::open(config.clone()).unwrap(), &mut kept, &mut random);
         }
     }

@@ -8,46 +8,55 @@
 //! # Checkpoints
 //! [`ShardStore::checkpoint`] makes the values durable and compacts the log. Call it when
 //! [`ShardStore::needs_checkpoint`] returns true, every minute, and at shutdown. Recovery loads the
-//! last checkpoint and replays the log. Chunks that the replay writes partially are hashed again
-//! rather than verified.
+//! last checkpoint and replays the log.
 //!
 //! # Failures
+//! No failure changes or deletes a replica. Only `removal` does that, and it requires a proof.
 //! - [`StoreError::Replica`], [`OpenedShard::damage`] or [`OpenedShard::blank`]: the replica must
-//!   be [wiped](ShardStore::wipe) and rebuilt from another.
+//!   be rebuilt from another.
 //! - [`StoreError::Log`]: all replicas on the node go out of service, and the node stops. The next
 //!   start recovers what is intact.
-//! - [`StoreError::Full`]: the replica is intact and must not be wiped, because the other disks may
-//!   be full too. It goes out of service, and resumes from [`ShardStore::shard_status`] when there
-//!   is space. Writes are normally rejected before they are logged: `reserve` bytes stay free, half
-//!   of them for operations that free space.
-//! - [`OpenedShard::is_new`]: the disk has no trace of the shard. If the store [is
-//!   new](ShardStore::is_new) but the node is not, the disk was lost, and the node's replicas must
-//!   be wiped as blank.
+//! - [`StoreError::Full`] and [`StoreError::Io`]: the replica is intact. It goes out of service,
+//!   and [`ShardStore::reload`] brings it back when the cause is gone. On a full disk, writes are
+//!   normally rejected before they are logged; see `space`.
 //!
 //! # Rebuilding a replica
 //! Call [`ShardStore::import_begin`]. Then alternate between [`ShardStore::export`] on the source
 //! and [`ShardStore::import`] here, until there are no more requests. The replica is blank until
-//! [`ShardStore::import_finish`], which can complete many imports at once.
+//! [`ShardStore::import_finish`], which can complete many imports at once. A damaged replica waits
+//! in the `quarantine` until its replacement is complete.
+//!
+//! If no replica is left to rebuild from, [`offline`] salvages what it can.
 
 mod checkpoint;
 mod checkpoint_file;
 mod diff;
+mod doubts;
 mod error;
 mod files;
 mod import;
+mod load;
 mod local_read;
 mod log;
+mod log_copy;
 mod log_files;
+pub mod offline;
 mod open;
+mod open_files;
+mod quarantine;
 mod read;
+mod removal;
+mod salvage;
+mod scratch_files;
 mod shard;
+mod space;
 mod write;
 mod write_back;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::time::{Duration, Instant};
 
 use faasm_wire::shards::ShardId;
 use parking_lot::{Mutex, MutexGuard};
@@ -56,13 +65,17 @@ pub use checkpoint::CompactedShards;
 pub use diff::UnreplayedData;
 pub use error::StoreError;
 pub use log::{RecordPoint, ShardRecord};
+pub use quarantine::QuarantineRelease;
+pub use removal::{DeletionProof, OldReplica};
 pub use shard::OpenedShard;
 use shard::{ShardLogState, StoredShard};
 pub use write::{AppliedBatch, LogWrite};
 
-/// How long a measurement of free disk space is reused. Measuring for every write would take longer
-/// than deciding it. The reserve covers what other writers use in the meantime.
-const FREE_SPACE_TTL: Duration = Duration::from_millis(20);
+pub use crate::replica::{ReplicaDoubt, ReplicaTrust};
+
+/// The subdirectories of a store.
+const LOG_DIR: &str = "log";
+const VALUES_DIR: &str = "values";
 
 #[derive(Debug, Clone)]
 pub struct StoreOptions {
@@ -72,23 +85,37 @@ pub struct StoreOptions {
     /// The log size that triggers a checkpoint.
     pub log_bytes: u64,
     /// Whether the cluster has other nodes, from which a corrupt log can be recovered. Without them
-    /// a corrupt log is an error, and nothing is wiped.
+    /// a corrupt log is an error.
     pub has_peers: bool,
+    /// Whether the node has had a store before, so that an empty one means that it was lost.
+    pub has_existed: bool,
+    /// The most value files to keep open.
+    pub open_files: usize,
     /// Whether the directory is deleted when the node stops.
     pub is_temporary: bool,
 }
 
 impl StoreOptions {
     pub fn new(dir: PathBuf) -> Self {
-        Self { dir, reserve: 256 << 20, log_bytes: 128 << 20, has_peers: true, is_temporary: false }
+        Self {
+            dir,
+            reserve: 256 << 20,
+            log_bytes: 128 << 20,
+            has_peers: true,
+            has_existed: false,
+            open_files: 128,
+            is_temporary: false,
+        }
     }
 }
 
 /// The storage of all replicas on this node.
 pub struct ShardStore {
     options: StoreOptions,
-    is_new: bool,
     log: log::ShardLog,
+    doubts: Arc<doubts::StoredDoubts>,
+    quarantine: Arc<quarantine::Quarantine>,
+    open_files: Arc<open_files::OpenValueFiles>,
     /// Opened before the first write and kept open for `syncfs`, which is only certain to report
     /// write-back errors that happened after its descriptor was opened.
     values_dir: std::fs::File,
@@ -100,8 +127,7 @@ pub struct ShardStore {
     /// latency-sensitive paths must not take it.
     checkpoints: Mutex<()>,
     log_size_after_checkpoint: AtomicU64,
-    /// When free disk space was last measured, and the estimate in bytes.
-    free_space: Mutex<(Option<Instant>, u64)>,
+    free_space: Mutex<space::FreeSpace>,
 }
 
 impl ShardStore {
@@ -123,11 +149,11 @@ impl ShardStore {
         shards.into_iter().map(|shard| Ok((shard, self.shard(shard)?.lock()))).collect()
     }
 
-    /// Locks a replica, or fails if it is damaged.
+    /// Locks a replica, or fails if it is out of service.
     fn lock_usable(&self, shard: ShardId) -> Result<MutexGuard<'_, StoredShard>, StoreError> {
         let replica = self.shard(shard)?.lock();
-        match &replica.damage {
-            Some(reason) => Err(StoreError::Replica { shard, reason: reason.clone() }),
+        match &replica.fault {
+            Some(fault) => Err(fault.to_error(shard)),
             None => Ok(replica),
         }
     }
@@ -136,60 +162,23 @@ impl ShardStore {
         self.log_states.get(usize::from(shard.0)).ok_or_else(|| unknown_shard(shard))
     }
 
-    /// Frees the log's write buffer, and closes files that were unused since the last call. Skips
-    /// replicas that are locked.
+    /// Frees the log's write buffer, and closes files that were unused since the last call.
     pub fn release_idle_resources(&self) {
         self.log.free_buffer();
-        let replicas = self.shards.iter().filter_map(Mutex::try_lock);
-        replicas.for_each(|replica| replica.files.close_idle());
-    }
-
-    /// Whether a client write of this size leaves the whole reserve free.
-    pub fn has_space(&self, bytes: u64) -> bool {
-        self.free_bytes() >= bytes.saturating_add(self.options.reserve)
+        self.open_files.close_idle();
     }
 
     pub fn is_temporary(&self) -> bool {
         self.options.is_temporary
     }
 
-    /// The free space beyond the reserve.
-    pub fn spare_bytes(&self) -> u64 {
-        self.free_bytes().saturating_sub(self.options.reserve)
+    /// Replaces what a replica must remember. [`Self::save_doubts`] makes it durable.
+    pub fn set_doubt(&self, shard: ShardId, doubt: ReplicaDoubt) {
+        self.doubts.set(shard, doubt);
     }
 
-    /// Whether replicating this many bytes from a primary leaves half of the reserve free.
-    pub fn has_space_for_replication(&self, bytes: u64) -> bool {
-        self.free_bytes() >= bytes.saturating_add(self.options.reserve / 2)
-    }
-
-    /// Whether logging this many bytes leaves a quarter of the reserve free. This applies even to
-    /// operations that free space.
-    pub fn has_log_space(&self, bytes: u64) -> bool {
-        self.free_bytes() >= bytes.saturating_add(self.options.reserve / 4)
-    }
-
-    /// The most recent measurement of free disk space, minus the writes since.
-    pub fn free_bytes(&self) -> u64 {
-        let mut free = self.free_space.lock();
-        let now = Instant::now();
-        if free.0.is_none_or(|since| now.saturating_duration_since(since) >= FREE_SPACE_TTL) {
-            let stat = rustix::fs::statvfs(&self.options.dir);
-            *free = (Some(now), stat.map_or(0, |stat| stat.f_bavail * stat.f_frsize));
-        }
-        free.1
-    }
-
-    /// Replaces the measurement of free disk space for the rest of a test.
-    #[cfg(test)]
-    pub fn assume_free_bytes(&self, bytes: u64) {
-        *self.free_space.lock() = (Some(Instant::now() + Duration::from_secs(3600)), bytes);
-    }
-
-    /// Deducts an upcoming write from the estimate of free space.
-    fn deduct_space(&self, bytes: u64) {
-        let mut free = self.free_space.lock();
-        free.1 = free.1.saturating_sub(bytes);
+    pub fn save_doubts(&self) -> Result<(), StoreError> {
+        self.doubts.save()
     }
 }
 

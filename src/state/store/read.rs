@@ -98,11 +98,11 @@ impl ShardStore {
         fragments: &[RowFragment],
         skip: u64,
     ) -> Result<Bytes, StoreError> {
-        let replica = self.lock_usable(shard)?;
+        let mut replica = self.lock_usable(shard)?;
         let mut bytes = BytesMut::new();
         for fragment in fragments {
             let read = read_row_fragment(&replica.files, fragment);
-            bytes.extend_from_slice(&read.map_err(|fault| StoreError::from_fault(shard, &fault))?);
+            bytes.extend_from_slice(&read.map_err(|fault| replica.record_fault(shard, &fault))?);
         }
         let skip = usize::try_from(skip).unwrap_or(usize::MAX).min(bytes.len());
         let mut bytes = bytes.freeze().split_off(skip);

@@ -6,9 +6,11 @@ use faasm_wire::shards::{ShardId, StateKey};
 
 use super::StoreError;
 use super::checkpoint::FullCheckpointSize;
+use super::error::ReplicaFault;
 use super::files::ShardFiles;
 use super::import::StoreImport;
 use super::log::{RecordPoint, ShardLogMetadata, ShardRecord};
+use crate::replica::ReplicaDoubt;
 use crate::values::{ApplyFault, ShardValues, StoredValue};
 
 /// The most bytes of unapplied records to cache. This exceeds what can be in flight to a follower
@@ -35,6 +37,7 @@ pub struct OpenedShard {
     pub is_new: bool,
     /// A description of the corruption, if any.
     pub damage: Option<String>,
+    pub doubt: ReplicaDoubt,
 }
 
 /// The bounds of a shard's log, and a cache of its unapplied records.
@@ -95,7 +98,7 @@ pub struct StoredShard {
     pub values: ShardValues,
     pub files: ShardFiles,
     /// The failure that makes the replica unusable, if any.
-    pub damage: Option<String>,
+    pub(super) fault: Option<ReplicaFault>,
     pub full_checkpoint: FullCheckpointSize,
     /// Set if the log may not have committed the last checkpoint.
     pub needs_full_checkpoint: bool,
@@ -111,7 +114,7 @@ impl StoredShard {
         Self {
             values: ShardValues::default(),
             files,
-            damage: None,
+            fault: None,
             full_checkpoint: FullCheckpointSize::default(),
             needs_full_checkpoint: false,
             partial_record: None,
@@ -125,17 +128,17 @@ impl StoredShard {
         self.values.snapshots.clear();
         self.files.retained().free(&mut self.values.snapshots.freed_slots);
         self.files.discard_pending();
-        (self.values, self.damage) = (ShardValues::default(), None);
+        self.values = ShardValues::default();
+        self.fault = None;
         (self.full_checkpoint, self.needs_full_checkpoint) = (FullCheckpointSize::default(), false);
         (self.partial_record, self.import) = (None, None);
         self.exports.clear();
     }
 
-    /// Marks the replica as damaged, unless the fault is only a full disk. Returns the error to
-    /// report.
+    /// Marks the replica as damaged if the fault is evidence of that. Returns the error to report.
     pub fn record_fault(&mut self, shard: ShardId, fault: &ApplyFault) -> StoreError {
-        if *fault != ApplyFault::Full {
-            self.damage = Some(fault.to_string());
+        if let ApplyFault::Damaged(reason) = fault {
+            self.fault = Some(ReplicaFault::Damaged(reason.clone()));
         }
         StoreError::from_fault(shard, fault)
     }

@@ -2,6 +2,7 @@
 
 use faasm_wire::shards::ShardId;
 
+use super::error::ReplicaFault;
 use super::log::{LogStep, ShardLogMetadata, ShardRecord};
 use super::shard::ShardLogState;
 use super::{ShardStore, StoreError};
@@ -55,7 +56,7 @@ impl ShardStore {
             return Err(StoreError::Full);
         }
         // The data is written twice: to the log, and to the value files.
-        self.deduct_space(2 * bytes as u64);
+        self.deduct_space(2 * bytes as u64, records().count() as u64);
         let mut at = 0;
         // A second write to a shard depends on the metadata of the first, so it starts a new
         // commit.
@@ -134,7 +135,7 @@ impl ShardStore {
     ) -> Result<Vec<ShardRecord>, StoreError> {
         self.log.read(shard, from, end, bytes).inspect_err(|error| {
             if let (StoreError::Replica { reason, .. }, Ok(replica)) = (error, self.shard(shard)) {
-                replica.lock().damage = Some(reason.clone());
+                replica.lock().fault = Some(ReplicaFault::Damaged(reason.clone()));
             }
         })
     }
@@ -243,8 +244,13 @@ impl ShardStore {
             stored.values.apply(record.epoch, record.seq, &record.body, now, &mut stored.files);
         let progress = match applied {
             Ok(progress) => progress,
-            Err(ApplyFault::Full) => return Err(self.roll_back(shard, stored, now)),
-            Err(fault) => return Err(stored.record_fault(shard, &fault)),
+            Err(fault @ ApplyFault::Damaged(_)) => return Err(stored.record_fault(shard, &fault)),
+            Err(fault @ (ApplyFault::Full | ApplyFault::Io(_))) => {
+                return Err(match self.roll_back(shard, stored, now) {
+                    Err(damage @ StoreError::Replica { .. }) => damage,
+                    Ok(()) | Err(_) => StoreError::from_fault(shard, &fault),
+                });
+            }
         };
         Ok(match progress {
             ApplyProgress::Done(applied) => {

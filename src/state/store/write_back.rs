@@ -138,6 +138,10 @@ impl WriteBackBuffer {
         self.runs.remove(&file);
     }
 
+    pub fn contains(&self, file: FileId) -> bool {
+        self.runs.contains_key(&file)
+    }
+
     /// The files that have buffered data.
     pub fn files(&self) -> Vec<FileId> {
         self.runs.keys().copied().collect()

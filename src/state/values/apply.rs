@@ -30,6 +30,7 @@ pub enum FileId {
 /// A failure to apply a record or to read stored data.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ApplyFault {
+    /// An error that says nothing about the data, such as a lack of descriptors or permissions.
     #[error("{0}")]
     Io(String),
     #[error("the disk is full")]

@@ -24,7 +24,7 @@ fn target_has_caught_up() -> ReplicaEvent {
     message_from(3, 1, 3, ReplicaMessageKind::Ack { through: 1 }, b"")
 }
 
-fn proposals(effects: Vec<ReplicaEffect>) -> Vec<ShardStep> {
+pub fn proposals(effects: Vec<ReplicaEffect>) -> Vec<ShardStep> {
     let step = |effect| match effect {
         ReplicaEffect::Propose(change) => Some(change.step),
         _ => None,

@@ -18,7 +18,7 @@ use super::clients::SimRequest;
 use super::disk::SimAppend;
 use super::table::SimShardTable;
 use super::world::SimStateNode;
-use crate::replica::ReplicaRecord;
+use crate::replica::{ReplicaRecord, ReplicaTrust};
 
 /// The history that the checks need, and the first violation.
 #[derive(Default)]
@@ -110,8 +110,9 @@ impl StateInvariants {
             let max = stores.map(|store| store.live.last()).max().unwrap_or(0);
             let store = nodes.get(node).and_then(|node| node.stores.get(shard));
             let durable = store.map(|store| &store.durable);
-            let is_complete =
-                durable.is_some_and(|durable| !durable.blank && durable.last() >= max);
+            let is_complete = durable
+                .is_some_and(|durable| !durable.blank && durable.last() >= max)
+                && store.is_some_and(|store| store.doubt.trust == ReplicaTrust::Trusted);
             let member = table.shards.get(shard).is_some_and(|t| t.in_sync.contains(node));
             member && !is_complete
         });

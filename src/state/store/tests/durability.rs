@@ -60,9 +60,9 @@ fn the_error_for_a_truncated_log_says_how_to_start_without_the_lost_writes() {
     let file = fs::File::options().write(true).open(newest_log_file(dir.path())).unwrap();
     file.set_len(file.metadata().unwrap().len() - 1).unwrap();
     let error = read_without_peers(dir.path()).unwrap_err().to_string();
-    let confirmed = dir.path().join("confirmed");
-    assert!(error.contains(&format!("delete {}", confirmed.display())), "{error}");
-    fs::remove_file(confirmed).unwrap();
+    assert!(error.contains("faasm recover"), "{error}");
+    // Earlier releases gave this remedy.
+    fs::remove_file(dir.path().join("confirmed")).unwrap();
     assert_eq!(read_without_peers(dir.path()).unwrap(), b"ab");
 }
 

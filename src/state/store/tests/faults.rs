@@ -2,6 +2,7 @@
 
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 
 use bytes::Bytes;
 use faasm_harness::isolated;
@@ -13,27 +14,14 @@ use super::support::*;
 use super::*;
 use crate::values::SNAPSHOT_PIN_MS;
 
-fn files(dir: &Path) -> Vec<PathBuf> {
-    let mut all = Vec::new();
-    for entry in std::fs::read_dir(dir).unwrap().flatten() {
-        if entry.path().is_dir() {
-            all.extend(files(&entry.path()));
-        } else {
-            all.push(entry.path());
-        }
-    }
-    all.sort();
-    all
-}
-
-fn flip(path: &Path, at: u64) {
+pub fn flip(path: &Path, at: u64) {
     let file = std::fs::OpenOptions::new().read(true).write(true).open(path).unwrap();
     let mut byte = [0];
     file.read_exact_at(&mut byte, at).unwrap();
     file.write_all_at(&[byte[0] ^ 4], at).unwrap();
 }
 
-fn find(node: &StoreFixture, kind: char) -> PathBuf {
+pub fn find(node: &StoreFixture, kind: char) -> PathBuf {
     // Buffered writes are not in the files yet.
     node.store.shard(SHARD).unwrap().lock().files.flush().unwrap();
     let all = files(&node.dir.join("values").join(SHARD.0.to_string()));
@@ -41,14 +29,14 @@ fn find(node: &StoreFixture, kind: char) -> PathBuf {
     all.into_iter().find(of_kind).unwrap()
 }
 
-fn assert_damaged<T: std::fmt::Debug>(node: &StoreFixture, result: Result<T, StoreError>) {
+pub fn assert_damaged<T: std::fmt::Debug>(node: &StoreFixture, result: Result<T, StoreError>) {
     assert!(matches!(result, Err(StoreError::Replica { shard: SHARD, .. })), "{result:?}");
     let opened = node.store.shard_status(SHARD).unwrap();
     assert!(opened.blank && opened.damage.is_some());
     assert!(!node.store.shard_status(ShardId(4)).unwrap().blank, "the others are as they were");
 }
 
-fn try_read(
+pub fn try_read(
     node: &mut StoreFixture,
     name: &str,
 ) -> Result<(OwnerResponse, bytes::Bytes), StoreError> {
@@ -293,7 +281,8 @@ fn fill_from_outside(dir: &Path) {
     let opened = node.store.shard_status(SHARD).unwrap();
     assert!(!opened.blank && opened.last == seq, "it is as good as before: {opened:?}");
     // What was free a moment ago is not any more.
-    *node.store.free_space.lock() = (Some(Instant::now()), u64::MAX);
+    node.store.free_space.lock().bytes = u64::MAX;
+    node.store.free_space.lock().measured_at = Some(Instant::now());
     let record = |seq| ShardRecord { epoch: node.epoch, seq, body: vec![4; 1 << 20].into() };
     let long = [LogWrite::Append(ShardId(SHARD.0 + 1), (1..9).map(record).collect())];
     assert_eq!(node.store.write(&long), Err(StoreError::Full));
@@ -324,7 +313,7 @@ fn a_read_during_a_rollback_does_not_mark_the_replica_as_corrupt() {
     {
         let mut replica = node.store.shard(SHARD).unwrap().lock();
         replica.files.flush().unwrap();
-        assert_eq!(node.store.roll_back(SHARD, &mut replica, 0), StoreError::Full);
+        node.store.roll_back(SHARD, &mut replica, 0).unwrap();
     }
     let response = node.store.read(SHARD, &plan).map(|(response, _)| response);
     assert_eq!(response, Ok(OwnerResponse::Rejected(OpRejection::Retry)));

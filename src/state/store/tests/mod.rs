@@ -2,12 +2,14 @@
 
 mod checkpoint_size;
 mod durability;
+mod evidence;
 mod faults;
 mod large_pushes;
 mod local_read;
 mod model;
 mod rebuild;
 mod rows;
+mod salvage;
 mod semantics;
 mod support;
 

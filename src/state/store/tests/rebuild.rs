@@ -199,7 +199,7 @@ fn a_slow_checkpoint_does_not_block_imports_or_wipes() {
             let part = node.store.export(SHARD, &request, Withhold, node.now).unwrap();
             next = store.import(SHARD, &part).unwrap();
         }
-        store.wipe_all(&[ShardId(8), ShardId(9)], false).unwrap();
+        store.wipe(ShardId(8), false).unwrap();
         done.send(()).unwrap();
         node
     });

@@ -1,5 +1,6 @@
 //! A single replica that commits everything that it logs.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -239,4 +240,31 @@ pub fn stat(node: &mut StoreFixture, name: &str) -> Option<ValueStat> {
         OwnerResponse::Stat(stat) => Some(stat),
         _ => None,
     }
+}
+
+/// All files under a directory, sorted.
+pub fn files(dir: &Path) -> Vec<PathBuf> {
+    let mut all = Vec::new();
+    for entry in std::fs::read_dir(dir).unwrap().flatten() {
+        if entry.path().is_dir() {
+            all.extend(files(&entry.path()));
+        } else {
+            all.push(entry.path());
+        }
+    }
+    all.sort();
+    all
+}
+
+pub fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    files(dir).into_iter().map(|path| (path.clone(), std::fs::read(path).unwrap())).collect()
+}
+
+/// Flips a bit in the index of the log's batch that has this payload.
+pub fn damage_log_after(dir: &Path, payload: &[u8]) {
+    let path = dir.join("log/0000000000000001.raftlog");
+    let mut log = std::fs::read(&path).unwrap();
+    let at = log.windows(payload.len()).position(|bytes| bytes == payload).unwrap();
+    log[at + payload.len() + 12] ^= 1;
+    std::fs::write(path, log).unwrap();
 }

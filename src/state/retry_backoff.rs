@@ -1,4 +1,4 @@
-//! Decides when to retry a replica that has failed because its disk was full.
+//! Decides when to retry a replica that has failed because its disk was full or inaccessible.
 //!
 //! Retries back off exponentially, because rebuilding a replica that does not fit fills the disk
 //! again. The wait ends early if clearly more space is free than at any earlier retry.
@@ -14,7 +14,7 @@ const RECOVERED_AFTER: Duration = Duration::from_secs(300);
 const IN_SYNC_RECOVERED_AFTER: Duration = INITIAL_DELAY;
 
 #[derive(Default)]
-pub struct DiskFullBackoff {
+pub struct ReplicaBackoff {
     retry_at: Option<Instant>,
     last_retry: Option<Instant>,
     failures: u32,
@@ -22,7 +22,7 @@ pub struct DiskFullBackoff {
     most_spare: u64,
 }
 
-impl DiskFullBackoff {
+impl ReplicaBackoff {
     pub fn is_waiting(&self) -> bool {
         self.retry_at.is_some()
     }
@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     /// Records a failure, and advances the time to the retry. Returns the delay in seconds.
-    fn delay(backoff: &mut DiskFullBackoff, now: &mut Instant, spare: u64) -> u64 {
+    fn delay(backoff: &mut ReplicaBackoff, now: &mut Instant, spare: u64) -> u64 {
         backoff.record_failure(*now);
         let is_due =
             |seconds: &u64| backoff.take_retry(*now + Duration::from_secs(*seconds), spare);
@@ -77,7 +77,7 @@ mod tests {
 
     #[test]
     fn retries_back_off_until_space_is_freed() {
-        let (mut backoff, mut now) = (DiskFullBackoff::default(), Instant::now());
+        let (mut backoff, mut now) = (ReplicaBackoff::default(), Instant::now());
         let delays = [0, 0, 0, 0, 0, 0, 0, 100].map(|spare| delay(&mut backoff, &mut now, spare));
         assert_eq!(delays, [5, 10, 20, 40, 80, 160, 160, 0]);
         assert!(!backoff.take_retry(now, u64::MAX), "a working replica should not be retried");
@@ -85,7 +85,7 @@ mod tests {
 
     #[test]
     fn separate_fills_do_not_share_a_backoff() {
-        let (mut backoff, mut now) = (DiskFullBackoff::default(), Instant::now());
+        let (mut backoff, mut now) = (ReplicaBackoff::default(), Instant::now());
         for _ in 0..3 {
             assert_eq!([0, 0, 100].map(|spare| delay(&mut backoff, &mut now, spare)), [5, 10, 0]);
             now += INITIAL_DELAY;
@@ -95,7 +95,7 @@ mod tests {
 
     #[test]
     fn an_in_sync_replica_that_keeps_failing_backs_off() {
-        let (mut backoff, mut now) = (DiskFullBackoff::default(), Instant::now());
+        let (mut backoff, mut now) = (ReplicaBackoff::default(), Instant::now());
         for expected in [0, 10, 20] {
             assert_eq!(delay(&mut backoff, &mut now, 100), expected);
             backoff.record_in_sync(now);
@@ -108,7 +108,7 @@ mod tests {
 
     #[test]
     fn space_that_was_insufficient_before_does_not_end_the_wait() {
-        let (mut backoff, mut now) = (DiskFullBackoff::default(), Instant::now());
+        let (mut backoff, mut now) = (ReplicaBackoff::default(), Instant::now());
         let delays = [100, 0, 110, 1_000].map(|spare| delay(&mut backoff, &mut now, spare));
         assert_eq!(delays, [0, 10, 20, 0]);
         now += RECOVERED_AFTER;

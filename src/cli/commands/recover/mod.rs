@@ -1,22 +1,22 @@
-//! `faasm recover`: rebuilds a cluster from one stopped node, after a majority was lost.
+//! `faasm recover`: salvages the data of a stopped node, after it was damaged or a majority was lost.
 
-use std::fmt::Write as _;
+mod plan;
+
 use std::io::{IsTerminal, stdin};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
 use faasm_api::calls::ReadyView;
-use faasm_api::times::format_timestamp;
 use faasm_config::certs_dir;
 use faasm_node::has_started;
-use faasm_node::recovery::{Recovery, RecoveryReport};
+use faasm_node::recovery::{Recovery, RecoveryReport, RecoveryScope};
 use faasm_node::setup::{NodeDirectory, write_secret};
 use faasm_terminal::hint::quote;
 use faasm_types::id::NodeId;
-use faasm_util::plural::{counted, counted_as};
 use serde::Serialize;
 
+use super::shard_list::{ShardList, parse_shards};
 use crate::client::ClusterClient;
 use crate::connection::credentials::ClientCredentials;
 use crate::connection::token;
@@ -33,10 +33,16 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 Examples:
   faasm recover --data-dir /var/lib/faasm --dry-run
   faasm recover --data-dir /var/lib/faasm
+  faasm recover --data-dir /var/lib/faasm --shards 3,17-19
 
-Use this only if a majority of the voters is lost for good. Stop all nodes, and run it on the one
-with the most recent data. It shows what may be lost and asks for confirmation, then removes all
-other members. Start the node, and add new ones with `faasm node --join`.")]
+Stop all nodes first. The command shows what may be lost, and asks for confirmation.
+
+On the only member of a cluster, it verifies all data and keeps what is intact. On another node, it
+also removes all other members: use that only if a majority of the voters is lost for good, and on
+the node with the most recent data. Then add new nodes with `faasm node --join`.
+
+With --shards, the members stay. Use it for shards that `faasm cluster status` lists as having no
+complete replica, on the node that loses the least.")]
 pub struct RecoverArgs {
     /// Only show what would be removed and what may be lost.
     #[arg(long, conflicts_with = "yes")]
@@ -44,6 +50,9 @@ pub struct RecoverArgs {
     /// Do not ask for confirmation.
     #[arg(long)]
     yes: bool,
+    /// Only let this node's replicas of these shards serve, if no other replica is complete.
+    #[arg(long, value_name = "LIST", value_parser = parse_shards)]
+    shards: Option<ShardList>,
 }
 
 /// The output with `--json`.
@@ -51,7 +60,7 @@ pub struct RecoverArgs {
 struct RecoveryView<'a> {
     #[serde(flatten)]
     report: &'a RecoveryReport,
-    /// Whether the node depended on other members.
+    /// Whether there was anything to recover.
     needed: bool,
     /// Whether this command changed the node.
     recovered: bool,
@@ -61,22 +70,39 @@ struct RecoveryView<'a> {
 
 pub fn run(globals: &GlobalArgs, args: &RecoverArgs) -> CliResult<()> {
     let dir = node_directory(globals)?;
-    let recovery = Recovery::inspect(dir).map_err(CliError::local)?;
-    let (report, needed) = (recovery.report().clone(), recovery.is_needed());
+    let scope =
+        args.shards.clone().map_or(RecoveryScope::Cluster, |it| RecoveryScope::Shards(it.0));
+    let recovery = Recovery::inspect(dir, scope).map_err(CliError::local)?;
+    let report = recovery.report().clone();
+    let needed = recovery.is_needed();
+    let changes_members = recovery.changes_members();
     let local = local_cluster(dir);
     let mut view =
         RecoveryView { report: &report, needed, recovered: false, admin_token_file: None };
     let start = start_hint(dir, local.as_ref());
     if !needed {
-        if !args.dry_run {
+        let reason = if args.shards.is_some() {
+            format!("These replicas on {} are intact and in sync", report.node)
+        } else {
+            format!("{} is the only member, and its state is intact", report.node)
+        };
+        if !args.dry_run && args.shards.is_none() {
             mark_others_removed(local.as_ref(), &report)?;
         }
-        let text = format!("{} is the only member, so there is nothing to recover.", report.node);
-        return out::report(globals, &view, format!("{text} {start}"));
+        return out::report(
+            globals,
+            &view,
+            format!("{reason}, so there is nothing to recover. {start}"),
+        );
     }
     let token_file = local.clone().unwrap_or_else(|| ClusterDirectory::new(dir)).admin_token();
-    let needs_token = !token::read(&token_file).is_ok_and(|token| recovery.is_admin_token(&token));
-    let mut plan = describe(&report);
+    let needs_token = changes_members
+        && !token::read(&token_file).is_ok_and(|token| recovery.is_admin_token(&token));
+    let mut plan = match (changes_members, &args.shards) {
+        (true, _) => plan::describe_new_cluster(&report),
+        (false, Some(_)) => plan::describe_chosen_shards(&report),
+        (false, None) => plan::describe_only_member(&report),
+    };
     if let Some(admin) = recovery.admin().filter(|_| needs_token) {
         plan += &format!("\nA new token for user {admin} is written to {}.", token_file.display());
     }
@@ -94,7 +120,7 @@ pub fn run(globals: &GlobalArgs, args: &RecoverArgs) -> CliResult<()> {
     }
     stopped?;
     if !args.yes {
-        confirm(&report.node)?;
+        confirm()?;
     }
     // The token is saved first, so that it cannot be registered and then lost in a crash.
     let token = needs_token.then(faasm_wire::token::generate);
@@ -103,13 +129,24 @@ pub fn run(globals: &GlobalArgs, args: &RecoverArgs) -> CliResult<()> {
         view.admin_token_file = Some(&token_file);
     }
     recovery.apply(token.as_deref()).map_err(CliError::local)?;
-    mark_others_removed(local.as_ref(), &report)?;
+    if args.shards.is_none() {
+        mark_others_removed(local.as_ref(), &report)?;
+    }
     view.recovered = true;
-    let text = format!(
-        "\nRecovered: {} is now the only member. {start}\nThen add nodes with empty data \
-         directories and `faasm node --join`.",
-        report.node
-    );
+    let text = if changes_members {
+        format!(
+            "\nRecovered: {} is now the only member. {start}\nThen add nodes with empty data \
+             directories and `faasm node --join`.",
+            report.node
+        )
+    } else {
+        let others = if args.shards.is_some() { " Start the other nodes too." } else { "" };
+        let quarantine = dir.join("state/quarantine");
+        format!(
+            "\nRecovered. What could not be used is in {}.\n{start}{others}",
+            quarantine.display()
+        )
+    };
     out::report(globals, &view, text)
 }
 
@@ -174,7 +211,7 @@ fn check_others_stopped(dir: &Path, recovery: &Recovery) -> CliResult<()> {
         client.verify_cluster(&base, PROBE_TIMEOUT).ok()?;
         client.readiness(&base, PROBE_TIMEOUT)
     };
-    let members = recovery.report().removed.iter();
+    let members = recovery.other_members().iter();
     let bases =
         members.flat_map(|member| ["https", "http"].map(|s| format!("{s}://{}", member.http)));
     let running: Vec<ReadyView> = std::thread::scope(|scope| {
@@ -184,8 +221,9 @@ fn check_others_stopped(dir: &Path, recovery: &Recovery) -> CliResult<()> {
             .filter_map(|probe| probe.join().expect("a probe does not panic"))
             .collect()
     });
-    let message = match (running.iter().find(|view| view.ready || view.accepting), running.first())
-    {
+    let has_quorum = |view: &&ReadyView| view.ready || view.accepting;
+    let with_quorum = running.iter().find(has_quorum).filter(|_| recovery.changes_members());
+    let message = match (with_quorum, running.first()) {
         (Some(ReadyView { node, .. }), _) => format!(
             "node {node} is ready, so the cluster has a quorum and needs no recovery; start this \
              node again, or replace lost nodes with --join and --replace"
@@ -199,7 +237,7 @@ fn check_others_stopped(dir: &Path, recovery: &Recovery) -> CliResult<()> {
     Err(CliError::new(ExitCodes::Rejected, message))
 }
 
-fn confirm(node: &str) -> CliResult<()> {
+fn confirm() -> CliResult<()> {
     let mut answer = String::new();
     if stdin().is_terminal() {
         out::stderr(b"\nThis cannot be undone. Type `yes` to continue: ");
@@ -210,105 +248,7 @@ fn confirm(node: &str) -> CliResult<()> {
     if answer.trim().eq_ignore_ascii_case("yes") {
         return Ok(());
     }
-    Err(CliError::usage(format!(
-        "recovery was not confirmed, and nothing was changed; pass --yes to make {node} the only \
-         member"
-    )))
-}
-
-fn describe(report: &RecoveryReport) -> String {
-    let RecoveryReport { node, shards, .. } = report;
-    let removed: Vec<_> = report.removed.iter().map(|member| member.node.as_str()).collect();
-    let mut text = format!("Recovery makes {node} the only member");
-    if !removed.is_empty() {
-        text += &format!(", and removes {} permanently", removed.join(", "));
-    }
-    let mut line = |line: String| write!(text, "\n{line}").expect("a string accepts any text");
-    let written = report.last_write_ms.map_or_else(String::new, |ms| {
-        let time = format_timestamp(ms * 1_000_000);
-        format!(", last written at {}Z", time.split('.').next().unwrap_or(&time))
-    });
-    line(format!("\nRaft log: ends at index {}{written}", report.last_index));
-    line(format!("  Changes to functions, users and tokens that did not reach {node} are lost."));
-    if report.unconfirmed_entries > 0 {
-        let entries = counted_as(report.unconfirmed_entries, "entry is", "entries are");
-        line(format!("  {entries} kept that may not have been committed."));
-    }
-    line(format!(
-        "Shards (values, files, actors, schedules, durable calls): {} in sync, {} out of date, {} lost",
-        shards.in_sync.len(),
-        shards.out_of_date.len(),
-        shards.lost.len()
-    ));
-    line(format!("  Writes that the cluster accepted while {node} was down or cut off are lost."));
-    if !shards.out_of_date.is_empty() {
-        line(format!("  Out of date, so recent writes are lost: {}", ranges(&shards.out_of_date)));
-    }
-    if !shards.lost.is_empty() {
-        line(format!("  No replica on {node}, so they start empty: {}", ranges(&shards.lost)));
-    }
-    let incomplete = &report.incomplete_functions;
-    line(format!(
-        "Functions: {} complete, {} with missing blobs",
-        report.functions - incomplete.len(),
-        incomplete.len()
-    ));
-    for function in incomplete {
-        let blobs = counted(function.blobs.len(), "blob");
-        line(format!("  {} lacks {blobs}: {}", function.function, function.blobs.join(", ")));
-    }
-    if !incomplete.is_empty() {
-        line("  Upload these again, unless the cluster stores its blobs in a bucket.".to_owned());
-    }
-    if !report.incomplete_versions.is_empty() {
-        let versions = counted(report.incomplete_versions.len(), "earlier version");
-        line(format!("  Blobs are also missing for {versions}, which --json lists."));
-    }
-    for function in &report.pinned_functions {
-        line(format!("  {function} is pinned to removed nodes; upload it again."));
-    }
-    for key in &report.missing_keys {
-        line(format!("Secrets: key {key} is missing, so the secrets that it encrypts are lost"));
-    }
-    text
-}
-
-/// Formats ascending numbers, with each run of consecutive ones as a range.
-fn ranges(numbers: &[u16]) -> String {
-    let runs = numbers.chunk_by(|a, b| a + 1 == *b).map(|run| match run {
-        [first, .., last] => format!("{first}-{last}"),
-        _ => run[0].to_string(),
-    });
-    runs.collect::<Vec<_>>().join(", ")
-}
-
-#[cfg(test)]
-mod tests {
-    use faasm_node::recovery::{IncompleteFunction, ShardReport};
-
-    use super::*;
-
-    #[test]
-    fn the_report_names_what_is_lost() {
-        let function =
-            IncompleteFunction { function: "alice/f".into(), version: 1, blobs: vec!["ab".into()] };
-        let text = describe(&RecoveryReport {
-            node: "n4".into(),
-            shards: ShardReport { in_sync: vec![0], out_of_date: vec![9], lost: vec![1, 2, 3, 7] },
-            functions: 3,
-            incomplete_functions: vec![function],
-            pinned_functions: vec!["bob/g".into()],
-            ..RecoveryReport::default()
-        });
-        for expected in [
-            "1 in sync, 1 out of date, 4 lost",
-            "recent writes are lost: 9",
-            "start empty: 1-3, 7",
-            "2 complete, 1 with missing blobs",
-            "alice/f lacks 1 blob: ab",
-            "bob/g is pinned",
-        ] {
-            assert!(text.contains(expected), "`{expected}` is missing from:\n{text}");
-        }
-    }
+    Err(CliError::usage(
+        "recovery was not confirmed, and nothing was changed; pass --yes to accept the loss",
+    ))
 }

@@ -1,0 +1,94 @@
+//! Takeover by a primary that may lack acknowledged records. It must not serve, so it hands the
+//! shard over to each other member in turn, and a complete one keeps it.
+//!
+//! The Raft leader drops members that are down, and cannot know that the remaining ones are
+//! incomplete. A replica that starts incomplete therefore remembers the members of that moment as
+//! *witnesses*, like the eligible leader replicas of Kafka (KIP-966). Nothing is committed without
+//! this replica while it is a member, so a witness still has every committed record after it was
+//! dropped, until this replica follows a primary again. An incomplete primary readmits a witness
+//! that returns.
+//!
+//! If no replica is complete, the shard is unavailable until the operator accepts one of them.
+
+use std::time::{Duration, Instant};
+
+use faasm_types::id::NodeId;
+use faasm_wire::replicas::{LogPoint, ReplicaEpoch, ReplicaLogStatus};
+use faasm_wire::shards::ShardStep;
+
+use super::common::ReplicaCore;
+use super::primary::{PrimaryStage, ReplicaPrimary};
+use super::progress::UNRESPONSIVE_TIMEOUT;
+
+/// The delay before a member is tried again. It doubles up to [`MAX_DOUBLINGS`] times, because
+/// every handover is a Raft entry.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+const MAX_DOUBLINGS: u32 = 6;
+
+/// How an accepted replica answers a probe. A complete primary of any release reads this as a blank
+/// replica and rebuilds it, so accepting a loss has no effect if nothing was lost.
+pub const ACCEPTED_STATUS: ReplicaLogStatus = ReplicaLogStatus {
+    last: LogPoint { epoch: ReplicaEpoch(0), seq: u64::MAX },
+    committed: 0,
+    needs_diff: true,
+};
+
+impl ReplicaPrimary {
+    /// Takes the next step of an incomplete primary.
+    pub fn seek_complete_replica(&mut self, core: &mut ReplicaCore, now: Instant) {
+        if !self.can_propose(now) {
+            return;
+        }
+        if let Some(node) = self.returned_target(core) {
+            return self.propose(core, now, ShardStep::Admit { node });
+        }
+        if core.is_accepted() && self.has_found_no_successor(core, now) {
+            core.blank = false;
+            core.mark_complete();
+            return self.append_first_record(core, now);
+        }
+        let Some((attempts, owner)) = self.next_successor(core) else { return };
+        let PrimaryStage::Surveying(survey) = &mut self.stage else { return };
+        let delay = RETRY_DELAY * (1 << attempts.min(MAX_DOUBLINGS));
+        if attempts == 0 || now >= survey.last_handover + delay {
+            survey.last_handover = now;
+            core.handovers.insert(owner, attempts.saturating_add(1));
+            self.propose(core, now, ShardStep::Promote { owner });
+        }
+    }
+
+    /// Whether every member that could serve instead has been tried.
+    pub fn has_found_no_successor(&self, core: &ReplicaCore, now: Instant) -> bool {
+        let members = Self::other_members(core);
+        let PrimaryStage::Surveying(survey) = &self.stage else { return members.is_empty() };
+        let has_waited = now >= survey.started + UNRESPONSIVE_TIMEOUT
+            || members.iter().all(|node| survey.logs.contains_key(node));
+        has_waited
+            && self.returned_target(core).is_none()
+            && self.next_successor(core).is_none_or(|(attempts, _)| attempts > 0)
+    }
+
+    /// A target outside the in-sync set that is a witness, or that the operator has accepted.
+    fn returned_target(&self, core: &ReplicaCore) -> Option<NodeId> {
+        let PrimaryStage::Surveying(survey) = &self.stage else { return None };
+        let table = core.table.as_ref()?;
+        let qualifies = |node: &NodeId| {
+            survey.logs.get(node).is_some_and(|status| {
+                *status == ACCEPTED_STATUS
+                    || (!status.needs_diff && core.doubt.witnesses.contains(node))
+            })
+        };
+        table.targets.iter().copied().filter(|node| !table.in_sync.contains(node)).find(qualifies)
+    }
+
+    /// The member with data that was tried least often, and how often that was.
+    fn next_successor(&self, core: &ReplicaCore) -> Option<(u32, NodeId)> {
+        let PrimaryStage::Surveying(survey) = &self.stage else { return None };
+        let has_data = |node: &NodeId| {
+            let status = survey.logs.get(node);
+            status.is_some_and(|status| !status.needs_diff || *status == ACCEPTED_STATUS)
+        };
+        let attempts = |node| (core.handovers.get(&node).copied().unwrap_or(0), node);
+        Self::other_members(core).into_iter().filter(has_data).map(attempts).min()
+    }
+}

@@ -1,0 +1,164 @@
+//! The file that lists the replicas which may lack acknowledged records. It is outside the log,
+//! because a damaged log is the usual reason, and it exists only while there is such a replica.
+//!
+//! Each line has a shard, its trust, and its witnesses. The last line is a checksum. If the file is
+//! corrupt, every replica is suspect.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use faasm_consensus::membership::identity::replace_atomically;
+use faasm_wire::shards::{SHARDS, ShardId};
+use parking_lot::Mutex;
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::StoreError;
+use super::files::is_not_found;
+use crate::replica::{ReplicaDoubt, ReplicaTrust};
+
+const FILE: &str = "suspects";
+
+type Doubts = BTreeMap<ShardId, ReplicaDoubt>;
+
+#[derive(Default)]
+struct DoubtState {
+    doubts: Doubts,
+    is_dirty: bool,
+}
+
+pub struct StoredDoubts {
+    dir: PathBuf,
+    state: Mutex<DoubtState>,
+}
+
+impl StoredDoubts {
+    /// Reads the file in a store's directory, and changes nothing.
+    pub fn read(dir: &Path) -> Result<Self, StoreError> {
+        let stored = Self { dir: dir.to_owned(), state: Mutex::default() };
+        match fs::read(dir.join(FILE)).map(|bytes| decode(&bytes)) {
+            Ok(Some(doubts)) => stored.state.lock().doubts = doubts,
+            Ok(None) => stored.suspect_all(),
+            Err(error) if is_not_found(&error) => {}
+            Err(error) => return Err(stored.failed("read", &error)),
+        }
+        Ok(stored)
+    }
+
+    pub fn get(&self, shard: ShardId) -> ReplicaDoubt {
+        self.state.lock().doubts.get(&shard).cloned().unwrap_or_default()
+    }
+
+    pub fn set(&self, shard: ShardId, doubt: ReplicaDoubt) {
+        let mut state = self.state.lock();
+        let previous = if doubt == ReplicaDoubt::default() {
+            state.doubts.remove(&shard)
+        } else {
+            state.doubts.insert(shard, doubt.clone())
+        };
+        state.is_dirty |= previous.unwrap_or_default() != doubt;
+    }
+
+    pub fn suspect(&self, shards: impl IntoIterator<Item = ShardId>) {
+        for shard in shards {
+            self.set(shard, ReplicaDoubt { trust: ReplicaTrust::Suspect, ..self.get(shard) });
+        }
+    }
+
+    pub fn suspect_all(&self) {
+        self.suspect((0..SHARDS).map(ShardId));
+    }
+
+    /// Makes the changes durable.
+    pub fn save(&self) -> Result<(), StoreError> {
+        let mut state = self.state.lock();
+        if !state.is_dirty {
+            return Ok(());
+        }
+        let path = self.dir.join(FILE);
+        let saved = if state.doubts.is_empty() {
+            let removed = fs::remove_file(&path);
+            removed
+                .or_else(|error| if is_not_found(&error) { Ok(()) } else { Err(error) })
+                .and_then(|()| File::open(&self.dir)?.sync_all())
+        } else {
+            replace_atomically(&self.dir, &path, encode(&state.doubts).as_bytes())
+        };
+        saved.map_err(|error| self.failed("write", &error))?;
+        state.is_dirty = false;
+        Ok(())
+    }
+
+    fn failed(&self, operation: &str, error: &io::Error) -> StoreError {
+        let context = format!("failed to {operation} {}", self.dir.join(FILE).display());
+        StoreError::from_io(&context, error)
+    }
+}
+
+fn encode(doubts: &Doubts) -> String {
+    let mut text = String::new();
+    for (shard, ReplicaDoubt { trust, witnesses }) in doubts {
+        let trust = match trust {
+            ReplicaTrust::Trusted => "trusted",
+            ReplicaTrust::Suspect => "suspect",
+            ReplicaTrust::Accepted => "accepted",
+        };
+        let witnesses: String =
+            witnesses.iter().flat_map(|node| [" ".to_owned(), node.to_string()]).collect();
+        writeln!(text, "{} {trust}{witnesses}", shard.0).expect("a string accepts any text");
+    }
+    format!("{text}{:016x}\n", xxh3_64(text.as_bytes()))
+}
+
+fn decode(bytes: &[u8]) -> Option<Doubts> {
+    let mut lines = str::from_utf8(bytes).ok()?.lines();
+    lines.next_back()?;
+    let mut doubts = Doubts::new();
+    for line in lines {
+        let mut words = line.split(' ');
+        let shard = ShardId(words.next()?.parse().ok()?);
+        let trust = match words.next()? {
+            "trusted" => ReplicaTrust::Trusted,
+            "suspect" => ReplicaTrust::Suspect,
+            "accepted" => ReplicaTrust::Accepted,
+            _ => return None,
+        };
+        let witnesses = words.map(|node| node.parse().ok()).collect::<Option<_>>()?;
+        doubts.insert(shard, ReplicaDoubt { trust, witnesses });
+    }
+    (encode(&doubts).as_bytes() == bytes).then_some(doubts)
+}
+
+#[cfg(test)]
+mod tests {
+    use faasm_types::id::NodeId;
+
+    use super::*;
+
+    #[test]
+    fn doubts_survive_a_restart_and_any_flipped_bit_makes_all_replicas_suspect() {
+        let dir = tempfile::tempdir().unwrap();
+        let read = |shard| StoredDoubts::read(dir.path()).unwrap().get(ShardId(shard));
+        let doubt = ReplicaDoubt { trust: ReplicaTrust::Accepted, witnesses: vec![NodeId(12)] };
+        let stored = StoredDoubts::read(dir.path()).unwrap();
+        stored.set(ShardId(7), doubt.clone());
+        stored.save().unwrap();
+        assert_eq!(read(7), doubt);
+        assert_eq!(read(8), ReplicaDoubt::default());
+
+        let path = dir.path().join(FILE);
+        let intact = fs::read(&path).unwrap();
+        for at in 0..intact.len() {
+            let mut damaged = intact.clone();
+            damaged[at] ^= 1;
+            fs::write(&path, damaged).unwrap();
+            assert_eq!(read(8).trust, ReplicaTrust::Suspect, "byte {at}");
+        }
+
+        stored.set(ShardId(7), ReplicaDoubt::default());
+        stored.save().unwrap();
+        assert!(!path.exists());
+    }
+}

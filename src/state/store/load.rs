@@ -1,0 +1,207 @@
+//! Loads a replica from its checkpoint, at startup and after a failure.
+
+use std::path::Path;
+
+use faasm_wire::shards::ShardId;
+
+use super::checkpoint::FullCheckpointSize;
+use super::error::{ReplicaFault, ShardLoadError};
+use super::files::{ensure_dir, has_entries, list_files};
+use super::log::ShardLog;
+use super::shard::{OpenedShard, ShardLogState, StoredShard};
+use super::{ShardStore, StoreError, checkpoint_file};
+use crate::values::{FIRST_IMPORTED_FILE, FileId, ShardValues};
+
+impl ShardStore {
+    /// The current state of a shard's log and values.
+    pub fn shard_status(&self, shard: ShardId) -> Result<OpenedShard, StoreError> {
+        let replica = self.shard(shard)?.lock();
+        let log_state = self.log_state(shard)?.lock();
+        let damage = replica.fault.as_ref().and_then(ReplicaFault::damage);
+        Ok(OpenedShard {
+            base: log_state.metadata.base,
+            epoch_starts: log_state.metadata.epoch_starts.clone(),
+            last: log_state.last,
+            applied: replica.values.applied.max(log_state.metadata.base.1),
+            blank: log_state.metadata.blank || damage.is_some(),
+            is_new: log_state.is_new && damage.is_none(),
+            damage,
+            doubt: self.doubts.get(shard),
+        })
+    }
+
+    /// Like [`Self::shard_status`], but first loads a replica again if its files were inaccessible
+    /// or missing. Fails if they are still inaccessible.
+    pub fn reload(&self, shard: ShardId, now: u64) -> Result<OpenedShard, StoreError> {
+        let mut replica = self.shard(shard)?.lock();
+        let needs_loading = match &replica.fault {
+            Some(ReplicaFault::Inaccessible(_) | ReplicaFault::Missing(_)) => true,
+            Some(ReplicaFault::Damaged(_)) => false,
+            None => !replica.files.dir().is_dir(),
+        };
+        if needs_loading {
+            match self.roll_back(shard, &mut replica, now) {
+                // The status reports damage.
+                Ok(()) | Err(StoreError::Replica { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        drop(replica);
+        self.shard_status(shard)
+    }
+
+    /// Whether a file or directory that the replica lacked has been put back.
+    pub fn has_returned(&self, shard: ShardId) -> bool {
+        self.shard(shard).is_ok_and(|replica| {
+            matches!(&replica.lock().fault, Some(ReplicaFault::Missing(path)) if path.exists())
+        })
+    }
+
+    /// Rolls a replica back to its checkpoint, as after a crash, because a record could not be
+    /// applied completely. Later records are replayed from the log.
+    pub(super) fn roll_back(
+        &self,
+        shard: ShardId,
+        replica: &mut StoredShard,
+        now: u64,
+    ) -> Result<(), StoreError> {
+        // The lock prevents a checkpoint commit, and the new generation invalidates one in
+        // progress.
+        let _writer = self.writer.lock();
+        self.log_state(shard)?.lock().generation += 1;
+        replica.reset();
+        load_replica(&self.log, shard, replica, now);
+        replica.fault.as_ref().map_or(Ok(()), |fault| Err(fault.to_error(shard)))
+    }
+}
+
+/// Loads a replica and removes the files that it no longer needs. A replica that fails to load gets
+/// a fault instead, and keeps all its files.
+pub(super) fn load_replica(
+    log: &ShardLog,
+    shard: ShardId,
+    replica: &mut StoredShard,
+    now: u64,
+) -> ShardLogState {
+    let log_state = match read_log_state(log, shard) {
+        Ok(log_state) => log_state,
+        Err(error) => {
+            replica.fault = Some(error.into());
+            return ShardLogState::default();
+        }
+    };
+    let dir = replica.files.dir().to_owned();
+    let loaded = read_values(&log_state, &dir, now).and_then(|loaded| {
+        ensure_dir(&dir).map_err(|error| ShardLoadError::Access(dir.clone(), error))?;
+        Ok(loaded)
+    });
+    match loaded {
+        Ok((values, full_checkpoint)) => {
+            replica.values = values;
+            replica.full_checkpoint = full_checkpoint;
+            if !log_state.is_new && !log_state.metadata.blank {
+                let number = log_state.metadata.checkpoint.map(|(number, ..)| number);
+                remove_unused_files(replica, number, false);
+            }
+        }
+        Err(error) => replica.fault = Some(error.into()),
+    }
+    log_state
+}
+
+/// Reads and checks the bounds of a shard's log.
+pub(super) fn read_log_state(
+    log: &ShardLog,
+    shard: ShardId,
+) -> Result<ShardLogState, ShardLoadError> {
+    let Some(metadata) = log.metadata(shard)? else {
+        return match log.span(shard) {
+            None => Ok(ShardLogState { is_new: true, ..ShardLogState::default() }),
+            Some(_) => Err(ShardLoadError::NoMetadata),
+        };
+    };
+    let base = metadata.base.1;
+    let mut log_state = ShardLogState { last: base, metadata, ..ShardLogState::default() };
+    if let Some((first, last)) = log.span(shard) {
+        if first > base + 1 {
+            return Err(ShardLoadError::MissingRecords(first));
+        }
+        if first <= base {
+            log.repeat_compaction(shard, base + 1);
+        }
+        log_state.last = log_state.metadata.end.unwrap_or(last).min(last).max(base);
+    }
+    Ok(log_state)
+}
+
+/// Reads the checkpoint that the log names, and checks it against the log. Changes nothing.
+pub(super) fn read_values(
+    log_state: &ShardLogState,
+    dir: &Path,
+    now: u64,
+) -> Result<(ShardValues, FullCheckpointSize), ShardLoadError> {
+    let metadata = &log_state.metadata;
+    let has_files = has_entries(dir).map_err(|error| ShardLoadError::reading(dir.into(), error))?;
+    if log_state.is_new && has_files {
+        return Err(ShardLoadError::NoLog);
+    }
+    let mut loaded = <(ShardValues, FullCheckpointSize)>::default();
+    if log_state.is_new || metadata.blank {
+        return Ok(loaded);
+    }
+    if let Some((number, len, applied)) = metadata.checkpoint {
+        loaded = checkpoint_file::read(dir, (number, len), now)?;
+        if loaded.0.applied != applied {
+            return Err(ShardLoadError::CheckpointMismatch);
+        }
+    }
+    let values = &mut loaded.0;
+    if values.applied < metadata.base.1 || values.applied > log_state.last {
+        let log = (metadata.base.1, log_state.last);
+        return Err(ShardLoadError::CheckpointOutsideLog(values.applied, log));
+    }
+    let newest = if has_files { checkpoint_file::newest_applied(dir)? } else { 0 };
+    if newest > log_state.last {
+        return Err(ShardLoadError::LogTruncated(log_state.last, newest));
+    }
+    values.replay_through = values.replay_through.max(log_state.last);
+    Ok(loaded)
+}
+
+/// The files in `dir` that `values` does not refer to. Unless `all` is set, omits files that
+/// unapplied records created.
+pub(super) fn unused_files(
+    values: &ShardValues,
+    dir: &Path,
+    all: bool,
+) -> std::io::Result<Vec<FileId>> {
+    let (contents, bounds, stages) = values.files_in_use();
+    let rows = values.rows.files();
+    // Replay recreates or reuses the files of later records.
+    let applied = if all { u64::MAX } else { values.applied };
+    let needed = |file: &FileId| match file {
+        FileId::Value(seq) => *seq > applied || contents.contains(seq),
+        FileId::Bounds(seq) => *seq > applied || bounds.contains(seq),
+        FileId::Stage(seq) | FileId::Packed(seq) => *seq > applied || stages.contains(seq),
+        FileId::Rows(seq) => (*seq > applied && *seq < FIRST_IMPORTED_FILE) || rows.contains(seq),
+    };
+    Ok(list_files(dir)?.into_iter().filter(|file| !needed(file)).collect())
+}
+
+/// Removes the [`unused_files`] of a replica that matches its durable checkpoint, and all
+/// checkpoints except `number`. The next start removes any leftovers.
+pub(super) fn remove_unused_files(replica: &StoredShard, number: Option<u64>, all: bool) {
+    let unused = unused_files(&replica.values, replica.files.dir(), all);
+    replica.files.remove(&unused.unwrap_or_default());
+    remove_checkpoints_except(replica, number);
+}
+
+/// Removes all checkpoint files except `number`.
+pub(super) fn remove_checkpoints_except(replica: &StoredShard, number: Option<u64>) {
+    let dir = replica.files.dir();
+    for found in checkpoint_file::numbers(dir).unwrap_or_default() {
+        if Some(found) != number {
+            let _ = std::fs::remove_file(checkpoint_file::path(dir, found));
+        }
+    }
+}

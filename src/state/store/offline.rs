@@ -1,0 +1,177 @@
+//! Inspects the store of a stopped node without changing it, and accepts the loss that it finds.
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use faasm_wire::shards::ShardId;
+
+use super::doubts::StoredDoubts;
+use super::error::io_fault;
+use super::files::{ensure_dir, file_name, has_entries};
+use super::load::unused_files;
+use super::log::{ShardLog, ShardLogMetadata};
+use super::log_copy::LogCopy;
+use super::quarantine::{Quarantine, QuarantineEntry, move_durably, remove_tree};
+use super::salvage::ReplicaRemains;
+pub use super::salvage::SalvageReport;
+use super::scratch_files::ScratchFiles;
+use super::shard::StoredShard;
+use super::{
+    ReplicaDoubt, ReplicaTrust, ShardStore, StoreError, StoreOptions, VALUES_DIR, checkpoint_file,
+};
+
+/// How many sequence numbers an accepted replica skips. Later writes then get versions that no lost
+/// write had, and no other replica's log can match, so all of them are rebuilt.
+const SEQUENCE_GAP: u64 = 1 << 28;
+
+/// A replica as an inspection has found it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct InspectedReplica {
+    /// Whether the node has no data of the shard at all.
+    pub is_absent: bool,
+    pub salvage: SalvageReport,
+}
+
+pub struct OfflineStore {
+    dir: PathBuf,
+    log: LogCopy,
+    doubts: StoredDoubts,
+    quarantine: Quarantine,
+}
+
+/// A quarantined replica that is used because the current one is an unfinished import.
+struct QuarantinedSource {
+    dir: PathBuf,
+    log: LogCopy,
+}
+
+impl OfflineStore {
+    /// The directory may be missing. Blocks on disk I/O, like all methods.
+    pub fn open(dir: &Path) -> Result<Self, StoreError> {
+        Ok(Self {
+            dir: dir.to_owned(),
+            log: LogCopy::open(dir)?,
+            doubts: StoredDoubts::read(dir)?,
+            quarantine: Quarantine::open(dir)?,
+        })
+    }
+
+    /// Replays a replica's log on a temporary copy, and verifies all its data.
+    pub fn inspect(&self, shard: ShardId) -> Result<InspectedReplica, StoreError> {
+        let current = self.replica_dir(shard);
+        let quarantined = self.quarantined_source(shard)?;
+        let (log, dir) =
+            quarantined.as_ref().map_or((&self.log, &current), |it| (&it.log, &it.dir));
+        let remains = ReplicaRemains { shard, log: log.log.as_ref(), dir };
+        let mut files =
+            ScratchFiles::new(dir).map_err(|fault| StoreError::from_fault(shard, &fault))?;
+        let (values, mut salvage) = remains.salvage(&mut files)?;
+        let doubts = [
+            self.log.damage.clone(),
+            (self.doubts.get(shard).trust == ReplicaTrust::Suspect)
+                .then(|| "it may lack acknowledged writes".to_owned()),
+            quarantined.is_some().then(|| "it is in the quarantine".to_owned()),
+        ];
+        salvage.problems.splice(0..0, doubts.into_iter().flatten());
+        Ok(InspectedReplica { is_absent: values.applied == 0 && values.keys.is_empty(), salvage })
+    }
+
+    /// Replaces these replicas by what can be salvaged of them, and lets them serve their shards if
+    /// no other replica is complete. Their logs and the files that they no longer use are kept in
+    /// the quarantine. If this is interrupted, it can be repeated.
+    pub fn accept_loss(self, shards: &[ShardId]) -> Result<(), StoreError> {
+        let mut sources = Vec::new();
+        for shard in shards {
+            sources.push(self.quarantined_source(*shard)?);
+        }
+        // A store with peers sets a damaged log aside, and does not serve the other shards.
+        let options = StoreOptions { has_existed: true, ..StoreOptions::new(self.dir.clone()) };
+        let store = ShardStore::open(options, 0)?;
+        if shards.is_empty() {
+            return Ok(());
+        }
+        let kept = store.quarantine.add_records(&store.log, shards, true)?;
+        let mut logs = Vec::new();
+        for (shard, quarantined) in shards.iter().zip(&sources) {
+            let mut replica = store.shard(*shard)?.lock();
+            replica.reset();
+            let dir = self.replica_dir(*shard);
+            let restored = match quarantined {
+                // The current directory has only an unfinished import.
+                Some(source) => remove_tree(&dir).and_then(|()| move_durably(&source.dir, &dir)),
+                None => ensure_dir(&dir),
+            };
+            restored.map_err(|error| store.quarantine.failed(&error))?;
+            let log = quarantined.as_ref().map_or(&self.log, |it| &it.log).log.as_ref();
+            logs.push((*shard, Some(write_salvaged(*shard, &mut replica, log, &kept)?)));
+            let accepted = ReplicaDoubt { trust: ReplicaTrust::Accepted, witnesses: Vec::new() };
+            store.doubts.set(*shard, accepted);
+        }
+        store.sync_values()?;
+        store.doubts.save()?;
+        store.reset_logs(&logs)
+    }
+
+    fn replica_dir(&self, shard: ShardId) -> PathBuf {
+        self.dir.join(VALUES_DIR).join(shard.0.to_string())
+    }
+
+    fn quarantined_source(&self, shard: ShardId) -> Result<Option<QuarantinedSource>, StoreError> {
+        let entries = self.quarantine.entries_of(shard)?;
+        let Some(newest) = entries.first() else { return Ok(None) };
+        let metadata = self.log.log.as_ref().and_then(|log| log.metadata(shard).ok()?);
+        let dir = self.replica_dir(shard);
+        let has_checkpoint = has_entries(&dir)
+            .and_then(|has_files| Ok(has_files && !checkpoint_file::numbers(&dir)?.is_empty()))
+            .map_err(|error| self.quarantine.failed(&error))?;
+        // A replica with a checkpoint in the log but not on disk was interrupted on its way there.
+        let is_unfinished = metadata.is_some_and(|it| it.blank || it.checkpoint.is_some());
+        if has_checkpoint || !is_unfinished {
+            return Ok(None);
+        }
+        let log = LogCopy::open(&newest.dir)?;
+        Ok(Some(QuarantinedSource { dir: newest.replica_dir(shard), log }))
+    }
+}
+
+/// Salvages a replica in place, and writes the result as a new checkpoint. Returns the log metadata
+/// that commits it. The next start then removes the files that it does not use.
+fn write_salvaged(
+    shard: ShardId,
+    replica: &mut StoredShard,
+    log: Option<&ShardLog>,
+    kept: &QuarantineEntry,
+) -> Result<ShardLogMetadata, StoreError> {
+    let dir = replica.files.dir().to_owned();
+    let failed = |error: io::Error| {
+        let context = format!("failed to salvage {}", dir.display());
+        StoreError::from_fault(shard, &io_fault(&context, &error))
+    };
+    let (mut values, _) = ReplicaRemains { shard, log, dir: &dir }.salvage(&mut replica.files)?;
+    replica.files.flush().map_err(|fault| StoreError::from_fault(shard, &fault))?;
+    let numbers = checkpoint_file::numbers(&dir).map_err(failed)?;
+    let unused = unused_files(&values, &dir, true).map_err(failed)?;
+    let obsolete = (unused.into_iter().map(|file| dir.join(file_name(file))))
+        .chain(numbers.iter().map(|number| checkpoint_file::path(&dir, *number)));
+    keep_files(obsolete, &kept.leftover_dir(shard)).map_err(failed)?;
+    let changed = values.keys.values().map(|entry| entry.seq);
+    let changed = changed.chain(values.rows.iter_after(None).map(|row| row.seq));
+    values.applied = changed.fold(values.applied, u64::max) + SEQUENCE_GAP;
+    let number = numbers.last().map_or(1, |last| last + 1);
+    let len = checkpoint_file::write(&dir, (number, 0), &mut values, true).map_err(failed)?;
+    Ok(ShardLogMetadata {
+        base: (values.epoch, values.applied),
+        checkpoint: Some((number, len, values.applied)),
+        ..ShardLogMetadata::default()
+    })
+}
+
+fn keep_files(files: impl Iterator<Item = PathBuf>, dir: &Path) -> io::Result<()> {
+    for file in files {
+        fs::create_dir_all(dir)?;
+        let copy = dir.join(file.file_name().unwrap_or_default());
+        fs::hard_link(&file, &copy).or_else(|_| fs::copy(&file, &copy).map(drop))?;
+    }
+    Ok(())
+}
