@@ -91,6 +91,31 @@ groups:
           summary: "Shard replicas on {{ $labels.instance }} have failed."
           runbook: docs/operations/runbooks.md#faasmreplicafailed
 
+      - alert: FaasmReplicaIncomplete
+        expr: faasm_state_unhealthy_replicas{condition=~"suspect|lost"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Shard replicas on {{ $labels.instance }} are {{ $labels.condition }}."
+          runbook: docs/operations/runbooks.md#faasmreplicaincomplete
+
+      # The primary of such a shard changes, so a single node's series can fall to 0.
+      - alert: FaasmShardUnavailable
+        expr: max by (job) (max_over_time(faasm_state_shards_without_complete_replica[1m])) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Shards of {{ $labels.job }} have no complete replica, and are not served."
+          runbook: docs/operations/runbooks.md#faasmshardunavailable
+
+      - alert: FaasmStateDiskUnwritable
+        expr: faasm_state_checkpoints_failing > 0 or faasm_state_disk_out_of_inodes == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot create or write the files of its state."
+          runbook: docs/operations/runbooks.md#faasmstatediskunwritable
+
       - alert: FaasmBlobCorrupt
         expr: increase(faasm_blob_corrupt_files_total[1h]) > 0
         labels: {severity: warning}

@@ -15,6 +15,7 @@ use super::checkpoints::CheckpointsView;
 pub use super::errors::ErrorView;
 pub use super::functions::{FunctionView, FunctionsView, LayerView, OPEN_MODE_WARNING};
 pub use super::jobs::{JobView, RankView, RanksView, StdinView, TrafficView};
+use super::redundancy::UnhealthyReplicasView;
 pub use super::schedules::{ScheduleView, SchedulesView};
 
 /// The body of every error response.
@@ -417,6 +418,13 @@ pub struct ReadyView {
     /// The base URL of the node's web listener, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub web: Option<String>,
+    /// The node's shard replicas that need attention, by condition.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unhealthy_replicas: Vec<UnhealthyReplicasView>,
+    /// The shards whose primary is this node, and that it does not serve because no replica is
+    /// complete.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unavailable_shards: Vec<u16>,
 }
 
 /// A finished call with its output, as printed by `faasm invoke --json`.

@@ -1,6 +1,7 @@
-//! The JSON type that says whether the cluster can lose a node.
+//! The JSON types that say whether the cluster can lose a node, and which replicas are unhealthy.
 
 use faasm_redundancy::{Deficit, RedundancyReport};
+use faasm_state::health::{ReplicaCondition, ReplicaHealth};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -38,5 +39,25 @@ impl From<&RedundancyReport> for RedundancyView {
             unavailable,
             lost: report.lost.iter().map(ToString::to_string).collect(),
         }
+    }
+}
+
+/// The replicas on one node that are in the same condition.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct UnhealthyReplicasView {
+    /// `failed`, `damaged`, `suspect` or `lost`.
+    pub condition: String,
+    /// Their shards.
+    pub shards: Vec<u16>,
+}
+
+impl UnhealthyReplicasView {
+    pub fn all(health: &ReplicaHealth) -> Vec<Self> {
+        let view = |condition: ReplicaCondition| {
+            let replicas = health.unhealthy.iter().filter(|(_, it)| *it == condition);
+            let shards = replicas.map(|(shard, _)| shard.0).collect();
+            Self { condition: condition.name().to_owned(), shards }
+        };
+        ReplicaCondition::ALL.into_iter().map(view).filter(|it| !it.shards.is_empty()).collect()
     }
 }

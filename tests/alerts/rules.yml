@@ -142,6 +142,44 @@ tests:
           - {value: 1, labels: '{alertname="FaasmReplicaFailed", severity="critical", instance="1", job="a"}'}
           - {value: 1, labels: '{alertname="FaasmBlobCorrupt", severity="warning", instance="1", job="a"}'}
 
+  - name: Replicas that stay incomplete, and a shard whose primary changes
+    interval: 30s
+    input_series:
+      - series: faasm_state_unhealthy_replicas{job="a", instance="1", condition="suspect"}
+        values: 0x9 3x20
+      - series: faasm_state_unhealthy_replicas{job="a", instance="2", condition="lost"}
+        values: 1x3 0x26
+      - series: faasm_state_shards_without_complete_replica{job="a", instance="1"}
+        values: 0x9 1x5 0x14
+      - series: faasm_state_shards_without_complete_replica{job="a", instance="2"}
+        values: 0x16 1x13
+    promql_expr_test:
+      - eval_time: 5m
+        expr: sum without (alertstate) (ALERTS{alertstate="firing"})
+        exp_samples: []
+      - eval_time: 12m
+        expr: sum without (alertstate) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {value: 1, labels: '{alertname="FaasmReplicaIncomplete", severity="warning", instance="1", job="a", condition="suspect"}'}
+          - {value: 1, labels: '{alertname="FaasmShardUnavailable", severity="critical", job="a"}'}
+
+  - name: A state that cannot be written
+    interval: 1m
+    input_series:
+      - series: faasm_state_checkpoints_failing{job="a", instance="1"}
+        values: 0x2 9x10
+      - series: faasm_state_disk_out_of_inodes{job="a", instance="2"}
+        values: 0x2 1x10
+    promql_expr_test:
+      - eval_time: 5m
+        expr: sum without (alertstate) (ALERTS{alertstate="firing"})
+        exp_samples: []
+      - eval_time: 10m
+        expr: sum without (alertstate) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {value: 1, labels: '{alertname="FaasmStateDiskUnwritable", severity="critical", instance="1", job="a"}'}
+          - {value: 1, labels: '{alertname="FaasmStateDiskUnwritable", severity="critical", instance="2", job="a"}'}
+
   - name: Garbage collection that does not resume
     interval: 1m
     input_series:

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::response::IntoResponse;
 use faasm_api::calls::{NodesView, ReadyView};
-use faasm_api::redundancy::RedundancyView;
+use faasm_api::redundancy::{RedundancyView, UnhealthyReplicasView};
 use faasm_types::errno::Errno;
 use http::StatusCode;
 use http::header::CONTENT_TYPE;
@@ -69,6 +69,7 @@ fn ready_view(gateway: &GatewayState) -> ReadyView {
     let accepting = handles.scheduler.is_accepting();
     let mut reasons = handles.redundancy.pending_on_this_node();
     reasons.extend(gateway.restore.obstacle().map(str::to_owned));
+    let replicas = handles.state.replica_health();
     ReadyView {
         node: handles.node.to_string(),
         incarnation: handles.incarnation.to_string(),
@@ -79,5 +80,7 @@ fn ready_view(gateway: &GatewayState) -> ReadyView {
         draining: crate::calls::invoke::check_not_draining(gateway).is_err(),
         leader: handles.consensus.status().leader.map(|node| node.to_string()),
         web: gateway.web.map(|listener| listener.url()),
+        unhealthy_replicas: UnhealthyReplicasView::all(&replicas),
+        unavailable_shards: replicas.unavailable.iter().map(|shard| shard.0).collect(),
     }
 }

@@ -1,14 +1,18 @@
 //! `faasm cluster status`, and the status table that `up` also prints.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use faasm_api::calls::ReadyView;
+use faasm_api::redundancy::UnhealthyReplicasView;
 use faasm_config::{ClusterConfig, NodeAddress};
 use faasm_terminal::hint;
 use faasm_types::id::NodeId;
+use faasm_util::plural::{counted, counted_as};
 use serde::Serialize;
 
 use crate::client::ClusterClient;
+use crate::commands::shard_list::format_shards;
 use crate::connection::credentials::ClientCredentials;
 use crate::exit::{CliError, CliResult, ExitCodes};
 use crate::local::layout::ClusterDirectory;
@@ -43,6 +47,10 @@ pub struct LocalNodeStatus {
     quic: String,
     /// The base URL of its web listener, if it is running and has one.
     pub web: Option<String>,
+    /// Its shard replicas that need attention.
+    unhealthy_replicas: Vec<UnhealthyReplicasView>,
+    /// The shards for which it is the primary, and finds no complete replica.
+    unavailable_shards: Vec<u16>,
 }
 
 #[derive(Debug, Serialize)]
@@ -70,11 +78,14 @@ impl LocalNodeStatus {
     }
 }
 
-/// Prints the status of each node, and fails unless all are ready.
+/// Prints the status of each node, and fails unless all are ready and serve their shards.
 pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory) -> CliResult<()> {
     let config = layout.load()?;
     let nodes = inspect_all(layout, &config);
     print(globals, layout, &config, &nodes)?;
+    if nodes.iter().all(LocalNodeStatus::is_usable) {
+        check_shards(&nodes)?;
+    }
     if nodes.iter().all(LocalNodeStatus::is_settled) {
         return Ok(());
     }
@@ -86,10 +97,48 @@ pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory) -> CliResult<()> {
     let message = format!(
         "{ready} of {} ready; start stopped nodes with `faasm cluster up --data-dir {}`, or see \
          their logs in {dir}/nN/node.log",
-        faasm_util::plural::counted(nodes.iter().filter(|node| !node.removed).count(), "node"),
+        counted(nodes.iter().filter(|node| !node.removed).count(), "node"),
         hint::quote(layout.root())
     );
     Err(CliError::new(ExitCodes::Unreachable, message))
+}
+
+/// Fails if a shard has no complete replica.
+fn check_shards(nodes: &[LocalNodeStatus]) -> CliResult<()> {
+    let shards = unavailable_shards(nodes);
+    if shards.is_empty() {
+        return Ok(());
+    }
+    let message = format!(
+        "{} not served, because no replica is complete. Start any nodes that are down, and put \
+         back any files that were moved. If that does not help, stop all nodes, and run `faasm \
+         recover --data-dir DIR --shards {} --dry-run` on each to see what can be salvaged",
+        counted_as(shards.len(), "shard is", "shards are"),
+        format_shards(&shards)
+    );
+    Err(CliError::new(ExitCodes::Unreachable, message))
+}
+
+fn unavailable_shards(nodes: &[LocalNodeStatus]) -> Vec<u16> {
+    let shards: BTreeSet<u16> =
+        nodes.iter().flat_map(|node| &node.unavailable_shards).copied().collect();
+    shards.into_iter().collect()
+}
+
+/// One line for each kind of problem on each node.
+fn describe_replicas(nodes: &[LocalNodeStatus]) -> String {
+    let mut lines = Vec::new();
+    for node in nodes {
+        for UnhealthyReplicasView { condition, shards } in &node.unhealthy_replicas {
+            let replicas = counted(shards.len(), &format!("{condition} replica"));
+            lines.push(format!("\n{} has {replicas}: {}", node.node, format_shards(shards)));
+        }
+    }
+    let unavailable = unavailable_shards(nodes);
+    if !unavailable.is_empty() {
+        lines.push(format!("\nShards without a complete replica: {}", format_shards(&unavailable)));
+    }
+    if lines.is_empty() { String::new() } else { format!("\n{}", lines.concat()) }
 }
 
 /// Explains why running nodes are not ready.
@@ -117,7 +166,7 @@ pub fn print(
 ) -> CliResult<()> {
     let data_dir = layout.root().display().to_string();
     let view = StatusView { name: &config.name, id: config.id.as_deref(), data_dir, nodes };
-    out::report(globals, &view, table(nodes))
+    out::report(globals, &view, format!("{}{}", table(nodes), describe_replicas(nodes)))
 }
 
 /// Probes a node even if no process is known, because it may have been started by other means.
@@ -139,6 +188,8 @@ pub fn inspect_node(
         reasons: readiness.iter().flat_map(|readiness| readiness.reasons.clone()).collect(),
         removed: layout.is_removed(id),
         web: readiness.as_ref().and_then(|readiness| readiness.web.clone()),
+        unhealthy_replicas: readiness.iter().flat_map(|it| it.unhealthy_replicas.clone()).collect(),
+        unavailable_shards: readiness.iter().flat_map(|it| it.unavailable_shards.clone()).collect(),
         leader: readiness.is_some_and(|readiness| readiness.leader == Some(id.to_string())),
         http: node.http.to_string(),
         url: layout.base_url(node),
@@ -179,6 +230,7 @@ pub fn standalone(globals: &GlobalArgs, owner: &StandaloneNode<'_>) -> CliResult
     let Some((config, address)) = known else { return Err(CliError::local(owner.describe())) };
     let node = inspect_node(owner.layout, config, address, owner.pid);
     print(globals, owner.layout, config, std::slice::from_ref(&node))?;
+    check_shards(std::slice::from_ref(&node))?;
     if !node.ready {
         let message = format!("the node is not ready: {}", owner.describe());
         return Err(CliError::new(ExitCodes::Unreachable, message));
