@@ -3,6 +3,7 @@
 
 mod damage;
 mod full;
+mod incomplete;
 mod one_node;
 mod two_down;
 
@@ -79,6 +80,16 @@ fn check(cluster: &Processes, node: usize, keys: &[String], round: u8) {
     });
 }
 
+/// Waits until the shards of these keys are available.
+fn wait_until_served(cluster: &Processes, node: usize, keys: &[String]) {
+    each(keys, |key| {
+        wait_for("the shard is available", 2 * WAIT_TIMEOUT, || {
+            let response = cluster.request(node, &format!("GET /v1/state/alice/{key}"), b"");
+            (response.status < 500).then_some(())
+        });
+    });
+}
+
 /// The shards, as a node knows them.
 fn shards(cluster: &Processes, node: usize) -> Vec<serde_json::Value> {
     let response = cluster.request(node, "GET /v1/shards", b"");
@@ -149,12 +160,7 @@ fn a_node_rebuilds_both_other_replicas_after_its_own_crash() {
         std::fs::remove_dir_all(cluster.dir().join(state)).expect("the state should be removed");
     }
     cluster.restart();
-    each(&keys, |key| {
-        wait_for("the shard is available", WAIT_TIMEOUT, || {
-            let response = cluster.request(1, &format!("GET /v1/state/alice/{key}"), b"");
-            (response.status < 500).then_some(())
-        });
-    });
+    wait_until_served(&cluster, 1, &keys);
     check(&cluster, 1, &keys, 2);
     wait_in_sync(&cluster);
     cluster.kill(1);

@@ -1,10 +1,44 @@
 //! A single node has no replica to recover from, so it must report corruption and keep what it has.
 
+use std::collections::BTreeSet;
+
 use super::*;
 
 pub(super) fn kill(cluster: &Processes) {
-    cluster.kill(1);
-    wait_for("the node has exited", WAIT_TIMEOUT, || cluster.ready(1).is_none().then_some(()));
+    kill_all(cluster, 1);
+}
+
+pub(super) fn kill_all(cluster: &Processes, nodes: usize) {
+    (1..=nodes).for_each(|node| cluster.kill(node));
+    for node in 1..=nodes {
+        wait_for("the node has exited", WAIT_TIMEOUT, || {
+            cluster.ready(node).is_none().then_some(())
+        });
+    }
+}
+
+/// Flips a bit in the index of the batch that has this payload, in the state's newest log file.
+pub(super) fn damage_log_after(cluster: &Processes, node: usize, payload: &[u8]) {
+    let dir = cluster.dir().join(format!("n{node}/state/log"));
+    let logs = files(&dir, &|name| name.ends_with(".raftlog"));
+    let newest = logs.iter().max().expect("the state has a log file");
+    let log = std::fs::read(newest).expect("the log file is readable");
+    let at = log.windows(payload.len()).position(|bytes| bytes == payload).expect("it is logged");
+    flip(newest, (at + payload.len() + 12) as u64);
+}
+
+/// The file of the value with these contents, once the node has written it.
+pub(super) fn value_file(cluster: &Processes, node: usize, contents: &[u8]) -> PathBuf {
+    let dir = cluster.dir().join(format!("n{node}/state/values"));
+    wait_for("the value has a file", WAIT_TIMEOUT, || {
+        let mut values = files(&dir, &|name| name.starts_with('v')).into_iter();
+        values.find(|path| std::fs::read(path).is_ok_and(|bytes| bytes.starts_with(contents)))
+    })
+}
+
+/// Runs `faasm recover` on the node, and returns its output.
+fn recover(cluster: &Processes, option: &str) -> String {
+    cluster.run_ok(&["recover", option, "--data-dir", cluster.dir().join("n1").to_str().unwrap()])
 }
 
 fn node_log(cluster: &Processes) -> String {
@@ -51,10 +85,7 @@ fn one_corrupt_value_does_not_destroy_the_other_values_of_its_shard() {
     put(&cluster, 1, intact, 1);
     // A clean stop writes a checkpoint, so the log is not replayed over the flipped bit.
     assert!(cluster.faasm(&["cluster", "down"]).status.success());
-    let values = files(&cluster.dir().join("n1/state/values/0"), &|name| name.starts_with('v'));
-    let is_first =
-        |path: &&PathBuf| std::fs::read(path).expect("a value").starts_with(&bytes(&corrupt[0], 1));
-    flip(values.iter().find(is_first).expect("the value has a file"), 5_000);
+    flip(&value_file(&cluster, 1, &bytes(&corrupt[0], 1)), CORRUPT_OFFSET);
 
     cluster.restart();
     wait_for("the corruption is found", WAIT_TIMEOUT, || {
@@ -68,4 +99,42 @@ fn one_corrupt_value_does_not_destroy_the_other_values_of_its_shard() {
         let response = cluster.request(1, &format!("GET /v1/state/alice/{}", intact[0]), b"");
         (response.body == bytes(&intact[0], 1)).then_some(())
     });
+
+    cluster.run_ok(&["cluster", "down"]);
+    let report = recover(&cluster, "--yes");
+    assert!(report.contains(&format!("value alice/{} (shard 0)", corrupt[0])), "{report}");
+    cluster.restart();
+    let response = cluster.request(1, &format!("GET /v1/state/alice/{}", corrupt[0]), b"");
+    assert_eq!(response.status, 404, "{}", response.text());
+    check(&cluster, 1, intact, 1);
+}
+
+#[test]
+fn recover_keeps_what_precedes_the_damage_of_a_log_and_its_dry_run_changes_nothing() {
+    let cluster = Processes::up(1);
+    let keys = &keys()[..8];
+    put(&cluster, 1, keys, 1);
+    let mark = b"the damage follows this value";
+    assert!(cluster.request(1, "PUT /v1/state/alice/mark", mark).status < 300);
+    put(&cluster, 1, &keys[4..], 2);
+    kill(&cluster);
+    damage_log_after(&cluster, 1, mark);
+
+    let contents = || {
+        let all = files(&cluster.dir().join("n1"), &|_| true).into_iter();
+        all.map(|path| (std::fs::read(&path).ok(), path)).collect::<BTreeSet<_>>()
+    };
+    let before = contents();
+    let plan = recover(&cluster, "--dry-run");
+    assert!(plan.contains("the log lacks acknowledged writes"), "{plan}");
+    assert!(contents() == before, "the dry run has changed a file");
+
+    recover(&cluster, "--yes");
+    assert!(recover(&cluster, "--yes").contains("nothing to recover"));
+    cluster.restart();
+    check(&cluster, 1, keys, 1);
+    put(&cluster, 1, keys, 3);
+    kill(&cluster);
+    cluster.restart();
+    check(&cluster, 1, keys, 3);
 }
