@@ -70,7 +70,9 @@ pub fn init_log(node: NodeId, format: LogFormat) -> Result<(), InvalidLogFilter>
         Ok(quiet) if !filter.to_string().contains("raft_engine") => filter.add_directive(quiet),
         _ => filter,
     };
-    let base = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
+    // A failed write would be reported to stderr too, which panics if the log file cannot grow.
+    let base = tracing_subscriber::fmt().log_internal_errors(false);
+    let base = base.with_env_filter(filter).with_writer(std::io::stderr);
     // An error means that another subscriber is already installed.
     let _kept = match format {
         LogFormat::Human => base
