@@ -78,6 +78,7 @@ async fn start_blobs(
         cluster: config.cluster.cluster_id().context("the cluster has no valid `id`")?,
         dir: config.data_dir.join(BLOBS_DIR),
         options: BlobOptions { transfer_bytes, ..config.options.blobs.clone() },
+        bucket_transfers: memory.descriptors.bucket_transfers(),
         net: net.clone(),
         nodes: Arc::new(move || {
             members.members().into_iter().filter(|m| !m.draining).map(|m| m.node).collect()
@@ -126,7 +127,9 @@ fn start_objects(
     incarnation: Incarnation,
 ) -> anyhow::Result<(Objects, Arc<SpillDirectory>)> {
     let (dir, limit) = (config.data_dir.join(SPILL_DIR), config.options.calls.spill_bytes as u64);
-    let spill = Arc::new(SpillDirectory::open(dir, limit, net.runtime().clone())?);
+    let spill = SpillDirectory::open(dir.clone(), limit, net.runtime().clone())
+        .with_context(|| format!("failed to prepare {}", dir.display()))?;
+    let spill = Arc::new(spill);
     let objects = Objects::start(ObjectSetup {
         me: ObjectHolder { node: config.node, incarnation },
         options: config.options.objects.clone(),

@@ -1,4 +1,4 @@
-//! Creates the node's memory budgets, reports them, and reclaims idle memory for them.
+//! Creates the node's budgets, reports them, and reclaims idle memory for them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,13 +10,15 @@ use faasm_memory::{MemoryUses, NodeMemory};
 use faasm_monitor::metrics as names;
 use faasm_telemetry::memory::MemoryUsage;
 
+use crate::process_limits::{descriptor_budget, report_open_files};
+
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The number of checks for each update of the gauges.
 const CHECKS_PER_UPDATE: u32 = 10;
 
 pub(super) fn budgets(options: &NodeOptions) -> anyhow::Result<Arc<NodeMemory>> {
     let usage = MemoryUsage::read().context("failed to determine the machine's memory size")?;
-    let memory = NodeMemory::new(usage.total, options);
+    let memory = NodeMemory::with_descriptors(usage.total, descriptor_budget(options)?, options);
     if memory.committed() > memory.limit {
         tracing::warn!(
             limit_mib = memory.limit >> 20,
@@ -29,14 +31,22 @@ pub(super) fn budgets(options: &NodeOptions) -> anyhow::Result<Arc<NodeMemory>> 
     Ok(memory)
 }
 
+/// Reports the budgets and keeps them available. Never returns.
+pub(super) async fn maintain(handles: NodeHandles) {
+    tokio::join!(reclaim(&handles), report_open_files(handles.net.runtime()));
+}
+
 /// Updates the gauges, and returns unused caches to the pool after it was too small for a request.
 /// Objects are spilled, idle actors hibernate, and the file cache shrinks by itself. Never returns.
-pub(super) async fn maintain(handles: NodeHandles) {
+async fn reclaim(handles: &NodeHandles) {
     let MemoryUses { instances, calls, bodies, snapshots, .. } = &handles.memory.budgets;
     for check in (0..CHECKS_PER_UPDATE).cycle() {
         tokio::time::sleep(CHECK_INTERVAL).await;
         if check == 0 {
             update_gauges(&handles.memory);
+        }
+        if handles.functions.take_memory_files_starved() {
+            handles.actors.shrink();
         }
         if ![instances, calls, bodies, snapshots].map(|it| it.take_starved()).contains(&true) {
             continue;

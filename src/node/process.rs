@@ -1,4 +1,4 @@
-//! The process of a node: its limits, its control runtime and its stop signals.
+//! The process of a node: its control runtime and its stop signals.
 
 use std::io;
 use std::time::Duration;
@@ -6,9 +6,10 @@ use std::time::Duration;
 use faasm_config::{LocalAddresses, NodeConfig};
 use faasm_telemetry::allocator;
 use faasm_types::id::NodeId;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::process::{Resource, getrlimit};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
+pub use crate::process_limits::{ProcessLimitError, prepare_limits};
 use crate::setup::{NodeDirectory, SetupError, track_peers, wait_until_free};
 use crate::{Node, NodeExitReason};
 
@@ -29,6 +30,8 @@ const RUNTIME_GRACE: Duration = Duration::from_secs(1);
 pub enum RunError {
     #[error(transparent)]
     Setup(#[from] SetupError),
+    #[error(transparent)]
+    Limits(#[from] ProcessLimitError),
     #[error("failed to start the node's threads: {0}")]
     Threads(io::Error),
     #[error("failed to install signal handlers: {0}")]
@@ -44,7 +47,7 @@ pub enum RunError {
 /// Starts the node, runs it until it is signaled, removed or fails, and stops it.
 /// `owns_cluster_file` is false if the operator maintains that file.
 pub fn run(config: NodeConfig, owns_cluster_file: bool) -> Result<(), RunError> {
-    raise_file_limit();
+    prepare_limits()?;
     reserve_descriptors();
     if let LocalAddresses { http: Some(http), quic: Some(quic), .. } = config.options.addresses {
         wait_until_free(http, quic);
@@ -138,16 +141,6 @@ impl StopSignals {
             _ = self.terminate.recv() => "SIGTERM",
             _ = self.interrupt.recv() => "SIGINT",
         }
-    }
-}
-
-/// Raises the soft limit on open files to the hard limit, because each connection uses a
-/// descriptor.
-pub(crate) fn raise_file_limit() {
-    let limit = getrlimit(Resource::Nofile);
-    let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
-    if let Err(error) = setrlimit(Resource::Nofile, raised) {
-        tracing::warn!(%error, "failed to raise the limit on open files from {:?}", limit.current);
     }
 }
 

@@ -8,7 +8,7 @@ use faasm_config::{NodeConfig, NodeOptions};
 use tokio::runtime::Runtime;
 
 use crate::Node;
-use crate::process::{RunError, control_runtime, raise_file_limit};
+use crate::process::{RunError, control_runtime, prepare_limits};
 use crate::setup::{ListenAddresses, NodeDirectory, create_cluster};
 
 /// Short, because the node's data is discarded anyway.
@@ -24,13 +24,13 @@ pub struct TemporaryNode {
 impl TemporaryNode {
     /// Creates a cluster with this admin token in an empty directory, and starts its node.
     pub fn start(dir: &Path, token: &str, mut options: NodeOptions) -> Result<Self, RunError> {
+        prepare_limits()?;
         let free = Some(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into());
         let listen =
             ListenAddresses { http: free.clone(), quic: free, ..Default::default() }.resolve()?;
         let (cluster, node) = create_cluster(&NodeDirectory::new(dir), "faasm", &listen, token)?;
         options.blobs.is_temporary = true;
         let config = NodeConfig { cluster, node, data_dir: dir.to_owned(), options };
-        raise_file_limit();
         let runtime = control_runtime()?;
         let node = runtime.block_on(Node::start(config)).map_err(RunError::StartTemporary)?;
         Ok(Self { http: node.http(), running: Some((runtime, node)) })
