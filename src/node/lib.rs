@@ -9,7 +9,7 @@
 //! | `data_dir`, `scheme`, `blob_location`, `disk_usage` | The data directory |
 //! | `modules`, `precompile`, `artifact_cache` | Modules and their compiled code |
 //! | `shard_health` | Reporting incomplete shards, and repairing file trees after a loss |
-//! | `memory` | The memory budgets |
+//! | `memory`, `process_limits` | The budgets of memory and descriptors |
 //!
 //! A [`Node`] runs on the *control* runtime. ARCHITECTURE.md lists all threads of a node.
 //!
@@ -56,6 +56,7 @@ mod modules;
 mod peers;
 mod precompile;
 pub mod process;
+mod process_limits;
 pub mod recovery;
 mod scheme;
 pub mod setup;

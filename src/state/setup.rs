@@ -55,9 +55,6 @@ pub enum StateStartError {
     Thread(#[from] std::io::Error),
 }
 
-/// The limit on open files that is assumed if the process has none.
-const DEFAULT_FILE_LIMIT: u64 = 1 << 20;
-
 /// The handle to both tiers of a node's state. Cheap to clone.
 #[derive(Clone)]
 pub struct State {
@@ -124,6 +121,7 @@ impl State {
             .map_err(std::io::Error::other)?;
         let client =
             Arc::new(StateClient::new(me, net.clone(), consensus.clone(), driver_handle.clone()));
+        let max_values = memory.descriptors.cached_values;
         let (memory, user_bytes) = (memory.budgets.values.clone(), options.user_bytes);
         let user_memory = match options.user_memory_bytes {
             0 => memory.limit() / 2,
@@ -134,7 +132,7 @@ impl State {
             locks: Arc::new(LockGrants(consensus.clone())),
             memory,
             user_memory,
-            max_values: max_cached_values(),
+            max_values,
             threads: options.threads,
             timeout: Duration::from_millis(options.patience_ms),
             runtime: runtime.clone(),
@@ -281,10 +279,4 @@ impl State {
             );
         }
     }
-}
-
-/// Each cached value needs a file. They may use half of the limit; the rest is for connections.
-fn max_cached_values() -> usize {
-    let files = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
-    usize::try_from(files.unwrap_or(DEFAULT_FILE_LIMIT) / 2).unwrap_or(usize::MAX).max(1)
 }

@@ -89,6 +89,10 @@ impl StateTrees {
         self.state.list_served(list).await.into_iter().map(|value| value.key).collect()
     }
 
+    pub(super) fn state(&self) -> &State {
+        &self.state
+    }
+
     pub(super) fn global(&self) -> Arc<dyn GlobalTier> {
         self.state.global()
     }

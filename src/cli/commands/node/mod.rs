@@ -163,6 +163,7 @@ pub fn run(globals: &GlobalArgs, args: &NodeArgs) -> CliResult<()> {
             CliError::local(format!("failed to create a process session: {error}"))
         })?;
     }
+    process::prepare_limits().map_err(CliError::local)?;
     let lock = || globals.data_dir.as_ref().map(|dir| NodeDirectory::new(dir).lock());
     let existing = lock().transpose()?.flatten();
     let config = config(globals, args)?;
