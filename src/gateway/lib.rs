@@ -136,7 +136,10 @@ impl GatewayServer {
 
 /// Binds the addresses and starts the gateway.
 pub async fn serve(setup: GatewaySetup) -> Result<GatewayServer, ServeError> {
-    let GatewaySetup { address, handles, options, web, identity } = setup;
+    let GatewaySetup { address, handles, mut options, web, identity } = setup;
+    let descriptors = handles.memory.descriptors;
+    // The default limits of each user and address follow this one.
+    options.connections = options.connections.min(descriptors.connections);
     let load = |files: Option<_>, listener| {
         files.map(|files| OperatorCertificate::load(files, listener)).transpose()
     };
@@ -170,6 +173,7 @@ pub async fn serve(setup: GatewaySetup) -> Result<GatewayServer, ServeError> {
     let connections = ConnectionLimits {
         total: options.connections,
         per_address: options.max_connections_per_address(),
+        closing: descriptors.closing_connections,
     };
     let limits = (connections, ConnectionTimeouts::default());
     let routes = AuditedService::new(routes, routes::paths(), &state);

@@ -2,7 +2,7 @@
 //! gets 429, and other users are unaffected.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use dashmap::DashMap;
@@ -10,6 +10,7 @@ use faasm_config::GatewayOptions;
 use faasm_types::errno::Errno;
 use faasm_types::id::Name;
 use parking_lot::Mutex;
+use tokio::sync::SetOnce;
 
 use super::access::RequestPrincipal;
 use super::rate::{RequestRateLimiter, RetryScheduler};
@@ -149,6 +150,9 @@ impl Drop for UserConnectionPermit {
 #[derive(Debug, Default)]
 pub struct ConnectionUser {
     permit: Mutex<Option<UserConnectionPermit>>,
+    /// At most one of these two is ever set, under the lock of `permit`.
+    has_had_user: AtomicBool,
+    evicted: SetOnce<()>,
 }
 
 impl ConnectionUser {
@@ -161,10 +165,36 @@ impl ConnectionUser {
     ) -> Result<(), LimitRejection> {
         let mut permit = self.permit.lock();
         if permit.as_ref().is_none_or(|permit| permit.name != *name) {
+            if self.evicted.initialized() {
+                let error = Self::eviction_error().with_connection_close();
+                return Err(LimitRejection { error, delay: Duration::ZERO });
+            }
             *permit = None;
             *permit = Some(limits.admit_connection(name, now)?);
+            self.has_had_user.store(true, Ordering::Relaxed);
         }
         Ok(())
+    }
+
+    /// Whether no request has been admitted for a user yet.
+    pub fn is_anonymous(&self) -> bool {
+        !self.has_had_user.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether the connection was evicted. No user's request runs on it afterwards.
+    pub fn evict_if_anonymous(&self) -> bool {
+        let _permit = self.permit.lock();
+        self.is_anonymous() && self.evicted.set(()).is_ok()
+    }
+
+    pub async fn wait_until_evicted(&self) {
+        self.evicted.wait().await;
+    }
+
+    pub fn eviction_error() -> ApiError {
+        let detail = "this node has reached its limit on connections, and has closed this one \
+                      because it was idle; retry, or use another node";
+        ApiError::new(Errno::Full, detail).retry_after(Duration::from_secs(1))
     }
 }
 

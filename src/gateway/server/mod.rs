@@ -1,6 +1,7 @@
 //! The HTTP server: connection limits, timeouts and graceful shutdown.
 
 mod body_drain;
+mod connection_table;
 mod http1_stream;
 mod http2;
 mod listening;
@@ -10,10 +11,9 @@ mod threads;
 pub mod tls;
 pub mod write_timeout;
 
-use std::collections::HashMap;
 use std::convert::Infallible;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -27,7 +27,6 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
@@ -36,6 +35,8 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::Instant;
 
 use self::body_drain::UnreadBody;
+pub use self::connection_table::ConnectionLimits;
+use self::connection_table::{ConnectionAdmission, ConnectionPermit, ConnectionTable};
 use self::http1_stream::{CloseDelimited, Http1Stream};
 use self::service::{ClientConnection, HttpService};
 use self::threads::HttpThreads;
@@ -85,6 +86,12 @@ const SHUTDOWN_LOOPBACK_PAUSE: Duration = Duration::from_millis(10);
 const SHUTDOWN_ABORT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Backoff after a failed accept, which nearly always means that file descriptors are exhausted.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
+/// The connections without a user that are evicted after each failed accept.
+const EVICTIONS_PER_FAILURE: usize = 64;
+/// A failed accept is logged at most this often.
+const ACCEPT_WARNING_INTERVAL: Duration = Duration::from_secs(10);
+/// How often a new connection that waits for an eviction checks the limits again.
+const ADMISSION_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Accepts and serves connections until it is stopped.
 pub struct HttpServer {
@@ -119,9 +126,10 @@ impl HttpServer {
         let closing_permits =
             Arc::new(Semaphore::new((limits.total / CLOSING_LIMIT_DIVISOR).max(1)));
         let shared = ServerShared { routes, timeouts, closing_permits, phases };
-        let (addresses, retries) = Default::default();
+        let table = ConnectionTable::new(limits);
+        let retries = RetryScheduler::default();
         let threads = HttpThreads::start(control.clone())?;
-        let acceptor = ConnectionAcceptor { shared, limits, tls, addresses, retries, threads };
+        let acceptor = ConnectionAcceptor { shared, limits, tls, table, retries, threads };
         let task = control.spawn(acceptor.run(listener));
         Ok(Self { local, phase, task })
     }
@@ -151,13 +159,6 @@ impl HttpServer {
     }
 }
 
-/// Limits on open connections.
-#[derive(Debug, Clone, Copy)]
-pub struct ConnectionLimits {
-    pub total: usize,
-    pub per_address: usize,
-}
-
 /// At most one in this many connections may wait for its client to close. The others are closed
 /// immediately, so that clients that never close cannot use up the connection limit.
 const CLOSING_LIMIT_DIVISOR: usize = 16;
@@ -166,7 +167,7 @@ struct ConnectionAcceptor<S> {
     shared: ServerShared<S>,
     limits: ConnectionLimits,
     tls: Option<ClientTls>,
-    addresses: AddressCounts,
+    table: ConnectionTable,
     retries: RetryScheduler,
     threads: HttpThreads,
 }
@@ -176,6 +177,8 @@ struct ConnectionAcceptor<S> {
 struct OpenConnections {
     serving: JoinSet<()>,
     rejecting: JoinSet<()>,
+    /// When a failed accept was last logged.
+    warned_at: Option<Instant>,
 }
 
 /// State shared by all connections.
@@ -197,51 +200,21 @@ impl<S> Clone for ServerShared<S> {
     }
 }
 
-/// The number of open connections per client address.
-#[derive(Debug, Clone, Default)]
-struct AddressCounts(Arc<Mutex<HashMap<IpAddr, usize>>>);
-
-impl AddressCounts {
-    /// Acquires a permit, unless `address` is at its connection limit.
-    fn try_acquire(&self, address: IpAddr, max: usize) -> Option<AddressPermit> {
-        let mut open = self.0.lock();
-        let count = open.entry(address).or_default();
-        if *count >= max {
-            return None;
-        }
-        *count += 1;
-        Some(AddressPermit { addresses: self.clone(), address })
-    }
-}
-
-/// Counts a connection against its client address until it is dropped.
-struct AddressPermit {
-    addresses: AddressCounts,
-    address: IpAddr,
-}
-
-impl Drop for AddressPermit {
-    fn drop(&mut self) {
-        let mut open = self.addresses.0.lock();
-        debug_assert!(open.contains_key(&self.address), "a permit's address must be counted");
-        match open.get_mut(&self.address) {
-            Some(count) if *count > 1 => *count -= 1,
-            _ => drop(open.remove(&self.address)),
-        }
-    }
-}
-
 impl<S: HttpService> ConnectionAcceptor<S> {
     async fn run(self, listener: TcpListener) {
         let mut phases = self.shared.phases.clone();
         let mut open = OpenConnections::default();
+        // Evicted connections hold their descriptors until their tasks have ended.
+        let max_tasks = self.limits.total + self.limits.closing / 2;
         loop {
             tokio::select! {
-                () = wait_for_phase(&mut phases, ServerPhase::Closing) => break,
-                Some(_) = open.serving.join_next() => self.shared.record_disconnect(),
-                Some(_) = open.rejecting.join_next() => {}
-                accepted = listener.accept() => self.handle_accepted(accepted, &mut open).await,
+                           () = wait_for_phase(&mut phases, ServerPhase::Closing) => break,
+                           Some(_) = open.serving.join_next() => self.shared.record_disconnect(),
+                           Some(_) = open.rejecting.join_next() => {}
+                           accepted = listener.accept(), if open.serving.len() < max_tasks => {
+            self.handle_accepted(accepted, &mut open).await;
             }
+                       }
         }
         // Closing the listener would reset the connections in its accept queue. So block new
         // connections first, and then empty the queue.
@@ -252,8 +225,10 @@ impl<S: HttpService> ConnectionAcceptor<S> {
         let is_loopback = listener.local_addr().is_ok_and(|local| local.ip().is_loopback());
         let pause = if is_loopback { SHUTDOWN_LOOPBACK_PAUSE } else { SHUTDOWN_ACCEPT_TIMEOUT };
         let next_deadline = || deadline.min(Instant::now() + pause);
-        while let Ok(accepted) = tokio::time::timeout_at(next_deadline(), listener.accept()).await {
-            self.handle_accepted(accepted, &mut open).await;
+        while let Ok(Ok(accepted)) =
+            tokio::time::timeout_at(next_deadline(), listener.accept()).await
+        {
+            self.handle_accepted(Ok(accepted), &mut open).await;
         }
         self.close(listener, &mut open).await;
         while open.serving.join_next().await.is_some() {
@@ -280,13 +255,18 @@ impl<S: HttpService> ConnectionAcceptor<S> {
         let (stream, peer) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
-                tracing::warn!(%error, "failed to accept an HTTP connection");
+                if open.warned_at.is_none_or(|at| at.elapsed() >= ACCEPT_WARNING_INTERVAL) {
+                    open.warned_at = Some(Instant::now());
+                    tracing::warn!(%error, "failed to accept an HTTP connection");
+                }
+                self.table.evict(EVICTIONS_PER_FAILURE, Instant::now().into_std());
                 return tokio::time::sleep(ACCEPT_BACKOFF).await;
             }
         };
-        match self.admit(peer.ip(), open.serving.len()) {
+        let client = Arc::new(ClientConnection { peer, user: ConnectionUser::default() });
+        match self.admit(&client).await {
             Ok(permit) => {
-                let serve = |stream| self.connection_task(stream, peer, permit);
+                let serve = |stream| self.connection_task(stream, client, permit);
                 // Counted first, because another thread may respond before `serve` returns.
                 self.shared.routes.metrics().connections.increment(1.0);
                 if let Err(error) = self.threads.serve(stream, &mut open.serving, serve) {
@@ -296,8 +276,9 @@ impl<S: HttpService> ConnectionAcceptor<S> {
             }
             Err(rejection) => {
                 self.shared.routes.metrics().rejected_connections.increment(1);
+                let max_rejections = MAX_PENDING_REJECTIONS.min(self.limits.closing / 2);
                 // The rejection is sent in plain text, so a TLS connection is closed without one.
-                if open.rejecting.len() < MAX_PENDING_REJECTIONS && self.tls.is_none() {
+                if open.rejecting.len() < max_rejections && self.tls.is_none() {
                     let shared = self.shared.clone();
                     let rejection_task = async move {
                         shared.respond_and_close(ClientStream::Plain(stream), rejection).await;
@@ -308,17 +289,23 @@ impl<S: HttpService> ConnectionAcceptor<S> {
         }
     }
 
-    /// Checks the connection limits for a new connection from `address`, with `open` already open.
-    fn admit(&self, address: IpAddr, open: usize) -> Result<AddressPermit, ApiError> {
-        let max = self.limits.total;
-        if open >= max {
-            return Err(self.connection_limit_error(&format!("connections ({max})")));
-        }
-        let max = self.limits.per_address;
-        let permit = self.addresses.try_acquire(address, max);
-        permit.ok_or_else(|| {
-            self.connection_limit_error(&format!("connections from {address} ({max})"))
-        })
+    /// Checks the connection limits for a new connection. Meanwhile, later ones stay in the
+    /// kernel's queue, so that a flood cannot overtake it.
+    async fn admit(&self, client: &Arc<ClientConnection>) -> Result<ConnectionPermit, ApiError> {
+        let limit = loop {
+            match self.table.admit(client, Instant::now().into_std()) {
+                ConnectionAdmission::Admitted(permit) => return Ok(permit),
+                ConnectionAdmission::Wait => tokio::time::sleep(ADMISSION_POLL_INTERVAL).await,
+                ConnectionAdmission::NodeFull => {
+                    break format!("connections ({})", self.limits.total);
+                }
+                ConnectionAdmission::AddressFull => {
+                    let address = client.peer.ip();
+                    break format!("connections from {address} ({})", self.limits.per_address);
+                }
+            }
+        };
+        Err(self.connection_limit_error(&limit))
     }
 
     fn connection_limit_error(&self, limit: &str) -> ApiError {
@@ -331,8 +318,8 @@ impl<S: HttpService> ConnectionAcceptor<S> {
     fn connection_task(
         &self,
         stream: TcpStream,
-        peer: SocketAddr,
-        permit: AddressPermit,
+        client: Arc<ClientConnection>,
+        permit: ConnectionPermit,
     ) -> impl Future<Output = ()> + Send + use<S> {
         let (shared, tls) = (self.shared.clone(), self.tls.clone());
         async move {
@@ -342,19 +329,23 @@ impl<S: HttpService> ConnectionAcceptor<S> {
             if stream.set_nodelay(true).is_err() {
                 return;
             }
-            let client = Arc::new(ClientConnection { peer, user: ConnectionUser::default() });
-            match tls {
-                None => shared.serve(ClientStream::Plain(stream), client).await,
-                Some(tls) => match tls.accept(stream).await {
-                    TlsAcceptOutcome::Tls(stream) => {
-                        shared.serve(ClientStream::Tls(stream), client).await
-                    }
-                    TlsAcceptOutcome::Plain(stream) => {
-                        let stream = ClientStream::Plain(stream);
-                        shared.respond_and_close(stream, https_required()).await;
-                    }
-                    TlsAcceptOutcome::Failed => {}
-                },
+            let Some(tls) = tls else {
+                return shared.serve(ClientStream::Plain(stream), client).await;
+            };
+            let outcome = tokio::select! {
+                // A client that has completed its handshake may have sent a request already.
+                biased;
+                outcome = tls.accept(stream) => outcome,
+                () = client.user.wait_until_evicted() => return,
+            };
+            match outcome {
+                TlsAcceptOutcome::Tls(stream) => {
+                    shared.serve(ClientStream::Tls(stream), client).await
+                }
+                TlsAcceptOutcome::Plain(stream) => {
+                    shared.respond_and_close(ClientStream::Plain(stream), https_required()).await;
+                }
+                TlsAcceptOutcome::Failed => {}
             }
         }
     }
@@ -367,8 +358,12 @@ impl<S: HttpService> ServerShared<S> {
 
     /// Serves a connection until it closes.
     async fn serve(mut self, stream: ClientStream, client: Arc<ClientConnection>) {
+        let evictable = client.clone();
         if stream.is_http2() {
-            return self.serve_http2(stream, client).await;
+            return tokio::select! {
+                () = self.serve_http2(stream, client) => {}
+                () = evictable.user.wait_until_evicted() => {}
+            };
         }
         let request_seen = Arc::new(AtomicBool::new(false));
         let (had_request, shared) = (request_seen.clone(), self.clone());
@@ -400,7 +395,8 @@ impl<S: HttpService> ServerShared<S> {
                 // Checked first, so that a request that has arrived is read before the connection
                 // counts as idle.
                 biased;
-                result = &mut connection => break result,
+                result = &mut connection => break Some(result),
+                () = evictable.user.wait_until_evicted() => break None,
                 () = wait_for_idle_close(&mut self.phases, &had_request), if !is_shutting_down => {
                     is_shutting_down = true;
                 }
@@ -409,16 +405,22 @@ impl<S: HttpService> ServerShared<S> {
         };
         let parts = connection.into_parts();
         // Releases the user's connection permit.
-        drop(parts.service);
-        let Some(stream) = parts.io.into_inner().into_inner().finish(result.is_ok()) else {
+        drop((parts.service, evictable));
+        let is_complete = matches!(result, Some(Ok(())));
+        let Some(stream) = parts.io.into_inner().into_inner().finish(is_complete) else {
             return;
         };
         match result {
             // The client timed out in the middle of a request head.
-            Err(error) if error.is_timeout() && !parts.read_buf.is_empty() => {
+            Some(Err(error)) if error.is_timeout() && !parts.read_buf.is_empty() => {
                 self.respond_and_close(stream, head_timeout_error(self.timeouts.head)).await;
             }
-            _ => self.close(stream).await,
+            Some(_) => self.close(stream).await,
+            // A client whose first request is in transit learns that it has not run.
+            None if !had_request.load(Ordering::Relaxed) => {
+                self.respond_and_close(stream, ConnectionUser::eviction_error()).await;
+            }
+            None => {}
         }
     }
 

@@ -18,7 +18,11 @@ async fn start(router: Router, connections: usize, timeouts: ConnectionTimeouts)
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let options = GatewayOptions { requests: 100, ..Default::default() };
     let routes = AdmittedRoutes::new(router, Arc::new(UserDirectory::unguarded()), &options);
-    let bounds = ConnectionLimits { total: connections, per_address: connections };
+    let bounds = ConnectionLimits {
+        total: connections,
+        per_address: connections,
+        closing: 32 + connections / 8,
+    };
     HttpServer::start(listener, routes, (bounds, timeouts), None, Handle::current()).unwrap()
 }
 
@@ -104,6 +108,19 @@ async fn one_connection_too_many_is_told_so_as_json() {
     let answer = exchange(&mut second, "GET / HTTP/1.1\r\nhost: x\r\n\r\n").await;
     assert!(answer.starts_with("HTTP/1.1 503 "), "{answer}");
     assert!(answer.contains("FAASM_EFULL") && answer.contains("retry-after"), "{answer}");
+    server.stop(Duration::from_secs(5)).await;
+}
+
+#[tokio::test]
+async fn a_connection_without_a_request_yields_to_a_new_one_with_a_503() {
+    let router = Router::new().route("/", get(|| async { "yes" }));
+    let server = start(router, 1, ConnectionTimeouts::default()).await;
+    let mut idle = connect(&server).await;
+    let request = "GET / HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
+    let answer = exchange(&mut connect(&server).await, request).await;
+    assert!(answer.ends_with("yes"), "{answer}");
+    let answer = exchange(&mut idle, "").await;
+    assert!(answer.starts_with("HTTP/1.1 503 ") && answer.contains("retry-after"), "{answer}");
     server.stop(Duration::from_secs(5)).await;
 }
 
