@@ -44,7 +44,7 @@ impl ArtifactDirectory {
     pub fn open(dir: PathBuf, engine: u64) -> io::Result<Self> {
         fs::create_dir_all(&dir)?;
         for entry in fs::read_dir(&dir)?.flatten() {
-            if entry.path().extension().is_some_and(|extension| extension == "part") {
+            if is_partial_file(&entry.path()) {
                 fs::remove_file(entry.path())?;
             }
         }
@@ -77,10 +77,8 @@ impl ArtifactDirectory {
         let mut files = Vec::new();
         for entry in fs::read_dir(&self.dir)? {
             let path = entry?.path();
-            if path.extension().is_some_and(|extension| extension == EXTENSION) {
-                let name = path.file_name().and_then(|name| name.to_str()?.split_once('-'));
-                let wasm = name.and_then(|(wasm, _)| wasm.parse().ok());
-                files.push(ArtifactFile { wasm: wasm.filter(|it| self.path(it) == path), path });
+            if let Some(wasm) = module_of(&path) {
+                files.push(ArtifactFile { wasm: (self.path(&wasm) == path).then_some(wasm), path });
             }
         }
         Ok(files)
@@ -91,12 +89,25 @@ impl ArtifactDirectory {
     }
 }
 
+/// The module of an artifact of any engine, or `None` if the file is not an artifact.
+fn module_of(path: &Path) -> Option<BlobHash> {
+    let stem = path.file_name()?.to_str()?.strip_suffix(EXTENSION)?.strip_suffix('.')?;
+    let (wasm, engine) = stem.split_once('-')?;
+    u64::from_str_radix(engine, 16).ok()?;
+    wasm.parse().ok()
+}
+
+fn is_partial_file(path: &Path) -> bool {
+    let number = path.file_name().and_then(|name| name.to_str()?.strip_suffix(".part"));
+    number.is_some_and(|number| number.parse::<u64>().is_ok())
+}
+
 /// Removes the oldest artifacts until the rest fit in `limit` bytes.
 fn trim(dir: &Path, limit: u64) {
     let Ok(listing) = fs::read_dir(dir) else { return };
     let mut files: Vec<_> = listing
         .flatten()
-        .filter(|entry| entry.path().extension().is_some_and(|extension| extension == EXTENSION))
+        .filter(|entry| module_of(&entry.path()).is_some())
         .filter_map(|entry| {
             let metadata = entry.metadata().ok()?;
             Some((metadata.modified().ok()?, metadata.len(), entry.path()))

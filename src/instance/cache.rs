@@ -100,6 +100,18 @@ impl<T: Send + Sync + 'static, E: Clone + Send + Sync + 'static> LoadingCache<T,
         self.shrink(self.limit.saturating_sub(bytes), 0);
     }
 
+    /// Evicts the least recently used entry that satisfies `is_candidate`, and returns whether there
+    /// was one.
+    pub fn evict_oldest(&self, is_candidate: impl Fn(&Arc<T>) -> bool) -> bool {
+        let mut entries = self.entries.write();
+        let candidates = entries.iter().filter(|(_, entry)| is_candidate(&entry.value));
+        let oldest = candidates.min_by_key(|(_, entry)| entry.last_used.load(Ordering::Relaxed));
+        let evicted = oldest.map(|(key, _)| *key).and_then(|key| entries.remove(&key));
+        // Unmapping takes long, and every call needs the lock.
+        drop(entries);
+        evicted.is_some()
+    }
+
     fn shrink(&self, limit: usize, min_entries: usize) -> usize {
         let (mut entries, mut evicted) = (self.entries.write(), Vec::new());
         let mut total: usize = entries.values().map(|e| e.size).sum();

@@ -219,6 +219,11 @@ impl Functions {
         self.inner.runner.count.capacity()
     }
 
+    /// Whether a durable actor or a shared window has lacked a descriptor since the last call.
+    pub fn take_memory_files_starved(&self) -> bool {
+        self.inner.runner.memory_files.take_starved()
+    }
+
     /// The rules that limit the destinations of a user's functions, or `None` if they are
     /// unrestricted.
     pub fn network_rules(&self, policy: &NetworkPolicy) -> Option<Vec<NetworkRule>> {

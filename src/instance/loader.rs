@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use faasm_rewrite::{ModuleProperties, make_resumable, rewrite};
+use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::BlobHash;
 use faasm_wire::gc::FreedSpace;
 use faasm_wire::module::{InvalidModule, MAX_MODULE};
@@ -21,6 +22,7 @@ use wasmtime::{Engine, Extern, Linker, Module, StoreContextMut};
 use super::artifact::{ArtifactDirectory, ArtifactFile};
 use super::cache::{LoadingCache, SharedLoad};
 use super::deserialize::{TrustedArtifact, copy_module};
+use super::memory::files::no_descriptor_error;
 use super::metrics::FunctionMetrics;
 use super::module::{ReadyModule, WarmModule, shared_memory};
 use super::state::InstanceState;
@@ -64,6 +66,8 @@ pub struct ModuleLoader {
     without_pool: Linker<InstanceState>,
     threaded: Option<Linker<InstanceState>>,
     cache: Arc<LoadingCache<ReadyModule, ModuleError>>,
+    /// One permit per descriptor for the initial memories of modules.
+    images: Arc<Semaphore>,
     artifacts: ArtifactDirectory,
     /// The artifacts that this process compiled, by module. They are trusted.
     compiled_here: Mutex<HashMap<BlobHash, OwnArtifact>>,
@@ -88,6 +92,8 @@ pub struct ModuleLoaderSetup {
     pub dir: PathBuf,
     /// The size of the in-memory module cache, in bytes.
     pub cache: usize,
+    /// The most descriptors for the initial memories of modules.
+    pub max_images: usize,
     /// Creates the thread pool for one compilation.
     pub compilers: CompilerPoolFactory,
     pub source: Arc<dyn ModuleSource>,
@@ -109,6 +115,7 @@ impl ModuleLoader {
             without_pool: setup.without_pool,
             threaded: setup.threaded,
             cache: LoadingCache::new(setup.cache, setup.control.clone(), task_error),
+            images: Arc::new(Semaphore::new(setup.max_images)),
             compiled_here: Mutex::default(),
             source: setup.source,
             compilers: setup.compilers,
@@ -121,6 +128,33 @@ impl ModuleLoader {
     /// Returns the module if it is in memory.
     pub fn cached(&self, wasm: &BlobHash) -> Option<Arc<ReadyModule>> {
         self.cache.get(wasm)
+    }
+
+    /// Creates the in-memory files from which a module's instances map their initial memory, unless
+    /// they exist. Evicts unused modules if that needs their descriptors.
+    pub fn open_image(&self, module: &ReadyModule) -> Result<(), CallError> {
+        if module.image_permit.get().is_some() {
+            return Ok(());
+        }
+        let permit = loop {
+            if let Ok(permit) =
+                self.images.clone().try_acquire_many_owned(1 + module.extra_memories)
+            {
+                break permit;
+            }
+            if !self.cache.evict_oldest(ReadyModule::has_unused_image) {
+                return Err(no_descriptor_error("the modules of running calls"));
+            }
+        };
+        module.module.initialize_copy_on_write_image().map_err(|error| {
+            let detail = format!(
+                "this node failed to create the module's initial memory: {error:#}; check its \
+                 limits on open files and on file size"
+            );
+            CallError::new(Errno::Full, detail)
+        })?;
+        module.image_permit.get_or_init(|| permit);
+        Ok(())
     }
 
     /// Looks up an import that the host provides.

@@ -76,6 +76,8 @@ pub struct ReadyModule {
     pub without_pool: OnceLock<Arc<ReadyModule>>,
     /// Bytes of its code and data in memory.
     pub size: usize,
+    /// Set once the initial memory is in in-memory files, which stay open as long as the module.
+    pub image_permit: OnceLock<OwnedSemaphorePermit>,
 }
 
 impl ReadyModule {
@@ -109,7 +111,16 @@ impl ReadyModule {
             warm,
             without_pool,
             size,
+            image_permit: OnceLock::new(),
         })
+    }
+
+    /// Whether dropping the last reference to this module would close a descriptor.
+    pub fn has_unused_image(self: &Arc<Self>) -> bool {
+        let warm = self.warm.as_ref().map(|warm| &warm.module);
+        let mut variants = [Some(self), warm, self.without_pool.get()].into_iter().flatten();
+        Arc::strong_count(self) == 1
+            && variants.any(|it| it.image_permit.get().is_some() && Arc::strong_count(it) == 1)
     }
 
     /// Makes instances clean their memory, as the warm pool requires.

@@ -10,6 +10,7 @@ use faasm_types::id::BlobHash;
 use faasm_util::budget::ByteBudget;
 use faasm_util::clock::now_us;
 use faasm_wire::calls::{CallEntry, CallTimes};
+use faasm_wire::checkpoints::RankStart;
 use faasm_wire::function::FunctionEntry;
 use tokio::runtime::Handle;
 
@@ -20,6 +21,7 @@ use super::files::{self, FileNamespace, FileSource, InstanceFiles, PathMode, Pri
 use super::layers::LayerCache;
 use super::loader::ModuleLoader;
 use super::memory::arbiter::MemoryArbiter;
+use super::memory::files::MemoryFileQuota;
 use super::metrics::FunctionMetrics;
 use super::module::{ModuleImports, ReadyModule};
 use super::network::NodeNetwork;
@@ -58,6 +60,7 @@ pub struct InstanceRunner {
     pub overhead: u64,
     /// The node's budget for the number of loaded libraries.
     pub libraries: Arc<ByteBudget>,
+    pub memory_files: Arc<MemoryFileQuota>,
     pub count: Arc<InstanceCount>,
     pub metrics: Arc<FunctionMetrics>,
     pub network: Arc<NodeNetwork>,
@@ -164,7 +167,10 @@ impl InstanceRunner {
         instances: &mut CallInstances,
     ) -> Result<u8, CallError> {
         let has_checkpoints = AttachedRank::of(task).is_some_and(|rank| rank.pause.is_some());
-        let (module, snapshot) = self.load(&task.call.entry, &*task.host, has_checkpoints).await?;
+        let is_restored = task.call.entry.settings.rank_start == Some(RankStart::Restored);
+        let start_error = |error| if is_restored { postpone_restore(error) } else { error };
+        let (module, snapshot) =
+            self.load(&task.call.entry, &*task.host, has_checkpoints).await.map_err(start_error)?;
         if task.call.start == CallEntry::Initialize {
             // The first call from the new snapshot would otherwise wait for this.
             self.modules.preload_without_pool(module.clone());
@@ -179,7 +185,7 @@ impl InstanceRunner {
         };
         // Rare paths are boxed, so that they do not enlarge this future.
         let mut state = match task.rank.is_some() {
-            true => Box::pin(self.rank_state(task, path_mode)).await?,
+            true => Box::pin(self.rank_state(task, path_mode)).await.map_err(start_error)?,
             false => self.function_state(task, path_mode),
         };
         if module.exports.has_stack_bounds {
@@ -194,6 +200,7 @@ impl InstanceRunner {
             return Box::pin(instances.threads.insert(started).run()).await;
         }
         let (module, warm) = module.select_pool();
+        self.modules.open_image(&module).map_err(start_error)?;
         let idle = snapshot.as_ref().and_then(|it| self.idle.take(it, &task.call.key.user));
         let (wasm_instance, instance) = if let Some(idle) = idle {
             let wasm_instance = instances.instance.insert(idle);
@@ -308,6 +315,15 @@ impl InstanceRunner {
         })
         .await
     }
+}
+
+/// A job restarts after `FAASM_EAGAIN` without using a retry. Otherwise a node that cannot read or
+/// open a module for a moment would use them all up, and the job would lose its checkpoint.
+fn postpone_restore(mut error: CallError) -> CallError {
+    if matches!(error.code, Errno::Unavailable | Errno::Full) {
+        error.code = Errno::Again;
+    }
+    error
 }
 
 fn load_error(error: ModuleError) -> CallError {

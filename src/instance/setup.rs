@@ -17,6 +17,7 @@ use super::engine::{self, PoolKind};
 use super::layers::LayerCache;
 use super::loader::{ModuleLoader, ModuleLoaderSetup, WarmPool};
 use super::memory::arbiter::MemoryArbiter;
+use super::memory::files::MemoryFileQuota;
 use super::memory::native_stack;
 use super::metrics::FunctionMetrics;
 use super::network::NodeNetwork;
@@ -141,7 +142,8 @@ impl Functions {
         });
         let threaded = threaded.transpose().map_err(failed)?;
         let metrics = Arc::new(FunctionMetrics::register());
-        let network = NodeNetwork::new(&options).map_err(FunctionStartError::Network)?;
+        let network =
+            NodeNetwork::new(&options, &memory.descriptors).map_err(FunctionStartError::Network)?;
         let count = InstanceCount::new(instances, engine::max_map_count());
         let directory_error = |error| FunctionStartError::Directory { dir: dir.clone(), error };
         let modules = ModuleLoader::open(ModuleLoaderSetup {
@@ -152,6 +154,7 @@ impl Functions {
             warm,
             dir: dir.clone(),
             cache: budgets.modules.limit() as usize,
+            max_images: memory.descriptors.modules,
             compilers: Box::new(move || compiler_pool(workers)),
             source: source.clone(),
             control: control.clone(),
@@ -177,6 +180,7 @@ impl Functions {
             snapshots: FunctionSnapshotCache::new(
                 modules.clone(),
                 images,
+                memory.descriptors.snapshots,
                 idle.clone(),
                 control.clone(),
             ),
@@ -195,6 +199,7 @@ impl Functions {
             budget: budgets.instances.clone(),
             overhead: budgets.overhead.limit(),
             libraries: ByteBudget::new(engine::MAX_NODE_LIBRARIES.into()),
+            memory_files: MemoryFileQuota::new(memory.descriptors.memory_files),
             count,
             metrics,
             network,

@@ -22,6 +22,7 @@ use super::libraries::LoadedLibraries;
 use super::log::GuestLog;
 use super::memory::arbiter::MemoryArbiter;
 use super::memory::budget::MemoryAccount;
+use super::memory::files::MemoryFileQuota;
 use super::memory::regions::InstanceRegions;
 use super::memory::resident;
 use super::network::guest::GuestNetwork;
@@ -68,6 +69,7 @@ pub struct InstanceState {
     /// the rest.
     pub(super) resident_budget: Option<(u64, Arc<ByteBudget>)>,
     pub(super) arbiter: Arc<MemoryArbiter>,
+    memory_files: Arc<MemoryFileQuota>,
     pub(super) is_rank: bool,
     /// Why this thread's last chained call with options could not be created.
     pub(super) chain_error: Option<Box<CallError>>,
@@ -157,6 +159,7 @@ impl InstanceState {
             resident_budget: resident::exempt_bytes(runner.count.live(), runner.overhead)
                 .map(|exempt| (exempt, runner.budget.clone())),
             arbiter: runner.arbiter.clone(),
+            memory_files: runner.memory_files.clone(),
             is_rank: local_ranks.is_some(),
             chain_error: None,
             unwinder,
@@ -168,6 +171,11 @@ impl InstanceState {
             ticks: runner.ticks.clone(),
             slice_start: runner.ticks.now(),
         }
+    }
+
+    /// Reserves the descriptor for an in-memory file that holds some of the call's memory.
+    pub fn reserve_memory_file(&self) -> Result<MappingPermit, CallError> {
+        self.memory_files.acquire(&self.call.key.user)
     }
 
     /// Creates the state for another thread of the same call.
@@ -188,6 +196,7 @@ impl InstanceState {
             interrupt_deadline: None,
             resident_budget: None,
             arbiter: self.arbiter.clone(),
+            memory_files: self.memory_files.clone(),
             is_rank: self.is_rank,
             chain_error: None,
             unwinder: self.unwinder.as_ref().map(|it| it.sibling()),
@@ -228,6 +237,7 @@ impl InstanceState {
             control_runtime: _,
             resident_budget: _,
             arbiter: _,
+            memory_files: _,
             slices: _,
             ticks: _,
             slice_start: _,

@@ -1,5 +1,7 @@
 //! Converts the way in which a guest terminated into the result of its call. Pure.
 
+use std::io;
+
 use faasm_rewrite::exports::GENERATED_PREFIX;
 use faasm_rewrite::preemption;
 use faasm_types::errno::{CallError, Errno};
@@ -60,6 +62,9 @@ pub fn result_from_error(
     if let Some(full) = error.downcast_ref::<wasmtime::PoolConcurrencyLimitError>() {
         return Err(CallError::new(Errno::Full, format!("this node is at capacity: {full}")));
     }
+    if let Some(limit) = error.downcast_ref::<io::Error>().and_then(process_limit_error) {
+        return Err(limit);
+    }
     if let Some(Trap::StackOverflow) = error.downcast_ref::<Trap>() {
         return Err(native_stack_overflow(error));
     }
@@ -76,6 +81,20 @@ pub fn result_from_error(
         return Err(denial.error());
     }
     Err(CallError::new(Errno::Failed, describe(error)))
+}
+
+/// The error for an in-memory file that exceeds a limit of the node's process. The call is not at
+/// fault, and may succeed later or on another node.
+pub fn process_limit_error(error: &io::Error) -> Option<CallError> {
+    let limit = match error.raw_os_error()? {
+        libc::EMFILE | libc::ENFILE => "open files (ulimit -n)",
+        libc::EFBIG => "file size (ulimit -f)",
+        _ => return None,
+    };
+    let detail = format!(
+        "this node failed to create the call's memory: {error}; raise its limit on {limit}"
+    );
+    Some(CallError::new(Errno::Full, detail))
 }
 
 /// The error for a call that uses an import that the host does not provide.

@@ -104,6 +104,7 @@ impl ArtifactCache {
     /// incomplete, until the rest fit in `limit` bytes.
     fn evict(&self, limit: u64) -> io::Result<()> {
         let describe = |entry: fs::DirEntry| {
+            entry.file_name().to_str().filter(|name| is_own_name(name))?;
             let metadata = entry.metadata().ok()?;
             Some((metadata.modified().ok()?, metadata.len(), entry.path()))
         };
@@ -126,6 +127,15 @@ impl ArtifactCache {
 
 fn entry_name(wasm: &BlobHash, engine: u64) -> String {
     format!("{wasm}-{engine:016x}")
+}
+
+/// Whether a file is an entry, or the temporary file of one.
+fn is_own_name(name: &str) -> bool {
+    let is_entry = name.split_once('-').is_some_and(|(wasm, engine)| {
+        wasm.parse::<BlobHash>().is_ok() && u64::from_str_radix(engine, 16).is_ok()
+    });
+    let is_random = |it: &str| it.len() == 6 && it.bytes().all(|byte| byte.is_ascii_alphanumeric());
+    is_entry || name.strip_prefix(".tmp").is_some_and(is_random)
 }
 
 fn require_private(file: &File) -> io::Result<()> {
@@ -184,7 +194,10 @@ mod tests {
             file.set_modified(time).unwrap();
         }
         cache.read(&cache.find(&WASM, 7).unwrap()).unwrap();
+        let foreign = cache.directory.join("notes.txt");
+        File::create(&foreign).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
         cache.evict(40).unwrap();
+        assert!(foreign.exists());
         assert!(cache.find(&WASM, 7).is_some());
         assert_eq!(cache.find(&WASM, 8), None);
     }

@@ -34,6 +34,7 @@ pub struct MemoryTracker {
     snapshot: Option<Arc<FunctionSnapshot>>,
     /// Only a durable actor has one.
     mirror: Option<MemoryMirror>,
+    _mirror_permit: Option<MappingPermit>,
     /// Whether the pages that are not private are known. Without a snapshot, they start as the
     /// module's data instead of the base.
     can_scan: bool,
@@ -59,6 +60,8 @@ impl MemoryTracker {
         initial_size: usize,
         state: &mut InstanceState,
     ) -> Result<Self> {
+        let permit = is_durable.then(|| state.reserve_memory_file());
+        let permit = permit.transpose().map_err(abort_call)?;
         let mirror = is_durable.then(MemoryMirror::new).transpose()?;
         if let Some(mirror) = &mirror {
             state.regions.set_mirror(mirror.file().clone());
@@ -69,6 +72,7 @@ impl MemoryTracker {
         Ok(Self {
             snapshot,
             mirror,
+            _mirror_permit: permit,
             can_scan,
             initial_size,
             policy,

@@ -11,11 +11,13 @@
 //! | `reset`, `touched` | Resetting the memory for the next instance |
 //! | `image`, `image_layout` | The memory of a snapshot |
 //! | `mirror` | The previous contents of a durable actor's memory |
+//! | `files` | The descriptors of mirrors and shared windows |
 //! | `native_stack` | Accounting for the pages of fiber stacks |
 
 pub(super) mod arbiter;
 pub(super) mod budget;
 mod copying;
+pub(super) mod files;
 mod growth;
 pub mod handle;
 pub(super) mod image;

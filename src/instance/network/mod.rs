@@ -32,15 +32,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use faasm_config::FunctionOptions;
+use faasm_memory::DescriptorBudget;
 use faasm_util::quota::MappingQuota;
 
 use http_client::HttpClient;
 use rules::{InvalidNetworkRule, NetworkRule};
 use usage::{NetworkMetrics, UserRateLimiters};
-
-/// The maximum number of concurrent name lookups on a node. Each occupies a thread of the blocking
-/// pool.
-const MAX_LOOKUPS: usize = 64;
 
 /// The cluster's policy for the outbound connections of one user's calls.
 #[derive(Debug, Clone, Default)]
@@ -67,9 +64,12 @@ pub struct NodeNetwork {
 
 impl NodeNetwork {
     /// Fails if the settings contain an invalid rule.
-    pub fn new(options: &FunctionOptions) -> Result<Arc<Self>, InvalidNetworkRule> {
-        let sockets = MappingQuota::new(options.sockets);
-        let lookups = MappingQuota::new(MAX_LOOKUPS);
+    pub fn new(
+        options: &FunctionOptions,
+        descriptors: &DescriptorBudget,
+    ) -> Result<Arc<Self>, InvalidNetworkRule> {
+        let sockets = MappingQuota::new(options.sockets.min(descriptors.sockets));
+        let lookups = MappingQuota::new(descriptors.name_lookups);
         let metrics = Arc::new(NetworkMetrics::register());
         Ok(Arc::new(Self {
             default_rules: options.network.as_deref().map(NetworkRule::parse_all).transpose()?,

@@ -13,18 +13,20 @@ use faasm_types::id::BlobHash;
 use faasm_util::budget::{ByteBudget, ByteShare};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::FunctionSnapshot;
 use super::format::DecodedFunctionSnapshot;
 use super::idle::IdleInstances;
 use crate::cache::{LoadingCache, SharedLoad};
 use crate::loader::ModuleLoader;
+use crate::memory::files::no_descriptor_error;
 use crate::memory::image::{IMAGE_PAGE, MemoryImage};
 use crate::memory::image_layout::ImageLayout;
 use crate::module::ReadyModule;
+use crate::termination::process_limit_error;
 
-/// Each cached snapshot counts as at least this many bytes, which limits the descriptors and
-/// mappings of the cache.
+/// Each cached snapshot counts as at least this many bytes, which limits the mappings of the cache.
 const MIN_CACHE_WEIGHT: usize = 1 << 20;
 
 /// All methods except [`Self::get`] and [`Self::load`] may block while they free memory.
@@ -34,6 +36,8 @@ pub struct FunctionSnapshotCache {
     releasing: Mutex<()>,
     modules: Arc<ModuleLoader>,
     budget: Arc<ByteBudget>,
+    /// One permit per image.
+    descriptors: Arc<Semaphore>,
     idle: Arc<IdleInstances>,
     control: Handle,
 }
@@ -42,11 +46,21 @@ impl FunctionSnapshotCache {
     pub fn new(
         modules: Arc<ModuleLoader>,
         budget: Arc<ByteBudget>,
+        max_images: usize,
         idle: Arc<IdleInstances>,
         control: Handle,
     ) -> Arc<Self> {
         let recent = LoadingCache::new(budget.guaranteed() as usize, control.clone(), failed);
-        Arc::new(Self { recent, releasing: Mutex::default(), modules, budget, idle, control })
+        let descriptors = Arc::new(Semaphore::new(max_images));
+        Arc::new(Self {
+            recent,
+            releasing: Mutex::default(),
+            modules,
+            budget,
+            descriptors,
+            idle,
+            control,
+        })
     }
 
     pub fn get(&self, hash: &BlobHash) -> Option<Arc<FunctionSnapshot>> {
@@ -92,16 +106,18 @@ impl FunctionSnapshotCache {
     ) -> Result<Arc<FunctionSnapshot>, CallError> {
         let layout = ImageLayout::new(decoded.pages.iter().map(|(index, _)| index * IMAGE_PAGE));
         let memory = self.reserve(layout.file_size().max(MIN_CACHE_WEIGHT))?;
+        let descriptor = self.reserve_descriptor()?;
         let image = MemoryImage::new(decoded.memory_size, layout, &decoded.pages);
         let snapshot = Arc::new(FunctionSnapshot {
             module,
             monotonic_ns: decoded.monotonic_ns,
             clock_observed: Once::new(),
-            image: image.map_err(failed)?,
+            image: image.map_err(|it| process_limit_error(&it).unwrap_or_else(|| failed(it)))?,
             globals: decoded.globals,
             free_ranges: decoded.free_ranges,
             is_evicted: AtomicBool::new(false),
             _memory: memory,
+            _descriptor: descriptor,
         });
         self.insert(hash, &snapshot);
         Ok(snapshot)
@@ -126,6 +142,19 @@ impl FunctionSnapshotCache {
             );
             CallError::new(Errno::NoMem, detail)
         })
+    }
+
+    /// Reserves the descriptor for a new image, evicting others if necessary.
+    fn reserve_descriptor(&self) -> Result<OwnedSemaphorePermit, CallError> {
+        loop {
+            if let Ok(permit) = self.descriptors.clone().try_acquire_owned() {
+                return Ok(permit);
+            }
+            if !self.recent.evict_oldest(|_| true) {
+                return Err(no_descriptor_error("the snapshots of running calls"));
+            }
+            self.release_evicted();
+        }
     }
 
     fn insert(&self, hash: BlobHash, snapshot: &Arc<FunctionSnapshot>) {

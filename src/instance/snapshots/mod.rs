@@ -32,6 +32,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Once};
 
 use faasm_util::budget::ByteShare;
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::memory::image::MemoryImage;
 use super::module::ReadyModule;
@@ -59,6 +60,7 @@ pub struct FunctionSnapshot {
     /// Whether it has left the cache, so that idle instances must not keep it.
     is_evicted: AtomicBool,
     _memory: ByteShare,
+    _descriptor: OwnedSemaphorePermit,
 }
 
 impl FunctionSnapshot {

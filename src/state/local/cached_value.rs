@@ -180,10 +180,14 @@ impl CachedValue {
         self.file.clear(from, to.next_multiple_of(PAGE) - from).map_err(to_errno)
     }
 
-    /// Charges the pages of a range to the budget, unless they are already charged.
+    /// Charges the pages of a range to the budget, unless they are already charged. Fails with
+    /// `FAASM_ETOOBIG` if they lie beyond the file, which a limit on file size can make small.
     pub fn charge(&self, range: Range<u64>) -> Result<(), Errno> {
         let start = range.start / PAGE * PAGE;
         let end = range.end.checked_next_multiple_of(PAGE).ok_or(Errno::Inval)?;
+        if !range.is_empty() && end > self.file.len() {
+            return Err(Errno::TooBig);
+        }
         let mut charged = self.charged.lock();
         let already_charged: u64 =
             charged.within(start..end).map(|part| part.end - part.start).sum();

@@ -60,11 +60,11 @@ impl SharedMapping {
         endpoint: &RankEndpoint,
     ) -> Result<(), CallError> {
         let failed = |cause: &dyn std::fmt::Display| {
-            CallError::new(
-                Errno::Unavailable,
-                format!("failed to restore a shared window: {cause}"),
-            )
+            // The job restarts after this error without using a retry.
+            CallError::new(Errno::Again, format!("failed to restore a shared window: {cause}"))
         };
+        let descriptor = self.is_owner.then(|| state.reserve_memory_file()).transpose();
+        let descriptor = descriptor.map_err(|error| failed(&error.detail))?;
         let file = if self.is_owner {
             let file = Arc::new(Memfd::new(self.len).map_err(|error| failed(&error))?);
             endpoint.windows().publish_file(self.window, &file);
@@ -74,7 +74,8 @@ impl SharedMapping {
             file.filter(|file| file.len() == self.len).ok_or(InvalidImage("shared window"))?
         };
         let permit = state.views.reserve_mapping();
-        let guard = Box::new(permit.ok_or_else(|| failed(&"too many memory mappings"))?);
+        let permit = permit.ok_or_else(|| failed(&"too many memory mappings"))?;
+        let guard = Box::new((permit, descriptor));
         if !state.memory_account.add_private(self.size.into()) {
             return Err(failed(&"not enough memory"));
         }

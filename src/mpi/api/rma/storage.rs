@@ -67,11 +67,15 @@ impl WindowStorage {
             let reason = "the user has reached the limit on memory mappings on this node";
             return Err(MpiError::new(c::MPI_ERR_NO_MEM, reason));
         };
+        // Rank 0 has created the file.
+        let descriptor = (rank == 0).then(|| cx.state().reserve_memory_file()).transpose();
+        let descriptor =
+            descriptor.map_err(|error| MpiError::new(c::MPI_ERR_NO_MEM, error.detail))?;
         if !cx.state().memory_account.add_private(size.into()) {
             return Err(no_memory(size.into()));
         }
         let len = file.len();
-        let window = FileWindow { file, off: 0, len, guard: Box::new(permit) };
+        let window = FileWindow { file, off: 0, len, guard: Box::new((permit, descriptor)) };
         let Some(mapping) = cx.map_region(len, RegionKind::Window(Arc::new(window))).await? else {
             cx.state().memory_account.remove_private(size.into());
             return Err(no_memory(len));
