@@ -70,6 +70,8 @@ pub struct BlobBucket {
     /// The directory in which a missing blob is looked up.
     shared_prefix: Option<Path>,
     download_budget: Arc<TransferBudget>,
+    /// The most uploads and downloads at once, each of which needs a connection.
+    pub(super) max_transfers: usize,
 }
 
 impl BlobBucket {
@@ -121,12 +123,17 @@ impl BlobBucket {
             prefix: Path::from(prefix),
             shared_prefix: None,
             download_budget: Arc::new(TransferBudget::new(u64::MAX)),
+            max_transfers: usize::MAX,
         }
     }
 
     /// Limits concurrent downloads to their part of the node's memory for transfers.
     pub fn with_transfer_bytes(self, bytes: u64) -> Self {
         Self { download_budget: Arc::new(TransferBudget::new(bytes)), ..self }
+    }
+
+    pub fn with_max_transfers(self, max_transfers: usize) -> Self {
+        Self { max_transfers, ..self }
     }
 
     /// Uses the cluster's own directory below the prefix.

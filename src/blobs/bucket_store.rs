@@ -39,14 +39,15 @@ impl BucketStore {
         options: &BlobOptions,
         runtime: Handle,
     ) -> Result<Self, BlobError> {
+        let per_direction = bucket.max_transfers / 2;
         Ok(Self {
             // A blob is retained until the migration has seen it in the bucket.
             local: LocalBlobs::open(dir, Arc::new(|_| BlobRole::Surplus), options, runtime).await?,
             bucket,
             seen_in_bucket: Mutex::default(),
             fetch_locks: BlobLocks::default(),
-            fetches: Semaphore::new(MAX_CONCURRENT_FETCHES),
-            puts: Arc::new(Semaphore::new(MAX_CONCURRENT_PUTS)),
+            fetches: Semaphore::new(MAX_CONCURRENT_FETCHES.min(per_direction)),
+            puts: Arc::new(Semaphore::new(MAX_CONCURRENT_PUTS.min(per_direction))),
         })
     }
 

@@ -22,7 +22,7 @@ use super::blocking::blocking;
 use super::format::{self, BlobFormatError, BlobVerifier};
 use super::space::DiskSpace;
 
-/// Enough to keep a disk busy, while using few of the runtime's 512 blocking threads.
+/// Enough to keep a disk busy, while using few descriptors and blocking threads.
 const MAX_CONCURRENT_OPERATIONS: usize = 16;
 
 /// A directory of blobs.
@@ -264,6 +264,13 @@ fn read_error(error: &io::Error) -> BlobError {
     BlobError::Io(error.to_string())
 }
 
+/// `object_store` writes a blob to `HASH#NUMBER`, and then renames that file.
+fn is_temporary_name(name: &str) -> bool {
+    name.split_once('#').is_some_and(|(hash, number)| {
+        hash.parse::<BlobHash>().is_ok() && number.parse::<u64>().is_ok()
+    })
+}
+
 /// Durably creates the directory and its 16 subdirectories, so that a write only has to sync its
 /// own subdirectory, and removes the temporary files of incomplete writes. Creating 256 took 0.6 s
 /// on a busy ext4, which is too slow for a node that must start within a second.
@@ -274,7 +281,7 @@ fn prepare(dir: &FsPath) -> io::Result<()> {
         fs::create_dir_all(&sub)?;
         for file in fs::read_dir(&sub)? {
             let file = file?;
-            if file.file_name().to_string_lossy().contains('#') {
+            if file.file_name().to_str().is_some_and(is_temporary_name) {
                 fs::remove_file(file.path())?;
             }
         }

@@ -21,10 +21,10 @@ const MAGIC: [u8; 4] = *b"FSMB";
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BlobFormatError {
-    /// The file is modified or truncated, and can be deleted.
+    /// The file is modified or truncated.
     #[error("{0}")]
     Corrupt(String),
-    /// A newer build wrote the file, so it must not be deleted.
+    /// A newer build wrote the file, so it must stay in place.
     #[error("file format version {0} is not supported; this build reads up to version {VERSION}")]
     Newer(u16),
 }

@@ -20,7 +20,7 @@
 //! |---|---|
 //! | `store`, `plan` | Puts and gets on the disks of the nodes |
 //! | [`s3`], `bucket`, `credentials`, `bucket_store` | Puts and gets on a bucket |
-//! | `local`, `disk`, `format`, `space`, `index`, `locks` | This node's disk |
+//! | `local`, `disk`, `format`, `space`, `index`, `locks`, `quarantine` | This node's disk |
 //! | `transfer`, `serve`, `remote` | Transfers between nodes |
 //! | `members`, `rendezvous` | Replica placement |
 //! | `actor`, `repair`, `round` | Anti-entropy repair |
@@ -50,6 +50,7 @@ mod migration;
 pub mod offline;
 mod pins;
 mod plan;
+mod quarantine;
 mod remote;
 mod rendezvous;
 mod repair;
@@ -140,6 +141,8 @@ pub struct BlobSetup {
     /// Created if it does not exist.
     pub dir: PathBuf,
     pub options: BlobOptions,
+    /// The most uploads and downloads that run at once with a bucket.
+    pub bucket_transfers: usize,
     /// Must not be accepting connections yet.
     pub net: Net,
     /// Returns the members that store blobs; polled continually.
@@ -171,11 +174,12 @@ impl Blobs {
     /// Fails with [`BlobError::Io`] if the directory is unusable, and with [`BlobError::Bucket`] if
     /// the bucket is.
     pub async fn start(setup: BlobSetup) -> Result<Self, BlobError> {
-        let BlobSetup { me, cluster, dir, options, net, nodes } = setup;
+        let BlobSetup { me, cluster, dir, options, bucket_transfers, net, nodes } = setup;
         let runtime = net.runtime().clone();
         if let Some(s3) = &options.s3 {
             let bucket = BlobBucket::open(s3, &S3Credentials::load(s3, &runtime)?)?;
             let bucket = bucket.for_cluster(cluster).with_transfer_bytes(options.transfer_bytes);
+            let bucket = bucket.with_max_transfers(bucket_transfers);
             bucket.probe().await?;
             let shared = Arc::new(BucketStore::start(bucket, dir, &options, runtime).await?);
             let scrub = ScrubHandle::start(shared.clone(), &options).await?;

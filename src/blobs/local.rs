@@ -1,5 +1,5 @@
-//! The blobs on this node. Keeps the disk and its index consistent, and removes corrupt blobs,
-//! which then count as missing.
+//! The blobs on this node. Keeps the disk and its index consistent. A corrupt blob is
+//! quarantined, and then counts as missing. So does one whose file has vanished, until it returns.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -16,6 +16,7 @@ use super::disk::{BlobDisk, BlobReadResult, VerifiedFile, WriteDurability};
 use super::format::BlobFormatError;
 use super::index::{BlobIndex, BlobRole};
 use super::locks::BlobLocks;
+use super::quarantine::BlobQuarantine;
 use super::space::{SpaceReservation, SpaceResult};
 use super::{BlobError, metrics};
 
@@ -39,6 +40,10 @@ struct LocalBlobsInner {
     index: Mutex<BlobIndex>,
     /// Blobs that this node should store, but that are corrupt or could not be written.
     lost: Mutex<BTreeSet<BlobHash>>,
+    /// Retained blobs whose files were not found. Their directory may have been renamed or
+    /// unmounted only for a while.
+    vanished: Mutex<BTreeSet<BlobHash>>,
+    quarantine: BlobQuarantine,
     locks: BlobLocks,
     role_of: BlobRoleFn,
 }
@@ -51,7 +56,9 @@ impl LocalBlobs {
         options: &BlobOptions,
         runtime: Handle,
     ) -> Result<Self, BlobError> {
-        let (mut disk, found) = BlobDisk::open(dir, options.reserve_bytes, runtime).await?;
+        let (mut disk, found) =
+            BlobDisk::open(dir.clone(), options.reserve_bytes, runtime.clone()).await?;
+        let quarantine = BlobQuarantine::open(dir, runtime).await?;
         if options.is_temporary {
             disk.disable_fsync();
         }
@@ -62,7 +69,9 @@ impl LocalBlobs {
         }
         let (locks, lost) = (BlobLocks::default(), Mutex::default());
         let index = Mutex::new(index);
-        let inner = Arc::new(LocalBlobsInner { disk, index, lost, locks, role_of });
+        let vanished = Mutex::default();
+        let inner =
+            Arc::new(LocalBlobsInner { disk, index, lost, vanished, quarantine, locks, role_of });
         inner.evict(evicted).await;
         Ok(Self { inner, transfer_bytes: options.transfer_bytes })
     }
@@ -75,15 +84,26 @@ impl LocalBlobs {
     /// Reads and verifies a blob. Returns `None` if it is missing or corrupt, and an error if the
     /// disk fails.
     pub async fn read(&self, hash: &BlobHash) -> Result<Option<Bytes>, BlobError> {
-        if self.inner.index.lock().len_of(hash).is_none() {
+        if self.len_of(hash).is_some() {
+            if let BlobReadResult::Valid(bytes) = self.inner.disk.read(hash).await? {
+                self.inner.index.lock().touch(hash);
+                return Ok(Some(bytes));
+            }
+        } else if !self.inner.vanished.lock().contains(hash) {
             return Ok(None);
         }
-        if let BlobReadResult::Valid(bytes) = self.inner.disk.read(hash).await? {
-            self.inner.index.lock().touch(hash);
-            return Ok(Some(bytes));
-        }
         let (inner, hash) = (self.inner.clone(), *hash);
-        run_detached(self.runtime(), async move { inner.discard(&hash).await }).await
+        run_detached(self.runtime(), async move { inner.recheck(&hash).await }).await
+    }
+
+    /// Indexes the vanished blobs whose files have returned.
+    pub async fn find_vanished(&self) {
+        let vanished = self.inner.vanished.lock().clone();
+        for hash in vanished {
+            if let Err(error) = self.read(&hash).await {
+                tracing::debug!(blob = %hash, %error, "failed to look for a vanished blob");
+            }
+        }
     }
 
     /// Verifies a blob on disk at up to `rate` bytes per second; `None` if it is not in the index.
@@ -134,9 +154,13 @@ impl LocalBlobs {
         run_detached(self.runtime(), work).await
     }
 
-    /// See [`BlobIndex::list_all`].
+    /// Like [`BlobIndex::list_all`], but includes the quarantined files, which can be garbage too.
     pub fn list_all(&self) -> (Vec<StoredBlob>, u64) {
-        self.inner.index.lock().list_all()
+        let quarantined = self.inner.quarantine.list();
+        let index = self.inner.index.lock();
+        let (mut blobs, time) = index.list_all();
+        blobs.extend(quarantined.into_iter().filter(|blob| index.len_of(&blob.hash).is_none()));
+        (blobs, time)
     }
 
     /// Deletes a blob unless it was written after `time`, and returns its size.
@@ -148,8 +172,9 @@ impl LocalBlobs {
         let inner = self.inner.clone();
         let work = async move {
             let _guard = inner.locks.lock(hash).await;
+            let quarantined = inner.quarantine.delete(&hash).await?;
             let Some(len) = inner.index.lock().remove_written_by(&hash, time) else {
-                return Ok(None);
+                return Ok(quarantined);
             };
             inner.update_gauges();
             inner.disk.remove(&hash).await.map(|()| Some(len))
@@ -249,6 +274,12 @@ impl LocalBlobsInner {
             evicted
         };
         self.lost.lock().remove(&hash);
+        self.vanished.lock().remove(&hash);
+        if durability == WriteDurability::Synced
+            && let Err(error) = self.quarantine.delete(&hash).await
+        {
+            tracing::warn!(blob = %hash, %error, "failed to delete the corrupt copy of a blob");
+        }
         drop(guard);
         self.evict(evicted).await;
         Ok(())
@@ -273,20 +304,28 @@ impl LocalBlobsInner {
         Err(BlobError::Full(reason))
     }
 
-    /// Reads an unreadable blob again under its lock, and discards it if it is still invalid.
-    /// Returns the blob if a concurrent write has restored it.
-    async fn discard(&self, hash: &BlobHash) -> Result<Option<Bytes>, BlobError> {
+    /// Reads a missing or invalid blob again under its lock, and updates the index. Returns the
+    /// blob if a concurrent write has restored it, or its file has returned.
+    async fn recheck(&self, hash: &BlobHash) -> Result<Option<Bytes>, BlobError> {
         let _guard = self.locks.lock(*hash).await;
         let reason = match self.disk.read(hash).await? {
-            BlobReadResult::Valid(bytes) => return Ok(Some(bytes)),
-            // It was evicted or collected during the read.
+            BlobReadResult::Valid(bytes) => {
+                self.index_if_vanished(hash, bytes.len() as u64);
+                return Ok(Some(bytes));
+            }
+            // It has vanished earlier, or was evicted or collected during the read.
             BlobReadResult::Missing if self.index.lock().len_of(hash).is_none() => return Ok(None),
-            BlobReadResult::Missing => "the file is missing".to_owned(),
+            BlobReadResult::Missing => {
+                if self.index.lock().is_retained(hash) {
+                    self.vanished.lock().insert(*hash);
+                }
+                "the file is missing".to_owned()
+            }
             BlobReadResult::Invalid(reason) => {
                 if matches!(reason, BlobFormatError::Corrupt(_)) {
-                    self.disk.remove(hash).await?;
-                    ::metrics::counter!(metrics::CORRUPT).increment(1);
+                    self.set_aside_corrupt(hash).await?;
                 }
+                self.vanished.lock().remove(hash);
                 reason.to_string()
             }
         };
@@ -296,6 +335,38 @@ impl LocalBlobsInner {
         }
         self.update_gauges();
         Ok(None)
+    }
+
+    /// Only a cached blob is deleted, because it is known to be durable elsewhere.
+    async fn set_aside_corrupt(&self, hash: &BlobHash) -> Result<(), BlobError> {
+        let is_cached = {
+            let index = self.index.lock();
+            index.len_of(hash).is_some() && !index.is_retained(hash)
+        };
+        if is_cached {
+            self.disk.remove(hash).await?;
+        } else {
+            self.quarantine.add(hash).await?;
+        }
+        ::metrics::counter!(metrics::CORRUPT).increment(1);
+        Ok(())
+    }
+
+    fn index_if_vanished(&self, hash: &BlobHash, len: u64) {
+        if !self.vanished.lock().remove(hash) {
+            return;
+        }
+        let role = (self.role_of)(hash);
+        {
+            let mut index = self.index.lock();
+            let evicted = index.insert(*hash, len, role);
+            debug_assert!(evicted.is_empty(), "a retained blob displaces no cached one");
+            // A repair round may have skipped it, and must not conclude that its targets have it.
+            index.claim(hash);
+        }
+        self.lost.lock().remove(hash);
+        self.update_gauges();
+        tracing::info!(blob = %hash, "the file of a missing blob has returned");
     }
 
     /// Removes the files of evicted blobs, unless they have been stored again in the meantime.

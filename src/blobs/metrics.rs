@@ -32,7 +32,7 @@ pub fn describe() {
     counter!(PUT_FAILURES, "Blob writes that failed");
     counter!(SENT_BYTES, Unit::Bytes, "Blob bytes sent to other nodes");
     counter!(RECEIVED_BYTES, Unit::Bytes, "Blob bytes received from other nodes and verified");
-    counter!(CORRUPT, "Corrupt blob files that were detected and removed");
+    counter!(CORRUPT, "Corrupt blob files that were detected");
     // An alert on its increase needs a sample from before the first corruption.
     metrics::counter!(CORRUPT).increment(0);
     counter!(EVICTED, "Blobs evicted from the cache");

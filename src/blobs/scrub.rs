@@ -157,17 +157,20 @@ impl ScrubActor {
     }
 
     /// Reads a blob that failed verification again, because a concurrent write may have replaced
-    /// it. If it is still corrupt, removes and restores it.
+    /// it. If it is still corrupt, quarantines and restores it.
     async fn replace_corrupt(&self, hash: BlobHash) {
         match self.source.local().read(&hash).await {
             Ok(Some(_)) => {}
             Ok(None) if self.source.local().is_lost(&hash) => drop(self.heal(hash).await),
             Ok(None) => {}
-            Err(error) => tracing::warn!(blob = %hash, %error, "failed to remove a corrupt blob"),
+            Err(error) => {
+                tracing::warn!(blob = %hash, %error, "failed to quarantine a corrupt blob")
+            }
         }
     }
 
     async fn heal_lost(&self) {
+        self.source.local().find_vanished().await;
         for hash in self.source.local().lost_blobs() {
             self.heal(hash).await;
         }

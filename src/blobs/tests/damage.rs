@@ -61,6 +61,47 @@ async fn a_damaged_copy_is_not_served_to_others() {
 }
 
 #[tokio::test]
+async fn a_corrupt_file_is_kept_until_it_is_replaced_or_collected() {
+    let bytes = blob(1, 10_000);
+    let hash = BlobHash::of(&bytes);
+    let mut cluster = FabricCluster::with_blobs(1, BlobOptions::default(), &[&bytes]).await;
+    let path = cluster.file(N1, &hash);
+    let quarantined = path.with_extension("corrupt");
+    for is_replaced in [true, false] {
+        flip(&path, 3000);
+        let damaged = fs::read(&path).unwrap();
+        assert!(cluster.blobs[&N1].get(hash, soon()).await.is_err());
+        cluster.down(N1).await;
+        cluster.up(N1).await;
+        assert!(fs::read(&quarantined).unwrap() == damaged);
+        let blobs = &cluster.blobs[&N1];
+        if is_replaced {
+            blobs.put(bytes.clone(), soon()).await.unwrap();
+        } else {
+            let listing = blobs.list_local();
+            assert_eq!(listing.blobs[0].hash, hash);
+            blobs.delete_local(hash, &listing).await.unwrap();
+        }
+        assert!(!quarantined.exists());
+    }
+}
+
+#[tokio::test]
+async fn a_blob_is_served_again_once_its_directory_has_returned() {
+    let bytes = blob(1, 10_000);
+    let hash = BlobHash::of(&bytes);
+    let cluster = FabricCluster::with_blobs(1, BlobOptions::default(), &[&bytes]).await;
+    let dir = cluster.dir(N1);
+    let elsewhere = dir.with_extension("moved");
+    fs::rename(&dir, &elsewhere).unwrap();
+    assert!(cluster.blobs[&N1].get(hash, soon()).await.is_err());
+    assert!(!cluster.has(N1, &hash));
+    fs::rename(&elsewhere, &dir).unwrap();
+    assert_eq!(cluster.blobs[&N1].get(hash, soon()).await, Ok(bytes));
+    assert!(cluster.has(N1, &hash));
+}
+
+#[tokio::test]
 async fn a_file_of_a_newer_format_is_not_used_and_not_removed() {
     let mut cluster = FabricCluster::start(1).await;
     let hash = cluster.put_everywhere(N1, &blob(1, 1000)).await;
