@@ -7,13 +7,14 @@ use std::fs::File;
 use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use faasm_util::budget::{ByteBudget, ByteShare};
 use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
 
 use self::deletion::DeletionQueue;
 
@@ -23,6 +24,8 @@ const USER_LIMIT_DIVISOR: u64 = 2;
 const BLOCK_SIZE: u64 = 4 << 10;
 /// Spilling leaves a tenth of the disk free for the Raft and shard logs, up to this many bytes.
 const MAX_RESERVE: u64 = 4 << 30;
+/// A file is open only during an operation, so this also bounds the descriptors of all spill files.
+const MAX_CONCURRENT_OPERATIONS: usize = 16;
 
 /// Why bytes were not spilled.
 #[derive(Debug, thiserror::Error)]
@@ -41,6 +44,7 @@ pub struct SpillDirectory {
     path: PathBuf,
     budget: Arc<ByteBudget>,
     runtime: Handle,
+    operations: Arc<Semaphore>,
     files_created: AtomicU64,
     deletions: Arc<DeletionQueue>,
 }
@@ -51,20 +55,28 @@ pub struct SpillFile {
     path: PathBuf,
     len: usize,
     runtime: Handle,
+    operations: Arc<Semaphore>,
     deletions: Arc<DeletionQueue>,
     disk_share: Arc<ByteShare>,
     _user_share: ByteShare,
 }
 
 impl SpillDirectory {
-    /// Uses a directory for at most `limit` bytes, and deletes what an earlier process left there.
+    /// Uses a directory for at most `limit` bytes, and deletes the spill files that an earlier
+    /// process left there.
     pub fn open(path: PathBuf, limit: u64, runtime: Handle) -> io::Result<Self> {
-        match std::fs::remove_dir_all(&path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => std::fs::create_dir(&path)?,
-        }
+        std::fs::create_dir_all(&path)?;
+        delete_leftovers(&path)?;
+        let operations = Arc::new(Semaphore::new(MAX_CONCURRENT_OPERATIONS));
         let (files_created, deletions) = Default::default();
-        Ok(Self { path, budget: ByteBudget::new(limit), runtime, files_created, deletions })
+        Ok(Self {
+            path,
+            budget: ByteBudget::new(limit),
+            runtime,
+            operations,
+            files_created,
+            deletions,
+        })
     }
 
     /// Writes bytes to a new file. `user` counts the bytes that their user has spilled.
@@ -89,17 +101,43 @@ impl SpillDirectory {
             path: self.path.join(self.files_created.fetch_add(1, Ordering::Relaxed).to_string()),
             len,
             runtime: self.runtime.clone(),
+            operations: self.operations.clone(),
             deletions: self.deletions.clone(),
             _user_share: own.ok_or(SpillError::Limit)?,
             disk_share: Arc::new(self.budget.share(cost).ok_or(SpillError::Limit)?),
         };
-        let written = self.runtime.spawn_blocking(move || {
+        let write = move || {
             file.check_free_space(cost)?;
             std::fs::write(&file.path, &start)?;
             Ok(file)
-        });
-        written.await.map_err(io::Error::other)?
+        };
+        run_operation(&self.runtime, &self.operations, write).await?
     }
+}
+
+/// Spill files are named by their numbers. Anything else is not the node's.
+fn delete_leftovers(directory: &Path) -> io::Result<()> {
+    for entry in std::fs::read_dir(directory)? {
+        let entry = entry?;
+        let is_number = |name: &str| name.parse::<u64>().is_ok_and(|it| it.to_string() == name);
+        if entry.file_name().to_str().is_some_and(is_number) && entry.file_type()?.is_file() {
+            std::fs::remove_file(entry.path())?;
+        }
+    }
+    Ok(())
+}
+
+async fn run_operation<T: Send + 'static>(
+    runtime: &Handle,
+    operations: &Arc<Semaphore>,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> io::Result<T> {
+    let permit = operations.clone().acquire_owned().await.map_err(io::Error::other)?;
+    let task = runtime.spawn_blocking(move || {
+        let _permit = permit;
+        work()
+    });
+    task.await.map_err(io::Error::other)
 }
 
 impl SpillFile {
@@ -108,32 +146,35 @@ impl SpillFile {
     }
 
     pub async fn read(self: Arc<Self>) -> io::Result<Bytes> {
-        let read = self.runtime.clone().spawn_blocking(move || {
-            let bytes = std::fs::read(&self.path)?;
-            match bytes.len() == self.len {
-                true => Ok(bytes.into()),
-                false => Err(io::Error::other("the spill file has an unexpected size")),
+        let file = self.clone();
+        let read = move || {
+            let bytes = std::fs::read(&file.path)?;
+            if bytes.len() != file.len {
+                return Err(io::Error::other("the spill file has an unexpected size"));
             }
-        });
-        read.await.map_err(io::Error::other)?
+            Ok(bytes.into())
+        };
+        run_operation(&self.runtime, &self.operations, read).await?
     }
 
     pub async fn read_range(self: Arc<Self>, range: Range<u64>) -> io::Result<Bytes> {
-        let read = self.runtime.clone().spawn_blocking(move || {
+        let file = self.clone();
+        let read = move || {
             let mut bytes = vec![0; (range.end - range.start) as usize];
-            File::open(&self.path)?.read_exact_at(&mut bytes, range.start)?;
+            File::open(&file.path)?.read_exact_at(&mut bytes, range.start)?;
             Ok(bytes.into())
-        });
-        read.await.map_err(io::Error::other)?
+        };
+        run_operation(&self.runtime, &self.operations, read).await?
     }
 
     pub async fn write_at(self: Arc<Self>, offset: u64, bytes: Bytes) -> Result<(), SpillError> {
         debug_assert!(offset as usize + bytes.len() <= self.len, "wrote beyond the reservation");
-        let written = self.runtime.clone().spawn_blocking(move || {
-            self.check_free_space(bytes.len() as u64)?;
-            Ok(File::options().write(true).open(&self.path)?.write_all_at(&bytes, offset)?)
-        });
-        written.await.map_err(io::Error::other)?
+        let file = self.clone();
+        let write = move || {
+            file.check_free_space(bytes.len() as u64)?;
+            Ok(File::options().write(true).open(&file.path)?.write_all_at(&bytes, offset)?)
+        };
+        run_operation(&self.runtime, &self.operations, write).await?
     }
 
     fn check_free_space(&self, needed: u64) -> Result<(), SpillError> {
