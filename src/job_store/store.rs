@@ -57,18 +57,14 @@ impl JobStore {
         self.jobs(ShardScope::Served).await.expect("only a listing of all shards can fail")
     }
 
-    /// The modules, layers and snapshots that jobs need in order to restart.
+    /// The modules, layers and snapshots that jobs need in order to restart. Fails unless every
+    /// header can be read.
     pub async fn referenced_blobs(&self) -> Result<HashSet<BlobHash>, JobStoreError> {
         let mut blobs = HashSet::new();
         for job in self.jobs(ShardScope::All).await? {
-            match job.header().await {
-                Ok(Some(header)) => {
-                    let entry = header.version.into_entry();
-                    blobs.extend(entry.blobs().chain([header.module]).map(|blob| blob.hash));
-                }
-                // Such a job cannot restart.
-                Ok(None) | Err(JobStoreError::Corrupt(_)) => {}
-                Err(error) => return Err(error),
+            if let Some(header) = job.header().await? {
+                let entry = header.version.into_entry();
+                blobs.extend(entry.blobs().chain([header.module]).map(|blob| blob.hash));
             }
         }
         Ok(blobs)

@@ -1,15 +1,19 @@
 //! Garbage collection for the values of file trees that were left behind because the node that
 //! should have deleted them failed. Each node scans the values on the shards that it serves, and
 //! deletes those that were unneeded in two consecutive passes, which are hours apart.
+//!
+//! A tree that has lost its log, or the pointer to it, appears to be empty or older than it is. The
+//! sweep therefore trusts a tree only if all shards confirm that its log is the newest one.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::str::FromStr;
+use std::time::{Duration, Instant};
 
 use faasm_files::FileTrees;
 use faasm_files::change::PieceId;
 use faasm_types::id::{CallId, Name};
-use faasm_wire::shards::{FILE_KEY_PREFIX, StateKey};
+use faasm_wire::shards::{FILE_KEY_PREFIX, SHARDS, StateKey};
 use faasm_wire::state::{ListValues, WriteCondition};
 use futures_util::future::BoxFuture;
 
@@ -18,6 +22,8 @@ use super::stream::GlobalValue;
 use super::tree_pins::TreePinTable;
 use super::tree_values::{HOME, TreeValue, TreeValues};
 use super::trees::{PAGE_SIZE, StateTrees};
+
+const LIST_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Returns whether a job is still known. If it is not, its files can no longer be requested.
 pub type JobExistsCheck = Box<dyn Fn(CallId) -> BoxFuture<'static, bool> + Send + Sync>;
@@ -112,13 +118,40 @@ impl TreeSweep {
         needed.is_none_or(|needed| needed.contains(value))
     }
 
-    /// Returns the values that a user's tree needs, or `None` if the tree is unavailable.
+    /// Returns the values that a user's tree needs, or `None` if it is unavailable or incomplete.
     async fn needed_values(&self, user: &str) -> Option<NeededValues> {
         let mount = self.trees.user_tree(&Name::new(user).ok()?);
         let (log, pieces) = mount.live_storage().await.ok()?;
+        if self.newest_log(user).await? != log {
+            return None;
+        }
         let values = TreeValues::new(self.trees.global(), user, HOME);
         let (pins, _) = TreePinTable::load(&values).await.ok()?;
         Some(NeededValues { log, pieces, pins })
+    }
+
+    /// The position of the newest log of a user's tree, or `None` if it has no log or a shard is
+    /// unavailable.
+    async fn newest_log(&self, user: &str) -> Option<u64> {
+        let prefix = format!("{FILE_KEY_PREFIX}{HOME}/log-");
+        let mut last: Option<StateKey> = None;
+        loop {
+            let list = ListValues {
+                user: user.to_owned(),
+                prefix: prefix.clone(),
+                after: last.clone(),
+                limit: PAGE_SIZE,
+            };
+            let (mut page, shards) =
+                self.trees.state().list(list, Instant::now() + LIST_TIMEOUT).await;
+            if shards < u32::from(SHARDS) {
+                return None;
+            }
+            // The keys sort like the positions.
+            let Some(value) = page.pop() else { break };
+            last = Some(value.key);
+        }
+        u64::from_str_radix(last?.key.strip_prefix(&prefix)?, 16).ok()
     }
 }
 
