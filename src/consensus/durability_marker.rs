@@ -12,6 +12,7 @@
 //! The state store's log also has a marker, and uses only its write count.
 
 use std::fs::File;
+use std::io::ErrorKind;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
@@ -48,9 +49,7 @@ impl DurabilityMarkerFile {
     pub fn open(path: &Path) -> std::io::Result<(Self, Option<DurabilityMarker>)> {
         let file =
             File::options().read(true).write(true).create(true).truncate(false).open(path)?;
-        let mut bytes = [0; WORDS * 8];
-        let read = file.read_exact_at(&mut bytes, 0).is_ok();
-        let marker = if read { decode(&bytes) } else { None };
+        let marker = read_from(&file)?;
         Ok((Self(Some(file)), marker))
     }
 
@@ -62,6 +61,22 @@ impl DurabilityMarkerFile {
             tracing::warn!(%error, "failed to record the length of a log; truncation may go undetected");
             self.0 = None;
         }
+    }
+}
+
+/// Reads a marker without creating its file. It is `None` if the file is missing or corrupt.
+pub fn read_marker(path: &Path) -> std::io::Result<Option<DurabilityMarker>> {
+    match File::open(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        file => read_from(&file?),
+    }
+}
+
+fn read_from(file: &File) -> std::io::Result<Option<DurabilityMarker>> {
+    let mut bytes = [0; WORDS * 8];
+    match file.read_exact_at(&mut bytes, 0) {
+        Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(None),
+        read => read.map(|()| decode(&bytes)),
     }
 }
 

@@ -9,11 +9,11 @@
 //! a follower installs a snapshot. A crash leaves either the old log or the recovered one.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use faasm_cipher::KeyId;
-use faasm_types::id::{FunctionKey, Incarnation, NodeId};
+use faasm_types::id::{ClusterId, FunctionKey, Incarnation, NodeId};
 use faasm_wire::consensus::{CommandResponse, ConsensusCommand, LogProposal, RequestId};
 use faasm_wire::function::FunctionEntry;
 use faasm_wire::members::MemberCommand;
@@ -27,6 +27,8 @@ use super::membership::members::MemberTable;
 use super::membership::users::{FIRST_ADMIN, UserTable};
 use super::raft::disk_thread::BlockingStore;
 use super::raft::engine_disk::EngineDisk;
+pub use super::raft::engine_reader::has_log;
+use super::raft::engine_reader::{RaftLogLock, inspect};
 use super::raft::fatal_error::FatalError;
 use super::raft::group_config::GroupConfig;
 use super::raft::log::{DiskWrite, LoadedLog, LogPosition};
@@ -49,6 +51,8 @@ pub enum RaftRecoveryError {
     Empty(NodeId),
     #[error("node {0} was removed from the cluster; use another node, or restore a backup")]
     Removed(NodeId),
+    #[error("{} has changed since it was inspected; stop the node, and try again", .0.display())]
+    Changed(PathBuf),
     #[error("failed to {step}: {reason}")]
     Rejected { step: &'static str, reason: String },
 }
@@ -62,11 +66,32 @@ pub struct RecoveryInput {
     pub admin_token: Option<UserToken>,
 }
 
+/// What the Raft log of a stopped node says about its cluster.
+#[derive(Debug)]
+pub struct LoggedCluster {
+    /// `None` if the cluster does not have its CA, which names it.
+    pub id: Option<ClusterId>,
+    /// Empty until the node has received the cluster's state.
+    pub members: Vec<NodeId>,
+}
+
+impl LoggedCluster {
+    /// Reads the log in `dir` without changing it. Blocks on disk I/O.
+    pub fn read(dir: &Path) -> Result<Self, RaftRecoveryError> {
+        let (loaded, _lock) = inspect(dir).map_err(FatalError::from)?;
+        let machine = replay(&loaded)?;
+        let members = machine.members();
+        let id = members.ca().and_then(|ca| faasm_net::ca_cluster_id(&ca.cert_pem).ok());
+        Ok(Self { id, members: members.all().keys().copied().collect() })
+    }
+}
+
 /// The Raft log of a stopped node, with every entry applied. It holds the log's file lock, so the
-/// node cannot start meanwhile.
+/// node cannot start meanwhile. Nothing on disk changes before [`OfflineLog::commit`].
 pub struct OfflineLog {
     me: NodeId,
-    disk: EngineDisk,
+    dir: PathBuf,
+    lock: RaftLogLock,
     machine: StateMachine,
     hard_state: HardState,
 }
@@ -74,7 +99,7 @@ pub struct OfflineLog {
 impl OfflineLog {
     /// Loads the log in `dir`. Blocks on disk I/O.
     pub fn open(dir: &Path, me: NodeId) -> Result<Self, RaftRecoveryError> {
-        let (disk, loaded) = EngineDisk::open(dir).map_err(FatalError::from)?;
+        let (loaded, lock) = inspect(dir).map_err(FatalError::from)?;
         let machine = replay(&loaded)?;
         if machine.members().was_removed(me) {
             return Err(RaftRecoveryError::Removed(me));
@@ -82,7 +107,7 @@ impl OfflineLog {
         if machine.members().get(me).is_none() {
             return Err(RaftRecoveryError::Empty(me));
         }
-        Ok(Self { me, disk, machine, hard_state: loaded.hard_state })
+        Ok(Self { me, dir: dir.to_owned(), lock, machine, hard_state: loaded.hard_state })
     }
 
     pub fn last_index(&self) -> u64 {
@@ -142,12 +167,19 @@ impl OfflineLog {
     }
 
     /// Replaces the log with the recovered state. It is durable on return.
-    pub fn commit(mut self, state: &RecoveredState) -> Result<(), RaftRecoveryError> {
+    pub fn commit(self, state: &RecoveredState) -> Result<(), RaftRecoveryError> {
+        // The engine takes the lock itself, so the node could run in between.
+        drop(self.lock);
+        let (mut disk, loaded) = EngineDisk::open(&self.dir).map_err(FatalError::from)?;
+        let last_index = loaded.entries.last().map_or(loaded.base.index, |entry| entry.index);
+        if loaded.hard_state != self.hard_state || last_index != self.machine.applied() {
+            return Err(RaftRecoveryError::Changed(self.dir));
+        }
         let snapshot = LogPosition { index: state.0.applied(), term: self.hard_state.term + 1 };
         let hard_state =
             HardState { term: snapshot.term, commit: snapshot.index, ..HardState::default() };
         let write = DiskWrite::Reset { hard_state, snapshot, data: state.0.snapshot().into() };
-        Ok(self.disk.perform_write(&write, true).map_err(FatalError::from)?)
+        Ok(disk.perform_write(&write, true).map_err(FatalError::from)?)
     }
 }
 

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use faasm_types::id::{ClusterId, Incarnation, NodeId};
 use serde::{Deserialize, Serialize};
 
-const IDENTITY_FILE: &str = "identity.json";
+pub const IDENTITY_FILE: &str = "identity.json";
 /// Format version of the file.
 const FORMAT: u32 = 1;
 /// Maximum number of bytes read from the file.
@@ -42,7 +42,8 @@ pub enum DataIdentityError {
     Io { path: PathBuf, error: std::io::Error },
 }
 
-/// Whether a node has been started with this directory.
+/// Whether a node has been started with this directory. An error counts as `false`, so this must
+/// not decide whether something is created or deleted.
 pub fn has_identity(dir: &Path) -> bool {
     dir.join(IDENTITY_FILE).exists()
 }
@@ -56,6 +57,17 @@ pub fn read_identity(dir: &Path) -> Result<Option<(NodeId, ClusterId)>, DataIden
     let reason = format!("invalid cluster id `{}`", found.cluster);
     let cluster = found.cluster.parse().map_err(|_| DataIdentityError::Corrupt { path, reason })?;
     Ok(Some((NodeId(found.node), cluster)))
+}
+
+/// Whether `dir` has an identity. Fails if it is that of another node or cluster.
+pub fn check_identity(
+    dir: &Path,
+    node: NodeId,
+    cluster: ClusterId,
+) -> Result<bool, DataIdentityError> {
+    let path = dir.join(IDENTITY_FILE);
+    let text = read(&path).map_err(|error| DataIdentityError::Io { path: path.clone(), error })?;
+    text.map_or(Ok(false), |text| check(&path, &text, node, cluster).map(|_| true))
 }
 
 /// Checks that `dir` is unused or belongs to this node and cluster, then increments and returns the

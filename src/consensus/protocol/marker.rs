@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use faasm_wire::protocol::{BASELINE, ProtocolRange, UnsupportedVersion};
 
-use crate::membership::identity::{has_identity, replace_atomically};
+use crate::membership::identity::{IDENTITY_FILE, replace_atomically};
 
 const FILE: &str = "cluster-version";
 
@@ -30,7 +30,7 @@ pub fn check(dir: &Path, build: ProtocolRange) -> Result<u16, VersionMarkerError
             return Err(VersionMarkerError::Io(path, error));
         }
         // Builds before the baseline did not write the file.
-        Err(_) if has_identity(dir) => BASELINE,
+        Err(_) if exists(&dir.join(IDENTITY_FILE))? => BASELINE,
         Err(_) => build.min,
     };
     build.check(version)?;
@@ -40,10 +40,14 @@ pub fn check(dir: &Path, build: ProtocolRange) -> Result<u16, VersionMarkerError
 /// Like [`check`], but also creates the file if it is missing.
 pub fn open(dir: &Path, build: ProtocolRange) -> Result<u16, VersionMarkerError> {
     let version = check(dir, build)?;
-    if !dir.join(FILE).exists() {
+    if !exists(&dir.join(FILE))? {
         write(dir, version)?;
     }
     Ok(version)
+}
+
+fn exists(path: &Path) -> Result<bool, VersionMarkerError> {
+    path.try_exists().map_err(|error| VersionMarkerError::Io(path.to_owned(), error))
 }
 
 /// Records a version. It is durable on return.

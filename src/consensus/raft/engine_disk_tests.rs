@@ -1,6 +1,6 @@
 use std::fs;
 
-use raft::eraftpb::EntryType;
+use raft::eraftpb::{Entry, EntryType};
 
 use super::*;
 use crate::machine::StateMachine;
@@ -173,6 +173,9 @@ fn a_torn_tail_costs_the_last_write_only() {
     drop(disk);
     let file = fs::OpenOptions::new().write(true).open(log_file(dir.path())).unwrap();
     file.set_len(whole + 9).unwrap();
+    let torn = fs::read(log_file(dir.path())).unwrap();
+    assert_eq!(inspect(dir.path()).unwrap().0.entries, entries(1..=3, 1));
+    assert!(fs::read(log_file(dir.path())).unwrap() == torn, "the inspection changed the log");
     let (mut disk, loaded) = open(dir.path());
     assert_eq!(loaded.entries, entries(1..=3, 1));
     append(&mut disk, &hard(1, 1), &entries(4..=5, 1));
@@ -198,12 +201,38 @@ fn a_log_that_lost_acknowledged_data_is_rejected_at_every_start() {
         drop(disk);
         let mut bytes = fs::read(log_file(dir.path())).unwrap();
         damage(&mut bytes, first);
-        fs::write(log_file(dir.path()), bytes).unwrap();
+        fs::write(log_file(dir.path()), &bytes).unwrap();
         for _ in 0..2 {
             let text = open_error_of(dir.path()).to_string();
             assert!(text.contains("is corrupt") && text.contains("--replace"), "{text}");
         }
+        assert!(fs::read(log_file(dir.path())).unwrap() == bytes, "the log was changed");
     }
+}
+
+#[test]
+fn a_log_without_its_files_is_not_new_while_a_snapshot_remains() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut disk, _) = open(dir.path());
+    append(&mut disk, &hard(1, 3), &entries(1..=3, 1));
+    compact(&mut disk, at(3, 1), at(3, 1));
+    drop(disk);
+    fs::remove_dir_all(dir.path().join(LOG)).unwrap();
+    fs::remove_file(dir.path().join(MARKER_FILE)).unwrap();
+    assert!(matches!(open_error_of(dir.path()), DiskError::Corrupt { .. }));
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1, "only the snapshot should exist");
+}
+
+#[test]
+fn the_original_of_a_rewrite_is_kept_if_its_replacement_is_unusable() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut disk, _) = open(dir.path());
+    append(&mut disk, &hard(1, 3), &entries(1..=3, 1));
+    drop(disk);
+    fs::rename(dir.path().join(LOG), dir.path().join(OLD_LOG)).unwrap();
+    fs::create_dir(dir.path().join(LOG)).unwrap();
+    assert!(matches!(open_error_of(dir.path()), DiskError::Corrupt { .. }));
+    assert!(dir.path().join(OLD_LOG).exists());
 }
 
 #[test]

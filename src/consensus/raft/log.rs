@@ -72,9 +72,10 @@ pub enum DiskError {
     Full { what: String, reason: String },
     /// `what` names the corrupt file.
     #[error(
-        "{what} is corrupt ({reason}); neither this node's data nor an older backup of it can be \
-         used. Replace the node with a new one that has an empty data directory: `faasm node \
-         --join ADDR --token TOKEN --replace N`"
+        "{what} is corrupt ({reason}); unless a missing file can be put back, neither this node's \
+         data nor an older copy of it can be used. Replace the node with a new one that has an \
+         empty data directory: `faasm node --join ADDR --token TOKEN --replace N`. If it is the \
+         only node, start a new cluster and run `faasm restore`"
     )]
     Corrupt { what: String, reason: String },
 }

@@ -57,6 +57,20 @@ pub fn read(dir: &Path, at: LogPosition) -> Result<Vec<u8>, DiskError> {
     Ok(data)
 }
 
+/// Whether `dir`, which need not exist, has a snapshot file.
+pub fn any_exists(dir: &Path) -> std::io::Result<bool> {
+    let entries = match fs::read_dir(dir) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(false),
+        entries => entries?,
+    };
+    for entry in entries {
+        if entry?.file_name().to_string_lossy().starts_with(PREFIX) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 /// Deletes all snapshot files except `keep`, including partially written ones. Errors are ignored,
 /// because the next snapshot retries.
 pub fn remove_others(dir: &Path, keep: Option<LogPosition>) {
