@@ -11,7 +11,7 @@ use faasm_consensus::{Consensus, RaftStatus};
 use faasm_util::plural::counted;
 
 /// Names the bucket with which the node last ran. It does not exist if there was none.
-const FILE: &str = "blob-bucket";
+pub(super) const BUCKET_FILE: &str = "blob-bucket";
 const REPLAY_TIMEOUT: Duration = Duration::from_secs(120);
 const REPLAY_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -21,7 +21,7 @@ pub(super) async fn check_and_record(
     consensus: &Consensus,
     blobs: &Blobs,
 ) -> anyhow::Result<()> {
-    let path = config.data_dir.join(FILE);
+    let path = config.data_dir.join(BUCKET_FILE);
     let configured = config.options.blobs.s3.as_ref().map(location);
     let recorded = match std::fs::read_to_string(&path) {
         Ok(text) => Some(text.trim_end_matches('\n').to_owned()),

@@ -7,6 +7,7 @@
 //! | `components` | Starting the components |
 //! | `addresses`, `peers`, `draining` | Following the membership |
 //! | `data_dir`, `scheme`, `blob_location`, `disk_usage` | The data directory |
+//! | [`access`], [`stores`] | Checks of that directory before a start |
 //! | `modules`, `precompile`, `artifact_cache` | Modules and their compiled code |
 //! | `shard_health` | Reporting incomplete shards, and repairing file trees after a loss |
 //! | `memory`, `process_limits` | The budgets of memory and descriptors |
@@ -43,6 +44,7 @@
 //! [`Collector`]: faasm_gc::Collector
 //! [`Monitor`]: faasm_monitor::Monitor
 
+pub mod access;
 mod addresses;
 mod artifact_cache;
 mod blob_location;
@@ -62,6 +64,7 @@ mod scheme;
 pub mod setup;
 mod shard_health;
 pub mod shard_report;
+pub mod stores;
 mod temporary;
 
 use std::net::SocketAddr;
@@ -139,14 +142,19 @@ impl Node {
         let quic = addresses::bind_address(local.quic, &address.quic).await?;
         let http = addresses::bind_address(local.http, &address.http).await?;
         let dir = &config.data_dir;
+        marker::check(dir, ProtocolRange::supported())?;
+        let has_raft_log = stores::check(dir, me, cluster)?;
         // Check this before bootstrapping, to avoid creating a cluster that nobody can log in to.
-        let is_bootstrap = config.cluster.founders().contains(&me) && !dir.join(RAFT_DIR).exists();
+        let is_bootstrap = config.cluster.founders().contains(&me) && !has_raft_log;
         faasm_gateway::check_address(
             http,
             config.cluster.admin_token_hash.is_some() || !is_bootstrap,
         )?;
         std::fs::create_dir_all(dir)
             .with_context(|| format!("failed to create {}", dir.display()))?;
+        if let Some(warning) = access::root_warning(dir) {
+            tracing::warn!("{warning}");
+        }
         data_dir::make_private_or_warn(dir);
         let version = marker::open(dir, ProtocolRange::supported())?;
         let incarnation =
@@ -165,6 +173,9 @@ impl Node {
         })?;
         let (handles, worlds) =
             components::start(&config, net, incarnation, &address.http, key).await?;
+        if !config.options.blobs.is_temporary {
+            stores::label_stores(dir, me, cluster, incarnation);
+        }
         // These protect the data where the directory itself is shared, or is opened up later.
         for part in [RAFT_DIR, TLS_DIR, BLOBS_DIR, COMPILED_DIR, STATE_DIR, SPILL_DIR] {
             data_dir::make_private_or_warn(&dir.join(part));

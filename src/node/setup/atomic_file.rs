@@ -23,7 +23,17 @@ fn replace(path: &Path, temporary_extension: &str, mode: u32, bytes: &[u8]) -> i
     let mut file = File::options().write(true).create_new(true).mode(mode).open(&temporary)?;
     file.write_all(bytes)?;
     file.sync_all()?;
-    fs::rename(&temporary, path)
+    fs::rename(&temporary, path)?;
+    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+    sync_directory(parent.unwrap_or(Path::new(".")))
+}
+
+pub fn sync_directory(dir: &Path) -> io::Result<()> {
+    match File::open(dir) {
+        // A directory may permit writing without reading, and then cannot be synced.
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
+        opened => opened?.sync_all(),
+    }
 }
 
 pub fn remove_if_present(path: &Path) -> io::Result<()> {

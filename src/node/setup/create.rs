@@ -5,7 +5,6 @@ use faasm_net::CertificateAuthority;
 use faasm_types::id::{ClusterId, NodeId};
 use faasm_wire::members::TokenHash;
 
-use super::atomic_file::write_secret;
 use super::directory::NodeDirectory;
 use super::error::SetupError;
 use super::listen::NodeBindings;
@@ -21,14 +20,15 @@ pub fn create_cluster(
 ) -> Result<(ClusterConfig, NodeId), SetupError> {
     let address = bindings.advertised(FIRST_NODE);
     let cluster = ClusterId::random();
-    let certs = node_dir.certs();
-    // Certificates left by an interrupted bootstrap were never used.
-    let _gone = std::fs::remove_dir_all(&certs);
+    node_dir.clear_for_new_node()?;
+    node_dir.clear_authority(None)?;
+    let record = node_dir.setup_record();
+    record.create_secret(&node_dir.admin_token(), token)?;
     let ca = CertificateAuthority::create(cluster)?;
     let hosts = [address.http.host(), address.quic.host()];
-    ca.save(&certs)?;
-    ca.issue(FIRST_NODE, &hosts)?.save(&certs)?;
-    write_secret(&node_dir.admin_token(), token)?;
+    record.add(&[ca.cert_pem(), &ca.key_pem()])?;
+    ca.save(&node_dir.certs())?;
+    let identity = ca.issue(FIRST_NODE, &hosts)?;
     let config = ClusterConfig {
         name: name.to_owned(),
         id: Some(cluster.to_string()),
@@ -37,6 +37,6 @@ pub fn create_cluster(
         nodes: vec![address],
     };
     node_dir.save_listen(bindings)?;
-    node_dir.save(&config, FIRST_NODE)?;
+    node_dir.save_new_node(&identity, &config, FIRST_NODE)?;
     Ok((config, FIRST_NODE))
 }

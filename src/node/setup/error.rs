@@ -7,6 +7,9 @@ use faasm_config::{ConfigError, HostPort};
 use faasm_net::IdentityError;
 use faasm_types::id::NodeId;
 
+use crate::access::DataAccessError;
+use crate::stores::StoreCheckError;
+
 #[derive(Debug, thiserror::Error)]
 pub enum SetupError {
     #[error("{}: {}", .0.display(), .1)]
@@ -17,6 +20,15 @@ pub enum SetupError {
     Encode(#[from] toml::ser::Error),
     #[error(transparent)]
     Identity(#[from] IdentityError),
+    #[error(transparent)]
+    Access(#[from] DataAccessError),
+    #[error(transparent)]
+    Stores(#[from] StoreCheckError),
+    #[error(
+        "{} already exists, and would be replaced; move it away, or use another directory",
+        .0.display()
+    )]
+    WouldReplace(PathBuf),
     #[error(
         "{0}; repair the file, or replace the node from an empty directory (`faasm node --join \
          ADDR --replace ID`); if it is the only node, start a new cluster and run `faasm restore`"

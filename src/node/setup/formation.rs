@@ -17,7 +17,7 @@ use faasm_config::{ClusterConfig, HostPort};
 use faasm_types::id::NodeId;
 use faasm_wire::members::TokenHash;
 
-use super::atomic_file::write_secret;
+use super::atomic_file::write_atomically;
 use super::create::create_cluster;
 use super::directory::NodeDirectory;
 use super::error::{SetupError, file_error};
@@ -56,6 +56,9 @@ pub fn form<C: MemberClient>(
     if let Some(wrong) = nodes.iter().find(|node| !node.is_dialable() || !seen.insert(*node)) {
         return Err(SetupError::InvalidInitialNode(wrong.clone()));
     }
+    // Report a conflict now, and not after the wait for the other nodes.
+    node_dir.clear_for_new_node()?;
+    node_dir.setup_record().clear(&node_dir.admin_token(), |found| found.trim() == token)?;
     std::fs::create_dir_all(node_dir.root()).map_err(file_error(node_dir.root()))?;
     let shared = SharedSecret { token: TokenHash::of(token), initial_nodes: nodes.clone() };
     let responder = TcpListener::bind(bindings.sockets()?.0)
@@ -124,9 +127,11 @@ fn join_through<C: MemberClient>(
 ) -> Result<(ClusterConfig, NodeId), C::Error> {
     let Formation { node_dir, token, bindings, report, .. } = *formation;
     let (base, ca_pem) = fetch_authenticated_ca::<C>(member, token)?;
+    node_dir.clear_authority(Some(&ca_pem))?;
+    node_dir.setup_record().add(&[&ca_pem])?;
     let ca = node_dir.certs().join("ca.pem");
     std::fs::create_dir_all(node_dir.certs()).map_err(file_error(&ca))?;
-    std::fs::write(&ca, ca_pem).map_err(file_error(&ca))?;
+    write_atomically(&ca, ca_pem.as_bytes())?;
     let client = C::connect(&base, MemberAccess::Admin { ca, token })?;
     // An IP address that is not in the list may have been reassigned from a node that is intact.
     let is_stable = is_listed || matches!(bindings.quic.advertised, HostPort::Name(..));
@@ -134,7 +139,7 @@ fn join_through<C: MemberClient>(
     let lost = client.members()?.nodes.into_iter().find(|node| is_stable && node.quic == own);
     let parse = |id: String| id.parse::<NodeId>().map_err(|_| SetupError::InvalidResponse(id));
     let replaces = lost.map(|node| parse(node.node)).transpose()?;
-    write_secret(&node_dir.admin_token(), token)?;
+    node_dir.setup_record().create_secret(&node_dir.admin_token(), token)?;
     let join_token = client.create_join_token(&JOIN_TOKEN)?;
     let args = JoinArguments { member: &base, token: &join_token.token, replaces, bindings };
     let joined = join::<C>(node_dir, &args).inspect_err(|_| {

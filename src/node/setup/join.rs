@@ -17,6 +17,7 @@ use super::directory::NodeDirectory;
 use super::error::SetupError::{self, InvalidResponse};
 use super::error::file_error;
 use super::listen::NodeBindings;
+use super::new_files::read_if_present;
 
 /// How a new node and a member authenticate each other.
 pub enum MemberAccess<'a> {
@@ -57,9 +58,11 @@ pub fn join<C: MemberClient>(
     node_dir: &NodeDirectory,
     args: &JoinArguments<'_>,
 ) -> Result<(ClusterConfig, NodeId), C::Error> {
+    node_dir.clear_for_new_node()?;
     let key = load_or_create_key(node_dir)?;
     // Verify the CA even for plain HTTP, because another cluster may be using that address.
     let ca_pem = fetch_verified_ca::<C>(args.member, args.token)?;
+    node_dir.clear_authority(Some(&ca_pem))?;
     let client = C::connect(args.member, MemberAccess::Authority(&ca_pem))?;
     let request = JoinRequest {
         token: args.token.to_owned(),
@@ -77,7 +80,7 @@ pub fn join<C: MemberClient>(
 /// id.
 fn load_or_create_key(node_dir: &NodeDirectory) -> Result<NewKey, SetupError> {
     let path = node_dir.root().join("join-key.pem");
-    if let Ok(pem) = std::fs::read_to_string(&path) {
+    if let Some(pem) = read_if_present(&path)? {
         return Ok(NewKey::from_pem(&pem)?);
     }
     std::fs::create_dir_all(node_dir.root()).map_err(file_error(node_dir.root()))?;
@@ -98,7 +101,6 @@ fn save_membership(
     if name.node != node || name.cluster.to_string() != response.cluster {
         return Err(InvalidResponse(name.to_string()));
     }
-    identity.save(&node_dir.certs())?;
     let nodes = response.members.iter().map(parse_member).collect::<Result<Vec<_>, _>>()?;
     let config = ClusterConfig {
         name: response.name,
@@ -107,7 +109,7 @@ fn save_membership(
         founders: response.founders,
         nodes,
     };
-    node_dir.save(&config, node)?;
+    node_dir.save_new_node(&identity, &config, node)?;
     // The key is now stored with its certificate.
     let _gone = std::fs::remove_file(node_dir.root().join("join-key.pem"));
     Ok((config, node))

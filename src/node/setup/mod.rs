@@ -6,6 +6,7 @@
 //! | `formation`, `waiting` | The unattended choice between the two |
 //! | `listen`, `membership` | The node's addresses, and their changes |
 //! | `directory`, `atomic_file` | The files from which the node restarts |
+//! | `new_files` | Which existing files a setup may replace |
 
 mod atomic_file;
 mod create;
@@ -15,6 +16,7 @@ mod formation;
 mod join;
 mod listen;
 mod membership;
+mod new_files;
 mod waiting;
 
 pub use self::atomic_file::{write_atomically, write_secret};
@@ -28,3 +30,4 @@ pub use self::listen::{
 };
 pub use self::membership::Membership;
 pub(crate) use self::membership::track_peers;
+pub use self::new_files::SetupRecord;

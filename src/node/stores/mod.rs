@@ -1,0 +1,112 @@
+//! Keeps a node from starting with stores that do not belong together.
+//!
+//! Each store creates itself if it is missing, and the garbage collectors delete whatever the other
+//! stores no longer refer to. A start without one store would therefore destroy the others.
+//!
+//! | File | Responsibility |
+//! |---|---|
+//! | `contents` | Which stores exist, and which are lost |
+//! | `label` | Which node last started with each store |
+//! | `loss` | Accepting the loss of a store |
+
+mod contents;
+mod error;
+mod label;
+mod loss;
+
+use std::path::Path;
+
+use faasm_consensus::membership::identity::{IDENTITY_FILE, check_identity};
+use faasm_consensus::recovery::LoggedCluster;
+use faasm_types::id::{ClusterId, NodeId};
+
+use self::contents::{DirectoryContents, exists, has_content};
+pub use self::error::{LossRemedy, StoreCheckError};
+use self::label::StoreLabels;
+pub(crate) use self::label::label_stores;
+pub use self::loss::{LostStores, accept_loss, lost_stores};
+use crate::{BLOBS_DIR, RAFT_DIR, SPILL_DIR, STATE_DIR, TLS_DIR};
+
+/// Checks that the node may start with `dir`, and returns whether it has a Raft log. Changes
+/// nothing. Blocks on disk I/O.
+pub(crate) fn check(dir: &Path, me: NodeId, cluster: ClusterId) -> Result<bool, StoreCheckError> {
+    let has_identity = check_identity(dir, me, cluster)?;
+    let labels = StoreLabels::read(dir, me, cluster)?;
+    let contents = DirectoryContents::read(dir, labels.any())?;
+    if contents.is_unused() {
+        if !has_identity {
+            check_spill_is_empty(dir)?;
+        }
+        return Ok(false);
+    }
+    let essential = [
+        (RAFT_DIR, !contents.lost().raft),
+        (IDENTITY_FILE, has_identity),
+        (TLS_DIR, has_content(&dir.join(TLS_DIR))?),
+    ];
+    if let Some((name, _)) = essential.into_iter().find(|(_, is_present)| !is_present) {
+        let remedy = LossRemedy::Replace(me);
+        return Err(StoreCheckError::Missing { path: dir.join(name), remedy });
+    }
+    if labels.is_raft_older() {
+        return Err(StoreCheckError::Replaced { dir: dir.to_owned(), store: RAFT_DIR });
+    }
+    let lost = LostStores::of(dir, contents)?;
+    if labels.raft.is_some() && !lost.any() && !labels.is_state_older() {
+        return Ok(true);
+    }
+    // The cluster file and the member list may name nodes that were removed, so ask the log.
+    let logged = LoggedCluster::read(&dir.join(RAFT_DIR))?;
+    if let Some(found) = logged.id.filter(|id| *id != cluster) {
+        return Err(StoreCheckError::Foreign {
+            path: dir.join(RAFT_DIR),
+            found: format!("cluster {found}"),
+            expected: format!("cluster {cluster}"),
+        });
+    }
+    if logged.members == [me] {
+        check_only_member(dir, lost, labels)?;
+    } else if let Some(path) = lost.state.filter(|path| *path != dir.join(STATE_DIR)) {
+        // A rebuild would discard the other part, and all nodes may have had the same accident.
+        let remedy = LossRemedy::Rebuild(dir.join(STATE_DIR));
+        return Err(StoreCheckError::Missing { path, remedy });
+    }
+    Ok(true)
+}
+
+fn check_only_member(
+    dir: &Path,
+    lost: LostStores,
+    labels: StoreLabels,
+) -> Result<(), StoreCheckError> {
+    let missing = |path, contents| {
+        let remedy = LossRemedy::Recover { dir: dir.to_owned(), contents };
+        Err(StoreCheckError::Missing { path, remedy })
+    };
+    if let Some(path) = lost.state {
+        return missing(path, "values, files, actors, schedules and durable calls");
+    }
+    if lost.blobs {
+        return missing(dir.join(BLOBS_DIR), "modules");
+    }
+    if labels.is_state_older() {
+        return Err(StoreCheckError::Replaced { dir: dir.to_owned(), store: STATE_DIR });
+    }
+    Ok(())
+}
+
+/// Checks that no node has run in `dir`, before it becomes the directory of a new one.
+pub(crate) fn check_unused(dir: &Path) -> Result<(), StoreCheckError> {
+    if exists(&dir.join(IDENTITY_FILE))? || !DirectoryContents::read(dir, false)?.is_unused() {
+        return Err(StoreCheckError::Used(dir.to_owned()));
+    }
+    check_spill_is_empty(dir)
+}
+
+fn check_spill_is_empty(dir: &Path) -> Result<(), StoreCheckError> {
+    let spill = dir.join(SPILL_DIR);
+    if has_content(&spill)? {
+        return Err(StoreCheckError::Occupied(spill));
+    }
+    Ok(())
+}
