@@ -55,7 +55,11 @@ describe_cluster() {
 make_cluster() {
     local name=$1 node=0 address words made=$data_dir/cluster.toml
     shift
-    rm -rf "$data_dir/ca"
+    # These may be the operator's own, or those of a cluster whose file is missing.
+    local found
+    for found in "$data_dir/ca" "$data_dir/admin.token"; do
+        [ ! -e "$found" ] || mv "$found" "$(mktemp -d "$data_dir/previous.XXXXXX")"
+    done
     words=$("$binary" cert init --dir "$data_dir/ca" --json)
     mv "$data_dir/ca/admin.token" "$data_dir/admin.token"
     word() { sed -n "s/.*\"$1\": \"\([0-9a-f]*\)\".*/\1/p" <<<"$words"; }

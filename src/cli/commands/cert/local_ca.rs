@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use faasm_config::pem;
-use faasm_net::{CertificateAuthority, ca_hash};
+use faasm_net::{CertificateAuthority, IdentityError, ca_hash};
 use faasm_node::setup::{MemberClient, write_atomically, write_secret};
 
 use crate::GlobalArgs;
@@ -69,8 +69,14 @@ fn fetch_trusted(client: &ClusterClient) -> CliResult<String> {
 /// machine. If no such node has the key, removes the stale key and returns `false`.
 fn update_key(layout: &ClusterDirectory) -> CliResult<bool> {
     let (ca, key) = (layout.ca(), layout.ca().join("ca-key.pem"));
-    if !key.exists() || CertificateAuthority::load(&ca).is_ok() {
+    if !key.try_exists().map_err(file_error(&key))? {
         return Ok(true);
+    }
+    match CertificateAuthority::load(&ca) {
+        Ok(_) => return Ok(true),
+        // Both files were read, and the key is not that of the certificate.
+        Err(IdentityError::Invalid { .. }) => {}
+        Err(error) => return Err(CliError::local(error)),
     }
     let founders = layout.load()?.voters();
     let found =

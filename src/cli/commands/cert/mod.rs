@@ -1,6 +1,7 @@
 //! `faasm cert`. The subcommands `rotate`, `ls` and `ca` use a running cluster; `init` and `issue`
 //! create certificates offline, for a manually configured cluster.
 
+mod existing_files;
 mod local_ca;
 
 use std::path::{Path, PathBuf};
@@ -165,6 +166,7 @@ pub fn run(globals: &GlobalArgs, args: &CertArgs) -> CliResult<()> {
 
 fn init(globals: &GlobalArgs, dir: &Path) -> CliResult<()> {
     let cluster = ClusterId::random();
+    existing_files::check_init(dir)?;
     create_authority(cluster, dir)?;
     let token = token::generate();
     write_secret(&dir.join("admin.token"), &token)?;
@@ -263,13 +265,14 @@ fn format_time(seconds: u64) -> String {
 }
 
 /// Creates a cluster's CA in `dir`, which must not contain one.
-pub fn create_authority(cluster: ClusterId, dir: &Path) -> CliResult<()> {
+fn create_authority(cluster: ClusterId, dir: &Path) -> CliResult<()> {
     CertificateAuthority::create(cluster).and_then(|ca| ca.save(dir)).map_err(CliError::local)
 }
 
 /// Issues a node certificate into `out`, signed by the CA in `dir`.
 pub fn issue(dir: &Path, node: NodeId, hosts: &[Host], out: &Path) -> CliResult<()> {
     let authority = CertificateAuthority::load(dir).map_err(CliError::local)?;
+    existing_files::check_issue(out, authority.cluster())?;
     authority.issue(node, hosts).and_then(|identity| identity.save(out)).map_err(CliError::local)
 }
 

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use faasm_config::{ClusterConfig, MAX_NODES, NodeOptions, OtlpEndpoint};
 use faasm_embedded::cache::artifact_cache_dir;
+use faasm_node::access;
 use faasm_telemetry::LogFormat;
 use faasm_terminal::progress::Progress;
 use faasm_types::id::NodeId;
@@ -79,6 +80,10 @@ pub struct UpArgs {
 /// Starts the nodes that are not running, and waits until all nodes are ready.
 pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory, args: &UpArgs) -> CliResult<()> {
     let root = layout.root();
+    check_access(layout)?;
+    if let Some(warning) = access::root_warning(root) {
+        out::note(format_args!("faasm: warning: {warning}"));
+    }
     std::fs::create_dir_all(root).map_err(file_error(root))?;
     let _lock = layout.lock()?;
     let config = prepare(layout, args)?;
@@ -108,16 +113,35 @@ pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory, args: &UpArgs) -> Cl
     if globals.json { Ok(()) } else { out::line(super::next_steps::text(globals, root, &nodes)) }
 }
 
+/// Checks all nodes before any starts, so that the error has one remedy for the whole cluster.
+fn check_access(layout: &ClusterDirectory) -> CliResult<()> {
+    let root = layout.root();
+    access::check_access(root, root).map_err(CliError::local)?;
+    access::check_writable(&root.join("lock"), root).map_err(CliError::local)?;
+    if !create::exists(&layout.config())? {
+        return Ok(());
+    }
+    let nodes = layout.load()?.nodes.into_iter().map(|node| NodeId(node.id));
+    for id in nodes.filter(|id| !layout.is_removed(*id)) {
+        access::check_access(&layout.node(id), root).map_err(CliError::local)?;
+        access::check_writable(&layout.log(id), root).map_err(CliError::local)?;
+    }
+    Ok(())
+}
+
 /// Loads the cluster, or creates it if there is none.
 fn prepare(layout: &ClusterDirectory, args: &UpArgs) -> CliResult<ClusterConfig> {
     let (nodes, file) = (args.nodes.map(usize::from), args.config.as_deref());
+    let exists = create::exists(&layout.config())?;
+    if !exists {
+        create::check_is_empty(layout)?;
+    }
     if let Some(options) = &args.options {
         create::save_options(layout, options)?;
     }
     if let Some(collector) = &args.otlp {
         create::save_collector(layout, collector)?;
     }
-    let exists = layout.config().exists();
     let config = if exists {
         let config = layout.load()?;
         create::check_matches(layout, &config, nodes, file)?;
@@ -205,7 +229,7 @@ fn start(
     if let Ok(cache) = artifact_cache_dir() {
         command.arg("--artifact-cache").arg(cache);
     }
-    if layout.options().exists() {
+    if create::exists(&layout.options())? {
         command.arg("--options").arg(layout.options());
     }
     command.stdin(Stdio::null()).stdout(log.try_clone().map_err(failed)?).stderr(log);
