@@ -20,6 +20,7 @@ mod calls;
 mod cli;
 mod containers;
 mod deletion_evidence;
+mod data_directory;
 mod durable_calls;
 mod endpoints;
 mod faasm_functions;
