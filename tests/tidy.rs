@@ -55,6 +55,7 @@ const UNSAFE: &[&str] = &[
     "src/instance/network/resolve.rs",
     "src/instance/threads/futex.rs",
     "src/telemetry/allocator.rs",
+    "src/util/boot_clock.rs",
 ];
 
 /// The files that may sleep, because they run on a dedicated thread or before the node starts.

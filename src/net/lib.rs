@@ -22,6 +22,7 @@
 //! | `transport`, `plane`, `port`, `executor` | The QUIC endpoints |
 //! | `tls`, `tls_identity`, `any_member` | Mutual TLS |
 //! | `identity`, `certificate_metadata`, `signing_request`, `ca_rotation`, `pem_files` | Certificates |
+//! | `clock` | The quality of this node's clock, and the clocks of its peers |
 //! | `error`, `identity_error`, `metrics`, `log_throttle`, `probe` | Errors and diagnostics |
 //! | `fuzzing`, `reordering` | Support for tests |
 
@@ -32,6 +33,7 @@ mod bulk;
 mod bulk_open;
 mod ca_rotation;
 mod certificate_metadata;
+mod clock;
 mod discovery;
 mod error;
 mod executor;
@@ -88,6 +90,7 @@ use tokio::sync::watch;
 pub use bulk::{BulkSender, BulkStream};
 pub use ca_rotation::CaBundle;
 pub use certificate_metadata::{CertName, CertificateStamp, PresentedCert, key_hash};
+pub use clock::{ClockReport, ClockStatus, NodeClock};
 pub use error::{NetError, RequestError, SendError};
 pub use executor::PacketReceiver;
 pub use identity::{CertificateAuthority, NodeIdentity, ca_cluster_id};

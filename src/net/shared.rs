@@ -16,6 +16,7 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 use crate::address_book::AddressBook;
+use crate::clock::NodeClock;
 use crate::error::{CloseCode, HandshakeError, indicates_removal, removal_reason};
 use crate::executor::DataPlaneExecutor;
 use crate::hello::PeerMembership;
@@ -51,6 +52,7 @@ pub(super) struct NetShared {
     buffer_warning: Mutex<Option<String>>,
     /// Held while this node measures a link.
     pub measuring: tokio::sync::Mutex<()>,
+    pub clock: NodeClock,
     pub pairs: PendingPairs,
     pub tls_identity: TlsIdentity,
     pub resolver: Resolver,
@@ -93,6 +95,7 @@ impl NetShared {
             buffer_bytes,
             buffer_warning: Mutex::new(buffer_warning(buffer_bytes)),
             measuring: tokio::sync::Mutex::default(),
+            clock: NodeClock::default(),
             pairs: PendingPairs::default(),
             tls_identity,
             resolver: Resolver::new(runtime.clone(), addr),

@@ -2,8 +2,61 @@
 //!
 //! Calls and placement use tokio's monotonic clock, which tests can virtualize. The wall clock can
 //! jump, so it is only for display, records and certificates.
+//!
+//! In a node, the wall clock is the system clock only while that agrees with the reference which the
+//! timekeeper has set. Code that fires or deletes something durable needs more than that, and asks
+//! `faasm_net::NodeClock`.
 
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use crate::boot_clock;
+
+/// A clock that is further than this from the reference is wrong. Synchronized clocks are much
+/// closer, and an error of this size does little harm.
+pub const TOLERANCE_MS: i64 = 30_000;
+/// The greatest difference between the times of two nodes that agree with the majority.
+pub const MAX_SKEW_MS: u64 = 2 * TOLERANCE_MS as u64;
+/// Exceeds any time that Linux can be set to, and is small enough that sums cannot overflow.
+pub const MAX_TIME_MS: i64 = 1 << 48;
+
+const NO_REFERENCE: i64 = i64::MIN;
+/// The reference time minus the boot clock. Like the system clock, it applies to the whole process.
+static REFERENCE_OFFSET_MS: AtomicI64 = AtomicI64::new(NO_REFERENCE);
+static FOLLOWS_SYSTEM_CLOCK: AtomicBool = AtomicBool::new(true);
+
+/// Sets the reference to the boot clock plus `offset_ms`. The wall clock then reads the reference,
+/// unless it `follows_system_clock` and that is within [`TOLERANCE_MS`].
+pub fn set_reference(offset_ms: i64, follows_system_clock: bool) {
+    REFERENCE_OFFSET_MS.store(offset_ms, Ordering::Release);
+    FOLLOWS_SYSTEM_CLOCK.store(follows_system_clock, Ordering::Release);
+}
+
+/// The time by which durable data expires, in milliseconds since 1970.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ExpiryTime {
+    pub now_ms: u64,
+    /// How far the time has recently leapt without evidence that so much has passed.
+    pub unverified_ms: u64,
+    /// When the last of those leaps ended.
+    pub verified_since_ms: u64,
+}
+
+impl ExpiryTime {
+    /// A time that has not leapt. At 0, nothing expires.
+    pub fn at(now_ms: u64) -> Self {
+        Self { now_ms, unverified_ms: 0, verified_since_ms: 0 }
+    }
+
+    /// The current time for the purpose of expiring data whose retention began at `since_ms`.
+    pub fn now_for(self, since_ms: u64) -> u64 {
+        if since_ms < self.verified_since_ms {
+            self.now_ms.saturating_sub(self.unverified_ms)
+        } else {
+            self.now_ms
+        }
+    }
+}
 
 /// The current monotonic time.
 pub fn now() -> Instant {
@@ -31,7 +84,24 @@ pub fn unix_time() -> Duration {
     if let Some(micros) = skew::micros() {
         return Duration::from_micros(micros);
     }
+    let system = system_time();
+    let offset_ms = REFERENCE_OFFSET_MS.load(Ordering::Acquire);
+    if offset_ms == NO_REFERENCE {
+        return system;
+    }
+    let reference_ms = u64::try_from(boot_clock::now_ms() + offset_ms).unwrap_or(0);
+    let reference = Duration::from_millis(reference_ms);
+    let is_close = system.abs_diff(reference) <= Duration::from_millis(TOLERANCE_MS as u64);
+    if is_close && FOLLOWS_SYSTEM_CLOCK.load(Ordering::Acquire) { system } else { reference }
+}
+
+fn system_time() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+}
+
+/// The unchecked system clock, in milliseconds since 1970. Only the timekeeper needs this.
+pub fn system_ms() -> i64 {
+    system_time().as_millis().min(MAX_TIME_MS as u128 - 1) as i64
 }
 
 /// Milliseconds since 1970.

@@ -2,6 +2,7 @@
 
 pub mod actor;
 pub mod backoff;
+pub mod boot_clock;
 pub mod budget;
 pub mod busy_poll;
 pub mod clock;

@@ -172,12 +172,12 @@ impl Inbound for LinkService {
         &self,
         _: Peer,
         head: &[u8],
-        _: Bytes,
+        body: Bytes,
         reply: Replier,
     ) -> Result<(), MalformedMessage> {
         let Some(shared) = self.0.upgrade() else { return Ok(()) };
         match decode("link request", head)? {
-            LinkRequest::Ping => reply.send(&LinkRequest::Ping, Bytes::new()),
+            LinkRequest::Ping => reply.send(&LinkRequest::Ping, shared.clock.reply_to(&body)),
             LinkRequest::Status => reply.send(&own_status(&shared), Bytes::new()),
             LinkRequest::Measure(to) => {
                 shared.runtime.clone().spawn(async move {

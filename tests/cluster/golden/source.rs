@@ -10,8 +10,8 @@ use syn::punctuated::Punctuated;
 use syn::visit::{self, Visit};
 use syn::{Attribute, Ident, Token};
 
-/// Components that encode nothing for another node or for a later start of a node. Backups have a
-/// format version of their own.
+/// Components that encode nothing for another node or for a later start of a node. Backups and the
+/// timekeeper's file, without which a node also starts, have a format version of their own.
 const LOCAL_COMPONENTS: &[&str] = &[
     "api",
     "backup",
@@ -26,6 +26,7 @@ const LOCAL_COMPONENTS: &[&str] = &[
     "rewrite",
     "telemetry",
     "terminal",
+    "timekeeper",
 ];
 /// The files of those components that define parts of a job's checkpoint.
 const CHECKPOINT_FILES: [&str; 5] = [
