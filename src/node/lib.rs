@@ -79,6 +79,7 @@ use faasm_mpi::engine::Worlds;
 use faasm_net::{Net, NetSetup, NodeIdentity};
 use faasm_redundancy::Store;
 use faasm_state::tree_sweep::TreeSweep;
+use faasm_timekeeper::Timekeeper;
 use faasm_types::errno::Errno;
 use faasm_util::actor::Supervised;
 use faasm_wire::protocol::ProtocolRange;
@@ -171,6 +172,7 @@ impl Node {
             identity,
             options: config.options.net.clone(),
         })?;
+        let timekeeper = Timekeeper::start(net.clone(), dir.clone(), &dir.join(RAFT_DIR));
         let (handles, worlds) =
             components::start(&config, net, incarnation, &address.http, key).await?;
         if !config.options.blobs.is_temporary {
@@ -208,7 +210,9 @@ impl Node {
             peers::track_membership(me, dir.clone(), net.clone(), consensus, drain, peers);
         let gateway_identity = sync_gateway_certificate(net, gateway.tls());
         let precompiler = precompile::run(handles.consensus.clone(), handles.functions.clone());
+        let session = handles.consensus.clone();
         let background_tasks = vec![
+            control.spawn(timekeeper.run(move || session.session_is_live())).abort_handle(),
             control.spawn(version).abort_handle(),
             control.spawn(certs).abort_handle(),
             control.spawn(handles.consensus.clone().replicate_keys()).abort_handle(),
@@ -346,4 +350,5 @@ fn describe_metrics() {
     faasm_actors::runtime::metrics::describe();
     faasm_mpi::metrics::describe();
     faasm_monitor::metrics::describe();
+    faasm_timekeeper::metrics::describe();
 }
