@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, FunctionKey, Incarnation, NodeId};
+use faasm_util::clock::ExpiryTime;
 use faasm_wire::actors::{
     ActorId, ActorKey, ActorMode, ActorTarget, ClientSequence, MessageContext, MessageId,
 };
@@ -34,6 +35,10 @@ impl ClusterContext for FixedView {
 
     fn wall_ms(&self) -> u64 {
         1
+    }
+
+    fn confirmed_time(&self) -> ExpiryTime {
+        ExpiryTime::at(self.wall_ms())
     }
 
     fn random(&self) -> u128 {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use faasm_types::id::{CallId, NodeId};
+use faasm_util::clock::ExpiryTime;
 use faasm_wire::consensus::SessionId;
 
 /// The resolution of alarms and retries.
@@ -16,6 +17,9 @@ pub trait ClusterContext {
     fn now_ms(&self) -> u64;
     /// The time since 1970.
     fn wall_ms(&self) -> u64;
+    /// The time by which alarms are due and senders are forgotten. It is 0 until the cluster has
+    /// confirmed this node's time.
+    fn confirmed_time(&self) -> ExpiryTime;
     fn random(&self) -> u128;
     /// This node's session, if its lease is valid at this instant.
     fn session(&self) -> Option<SessionId>;

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use faasm_calls::session_watch::SessionWatch;
-use faasm_records::Adopter;
+use faasm_records::{Adopter, ScheduleRepair};
 use faasm_util::actor::Supervised;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
@@ -14,6 +14,8 @@ use super::CallService;
 const TICK: Duration = Duration::from_millis(10);
 /// The interval between searches for durable calls without a coordinator.
 const ADOPTION_TICKS: u64 = 20;
+/// The interval between searches for schedules that a wrong clock has advanced too far.
+const SCHEDULE_REPAIR_TICKS: u64 = 200;
 /// The interval between releases of the outputs of completed parents.
 const OUTPUT_RELEASE_TICKS: u64 = 20;
 /// The interval between updates of gauges and evictions of expired records.
@@ -24,13 +26,16 @@ pub(super) struct CallMaintenance {
     service: CallService,
     watch: SessionWatch,
     adopter: Adopter,
+    schedule_repair: ScheduleRepair,
     ticks: u64,
 }
 
 impl CallMaintenance {
     pub fn new(service: CallService) -> Self {
         let watch = SessionWatch::new(service.calls.clone());
-        Self { watch, adopter: Adopter::new(service.invoker.clone()), service, ticks: 0 }
+        let adopter = Adopter::new(service.invoker.clone());
+        let schedule_repair = ScheduleRepair::new(service.records.clone());
+        Self { service, watch, adopter, schedule_repair, ticks: 0 }
     }
 
     pub fn peers_changed(&mut self) {
@@ -45,6 +50,9 @@ impl CallMaintenance {
         self.watch.tick(self.ticks);
         if self.ticks.is_multiple_of(ADOPTION_TICKS) {
             self.adopter.start_round();
+        }
+        if self.ticks.is_multiple_of(SCHEDULE_REPAIR_TICKS) {
+            self.schedule_repair.start_round();
         }
         if self.ticks.is_multiple_of(OUTPUT_RELEASE_TICKS) {
             self.service.calls.release_outputs();

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use faasm_records::{CallStore, CallStoreError};
 use faasm_state::State;
 use faasm_state::global::StateError;
-use faasm_types::id::Name;
+use faasm_types::id::{CallId, Name};
 use faasm_wire::records::{CallRow, ListRows, RowRequest, RowResponse};
 use faasm_wire::state::OpRejection;
 use futures_util::future::{BoxFuture, TryFutureExt};
@@ -25,6 +25,10 @@ impl CallStore for ShardCallStore {
 
     fn unassigned(&self, max: usize) -> BoxFuture<'_, Vec<CallRow>> {
         Box::pin(self.0.orphaned_rows(max))
+    }
+
+    fn served_schedules(&self, after: Option<(u64, CallId)>) -> BoxFuture<'_, Vec<CallRow>> {
+        Box::pin(self.0.served_schedules(after))
     }
 
     fn list(

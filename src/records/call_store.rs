@@ -71,6 +71,10 @@ pub trait CallStore: Send + Sync {
     /// session has ended or they are due.
     fn unassigned(&self, limit: usize) -> BoxFuture<'_, Vec<CallRow>>;
 
+    /// Returns up to [`MAX_ROWS`](faasm_wire::records::MAX_ROWS) schedules of this node's shards,
+    /// newest first. Returns none while this node's time is unconfirmed.
+    fn served_schedules(&self, after: Option<(u64, CallId)>) -> BoxFuture<'_, Vec<CallRow>>;
+
     /// Lists the rows of all shards, newest first. Fails if a shard is not served by the deadline.
     fn list(
         &self,

@@ -33,6 +33,7 @@
 //! | `logged` | Synchronous calls whose client also receives the log |
 //! | `root`, `durable`, `retries`, `attempt_log` | A root call on its coordinator, and a durable call's writes |
 //! | `adoption`, [`schedules`], `schedule_runs`, `cron` | Calls that have lost their coordinator, or are due |
+//! | `schedule_repair` | Schedules that a wrong clock has advanced too far |
 //! | `checkpoints` | Suspension of jobs with checkpoints, and deletion of their storage |
 //! | [`metrics`] | Metrics by schedule |
 //! | `removed_users` | Deletion of a removed user's calls |
@@ -67,6 +68,7 @@ mod removed_users;
 mod request;
 mod retries;
 mod root;
+mod schedule_repair;
 mod schedule_runs;
 pub mod schedules;
 mod stored;
@@ -104,6 +106,7 @@ pub use messages::{SentMessage, UnawaitedTurn, is_worth_recording};
 use request::is_wake;
 pub use request::{FinishedCall, InvokeRequest};
 use root::RootCall;
+pub use schedule_repair::ScheduleRepair;
 pub use stored::StoredRecord;
 
 /// Looks up, lists and cancels calls anywhere in the cluster.
@@ -116,8 +119,8 @@ pub struct Records {
     schedule_metrics: metrics::ScheduleMetrics,
     /// The calls that this node coordinates.
     roots: DashMap<CallId, Arc<RootCall>>,
-    /// The timestamp of the last request. It is strictly increasing, because together with this
-    /// node's id it identifies a request.
+    /// The timestamp of the last request. Together with this node's id it identifies a request, so
+    /// it is strictly increasing unless a clock that was far ahead is corrected.
     requested_us: AtomicU64,
     relay_closed_until: Mutex<Option<Instant>>,
     /// Each write that the gateway is handling holds a clone.
@@ -251,7 +254,8 @@ impl Records {
 
     fn new_request_us(&self) -> u64 {
         let now = clock::now_us();
-        let next = |last: u64| now.max(last.saturating_add(1));
+        let limit = now + clock::MAX_SKEW_MS * 1000;
+        let next = |last: u64| if (now..limit).contains(&last) { last + 1 } else { now };
         next(self.requested_us.update(Ordering::AcqRel, Ordering::Acquire, next))
     }
 

@@ -101,11 +101,14 @@ async fn try_record(
     // The schedule may have been deleted, and its name reused.
     let found = found.filter(|(schedule, _)| schedule.requested_us == origin.created_us);
     let Some((schedule, first_chunk)) = found else { return Ok(true) };
-    if StoredSpec::decode(&first_chunk)?.0.last_run.is_some_and(|last| last.supersedes(run)) {
+    // A result from the future stems from a wrong clock, and would block all others until then.
+    let is_past = |last: &LastRun| last.due_ms <= clock::now_ms() + clock::MAX_SKEW_MS;
+    let last_run = StoredSpec::decode(&first_chunk)?.0.last_run.filter(is_past);
+    if last_run.is_some_and(|last| last.supersedes(run)) {
         return Ok(true);
     }
     // Writing would discard the chunks that a user's replacement has staged.
-    let staging_us = clock::now_us().saturating_sub(schedule.writer().requested_us);
+    let staging_us = clock::now_us().abs_diff(schedule.writer().requested_us);
     let is_staging = schedule.outcome_len > 0 && Some(schedule.writer()) != *staged_by;
     if is_staging && staging_us < STAGING_GRACE_US {
         return Ok(false);

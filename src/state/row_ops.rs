@@ -2,7 +2,6 @@
 
 use std::time::Instant;
 
-use faasm_util::clock::now_us;
 use faasm_wire::records::{CallRow, ListRows, MAX_ROWS, RowChange, RowResponse};
 use faasm_wire::shards::{ShardId, ShardSet};
 use faasm_wire::state::{OpRejection, OwnerResponse};
@@ -46,7 +45,8 @@ impl ShardDriver {
     /// Deletes the rows that have expired or exceed the limits.
     pub(super) fn expire_rows(&mut self, now: Instant) {
         let limits = (MAX_ROWS_PER_USER, MAX_ROWS_PER_SHARD);
-        self.change_rows(|rows| rows.expired(now_us() / 1000, limits), now);
+        let time = self.net.clock().expiry_time();
+        self.change_rows(|rows| rows.expired(time, limits), now);
     }
 
     /// Deletes the calls and schedules of a removed user.
@@ -69,10 +69,11 @@ impl ShardDriver {
     /// Finds the rows of calls that have no coordinator, on the shards that this node serves.
     pub(super) fn orphaned_rows(&self, max: usize, reply: oneshot::Sender<Vec<CallRow>>) {
         let has_ended = |node, opened| self.consensus.has_session_ended(node, opened);
+        let now_ms = self.net.clock().confirmed_ms();
         let mut found = Vec::new();
         for shard in self.replicas.keys().filter(|shard| self.serving_epoch(**shard).is_some()) {
             let remaining = max.saturating_sub(found.len());
-            let rows = self.store.orphaned_rows(*shard, now_us() / 1000, &has_ended, remaining);
+            let rows = self.store.orphaned_rows(*shard, now_ms, &has_ended, remaining);
             found.extend(rows.unwrap_or_default());
             if found.len() >= max {
                 break;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use faasm_types::id::{Name, NodeId};
-use faasm_wire::records::{CallRow, ListRows, RowRequest, RowResponse, row_key};
+use faasm_types::id::{CallId, Name, NodeId};
+use faasm_wire::records::{CallRow, ListRows, MAX_ROWS, RowRequest, RowResponse, row_key};
 use faasm_wire::shards::SHARDS;
 use faasm_wire::state::{OwnerResponse, StateNodeRequest, StateNodeResponse, ValueOp};
 use futures_util::future::join_all;
@@ -44,6 +44,24 @@ impl State {
     pub async fn orphaned_rows(&self, max: usize) -> Vec<CallRow> {
         let rows = self.driver_handle().query(|reply| ShardInput::OrphanedRows(max, reply));
         rows.await.unwrap_or_default()
+    }
+
+    /// Returns a page of the schedules on the shards that this node serves, newest first. There
+    /// are none until the node's time is confirmed, because it cannot judge their due times.
+    pub async fn served_schedules(&self, after: Option<(u64, CallId)>) -> Vec<CallRow> {
+        let (_, net, _) = self.cluster();
+        if net.clock().confirmed_ms() == 0 {
+            return Vec::new();
+        }
+        let list = ListRows {
+            user: String::new(),
+            name: String::new(),
+            phases: Vec::new(),
+            schedules: true,
+            after,
+            limit: MAX_ROWS,
+        };
+        self.driver_handle().list_rows(list).await.0
     }
 
     /// Lists the rows of all shards, newest first. Fails if a shard is not served by the deadline.

@@ -5,6 +5,7 @@
 //! message that creates the actor again inherits that journal, and a wake-up removes the marker.
 
 use faasm_actor_store::DELETED_GENERATION;
+use faasm_util::clock::MAX_SKEW_MS;
 use faasm_wire::actors::{ActorHeader, SenderId};
 
 use super::writes::PendingWrite;
@@ -14,11 +15,10 @@ use crate::step::Step;
 
 /// Outlasts a failover or a restart of the cluster. Each marker has a durable call for this long.
 const MARKER_RETENTION_MS: u64 = 10 * 60_000;
-/// A wake-up follows the clock of another node, and must not arrive before the marker has expired.
-const MAX_CLOCK_SKEW_MS: u64 = 60_000;
 
+/// A wake-up follows the clock of another node, and must not arrive before the marker has expired.
 pub(super) fn has_expired(marker: &ActorHeader, step: &Step) -> bool {
-    marker.wake_ms.is_none_or(|at_ms| at_ms <= step.view.wall_ms() + MAX_CLOCK_SKEW_MS)
+    marker.wake_ms.is_none_or(|at_ms| at_ms <= step.view.confirmed_time().now_ms + MAX_SKEW_MS)
 }
 
 impl Activation {
@@ -39,7 +39,7 @@ impl Activation {
     }
 
     pub(super) fn write_marker(&mut self, step: &mut Step) {
-        let wake_ms = Some(step.view.wall_ms() + MARKER_RETENTION_MS + MAX_CLOCK_SKEW_MS);
+        let wake_ms = Some(step.view.wall_ms() + MARKER_RETENTION_MS + MAX_SKEW_MS);
         let generation = DELETED_GENERATION;
         let header = ActorHeader { owner: None, generation, wake_ms, ..self.header };
         let (change, batch) = (self.discard_variables(), std::mem::take(&mut self.batch));

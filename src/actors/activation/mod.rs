@@ -227,7 +227,7 @@ impl Activation {
 
     pub fn tick(&mut self, step: &mut Step) {
         let wall_ms = step.view.wall_ms();
-        self.journal.senders.expire(wall_ms);
+        self.journal.senders.expire(step.view.confirmed_time());
         self.withhold_mail_if_due(step);
         let idle_ms = self.idle_since_ms(step).map(|since| step.now_ms.saturating_sub(since));
         if idle_ms.is_some_and(|idle_ms| u128::from(idle_ms) >= step.limits.idle.as_millis())

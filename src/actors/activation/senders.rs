@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use faasm_types::errno::CallError;
+use faasm_util::clock::ExpiryTime;
 use faasm_wire::actors::{JournalEntry, MessageId, SenderId};
 
 use crate::message::ActorReply;
@@ -122,9 +123,10 @@ impl SenderTable {
         }
     }
 
-    pub fn expire(&mut self, wall_ms: u64) {
+    pub fn expire(&mut self, time: ExpiryTime) {
         let pop = |by_age: &mut BTreeSet<(u64, SenderId)>, (min_ms, max_ms), max_len| {
-            let age_ms = wall_ms.saturating_sub(by_age.first()?.0);
+            let seen_ms = by_age.first()?.0;
+            let age_ms = time.now_for(seen_ms).saturating_sub(seen_ms);
             let is_excess = by_age.len() > max_len && age_ms >= min_ms;
             if is_excess || age_ms > max_ms { by_age.pop_first() } else { None }
         };
@@ -190,10 +192,19 @@ mod tests {
         let internal_by_age = (0..MAX_INTERNAL_SENDERS as u128).map(sender).collect();
         let mut table = SenderTable { internal_by_age, ..SenderTable::default() };
         let has_capacity = [1, 0].map(|early_ms| {
-            table.expire(MIN_INTERNAL_RETENTION_MS - early_ms);
+            table.expire(ExpiryTime::at(MIN_INTERNAL_RETENTION_MS - early_ms));
             table.has_capacity_for(SenderId::Outbox(u128::MAX))
         });
         assert_eq!(has_capacity, [false, true]);
+    }
+
+    #[test]
+    fn an_unverified_leap_of_the_clock_does_not_age_a_sender() {
+        let mut table = SenderTable::default();
+        table.record(MessageId { sender: SenderId::Client(1), number: 1 }, 0, DAY_MS);
+        let now_ms = 366 * DAY_MS;
+        table.expire(ExpiryTime { now_ms, unverified_ms: 365 * DAY_MS, verified_since_ms: now_ms });
+        assert_eq!(table.handled(SenderId::Client(1)), 1);
     }
 
     #[test]
@@ -204,7 +215,7 @@ mod tests {
             table.record(MessageId { sender: SenderId::Client(n.into()), number: 1 }, 0, n);
         }
         let mut handled_at = |wall_ms| {
-            table.expire(wall_ms);
+            table.expire(ExpiryTime::at(wall_ms));
             [SenderId::Client(0), SenderId::Client(1), NODE].map(|sender| table.handled(sender))
         };
         assert_eq!(handled_at(DAY_MS), [0, 1, 1]);

@@ -67,7 +67,7 @@ impl Activation {
     }
 
     fn is_alarm_due(&self, step: &Step) -> bool {
-        self.journal.alarm.is_some_and(|at_ms| at_ms <= step.view.wall_ms())
+        self.journal.alarm.is_some_and(|at_ms| at_ms <= step.view.confirmed_time().now_ms)
     }
 
     fn has_mail(&self, step: &Step) -> bool {

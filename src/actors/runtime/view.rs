@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use faasm_types::id::{CallId, NodeId};
-use faasm_util::clock;
+use faasm_util::clock::{self, ExpiryTime};
 use faasm_wire::consensus::SessionId;
 use faasm_wire::objects::ObjectOwner;
 
@@ -19,12 +19,18 @@ static CLOCK_ORIGIN: LazyLock<Instant> = LazyLock::new(clock::now);
 pub(super) struct ShellView<'a> {
     shell: &'a ActorShell,
     wall_ms: OnceCell<u64>,
+    confirmed_time: OnceCell<ExpiryTime>,
     session: OnceCell<Option<SessionId>>,
 }
 
 impl<'a> ShellView<'a> {
     pub fn new(shell: &'a ActorShell) -> Self {
-        Self { shell, wall_ms: OnceCell::new(), session: OnceCell::new() }
+        Self {
+            shell,
+            wall_ms: OnceCell::new(),
+            confirmed_time: OnceCell::new(),
+            session: OnceCell::new(),
+        }
     }
 }
 
@@ -35,6 +41,10 @@ impl ClusterContext for ShellView<'_> {
 
     fn wall_ms(&self) -> u64 {
         *self.wall_ms.get_or_init(clock::now_ms)
+    }
+
+    fn confirmed_time(&self) -> ExpiryTime {
+        *self.confirmed_time.get_or_init(|| self.shell.net.clock().expiry_time())
     }
 
     fn random(&self) -> u128 {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, Incarnation, NodeId};
+use faasm_util::clock::ExpiryTime;
 use faasm_wire::actors::{ActorId, ActorMessage, MailboxRequest};
 use faasm_wire::consensus::SessionId;
 use rand::rngs::StdRng;
@@ -264,6 +265,10 @@ impl ClusterContext for SimView<'_> {
 
     fn wall_ms(&self) -> u64 {
         self.world.now + self.world.nodes[&self.node].clock_skew_ms
+    }
+
+    fn confirmed_time(&self) -> ExpiryTime {
+        ExpiryTime::at(self.wall_ms())
     }
 
     fn random(&self) -> u128 {

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use faasm_records::{CallStore, CallStoreError};
 use faasm_state::values::row_rules::{RowDecision, decide};
 use faasm_state::values::{ApplyFault, CallRows, FileId, ShardFileSystem};
-use faasm_types::id::{Name, NodeId};
+use faasm_types::id::{CallId, Name, NodeId};
 use faasm_util::{clock, rendezvous};
 use faasm_wire::records::{CallRow, ListRows, RowChange, RowRequest, RowResponse};
 use futures_util::future::BoxFuture;
@@ -150,6 +150,11 @@ impl CallStore for SimCallStore {
             let all = state.rows.rows.orphaned(clock::now_ms(), &is_over, usize::MAX);
             all.into_iter().filter(|row| is_mine(row.call)).take(max).collect()
         })
+    }
+
+    /// Simulated clocks drift without bound, so none is ever confirmed for repairing schedules.
+    fn served_schedules(&self, _: Option<(u64, CallId)>) -> BoxFuture<'_, Vec<CallRow>> {
+        Box::pin(std::future::ready(Vec::new()))
     }
 
     fn list(

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use bytes::Bytes;
 use faasm_types::id::{CallId, NodeId};
+use faasm_util::clock::ExpiryTime;
 use faasm_wire::records::{
     CallRow, ListRows, MAX_ROW_FRAGMENT, RowBodyUpdate, RowChange, RowOp, RowRequest,
 };
@@ -59,8 +60,8 @@ pub struct CallRows {
     current: Option<u64>,
     /// Unfinished calls with their due times, by coordinator and session.
     unfinished: BTreeMap<(NodeId, u64), BTreeSet<(u64, CallId)>>,
-    /// Completed calls, ordered by expiry time.
-    completed: BTreeSet<(u64, CallId)>,
+    /// Completed calls, ordered by expiry time, with the times at which they completed.
+    completed: BTreeMap<(u64, CallId), u64>,
     users: HashMap<String, UserRows>,
     /// Rows that changed since the last checkpoint.
     pub dirty: BTreeSet<CallId>,
@@ -73,6 +74,8 @@ pub struct CallRows {
 #[derive(Debug, Default)]
 struct UserRows {
     by_time: BTreeSet<(u64, CallId)>,
+    /// The schedules among them, which are listed periodically.
+    schedules: BTreeSet<(u64, CallId)>,
     bytes: u64,
 }
 
@@ -232,7 +235,7 @@ impl CallRows {
         self.remove(call);
         let row = &stored.row;
         match row.is_completed() {
-            true => drop(self.completed.insert((expiry_ms(row), call))),
+            true => drop(self.completed.insert((expiry_ms(row), call), row.ended_ms)),
             false => drop(
                 self.unfinished.entry(coordinator_of(row)).or_default().insert((row.due_ms, call)),
             ),
@@ -242,6 +245,9 @@ impl CallRows {
             None => self.users.entry(stored.row.user.clone()).or_default(),
         };
         user.by_time.insert((stored.row.requested_us, call));
+        if !stored.row.schedule.is_empty() {
+            user.schedules.insert((stored.row.requested_us, call));
+        }
         user.bytes += cost(&stored.row);
         self.all.insert(call, stored);
     }
@@ -266,6 +272,7 @@ impl CallRows {
         }
         if let Some(user) = self.users.get_mut(&previous.row.user) {
             user.by_time.remove(&(previous.row.requested_us, call));
+            user.schedules.remove(&(previous.row.requested_us, call));
             user.bytes = user.bytes.saturating_sub(cost(&previous.row));
             if user.by_time.is_empty() {
                 self.users.remove(&previous.row.user);
@@ -345,14 +352,15 @@ impl CallRows {
     /// per-shard limits.
     pub fn expired(
         &self,
-        now_ms: u64,
+        time: ExpiryTime,
         (max_per_user, max_total): (usize, usize),
     ) -> Option<RowChange> {
-        let old =
-            self.completed.iter().take_while(|(until, _)| *until <= now_ms).map(|(_, call)| *call);
+        let old = (self.completed.range(..=(time.now_ms, CallId(u128::MAX))))
+            .filter(|((until, _), ended_ms)| *until <= time.now_for(**ended_ms))
+            .map(|((_, call), _)| *call);
         let mut removed: BTreeSet<CallId> = old.take(MAX_REMOVED_ROWS).collect();
         let surplus = self.all.len().saturating_sub(max_total);
-        removed.extend(self.completed.iter().map(|(_, call)| *call).take(surplus));
+        removed.extend(self.completed.keys().map(|(_, call)| *call).take(surplus));
         for user in self.users.values().filter(|user| user.by_time.len() > max_per_user) {
             let surplus = user.by_time.len() - max_per_user;
             let calls = user.by_time.iter().map(|(_, call)| *call);
@@ -381,9 +389,10 @@ impl CallRows {
         let users =
             self.users.iter().filter(|(user, _)| list.user.is_empty() || **user == list.user);
         for (_, user) in users {
+            let index = if list.schedules { &user.schedules } else { &user.by_time };
             let older = match list.after {
-                None => user.by_time.range(..),
-                Some(after) => user.by_time.range(..after),
+                None => index.range(..),
+                Some(after) => index.range(..after),
             };
             let rows = older.rev().filter_map(|(_, call)| self.all.get(call)).map(|s| &s.row);
             let matching = rows.filter(|row| list.matches(row));

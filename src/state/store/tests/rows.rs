@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use faasm_types::id::{CallId, NodeId};
+use faasm_util::clock::ExpiryTime;
 use faasm_wire::records::{CallRow, MAX_ROW_FRAGMENT, RowOp, RowPhase, RowRequest, RowResponse};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -166,19 +167,30 @@ fn segment_files_are_removed_with_their_expired_calls() {
     };
     assert!(files(&node) >= 5);
     assert_eq!(
-        node.store.row_change_record(SHARD, |rows| rows.expired(1_004, (100, 100))).unwrap(),
+        node.store
+            .row_change_record(SHARD, |rows| rows.expired(ExpiryTime::at(1_004), (100, 100)))
+            .unwrap(),
         None,
         "too young"
     );
+    let after_leap = ExpiryTime { now_ms: 9_004, unverified_ms: 8_000, verified_since_ms: 9_000 };
+    assert_eq!(
+        node.store.row_change_record(SHARD, |rows| rows.expired(after_leap, (100, 100))).unwrap(),
+        None,
+        "an unverified leap of the clock should not count"
+    );
     for max in [(30, 100), (100, 30)] {
         assert!(
-            node.store.row_change_record(SHARD, |rows| rows.expired(1_004, max)).unwrap().is_some(),
+            node.store
+                .row_change_record(SHARD, |rows| rows.expired(ExpiryTime::at(1_004), max))
+                .unwrap()
+                .is_some(),
             "more than 30"
         );
     }
     let record = node
         .store
-        .row_change_record(SHARD, |rows| rows.expired(1_005, (100, 100)))
+        .row_change_record(SHARD, |rows| rows.expired(ExpiryTime::at(1_005), (100, 100)))
         .unwrap()
         .expect("all are old");
     let seq = node.log(record);
