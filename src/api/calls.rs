@@ -425,6 +425,9 @@ pub struct ReadyView {
     /// complete.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unavailable_shards: Vec<u16>,
+    /// What is wrong with the node's system clock, if anything. It does not affect readiness.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clock_problem: Option<String>,
 }
 
 /// A finished call with its output, as printed by `faasm invoke --json`.

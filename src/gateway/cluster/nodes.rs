@@ -82,5 +82,6 @@ fn ready_view(gateway: &GatewayState) -> ReadyView {
         web: gateway.web.map(|listener| listener.url()),
         unhealthy_replicas: UnhealthyReplicasView::all(&replicas),
         unavailable_shards: replicas.unavailable.iter().map(|shard| shard.0).collect(),
+        clock_problem: handles.net.clock().problem(),
     }
 }

@@ -51,6 +51,8 @@ pub struct LocalNodeStatus {
     unhealthy_replicas: Vec<UnhealthyReplicasView>,
     /// The shards for which it is the primary, and finds no complete replica.
     unavailable_shards: Vec<u16>,
+    /// What is wrong with its system clock, if anything.
+    clock_problem: Option<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -166,7 +168,13 @@ pub fn print(
 ) -> CliResult<()> {
     let data_dir = layout.root().display().to_string();
     let view = StatusView { name: &config.name, id: config.id.as_deref(), data_dir, nodes };
-    out::report(globals, &view, format!("{}{}", table(nodes), describe_replicas(nodes)))
+    out::report(globals, &view, format!("{}{}", table(nodes), describe_replicas(nodes)))?;
+    for node in nodes {
+        if let Some(problem) = &node.clock_problem {
+            out::note(format_args!("faasm: warning: {}: {problem}", node.node));
+        }
+    }
+    Ok(())
 }
 
 /// Probes a node even if no process is known, because it may have been started by other means.
@@ -190,6 +198,7 @@ pub fn inspect_node(
         web: readiness.as_ref().and_then(|readiness| readiness.web.clone()),
         unhealthy_replicas: readiness.iter().flat_map(|it| it.unhealthy_replicas.clone()).collect(),
         unavailable_shards: readiness.iter().flat_map(|it| it.unavailable_shards.clone()).collect(),
+        clock_problem: readiness.as_ref().and_then(|readiness| readiness.clock_problem.clone()),
         leader: readiness.is_some_and(|readiness| readiness.leader == Some(id.to_string())),
         http: node.http.to_string(),
         url: layout.base_url(node),
