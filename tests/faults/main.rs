@@ -14,6 +14,7 @@ mod actors;
 mod chaos;
 mod checkpoints;
 mod child_outputs;
+mod clock_jumps;
 mod combined;
 mod durable_calls;
 mod fanouts;
