@@ -18,6 +18,17 @@ pub struct ErrorView {
     /// `run-time` if the call exceeded that limit of its function; otherwise absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<String>,
+    /// `false` if the node knows that the request changed nothing, although its code leaves that
+    /// open; otherwise absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub applied: Option<bool>,
+}
+
+impl ErrorView {
+    /// Creates an error that has none of the optional fields.
+    pub fn new(code: impl Into<String>, detail: impl Into<String>) -> Self {
+        Self { code: code.into(), detail: detail.into(), call: None, limit: None, applied: None }
+    }
 }
 
 impl From<&CallError> for ErrorView {
@@ -26,7 +37,7 @@ impl From<&CallError> for ErrorView {
         let CallError { code, detail } = CallError::run_time_limit();
         let limit =
             (error.code == code && error.detail.ends_with(&detail)).then(|| "run-time".to_owned());
-        Self { code: error.code.name().to_owned(), detail: error.detail.clone(), call: None, limit }
+        Self { limit, ..Self::new(error.code.name(), error.detail.as_str()) }
     }
 }
 

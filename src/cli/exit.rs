@@ -193,8 +193,8 @@ mod tests {
     use super::*;
 
     fn exit_code(code: &str, call: Option<&str>) -> ExitCodes {
-        let (code, call) = (code.to_owned(), call.map(str::to_owned));
-        CliError::from_response(&ErrorView { code, detail: "x".into(), call, limit: None }).exit
+        let call = call.map(str::to_owned);
+        CliError::from_response(&ErrorView { call, ..ErrorView::new(code, "x") }).exit
     }
 
     #[test]
@@ -207,8 +207,8 @@ mod tests {
 
     #[test]
     fn a_node_without_actors_gets_a_remedy() {
-        let (code, detail) = ("FAASM_ENOENT".into(), "path /v1/actors not found".into());
-        let error = CliError::from_response(&ErrorView { code, detail, call: None, limit: None });
+        let response = ErrorView::new("FAASM_ENOENT", "path /v1/actors not found");
+        let error = CliError::from_response(&response);
         assert!(error.message.contains("faasm upgrade finalize"), "{error}");
     }
 

@@ -53,6 +53,7 @@ pub struct ApiError {
     allow: Option<Box<str>>,
     retry_after: Option<u32>,
     closes_connection: bool,
+    is_without_effect: bool,
 }
 
 impl ApiError {
@@ -110,6 +111,11 @@ impl ApiError {
         Self { closes_connection: true, ..self }
     }
 
+    /// Tells the client that the request changed nothing, so that it can repeat a write.
+    pub fn without_effect(self) -> Self {
+        Self { is_without_effect: true, ..self }
+    }
+
     pub fn status(&self) -> StatusCode {
         self.status
     }
@@ -122,6 +128,7 @@ impl ApiError {
     pub fn body(&self) -> String {
         let mut view = ErrorView::from(&self.error);
         view.call = self.call.map(|call| call.to_string());
+        view.applied = self.is_without_effect.then_some(false);
         serde_json::to_string(&ErrorBody { error: view }).expect("strings always serialize")
     }
 }
@@ -156,7 +163,15 @@ fn is_retryable(code: Errno) -> bool {
 impl From<CallError> for ApiError {
     fn from(error: CallError) -> Self {
         let status = status_of(error.code);
-        Self { status, error, call: None, allow: None, retry_after: None, closes_connection: false }
+        Self {
+            status,
+            error,
+            call: None,
+            allow: None,
+            retry_after: None,
+            closes_connection: false,
+            is_without_effect: false,
+        }
     }
 }
 

@@ -7,7 +7,7 @@ use faasm_api::calls::DeletedView;
 use faasm_types::id::{FunctionKey, Name};
 
 use super::ClusterClient;
-use super::request::{Repetition, TIMEOUT_MARGIN, request};
+use super::request::{TIMEOUT_MARGIN, request};
 use crate::exit::CliResult;
 
 impl ClusterClient {
@@ -33,6 +33,6 @@ impl ClusterClient {
         deadline: Duration,
     ) -> CliResult<ActorUpgradeView> {
         let req = request("POST", format!("/v1/actors/{function}/upgrade")).param("actor", [key]);
-        self.json(req.repetition(Repetition::Idempotent).timeout(deadline + TIMEOUT_MARGIN))
+        self.json(req.idempotent().timeout(deadline + TIMEOUT_MARGIN))
     }
 }

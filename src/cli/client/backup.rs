@@ -29,7 +29,7 @@ impl ClusterClient {
     }
 
     pub fn report_backup_stored(&self) -> CliResult<BackupStoredView> {
-        self.json(request("PUT", "/v1/backup/stored"))
+        self.json(request("PUT", "/v1/backup/stored").idempotent())
     }
 
     pub fn restore_status(&self) -> CliResult<RestoreStatusView> {

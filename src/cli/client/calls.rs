@@ -43,7 +43,7 @@ impl ClusterClient {
     }
 
     pub fn cancel_call(&self, call: &str) -> CliResult<CancelledView> {
-        self.json(request("DELETE", format!("/v1/calls/{call}")))
+        self.json(request("DELETE", format!("/v1/calls/{call}")).idempotent())
     }
 
     pub fn retry_call(&self, call: CallId) -> CliResult<SubmittedView> {

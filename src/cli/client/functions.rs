@@ -74,7 +74,8 @@ fn change_request<'a>(
     settings: &FunctionSettings,
 ) -> ClientRequest<'a> {
     let settings = (*settings != FunctionSettings::default()).then(|| settings.to_json());
-    let req = request(method, format!("/v1/functions/{function}"));
+    // A repetition loses nothing, because the version that it replaces is kept for a rollback.
+    let req = request(method, format!("/v1/functions/{function}")).idempotent();
     req.query(&upload_query(parameters)).header(SETTINGS_HEADER, settings).timeout(UPLOAD_TIMEOUT)
 }
 

@@ -13,7 +13,7 @@ use faasm_wire::lazy_upload::LazyPartId;
 use ureq::BodyReader;
 
 use super::ClusterClient;
-use super::request::{Repetition, TIMEOUT_MARGIN, request};
+use super::request::{TIMEOUT_MARGIN, request};
 use super::streaming::BodySource;
 use super::transport::{IncomingReply, header, parse_error};
 use crate::exit::CliResult;
@@ -39,7 +39,7 @@ impl ClusterClient {
 
     pub fn resume_job(&self, call: CallId) -> CliResult<CallView> {
         let req = request("POST", format!("/v1/calls/{call}/resume"));
-        self.json(req.repetition(Repetition::Idempotent))
+        self.json(req.idempotent())
     }
 
     /// Streams the log until the current attempt ends, or for `timeout`. Also returns where the
@@ -60,7 +60,7 @@ impl ClusterClient {
 
     /// Sends input for rank 0 from offset `at`; `end` closes it. The job may accept only a prefix.
     pub fn send_stdin(&self, call: &str, at: u64, bytes: &[u8], end: bool) -> CliResult<StdinView> {
-        let req = request("PUT", format!("/v1/calls/{call}/stdin?at={at}"));
+        let req = request("PUT", format!("/v1/calls/{call}/stdin?at={at}")).idempotent();
         self.json(req.flag("end", end).body(bytes))
     }
 
@@ -82,7 +82,7 @@ impl ClusterClient {
     }
 
     pub fn delete_job_files(&self, call: &str) -> CliResult<()> {
-        self.execute(request("DELETE", format!("/v1/calls/{call}/files"))).map(drop)
+        self.execute(request("DELETE", format!("/v1/calls/{call}/files")).idempotent()).map(drop)
     }
 
     pub fn delete_job_file(&self, call: &str, path: &Path) -> CliResult<()> {
@@ -108,7 +108,7 @@ impl ClusterClient {
         bytes: &[u8],
         keep: bool,
     ) -> CliResult<WantedView> {
-        let req = request("PUT", format!("/v1/calls/{call}/wanted/{part}"));
+        let req = request("PUT", format!("/v1/calls/{call}/wanted/{part}")).idempotent();
         self.json(req.flag("keep", keep).body(bytes))
     }
 }

@@ -64,11 +64,11 @@ impl ClusterClient {
 
     pub fn set_draining(&self, node: NodeId, draining: bool) -> CliResult<ChangedView> {
         let method = if draining { "PUT" } else { "DELETE" };
-        self.json(request(method, format!("/v1/nodes/{node}/drain")))
+        self.json(request(method, format!("/v1/nodes/{node}/drain")).idempotent())
     }
 
     pub fn remove_node(&self, node: NodeId, force: bool) -> CliResult<ChangedView> {
-        self.json(request("DELETE", format!("/v1/nodes/{node}")).flag("force", force))
+        self.json(request("DELETE", format!("/v1/nodes/{node}")).flag("force", force).idempotent())
     }
 
     pub fn join_tokens(&self) -> CliResult<TokensView> {
@@ -118,7 +118,7 @@ impl MemberClient for ClusterClient {
     }
 
     fn revoke_join_token(&self, name: &str) -> CliResult<RevokedView> {
-        self.json(request("DELETE", format!("/v1/nodes/tokens/{}", encode(name))))
+        self.json(request("DELETE", format!("/v1/nodes/tokens/{}", encode(name))).idempotent())
     }
 
     fn join(&self, node: &JoinRequest) -> CliResult<JoinAnswer> {

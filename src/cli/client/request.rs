@@ -27,7 +27,8 @@ pub struct ClientRequest<'a> {
 /// When a request may be sent again, to another node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Repetition {
-    /// Always, because sending it twice has the same effect as sending it once.
+    /// Always, because a second request cannot destroy what another client has written since the
+    /// first.
     Idempotent,
     /// Always, because all requests name the same durable call. One that fails may have stored it.
     KeyedCall,
@@ -35,25 +36,34 @@ pub enum Repetition {
     KeyedMessage,
     /// If it was not sent, or if the node rejected it without naming a call.
     SynchronousCall,
-    /// If it was not sent, or if the node was at capacity. When a node reports that the cluster is
-    /// unavailable, it may have made the change already.
+    /// If it was not sent, or after a node's 503. For a value, a node responds with 504 if the
+    /// write may have been applied.
+    ValueWrite,
+    /// If it was not sent, or if the node says that it had no effect. A node that only reports that
+    /// the cluster is unavailable may have made the change already.
     AtMostOnce,
 }
 
 impl Repetition {
     /// Whether the request may be repeated after this error response.
     pub fn allows_after(self, status: u16, error: &ErrorView) -> bool {
-        status == 503
-            && (error.call.is_none() || self == Self::KeyedMessage)
-            && (self != Self::AtMostOnce || error.code == "FAASM_EFULL")
+        let code = error.code.as_str();
+        let had_no_effect = error.applied == Some(false)
+            || matches!(code, "FAASM_EFULL" | "FAASM_EAGAIN" | "FAASM_ENOMEM");
+        let is_safe = match self {
+            Self::Idempotent | Self::KeyedCall | Self::KeyedMessage | Self::SynchronousCall => true,
+            Self::ValueWrite => had_no_effect || code == "FAASM_EUNAVAILABLE",
+            Self::AtMostOnce => had_no_effect,
+        };
+        status == 503 && is_safe && (error.call.is_none() || self == Self::KeyedMessage)
     }
 }
 
-/// Creates a request with an empty body and the default timeout. Every method except POST is
-/// taken to be idempotent.
+/// Creates a request with an empty body and the default timeout. Only a GET is taken to be
+/// idempotent: a PUT or DELETE that is applied twice undoes what others have written in between.
 pub fn request<'a>(method: &'static str, path: impl Into<String>) -> ClientRequest<'a> {
     let (path, headers) = (path.into(), Vec::new());
-    let repetition = if method == "POST" { Repetition::AtMostOnce } else { Repetition::Idempotent };
+    let repetition = if method == "GET" { Repetition::Idempotent } else { Repetition::AtMostOnce };
     ClientRequest { method, path, body: &[], timeout: RESPONSE_TIMEOUT, headers, repetition }
 }
 
@@ -70,11 +80,11 @@ impl<'a> ClientRequest<'a> {
         Self { repetition, ..self }
     }
 
+    pub fn idempotent(self) -> Self {
+        self.repetition(Repetition::Idempotent)
+    }
+
     pub fn header(mut self, name: &'static str, value: Option<String>) -> Self {
-        // The repetition of a conditional write would fail because of the first one's success.
-        if value.is_some() && name.starts_with("if-") && self.method != "GET" {
-            self.repetition = Repetition::AtMostOnce;
-        }
         self.headers.extend(value.map(|value| (name, value)));
         self
     }

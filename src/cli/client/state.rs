@@ -7,7 +7,7 @@ use faasm_types::id::Name;
 use faasm_wire::shards::StateKey;
 
 use super::ClusterClient;
-use super::request::{ClientRequest, request};
+use super::request::{ClientRequest, Repetition, request};
 use super::streaming::BodySource;
 use super::transport::IncomingReply;
 use crate::exit::CliResult;
@@ -55,7 +55,8 @@ impl ClusterClient {
         source: BodySource,
         conditions: VersionConditions<'_>,
     ) -> CliResult<ValueView> {
-        self.transfer_json(value("PUT", key, conditions).param("offset", offset), source)
+        let req = value("PUT", key, conditions).param("offset", offset);
+        self.transfer_json(req.repetition(Repetition::ValueWrite), source)
     }
 
     pub fn delete_value(
@@ -63,7 +64,8 @@ impl ClusterClient {
         key: &StateKey,
         conditions: VersionConditions<'_>,
     ) -> CliResult<DeletedView> {
-        self.transfer_json(value("DELETE", key, conditions), BodySource::Empty)
+        let req = value("DELETE", key, conditions).repetition(Repetition::ValueWrite);
+        self.transfer_json(req, BodySource::Empty)
     }
 
     pub fn locks(&self, user: Option<&str>) -> CliResult<LocksView> {

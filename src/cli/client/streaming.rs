@@ -11,7 +11,8 @@ use ureq::SendBody;
 
 use super::request::ClientRequest;
 use super::transport::{
-    IncomingReply, LARGE_BODY, header, is_unsent, parse_error, parse_error_body, transport_error,
+    IncomingReply, LARGE_BODY, MAY_HAVE_APPLIED, header, is_unsent, parse_error, parse_error_body,
+    transport_error,
 };
 use super::{ClusterClient, restore_notice};
 use crate::exit::{CliError, CliResult, ExitCodes};
@@ -155,8 +156,10 @@ impl ClusterClient {
             Err(error) => {
                 let untrusted = self.untrusted_error(base, &error);
                 let failure = untrusted.unwrap_or_else(|| transport_error(base, &error));
-                let is_retryable = is_unsent(&error) || req.method == "GET";
-                if is_retryable { Ok(Err(failure)) } else { Err(failure) }
+                if is_unsent(&error) || req.method == "GET" {
+                    return Ok(Err(failure));
+                }
+                Err(CliError::new(failure.exit, format!("{failure}; {MAY_HAVE_APPLIED}")))
             }
         }
     }

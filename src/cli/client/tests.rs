@@ -100,15 +100,30 @@ fn a_draining_node_is_used_only_if_no_other_responds() {
     assert_eq!(body(vec![closed_address(), draining, closed_address()]), b"draining");
 }
 
+/// Whether a request reaches a second node after the first has sent `reply`.
+fn is_repeated<T>(reply: &str, send: impl Fn(&ClusterClient) -> CliResult<T>) -> bool {
+    let (first, _) = mock_node(reply.to_owned());
+    let (second, _) = mock_member(response(404, MISSING), true);
+    let error = send(&client(vec![first, second])).err().expect("both nodes should fail");
+    error.code() == Some("FAASM_ENOENT")
+}
+
 #[test]
-fn a_change_that_may_have_been_committed_is_repeated_only_if_it_is_idempotent() {
-    let unavailable = FULL.replace("EFULL", "EUNAVAILABLE");
-    let conditional = request("PUT", "/x").header("if-match", Some("*".to_owned()));
-    for (req, is_repeated) in [(post(), false), (conditional, false), (request("PUT", "/x"), true)]
-    {
-        let (first, _) = mock_node(response(503, &unavailable));
-        let (second, _) = mock_member(response(200, "yes"), true);
-        assert_eq!(client(vec![first, second]).execute(req).is_ok(), is_repeated);
+fn a_change_is_repeated_only_if_it_had_no_effect_or_is_idempotent() {
+    let lost = String::new();
+    let from_proxy = response(503, "no upstream");
+    let unavailable = response(503, &FULL.replace("EFULL", "EUNAVAILABLE"));
+    let not_applied = r#"{"error":{"code":"FAASM_EUNAVAILABLE","detail":"","applied":false}}"#;
+    let not_applied = response(503, not_applied);
+    let key = faasm_wire::shards::StateKey { user: "a".into(), key: "k".into() };
+    for reply in [&lost, &from_proxy, &unavailable, &not_applied] {
+        for method in ["PUT", "DELETE", "POST"] {
+            let change = is_repeated(reply, |client| client.execute(request(method, "/x")));
+            assert_eq!(change, *reply == not_applied, "{method} after {reply}");
+        }
+        let value = is_repeated(reply, |client| client.delete_value(&key, Default::default()));
+        assert_eq!(value, *reply == not_applied || *reply == unavailable, "{reply}");
+        assert!(is_repeated(reply, |client| client.cancel_call("1")), "{reply}");
     }
 }
 

@@ -32,6 +32,8 @@ pub const LARGE_BODY: u64 = 1 << 20;
 /// Routes that need no authentication. They are requested without the token, because they are also
 /// used before a node's identity is verified.
 const PUBLIC_PATHS: [&str; 3] = ["/healthz", "/readyz", "/v1/certs/ca"];
+/// What the error of a change adds if its connection was lost.
+pub const MAY_HAVE_APPLIED: &str = "the request may have taken effect";
 
 /// Returns the text of a response header, or an empty string if it is missing.
 pub fn header<'a, B>(reply: &'a http::Response<B>, name: &str) -> &'a str {
@@ -269,7 +271,7 @@ impl ClusterClient {
                     }
                     // If the node is still running, it cancels the call of a disconnected client.
                     Repetition::SynchronousCall => "the call may have started, see `faasm ps`",
-                    Repetition::AtMostOnce => "the request may have taken effect",
+                    Repetition::ValueWrite | Repetition::AtMostOnce => MAY_HAVE_APPLIED,
                 };
                 let message = format!("{failure}; {consequence}");
                 Err(CliError::new(failure.exit, message))
@@ -418,7 +420,7 @@ pub fn is_unsent(error: &ureq::Error) -> bool {
 /// body.
 pub fn parse_error_body(status: u16, body: &[u8]) -> ErrorView {
     serde_json::from_slice::<ErrorBody>(body).map(|body| body.error).unwrap_or_else(|_| {
-        let detail = String::from_utf8_lossy(body).chars().take(200).collect();
-        ErrorView { code: format!("HTTP {status}"), detail, call: None, limit: None }
+        let detail: String = String::from_utf8_lossy(body).chars().take(200).collect();
+        ErrorView::new(format!("HTTP {status}"), detail)
     })
 }

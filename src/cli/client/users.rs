@@ -9,7 +9,7 @@ use faasm_types::id::Name;
 use faasm_wire::users::UserRole;
 
 use super::ClusterClient;
-use super::request::{ClientRequest, Repetition, request};
+use super::request::{ClientRequest, request};
 use crate::exit::CliResult;
 
 /// A node waits up to a minute for a removed user's data to be deleted.
@@ -46,7 +46,7 @@ impl ClusterClient {
 
     /// Creates a user and returns its first token.
     pub fn add_user(&self, user: &Name, limits: &UserOptions<'_>) -> CliResult<NewTokenView> {
-        self.json(limits.request("PUT", user).repetition(Repetition::AtMostOnce))
+        self.json(limits.request("PUT", user))
     }
 
     pub fn update_user(&self, user: &Name, limits: &UserOptions<'_>) -> CliResult<UserView> {
@@ -65,7 +65,7 @@ impl ClusterClient {
     }
 
     pub fn revoke_token(&self, user: &Name, id: &str) -> CliResult<DeletedView> {
-        self.json(request("DELETE", format!("/v1/users/{user}/tokens/{}", encode(id))))
+        self.json(request("DELETE", format!("/v1/users/{user}/tokens/{}", encode(id))).idempotent())
     }
 
     pub fn revoke_all_tokens(&self, user: &Name) -> CliResult<DeletedView> {

@@ -35,10 +35,7 @@ pub fn read_module(path: &Path) -> CliResult<Bytes> {
         match reason {
             InvalidModule::TooLarge => CliError::local(detail),
             // Use a node's error, so that scripts need not care which side detected the problem.
-            _ => {
-                let code = "FAASM_EINVAL".into();
-                CliError::from_response(&ErrorView { code, detail, call: None, limit: None })
-            }
+            _ => CliError::from_response(&ErrorView::new("FAASM_EINVAL", detail)),
         }
     };
     let file = File::open(path).map_err(failed)?;

@@ -220,7 +220,9 @@ impl UserDirectory {
             Some(hash) => principal_for_token(&users, hash, now_ms()).ok_or_else(|| {
                 match (self.up_to_date)() {
                     true => unauthorized("the token is invalid, expired or revoked"),
-                    false => ApiError::new(Errno::Unavailable, TOKEN_NOT_YET_KNOWN),
+                    false => {
+                        ApiError::new(Errno::Unavailable, TOKEN_NOT_YET_KNOWN).without_effect()
+                    }
                 }
             }),
             None if !self.loopback || users.requires_tokens() => {

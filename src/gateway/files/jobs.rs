@@ -16,7 +16,7 @@ use http::request::Parts;
 use http::{HeaderMap, Method, Uri};
 
 use super::params::{self, FilePath, FilePutKind};
-use super::responses::api_error;
+use super::responses::{api_error, error_before_change};
 use super::{change, read, resolve_entry, write};
 use crate::admission::access::RequestPrincipal;
 use crate::error::ApiError;
@@ -59,6 +59,7 @@ async fn writable_tree(
 
 fn not_running(call: CallId) -> ApiError {
     ApiError::new(Errno::Unavailable, format!("job {call} is not running; retry when it is"))
+        .without_effect()
 }
 
 async fn mount_tree(
@@ -82,7 +83,7 @@ async fn mount_tree(
         }
     };
     let path = FilePath::of(user.clone(), "")?;
-    mount.refresh().await.map_err(|error| api_error(error, &path))?;
+    mount.refresh().await.map_err(|error| error_before_change(error, &path))?;
     Ok((user, mount))
 }
 

@@ -42,7 +42,7 @@ use faasm_files::{FileError, FileKind, FileTrees, TreeMount};
 use http::{HeaderMap, Method, Uri};
 
 use self::params::{FilePath, FilePostAction, FilePutKind, FileReadKind};
-use self::responses::{api_error, view};
+use self::responses::{api_error, error_before_change, view};
 use crate::admission::access::RequestPrincipal;
 use crate::calls::request;
 use crate::input::body::BodyBudget;
@@ -131,7 +131,7 @@ pub async fn put(
     let (head, body) = request.into_parts();
     let options = params::parse_put(head.uri.query())?;
     let condition = HttpConditions::parse(&head.headers)?.entry_condition();
-    let mount = files.tree(&path).await.map_err(|error| api_error(error, &path))?;
+    let mount = files.tree(&path).await.map_err(|error| error_before_change(error, &path))?;
     let body = (body, files.budget.for_user(&principal.name));
     match options.kind {
         FilePutKind::File => write::upload_file(mount, &path, (condition, options), body).await,
@@ -152,7 +152,7 @@ pub async fn delete(
     headers: HeaderMap,
 ) -> HandlerResult {
     let recursive = request::parse_flag(uri.query(), "recursive")?;
-    let mount = files.tree(&path).await.map_err(|error| api_error(error, &path))?;
+    let mount = files.tree(&path).await.map_err(|error| error_before_change(error, &path))?;
     let condition = HttpConditions::parse(&headers)?.entry_condition();
     change::remove(&mount, &path, (condition, recursive)).await?;
     state::json_ok(&DeletedView { deleted: path.to_string() })
@@ -168,7 +168,7 @@ pub async fn post(
     headers: HeaderMap,
 ) -> HandlerResult {
     let (change, parents) = params::parse_post(uri.query())?;
-    let mount = files.tree(&path).await.map_err(|error| api_error(error, &path))?;
+    let mount = files.tree(&path).await.map_err(|error| error_before_change(error, &path))?;
     let (FilePostAction::Rename(to) | FilePostAction::Copy(to)) = &change;
     let to = path.with_path(to)?;
     let options = (HttpConditions::parse(&headers)?.entry_condition(), parents);

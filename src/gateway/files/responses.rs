@@ -111,6 +111,16 @@ pub fn api_error(error: FileError, path: &FilePath) -> ApiError {
     }
 }
 
+/// Like [`api_error`], for a request that has not begun to change the tree.
+pub fn error_before_change(error: FileError, path: &FilePath) -> ApiError {
+    if error != FileError::Unavailable {
+        return api_error(error, path);
+    }
+    let detail =
+        format!("{path}: {error}; nothing was changed; check the nodes with `faasm nodes`");
+    ApiError::new(Errno::Unavailable, detail).without_effect()
+}
+
 /// Like [`api_error`], for a conditional change, which fails with `Exists` if its condition does not
 /// hold.
 pub fn conditional_api_error(error: FileError, path: &FilePath) -> ApiError {

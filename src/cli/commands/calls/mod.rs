@@ -514,8 +514,7 @@ n2    count     9      2.0ms";
         let mut failed = record();
         failed.result = None;
         let detail = "trapped\nthere".to_owned();
-        failed.error =
-            Some(ErrorView { code: "FAASM_EFAILED".into(), detail, call: None, limit: None });
+        failed.error = Some(ErrorView::new("FAASM_EFAILED", detail));
         let text = describe(&failed);
         assert!(text.contains("result    -"), "{text}");
         assert!(text.contains("error     FAASM_EFAILED: trapped there"), "{text}");

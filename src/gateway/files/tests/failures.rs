@@ -47,6 +47,17 @@ async fn an_archive_that_breaks_off_fails_in_http_and_in_tar() {
 }
 
 #[tokio::test]
+async fn a_change_that_fails_before_it_begins_says_that_it_was_not_applied() {
+    let files = FilesFixture::new();
+    files.owner.fail_with(Some(StateError::Unavailable("down".into())));
+    for line in ["PUT alice/new", "DELETE alice/d/f00000", "POST alice/d?rename=e"] {
+        let response = files.request_with(line, &[], "").await;
+        let error = response.json::<faasm_api::calls::ErrorBody>().error;
+        assert_eq!((response.status, error.applied), (503, Some(false)), "{line}");
+    }
+}
+
+#[tokio::test]
 async fn a_download_is_one_version_although_the_file_is_overwritten_in_place() {
     let files = with_files(1, 6 << 20).await;
     let body = files.send("GET alice/d/f00000", &[], "").await.into_body();
