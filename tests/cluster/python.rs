@@ -21,7 +21,15 @@ macro_rules! modules {
 }
 
 mod quick {
-    modules!(client, client_data, client_init, client_messages, client_parsing, scheduling);
+    modules!(
+        client,
+        client_data,
+        client_init,
+        client_messages,
+        client_parsing,
+        client_repeats,
+        scheduling
+    );
 }
 
 /// Most of these need the Python runtime, and are skipped without it.

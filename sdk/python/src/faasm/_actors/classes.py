@@ -20,7 +20,7 @@ from .._tasks.current import runner
 from .._tasks.dependencies import packages_of
 from .._tasks.options import Variant, variant_id
 from .._tasks.task import Task
-from ..errors import InvalidArgumentError, NotSupportedError
+from ..errors import InvalidArgumentError, NodeLostError, NotSupportedError, TryAgainError, UnavailableError
 from . import names
 from .context import current_namespace
 from .early_calls import may_wait
@@ -169,7 +169,8 @@ def _delete(info: ActorInfo) -> None:
     backend = runner().backend
     if info.max_restarts and not info.is_durable:
         delete_value(backend, spec_key(info.key))
-    retrying(lambda: backend.actor_delete(info.function, info.key))
+    # The key is random and never used again, so a repetition cannot delete another actor.
+    retrying(lambda: backend.actor_delete(info.function, info.key), (NodeLostError, TryAgainError, UnavailableError))
 
 
 def get_actor(name: str, namespace: str | None = None) -> ActorHandle[Any]:

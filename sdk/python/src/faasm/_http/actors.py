@@ -61,7 +61,7 @@ class HttpActors:
 
     def _request_actor(self, method: str, function: str, key: str) -> bool:
         path = f"/v1/actors/{qualified_name(self.user, function)}?actor={quote(key, safe='')}"
-        return self.client.request(Request(method, path, accept=(404,), is_idempotent=True)).status != 404
+        return self.client.request(Request(method, path, accept=(404,))).status != 404
 
     def actor_keys(self, function: str) -> list[str]:
         """Lists the actors of one of the user's functions."""

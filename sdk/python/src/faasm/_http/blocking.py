@@ -45,8 +45,8 @@ class Request:
     body: Bytes | list[Bytes] | IO[bytes] = b""
     headers: Mapping[str, str] = field(default_factory=dict)
     accept: Container[int] = ()
-    # False if the node may have acted although it responds that the cluster is unavailable.
-    repeat_if_unavailable: bool = True
+    # True if a response that the cluster is unavailable always means that the request has changed no data.
+    repeat_if_unavailable: bool = False
     is_idempotent: bool = False
     # The id of the node to ask, if it is available.
     node: str | None = None
@@ -136,7 +136,9 @@ class BlockingClient:
             is_unavailable = isinstance(error, UnavailableError)
             now = time.monotonic()
             is_late = now - started > (UNAVAILABLE_PATIENCE if is_unavailable else CAPACITY_PATIENCE)
-            if delay is None or is_late or (is_unavailable and not request.repeat_if_unavailable):
+            # A change that is applied twice would undo what other clients have written in between.
+            is_safe = request.is_repeatable or request.repeat_if_unavailable or response.had_no_effect()
+            if delay is None or is_late or (is_unavailable and not is_safe):
                 # Raising `error` would form a cycle with this frame, and keep the callers' objects alive.
                 raise response.error()
             node.avoid_until = now + delay

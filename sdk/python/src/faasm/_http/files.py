@@ -120,7 +120,7 @@ class HttpFiles:
                 archive.extractall(target, _confined_members(archive, target), numeric_owner=True)
 
     def _json(self, method: str, path: str, query: str) -> Any:
-        request = Request(method, self._url(path, query), repeat_if_unavailable=method in ("GET", "PUT"))
+        request = Request(method, self._url(path, query))
         with _os_errors(path):
             return self._client.request(request).json()
 

@@ -60,7 +60,9 @@ class HttpObjects:
     def object_put(self, parts: Sequence[Bytes] | IO[bytes], session: bytes | None) -> bytes:
         assert session is not None, "only a function has a call tree"
         body = list(parts) if isinstance(parts, Sequence) else parts
-        response = self.client.request(Request("POST", f"{self._session_path(session)}/objects", body))
+        # A second object changes no other, and is freed with the session.
+        request = Request("POST", f"{self._session_path(session)}/objects", body, repeat_if_unavailable=True)
+        response = self.client.request(request)
         return bytes.fromhex(response.json()["object"])
 
     def object_open(self, reference: bytes) -> ObjectReader:

@@ -39,8 +39,15 @@ class Response(NamedTuple):
             kind = NodeLostError if self.status >= 500 else FaasmError
             return kind(f"unexpected response with HTTP status {self.status}: {self.body[:200]!r}")
 
+    def had_no_effect(self) -> bool:
+        """Tells whether an error response states that the request changed nothing."""
+        try:
+            return json.loads(self.body)["error"]["applied"] is False
+        except (ValueError, KeyError, TypeError):
+            return False
+
     def retry_after(self, error: FaasmError) -> float | None:
-        """Returns the seconds to wait if the node rejected the request without acting on it, else None."""
+        """Returns the seconds to wait if the node rejected the request for now and created no call, else None."""
         if self.status not in (429, 503) or error.call_id or isinstance(error, NodeLostError):
             return None
         seconds = self.headers.get("retry-after", "")

@@ -38,20 +38,20 @@ class HttpState:
         return _read_range(self._client, self._path(key), offset, length).body
 
     def state_set(self, key: str, data: Bytes) -> None:
-        self._client.request(Request("PUT", self._path(key), data))
+        self._client.request(_change("PUT", self._path(key), data))
 
     def state_write(self, key: str, offset: int, data: Bytes) -> None:
         # A node would extend the value, which a function cannot.
         _check_range(key, offset + len(data), self.state_size(key))
-        self._client.request(Request("PUT", f"{self._path(key)}?offset={offset}", data))
+        self._client.request(_change("PUT", f"{self._path(key)}?offset={offset}", data))
 
     def state_create(self, key: str, size: int) -> None:
-        request = Request("PUT", self._path(key), bytes(size), {"if-none-match": "*"}, accept=(412,))
+        request = _change("PUT", self._path(key), bytes(size), {"if-none-match": "*"}, accept=(412,))
         if self._client.request(request).status == 412:
             raise AlreadyExistsError(f"value {key!r} already exists")
 
     def state_append(self, key: str, data: Bytes) -> None:
-        self._client.request(Request("PUT", f"{self._path(key)}?append", data))
+        self._client.request(_change("PUT", f"{self._path(key)}?append", data))
 
     def state_update(self, key: str, change: Callable[[bytes | None], Bytes]) -> bytes:
         path = self._path(key)
@@ -60,7 +60,7 @@ class HttpState:
             exists = old.status != 404
             new = bytes(change(old.body if exists else None))
             condition = {"if-match": old.headers["etag"]} if exists else {"if-none-match": "*"}
-            if self._client.request(Request("PUT", path, new, condition, CONFLICT)).status not in CONFLICT:
+            if self._client.request(_change("PUT", path, new, condition, CONFLICT)).status not in CONFLICT:
                 break
         return new
 
@@ -69,7 +69,7 @@ class HttpState:
         return _size(_read_range(self._client, self._path(key), 0, 1))
 
     def state_delete(self, key: str) -> None:
-        self._client.request(Request("DELETE", self._path(key)))
+        self._client.request(_change("DELETE", self._path(key)))
 
     def state_delete_if(self, key: str, condition: Callable[[bytes], bool]) -> bool:
         """Deletes a value that meets a condition, unless it changes meanwhile. Returns whether it is gone."""
@@ -77,7 +77,7 @@ class HttpState:
         old = self._client.request(Request("GET", path, accept=(404,)))
         if old.status == 404 or not condition(old.body):
             return old.status == 404
-        deletion = Request("DELETE", path, b"", {"if-match": old.headers["etag"]}, (404, *CONFLICT))
+        deletion = _change("DELETE", path, b"", {"if-match": old.headers["etag"]}, (404, *CONFLICT))
         return self._client.request(deletion).status not in CONFLICT
 
     def state_keys(self, prefix: str) -> Iterator[str]:
@@ -158,7 +158,14 @@ class CopiedValue:
         return response
 
     def _write(self, offset: int, data: Bytes) -> Request:
-        return Request("PUT", f"{self._path}?offset={self._offset + offset}", data)
+        return _change("PUT", f"{self._path}?offset={self._offset + offset}", data)
+
+
+def _change(
+    method: str, path: str, body: Bytes = b"", headers: dict[str, str] | None = None, accept: tuple[int, ...] = ()
+) -> Request:
+    """A node responds with 504 if the change of a value may have been applied, so a 503 is safe to repeat."""
+    return Request(method, path, body, headers or {}, accept, repeat_if_unavailable=True)
 
 
 def _read_range(client: BlockingClient, path: str, offset: int, length: int | None) -> Response:

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import os
 from collections.abc import Iterable
 from typing import Any
 
+from .._retry import retrying
 from ..errors import AlreadyExistsError, NotFoundError
 from .options import Variant, variant_id
 from .store import PREFIX, session_id
@@ -58,7 +60,7 @@ def delete_actors(backend: Any, functions: Iterable[str]) -> bool:
             keys = backend.actor_keys(function)
             for key in keys:
                 if not is_detached(key):
-                    backend.actor_delete(function, key)
+                    retrying(functools.partial(backend.actor_delete, function, key))
             try:
                 if not any(map(is_detached, keys)):
                     backend.request("DELETE", f"/v1/functions/{backend.user}/{function}")
