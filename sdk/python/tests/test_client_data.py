@@ -6,6 +6,8 @@ import concurrent.futures
 import contextlib
 import errno
 import importlib.util
+import io
+import itertools
 import os
 import tarfile
 import time
@@ -16,6 +18,9 @@ from support import Cluster
 
 import faasm
 from faasm import errors, files, state
+from faasm._driver import connect
+from faasm._http.blocking import Download
+from faasm._tasks.sessions import Session
 
 cluster = Cluster()
 setUpModule, tearDownModule = cluster.start, cluster.stop
@@ -193,6 +198,42 @@ class Files(unittest.TestCase):
         with mock.patch.dict(vars(tarfile)):
             vars(tarfile).pop("tar_filter", None)
             self.check_repeated_downloads("unfiltered")
+
+
+class Accidents(unittest.TestCase):
+    def test_an_interrupted_download_of_a_directory_leaves_the_old_files(self) -> None:
+        files.write("interrupted/file", bytes(1 << 20))
+        local = cluster.write("interrupted/file", "old")
+        read, reads = Download.read, itertools.count()
+
+        def read_and_fail(download: Download, size: int | None = None) -> bytes:
+            if size and next(reads) > 10:
+                raise errors.NodeLostError("injected")
+            return read(download, size)
+
+        with mock.patch.object(Download, "read", read_and_fail):
+            self.assertRaises(errors.NodeLostError, files.download, "interrupted", local.parent)
+        self.assertEqual((os.listdir(local.parent), local.read_bytes()[:10]), (["file"], b"old"))
+
+    def test_a_file_is_not_uploaded_after_a_failed_write(self) -> None:
+        files.write("spooled", "old")
+        spool = io.BytesIO()
+        with mock.patch("tempfile.TemporaryFile", return_value=spool):
+            file = files.open("spooled", "wb")
+        with mock.patch.object(spool, "write", side_effect=OSError(errno.ENOSPC, "injected")):
+            self.assertRaises(OSError, file.write, bytes(1 << 20))
+        self.assertRaises(OSError, file.close)
+        self.assertEqual(files.read("spooled"), b"old")
+
+    def test_a_wrong_clock_does_not_end_the_session_of_another_driver(self) -> None:
+        backend, clock, year = connect(), time.time, 365 * 86400
+        for own_offset, other_offset in ((year, 0), (0, -year)):
+            with mock.patch("time.time", lambda offset=other_offset: clock() + offset):
+                key = Session(backend).store.prefix + "value"
+            state.set(key, b"")
+            with mock.patch("time.time", lambda offset=own_offset: clock() + offset):
+                Session(backend).collect()
+            self.assertIn(key, state.keys(key))
 
 
 if __name__ == "__main__":

@@ -91,15 +91,8 @@ class HttpFiles:
         if self._is_directory(source):
             self._download_directory(source, target)
             return
-        # A failed download leaves the target unchanged.
-        partial = f"{os.path.dirname(target)}/.faasm-{os.urandom(8).hex()}"
-        try:
-            with self.open(source, False) as reader, open(partial, "xb") as writer:
-                shutil.copyfileobj(reader, writer, BLOCK_BYTES)
-            os.replace(partial, target)
-        finally:
-            if os.path.exists(partial):
-                os.remove(partial)
+        with _replacing(target) as partial, self.open(source, False) as reader, open(partial, "xb") as writer:
+            shutil.copyfileobj(reader, writer, BLOCK_BYTES)
 
     def _is_directory(self, path: str) -> bool:
         """Follows links. Only a file has an ETag."""
@@ -113,7 +106,7 @@ class HttpFiles:
         with _os_errors(source):
             download = self._client.stream(Request("GET", self._url(source, "pack")))
         stream: Any = download
-        with closing(download), tarfile.open(fileobj=stream, mode="r|") as archive:
+        with closing(download), _ReplacingArchive.open(fileobj=stream, mode="r|") as archive:
             if hasattr(tarfile, "tar_filter"):
                 archive.extractall(target, filter=_without_owner)
             else:
@@ -199,11 +192,12 @@ class _Reader(io.RawIOBase):
 
 
 class _Writer(io.RawIOBase):
-    """Collects the content in a temporary file, and uploads it when it is closed."""
+    """Collects the content in a temporary file, and uploads it when it is closed, unless a part of it was lost."""
 
     def __init__(self, files: HttpFiles, path: str) -> None:
         self._files, self.name = files, path
         self._spool = tempfile.TemporaryFile()  # noqa: SIM115 - `close` closes it.
+        self._is_incomplete = False
 
     def writable(self) -> bool:
         return True
@@ -218,13 +212,42 @@ class _Writer(io.RawIOBase):
         return self._spool.truncate(size)
 
     def write(self, data: ReadableBuffer) -> int:
-        return self._spool.write(data)
+        try:
+            return self._spool.write(data)
+        except OSError:
+            self._is_incomplete = True
+            raise
 
     def close(self) -> None:
         if not self.closed:
             super().close()
             with self._spool:
+                if self._is_incomplete:
+                    raise OSError(errno.EIO, "The file was not uploaded, because a write to it has failed", self.name)
                 self._files.write(self.name, self._spool)
+
+
+class _ReplacingArchive(tarfile.TarFile):
+    """`tarfile` itself truncates an existing file before it has read the new content."""
+
+    def makefile(self, tarinfo: tarfile.TarInfo, targetpath: Any) -> None:
+        with _replacing(os.fspath(targetpath)) as partial:
+            super().makefile(tarinfo, partial)
+
+
+@contextmanager
+def _replacing(target: str) -> Iterator[str]:
+    """Yields the path for a new file, which replaces the target only once it is complete and on disk."""
+    partial = f"{os.path.dirname(target)}/.faasm-{os.urandom(8).hex()}"
+    try:
+        yield partial
+        if os.path.lexists(target):
+            with open(partial, "rb") as file:
+                os.fsync(file.fileno())
+        os.replace(partial, target)
+    finally:
+        if os.path.exists(partial):
+            os.remove(partial)
 
 
 def _confined_members(archive: tarfile.TarFile, target: str) -> Iterator[tarfile.TarInfo]:

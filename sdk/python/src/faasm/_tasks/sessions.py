@@ -11,6 +11,7 @@ The same goes for its actors. While detached ones remain, so do the session's va
 from __future__ import annotations
 
 import contextlib
+import email.utils
 import json
 import os
 import socket
@@ -46,7 +47,18 @@ def _machine() -> str:
         return ""
 
 
-def _is_live(lease: dict[str, Any]) -> bool:
+def _cluster_time(backend: Any) -> float:
+    """Returns the time of a node, or that of this machine if a proxy has removed the header."""
+    date = backend.request("GET", "/v1/whoami").headers.get("date")
+    return email.utils.parsedate_to_datetime(date).timestamp() if date else time.time()
+
+
+def _has_passed(backend: Any, deadline: float) -> bool:
+    """Two clocks must agree, because one that is ahead would have the data of running drivers deleted."""
+    return time.time() > deadline and _cluster_time(backend) > deadline
+
+
+def _is_live(backend: Any, lease: dict[str, Any]) -> bool:
     if lease["machine"] and lease["machine"] == _machine():
         try:
             os.kill(lease["pid"], 0)
@@ -54,7 +66,7 @@ def _is_live(lease: dict[str, Any]) -> bool:
             return False
         except PermissionError:
             pass
-    return bool(time.time() - lease["renewed"] < _EXPIRY_SECONDS)
+    return not _has_passed(backend, lease["renewed"] + _EXPIRY_SECONDS)
 
 
 class Session:
@@ -98,8 +110,9 @@ class Session:
 
     def _renew(self) -> None:
         with self._lock:
-            data = json.dumps(self._lease(time.time())).encode()
             if not self._closed.is_set():
+                # With a clock that is behind, the lease would have expired already.
+                data = json.dumps(self._lease(max(time.time(), _cluster_time(self._backend)))).encode()
                 try:
                     self._backend.state_set(self.store.prefix + _LEASE, data)
                 except FaasmError as error:
@@ -158,11 +171,12 @@ class Session:
         """Returns the lease of a session, and whether that is still running."""
         try:
             lease: dict[str, Any] = json.loads(self._backend.state_get(f"{PREFIX}{session}/{_LEASE}", 0, None))
-            return lease, _is_live(lease)
+            return lease, _is_live(self._backend, lease)
         except NotFoundError:
             # A function that submits tasks has no lease, but it cannot run for longer than this.
             started = session.partition("-")[0]
-            return {}, not (started.isdigit() and time.time() - int(started) > MAX_SECONDS + _EXPIRY_SECONDS)
+            lifetime = MAX_SECONDS + _EXPIRY_SECONDS
+            return {}, not (started.isdigit() and _has_passed(self._backend, int(started) + lifetime))
         except (ValueError, LookupError, TypeError):
             return {}, True  # It is not one of ours.
 
