@@ -2,12 +2,13 @@
 
 use std::fs::File;
 use std::io::{self, Read, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use faasm_terminal::progress::Progress;
 
 use super::IncomingReply;
 use crate::exit::{CliError, CliResult, ExitCodes};
+use crate::local::replace::{TempSiblingFile, replaceable_target};
 use crate::out;
 
 /// Writes a response body to a file, or to stdout. An existing file is replaced only once the whole
@@ -25,42 +26,17 @@ pub fn save(response: IncomingReply, to: Option<&Path>) -> CliResult<()> {
         };
     };
     let mut body = Progress::bytes(format!("receiving {}", path.display()), length).reader(body);
-    // Replace the target of a link, not the link itself.
-    let path = &path.canonicalize().unwrap_or_else(|_| path.to_owned());
     let failed = |error| CliError::file(path, &error);
-    let existing = path.metadata().ok();
-    if existing.as_ref().is_some_and(|existing| !existing.is_file()) {
-        // Write directly to a device or a pipe.
-        let mut file = File::options().write(true).open(path).map_err(failed)?;
-        return copy(&mut body, &mut file)?.map_err(failed);
-    }
-    let partial = TempSiblingFile::next_to(path);
+    let Some(target) = replaceable_target(path).map_err(failed)? else {
+        return copy(&mut body, &mut File::create(path).map_err(failed)?)?.map_err(failed);
+    };
+    let partial = TempSiblingFile::next_to(&target);
     let mut file = File::create_new(&partial.0).map_err(failed)?;
-    copy(&mut body, &mut file)?.map_err(failed)?;
-    if let Some(existing) = existing {
+    if let Ok(existing) = target.metadata() {
         file.set_permissions(existing.permissions()).map_err(failed)?;
     }
-    std::fs::rename(&partial.0, path).map_err(failed)
-}
-
-/// The path of a temporary file next to a destination. The file is removed on drop, unless it has
-/// been renamed.
-pub struct TempSiblingFile(pub PathBuf);
-
-impl TempSiblingFile {
-    pub fn next_to(path: &Path) -> Self {
-        let name = path.file_name().unwrap_or_default().to_string_lossy();
-        // The name may already be as long as the file system allows.
-        let name = &name[..name.floor_char_boundary(200)];
-        Self(path.with_file_name(format!(".{name}.{}.part", std::process::id())))
-    }
-}
-
-impl Drop for TempSiblingFile {
-    fn drop(&mut self) {
-        // After a successful rename, the file no longer exists.
-        let _ = std::fs::remove_file(&self.0);
-    }
+    copy(&mut body, &mut file)?.map_err(failed)?;
+    partial.commit(&file, &target).map_err(failed)
 }
 
 /// The outer error is a failure to read; the inner one is a failure to write.

@@ -6,6 +6,7 @@ use std::time::Instant;
 use clap::Args;
 
 use crate::exit::{CliResult, file_error};
+use crate::local::replace::write_through_links;
 use crate::out::table::size;
 use crate::project::build::build_module;
 use crate::project::manifest::Project;
@@ -36,7 +37,7 @@ pub fn run(globals: &GlobalArgs, args: &BuildArgs) -> CliResult<()> {
     let module = build_module(&project)?;
     let working_dir = std::env::current_dir().unwrap_or_default();
     let path = args.output.as_ref().unwrap_or(&project.module);
-    std::fs::write(path, &module).map_err(file_error(path))?;
+    write_through_links(path, &module).map_err(file_error(path))?;
     let path = path.strip_prefix(working_dir).unwrap_or(path).to_string_lossy();
     let seconds = started.elapsed().as_secs_f64();
     let text = format!("Built {path} ({}) in {seconds:.1}s", size(module.len() as u64));

@@ -11,6 +11,7 @@ use faasm_api::versions::VersionsView;
 use crate::client::ClusterClient;
 use crate::exit::{CliError, CliResult, file_error};
 use crate::function::request::{FunctionName, print_notes};
+use crate::local::replace::write_through_links;
 use crate::out::table::{TextTable, size};
 use crate::{GlobalArgs, out};
 
@@ -121,7 +122,7 @@ pub fn download(globals: &GlobalArgs, args: &DownloadArgs) -> CliResult<()> {
         return out::bytes(&module);
     }
     let path = args.output.clone().unwrap_or_else(|| format!("{}-v{number}.wasm", key.name).into());
-    std::fs::write(&path, &module).map_err(file_error(&path))?;
+    write_through_links(&path, &module).map_err(file_error(&path))?;
     let (file, bytes) = (path.display().to_string(), module.len() as u64);
     let text = format!("Downloaded version {number} of {key} ({}) to {file}", size(bytes));
     let function = key.to_string();

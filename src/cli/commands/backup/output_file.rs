@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{AtFlags, CWD, Mode, OFlags};
 
-use crate::client::transfer::TempSiblingFile;
+use crate::local::replace::TempSiblingFile;
 
 /// Backups contain all data of all users.
 const MODE: u32 = 0o600;
@@ -46,6 +46,11 @@ impl OutputFile {
             }
         };
         Ok(Self { file, path, temporary: Some(temporary), is_unnamed })
+    }
+
+    /// Whether the bytes go to a new file, rather than to a device or a pipe.
+    pub fn is_temporary(&self) -> bool {
+        self.temporary.is_some()
     }
 
     /// Atomically replaces any earlier file.

@@ -22,6 +22,7 @@ use crate::client::{CallQuery, ClusterClient, TIMEOUT_MARGIN};
 use crate::commands::mpirun::job_output;
 use crate::exit::{CliError, CliResult, ExitCodes, file_error};
 use crate::function::request::FunctionName;
+use crate::local::replace::write_through_links;
 use crate::out::table::{TextTable, append_section, micros, or_dash, size};
 use crate::{GlobalArgs, out};
 
@@ -200,7 +201,7 @@ pub fn output(globals: &GlobalArgs, args: &OutputArgs) -> CliResult<()> {
     let output = client.call_output(&call, false)?;
     match &args.output {
         None => out::bytes(&output),
-        Some(file) => std::fs::write(file, &output).map_err(file_error(file)),
+        Some(file) => write_through_links(file, &output).map_err(file_error(file)),
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::fs::{self, File, FileTimes, Permissions};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{PermissionsExt, symlink};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -12,9 +12,10 @@ use faasm_tar::{TarEvent, TarKind, TarMember, TarReader, relative};
 use faasm_terminal::progress::FilesProgress;
 
 use super::{is_a_directory_error, print_file};
-use crate::client::transfer::{TempSiblingFile, save};
+use crate::client::transfer::save;
 use crate::client::{ClusterClient, FileName};
 use crate::exit::{CliError, CliResult, ExitCodes, file_error};
+use crate::local::replace::{TempSiblingFile, replace_with_link};
 
 const READ_BUFFER_BYTES: usize = 256 << 10;
 
@@ -162,8 +163,7 @@ impl DirectoryExtractor {
     fn finish(self) -> CliResult<()> {
         for (destination, target) in &self.links {
             // Like files, links replace existing entries.
-            let _mostly_missing = fs::remove_file(destination);
-            symlink(target, destination).map_err(file_error(destination))?;
+            replace_with_link(destination, target).map_err(file_error(destination))?;
         }
         for (destination, member) in self.directories.iter().rev() {
             let failed = file_error(destination);
@@ -205,7 +205,7 @@ impl PartialDownload {
         let failed = file_error(&destination);
         file.set_permissions(Permissions::from_mode(mode)).map_err(failed)?;
         file.set_times(times).map_err(failed)?;
-        fs::rename(&temporary.0, &destination).map_err(failed)
+        temporary.commit(&file, &destination).map_err(failed)
     }
 }
 
