@@ -1,6 +1,7 @@
 //! `faasm backup` and `faasm restore`, between clusters of real processes.
 
 mod actors;
+mod failover;
 mod failures;
 mod instant;
 mod losses;

@@ -53,6 +53,32 @@ impl ClusterClient {
         Self { cluster: Some(cluster), chosen: Default::default(), ..self }
     }
 
+    pub fn address_count(&self) -> usize {
+        self.bases.len()
+    }
+
+    /// The address of the node that got the last request.
+    pub fn current_address(&self) -> &str {
+        &self.bases[self.current_index()]
+    }
+
+    /// Probes the node that got the last request.
+    pub fn current_node_responds(&self) -> bool {
+        self.probe(self.current_address()) != NodeHealth::Unreachable
+    }
+
+    /// Returns a client that prefers all other nodes to the one that got the last request.
+    pub fn with_current_address_last(&self) -> Self {
+        let mut bases = self.bases.clone();
+        bases.rotate_left(self.current_index() + 1);
+        // Another cluster may have taken over the address of a node that has failed.
+        Self { bases, chosen: Default::default(), verified: Default::default(), ..self.clone() }
+    }
+
+    fn current_index(&self) -> usize {
+        self.chosen.lock().unwrap_or(0)
+    }
+
     /// Returns every node once, in the order in which a request should try them. The first is the
     /// one that was chosen last. Taking another one means that the previous one has failed, and
     /// probes those that remain.

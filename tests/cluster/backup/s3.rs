@@ -68,7 +68,7 @@ impl UnreliableService {
     }
 }
 
-fn cluster_with_s3(endpoint: &str, config: &Path) -> Processes {
+pub fn cluster_with_s3(endpoint: &str, config: &Path) -> Processes {
     let environment = vec![
         ("AWS_ACCESS_KEY_ID", "id".into()),
         ("AWS_SECRET_ACCESS_KEY", "secret".into()),

@@ -36,7 +36,9 @@ pub fn take(hosts: &Hosts, scratch: &Path, writers: &Writers, stop: &AtomicBool)
         if output.status.success() {
             (last, successes) = (Some(acknowledgements), successes + 1);
         } else {
-            failures.push(String::from_utf8_lossy(&output.stderr).into_owned());
+            let error = String::from_utf8_lossy(&output.stderr).trim_end().to_owned();
+            println!("  a backup has failed ({}): {error}", output.status);
+            failures.push(error);
         }
         std::thread::sleep(PAUSE);
     }

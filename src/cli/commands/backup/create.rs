@@ -1,34 +1,25 @@
 //! `faasm backup`.
 
-use std::io::{self, IsTerminal, Read, Write};
 use std::path::{Path, PathBuf};
-use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
-use std::time::Duration;
 
 use clap::Args;
-use faasm_backup::format::{BackupFormatError, BackupKey};
 use serde::Serialize;
 
+use super::download::download;
 use super::location::BackupLocation;
-use super::output_file::OutputFile;
-use super::s3::S3Upload;
-use super::verify::{BackupProgress, BackupVerifier, VerifiedBackup};
+use super::output::BackupSink;
+use super::verify::VerifiedBackup;
 use super::{key_file, s3_parts};
 use crate::client::ClusterClient;
 use crate::exit::{CliError, CliResult, ExitCodes, file_error};
 use crate::{GlobalArgs, out};
 
-/// A node that sends nothing for this long is presumed to hang. It exceeds the node's own timeouts.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(360);
-const CHUNK_BYTES: usize = 256 << 10;
-/// Chunks that are received while the destination is busy.
-const QUEUED_CHUNKS: usize = 64;
-
 #[derive(Debug, Args)]
 #[command(after_help = "\
 A backup has the users, secrets, functions with their versions, values, files, actors, schedules and
 durable calls. The cluster keeps running, and each value, actor and user's file tree is of one instant.
-FILE is replaced only by a complete, verified backup. Requires the admin role.
+FILE is replaced only by a complete, verified backup. If the node that serves the backup fails, the
+backup starts again on another of the cluster's addresses. Requires the admin role.
 
 If some data is on no reachable node, the command writes the rest, names what is missing, and exits
 with 119. If FILE exists, it is kept, and such a backup is named FILE.incomplete-ID.
@@ -62,56 +53,15 @@ struct BackupReport<'a> {
     location: String,
 }
 
-enum BackupOutput {
-    File(OutputFile, PathBuf),
-    Stdout,
-    S3(Box<S3Upload>),
-}
-
-impl BackupOutput {
-    fn create(location: &BackupLocation, part_size: impl FnOnce() -> u64) -> CliResult<Self> {
-        Ok(match location {
-            BackupLocation::File(path) => {
-                Self::File(OutputFile::create(path).map_err(file_error(path))?, path.clone())
-            }
-            BackupLocation::Pipe if io::stdout().is_terminal() => {
-                return Err(CliError::usage("a backup is binary; redirect stdout, or name a file"));
-            }
-            BackupLocation::Pipe => Self::Stdout,
-            BackupLocation::S3 { bucket, key } => {
-                Self::S3(Box::new(S3Upload::begin(bucket, key, part_size())?))
-            }
-        })
-    }
-
-    fn write(&mut self, bytes: &[u8]) -> CliResult<()> {
-        match self {
-            Self::File(output, path) => output.file.write_all(bytes).map_err(file_error(path)),
-            // Unlike for other commands, a closed pipe is an error.
-            Self::Stdout => match out::try_write(bytes)? {
-                true => Ok(()),
-                false => Err(CliError::local("stdout was closed before the backup was complete")),
-            },
-            Self::S3(upload) => upload.write(bytes),
-        }
-    }
-
-    fn commit(self) -> CliResult<()> {
-        match self {
-            Self::File(output, path) => output.commit().map_err(file_error(&path)),
-            Self::Stdout => Ok(()),
-            Self::S3(upload) => upload.commit(),
-        }
-    }
-}
-
 pub fn run(globals: &GlobalArgs, args: &BackupArgs) -> CliResult<()> {
     let is_stdout = args.file == Path::new("/dev/stdout");
     let location =
         if is_stdout { BackupLocation::Pipe } else { BackupLocation::parse(&args.file)? };
-    let client = ClusterClient::find(globals)?;
-    let part_size = || args.part_size.unwrap_or_else(|| s3_parts::size_for_cluster(&client));
-    let mut output = BackupOutput::create(&location, part_size)?;
+    let mut client = ClusterClient::find(globals)?;
+    let part_size = |client: &ClusterClient| {
+        args.part_size.unwrap_or_else(|| s3_parts::size_for_cluster(client))
+    };
+    let mut output = BackupSink::create(&location, || part_size(&client))?;
     let key_path = key_file::path(args.key_file.as_deref());
     let key = key_file::read_or_create(&key_path)?;
     if args
@@ -122,13 +72,13 @@ pub fn run(globals: &GlobalArgs, args: &BackupArgs) -> CliResult<()> {
         return Err(CliError::usage("the backup would replace its own key; name another file"));
     }
     key_file::warn_if_stored_with_node(&key_path, globals);
-    let backup = download(&client, key.clone(), &mut output)?;
+    let backup = download(&mut client, &key, &mut output)?;
     let (backup, sibling) = match (output, &location) {
-        (BackupOutput::File(output, path), _) if !backup.missing.is_empty() => {
+        (BackupSink::File(output, path), _) if !backup.missing.is_empty() => {
             let sibling = output.commit_without_replacing(&incomplete_suffix());
             (backup, sibling.map_err(file_error(&path))?.map(BackupLocation::File))
         }
-        (BackupOutput::S3(upload), BackupLocation::S3 { bucket, key: name })
+        (BackupSink::S3(upload), BackupLocation::S3 { bucket, key: name })
             if !backup.missing.is_empty() && upload.may_replace_object() =>
         {
             // An upload cannot change its key, and its parts cannot be read.
@@ -138,8 +88,8 @@ pub fn run(globals: &GlobalArgs, args: &BackupArgs) -> CliResult<()> {
             out::note(format_args!(
                 "faasm: warning: an incomplete backup must not replace {location}; starting again"
             ));
-            let mut output = BackupOutput::create(&sibling, part_size)?;
-            let backup = download(&client, key, &mut output)?;
+            let mut output = BackupSink::create(&sibling, || part_size(&client))?;
+            let backup = download(&mut client, &key, &mut output)?;
             output.commit()?;
             (backup, Some(sibling))
         }
@@ -187,52 +137,4 @@ pub fn run(globals: &GlobalArgs, args: &BackupArgs) -> CliResult<()> {
 /// Unique, because an earlier incomplete backup may have what this one lacks.
 fn incomplete_suffix() -> String {
     format!(".incomplete-{:016x}", rand::random::<u64>())
-}
-
-fn download(
-    client: &ClusterClient,
-    key: BackupKey,
-    output: &mut BackupOutput,
-) -> CliResult<VerifiedBackup> {
-    let chunks = read_in_background(client.backup(&key)?.into_body().into_reader());
-    let mut verifier = BackupVerifier::new(Some(key), BackupProgress::new("backing up", 0));
-    let interrupted = |reason: &dyn std::fmt::Display| {
-        CliError::new(
-            ExitCodes::Unreachable,
-            format!("the backup was interrupted: {reason}; try again"),
-        )
-    };
-    let invalid = |error| match error {
-        BackupFormatError::Failed(_) => CliError::new(ExitCodes::Rejected, error),
-        _ => interrupted(&error),
-    };
-    loop {
-        let chunk = match chunks.recv_timeout(IDLE_TIMEOUT) {
-            Ok(chunk) => chunk.map_err(|error| interrupted(&error))?,
-            Err(RecvTimeoutError::Disconnected) => return verifier.finish().map_err(invalid),
-            Err(RecvTimeoutError::Timeout) => return Err(interrupted(&"the node stopped sending")),
-        };
-        verifier.push(&chunk).map_err(invalid)?;
-        output.write(&chunk)?;
-    }
-}
-
-/// A read of the response has no timeout of its own.
-fn read_in_background(mut body: impl Read + Send + 'static) -> Receiver<io::Result<Vec<u8>>> {
-    let (sender, chunks) = mpsc::sync_channel(QUEUED_CHUNKS);
-    std::thread::spawn(move || {
-        let mut buffer = vec![0; CHUNK_BYTES];
-        loop {
-            let chunk = match body.read(&mut buffer) {
-                Ok(0) => return,
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-                read => read.map(|count| buffer[..count].to_vec()),
-            };
-            let is_error = chunk.is_err();
-            if sender.send(chunk).is_err() || is_error {
-                return;
-            }
-        }
-    });
-    chunks
 }

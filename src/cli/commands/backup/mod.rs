@@ -2,8 +2,10 @@
 //! verify it and move it between the node and its [`location`].
 
 mod create;
+mod download;
 mod key_file;
 mod location;
+mod output;
 mod output_file;
 mod restore;
 mod s3;

@@ -156,6 +156,20 @@ impl S3Upload {
         Ok(())
     }
 
+    /// Discards what was written, and continues with a new upload.
+    pub fn rewind(&mut self) -> CliResult<()> {
+        if !self.parts.is_empty() {
+            let S3Object { store, path, .. } = &self.object;
+            let id = self.object.request(|| store.create_multipart(path))?;
+            self.abort();
+            self.id = id;
+        }
+        self.parts.clear();
+        self.buffer.clear();
+        self.prefix.clear();
+        Ok(())
+    }
+
     /// False only if the service confirms that the key is free. Credentials may lack read access.
     pub fn may_replace_object(&self) -> bool {
         let S3Object { runtime, store, path, retries, .. } = &self.object;
@@ -202,13 +216,8 @@ impl S3Upload {
             .push(self.object.request(|| store.put_part(path, &self.id, index, part.clone()))?);
         Ok(())
     }
-}
 
-impl Drop for S3Upload {
-    fn drop(&mut self) {
-        if self.is_committed {
-            return;
-        }
+    fn abort(&self) {
         let S3Object { runtime, store, path, url, .. } = &self.object;
         let abort = self.object.retry(|| store.abort_multipart(path, &self.id));
         let error =
@@ -220,6 +229,14 @@ impl Drop for S3Upload {
         out::note(format_args!(
             "faasm: warning: failed to delete the incomplete upload of {error}"
         ));
+    }
+}
+
+impl Drop for S3Upload {
+    fn drop(&mut self) {
+        if !self.is_committed {
+            self.abort();
+        }
     }
 }
 
