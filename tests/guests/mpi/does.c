@@ -41,6 +41,15 @@ static void copy(const char *from, const char *to)
         check(fwrite(text, 1, length, out) == length && fclose(out) == 0, to);
 }
 
+/* Appends a byte to a file that stays open. A rank has only one such file. */
+static void log_byte(const char *path)
+{
+    static FILE *file;
+    if (file == NULL)
+        file = fopen(path, "w");
+    check(file != NULL && fputc('x', file) != EOF && fflush(file) == 0, path);
+}
+
 /* For a minute at most. */
 static void await_file(const char *path)
 {
@@ -63,6 +72,10 @@ int main(int argc, char **argv)
             fill(words[2], atol(words[3]));
         else if (strcmp(words[1], "copy") == 0)
             copy(words[2], words[3]);
+        else if (strcmp(words[1], "log") == 0)
+            log_byte(words[2]);
+        else if (strcmp(words[1], "read") == 0)
+            getchar();
         else if (strcmp(words[1], "remove") == 0)
             check(remove(words[2]) == 0, words[2]);
         else if (strcmp(words[1], "rename") == 0)

@@ -22,7 +22,7 @@ pub fn print_download_hint(record: &CallView) {
     let note = record.job.as_ref().map_or("", |job| &job.note);
     if let Some(files) = jobs::parse_written_files(note) {
         let (call, files) = (&record.call, counted(files, "file"));
-        let time = if record.checkpoints.is_some() { "with its record" } else { "for 10 minutes" };
+        let time = retention(record);
         out::note(format_args!(
             "faasm: the ranks wrote {files}, which the cluster keeps {time}; download with `faasm \
              output {call} --save .`, or run the job with --in-place"
@@ -37,11 +37,9 @@ pub fn print_download_hint(record: &CallView) {
     }
 }
 
-/// Frees the quota that the downloaded files of a job with checkpoints take.
-pub fn free_files(client: &ClusterClient, call: &str) {
-    if let Err(error) = client.delete_job_files(call) {
-        out::note(format_args!("faasm: warning: failed to free the job's files: {error}"));
-    }
+/// How long the cluster keeps the files of a job that has completed.
+pub fn retention(record: &CallView) -> &'static str {
+    if record.checkpoints.is_some() { "with its record" } else { "for 10 minutes" }
 }
 
 /// Downloads one file of a job. `from` is its absolute path in the job.

@@ -1,7 +1,7 @@
 //! Synchronises the working directory with a running job (`--in-place`). Files that ranks write
 //! appear locally within about a second, and local changes are uploaded to the job.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -12,28 +12,25 @@ use std::time::{Duration, Instant};
 use faasm_api::checkpoints::CheckpointsView;
 use parking_lot::Mutex;
 
+use super::local_files::{LocalChange, LocalFiles, MAX_SYNCED_FILE_BYTES, MOVE_GRACE};
 use super::signals::TerminationSignal;
 use super::sync_journal::SyncJournal;
-use super::workdir::{FileStamp, JobWorkdir, stamp};
+use super::workdir::{JobWorkdir, ReceiveOutcome};
 use crate::client::ClusterClient;
 use crate::exit::CliResult;
+use crate::out;
 
 /// Minimum pause between two rounds.
 const MIN_SYNC_INTERVAL: Duration = Duration::from_millis(400);
 /// The pause is at least this multiple of the duration of the last round.
 const PAUSE_FACTOR: u32 = 3;
-/// Larger files are downloaded when the job completes, and are not uploaded while it runs.
-const MAX_SYNCED_FILE_BYTES: u64 = 4 << 20;
-/// Limits on the number and the depth of local files, which keep a scan fast.
-const MAX_SCANNED_FILES: usize = 200_000;
-const MAX_DEPTH: usize = 16;
 /// Synchronisation stops after this many consecutive failures.
 const MAX_FAILURES: u32 = 20;
 
 /// A handle for the background thread that synchronises the directory.
 pub struct WorkdirSync {
     stop: mpsc::Sender<()>,
-    thread: JoinHandle<()>,
+    thread: JoinHandle<LocalFiles>,
 }
 
 impl WorkdirSync {
@@ -45,15 +42,19 @@ impl WorkdirSync {
         has_checkpoints: bool,
     ) -> Self {
         let (stop, stopped) = mpsc::channel::<()>();
-        let root = workdir.lock().root().to_owned();
+        let local = {
+            let workdir = workdir.lock();
+            LocalFiles::new(workdir.root(), workdir.root_identity())
+        };
         let mut live = WorkdirSyncState {
             client,
             call,
             workdir,
             signal,
             since: 0,
-            seen: scan(&root),
-            root,
+            local,
+            pending: BTreeMap::new(),
+            is_paused: false,
             has_checkpoints,
             journal: SyncJournal::default(),
         };
@@ -71,16 +72,30 @@ impl WorkdirSync {
                 };
                 pause = MIN_SYNC_INTERVAL.max(started.elapsed() * PAUSE_FACTOR);
             }
+            live.local
         });
         Self { stop, thread }
     }
 
-    /// Stops synchronising after the current round.
+    /// Stops synchronising after the current round. Waits briefly if a directory that the final
+    /// download needs is not in place.
     pub fn finish(self) {
         drop(self.stop);
         // The thread can only fail by panicking, which has already been reported.
-        let _ = self.thread.join();
+        let Ok(local) = self.thread.join() else { return };
+        let deadline = Instant::now() + MOVE_GRACE;
+        while !local.are_outputs_in_place() && Instant::now() < deadline {
+            std::thread::sleep(MIN_SYNC_INTERVAL);
+        }
     }
+}
+
+/// A change by the ranks that has not reached this machine. Until it has, local changes to the file
+/// are not sent, because they would destroy the only copy.
+#[derive(Clone, Copy)]
+enum PendingDownload {
+    Due { mode: Option<u32> },
+    TooLarge,
 }
 
 struct WorkdirSyncState {
@@ -90,162 +105,196 @@ struct WorkdirSyncState {
     /// After a signal nothing is exchanged. The job's files may have been gathered already, and
     /// their older contents would replace what counts as sent.
     signal: TerminationSignal,
-    root: PathBuf,
     /// The cursor from the job's last listing.
     since: u64,
-    /// The local files at the last scan.
-    seen: HashMap<PathBuf, FileStamp>,
+    local: LocalFiles,
+    pending: BTreeMap<PathBuf, PendingDownload>,
+    /// Whether the working directory was not in place in the last round.
+    is_paused: bool,
     has_checkpoints: bool,
     journal: SyncJournal,
 }
 
 impl WorkdirSyncState {
     fn step(&mut self) -> CliResult<()> {
+        let root = self.workdir.lock().check_root();
+        let was_paused = std::mem::replace(&mut self.is_paused, root.is_err());
+        if let Err(error) = root {
+            if !was_paused {
+                out::note(format_args!("faasm: warning: {error}; synchronisation is paused"));
+            }
+            return Ok(());
+        }
         if self.has_checkpoints {
             let requested = Instant::now();
             let record = self.client.call(&self.call)?;
-            match record.checkpoints {
-                Some(history) if record.phase == "running" => {
-                    self.follow_rollback(&history, requested)?
-                }
-                _ => return Ok(()),
-            }
-        }
-        let written = self.client.job_files(&self.call, Some(self.since))?;
-        let mut conflicts = HashSet::new();
-        for file in &written.files {
-            let path = Path::new(&file.path);
-            if file.size > MAX_SYNCED_FILE_BYTES {
-                self.journal.record_overwrite(path);
-                continue;
-            }
-            if !self.workdir.lock().accepts(path) {
-                continue;
-            }
-            if self.signal.exit_code().is_some() {
+            let history = record.checkpoints.filter(|_| record.phase == "running");
+            let Some(history) = history else { return Ok(()) };
+            if !self.follow_rollback(&history, requested)? {
                 return Ok(());
             }
-            if !self.download(path, u32::from_str_radix(&file.mode, 8).ok())? {
-                conflicts.insert(path.to_owned());
-            }
         }
-        self.since = written.at;
+        self.list_downloads()?;
+        let conflicts = self.download_pending()?;
         self.upload_changes(&conflicts)
     }
 
     /// After a restart, repeats the local changes that the job has lost, and reverts the local
-    /// copies of its files.
-    fn follow_rollback(&mut self, history: &CheckpointsView, requested: Instant) -> CliResult<()> {
+    /// copies of its files. Returns `false` if one of those changes cannot be read yet.
+    fn follow_rollback(
+        &mut self,
+        history: &CheckpointsView,
+        requested: Instant,
+    ) -> CliResult<bool> {
         if let Some(lost) = self.journal.lost_uploads(history, requested) {
-            lost.iter().try_for_each(|path| self.upload(path))?;
-            for path in self.journal.downloads.clone() {
-                // A file that the ranks do not create again is removed when the job completes.
-                unless_missing(self.download(&path, None).map(drop))?;
+            for path in lost {
+                if !self.local.is_tracked(&path) {
+                    self.remove(&path)?;
+                } else if !self.local.is_in_place(&path) {
+                    return Ok(false);
+                } else if let Ok(content) = fs::read(&path) {
+                    self.upload(&path, &content)?;
+                } else if !matches!(path.try_exists(), Ok(false)) {
+                    return Ok(false);
+                }
             }
+            // A file that the ranks do not create again is removed when the job completes.
+            let due = |path: &PathBuf| (path.clone(), PendingDownload::Due { mode: None });
+            self.pending.extend(self.journal.downloads.iter().map(due));
             self.since = 0;
         }
         self.journal.acknowledge(history);
-        Ok(())
-    }
-
-    /// Returns whether the local file was replaced.
-    fn download(&mut self, path: &Path, mode: Option<u32>) -> CliResult<bool> {
-        let content = self.client.read_job_file(&self.call, path)?;
-        let mut workdir = self.workdir.lock();
-        let is_echo = workdir.was_synced(path, &content);
-        if self.signal.exit_code().is_some() || !workdir.receive(path, &content, mode) {
-            return Ok(false);
-        }
-        if !is_echo {
-            self.journal.record_download(path);
-        }
-        if let Ok(metadata) = path.metadata() {
-            self.seen.insert(path.to_owned(), stamp(&metadata));
-        }
         Ok(true)
     }
 
-    /// Sends a local file to the job, or removes it there if it is gone.
-    fn upload(&mut self, path: &Path) -> CliResult<()> {
-        match fs::read(path) {
-            Ok(content) => {
-                self.client.put_job_file(&self.call, path, &content)?;
-                self.workdir.lock().record_upload(path, &content);
+    fn list_downloads(&mut self) -> CliResult<()> {
+        let written = self.client.job_files(&self.call, Some(self.since))?;
+        for file in written.files {
+            let path = PathBuf::from(file.path);
+            if file.size > MAX_SYNCED_FILE_BYTES {
+                self.journal.record_overwrite(&path);
+                self.local.record_output(&path);
+                self.pending.insert(path, PendingDownload::TooLarge);
+            } else if self.workdir.lock().accepts(&path) {
+                let mode = u32::from_str_radix(&file.mode, 8).ok();
+                self.pending.insert(path, PendingDownload::Due { mode });
             }
-            Err(_) if path.exists() => return Ok(()),
-            // The ranks may not have it, or have removed it too.
-            Err(_) => unless_missing(self.client.delete_job_file(&self.call, path))?,
+        }
+        self.since = written.at;
+        Ok(())
+    }
+
+    /// Returns the files that were also changed locally.
+    fn download_pending(&mut self) -> CliResult<HashSet<PathBuf>> {
+        let mut conflicts = HashSet::new();
+        for (path, pending) in self.pending.clone() {
+            let PendingDownload::Due { mode } = pending else { continue };
+            if self.signal.exit_code().is_some() {
+                break;
+            }
+            match self.download(&path, mode)? {
+                ReceiveOutcome::Failed => continue,
+                ReceiveOutcome::Conflict => _ = conflicts.insert(path.clone()),
+                ReceiveOutcome::Current => {}
+            }
+            self.pending.remove(&path);
+        }
+        Ok(conflicts)
+    }
+
+    fn download(&mut self, path: &Path, mode: Option<u32>) -> CliResult<ReceiveOutcome> {
+        // Otherwise, a download that has to wait would be requested in every round.
+        let can_download = self.local.can_download(path, Instant::now());
+        if !can_download && self.local.is_output(path) {
+            return Ok(ReceiveOutcome::Failed);
+        }
+        let Some(content) = unless_missing(self.client.read_job_file(&self.call, path))? else {
+            return Ok(ReceiveOutcome::Current);
+        };
+        let mut workdir = self.workdir.lock();
+        // The listing also has the files that were uploaded from here.
+        if workdir.was_synced(path, &content) {
+            workdir.receive_mode(path, mode);
+            return Ok(ReceiveOutcome::Current);
+        }
+        self.local.record_output(path);
+        // The request has taken some time.
+        if self.signal.exit_code().is_some() || !self.local.can_download(path, Instant::now()) {
+            return Ok(ReceiveOutcome::Failed);
+        }
+        let outcome = workdir.receive(path, &content, mode);
+        if outcome == ReceiveOutcome::Current {
+            self.journal.record_download(path);
+            self.local.record_download(path);
+        }
+        Ok(outcome)
+    }
+
+    fn upload(&mut self, path: &Path, content: &[u8]) -> CliResult<()> {
+        self.client.put_job_file(&self.call, path, content)?;
+        self.workdir.lock().record_upload(path, content);
+        self.journal.record_upload(path, Instant::now());
+        Ok(())
+    }
+
+    /// Removes a file from the job, given that [`LocalFiles`] has found it to be removed here.
+    fn remove(&mut self, path: &Path) -> CliResult<()> {
+        // Even a request that fails may remove it, which must not count as the ranks' decision.
+        self.workdir.lock().record_removal(path);
+        // The ranks may not have it, or have removed it too.
+        let removed = unless_missing(self.client.delete_job_file(&self.call, path))?;
+        if removed.is_some() && self.local.is_output(path) {
+            out::note(format_args!(
+                "faasm: warning: {} was removed here, so it is no longer in the job's output",
+                path.display()
+            ));
         }
         self.journal.record_upload(path, Instant::now());
         Ok(())
     }
 
-    /// Uploads the local changes since the last scan, except for `conflicts`, which the ranks
-    /// changed too. The ranks' version of those is saved under another name when the job completes.
-    fn upload_changes(&mut self, conflicts: &HashSet<PathBuf>) -> CliResult<()> {
-        let now = scan(&self.root);
-        if self.signal.exit_code().is_some() {
-            return Ok(());
+    /// Returns `false` if the file cannot be read now.
+    fn upload_if_changed(&mut self, path: &Path) -> CliResult<bool> {
+        // The first scan misses the inputs in a directory that is unreadable at the time.
+        if !self.local.is_tracked(path) && self.workdir.lock().is_unchanged_since_sent(path) {
+            return Ok(true);
         }
-        let changed = now.iter().filter(|(path, stamp)| self.seen.get(*path) != Some(*stamp));
-        let changed = changed.map(|(path, _)| path).filter(|path| !conflicts.contains(*path));
-        let removed = self.seen.keys().filter(|path| !now.contains_key(*path) && !path.exists());
-        let paths: Vec<PathBuf> = changed.chain(removed).cloned().collect();
-        paths.iter().try_for_each(|path| self.upload(path))?;
-        self.seen = now;
+        let Ok(content) = fs::read(path) else { return Ok(false) };
+        // An upload replaces the file, and so detaches the ranks that have it open.
+        let is_copy = self.local.is_output(path) && self.workdir.lock().was_synced(path, &content);
+        if !is_copy || unless_missing(self.client.read_job_file(&self.call, path))?.is_none() {
+            self.upload(path, &content)?;
+        }
+        Ok(true)
+    }
+
+    /// Sends the local changes, except for `conflicts`, which the ranks changed too. The ranks'
+    /// version of those is saved under another name when the job completes.
+    fn upload_changes(&mut self, conflicts: &HashSet<PathBuf>) -> CliResult<()> {
+        for change in self.local.changes(Instant::now()) {
+            let (LocalChange::Written(path, _) | LocalChange::Removed(path)) = &change;
+            if self.signal.exit_code().is_some() || self.pending.contains_key(path) {
+                continue;
+            }
+            let is_done = match &change {
+                _ if conflicts.contains(path) => true,
+                LocalChange::Written(..) => self.upload_if_changed(path)?,
+                LocalChange::Removed(_) => self.remove(path).map(|()| true)?,
+            };
+            if is_done {
+                self.local.acknowledge(change);
+            }
+        }
         Ok(())
     }
 }
 
-/// Ignores the rejection of a request for a path at which the job has no file.
-fn unless_missing(result: CliResult<()>) -> CliResult<()> {
-    result.or_else(|error| if error.is_transient() { Err(error) } else { Ok(()) })
-}
-
-/// Returns the stamps of the local files that may be uploaded to a running job.
-fn scan(root: &Path) -> HashMap<PathBuf, FileStamp> {
-    let (mut found, mut pending) = (HashMap::new(), vec![(root.to_owned(), 0)]);
-    // Skip the files to which this process's stdout and stderr are redirected.
-    let redirected = [1, 2].map(|fd| {
-        fs::metadata(format!("/proc/self/fd/{fd}")).ok().map(|metadata| stamp(&metadata))
-    });
-    while let Some((directory, depth)) = pending.pop() {
-        for entry in fs::read_dir(&directory).into_iter().flatten().flatten() {
-            let Ok(metadata) = entry.metadata() else { continue };
-            let is_hidden = entry.file_name().as_encoded_bytes().starts_with(b".");
-            let stamp = stamp(&metadata);
-            let is_redirected = redirected.iter().flatten().any(|file| file.is_same_file(&stamp));
-            let is_small_file = metadata.is_file() && metadata.len() <= MAX_SYNCED_FILE_BYTES;
-            if is_hidden || found.len() >= MAX_SCANNED_FILES {
-                continue;
-            }
-            if metadata.is_dir() && depth < MAX_DEPTH {
-                pending.push((entry.path(), depth + 1));
-            } else if is_small_file && !is_redirected {
-                found.insert(entry.path(), stamp);
-            }
-        }
-    }
-    found
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn hidden_and_large_files_are_skipped() {
-        let dir = tempfile::tempdir().unwrap();
-        fs::create_dir_all(dir.path().join("sub/.git")).unwrap();
-        for name in ["STOP", "sub/in", ".hidden", "sub/.git/x"] {
-            fs::write(dir.path().join(name), name).unwrap();
-        }
-        fs::File::create(dir.path().join("long"))
-            .unwrap()
-            .set_len(MAX_SYNCED_FILE_BYTES + 1)
-            .unwrap();
-        let mut found: Vec<_> = scan(dir.path()).into_keys().collect();
-        found.sort();
-        assert_eq!(found, ["STOP", "sub/in"].map(|name| dir.path().join(name)));
+/// Returns `None` for the rejection of a request for a path at which the job has no file.
+fn unless_missing<T>(result: CliResult<T>) -> CliResult<Option<T>> {
+    match result {
+        Ok(value) => Ok(Some(value)),
+        // The second code means that the path or one of its parents has another type.
+        Err(error) if matches!(error.code(), Some("FAASM_ENOENT" | "FAASM_EEXIST")) => Ok(None),
+        Err(error) => Err(error),
     }
 }

@@ -8,8 +8,8 @@
 //! | `mpiexec` | What the SDK's `mpirun` adds |
 //! | `hosts`, `program` | Host lists, and the function that the program's name refers to |
 //! | `bundle`, `input_files`, `lazy_upload`, `stdin` | The job's input |
-//! | `output_bundle`, `job_output` | The files that the ranks wrote |
-//! | `workdir`, `live_sync` | The working directory, during and after the job |
+//! | `output_bundle`, `job_output`, `retrieve` | The files that the ranks wrote |
+//! | `workdir`, `live_sync`, `local_files` | The working directory, during and after the job |
 //! | `signals` | Cancellation |
 //! | `attach`, `stdin_replay`, `sync_journal` | Output, stdin and files of a job that restarts |
 //! | `suspend` | `faasm suspend` and `faasm resume` |
@@ -23,11 +23,13 @@ mod input_files;
 pub mod job_output;
 mod lazy_upload;
 mod live_sync;
+mod local_files;
 mod mpiexec;
 mod output_bundle;
 mod placement;
 mod policy;
 mod program;
+mod retrieve;
 mod signals;
 mod stdin;
 mod stdin_replay;
@@ -36,19 +38,17 @@ mod sync_journal;
 mod workdir;
 
 use std::ffi::OsString;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use faasm_api::calls::CallView;
 use faasm_api::checkpoints::CheckpointsView;
 use faasm_api::monitor::{ClusterUsageView, NodeUsageView};
 use faasm_calls::MAX_DEADLINE;
 use faasm_jobs::HostSpec;
 use faasm_terminal::progress::Progress;
 use faasm_types::id::FunctionKey;
-use faasm_util::plural::counted;
 use faasm_wire::function::FunctionSettings;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -60,6 +60,7 @@ use self::environment::RankEnvironmentArgs;
 use self::live_sync::WorkdirSync;
 use self::placement::{AvailableNode, JobPlacement};
 use self::policy::{RankPlacementArgs, RankPolicy};
+use self::retrieve::FileRetrieval;
 use self::signals::TerminationSignal;
 use self::stdin::{MpirunStdin, StdinRemainder};
 use self::stdin_replay::StdinReplay;
@@ -431,18 +432,29 @@ fn supervise(globals: &GlobalArgs, args: &MpirunArgs, job: StartedJob) -> CliRes
         // them.
         workdir.lock().keep_downloaded();
     }
-    let retrieved =
-        retry_during_outage(max_outage, || retrieve_files(&client, &record, args, &workdir.lock()));
-    let has_results = has_all_files || (has_checkpoints && record.output_bytes > 0);
-    if has_results && args.returns_files() && retrieved.is_ok() {
-        job_output::free_files(&client, &call);
-    }
+    let retrieved = if args.returns_files() {
+        let workdir = workdir.lock();
+        let save = args.save.as_deref();
+        let files = FileRetrieval { client: &client, record: &record, workdir: &workdir, save };
+        let retrieved = retry_during_outage(max_outage, || files.run());
+        let has_results = has_all_files || (has_checkpoints && record.output_bytes > 0);
+        if has_results && retrieved.is_ok() {
+            files.free_cluster_copy();
+        }
+        retrieved.map_err(|error| files.explain(error))
+    } else {
+        job_output::print_download_hint(&record);
+        Ok(())
+    };
     let result = match (record.result, record.error) {
         (Some(result), _) => Ok(result),
         (None, _) if printed == Ok(PrintOutcome::StdoutClosed) && !has_checkpoints => Ok(0),
         (None, error) => Err(follow::no_result_error("job", call, error)),
     };
-    let missing = printed.map(|_| ()).and(retrieved);
+    let missing = match (printed, retrieved) {
+        (Err(output), Err(files)) => Err(output.with_note(&files.message)),
+        (printed, retrieved) => printed.and(retrieved),
+    };
     match (result, signals.exit_code()) {
         // A successful job still fails the command if output or files are missing.
         (Ok(0), None) => missing.map(|()| 0),
@@ -453,38 +465,6 @@ fn supervise(globals: &GlobalArgs, args: &MpirunArgs, job: StartedJob) -> CliRes
             code.map_or(result, Ok)
         }
     }
-}
-
-/// Retrieves the job's output files, whatever its outcome.
-fn retrieve_files(
-    client: &ClusterClient,
-    record: &CallView,
-    args: &MpirunArgs,
-    workdir: &JobWorkdir,
-) -> CliResult<()> {
-    if !args.returns_files() {
-        job_output::print_download_hint(record);
-        return Ok(());
-    }
-    let download = |from: &Path, to: &Path| job_output::download(client, &record.call, from, to);
-    if record.output_bytes == 0 {
-        // If the job failed, its files may have been lost, so keep those already downloaded.
-        let is_unchanged = args.save.is_none() && record.result.is_some();
-        return if is_unchanged { workdir.apply_output(Vec::new(), &download) } else { Ok(()) };
-    }
-    let output = client.call_output(&record.call, record.result.is_none()).map_err(|error| {
-        CliError { message: format!("failed to retrieve the job's output files: {error}"), ..error }
-    })?;
-    if let Some(directory) = &args.save {
-        let fetch = |name: &str, to: &Path| download(&workdir.absolute_path(name), to);
-        let count = output_bundle::save(output, directory, &fetch)?;
-        if count > 0 {
-            let files = counted(count, "file");
-            out::note(format_args!("faasm: saved {files} to {}", directory.display()));
-        }
-        return Ok(());
-    }
-    workdir.apply_output(output, &download)
 }
 
 #[cfg(test)]

@@ -1,7 +1,6 @@
 //! Unpacks the output bundle of an MPI job.
 
 use std::collections::HashSet;
-use std::os::unix::fs::{MetadataExt, chown};
 use std::path::Path;
 use std::{fs, io};
 
@@ -9,7 +8,8 @@ use bytes::Bytes;
 use faasm_util::plural::counted;
 use faasm_wire::bundle::{self, BundleMember};
 
-use crate::exit::{CliError, CliResult};
+use crate::exit::{CliError, CliResult, file_error};
+use crate::local::replace::{replace_entry, write_through_links};
 
 /// Parses a job's output bundle. Output that is not a bundle has no members.
 pub fn parse_output(output: Vec<u8>) -> CliResult<Vec<BundleMember>> {
@@ -50,15 +50,15 @@ fn members(output: &Bytes) -> CliResult<Vec<BundleMember>> {
     })
 }
 
-/// Returns one message for each file that the job omitted from its output bundle.
-pub fn describe_omitted(content: &[u8]) -> Vec<String> {
-    let names = String::from_utf8_lossy(content);
-    let reason = "exceeds the function's output limit (`faasm config --output`, at most 1 GiB)";
-    let describe = |name: &str| match name.starts_with("all of rank ") {
-        true => name.to_owned(),
-        false => format!("{name} {reason}"),
-    };
-    names.lines().map(describe).collect()
+/// Describes the failed download of a file that the job omitted from its output bundle.
+pub fn describe_omitted(name: &str, error: &CliError) -> String {
+    if name.starts_with("all of rank ") {
+        return name.to_owned();
+    }
+    format!(
+        "{name} exceeds the function's output limit (`faasm config --output`, at most 1 GiB), and \
+         its separate download has failed: {error}"
+    )
 }
 
 /// Formats the error for output files that could not be retrieved.
@@ -80,17 +80,20 @@ pub fn save(
     for BundleMember { path: name, content, target, .. } in parse_output(output)? {
         match name.as_str() {
             bundle::OMITTED => {
-                let names = String::from_utf8_lossy(&content);
-                let all = names.lines().count();
                 let download = |name: &str| {
+                    if !is_valid(name) {
+                        return Err(CliError::local("the name is invalid"));
+                    }
                     let to = local_path(name);
-                    let created = fs::create_dir_all(to.parent().unwrap_or(directory));
-                    created.is_ok() && fetch(name, &to).is_ok()
+                    create_parents(&to).map_err(file_error(&to))?;
+                    fetch(name, &to)
                 };
-                let lost = |name: &&str| !is_valid(name) || !download(name);
-                let lost: Vec<&str> = names.lines().filter(lost).collect();
-                count += all - lost.len();
-                missing.extend(describe_omitted(lost.join("\n").as_bytes()));
+                for name in String::from_utf8_lossy(&content).lines() {
+                    match download(name) {
+                        Ok(()) => count += 1,
+                        Err(error) => missing.push(describe_omitted(name, &error)),
+                    }
+                }
                 continue;
             }
             bundle::REMOVED | bundle::OUTPUT | bundle::WORKING_DIRECTORY => continue,
@@ -100,7 +103,9 @@ pub fn save(
         let saved = match (name.ends_with('/'), target) {
             (true, _) => fs::create_dir_all(&path),
             (false, Some(target)) => std::os::unix::fs::symlink(target, &path),
-            (false, None) => write_atomically(&path, &content),
+            (false, None) => {
+                create_parents(&path).and_then(|()| write_output_file(&path, &content))
+            }
         };
         match saved {
             Ok(()) => count += usize::from(!name.ends_with('/')),
@@ -114,32 +119,16 @@ pub fn save(
     Err(CliError::local(prefix + &missing_files_message(&missing)))
 }
 
-/// Replaces a file atomically where possible, so that a full disk does not destroy the old
-/// contents.
-pub fn write_atomically(path: &Path, content: &[u8]) -> io::Result<()> {
-    let parent = path.parent().unwrap_or(Path::new("."));
-    fs::create_dir_all(parent)?;
-    let before = path.symlink_metadata().ok();
-    if before.as_ref().is_some_and(|before| !before.is_file()) {
-        // Write through the link or device, as the program itself would.
-        return fs::write(path, content);
+pub fn create_parents(path: &Path) -> io::Result<()> {
+    path.parent().map_or(Ok(()), fs::create_dir_all)
+}
+
+/// Writes through a link or to a device, as the program itself would. A regular file is replaced
+/// even if it is read-only, because the program may have removed it first.
+pub fn write_output_file(path: &Path, content: &[u8]) -> io::Result<()> {
+    if path.symlink_metadata().is_ok_and(|metadata| metadata.is_file()) {
+        replace_entry(path, content)
+    } else {
+        write_through_links(path, content)
     }
-    let new = parent.join(format!(".faasm-{}.new", std::process::id()));
-    let written = fs::write(&new, content).and_then(|()| {
-        if let Some(before) = before {
-            fs::set_permissions(&new, before.permissions())?;
-            // Only root may change the owner, and only root needs to.
-            let _is_same = chown(&new, Some(before.uid()), Some(before.gid()));
-        }
-        fs::rename(&new, path)
-    });
-    if let Err(error) = written {
-        let _gone = fs::remove_file(&new);
-        return match error.kind() {
-            // A read-only directory may still contain writable files.
-            io::ErrorKind::PermissionDenied => fs::write(path, content),
-            _ => Err(error),
-        };
-    }
-    Ok(())
 }

@@ -16,18 +16,20 @@ use faasm_wire::bundle::{self, BundleMember};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::output_bundle::{
-    describe_omitted, missing_files_message, parse_output, write_atomically,
+    create_parents, describe_omitted, missing_files_message, parse_output, write_output_file,
 };
-use crate::exit::{CliError, CliResult};
+use crate::exit::{CliError, CliResult, file_error};
+use crate::local::replace::{
+    MAX_LINKS, TempSiblingFile, entry_exists, make_durable, replace_entry, replace_with_link,
+};
 use crate::out;
-
-/// The maximum number of symbolic links in one path, as on Linux.
-const MAX_LINKS: usize = 40;
 
 /// The directory in which `faasm mpirun` was started, and the files exchanged with its job.
 #[derive(Debug)]
 pub struct JobWorkdir {
     root: PathBuf,
+    /// `None` if it is not accessible, which a job without files does not need.
+    root_identity: Option<FileStamp>,
     /// Absolute paths outside the directory that the command line mentions.
     external_paths: Vec<PathBuf>,
     /// The files that the job has received, by absolute path.
@@ -39,7 +41,7 @@ pub struct JobWorkdir {
 }
 
 /// A file's identity, size and modification time, for detecting changes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct FileStamp {
     inode: (u64, u64),
     state: (u64, i64, i64),
@@ -60,6 +62,22 @@ pub fn stamp(metadata: &Metadata) -> FileStamp {
         (metadata.len(), metadata.mtime(), metadata.mtime_nsec())
     };
     FileStamp { inode: (metadata.dev(), metadata.ino()), state }
+}
+
+/// Identifies a directory. Fails if its entries are not accessible.
+pub fn directory_stamp(path: &Path) -> io::Result<FileStamp> {
+    path.join(".").metadata().map(|metadata| stamp(&metadata))
+}
+
+/// What has become of a file of the running job.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ReceiveOutcome {
+    /// Nothing remains to be written.
+    Current,
+    /// The local file has changed too, and was kept.
+    Conflict,
+    /// It cannot be written now.
+    Failed,
 }
 
 /// Downloads a job file that did not fit in the bundle. Takes its absolute path in the job and the
@@ -96,7 +114,9 @@ impl JobWorkdir {
 
     fn at(root: PathBuf, args: &[String], files: &[PathBuf]) -> CliResult<Self> {
         let (sent, synced, downloaded) = Default::default();
-        let mut workdir = Self { root, external_paths: Vec::new(), sent, synced, downloaded };
+        let root_identity = directory_stamp(&root).ok();
+        let mut workdir =
+            Self { root, root_identity, external_paths: Vec::new(), sent, synced, downloaded };
         let values = args.iter().filter_map(|word| word.split_once('=')).map(|(_, value)| value);
         let args = args.iter().map(String::as_str).chain(values).map(Path::new);
         for path in args.chain(files.iter().map(PathBuf::as_path)) {
@@ -227,7 +247,11 @@ impl JobWorkdir {
     ///
     /// `output` must describe all of the ranks' changes; if it is empty, they changed nothing.
     pub fn apply_output(&self, output: Vec<u8>, fetch: FetchFile<'_>) -> CliResult<()> {
-        let (mut removed, mut missing) = (Bytes::new(), Vec::new());
+        self.check_root()?;
+        // Other output is the program's own, and says nothing about files.
+        let describes_files = output.is_empty() || output.starts_with(bundle::MAGIC);
+        let mut removed = Bytes::new();
+        let mut missing = Vec::new();
         let files = parse_output(output)?;
         let is_replaced = |path: &str| files.iter().any(|file| file.path.starts_with(path));
         for file in &files {
@@ -243,17 +267,41 @@ impl JobWorkdir {
                 _ => missing.extend(self.apply_member(file).err()),
             }
         }
+        self.check_root()?;
+        if missing.is_empty() && describes_files {
+            missing = self.apply_removals(&removed, &files);
+        }
         if missing.is_empty() {
-            let mut removed: Vec<_> = bundle::decode_strings(&removed).collect();
-            // Remove the contents of a directory before the directory.
-            removed.sort_unstable_by(|a, b| b.cmp(a));
-            missing.extend(removed.into_iter().filter_map(|name| self.remove(name).err()));
-            self.remove_transient(&files);
+            return Ok(());
         }
-        match missing.is_empty() {
-            true => Ok(()),
-            false => Err(CliError::local(missing_files_message(&missing))),
+        Err(CliError::local(missing_files_message(&missing)))
+    }
+
+    /// Removes the files that the ranks removed, and those that were downloaded while the job ran
+    /// but are not in its output. Returns a message for each failure.
+    fn apply_removals(&self, removed: &[u8], members: &[BundleMember]) -> Vec<String> {
+        let written = self.written_paths(members);
+        let mut transient = self.downloaded.clone();
+        for path in written.iter().flat_map(|path| path.ancestors()) {
+            transient.remove(path);
         }
+        let mut removed: Vec<_> = bundle::decode_strings(removed).collect();
+        if removed.is_empty() && transient.is_empty() {
+            return Vec::new();
+        }
+        // What the ranks have renamed is about to exist only under its new name.
+        if let Err(error) = make_durable(written) {
+            return vec![format!("failed to write them to disk: {error}")];
+        }
+        // Remove the contents of a directory before the directory.
+        removed.sort_unstable_by(|a, b| b.cmp(a));
+        let failures = removed.into_iter().filter_map(|name| self.remove(name).err()).collect();
+        for path in transient.iter().rev().filter(|path| !self.is_behind_link(path)) {
+            let is_download = self.is_unchanged_since_sync(path) && !path.is_symlink();
+            // A failure loses no data.
+            let _left = if is_download { fs::remove_file(path) } else { fs::remove_dir(path) };
+        }
+        failures
     }
 
     /// Keeps the files that were downloaded while the job ran, even if its output lacks them.
@@ -261,46 +309,61 @@ impl JobWorkdir {
         self.downloaded.clear();
     }
 
-    /// Removes the files that were downloaded while the job ran but are not in its output.
-    fn remove_transient(&self, members: &[BundleMember]) {
-        let mut transient = self.downloaded.clone();
-        let mut keep = |name: &str| {
-            for path in self.absolute_path(name).ancestors() {
-                transient.remove(path);
-            }
-        };
+    /// Returns the local paths of a job's output, including the files that its bundle omits.
+    fn written_paths(&self, members: &[BundleMember]) -> Vec<PathBuf> {
+        let mut paths = Vec::new();
         for file in members {
-            match file.path.as_str() {
-                bundle::OMITTED => {
-                    String::from_utf8_lossy(&file.content).lines().for_each(&mut keep);
-                }
-                name => keep(name),
+            if file.path == bundle::OMITTED {
+                let names = String::from_utf8_lossy(&file.content);
+                paths.extend(names.lines().filter_map(|name| self.local_path(name)));
+            } else {
+                paths.extend(self.local_path(&file.path));
             }
         }
-        // Remove the contents of a directory before the directory. A failure loses no data.
-        for path in transient.iter().rev().filter(|path| !self.is_behind_link(path)) {
-            let _left = match self.is_unchanged_since_sync(path) && !path.is_symlink() {
-                true => fs::remove_file(path),
-                false => fs::remove_dir(path),
-            };
-        }
+        paths
     }
 
     /// Downloads the files that the bundle omitted. Returns a message for each one that failed.
     fn fetch_omitted(&self, names: &[u8], fetch: FetchFile<'_>) -> Vec<String> {
-        let download = |name: &&str| {
-            let destination = self.local_path(name).filter(|_| !name.starts_with("all of rank "));
-            destination.is_some_and(|path| {
-                self.prepare_destination(path.clone()).is_ok_and(|to| fetch(&path, &to).is_ok())
-            })
+        let download = |name: &str| {
+            let path = self.local_path(name).filter(|_| !name.starts_with("all of rank "));
+            let path = path.ok_or_else(|| CliError::local("it cannot be written here"))?;
+            let to = self.prepare_destination(path.clone()).map_err(CliError::local)?;
+            if !self.is_replaced_link(&to) {
+                return fetch(&path, &to);
+            }
+            let temporary = TempSiblingFile::next_to(&to);
+            fetch(&path, &temporary.0)?;
+            fs::rename(&temporary.0, &to).map_err(file_error(&to))
         };
         let names = String::from_utf8_lossy(names);
-        let lost: Vec<&str> = names.lines().filter(|name| !download(name)).collect();
-        describe_omitted(lost.join("\n").as_bytes())
+        let failure = |name: &str| Some(describe_omitted(name, &download(name).err()?));
+        names.lines().filter_map(failure).collect()
     }
 
     pub fn root(&self) -> &Path {
         &self.root
+    }
+
+    pub fn root_identity(&self) -> Option<FileStamp> {
+        self.root_identity
+    }
+
+    /// Fails unless the directory in which the job was started is accessible at its path.
+    pub fn check_root(&self) -> CliResult<()> {
+        let problem = match directory_stamp(&self.root) {
+            Ok(identity) if Some(identity) == self.root_identity => return Ok(()),
+            Ok(_) => "was replaced by another directory".to_owned(),
+            Err(error) => format!("is not accessible: {error}"),
+        };
+        Err(CliError::local(format!("the working directory {} {problem}", self.root.display())))
+    }
+
+    /// Returns directories on the file systems to which the job's files are written.
+    pub fn destinations(&self) -> Vec<PathBuf> {
+        let external = self.external_paths.iter();
+        let external = external.filter_map(|it| it.ancestors().find(|it| it.is_dir()));
+        external.chain([self.root.as_path()]).map(Path::to_owned).collect()
     }
 
     /// Whether a file that ranks write at this absolute path should be written locally.
@@ -308,26 +371,46 @@ impl JobWorkdir {
         path.starts_with(&self.root) || self.is_named_or_sent(path)
     }
 
-    /// Writes a file of the running job locally. Returns `false` on a conflict or a failure.
-    pub fn receive(&mut self, path: &Path, content: &[u8], mode: Option<u32>) -> bool {
+    /// Writes a file of the running job locally.
+    pub fn receive(&mut self, path: &Path, content: &[u8], mode: Option<u32>) -> ReceiveOutcome {
+        let Ok(exists) = entry_exists(path) else { return ReceiveOutcome::Failed };
         let is_known = self.is_unchanged_since_sent(path) || self.is_unchanged_since_sync(path);
-        if entry_exists(path) && !is_known || self.is_behind_link(path) {
-            return false;
+        if exists && !is_known || self.is_behind_link(path) {
+            return ReceiveOutcome::Conflict;
         }
-        self.downloaded
-            .extend(path.ancestors().take_while(|path| !entry_exists(path)).map(Path::to_owned));
-        if self.unlink(path).and_then(|()| write_atomically(path, content)).is_err() {
-            return false;
+        let created = path.ancestors().take_while(|path| matches!(entry_exists(path), Ok(false)));
+        self.downloaded.extend(created.map(Path::to_owned));
+        if create_parents(path).and_then(|()| self.write(path, content)).is_err() {
+            return ReceiveOutcome::Failed;
         }
-        mode.into_iter().for_each(|mode| drop(set_executable(path, mode)));
         self.record_sync(path, content);
-        true
+        self.receive_mode(path, mode);
+        ReceiveOutcome::Current
+    }
+
+    /// Applies the mode of a file of the running job, unless the local file has changed.
+    pub fn receive_mode(&self, path: &Path, mode: Option<u32>) {
+        if let Some(mode) = mode.filter(|_| self.is_unchanged_since_sent(path)) {
+            // The final download reports a failure.
+            let _applied = set_executable(path, mode);
+        }
+    }
+
+    /// Records that a file is removed from the job because it is gone here. If it returns, it stays.
+    pub fn record_removal(&mut self, path: &Path) {
+        self.sent.remove(path);
+        self.synced.remove(path);
+        self.downloaded.remove(path);
     }
 
     /// Records that a local change was uploaded to the running job.
     pub fn record_upload(&mut self, path: &Path, content: &[u8]) {
         self.downloaded.remove(path);
         self.record_sync(path, content);
+        if !self.is_unchanged_since_sync(path) {
+            // It has changed again during the upload, so its stamp is not that of what was sent.
+            self.sent.remove(path);
+        }
     }
 
     /// Records that the job and this machine have the same contents at `path`.
@@ -370,7 +453,7 @@ impl JobWorkdir {
             || path.ancestors().any(|path| self.sent.contains_key(path))
     }
 
-    fn is_unchanged_since_sent(&self, path: &Path) -> bool {
+    pub fn is_unchanged_since_sent(&self, path: &Path) -> bool {
         let now = path.symlink_metadata().map(|metadata| stamp(&metadata));
         now.is_ok_and(|now| self.sent.get(path) == Some(&now)) || self.resolves_to_sent(path)
     }
@@ -406,7 +489,7 @@ impl JobWorkdir {
             return set_executable(&path, file.mode).map_err(|error| failed(error, &path));
         }
         path = self.prepare_destination(path)?;
-        write_atomically(&path, &file.content)
+        self.write(&path, &file.content)
             .and_then(|()| set_executable(&path, file.mode))
             .map_err(|error| failed(error, &path))
     }
@@ -417,16 +500,19 @@ impl JobWorkdir {
         if self.is_behind_link(&path) {
             return Err(format!("{}: a parent directory is a symbolic link", path.display()));
         }
-        if entry_exists(&path)
+        let exists = |path: &Path| {
+            entry_exists(path).map_err(|error| format!("{}: {error}", path.display()))
+        };
+        if exists(&path)?
             && !self.is_unchanged_since_sent(&path)
             && !self.is_unchanged_since_sync(&path)
         {
-            let new = |count: u32| {
-                let count = if count == 0 { String::new() } else { count.to_string() };
-                PathBuf::from(format!("{}.new{count}", path.display()))
-            };
-            let other = (0..).map(new).find(|path| !entry_exists(path));
-            let other = other.expect("an unused suffix should exist");
+            let mut other = PathBuf::from(format!("{}.new", path.display()));
+            let mut count = 0;
+            while exists(&other)? {
+                count += 1;
+                other = PathBuf::from(format!("{}.new{count}", path.display()));
+            }
             out::note(format_args!(
                 "mpirun: the job did not have the local version of {}; saved its version as {}",
                 path.display(),
@@ -434,28 +520,29 @@ impl JobWorkdir {
             ));
             path = other;
         }
-        let parent = path.parent().unwrap_or(Path::new("."));
-        let created = self.unlink(&path).and_then(|()| fs::create_dir_all(parent));
-        created.map_err(|error| format!("{}: {error}", path.display()))?;
+        create_parents(&path).map_err(|error| format!("{}: {error}", path.display()))?;
         Ok(path)
     }
 
-    /// Removes a link that the ranks replaced with a file, unless the command line named the link.
-    fn unlink(&self, path: &Path) -> io::Result<()> {
-        if path.is_symlink() && !self.resolves_to_sent(path) {
-            fs::remove_file(path)
+    /// Whether the ranks replaced this link with a file. One that the command line named is followed.
+    fn is_replaced_link(&self, path: &Path) -> bool {
+        path.is_symlink() && !self.resolves_to_sent(path)
+    }
+
+    fn write(&self, path: &Path, content: &[u8]) -> io::Result<()> {
+        if self.is_replaced_link(path) {
+            replace_entry(path, content)
         } else {
-            Ok(())
+            write_output_file(path, content)
         }
     }
 
     /// Creates a symbolic link, replacing another link or an unchanged input file.
     fn link(&self, path: &Path, target: &str) -> io::Result<()> {
-        let before = path.symlink_metadata().ok();
-        if before.is_some_and(|before| before.is_symlink() || self.is_unchanged_since_sent(path)) {
-            fs::remove_file(path)?;
+        if path.is_symlink() || self.is_unchanged_since_sent(path) {
+            return replace_with_link(path, target);
         }
-        fs::create_dir_all(path.parent().unwrap_or(Path::new(".")))?;
+        create_parents(path)?;
         std::os::unix::fs::symlink(target, path)
     }
 
@@ -476,11 +563,6 @@ impl JobWorkdir {
         }
         Ok(())
     }
-}
-
-/// Whether `path` exists, even as a dangling link.
-fn entry_exists(path: &Path) -> bool {
-    path.symlink_metadata().is_ok()
 }
 
 /// Applies only the execute permission of `mode`, since a program may have generated a script.

@@ -104,12 +104,12 @@ fn files_synced_during_the_job_are_not_conflicts() {
     let dir = tempfile::tempdir().unwrap();
     let mut workdir = sent(dir.path());
     let home = dir.path().join("home");
-    assert!(workdir.receive(&home.join("run.log"), b"1", Some(0o644)));
-    assert!(workdir.receive(&home.join("run.log"), b"12", Some(0o644)));
+    assert_eq!(workdir.receive(&home.join("run.log"), b"1", Some(0o644)), ReceiveOutcome::Current);
+    assert_eq!(workdir.receive(&home.join("run.log"), b"12", Some(0o644)), ReceiveOutcome::Current);
     fs::write(home.join("STOP"), "").unwrap();
     workdir.record_upload(&home.join("STOP"), b"");
     fs::write(home.join("own"), "own").unwrap();
-    assert!(!workdir.receive(&home.join("own"), b"theirs", None));
+    assert_eq!(workdir.receive(&home.join("own"), b"theirs", None), ReceiveOutcome::Conflict);
     let mut output = bundle::MAGIC.to_vec();
     bundle::append(&mut output, "run.log", b"123");
     bundle::append(&mut output, "STOP", b"");
@@ -132,7 +132,7 @@ fn files_synced_during_the_job_are_not_conflicts() {
     assert_eq!(home.join("plot.sh").metadata().unwrap().mode() & 0o100, 0o100);
     assert!(!home.join("STOP.new").exists() && !home.join("run.log.new").exists());
     workdir.keep_downloaded();
-    assert!(workdir.receive(&home.join("later"), b"1", None));
+    assert_eq!(workdir.receive(&home.join("later"), b"1", None), ReceiveOutcome::Current);
     workdir.record_sync(&home.join("run.log"), b"123");
     assert_eq!(workdir.apply_output(Vec::new(), &failing_fetch), Ok(()));
     assert!(home.join("run.log").exists() && !home.join("later").exists());
@@ -160,4 +160,15 @@ fn only_links_that_the_job_receives_are_resolved() {
     for unchanged in ["in", "outside", ".hidden/file", "../named"] {
         assert_eq!(resolved(unchanged), Path::new(unchanged));
     }
+}
+
+#[test]
+fn a_file_that_was_removed_locally_stays_if_it_returns() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut workdir = sent(dir.path());
+    let path = dir.path().join("home/gone");
+    workdir.record_removal(&path);
+    let output = archive(&[(bundle::REMOVED, "gone\0")]);
+    assert_eq!(workdir.apply_output(output, &failing_fetch), Ok(()));
+    assert_eq!(text(&path), "gone");
 }
