@@ -1,6 +1,7 @@
 //! This build reads all data that released versions stored. `tests/data` describes the archives.
 
 mod archive;
+mod fourth_release;
 mod second_release;
 mod third_release;
 
