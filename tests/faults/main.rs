@@ -10,6 +10,7 @@ mod mutate;
 #[allow(dead_code)]
 mod raft;
 
+mod accidents;
 mod actors;
 mod chaos;
 mod checkpoints;
