@@ -177,12 +177,13 @@ async fn start_state(
     memory: &Arc<NodeMemory>,
     incarnation: Incarnation,
 ) -> anyhow::Result<State> {
+    let cluster = config.cluster.cluster_id().context("the cluster has no valid `id`")?;
     let setup = StateSetup {
         is_temporary: config.options.blobs.is_temporary,
         me: config.node,
         incarnation,
         dir: config.data_dir.join(STATE_DIR),
-        has_existed: config.data_dir.join("members.json").exists(),
+        has_existed: super::stores::has_completed_start(&config.data_dir, config.node, cluster)?,
         options: config.options.state.clone(),
         memory: memory.clone(),
         net: net.clone(),

@@ -28,6 +28,7 @@ use serde::Serialize;
 
 use super::shard_health::request_repair;
 use super::shard_report::ShardReport;
+use super::stores::{self, StoreCheckError};
 use super::{BLOBS_DIR, KEYS_DIR, RAFT_DIR, STATE_DIR};
 
 #[derive(Debug, thiserror::Error)]
@@ -50,6 +51,8 @@ pub enum RecoveryError {
     Raft(#[from] RaftRecoveryError),
     #[error(transparent)]
     Store(#[from] StoreError),
+    #[error(transparent)]
+    Stores(#[from] StoreCheckError),
 }
 
 /// What recovery removes, and what may be lost.
@@ -104,7 +107,10 @@ pub enum RecoveryScope {
 /// A stopped node that was inspected for recovery. It cannot start while this value exists.
 pub struct Recovery {
     dir: PathBuf,
+    me: NodeId,
     cluster: ClusterId,
+    /// Whether a store is missing, without which an only member does not start.
+    has_lost_stores: bool,
     scope: RecoveryScope,
     others: Vec<RemovedMember>,
     log: OfflineLog,
@@ -147,7 +153,9 @@ impl Recovery {
         };
         let mut recovery = Self {
             dir: dir.to_owned(),
+            me,
             cluster,
+            has_lost_stores: stores::lost_stores(dir, me, cluster)?.any(),
             scope,
             others,
             log,
@@ -236,7 +244,7 @@ impl Recovery {
 
     /// Whether the recovery would change anything. It would not after a recovery.
     pub fn is_needed(&self) -> bool {
-        self.changes_members() || !self.incomplete.is_empty()
+        self.changes_members() || self.has_lost_stores || !self.incomplete.is_empty()
     }
 
     /// Whether the recovery makes the node the only member, which it is not yet.
@@ -269,6 +277,7 @@ impl Recovery {
         let state = changes_members.then(|| self.log.prepare(input)).transpose()?;
         request_repair(&self.dir).map_err(|error| RecoveryError::Io(self.dir.clone(), error))?;
         self.store.accept_loss(&self.incomplete)?;
+        stores::accept_loss(&self.dir, self.me, self.cluster)?;
         Ok(state.map_or(Ok(()), |state| self.log.commit(&state))?)
     }
 }

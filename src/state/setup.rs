@@ -94,6 +94,7 @@ impl State {
             log_bytes: options.log_bytes,
             has_peers: !net.peers().borrow().is_empty(),
             has_existed,
+            open_files: memory.descriptors.value_files,
             is_temporary,
             ..StoreOptions::new(dir)
         };

@@ -4,18 +4,12 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use faasm_types::id::{ClusterId, NodeId};
-use faasm_util::clock::now_ms;
 
-use super::contents::{
-    DirectoryContents, FIRST_BLOB_DIRECTORY, STATE_LOG, STATE_VALUES, exists, has_content,
-};
+use super::contents::{DirectoryContents, FIRST_BLOB_DIRECTORY, exists};
 use super::error::{StoreCheckError, io_error};
 use super::label::{StoreLabels, accept_older_state};
+use crate::BLOBS_DIR;
 use crate::blob_location::BUCKET_FILE;
-use crate::{BLOBS_DIR, STATE_DIR};
-
-/// The file that records how much of the state's log was durable.
-const STATE_MARKER: &str = "confirmed";
 
 /// The stores without which an only member does not start.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,14 +43,10 @@ pub fn lost_stores(
     LostStores::of(dir, DirectoryContents::read(dir, labels.any())?)
 }
 
-/// Accepts the loss of the stores that [`lost_stores`] finds, and deletes no data. The node starts
-/// once the caller has opened the state's store, which creates it. The remains of an incomplete
-/// state move to `state/incomplete-TIME`.
+/// Accepts the loss of the stores that [`lost_stores`] finds, and deletes no data. The caller
+/// salvages the state, which creates its missing parts.
 pub fn accept_loss(dir: &Path, me: NodeId, cluster: ClusterId) -> Result<(), StoreCheckError> {
     let lost = lost_stores(dir, me, cluster)?;
-    if lost.state.is_some() {
-        set_remains_aside(&dir.join(STATE_DIR))?;
-    }
     let blobs = dir.join(BLOBS_DIR);
     if lost.blobs {
         fs::create_dir_all(blobs.join(FIRST_BLOB_DIRECTORY)).map_err(io_error(&blobs))?;
@@ -64,23 +54,6 @@ pub fn accept_loss(dir: &Path, me: NodeId, cluster: ClusterId) -> Result<(), Sto
         sync_directory(dir)?;
     }
     accept_older_state(dir).map_err(io_error(&blobs))
-}
-
-fn set_remains_aside(state: &Path) -> Result<(), StoreCheckError> {
-    let parts = [
-        (STATE_LOG, has_content(&state.join(STATE_LOG))?),
-        (STATE_VALUES, has_content(&state.join(STATE_VALUES))?),
-        (STATE_MARKER, exists(&state.join(STATE_MARKER))?),
-    ];
-    let aside = state.join(format!("incomplete-{}", now_ms()));
-    for (name, _) in parts.into_iter().filter(|(_, remains)| *remains) {
-        fs::create_dir_all(&aside).map_err(io_error(&aside))?;
-        let part = state.join(name);
-        fs::rename(&part, aside.join(name)).map_err(io_error(&part))?;
-        sync_directory(&aside)?;
-        sync_directory(state)?;
-    }
-    Ok(())
 }
 
 fn sync_directory(dir: &Path) -> Result<(), StoreCheckError> {

@@ -95,6 +95,16 @@ fn check_only_member(
     Ok(())
 }
 
+/// Whether an earlier start has created all stores, so that a missing one was lost.
+pub(crate) fn has_completed_start(
+    dir: &Path,
+    me: NodeId,
+    cluster: ClusterId,
+) -> Result<bool, StoreCheckError> {
+    let labels = StoreLabels::read(dir, me, cluster)?;
+    Ok(DirectoryContents::read(dir, labels.any())?.has_completed_start)
+}
+
 /// Checks that no node has run in `dir`, before it becomes the directory of a new one.
 pub(crate) fn check_unused(dir: &Path) -> Result<(), StoreCheckError> {
     if exists(&dir.join(IDENTITY_FILE))? || !DirectoryContents::read(dir, false)?.is_unused() {

@@ -34,7 +34,10 @@ impl LogCopy {
         let mut damage = None;
         if has_entries(&path).map_err(|error| failed(&error))? {
             for skips_damage in [false, true] {
-                let copy = copy_log(dir).map_err(|error| failed(&error))?;
+                // A container may have no temporary directory, or a small one.
+                let copy = copy_log(dir, &std::env::temp_dir())
+                    .or_else(|_| copy_log(dir, dir))
+                    .map_err(|error| failed(&error))?;
                 let options = LogOptions { skips_damage, ..LogOptions::default() };
                 match ShardLog::open(&copy.path().join(LOG_DIR), &options) {
                     Ok(log) => {
@@ -54,8 +57,8 @@ impl LogCopy {
     }
 }
 
-fn copy_log(dir: &Path) -> io::Result<TempDir> {
-    let copy = tempfile::Builder::new().prefix("faasm-log-").tempdir()?;
+fn copy_log(dir: &Path, into: &Path) -> io::Result<TempDir> {
+    let copy = tempfile::Builder::new().prefix("faasm-log-").tempdir_in(into)?;
     let log = copy.path().join(LOG_DIR);
     fs::create_dir(&log)?;
     // The copies get their own permissions, in case the originals are read-only.

@@ -64,8 +64,8 @@ impl OfflineStore {
         let (log, dir) =
             quarantined.as_ref().map_or((&self.log, &current), |it| (&it.log, &it.dir));
         let remains = ReplicaRemains { shard, log: log.log.as_ref(), dir };
-        let mut files =
-            ScratchFiles::new(dir).map_err(|fault| StoreError::from_fault(shard, &fault))?;
+        let mut files = ScratchFiles::new(dir, self.dir.parent().unwrap_or(&self.dir))
+            .map_err(|fault| StoreError::from_fault(shard, &fault))?;
         let (values, mut salvage) = remains.salvage(&mut files)?;
         let doubts = [
             self.log.damage.clone(),

@@ -31,8 +31,10 @@ pub(super) struct ScratchFiles {
 }
 
 impl ScratchFiles {
-    pub fn new(dir: &Path) -> Result<Self, ApplyFault> {
-        let pages = tempfile::tempfile().map_err(scratch_fault)?;
+    /// The file has no name. It is in `fallback` if there is no temporary directory.
+    pub fn new(dir: &Path, fallback: &Path) -> Result<Self, ApplyFault> {
+        let pages = tempfile::tempfile().or_else(|_| tempfile::tempfile_in(fallback));
+        let pages = pages.map_err(scratch_fault)?;
         Ok(Self { dir: dir.to_owned(), pages, changes: Mutex::default() })
     }
 
