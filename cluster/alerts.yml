@@ -48,6 +48,22 @@ groups:
           summary: "{{ $labels.job }} had more than five Raft elections in 15 minutes."
           runbook: docs/operations/runbooks.md#faasmfrequentelections
 
+      # A brief jump also fires, and stays visible for ten minutes.
+      - alert: FaasmClockWrong
+        expr: min_over_time(faasm_clock_trusted[10m]) == 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The system clock of {{ $labels.instance }} has jumped or is far from the other nodes."
+          runbook: docs/operations/runbooks.md#faasmclockwrong
+
+      - alert: FaasmOpenFilesHigh
+        expr: faasm_open_files / faasm_open_files_limit > 0.9
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} uses more than 90% of its limit on open files."
+          runbook: docs/operations/runbooks.md#faasmopenfileshigh
+
   - name: faasm-storage
     rules:
       - alert: FaasmDiskLow

@@ -125,6 +125,25 @@ tests:
         exp_samples:
           - {value: 1, labels: '{alertname="FaasmDataLost", severity="critical", job="a", store="blobs"}'}
 
+  - name: A brief jump of a clock, and a node that stays near its limit on open files
+    interval: 1m
+    input_series:
+      - series: faasm_clock_trusted{job="a", instance="1"}
+        values: 1x5 0 1x20
+      - series: faasm_open_files{job="a", instance="2"}
+        values: 100x9 950x20
+      - series: faasm_open_files_limit{job="a", instance="2"}
+        values: 1024x30
+    promql_expr_test:
+      - eval_time: 10m
+        expr: sum without (alertstate) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {value: 1, labels: '{alertname="FaasmClockWrong", severity="critical", instance="1", job="a"}'}
+      - eval_time: 20m
+        expr: sum without (alertstate) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {value: 1, labels: '{alertname="FaasmOpenFilesHigh", severity="warning", instance="2", job="a"}'}
+
   - name: A damaged disk
     interval: 1m
     input_series:
