@@ -36,7 +36,7 @@ pub enum StoreCheckError {
     )]
     Used(PathBuf),
     #[error(
-        "{} has files that no node has created, and a node empties that directory at every start; \
+        "{} has files that no node has created, and a node keeps temporary files there; \
          move them away, or use another data directory",
         .0.display()
     )]
