@@ -207,12 +207,12 @@ impl<S: HttpService> ConnectionAcceptor<S> {
         // Evicted connections hold their descriptors until their tasks have ended.
         let max_tasks = self.limits.total + self.limits.closing / 2;
         loop {
-            let has_room = open.serving.len() < max_tasks;
+            let has_capacity = open.serving.len() < max_tasks;
             tokio::select! {
                 () = wait_for_phase(&mut phases, ServerPhase::Closing) => break,
                 Some(_) = open.serving.join_next() => self.shared.record_disconnect(),
                 Some(_) = open.rejecting.join_next() => {}
-                accepted = listener.accept(), if has_room => {
+                accepted = listener.accept(), if has_capacity => {
                     self.handle_accepted(accepted, &mut open).await;
                 }
             }
