@@ -70,6 +70,7 @@ const SLEEPERS: &[&str] = &[
     "src/cli/commands/mpirun/stdin.rs",
     "src/cli/commands/mpirun/stdin_replay.rs",
     "src/cli/commands/mpirun/lazy_upload.rs",
+    "src/cli/commands/mpirun/live_sync.rs",
     "src/cli/commands/calls/function_logs.rs",
     "src/node/setup/listen.rs",
     "src/cli/commands/node/embedded.rs",

@@ -4,7 +4,9 @@
 //! through an `EscapeFilter`. Pipes and files receive the bytes unchanged.
 
 use std::fmt::Display;
+use std::fs::File;
 use std::io::{self, IsTerminal, Write};
+use std::os::fd::AsFd;
 use std::sync::LazyLock;
 
 use parking_lot::Mutex;
@@ -44,6 +46,12 @@ pub fn try_write(bytes: &[u8]) -> Result<bool, StdoutError> {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
         Err(error) => Err(StdoutError(error)),
     }
+}
+
+/// Returns the regular file to which stdout is redirected, if there is one.
+pub fn stdout_file() -> Option<File> {
+    let file = File::from(io::stdout().as_fd().try_clone_to_owned().ok()?);
+    file.metadata().ok()?.is_file().then_some(file)
 }
 
 /// Writes a message to stderr on its own line, and completes the commands that it suggests.

@@ -5,7 +5,9 @@ pub mod table;
 
 use std::fmt::Display;
 
-pub use faasm_terminal::out::{FilteredStdout, end_line, note, reset_terminal, stderr};
+pub use faasm_terminal::out::{
+    FilteredStdout, end_line, note, reset_terminal, stderr, stdout_file,
+};
 use serde::Serialize;
 
 use crate::GlobalArgs;

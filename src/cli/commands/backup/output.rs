@@ -2,7 +2,6 @@
 
 use std::fs::File;
 use std::io::{self, IsTerminal, Seek, Write};
-use std::os::fd::AsFd;
 use std::path::PathBuf;
 
 use super::location::BackupLocation;
@@ -31,10 +30,8 @@ impl BackupSink {
                 return Err(CliError::usage("a backup is binary; redirect stdout, or name a file"));
             }
             BackupLocation::Pipe => {
-                let file = io::stdout().as_fd().try_clone_to_owned().ok().map(File::from);
-                let is_empty =
-                    |file: &File| file.metadata().is_ok_and(|it| it.is_file() && it.len() == 0);
-                Self::Stdout(file.filter(is_empty))
+                let is_empty = |file: &File| file.metadata().is_ok_and(|it| it.len() == 0);
+                Self::Stdout(out::stdout_file().filter(is_empty))
             }
             BackupLocation::S3 { bucket, key } => {
                 Self::S3(Box::new(S3Upload::begin(bucket, key, part_size())?))
@@ -76,8 +73,8 @@ impl BackupSink {
             Self::File(output, path) => empty(&mut output.file).map_err(file_error(path)),
             Self::Stdout(file) => {
                 let file = file.as_mut().expect("only a file should be rewound");
-                let emptied = io::stdout().flush().and_then(|()| empty(file));
-                emptied.map_err(|error| CliError::local(format!("failed to empty stdout: {error}")))
+                empty(file)
+                    .map_err(|error| CliError::local(format!("failed to empty stdout: {error}")))
             }
             Self::S3(upload) => upload.rewind(),
         }
