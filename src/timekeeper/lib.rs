@@ -78,7 +78,7 @@ impl Timekeeper {
             estimate.on_survey(&ClockSurvey { peers: Vec::new(), has_quorum: false });
         }
         files.save(&estimate);
-        let mut keeper = Self {
+        let mut timekeeper = Self {
             net,
             files,
             saved: estimate.clone(),
@@ -87,8 +87,8 @@ impl Timekeeper {
             next_save: Instant::now() + SAVE_INTERVAL,
             disk_access: None,
         };
-        keeper.publish();
-        keeper
+        timekeeper.publish();
+        timekeeper
     }
 
     /// Runs on the control runtime until the future is dropped. `has_quorum` tells whether this node
