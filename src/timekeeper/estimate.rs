@@ -121,7 +121,8 @@ impl TimeEstimate {
         let offset_ms = self.reading.offset_ms();
         let may_follow =
             agree(offset_ms, self.time_offset_ms) || self.confirmation != Confirmation::Confirmed;
-        if may_follow && self.time_offset_ms == self.vote_offset_ms {
+        let has_returned = is_close(offset_ms, self.time_offset_ms);
+        if has_returned || (may_follow && self.time_offset_ms == self.vote_offset_ms) {
             self.set_time(offset_ms);
         }
         self.vote_offset_ms = offset_ms;
@@ -143,8 +144,7 @@ impl TimeEstimate {
             };
             return;
         };
-        // The two limits differ, so that a clock near the tolerance does not switch back and forth.
-        if (vote_ms - agreed_ms).abs() <= TOLERANCE_MS / 2 {
+        if is_close(vote_ms, agreed_ms) {
             self.set_time(vote_ms);
         } else if !agree(self.time_offset_ms, agreed_ms) {
             self.set_time(agreed_ms);
@@ -208,6 +208,12 @@ impl TimeEstimate {
         let is_valid = |ms: i64| (-MAX_TIME_MS..MAX_TIME_MS).contains(&ms);
         values.into_iter().chain(self.stepped_at_ms).all(is_valid) && self.leaps.is_valid()
     }
+}
+
+/// Whether a clock that was ignored is followed again. This is stricter than [`agree`], so that a
+/// clock near the tolerance does not switch back and forth.
+fn is_close(a_ms: i64, b_ms: i64) -> bool {
+    (a_ms - b_ms).abs() <= TOLERANCE_MS / 2
 }
 
 #[cfg(test)]

@@ -178,6 +178,15 @@ fn a_node_that_starts_with_a_wrong_clock_uses_the_majoritys_time() {
 }
 
 #[test]
+fn an_outvoted_clock_is_trusted_as_soon_as_it_is_corrected() {
+    let mut cluster = TestCluster::start(&[YEAR, 0, 0]);
+    cluster.errors[0] = SECOND;
+    let reading = cluster.reading(0);
+    cluster.nodes[0].on_reading(reading);
+    assert_eq!(cluster.problems(), [None; 3]);
+}
+
+#[test]
 fn of_two_nodes_the_one_that_kept_running_decides() {
     let mut cluster = TestCluster::start(&[0, 0]);
     cluster.errors[0] = YEAR;

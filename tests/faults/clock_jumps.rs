@@ -8,7 +8,7 @@ use std::process::Command;
 use faasm::api::calls::{CallView, ScheduleView, SchedulesView, SubmittedView};
 use faasm::clock::now_ms;
 use faasm_testkit::client::Response;
-use faasm_testkit::guests::guest_bytes;
+use faasm_testkit::guests::{guest, guest_bytes};
 use faasm_testkit::processes::Processes;
 use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 
@@ -41,8 +41,8 @@ impl ClockCluster {
         let environment = vec![("LD_PRELOAD", library), ("FAASM_CLOCK_FILE", path)];
         let cluster = Processes::with_environment(offsets_s.len(), "", environment);
         cluster.must_upload(1, "echo", "");
-        let brief = "PUT /v1/functions/alice/brief?keep=1s";
-        assert_eq!(cluster.request(1, brief, &guest_bytes("echo")).status, 200);
+        let module = guest("echo");
+        cluster.run_ok(&["upload", "alice/brief", module.to_str().unwrap(), "--keep", "1s"]);
         Self { cluster, offsets, nodes: offsets_s.len(), _library_dir: dir }
     }
 
