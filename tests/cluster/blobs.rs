@@ -198,7 +198,11 @@ fn a_cluster_with_a_full_disk_rejects_uploads_and_keeps_serving() {
     let mut left = Vec::new();
     for node in 1..=3 {
         for sub in fs::read_dir(cluster.dir().join(format!("n{node}/blobs"))).expect("listed") {
-            for file in fs::read_dir(sub.expect("a directory").path()).expect("listed") {
+            let sub = sub.expect("an entry").path();
+            if !sub.is_dir() {
+                continue;
+            }
+            for file in fs::read_dir(sub).expect("listed") {
                 left.push(file.expect("a file").file_name().to_string_lossy().into_owned());
             }
         }

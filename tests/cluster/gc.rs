@@ -61,6 +61,7 @@ fn entries(directory: PathBuf) -> impl Iterator<Item = fs::DirEntry> {
 /// The names of the files in a node's blob store.
 fn blobs(cluster: &Processes, node: usize) -> BTreeSet<String> {
     let directories = entries(cluster.dir().join(format!("n{node}/blobs")));
+    let directories = directories.filter(|entry| entry.path().is_dir());
     let files = directories.flat_map(|directory| entries(directory.path()));
     files.map(|file| file.file_name().into_string().unwrap()).collect()
 }

@@ -100,8 +100,8 @@ async fn one_connection_too_many_is_told_so_as_json() {
     let router = Router::new().route("/", get(|| async { "yes" }));
     let server = start(router, 1, ConnectionTimeouts::default()).await;
     let mut first = connect(&server).await;
-    // A response proves that the first connection was admitted.
-    first.write_all(b"GET / HTTP/1.1\r\nhost: x\r\n\r\n").await.unwrap();
+    // A response proves that the first connection was admitted. It has a user, so it is not evicted.
+    first.write_all(b"GET / HTTP/1.1\r\nhost: localhost\r\n\r\n").await.unwrap();
     let mut byte = [0];
     first.read_exact(&mut byte).await.unwrap();
     let mut second = connect(&server).await;
