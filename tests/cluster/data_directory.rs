@@ -61,11 +61,16 @@ fn assert_does_not_start(dir: &Path, expected: &[&str]) {
     assert_fails(faasm(&[], &["node"], dir), dir, expected);
 }
 
+fn create_value(cluster: &ElasticCluster) {
+    let response = cluster.try_request(&cluster.base("n1"), "PUT /v1/state/alice/value", b"kept");
+    assert_eq!(response.expect("the node should respond").status, 201);
+}
+
 /// A stopped node with a function and a value.
 fn stopped_node() -> ElasticCluster {
     let cluster = ElasticCluster::bootstrap();
     cluster.request("n1", "PUT /v1/functions/alice/echo", &guest_bytes("echo"));
-    cluster.request("n1", "PUT /v1/state/alice/value", b"kept");
+    create_value(&cluster);
     cluster.stop("n1");
     cluster
 }

@@ -128,7 +128,7 @@ fn an_only_member_continues_without_a_store_after_a_recovery() {
     assert_eq!(contents(&dir), before);
     succeeds(&mut faasm(&[], &["recover", "--yes"], &dir));
     cluster.start("n1", &[]);
-    cluster.request("n1", "PUT /v1/state/alice/value", b"kept");
+    create_value(&cluster);
     cluster.stop("n1");
     assert_starts_with_its_data(&cluster);
 }
@@ -136,7 +136,7 @@ fn an_only_member_continues_without_a_store_after_a_recovery() {
 #[test]
 fn members_with_peers_do_not_start_with_a_part_of_their_stores() {
     let cluster = Processes::up(3);
-    assert_eq!(cluster.request(1, "PUT /v1/state/alice/value", b"kept").status, 200);
+    assert_eq!(cluster.request(1, "PUT /v1/state/alice/value", b"kept").status, 201);
     cluster.run_ok(&["cluster", "down"]);
     let dir = cluster.dir().join("n2");
     let config = cluster.dir().join("cluster.toml");
