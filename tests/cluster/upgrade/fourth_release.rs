@@ -3,6 +3,7 @@
 
 use std::fs;
 
+use faasm::api::calls::CallView;
 use faasm_testkit::processes::Processes;
 use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 
@@ -58,7 +59,8 @@ fn suspended_job_continues_from_its_checkpoint() {
     let saved = tempfile::tempdir().expect("a directory should be created");
     let directory = saved.path().display().to_string();
     let printed = cluster.run_ok(&["resume", SUSPENDED_JOB, "--save", &directory]);
-    let remaining: String = (151..200).map(|step| format!("step {step}\n")).collect();
+    // The checkpoint was taken after step 151.
+    let remaining: String = (152..200).map(|step| format!("step {step}\n")).collect();
     assert_eq!(printed, remaining);
 
     let log = fs::read_to_string(saved.path().join("steps.log")).expect("the log should be saved");
@@ -76,11 +78,11 @@ fn restored_backup_is_complete_and_usable() {
     exercise(&cluster);
 
     let late_actor = format!("GET /v1/actors/{ACTOR_FUNCTION}?actor=late");
-    let job = format!("GET /v1/calls/{SUSPENDED_JOB}");
-    for line in [late_actor, job] {
-        let response = cluster.admin().request(1, &line, b"");
-        assert_eq!(response.status, 404, "{line} is not in the backup: {}", response.text());
-    }
+    assert_eq!(cluster.admin().request(1, &late_actor, b"").status, 404);
+    // A backup has the record of a job, but not its checkpoints.
+    let job: CallView =
+        cluster.admin().request(1, &format!("GET /v1/calls/{SUSPENDED_JOB}"), b"").json();
+    assert_eq!(job.error.map(|error| error.code).as_deref(), Some("FAASM_EHOSTLOST"));
 }
 
 #[test]
