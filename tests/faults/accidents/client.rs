@@ -8,8 +8,8 @@ use parking_lot::Mutex;
 
 use super::items::{Failure, Item, Transport};
 
-/// The number of concurrent requests.
-const CONCURRENCY: usize = 8;
+/// The number of concurrent requests. Those to an unavailable shard must not hold up all others.
+const CONCURRENCY: usize = 32;
 /// The number of items that a failed test lists.
 const LISTED_ITEMS: usize = 20;
 

@@ -7,7 +7,7 @@ use faasm_harness::require;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use super::nodes::Launch;
-use super::scenario::Scenario;
+use super::scenario::{SMALL, Scenario};
 
 /// More than the limit of the nodes in [`idle_connections`].
 const CONNECTIONS_PER_NODE: usize = 4_200;
@@ -22,7 +22,7 @@ fn low_hard_limit(count: usize) {
     scenario.kill();
     scenario.nodes.launch.prelude = "ulimit -n 1024";
     scenario.try_start();
-    scenario.try_add_values(2_500);
+    scenario.try_add_values(2_500, SMALL);
     scenario.run_workload();
     scenario.shut_down();
     scenario.nodes.launch = Launch::default();
@@ -52,7 +52,11 @@ fn idle_connections(count: usize) {
 
     let launch = Launch { prelude: "ulimit -n 4096", ..Launch::default() };
     let mut scenario = Scenario::with_launch(count, launch);
-    let connections: Vec<_> = scenario.nodes.iter().map(|node| connect_all(&node.base)).collect();
+    let connections: Vec<Vec<TcpStream>> = std::thread::scope(|scope| {
+        let bases = scenario.nodes.iter().map(|node| node.base.as_str());
+        let threads: Vec<_> = bases.map(|base| scope.spawn(|| connect_all(base))).collect();
+        threads.into_iter().map(|thread| thread.join().expect("connections")).collect()
+    });
     scenario.run_workload();
     drop(connections);
     scenario.assert_recovers();

@@ -31,8 +31,10 @@ fn limit_below_a_value(count: usize) {
     const LIMIT: u64 = 20 << 20;
     let launch = Launch { prelude: "trap '' XFSZ", ..Launch::default() };
     let mut scenario = Scenario::with_launch(count, launch);
+    let mut sparse = Register::sparse_value("sparse", LIMIT, SMALL);
+    scenario.complete(std::slice::from_mut(&mut sparse), &|value, send, _| value.create(send));
+    scenario.add(sparse);
     scenario.nodes.set_limit(Resource::Fsize, Some(LIMIT));
-    scenario.add(Register::sparse_value("sparse", LIMIT, SMALL));
     scenario.run_workload();
     scenario.nodes.set_limit(Resource::Fsize, None);
     scenario.assert_recovers();

@@ -12,6 +12,8 @@ use super::{own_file_system, remount};
 
 /// The number of inodes that are free when the accident begins.
 const FREE_INODES: usize = 500;
+/// A value of this size bypasses the write-back buffer, so it needs a file at once.
+const UNBUFFERED: usize = 5_000;
 
 test_on_one_and_three_nodes!(used_up_by_another_program);
 
@@ -69,7 +71,7 @@ fn assert_reads_and_deletions_are_served(disk: &Path, accident: impl FnOnce(&mut
 fn a_node_whose_values_use_up_the_inodes_serves_reads_and_deletions() {
     let Some(disk) = own_file_system() else { return };
     assert_reads_and_deletions_are_served(&disk, |scenario| {
-        scenario.try_add_values(2 * FREE_INODES);
+        scenario.try_add_values(2 * FREE_INODES, UNBUFFERED);
     });
 }
 

@@ -61,7 +61,8 @@ pub struct Register {
     len: usize,
     /// The start of the range, unless the register is the whole value or file.
     offset: Option<u64>,
-    /// The number of the last acknowledged write. `None` means that the item does not exist.
+    /// The number of the last acknowledged write. `None` means that the item does not exist, or that
+    /// a sparse value is empty.
     acknowledged: Option<u64>,
     indeterminate: Vec<Option<u64>>,
 }
@@ -79,9 +80,14 @@ impl Register {
         Self::new(format!("/v1/files/alice/{name}"), len)
     }
 
-    /// A sparse value, which has only zeros before `offset`.
+    /// A sparse value, which has only zeros before `offset`. It must be [created](Self::create).
     pub fn sparse_value(key: &str, offset: u64, len: usize) -> Self {
         Self { offset: Some(offset), ..Self::value(key, len) }
+    }
+
+    /// Creates an empty value, since a write at an offset does not.
+    pub fn create(&self, send: Transport<'_>) -> Result<(), Failure> {
+        send(&format!("PUT {}", self.path), b"").and_then(successful).map(drop)
     }
 
     /// Deletes the item. It may already be gone after an indeterminate deletion.
@@ -108,7 +114,7 @@ impl Register {
         }
         let describe = |state: Option<u64>| match state {
             Some(number) => format!("write {number}"),
-            None => "404".to_owned(),
+            None => "nothing".to_owned(),
         };
         let expected = describe(self.acknowledged);
         Err(Failure::Violation(format!("returned {} instead of {expected}", describe(state))))
@@ -127,8 +133,11 @@ impl Item for Register {
     }
 
     fn verify(&mut self, send: Transport<'_>) -> Result<(), Failure> {
-        let Some(bytes) = found(send(&format!("GET {}", self.path), b"")?)? else {
-            return self.expect(None);
+        let bytes = match (found(send(&format!("GET {}", self.path), b"")?)?, self.offset) {
+            (None, None) => return self.expect(None),
+            (None, Some(_)) => return Err(Failure::Violation("returned 404".to_owned())),
+            (Some(bytes), Some(_)) if bytes.is_empty() => return self.expect(None),
+            (Some(bytes), _) => bytes,
         };
         let offset = usize::try_from(self.offset.unwrap_or(0)).expect("the offset should be small");
         let range = bytes.strip_prefix(vec![0; offset].as_slice());

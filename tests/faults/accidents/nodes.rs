@@ -18,6 +18,7 @@ use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, pr
 
 /// A node exits at the latest 22 s after SIGTERM. The rest is for a loaded machine.
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How many of its first warnings and of its last lines a failed test shows for each node.
 const SHOWN_LINES: usize = 15;
@@ -139,10 +140,13 @@ impl Nodes {
         self.nodes.iter().filter_map(|node| node.process.as_ref().map(Pid::from_child)).collect()
     }
 
-    /// Whether each node has either exited or responds to requests.
-    pub fn have_started_or_exited(&mut self) -> bool {
-        self.running();
-        self.nodes.iter().all(|node| node.process.is_none() || node.readiness().is_ok())
+    /// Waits until each node either responds to requests or has exited.
+    pub fn wait_until_started_or_exited(&mut self) {
+        wait_for("each node responds or has exited", START_TIMEOUT, || {
+            self.running();
+            let is_decided = |node: &Node| node.process.is_none() || node.readiness().is_ok();
+            self.nodes.iter().all(is_decided).then_some(())
+        });
     }
 
     /// Describes the first node that is not ready.

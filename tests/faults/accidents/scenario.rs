@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 use faasm::wire::shards::{SHARDS, StateKey};
 use faasm_testkit::guests::guest_bytes;
 use faasm_testkit::processes::Processes;
-use faasm_testkit::wait::wait_for;
 use rustix::process::Signal;
 
 use super::client::{Client, Operation, Pending, TimeLimits, describe};
@@ -19,15 +18,18 @@ function.busy_poll_percent = 0
 state.log_bytes = '16KiB'
 state.patience_ms = '1s'
 ";
-/// Exceeds the 5 s between two rounds of maintenance and of garbage collection.
-const ACCIDENT_DURATION: Duration = Duration::from_secs(7);
-/// How often the client reads and writes during an accident. The last round follows a checkpoint.
+/// How long an accident lasts before the client's last round, which therefore follows a checkpoint.
+/// A node does its maintenance and its garbage collection every 5 s.
+const ACCIDENT_DURATION: Duration = Duration::from_secs(6);
+/// How often the client reads and writes during an accident.
 const ROUND_INTERVAL: Duration = Duration::from_secs(3);
-/// The time limit of a request during an accident, and at other times.
-const ACCIDENT_REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+/// The time limit of a request in a round, and at other times.
+const ROUND_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a cluster without an accident may take to serve every item.
+/// How long a cluster without an accident may take to become ready, or to serve one more item.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long it may take to serve all items, of which there can be thousands.
+const COMPLETION_TIMEOUT: Duration = Duration::from_secs(180);
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// How often each node may have to be started in one phase. A node can notice an accident, and stop,
 /// after it was undone.
@@ -112,15 +114,22 @@ fn complete<T: Item + ?Sized>(
     operation: Operation<'_, T>,
     supervise: &mut dyn FnMut(),
 ) {
-    let deadline = Instant::now() + RECOVERY_TIMEOUT;
+    let began = Instant::now();
+    let mut last_progress = began;
     loop {
         supervise();
+        let before = items.len();
+        let deadline = Instant::now() + RECOVERY_TIMEOUT;
         items = client.attempt(items, TimeLimits { request: REQUEST_TIMEOUT, deadline }, operation);
         if items.is_empty() {
             return;
         }
-        let is_in_time = Instant::now() < deadline;
-        assert!(is_in_time, "still unavailable after {RECOVERY_TIMEOUT:?}: {}", describe(&items));
+        if items.len() < before {
+            last_progress = Instant::now();
+        }
+        let elapsed = began.elapsed();
+        let is_in_time = last_progress.elapsed() < RECOVERY_TIMEOUT && elapsed < COMPLETION_TIMEOUT;
+        assert!(is_in_time, "still unavailable after {elapsed:.0?}: {}", describe(&items));
         std::thread::sleep(RETRY_DELAY);
     }
 }
@@ -129,8 +138,12 @@ fn complete<T: Item + ?Sized>(
 fn supervisor(nodes: &mut Nodes) -> impl FnMut() {
     let mut starts = 0;
     move || {
-        starts += nodes.start_stopped();
+        let started = nodes.start_stopped();
+        starts += started;
         assert!(starts <= STARTS_PER_NODE * nodes.iter().count(), "the nodes keep stopping");
+        if started > 0 {
+            nodes.wait_until_started_or_exited();
+        }
     }
 }
 
@@ -191,9 +204,7 @@ impl Scenario {
     pub fn try_start(&mut self) {
         self.nodes.note("starting the nodes during the accident");
         self.nodes.start_stopped();
-        wait_for("each node responds or has exited", RECOVERY_TIMEOUT, || {
-            self.nodes.have_started_or_exited().then_some(())
-        });
+        self.nodes.wait_until_started_or_exited();
         // Nodes that are going to serve requests should do so for the whole accident.
         let deadline = Instant::now() + ACCIDENT_DURATION;
         while self.nodes.running() > 0
@@ -209,14 +220,14 @@ impl Scenario {
         self.changing.insert(0, Box::new(item));
     }
 
-    /// Attempts to write this many new small values, until a whole batch fails.
-    pub fn try_add_values(&mut self, count: usize) {
+    /// Attempts to write this many new values of `len` bytes, until a whole batch fails.
+    pub fn try_add_values(&mut self, count: usize, len: usize) {
         let mut acknowledged = 0;
         for first in (0..count).step_by(BATCH) {
             let deadline = Instant::now() + BATCH_TIMEOUT;
-            let limits = TimeLimits { request: ACCIDENT_REQUEST_TIMEOUT, deadline };
+            let limits = TimeLimits { request: REQUEST_TIMEOUT, deadline };
             let size = BATCH.min(count - first);
-            let succeeded = self.try_add_batch(size, limits);
+            let succeeded = self.try_add_batch(size, len, limits);
             acknowledged += succeeded;
             if succeeded == 0 {
                 break;
@@ -226,10 +237,10 @@ impl Scenario {
     }
 
     /// Returns the number of acknowledged writes.
-    fn try_add_batch(&mut self, size: usize, limits: TimeLimits) -> usize {
+    fn try_add_batch(&mut self, size: usize, len: usize, limits: TimeLimits) -> usize {
         let first = self.constant.len();
         for number in first..first + size {
-            self.constant.push(Box::new(Register::value(&format!("new{number}"), SMALL)));
+            self.constant.push(Box::new(Register::value(&format!("new{number}"), len)));
         }
         size - self.client.attempt(pending(&mut self.constant[first..]), limits, WRITE).len()
     }
@@ -237,14 +248,19 @@ impl Scenario {
     /// Reads and writes during an accident, across a checkpoint, or until all nodes have stopped.
     pub fn run_workload(&mut self) {
         self.nodes.note("reading and writing during the accident");
-        let end = Instant::now() + ACCIDENT_DURATION;
-        let mut next_round = Instant::now();
-        while Instant::now() < end && self.nodes.running() > 0 {
-            if Instant::now() >= next_round {
-                next_round = Instant::now() + ROUND_INTERVAL;
-                self.run_round();
+        let began = Instant::now();
+        let mut next_round = began;
+        while self.nodes.running() > 0 {
+            if Instant::now() < next_round {
+                std::thread::sleep(RETRY_DELAY);
+                continue;
             }
-            std::thread::sleep(RETRY_DELAY);
+            let is_last = began.elapsed() >= ACCIDENT_DURATION;
+            next_round = Instant::now() + ROUND_INTERVAL;
+            self.run_round();
+            if is_last {
+                break;
+            }
         }
         println!("{} nodes are running", self.nodes.running());
     }
@@ -252,16 +268,22 @@ impl Scenario {
     /// Each step has a deadline of its own, so that requests that hang do not prevent the next.
     fn run_round(&mut self) {
         let limits = || TimeLimits {
-            request: ACCIDENT_REQUEST_TIMEOUT,
-            deadline: Instant::now() + ROUND_INTERVAL / 3,
+            request: ROUND_REQUEST_TIMEOUT,
+            deadline: Instant::now() + ROUND_INTERVAL / 4,
         };
         let total = self.changing.len();
         let written =
             total - self.client.attempt(pending(&mut self.changing), limits(), WRITE).len();
-        let added = self.try_add_batch(16, limits());
-        let items = pending(self.changing.iter_mut().chain(&mut self.constant));
-        let total = items.len();
-        let read = total - self.client.attempt(items, limits(), VERIFY).len();
+        let added = self.try_add_batch(16, SMALL, limits());
+        let mut read = 0;
+        let mut total = 0;
+        for items in [&mut self.constant, &mut self.changing] {
+            total += items.len();
+            read += items.len() - self.client.attempt(pending(&mut *items), limits(), VERIFY).len();
+        }
+        // If the time did not suffice, the next round begins with other items.
+        let third = self.constant.len() / 3;
+        self.constant.rotate_left(third);
         self.client.assert_token_is_required(RETRY_DELAY);
         println!("acknowledged: {written} changes and {added} new values; read: {read} of {total}");
     }
