@@ -73,11 +73,13 @@ fn wait(globals: &GlobalArgs, client: &ClusterClient, timeout: Duration) -> CliR
         let reason = match client.upgrade_status() {
             Ok(view) if view.unsettled.is_empty() => {
                 warn_about_redundancy(&view);
-                return out::report(
-                    globals,
-                    &view,
-                    "All nodes are up and all replicas are in sync",
-                );
+                let has_lost_data = view.redundancy.as_ref().is_some_and(|it| !it.lost.is_empty());
+                let text = if has_lost_data {
+                    "All nodes are up, but some data has no complete replica"
+                } else {
+                    "All nodes are up and all replicas are in sync"
+                };
+                return out::report(globals, &view, text);
             }
             Ok(view) => view.unsettled.join(", "),
             // The node that this command talks to may be the one that is restarting.
@@ -101,7 +103,7 @@ fn warn_about_redundancy(view: &UpgradeView) {
         ));
     };
     redundancy.lost.iter().for_each(|lost| out::note(format!("faasm: warning: {lost}")));
-    if !redundancy.can_lose_node {
+    if !redundancy.can_lose_node && redundancy.lost.is_empty() {
         out::note(
             "faasm: warning: to survive the loss of a node, a cluster needs three active nodes, \
              and `blobs.copies` of at least 2",
