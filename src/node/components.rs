@@ -25,7 +25,7 @@ use faasm_objects::{ActiveTreeFilter, ObjectSetup, Objects};
 use faasm_redundancy::{Redundancy, RedundancySetup};
 use faasm_scheduler::{MemoryStatus, Scheduler, SchedulerSetup};
 use faasm_spill::SpillDirectory;
-use faasm_state::{State, StateSetup, StateTrees};
+use faasm_state::{State, StateHistory, StateSetup, StateTrees};
 use faasm_types::id::Incarnation;
 use faasm_wire::load::MAX_MODULES;
 use faasm_wire::members::KeyHash;
@@ -176,14 +176,14 @@ async fn start_state(
     consensus: &Consensus,
     memory: &Arc<NodeMemory>,
     incarnation: Incarnation,
+    history: StateHistory,
 ) -> anyhow::Result<State> {
-    let cluster = config.cluster.cluster_id().context("the cluster has no valid `id`")?;
     let setup = StateSetup {
         is_temporary: config.options.blobs.is_temporary,
         me: config.node,
         incarnation,
         dir: config.data_dir.join(STATE_DIR),
-        has_existed: super::stores::has_completed_start(&config.data_dir, config.node, cluster)?,
+        history,
         options: config.options.state.clone(),
         memory: memory.clone(),
         net: net.clone(),
@@ -209,6 +209,7 @@ pub(super) async fn start(
     incarnation: Incarnation,
     http: &HostPort,
     key: KeyHash,
+    history: StateHistory,
 ) -> anyhow::Result<(NodeHandles, Worlds)> {
     let (me, dir, options) = (config.node, &config.data_dir, &config.options);
     let (memory, control) = (memory::budgets(options)?, net.runtime().clone());
@@ -217,7 +218,7 @@ pub(super) async fn start(
     let (objects, spill) = start_objects(config, &net, &consensus, &memory, incarnation)?;
     let functions = start_functions(config, &net, &consensus, &blobs, &memory)?;
     let scheduler = start_scheduler(config, &net, &consensus, &functions, &memory).await?;
-    let state = start_state(config, &net, &consensus, &memory, incarnation).await?;
+    let state = start_state(config, &net, &consensus, &memory, incarnation, history).await?;
     let redundancy = Redundancy::new(RedundancySetup {
         me,
         incarnation,

@@ -144,9 +144,9 @@ impl Node {
         let http = addresses::bind_address(local.http, &address.http).await?;
         let dir = &config.data_dir;
         marker::check(dir, ProtocolRange::supported())?;
-        let has_raft_log = stores::check(dir, me, cluster)?;
+        let findings = stores::check(dir, me, cluster)?;
         // Check this before bootstrapping, to avoid creating a cluster that nobody can log in to.
-        let is_bootstrap = config.cluster.founders().contains(&me) && !has_raft_log;
+        let is_bootstrap = config.cluster.founders().contains(&me) && !findings.has_raft_log;
         faasm_gateway::check_address(
             http,
             config.cluster.admin_token_hash.is_some() || !is_bootstrap,
@@ -174,8 +174,9 @@ impl Node {
         })?;
         let timekeeper = Timekeeper::start(net.clone(), dir.clone(), &dir.join(RAFT_DIR));
         let (handles, worlds) =
-            components::start(&config, net, incarnation, &address.http, key).await?;
-        if !config.options.blobs.is_temporary {
+            components::start(&config, net, incarnation, &address.http, key, findings.state)
+                .await?;
+        if !config.options.blobs.is_temporary && !findings.is_state_replaced {
             stores::label_stores(dir, me, cluster, incarnation);
         }
         // These protect the data where the directory itself is shared, or is opened up later.
@@ -211,7 +212,15 @@ impl Node {
         let gateway_identity = sync_gateway_certificate(net, gateway.tls());
         let precompiler = precompile::run(handles.consensus.clone(), handles.functions.clone());
         let session = handles.consensus.clone();
+        let (state, labeled_dir) = (handles.state.clone(), dir.clone());
+        let late_labels = async move {
+            if findings.is_state_replaced {
+                stores::wait_until_state_is_used(&state).await;
+                stores::label_stores(&labeled_dir, me, cluster, incarnation);
+            }
+        };
         let background_tasks = vec![
+            control.spawn(late_labels).abort_handle(),
             control.spawn(timekeeper.run(move || session.session_is_live())).abort_handle(),
             control.spawn(version).abort_handle(),
             control.spawn(certs).abort_handle(),

@@ -33,7 +33,11 @@ use super::{BLOBS_DIR, KEYS_DIR, RAFT_DIR, STATE_DIR};
 
 #[derive(Debug, thiserror::Error)]
 pub enum RecoveryError {
-    #[error("{} is not the data directory of a node that has been started", .0.display())]
+    #[error(
+        "{} is not the data directory of a node that has been started, or lacks its raft/ or \
+         identity.json; without those, replace the node or restore a backup",
+        .0.display()
+    )]
     NotANode(PathBuf),
     #[error("{} is in use by a running node or by another recovery; stop it first", .0.display())]
     InUse(PathBuf),
@@ -277,7 +281,9 @@ impl Recovery {
         let state = changes_members.then(|| self.log.prepare(input)).transpose()?;
         request_repair(&self.dir).map_err(|error| RecoveryError::Io(self.dir.clone(), error))?;
         self.store.accept_loss(&self.incomplete)?;
-        stores::accept_loss(&self.dir, self.me, self.cluster)?;
+        if self.scope == RecoveryScope::Cluster {
+            stores::accept_loss(&self.dir, self.me, self.cluster)?;
+        }
         Ok(state.map_or(Ok(()), |state| self.log.commit(&state))?)
     }
 }

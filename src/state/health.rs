@@ -50,6 +50,8 @@ pub struct ReplicaHealth {
     pub unhealthy: Vec<(ShardId, ReplicaCondition)>,
     /// The shards whose primary is this node, and for which it finds no complete replica.
     pub unavailable: Vec<ShardId>,
+    /// Whether any replica has data, and so can acknowledge writes.
+    pub has_data: bool,
 }
 
 impl ShardDriver {
@@ -58,6 +60,7 @@ impl ShardDriver {
         let mut health = ReplicaHealth::default();
         for (shard, hosted) in &self.replicas {
             health.unhealthy.extend(self.condition_of(*shard, hosted).map(|it| (*shard, it)));
+            health.has_data |= !hosted.replica.is_blank();
             if hosted.replica.lacks_complete_replica(now) {
                 health.unavailable.push(*shard);
             }
@@ -78,7 +81,7 @@ impl ShardDriver {
         if hosted.is_damaged {
             return Some(ReplicaCondition::Damaged);
         }
-        if hosted.replica.failure().is_some() {
+        if hosted.replica.failure().is_some() || hosted.replica.has_exhausted_attempts() {
             return Some(ReplicaCondition::Failed);
         }
         // A replica outside the in-sync set is expected to be incomplete.

@@ -89,5 +89,5 @@ pub mod values;
 mod watchers;
 mod write_ids;
 
-pub use setup::{State, StateSetup, StateStartError};
+pub use setup::{State, StateHistory, StateSetup, StateStartError};
 pub use trees::StateTrees;

@@ -32,6 +32,17 @@ use super::serve::{PrimaryService, ReplicaService};
 use super::store::{ShardStore, StoreError, StoreOptions};
 use super::tree_log::NodeSessions;
 
+/// What the rest of the data directory says about the store.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct StateHistory {
+    /// Whether the node has completed a start before, so that an empty directory is a lost store.
+    pub has_existed: bool,
+    /// Whether the node has run with another store since it last ran with this one.
+    pub is_outdated: bool,
+    /// Whether the Raft log has no other member. The network may still know removed ones.
+    pub is_only_member: bool,
+}
+
 pub struct StateSetup {
     pub me: NodeId,
     pub incarnation: Incarnation,
@@ -39,8 +50,7 @@ pub struct StateSetup {
     pub dir: PathBuf,
     /// Whether `dir` is deleted when the node stops.
     pub is_temporary: bool,
-    /// Whether the node has completed a start before, so that an empty `dir` means a lost store.
-    pub has_existed: bool,
+    pub history: StateHistory,
     pub options: StateOptions,
     pub memory: Arc<NodeMemory>,
     pub net: Net,
@@ -82,7 +92,7 @@ impl State {
             incarnation,
             dir,
             is_temporary,
-            has_existed,
+            history,
             options,
             memory,
             net,
@@ -92,8 +102,9 @@ impl State {
         let store_options = StoreOptions {
             reserve: options.reserve_bytes,
             log_bytes: options.log_bytes,
-            has_peers: !net.peers().borrow().is_empty(),
-            has_existed,
+            has_peers: !history.is_only_member && !net.peers().borrow().is_empty(),
+            has_existed: history.has_existed,
+            is_outdated: history.is_outdated,
             open_files: memory.descriptors.value_files,
             is_temporary,
             ..StoreOptions::new(dir)

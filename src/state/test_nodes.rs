@@ -104,7 +104,7 @@ impl TestNode {
         let consensus = Consensus::start(setup, &net).await.unwrap();
         let state = State::start(StateSetup {
             is_temporary: false,
-            has_existed: false,
+            history: Default::default(),
             me,
             incarnation: Incarnation(1),
             dir: dir.join("state"),

@@ -7,8 +7,10 @@
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use faasm_consensus::membership::identity::replace_atomically;
+use faasm_state::State;
 use faasm_types::id::{ClusterId, Incarnation, NodeId};
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +20,7 @@ use crate::{BLOBS_DIR, RAFT_DIR, STATE_DIR};
 
 const LABEL_FILE: &str = "store.json";
 const FORMAT: u32 = 1;
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The keys have no label, because all nodes have the same ones.
 const LABELED: [&str; 3] = [RAFT_DIR, STATE_DIR, BLOBS_DIR];
 
@@ -27,6 +30,12 @@ struct StoreLabel {
     cluster: String,
     node: u64,
     incarnation: u64,
+}
+
+enum FoundLabel {
+    Intact(StoreLabel),
+    Damaged,
+    Missing,
 }
 
 /// The incarnation that last started with each store, if the store has a label.
@@ -40,17 +49,28 @@ pub struct StoreLabels {
 impl StoreLabels {
     /// Fails if a label names another node or cluster.
     pub fn read(dir: &Path, me: NodeId, cluster: ClusterId) -> Result<Self, StoreCheckError> {
-        let [raft, state, blobs] = LABELED.map(|store| match read_label(dir, store)? {
-            Some(label) if label.node != me.0 || label.cluster != cluster.to_string() => {
-                Err(StoreCheckError::Foreign {
+        let [raft, state, blobs] = LABELED.map(|store| read_label(dir, store));
+        let found = [raft?, state?, blobs?];
+        for (store, found) in LABELED.into_iter().zip(&found) {
+            if let FoundLabel::Intact(label) = found
+                && (label.node != me.0 || label.cluster != cluster.to_string())
+            {
+                return Err(StoreCheckError::Foreign {
                     path: dir.join(store),
                     found: format!("{} of cluster {}", NodeId(label.node), label.cluster),
                     expected: format!("{me} of cluster {cluster}"),
-                })
+                });
             }
-            label => Ok(label.map(|label| label.incarnation)),
-        });
-        Ok(Self { raft: raft?, state: state?, blobs: blobs? })
+        }
+        // A damaged label says nothing about its store, so it is as new as the later ones.
+        let incarnation = |found: &FoundLabel, later: Option<u64>| match found {
+            FoundLabel::Intact(label) => Some(label.incarnation),
+            FoundLabel::Damaged => later,
+            FoundLabel::Missing => None,
+        };
+        let blobs = incarnation(&found[2], None);
+        let state = incarnation(&found[1], blobs);
+        Ok(Self { raft: incarnation(&found[0], state.max(blobs)), state, blobs })
     }
 
     pub fn any(self) -> bool {
@@ -70,12 +90,20 @@ fn label_path(dir: &Path, store: &str) -> PathBuf {
     dir.join(store).join(LABEL_FILE)
 }
 
-/// A damaged label says nothing about its store, and counts as missing.
-fn read_label(dir: &Path, store: &str) -> Result<Option<StoreLabel>, StoreCheckError> {
+fn read_label(dir: &Path, store: &str) -> Result<FoundLabel, StoreCheckError> {
     let path = label_path(dir, store);
     match fs::read(&path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        bytes => Ok(serde_json::from_slice(&bytes.map_err(io_error(&path))?).ok()),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(FoundLabel::Missing),
+        bytes => Ok(serde_json::from_slice(&bytes.map_err(io_error(&path))?)
+            .map_or(FoundLabel::Damaged, FoundLabel::Intact)),
+    }
+}
+
+/// Until the replacement of a lost state has data, the lost one has everything that the node has
+/// acknowledged. New labels would make it suspect if it is put back.
+pub async fn wait_until_state_is_used(state: &State) {
+    while !state.replica_health().has_data {
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -18,18 +18,31 @@ use std::path::Path;
 
 use faasm_consensus::membership::identity::{IDENTITY_FILE, check_identity};
 use faasm_consensus::recovery::LoggedCluster;
+use faasm_state::StateHistory;
 use faasm_types::id::{ClusterId, NodeId};
 
 use self::contents::{DirectoryContents, exists, has_content};
 pub use self::error::{LossRemedy, StoreCheckError};
 use self::label::StoreLabels;
-pub(crate) use self::label::label_stores;
+pub(crate) use self::label::{label_stores, wait_until_state_is_used};
 pub use self::loss::{LostStores, accept_loss, lost_stores};
 use crate::{BLOBS_DIR, RAFT_DIR, SPILL_DIR, STATE_DIR, TLS_DIR};
 
-/// Checks that the node may start with `dir`, and returns whether it has a Raft log. Changes
-/// nothing. Blocks on disk I/O.
-pub(crate) fn check(dir: &Path, me: NodeId, cluster: ClusterId) -> Result<bool, StoreCheckError> {
+/// What the check of a data directory has found.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct StoreFindings {
+    pub has_raft_log: bool,
+    pub state: StateHistory,
+    /// Whether the state is not the one with which the node last ran.
+    pub is_state_replaced: bool,
+}
+
+/// Checks that the node may start with `dir`. Changes nothing. Blocks on disk I/O.
+pub(crate) fn check(
+    dir: &Path,
+    me: NodeId,
+    cluster: ClusterId,
+) -> Result<StoreFindings, StoreCheckError> {
     let has_identity = check_identity(dir, me, cluster)?;
     let labels = StoreLabels::read(dir, me, cluster)?;
     let contents = DirectoryContents::read(dir, labels.any())?;
@@ -37,7 +50,7 @@ pub(crate) fn check(dir: &Path, me: NodeId, cluster: ClusterId) -> Result<bool, 
         if !has_identity {
             check_spill_is_empty(dir)?;
         }
-        return Ok(false);
+        return Ok(StoreFindings::default());
     }
     let essential = [
         (RAFT_DIR, !contents.lost().raft),
@@ -52,11 +65,23 @@ pub(crate) fn check(dir: &Path, me: NodeId, cluster: ClusterId) -> Result<bool, 
         return Err(StoreCheckError::Replaced { dir: dir.to_owned(), store: RAFT_DIR });
     }
     let lost = LostStores::of(dir, contents)?;
-    if labels.raft.is_some() && !lost.any() && !labels.is_state_older() {
-        return Ok(true);
-    }
+    let findings = |is_only_member| StoreFindings {
+        has_raft_log: true,
+        state: StateHistory {
+            has_existed: contents.has_completed_start,
+            is_outdated: lost.state.is_none() && labels.is_state_older(),
+            is_only_member,
+        },
+        is_state_replaced: lost.state.is_some() || labels.is_state_older(),
+    };
     // The cluster file and the member list may name nodes that were removed, so ask the log.
-    let logged = LoggedCluster::read(&dir.join(RAFT_DIR))?;
+    let logged = LoggedCluster::read(&dir.join(RAFT_DIR));
+    if labels.raft.is_some() && !lost.any() && !labels.is_state_older() {
+        // Consensus reports a log that cannot be read.
+        return Ok(findings(logged.is_ok_and(|logged| logged.members == [me])));
+    }
+    let logged = logged?;
+    let findings = findings(logged.members == [me]);
     if let Some(found) = logged.id.filter(|id| *id != cluster) {
         return Err(StoreCheckError::Foreign {
             path: dir.join(RAFT_DIR),
@@ -64,14 +89,14 @@ pub(crate) fn check(dir: &Path, me: NodeId, cluster: ClusterId) -> Result<bool, 
             expected: format!("cluster {cluster}"),
         });
     }
-    if logged.members == [me] {
+    if findings.state.is_only_member {
         check_only_member(dir, lost, labels)?;
     } else if let Some(path) = lost.state.filter(|path| *path != dir.join(STATE_DIR)) {
         // A rebuild would discard the other part, and all nodes may have had the same accident.
         let remedy = LossRemedy::Rebuild(dir.join(STATE_DIR));
         return Err(StoreCheckError::Missing { path, remedy });
     }
-    Ok(true)
+    Ok(findings)
 }
 
 fn check_only_member(
@@ -93,16 +118,6 @@ fn check_only_member(
         return Err(StoreCheckError::Replaced { dir: dir.to_owned(), store: STATE_DIR });
     }
     Ok(())
-}
-
-/// Whether an earlier start has created all stores, so that a missing one was lost.
-pub(crate) fn has_completed_start(
-    dir: &Path,
-    me: NodeId,
-    cluster: ClusterId,
-) -> Result<bool, StoreCheckError> {
-    let labels = StoreLabels::read(dir, me, cluster)?;
-    Ok(DirectoryContents::read(dir, labels.any())?.has_completed_start)
 }
 
 /// Checks that no node has run in `dir`, before it becomes the directory of a new one.

@@ -25,6 +25,10 @@ use super::progress::UNRESPONSIVE_TIMEOUT;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 const MAX_DOUBLINGS: u32 = 6;
 
+/// How many sequence numbers an accepted replica skips. Later writes then get versions that no lost
+/// write had, and no other replica's log can match, so all of them are rebuilt.
+pub const SEQUENCE_GAP: u64 = 1 << 28;
+
 /// How an accepted replica answers a probe. A complete primary of any release reads this as a blank
 /// replica and rebuilds it, so accepting a loss has no effect if nothing was lost.
 pub const ACCEPTED_STATUS: ReplicaLogStatus = ReplicaLogStatus {
@@ -32,6 +36,25 @@ pub const ACCEPTED_STATUS: ReplicaLogStatus = ReplicaLogStatus {
     committed: 0,
     needs_diff: true,
 };
+
+impl ReplicaCore {
+    /// Whether a primary at `base` descends from an accepted loss, and so may lack records that
+    /// this replica has.
+    pub fn precedes_accepted_loss(&self, base: LogPoint) -> bool {
+        let last = self.log.last().seq;
+        last > 0 && base.seq.saturating_sub(last) > SEQUENCE_GAP / 2
+    }
+
+    /// A member that Raft has not promoted has had no chance to serve instead of an accepted
+    /// replica.
+    pub fn on_step_rejected(&mut self, step: &ShardStep) {
+        if let ShardStep::Promote { owner } = step
+            && self.is_accepted()
+        {
+            self.handovers.remove(owner);
+        }
+    }
+}
 
 impl ReplicaPrimary {
     /// Takes the next step of an incomplete primary.

@@ -39,7 +39,7 @@ impl ReplicaFollower {
             return;
         }
         core.blank = true;
-        core.has_diverged |= core.is_accepted();
+        core.has_diverged |= core.is_accepted() || core.precedes_accepted_loss(base);
         core.last_import_id += 1;
         let id = core.last_import_id;
         self.import = Some(ReplicaImport { origin, base, id, number: 0, pending_request: None });

@@ -80,6 +80,7 @@ use faasm_wire::replicas::{MAX_BODY, ReplicaEpoch};
 use faasm_wire::shards::{ShardEntry, ShardId};
 
 use common::ReplicaCore;
+pub use doubt::SEQUENCE_GAP;
 pub use event::{
     OpenedLog, PreviousPrimary, ProposalOutcome, ReplicaDoubt, ReplicaEffect, ReplicaEvent,
     ReplicaRecord, ReplicaTrust, WriteResult, WriteTicket,
@@ -226,6 +227,13 @@ impl ShardReplica {
         self.core.blank
     }
 
+    /// Whether the primary has used up its epochs, so that it serves only after a restart of the
+    /// node or a change of the primary.
+    pub fn has_exhausted_attempts(&self) -> bool {
+        let is_waiting = self.primary_epoch().is_some() && self.serving_epoch().is_none();
+        is_waiting && self.core.attempt == u8::MAX
+    }
+
     pub fn trust(&self) -> ReplicaTrust {
         self.core.doubt.trust
     }
@@ -300,6 +308,9 @@ impl ShardReplica {
                 }
             },
             ReplicaEvent::Proposed { change, outcome } => {
+                if outcome == ProposalOutcome::Rejected {
+                    self.core.on_step_rejected(&change.step);
+                }
                 if let ReplicaRoleState::Primary(primary) = &mut self.state {
                     primary.on_proposal_outcome(&self.core, now, &change, outcome);
                 }

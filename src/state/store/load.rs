@@ -9,8 +9,11 @@ use super::error::{ReplicaFault, ShardLoadError};
 use super::files::{ensure_dir, has_entries, list_files};
 use super::log::ShardLog;
 use super::shard::{OpenedShard, ShardLogState, StoredShard};
-use super::{ShardStore, StoreError, checkpoint_file};
+use super::{ShardStore, StoreError, checkpoint_file, failed_record};
 use crate::values::{FIRST_IMPORTED_FILE, FileId, ShardValues};
+
+/// The bytes of records that are verified at once.
+const VERIFIED_BYTES: usize = 1 << 20;
 
 impl ShardStore {
     /// The current state of a shard's log and values.
@@ -95,6 +98,12 @@ pub(super) fn load_replica(
         ensure_dir(&dir).map_err(|error| ShardLoadError::Access(dir.clone(), error))?;
         Ok(loaded)
     });
+    let loaded = loaded.map_err(ReplicaFault::from).and_then(|loaded| {
+        if !log_state.metadata.blank {
+            verify_records(log, shard, loaded.0.applied + 1, log_state.last)?;
+        }
+        Ok(loaded)
+    });
     match loaded {
         Ok((values, full_checkpoint)) => {
             replica.values = values;
@@ -104,9 +113,27 @@ pub(super) fn load_replica(
                 remove_unused_files(replica, number, false);
             }
         }
-        Err(error) => replica.fault = Some(error.into()),
+        Err(fault) => replica.fault = Some(fault),
     }
     log_state
+}
+
+/// Reads the records that await their replay. The log checks a payload only when it is read, and a
+/// replica must not count as complete until then.
+fn verify_records(
+    log: &ShardLog,
+    shard: ShardId,
+    mut next: u64,
+    last: u64,
+) -> Result<(), ReplicaFault> {
+    while next <= last {
+        match log.read(shard, next, last + 1, VERIFIED_BYTES) {
+            Ok(records) => next += records.len() as u64,
+            Err(StoreError::Replica { reason, .. }) => return Err(ReplicaFault::Damaged(reason)),
+            Err(error) => return Err(ReplicaFault::Inaccessible(error.to_string())),
+        }
+    }
+    Ok(())
 }
 
 /// Reads and checks the bounds of a shard's log.
@@ -165,6 +192,10 @@ pub(super) fn read_values(
         return Err(ShardLoadError::LogTruncated(log_state.last, newest));
     }
     values.replay_through = values.replay_through.max(log_state.last);
+    if has_files {
+        values.failed_record =
+            failed_record::read(dir).map_err(|error| ShardLoadError::reading(dir.into(), error))?;
+    }
     Ok(loaded)
 }
 

@@ -33,6 +33,7 @@ mod checkpoint_file;
 mod diff;
 mod doubts;
 mod error;
+mod failed_record;
 mod files;
 mod import;
 mod load;
@@ -89,6 +90,9 @@ pub struct StoreOptions {
     pub has_peers: bool,
     /// Whether the node has had a store before, so that an empty one means that it was lost.
     pub has_existed: bool,
+    /// Whether the node has run with another store since it last ran with this one, which may
+    /// therefore lack acknowledged writes.
+    pub is_outdated: bool,
     /// The most value files to keep open.
     pub open_files: usize,
     /// Whether the directory is deleted when the node stops.
@@ -103,6 +107,7 @@ impl StoreOptions {
             log_bytes: 128 << 20,
             has_peers: true,
             has_existed: false,
+            is_outdated: false,
             open_files: 128,
             is_temporary: false,
         }

@@ -20,10 +20,7 @@ use super::shard::StoredShard;
 use super::{
     ReplicaDoubt, ReplicaTrust, ShardStore, StoreError, StoreOptions, VALUES_DIR, checkpoint_file,
 };
-
-/// How many sequence numbers an accepted replica skips. Later writes then get versions that no lost
-/// write had, and no other replica's log can match, so all of them are rebuilt.
-const SEQUENCE_GAP: u64 = 1 << 28;
+use crate::replica::SEQUENCE_GAP;
 
 /// A replica as an inspection has found it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -36,6 +33,8 @@ pub struct InspectedReplica {
 pub struct OfflineStore {
     dir: PathBuf,
     log: LogCopy,
+    /// The log that a start has moved to the quarantine because it was damaged.
+    replaced_log: Option<LogCopy>,
     doubts: StoredDoubts,
     quarantine: Quarantine,
 }
@@ -49,11 +48,14 @@ struct QuarantinedSource {
 impl OfflineStore {
     /// The directory may be missing. Blocks on disk I/O, like all methods.
     pub fn open(dir: &Path) -> Result<Self, StoreError> {
+        let quarantine = Quarantine::open(dir)?;
+        let replaced_log = quarantine.newest_whole_log()?;
         Ok(Self {
             dir: dir.to_owned(),
             log: LogCopy::open(dir)?,
+            replaced_log: replaced_log.map(|entry| LogCopy::open(&entry.dir)).transpose()?,
             doubts: StoredDoubts::read(dir)?,
-            quarantine: Quarantine::open(dir)?,
+            quarantine,
         })
     }
 
@@ -61,8 +63,8 @@ impl OfflineStore {
     pub fn inspect(&self, shard: ShardId) -> Result<InspectedReplica, StoreError> {
         let current = self.replica_dir(shard);
         let quarantined = self.quarantined_source(shard)?;
-        let (log, dir) =
-            quarantined.as_ref().map_or((&self.log, &current), |it| (&it.log, &it.dir));
+        let dir = quarantined.as_ref().map_or(&current, |it| &it.dir);
+        let log = self.log_of(shard, quarantined.as_ref());
         let remains = ReplicaRemains { shard, log: log.log.as_ref(), dir };
         let mut files = ScratchFiles::new(dir, self.dir.parent().unwrap_or(&self.dir))
             .map_err(|fault| StoreError::from_fault(shard, &fault))?;
@@ -71,7 +73,7 @@ impl OfflineStore {
             self.log.damage.clone(),
             (self.doubts.get(shard).trust == ReplicaTrust::Suspect)
                 .then(|| "it may lack acknowledged writes".to_owned()),
-            quarantined.is_some().then(|| "it is in the quarantine".to_owned()),
+            (!std::ptr::eq(log, &self.log)).then(|| "it is in the quarantine".to_owned()),
         ];
         salvage.problems.splice(0..0, doubts.into_iter().flatten());
         Ok(InspectedReplica { is_absent: values.applied == 0 && values.keys.is_empty(), salvage })
@@ -103,14 +105,34 @@ impl OfflineStore {
                 None => ensure_dir(&dir),
             };
             restored.map_err(|error| store.quarantine.failed(&error))?;
-            let log = quarantined.as_ref().map_or(&self.log, |it| &it.log).log.as_ref();
+            let log = self.log_of(*shard, quarantined.as_ref()).log.as_ref();
             logs.push((*shard, Some(write_salvaged(*shard, &mut replica, log, &kept)?)));
             let accepted = ReplicaDoubt { trust: ReplicaTrust::Accepted, witnesses: Vec::new() };
             store.doubts.set(*shard, accepted);
         }
+        store.quarantine.keep_all().map_err(|error| store.quarantine.failed(&error))?;
         store.sync_values()?;
         store.doubts.save()?;
         store.reset_logs(&logs)
+    }
+
+    /// The log that has a replica's records.
+    fn log_of<'a>(
+        &'a self,
+        shard: ShardId,
+        quarantined: Option<&'a QuarantinedSource>,
+    ) -> &'a LogCopy {
+        let metadata = |copy: &LogCopy| copy.log.as_ref()?.metadata(shard).ok()?;
+        let own = quarantined.map_or(&self.log, |it| &it.log);
+        match &self.replaced_log {
+            Some(replaced)
+                if metadata(own).is_some_and(|it| it.blank)
+                    && metadata(replaced).is_some_and(|it| !it.blank) =>
+            {
+                replaced
+            }
+            _ => own,
+        }
     }
 
     fn replica_dir(&self, shard: ShardId) -> PathBuf {

@@ -42,6 +42,10 @@ impl ShardStore {
         let values_dir =
             File::open(&values).map_err(|error| failed("open the values directory", error))?;
         let doubts = Arc::new(StoredDoubts::read(dir)?);
+        if options.is_outdated {
+            doubts.suspect_all();
+            doubts.save()?;
+        }
         let quarantine = Arc::new(Quarantine::open(dir)?);
         let log = if options.has_peers {
             open_replicated_log(dir, has_existed, &doubts, &quarantine)?

@@ -14,7 +14,7 @@ use faasm_wire::shards::{SHARDS, ShardId};
 use parking_lot::Mutex;
 
 use super::files::{ensure_dir, is_not_found};
-use super::log::{LogOptions, LogStep, ShardLog};
+use super::log::{CONFIRMED_FILE, LogOptions, LogStep, ShardLog};
 use super::{LOG_DIR, ShardStore, StoreError, VALUES_DIR};
 
 const DIR: &str = "quarantine";
@@ -82,6 +82,28 @@ impl Quarantine {
             }
         }
         Ok(found)
+    }
+
+    /// The newest entry of [`Self::take_log`]. The logs of other entries were created in place, and
+    /// so have a durability marker.
+    pub fn newest_whole_log(&self) -> Result<Option<QuarantineEntry>, StoreError> {
+        for entry in self.entries.lock().iter().rev() {
+            let has = |name| entry.dir.join(name).try_exists().map_err(|error| self.failed(&error));
+            if has(LOG_DIR)? && !has(CONFIRMED_FILE)? {
+                return Ok(Some(entry.clone()));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Leaves the deletion of all current entries to the operator.
+    pub fn keep_all(&self) -> io::Result<()> {
+        for entry in self.entries.lock().iter_mut().filter(|entry| !entry.is_kept) {
+            let dir = self.dir.join(format!("{}{KEPT_SUFFIX}", entry.number));
+            move_durably(&entry.dir, &dir)?;
+            *entry = QuarantineEntry { number: entry.number, is_kept: true, dir };
+        }
+        Ok(())
     }
 
     /// Creates an empty entry, durably.

@@ -4,14 +4,13 @@
 use faasm_types::id::NodeId;
 use faasm_wire::shards::{ShardEntry, ShardId};
 
-use super::checkpoint_file;
 use super::error::ReplicaFault;
 use super::files::{ensure_dir, has_entries};
 use super::load::remove_checkpoints_except;
 use super::log::{LogStep, ShardLogMetadata};
 use super::quarantine::{move_durably, remove_tree};
 use super::shard::{ShardLogState, StoredShard};
-use super::{ReplicaDoubt, ShardStore, StoreError};
+use super::{ReplicaDoubt, ShardStore, StoreError, checkpoint_file, failed_record};
 use crate::replica::ShardReplica;
 
 /// A failing disk could otherwise fill the quarantine with one copy of a shard after another.
@@ -122,6 +121,8 @@ impl ShardStore {
             // They refer to records that are no longer in the log.
             remove_checkpoints_except(replica, None);
             replica.reset();
+            failed_record::remove(replica.files.dir())
+                .map_err(|error| StoreError::from_io("failed to prepare a rebuild", &error))?;
         }
         Ok(())
     }

@@ -14,7 +14,7 @@ use super::error::{ReplicaFault, ShardLoadError};
 use super::files::{has_entries, list_files};
 use super::load::{read_log_state, read_values};
 use super::log::{ShardLog, ShardRecord};
-use super::{StoreError, checkpoint_file};
+use super::{StoreError, checkpoint_file, failed_record};
 use crate::values::{
     ApplyFault, ApplyProgress, BOUND_BYTES, ElementBound, FileId, KeyEntry, ShardChangeRecord,
     ShardFileSystem, ShardValues, StoredValue, WriteEffect, clear_tail,
@@ -65,6 +65,8 @@ impl ReplicaRemains<'_> {
         let (mut values, last) = self.load(&mut report)?;
         // The files may reflect any number of later records.
         values.replay_through = u64::MAX;
+        values.failed_record =
+            failed_record::read(self.dir).map_err(|error| self.inaccessible(self.dir, &error))?;
         self.replay(&mut values, last, files, &mut report)?;
         values.replay_through = 0;
         // The sessions that staged data have ended.

@@ -5,7 +5,7 @@ use faasm_wire::shards::ShardId;
 use super::error::ReplicaFault;
 use super::log::{LogStep, ShardLogMetadata, ShardRecord};
 use super::shard::ShardLogState;
-use super::{ShardStore, StoreError};
+use super::{ShardStore, StoreError, failed_record};
 use crate::values::{AppliedRecord, ApplyFault, ApplyProgress};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -244,7 +244,14 @@ impl ShardStore {
             stored.values.apply(record.epoch, record.seq, &record.body, now, &mut stored.files);
         let progress = match applied {
             Ok(progress) => progress,
-            Err(fault @ ApplyFault::Damaged(_)) => return Err(stored.record_fault(shard, &fault)),
+            Err(fault @ ApplyFault::Damaged(_)) => {
+                if record.seq > stored.values.replay_through
+                    && let Err(error) = failed_record::write(stored.files.dir(), record.seq)
+                {
+                    tracing::error!(%shard, %error, "failed to record that a replica is damaged");
+                }
+                return Err(stored.record_fault(shard, &fault));
+            }
             Err(fault @ (ApplyFault::Full | ApplyFault::Io(_))) => {
                 return Err(match self.roll_back(shard, stored, now) {
                     Err(damage @ StoreError::Replica { .. }) => damage,
@@ -254,6 +261,11 @@ impl ShardStore {
         };
         Ok(match progress {
             ApplyProgress::Done(applied) => {
+                if stored.values.failed_record.take_if(|seq| *seq == record.seq).is_some()
+                    && let Err(error) = failed_record::remove(stored.files.dir())
+                {
+                    tracing::warn!(%shard, %error, "failed to record that a replica is repaired");
+                }
                 stored.partial_record.take_if(|partial| partial.seq == record.seq);
                 batch.applied.push((record.seq, applied));
                 RecordProgress::Done

@@ -202,7 +202,8 @@ impl ShardValues {
                     }
                     _ => None,
                 };
-                let (id, version, is_replay) = (*id, *version, seq <= self.replay_through);
+                let (id, version) = (*id, *version);
+                let is_replay = seq <= self.replay_through && self.failed_record != Some(seq);
                 let record =
                     ValueRecord { seq, id, is_replay, key, version, effect, bytes, staged, now };
                 let mut partial_chunks = Vec::new();

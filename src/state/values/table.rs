@@ -75,6 +75,8 @@ pub struct ShardValues {
     /// The files may already reflect records up to this one, fully or in part, after a crash or an
     /// import.
     pub replay_through: u64,
+    /// A record that has found damage instead of being applied, so the files are not ahead of it.
+    pub failed_record: Option<u64>,
     pub keys: BTreeMap<StateKey, KeyEntry>,
     pub staged: BTreeMap<StageId, StagedBytes>,
     pub sessions: WriterSessions,

@@ -54,6 +54,38 @@ fn two_damaged_logs_wait_for_the_intact_one() {
 }
 
 #[test]
+fn an_earlier_state_that_is_put_back_waits_for_the_current_one() {
+    let cluster = Processes::with_options(3, "[state]\npatience_ms = 1000\n");
+    let keys = &keys()[..24];
+    put(&cluster, 1, keys, 1);
+    kill_all(&cluster, 3);
+    let state = |node| cluster.dir().join(format!("n{node}/state"));
+    let earlier = |node| cluster.dir().join(format!("earlier-{node}"));
+    for node in [1, 2] {
+        std::fs::rename(state(node), earlier(node)).unwrap();
+    }
+    cluster.restart();
+    cluster.run_ok(&["upgrade", "wait"]);
+    wait_until_served(&cluster, 1, keys);
+    put(&cluster, 1, keys, 2);
+    wait_for("the replacements are labeled", WAIT_TIMEOUT, || {
+        [1, 2].iter().all(|node| state(*node).join("store.json").exists()).then_some(())
+    });
+    cluster.run_ok(&["upgrade", "wait"]);
+    kill_all(&cluster, 3);
+    for node in [1, 2] {
+        std::fs::remove_dir_all(state(node)).unwrap();
+        std::fs::rename(earlier(node), state(node)).unwrap();
+    }
+
+    start_without(&cluster, 3);
+    wait_until_unavailable(&cluster, &[1, 2]);
+    cluster.restart();
+    wait_until_served(&cluster, 1, keys);
+    (1..=3).for_each(|node| check(&cluster, node, keys, 2));
+}
+
+#[test]
 fn a_loss_on_all_nodes_is_reported_until_the_operator_accepts_it() {
     let cluster = Processes::with_options(3, "[state]\npatience_ms = 1000\n");
     let keys = &keys()[..24];

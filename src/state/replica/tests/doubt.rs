@@ -3,7 +3,7 @@
 use super::membership::proposals;
 use super::*;
 use crate::replica::doubt::ACCEPTED_STATUS;
-use crate::replica::{ReplicaDoubt, ReplicaTrust};
+use crate::replica::{ReplicaDoubt, ReplicaTrust, SEQUENCE_GAP};
 
 const ALL: [u64; 3] = [1, 2, 3];
 
@@ -103,5 +103,18 @@ fn a_replica_is_superseded_only_by_a_commit_in_the_primarys_own_epoch() {
         let heartbeat = message_from(1, 2, 1, append(prev, &[], 5), b"");
         deliver(&mut replica, Instant::now(), [table(1, 2, 1, &[1, 2], &ALL), heartbeat]);
         assert_eq!(replica.is_superseded(), expected);
+    }
+}
+
+#[test]
+fn a_replica_that_an_accepted_one_replaces_is_kept() {
+    for (base, expected) in [(9, false), (SEQUENCE_GAP + 2, true)] {
+        let mut replica = new_replica(2);
+        let records = message_from(1, 1, 1, append(point(0, 0), &[(1, 0)], 1), b"");
+        let begin = ReplicaMessageKind::BeginDiff { base: point(2, base) };
+        let events = [table(1, 1, 1, &ALL, &ALL), records, message_from(3, 2, 1, begin, b"")];
+        deliver(&mut replica, Instant::now(), events);
+        assert!(replica.is_blank());
+        assert_eq!(replica.has_diverged(), expected);
     }
 }

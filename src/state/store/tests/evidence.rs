@@ -111,6 +111,7 @@ fn a_replica_that_has_diverged_is_never_released() {
 fn a_truncated_log_makes_all_replicas_suspect_and_its_tail_is_saved() {
     let dir = temp_dir();
     let mut node = StoreFixture::open(dir.path());
+    node.append("a", b"an intact write").unwrap();
     node.append("a", b"the first write").unwrap();
     node.append("a", b"the second write").unwrap();
     drop(node);

@@ -243,6 +243,7 @@ fn a_reset_invalidates_earlier_imports_and_checkpoints() {
     to.wipe(SHARD, false).unwrap();
     to.commit_checkpoints(std::slice::from_ref(&written)).unwrap();
     to.remove_obsolete_files(&written).unwrap();
+    to.save_doubts().unwrap();
     drop(to);
     let opened = ShardStore::open(StoreFixture::options(other.path()), 0)
         .unwrap()

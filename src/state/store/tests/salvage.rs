@@ -1,12 +1,14 @@
 //! A salvage keeps what is intact and names what is not, and its dry run changes nothing.
 
 use std::fs;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 
 use super::faults::{find, flip, try_read};
 use super::support::*;
 use super::*;
 use crate::store::offline::{OfflineStore, SalvageReport};
+use crate::store::quarantine::Quarantine;
 
 /// Inspects the store, accepts the loss, and opens the store as an only member.
 fn salvage(dir: &Path) -> (SalvageReport, StoreFixture) {
@@ -116,4 +118,56 @@ fn a_quarantined_replica_is_used_if_its_rebuild_never_finished() {
     let (report, mut node) = salvage(dir.path());
     assert_eq!(report.lost_values, [key("first")].into());
     assert_eq!(node.bytes("list"), b"onetwo");
+}
+
+#[test]
+fn damage_that_an_overwrite_has_found_is_still_known_after_a_restart() {
+    let dir = temp_dir();
+    let mut node = checkpointed(dir.path());
+    flip(&find(&node, 'v'), 100);
+    let overwrite = with(PushOp { create: false, ..plain() }, &[(0, b"x")]);
+    let failed = catch_unwind(AssertUnwindSafe(|| node.write("first", overwrite)));
+    assert!(!matches!(failed, Ok(Ok(_))), "the damaged chunk was overwritten");
+    let last = node.last();
+    drop(node);
+
+    let store = ShardStore::open(StoreFixture::options(dir.path()), 0).unwrap();
+    assert!(matches!(store.apply(SHARD, last, 0), Err(StoreError::Replica { .. })));
+    drop(store);
+    let (report, mut node) = salvage(dir.path());
+    assert_eq!(report.lost_values, [key("first")].into());
+    assert_eq!(node.bytes("second"), [2; 5_000]);
+}
+
+/// Flips a bit in a payload of the log, which the log's own recovery does not read.
+fn damage_payload(dir: &Path, payload: &[u8]) {
+    let path = dir.join("log/0000000000000001.raftlog");
+    let log = fs::read(&path).unwrap();
+    flip(&path, log.windows(payload.len()).position(|bytes| bytes == payload).unwrap() as _);
+}
+
+#[test]
+fn a_damaged_payload_is_found_before_its_replay() {
+    let dir = temp_dir();
+    let mut node = checkpointed(dir.path());
+    node.append("list", b" damaged").unwrap();
+    node.append("list", b" last").unwrap();
+    drop(node);
+    damage_payload(dir.path(), b" damaged");
+    let store = ShardStore::open(StoreFixture::options(dir.path()), 0).unwrap();
+    assert!(store.shard_status(SHARD).unwrap().damage.is_some());
+}
+
+#[test]
+fn a_log_that_a_start_has_quarantined_is_used_and_then_kept() {
+    let dir = temp_dir();
+    let mut node = checkpointed(dir.path());
+    node.append("list", b"two").unwrap();
+    drop(node);
+    let log = Quarantine::open(dir.path()).unwrap().take_log(&dir.path().join("log")).unwrap();
+    drop(ShardStore::open(StoreFixture::options(dir.path()), 0).unwrap());
+
+    let (_, mut node) = salvage(dir.path());
+    assert_eq!(node.bytes("list"), b"onetwo");
+    assert!(!log.exists() && dir.path().join("quarantine/1-kept/log").exists());
 }
