@@ -21,8 +21,12 @@ fn low_hard_limit(count: usize) {
     let mut scenario = Scenario::new(count);
     scenario.kill();
     scenario.nodes.launch.prelude = "ulimit -n 1024";
+    // Small values get their files at a checkpoint, so one checkpoint must cover them all. The
+    // large values then provoke it.
+    scenario.set_log_size("16MiB");
     scenario.try_start();
     scenario.try_add_values(2_500, SMALL);
+    scenario.try_add_values(16, 1 << 20);
     scenario.run_workload();
     scenario.shut_down();
     scenario.nodes.launch = Launch::default();

@@ -190,6 +190,12 @@ impl Scenario {
         }
     }
 
+    /// Changes the size of the log that provokes a checkpoint, from the next start on.
+    pub fn set_log_size(&self, size: &str) {
+        let path = self.nodes.root().join("options.toml");
+        std::fs::write(path, OPTIONS.replace("16KiB", size)).expect("the options should be saved");
+    }
+
     /// Kills the nodes, so that their next start has a log to replay.
     pub fn kill(&mut self) {
         self.nodes.stop(Signal::KILL);
