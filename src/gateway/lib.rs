@@ -134,12 +134,24 @@ impl GatewayServer {
     }
 }
 
+/// Lowers the limit on connections to `budget`. The default limits of each user and address follow
+/// it, but a user may take two thirds of it if half would not carry all that user's requests.
+fn lower_connection_limits(options: &mut GatewayOptions, budget: usize) {
+    if budget >= options.connections {
+        return;
+    }
+    options.connections = budget;
+    if options.connections_per_user == 0 {
+        let for_requests = options.max_requests_per_user().min(budget * 2 / 3);
+        options.connections_per_user = options.max_connections_per_user().max(for_requests);
+    }
+}
+
 /// Binds the addresses and starts the gateway.
 pub async fn serve(setup: GatewaySetup) -> Result<GatewayServer, ServeError> {
     let GatewaySetup { address, handles, mut options, web, identity } = setup;
     let descriptors = handles.memory.descriptors;
-    // The default limits of each user and address follow this one.
-    options.connections = options.connections.min(descriptors.connections);
+    lower_connection_limits(&mut options, descriptors.connections);
     let load = |files: Option<_>, listener| {
         files.map(|files| OperatorCertificate::load(files, listener)).transpose()
     };
