@@ -110,7 +110,7 @@ fn a_replica_is_superseded_only_by_a_commit_in_the_primarys_own_epoch() {
 fn a_replica_that_an_accepted_one_replaces_is_kept() {
     for (base, expected) in [(9, false), (SEQUENCE_GAP + 2, true)] {
         let mut replica = new_replica(2);
-        let records = message_from(1, 1, 1, append(point(0, 0), &[(1, 0)], 1), b"");
+        let records = message_from(1, 1, 1, append(LogPoint::default(), &[(1, 0)], 1), b"");
         let begin = ReplicaMessageKind::BeginDiff { base: point(2, base) };
         let events = [table(1, 1, 1, &ALL, &ALL), records, message_from(3, 2, 1, begin, b"")];
         deliver(&mut replica, Instant::now(), events);
