@@ -105,6 +105,44 @@ fn an_open_output_file_survives_accidents_of_its_directories() {
     });
 }
 
+/// Starts a job that writes `xxx` to `file`, and waits until that has proved to be a conflict.
+/// The local file is too large to be sent, so the job cannot have had it.
+fn start_conflict(cluster: &Processes) -> (TempDir, Child) {
+    let dir = tempfile::tempdir().unwrap();
+    let mut command = faasm(cluster, dir.path(), "");
+    command.args(["mpirun", "-n", "1", "--folder", "--in-place", "alice/does", "--"]);
+    command.args([
+        "0:write:started:1",
+        "0:await:go",
+        "0:write:file:3",
+        "0:write:later:1",
+        "0:read",
+    ]);
+    let child = command.spawn().unwrap();
+    let wait_for_download = |name: &str| {
+        wait_for(name, LOCAL_TIMEOUT, || dir.path().join(name).exists().then_some(()));
+    };
+    wait_for_download("started");
+    fs::write(dir.path().join(".large"), vec![b'y'; 5 << 20]).unwrap();
+    fs::rename(dir.path().join(".large"), dir.path().join("file")).unwrap();
+    fs::write(dir.path().join("go"), "").unwrap();
+    wait_for_download("later");
+    std::thread::sleep(ACCIDENT_DURATION);
+    (dir, child)
+}
+
+#[test]
+fn a_change_after_a_conflict_keeps_the_version_of_the_ranks() {
+    let cluster = cluster();
+    let (dir, child) = start_conflict(&cluster);
+    fs::write(dir.path().join("file"), "mine").unwrap();
+    wait_for("the ranks' version is saved", LOCAL_TIMEOUT, || {
+        (text(dir.path().join("file.new")) == "xxx").then_some(())
+    });
+    let (code, messages) = finish(child);
+    assert_eq!((code, &*text(dir.path().join("file"))), (Some(0), "mine"), "{messages}");
+}
+
 #[test]
 fn the_files_are_saved_elsewhere_if_the_working_directory_does_not_return() {
     let cluster = cluster();

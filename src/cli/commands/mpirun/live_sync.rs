@@ -54,6 +54,7 @@ impl WorkdirSync {
             since: 0,
             local,
             pending: BTreeMap::new(),
+            unsaved: HashSet::new(),
             is_paused: false,
             has_checkpoints,
             journal: SyncJournal::default(),
@@ -109,6 +110,8 @@ struct WorkdirSyncState {
     since: u64,
     local: LocalFiles,
     pending: BTreeMap<PathBuf, PendingDownload>,
+    /// The files whose version in the job is not on this machine, because of a conflict.
+    unsaved: HashSet<PathBuf>,
     /// Whether the working directory was not in place in the last round.
     is_paused: bool,
     has_checkpoints: bool,
@@ -194,8 +197,11 @@ impl WorkdirSyncState {
             }
             match self.download(&path, mode)? {
                 ReceiveOutcome::Failed => continue,
-                ReceiveOutcome::Conflict => _ = conflicts.insert(path.clone()),
-                ReceiveOutcome::Current => {}
+                ReceiveOutcome::Conflict => {
+                    conflicts.insert(path.clone());
+                    self.unsaved.insert(path.clone());
+                }
+                ReceiveOutcome::Current => _ = self.unsaved.remove(&path),
             }
             self.pending.remove(&path);
         }
@@ -268,8 +274,26 @@ impl WorkdirSyncState {
         Ok(true)
     }
 
+    /// Saves the job's version of a file under another name, if only the job has it. Returns `false`
+    /// if that fails, in which case the local change must not be sent.
+    fn save_job_version(&mut self, path: &Path) -> CliResult<bool> {
+        if !self.unsaved.contains(path) {
+            return Ok(true);
+        }
+        if let Some(content) = unless_missing(self.client.read_job_file(&self.call, path))?
+            && let Err(error) = self.workdir.lock().save_conflicting(path, &content)
+        {
+            // The job keeps its version, and the final download tries again.
+            out::note(format_args!("faasm: warning: {error}; the local change was not sent"));
+            return Ok(false);
+        }
+        self.unsaved.remove(path);
+        Ok(true)
+    }
+
     /// Sends the local changes, except for `conflicts`, which the ranks changed too. The ranks'
-    /// version of those is saved under another name when the job completes.
+    /// version of those is saved under another name before a later change is sent, or when the job
+    /// completes.
     fn upload_changes(&mut self, conflicts: &HashSet<PathBuf>) -> CliResult<()> {
         for change in self.local.changes(Instant::now()) {
             let (LocalChange::Written(path, _) | LocalChange::Removed(path)) = &change;
@@ -277,8 +301,15 @@ impl WorkdirSyncState {
                 continue;
             }
             let is_done = match &change {
+                // The user has removed their own version, which leaves the name to the ranks'.
+                LocalChange::Removed(_) if self.unsaved.contains(path) => {
+                    self.pending.insert(path.clone(), PendingDownload::Due { mode: None });
+                    true
+                }
                 _ if conflicts.contains(path) => true,
-                LocalChange::Written(..) => self.upload_if_changed(path)?,
+                LocalChange::Written(..) => {
+                    !self.save_job_version(path)? || self.upload_if_changed(path)?
+                }
                 LocalChange::Removed(_) => self.remove(path).map(|()| true)?,
             };
             if is_done {

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fs::{self, File};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -19,6 +20,8 @@ pub const MAX_SYNCED_FILE_BYTES: u64 = 4 << 20;
 /// Limits on the number and the depth of local files, which keep a scan fast.
 const MAX_SCANNED_FILES: usize = 200_000;
 const MAX_DEPTH: usize = 16;
+/// Leaves most of the usual 1,024 descriptors. In further directories, no output is ever removed.
+const MAX_OPEN_DIRECTORIES: usize = 256;
 /// How long a file or a directory that is missing may only have been moved aside.
 pub const MOVE_GRACE: Duration = Duration::from_secs(5);
 
@@ -61,6 +64,9 @@ pub struct LocalFiles {
     directories: HashMap<PathBuf, FileStamp>,
     /// The files that the ranks have written, and may still have open.
     outputs: HashSet<PathBuf>,
+    /// The directories into which files were downloaded. A file system gives the inode number of a
+    /// deleted directory to the next new one, unless the deleted one is still open.
+    open_directories: HashMap<PathBuf, File>,
 }
 
 impl LocalFiles {
@@ -69,7 +75,13 @@ impl LocalFiles {
         let DirectoryScan { files, mut directories } = scan(root);
         directories.extend(identity.map(|identity| (root.to_owned(), identity)));
         let files = files.into_iter().map(|(path, seen)| (path, TrackedFile::new(seen))).collect();
-        Self { root: root.to_owned(), files, directories, outputs: HashSet::new() }
+        Self {
+            root: root.to_owned(),
+            files,
+            directories,
+            outputs: HashSet::new(),
+            open_directories: HashMap::new(),
+        }
     }
 
     pub fn is_tracked(&self, path: &Path) -> bool {
@@ -118,6 +130,13 @@ impl LocalFiles {
             self.directories.extend(identity.map(|identity| (directory.to_owned(), identity)));
         }
         let Ok(relative) = path.strip_prefix(&self.root) else { return };
+        if let Some(parent) = path.parent()
+            && self.open_directories.len() < MAX_OPEN_DIRECTORIES
+            && !self.open_directories.contains_key(parent)
+            && let Ok(directory) = File::open(parent.join("."))
+        {
+            self.open_directories.insert(parent.to_owned(), directory);
+        }
         let is_scanned = relative.iter().count() <= MAX_DEPTH + 1
             && !relative.iter().any(|name| name.as_encoded_bytes().starts_with(b"."));
         if is_scanned
@@ -154,8 +173,10 @@ impl LocalFiles {
                 continue;
             }
             let may_return = file.record_missing(now);
-            let has_evidence = is_absent_from(path, file.last.directory);
             let is_output = self.outputs.contains(path);
+            let open_directory = path.parent().and_then(|it| self.open_directories.get(it));
+            let has_evidence = is_absent_from(path, file.last.directory)
+                && (!is_output || open_directory.is_some_and(is_linked));
             let is_renamed = || found.values().any(|seen| seen.file == file.last.file);
             if has_evidence && !(is_output && (may_return || is_renamed())) {
                 removed.push(LocalChange::Removed(path.clone()));
@@ -197,6 +218,11 @@ fn is_absent_from(path: &Path, directory: FileStamp) -> bool {
     let Ok(parent) = File::open(parent.join(".")) else { return false };
     parent.metadata().is_ok_and(|metadata| stamp(&metadata) == directory)
         && rustix::fs::statat(&parent, name, AtFlags::SYMLINK_NOFOLLOW).err() == Some(Errno::NOENT)
+}
+
+/// Whether an open directory has not been deleted.
+fn is_linked(directory: &File) -> bool {
+    directory.metadata().is_ok_and(|metadata| metadata.nlink() > 0)
 }
 
 struct DirectoryScan {
@@ -270,6 +296,16 @@ mod tests {
             assert_eq!(files.changes(start + 2 * MOVE_GRACE), []);
             assert!(files.are_outputs_in_place());
         }
+    }
+
+    #[test]
+    fn a_directory_that_is_deleted_and_created_again_changes_nothing() {
+        let (_dir, root, mut files) = tracked();
+        let start = Instant::now();
+        fs::remove_dir_all(root.join("sub")).unwrap();
+        fs::create_dir(root.join("sub")).unwrap();
+        assert_eq!(files.changes(start), []);
+        assert_eq!(files.changes(start + 2 * MOVE_GRACE), []);
     }
 
     #[test]

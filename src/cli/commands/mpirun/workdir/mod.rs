@@ -5,24 +5,20 @@
 //! a conflict, the ranks' version is saved as `NAME.new`. Outside the working directory, only paths
 //! that the command line mentions are written.
 
+mod output;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs::{self, Metadata};
 use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Component, Path, PathBuf};
 
-use bytes::Bytes;
-use faasm_wire::bundle::{self, BundleMember};
+use faasm_wire::bundle;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::output_bundle::{
-    create_parents, describe_omitted, missing_files_message, parse_output, write_output_file,
-};
-use crate::exit::{CliError, CliResult, file_error};
-use crate::local::replace::{
-    MAX_LINKS, TempSiblingFile, entry_exists, make_durable, replace_entry, replace_with_link,
-};
-use crate::out;
+use super::output_bundle::{create_parents, write_output_file};
+use crate::exit::{CliError, CliResult};
+use crate::local::replace::{MAX_LINKS, entry_exists, replace_entry};
 
 /// The directory in which `faasm mpirun` was started, and the files exchanged with its job.
 #[derive(Debug)]
@@ -79,10 +75,6 @@ pub enum ReceiveOutcome {
     /// It cannot be written now.
     Failed,
 }
-
-/// Downloads a job file that did not fit in the bundle. Takes its absolute path in the job and the
-/// local destination.
-pub type FetchFile<'a> = &'a dyn Fn(&Path, &Path) -> CliResult<()>;
 
 /// Resolves `path` against `root` lexically, as ranks do: removes `.` and `..` and ignores links.
 fn absolute_path(root: &Path, path: &Path) -> PathBuf {
@@ -242,103 +234,9 @@ impl JobWorkdir {
         }
     }
 
-    /// Applies the ranks' changes: writes the files that they wrote and removes those that they
-    /// removed, but preserves concurrent local changes. An error lists the missing files.
-    ///
-    /// `output` must describe all of the ranks' changes; if it is empty, they changed nothing.
-    pub fn apply_output(&self, output: Vec<u8>, fetch: FetchFile<'_>) -> CliResult<()> {
-        self.check_root()?;
-        // Other output is the program's own, and says nothing about files.
-        let describes_files = output.is_empty() || output.starts_with(bundle::MAGIC);
-        let mut removed = Bytes::new();
-        let mut missing = Vec::new();
-        let files = parse_output(output)?;
-        let is_replaced = |path: &str| files.iter().any(|file| file.path.starts_with(path));
-        for file in &files {
-            match file.path.as_str() {
-                bundle::OMITTED => missing.extend(self.fetch_omitted(&file.content, fetch)),
-                bundle::REMOVED => {
-                    removed = file.content.clone();
-                    let files = bundle::decode_strings(&removed)
-                        .filter(|name| is_replaced(&format!("{name}/")));
-                    files.for_each(|name| drop(self.remove(name)));
-                }
-                bundle::OUTPUT => {}
-                _ => missing.extend(self.apply_member(file).err()),
-            }
-        }
-        self.check_root()?;
-        if missing.is_empty() && describes_files {
-            missing = self.apply_removals(&removed, &files);
-        }
-        if missing.is_empty() {
-            return Ok(());
-        }
-        Err(CliError::local(missing_files_message(&missing)))
-    }
-
-    /// Removes the files that the ranks removed, and those that were downloaded while the job ran
-    /// but are not in its output. Returns a message for each failure.
-    fn apply_removals(&self, removed: &[u8], members: &[BundleMember]) -> Vec<String> {
-        let written = self.written_paths(members);
-        let mut transient = self.downloaded.clone();
-        for path in written.iter().flat_map(|path| path.ancestors()) {
-            transient.remove(path);
-        }
-        let mut removed: Vec<_> = bundle::decode_strings(removed).collect();
-        if removed.is_empty() && transient.is_empty() {
-            return Vec::new();
-        }
-        // What the ranks have renamed is about to exist only under its new name.
-        if let Err(error) = make_durable(written) {
-            return vec![format!("failed to write them to disk: {error}")];
-        }
-        // Remove the contents of a directory before the directory.
-        removed.sort_unstable_by(|a, b| b.cmp(a));
-        let failures = removed.into_iter().filter_map(|name| self.remove(name).err()).collect();
-        for path in transient.iter().rev().filter(|path| !self.is_behind_link(path)) {
-            let is_download = self.is_unchanged_since_sync(path) && !path.is_symlink();
-            // A failure loses no data.
-            let _left = if is_download { fs::remove_file(path) } else { fs::remove_dir(path) };
-        }
-        failures
-    }
-
     /// Keeps the files that were downloaded while the job ran, even if its output lacks them.
     pub fn keep_downloaded(&mut self) {
         self.downloaded.clear();
-    }
-
-    /// Returns the local paths of a job's output, including the files that its bundle omits.
-    fn written_paths(&self, members: &[BundleMember]) -> Vec<PathBuf> {
-        let mut paths = Vec::new();
-        for file in members {
-            if file.path == bundle::OMITTED {
-                let names = String::from_utf8_lossy(&file.content);
-                paths.extend(names.lines().filter_map(|name| self.local_path(name)));
-            } else {
-                paths.extend(self.local_path(&file.path));
-            }
-        }
-        paths
-    }
-
-    /// Downloads the files that the bundle omitted. Returns a message for each one that failed.
-    fn fetch_omitted(&self, names: &[u8], fetch: FetchFile<'_>) -> Vec<String> {
-        let download = |name: &str| {
-            let path = self.local_path(name).filter(|_| !name.starts_with("all of rank "));
-            let path = path.ok_or_else(|| CliError::local("it cannot be written here"))?;
-            let to = self.prepare_destination(path.clone()).map_err(CliError::local)?;
-            if !self.is_replaced_link(&to) {
-                return fetch(&path, &to);
-            }
-            let temporary = TempSiblingFile::next_to(&to);
-            fetch(&path, &temporary.0)?;
-            fs::rename(&temporary.0, &to).map_err(file_error(&to))
-        };
-        let names = String::from_utf8_lossy(names);
-        let failure = |name: &str| Some(describe_omitted(name, &download(name).err()?));
-        names.lines().filter_map(failure).collect()
     }
 
     pub fn root(&self) -> &Path {
@@ -475,55 +373,6 @@ impl JobWorkdir {
         own.any(|parent| parent.is_symlink() && !self.resolves_to_sent(parent))
     }
 
-    fn apply_member(&self, file: &BundleMember) -> Result<(), String> {
-        let Some(mut path) = self.local_path(&file.path) else { return Ok(()) };
-        let failed = |error: io::Error, path: &Path| format!("{}: {error}", path.display());
-        if file.path.ends_with('/') && !self.is_behind_link(&path) {
-            return fs::create_dir_all(&path).map_err(|error| failed(error, &path));
-        }
-        if let Some(target) = file.target.as_ref().filter(|_| !self.is_behind_link(&path)) {
-            return self.link(&path, target).map_err(|error| failed(error, &path));
-        }
-        let is_same = self.was_synced(&path, &file.content);
-        if is_same && path.is_file() && !self.is_behind_link(&path) {
-            return set_executable(&path, file.mode).map_err(|error| failed(error, &path));
-        }
-        path = self.prepare_destination(path)?;
-        self.write(&path, &file.content)
-            .and_then(|()| set_executable(&path, file.mode))
-            .map_err(|error| failed(error, &path))
-    }
-
-    /// Returns the destination for an output file and creates its parent directories. It is `path`,
-    /// or a sibling with the suffix `.new` if there is a conflicting local file.
-    fn prepare_destination(&self, mut path: PathBuf) -> Result<PathBuf, String> {
-        if self.is_behind_link(&path) {
-            return Err(format!("{}: a parent directory is a symbolic link", path.display()));
-        }
-        let exists = |path: &Path| {
-            entry_exists(path).map_err(|error| format!("{}: {error}", path.display()))
-        };
-        if exists(&path)?
-            && !self.is_unchanged_since_sent(&path)
-            && !self.is_unchanged_since_sync(&path)
-        {
-            let mut other = PathBuf::from(format!("{}.new", path.display()));
-            let mut count = 0;
-            while exists(&other)? {
-                count += 1;
-                other = PathBuf::from(format!("{}.new{count}", path.display()));
-            }
-            out::note(format_args!(
-                "mpirun: the job did not have the local version of {}; saved its version as {}",
-                path.display(),
-                other.display()
-            ));
-            path = other;
-        }
-        create_parents(&path).map_err(|error| format!("{}: {error}", path.display()))?;
-        Ok(path)
-    }
-
     /// Whether the ranks replaced this link with a file. One that the command line named is followed.
     fn is_replaced_link(&self, path: &Path) -> bool {
         path.is_symlink() && !self.resolves_to_sent(path)
@@ -535,33 +384,6 @@ impl JobWorkdir {
         } else {
             write_output_file(path, content)
         }
-    }
-
-    /// Creates a symbolic link, replacing another link or an unchanged input file.
-    fn link(&self, path: &Path, target: &str) -> io::Result<()> {
-        if path.is_symlink() || self.is_unchanged_since_sent(path) {
-            return replace_with_link(path, target);
-        }
-        create_parents(path)?;
-        std::os::unix::fs::symlink(target, path)
-    }
-
-    fn remove(&self, name: &str) -> Result<(), String> {
-        let Some(path) = self.local_path(name) else { return Ok(()) };
-        if self.is_behind_link(&path) {
-            return Ok(());
-        }
-        let is_directory = path.is_dir() && !path.is_symlink();
-        if is_directory && self.sent.keys().any(|sent| sent.starts_with(&path)) {
-            // This fails if someone has added a file to the directory, which then stays.
-            let _left = fs::remove_dir(&path);
-        } else if !is_directory && self.is_unchanged_since_sent(&path) {
-            let failed = |error| {
-                format!("failed to remove {}, which the job deleted: {error}", path.display())
-            };
-            fs::remove_file(&path).map_err(failed)?;
-        }
-        Ok(())
     }
 }
 

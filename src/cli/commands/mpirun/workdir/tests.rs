@@ -172,3 +172,28 @@ fn a_file_that_was_removed_locally_stays_if_it_returns() {
     assert_eq!(workdir.apply_output(output, &failing_fetch), Ok(()));
     assert_eq!(text(&path), "gone");
 }
+
+#[test]
+fn an_input_that_the_ranks_moved_is_kept_until_their_files_are_written() {
+    let contents = |home: &Path| -> Vec<String> {
+        let entries = fs::read_dir(home).unwrap().map(|entry| entry.unwrap().path());
+        let mut texts: Vec<_> = entries.filter(|it| it.is_file()).map(|it| text(&it)).collect();
+        texts.sort();
+        texts
+    };
+    for (last_member, expected) in
+        [((bundle::OMITTED, "in/old\n"), &["gone", "in"][..]), (("in/old", "in"), &[])]
+    {
+        let dir = tempfile::tempdir().unwrap();
+        let workdir = sent(dir.path());
+        let mut output = bundle::MAGIC.to_vec();
+        bundle::append(&mut output, bundle::REMOVED, b"in\0");
+        bundle::append(&mut output, "in/", b"");
+        bundle::append_link(&mut output, "gone", "sub");
+        bundle::append(&mut output, last_member.0, last_member.1.as_bytes());
+        bundle::finish(&mut output);
+        let result = workdir.apply_output(output, &failing_fetch);
+        assert_eq!(result.is_ok(), expected.is_empty(), "{result:?}");
+        assert_eq!(contents(&dir.path().join("home")), expected);
+    }
+}
