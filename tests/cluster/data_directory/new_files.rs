@@ -99,4 +99,7 @@ fn certificate_commands_replace_only_unused_certificates_of_their_own() {
     succeeds(&mut cert(&issue, &certs));
     fs::write(node.path().join("identity.json"), "{}").unwrap();
     assert_fails(cert(&issue, &certs), node.path(), &["--keep-key"]);
+    let mut from_within = cert(&issue, Path::new("."));
+    from_within.current_dir(&certs);
+    assert_fails(from_within, node.path(), &["--keep-key"]);
 }

@@ -40,7 +40,7 @@ pub fn check_issue(out: &Path, cluster: ClusterId) -> CliResult<()> {
     if !is_issued {
         return in_the_way(if has_key { "node-key.pem" } else { "node.pem" });
     }
-    if has_key && out.ends_with(faasm_node::TLS_DIR) && faasm_node::has_started(&out.join("..")) {
+    if has_key && belongs_to_started_node(out)? {
         return Err(CliError::local(format!(
             "{} has the key of a node that has been started, and its cluster accepts no other; \
              pass --keep-key, or choose another directory",
@@ -48,6 +48,15 @@ pub fn check_issue(out: &Path, cluster: ClusterId) -> CliResult<()> {
         )));
     }
     Ok(())
+}
+
+/// A node may reach its certificates through a link, and the user through another one.
+fn belongs_to_started_node(certs: &Path) -> CliResult<bool> {
+    let named = std::path::absolute(certs).map_err(file_error(certs))?;
+    let resolved = certs.canonicalize().map_err(file_error(certs))?;
+    Ok([named, resolved].iter().any(|path| {
+        path.ends_with(faasm_node::TLS_DIR) && path.parent().is_some_and(faasm_node::has_started)
+    }))
 }
 
 fn read(path: &Path) -> CliResult<Option<String>> {
