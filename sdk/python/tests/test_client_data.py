@@ -235,6 +235,16 @@ class Accidents(unittest.TestCase):
                 Session(backend).collect()
             self.assertIn(key, state.keys(key))
 
+    def test_a_lease_is_renewed_after_the_clock_has_stepped_back(self) -> None:
+        key = Session(connect()).store.prefix + "lease"
+        lease, clock = state.get(key), time.time
+        time.sleep(1)
+        deadline = time.monotonic() + 30
+        with mock.patch("time.time", lambda: clock() - 86400):
+            while state.get(key) == lease:
+                self.assertLess(time.monotonic(), deadline, "the lease was not renewed")
+                time.sleep(0.1)
+
 
 if __name__ == "__main__":
     unittest.main()

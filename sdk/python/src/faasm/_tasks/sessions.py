@@ -126,7 +126,7 @@ class Session:
         renewed, objects_renewed, interval = time.time(), 0.0, 0.0
         while not self._closed.is_set():
             now = time.time()
-            if now - renewed > _RENEWAL_SECONDS:
+            if abs(now - renewed) > _RENEWAL_SECONDS:
                 renewed = now
                 self._backend.defer(self._tidy)
             # A failure is repaired by the next round.
