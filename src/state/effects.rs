@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use faasm_net::ServiceId;
+use faasm_util::backoff::Backoff;
 use faasm_wire::consensus::CommandResponse;
 use faasm_wire::protocol::PROTOCOL_0_4;
 use faasm_wire::replicas::ReplicaEpoch;
@@ -10,6 +11,7 @@ use faasm_wire::shards::{ShardChange, ShardCommand, ShardId};
 use faasm_wire::state::{OpRejection, OwnerResponse, ValueOp};
 
 use super::driver::{ShardDriver, ShardInput};
+use super::peer_query::{has_shard, served_shards};
 use super::pending_ops::{AfterCommit, PendingOp};
 use super::replica::{ProposalOutcome, ReplicaEffect, ReplicaEvent, ReplicaRecord, WriteResult};
 use super::store::{self, LogWrite, StoreError, UnreplayedData};
@@ -19,6 +21,10 @@ use super::watchers::READ_BARRIER_TIMEOUT;
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay before a failed read barrier is repeated.
 const BARRIER_RETRY_DELAY: Duration = Duration::from_millis(500);
+/// The shortest and the longest delay before a primary is asked again whether it serves its shard.
+const SERVING_POLL_DELAY: (Duration, Duration) =
+    (Duration::from_millis(100), Duration::from_secs(5));
+const SERVING_QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 /// A round with fewer records does not delay the next batch.
 const MIN_RECORDS_TO_DELAY: u32 = 4;
 /// Each record of a round delays the next batch by this much, up to [`MAX_BATCHING_DELAY`].
@@ -304,11 +310,26 @@ impl ShardDriver {
         });
     }
 
-    /// Retries a read barrier until it succeeds. A node without a majority receives no further
-    /// revisions, so these tasks cannot accumulate.
+    /// Waits until the shard is served, and then retries a read barrier until it succeeds. A node
+    /// without a majority receives no further revisions, so these tasks cannot accumulate.
     fn confirm_table(&self, shard: ShardId, revision: u64) {
         let (consensus, shared) = (self.consensus.clone(), self.shared.clone());
+        let net = self.net.clone();
         self.runtime.spawn(async move {
+            // The table also lists suspect and lost replicas as in sync, so this one may be the last
+            // that is complete. Only a primary that serves proves otherwise.
+            let mut backoff = Backoff::new(SERVING_POLL_DELAY.0, SERVING_POLL_DELAY.1);
+            while !shared.stopped() {
+                let entry = consensus.shards().get(shard).cloned();
+                // A later revision has a confirmation of its own.
+                let Some(entry) = entry.filter(|entry| entry.revision == revision) else { return };
+                let deadline = Instant::now() + SERVING_QUERY_TIMEOUT;
+                let served = served_shards(&net, entry.owner, deadline).await;
+                if served.is_some_and(|served| has_shard(served, shard)) {
+                    break;
+                }
+                tokio::time::sleep(backoff.next_delay()).await;
+            }
             while !shared.stopped() {
                 if consensus.read_barrier(Instant::now() + READ_BARRIER_TIMEOUT).await.is_ok() {
                     return shared.enqueue(ShardInput::TableConfirmed(shard, revision)).await;
@@ -326,13 +347,10 @@ impl ShardDriver {
         for shard in changed {
             let Some(entry) = self.table.get(shard).cloned() else { continue };
             let is_assigned = entry.in_sync.contains(&self.me) || entry.targets.contains(&self.me);
-            if !self.replicas.contains_key(&shard) {
-                if is_assigned {
-                    self.open_replica(shard, now);
-                } else if self.store.shard_status(shard).is_ok_and(|opened| !opened.is_new) {
-                    // The replica was moved to another node while this one was down.
-                    self.discard(shard, now);
-                }
+            // A replica that was moved while this node was down is opened too, and then discarded.
+            let has_data = || self.store.shard_status(shard).is_ok_and(|opened| !opened.is_new);
+            if !self.replicas.contains_key(&shard) && (is_assigned || has_data()) {
+                self.open_replica(shard, now);
             }
             self.notify(shard, ReplicaEvent::Table(Some((*entry).clone())), now);
         }

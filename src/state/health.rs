@@ -5,17 +5,16 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use faasm_types::id::NodeId;
-use faasm_wire::shards::{SHARDS, ShardId, ShardSet, StateKey};
+use faasm_wire::shards::{SHARDS, ShardId, StateKey};
 use faasm_wire::state::{
-    ListValues, OpRejection, OwnerRequest, OwnerResponse, StateNodeRequest, StateNodeResponse,
-    ValueOp,
+    OpRejection, OwnerRequest, OwnerResponse, StateNodeRequest, StateNodeResponse, ValueOp,
 };
 use futures_util::future::join_all;
 
 use super::State;
 use super::driver::ShardDriver;
 use super::hosted_replica::HostedReplica;
-use super::peer_query::query_node;
+use super::peer_query::{PROBE_USER, has_shard, query_node, served_shards};
 use super::replica::ReplicaTrust;
 
 /// Why a replica cannot be relied on.
@@ -126,22 +125,13 @@ impl State {
             |node: &NodeId| *node != me && peers.get(node).is_some_and(|peer| peer.up.is_some());
         let others: BTreeSet<NodeId> =
             table.iter().map(|(_, shard)| shard.owner).filter(is_peer_up).collect();
-        // A listing shows which shards a node serves. The others reject an operation as unavailable
-        // only in this case.
-        let list =
-            ListValues { user: PROBE_USER.into(), prefix: String::new(), after: None, limit: 1 };
-        let list = StateNodeRequest::List(list);
-        let list = &list;
+        // Of the shards that a node does not serve, only these reject an operation as unavailable.
         let table = &*table;
         let ask = |node: NodeId| async move {
-            let Some(StateNodeResponse::Listed { shards: served, .. }) =
-                query_node(net, node, list, deadline).await
-            else {
-                return Vec::new();
-            };
+            let Some(served) = served_shards(net, node, deadline).await else { return Vec::new() };
             let mut probes = Vec::new();
             for (shard, entry) in table.iter() {
-                if entry.owner == node && served.union(ShardSet::from_iter([shard])) != served {
+                if entry.owner == node && !has_shard(served, shard) {
                     probes.push(async move {
                         let reply = query_node(net, node, &probe(shard), deadline).await;
                         reply.is_some_and(|reply| is_unavailable(&reply)).then_some(shard)
@@ -157,9 +147,6 @@ impl State {
         shards
     }
 }
-
-/// Not a valid user name, so it has no values.
-const PROBE_USER: &str = "?";
 
 /// A read of some key of the shard.
 fn probe(shard: ShardId) -> StateNodeRequest {

@@ -6,7 +6,11 @@ use bytes::Bytes;
 use faasm_net::{Net, ServiceId};
 use faasm_types::id::NodeId;
 use faasm_wire::decode;
-use faasm_wire::state::{StateNodeRequest, StateNodeResponse};
+use faasm_wire::shards::{ShardId, ShardSet};
+use faasm_wire::state::{ListValues, StateNodeRequest, StateNodeResponse};
+
+/// Not a valid user name, so it has no values.
+pub(super) const PROBE_USER: &str = "?";
 
 /// Sends a request without a body to another node. Returns `None` unless a valid reply arrives.
 pub(super) async fn query_node(
@@ -17,4 +21,17 @@ pub(super) async fn query_node(
 ) -> Option<StateNodeResponse> {
     let reply = net.request(node, ServiceId::State, request, Bytes::new(), deadline).await;
     decode("state reply", &reply.ok()?.head).ok()
+}
+
+/// The shards that another node serves as their primary. Returns `None` if it does not say.
+pub(super) async fn served_shards(net: &Net, node: NodeId, deadline: Instant) -> Option<ShardSet> {
+    let list = ListValues { user: PROBE_USER.into(), prefix: String::new(), after: None, limit: 1 };
+    match query_node(net, node, &StateNodeRequest::List(list), deadline).await? {
+        StateNodeResponse::Listed { shards, .. } => Some(shards),
+        _ => None,
+    }
+}
+
+pub(super) fn has_shard(shards: ShardSet, shard: ShardId) -> bool {
+    shards.union(ShardSet::from_iter([shard])) == shards
 }

@@ -196,8 +196,8 @@ pub enum ReplicaEffect {
     /// Allows the store to remove the log up to `through`, as far as a checkpoint covers it. The
     /// caller reports the removal with [`on_compacted`](super::ShardReplica::on_compacted).
     Compact { through: u64 },
-    /// Waits for a Raft read barrier, however long that takes, and then delivers the table and
-    /// [`ReplicaEvent::TableConfirmed`].
+    /// Waits until the primary serves the shard, and for a Raft read barrier, however long that
+    /// takes. Then delivers the table and [`ReplicaEvent::TableConfirmed`].
     ConfirmTable { revision: u64 },
     /// The shard is no longer assigned to this node: delete the log, the values and this replica.
     Discard,

@@ -26,8 +26,8 @@
 //!   entries of earlier epochs, which could promote it.
 //! - An entry that removes a replica may be stale, and the replica may since have been readmitted.
 //!   The replica stops responding, but deletes its data only if the entry is still current after a
-//!   Raft read barrier. A primary that skips a revision requires a new acknowledgement before it
-//!   admits a target.
+//!   Raft read barrier, and its primary serves. A primary that skips a revision requires a new
+//!   acknowledgement before it admits a target.
 //! - A replica that has lost the end of its log, or has just been imported, is *suspect*. It follows
 //!   a primary, but does not complete a takeover; see `doubt`.
 //! - A primary that has proposed a handover serves nothing until it knows the outcome.

@@ -25,7 +25,8 @@ pub struct DeletionProof {
 }
 
 impl DeletionProof {
-    /// The shard is assigned to other nodes, and all of them are in sync. The entry must be current.
+    /// The shard is assigned to other nodes, and all of them are in sync. The entry must be current,
+    /// and its primary must have been seen to serve the shard.
     pub fn reassigned(shard: ShardId, entry: &ShardEntry, me: NodeId) -> Option<Self> {
         let is_elsewhere = !entry.in_sync.contains(&me)
             && entry.targets.iter().all(|node| entry.in_sync.contains(node));

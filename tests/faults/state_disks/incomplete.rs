@@ -54,6 +54,33 @@ fn two_damaged_logs_wait_for_the_intact_one() {
 }
 
 #[test]
+fn a_drained_node_keeps_the_only_intact_replicas() {
+    let cluster = Processes::with_options(3, "[state]\npatience_ms = 1000\n");
+    let keys = &keys()[..24];
+    lose_second_round(&cluster, keys, &[1, 2]);
+    start_without(&cluster, 3);
+    wait_until_unavailable(&cluster, &[1, 2]);
+    // The drain cannot complete, but the node is no longer a target.
+    let _incomplete = cluster.faasm(&["nodes", "drain", "n3", "--timeout", "1s"]);
+    wait_for("the shards are assigned to the damaged nodes", WAIT_TIMEOUT, || {
+        let has_two = |list: &serde_json::Value| list.as_array().unwrap().len() == 2;
+        let is_reassigned =
+            |it: &serde_json::Value| has_two(&it["targets"]) && has_two(&it["in_sync"]);
+        shards(&cluster, 1).iter().all(is_reassigned).then_some(())
+    });
+    // A node that is draining does not become ready.
+    let _not_ready = cluster.faasm(&["cluster", "up"]);
+    wait_for("the intact node has the current table", WAIT_TIMEOUT, || {
+        cluster.ready(3).filter(|(_, view)| view.leader.is_some())
+    });
+    std::thread::sleep(Duration::from_secs(3));
+
+    cluster.run_ok(&["nodes", "undrain", "n3"]);
+    wait_until_served(&cluster, 1, keys);
+    check(&cluster, 1, keys, 2);
+}
+
+#[test]
 fn an_earlier_state_that_is_put_back_waits_for_the_current_one() {
     let cluster = Processes::with_options(3, "[state]\npatience_ms = 1000\n");
     let keys = &keys()[..24];
