@@ -80,6 +80,10 @@ impl ShardFileSystem for SimRowFiles {
         unreachable!("rows only append")
     }
 
+    fn is_missing(&self, file: FileId) -> bool {
+        !self.0.borrow().contains_key(&file)
+    }
+
     fn hard_link(&mut self, _: FileId, _: FileId) -> Result<bool, ApplyFault> {
         Ok(false)
     }

@@ -283,6 +283,11 @@ impl ShardFileSystem for ShardFiles {
         }
     }
 
+    fn is_missing(&self, file: FileId) -> bool {
+        let is_buffered = self.write_back.lock().contains(file);
+        !is_buffered && matches!(self.open_file(file, false), Ok(None))
+    }
+
     fn is_same_file(&self, one: FileId, other: FileId) -> bool {
         is_same_inode(&self.path(one), &self.path(other))
     }

@@ -108,6 +108,11 @@ impl ShardFileSystem for ScratchFiles {
         Ok(false)
     }
 
+    /// A salvage finds the missing files when it verifies the values.
+    fn is_missing(&self, _: FileId) -> bool {
+        false
+    }
+
     fn is_same_file(&self, one: FileId, other: FileId) -> bool {
         is_same_inode(&self.dir.join(file_name(one)), &self.dir.join(file_name(other)))
     }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use faasm_wire::shards::StateKey;
-use faasm_wire::state::{ByteExtent, MAX_EXTENTS, ValueVersion, WriteId, WriteOutcome};
+use faasm_wire::state::{ByteExtent, MAX_EXTENTS, ValueVersion, WriteId, WriteOutcome, chunk_hash};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 use super::change::{ShardChangeRecord, WriteEffect, batch_len};
@@ -49,6 +49,8 @@ pub trait ShardFileSystem {
     fn truncate(&self, file: FileId, len: u64) -> Result<(), ApplyFault>;
     /// Adds a second name for a file. Returns false if hard links are unavailable.
     fn hard_link(&mut self, file: FileId, name: FileId) -> Result<bool, ApplyFault>;
+    /// Whether the file certainly does not exist, so that a write would create it.
+    fn is_missing(&self, file: FileId) -> bool;
     /// Whether both names refer to the same inode.
     fn is_same_file(&self, one: FileId, other: FileId) -> bool;
     /// Removes the file once the next checkpoint is durable.
@@ -433,6 +435,9 @@ impl ShardValues {
     ) -> Result<Option<Vec<(u64, u128)>>, ApplyFault> {
         let bytes = record.bytes;
         let mut partial_chunks = Vec::new();
+        if len > 0 && !record.is_replay {
+            require_files(record, value, files)?;
+        }
         if len < value.len && partial.as_ref().is_none_or(|partial| partial.fragments == 0) {
             self.shrink(record, value, len, files)?;
         }
@@ -499,6 +504,27 @@ impl PartialPush {
             }
         }
     }
+}
+
+/// Fails if a write would create a file of the value anew. Putting the missing file back would then
+/// undo that write.
+fn require_files(
+    record: &ValueRecord<'_>,
+    value: &StoredValue,
+    files: &dyn ShardFileSystem,
+) -> Result<(), ApplyFault> {
+    // Zeros need no file.
+    let has_data = || value.chunks.iter_from(0).any(|(_, chunk)| chunk.hash != chunk_hash(&[]));
+    let lacks_contents =
+        value.chunks.count() > 0 && files.is_missing(FileId::Value(value.file)) && has_data();
+    let extends_bounds = matches!(
+        record.effect,
+        WriteEffect::Append { index: 1.., .. } | WriteEffect::AppendBatch { index: 1.., .. }
+    );
+    if lacks_contents || (extends_bounds && files.is_missing(FileId::Bounds(value.elements.file))) {
+        return Err(ApplyFault::Damaged(format!("a file of value {} is missing", record.key)));
+    }
+    Ok(())
 }
 
 pub(super) fn inconsistent(record: &ValueRecord<'_>, reason: &str) -> ApplyFault {

@@ -1,9 +1,11 @@
 //! Only evidence means damage, and a damaged replica is kept until its replacement is complete.
 
 use std::fs;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use faasm_types::id::NodeId;
 use faasm_wire::shards::{SHARDS, ShardEntry};
+use faasm_wire::state::CHUNK;
 
 use super::faults::{assert_damaged, find, flip, try_read};
 use super::rebuild::catch_up;
@@ -57,6 +59,25 @@ fn a_replica_whose_directory_is_away_for_a_while_loses_nothing() {
     assert!(node.store.has_returned(SHARD));
     assert!(!node.store.reload(SHARD, 0).unwrap().blank);
     assert_eq!(node.bytes("a"), [1; 10_000]);
+}
+
+#[test]
+fn a_write_does_not_create_a_missing_file_anew() {
+    for kind in ['v', 'b'] {
+        let dir = temp_dir();
+        let mut node = StoreFixture::open(dir.path());
+        node.append("a", &[1; CHUNK as usize]).unwrap();
+        node.store.checkpoint(0).unwrap();
+        let file = find(&node, kind);
+        let away = dir.path().join("away");
+        let mut node = node.restart();
+        fs::rename(&file, &away).unwrap();
+        let failed = catch_unwind(AssertUnwindSafe(|| node.append("a", b"more")));
+        assert!(!matches!(failed, Ok(Ok(_))), "the append was applied without its `{kind}` file");
+
+        fs::rename(&away, &file).unwrap();
+        assert!(node.restart().bytes("a").ends_with(b"\x01more"));
+    }
 }
 
 #[test]
