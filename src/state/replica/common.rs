@@ -166,7 +166,9 @@ impl ReplicaCore {
 
     /// Summarises the log for a peer.
     pub fn log_summary(&self) -> ReplicaLogStatus {
-        ReplicaLogStatus { last: self.log.last(), committed: self.commit, needs_diff: self.blank }
+        // The commit point of an accepted replica includes its gap, which no other log can reach.
+        let committed = if self.doubt.trust == ReplicaTrust::Accepted { 0 } else { self.commit };
+        ReplicaLogStatus { last: self.log.last(), committed, needs_diff: self.blank }
     }
 
     pub fn send(

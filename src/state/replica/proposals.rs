@@ -197,8 +197,8 @@ impl ReplicaPrimary {
 
     /// If this replica is damaged, proposes each other member in turn as the primary.
     pub fn propose_successor(&mut self, core: &mut ReplicaCore, now: Instant) {
-        let damaged = core.failure.is_some() || core.blank;
-        let can_propose = damaged && self.can_propose(now);
+        let cannot_serve = core.failure.is_some() || core.blank || core.attempt == u8::MAX;
+        let can_propose = cannot_serve && self.can_propose(now);
         let Some(table) = core.table.as_ref().filter(|_| can_propose) else { return };
         let mut members: Vec<NodeId> = table.in_sync.clone();
         let matched =

@@ -118,3 +118,29 @@ fn a_replica_that_an_accepted_one_replaces_is_kept() {
         assert_eq!(replica.has_diverged(), expected);
     }
 }
+
+#[test]
+fn an_accepted_replica_that_is_being_rebuilt_claims_no_committed_record() {
+    let base = point(1, SEQUENCE_GAP + 5);
+    let doubt = ReplicaDoubt { trust: ReplicaTrust::Accepted, witnesses: Vec::new() };
+    let opened =
+        OpenedLog { base, last: base.seq, applied: base.seq, doubt, ..OpenedLog::default() };
+    let mut replica = ShardReplica::new(NodeId(1), Incarnation(1), SHARD, &opened);
+    let begin = message_from(2, 2, 1, ReplicaMessageKind::BeginDiff { base: point(2, 9) }, b"");
+    deliver(&mut replica, Instant::now(), [table(1, 2, 2, &[1, 2], &ALL), begin]);
+    let probe = message_from(2, 3, 1, ReplicaMessageKind::Probe, b"");
+    let status = ReplicaLogStatus { last: base, committed: 0, needs_diff: true };
+    let effects = deliver(&mut replica, Instant::now(), [probe]);
+    assert!(effects.contains(&send(2, 3, 1, ReplicaMessageKind::Position(status))), "{effects:?}");
+}
+
+#[test]
+fn a_primary_that_has_used_up_its_attempts_hands_over() {
+    let now = Instant::now();
+    let mut replica = new_replica(1);
+    deliver(&mut replica, now, [table(1, 1, 1, &[1, 2], &ALL)]);
+    replica.core.attempt = u8::MAX;
+    let failed = ReplicaEvent::Failed("permission denied".into());
+    let events = [failed, ReplicaEvent::Reopened(OpenedLog::default()), ReplicaEvent::Tick];
+    assert_eq!(proposals(deliver(&mut replica, now, events)), [promote(2)]);
+}
