@@ -71,6 +71,12 @@ impl StoredDoubts {
         self.suspect((0..SHARDS).map(ShardId));
     }
 
+    /// Like [`Self::suspect_all`], but keeps the operator's decision to accept a replica as it is.
+    pub fn suspect_unless_accepted(&self) {
+        let shards = (0..SHARDS).map(ShardId);
+        self.suspect(shards.filter(|shard| self.get(*shard).trust != ReplicaTrust::Accepted));
+    }
+
     /// Makes the changes durable.
     pub fn save(&self) -> Result<(), StoreError> {
         let mut state = self.state.lock();

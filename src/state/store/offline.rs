@@ -1,10 +1,13 @@
 //! Inspects the store of a stopped node without changing it, and accepts the loss that it finds.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use faasm_wire::shards::ShardId;
+use parking_lot::Mutex;
 
 use super::doubts::StoredDoubts;
 use super::error::io_fault;
@@ -12,7 +15,7 @@ use super::files::{ensure_dir, file_name, has_entries};
 use super::load::unused_files;
 use super::log::{ShardLog, ShardLogMetadata};
 use super::log_copy::LogCopy;
-use super::quarantine::{Quarantine, QuarantineEntry, move_durably, remove_tree};
+use super::quarantine::{Quarantine, QuarantineEntry, move_durably};
 use super::salvage::ReplicaRemains;
 pub use super::salvage::SalvageReport;
 use super::scratch_files::ScratchFiles;
@@ -35,6 +38,8 @@ pub struct OfflineStore {
     log: LogCopy,
     /// The log that a start has moved to the quarantine because it was damaged.
     replaced_log: Option<LogCopy>,
+    /// The logs of the quarantine's entries that were needed so far. Many shards share one.
+    quarantined_logs: Mutex<BTreeMap<PathBuf, Arc<LogCopy>>>,
     doubts: StoredDoubts,
     quarantine: Quarantine,
 }
@@ -42,7 +47,7 @@ pub struct OfflineStore {
 /// A quarantined replica that is used because the current one is an unfinished import.
 struct QuarantinedSource {
     dir: PathBuf,
-    log: LogCopy,
+    log: Arc<LogCopy>,
 }
 
 impl OfflineStore {
@@ -54,6 +59,7 @@ impl OfflineStore {
             dir: dir.to_owned(),
             log: LogCopy::open(dir)?,
             replaced_log: replaced_log.map(|entry| LogCopy::open(&entry.dir)).transpose()?,
+            quarantined_logs: Mutex::default(),
             doubts: StoredDoubts::read(dir)?,
             quarantine,
         })
@@ -100,8 +106,8 @@ impl OfflineStore {
             replica.reset();
             let dir = self.replica_dir(*shard);
             let restored = match quarantined {
-                // The current directory has only an unfinished import.
-                Some(source) => remove_tree(&dir).and_then(|()| move_durably(&source.dir, &dir)),
+                Some(source) => keep_directory(&dir, &kept.leftover_dir(*shard))
+                    .and_then(|()| move_durably(&source.dir, &dir)),
                 None => ensure_dir(&dir),
             };
             restored.map_err(|error| store.quarantine.failed(&error))?;
@@ -123,7 +129,7 @@ impl OfflineStore {
         quarantined: Option<&'a QuarantinedSource>,
     ) -> &'a LogCopy {
         let metadata = |copy: &LogCopy| copy.log.as_ref()?.metadata(shard).ok()?;
-        let own = quarantined.map_or(&self.log, |it| &it.log);
+        let own = quarantined.map_or(&self.log, |it| &*it.log);
         match &self.replaced_log {
             Some(replaced)
                 if metadata(own).is_some_and(|it| it.blank)
@@ -152,7 +158,11 @@ impl OfflineStore {
         if has_checkpoint || !is_unfinished {
             return Ok(None);
         }
-        let log = LogCopy::open(&newest.dir)?;
+        let mut logs = self.quarantined_logs.lock();
+        if !logs.contains_key(&newest.dir) {
+            logs.insert(newest.dir.clone(), Arc::new(LogCopy::open(&newest.dir)?));
+        }
+        let log = logs[&newest.dir].clone();
         Ok(Some(QuarantinedSource { dir: newest.replica_dir(shard), log }))
     }
 }
@@ -187,6 +197,16 @@ fn write_salvaged(
         checkpoint: Some((number, len, values.applied)),
         ..ShardLogMetadata::default()
     })
+}
+
+/// Moves a replica without a checkpoint out of the way. It is usually an unfinished import, but may
+/// be newer than the quarantined one.
+fn keep_directory(replica: &Path, leftovers: &Path) -> io::Result<()> {
+    if !has_entries(replica)? {
+        return Ok(());
+    }
+    fs::create_dir_all(leftovers)?;
+    move_durably(replica, &leftovers.join("without-checkpoint"))
 }
 
 fn keep_files(files: impl Iterator<Item = PathBuf>, dir: &Path) -> io::Result<()> {

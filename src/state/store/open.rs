@@ -43,7 +43,7 @@ impl ShardStore {
             File::open(&values).map_err(|error| failed("open the values directory", error))?;
         let doubts = Arc::new(StoredDoubts::read(dir)?);
         if options.is_outdated {
-            doubts.suspect_all();
+            doubts.suspect_unless_accepted();
             doubts.save()?;
         }
         let quarantine = Arc::new(Quarantine::open(dir)?);

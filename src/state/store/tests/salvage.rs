@@ -115,9 +115,23 @@ fn a_quarantined_replica_is_used_if_its_rebuild_never_finished() {
     try_read(&mut node, "first").unwrap_err();
     node.store.import_begin(SHARD, (node.epoch, 9)).unwrap();
     drop(node);
+    fs::write(dir.path().join(format!("values/{}/v00000000000000ff", SHARD.0)), "newer").unwrap();
     let (report, mut node) = salvage(dir.path());
     assert_eq!(report.lost_values, [key("first")].into());
     assert_eq!(node.bytes("list"), b"onetwo");
+    assert!(contents(&dir.path().join("quarantine")).values().any(|bytes| bytes == b"newer"));
+}
+
+#[test]
+fn an_accepted_replica_stays_accepted_in_an_earlier_state() {
+    let dir = temp_dir();
+    drop(checkpointed(dir.path()));
+    OfflineStore::open(dir.path()).unwrap().accept_loss(&[SHARD]).unwrap();
+    let options = StoreOptions { is_outdated: true, ..StoreFixture::options(dir.path()) };
+    let store = ShardStore::open(options, 0).unwrap();
+    let trust = |shard| store.shard_status(shard).unwrap().doubt.trust;
+    assert_eq!(trust(SHARD), ReplicaTrust::Accepted);
+    assert_eq!(trust(ShardId(SHARD.0 + 1)), ReplicaTrust::Suspect);
 }
 
 #[test]
