@@ -4,7 +4,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use faasm_util::clock;
 
@@ -16,9 +16,8 @@ const MAX_AHEAD_NS: u64 = 60_000_000_000;
 /// The initial value of a user's monotonic clock, which allows for skew between machines.
 const INITIAL_MONOTONIC: Duration = Duration::from_secs(60);
 /// A reference instant in this process, and its Unix time.
-static START: LazyLock<(Instant, Duration)> = LazyLock::new(|| {
-    (Instant::now(), SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
-});
+static START: LazyLock<(Instant, Duration)> =
+    LazyLock::new(|| (Instant::now(), clock::unix_time()));
 
 /// A node's clock for its functions, in nanoseconds since the Unix epoch.
 #[derive(Debug, Default)]

@@ -1,3 +1,5 @@
+use std::time::Duration;
+
 use super::*;
 use crate::leaps::VERIFICATION_MS;
 use crate::survey::PeerAnswer;
@@ -47,7 +49,8 @@ impl TestCluster {
                 let peers = others.map(|(_, other)| PeerAnswer::Report(other.report())).collect();
                 let reading = self.reading(node);
                 self.nodes[node].on_reading(reading);
-                self.nodes[node].on_survey(&ClockSurvey { peers, has_quorum: true });
+                self.nodes[node]
+                    .on_survey(&ClockSurvey { peers, quorum_duration: Some(Duration::ZERO) });
             }
         }
     }
@@ -262,9 +265,10 @@ fn a_time_is_confirmed_only_with_enough_answers() {
     use PeerAnswer::{Down, OldRelease, Silent};
     let new = || TimeEstimate::new(ClockReading { boot_ms: 0, system_ms: EPOCH }, None);
     let agrees = PeerAnswer::Report(new().report());
-    let is_confirmed = |peers: &[PeerAnswer], has_quorum| {
+    let is_confirmed = |peers: &[PeerAnswer], has_quorum: bool| {
         let mut estimate = new();
-        estimate.on_survey(&ClockSurvey { peers: peers.to_vec(), has_quorum });
+        let quorum_duration = has_quorum.then_some(Duration::ZERO);
+        estimate.on_survey(&ClockSurvey { peers: peers.to_vec(), quorum_duration });
         estimate.report().is_confirmed
     };
     assert!(is_confirmed(&[agrees, Down], false));
@@ -274,4 +278,14 @@ fn a_time_is_confirmed_only_with_enough_answers() {
     assert!(!is_confirmed(&[agrees, Down, Down, Down], false));
     assert!(!is_confirmed(&[OldRelease, Silent], true));
     assert!(!is_confirmed(&[Down, Down], true));
+}
+
+#[test]
+fn a_node_that_works_without_its_peers_confirms_its_own_time_after_a_while() {
+    let mut estimate = TimeEstimate::new(ClockReading { boot_ms: 0, system_ms: EPOCH }, None);
+    for (seconds, is_confirmed) in [(1, false), (60, true)] {
+        let quorum_duration = Some(Duration::from_secs(seconds));
+        estimate.on_survey(&ClockSurvey { peers: vec![PeerAnswer::Down], quorum_duration });
+        assert_eq!(estimate.report().is_confirmed, is_confirmed);
+    }
 }

@@ -1,7 +1,12 @@
 //! What the answers of the peers establish about the time. Pure.
 
+use std::time::Duration;
+
 use faasm_net::ClockReport;
 use faasm_util::clock::TOLERANCE_MS;
+
+/// A node that is a quorum by itself gives the other members this long to connect.
+const PEER_WAIT: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PeerAnswer {
@@ -17,8 +22,8 @@ pub enum PeerAnswer {
 #[derive(Debug, Clone)]
 pub struct ClockSurvey {
     pub peers: Vec<PeerAnswer>,
-    /// Whether this node is part of a working cluster.
-    pub has_quorum: bool,
+    /// For how long this node has been part of a working cluster, if it is.
+    pub quorum_duration: Option<Duration>,
 }
 
 /// Whether two clocks count as showing the same time.
@@ -50,10 +55,10 @@ impl ClockSurvey {
         let median = votes[votes.len() / 2];
         let support = votes.iter().filter(|vote| agree(**vote, median)).count();
         let voters = 1 + self.peers.len() - self.count(PeerAnswer::OldRelease);
-        let is_unanimous = self.has_quorum
+        let is_alone = self.count(PeerAnswer::Down) == self.peers.len();
+        let is_unanimous = self.quorum_duration.is_some_and(|it| !is_alone || it >= PEER_WAIT)
             && support == votes.len()
-            && self.count(PeerAnswer::Silent) == 0
-            && self.count(PeerAnswer::Down) < self.peers.len();
+            && self.count(PeerAnswer::Silent) == 0;
         (2 * support > voters || is_unanimous).then_some(median)
     }
 

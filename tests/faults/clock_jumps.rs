@@ -251,6 +251,15 @@ fn a_node_that_boots_with_a_wrong_clock_uses_the_time_of_the_others() {
 }
 
 #[test]
+fn the_monotonic_clock_of_functions_runs_on_a_node_whose_clock_is_behind() {
+    let cluster = ClockCluster::up(&[0]);
+    cluster.cluster.must_upload(1, "monotonic", "");
+    cluster.restart(|| cluster.set_clocks(&[-YEAR_S]));
+    let response = cluster.request("POST /v1/functions/alice/monotonic/invoke", &[]);
+    assert_eq!(response.text(), "advances");
+}
+
+#[test]
 fn two_nodes_that_disagree_fire_nothing_until_a_clock_is_corrected() {
     let cluster = ClockCluster::up(&[0, 0]);
     let rows = TimedRows::create(&cluster, "before");
