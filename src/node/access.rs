@@ -31,7 +31,8 @@ const TREES: [(&str, Access); 6] = [
     (SPILL_DIR, Access::EXISTS),
 ];
 /// Files that are replaced by a rename, if at all. The certificates may be on a read-only mount.
-const READ_FILES: [&str; 12] = [
+const READ_FILES: [&str; 13] = [
+    "store.json",
     "identity.json",
     "cluster-version",
     "node.toml",
@@ -46,8 +47,8 @@ const READ_FILES: [&str; 12] = [
     "certs/node-next.pem",
 ];
 /// Temporary files that a crash may have left, and that are opened again.
-const WRITTEN_FILES: [&str; 4] =
-    ["identity.new", "cluster-version.new", "members.new", "blob-bucket.new"];
+const WRITTEN_FILES: [&str; 5] =
+    ["identity.new", "cluster-version.new", "members.new", "blob-bucket.new", "store.new"];
 /// Deeper than any directory that a node creates. It ends a cycle of symbolic links.
 const MAX_DEPTH: usize = 6;
 
@@ -182,6 +183,7 @@ fn explain(DeniedAccess { path, errno }: DeniedAccess, dir: &Path) -> DataAccess
         "write"
     };
     let path = cause.to_owned();
+    let remedy_dir = tree_containing(&path, dir);
     let dir = dir.to_owned();
     let mode = metadata.mode() & 0o7777;
     let owner = user_name(metadata.uid());
@@ -189,10 +191,16 @@ fn explain(DeniedAccess { path, errno }: DeniedAccess, dir: &Path) -> DataAccess
     if !path.starts_with(&dir) {
         DataAccessError::Parent { path, mode, owner, user, dir }
     } else if metadata.uid() == geteuid().as_raw() {
-        DataAccessError::Mode { path, action, mode, user, dir }
+        DataAccessError::Mode { path, action, mode, user, dir: remedy_dir }
     } else {
-        DataAccessError::Owner { path, action, owner, user, dir }
+        DataAccessError::Owner { path, action, owner, user, dir: remedy_dir }
     }
+}
+
+/// The directory in which a recursive command reaches `path`, given that it follows no links.
+fn tree_containing(path: &Path, dir: &Path) -> PathBuf {
+    let link = path.ancestors().take_while(|it| it.starts_with(dir)).find(|it| it.is_symlink());
+    link.and_then(|link| link.canonicalize().ok()).unwrap_or_else(|| dir.to_owned())
 }
 
 /// The name of a local user, or else the number, which `chown` accepts too.

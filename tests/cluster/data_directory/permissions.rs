@@ -1,7 +1,7 @@
 //! Files that the node may not read or write.
 
 use std::fs::Permissions;
-use std::os::unix::fs::{PermissionsExt, chown};
+use std::os::unix::fs::{PermissionsExt, chown, symlink};
 
 use faasm_harness::{isolated, skip};
 use faasm_testkit::commands::succeeds;
@@ -37,6 +37,12 @@ fn a_file_of_another_user_is_named_with_its_owner_and_the_remedy() {
         assert_fails(unprivileged(&["node"], &dir), &dir, &[&cause, &remedy]);
         chown(&path, Some(0), Some(0)).unwrap();
     }
+    let other_disk = cluster.directory("other-disk");
+    fs::rename(dir.join("state"), &other_disk).unwrap();
+    symlink(&other_disk, dir.join("state")).unwrap();
+    chown(value_file(&dir), Some(OTHER_USER), Some(OTHER_USER)).unwrap();
+    let remedy = format!("chown -R root {}", other_disk.display());
+    assert_fails(unprivileged(&["node"], &dir), &dir, &[&remedy]);
     chown(&dir, Some(OTHER_USER), None).unwrap();
     assert_starts_with_its_data(&cluster);
     let log = fs::read_to_string(dir.join("node.log")).unwrap();
