@@ -88,6 +88,7 @@ use tokio::task::AbortHandle;
 
 pub use self::data_dir::{ExposedDirectory, make_private};
 use self::draining::DrainMode;
+pub use self::peers::known_cluster;
 pub use self::scheme::serves_https;
 pub use self::temporary::TemporaryNode;
 
@@ -176,8 +177,9 @@ impl Node {
         let (handles, worlds) =
             components::start(&config, net, incarnation, &address.http, key, findings.state)
                 .await?;
-        if !config.options.blobs.is_temporary && !findings.is_state_replaced {
-            stores::label_stores(dir, me, cluster, incarnation);
+        let labeler = stores::StoreLabeler { dir: dir.clone(), me, cluster, incarnation };
+        if !config.options.blobs.is_temporary && !findings.is_state_in_doubt {
+            labeler.label();
         }
         // These protect the data where the directory itself is shared, or is opened up later.
         for part in [RAFT_DIR, TLS_DIR, BLOBS_DIR, COMPILED_DIR, STATE_DIR, SPILL_DIR] {
@@ -212,15 +214,16 @@ impl Node {
         let gateway_identity = sync_gateway_certificate(net, gateway.tls());
         let precompiler = precompile::run(handles.consensus.clone(), handles.functions.clone());
         let session = handles.consensus.clone();
-        let (state, labeled_dir) = (handles.state.clone(), dir.clone());
-        let late_labels = async move {
-            if findings.is_state_replaced {
-                stores::wait_until_state_is_used(&state).await;
-                stores::label_stores(&labeled_dir, me, cluster, incarnation);
+        let state = handles.state.clone();
+        let label_runtime = control.clone();
+        let labels = async move {
+            if findings.is_state_in_doubt {
+                labeler.label_when_used(&state).await;
             }
+            labeler.renew_periodically(label_runtime).await;
         };
         let background_tasks = vec![
-            control.spawn(late_labels).abort_handle(),
+            control.spawn(labels).abort_handle(),
             control.spawn(timekeeper.run(move || session.session_is_live())).abort_handle(),
             control.spawn(version).abort_handle(),
             control.spawn(certs).abort_handle(),

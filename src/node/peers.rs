@@ -8,8 +8,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use faasm_config::{ClusterConfig, HostPort};
+use faasm_config::{ClusterConfig, HostPort, NodeAddress};
 use faasm_consensus::Consensus;
+use faasm_consensus::membership::identity::read_identity;
 use faasm_consensus::membership::members::{MemberTable, configured_members};
 use faasm_net::{Net, PeerSpec};
 use faasm_types::id::NodeId;
@@ -28,6 +29,9 @@ const SESSION_POLL_INTERVAL: Duration = Duration::from_millis(250);
 struct CachedMember {
     id: u64,
     quic: String,
+    /// Releases up to 0.4 do not write this.
+    #[serde(default)]
+    http: String,
     keys: Vec<[u8; 32]>,
 }
 
@@ -44,6 +48,24 @@ pub(super) fn initial_peers(me: NodeId, dir: &Path, cluster: &ClusterConfig) -> 
     let all = configured.iter().filter_map(spec).chain(known.iter().filter_map(cached_spec));
     let all: BTreeMap<NodeId, PeerSpec> = all.map(|peer| (peer.node, peer)).collect();
     all.into_values().filter(|peer| peer.node != me).collect()
+}
+
+/// The cluster as the node in `dir` last knew it, and that node's id. Returns `None` if the node has
+/// not cached its membership. The cluster's name is not known.
+pub fn known_cluster(dir: &Path) -> Option<(ClusterConfig, NodeId)> {
+    let (me, cluster) = read_identity(dir).ok()??;
+    let address = |known: CachedMember| {
+        let quic = known.quic.parse().ok()?;
+        Some(NodeAddress { id: known.id, quic, http: known.http.parse().ok()? })
+    };
+    let config = ClusterConfig {
+        name: String::new(),
+        id: Some(cluster.to_string()),
+        admin_token_hash: None,
+        founders: Vec::new(),
+        nodes: read(&dir.join(MEMBERS_FILE))?.into_iter().map(address).collect::<Option<_>>()?,
+    };
+    Some((config, me))
 }
 
 /// Further addresses at which peers may be found: those in the configuration that the cache
@@ -123,7 +145,7 @@ fn cached_spec(known: &CachedMember) -> Option<PeerSpec> {
 
 fn to_cached(member: &ClusterMember) -> CachedMember {
     let keys = member.keys.iter().map(|key| key.0).collect();
-    CachedMember { id: member.node.0, quic: member.quic.clone(), keys }
+    CachedMember { id: member.node.0, quic: member.quic.clone(), http: member.http.clone(), keys }
 }
 
 /// Returns `None` if the file is missing or invalid, since it is only a cache.
@@ -162,8 +184,14 @@ mod tests {
     fn cached_members_override_the_configuration() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(ids(&initial_peers(NodeId(1), dir.path(), &cluster())), [2, 3]);
-        let moved = CachedMember { id: 3, quic: "10.0.0.9:1".into(), keys: vec![[7; 32]] };
-        let new = CachedMember { id: 4, quic: "10.0.0.4:1".into(), keys: vec![] };
+        let moved = CachedMember {
+            id: 3,
+            quic: "10.0.0.9:1".into(),
+            http: String::new(),
+            keys: vec![[7; 32]],
+        };
+        let new =
+            CachedMember { id: 4, quic: "10.0.0.4:1".into(), http: String::new(), keys: vec![] };
         write(&dir.path().join(MEMBERS_FILE), vec![moved, new]).unwrap();
         let peers = initial_peers(NodeId(1), dir.path(), &cluster());
         assert_eq!(ids(&peers), [2, 3, 4]);

@@ -176,11 +176,16 @@ impl Recovery {
     }
 
     fn inspect_shards(&mut self, me: NodeId) -> Result<(), RecoveryError> {
+        let is_earlier_state = stores::has_earlier_state(&self.dir, me, self.cluster)?;
         for id in (0..SHARDS).map(ShardId) {
             if matches!(&self.scope, RecoveryScope::Shards(shards) if !shards.contains(&id)) {
                 continue;
             }
-            let replica = self.store.inspect(id)?;
+            let mut replica = self.store.inspect(id)?;
+            if is_earlier_state {
+                let problem = "it is not the state with which the node last ran";
+                replica.salvage.problems.push(problem.to_owned());
+            }
             self.shard_epochs.insert(id, ReplicaEpoch(replica.salvage.epoch).shard_epoch());
             let entry = self.log.shards().get(id);
             let is_in_sync = entry.is_none_or(|entry| entry.in_sync.contains(&me));

@@ -29,12 +29,16 @@ impl<'a> StandaloneNode<'a> {
         Ok(Some(Self { layout, member, pid }))
     }
 
+    /// The local cluster to which the node belongs, if it is not standalone after all.
+    pub fn local_cluster(&self) -> Option<ClusterDirectory> {
+        let parent = ClusterDirectory::new(self.layout.root().canonicalize().ok()?.parent()?);
+        (self.member.is_none() && parent.is_local_cluster()).then_some(parent)
+    }
+
     /// Explains what the directory is, and how to start or stop its node.
     pub fn describe(&self) -> String {
         let root = self.layout.root();
-        let parent =
-            root.canonicalize().ok().and_then(|dir| dir.parent().map(ClusterDirectory::new));
-        if let Some(parent) = parent.filter(|dir| self.member.is_none() && dir.is_local_cluster()) {
+        if let Some(parent) = self.local_cluster() {
             return format!(
                 "{} belongs to one node of a local cluster; run `faasm cluster status \
                  --data-dir {}`",

@@ -1,8 +1,8 @@
-//! The file in each store that names the node that last started with it.
+//! The file in each store that says which node last used it, and when.
 //!
-//! Every start writes the labels in the order of [`LABELED`]. A label that is older than a later one
-//! therefore shows that its store was replaced, and never that a start was interrupted. Releases up
-//! to 0.4 neither write nor read labels.
+//! The labels are written in the order of [`LABELED`], at every start and periodically after it. A
+//! label that is older than a later one therefore shows that its store was replaced, and never that
+//! the writing was interrupted. Releases up to 0.4 neither write nor read labels.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -13,6 +13,7 @@ use faasm_consensus::membership::identity::replace_atomically;
 use faasm_state::State;
 use faasm_types::id::{ClusterId, Incarnation, NodeId};
 use serde::{Deserialize, Serialize};
+use tokio::runtime::Handle;
 
 use super::contents::{STATE_LOG, STATE_VALUES};
 use super::error::{StoreCheckError, io_error};
@@ -21,8 +22,12 @@ use crate::{BLOBS_DIR, RAFT_DIR, STATE_DIR};
 const LABEL_FILE: &str = "store.json";
 const FORMAT: u32 = 1;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// A copy of a running node's store passes for the current one for at most this long.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(300);
+/// The data directory has a label too, because all the stores after `raft/` may be replaced at once.
+const DATA_DIR: &str = "";
 /// The keys have no label, because all nodes have the same ones.
-const LABELED: [&str; 3] = [RAFT_DIR, STATE_DIR, BLOBS_DIR];
+const LABELED: [&str; 4] = [RAFT_DIR, STATE_DIR, BLOBS_DIR, DATA_DIR];
 
 #[derive(Debug, Serialize, Deserialize)]
 struct StoreLabel {
@@ -30,6 +35,14 @@ struct StoreLabel {
     cluster: String,
     node: u64,
     incarnation: u64,
+    renewals: u64,
+}
+
+/// When a label was written. A greater one is newer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LabelVersion {
+    incarnation: u64,
+    renewals: u64,
 }
 
 enum FoundLabel {
@@ -38,19 +51,20 @@ enum FoundLabel {
     Missing,
 }
 
-/// The incarnation that last started with each store, if the store has a label.
+/// The version of each label that exists.
 #[derive(Debug, Clone, Copy)]
 pub struct StoreLabels {
-    pub raft: Option<u64>,
-    pub state: Option<u64>,
-    pub blobs: Option<u64>,
+    pub raft: Option<LabelVersion>,
+    pub state: Option<LabelVersion>,
+    /// The newest of the labels that are written after the state's.
+    later: Option<LabelVersion>,
 }
 
 impl StoreLabels {
     /// Fails if a label names another node or cluster.
     pub fn read(dir: &Path, me: NodeId, cluster: ClusterId) -> Result<Self, StoreCheckError> {
-        let [raft, state, blobs] = LABELED.map(|store| read_label(dir, store));
-        let found = [raft?, state?, blobs?];
+        let [raft, state, blobs, data_dir] = LABELED.map(|store| read_label(dir, store));
+        let found = [raft?, state?, blobs?, data_dir?];
         for (store, found) in LABELED.into_iter().zip(&found) {
             if let FoundLabel::Intact(label) = found
                 && (label.node != me.0 || label.cluster != cluster.to_string())
@@ -63,26 +77,29 @@ impl StoreLabels {
             }
         }
         // A damaged label says nothing about its store, so it is as new as the later ones.
-        let incarnation = |found: &FoundLabel, later: Option<u64>| match found {
-            FoundLabel::Intact(label) => Some(label.incarnation),
+        let version = |found: &FoundLabel, later: Option<LabelVersion>| match found {
+            FoundLabel::Intact(label) => {
+                Some(LabelVersion { incarnation: label.incarnation, renewals: label.renewals })
+            }
             FoundLabel::Damaged => later,
             FoundLabel::Missing => None,
         };
-        let blobs = incarnation(&found[2], None);
-        let state = incarnation(&found[1], blobs);
-        Ok(Self { raft: incarnation(&found[0], state.max(blobs)), state, blobs })
+        let [raft, state, blobs, data_dir] = &found;
+        let later = version(blobs, None).max(version(data_dir, None));
+        let state = version(state, later);
+        Ok(Self { raft: version(raft, state.max(later)), state, later })
     }
 
     pub fn any(self) -> bool {
-        self.raft.or(self.state).or(self.blobs).is_some()
+        self.raft.or(self.state).or(self.later).is_some()
     }
 
     pub fn is_raft_older(self) -> bool {
-        self.raft < self.state.max(self.blobs)
+        self.raft < self.state.max(self.later)
     }
 
     pub fn is_state_older(self) -> bool {
-        self.state < self.blobs
+        self.state < self.later
     }
 }
 
@@ -99,45 +116,131 @@ fn read_label(dir: &Path, store: &str) -> Result<FoundLabel, StoreCheckError> {
     }
 }
 
-/// Until the replacement of a lost state has data, the lost one has everything that the node has
-/// acknowledged. New labels would make it suspect if it is put back.
-pub async fn wait_until_state_is_used(state: &State) {
-    while !state.replica_health().has_data {
-        tokio::time::sleep(POLL_INTERVAL).await;
+/// Writes the labels of a running node. A failure is only logged, because a node with a full disk
+/// must still start.
+#[derive(Clone)]
+pub struct StoreLabeler {
+    pub dir: PathBuf,
+    pub me: NodeId,
+    pub cluster: ClusterId,
+    pub incarnation: Incarnation,
+}
+
+impl StoreLabeler {
+    /// Labels the stores, which must all exist. Blocks on disk I/O.
+    pub fn label(&self) {
+        if let Err(error) = self.write(0) {
+            tracing::warn!(%error, "failed to label the stores; the next start tries again");
+        }
+    }
+
+    /// Labels the stores once the state has data. Until the replacement of a lost state has any, the
+    /// lost one has everything that the node has acknowledged, and must not become suspect.
+    pub async fn label_when_used(&self, state: &State) {
+        while !state.replica_health().has_data {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        self.label();
+    }
+
+    /// Renews the labels until the future is dropped.
+    pub async fn renew_periodically(self, runtime: Handle) {
+        for renewals in 1.. {
+            tokio::time::sleep(RENEWAL_INTERVAL).await;
+            let labeler = self.clone();
+            if let Ok(Err(error)) = runtime.spawn_blocking(move || labeler.renew(renewals)).await {
+                tracing::warn!(%error, "failed to renew the labels of the stores");
+            }
+        }
+    }
+
+    /// Does nothing while a store is away, which would otherwise be outdated when it returns.
+    fn renew(&self, renewals: u64) -> io::Result<()> {
+        let labels =
+            StoreLabels::read(&self.dir, self.me, self.cluster).map_err(io::Error::other)?;
+        let is_ours = |label: Option<LabelVersion>| {
+            label.is_some_and(|label| label.incarnation == self.incarnation.0)
+        };
+        if is_ours(labels.raft) && is_ours(labels.state) { self.write(renewals) } else { Ok(()) }
+    }
+
+    fn write(&self, renewals: u64) -> io::Result<()> {
+        // A label means that all stores exist, so it must not be durable before they are.
+        let dir = &self.dir;
+        let state = dir.join(STATE_DIR);
+        let raft = dir.join(RAFT_DIR);
+        for created in [state.join(STATE_LOG), state.join(STATE_VALUES), state, raft, dir.clone()] {
+            File::open(created)?.sync_all()?;
+        }
+        let text = serde_json::to_vec(&StoreLabel {
+            format: FORMAT,
+            cluster: self.cluster.to_string(),
+            node: self.me.0,
+            incarnation: self.incarnation.0,
+            renewals,
+        })?;
+        let write = |store| replace_atomically(&dir.join(store), &label_path(dir, store), &text);
+        LABELED.into_iter().try_for_each(write)
     }
 }
 
-/// Labels the stores, which must all exist. A failure is only logged, because a node with a full
-/// disk must still start.
-pub fn label_stores(dir: &Path, me: NodeId, cluster: ClusterId, incarnation: Incarnation) {
-    let label = StoreLabel {
-        format: FORMAT,
-        cluster: cluster.to_string(),
-        node: me.0,
-        incarnation: incarnation.0,
-    };
-    if let Err(error) = write_labels(dir, &label) {
-        tracing::warn!(%error, "failed to label the stores; the next start tries again");
-    }
-}
-
-fn write_labels(dir: &Path, label: &StoreLabel) -> io::Result<()> {
-    // A label means that all stores exist, so it must not be durable before they are.
-    let state = dir.join(STATE_DIR);
-    let raft = dir.join(RAFT_DIR);
-    for created in [state.join(STATE_LOG), state.join(STATE_VALUES), state, raft, dir.to_owned()] {
-        File::open(created)?.sync_all()?;
-    }
-    let text = serde_json::to_vec(label)?;
-    LABELED
-        .into_iter()
-        .try_for_each(|store| replace_atomically(&dir.join(store), &label_path(dir, store), &text))
-}
-
-/// Removes the last label, so that the state is accepted whatever its age.
+/// Removes the labels that follow the state's, so that it is accepted whatever its age.
 pub fn accept_older_state(dir: &Path) -> io::Result<()> {
-    match fs::remove_file(label_path(dir, BLOBS_DIR)) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        removed => removed.and_then(|()| File::open(dir.join(BLOBS_DIR))?.sync_all()),
+    [BLOBS_DIR, DATA_DIR].into_iter().try_for_each(|store| {
+        match fs::remove_file(label_path(dir, store)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            removed => removed.and_then(|()| File::open(dir.join(store))?.sync_all()),
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn labeled(dir: &Path) -> StoreLabeler {
+        for part in ["raft", "state/log", "state/values", "blobs"] {
+            fs::create_dir_all(dir.join(part)).unwrap();
+        }
+        let labeler = StoreLabeler {
+            dir: dir.to_owned(),
+            me: NodeId(1),
+            cluster: ClusterId(7),
+            incarnation: Incarnation(3),
+        };
+        labeler.label();
+        labeler
+    }
+
+    fn read(labeler: &StoreLabeler) -> StoreLabels {
+        StoreLabels::read(&labeler.dir, labeler.me, labeler.cluster).unwrap()
+    }
+
+    #[test]
+    fn copies_from_earlier_in_the_same_run_are_older() {
+        for copied in [&[RAFT_DIR][..], &[STATE_DIR], &[STATE_DIR, BLOBS_DIR], &[BLOBS_DIR]] {
+            let dir = tempfile::tempdir().unwrap();
+            let labeler = labeled(dir.path());
+            let earlier = fs::read(label_path(dir.path(), RAFT_DIR)).unwrap();
+            labeler.renew(1).unwrap();
+            for store in copied {
+                fs::write(label_path(dir.path(), store), &earlier).unwrap();
+            }
+            assert_eq!(read(&labeler).is_raft_older(), copied.contains(&RAFT_DIR), "{copied:?}");
+            assert_eq!(read(&labeler).is_state_older(), copied.contains(&STATE_DIR), "{copied:?}");
+        }
+    }
+
+    #[test]
+    fn a_store_that_is_away_during_a_renewal_is_current_when_it_returns() {
+        let dir = tempfile::tempdir().unwrap();
+        let labeler = labeled(dir.path());
+        let raft = dir.path().join(RAFT_DIR);
+        let away = dir.path().join("away");
+        fs::rename(&raft, &away).unwrap();
+        fs::create_dir(&raft).unwrap();
+        labeler.renew(1).unwrap();
+        fs::rename(&away, &raft).unwrap();
+        assert!(!read(&labeler).is_raft_older());
     }
 }

@@ -43,6 +43,16 @@ pub fn lost_stores(
     LostStores::of(dir, DirectoryContents::read(dir, labels.any())?)
 }
 
+/// Whether the state of a stopped node is an earlier one than that with which it last ran.
+pub fn has_earlier_state(
+    dir: &Path,
+    me: NodeId,
+    cluster: ClusterId,
+) -> Result<bool, StoreCheckError> {
+    let is_present = lost_stores(dir, me, cluster)?.state.is_none();
+    Ok(is_present && StoreLabels::read(dir, me, cluster)?.is_state_older())
+}
+
 /// Accepts the loss of the stores that [`lost_stores`] finds, and deletes no data. The caller
 /// salvages the state, which creates its missing parts.
 pub fn accept_loss(dir: &Path, me: NodeId, cluster: ClusterId) -> Result<(), StoreCheckError> {

@@ -6,7 +6,7 @@
 //! | File | Responsibility |
 //! |---|---|
 //! | `contents` | Which stores exist, and which are lost |
-//! | `label` | Which node last started with each store |
+//! | `label` | Which node last used each store, and when |
 //! | `loss` | Accepting the loss of a store |
 
 mod contents;
@@ -23,9 +23,9 @@ use faasm_types::id::{ClusterId, NodeId};
 
 use self::contents::{DirectoryContents, exists, has_content};
 pub use self::error::{LossRemedy, StoreCheckError};
+pub(crate) use self::label::StoreLabeler;
 use self::label::StoreLabels;
-pub(crate) use self::label::{label_stores, wait_until_state_is_used};
-pub use self::loss::{LostStores, accept_loss, lost_stores};
+pub use self::loss::{LostStores, accept_loss, has_earlier_state, lost_stores};
 use crate::{BLOBS_DIR, RAFT_DIR, SPILL_DIR, STATE_DIR, TLS_DIR};
 
 /// What the check of a data directory has found.
@@ -33,8 +33,8 @@ use crate::{BLOBS_DIR, RAFT_DIR, SPILL_DIR, STATE_DIR, TLS_DIR};
 pub(crate) struct StoreFindings {
     pub has_raft_log: bool,
     pub state: StateHistory,
-    /// Whether the state is not the one with which the node last ran.
-    pub is_state_replaced: bool,
+    /// Whether the state may not be the one with which the node last ran.
+    pub is_state_in_doubt: bool,
 }
 
 /// Checks that the node may start with `dir`. Changes nothing. Blocks on disk I/O.
@@ -72,7 +72,9 @@ pub(crate) fn check(
             is_outdated: lost.state.is_none() && labels.is_state_older(),
             is_only_member,
         },
-        is_state_replaced: lost.state.is_some() || labels.is_state_older(),
+        is_state_in_doubt: lost.state.is_some()
+            || labels.is_state_older()
+            || (labels.state.is_none() && contents.has_completed_start),
     };
     // The cluster file and the member list may name nodes that were removed, so ask the log.
     let logged = LoggedCluster::read(&dir.join(RAFT_DIR));

@@ -2,12 +2,13 @@
 
 use faasm_testkit::commands::succeeds;
 use faasm_testkit::processes::Processes;
+use faasm_testkit::wait::wait_for;
 
 use super::*;
 
 /// Makes the directory look as releases up to 0.4 leave it.
 fn remove_labels(dir: &Path) {
-    for store in ["raft", "state", "blobs"] {
+    for store in ["raft", "state", "blobs", "."] {
         fs::remove_file(dir.join(store).join("store.json")).unwrap();
     }
 }
@@ -85,6 +86,15 @@ fn a_store_of_another_cluster_or_an_earlier_start_is_rejected() {
     for store in ["raft", "state"] {
         check(&earlier, store, "is not the directory with which this node last ran");
     }
+    without(&dir.join("blobs"), || {
+        copy(&earlier.join("blobs"), &dir);
+        check(&earlier, "state", "is not the directory with which this node last ran");
+    });
+    without(&dir.join("state"), || {
+        copy(&earlier.join("state"), &dir);
+        let report = succeeds(&mut faasm(&[], &["recover", "--dry-run"], &dir));
+        assert!(report.contains("not the state with which the node last ran"), "{report}");
+    });
     remove_labels(&dir);
     remove_labels(&other.directory("n1"));
     check(&other.directory("n1"), "raft", "belongs to cluster");
@@ -155,4 +165,29 @@ fn members_with_peers_do_not_start_with_a_part_of_their_stores() {
     }
     cluster.restart();
     assert_eq!(cluster.request(2, "GET /v1/state/alice/value", b"").body, b"kept");
+}
+
+#[test]
+fn the_status_of_a_standalone_node_shows_the_lost_replicas_of_another() {
+    let cluster = stopped_node();
+    cluster.start("n1", &[]);
+    for node in ["n2", "n3"] {
+        cluster.join(node, "n1", &cluster.run_ok("n1", &["nodes", "token"]), &[]);
+    }
+    cluster.run_ok("n1", &["upgrade", "wait"]);
+    for node in ["n1", "n2", "n3"] {
+        cluster.kill(node);
+    }
+    for node in ["n1", "n2"] {
+        fs::remove_dir_all(cluster.directory(node).join("state")).unwrap();
+        cluster.start_until(node, &[], |_| true);
+    }
+    let status = wait_for("all lost replicas are listed", WAIT_TIMEOUT, || {
+        let status = faasm(&[], &["cluster", "status"], &cluster.directory("n1")).output().unwrap();
+        let text = [status.stdout, status.stderr].concat();
+        let text = String::from_utf8_lossy(&text).into_owned();
+        text.contains("--shards 0-127 ").then_some(text)
+    });
+    assert!(status.contains("n2 has 128 lost replicas"), "{status}");
+    assert!(status.contains("n3 does not respond"), "{status}");
 }

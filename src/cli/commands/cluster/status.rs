@@ -22,6 +22,8 @@ use crate::out::table::{TextTable, or_dash, yes_no};
 use crate::{GlobalArgs, out};
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How many nodes on other machines are probed at once.
+const MAX_CONCURRENT_PROBES: usize = 32;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct LocalNodeStatus {
@@ -61,6 +63,9 @@ struct StatusView<'a> {
     id: Option<&'a str>,
     data_dir: String,
     nodes: &'a [LocalNodeStatus],
+    /// The other members of a standalone node's cluster.
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    other_nodes: &'a [LocalNodeStatus],
 }
 
 impl LocalNodeStatus {
@@ -166,10 +171,30 @@ pub fn print(
     config: &ClusterConfig,
     nodes: &[LocalNodeStatus],
 ) -> CliResult<()> {
+    print_with_others(globals, layout, config, nodes, nodes.len())
+}
+
+/// Like [`print`], but the table has only the first `local` nodes. Of the others, only problems are
+/// shown.
+fn print_with_others(
+    globals: &GlobalArgs,
+    layout: &ClusterDirectory,
+    config: &ClusterConfig,
+    all: &[LocalNodeStatus],
+    local: usize,
+) -> CliResult<()> {
     let data_dir = layout.root().display().to_string();
-    let view = StatusView { name: &config.name, id: config.id.as_deref(), data_dir, nodes };
-    out::report(globals, &view, format!("{}{}", table(nodes), describe_replicas(nodes)))?;
-    for node in nodes {
+    let (nodes, other_nodes) = all.split_at(local);
+    let id = config.id.as_deref();
+    let view = StatusView { name: &config.name, id, data_dir, nodes, other_nodes };
+    out::report(globals, &view, format!("{}{}", table(nodes), describe_replicas(all)))?;
+    for node in other_nodes.iter().filter(|node| !node.up) {
+        out::note(format_args!(
+            "faasm: warning: {} does not respond at {}, so its replicas are not shown",
+            node.node, node.url
+        ));
+    }
+    for node in all {
         if let Some(problem) = &node.clock_problem {
             out::note(format_args!("faasm: warning: {}: {problem}", node.node));
         }
@@ -233,14 +258,40 @@ fn table(nodes: &[LocalNodeStatus]) -> TextTable {
     table
 }
 
-/// Prints a standalone node's status, and fails unless it is ready.
+/// Probes the nodes other than `me`, which run on other machines.
+fn inspect_others(
+    layout: &ClusterDirectory,
+    config: &ClusterConfig,
+    me: NodeId,
+) -> Vec<LocalNodeStatus> {
+    let others: Vec<_> = config.nodes.iter().filter(|node| node.id != me.0).collect();
+    let mut statuses = Vec::new();
+    for batch in others.chunks(MAX_CONCURRENT_PROBES) {
+        std::thread::scope(|scope| {
+            let mut probes = Vec::new();
+            for node in batch {
+                probes.push(scope.spawn(|| inspect_node(layout, config, node, None)));
+            }
+            statuses.extend(probes.into_iter().map(|it| it.join().expect("a probe has panicked")));
+        });
+    }
+    statuses
+}
+
+/// Prints a standalone node's status, and the problems of all members. Fails unless the node is
+/// ready and all shards are served.
 pub fn standalone(globals: &GlobalArgs, owner: &StandaloneNode<'_>) -> CliResult<()> {
-    let known = owner.member.as_ref().and_then(|(config, id)| Some((config, config.node(*id)?)));
-    let Some((config, address)) = known else { return Err(CliError::local(owner.describe())) };
-    let node = inspect_node(owner.layout, config, address, owner.pid);
-    print(globals, owner.layout, config, std::slice::from_ref(&node))?;
-    check_shards(std::slice::from_ref(&node))?;
-    if !node.ready {
+    let layout = owner.layout;
+    let cached = faasm_node::known_cluster(layout.root());
+    let cached = cached.as_ref().filter(|_| owner.local_cluster().is_none());
+    let known = owner.member.as_ref().or(cached);
+    let known = known.and_then(|(config, id)| Some((config, *id, config.node(*id)?)));
+    let Some((config, me, address)) = known else { return Err(CliError::local(owner.describe())) };
+    let mut nodes = vec![inspect_node(layout, config, address, owner.pid)];
+    nodes.extend(inspect_others(layout, cached.map_or(config, |(members, _)| members), me));
+    print_with_others(globals, layout, config, &nodes, 1)?;
+    check_shards(&nodes)?;
+    if !nodes[0].ready {
         let message = format!("the node is not ready: {}", owner.describe());
         return Err(CliError::new(ExitCodes::Unreachable, message));
     }
