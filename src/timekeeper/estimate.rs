@@ -16,6 +16,8 @@ use crate::survey::{ClockSurvey, agree};
 /// A step is accepted once it has persisted for its own length, but at the latest after this time.
 /// An operator can respond to an alert within it, and a correct step costs no more delay.
 const MAX_HOLDOVER_MS: i64 = 3_600_000;
+/// A node that is a quorum by itself gives the other members this long to connect.
+const PEER_WAIT_MS: i64 = 15_000;
 
 /// Both clocks at one instant.
 #[derive(Serialize, Deserialize, Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,6 +54,9 @@ pub struct TimeEstimate {
     leaps: UnverifiedLeaps,
     #[serde(skip)]
     confirmation: Confirmation,
+    /// Since when the node has been a quorum by itself, by the boot clock.
+    #[serde(skip)]
+    alone_since_ms: Option<i64>,
 }
 
 impl TimeEstimate {
@@ -69,12 +74,14 @@ impl TimeEstimate {
             stepped_at_ms: None,
             leaps,
             confirmation: Confirmation::Pending,
+            alone_since_ms: None,
         }
     }
 
     /// Continues a saved estimate after a restart of the node.
     pub fn resume(mut self, reading: ClockReading, is_same_boot: bool) -> Self {
         self.confirmation = Confirmation::Pending;
+        self.alone_since_ms = None;
         if !is_same_boot || reading.boot_ms < self.reading.boot_ms {
             self.time_offset_ms = self.now_ms() - reading.boot_ms;
             self.vote_offset_ms = self.time_offset_ms;
@@ -136,7 +143,11 @@ impl TimeEstimate {
         if majority.is_none() && self.confirmation == Confirmation::Confirmed {
             return;
         }
-        let Some(agreed_ms) = majority.or_else(|| survey.confirmed_time()) else {
+        let boot_ms = self.reading.boot_ms;
+        self.alone_since_ms = survey.is_alone().then(|| self.alone_since_ms.unwrap_or(boot_ms));
+        let has_waited = self.alone_since_ms.is_some_and(|since| boot_ms - since >= PEER_WAIT_MS);
+        let agreed_ms = majority.or_else(|| survey.confirmed_time());
+        let Some(agreed_ms) = agreed_ms.or(has_waited.then_some(vote_ms)) else {
             self.confirmation = if survey.contradicts(vote_ms) {
                 Confirmation::Disputed
             } else {

@@ -1,5 +1,3 @@
-use std::time::Duration;
-
 use super::*;
 use crate::leaps::VERIFICATION_MS;
 use crate::survey::PeerAnswer;
@@ -49,8 +47,7 @@ impl TestCluster {
                 let peers = others.map(|(_, other)| PeerAnswer::Report(other.report())).collect();
                 let reading = self.reading(node);
                 self.nodes[node].on_reading(reading);
-                self.nodes[node]
-                    .on_survey(&ClockSurvey { peers, quorum_duration: Some(Duration::ZERO) });
+                self.nodes[node].on_survey(&ClockSurvey { peers, has_quorum: true });
             }
         }
     }
@@ -265,10 +262,9 @@ fn a_time_is_confirmed_only_with_enough_answers() {
     use PeerAnswer::{Down, OldRelease, Silent};
     let new = || TimeEstimate::new(ClockReading { boot_ms: 0, system_ms: EPOCH }, None);
     let agrees = PeerAnswer::Report(new().report());
-    let is_confirmed = |peers: &[PeerAnswer], has_quorum: bool| {
+    let is_confirmed = |peers: &[PeerAnswer], has_quorum| {
         let mut estimate = new();
-        let quorum_duration = has_quorum.then_some(Duration::ZERO);
-        estimate.on_survey(&ClockSurvey { peers: peers.to_vec(), quorum_duration });
+        estimate.on_survey(&ClockSurvey { peers: peers.to_vec(), has_quorum });
         estimate.report().is_confirmed
     };
     assert!(is_confirmed(&[agrees, Down], false));
@@ -280,12 +276,30 @@ fn a_time_is_confirmed_only_with_enough_answers() {
     assert!(!is_confirmed(&[Down, Down], true));
 }
 
+/// Lets time pass for a node that has a quorum although its peers are down.
+fn run_alone(cluster: &mut TestCluster, elapsed_ms: i64) {
+    cluster.boot_ms += elapsed_ms;
+    let reading = cluster.reading(0);
+    let peers = vec![PeerAnswer::Down; cluster.nodes.len() - 1];
+    cluster.nodes[0].on_reading(reading);
+    cluster.nodes[0].on_survey(&ClockSurvey { peers, has_quorum: true });
+}
+
 #[test]
-fn a_node_that_works_without_its_peers_confirms_its_own_time_after_a_while() {
-    let mut estimate = TimeEstimate::new(ClockReading { boot_ms: 0, system_ms: EPOCH }, None);
-    for (seconds, is_confirmed) in [(1, false), (60, true)] {
-        let quorum_duration = Some(Duration::from_secs(seconds));
-        estimate.on_survey(&ClockSurvey { peers: vec![PeerAnswer::Down], quorum_duration });
-        assert_eq!(estimate.report().is_confirmed, is_confirmed);
+fn a_node_that_starts_without_its_peers_confirms_its_own_time_after_a_while() {
+    let mut cluster = TestCluster::start(&[0, 0]);
+    cluster.restart(0, true);
+    for (elapsed_ms, expected) in [(HOUR, None), (SECOND, None), (20 * SECOND, Some(0))] {
+        run_alone(&mut cluster, elapsed_ms);
+        assert_eq!(cluster.times()[0], expected);
+    }
+}
+
+#[test]
+fn an_outvoted_node_keeps_the_time_of_its_peers_when_they_go_down() {
+    let mut cluster = TestCluster::start(&[YEAR, 0, 0]);
+    for _ in 0..3 {
+        run_alone(&mut cluster, HOUR);
+        assert_eq!(cluster.times()[0], Some(0));
     }
 }

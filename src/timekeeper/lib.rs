@@ -75,7 +75,7 @@ impl Timekeeper {
         let files = ClockFiles::new(dir);
         let mut estimate = files.load(log_dir, read_clocks());
         if net.peers().borrow().is_empty() {
-            estimate.on_survey(&ClockSurvey { peers: Vec::new(), quorum_duration: None });
+            estimate.on_survey(&ClockSurvey { peers: Vec::new(), has_quorum: false });
         }
         files.save(&estimate);
         let mut timekeeper = Self {
@@ -96,7 +96,6 @@ impl Timekeeper {
     pub async fn run(mut self, has_quorum: impl Fn() -> bool) {
         let mut peers = self.net.peers();
         let mut surveyed_at = Instant::now();
-        let mut quorum_since = None;
         loop {
             let have_peers_changed =
                 matches!(tokio::time::timeout(TICK, peers.changed()).await, Ok(Ok(())));
@@ -112,9 +111,7 @@ impl Timekeeper {
                 let peers = ask_peers(&self.net).await;
                 surveyed_at = Instant::now();
                 self.estimate.on_reading(read_clocks());
-                quorum_since = has_quorum().then(|| quorum_since.unwrap_or(surveyed_at));
-                let quorum_duration = quorum_since.map(|since| surveyed_at - since);
-                self.estimate.on_survey(&ClockSurvey { peers, quorum_duration });
+                self.estimate.on_survey(&ClockSurvey { peers, has_quorum: has_quorum() });
                 self.publish();
             }
         }

@@ -1,12 +1,7 @@
 //! What the answers of the peers establish about the time. Pure.
 
-use std::time::Duration;
-
 use faasm_net::ClockReport;
 use faasm_util::clock::TOLERANCE_MS;
-
-/// A node that is a quorum by itself gives the other members this long to connect.
-const PEER_WAIT: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PeerAnswer {
@@ -22,8 +17,8 @@ pub enum PeerAnswer {
 #[derive(Debug, Clone)]
 pub struct ClockSurvey {
     pub peers: Vec<PeerAnswer>,
-    /// For how long this node has been part of a working cluster, if it is.
-    pub quorum_duration: Option<Duration>,
+    /// Whether this node is part of a working cluster.
+    pub has_quorum: bool,
 }
 
 /// Whether two clocks count as showing the same time.
@@ -55,10 +50,10 @@ impl ClockSurvey {
         let median = votes[votes.len() / 2];
         let support = votes.iter().filter(|vote| agree(**vote, median)).count();
         let voters = 1 + self.peers.len() - self.count(PeerAnswer::OldRelease);
-        let is_alone = self.count(PeerAnswer::Down) == self.peers.len();
-        let is_unanimous = self.quorum_duration.is_some_and(|it| !is_alone || it >= PEER_WAIT)
+        let is_unanimous = self.has_quorum
             && support == votes.len()
-            && self.count(PeerAnswer::Silent) == 0;
+            && self.count(PeerAnswer::Silent) == 0
+            && self.count(PeerAnswer::Down) < self.peers.len();
         (2 * support > voters || is_unanimous).then_some(median)
     }
 
@@ -68,6 +63,12 @@ impl ClockSurvey {
         let mut times = confirmed.map(|report| report.time_offset_ms);
         let first = times.next()?;
         times.all(|other| agree(first, other)).then_some(first)
+    }
+
+    /// Whether this node is a quorum by itself. For a few seconds after the last peer has gone down,
+    /// this may be a lease that is running out.
+    pub fn is_alone(&self) -> bool {
+        self.has_quorum && self.count(PeerAnswer::Down) == self.peers.len()
     }
 
     pub fn contradicts(&self, own_vote_ms: i64) -> bool {
