@@ -32,7 +32,7 @@ const TREES: [(&str, Access); 6] = [
 ];
 /// Files that are replaced by a rename, if at all. The certificates may be on a read-only mount.
 const READ_FILES: [&str; 13] = [
-    "store.json",
+    "faasm-store.json",
     "identity.json",
     "cluster-version",
     "node.toml",
@@ -48,7 +48,7 @@ const READ_FILES: [&str; 13] = [
 ];
 /// Temporary files that a crash may have left, and that are opened again.
 const WRITTEN_FILES: [&str; 5] =
-    ["identity.new", "cluster-version.new", "members.new", "blob-bucket.new", "store.new"];
+    ["identity.new", "cluster-version.new", "members.new", "blob-bucket.new", "faasm-store.new"];
 /// Deeper than any directory that a node creates. It ends a cycle of symbolic links.
 const MAX_DEPTH: usize = 6;
 

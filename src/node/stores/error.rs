@@ -24,7 +24,7 @@ pub enum StoreCheckError {
     #[error(
         "{} is not the directory with which this node last ran, but an older copy or that of \
          another node. Nothing was changed. Put the current directory back. To start with this \
-         one, and delete the data that it does not know, remove {}/store.json and \
+         one, and delete the data that it does not know, remove {}/faasm-store.json and \
          {}/*/store.json",
         dir.join(store).display(),
         dir.display(),

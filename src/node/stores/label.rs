@@ -20,6 +20,8 @@ use super::error::{StoreCheckError, io_error};
 use crate::{BLOBS_DIR, RAFT_DIR, STATE_DIR};
 
 const LABEL_FILE: &str = "store.json";
+/// The operator may keep files of their own beside this one.
+const DATA_DIR_LABEL_FILE: &str = "faasm-store.json";
 const FORMAT: u32 = 1;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A copy of a running node's store passes for the current one for at most this long.
@@ -70,7 +72,7 @@ impl StoreLabels {
                 && (label.node != me.0 || label.cluster != cluster.to_string())
             {
                 return Err(StoreCheckError::Foreign {
-                    path: dir.join(store),
+                    path: if store == DATA_DIR { label_path(dir, store) } else { dir.join(store) },
                     found: format!("{} of cluster {}", NodeId(label.node), label.cluster),
                     expected: format!("{me} of cluster {cluster}"),
                 });
@@ -104,7 +106,7 @@ impl StoreLabels {
 }
 
 fn label_path(dir: &Path, store: &str) -> PathBuf {
-    dir.join(store).join(LABEL_FILE)
+    dir.join(store).join(if store == DATA_DIR { DATA_DIR_LABEL_FILE } else { LABEL_FILE })
 }
 
 fn read_label(dir: &Path, store: &str) -> Result<FoundLabel, StoreCheckError> {

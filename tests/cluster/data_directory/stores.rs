@@ -8,9 +8,10 @@ use super::*;
 
 /// Makes the directory look as releases up to 0.4 leave it.
 fn remove_labels(dir: &Path) {
-    for store in ["raft", "state", "blobs", "."] {
+    for store in ["raft", "state", "blobs"] {
         fs::remove_file(dir.join(store).join("store.json")).unwrap();
     }
+    fs::remove_file(dir.join("faasm-store.json")).unwrap();
 }
 
 /// Runs `check` while `part` is moved out of the data directory.
