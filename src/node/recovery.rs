@@ -35,7 +35,7 @@ use super::{BLOBS_DIR, KEYS_DIR, RAFT_DIR, STATE_DIR};
 pub enum RecoveryError {
     #[error(
         "{} is not the data directory of a node that has been started, or lacks its raft/ or \
-         identity.json; without those, replace the node or restore a backup",
+         identity.json; put those back, or else replace the node or restore a backup",
         .0.display()
     )]
     NotANode(PathBuf),

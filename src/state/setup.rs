@@ -60,9 +60,16 @@ pub struct StateSetup {
 #[derive(Debug, thiserror::Error)]
 pub enum StateStartError {
     #[error("failed to open the state store: {0}")]
-    Store(#[from] StoreError),
+    Store(StoreError),
     #[error("failed to start the shard driver thread: {0}")]
     Thread(#[from] std::io::Error),
+}
+
+/// Not `#[from]`, which would make it the source too, and so print it twice.
+impl From<StoreError> for StateStartError {
+    fn from(error: StoreError) -> Self {
+        Self::Store(error)
+    }
 }
 
 /// The handle to both tiers of a node's state. Cheap to clone.

@@ -23,14 +23,11 @@ pub enum StoreCheckError {
     Foreign { path: PathBuf, found: String, expected: String },
     #[error(
         "{} is not the directory with which this node last ran, but an older copy or that of \
-         another node. Nothing was changed. Put the current directory back. To start with this \
-         one, and delete the data that it does not know, remove {}/faasm-store.json and \
-         {}/*/store.json",
-        dir.join(store).display(),
-        dir.display(),
-        dir.display()
+         another node. Nothing was changed. Put the current directory back. If that is lost for \
+         good, copy the data directory, and then {remedy}",
+        path.display()
     )]
-    Replaced { dir: PathBuf, store: &'static str },
+    Replaced { path: PathBuf, remedy: LossRemedy },
     #[error(
         "{} contains the stores of a node that has run before, so it cannot be used for a new \
          node. Put that node's node.toml and identity.json back, or use an empty directory",
@@ -64,6 +61,8 @@ pub enum LossRemedy {
     Recover { dir: PathBuf, contents: &'static str },
     /// The other members can rebuild the store in this directory as a whole.
     Rebuild(PathBuf),
+    /// Without the labels in this data directory, the node accepts stores of any age.
+    RemoveLabels(PathBuf),
 }
 
 impl fmt::Display for LossRemedy {
@@ -80,6 +79,12 @@ impl fmt::Display for LossRemedy {
             Self::Recover { dir, contents } => write!(
                 f,
                 "run `faasm recover --data-dir {}` to continue without its {contents}, or {RESTORE}",
+                dir.display()
+            ),
+            Self::RemoveLabels(dir) => write!(
+                f,
+                "remove {0}/faasm-store.json and {0}/*/store.json; the node then deletes the data \
+                 that this copy does not know",
                 dir.display()
             ),
             Self::Rebuild(store) => write!(

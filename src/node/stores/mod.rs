@@ -62,7 +62,8 @@ pub(crate) fn check(
         return Err(StoreCheckError::Missing { path: dir.join(name), remedy });
     }
     if labels.is_raft_older() {
-        return Err(StoreCheckError::Replaced { dir: dir.to_owned(), store: RAFT_DIR });
+        let remedy = LossRemedy::RemoveLabels(dir.to_owned());
+        return Err(StoreCheckError::Replaced { path: dir.join(RAFT_DIR), remedy });
     }
     let lost = LostStores::of(dir, contents)?;
     let findings = |is_only_member| StoreFindings {
@@ -117,7 +118,8 @@ fn check_only_member(
         return missing(dir.join(BLOBS_DIR), "modules");
     }
     if labels.is_state_older() {
-        return Err(StoreCheckError::Replaced { dir: dir.to_owned(), store: STATE_DIR });
+        let remedy = LossRemedy::Recover { dir: dir.to_owned(), contents: "later writes" };
+        return Err(StoreCheckError::Replaced { path: dir.join(STATE_DIR), remedy });
     }
     Ok(())
 }

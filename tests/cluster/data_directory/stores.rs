@@ -95,6 +95,7 @@ fn a_store_of_another_cluster_or_an_earlier_start_is_rejected() {
         copy(&earlier.join("state"), &dir);
         let report = succeeds(&mut faasm(&[], &["recover", "--dry-run"], &dir));
         assert!(report.contains("not the state with which the node last ran"), "{report}");
+        assert_does_not_start(&dir, &["faasm recover"]);
     });
     remove_labels(&dir);
     remove_labels(&other.directory("n1"));

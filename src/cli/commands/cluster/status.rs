@@ -119,7 +119,8 @@ fn check_shards(nodes: &[LocalNodeStatus]) -> CliResult<()> {
     let message = format!(
         "{} not served, because no replica is complete. Start any nodes that are down, and put \
          back any files that were moved. If that does not help, stop all nodes, and run `faasm \
-         recover --data-dir DIR --shards {} --dry-run` on each to see what can be salvaged",
+         recover --data-dir DIR --shards {} --dry-run` on each to see what can be salvaged. A node \
+         that stopped before the others may have replicas that are intact, but not in sync",
         counted_as(shards.len(), "shard is", "shards are"),
         format_shards(&shards)
     );
