@@ -175,8 +175,8 @@ pub fn print(
     print_with_others(globals, layout, config, nodes, nodes.len())
 }
 
-/// Like [`print`], but the table has only the first `local` nodes. Of the others, only problems are
-/// shown.
+/// Like [`print()`], but the table has only the first `local` nodes. Of the others, only problems
+/// are shown.
 fn print_with_others(
     globals: &GlobalArgs,
     layout: &ClusterDirectory,
