@@ -254,9 +254,10 @@ fn a_node_that_boots_with_a_wrong_clock_uses_the_time_of_the_others() {
 fn the_monotonic_clock_of_functions_runs_on_a_node_whose_clock_is_behind() {
     let cluster = ClockCluster::up(&[0]);
     cluster.cluster.must_upload(1, "monotonic", "");
+    // The monotonic clock counts from the creation of the user.
+    cluster.cluster.run_ok(&["user", "add", "alice"]);
     cluster.restart(|| cluster.set_clocks(&[-YEAR_S]));
-    let response = cluster.request("POST /v1/functions/alice/monotonic/invoke", &[]);
-    assert_eq!(response.text(), "advances");
+    assert_eq!(cluster.cluster.run_ok(&["invoke", "alice/monotonic"]).trim(), "advances");
 }
 
 #[test]
