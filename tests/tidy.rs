@@ -65,7 +65,7 @@ const SLEEPERS: &[&str] = &[
     "src/instance/ticker.rs",
     "src/state/driver.rs",
     // Simulates the preemption of a sender in tests.
-    "src/net/reordering.rs",
+    "src/net/link/reordering.rs",
     "src/cli/commands/mpirun/attach.rs",
     "src/cli/commands/mpirun/stdin.rs",
     "src/cli/commands/mpirun/stdin_replay.rs",

@@ -2,7 +2,7 @@
 
 use faasm_types::id::{FunctionKey, Name};
 use faasm_wire::actors::ActorId;
-use faasm_wire::shards::ACTOR_KEY_PREFIX;
+use faasm_wire::state::shards::ACTOR_KEY_PREFIX;
 use faasm_wire::state::{ListValues, MAX_LISTED};
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};

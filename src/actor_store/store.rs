@@ -10,7 +10,7 @@ use faasm_state::overview::NodeOverview;
 use faasm_state::stream::GlobalValue;
 use faasm_types::id::{FunctionKey, NodeId};
 use faasm_wire::actors::{ActorId, ActorKey};
-use faasm_wire::shards::{ACTOR_KEY_PREFIX, StateKey};
+use faasm_wire::state::shards::{ACTOR_KEY_PREFIX, StateKey};
 use faasm_wire::state::{ByteExtent, CHUNK, OpRejection, WriteCondition};
 
 use crate::cluster::{NodeStoreCluster, StoreCluster};

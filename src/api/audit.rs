@@ -1,6 +1,6 @@
 //! The audit log.
 
-use faasm_wire::audit::AuditEvent;
+use faasm_wire::consensus::audit::AuditEvent;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -1,6 +1,6 @@
 //! JSON types for the children and the input of a call. Fields are only ever added.
 
-use faasm_wire::record_details::{ChildSummary, FailedChild};
+use faasm_wire::calls::record_details::{ChildSummary, FailedChild};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

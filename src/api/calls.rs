@@ -4,9 +4,9 @@ use faasm_consensus::{MemberView, RaftStatus};
 use faasm_net::PeerTable;
 use faasm_types::errno::Errno;
 use faasm_types::id::{Attempt, Incarnation, NodeId};
+use faasm_wire::calls::endpoint::HttpSummary;
+use faasm_wire::calls::records::{CallRow, RowPhase};
 use faasm_wire::calls::{CallPhase, CallRecord, CallSummary};
-use faasm_wire::endpoint::HttpSummary;
-use faasm_wire::records::{CallRow, RowPhase};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

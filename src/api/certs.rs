@@ -1,8 +1,8 @@
 //! JSON types for certificates. Fields are only ever added.
 
 use faasm_net::PresentedCert;
-use faasm_wire::members::{ClusterMember, KeyHash, TokenHash};
-use faasm_wire::token;
+use faasm_wire::consensus::members::{ClusterMember, KeyHash, TokenHash};
+use faasm_wire::users::token;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -1,6 +1,6 @@
 //! JSON types for the checkpoints of an MPI job. Fields are only ever added.
 
-use faasm_wire::checkpoints::{
+use faasm_wire::jobs::checkpoints::{
     CheckpointEvent, CheckpointEventKind, CheckpointHistory, CheckpointSummary,
 };
 use schemars::JsonSchema;

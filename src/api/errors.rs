@@ -1,7 +1,7 @@
 //! The JSON representation of errors.
 
 use faasm_types::errno::{CallError, Errno};
-use faasm_wire::record_details::BriefResult;
+use faasm_wire::calls::record_details::BriefResult;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -6,7 +6,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use faasm_config::units::{format_millis, format_size};
-use faasm_wire::domain;
+use faasm_wire::function::domain;
 use faasm_wire::function::{
     FunctionEntry, FunctionLimits, FunctionSettings, RetryCause, UploadOptions,
 };

@@ -2,8 +2,8 @@
 
 use faasm_types::id::{FunctionKey, NodeId};
 use faasm_wire::actors::ActorMode;
-use faasm_wire::cpus::Cpus;
-use faasm_wire::endpoint::OnDisconnect;
+use faasm_wire::calls::cpus::Cpus;
+use faasm_wire::calls::endpoint::OnDisconnect;
 use faasm_wire::function::{FunctionEntry, FunctionLimits, FunctionSettings, VersionOrigin};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -2,7 +2,7 @@
 
 use faasm_consensus::membership::users::UserTable;
 use faasm_types::id::Name;
-use faasm_wire::token_scope::TokenScope;
+use faasm_wire::users::token_scope::TokenScope;
 use faasm_wire::users::{UserEntry, UserQuotas, UserToken};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -3,8 +3,8 @@
 use faasm_consensus::locks::table;
 use faasm_state::overview::CachedValueInfo;
 use faasm_types::id::NodeId;
-use faasm_wire::locks::LockMode;
-use faasm_wire::shards::{ShardEntry, ShardId, StateKey};
+use faasm_wire::consensus::locks::LockMode;
+use faasm_wire::state::shards::{ShardEntry, ShardId, StateKey};
 use faasm_wire::state::{ListedValue, ValueStat, ValueVersion, WriteOutcome};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -5,9 +5,9 @@ use faasm_handles::ComponentError;
 use faasm_records::transfer::TransferredCall;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{Attempt, Incarnation, NodeId};
+use faasm_wire::calls::records::{CallRow, RowPhase};
 use faasm_wire::calls::{CallPhase, CallRecord, CallTimes, FunctionWork, PayloadRef};
 use faasm_wire::jobs::{JobRecord, JobTraffic};
-use faasm_wire::records::{CallRow, RowPhase};
 
 use crate::error::{BackupError, invalid_record};
 use crate::format::record::{BackupCall, BackupCallState, BackupJob, BackupOutcome, BackupResult};

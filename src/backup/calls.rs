@@ -6,8 +6,8 @@ use faasm_records::transfer::{ImportedAs, StoredSpec, TransferredCall};
 use faasm_types::id::CallId;
 use faasm_util::plural::counted;
 use faasm_wire::actors::MessageKind;
+use faasm_wire::calls::records::{CallRow, ListRows, MAX_ROWS, RowPhase};
 use faasm_wire::function::FunctionLimits;
-use faasm_wire::records::{CallRow, ListRows, MAX_ROWS, RowPhase};
 use futures_util::future::try_join_all;
 
 use crate::call_format::{from_backup, to_backup};

@@ -4,7 +4,7 @@ use faasm_handles::{ComponentError, NodeHandles};
 use faasm_state::export::WrittenParts;
 use faasm_state::global::StateError;
 use faasm_state::stream::GlobalValue;
-use faasm_wire::shards::StateKey;
+use faasm_wire::state::shards::StateKey;
 use faasm_wire::state::{ByteExtent, ListedValue, MAX_VALUE, OpRejection, ValueVersion};
 use futures_util::{StreamExt, stream};
 

@@ -12,10 +12,10 @@ use faasm_deploy::UploadPins;
 use faasm_handles::NodeHandles;
 use faasm_types::id::{BlobHash, FunctionKey};
 use faasm_util::plural::counted;
-use faasm_wire::endpoint::OnDisconnect;
+use faasm_wire::calls::endpoint::OnDisconnect;
+use faasm_wire::function::versions::{StoredVersion, import_command};
 use faasm_wire::function::{FunctionEntry, StoredBlob};
 use faasm_wire::protocol::PROTOCOL_0_4;
-use faasm_wire::versions::{StoredVersion, import_command};
 
 use crate::error::{BackupError, about, invalid_record};
 use crate::format::record::{BackupRecord, MissingItem, VersionSecrets};

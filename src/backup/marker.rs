@@ -9,8 +9,8 @@ use faasm_files::FileTrees;
 use faasm_handles::{ComponentError, NodeHandles};
 use faasm_state::global::StateError;
 use faasm_state::stream::{GlobalValue, ValueCommit, ValueWriter};
-use faasm_wire::records::RowPhase;
-use faasm_wire::shards::{FILE_KEY_PREFIX, StateKey};
+use faasm_wire::calls::records::RowPhase;
+use faasm_wire::state::shards::{FILE_KEY_PREFIX, StateKey};
 use faasm_wire::state::{ByteExtent, MAX_FRAGMENT, OpRejection, WriteCondition};
 use serde::{Deserialize, Serialize};
 

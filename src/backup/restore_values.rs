@@ -5,7 +5,7 @@ use faasm_handles::NodeHandles;
 use faasm_state::stream::GlobalValue;
 use faasm_types::id::Name;
 use faasm_wire::protocol::PROTOCOL_0_4;
-use faasm_wire::shards::StateKey;
+use faasm_wire::state::shards::StateKey;
 use faasm_wire::state::{ByteExtent, MAX_EXTENTS, PushOp, WriteCondition, WriteOp};
 use futures_util::future::try_join_all;
 

@@ -8,7 +8,7 @@ use faasm_state::overview::{NodeOverview, StateOverview};
 use faasm_types::id::{Name, NodeId};
 use faasm_wire::consensus::{CommandResponse, ConsensusCommand};
 use faasm_wire::protocol::PROTOCOL_0_4;
-use faasm_wire::shards::{FILE_KEY_PREFIX, StateKey};
+use faasm_wire::state::shards::{FILE_KEY_PREFIX, StateKey};
 use faasm_wire::state::{ListValues, ListedValue, MAX_LISTED};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;

@@ -5,7 +5,7 @@ use faasm_consensus::secrets::{PlainSecret, SecretError};
 use faasm_handles::NodeHandles;
 use faasm_util::plural::counted;
 use faasm_wire::consensus::ConsensusCommand;
-use faasm_wire::members::TokenHash;
+use faasm_wire::consensus::members::TokenHash;
 use faasm_wire::users::{UserCommand, UserRestore, UserRole, UserSettings, UserToken};
 
 use crate::error::{BackupError, about, invalid_record};

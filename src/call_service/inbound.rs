@@ -7,8 +7,8 @@ use faasm_calls::ReceivedStart;
 use faasm_calls::tree::{CancelScope, TreeEvent};
 use faasm_net::{BulkStream, Inbound, Peer, Replier};
 use faasm_records::StoredRecord;
+use faasm_wire::calls::load::NodeLoad;
 use faasm_wire::calls::{CallMessage, CallRecord, CallReply, CallRequest};
-use faasm_wire::load::NodeLoad;
 use faasm_wire::{MalformedMessage, decode};
 
 use super::{CallService, old_nodes};

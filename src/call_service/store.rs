@@ -7,7 +7,7 @@ use faasm_records::{CallStore, CallStoreError};
 use faasm_state::State;
 use faasm_state::global::StateError;
 use faasm_types::id::{CallId, Name};
-use faasm_wire::records::{CallRow, ListRows, RowRequest, RowResponse};
+use faasm_wire::calls::records::{CallRow, ListRows, RowRequest, RowResponse};
 use faasm_wire::state::OpRejection;
 use futures_util::future::{BoxFuture, TryFutureExt};
 

@@ -12,8 +12,8 @@ use faasm_types::id::{FunctionKey, NodeId};
 use faasm_util::actor::catch_panic;
 use faasm_util::clock;
 use faasm_wire::MalformedMessage;
+use faasm_wire::calls::endpoint::EndpointRequest;
 use faasm_wire::calls::{CallBulk, CallMessage, INLINE_MAX, StartCall, StartScheduling};
-use faasm_wire::endpoint::EndpointRequest;
 
 use super::Calls;
 use super::accounts::CallPermit;

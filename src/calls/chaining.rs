@@ -10,7 +10,7 @@ use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{Attempt, CallId, FunctionKey, Name};
 use faasm_util::clock;
 use faasm_wire::calls::CallEntry;
-use faasm_wire::scheduling::SchedulingOptions;
+use faasm_wire::calls::scheduling::SchedulingOptions;
 use futures_util::future::BoxFuture;
 
 use super::Calls;

@@ -2,7 +2,7 @@
 
 use faasm_types::id::CallId;
 use faasm_wire::calls::FunctionWork;
-use faasm_wire::record_details::{ChildSummary, FailedChild, MAX_LISTED_FAILURES};
+use faasm_wire::calls::record_details::{ChildSummary, FailedChild, MAX_LISTED_FAILURES};
 
 use super::completion::CallOutcome;
 

@@ -8,9 +8,9 @@ use bytes::Bytes;
 use faasm_types::errno::CallError;
 use faasm_types::id::{Attempt, CallId, NodeId};
 use faasm_util::clock::now_us;
+use faasm_wire::calls::record_details::ChildSummary;
 use faasm_wire::calls::{CallTimes, FunctionWork, PayloadKind, PayloadLocation, PayloadRef};
 use faasm_wire::jobs::RankExitReport;
-use faasm_wire::record_details::ChildSummary;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 

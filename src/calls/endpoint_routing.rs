@@ -7,7 +7,7 @@ use faasm_instance::TerminationReason;
 use faasm_net::SendError;
 use faasm_types::id::{CallId, NodeId};
 use faasm_wire::calls::CallMessage;
-use faasm_wire::endpoint::{EndpointMessage, EndpointRequest};
+use faasm_wire::calls::endpoint::{EndpointMessage, EndpointRequest};
 
 use super::Calls;
 use super::completion::AttemptId;

@@ -10,10 +10,10 @@ use faasm_types::errno::Errno;
 use faasm_types::id::NodeId;
 use faasm_util::clock;
 use faasm_wire::MalformedMessage;
+use faasm_wire::calls::endpoint::is_server_error;
 use faasm_wire::calls::{
     CallDone, CallMessage, CallTimes, CapacityReport, FunctionWork, INLINE_MAX, OutputReader,
 };
-use faasm_wire::endpoint::is_server_error;
 
 use super::child_outputs::output_dropped_error;
 use super::completion::{CallOutcome, CallPayload};

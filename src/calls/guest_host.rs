@@ -18,10 +18,10 @@ use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, NodeId};
 use faasm_util::clock;
 use faasm_util::plural::counted;
+use faasm_wire::calls::scheduling::SchedulingOptions;
 use faasm_wire::calls::{CallEntry, PayloadKind};
 use faasm_wire::objects::{ObjectOwner, ObjectRef};
 use faasm_wire::protocol::PROTOCOL_0_4;
-use faasm_wire::scheduling::SchedulingOptions;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 

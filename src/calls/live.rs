@@ -11,9 +11,9 @@ use faasm_net::Peer;
 use faasm_scheduler::{RunPermit, Ticket};
 use faasm_types::id::{Attempt, CallId, NodeId};
 use faasm_util::clock::{self, now_us};
+use faasm_wire::calls::record_details::ChildSummary;
 use faasm_wire::calls::{CallEntry, CallPhase, CallSummary, FunctionWork, OutputReader};
 use faasm_wire::jobs::{RankSummary, rank_location_suffix};
-use faasm_wire::record_details::ChildSummary;
 use parking_lot::Mutex;
 use tokio::sync::SetOnce;
 

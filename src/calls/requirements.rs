@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use faasm_scheduler::{BatchId, CallRequirements, PreferredNodes};
 use faasm_types::errno::{CallError, Errno};
+use faasm_wire::calls::cpus::Cpus;
+use faasm_wire::calls::scheduling::{Near, SchedulingOptions};
 use faasm_wire::calls::{CallEntry, INLINE_MAX};
-use faasm_wire::cpus::Cpus;
-use faasm_wire::scheduling::{Near, SchedulingOptions};
-use faasm_wire::shards::StateKey;
+use faasm_wire::state::shards::StateKey;
 
 use super::ports::CallPorts;
 use super::role::CallRole;

@@ -12,9 +12,9 @@ use faasm_scheduler::{
 use faasm_types::errno::CallError;
 use faasm_types::id::{Attempt, CallId, FunctionKey, NodeId};
 use faasm_util::clock;
+use faasm_wire::calls::load::{StartMode, StartTerms};
 use faasm_wire::calls::{CallEntry, FunctionDetails, StartCall, StartScheduling, TreeContext};
 use faasm_wire::function::{FunctionSettings, PlacementPolicy, UploadOptions};
-use faasm_wire::load::{StartMode, StartTerms};
 use futures_util::future::BoxFuture;
 
 use super::MAX_DEADLINE;

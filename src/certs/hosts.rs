@@ -2,7 +2,7 @@
 
 use faasm_config::Host;
 use faasm_net::{CaBundle, CertificateAuthority, IdentityError, NodeIdentity};
-use faasm_wire::members::ClusterCa;
+use faasm_wire::consensus::members::ClusterCa;
 
 /// How many hosts a reissued certificate keeps from its predecessor. Without a limit, it would grow
 /// with every move.

@@ -15,8 +15,8 @@ use faasm_net::{
     CaBundle, CertificateAuthority, IdentityError, Net, NetError, NodeIdentity, PresentedCert,
 };
 use faasm_types::id::NodeId;
+use faasm_wire::consensus::members::{ClusterCa, MemberCommand};
 use faasm_wire::consensus::{CommandResponse, ConsensusCommand};
-use faasm_wire::members::{ClusterCa, MemberCommand};
 
 use rotation::{CertificateSummary, RotationStep, RotationView};
 

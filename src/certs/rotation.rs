@@ -4,7 +4,7 @@
 //! generation, and each node with an older certificate renews it. Every step is derived from the
 //! current state alone, so a node resumes correctly after a crash between steps.
 
-use faasm_wire::members::KeyHash;
+use faasm_wire::consensus::members::KeyHash;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CertificateSummary {

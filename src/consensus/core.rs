@@ -7,10 +7,10 @@ use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
 use faasm_types::id::{Incarnation, NodeId};
+use faasm_wire::consensus::members::{KeyHash, MemberCommand};
 use faasm_wire::consensus::{
     ConsensusCommand, ConsensusMessage, LogProposal, RenewalRequest, RequestId,
 };
-use faasm_wire::members::{KeyHash, MemberCommand};
 use raft::eraftpb::{Message as RaftMessage, MessageType};
 
 use super::locks::client::LockClient;

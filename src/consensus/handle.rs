@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 
 use faasm_net::Net;
 use faasm_types::id::{BlobHash, FunctionKey, Incarnation, NodeId};
+use faasm_wire::consensus::members::{ClusterMember, KeyHash};
 use faasm_wire::consensus::{
     ArtifactRecord, CommandResponse, ConsensusCommand, ConsensusRequest, ConsensusResponse,
     SessionId,
 };
-use faasm_wire::domain;
 use faasm_wire::function::FunctionEntry;
-use faasm_wire::members::{ClusterMember, KeyHash};
+use faasm_wire::function::domain;
 use futures_util::future::try_join_all;
 use parking_lot::Mutex;
 use ractor::ActorRef;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use faasm_types::id::{BlobHash, FunctionKey, Name};
 use faasm_wire::function::FunctionEntry;
-use faasm_wire::versions::{MAX_MODULES, MAX_VERSIONS, StoredVersion};
+use faasm_wire::function::versions::{MAX_MODULES, MAX_VERSIONS, StoredVersion};
 
 /// A function and the number of one of its versions.
 pub type VersionId = (FunctionKey, u64);

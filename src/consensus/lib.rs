@@ -74,7 +74,7 @@ mod three_nodes_tests;
 
 use faasm_types::id::{Incarnation, NodeId};
 use faasm_wire::consensus::CommandResponse;
-use faasm_wire::members::KeyHash;
+use faasm_wire::consensus::members::KeyHash;
 
 pub use error::{ConsensusStartError, ProposeError};
 pub use handle::Consensus;

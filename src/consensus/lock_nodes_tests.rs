@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use faasm_types::id::{CallId, NodeId};
-use faasm_wire::locks::LockMode::{self, Read, Write};
-use faasm_wire::shards::StateKey;
+use faasm_wire::consensus::locks::LockMode::{self, Read, Write};
+use faasm_wire::state::shards::StateKey;
 use parking_lot::Mutex;
 
 use super::testnet::{TestCluster, test_deadline};

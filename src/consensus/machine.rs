@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use faasm_types::id::{BlobHash, FunctionKey, Incarnation, NodeId};
 use faasm_wire::MalformedMessage;
+use faasm_wire::consensus::members::{KeyHash, MemberCommand};
 use faasm_wire::consensus::{CommandResponse, ConsensusCommand, LogProposal, RequestId, SessionId};
 use faasm_wire::function::{FunctionEntry, FunctionPut, FunctionSettings, quota_bytes};
-use faasm_wire::members::{KeyHash, MemberCommand};
-use faasm_wire::shards::StateKey;
+use faasm_wire::state::shards::StateKey;
 use faasm_wire::users::UserCommand;
 
 use super::audit::table::AuditTable;

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use faasm_types::id::NodeId;
 use faasm_wire::consensus::CommandResponse;
-use faasm_wire::members::MemberCommand;
-use faasm_wire::shards::ShardEntry;
+use faasm_wire::consensus::members::MemberCommand;
+use faasm_wire::state::shards::ShardEntry;
 
 use super::Consensus;
 use super::testnet::{TestCluster, key, put, test_deadline};

@@ -14,10 +14,10 @@ use std::sync::Arc;
 
 use faasm_cipher::KeyId;
 use faasm_types::id::{ClusterId, FunctionKey, Incarnation, NodeId};
+use faasm_wire::consensus::members::MemberCommand;
 use faasm_wire::consensus::{CommandResponse, ConsensusCommand, LogProposal, RequestId};
 use faasm_wire::function::FunctionEntry;
-use faasm_wire::members::MemberCommand;
-use faasm_wire::shards::{ShardEntry, ShardId};
+use faasm_wire::state::shards::{ShardEntry, ShardId};
 use faasm_wire::users::{UserCommand, UserRole, UserToken};
 use raft::eraftpb::{EntryType, HardState};
 

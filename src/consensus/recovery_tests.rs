@@ -1,5 +1,5 @@
-use faasm_wire::members::{ClusterMember, TokenHash};
-use faasm_wire::shards::{ShardChange, ShardCommand, ShardStep};
+use faasm_wire::consensus::members::{ClusterMember, TokenHash};
+use faasm_wire::state::shards::{ShardChange, ShardCommand, ShardStep};
 use raft::eraftpb::Entry;
 
 use super::*;

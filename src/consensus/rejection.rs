@@ -7,7 +7,7 @@ use faasm_types::id::{FunctionKey, IdError, Name, NodeId};
 use faasm_util::plural::counted;
 use faasm_wire::InvalidSettings;
 use faasm_wire::consensus::CommandResponse;
-use faasm_wire::shards::{SHARD_REPLICAS, SHARDS, ShardId};
+use faasm_wire::state::shards::{SHARD_REPLICAS, SHARDS, ShardId};
 
 pub fn rejected(error: impl Error) -> CommandResponse {
     CommandResponse::Rejected(error.to_string())

@@ -7,7 +7,7 @@ use std::time::Duration;
 use faasm_config::{ClusterConfig, ConsensusOptions};
 use faasm_net::{Net, ServiceId};
 use faasm_types::id::{Incarnation, NodeId};
-use faasm_wire::members::{KeyHash, MemberCommand};
+use faasm_wire::consensus::members::{KeyHash, MemberCommand};
 use ractor::Actor;
 use tokio::runtime::Handle;
 

@@ -6,7 +6,9 @@ use std::time::{Duration, Instant};
 
 use faasm_types::id::NodeId;
 use faasm_wire::consensus::CommandResponse;
-use faasm_wire::shards::{SHARDS, ShardChange, ShardCommand, ShardEntry, ShardId, ShardStep};
+use faasm_wire::state::shards::{
+    SHARDS, ShardChange, ShardCommand, ShardEntry, ShardId, ShardStep,
+};
 
 use super::Consensus;
 use super::shards::table::ShardTable;

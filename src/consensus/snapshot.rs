@@ -6,7 +6,7 @@ use std::sync::Arc;
 use faasm_types::id::{BlobHash, FunctionKey, Incarnation, NodeId};
 use faasm_wire::consensus::{CommandResponse, SessionId};
 use faasm_wire::function::{FunctionEntry, FunctionSettings};
-use faasm_wire::shards::{ShardEntry, ShardId};
+use faasm_wire::state::shards::{ShardEntry, ShardId};
 use faasm_wire::users::UserEntry;
 use faasm_wire::{MalformedMessage, decode, encode};
 use rkyv::{Archive, Deserialize, Serialize};

@@ -8,13 +8,13 @@ use bytes::Bytes;
 use faasm_config::{ClusterConfig, ConsensusOptions, NodeAddress};
 use faasm_net::{RequestError, SendError};
 use faasm_types::id::{FunctionKey, Incarnation, NodeId};
+use faasm_wire::consensus::members::{JoinToken, KeyHash, MemberCommand, TokenHash};
 use faasm_wire::consensus::{
     CommandResponse, ConsensusCommand, ConsensusMessage, ConsensusRequest, ConsensusResponse,
 };
 use faasm_wire::decode;
 use faasm_wire::function::FunctionEntry;
-use faasm_wire::members::{JoinToken, KeyHash, MemberCommand, TokenHash};
-use faasm_wire::shards::{ShardChange, ShardCommand, ShardEntry, ShardId, ShardStep};
+use faasm_wire::state::shards::{ShardChange, ShardCommand, ShardEntry, ShardId, ShardStep};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 

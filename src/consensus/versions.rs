@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 use faasm_types::id::FunctionKey;
 use faasm_wire::consensus::CommandResponse;
+use faasm_wire::function::versions::{NewVersion, PutCondition, StoredVersion};
 use faasm_wire::function::{
     FunctionEntry, FunctionSettings, VersionMeta, VersionOrigin, VersionPut,
 };
 use faasm_wire::protocol::PROTOCOL_0_4;
-use faasm_wire::versions::{NewVersion, PutCondition, StoredVersion};
 use serde::{Deserialize, Serialize};
 
 use super::history::RetentionContext;

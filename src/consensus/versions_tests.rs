@@ -2,7 +2,7 @@ use faasm_types::id::{BlobHash, Incarnation, NodeId};
 use faasm_wire::actors::ActorMode;
 use faasm_wire::consensus::{ConsensusCommand, LogProposal, RequestId};
 use faasm_wire::function::VersionRelease;
-use faasm_wire::versions::{import_command, put_command};
+use faasm_wire::function::versions::{import_command, put_command};
 
 use super::*;
 use crate::entry::encode_entry;

@@ -7,8 +7,8 @@ use faasm_rewrite::exports::{ACTOR_LOAD, ACTOR_SAVE, ACTOR_TURN};
 use faasm_types::errno::CallError;
 use faasm_types::id::FunctionKey;
 use faasm_wire::actors::ActorMode;
+use faasm_wire::function::module::exported_functions;
 use faasm_wire::function::{FunctionEntry, FunctionSettings};
-use faasm_wire::module::exported_functions;
 use faasm_wire::protocol::{ClusterVersion, PROTOCOL_0_4};
 
 use crate::error::{DeployError, SettingsError};

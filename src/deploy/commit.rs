@@ -10,7 +10,7 @@ use faasm_types::id::FunctionKey;
 use faasm_util::plural::counted;
 use faasm_wire::consensus::{CommandResponse, ConsensusCommand};
 use faasm_wire::function::FunctionEntry;
-use faasm_wire::versions::{MAX_VERSIONS, PutCondition, put_command};
+use faasm_wire::function::versions::{MAX_VERSIONS, PutCondition, put_command};
 
 use crate::actors;
 use crate::error::DeployError;

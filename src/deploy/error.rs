@@ -9,8 +9,8 @@ use faasm_types::errno::Errno;
 use faasm_types::id::{BlobHash, CallId, FunctionKey, Name, NodeId};
 use faasm_wire::InvalidSettings;
 use faasm_wire::actors::ActorMode;
-use faasm_wire::module::InvalidModule;
-use faasm_wire::package::InvalidPackage;
+use faasm_wire::function::module::InvalidModule;
+use faasm_wire::function::package::InvalidPackage;
 
 /// Why the requested settings are invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -1,6 +1,6 @@
 //! The default and the version gate of the setting `on_disconnect`.
 
-use faasm_wire::endpoint::OnDisconnect;
+use faasm_wire::calls::endpoint::OnDisconnect;
 use faasm_wire::function::{FunctionSettings, StoredLayer};
 use faasm_wire::protocol::{ClusterVersion, PROTOCOL_0_4};
 

@@ -8,9 +8,9 @@ use bytes::Bytes;
 use faasm_handles::{ComponentError, NodeHandles};
 use faasm_instance::layers::LayerTree;
 use faasm_types::id::{BlobHash, FunctionKey, Name};
+use faasm_wire::function::module::{InvalidModule, MAX_MODULE, check_format, check_program};
+use faasm_wire::function::package::{Package, PackageDefaults, PackageLayer, PackagePart};
 use faasm_wire::function::{FunctionEntry, FunctionSettings, StoredBlob, StoredLayer};
-use faasm_wire::module::{InvalidModule, MAX_MODULE, check_format, check_program};
-use faasm_wire::package::{Package, PackageDefaults, PackageLayer, PackagePart};
 use futures_util::future::try_join_all;
 
 use crate::error::DeployError;

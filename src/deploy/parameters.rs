@@ -7,7 +7,7 @@ use faasm_api::query::{self, QueryError, parse_count};
 use faasm_config::ca_bundle;
 use faasm_config::units::{format_millis, format_size, parse_duration, parse_size};
 use faasm_types::id::NodeId;
-use faasm_wire::cpus::Cpus;
+use faasm_wire::calls::cpus::Cpus;
 use faasm_wire::function::{FunctionLimits, FunctionSettings, PlacementPolicy, UploadOptions};
 
 use crate::error::SettingsError;

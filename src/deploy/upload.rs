@@ -11,8 +11,8 @@ use faasm_consensus::check_function_quota;
 use faasm_handles::{ComponentError, NodeHandles};
 use faasm_types::id::FunctionKey;
 use faasm_util::clock::now_ms;
+use faasm_wire::function::versions::PutCondition;
 use faasm_wire::function::{FunctionEntry, FunctionSettings, VersionMeta, VersionOrigin};
-use faasm_wire::versions::PutCondition;
 
 use crate::change::ConfigChange;
 use crate::commit::{self, Committed, MAX_ATTEMPTS};

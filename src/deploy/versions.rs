@@ -7,9 +7,9 @@ use faasm_api::function_config::FunctionConfig;
 use faasm_handles::{ComponentError, NodeHandles};
 use faasm_types::id::FunctionKey;
 use faasm_util::clock::now_ms;
+use faasm_wire::function::package::{Package, PackageLayer, PackagePart};
+use faasm_wire::function::versions::PutCondition;
 use faasm_wire::function::{FunctionEntry, VersionOrigin};
-use faasm_wire::package::{Package, PackageLayer, PackagePart};
-use faasm_wire::versions::PutCondition;
 use futures_util::future::try_join_all;
 
 use crate::actors;

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use faasm_wire::MalformedMessage;
 use faasm_wire::consensus::SessionId;
-use faasm_wire::shards::COMPACTED_PIECE;
+use faasm_wire::state::shards::COMPACTED_PIECE;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::conditional::{ConditionalAction, ConditionalChange};

@@ -383,7 +383,7 @@ mod tests {
         let hold = row("GET", "/wait", RouteAccess::User, std::future::pending::<()>);
         let router: Router = build(vec![hold], Arc::new(UserDirectory::new(known, true)));
         let mut request = Request::get("/wait").body(Body::empty()).unwrap();
-        let token = Some(faasm_wire::members::TokenHash::of("x"));
+        let token = Some(faasm_wire::consensus::members::TokenHash::of("x"));
         let caller = RequestPrincipal {
             bearer_token_hash: token,
             ..RequestPrincipal::for_test("alice", UserRole::User)

@@ -133,7 +133,7 @@ impl Functions {
     }
 
     #[cold]
-    fn start_from_file(&self, task: CallTask, file: faasm_wire::processes::ModuleFile) {
+    fn start_from_file(&self, task: CallTask, file: faasm_wire::mpi::processes::ModuleFile) {
         let (functions, runner) = (self.clone(), &self.inner.runner);
         let loading = module_file::preload(runner.modules.clone(), task, file);
         runner.control.spawn(async move {

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use faasm_files::{FileError, TreeMount};
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::BlobHash;
-use faasm_wire::module::{InvalidModule, MAX_MODULE, check_program};
-use faasm_wire::processes::ModuleFile;
+use faasm_wire::function::module::{InvalidModule, MAX_MODULE, check_program};
+use faasm_wire::mpi::processes::ModuleFile;
 
 use super::ModuleError;
 use super::delivery::failure;

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use faasm_types::errno::CallError;
 use faasm_types::id::CallId;
+use faasm_wire::jobs::stop::{StopOrder, StopReport};
 use faasm_wire::jobs::{JobAbort, SentTraffic};
+use faasm_wire::mpi::processes::{JobExpansion, ModuleFile, ProcessRequest, ProcessResult};
 use faasm_wire::mpi::{RankAssignment, WorldId};
-use faasm_wire::processes::{JobExpansion, ModuleFile, ProcessRequest, ProcessResult};
-use faasm_wire::stop::{StopOrder, StopReport};
 use futures_util::future::BoxFuture;
 
 use super::checkpoint::{RankPause, RankSaver};

@@ -10,8 +10,8 @@ use faasm_types::id::BlobHash;
 use faasm_util::budget::ByteBudget;
 use faasm_util::clock::now_us;
 use faasm_wire::calls::{CallEntry, CallTimes};
-use faasm_wire::checkpoints::RankStart;
 use faasm_wire::function::FunctionEntry;
+use faasm_wire::jobs::checkpoints::RankStart;
 use tokio::runtime::Handle;
 
 use super::ModuleError;

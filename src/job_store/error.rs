@@ -2,7 +2,7 @@
 
 use faasm_state::global::StateError;
 use faasm_types::errno::{CallError, Errno};
-use faasm_wire::checkpoints::CheckpointError;
+use faasm_wire::jobs::checkpoints::CheckpointError;
 use faasm_wire::state::OpRejection;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

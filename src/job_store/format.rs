@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use faasm_cipher::CipherKey;
-use faasm_wire::checkpoints::{CheckpointId, ImagePart};
+use faasm_wire::jobs::checkpoints::{CheckpointId, ImagePart};
 use rkyv::{Archive, Deserialize, Serialize};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 

@@ -1,10 +1,10 @@
 //! The one mutable value of a job with checkpoints. It is exempt from the quota.
 
 use faasm_types::id::NodeId;
-use faasm_wire::checkpoints::{CheckpointHistory, ImagePart};
+use faasm_wire::function::versions::StoredVersion;
 use faasm_wire::function::{FunctionEntry, StoredBlob};
+use faasm_wire::jobs::checkpoints::{CheckpointHistory, ImagePart};
 use faasm_wire::state::{MAX_FRAGMENT, ValueVersion, WriteCondition};
-use faasm_wire::versions::StoredVersion;
 use serde::{Deserialize, Serialize};
 
 use crate::error::JobStoreError;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use faasm_cipher::CipherKey;
 use faasm_spill::{SpillDirectory, SpillFile};
 use faasm_util::budget::ByteBudget;
-use faasm_wire::checkpoints::{CheckpointError, ImagePart};
+use faasm_wire::jobs::checkpoints::{CheckpointError, ImagePart};
 use faasm_wire::state::WriteCondition;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};

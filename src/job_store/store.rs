@@ -7,8 +7,8 @@ use faasm_consensus::Consensus;
 use faasm_state::State;
 use faasm_state::overview::{NodeOverview, StateOverview};
 use faasm_types::id::{BlobHash, CallId};
-use faasm_wire::checkpoints::{CheckpointId, ImagePart};
-use faasm_wire::shards::{JOB_HEADER_PREFIX, StateKey};
+use faasm_wire::jobs::checkpoints::{CheckpointId, ImagePart};
+use faasm_wire::state::shards::{JOB_HEADER_PREFIX, StateKey};
 use faasm_wire::state::{ListValues, MAX_LISTED};
 use futures_util::{StreamExt, TryStreamExt, stream};
 

@@ -8,8 +8,8 @@ use faasm_spill::SpillDirectory;
 use faasm_state::fake::MemoryPrimary;
 use faasm_types::id::{BlobHash, CallId};
 use faasm_util::budget::ByteBudget;
-use faasm_wire::checkpoints::{CheckpointId, ImagePart};
 use faasm_wire::function::FunctionEntry;
+use faasm_wire::jobs::checkpoints::{CheckpointId, ImagePart};
 use faasm_wire::state::WriteCondition;
 
 use crate::*;

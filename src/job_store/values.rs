@@ -6,8 +6,8 @@ use bytes::Bytes;
 use faasm_state::global::{GlobalTier, StateError};
 use faasm_state::stream::{GlobalValue, ValueCommit, ValueWriter};
 use faasm_types::id::CallId;
-use faasm_wire::checkpoints::{CheckpointId, ImagePart};
-use faasm_wire::shards::{FILE_KEY_PREFIX, JOB_HEADER_PREFIX, StateKey};
+use faasm_wire::jobs::checkpoints::{CheckpointId, ImagePart};
+use faasm_wire::state::shards::{FILE_KEY_PREFIX, JOB_HEADER_PREFIX, StateKey};
 use faasm_wire::state::{ByteExtent, MAX_FRAGMENT, OpRejection, ValueVersion, WriteCondition};
 
 /// The values of one job. Cheap to clone.

@@ -16,15 +16,15 @@ use faasm_calls::role::{CallRole, JobCall};
 use faasm_calls::spec::CallSpec;
 use faasm_instance::ENV_ARG_PREFIX;
 use faasm_types::id::{Attempt, CallId, FunctionKey, Name, NodeId};
-use faasm_wire::bundle;
 use faasm_wire::calls::{CallEntry, CallReply};
-use faasm_wire::checkpoints::RankStart;
+use faasm_wire::jobs::bundle;
+use faasm_wire::jobs::checkpoints::RankStart;
 use faasm_wire::jobs::{JobMessage, JobRequest};
-use faasm_wire::mpi::{MAX_RANKS, RankAssignment};
-use faasm_wire::processes::{
+use faasm_wire::mpi::processes::{
     JobExpansion, MAX_JOB_RANKS, ProcessError, ProcessOptions, ProcessReply, SpawnCommand,
     SpawnRequest, SpawnedRank,
 };
+use faasm_wire::mpi::{MAX_RANKS, RankAssignment};
 use futures_util::future::join_all;
 
 use super::gang::{GangRequest, GangReservation, reserve_backoff};

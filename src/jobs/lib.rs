@@ -48,8 +48,8 @@ use faasm_types::id::{CallId, NodeId};
 use faasm_util::clock;
 use faasm_wire::calls::{CallMessage, CallReply, CallRequest};
 use faasm_wire::jobs::{JobMessage, JobRequest};
+use faasm_wire::mpi::processes::{MAX_JOB_RANKS, ProcessError};
 use faasm_wire::mpi::{MAX_RANKS, RankAssignment, WorldId};
-use faasm_wire::processes::{MAX_JOB_RANKS, ProcessError};
 use parking_lot::Mutex;
 
 pub use checkpoints::CheckpointServices;

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use faasm_wire::jobs::RankRequestId;
 use faasm_wire::mpi::MAX_RANKS;
-use faasm_wire::processes::{
+use faasm_wire::mpi::processes::{
     GroupOffer, MAX_SERVICE_NAME, PortRequest, ProcessError, ProcessReply, ProcessResult,
 };
 

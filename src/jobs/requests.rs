@@ -11,7 +11,7 @@ use faasm_instance::ranks::ProcessManager;
 use faasm_types::id::{CallId, NodeId};
 use faasm_wire::jobs::{JobMessage, RankRequestId};
 use faasm_wire::mpi::RankAssignment;
-use faasm_wire::processes::{ProcessError, ProcessRequest, ProcessResult};
+use faasm_wire::mpi::processes::{ProcessError, ProcessRequest, ProcessResult};
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 

@@ -14,8 +14,8 @@ use faasm_files::{
 };
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, Name, NodeId};
-use faasm_wire::bundle::MAGIC;
 use faasm_wire::calls::CallReply;
+use faasm_wire::jobs::bundle::MAGIC;
 use faasm_wire::jobs::{JobRequest, note_written_files};
 
 use super::{JobRun, Jobs};

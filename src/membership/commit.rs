@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use faasm_consensus::ProposeError;
 use faasm_handles::{ComponentError, NodeHandles};
+use faasm_wire::consensus::members::MemberCommand;
 use faasm_wire::consensus::{CommandResponse, ConsensusCommand};
-use faasm_wire::members::MemberCommand;
 
 use crate::error::MembershipError;
 

@@ -9,7 +9,9 @@ use faasm_net::{CertificateAuthority, SigningRequest, ca_hash};
 use faasm_types::id::NodeId;
 use faasm_util::clock::now_ms;
 use faasm_wire::consensus::CommandResponse;
-use faasm_wire::members::{ClusterCa, ClusterMember, JoinToken, MemberCommand, TokenHash};
+use faasm_wire::consensus::members::{
+    ClusterCa, ClusterMember, JoinToken, MemberCommand, TokenHash,
+};
 use faasm_wire::protocol::{BASELINE, ProtocolRange};
 
 use crate::commit::commit_change;

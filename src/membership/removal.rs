@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use faasm_consensus::MemberView;
 use faasm_handles::NodeHandles;
 use faasm_types::id::NodeId;
-use faasm_wire::members::MemberCommand;
+use faasm_wire::consensus::members::MemberCommand;
 use faasm_wire::protocol::PROTOCOL_0_4;
 
 use crate::commit::{commit_change, require_quorum};

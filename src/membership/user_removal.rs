@@ -13,7 +13,7 @@ use faasm_state::overview::{NodeOverview, StateOverview};
 use faasm_state::stream::GlobalValue;
 use faasm_types::id::Name;
 use faasm_util::clock::now_us;
-use faasm_wire::shards::{FILE_KEY_PREFIX, StateKey};
+use faasm_wire::state::shards::{FILE_KEY_PREFIX, StateKey};
 use faasm_wire::state::{ListValues, MAX_LISTED, OpRejection, WriteCondition, WriteOp};
 use faasm_wire::users::UserCommand;
 use futures_util::{StreamExt, TryStreamExt};

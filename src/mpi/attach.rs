@@ -8,9 +8,9 @@ use faasm_instance::ranks::{AttachedRank, ProcessManager, RankProbe, RankProvide
 use faasm_types::errno::CallError;
 use faasm_types::id::CallId;
 use faasm_wire::jobs::JobAbort;
+use faasm_wire::jobs::stop::{StopOrder, StopReport};
+use faasm_wire::mpi::processes::JobExpansion;
 use faasm_wire::mpi::{RankAssignment, WorldId};
-use faasm_wire::processes::JobExpansion;
-use faasm_wire::stop::{StopOrder, StopReport};
 
 use crate::api::rank::MpiRank;
 use crate::api::saved::MpiSaver;

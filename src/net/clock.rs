@@ -11,7 +11,7 @@ use bytes::Bytes;
 use faasm_types::id::NodeId;
 use faasm_util::boot_clock;
 use faasm_util::clock::{self, ExpiryTime, TOLERANCE_MS};
-use faasm_wire::links::LinkRequest;
+use faasm_wire::net::links::LinkRequest;
 use faasm_wire::protocol::PROTOCOL_0_4;
 
 use crate::{Net, RequestError, ServiceId};

@@ -6,9 +6,9 @@ use std::net::SocketAddr;
 use faasm_types::id::NodeId;
 use quinn::{ConnectionError, VarInt};
 
-use crate::certificate_metadata::CertName;
-use crate::identity_error::IdentityError;
-use crate::resolver::ResolveError;
+use crate::certificates::error::IdentityError;
+use crate::certificates::metadata::CertName;
+use crate::discovery::resolver::ResolveError;
 
 /// The number of characters kept of a reason that a peer sends.
 const MAX_REASON_CHARS: usize = 400;

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quinn::{ClientConfig, Connection, Endpoint, EndpointConfig, TokioRuntime};
 
-use super::frame::{self, FrameDecoder, FrameKind};
-use super::pairing;
-use super::plane::Plane;
-use super::transport::RandomIds;
+use crate::handshake::pairing;
+use crate::messages::frame::{self, FrameDecoder, FrameKind};
+use crate::plane::Plane;
+use crate::transport::RandomIds;
 
 /// Dials, over loopback, the data connection for `control`, which has exchanged hellos.
 pub async fn data_connection(

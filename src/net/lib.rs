@@ -6,76 +6,45 @@
 //!
 //! [`Net::send`] encodes a message on the caller's thread and appends it to the queue for its peer
 //! and service. One task per queue writes the queued frames to the service's stream, unless the
-//! sender can write them itself (`outbox.rs`). On the receiving node, one task per stream decodes
-//! the frames and calls [`Inbound`]. No actor is on this path: a peer's actor only opens and closes
-//! connections. The supervision tree is in `supervisor.rs`.
+//! sender can write them itself (`messages/outbox.rs`). On the receiving node, one task per
+//! stream decodes the frames and calls [`Inbound`]. No actor is on this path: a peer's actor only
+//! opens and closes connections. The supervision tree is in `peers/supervisor.rs`.
 //!
-//! | File | Responsibility |
+//! | Module | Responsibility |
 //! |---|---|
-//! | `setup`, `supervisor`, `shared`, `slots`, `peers` | Startup, and the table of peers |
-//! | `peer`, `actor`, `peer_message` | When to dial a peer, and which connection to keep |
-//! | `resolver`, `address_book`, `discovery` | The addresses of peers |
-//! | `handshake`, `hello`, `hello_exchange`, `pairing`, `renew` | Accepting a peer or its new key |
-//! | `link`, `serving`, `streams`, `writer` | The connections to a peer, and their tasks |
-//! | `frame`, `outbox`, `pending`, `reply_body`, `redirect` | Messages, requests and replies |
-//! | `bulk`, `bulk_open` | Bulk streams and their stripes |
+//! | `setup`, `shared` | Startup, and the state that all parts share |
+//! | `peers` | The table of peers: when to dial one, and which connection to keep |
+//! | `discovery` | The addresses of peers |
+//! | `handshake` | Accepting a peer or its new key |
+//! | `link` | The connections to a peer, their tasks, and bulk streams |
+//! | `messages` | Frames and queues of messages, requests and replies |
 //! | `transport`, `plane`, `port`, `executor` | The QUIC endpoints |
-//! | `tls`, `tls_identity`, `any_member` | Mutual TLS |
-//! | `identity`, `certificate_metadata`, `signing_request`, `ca_rotation`, `pem_files` | Certificates |
+//! | `tls`, `certificates` | Mutual TLS, and its certificates |
 //! | `clock` | The quality of this node's clock, and the clocks of its peers |
-//! | `error`, `identity_error`, `metrics`, `log_throttle`, `probe` | Errors and diagnostics |
-//! | `fuzzing`, `reordering` | Support for tests |
+//! | `error`, `metrics`, `probe` | Errors and diagnostics |
+//! | `fuzzing` | Support for tests |
 
-mod actor;
-mod address_book;
-mod any_member;
-mod bulk;
-mod bulk_open;
-mod ca_rotation;
-mod certificate_metadata;
+mod certificates;
 mod clock;
 mod discovery;
 mod error;
 mod executor;
-mod frame;
 #[doc(hidden)]
 pub mod fuzzing;
 mod handshake;
-mod hello;
-mod hello_exchange;
-mod identity;
-mod identity_error;
 mod link;
-mod log_throttle;
+mod messages;
 pub mod metrics;
-mod outbox;
-mod pairing;
-mod peer;
-mod peer_message;
 mod peers;
-mod pem_files;
-mod pending;
 mod plane;
 mod port;
 mod probe;
-mod redirect;
-mod renew;
-mod reordering;
-mod reply_body;
-mod resolver;
-mod serving;
 mod setup;
 mod shared;
-mod signing_request;
-mod slots;
-mod streams;
-mod supervisor;
 #[cfg(test)]
 mod tests;
 mod tls;
-mod tls_identity;
 mod transport;
-mod writer;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -87,27 +56,27 @@ use faasm_types::id::NodeId;
 use faasm_wire::{MalformedMessage, WireEncode};
 use tokio::sync::watch;
 
-pub use bulk::{BulkSender, BulkStream};
-pub use ca_rotation::CaBundle;
-pub use certificate_metadata::{CertName, CertificateStamp, PresentedCert, key_hash};
+pub use certificates::ca_rotation::CaBundle;
+pub use certificates::error::IdentityError;
+pub use certificates::identity::{CertificateAuthority, NodeIdentity, ca_cluster_id};
+pub use certificates::metadata::{CertName, CertificateStamp, PresentedCert, key_hash};
+pub use certificates::signing_request::{NewKey, SigningRequest, ca_hash};
 pub use clock::{ClockReport, ClockStatus, NodeClock};
+pub use discovery::resolver::ResolveError;
 pub use error::{NetError, RequestError, SendError};
 pub use executor::PacketReceiver;
-pub use identity::{CertificateAuthority, NodeIdentity, ca_cluster_id};
-pub use identity_error::IdentityError;
-use link::PeerLink;
-pub use peers::{Peer, PeerStatus, PeerTable};
+pub use link::bulk::{BulkSender, BulkStream};
+use link::connections::PeerLink;
+use link::reordering::MessageDelays;
+pub use link::reordering::Reordering;
+pub use messages::reply_body::ReplyBody;
+pub use peers::slots::PeerSpec;
+pub use peers::status::{Peer, PeerStatus, PeerTable};
 use plane::Plane;
 pub use probe::{LinkLimit, MeasureError};
-use reordering::MessageDelays;
-pub use reordering::Reordering;
-pub use reply_body::ReplyBody;
-pub use resolver::ResolveError;
 pub use setup::NetSetup;
 use setup::RunningNet;
 use shared::NetShared;
-pub use signing_request::{NewKey, SigningRequest, ca_hash};
-pub use slots::PeerSpec;
 
 /// The maximum size of a datagram in bytes, which fits in the smallest QUIC packet.
 pub const MAX_DATAGRAM: usize = 1_150;
@@ -347,7 +316,7 @@ impl Net {
         if let Some(slot) = self.shared.slot(node)
             && slot.set_addr(addr.into())
         {
-            slot.notify(peer_message::PeerMsg::Event(peer::PeerEvent::AddressChanged));
+            slot.notify(peers::message::PeerMsg::Event(peers::core::PeerEvent::AddressChanged));
         }
     }
 
@@ -393,7 +362,8 @@ impl Net {
     /// revoked without closing them. Retries until the deadline. Returns the peers that have not
     /// accepted the key, each with the reason.
     pub async fn renew(&self, deadline: Instant) -> Vec<(NodeId, String)> {
-        let task = self.shared.runtime.spawn(renew::renew_all(Arc::clone(&self.shared), deadline));
+        let renewal = handshake::renew::renew_all(Arc::clone(&self.shared), deadline);
+        let task = self.shared.runtime.spawn(renewal);
         // Joining fails only if the runtime is shutting down.
         task.await.unwrap_or_else(|error| vec![(self.shared.me(), error.to_string())])
     }

@@ -7,25 +7,25 @@ use std::time::Duration;
 use faasm_config::{MAX_EXECUTORS, NetOptions};
 use faasm_types::id::{ClusterId, Incarnation, NodeId};
 use faasm_wire::MAX_ARCHIVE_BYTES;
-use faasm_wire::hello::HelloMessage;
+use faasm_wire::net::hello::HelloMessage;
 use parking_lot::Mutex;
 use ractor::{ActorRef, ActorRuntime};
 use tokio::runtime::Handle;
 
-use crate::certificate_metadata::CertName;
+use crate::certificates::identity::NodeIdentity;
+use crate::certificates::metadata::CertName;
 use crate::error::{CloseCode, NetError, ProtocolFault};
-use crate::frame::{HEADER_LEN, MAX_BODY};
-use crate::identity::NodeIdentity;
+use crate::messages::frame::{HEADER_LEN, MAX_BODY};
+use crate::peers::slots::PeerSpec;
+use crate::peers::supervisor::{NetSupervisor, NetSupervisorMessage};
 use crate::shared::NetShared;
-use crate::slots::PeerSpec;
-use crate::supervisor::{NetSupervisor, NetSupervisorMessage};
 use crate::transport;
 
 /// The minimum number of keep-alives per idle timeout. With fewer, one lost packet would look like
 /// a dead peer.
 const MIN_KEEP_ALIVES: u32 = 3;
 
-/// The arguments of [`Net::start`](super::Net::start).
+/// The arguments of [`Net::start`](crate::Net::start).
 #[derive(Debug, Clone)]
 pub struct NetSetup {
     pub me: NodeId,

@@ -13,13 +13,14 @@ use quinn::{
 };
 use tokio::runtime::Handle;
 
+use crate::ServiceId;
+use crate::certificates::identity::NodeIdentity;
 use crate::error::NetError;
 use crate::executor::DataPlaneExecutor;
-use crate::identity::NodeIdentity;
 use crate::plane::Plane;
 use crate::port::{self, SortingSocket};
-use crate::tls_identity::TlsIdentity;
-use crate::{ServiceId, tls};
+use crate::tls;
+use crate::tls::identity::TlsIdentity;
 
 /// The maximum packet size. It fits loopback and jumbo frames, and still allows segmentation
 /// offload. A connection starts at 1,200 bytes and grows by path MTU discovery.
@@ -103,7 +104,7 @@ pub(super) fn bind(
 fn endpoint_config(identity: &NodeIdentity, plane: Plane) -> Result<EndpointConfig, NetError> {
     // Derive the reset key from the private key, which outlives the process. A restarted node can
     // then send stateless resets, and its peers need not wait for the idle timeout.
-    let key = tls::key(identity)?;
+    let key = tls::config::key(identity)?;
     let reset = blake3::derive_key("faasm net 2026 stateless reset", key.secret_der());
     let mut config = EndpointConfig::new(Arc::new(ResetKey(reset)));
     config

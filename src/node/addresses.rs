@@ -12,7 +12,7 @@ use faasm_gateway::dns_names;
 use faasm_net::Net;
 use faasm_types::id::NodeId;
 use faasm_wire::consensus::ConsensusCommand;
-use faasm_wire::members::MemberCommand;
+use faasm_wire::consensus::members::MemberCommand;
 
 /// How often a node whose address is not recorded yet checks for a session.
 const RECORD_INTERVAL: Duration = Duration::from_millis(250);

@@ -6,7 +6,7 @@ use faasm_config::ClusterConfig;
 use faasm_consensus::membership::members::configured_members;
 use faasm_net::CertificateAuthority;
 use faasm_util::clock::now_ms;
-use faasm_wire::members::{ClusterCa, MemberCommand, TokenHash};
+use faasm_wire::consensus::members::{ClusterCa, MemberCommand, TokenHash};
 
 /// Builds the command from the configured nodes, the first admin and, if its key is in `certs`, the
 /// CA.

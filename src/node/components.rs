@@ -27,8 +27,8 @@ use faasm_scheduler::{MemoryStatus, Scheduler, SchedulerSetup};
 use faasm_spill::SpillDirectory;
 use faasm_state::{State, StateHistory, StateSetup, StateTrees};
 use faasm_types::id::Incarnation;
-use faasm_wire::load::MAX_MODULES;
-use faasm_wire::members::KeyHash;
+use faasm_wire::calls::load::MAX_MODULES;
+use faasm_wire::consensus::members::KeyHash;
 use faasm_wire::objects::ObjectHolder;
 
 use super::{

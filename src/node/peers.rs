@@ -14,7 +14,7 @@ use faasm_consensus::membership::identity::read_identity;
 use faasm_consensus::membership::members::{MemberTable, configured_members};
 use faasm_net::{Net, PeerSpec};
 use faasm_types::id::NodeId;
-use faasm_wire::members::{ClusterMember, KeyHash};
+use faasm_wire::consensus::members::{ClusterMember, KeyHash};
 use serde::{Deserialize, Serialize};
 
 use super::draining::DrainMode;

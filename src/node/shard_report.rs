@@ -1,7 +1,9 @@
 //! What a recovery finds in the shard replicas of a stopped node.
 
 use faasm_state::store::offline::InspectedReplica;
-use faasm_wire::shards::{ACTOR_KEY_PREFIX, FILE_KEY_PREFIX, JOB_HEADER_PREFIX, ShardId, StateKey};
+use faasm_wire::state::shards::{
+    ACTOR_KEY_PREFIX, FILE_KEY_PREFIX, JOB_HEADER_PREFIX, ShardId, StateKey,
+};
 use serde::Serialize;
 
 /// The shards by the state of the node's replica.

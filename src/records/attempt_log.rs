@@ -7,7 +7,7 @@ use std::sync::Weak;
 
 use faasm_calls::spec::AttemptLog;
 use faasm_types::id::Attempt;
-use faasm_wire::records::{CallRow, RowOp, RowResponse};
+use faasm_wire::calls::records::{CallRow, RowOp, RowResponse};
 use futures_util::future::BoxFuture;
 
 use super::Records;

@@ -11,8 +11,8 @@
 use std::time::{Duration, Instant};
 
 use faasm_types::id::CallId;
-use faasm_wire::records::row_shard;
-use faasm_wire::shards::{SHARDS, ShardId};
+use faasm_wire::calls::records::row_shard;
+use faasm_wire::state::shards::{SHARDS, ShardId};
 
 /// The most calls in one shard's turn. This exceeds the records of a typical group commit, and is
 /// an eighth of the rows that a shard retains for one user.
@@ -57,7 +57,7 @@ pub(super) fn id_in_shard(random: CallId, shard: ShardId) -> CallId {
 
 #[cfg(test)]
 mod tests {
-    use faasm_wire::records::row_key;
+    use faasm_wire::calls::records::row_key;
     use rand::rngs::StdRng;
     use rand::{Rng, SeedableRng};
 

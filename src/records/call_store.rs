@@ -9,11 +9,11 @@ use faasm_calls::ports::CALL_REQUEST_TIMEOUT;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, Name, NodeId};
 use faasm_util::clock;
-use faasm_wire::calls::{CallPhase, CallRecord};
-use faasm_wire::checkpoints::CheckpointHistory;
-use faasm_wire::records::{
+use faasm_wire::calls::records::{
     CallRow, ListRows, MAX_ROW_FRAGMENT, RowOp, RowPhase, RowRequest, RowResponse,
 };
+use faasm_wire::calls::{CallPhase, CallRecord};
+use faasm_wire::jobs::checkpoints::CheckpointHistory;
 use futures_util::future::BoxFuture;
 
 use super::encoding::{StoredSpec, encode_outcome};
@@ -71,7 +71,7 @@ pub trait CallStore: Send + Sync {
     /// session has ended or they are due.
     fn unassigned(&self, limit: usize) -> BoxFuture<'_, Vec<CallRow>>;
 
-    /// Returns up to [`MAX_ROWS`](faasm_wire::records::MAX_ROWS) schedules of this node's shards,
+    /// Returns up to [`MAX_ROWS`](faasm_wire::calls::records::MAX_ROWS) schedules of this node's shards,
     /// newest first. Returns none while this node's time is unconfirmed.
     fn served_schedules(&self, after: Option<(u64, CallId)>) -> BoxFuture<'_, Vec<CallRow>>;
 

@@ -11,10 +11,10 @@ use faasm_job_store::{JobHeader, JobStore, JobStoreError, StoredJob};
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{Attempt, CallId};
 use faasm_util::clock;
-use faasm_wire::checkpoints::{
+use faasm_wire::calls::records::{CallRow, RowOp, RowPhase, RowResponse};
+use faasm_wire::jobs::checkpoints::{
     CheckpointHistory, CheckpointId, CheckpointReply, CheckpointRequest,
 };
-use faasm_wire::records::{CallRow, RowOp, RowPhase, RowResponse};
 
 use super::Records;
 use super::encoding::StoredSpec;

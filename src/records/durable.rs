@@ -16,7 +16,7 @@ use faasm_util::actor::catch_panic;
 use faasm_util::backoff::Backoff;
 use faasm_util::clock;
 use faasm_wire::calls::PayloadKind;
-use faasm_wire::records::{CallRow, RowOp, RowResponse};
+use faasm_wire::calls::records::{CallRow, RowOp, RowResponse};
 use tokio::sync::oneshot;
 
 use super::Records;

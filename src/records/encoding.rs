@@ -11,11 +11,11 @@ use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, FunctionKey, NodeId};
 use faasm_util::clock;
 use faasm_wire::actors::ActorTarget;
+use faasm_wire::calls::record_details::{BriefResult, RecordDetails, call_id};
+use faasm_wire::calls::records::CallRow;
+use faasm_wire::calls::scheduling::SchedulingOptions;
 use faasm_wire::calls::{CallRecord, INLINE_MAX, PayloadRef, RecordedBytes};
 use faasm_wire::function::PlacementPolicy;
-use faasm_wire::record_details::{BriefResult, RecordDetails, call_id};
-use faasm_wire::records::CallRow;
-use faasm_wire::scheduling::SchedulingOptions;
 use serde::{Deserialize, Serialize};
 
 use super::cron::ScheduleRule;
@@ -260,7 +260,7 @@ fn malformed(reason: impl std::fmt::Display) -> CallError {
 
 #[cfg(test)]
 mod tests {
-    use faasm_wire::record_details::RetainedRequest;
+    use faasm_wire::calls::record_details::RetainedRequest;
 
     use super::*;
     use crate::stored::empty_record;

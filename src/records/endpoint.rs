@@ -9,7 +9,7 @@ use faasm_calls::endpoint::{EndpointFailure, HttpExchange, RequestBody, Response
 use faasm_calls::role::CallRole;
 use faasm_types::errno::CallError;
 use faasm_types::id::CallId;
-use faasm_wire::endpoint::{EndpointMessage, EndpointRequest};
+use faasm_wire::calls::endpoint::{EndpointMessage, EndpointRequest};
 
 use super::invoker::{AwaitedRoot, Invoker};
 use super::request::InvokeRequest;

@@ -9,7 +9,7 @@ use faasm_calls::ports::CallPorts;
 use faasm_types::id::{CallId, Name, NodeId};
 use faasm_util::{clock, rendezvous};
 use faasm_wire::calls::CallMessage;
-use faasm_wire::records::{CallRow, ListRows};
+use faasm_wire::calls::records::{CallRow, ListRows};
 use parking_lot::Mutex;
 
 use super::stored::StoredRecord;

@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, Name};
+use faasm_wire::calls::record_details::MAX_RETAINED_REQUEST;
+use faasm_wire::calls::records::CallRow;
 use faasm_wire::calls::{CallPhase, CallRecord, CallReply, CallRequest};
-use faasm_wire::record_details::MAX_RETAINED_REQUEST;
-use faasm_wire::records::CallRow;
 
 use super::Records;
 use super::encoding::StoredSpec;

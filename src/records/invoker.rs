@@ -15,7 +15,7 @@ use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::CallId;
 use faasm_util::clock;
 use faasm_wire::calls::PayloadKind;
-use faasm_wire::records::{CallRow, RowPhase};
+use faasm_wire::calls::records::{CallRow, RowPhase};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 

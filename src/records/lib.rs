@@ -88,8 +88,8 @@ use faasm_jobs::Jobs;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, FunctionKey};
 use faasm_util::clock;
+use faasm_wire::calls::records::{CallRow, RowWriter};
 use faasm_wire::calls::{CallPhase, CallRecord, CallReply, CallRequest};
-use faasm_wire::records::{CallRow, RowWriter};
 use parking_lot::Mutex;
 
 pub use adoption::Adopter;

@@ -7,9 +7,9 @@ use bytes::Bytes;
 use faasm_types::errno::CallError;
 use faasm_types::id::{CallId, Name};
 use faasm_util::clock;
+use faasm_wire::calls::endpoint::HttpSummary;
+use faasm_wire::calls::records::{CallRow, ListRows, MAX_ROWS};
 use faasm_wire::calls::{CallPhase, CallReply, CallRequest, CallSummary};
-use faasm_wire::endpoint::HttpSummary;
-use faasm_wire::records::{CallRow, ListRows, MAX_ROWS};
 
 use super::Records;
 use super::call_store::{LIST_TIMEOUT, incomplete_listing};

@@ -10,8 +10,8 @@ use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, Name, NodeId};
 use faasm_util::backoff::Backoff;
 use faasm_util::clock;
+use faasm_wire::calls::records::CallRow;
 use faasm_wire::calls::{CallRecord, CallReply, CallRequest, INLINE_MAX, PayloadKind, PayloadRef};
-use faasm_wire::records::CallRow;
 
 use super::Records;
 use super::call_store::deadline_for;

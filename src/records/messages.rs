@@ -8,8 +8,8 @@ use faasm_types::errno::CallError;
 use faasm_types::id::{Attempt, CallId, FunctionKey, NodeId};
 use faasm_util::clock;
 use faasm_wire::actors::{ActorMode, MessageContext};
+use faasm_wire::calls::record_details::RecordDetails;
 use faasm_wire::calls::{CallPhase, CallRecord, CallTimes, INLINE_MAX, PayloadKey, PayloadKind};
-use faasm_wire::record_details::RecordDetails;
 
 use super::invoker::{AwaitedRoot, Invoker};
 use super::request::{FinishedCall, InvokeRequest};

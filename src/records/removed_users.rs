@@ -3,7 +3,7 @@
 use faasm_calls::tree::CancelScope;
 use faasm_types::errno::CallError;
 use faasm_types::id::{CallId, Name};
-use faasm_wire::records::{ListRows, MAX_ROWS, RowPhase};
+use faasm_wire::calls::records::{ListRows, MAX_ROWS, RowPhase};
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 use super::Records;

@@ -18,8 +18,8 @@ use faasm_types::id::{CallId, FunctionKey, NodeId};
 use faasm_util::clock;
 use faasm_wire::actors::{ActorTarget, ClientSequence, MessageKind};
 use faasm_wire::calls::CallEntry;
+use faasm_wire::calls::scheduling::SchedulingOptions;
 use faasm_wire::function::PlacementPolicy;
-use faasm_wire::scheduling::SchedulingOptions;
 
 use super::Records;
 

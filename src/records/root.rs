@@ -12,10 +12,10 @@ use faasm_calls::role::CallRole;
 use faasm_calls::spec::CallSpec;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::Attempt;
+use faasm_wire::calls::endpoint::HttpSummary;
+use faasm_wire::calls::record_details::{RecordDetails, RetainedRequest};
+use faasm_wire::calls::records::CallRow;
 use faasm_wire::calls::{CallEntry, CallPhase, CallRecord, PayloadRef};
-use faasm_wire::endpoint::HttpSummary;
-use faasm_wire::record_details::{RecordDetails, RetainedRequest};
-use faasm_wire::records::CallRow;
 use tokio::sync::SetOnce;
 
 use super::Records;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use faasm_types::errno::CallError;
 use faasm_types::id::CallId;
 use faasm_util::clock;
-use faasm_wire::records::{CallRow, MAX_ROWS, RowOp, RowPhase, RowResponse};
+use faasm_wire::calls::records::{CallRow, MAX_ROWS, RowOp, RowPhase, RowResponse};
 use tokio::sync::Mutex;
 
 use super::Records;

@@ -8,8 +8,8 @@ use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::Name;
 use faasm_util::backoff::Backoff;
 use faasm_util::clock;
-use faasm_wire::record_details::BriefResult;
-use faasm_wire::records::{CallRow, RowWriter};
+use faasm_wire::calls::record_details::BriefResult;
+use faasm_wire::calls::records::{CallRow, RowWriter};
 
 use super::Records;
 use super::call_store::CallStoreError;

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, FunctionKey, Name};
 use faasm_util::clock::now_ms;
-use faasm_wire::records::{CallRow, ListRows, RowOp, RowPhase, RowResponse, RowWriter};
+use faasm_wire::calls::records::{CallRow, ListRows, RowOp, RowPhase, RowResponse, RowWriter};
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 use super::call_store::FIRST_FENCING_TOKEN;

@@ -7,9 +7,9 @@ use faasm_calls::ports::CallPorts;
 use faasm_calls::recent_outcomes::ChainedOutcome;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{Attempt, CallId, Incarnation, NodeId};
+use faasm_wire::calls::record_details::RecordDetails;
+use faasm_wire::calls::records::{CallRow, ListRows, RowPhase};
 use faasm_wire::calls::{CallPhase, CallRecord, CallTimes, FunctionWork, PayloadRef};
-use faasm_wire::record_details::RecordDetails;
-use faasm_wire::records::{CallRow, ListRows, RowPhase};
 
 /// The bytes that the encoding of typical details adds, which are reserved to avoid reallocation.
 const DETAILS_OVERHEAD: usize = 128;

@@ -5,8 +5,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::CallId;
+use faasm_wire::calls::records::{
+    CallRow, ListRows, MAX_ROW_FRAGMENT, RowOp, RowPhase, RowResponse,
+};
 use faasm_wire::calls::{CallPhase, CallRecord, PayloadRef};
-use faasm_wire::records::{CallRow, ListRows, MAX_ROW_FRAGMENT, RowOp, RowPhase, RowResponse};
 
 use super::Records;
 use super::call_store::{EncodedOutcome, FIRST_FENCING_TOKEN};

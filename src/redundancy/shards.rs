@@ -6,7 +6,7 @@ use faasm_blobs::CensusNodes;
 use faasm_consensus::shards::plan::{self, MemberHealth, ShardNodes};
 use faasm_consensus::shards::table::ShardTable;
 use faasm_types::id::NodeId;
-use faasm_wire::shards::ShardId;
+use faasm_wire::state::shards::ShardId;
 use futures_util::future::BoxFuture;
 
 use super::report::StoreCensus;

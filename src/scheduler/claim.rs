@@ -1,7 +1,7 @@
 //! The admission check. An origin applies it to its view of a node, and the node applies it again
 //! to its actual resources, so a rejection always corrects the view that caused it.
 
-use faasm_wire::load::{ResourceReport, StartMode};
+use faasm_wire::calls::load::{ResourceReport, StartMode};
 
 use super::requirements::CallRequirements;
 

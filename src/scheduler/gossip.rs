@@ -7,7 +7,7 @@
 use std::time::Instant;
 
 use faasm_types::id::NodeId;
-use faasm_wire::load::{MAX_MODULES_WITH_RUMORS, MAX_RESOURCE_RUMORS, ResourceRumor};
+use faasm_wire::calls::load::{MAX_MODULES_WITH_RUMORS, MAX_RESOURCE_RUMORS, ResourceRumor};
 
 use super::views::NodeViews;
 

@@ -1,7 +1,7 @@
 //! Conversions from the load reports of protocol 12, which describe neither cores nor memory.
 
 use faasm_wire::calls::CapacityReport;
-use faasm_wire::load::{LoadRumor, NodeLoad, ResourceReport, ResourceRumor};
+use faasm_wire::calls::load::{LoadRumor, NodeLoad, ResourceReport, ResourceRumor};
 
 use super::claim::CORE;
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use faasm_types::id::NodeId;
-use faasm_wire::load::StartTerms;
+use faasm_wire::calls::load::StartTerms;
 
 use super::requirements::Ticket;
 use super::{CallPlacement, Scheduler};

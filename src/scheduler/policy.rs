@@ -1,8 +1,8 @@
 //! The placement policies, which choose a call's node from the load reports of all nodes.
 
 use faasm_types::id::NodeId;
+use faasm_wire::calls::load::ResourceReport;
 use faasm_wire::function::PlacementPolicy;
-use faasm_wire::load::ResourceReport;
 
 use super::claim::has_permits;
 

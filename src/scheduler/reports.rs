@@ -8,7 +8,7 @@ use faasm_net::{Peer, ServiceId};
 use faasm_types::id::{Incarnation, NodeId};
 use faasm_util::clock;
 use faasm_wire::calls::CapacityReport;
-use faasm_wire::load::{
+use faasm_wire::calls::load::{
     LoadReport, MAX_ACTIVITIES, MAX_MODULES, MAX_RUMORS, NodeLoad, ResourceReport, SchedulerMessage,
 };
 use faasm_wire::protocol::PROTOCOL_0_4;

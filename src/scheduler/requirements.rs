@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use faasm_types::id::{BlobHash, Name, NodeId};
+use faasm_wire::calls::load::StartTerms;
 use faasm_wire::function::PlacementPolicy;
-use faasm_wire::load::StartTerms;
 
 use super::function_usage::FunctionUsage;
 

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use faasm_types::id::{Incarnation, NodeId};
 use faasm_wire::calls::CapacityReport;
-use faasm_wire::load::{LoadRumor, RUMOR_TAGS, ResourceReport, ResourceRumor};
+use faasm_wire::calls::load::{LoadRumor, RUMOR_TAGS, ResourceReport, ResourceRumor};
 
 use super::claim::{CORE, ClaimTotals, ResourceClaim, has_free_core, saturate};
 use super::legacy;

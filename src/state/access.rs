@@ -76,7 +76,7 @@ pub enum StateLockScope {
     Cluster,
 }
 
-pub use faasm_wire::locks::LockMode;
+pub use faasm_wire::consensus::locks::LockMode;
 
 /// One call's view of the state. The implementation validates keys. Dropping a returned future
 /// cancels its wait.

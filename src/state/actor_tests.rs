@@ -3,8 +3,8 @@ use std::time::{Duration, Instant};
 use bytes::{Bytes, BytesMut};
 use faasm_net::PeerSpec;
 use faasm_types::id::{CallId, NodeId};
-use faasm_wire::locks::{LockMode, LockProof};
-use faasm_wire::shards::StateKey;
+use faasm_wire::consensus::locks::{LockMode, LockProof};
+use faasm_wire::state::shards::StateKey;
 use faasm_wire::state::{
     CHUNK, ListValues, OpRejection, OwnerRequest, OwnerResponse, ValueOp, WriteId, WriteOp,
 };

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::time::Instant;
 
-use faasm_wire::shards::ShardId;
+use faasm_wire::state::shards::ShardId;
 
 use super::driver::ShardDriver;
 use super::replica::{ReplicaEffect, WriteResult};

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use faasm_consensus::Consensus;
 use faasm_net::{Net, ReplyBody, RequestError, ServiceId};
 use faasm_types::id::NodeId;
-use faasm_wire::shards::{ShardId, StateKey};
+use faasm_wire::state::shards::{ShardId, StateKey};
 use faasm_wire::state::{
     OpRejection, OwnerRequest, OwnerResponse, PullOp, StateNodeRequest, StateNodeResponse, ValueOp,
     ValueVersion, WriteOp, WriteOutcome,

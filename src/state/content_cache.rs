@@ -10,7 +10,7 @@ use faasm_files::FileError;
 use faasm_files::log::{ContentCache, StorageFuture};
 use faasm_types::id::BlobHash;
 use faasm_util::clock::now_ms;
-use faasm_wire::shards::{FILE_KEY_PREFIX, StateKey};
+use faasm_wire::state::shards::{FILE_KEY_PREFIX, StateKey};
 use faasm_wire::state::{ByteExtent, ListValues, OpRejection, WriteCondition};
 use tokio::sync::Mutex;
 

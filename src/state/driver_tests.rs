@@ -6,10 +6,10 @@ use std::time::Instant;
 use bytes::Bytes;
 use faasm_types::id::{Incarnation, NodeId};
 use faasm_util::budget::ByteBudget;
-use faasm_wire::replicas::{
+use faasm_wire::state::replicas::{
     LogPoint, ReplicaEpoch, ReplicaMessage, ReplicaMessageKind, ReplicaRecordHeader,
 };
-use faasm_wire::shards::{ShardEntry, ShardId};
+use faasm_wire::state::shards::{ShardEntry, ShardId};
 use parking_lot::Mutex;
 
 use crate::driver::{ShardDriver, ShardDriverSetup, ShardDriverShared};

@@ -6,8 +6,8 @@ use faasm_net::ServiceId;
 use faasm_util::backoff::Backoff;
 use faasm_wire::consensus::CommandResponse;
 use faasm_wire::protocol::PROTOCOL_0_4;
-use faasm_wire::replicas::ReplicaEpoch;
-use faasm_wire::shards::{ShardChange, ShardCommand, ShardId};
+use faasm_wire::state::replicas::ReplicaEpoch;
+use faasm_wire::state::shards::{ShardChange, ShardCommand, ShardId};
 use faasm_wire::state::{OpRejection, OwnerResponse, ValueOp};
 
 use super::driver::{ShardDriver, ShardInput};

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use faasm_files::log::TreeLog;
 use faasm_types::id::{Incarnation, Name, NodeId};
 use faasm_wire::consensus::SessionId;
-use faasm_wire::shards::StateKey;
+use faasm_wire::state::shards::StateKey;
 use faasm_wire::state::{
     ByteExtent, CHUNK, MAX_FRAGMENT, OpRejection, OwnerResponse, PullOp, PulledBytes, PushOp,
     ValueOp, ValueStat, ValueVersion, WriteCondition, WriteOp, WriteOutcome,

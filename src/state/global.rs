@@ -11,8 +11,8 @@ pub use faasm_consensus::LockError;
 use faasm_net::ReplyBody;
 use faasm_types::errno::Errno;
 use faasm_types::id::CallId;
-use faasm_wire::locks::{LockMode, LockProof};
-use faasm_wire::shards::StateKey;
+use faasm_wire::consensus::locks::{LockMode, LockProof};
+use faasm_wire::state::shards::StateKey;
 use faasm_wire::state::{
     OpRejection, OwnerResponse, PullOp, ValueOp, ValueVersion, WriteOp, WriteOutcome,
 };

@@ -6,8 +6,8 @@ use std::time::Instant;
 
 use faasm_consensus::Consensus;
 use faasm_types::id::CallId;
-use faasm_wire::locks::{LockMode, LockProof};
-use faasm_wire::shards::StateKey;
+use faasm_wire::consensus::locks::{LockMode, LockProof};
+use faasm_wire::state::shards::StateKey;
 use futures_util::future::{BoxFuture, ready};
 
 use super::global::{GlobalLocks, LockError};

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use faasm_types::id::NodeId;
-use faasm_wire::shards::{SHARDS, ShardId, StateKey};
+use faasm_wire::state::shards::{SHARDS, ShardId, StateKey};
 use faasm_wire::state::{
     OpRejection, OwnerRequest, OwnerResponse, StateNodeRequest, StateNodeResponse, ValueOp,
 };

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use faasm_wire::replicas::ReplicaEpoch;
-use faasm_wire::shards::{ShardChange, ShardId};
+use faasm_wire::state::replicas::ReplicaEpoch;
+use faasm_wire::state::shards::{ShardChange, ShardId};
 use parking_lot::Mutex;
 
 use super::pending_ops::PendingOps;

@@ -8,8 +8,8 @@ use faasm_files::log::ContentCache;
 use faasm_files::{FileError, JobDirectory, JobInput, TreeMount};
 use faasm_types::id::{BlobHash, Name};
 use faasm_util::budget::ByteBudget;
-use faasm_wire::bundle::{self, LazyBundleFile};
-use faasm_wire::lazy_upload::LazyPartId;
+use faasm_wire::jobs::bundle::{self, LazyBundleFile};
+use faasm_wire::jobs::lazy_upload::LazyPartId;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 

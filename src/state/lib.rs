@@ -2,7 +2,7 @@
 //! across nodes.
 //!
 //! The state has two tiers. In the *global* tier, each key belongs to one of
-//! [`SHARDS`](faasm_wire::shards::SHARDS) shards. A shard has a primary (its "owner" in the API)
+//! [`SHARDS`](faasm_wire::state::shards::SHARDS) shards. A shard has a primary (its "owner" in the API)
 //! and followers that store every acknowledged write. In the *local* tier, a node caches a value at
 //! most once, in memory that is mapped into every instance that uses it.
 //!

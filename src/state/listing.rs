@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
 
-use faasm_wire::shards::{ShardId, ShardSet, StateKey};
+use faasm_wire::state::shards::{ShardId, ShardSet, StateKey};
 use faasm_wire::state::{ListValues, ListedValue, MAX_LISTED};
 use tokio::sync::oneshot;
 

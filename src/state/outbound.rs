@@ -7,7 +7,7 @@ use bytes::Bytes;
 use faasm_types::id::NodeId;
 use faasm_util::plural::counted;
 use faasm_wire::MalformedMessage;
-use faasm_wire::replicas::{
+use faasm_wire::state::replicas::{
     MAX_BATCH, MAX_BODY, MAX_RECORDS, ReplicaBatch, ReplicaMessage, ReplicaMessageKind,
 };
 
@@ -122,8 +122,8 @@ pub fn split_batch(
 
 #[cfg(test)]
 mod tests {
-    use faasm_wire::replicas::{LogPoint, ReplicaEpoch, ReplicaRecordHeader};
-    use faasm_wire::shards::ShardId;
+    use faasm_wire::state::replicas::{LogPoint, ReplicaEpoch, ReplicaRecordHeader};
+    use faasm_wire::state::shards::ShardId;
 
     use super::*;
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use faasm_consensus::Consensus;
 use faasm_consensus::locks::table::LockStatus;
 use faasm_types::id::NodeId;
-use faasm_wire::shards::{SHARDS, ShardEntry, ShardId, StateKey};
+use faasm_wire::state::shards::{SHARDS, ShardEntry, ShardId, StateKey};
 use faasm_wire::state::{ListValues, ListedValue};
 use futures_util::future::BoxFuture;
 

@@ -8,9 +8,11 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use faasm_types::id::NodeId;
-use faasm_wire::replicas::{LogPoint, ReplicaMessage, ReplicaMessageKind, ReplicaRecordHeader};
-use faasm_wire::shards::ShardId;
 use faasm_wire::state::WriteId;
+use faasm_wire::state::replicas::{
+    LogPoint, ReplicaMessage, ReplicaMessageKind, ReplicaRecordHeader,
+};
+use faasm_wire::state::shards::ShardId;
 use parking_lot::Mutex;
 
 use super::values::ShardChangeRecord;
@@ -120,9 +122,9 @@ impl LastRecord {
 mod tests {
     use faasm_types::id::Incarnation;
     use faasm_wire::consensus::SessionId;
-    use faasm_wire::replicas::ReplicaEpoch;
-    use faasm_wire::shards::StateKey;
     use faasm_wire::state::ValueVersion;
+    use faasm_wire::state::replicas::ReplicaEpoch;
+    use faasm_wire::state::shards::StateKey;
 
     use super::*;
     use crate::values::WriteEffect;

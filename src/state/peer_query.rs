@@ -6,7 +6,7 @@ use bytes::Bytes;
 use faasm_net::{Net, ServiceId};
 use faasm_types::id::NodeId;
 use faasm_wire::decode;
-use faasm_wire::shards::{ShardId, ShardSet};
+use faasm_wire::state::shards::{ShardId, ShardSet};
 use faasm_wire::state::{ListValues, StateNodeRequest, StateNodeResponse};
 
 /// Not a valid user name, so it has no values.

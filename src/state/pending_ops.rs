@@ -227,9 +227,9 @@ fn reject_as_timed_out(op: PendingOp) {
 #[cfg(test)]
 mod tests {
     use faasm_types::id::CallId;
-    use faasm_wire::records::{RowOp, RowRequest};
-    use faasm_wire::shards::StateKey;
+    use faasm_wire::calls::records::{RowOp, RowRequest};
     use faasm_wire::state::WriteOp;
+    use faasm_wire::state::shards::StateKey;
 
     use super::*;
     use crate::attempts::tests::write;

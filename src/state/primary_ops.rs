@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use faasm_wire::consensus::SessionId;
-use faasm_wire::locks::LockMode;
-use faasm_wire::shards::ShardId;
+use faasm_wire::consensus::locks::LockMode;
+use faasm_wire::state::shards::ShardId;
 use faasm_wire::state::{OpRejection, OwnerResponse, ValueOp};
 
 use super::attempts::is_write;

@@ -26,7 +26,7 @@ use std::collections::{HashMap, VecDeque};
 use std::time::{Duration, Instant};
 
 use faasm_types::id::NodeId;
-use faasm_wire::shards::{ShardId, StateKey};
+use faasm_wire::state::shards::{ShardId, StateKey};
 use faasm_wire::state::{READ_LEASE_DURATION, ValueVersion};
 
 /// The primary honours a lease for this much longer than its holder relies on it.
@@ -91,7 +91,7 @@ impl ReadLeases {
 
 #[cfg(test)]
 mod tests {
-    use faasm_wire::shards::FILE_KEY_PREFIX;
+    use faasm_wire::state::shards::FILE_KEY_PREFIX;
 
     use super::*;
 

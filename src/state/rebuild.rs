@@ -4,7 +4,7 @@
 
 use std::time::Instant;
 
-use faasm_wire::shards::ShardId;
+use faasm_wire::state::shards::ShardId;
 
 use super::driver::{ShardDriver, ShardInput};
 use super::replica::ReplicaEvent;

@@ -5,8 +5,8 @@
 
 use std::time::{Duration, Instant};
 
-use faasm_wire::replicas::{LogPoint, ReplicaEpoch};
-use faasm_wire::shards::ShardId;
+use faasm_wire::state::replicas::{LogPoint, ReplicaEpoch};
+use faasm_wire::state::shards::ShardId;
 
 use super::driver::ShardDriver;
 use super::hosted_replica::HostedReplica;

@@ -2,8 +2,8 @@
 
 use std::time::Instant;
 
-use faasm_wire::records::{CallRow, ListRows, MAX_ROWS, RowChange, RowResponse};
-use faasm_wire::shards::{ShardId, ShardSet};
+use faasm_wire::calls::records::{CallRow, ListRows, MAX_ROWS, RowChange, RowResponse};
+use faasm_wire::state::shards::{ShardId, ShardSet};
 use faasm_wire::state::{OpRejection, OwnerResponse};
 use tokio::sync::oneshot;
 

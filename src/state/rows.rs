@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use faasm_types::id::{CallId, Name, NodeId};
-use faasm_wire::records::{CallRow, ListRows, MAX_ROWS, RowRequest, RowResponse, row_key};
-use faasm_wire::shards::SHARDS;
+use faasm_wire::calls::records::{CallRow, ListRows, MAX_ROWS, RowRequest, RowResponse, row_key};
+use faasm_wire::state::shards::SHARDS;
 use faasm_wire::state::{OwnerResponse, StateNodeRequest, StateNodeResponse, ValueOp};
 use futures_util::future::join_all;
 use tokio::time::timeout_at;

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use faasm_net::{Inbound, Peer, Replier};
-use faasm_wire::replicas::ReplicaBatch;
+use faasm_wire::state::replicas::ReplicaBatch;
 use faasm_wire::state::{MAX_FRAGMENT, MAX_USERS, StateNodeRequest, StateNodeResponse};
 use faasm_wire::{MalformedMessage, decode};
 use tokio::runtime::Handle;

@@ -11,7 +11,7 @@ use faasm_consensus::Consensus;
 use faasm_memory::NodeMemory;
 use faasm_net::{Net, ServiceId};
 use faasm_types::id::{Incarnation, NodeId};
-use faasm_wire::shards::{ShardSet, StateKey};
+use faasm_wire::state::shards::{ShardSet, StateKey};
 use faasm_wire::state::{ListValues, ListedValue, StateNodeRequest, StateNodeResponse};
 use futures_util::future::join_all;
 use parking_lot::Mutex;

@@ -9,7 +9,7 @@ use faasm_consensus::{Consensus, ConsensusSetup, FirstStart};
 use faasm_memory::NodeMemory;
 use faasm_net::{CertificateAuthority, Net, NetSetup, PeerSpec};
 use faasm_types::id::{ClusterId, Incarnation, NodeId};
-use faasm_wire::members::MemberCommand;
+use faasm_wire::consensus::members::MemberCommand;
 
 use crate::{State, StateSetup};
 

@@ -10,7 +10,7 @@ use faasm_files::{
 };
 use faasm_types::id::Name;
 use faasm_util::budget::ByteBudget;
-use faasm_wire::shards::{FILE_KEY_PREFIX, StateKey};
+use faasm_wire::state::shards::{FILE_KEY_PREFIX, StateKey};
 use faasm_wire::state::{OwnerResponse, ValueOp, WriteOutcome};
 use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;

@@ -5,7 +5,7 @@ use faasm_files::change::{Inode, NewEntry, ROOT, TreeChange};
 use faasm_files::{LockOwner, LockRequest, TreeMount};
 use faasm_types::id::Name;
 use faasm_util::budget::ByteBudget;
-use faasm_wire::shards::{FILE_KEY_PREFIX, StateKey};
+use faasm_wire::state::shards::{FILE_KEY_PREFIX, StateKey};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use faasm_wire::shards::{FILE_KEY_PREFIX, SHARDS, StateKey};
+use faasm_wire::state::shards::{FILE_KEY_PREFIX, SHARDS, StateKey};
 use faasm_wire::state::{ByteExtent, ListValues, OpRejection, WriteCondition};
 
 use super::State;

@@ -12,8 +12,8 @@ use faasm_files::FileError;
 use faasm_files::change::PieceId;
 use faasm_files::log::{RollbackStorage, StorageFuture};
 use faasm_types::id::CallId;
-use faasm_wire::shards::{FILE_KEY_PREFIX, StateKey};
 use faasm_wire::state::WriteCondition;
+use faasm_wire::state::shards::{FILE_KEY_PREFIX, StateKey};
 use futures_util::future::BoxFuture;
 
 use super::global::GlobalTier;

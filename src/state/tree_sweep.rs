@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use faasm_files::FileTrees;
 use faasm_files::change::PieceId;
 use faasm_types::id::{CallId, Name};
-use faasm_wire::shards::{FILE_KEY_PREFIX, SHARDS, StateKey};
+use faasm_wire::state::shards::{FILE_KEY_PREFIX, SHARDS, StateKey};
 use faasm_wire::state::{ListValues, WriteCondition};
 use futures_util::future::BoxFuture;
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use faasm_files::change::PieceId;
-use faasm_wire::shards::{FILE_KEY_PREFIX, StateKey};
+use faasm_wire::state::shards::{FILE_KEY_PREFIX, StateKey};
 use faasm_wire::state::{OpRejection, WriteCondition};
 use futures_util::{StreamExt, stream};
 

@@ -9,8 +9,8 @@ use faasm_files::{FileTrees, TreeMount};
 use faasm_telemetry::allocator;
 use faasm_types::id::{CallId, Name};
 use faasm_util::budget::ByteBudget;
-use faasm_wire::shards::{FILE_KEY_PREFIX, StateKey};
 use faasm_wire::state::ListValues;
+use faasm_wire::state::shards::{FILE_KEY_PREFIX, StateKey};
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, Handle, Runtime};
 

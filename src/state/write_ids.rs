@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use faasm_wire::consensus::SessionId;
-use faasm_wire::shards::{SHARDS, ShardId};
+use faasm_wire::state::shards::{SHARDS, ShardId};
 use faasm_wire::state::{WRITE_WINDOW, WriteId};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};

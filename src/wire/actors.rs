@@ -1,6 +1,8 @@
 //! Actors: their names, their stored header, and the messages between a sender's node and an
 //! actor's owner. All of it requires protocol version 13.
 
+pub mod transport;
+
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;

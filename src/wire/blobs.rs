@@ -19,7 +19,7 @@ use faasm_types::id::BlobHash;
 use rkyv::{Archive, Deserialize, Serialize};
 
 /// Maximum number of hashes in one [`HaveBlobs`], which keeps the request and the response well
-/// below [`MAX_ARCHIVE_BYTES`](super::MAX_ARCHIVE_BYTES).
+/// below [`MAX_ARCHIVE_BYTES`](crate::MAX_ARCHIVE_BYTES).
 pub const MAX_HAVE_HASHES: usize = 1024;
 /// Maximum size of an encoded [`BulkReply`], in bytes. It is checked before allocation.
 pub const MAX_REPLY: usize = 1024;

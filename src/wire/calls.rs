@@ -2,18 +2,25 @@
 //! nodes. Inputs and outputs are the message's body, or use a bulk stream if they exceed
 //! [`INLINE_MAX`].
 
+pub mod cpus;
+pub mod endpoint;
+pub mod load;
+pub mod record_details;
+pub mod records;
+pub mod scheduling;
+
 use faasm_types::errno::CallError;
 use faasm_types::id::{Attempt, BlobHash, CallId, Incarnation, NodeId};
 use rkyv::{Archive, Deserialize, Serialize};
 
-use crate::checkpoints::CheckpointReply;
-use crate::endpoint::{EndpointMessage, EndpointRequest, HttpSummary};
+use crate::calls::endpoint::{EndpointMessage, EndpointRequest, HttpSummary};
+use crate::calls::load::{NodeLoad, ResourceReport, StartTerms};
+use crate::calls::record_details::{ChildSummary, RecordDetails};
+use crate::calls::records::{CallRow, ListRows};
 use crate::function::{FunctionLimits, PlacementPolicy, UploadOptions};
+use crate::jobs::checkpoints::CheckpointReply;
 use crate::jobs::{JobMessage, JobRecord, JobRequest, RankExitReport, RankSummary};
-use crate::load::{NodeLoad, ResourceReport, StartTerms};
 use crate::mpi::RankAssignment;
-use crate::record_details::{ChildSummary, RecordDetails};
-use crate::records::{CallRow, ListRows};
 
 /// Inputs, outputs and logs up to this many bytes travel with the message.
 pub const INLINE_MAX: usize = 64 << 10;

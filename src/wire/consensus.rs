@@ -1,14 +1,19 @@
 //! Consensus messages, and the commands of the replicated state machine.
 
+pub mod audit;
+pub mod locks;
+pub mod members;
+pub mod secrets;
+
 use faasm_cipher::{CipherKey, KeyId};
 use faasm_types::id::{BlobHash, Incarnation, NodeId};
 use rkyv::{Archive, Deserialize, Serialize};
 
+use crate::consensus::locks::{LockCommand, LockResponse};
+use crate::consensus::members::{KeyHash, MemberCommand};
 use crate::function::{FunctionEntry, FunctionPut, VersionPut, VersionRelease};
-use crate::locks::{LockCommand, LockResponse};
-use crate::members::{KeyHash, MemberCommand};
 use crate::protocol::ProtocolCommand;
-use crate::shards::ShardCommand;
+use crate::state::shards::ShardCommand;
 use crate::users::UserCommand;
 
 /// A command of the replicated state machine.
@@ -59,11 +64,11 @@ pub enum ConsensusCommand {
     /// Adds a numbered version of a function, and retains the version that it replaces.
     PutVersion(Box<VersionPut>),
     Protocol(Box<ProtocolCommand>),
-    /// A [`SecretCommand`](super::secrets::SecretCommand), as JSON.
+    /// A [`SecretCommand`](crate::consensus::secrets::SecretCommand), as JSON.
     Secrets(Box<str>),
     /// Deletes artifact records, except those that have been replaced.
     ForgetArtifacts(Vec<ArtifactRecord>),
-    /// An [`AuditBatch`](super::audit::AuditBatch), as JSON.
+    /// An [`AuditBatch`](crate::consensus::audit::AuditBatch), as JSON.
     Audit(Box<str>),
     /// Lets the registry drop a version that it has retained for actors. Requires protocol version
     /// 13.

@@ -1,18 +1,22 @@
 //! A function's entry in the registry: the hash of its module, its limits, and its settings.
 
+pub mod domain;
+pub mod module;
+pub mod package;
+pub mod versions;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use faasm_types::id::{BlobHash, NodeId};
 use rkyv::{Archive, Deserialize, Serialize};
 
-use super::actors::ActorMode;
-use super::checkpoints::RankStart;
-use super::cpus::Cpus;
-use super::domain;
-use super::endpoint::OnDisconnect;
-use super::package::PackageDefaults;
-use super::settings_error::InvalidSettings;
+use crate::actors::ActorMode;
+use crate::calls::cpus::Cpus;
+use crate::calls::endpoint::OnDisconnect;
+use crate::function::package::PackageDefaults;
+use crate::jobs::checkpoints::RankStart;
+use crate::settings_error::InvalidSettings;
 
 /// The limits of a function, which are set at upload and enforced by the node that runs a call.
 #[derive(
@@ -416,7 +420,7 @@ pub struct FunctionPut {
 pub struct VersionPut {
     pub user: String,
     pub name: String,
-    /// A [`NewVersion`](super::versions::NewVersion).
+    /// A [`NewVersion`](crate::function::versions::NewVersion).
     pub json: String,
 }
 
@@ -534,7 +538,7 @@ mod tests {
     use faasm_types::id::MAX_NAME_LEN;
 
     use super::*;
-    use crate::package::MAX_LAYERS;
+    use crate::function::package::MAX_LAYERS;
 
     #[test]
     fn the_server_fields_fit_their_allowance_and_are_rejected_in_a_request() {

@@ -1,11 +1,16 @@
 //! The management of MPI jobs: reservations for ranks, their stdin and output, how they exited, and
-//! a job's record. Messages between ranks are in [`mpi`](super::mpi).
+//! a job's record. Messages between ranks are in [`mpi`](crate::mpi).
+
+pub mod bundle;
+pub mod checkpoints;
+pub mod lazy_upload;
+pub mod stop;
 
 use faasm_types::id::NodeId;
 use rkyv::{Archive, Deserialize, Serialize};
 
-use super::checkpoints::{CheckpointRequest, Departure};
-use super::processes::{JobExpansion, ProcessRequest, ProcessResult};
+use crate::jobs::checkpoints::{CheckpointRequest, Departure};
+use crate::mpi::processes::{JobExpansion, ProcessRequest, ProcessResult};
 
 /// Up to this many ranks, traffic is recorded per pair of ranks; above it, per pair of nodes.
 pub const MAX_RANKS_FOR_RANK_TRAFFIC: u32 = 32;

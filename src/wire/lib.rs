@@ -1,5 +1,5 @@
-//! The messages between nodes and their encoding, with one file per service. `wire` contains only
-//! data, and knows nothing about connections or actors.
+//! The messages between nodes and their encoding, with one module per subject. `wire` contains
+//! only data, and knows nothing about connections or actors.
 //!
 //! Messages are rkyv archives, which are validated when they are read: invalid bytes cause a
 //! [`MalformedMessage`] error, never a panic. Bulk data such as inputs, outputs and blobs is not
@@ -8,48 +8,21 @@
 //! The layout of an archive depends on the order of its type's fields and variants, and some types
 //! are also stored on disk. Names are not encoded.
 
-pub mod actor_transport;
 pub mod actors;
-pub mod addresses;
-pub mod audit;
 pub mod blobs;
-pub mod bundle;
 pub mod calls;
-pub mod checkpoints;
 pub mod consensus;
-pub mod cpus;
-pub mod domain;
-pub mod endpoint;
 pub mod function;
 pub mod gc;
-pub mod hello;
 pub mod jobs;
-pub mod lazy_upload;
-pub mod links;
-pub mod load;
-pub mod locks;
-pub mod members;
-pub mod module;
 pub mod monitor;
 pub mod mpi;
+pub mod net;
 pub mod objects;
-pub mod package;
-pub mod processes;
 pub mod protocol;
-pub mod record_details;
-pub mod records;
-pub mod replicas;
-pub mod rma;
-pub mod scheduling;
-pub mod secrets;
 mod settings_error;
-pub mod shards;
 pub mod state;
-pub mod stop;
-pub mod token;
-pub mod token_scope;
 pub mod users;
-pub mod versions;
 
 use rkyv::api::high::{HighDeserializer, HighSerializer, HighValidator};
 use rkyv::bytecheck::CheckBytes;

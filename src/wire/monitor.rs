@@ -4,8 +4,8 @@ use faasm_types::errno::CallError;
 use faasm_types::id::{CallId, NodeId};
 use rkyv::{Archive, Deserialize, Serialize};
 
-use super::calls::CallTimes;
-use super::jobs::JobTraffic;
+use crate::calls::CallTimes;
+use crate::jobs::JobTraffic;
 
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum MonitorRequest {

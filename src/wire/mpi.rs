@@ -1,10 +1,13 @@
 //! MPI traffic between nodes. All messages of a job between two nodes share one ordered stream,
 //! which preserves MPI's non-overtaking order. The data of a rendezvous message has its own stream.
 
+pub mod processes;
+pub mod rma;
+
 use faasm_types::id::{CallId, NodeId};
 use rkyv::{Archive, Deserialize, Serialize};
 
-use super::processes::SpawnedRank;
+use crate::mpi::processes::SpawnedRank;
 
 /// Maximum number of ranks that a job runs at once.
 pub const MAX_RANKS: u32 = 4096;
@@ -108,7 +111,7 @@ pub enum MpiMessageKind {
     /// it.
     DeferredData(RankRoute, u64),
     /// One-sided operations, or the reply to them.
-    Rma(RankRoute, super::rma::RmaMessage),
+    Rma(RankRoute, crate::mpi::rma::RmaMessage),
 }
 
 /// Opens a bulk stream on which the receiver pulls the data of a rendezvous message.

@@ -1,6 +1,6 @@
 //! Why the settings of a function, a call or a user cannot be parsed.
 
-use crate::domain::InvalidDomain;
+use crate::function::domain::InvalidDomain;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidSettings {

@@ -4,16 +4,19 @@
 //! transfers are split into fragments. A pull reads all fragments at the version of the first, and
 //! a push stages its fragments and then commits them atomically.
 
+pub mod replicas;
+pub mod shards;
+
 use std::time::Duration;
 
 use faasm_types::id::NodeId;
 use rkyv::{Archive, Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::consensus::SessionId;
-use super::locks::LockProof;
-use super::records::{CallRow, ListRows, RowRequest, RowResponse};
-use super::shards::{ShardSet, StateKey};
+use crate::calls::records::{CallRow, ListRows, RowRequest, RowResponse};
+use crate::consensus::SessionId;
+use crate::consensus::locks::LockProof;
+use crate::state::shards::{ShardSet, StateKey};
 
 /// The size of a chunk, which is the unit of change detection, in bytes.
 pub const CHUNK: u64 = 4 << 10;

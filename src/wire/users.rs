@@ -1,12 +1,15 @@
 //! The users of a cluster, with their roles, quotas and tokens.
 
+pub mod token;
+pub mod token_scope;
+
 use std::sync::Arc;
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-use super::members::TokenHash;
-use super::settings_error::InvalidSettings;
-use super::token_scope::TokenScope;
+use crate::consensus::members::TokenHash;
+use crate::settings_error::InvalidSettings;
+use crate::users::token_scope::TokenScope;
 
 /// What a user may do.
 #[derive(

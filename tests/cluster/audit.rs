@@ -1,8 +1,8 @@
 //! The audit log has the changes of every node, survives the loss of one, and withstands a flood.
 
 use faasm::api::audit::AuditView;
-use faasm::wire::audit::{AuditEvent, AuditOutcome};
-use faasm::wire::members::TokenHash;
+use faasm::wire::consensus::audit::{AuditEvent, AuditOutcome};
+use faasm::wire::consensus::members::TokenHash;
 use faasm_testkit::processes::Processes;
 use faasm_testkit::users::User;
 use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};

@@ -8,7 +8,7 @@ use faasm::files::{FileTrees, FileUpload, PutDestination};
 use faasm::id::{CallId, Name};
 use faasm::state::stream::GlobalValue;
 use faasm::state::tree_sweep::TreeSweep;
-use faasm::wire::shards::{FILE_KEY_PREFIX, JOB_HEADER_PREFIX, StateKey};
+use faasm::wire::state::shards::{FILE_KEY_PREFIX, JOB_HEADER_PREFIX, StateKey};
 use faasm::wire::state::{WriteCondition, WriteOp};
 use faasm_testkit::cluster::Cluster;
 use faasm_testkit::processes::Processes;

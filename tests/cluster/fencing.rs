@@ -8,8 +8,8 @@ use bytes::Bytes;
 use faasm::consensus::Consensus;
 use faasm::id::CallId;
 use faasm::state::global::{Destination, GlobalTier, StateError};
-use faasm::wire::locks::{LockMode, LockProof};
-use faasm::wire::shards::StateKey;
+use faasm::wire::consensus::locks::{LockMode, LockProof};
+use faasm::wire::state::shards::StateKey;
 use faasm::wire::state::{
     ByteExtent, OpRejection, PullOp, PushOp, ValueOp, WriteCondition, WriteOp,
 };

@@ -12,11 +12,11 @@ use std::path::Path;
 
 use bytes::Bytes;
 use faasm::id::{CallId, ClusterId, Incarnation, NodeId};
+use faasm::wire::consensus::members::{ClusterMember, MemberCommand, TokenHash};
 use faasm::wire::consensus::{ConsensusCommand, LogProposal, RequestId};
-use faasm::wire::hello::HelloMessage;
-use faasm::wire::members::{ClusterMember, MemberCommand, TokenHash};
+use faasm::wire::net::hello::HelloMessage;
 use faasm::wire::protocol::{ProtocolCommand, ProtocolRange};
-use faasm::wire::shards::StateKey;
+use faasm::wire::state::shards::StateKey;
 use faasm::wire::{self, MalformedMessage, PROTOCOL_MAX};
 use faasm::{blobs, consensus, files, mpi, net, state};
 
@@ -31,9 +31,11 @@ const GOLDEN_FILE: &str = "tests/data/encodings.txt";
 type Codec = fn(&[u8]) -> Result<(Vec<u8>, String), MalformedMessage>;
 
 macro_rules! codecs {
-    ($($component:ident :: $module:ident :: $name:ident),* $(,)?) => {
-        [$((concat!(stringify!($component), "::", stringify!($name)), (|bytes| {
-            let value: $component::$module::$name = wire::decode("sample", bytes)?;
+    (@name $name:ident) => { stringify!($name) };
+    (@name $module:ident $($rest:ident)+) => { codecs!(@name $($rest)+) };
+    ($($component:ident $(:: $part:ident)+),* $(,)?) => {
+        [$((concat!(stringify!($component), "::", codecs!(@name $($part)+)), (|bytes| {
+            let value: $component$(::$part)+ = wire::decode("sample", bytes)?;
             Ok((wire::encode(&value).to_vec(), format!("{value:?}")))
         }) as Codec)),*]
     };
@@ -43,7 +45,7 @@ macro_rules! codecs {
 const CODECS: &[(&str, Codec)] = &codecs![
     files::change::TreeRecord,
     state::values::ShardChangeRecord,
-    wire::actor_transport::ActorFrame,
+    wire::actors::transport::ActorFrame,
     wire::actors::ActorHeader,
     wire::actors::ActorMessage,
     wire::actors::JournalEntry,
@@ -62,11 +64,11 @@ const CODECS: &[(&str, Codec)] = &codecs![
     wire::gc::FreedSpace,
     wire::gc::GcRequest,
     wire::gc::UseReport,
-    wire::links::LinkMeasurement,
-    wire::links::LinkRequest,
-    wire::links::StripeHead,
-    wire::load::LoadReport,
-    wire::load::SchedulerMessage,
+    wire::net::links::LinkMeasurement,
+    wire::net::links::LinkRequest,
+    wire::net::links::StripeHead,
+    wire::calls::load::LoadReport,
+    wire::calls::load::SchedulerMessage,
     wire::monitor::MonitorRequest,
     wire::monitor::NodeActivity,
     wire::monitor::NodeResources,
@@ -76,8 +78,8 @@ const CODECS: &[(&str, Codec)] = &codecs![
     wire::mpi::MpiPull,
     wire::objects::ObjectReply,
     wire::objects::ObjectRequest,
-    wire::replicas::ReplicaBatch,
-    wire::shards::ShardEntry,
+    wire::state::replicas::ReplicaBatch,
+    wire::state::shards::ShardEntry,
     wire::state::StateNodeRequest,
     wire::state::StateNodeResponse,
     wire::users::UserEntry,
@@ -116,7 +118,7 @@ fn hand_encoded(all: &Definitions) -> Encodings {
         ("tree-record", hex(&tree.encode(std::slice::from_ref(&data)))),
         ("mpi-list", hex(&mpi::encode_list(&[data, Bytes::new()]))),
         ("shard-of-key", key.shard().to_string()),
-        ("shard-of-call", wire::records::row_shard(call).to_string()),
+        ("shard-of-call", wire::calls::records::row_shard(call).to_string()),
         ("rendezvous", faasm::rendezvous::weight(b"key", node).to_string()),
         ("rendezvous-of-call", faasm::rendezvous::call_weight(call, node).to_string()),
     ];

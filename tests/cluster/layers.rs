@@ -6,7 +6,7 @@ use std::process::Command;
 use bytes::Bytes;
 use faasm::api::calls::FunctionView;
 use faasm::id::BlobHash;
-use faasm::wire::package::{Package, PackageDefaults, PackageLayer, PackagePart};
+use faasm::wire::function::package::{Package, PackageDefaults, PackageLayer, PackagePart};
 use faasm_harness::skip;
 use faasm_testkit::client::Response;
 use faasm_testkit::guests::guest_bytes;

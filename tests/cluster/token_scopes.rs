@@ -1,6 +1,6 @@
 //! Tokens that are limited to reading, or to invoking named functions.
 
-use faasm::wire::bundle;
+use faasm::wire::jobs::bundle;
 use faasm_testkit::processes::Processes;
 use faasm_testkit::users::User;
 use serde_json::Value;

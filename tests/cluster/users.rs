@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use faasm::id::CallId;
-use faasm::wire::records::row_shard;
+use faasm::wire::calls::records::row_shard;
 use faasm_testkit::guests::guest_bytes;
 use faasm_testkit::processes::Processes;
 use faasm_testkit::users::{RawConnection, User};

@@ -17,7 +17,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use faasm::api::values::LocksView;
-use faasm::wire::shards::StateKey;
+use faasm::wire::state::shards::StateKey;
 use faasm_harness::{seed, setting, skip};
 use faasm_testkit::client::HttpRequest;
 use faasm_testkit::netns::{self, Hosts};

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use faasm::api::calls::ErrorBody;
-use faasm::wire::shards::{SHARDS, StateKey};
+use faasm::wire::state::shards::{SHARDS, StateKey};
 use faasm_testkit::processes::Processes;
 use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 

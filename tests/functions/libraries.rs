@@ -6,7 +6,7 @@ use std::process::Command;
 use std::sync::OnceLock;
 
 use bytes::Bytes;
-use faasm::wire::bundle;
+use faasm::wire::jobs::bundle;
 use faasm_testkit::ranks::Ranks;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");

@@ -9,7 +9,7 @@ use faasm::state::access::{
     MissingValue, PullScope, PushContent, StateHost, StateProvider, ValuePart, ValueWriteScope,
 };
 use faasm::state::local::LocalTier;
-use faasm::wire::shards::StateKey;
+use faasm::wire::state::shards::StateKey;
 use faasm_testkit::global_tier::Memory;
 use faasm_testkit::guests::guest_bytes;
 use faasm_testkit::instances::{InstancePool, main_call};

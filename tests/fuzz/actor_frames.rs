@@ -1,7 +1,7 @@
 //! The part of the corpus that has the frames of the actor service.
 
 use faasm::errno::{CallError, Errno};
-use faasm::wire::actor_transport::ActorFrame;
+use faasm::wire::actors::transport::ActorFrame;
 use faasm::wire::actors::{
     ActorAddress, ActorMessage, DeadlockProbe, MailboxRequest, MailboxResponse, MessageContext,
     MessageEnvelope, MessageId, MessageKind, OpenOutcome, SenderId, WaitVertex,

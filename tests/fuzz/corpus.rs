@@ -11,17 +11,17 @@ use faasm::errno::{CallError, Errno};
 use faasm::id::{Attempt, BlobHash, CallId, ClusterId, Incarnation, NodeId};
 use faasm::net::{CertificateAuthority, fuzzing as net};
 use faasm::tar::{END, TarKind, TarMember, padding};
+use faasm::wire::calls::records::{CallRow, RowPhase};
 use faasm::wire::calls::{
     CallDone, CallEntry, CallPhase, CallRecord, CallTimes, CapacityReport, FunctionWork,
     PayloadLocation, PayloadRef, StartCall, TreeContext,
 };
+use faasm::wire::consensus::members::{KeyHash, MemberCommand, TokenHash};
 use faasm::wire::consensus::{ConsensusCommand, LogProposal, RequestId, SessionId};
 use faasm::wire::function::{FunctionEntry, FunctionLimits, PlacementPolicy, UploadOptions};
-use faasm::wire::hello::HelloMessage;
 use faasm::wire::jobs::{JobAbort, JobRecord, JobTraffic, RankExitReport, SentTraffic};
-use faasm::wire::members::{KeyHash, MemberCommand, TokenHash};
+use faasm::wire::net::hello::HelloMessage;
 use faasm::wire::objects::ObjectRef;
-use faasm::wire::records::{CallRow, RowPhase};
 use faasm::wire::users::UserCommand;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;

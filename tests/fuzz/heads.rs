@@ -3,6 +3,11 @@
 use faasm::errno::{CallError, Errno};
 use faasm::id::{Attempt, BlobHash, Incarnation};
 use faasm::wire::blobs::{BlobBulk, BulkReply, HaveBlobs, MissingBlobs};
+use faasm::wire::calls::load::{
+    CallActivity, LoadReport, LoadRumor, NodeLoad, ResourceReport, ResourceRumor, SchedulerMessage,
+    StartMode, StartTerms,
+};
+use faasm::wire::calls::records::{ListRows, RowPhase};
 use faasm::wire::calls::{
     CallBulk, CallMessage, CallPhase, CallReply, CallRequest, CallSummary, PayloadKey, PayloadKind,
     StartCall, StartScheduling,
@@ -13,10 +18,6 @@ use faasm::wire::consensus::{
 };
 use faasm::wire::function::PlacementPolicy;
 use faasm::wire::jobs::{JobMessage, JobRequest, RankSummary, ReserveRanks};
-use faasm::wire::load::{
-    CallActivity, LoadReport, LoadRumor, NodeLoad, ResourceReport, ResourceRumor, SchedulerMessage,
-    StartMode, StartTerms,
-};
 use faasm::wire::monitor::{NodeResources, ResourceAmounts, WaitingCalls};
 use faasm::wire::mpi::{
     MpiEnvelope, MpiMessage, MpiMessageKind, MpiPull, RankAssignment, RankRoute, WorldId,
@@ -25,7 +26,6 @@ use faasm::wire::objects::{
     MissingReplicas, ObjectHolder, ObjectKey, ObjectOwner, ObjectReply, ObjectRequest,
     ObjectSession, ObjectUser, ReplicateObject,
 };
-use faasm::wire::records::{ListRows, RowPhase};
 use faasm::wire::{WireEncode, encode};
 
 use super::{CALL, LOAD, NODE, OBJECT, actor_frames, done, proposals, record, row, start};

@@ -8,8 +8,8 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use faasm_types::id::CallId;
-use faasm_wire::locks::{LockMode, LockProof};
-use faasm_wire::shards::StateKey;
+use faasm_wire::consensus::locks::{LockMode, LockProof};
+use faasm_wire::state::shards::StateKey;
 use faasm_wire::state::{
     ByteExtent, CHUNK, MAX_FRAGMENT, OpRejection, OwnerResponse, PullOp, PulledBytes, PushOp,
     ValueOp, ValueStat, ValueVersion, WriteCondition, WriteOp, WriteOutcome, chunk_hash,

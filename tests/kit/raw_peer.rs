@@ -8,7 +8,7 @@ use faasm::config::ClusterConfig;
 use faasm::id::{ClusterId, Incarnation, NodeId};
 use faasm::net::{CertName, CertificateAuthority, NodeIdentity, fuzzing};
 use faasm::node::TLS_DIR;
-use faasm::wire::hello::HelloMessage;
+use faasm::wire::net::hello::HelloMessage;
 use quinn::crypto::rustls::QuicClientConfig;
 use quinn::{ClientConfig, Connection, ConnectionError, Endpoint};
 use rustls_pki_types::pem::PemObject;

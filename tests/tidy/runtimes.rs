@@ -5,7 +5,7 @@ use super::{Source, assert_none, files};
 
 /// Files that may ask for the current runtime. The first takes the control runtime's handle when the
 /// node starts, and the second only compares the current runtime with it.
-pub const MAY_ASK: &[&str] = &["src/net/setup.rs", "src/net/link.rs"];
+pub const MAY_ASK: &[&str] = &["src/net/setup.rs", "src/net/link/connections.rs"];
 
 /// Test code whose path does not say so.
 const TEST_SUPPORT: &[&str] = &[

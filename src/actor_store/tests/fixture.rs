@@ -13,7 +13,7 @@ use faasm_types::id::{BlobHash, FunctionKey, Incarnation, NodeId};
 use faasm_wire::actors::{ActorHeader, ActorId, ActorMode};
 use faasm_wire::consensus::SessionId;
 use faasm_wire::function::{FunctionEntry, FunctionSettings, VersionMeta};
-use faasm_wire::shards::StateKey;
+use faasm_wire::state::shards::StateKey;
 use faasm_wire::state::{
     CHUNK, ListValues, ListedValue, OwnerResponse, ValueOp, ValueVersion, WriteOp, WriteOutcome,
 };

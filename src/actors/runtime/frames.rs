@@ -1,8 +1,8 @@
 //! Splits large bodies into frames, and joins them again. Pure.
 
 use bytes::Bytes;
-use faasm_wire::actor_transport::ActorFrame;
 use faasm_wire::actors::ActorMessage;
+use faasm_wire::actors::transport::ActorFrame;
 
 /// Well below the network's limit for a body.
 const FRAGMENT_BYTES: usize = 512 << 10;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use faasm_net::{Inbound, Peer, Replier, SendError, ServiceId};
 use faasm_types::id::{CallId, NodeId};
-use faasm_wire::actor_transport::ActorFrame;
+use faasm_wire::actors::transport::ActorFrame;
 use faasm_wire::actors::{ActorMessage, MailRejection, MailboxRequest, MailboxResponse};
 use faasm_wire::{MalformedMessage, decode};
 use parking_lot::Mutex;

@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 use faasm_actor_store::ActorManifest;
 use faasm_types::id::BlobHash;
 use faasm_wire::actors::ActorKey;
-use faasm_wire::record_details::RecordDetails;
-use faasm_wire::token_scope::TokenScope;
+use faasm_wire::calls::record_details::RecordDetails;
+use faasm_wire::function::versions::StoredVersion;
+use faasm_wire::users::token_scope::TokenScope;
 use faasm_wire::users::{UserQuotas, UserRole, UserSettings};
-use faasm_wire::versions::StoredVersion;
 use serde::{Deserialize, Serialize};
 
 #[derive(Serialize, Deserialize, Debug, Clone, Copy, PartialEq, Eq)]

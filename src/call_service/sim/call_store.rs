@@ -12,7 +12,7 @@ use faasm_state::values::row_rules::{RowDecision, decide};
 use faasm_state::values::{ApplyFault, CallRows, FileId, ShardFileSystem};
 use faasm_types::id::{CallId, Name, NodeId};
 use faasm_util::{clock, rendezvous};
-use faasm_wire::records::{CallRow, ListRows, RowChange, RowRequest, RowResponse};
+use faasm_wire::calls::records::{CallRow, ListRows, RowChange, RowRequest, RowResponse};
 use futures_util::future::BoxFuture;
 use rand::Rng;
 

@@ -9,8 +9,8 @@ use faasm_records::InvokeRequest;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, FunctionKey, NodeId};
 use faasm_util::clock;
+use faasm_wire::calls::cpus::Cpus;
 use faasm_wire::calls::{CallPhase, CallRecord};
-use faasm_wire::cpus::Cpus;
 use faasm_wire::protocol::PROTOCOL_0_4;
 use rand::Rng;
 

@@ -11,8 +11,8 @@ use faasm_instance::{CallControl, CallHost, ChainTarget, TaskOutcome, WaitKind};
 use faasm_types::errno::{CallError, Errno};
 use faasm_util::clock::now_us;
 use faasm_wire::calls::CallTimes;
-use faasm_wire::cpus::Cpus;
-use faasm_wire::scheduling::{Near, SchedulingOptions};
+use faasm_wire::calls::cpus::Cpus;
+use faasm_wire::calls::scheduling::{Near, SchedulingOptions};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 

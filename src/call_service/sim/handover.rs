@@ -7,8 +7,8 @@ use faasm_calls::completion::CallPayload;
 use faasm_records::InvokeRequest;
 use faasm_types::id::{Attempt, CallId, FunctionKey, NodeId};
 use faasm_util::clock;
+use faasm_wire::calls::records::{RowOp, RowRequest, RowResponse};
 use faasm_wire::calls::{PayloadKey, PayloadKind};
-use faasm_wire::records::{RowOp, RowRequest, RowResponse};
 
 use super::durable_calls::{agreed_outcome, keyed, on_three_nodes, request};
 use super::guests::GuestProgram;

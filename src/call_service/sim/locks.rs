@@ -9,8 +9,8 @@ use faasm_consensus::LockListener;
 use faasm_consensus::locks::table::{LockReleaseCause, LockTable};
 use faasm_types::id::CallId;
 use faasm_wire::consensus::SessionId;
-use faasm_wire::locks::{LockMode, LockOwner, LockResponse};
-use faasm_wire::shards::StateKey;
+use faasm_wire::consensus::locks::{LockMode, LockOwner, LockResponse};
+use faasm_wire::state::shards::StateKey;
 
 use super::process::SimNodeProcess;
 use super::world::CallSimWorld;

@@ -21,7 +21,7 @@ use faasm_util::clock;
 use faasm_wire::calls::{CallBulk, CallMessage, CallReply, CallRequest};
 use faasm_wire::function::FunctionEntry;
 use faasm_wire::protocol::ClusterVersion;
-use faasm_wire::shards::ShardId;
+use faasm_wire::state::shards::ShardId;
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 

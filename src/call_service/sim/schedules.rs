@@ -6,7 +6,7 @@ use faasm_records::InvokeRequest;
 use faasm_records::schedules::{self, ScheduleRule, ScheduleSummary};
 use faasm_types::errno::CallError;
 use faasm_types::id::{FunctionKey, Name};
-use faasm_wire::records::{ListRows, MAX_ROW_FRAGMENT};
+use faasm_wire::calls::records::{ListRows, MAX_ROW_FRAGMENT};
 
 use super::durable_calls::{on_node, on_three_nodes, request};
 use super::guests::GuestProgram;

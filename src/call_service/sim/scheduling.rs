@@ -5,10 +5,10 @@ use std::time::Duration;
 use faasm_records::InvokeRequest;
 use faasm_types::errno::Errno;
 use faasm_types::id::{CallId, FunctionKey, NodeId};
-use faasm_wire::cpus::Cpus;
+use faasm_wire::calls::cpus::Cpus;
+use faasm_wire::calls::scheduling::{Near, SchedulingOptions};
 use faasm_wire::function::PlacementPolicy;
-use faasm_wire::scheduling::{Near, SchedulingOptions};
-use faasm_wire::shards::StateKey;
+use faasm_wire::state::shards::StateKey;
 use tokio::time::sleep;
 
 use super::durable_calls::{agreed_outcome, on_node, on_three_nodes, on_three_nodes_with, request};

@@ -20,10 +20,10 @@ use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, FunctionKey};
 use faasm_wire::calls::CallTimes;
 use faasm_wire::jobs::SentTraffic;
-use faasm_wire::mpi::{RankAssignment, WorldId};
-use faasm_wire::processes::{
+use faasm_wire::mpi::processes::{
     GroupOffer, JobExpansion, ProcessOptions, ProcessRequest, SpawnCommand, SpawnRequest,
 };
+use faasm_wire::mpi::{RankAssignment, WorldId};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 

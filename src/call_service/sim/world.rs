@@ -14,7 +14,7 @@ use faasm_types::id::{Name, NodeId};
 use faasm_util::clock::skew::ClockSkew;
 use faasm_wire::calls::{CallMessage, CallReply};
 use faasm_wire::protocol::ClusterVersion;
-use faasm_wire::shards::ShardId;
+use faasm_wire::state::shards::ShardId;
 use parking_lot::{Mutex, MutexGuard};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};

@@ -7,7 +7,7 @@ use faasm_instance::TaskOutcome;
 use faasm_instance::task::EndpointStreams;
 use faasm_types::errno::{CallError, Errno};
 use faasm_wire::calls::INLINE_MAX;
-use faasm_wire::endpoint::{EndpointMessage, EndpointRequest};
+use faasm_wire::calls::endpoint::{EndpointMessage, EndpointRequest};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::Notify;

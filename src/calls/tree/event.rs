@@ -7,7 +7,7 @@ use faasm_scheduler::RemotePermit;
 use faasm_types::errno::CallError;
 use faasm_types::id::{Attempt, CallId, Name, NodeId};
 use faasm_wire::calls::CallMessage;
-use faasm_wire::load::StartTerms;
+use faasm_wire::calls::load::StartTerms;
 use tokio::sync::oneshot;
 
 use crate::accounts::CallPermit;

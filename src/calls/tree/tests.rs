@@ -8,8 +8,8 @@ use faasm_scheduler::{Scheduler, SchedulerParts};
 use faasm_types::id::{BlobHash, FunctionKey, Incarnation};
 use faasm_wire::actors::{ActorTarget, ClientSequence};
 use faasm_wire::calls::CallEntry;
+use faasm_wire::calls::load::{StartMode, StartTerms};
 use faasm_wire::function::{FunctionEntry, UploadOptions};
-use faasm_wire::load::{StartMode, StartTerms};
 
 use super::cancel::REPORT_GRACE;
 use super::*;

@@ -6,7 +6,7 @@ use faasm_api::calls::{CALL_HEADER, NODE_HEADER, RESULT_HEADER, SubmittedView};
 use faasm_jobs::{HostSpec, RankMapping};
 use faasm_types::id::{FunctionKey, NodeId};
 use faasm_wire::actors::ActorMode;
-use faasm_wire::cpus::Cpus;
+use faasm_wire::calls::cpus::Cpus;
 use faasm_wire::function::PlacementPolicy;
 
 use super::ClusterClient;

@@ -9,7 +9,7 @@ use faasm_api::files::{JobFilesView, WantedView};
 use faasm_api::monitor::SpansView;
 use faasm_api::query::encode;
 use faasm_types::id::{BlobHash, CallId};
-use faasm_wire::lazy_upload::LazyPartId;
+use faasm_wire::jobs::lazy_upload::LazyPartId;
 use ureq::BodyReader;
 
 use super::ClusterClient;

@@ -4,7 +4,7 @@ use faasm_api::calls::DeletedView;
 use faasm_api::query::encode;
 use faasm_api::values::{InfoView, LocksView, ShardsView, ValueView, ValuesView};
 use faasm_types::id::Name;
-use faasm_wire::shards::StateKey;
+use faasm_wire::state::shards::StateKey;
 
 use super::ClusterClient;
 use super::request::{ClientRequest, Repetition, request};

@@ -115,7 +115,7 @@ fn a_change_is_repeated_only_if_it_had_no_effect_or_is_idempotent() {
     let unavailable = response(503, &FULL.replace("EFULL", "EUNAVAILABLE"));
     let not_applied = r#"{"error":{"code":"FAASM_EUNAVAILABLE","detail":"","applied":false}}"#;
     let not_applied = response(503, not_applied);
-    let key = faasm_wire::shards::StateKey { user: "a".into(), key: "k".into() };
+    let key = faasm_wire::state::shards::StateKey { user: "a".into(), key: "k".into() };
     for reply in [&lost, &from_proxy, &unavailable, &not_applied] {
         for method in ["PUT", "DELETE", "POST"] {
             let change = is_repeated(reply, |client| client.execute(request(method, "/x")));

@@ -5,7 +5,7 @@ use faasm_api::audit::{DEFAULT_LIMIT, MAX_LIMIT};
 use faasm_config::units::parse_duration;
 use faasm_types::id::Name;
 use faasm_util::plural::counted;
-use faasm_wire::audit::{AuditEvent, AuditOutcome};
+use faasm_wire::consensus::audit::{AuditEvent, AuditOutcome};
 
 use crate::client::ClusterClient;
 use crate::exit::CliResult;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use faasm_wire::shards::{SHARDS, ShardId};
+use faasm_wire::state::shards::{SHARDS, ShardId};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShardList(pub BTreeSet<ShardId>);

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use faasm_config::text;
-use faasm_wire::token::PREFIX;
+use faasm_wire::users::token::PREFIX;
 
 use crate::exit::{CliError, CliResult, file_error};
 
@@ -51,7 +51,7 @@ fn is_generated_token(word: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use faasm_wire::token::generate;
+    use faasm_wire::users::token::generate;
 
     use super::*;
 

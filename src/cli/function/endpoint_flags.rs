@@ -2,9 +2,9 @@
 
 use clap::Args;
 use faasm_api::function_config::SettingName;
-use faasm_wire::domain;
-use faasm_wire::endpoint::OnDisconnect;
+use faasm_wire::calls::endpoint::OnDisconnect;
 use faasm_wire::function::FunctionSettings;
+use faasm_wire::function::domain;
 
 /// The switches take an optional value, so that `faasm.toml` can set them and the command line can
 /// override it.

@@ -10,7 +10,7 @@ use faasm_config::ca_bundle;
 use faasm_config::units::{parse_duration, parse_size};
 use faasm_types::id::{Name, NodeId};
 use faasm_wire::actors::ActorMode;
-use faasm_wire::cpus::Cpus;
+use faasm_wire::calls::cpus::Cpus;
 use faasm_wire::function::{FunctionSettings, PlacementPolicy, RetryCause};
 
 use super::endpoint_flags::EndpointFlags;

@@ -13,8 +13,8 @@ use faasm_api::function_config::{FunctionConfig, SettingName};
 use faasm_terminal::progress::Progress;
 use faasm_types::id::{BlobHash, FunctionKey, Name};
 use faasm_wire::function::FunctionSettings;
-use faasm_wire::module::{InvalidModule, MAX_MODULE, check_format, check_program};
-use faasm_wire::package::{MAX_PACKAGE, Package, PackagePart};
+use faasm_wire::function::module::{InvalidModule, MAX_MODULE, check_format, check_program};
+use faasm_wire::function::package::{MAX_PACKAGE, Package, PackagePart};
 
 use crate::client::ClusterClient;
 use crate::exit::{CliError, CliResult};

@@ -7,7 +7,7 @@ use std::process::Stdio;
 
 use bytes::Bytes;
 use faasm_embedded::cache::ScratchDirectory;
-use faasm_wire::package::MAX_PACKAGE;
+use faasm_wire::function::package::MAX_PACKAGE;
 use serde::Deserialize;
 
 use super::{sources, tools};

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use faasm_wire::audit::{AuditBatch, AuditEvent};
+use faasm_wire::consensus::audit::{AuditBatch, AuditEvent};
 
 /// Events that may wait for a quorum. Further ones are dropped.
 pub const MAX_QUEUED: usize = 4096;

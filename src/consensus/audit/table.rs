@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use faasm_wire::audit::{AuditBatch, AuditEvent, AuditOutcome};
+use faasm_wire::consensus::audit::{AuditBatch, AuditEvent, AuditOutcome};
 use faasm_wire::consensus::{CommandResponse, RequestId};
 use serde::{Deserialize, Serialize};
 

@@ -1,5 +1,5 @@
 use faasm_types::id::{Incarnation, NodeId};
-use faasm_wire::audit::{AuditBatch, AuditEvent, AuditOutcome};
+use faasm_wire::consensus::audit::{AuditBatch, AuditEvent, AuditOutcome};
 use faasm_wire::consensus::{CommandResponse, RequestId};
 
 use super::queue::{AuditQueue, MAX_DISTINCT, MAX_QUEUED};

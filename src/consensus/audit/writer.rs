@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use faasm_util::backoff::Backoff;
-use faasm_wire::audit::{AuditBatch, AuditEvent};
+use faasm_wire::consensus::audit::{AuditBatch, AuditEvent};
 use faasm_wire::consensus::{CommandResponse, ConsensusCommand};
 
 use super::table::AuditTable;

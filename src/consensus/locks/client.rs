@@ -8,9 +8,9 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use faasm_types::id::CallId;
+use faasm_wire::consensus::locks::{LockCommand, LockMode, LockOwner, LockResponse};
 use faasm_wire::consensus::{CommandResponse, SessionId};
-use faasm_wire::locks::{LockCommand, LockMode, LockOwner, LockResponse};
-use faasm_wire::shards::StateKey;
+use faasm_wire::state::shards::StateKey;
 
 use super::request::{LockError, LockEvent, LockGrant, LockRequest};
 use super::table::{LockChange, LockReleaseCause, LockTable};

@@ -1,8 +1,8 @@
 //! Validates the lock commands in the log and applies them to the lock table.
 
 use faasm_types::id::{MAX_NAME_LEN, NodeId};
+use faasm_wire::consensus::locks::{LockCommand, LockOwner, LockResponse};
 use faasm_wire::consensus::{CommandResponse, SessionId};
-use faasm_wire::locks::{LockCommand, LockOwner, LockResponse};
 
 use super::table::{LockChange, LockReleaseCause, LockTable};
 

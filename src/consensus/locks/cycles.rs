@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use faasm_types::id::{CallId, Incarnation, NodeId};
 use faasm_wire::consensus::SessionId;
-use faasm_wire::locks::LockOwner;
+use faasm_wire::consensus::locks::LockOwner;
 
 use super::table::LockTable;
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use faasm_types::id::CallId;
-use faasm_wire::locks::{FencingToken, LockMode};
-use faasm_wire::shards::StateKey;
+use faasm_wire::consensus::locks::{FencingToken, LockMode};
+use faasm_wire::state::shards::StateKey;
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 use tokio::time::{timeout, timeout_at};

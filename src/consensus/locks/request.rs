@@ -1,8 +1,8 @@
 //! The lock requests of this node's calls, and the events that they produce.
 
 use faasm_types::id::CallId;
-use faasm_wire::locks::{FencingToken, LockMode};
-use faasm_wire::shards::StateKey;
+use faasm_wire::consensus::locks::{FencingToken, LockMode};
+use faasm_wire::state::shards::StateKey;
 
 /// A request to the lock client. The ticket matches it with its [`LockEvent`].
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use dashmap::DashMap;
 use faasm_types::id::CallId;
-use faasm_wire::locks::{FencingToken, LockMode};
-use faasm_wire::shards::StateKey;
+use faasm_wire::consensus::locks::{FencingToken, LockMode};
+use faasm_wire::state::shards::StateKey;
 use parking_lot::{Mutex, RwLock};
 
 use super::request::{LockListener, LockRequest};

@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use faasm_types::id::CallId;
 use faasm_wire::consensus::SessionId;
-use faasm_wire::locks::{FencingToken, LockMode, LockOwner, LockResponse};
-use faasm_wire::shards::StateKey;
+use faasm_wire::consensus::locks::{FencingToken, LockMode, LockOwner, LockResponse};
+use faasm_wire::state::shards::StateKey;
 use rkyv::{Archive, Deserialize, Serialize};
 
 /// Maximum number of held locks and queued requests in the cluster. Every node keeps them in

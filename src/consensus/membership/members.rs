@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use faasm_config::{ClusterConfig, NodeAddress};
 use faasm_types::id::NodeId;
 use faasm_wire::consensus::CommandResponse;
-use faasm_wire::members::{ClusterCa, ClusterMember, JoinToken, KeyHash, MemberCommand, TokenHash};
+use faasm_wire::consensus::members::{
+    ClusterCa, ClusterMember, JoinToken, KeyHash, MemberCommand, TokenHash,
+};
 use rkyv::{Archive, Deserialize, Serialize};
 
 /// Maximum number of nodes in a cluster. It also bounds the per-node replicated state: sessions and

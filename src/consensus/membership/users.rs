@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use faasm_types::id::Name;
 use faasm_wire::consensus::CommandResponse;
-use faasm_wire::domain::grant_covers;
-use faasm_wire::members::TokenHash;
-use faasm_wire::token_scope::TokenScope;
+use faasm_wire::consensus::members::TokenHash;
+use faasm_wire::function::domain::grant_covers;
+use faasm_wire::users::token_scope::TokenScope;
 use faasm_wire::users::{
     ScopedTokenPut, UserCommand, UserEntry, UserQuotas, UserRestore, UserRole, UserSettings,
     UserSettingsPut, UserToken,

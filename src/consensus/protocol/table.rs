@@ -115,7 +115,7 @@ impl ProtocolTable {
 
 #[cfg(test)]
 mod tests {
-    use faasm_wire::members::{ClusterMember, MemberCommand};
+    use faasm_wire::consensus::members::{ClusterMember, MemberCommand};
 
     use super::*;
 

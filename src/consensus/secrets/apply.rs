@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use faasm_types::id::FunctionKey;
 use faasm_wire::consensus::CommandResponse;
-use faasm_wire::secrets::SecretCommand;
+use faasm_wire::consensus::secrets::SecretCommand;
 
 use super::table::StoredSecret;
 use crate::machine::{MachineChange, StateMachine};

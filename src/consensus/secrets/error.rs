@@ -2,7 +2,7 @@
 
 use faasm_cipher::{CipherError, KeyId};
 use faasm_types::errno::{CallError, Errno};
-use faasm_wire::secrets::InvalidSecret;
+use faasm_wire::consensus::secrets::InvalidSecret;
 
 use crate::error::ProposeError;
 

@@ -6,8 +6,8 @@ use std::time::Instant;
 use faasm_cipher::CipherKey;
 use faasm_types::id::{FunctionKey, Name};
 use faasm_wire::consensus::CommandResponse;
+use faasm_wire::consensus::secrets::{SecretCommand, check_value};
 use faasm_wire::function::{FunctionEntry, FunctionSettings};
-use faasm_wire::secrets::{SecretCommand, check_value};
 use serde::{Deserialize, Serialize};
 
 use super::error::SecretError;

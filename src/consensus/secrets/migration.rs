@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use faasm_types::id::FunctionKey;
 use faasm_wire::consensus::CommandResponse;
+use faasm_wire::consensus::secrets::SecretCommand;
 use faasm_wire::function::{FunctionEntry, FunctionSettings};
-use faasm_wire::secrets::SecretCommand;
 
 use super::error::SecretError;
 use super::keys::PROPOSAL_TIMEOUT;

@@ -3,8 +3,8 @@ use std::sync::Arc;
 
 use faasm_cipher::{CipherKey, KeyId};
 use faasm_types::id::Name;
+use faasm_wire::consensus::secrets::{InvalidSecret, MAX_SECRET_BYTES, check_value};
 use faasm_wire::function::FunctionSettings;
-use faasm_wire::secrets::{InvalidSecret, MAX_SECRET_BYTES, check_value};
 
 use super::keyring::Keyring;
 use super::table::{MAX_SECRETS_PER_USER, SecretTable, StoredSecret};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use faasm_wire::consensus::{ConsensusCommand, SessionId};
-use faasm_wire::shards::{ShardCommand, ShardEntry, ShardId};
+use faasm_wire::state::shards::{ShardCommand, ShardEntry, ShardId};
 use tokio::sync::watch;
 use tokio::time::timeout_at;
 

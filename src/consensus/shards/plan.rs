@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use faasm_types::id::NodeId;
 use faasm_util::rendezvous;
-use faasm_wire::shards::{
+use faasm_wire::state::shards::{
     SHARD_REPLICAS, SHARDS, ShardChange, ShardCommand, ShardEntry, ShardId, ShardStep,
 };
 

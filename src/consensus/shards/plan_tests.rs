@@ -1,4 +1,4 @@
-use faasm_wire::members::{ClusterMember, MemberCommand};
+use faasm_wire::consensus::members::{ClusterMember, MemberCommand};
 
 use super::*;
 use crate::membership::members::MemberTable;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use faasm_types::id::NodeId;
 use faasm_wire::consensus::RequestId;
-use faasm_wire::shards::ShardCommand;
+use faasm_wire::state::shards::ShardCommand;
 
 use super::plan::{self, MemberHealth, ShardNodes};
 use crate::machine::{MachineChange, StateMachine};
@@ -84,7 +84,7 @@ impl ShardProposer {
         let members = machine.members().all();
         self.down_since
             .retain(|node, _| members.contains_key(node) && machine.session(*node).is_none());
-        let health = |(id, member): (&NodeId, &faasm_wire::members::ClusterMember)| {
+        let health = |(id, member): (&NodeId, &faasm_wire::consensus::members::ClusterMember)| {
             let live = machine.session(*id).is_some();
             let since = if live { now } else { *self.down_since.entry(*id).or_insert(now) };
             let downtime = now.saturating_duration_since(since);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use faasm_types::id::NodeId;
 use faasm_wire::MalformedMessage;
-use faasm_wire::shards::{
+use faasm_wire::state::shards::{
     SHARD_REPLICAS, SHARDS, ShardChange, ShardCommand, ShardEntry, ShardId, ShardStep,
 };
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use faasm_harness::{Violation, violation};
 use faasm_types::id::{CallId, NodeId};
-use faasm_wire::locks::{LockMode, LockOwner};
-use faasm_wire::shards::StateKey;
+use faasm_wire::consensus::locks::{LockMode, LockOwner};
+use faasm_wire::state::shards::StateKey;
 use rand::Rng;
 
 use super::world::ConsensusSimWorld;

@@ -3,7 +3,7 @@
 use faasm_harness::Violation;
 use faasm_types::id::NodeId;
 use faasm_wire::consensus::ConsensusCommand;
-use faasm_wire::members::{JoinToken, KeyHash, MemberCommand, TokenHash};
+use faasm_wire::consensus::members::{JoinToken, KeyHash, MemberCommand, TokenHash};
 use rand::Rng;
 
 use super::world::ConsensusSimWorld;

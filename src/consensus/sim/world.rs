@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use faasm_harness::{Violation, violation};
 use faasm_types::id::{Incarnation, NodeId};
+use faasm_wire::consensus::members::{ClusterMember, MemberCommand};
 use faasm_wire::consensus::{ConsensusCommand, ConsensusMessage};
-use faasm_wire::members::{ClusterMember, MemberCommand};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 

@@ -1,7 +1,7 @@
 //! The paths on the client's machine that a job knows about, which decide how ranks resolve paths
 //! that lead out of the working directory. Pure.
 
-use faasm_wire::bundle;
+use faasm_wire::jobs::bundle;
 
 /// Further paths are ignored; a command line names only a few.
 const MAX_NAMED_PATHS: usize = 1000;

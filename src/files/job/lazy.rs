@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use faasm_types::id::BlobHash;
-use faasm_wire::lazy_upload::{LAZY_PART_BYTES, LazyPartId, pack_index};
+use faasm_wire::jobs::lazy_upload::{LAZY_PART_BYTES, LazyPartId, pack_index};
 
 use crate::change::{Inode, LAZY_REQUEST_DIR, NewEntry, PieceId, ROOT, TreeChange};
 use crate::error::FileError;

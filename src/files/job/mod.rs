@@ -16,8 +16,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use faasm_wire::bundle::{self, BundleMember, LazyBundleFile};
-use faasm_wire::lazy_upload::LazyFilePacker;
+use faasm_wire::jobs::bundle::{self, BundleMember, LazyBundleFile};
+use faasm_wire::jobs::lazy_upload::LazyFilePacker;
 
 use crate::change::{
     Inode, LAZY_REQUEST_DIR, MAX_INLINE_DATA, NewEntry, PutCondition, PutFile, ROOT, TreeChange,

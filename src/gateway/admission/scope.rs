@@ -3,7 +3,7 @@
 //! may make.
 
 use faasm_types::errno::Errno;
-use faasm_wire::token_scope::TokenScope;
+use faasm_wire::users::token_scope::TokenScope;
 use http::Method;
 
 use crate::error::ApiError;

@@ -7,7 +7,7 @@ use faasm_api::query::parse_count;
 use faasm_config::units::parse_duration;
 use faasm_types::id::Name;
 use faasm_util::clock::now_ms;
-use faasm_wire::audit::{AuditEvent, AuditOutcome};
+use faasm_wire::consensus::audit::{AuditEvent, AuditOutcome};
 use http::Uri;
 
 use crate::admission::access::AdminCaller;

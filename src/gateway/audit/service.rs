@@ -8,7 +8,7 @@ use axum::response::Response;
 use faasm_consensus::Consensus;
 use faasm_types::id::NodeId;
 use faasm_util::clock::now_ms;
-use faasm_wire::audit::{AuditEvent, AuditOutcome};
+use faasm_wire::consensus::audit::{AuditEvent, AuditOutcome};
 use http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
 use http::{HeaderMap, Method, Request, StatusCode, Uri};
 

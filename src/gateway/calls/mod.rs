@@ -18,7 +18,7 @@ use faasm_records::follow::LogFollower;
 use faasm_records::{CallInput, RootListing};
 use faasm_types::id::Name;
 use faasm_wire::calls::INLINE_MAX;
-use faasm_wire::records::{ListRows, MAX_ROWS};
+use faasm_wire::calls::records::{ListRows, MAX_ROWS};
 use http::{StatusCode, Uri};
 
 use self::jobs::LogQuery;

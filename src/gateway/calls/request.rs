@@ -10,8 +10,8 @@ use faasm_records::InvokeRequest;
 use faasm_telemetry::parse_traceparent;
 use faasm_types::id::{CallId, FunctionKey, Name, NodeId};
 use faasm_util::clock::now_us;
+use faasm_wire::calls::records::{MAX_ROWS, RowPhase};
 use faasm_wire::objects::ObjectRef;
-use faasm_wire::records::{MAX_ROWS, RowPhase};
 use http::HeaderMap;
 
 use super::actor_target::ActorParameters;

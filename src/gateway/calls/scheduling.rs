@@ -2,8 +2,8 @@
 
 use faasm_deploy::{parse_call_memory, parse_cpus};
 use faasm_types::id::NodeId;
+use faasm_wire::calls::scheduling::{Near, SchedulingOptions};
 use faasm_wire::objects::ObjectRef;
-use faasm_wire::scheduling::{Near, SchedulingOptions};
 
 use crate::error::ApiError;
 use crate::input::query;

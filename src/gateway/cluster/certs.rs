@@ -8,7 +8,7 @@ use faasm_api::certs::{CaProofView, CertView, CertsView, RotatedView};
 use faasm_certs::{RotateError, RotationKind};
 use faasm_net::CaBundle;
 use faasm_types::errno::Errno;
-use faasm_wire::members::ClusterMember;
+use faasm_wire::consensus::members::ClusterMember;
 use faasm_wire::users::UserRole;
 use http::header::CONTENT_TYPE;
 use http::{StatusCode, Uri};

@@ -9,7 +9,7 @@ use faasm_api::nodes::{
 use faasm_membership::token_hash;
 use faasm_types::id::NodeId;
 use faasm_util::clock::now_ms;
-use faasm_wire::members::JoinToken;
+use faasm_wire::consensus::members::JoinToken;
 use http::Uri;
 use serde::de::DeserializeOwned;
 

@@ -8,7 +8,7 @@ use faasm_api::files::WantedView;
 use faasm_files::FileError;
 use faasm_types::id::BlobHash;
 use faasm_util::clock;
-use faasm_wire::lazy_upload::{LAZY_PART_BYTES, LazyPartId};
+use faasm_wire::jobs::lazy_upload::{LAZY_PART_BYTES, LazyPartId};
 use http::Uri;
 use http::request::Parts;
 

@@ -9,7 +9,7 @@ use faasm_api::calls::{FunctionView, FunctionsView, OPEN_MODE_WARNING, SETTINGS_
 use faasm_deploy::{Committed, ConfigChange, DeployError, Deployed};
 use faasm_types::id::FunctionKey;
 use faasm_wire::function::FunctionEntry;
-use faasm_wire::package::{InvalidPackage, MAX_PACKAGE};
+use faasm_wire::function::package::{InvalidPackage, MAX_PACKAGE};
 use http::header::HOST;
 use http::uri::Authority;
 use http::{HeaderMap, Uri};

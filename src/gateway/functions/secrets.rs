@@ -10,7 +10,7 @@ use faasm_consensus::secrets::{PlainSecret, SecretError};
 use faasm_types::errno::Errno;
 use faasm_types::id::Name;
 use faasm_util::clock::now_ms;
-use faasm_wire::secrets::{InvalidSecret, MAX_SECRET_BYTES, check_value};
+use faasm_wire::consensus::secrets::{InvalidSecret, MAX_SECRET_BYTES, check_value};
 use http::Uri;
 
 use crate::admission::access::RequestPrincipal;

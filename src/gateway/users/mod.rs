@@ -8,8 +8,8 @@ use faasm_api::users::{NewTokenView, ScopeView, TokenView, UserView, UsersView, 
 use faasm_membership::MembershipError;
 use faasm_types::id::Name;
 use faasm_util::clock::now_ms;
-use faasm_wire::members::TokenHash;
-use faasm_wire::token;
+use faasm_wire::consensus::members::TokenHash;
+use faasm_wire::users::token;
 use faasm_wire::users::{UserCommand, UserQuotas, UserRole, UserSettingsPut, UserToken};
 use http::Uri;
 

@@ -7,8 +7,8 @@ use faasm_config::units::{parse_duration, parse_size};
 use faasm_consensus::membership::users::MAX_LABEL_BYTES;
 use faasm_instance::network::rules::NetworkRule;
 use faasm_types::id::{FunctionKey, Name};
-use faasm_wire::domain;
-use faasm_wire::token_scope::TokenScope;
+use faasm_wire::function::domain;
+use faasm_wire::users::token_scope::TokenScope;
 use faasm_wire::users::{UserQuotas, UserRole, UserSettings};
 
 use crate::error::ApiError;

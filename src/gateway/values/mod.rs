@@ -24,7 +24,7 @@ use faasm_state::global::{GlobalTier, StateError};
 use faasm_state::overview::{NodeOverview, StateOverview};
 use faasm_state::stream::{GlobalValue, ValueCommit, ValueWriter, max_fragment_len};
 use faasm_types::errno::Errno;
-use faasm_wire::shards::StateKey;
+use faasm_wire::state::shards::StateKey;
 use faasm_wire::state::{
     ByteExtent, ListValues, MAX_FRAGMENT, MAX_STAGED, MAX_VALUE, OpRejection, ValueStat,
     ValueVersion, WriteCondition,

@@ -3,7 +3,7 @@
 use axum::extract::FromRequestParts;
 use faasm_config::units::parse_size;
 use faasm_types::id::Name;
-use faasm_wire::shards::{MAX_KEY, StateKey};
+use faasm_wire::state::shards::{MAX_KEY, StateKey};
 use faasm_wire::state::{MAX_LISTED, MAX_VALUE};
 use http::request::Parts;
 

@@ -21,9 +21,9 @@ use axum::body::Body;
 use axum::response::Response;
 use faasm_config::WebOptions;
 use faasm_records::InvokeRequest;
-use faasm_wire::endpoint::OnDisconnect;
+use faasm_wire::calls::endpoint::OnDisconnect;
+use faasm_wire::calls::scheduling::SchedulingOptions;
 use faasm_wire::function::{FunctionEntry, FunctionSettings};
-use faasm_wire::scheduling::SchedulingOptions;
 use http::request::Parts;
 use http::{HeaderMap, Method, Request, StatusCode};
 

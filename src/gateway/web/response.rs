@@ -8,7 +8,7 @@ use bytes::Bytes;
 use faasm_api::calls::CALL_HEADER;
 use faasm_calls::endpoint::{EndpointFailure, ResponseHead};
 use faasm_types::errno::Errno;
-use faasm_wire::endpoint::OnDisconnect;
+use faasm_wire::calls::endpoint::OnDisconnect;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue};
 use http::{Method, StatusCode};
 use tokio::runtime::Handle;

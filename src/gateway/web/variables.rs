@@ -4,7 +4,7 @@ use std::io::Write;
 
 use faasm_calls::endpoint::HOP_BY_HOP_HEADERS;
 use faasm_types::id::Name;
-use faasm_wire::endpoint::EndpointRequest;
+use faasm_wire::calls::endpoint::EndpointRequest;
 use http::header::{self, HeaderMap};
 use http::request::Parts;
 use http::{Uri, Version};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use faasm_types::errno::CallError;
-use faasm_wire::scheduling::SchedulingOptions;
+use faasm_wire::calls::scheduling::SchedulingOptions;
 use futures_util::future::BoxFuture;
 use tokio::sync::mpsc;
 

@@ -13,7 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use faasm_wire::stop::{
+use faasm_wire::jobs::stop::{
     CollectiveCount, DelayKind, StopAdmission, StopDelay, StopOrder, StopReport,
 };
 

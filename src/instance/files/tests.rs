@@ -7,8 +7,8 @@ use faasm_files::FileError;
 use faasm_files::change::{NewEntry, ROOT};
 use faasm_types::id::Name;
 use faasm_util::budget::ByteBudget;
-use faasm_wire::bundle;
 use faasm_wire::function::FunctionSettings;
+use faasm_wire::jobs::bundle;
 use futures_util::FutureExt;
 
 use super::namespace::OpenFlags;

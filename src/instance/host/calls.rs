@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::MAX_NAME_LEN;
-use faasm_wire::scheduling::SchedulingOptions;
+use faasm_wire::calls::scheduling::SchedulingOptions;
 use wasmtime::{Extern, Linker, Ref};
 
 use super::waits::{self, WaitScope, suspend};

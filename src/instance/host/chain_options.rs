@@ -17,9 +17,9 @@
 use std::ops::RangeInclusive;
 
 use faasm_types::errno::{CallError, Errno};
-use faasm_wire::cpus::Cpus;
+use faasm_wire::calls::cpus::Cpus;
+use faasm_wire::calls::scheduling::{MAX_BATCH_LABEL, Near, SchedulingOptions};
 use faasm_wire::objects::ObjectRef;
-use faasm_wire::scheduling::{MAX_BATCH_LABEL, Near, SchedulingOptions};
 
 use super::state_key::GuestKey;
 use super::{guest, try_errno};

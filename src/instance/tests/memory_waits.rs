@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use faasm_types::errno::{CallError, Errno};
-use faasm_wire::endpoint::EndpointRequest;
+use faasm_wire::calls::endpoint::EndpointRequest;
 use futures_util::future::BoxFuture;
 
 use super::snapshots::with_snapshot;

@@ -5,8 +5,8 @@ use std::sync::atomic::Ordering;
 
 use faasm_types::errno::Errno;
 use faasm_types::id::NodeId;
-use faasm_wire::cpus::Cpus;
-use faasm_wire::scheduling::{Near, SchedulingOptions};
+use faasm_wire::calls::cpus::Cpus;
+use faasm_wire::calls::scheduling::{Near, SchedulingOptions};
 
 use super::support::{FakeHost, FunctionFixture, TestCall, wait_until};
 use crate::{TerminationReason, WaitKind};

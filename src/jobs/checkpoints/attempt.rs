@@ -14,7 +14,9 @@ use faasm_job_store::{AttemptEnd, JobHeader, JobStoreError};
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::NodeId;
 use faasm_util::clock;
-use faasm_wire::checkpoints::{CheckpointError, CheckpointEventKind, CheckpointId, Departure};
+use faasm_wire::jobs::checkpoints::{
+    CheckpointError, CheckpointEventKind, CheckpointId, Departure,
+};
 
 use super::placement::RankGroups;
 use super::round::CheckpointRound;

@@ -14,11 +14,11 @@ use faasm_types::id::{CallId, NodeId};
 use faasm_util::actor::catch_panic;
 use faasm_util::clock;
 use faasm_util::plural::counted;
-use faasm_wire::checkpoints::{
+use faasm_wire::jobs::JobMessage;
+use faasm_wire::jobs::checkpoints::{
     CaptureOrder, CapturedRank, CheckpointError, CheckpointId, CheckpointReply, CheckpointStep,
     Departure, RankStart,
 };
-use faasm_wire::jobs::JobMessage;
 use faasm_wire::mpi::{RankAssignment, WorldId};
 use futures_util::future::{BoxFuture, RemoteHandle, try_join_all};
 use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use faasm_job_store::{ImageSection, JobHeader, JobImages, JobStoreError, byte_section};
-use faasm_wire::checkpoints::ImagePart;
+use faasm_wire::jobs::checkpoints::ImagePart;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::SavedJobRun;

@@ -38,8 +38,8 @@ use faasm_spill::SpillDirectory;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, NodeId};
 use faasm_wire::calls::CallReply;
-use faasm_wire::checkpoints::{CheckpointReply, CheckpointRequest};
 use faasm_wire::jobs::JobRequest;
+use faasm_wire::jobs::checkpoints::{CheckpointReply, CheckpointRequest};
 use faasm_wire::protocol::PROTOCOL_0_4;
 
 use crate::Jobs;

@@ -9,7 +9,7 @@ use faasm_job_store::{ImageIndex, ImageSection, JobImages, SEGMENT_BYTES, byte_s
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{Name, NodeId};
 use faasm_util::clock;
-use faasm_wire::checkpoints::{CheckpointError, CheckpointReply, CheckpointRequest};
+use faasm_wire::jobs::checkpoints::{CheckpointError, CheckpointReply, CheckpointRequest};
 use faasm_wire::mpi::WorldId;
 use futures_util::{FutureExt, StreamExt, TryFutureExt, TryStreamExt, stream};
 

@@ -9,7 +9,7 @@ use faasm_job_store::{AttemptEnd, ImageEncoder};
 use faasm_types::id::NodeId;
 use faasm_util::backoff::Backoff;
 use faasm_util::clock;
-use faasm_wire::checkpoints::{
+use faasm_wire::jobs::checkpoints::{
     CaptureOrder, CapturedRank, CheckpointError, CheckpointEventKind, CheckpointId,
     CheckpointReply, CheckpointRequest, CheckpointStep, CheckpointSummary, Departure,
 };

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
 use faasm_types::id::NodeId;
-use faasm_wire::checkpoints::{CheckpointError, Departure};
+use faasm_wire::jobs::checkpoints::{CheckpointError, Departure};
 
 /// How long ranks may take to stop. It doubles whenever a try has used it up, and stays so, because
 /// the program's later phases are likely to be as long.

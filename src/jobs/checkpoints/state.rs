@@ -7,7 +7,7 @@ use faasm_calls::role::JobInterruption;
 use faasm_cipher::CipherKey;
 use faasm_types::id::NodeId;
 use faasm_util::clock;
-use faasm_wire::checkpoints::{CheckpointHistory, CheckpointReply, Departure, ImagePart};
+use faasm_wire::jobs::checkpoints::{CheckpointHistory, CheckpointReply, Departure, ImagePart};
 use parking_lot::Mutex;
 
 use super::schedule::CheckpointSchedule;

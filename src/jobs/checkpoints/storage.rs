@@ -11,10 +11,10 @@ use faasm_job_store::{ImageBaseline, JobHeader, JobImages, JobStoreError, Stored
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::FunctionKey;
 use faasm_util::clock;
-use faasm_wire::checkpoints::{
+use faasm_wire::function::{FunctionEntry, StoredBlob};
+use faasm_wire::jobs::checkpoints::{
     CheckpointError, CheckpointEventKind, CheckpointId, ImagePart, RankStart,
 };
-use faasm_wire::function::{FunctionEntry, StoredBlob};
 
 use super::CheckpointServices;
 use super::manifest::LauncherImage;

@@ -4,7 +4,7 @@
 //! A message is matched with a receive in the receiver's inbox. An *eager* send hands over its
 //! payload with its envelope and completes at once. A *rendezvous* send hands over only its
 //! envelope, and completes when a receive has matched it and the payload has been transferred.
-//! Ranks here are *world ranks*, which are the [job ranks](faasm_wire::processes) of a job that
+//! Ranks here are *world ranks*, which are the [job ranks](faasm_wire::mpi::processes) of a job that
 //! spawns. A communicator supplies the context, the source and the tag.
 //!
 //! # The path of a send

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use faasm_types::id::NodeId;
 use faasm_wire::jobs::SentTraffic;
+use faasm_wire::jobs::stop::CollectiveCount;
 use faasm_wire::mpi::RankRoute;
-use faasm_wire::stop::CollectiveCount;
 
 use super::endpoint::RankEndpoint;
 use super::failure::is_collective;

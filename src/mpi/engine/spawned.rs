@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use faasm_types::id::NodeId;
-use faasm_wire::processes::JobExpansion;
+use faasm_wire::mpi::processes::JobExpansion;
 use rangemap::RangeMap;
 
 use super::world::{LocalRank, RankWorld};

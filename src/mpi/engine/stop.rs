@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use faasm_wire::jobs::stop::{CollectiveCount, DelayKind, MAX_STOP_HINTS, StopOrder, StopReport};
 use faasm_wire::mpi::RankRoute;
-use faasm_wire::stop::{CollectiveCount, DelayKind, MAX_STOP_HINTS, StopOrder, StopReport};
 use futures_util::FutureExt;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use faasm_util::budget::{ByteBudget, ByteShare};
 use faasm_util::memfd::Memfd;
 use faasm_wire::MalformedMessage;
-use faasm_wire::rma::{MAX_BATCH_BYTES, RmaMessageKind};
+use faasm_wire::mpi::rma::{MAX_BATCH_BYTES, RmaMessageKind};
 use parking_lot::{Mutex, RwLock};
 
 /// The credit for batches in flight from this node. It is well below the limit of the network's

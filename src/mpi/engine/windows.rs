@@ -5,8 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use faasm_types::id::NodeId;
 use faasm_wire::MalformedMessage;
+use faasm_wire::mpi::rma::{RmaMessage, RmaMessageKind, RmaReply};
 use faasm_wire::mpi::{MpiMessageKind, RankRoute};
-use faasm_wire::rma::{RmaMessage, RmaMessageKind, RmaReply};
 
 use super::RankEndpoint;
 use super::window_table::WindowTable;

@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use bytes::Bytes;
 use faasm_types::id::NodeId;
 use faasm_wire::jobs::SentTraffic;
-use faasm_wire::processes::SpawnedRank;
-use faasm_wire::rma::LockKind;
-use faasm_wire::stop::CollectiveCount;
+use faasm_wire::jobs::stop::CollectiveCount;
+use faasm_wire::mpi::processes::SpawnedRank;
+use faasm_wire::mpi::rma::LockKind;
 use parking_lot::Mutex;
 
 use super::{ImageReader, ImageWriter, InvalidImage, Persist, Restored, persist};

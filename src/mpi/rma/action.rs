@@ -1,6 +1,6 @@
 //! What each kind of operation does to the target's data.
 
-use faasm_wire::rma::RmaAction;
+use faasm_wire::mpi::rma::RmaAction;
 
 use crate::ops::ReductionOp;
 use crate::types::BasicType;

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
-use faasm_wire::rma::{LockKind, MAX_BATCHES_IN_FLIGHT, RmaMessage, RmaMessageKind, RmaReply};
+use faasm_wire::mpi::rma::{LockKind, MAX_BATCHES_IN_FLIGHT, RmaMessage, RmaMessageKind, RmaReply};
 
 use super::error::{ProtocolViolation, rma_error};
 use super::exposure::Exposure;

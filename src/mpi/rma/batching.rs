@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use faasm_wire::rma::{MAX_BATCH_ACCESSES, MAX_BATCH_SEGMENTS, RmaAccess, RmaAction, RmaBatch};
+use faasm_wire::mpi::rma::{
+    MAX_BATCH_ACCESSES, MAX_BATCH_SEGMENTS, RmaAccess, RmaAction, RmaBatch,
+};
 
 use super::buffer::TypedBuffer;
 use super::operation::Operation;

@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use faasm_instance::memory::handle::{MAX_PIN, MemoryPin};
-use faasm_wire::rma::RmaSegment;
+use faasm_wire::mpi::rma::RmaSegment;
 
 use crate::error::Result;
 use crate::memory::{RankMemory, buffer_error};

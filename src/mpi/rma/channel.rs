@@ -11,7 +11,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use faasm_wire::rma::{
+use faasm_wire::mpi::rma::{
     LockKind, MAX_BATCH_BYTES, MAX_BATCHES_IN_FLIGHT, RmaMessage, RmaMessageKind, RmaReply,
 };
 use parking_lot::Mutex;

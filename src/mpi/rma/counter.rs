@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use faasm_instance::memory::handle::MemoryHandle;
-use faasm_wire::rma::LockKind;
+use faasm_wire::mpi::rma::LockKind;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use super::error::{rma_error, wait_for_all};

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use faasm_wire::rma::LockKind;
+use faasm_wire::mpi::rma::LockKind;
 
 use crate::constants as c;
 use crate::error::{Result, error};

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, AtomicI64, Ordering};
 
-use faasm_wire::rma::RmaAction;
+use faasm_wire::mpi::rma::RmaAction;
 use parking_lot::{Mutex, RwLock};
 
 use super::arbiter::ArbiterState;

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use faasm_util::coop::yield_now;
-use faasm_wire::rma::RmaAction;
+use faasm_wire::mpi::rma::RmaAction;
 
 use super::buffer::DataLocation;
 use super::error::rma_error;

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use faasm_wire::rma::LockKind;
+use faasm_wire::mpi::rma::LockKind;
 
 use super::error::wait_for_all;
 use super::outgoing::Completion;

@@ -10,7 +10,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use faasm_wire::rma::LockKind;
+use faasm_wire::mpi::rma::LockKind;
 
 use crate::image::persist;
 

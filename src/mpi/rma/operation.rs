@@ -1,6 +1,6 @@
 //! A one-sided operation whose arguments have been validated.
 
-use faasm_wire::rma::RmaAction;
+use faasm_wire::mpi::rma::RmaAction;
 
 use super::action::COUNTER_BYTES;
 use super::buffer::{DataLocation, TypedBuffer};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use faasm_util::budget::ByteShare;
-use faasm_wire::rma::{LockKind, RmaBatch, RmaReply};
+use faasm_wire::mpi::rma::{LockKind, RmaBatch, RmaReply};
 
 use super::batching::{BatchBuilder, ExpectedResult, QueuedOperation};
 use super::buffer::DataLocation;

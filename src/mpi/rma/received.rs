@@ -3,7 +3,7 @@
 use std::sync::atomic::{Ordering, fence};
 
 use bytes::Bytes;
-use faasm_wire::rma::{
+use faasm_wire::mpi::rma::{
     LockKind, MAX_BATCH_ACCESSES, MAX_BATCH_BYTES, MAX_BATCH_SEGMENTS, RmaAccess, RmaAction,
     RmaBatch, RmaReply, RmaSegment,
 };

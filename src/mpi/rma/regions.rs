@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use faasm_wire::rma::RmaSegment;
+use faasm_wire::mpi::rma::RmaSegment;
 
 use crate::constants as c;
 use crate::error::{Result, error};

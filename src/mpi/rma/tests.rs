@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use faasm_instance::memory::handle::MemoryHandle;
-use faasm_wire::rma::LockKind::{Exclusive, Shared};
-use faasm_wire::rma::{MAX_BATCH_BYTES, RmaAccess, RmaAction, RmaBatch, RmaReply, RmaSegment};
+use faasm_wire::mpi::rma::LockKind::{Exclusive, Shared};
+use faasm_wire::mpi::rma::{MAX_BATCH_BYTES, RmaAccess, RmaAction, RmaBatch, RmaReply, RmaSegment};
 
 use super::error::ProtocolViolation::{self, BatchTooLarge, InconsistentBatch};
 use super::locks::LockQueue;

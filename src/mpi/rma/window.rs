@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use faasm_wire::MalformedMessage;
-use faasm_wire::rma::{LockKind, RmaMessageKind};
+use faasm_wire::mpi::rma::{LockKind, RmaMessageKind};
 
 use super::channel::Channel;
 use super::error::{ProtocolViolation, rma_error};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker};
 
-use faasm_wire::stop::{StopOrder, StopReport};
+use faasm_wire::jobs::stop::{StopOrder, StopReport};
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use tokio::sync::oneshot;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use faasm_wire::stop::{CollectiveCount, DelayKind, StopAdmission, StopOrder, StopReport};
+use faasm_wire::jobs::stop::{CollectiveCount, DelayKind, StopAdmission, StopOrder, StopReport};
 
 /// For how many calls after an unsuccessful test a rank counts as waiting for another.
 const POLLING_CALLS: u64 = 4;

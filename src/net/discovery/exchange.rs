@@ -6,16 +6,16 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use faasm_types::id::NodeId;
-use faasm_wire::addresses::{AddressRecord, MAX_RECORDS_BYTES};
+use faasm_wire::net::addresses::{AddressRecord, MAX_RECORDS_BYTES};
 use quinn::{Connection, RecvStream, SendStream, VarInt};
 
 use crate::error::HandshakeError;
-use crate::hello::ConnectionSide;
-use crate::hello_exchange::{
+use crate::handshake::hello::ConnectionSide;
+use crate::handshake::hello_exchange::{
     HANDSHAKE_TIMEOUT, check_hello, interrupted, peer_certificate, read_hello, reject,
 };
-use crate::peer::PeerEvent;
-use crate::peer_message::PeerMsg;
+use crate::peers::core::PeerEvent;
+use crate::peers::message::PeerMsg;
 use crate::plane::Plane;
 use crate::shared::NetShared;
 

@@ -8,7 +8,9 @@
 //! Only members take part, after the same checks as for a link. A wrong address can only delay a
 //! connection, because the dialer verifies that it has reached the right node.
 
+pub(crate) mod address_book;
 mod exchange;
+pub(crate) mod resolver;
 
 use std::collections::{BTreeSet, HashSet};
 use std::net::SocketAddr;
@@ -18,14 +20,14 @@ use std::time::{Duration, Instant};
 use faasm_config::HostPort;
 use faasm_types::id::NodeId;
 use faasm_util::backoff::Backoff;
-use faasm_wire::addresses::AddressRecord;
+use faasm_wire::net::addresses::AddressRecord;
 use futures_util::StreamExt;
 use futures_util::stream::iter;
 use rand::seq::IndexedRandom;
 
 pub(super) use self::exchange::accept_exchange;
+use crate::discovery::resolver::canonical;
 use crate::plane::Plane;
-use crate::resolver::canonical;
 use crate::shared::NetShared;
 
 /// The delay before the first round. Peers that have not moved connect within it.

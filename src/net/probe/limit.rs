@@ -1,7 +1,7 @@
 //! Infers from a measurement what limits a link's bandwidth.
 
 use faasm_types::id::NodeId;
-use faasm_wire::links::{DataPlaneStatus, LinkMeasurement};
+use faasm_wire::net::links::{DataPlaneStatus, LinkMeasurement};
 
 use crate::port::buffer_warning;
 use crate::transport::STREAM_WINDOW;

@@ -8,18 +8,18 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use faasm_types::id::NodeId;
-use faasm_wire::links::{DataPlaneStatus, LinkMeasurement, LinkRequest};
+use faasm_wire::net::links::{DataPlaneStatus, LinkMeasurement, LinkRequest};
 use faasm_wire::protocol::PROTOCOL_0_4;
 use faasm_wire::{MalformedMessage, decode};
 use tokio::time::timeout;
 
 pub use limit::LinkLimit;
 
-use crate::link::PeerLink;
+use crate::discovery::resolver::canonical;
+use crate::link::connections::PeerLink;
 use crate::plane::Plane;
-use crate::resolver::canonical;
 use crate::shared::NetShared;
-use crate::{BulkStream, Inbound, Net, Peer, Replier, RequestError, ServiceId, bulk_open};
+use crate::{BulkStream, Inbound, Net, Peer, Replier, RequestError, ServiceId, link::bulk_open};
 
 /// The latency is the median of this many round trips, or of those that fit in [`PING_TIME`].
 const MAX_PINGS: usize = 101;

@@ -7,7 +7,7 @@ use faasm_types::id::{ClusterId, NodeId};
 use faasm_wire::MAX_ARCHIVE_BYTES;
 
 use super::harness::{ReceivedNote, TEST_TIMEOUT, TestCa, TestNote, note, test_deadline};
-use crate::frame::MAX_BODY;
+use crate::messages::frame::MAX_BODY;
 use crate::{NetError, RequestError, SendError, ServiceId};
 
 const ONE: NodeId = NodeId(1);

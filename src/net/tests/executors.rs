@@ -3,15 +3,15 @@
 use std::collections::HashSet;
 
 use bytes::Bytes;
-use faasm_wire::links::StripeHead;
+use faasm_wire::net::links::StripeHead;
 use faasm_wire::protocol::PROTOCOL_0_4;
 use tokio::time::timeout;
 
 use super::harness::{ReceivedNote, TEST_TIMEOUT, TestCa, TestNode, connect, note, test_deadline};
 use super::rejections::node_with_forged_hello;
-use crate::frame::encode_redirect;
+use crate::link::streams::{STRIPE, encode_bulk_prefix};
+use crate::messages::frame::encode_redirect;
 use crate::plane::Plane;
-use crate::streams::{STRIPE, encode_bulk_prefix};
 use crate::{BulkStream, MeasureError, Reordering, ServiceId};
 
 fn node(authority: &TestCa, me: u64, peers: &[u64], executors: usize) -> TestNode {

@@ -9,7 +9,7 @@ use faasm_wire::MalformedMessage;
 use tokio::runtime::Runtime;
 
 use super::harness::{TestCa, TestNode, TestRelay, connect, introduce, note, test_deadline};
-use crate::peer_message::PeerMsg;
+use crate::peers::message::PeerMsg;
 use crate::{BulkStream, Inbound, NetSetup, Peer, Replier, RequestError, SendError, ServiceId};
 
 const ONE: NodeId = NodeId(1);

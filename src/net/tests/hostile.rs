@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use faasm_types::id::{Incarnation, NodeId};
 use faasm_wire::MAX_ARCHIVE_BYTES;
-use faasm_wire::hello::{HelloMessage, PREFIX_LEN};
+use faasm_wire::net::hello::{HelloMessage, PREFIX_LEN};
 use quinn::crypto::rustls::QuicClientConfig;
 use quinn::{ClientConfig, Connection, ConnectionError, Endpoint, VarInt};
 use rustls::RootCertStore;
@@ -15,10 +15,10 @@ use rustls_pki_types::pem::PemObject;
 
 use super::harness::{TEST_TIMEOUT, TestCa, TestNode, connect, note};
 use crate::error::CloseCode;
-use crate::frame::{self, FrameKind, HEADER_LEN, MAX_BODY};
-use crate::pending::MAX_PENDING;
+use crate::messages::frame::{self, FrameKind, HEADER_LEN, MAX_BODY};
+use crate::messages::pending::MAX_PENDING;
 use crate::plane::Plane;
-use crate::tls_identity::TlsIdentity;
+use crate::tls::identity::TlsIdentity;
 use crate::{CertName, ServiceId, fuzzing};
 
 const ONE: NodeId = NodeId(1);

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use faasm_types::id::NodeId;
-use faasm_wire::members::KeyHash;
+use faasm_wire::consensus::members::KeyHash;
 use tokio::task::JoinHandle;
 
 use super::harness::{ReceivedNote, TestCa, TestNode, connect, introduce, note, test_deadline};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use faasm_types::id::{ClusterId, Incarnation, NodeId};
-use faasm_wire::hello::HelloMessage;
+use faasm_wire::net::hello::HelloMessage;
 use faasm_wire::{PROTOCOL_MAX, PROTOCOL_MIN};
 use parking_lot::Mutex;
 

@@ -3,7 +3,7 @@
 use faasm_config::ClusterConfig;
 use faasm_net::CertificateAuthority;
 use faasm_types::id::{ClusterId, NodeId};
-use faasm_wire::members::TokenHash;
+use faasm_wire::consensus::members::TokenHash;
 
 use super::directory::NodeDirectory;
 use super::error::SetupError;

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use faasm_api::nodes::TokenRequest;
 use faasm_config::{ClusterConfig, HostPort};
 use faasm_types::id::NodeId;
-use faasm_wire::members::TokenHash;
+use faasm_wire::consensus::members::TokenHash;
 
 use super::atomic_file::write_atomically;
 use super::create::create_cluster;

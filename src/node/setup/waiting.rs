@@ -12,8 +12,8 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use faasm_config::HostPort;
-use faasm_wire::members::TokenHash;
-use faasm_wire::token;
+use faasm_wire::consensus::members::TokenHash;
+use faasm_wire::users::token;
 
 const CHALLENGE_HEADER: &str = "faasm-challenge";
 const ANSWER_HEADER: &str = "faasm-waiting";

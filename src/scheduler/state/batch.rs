@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use faasm_types::id::{CallId, Name, NodeId};
+use faasm_wire::calls::load::StartMode;
 use faasm_wire::function::PlacementPolicy;
-use faasm_wire::load::StartMode;
 
 use crate::requirements::{BatchId, CallRequirements, RemoteStart, Ticket};
 

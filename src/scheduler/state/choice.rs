@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use faasm_types::id::NodeId;
+use faasm_wire::calls::load::StartMode;
 use faasm_wire::function::PlacementPolicy;
-use faasm_wire::load::StartMode;
 
 use super::batch::{BatchKind, CallBatch};
 use super::{CallPlacement, PlacementState};

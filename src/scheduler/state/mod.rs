@@ -32,7 +32,7 @@ use std::time::Instant;
 use faasm_types::errno::CallError;
 use faasm_types::id::{CallId, Name, NodeId};
 use faasm_wire::calls::CapacityReport;
-use faasm_wire::load::{ResourceReport, StartTerms};
+use faasm_wire::calls::load::{ResourceReport, StartTerms};
 
 use crate::claim::{ClaimTotals, saturate};
 use crate::requirements::{MemoryStatus, Ticket};

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use faasm_types::id::{Incarnation, NodeId};
 use faasm_wire::calls::CapacityReport;
-use faasm_wire::load::{CallActivity, MAX_ACTIVITIES, ResourceReport, SchedulerMessage};
+use faasm_wire::calls::load::{CallActivity, MAX_ACTIVITIES, ResourceReport, SchedulerMessage};
 
 use super::PlacementState;
 use crate::claim::{has_free_core, has_permits};

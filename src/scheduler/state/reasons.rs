@@ -4,7 +4,7 @@ use faasm_config::units::format_size;
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{CallId, NodeId};
 use faasm_util::plural::counted;
-use faasm_wire::load::ResourceReport;
+use faasm_wire::calls::load::ResourceReport;
 
 use super::PlacementState;
 use super::batch::CallBatch;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use faasm_types::id::NodeId;
-use faasm_wire::load::MAX_ACTIVITIES;
+use faasm_wire::calls::load::MAX_ACTIVITIES;
 
 use super::batch::{BatchKey, BatchKind, CallBatch};
 use super::choice::NodeSearch;

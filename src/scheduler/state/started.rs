@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use faasm_types::id::{Name, NodeId};
-use faasm_wire::load::StartTerms;
+use faasm_wire::calls::load::StartTerms;
 
 use super::batch::{BatchKey, BatchKind};
 use super::choice::NodeChoice;

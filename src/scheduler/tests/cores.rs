@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use faasm_types::errno::Errno;
 use faasm_types::id::{CallId, Incarnation, NodeId};
-use faasm_wire::load::{SchedulerMessage, StartMode, StartTerms};
+use faasm_wire::calls::load::{SchedulerMessage, StartMode, StartTerms};
 
 use super::{ScriptedNode, batch_call, root_call};
 use crate::BlockedOn::{Child, Data, Other};

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use faasm_net::{Peer, ServiceId};
 use faasm_types::id::{CallId, Incarnation, Name, NodeId};
 use faasm_wire::calls::CapacityReport;
+use faasm_wire::calls::load::{LoadReport, LoadRumor, MAX_RUMORS, NodeLoad};
 use faasm_wire::encode;
-use faasm_wire::load::{LoadReport, LoadRumor, MAX_RUMORS, NodeLoad};
 use faasm_wire::protocol::{ClusterVersion, PROTOCOL_0_4};
 use parking_lot::Mutex;
 

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use faasm_types::id::{BlobHash, CallId, Incarnation, Name, NodeId};
+use faasm_wire::calls::load::SchedulerMessage;
 use faasm_wire::function::PlacementPolicy;
-use faasm_wire::load::SchedulerMessage;
 
 use crate::{
     BatchId, CallPlacement, CallRequirements, CallSignal, NodeConditions, NotPlaced,

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use faasm_types::id::{Incarnation, NodeId};
 use faasm_wire::calls::CapacityReport;
-use faasm_wire::load::{LoadRumor, ResourceReport};
+use faasm_wire::calls::load::{LoadRumor, ResourceReport};
 
 use crate::claim::ResourceClaim;
 use crate::views::{DIRECT_REPORT_PRECEDENCE, MAX_REPORT_AGE, NodeViews};

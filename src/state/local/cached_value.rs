@@ -15,7 +15,7 @@ use faasm_types::errno::Errno;
 use faasm_util::memfd::{Memfd, PAGE};
 use faasm_util::quota::MappingPermit;
 use faasm_util::ranges::ByteRanges;
-use faasm_wire::shards::StateKey;
+use faasm_wire::state::shards::StateKey;
 use faasm_wire::state::{CHUNK, MAX_VALUE, chunk_hash};
 use parking_lot::{Mutex, MutexGuard};
 

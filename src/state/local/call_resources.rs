@@ -7,8 +7,8 @@ use std::time::Instant;
 
 use faasm_types::errno::Errno;
 use faasm_types::id::CallId;
-use faasm_wire::locks::{LockMode, LockProof};
-use faasm_wire::shards::StateKey;
+use faasm_wire::consensus::locks::{LockMode, LockProof};
+use faasm_wire::state::shards::StateKey;
 use parking_lot::Mutex;
 
 use super::LocalTierShared;

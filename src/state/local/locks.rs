@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use faasm_types::errno::Errno;
-use faasm_wire::locks::LockMode;
+use faasm_wire::consensus::locks::LockMode;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 

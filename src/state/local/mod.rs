@@ -46,7 +46,7 @@ use faasm_types::errno::Errno;
 use faasm_types::id::{CallId, Name};
 use faasm_util::budget::ByteBudget;
 use faasm_util::quota::MappingQuota;
-use faasm_wire::shards::StateKey;
+use faasm_wire::state::shards::StateKey;
 use tokio::runtime::Handle;
 
 use super::global::{GlobalLocks, GlobalTier};

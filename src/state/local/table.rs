@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use dashmap::DashMap;
-use faasm_wire::shards::StateKey;
+use faasm_wire::state::shards::StateKey;
 use parking_lot::Mutex;
 
 use super::cached_value::CachedValue;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use faasm_types::errno::Errno;
 use faasm_types::id::CallId;
-use faasm_wire::locks::LockMode;
+use faasm_wire::consensus::locks::LockMode;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 

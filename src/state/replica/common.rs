@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use faasm_types::id::{Incarnation, NodeId};
 use faasm_wire::MalformedMessage;
-use faasm_wire::replicas::{
+use faasm_wire::state::replicas::{
     LogPoint, MAX_RECORDS, ReplicaEpoch, ReplicaLogStatus, ReplicaMessage, ReplicaMessageKind,
     ReplicaRecordHeader,
 };
-use faasm_wire::shards::{ShardEntry, ShardId};
+use faasm_wire::state::shards::{ShardEntry, ShardId};
 
 use super::event::{
     OpenedLog, PreviousPrimary, ReplicaDoubt, ReplicaEffect, ReplicaRecord, ReplicaTrust,

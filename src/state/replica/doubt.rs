@@ -13,8 +13,8 @@
 use std::time::{Duration, Instant};
 
 use faasm_types::id::NodeId;
-use faasm_wire::replicas::{LogPoint, ReplicaEpoch, ReplicaLogStatus};
-use faasm_wire::shards::ShardStep;
+use faasm_wire::state::replicas::{LogPoint, ReplicaEpoch, ReplicaLogStatus};
+use faasm_wire::state::shards::ShardStep;
 
 use super::common::ReplicaCore;
 use super::primary::{PrimaryStage, ReplicaPrimary};

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use faasm_types::id::NodeId;
-use faasm_wire::replicas::{LogPoint, ReplicaEpoch, ReplicaMessage};
-use faasm_wire::shards::{ShardChange, ShardEntry};
+use faasm_wire::state::replicas::{LogPoint, ReplicaEpoch, ReplicaMessage};
+use faasm_wire::state::shards::{ShardChange, ShardEntry};
 
 /// A record in a shard's log. An empty body is a no-op, with which a primary starts its epoch.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -12,7 +12,7 @@ pub struct ReplicaRecord {
     pub epoch: ReplicaEpoch,
     /// The sequence number. These start at 1 and have no gaps.
     pub seq: u64,
-    /// Opaque to the replica. At most [`MAX_BODY`](faasm_wire::replicas::MAX_BODY) bytes.
+    /// Opaque to the replica. At most [`MAX_BODY`](faasm_wire::state::replicas::MAX_BODY) bytes.
     pub body: Bytes,
 }
 
@@ -122,14 +122,14 @@ pub enum ReplicaEvent {
         to: NodeId,
         round: u64,
         number: u64,
-        /// At most [`MAX_BODY`](faasm_wire::replicas::MAX_BODY) bytes.
+        /// At most [`MAX_BODY`](faasm_wire::state::replicas::MAX_BODY) bytes.
         part: Bytes,
     },
     /// A result of [`ReplicaEffect::ImportBegin`] or [`ReplicaEffect::Import`]: the store's next
     /// request to the primary's store.
     ImportRequest {
         round: u64,
-        /// At most [`MAX_BODY`](faasm_wire::replicas::MAX_BODY) bytes.
+        /// At most [`MAX_BODY`](faasm_wire::state::replicas::MAX_BODY) bytes.
         request: Bytes,
     },
     /// A result of [`ReplicaEffect::ImportBegin`] or [`ReplicaEffect::Import`]: the values are

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use faasm_types::id::{Incarnation, NodeId};
 use faasm_wire::MalformedMessage;
-use faasm_wire::replicas::{
+use faasm_wire::state::replicas::{
     LogPoint, MAX_BODY, ReplicaEpoch, ReplicaMessage, ReplicaMessageKind, ReplicaRecordHeader,
 };
 

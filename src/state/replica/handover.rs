@@ -4,7 +4,7 @@
 
 use std::time::{Duration, Instant};
 
-use faasm_wire::shards::ShardStep;
+use faasm_wire::state::shards::ShardStep;
 
 use super::common::ReplicaCore;
 use super::primary::{PrimaryStage, ReplicaPrimary};

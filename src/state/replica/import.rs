@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use faasm_types::id::NodeId;
-use faasm_wire::replicas::{LogPoint, ReplicaMessageKind};
+use faasm_wire::state::replicas::{LogPoint, ReplicaMessageKind};
 
 use super::common::ReplicaCore;
 use super::event::ReplicaEffect;

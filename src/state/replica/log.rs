@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use faasm_wire::replicas::{LogPoint, ReplicaEpoch};
+use faasm_wire::state::replicas::{LogPoint, ReplicaEpoch};
 
 use super::event::{OpenedLog, ReplicaEffect, ReplicaRecord};
 

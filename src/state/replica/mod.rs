@@ -76,8 +76,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use faasm_types::id::{Incarnation, NodeId};
 use faasm_wire::MalformedMessage;
-use faasm_wire::replicas::{MAX_BODY, ReplicaEpoch};
-use faasm_wire::shards::{ShardEntry, ShardId};
+use faasm_wire::state::replicas::{MAX_BODY, ReplicaEpoch};
+use faasm_wire::state::shards::{ShardEntry, ShardId};
 
 use common::ReplicaCore;
 pub use doubt::SEQUENCE_GAP;

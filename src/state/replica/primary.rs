@@ -6,7 +6,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use faasm_types::id::NodeId;
 use faasm_wire::MalformedMessage;
-use faasm_wire::replicas::{MAX_BODY, ReplicaEpoch, ReplicaMessage, ReplicaMessageKind};
+use faasm_wire::state::replicas::{MAX_BODY, ReplicaEpoch, ReplicaMessage, ReplicaMessageKind};
 
 use super::common::ReplicaCore;
 use super::event::{PreviousPrimary, ReplicaEffect, ReplicaRecord, WriteResult, WriteTicket};

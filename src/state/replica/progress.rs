@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use faasm_wire::replicas::LogPoint;
+use faasm_wire::state::replicas::LogPoint;
 
 /// The flow control window per follower, in bytes.
 pub const MAX_INFLIGHT_BYTES: usize = 4 << 20;

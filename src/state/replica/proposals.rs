@@ -5,7 +5,7 @@
 use std::time::{Duration, Instant};
 
 use faasm_types::id::NodeId;
-use faasm_wire::shards::{ShardChange, ShardStep};
+use faasm_wire::state::shards::{ShardChange, ShardStep};
 
 use super::common::ReplicaCore;
 use super::event::{ProposalOutcome, ReplicaEffect, ReplicaTrust};

@@ -5,7 +5,9 @@ use std::time::Instant;
 use bytes::Bytes;
 use faasm_types::id::NodeId;
 use faasm_wire::MalformedMessage;
-use faasm_wire::replicas::{MAX_BODY, ReplicaLogStatus, ReplicaMessageKind, ReplicaRecordHeader};
+use faasm_wire::state::replicas::{
+    MAX_BODY, ReplicaLogStatus, ReplicaMessageKind, ReplicaRecordHeader,
+};
 
 use super::common::ReplicaCore;
 use super::event::{ReplicaEffect, ReplicaRecord};

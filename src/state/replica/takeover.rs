@@ -13,8 +13,10 @@ use std::time::Instant;
 use bytes::Bytes;
 use faasm_types::id::NodeId;
 use faasm_wire::MalformedMessage;
-use faasm_wire::replicas::{LogPoint, ReplicaLogStatus, ReplicaMessageKind, ReplicaRecordHeader};
-use faasm_wire::shards::ShardStep;
+use faasm_wire::state::replicas::{
+    LogPoint, ReplicaLogStatus, ReplicaMessageKind, ReplicaRecordHeader,
+};
+use faasm_wire::state::shards::ShardStep;
 
 use super::common::{MergeOutcome, ReplicaCore, split_records};
 use super::primary::{PrimaryStage, ReplicaPrimary};

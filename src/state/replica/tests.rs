@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use faasm_types::id::{Incarnation, NodeId};
-use faasm_wire::replicas::{
+use faasm_wire::state::replicas::{
     LogPoint, ReplicaEpoch, ReplicaLogStatus, ReplicaMessage, ReplicaMessageKind,
     ReplicaRecordHeader,
 };
-use faasm_wire::shards::{ShardChange, ShardEntry, ShardId, ShardStep};
+use faasm_wire::state::shards::{ShardChange, ShardEntry, ShardId, ShardStep};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 

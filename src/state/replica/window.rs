@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
-use faasm_wire::replicas::{MAX_BODY, MAX_RECORDS, ReplicaRecordHeader};
+use faasm_wire::state::replicas::{MAX_BODY, MAX_RECORDS, ReplicaRecordHeader};
 
 use super::event::ReplicaRecord;
 

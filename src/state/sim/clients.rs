@@ -3,7 +3,7 @@
 
 use faasm_harness::Violation;
 use faasm_types::id::NodeId;
-use faasm_wire::shards::ShardId;
+use faasm_wire::state::shards::ShardId;
 use rand::Rng;
 
 use super::disk::SimAppend;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use faasm_harness::{Violation, violation};
-use faasm_wire::replicas::{LogPoint, ReplicaEpoch};
+use faasm_wire::state::replicas::{LogPoint, ReplicaEpoch};
 use rand::Rng;
 use rand::rngs::StdRng;
 

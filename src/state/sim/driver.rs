@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use faasm_harness::{Violation, violation};
 use faasm_types::id::{Incarnation, NodeId};
-use faasm_wire::shards::{ShardChange, ShardEntry, ShardId};
+use faasm_wire::state::shards::{ShardChange, ShardEntry, ShardId};
 use rand::Rng;
 
 use super::clients::SimReply;

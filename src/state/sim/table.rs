@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use faasm_consensus::shards::plan::restore_quorum;
 use faasm_types::id::NodeId;
-use faasm_wire::shards::{SHARD_REPLICAS, ShardChange, ShardEntry, ShardId, ShardStep};
+use faasm_wire::state::shards::{SHARD_REPLICAS, ShardChange, ShardEntry, ShardId, ShardStep};
 
 /// The duration of a session lease on the node's clock, in microseconds.
 pub const LEASE: u64 = 3_000_000;

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use faasm_harness::Violation;
 use faasm_types::id::NodeId;
-use faasm_wire::replicas::ReplicaMessage;
-use faasm_wire::shards::{ShardChange, ShardId};
+use faasm_wire::state::replicas::ReplicaMessage;
+use faasm_wire::state::shards::{ShardChange, ShardId};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 

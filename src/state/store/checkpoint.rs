@@ -7,7 +7,7 @@
 use std::io;
 use std::sync::atomic::Ordering;
 
-use faasm_wire::shards::ShardId;
+use faasm_wire::state::shards::ShardId;
 
 use super::error::io_fault;
 use super::load::remove_checkpoints_except;

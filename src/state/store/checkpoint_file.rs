@@ -6,9 +6,9 @@ use std::io::{BufReader, BufWriter, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
 use faasm_types::id::CallId;
+use faasm_wire::calls::records::CallRow;
 use faasm_wire::consensus::SessionId;
-use faasm_wire::records::CallRow;
-use faasm_wire::shards::StateKey;
+use faasm_wire::state::shards::StateKey;
 use faasm_wire::state::{ByteExtent, ValueVersion, WriteOutcome};
 use rkyv::{Archive, Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;

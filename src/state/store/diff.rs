@@ -13,9 +13,9 @@ use std::ops::Bound::{Excluded, Unbounded};
 
 use bytes::{Bytes, BytesMut};
 use faasm_types::id::CallId;
+use faasm_wire::calls::records::CallRow;
 use faasm_wire::consensus::SessionId;
-use faasm_wire::records::CallRow;
-use faasm_wire::shards::{ShardId, StateKey};
+use faasm_wire::state::shards::{ShardId, StateKey};
 use faasm_wire::state::{CHUNK, ValueVersion, chunk_hash};
 use faasm_wire::{MalformedMessage, WireEncode};
 use rkyv::{Archive, Deserialize, Serialize};

@@ -11,7 +11,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use faasm_consensus::membership::identity::replace_atomically;
-use faasm_wire::shards::{SHARDS, ShardId};
+use faasm_wire::state::shards::{SHARDS, ShardId};
 use parking_lot::Mutex;
 use xxhash_rust::xxh3::xxh3_64;
 

@@ -8,7 +8,7 @@ use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 
 use faasm_wire::MalformedMessage;
-use faasm_wire::shards::ShardId;
+use faasm_wire::state::shards::ShardId;
 use rustix::io::Errno;
 
 use crate::values::ApplyFault;

@@ -6,8 +6,8 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use faasm_wire::shards::ShardId;
 use faasm_wire::state::CHUNK;
+use faasm_wire::state::shards::ShardId;
 use parking_lot::Mutex;
 
 use super::error::{io_fault, read_fault};

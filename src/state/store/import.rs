@@ -5,7 +5,7 @@ use std::fs::File;
 use std::path::PathBuf;
 
 use bytes::Bytes;
-use faasm_wire::shards::{ShardId, StateKey};
+use faasm_wire::state::shards::{ShardId, StateKey};
 use faasm_wire::state::{CHUNK, chunk_hash};
 
 use super::checkpoint::FullCheckpointSize;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use faasm_wire::shards::ShardId;
+use faasm_wire::state::shards::ShardId;
 
 use super::checkpoint::FullCheckpointSize;
 use super::error::{ReplicaFault, ShardLoadError};

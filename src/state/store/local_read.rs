@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use faasm_wire::shards::StateKey;
+use faasm_wire::state::shards::StateKey;
 use faasm_wire::state::{CHUNK, ValueVersion, chunk_hash};
 
 use super::ShardStore;

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use faasm_consensus::durability_marker::{DurabilityMarker, DurabilityMarkerFile};
 use faasm_wire::MalformedMessage;
-use faasm_wire::shards::{SHARDS, ShardId};
+use faasm_wire::state::shards::{SHARDS, ShardId};
 use parking_lot::Mutex;
 use raft::eraftpb::Entry;
 use raft_engine::{Command, Config, LogBatch, MessageExt, ReadableSize, RecoveryMode};

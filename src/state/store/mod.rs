@@ -59,7 +59,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use faasm_wire::shards::ShardId;
+use faasm_wire::state::shards::ShardId;
 use parking_lot::{Mutex, MutexGuard};
 
 pub use checkpoint::CompactedShards;

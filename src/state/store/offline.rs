@@ -6,7 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use faasm_wire::shards::ShardId;
+use faasm_wire::state::shards::ShardId;
 use parking_lot::Mutex;
 
 use super::doubts::StoredDoubts;

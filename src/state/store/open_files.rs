@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io;
 use std::sync::Arc;
 
-use faasm_wire::shards::ShardId;
+use faasm_wire::state::shards::ShardId;
 use parking_lot::Mutex;
 use rustix::io::Errno;
 

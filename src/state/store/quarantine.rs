@@ -10,7 +10,7 @@ use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use faasm_wire::shards::{SHARDS, ShardId};
+use faasm_wire::state::shards::{SHARDS, ShardId};
 use parking_lot::Mutex;
 
 use super::files::{ensure_dir, is_not_found};

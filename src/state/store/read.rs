@@ -2,9 +2,9 @@
 
 use bytes::{Bytes, BytesMut};
 use faasm_types::id::NodeId;
+use faasm_wire::calls::records::{CallRow, ListRows, MAX_ROW_FRAGMENT, RowChange};
 use faasm_wire::consensus::SessionId;
-use faasm_wire::records::{CallRow, ListRows, MAX_ROW_FRAGMENT, RowChange};
-use faasm_wire::shards::{ShardId, StateKey};
+use faasm_wire::state::shards::{ShardId, StateKey};
 use faasm_wire::state::{
     ByteExtent, CHUNK, ListValues, ListedValue, MAX_EXTENTS, MAX_FRAGMENT, OpRejection,
     OwnerRequest, OwnerResponse, PulledBytes, ValueVersion, WriteId, chunk_hash,

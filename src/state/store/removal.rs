@@ -2,7 +2,7 @@
 //! rebuild replaces it.
 
 use faasm_types::id::NodeId;
-use faasm_wire::shards::{ShardEntry, ShardId};
+use faasm_wire::state::shards::{ShardEntry, ShardId};
 
 use super::error::ReplicaFault;
 use super::files::{ensure_dir, has_entries};

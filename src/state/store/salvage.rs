@@ -6,7 +6,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use faasm_types::id::CallId;
-use faasm_wire::shards::{ShardId, StateKey};
+use faasm_wire::state::shards::{ShardId, StateKey};
 use faasm_wire::state::{CHUNK, chunk_hash};
 
 use super::diff::read_row_fragment;

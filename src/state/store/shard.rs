@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use faasm_wire::shards::{ShardId, StateKey};
+use faasm_wire::state::shards::{ShardId, StateKey};
 
 use super::StoreError;
 use super::checkpoint::FullCheckpointSize;

@@ -1,6 +1,6 @@
 //! Writing, reading and applying the logs of shards.
 
-use faasm_wire::shards::ShardId;
+use faasm_wire::state::shards::ShardId;
 
 use super::error::ReplicaFault;
 use super::log::{LogStep, ShardLogMetadata, ShardRecord};

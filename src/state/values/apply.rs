@@ -1,7 +1,7 @@
 //! Applies committed records to the values of a shard.
 
 use bytes::Bytes;
-use faasm_wire::shards::StateKey;
+use faasm_wire::state::shards::StateKey;
 use faasm_wire::state::{ByteExtent, MAX_EXTENTS, ValueVersion, WriteId, WriteOutcome, chunk_hash};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 

@@ -3,9 +3,9 @@
 
 use bytes::Bytes;
 use faasm_wire::MalformedMessage;
+use faasm_wire::calls::records::RowChange;
 use faasm_wire::consensus::SessionId;
-use faasm_wire::records::RowChange;
-use faasm_wire::shards::StateKey;
+use faasm_wire::state::shards::StateKey;
 use faasm_wire::state::{ByteExtent, ValueVersion, WriteId};
 use rkyv::{Archive, Deserialize, Serialize};
 

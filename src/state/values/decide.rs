@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use faasm_util::plural::counted;
+use faasm_wire::calls::records::{MAX_ROW_FRAGMENT, RowRequest, RowResponse};
 use faasm_wire::consensus::SessionId;
-use faasm_wire::locks::LockMode;
-use faasm_wire::records::{MAX_ROW_FRAGMENT, RowRequest, RowResponse};
-use faasm_wire::shards::StateKey;
+use faasm_wire::consensus::locks::LockMode;
+use faasm_wire::state::shards::StateKey;
 use faasm_wire::state::{
     ByteExtent, CHUNK, MAX_EXTENTS, MAX_FRAGMENT, MAX_STAGED, MAX_VALUE, OpRejection, OwnerRequest,
     OwnerResponse, PushOp, ValueOp, ValueVersion, WriteCondition, WriteId, WriteOp, WriteOutcome,

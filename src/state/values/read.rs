@@ -1,6 +1,6 @@
 //! Plans reads: which version and chunks a response contains, and where their bytes are stored.
 
-use faasm_wire::shards::StateKey;
+use faasm_wire::state::shards::StateKey;
 use faasm_wire::state::{
     ByteExtent, CHUNK, MAX_EXTENTS, MAX_FRAGMENT, OpRejection, OwnerRequest, OwnerResponse, PullOp,
     PulledBytes, ValueOp, ValueVersion,

@@ -3,7 +3,7 @@
 //! A transition is idempotent: when it has already happened, the request succeeds without a change.
 //! A request with a stale fencing token is answered with the current row.
 
-use faasm_wire::records::{
+use faasm_wire::calls::records::{
     CallRow, RowBodyUpdate, RowChange, RowOp, RowPhase, RowResponse, RowWriter,
 };
 

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use bytes::Bytes;
 use faasm_types::id::{CallId, NodeId};
 use faasm_util::clock::ExpiryTime;
-use faasm_wire::records::{
+use faasm_wire::calls::records::{
     CallRow, ListRows, MAX_ROW_FRAGMENT, RowBodyUpdate, RowChange, RowOp, RowRequest,
 };
 use xxhash_rust::xxh3::xxh3_64;

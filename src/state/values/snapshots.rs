@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use faasm_wire::shards::StateKey;
+use faasm_wire::state::shards::StateKey;
 use faasm_wire::state::{CHUNK, ValueVersion};
 
 use super::table::StoredValue;

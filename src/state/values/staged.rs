@@ -4,7 +4,7 @@
 //! file.
 
 use faasm_wire::consensus::SessionId;
-use faasm_wire::shards::StateKey;
+use faasm_wire::state::shards::StateKey;
 use faasm_wire::state::{ByteExtent, CHUNK, MAX_FRAGMENT, chunk_hash};
 
 use super::apply::{ApplyFault, FileId, ShardFileSystem};

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use faasm_wire::shards::{FILE_KEY_PREFIX, StateKey};
+use faasm_wire::state::shards::{FILE_KEY_PREFIX, StateKey};
 use faasm_wire::state::{CHUNK, ListValues, ListedValue, ValueStat, ValueVersion};
 
 use super::chunks::StoredChunks;

@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 
 use faasm_wire::consensus::SessionId;
-use faasm_wire::shards::StateKey;
+use faasm_wire::state::shards::StateKey;
 use faasm_wire::state::{ByteExtent, ValueVersion};
 
 use super::change::{ShardChangeRecord, WriteEffect, batch_len};

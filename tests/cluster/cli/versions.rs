@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use faasm::wire::package::{Package, PackageDefaults, PackageLayer, PackagePart};
+use faasm::wire::function::package::{Package, PackageDefaults, PackageLayer, PackagePart};
 use faasm_testkit::commands::{binary, reaper};
 use faasm_testkit::guests::guest;
 use serde_json::{Value, json as value};

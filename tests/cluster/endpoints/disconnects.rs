@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use faasm::api::calls::{CALL_HEADER, CallsView};
-use faasm::wire::package::{Package, PackageLayer, PackagePart};
+use faasm::wire::function::package::{Package, PackageLayer, PackagePart};
 use faasm_testkit::processes::Processes;
 use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 use serde_json::Value;

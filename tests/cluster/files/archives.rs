@@ -6,7 +6,7 @@ use std::path::Path;
 
 use faasm::api::files::{FileView, FilesView};
 use faasm::api::times::format_timestamp;
-use faasm::wire::bundle;
+use faasm::wire::jobs::bundle;
 use faasm_testkit::processes::Processes;
 
 use super::shell;

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use faasm::wire::shards::{SHARDS, StateKey};
+use faasm::wire::state::shards::{SHARDS, StateKey};
 use faasm_testkit::guests::guest_bytes;
 use faasm_testkit::processes::Processes;
 use rustix::process::Signal;

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use faasm::api::calls::{CallView, SubmittedView};
 use faasm::api::checkpoints::CheckpointsView;
-use faasm::wire::bundle;
+use faasm::wire::jobs::bundle;
 use faasm_testkit::client::{HttpRequest, Response, agent};
 use faasm_testkit::guests::guest_bytes;
 use faasm_testkit::wait::wait_for;

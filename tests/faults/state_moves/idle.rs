@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use faasm::wire::shards::{SHARDS, StateKey};
+use faasm::wire::state::shards::{SHARDS, StateKey};
 
 use super::load::Load;
 

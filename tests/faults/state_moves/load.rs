@@ -5,7 +5,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use faasm::wire::shards::StateKey;
+use faasm::wire::state::shards::StateKey;
 use faasm_testkit::client::Response;
 use faasm_testkit::elastic::ElasticCluster;
 use faasm_testkit::wait::{StopOnDrop, WAIT_TIMEOUT, wait_for};

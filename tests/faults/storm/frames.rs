@@ -9,13 +9,13 @@ use faasm::errno::{CallError, Errno};
 use faasm::id::{Attempt, BlobHash, CallId, Incarnation, NodeId};
 use faasm::net::fuzzing as net;
 use faasm::wire::blobs::HaveBlobs;
+use faasm::wire::calls::load::{LoadReport, NodeLoad};
 use faasm::wire::calls::{
     CallMessage, CallPhase, CallRequest, CapacityReport, PayloadLocation, PayloadRef,
 };
 use faasm::wire::consensus::{
     ConsensusMessage, ConsensusRequest, RaftFragmentHeader, RenewalRequest, SessionId,
 };
-use faasm::wire::load::{LoadReport, NodeLoad};
 use faasm::wire::{WireEncode, encode};
 use faasm_testkit::processes::Processes;
 use faasm_testkit::raw_peer::{Credentials, RawPeer, close_reason};

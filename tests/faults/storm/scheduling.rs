@@ -1,7 +1,9 @@
 //! Well-formed scheduling messages with meaningless amounts.
 
+use faasm::wire::calls::load::{
+    CallActivity, ResourceReport, SchedulerMessage, StartMode, StartTerms,
+};
 use faasm::wire::calls::{CallMessage, CapacityReport, StartScheduling};
-use faasm::wire::load::{CallActivity, ResourceReport, SchedulerMessage, StartMode, StartTerms};
 use rand::Rng;
 
 use crate::mutate::Mutator;

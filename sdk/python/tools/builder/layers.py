@@ -14,7 +14,7 @@ from pathlib import Path
 from .cross import objects
 from .messages import BuildError, format_size
 
-# The limit of a node, from src/wire/package.rs.
+# The limit of a node, from src/wire/function/package.rs.
 MAX_PACKAGE_BYTES = 256 << 20
 # The first day of 2000, as in the standard library's layer. zipfile rejects times before 1980.
 MODIFICATION_TIME = 946684800

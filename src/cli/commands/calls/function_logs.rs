@@ -10,7 +10,7 @@ use faasm_api::calls::{CallView, SummaryView};
 use faasm_api::times::format_timestamp;
 use faasm_calls::MAX_DEADLINE;
 use faasm_types::id::FunctionKey;
-use faasm_wire::endpoint::is_server_error;
+use faasm_wire::calls::endpoint::is_server_error;
 use serde_json::json;
 
 use super::{fetch_pages, request_line};

@@ -17,8 +17,8 @@ use faasm_node::setup::{MemberClient, write_secret};
 use faasm_terminal::hint;
 use faasm_terminal::progress::Progress;
 use faasm_types::id::{ClusterId, NodeId};
-use faasm_wire::members::TokenHash;
-use faasm_wire::token;
+use faasm_wire::consensus::members::TokenHash;
+use faasm_wire::users::token;
 use serde::Serialize;
 
 use crate::client::ClusterClient;

@@ -8,8 +8,8 @@ use faasm_config::{ClusterConfig, NodeAddress, NodeOptions, OtlpEndpoint, pem};
 use faasm_net::CertificateAuthority;
 use faasm_node::setup::{SetupRecord, write_atomically, write_secret};
 use faasm_types::id::{ClusterId, NodeId};
-use faasm_wire::members::TokenHash;
-use faasm_wire::token;
+use faasm_wire::consensus::members::TokenHash;
+use faasm_wire::users::token;
 
 use crate::commands::cert;
 use crate::exit::{CliError, CliResult, file_error};

@@ -14,7 +14,7 @@ use faasm_config::units::{parse_duration, parse_size};
 use faasm_terminal::progress;
 use faasm_types::id::{FunctionKey, NodeId};
 use faasm_wire::actors::ActorKey;
-use faasm_wire::cpus::Cpus;
+use faasm_wire::calls::cpus::Cpus;
 use faasm_wire::function::PlacementPolicy;
 
 use crate::client::{CallReply, ClusterClient, InvokeOptions};

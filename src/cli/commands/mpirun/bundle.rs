@@ -3,7 +3,7 @@
 use std::env::VarError;
 use std::path::PathBuf;
 
-use faasm_wire::bundle;
+use faasm_wire::jobs::bundle;
 
 use super::input_files::InputFileCollector;
 use super::lazy_upload::LazyUploadSet;

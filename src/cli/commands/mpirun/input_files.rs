@@ -6,8 +6,8 @@ use std::fs::{self, Metadata};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use faasm_wire::bundle::{self, LazyBundleFile};
-use faasm_wire::lazy_upload::MAX_PACKED_FILE_BYTES;
+use faasm_wire::jobs::bundle::{self, LazyBundleFile};
+use faasm_wire::jobs::lazy_upload::MAX_PACKED_FILE_BYTES;
 
 use super::lazy_upload::{LazyUploadFile, LazyUploadSet};
 use super::workdir::JobWorkdir;

@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use faasm_api::calls::CallView;
 use faasm_util::plural::counted;
-use faasm_wire::bundle::{MAGIC, OUTSIDE_PREFIX};
 use faasm_wire::jobs;
+use faasm_wire::jobs::bundle::{MAGIC, OUTSIDE_PREFIX};
 
 use super::output_bundle;
 use crate::client::{ClusterClient, transfer};

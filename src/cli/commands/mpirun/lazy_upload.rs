@@ -13,8 +13,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use faasm_types::id::BlobHash;
-use faasm_wire::bundle::LazyBundleFile;
-use faasm_wire::lazy_upload::{
+use faasm_wire::jobs::bundle::LazyBundleFile;
+use faasm_wire::jobs::lazy_upload::{
     LAZY_PART_BYTES, LazyFilePacker, LazyPartId, MAX_PACKED_FILE_BYTES, pack_index,
 };
 

@@ -6,7 +6,7 @@ use std::{fs, io};
 
 use bytes::Bytes;
 use faasm_util::plural::counted;
-use faasm_wire::bundle::{self, BundleMember};
+use faasm_wire::jobs::bundle::{self, BundleMember};
 
 use crate::exit::{CliError, CliResult, file_error};
 use crate::local::replace::{replace_entry, write_through_links};

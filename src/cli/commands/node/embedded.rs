@@ -42,7 +42,7 @@ impl EmbeddedNode {
         if let Some(workers) = requested_workers()? {
             options.function.workers = workers;
         }
-        let token = faasm_wire::token::generate();
+        let token = faasm_wire::users::token::generate();
         let node = TemporaryNode::start(directory.path(), &token, options)?;
         // The token and the CA in the environment belong to another cluster.
         let globals = GlobalArgs {

@@ -264,7 +264,7 @@ fn create_membership(
     }
     let addresses = args.listen.addresses();
     if args.bootstrap {
-        let token = faasm_wire::token::generate();
+        let token = faasm_wire::users::token::generate();
         return Ok(setup::create_cluster(node_dir, &args.name, &addresses.resolve()?, &token)?);
     }
     if !args.initial_nodes.is_empty() {

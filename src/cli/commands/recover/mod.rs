@@ -123,7 +123,7 @@ pub fn run(globals: &GlobalArgs, args: &RecoverArgs) -> CliResult<()> {
         confirm()?;
     }
     // The token is saved first, so that it cannot be registered and then lost in a crash.
-    let token = needs_token.then(faasm_wire::token::generate);
+    let token = needs_token.then(faasm_wire::users::token::generate);
     if let Some(token) = &token {
         write_secret(&token_file, token)?;
         view.admin_token_file = Some(&token_file);

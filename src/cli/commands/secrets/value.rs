@@ -6,7 +6,7 @@ use std::path::Path;
 
 use crossterm::terminal;
 use faasm_types::id::FunctionKey;
-use faasm_wire::secrets::{MAX_SECRET_BYTES, check_value};
+use faasm_wire::consensus::secrets::{MAX_SECRET_BYTES, check_value};
 
 use crate::exit::{CliError, CliResult, file_error};
 use crate::{input, out};

@@ -9,7 +9,7 @@ use clap::{Args, Subcommand};
 use faasm_api::values::ValuesView;
 use faasm_config::units::parse_size;
 use faasm_types::id::Name;
-use faasm_wire::shards::{MAX_KEY, StateKey};
+use faasm_wire::state::shards::{MAX_KEY, StateKey};
 
 use crate::client::transfer::save;
 use crate::client::{BodySource, ClusterClient, VersionConditions};

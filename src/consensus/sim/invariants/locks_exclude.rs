@@ -9,8 +9,8 @@ use std::time::Instant;
 
 use faasm_harness::{Violation, violation};
 use faasm_types::id::{CallId, NodeId};
-use faasm_wire::locks::{FencingToken, LockMode};
-use faasm_wire::shards::StateKey;
+use faasm_wire::consensus::locks::{FencingToken, LockMode};
+use faasm_wire::state::shards::StateKey;
 
 use crate::locks::request::LockEvent;
 use crate::sim::world::SimRaftNode;

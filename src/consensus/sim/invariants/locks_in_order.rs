@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use faasm_harness::{Violation, violation};
 use faasm_types::id::NodeId;
-use faasm_wire::locks::{FencingToken, LockMode};
-use faasm_wire::shards::StateKey;
+use faasm_wire::consensus::locks::{FencingToken, LockMode};
+use faasm_wire::state::shards::StateKey;
 
 use crate::locks::table::{HeldLock, LockStatus};
 use crate::machine::StateMachine;

@@ -3,7 +3,7 @@
 use faasm_instance::ENV_ARG_PREFIX;
 use faasm_instance::module_file::{ModuleFileError, ModuleFinder};
 use faasm_types::id::Name;
-use faasm_wire::processes::{ModuleFile, ProcessOptions, SpawnCommand};
+use faasm_wire::mpi::processes::{ModuleFile, ProcessOptions, SpawnCommand};
 
 use super::keys;
 use crate::api::context::CallContext;

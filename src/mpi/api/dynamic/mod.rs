@@ -18,7 +18,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use faasm_instance::ranks::ProcessManager;
-use faasm_wire::processes::{GroupOffer, ProcessError, ProcessReply, ProcessRequest, SpawnedRank};
+use faasm_wire::mpi::processes::{
+    GroupOffer, ProcessError, ProcessReply, ProcessRequest, SpawnedRank,
+};
 
 use super::comm::{CommPlan, ParentComm, intracomm, write_comm};
 use crate::api::context::CallContext;

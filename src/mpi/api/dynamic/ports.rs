@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use faasm_instance::host::wasi::descriptors::OpenFileKind;
-use faasm_wire::processes::{MAX_SERVICE_NAME, PortRequest, ProcessReply, ProcessRequest};
+use faasm_wire::mpi::processes::{MAX_SERVICE_NAME, PortRequest, ProcessReply, ProcessRequest};
 
 use super::{RootedCall, keys, request, unexpected_reply};
 use crate::api::comm::CommPlan;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use faasm_wire::mpi::MAX_RANKS;
-use faasm_wire::processes::{ProcessError, ProcessReply, ProcessRequest, SpawnRequest};
+use faasm_wire::mpi::processes::{ProcessError, ProcessReply, ProcessRequest, SpawnRequest};
 
 use super::command::{self, CommandArguments, MAX_SPAWN_BYTES};
 use super::{RootedCall, keys, request, unexpected_reply};

@@ -1,6 +1,6 @@
 //! Validates the arguments of one-sided operations.
 
-use faasm_wire::rma::RmaAction;
+use faasm_wire::mpi::rma::RmaAction;
 
 use super::state::RankWindow;
 use super::storage::Flavor;

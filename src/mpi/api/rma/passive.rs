@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{self, Ordering};
 
-use faasm_wire::rma::LockKind;
+use faasm_wire::mpi::rma::LockKind;
 
 use super::spin;
 use super::state::{RankWindow, check_assertion, flush_window};

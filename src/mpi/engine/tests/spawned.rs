@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use faasm_types::errno::Errno;
 use faasm_types::id::{CallId, NodeId};
+use faasm_wire::mpi::processes::{GroupOffer, JobExpansion, ProcessOptions, SpawnedRank};
 use faasm_wire::mpi::{MAX_RANKS, RankAssignment, WorldId};
-use faasm_wire::processes::{GroupOffer, JobExpansion, ProcessOptions, SpawnedRank};
 
 use super::harness::{
     EngineNode, EngineRank, assignment, nodes, receive, send, start_all, start_rank,

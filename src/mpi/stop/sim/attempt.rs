@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use faasm_wire::jobs::stop::{CollectiveCount, DelayKind, StopOrder, StopReport};
 use faasm_wire::mpi::RankRoute;
-use faasm_wire::stop::{CollectiveCount, DelayKind, StopOrder, StopReport};
 
 use super::program::{Program, Step, context_of};
 use crate::stop::rank::{CallClass, CallPhase, RankStop};

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use faasm_harness::{Violation, assert_seeds_pass, catch_violation, first_failure, violation};
 use faasm_instance::checkpoint::{StopCoordinator, StopProgress};
-use faasm_wire::stop::{StopAdmission, StopReport};
+use faasm_wire::jobs::stop::{StopAdmission, StopReport};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 

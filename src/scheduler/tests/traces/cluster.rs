@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use faasm_types::id::{BlobHash, CallId, Incarnation, Name, NodeId};
+use faasm_wire::calls::load::{ResourceReport, SchedulerMessage, StartMode, StartTerms};
 use faasm_wire::function::PlacementPolicy;
-use faasm_wire::load::{ResourceReport, SchedulerMessage, StartMode, StartTerms};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 

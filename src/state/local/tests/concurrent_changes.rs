@@ -4,8 +4,8 @@
 use bytes::Bytes;
 use faasm_types::errno::Errno;
 use faasm_util::memfd::PAGE;
-use faasm_wire::shards::StateKey;
 use faasm_wire::state::CHUNK;
+use faasm_wire::state::shards::StateKey;
 use futures_util::FutureExt;
 
 use super::{MappedValue, TierFixture, call, key, set, set_part};

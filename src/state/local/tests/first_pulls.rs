@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bytes::Bytes;
 use faasm_net::ReplyBody;
 use faasm_types::errno::Errno;
-use faasm_wire::shards::StateKey;
+use faasm_wire::state::shards::StateKey;
 use faasm_wire::state::{
     CHUNK, OwnerResponse, PullOp, ValueOp, ValueVersion, WriteOp, WriteOutcome, chunk_hash,
 };

@@ -90,7 +90,10 @@ async fn deleted_values_and_terminated_calls_leak_nothing() {
         set_part(&host, &name, 3, b"x").await.unwrap();
         host.push(&name, PushContent::ChangedChunks).await.unwrap();
         host.delete(&name).await.unwrap();
-        assert_eq!(host.try_lock_local(&name, faasm_wire::locks::LockMode::Write), Some(Ok(())));
+        assert_eq!(
+            host.try_lock_local(&name, faasm_wire::consensus::locks::LockMode::Write),
+            Some(Ok(()))
+        );
     }
     assert_eq!((node.value_count(), node.memory_used()), (0, 0));
     assert_eq!(node.shared.table.slots(), 0, "slots were leaked");

@@ -17,7 +17,7 @@ use faasm_types::errno::Errno;
 use faasm_types::id::{CallId, Name};
 use faasm_util::budget::ByteBudget;
 use faasm_util::memfd::PAGE;
-use faasm_wire::shards::StateKey;
+use faasm_wire::state::shards::StateKey;
 
 use super::{LocalTier, LocalTierSetup};
 use crate::access::{

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use faasm_harness::{Violation, violation};
-use faasm_wire::shards::ShardId;
+use faasm_wire::state::shards::ShardId;
 
 use crate::sim::disk::SimAppend;
 

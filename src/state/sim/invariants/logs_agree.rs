@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use faasm_harness::{Violation, violation};
 use faasm_types::id::NodeId;
-use faasm_wire::replicas::ReplicaEpoch;
-use faasm_wire::shards::ShardId;
+use faasm_wire::state::replicas::ReplicaEpoch;
+use faasm_wire::state::shards::ShardId;
 
 use crate::replica::ReplicaRecord;
 

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use faasm_harness::Violation;
 use faasm_types::id::NodeId;
-use faasm_wire::shards::ShardId;
+use faasm_wire::state::shards::ShardId;
 
 use super::clients::SimRequest;
 use super::disk::SimAppend;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use faasm_harness::{Violation, violation};
 use faasm_types::id::NodeId;
-use faasm_wire::shards::ShardId;
+use faasm_wire::state::shards::ShardId;
 
 use crate::sim::table::SimShardTable;
 use crate::sim::world::SimStateNode;

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use faasm_harness::{Violation, violation};
-use faasm_wire::shards::ShardId;
+use faasm_wire::state::shards::ShardId;
 
 use crate::sim::clients::SimRequest;
 use crate::sim::disk::SimAppend;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use faasm_harness::{Violation, violation};
 use faasm_types::id::NodeId;
-use faasm_wire::shards::ShardId;
+use faasm_wire::state::shards::ShardId;
 
 /// The epoch and node of each shard's latest response.
 #[derive(Default)]

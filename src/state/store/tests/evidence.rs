@@ -4,8 +4,8 @@ use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use faasm_types::id::NodeId;
-use faasm_wire::shards::{SHARDS, ShardEntry};
 use faasm_wire::state::CHUNK;
+use faasm_wire::state::shards::{SHARDS, ShardEntry};
 
 use super::faults::{assert_damaged, find, flip, try_read};
 use super::rebuild::catch_up;

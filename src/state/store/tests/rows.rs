@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use faasm_types::id::{CallId, NodeId};
 use faasm_util::clock::ExpiryTime;
-use faasm_wire::records::{CallRow, MAX_ROW_FRAGMENT, RowOp, RowPhase, RowRequest, RowResponse};
+use faasm_wire::calls::records::{
+    CallRow, MAX_ROW_FRAGMENT, RowOp, RowPhase, RowRequest, RowResponse,
+};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 

@@ -1,7 +1,7 @@
 //! The semantics of concurrent operations: fencing, retries, staged data and quotas.
 
 use bytes::Bytes;
-use faasm_wire::locks::{LockMode, LockProof};
+use faasm_wire::consensus::locks::{LockMode, LockProof};
 use faasm_wire::state::WriteId;
 
 use super::support::*;

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use faasm_types::id::{Incarnation, NodeId};
 use faasm_wire::consensus::SessionId;
-use faasm_wire::locks::LockProof;
-use faasm_wire::shards::StateKey;
+use faasm_wire::consensus::locks::LockProof;
+use faasm_wire::state::shards::StateKey;
 use faasm_wire::state::{OwnerRequest, PulledBytes, ValueStat, WriteId, WriteOutcome};
 
 use super::*;

@@ -13,7 +13,7 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Component, Path, PathBuf};
 
-use faasm_wire::bundle;
+use faasm_wire::jobs::bundle;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::output_bundle::{create_parents, write_output_file};

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use bytes::Bytes;
-use faasm_wire::bundle::{self, BundleMember};
+use faasm_wire::jobs::bundle::{self, BundleMember};
 
 use super::{JobWorkdir, set_executable};
 use crate::commands::mpirun::output_bundle::{
