@@ -5,5 +5,6 @@ pub(crate) mod bulk_open;
 pub(crate) mod connections;
 pub(crate) mod reordering;
 pub(crate) mod serving;
+mod silence;
 pub(crate) mod streams;
 pub(crate) mod writer;

@@ -1,16 +1,20 @@
 //! Runs the tasks of a link's connections, and closes all when one fails.
 
+use std::convert::Infallible;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
+use faasm_config::NetOptions;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
+use quinn::ConnectionError;
 use tokio::sync::mpsc;
 use tracing::Instrument;
 
 use crate::error::{CloseCode, ProtocolFault};
 use crate::link::connections::PeerLink;
+use crate::link::silence::wait_for_silence;
 use crate::link::streams::StreamTaskOutcome::{Bulk, Closed, Drained, Finished, Opened};
 use crate::link::streams::{self, ServiceReceivers, TaskResult};
 use crate::plane::Plane;
@@ -18,7 +22,11 @@ use crate::{ServiceId, link::writer};
 
 /// Serves the connections until they close, and returns the reason. No receiver is called for this
 /// link after it returns.
-pub(crate) async fn serve(link: Arc<PeerLink>, inbounds: ServiceReceivers) -> String {
+pub(crate) async fn serve(
+    link: Arc<PeerLink>,
+    inbounds: ServiceReceivers,
+    options: NetOptions,
+) -> String {
     let (running, mut data_done) = mpsc::channel::<()>(1);
     for (index, data) in link.data.iter().enumerate() {
         let (link, inbounds, running) = (Arc::clone(&link), inbounds.clone(), running.clone());
@@ -33,10 +41,24 @@ pub(crate) async fn serve(link: Arc<PeerLink>, inbounds: ServiceReceivers) -> St
         data.executor.spawn_service(task.in_current_span());
     }
     drop(running);
-    serve_plane(Arc::clone(&link), Plane::Control, inbounds).await;
+    let control = serve_plane(Arc::clone(&link), Plane::Control, inbounds);
+    tokio::select! {
+        biased;
+        () = control => {}
+        never = close_when_silent(&link, &options) => match never {},
+    }
     data_done.recv().await;
     link.fail_pending();
     link.close_reason().unwrap_or_else(|| "the connection closed".to_owned())
+}
+
+/// Never completes, because the link's tasks still have to deliver what has arrived.
+async fn close_when_silent(link: &PeerLink, options: &NetOptions) -> Infallible {
+    let control = link.conn(Plane::Control);
+    wait_for_silence(control, options).await;
+    link.on_connection_lost(Plane::Control, ConnectionError::TimedOut);
+    control.close(CloseCode::Internal.into(), b"the control connection timed out");
+    std::future::pending().await
 }
 
 async fn serve_plane(link: Arc<PeerLink>, plane: Plane, inbounds: ServiceReceivers) {

@@ -163,13 +163,14 @@ impl PeerState {
         let previous = self.serving.take();
         let span = tracing::info_span!(parent: None, "link", peer = %self.node, link = link_id);
         let served = Arc::clone(&link);
+        let options = self.shared.options.clone();
         let task = async move {
             // Deliver the previous link's messages first, to preserve their order.
             if let Some((_, previous)) = previous {
                 let _ = previous.await;
             }
             tracing::info!(incarnation = %peer.incarnation, "connected");
-            let reason = serving::serve(served, inbounds).await;
+            let reason = serving::serve(served, inbounds, options).await;
             let ended = PeerEvent::Disconnected { link: link_id, reason };
             let _ = myself.send_message(PeerMsg::Event(ended));
         };

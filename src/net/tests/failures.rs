@@ -116,6 +116,29 @@ async fn a_peer_cut_off_is_down_after_silence_and_up_when_the_path_is_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_long_round_trip_does_not_delay_the_detection_of_silence() {
+    const ROUND_TRIP: Duration = Duration::from_millis(600);
+    let authority = TestCa::new();
+    let [mut one, mut two] = [authority.setup(1, &[2]), authority.setup(2, &[1])];
+    for setup in [&mut one, &mut two] {
+        setup.options.silence = Duration::from_millis(800);
+        setup.options.keep_alive = Duration::from_millis(100);
+    }
+    let (one, two) = (TestNode::start(one), TestNode::start(two));
+    let relay = TestRelay::with_delay(two.net.local_addr(), ROUND_TRIP).await;
+    one.net.set_peer_addr(TWO, relay.addr);
+    one.net.open();
+    two.net.open();
+    one.wait_until_up(TWO).await;
+
+    relay.set_partitioned(true);
+    let cut = Instant::now();
+    one.wait_for_error(TWO, "n2 is not responding").await;
+    // QUIC's own timeout is longer than three round trips.
+    assert!(cut.elapsed() < 3 * ROUND_TRIP, "{:?}", cut.elapsed());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_full_queue_rejects_messages_until_the_peer_has_read() {
     let authority = TestCa::new();
     let mut setup = authority.setup(1, &[2]);
