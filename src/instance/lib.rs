@@ -12,7 +12,7 @@
 //! | `engine`, `module`, `deserialize` | compilation after [`faasm_rewrite`], and which native code is trusted |
 //! | `bridges` | the host's part in calls whose type differs from that of the function |
 //! | `storage_limits` | the limits on memories and tables, and which modules need the engine without a pool |
-//! | `loader`, `artifact` | loading compiled modules |
+//! | `loader`, `artifact`, `test_cache` | loading compiled modules |
 //! | `cache`, `eviction` | which modules, layers and snapshots stay in memory |
 //! | `module_file` | modules that MPI ranks spawn from their job's files |
 //! | `snapshots` | starting calls from an initialized image |
@@ -71,6 +71,7 @@ mod state;
 mod storage_limits;
 pub mod task;
 mod termination;
+mod test_cache;
 #[cfg(test)]
 mod tests;
 mod threads;

@@ -26,6 +26,7 @@ use super::memory::files::no_descriptor_error;
 use super::metrics::FunctionMetrics;
 use super::module::{ReadyModule, WarmModule, shared_memory};
 use super::state::InstanceState;
+use super::test_cache::TestCacheEntry;
 use super::{ModuleError, ModuleSource, engine, storage_limits};
 
 const FETCH_TIMEOUT: Duration = Duration::from_secs(60);
@@ -411,11 +412,15 @@ impl ModuleLoader {
         }
         // An engine never frees its compiler's buffers, which take the size of the largest function
         // for each thread. This one is dropped with the module.
-        let module = engine::build_without_pool()
-            .and_then(|engine| Module::from_binary(&engine, &bytes))
-            .map_err(invalid)?;
-        let trusted = TrustedArtifact::from_module(&module, allows_warm_pool).map_err(invalid)?;
-        drop(module);
+        let compile = || {
+            let module = Module::from_binary(&engine::build_without_pool()?, &bytes)?;
+            TrustedArtifact::from_module(&module, allows_warm_pool)
+        };
+        let compiled = match TestCacheEntry::of(&bytes, self.fingerprint, allows_warm_pool) {
+            Some(entry) => entry.get_or_compile(compile),
+            None => compile(),
+        };
+        let trusted = compiled.map_err(invalid)?;
         let ready = self.link(&trusted)?;
         let artifact = trusted.bytes().clone();
         self.metrics.record_compilation(start.elapsed());
