@@ -1,9 +1,12 @@
 //! Guests for tests: C and C++ functions, compiled with the SDK when they are stale.
 
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::SystemTime;
+
+use crate::guest_cache;
 
 /// Returns the path of the module for `tests/guests/NAME.c` or `.cpp`, or for the example of that
 /// name. The name may include a directory.
@@ -15,12 +18,10 @@ pub fn guest(name: &str) -> PathBuf {
     let source = source_of(root, name);
     let into = crate::commands::profile_directory().with_file_name("tmp").join("guests");
     let module = into.join(format!("{name}.wasm"));
-    let directory = module.parent().unwrap_or(&into);
-    std::fs::create_dir_all(directory).expect("the guests' directory could not be created");
     let inputs: [&Path; 3] =
         [&root.join("sdk/c"), &root.join("src/cc"), source.parent().unwrap_or(root)];
     if inputs.into_iter().any(|input| modified(&module) < newest_in(input)) {
-        compile(root, &source, &module);
+        update(root, &source, &module);
     }
     module
 }
@@ -41,11 +42,39 @@ fn source_of(root: &Path, name: &str) -> PathBuf {
         .unwrap_or_else(|| panic!("no guest and no example is called {name}"))
 }
 
+/// Takes the module from the cache, after compiling it if it is not there.
+fn update(root: &Path, source: &Path, module: &Path) {
+    let mut compiler = compiler(root, source);
+    let cached = guest_cache::entry(&compiler, source);
+    if !cached.exists() {
+        replace(&cached, |temporary| {
+            let output = compiler.arg("-o").arg(temporary).output();
+            let output = output.expect("faasm-cc could not be started");
+            let errors = String::from_utf8_lossy(&output.stderr);
+            assert!(output.status.success(), "{} does not compile:\n{errors}", source.display());
+        });
+    }
+    replace(module, |temporary| {
+        std::fs::copy(&cached, temporary).expect("the cached guest could not be copied");
+    });
+    // The test runner evicts the least recently used entries.
+    let touched = File::open(&cached).and_then(|file| file.set_modified(SystemTime::now()));
+    touched.expect("the cache should be writable");
+}
+
 /// Renames a temporary file into place, because other tests may need the same guest concurrently.
-fn compile(root: &Path, source: &Path, module: &Path) {
+fn replace(path: &Path, write: impl FnOnce(&Path)) {
     static NEXT_NUMBER: AtomicU32 = AtomicU32::new(0);
     let number = NEXT_NUMBER.fetch_add(1, Ordering::Relaxed);
-    let temporary = module.with_extension(format!("{}.{number}.part", std::process::id()));
+    let directory = path.parent().expect("the path should have a directory");
+    std::fs::create_dir_all(directory).expect("the guests' directory could not be created");
+    let temporary = path.with_extension(format!("{}.{number}.part", std::process::id()));
+    write(&temporary);
+    std::fs::rename(&temporary, path).expect("the module could not be moved into place");
+}
+
+/// The command without its output file. The source's path is relative, because the module has it.
+fn compiler(root: &Path, source: &Path) -> Command {
     let is_in = |name| source.parent().is_some_and(|directory| directory.ends_with(name));
     let name = source.file_name().unwrap_or_default().to_string_lossy();
     let mpi = is_in("mpi") || (is_in("threads") && name.contains("mpi"));
@@ -53,16 +82,14 @@ fn compile(root: &Path, source: &Path, module: &Path) {
     let text = std::fs::read_to_string(source).expect("the source should be readable");
     let is_single_threaded = text.contains("// Built with FAASM_CC_THREADS=no");
     let compiler = if mpi { "faasm-mpicc" } else { "faasm-cc" };
-    let output = Command::new(root.join("sdk/c").join(compiler))
+    let mut command = Command::new(root.join("sdk/c").join(compiler));
+    command
+        .current_dir(root)
         .envs(is_single_threaded.then_some(("FAASM_CC_THREADS", "no")))
         .args(is_in("threads").then_some(threads))
-        .args(["-Wall", "-Wextra", "-Wno-unused-parameter", "-Werror", "-o"])
-        .args([&temporary, source])
-        .output()
-        .expect("faasm-cc could not be started");
-    let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{} does not compile:\n{errors}", source.display());
-    std::fs::rename(&temporary, module).expect("the module could not be moved into place");
+        .args(["-Wall", "-Wextra", "-Wno-unused-parameter", "-Werror"])
+        .arg(source.strip_prefix(root).expect("the source should be in the checkout"));
+    command
 }
 
 /// The modification time of a file, or the epoch if it is missing.

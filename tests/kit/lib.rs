@@ -22,6 +22,7 @@ pub mod commands;
 pub mod elastic;
 pub mod fanout;
 pub mod global_tier;
+mod guest_cache;
 pub mod guests;
 pub mod instances;
 pub mod modules;
