@@ -2,9 +2,9 @@
 
 use std::str::FromStr;
 
-use reqwest::Url;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use url::Url;
 
 use super::quantity::OptionalSizeSetting;
 

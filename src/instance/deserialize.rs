@@ -58,7 +58,8 @@ mod tests {
     #[test]
     fn a_copied_module_runs_in_the_other_engine() {
         let (first, second) = (Engine::default(), Engine::default());
-        let module = Module::new(&first, "(module (func $run) (start $run))").unwrap();
+        let wasm = wat::parse_str("(module (func $run) (start $run))").unwrap();
+        let module = Module::new(&first, wasm).unwrap();
         let copy = copy_module(&module, &second).unwrap();
         Instance::new(Store::new(&second, ()), &copy, &[]).unwrap();
     }

@@ -159,6 +159,10 @@ mod tests {
     use super::*;
     use crate::memory::native_stack;
 
+    fn compile(engine: &Engine, text: &str) -> Module {
+        Module::new(engine, wat::parse_str(text).unwrap()).unwrap()
+    }
+
     #[test]
     fn instances_are_lowered_to_what_the_kernel_can_map() {
         assert_eq!(capacity(12_000, 262_144), 12_000);
@@ -189,7 +193,7 @@ mod tests {
         let text = "(module (memory 1) (func $fill
             (memory.fill (i32.const 0) (i32.const 7) (i32.const 65536))) (start $fill))";
         let mut store = Store::new(&engine, ());
-        Instance::new(&mut store, &Module::new(&engine, text).unwrap(), &[]).unwrap();
+        Instance::new(&mut store, &compile(&engine, text), &[]).unwrap();
         drop(store);
         let pool = engine.pooling_allocator_metrics().unwrap();
         assert_eq!((pool.unused_warm_memories(), pool.unused_memory_bytes_resident()), (1, 0));
@@ -201,7 +205,7 @@ mod tests {
             let engine = build(kind, 1).unwrap();
             let instantiate = |text: &str| {
                 let mut store = Store::new(&engine, ());
-                let module = Module::new(&engine, text).unwrap();
+                let module = compile(&engine, text);
                 let instance = Instance::new(&mut store, &module, &[]).unwrap();
                 (store, instance)
             };
@@ -231,7 +235,7 @@ mod tests {
     fn the_warm_pool_has_no_gc_heaps() {
         let engine = build(PoolKind::Warm, 1).unwrap();
         for part in ["(tag $t) (func (throw $t))", "(table 1 externref)"] {
-            let module = Module::new(&engine, format!("(module {part})")).unwrap();
+            let module = compile(&engine, &format!("(module {part})"));
             assert!(Instance::new(Store::new(&engine, ()), &module, &[]).is_err(), "{part}");
         }
     }
