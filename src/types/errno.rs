@@ -1,5 +1,8 @@
 //! The error codes of the host interface, as listed in `faasm.h`. The values never change, because
 //! they are compiled into guests.
+//!
+//! `scripts/reference` generates `docs/reference/errors.md` from the comments of the codes. Each
+//! has a line `Retry: yes.`, `Retry: no.` or `Retry: if idempotent.`, which a note may follow.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -24,46 +27,75 @@ macro_rules! codes {
 
 codes! {
     /// Invalid argument.
+    /// Retry: no.
     Inval = 1, "FAASM_EINVAL";
-    /// Not found.
+    /// Not found, or another user's call or object.
+    /// Retry: no.
     NoEnt = 2, "FAASM_ENOENT";
-    /// Already exists.
+    /// Already exists, or is a directory instead of a file.
+    /// Retry: no.
     Exist = 3, "FAASM_EEXIST";
-    /// Out of memory.
+    /// Out of memory, in the instance or on the node.
+    /// Retry: if idempotent. The node may have aborted a running call. A retry helps only if other
+    /// calls free memory, and never if a reservation exceeds the memory of every node.
     NoMem = 4, "FAASM_ENOMEM";
-    /// No node has capacity.
+    /// No node has capacity, or the disks are full.
+    /// Retry: yes. Full disks need an operator. They can also fail a call that has already run, if
+    /// its output cannot be stored.
     Full = 5, "FAASM_EFULL";
     /// The deadline passed.
+    /// Retry: if idempotent. After a timeout of `await_call_timeout` or `await_any`, the call is
+    /// still running: wait again instead of repeating it.
     TimedOut = 6, "FAASM_ETIMEDOUT";
     /// The call was cancelled.
+    /// Retry: if idempotent. The runtime never retries a cancelled call.
     Cancelled = 7, "FAASM_ECANCELLED";
     /// The node that ran the call, or holds the data, was lost.
+    /// Retry: if idempotent. A lost object or output must be computed again.
     HostLost = 8, "FAASM_EHOSTLOST";
     /// The function trapped or could not be run.
+    /// Retry: no. A trap usually recurs with the same input.
     Failed = 9, "FAASM_EFAILED";
-    /// A limit of the function was exceeded.
+    /// The call exceeded a limit, or reserves more cores than any node has.
+    /// Retry: no.
     Limit = 10, "FAASM_ELIMIT";
-    /// The user's quota is exhausted.
+    /// The user's quota, or share of a node, is exhausted.
+    /// Retry: yes. This applies to rates and to shares of a node. A storage quota, which has the
+    /// HTTP status 403, remains exhausted until data is deleted or the quota is raised.
     Quota = 11, "FAASM_EQUOTA";
     /// Permission denied.
+    /// Retry: no.
     Perm = 12, "FAASM_EPERM";
-    /// The lock is held by another owner.
+    /// Another call holds the lock.
+    /// Retry: yes.
     Locked = 13, "FAASM_ELOCKED";
-    /// The lock was lost.
+    /// The call lost its global lock.
+    /// Retry: if idempotent. A write may have taken effect before the lock was lost. Retry in a new
+    /// call, because this one can no longer use the key.
     LockLost = 14, "FAASM_ELOCKLOST";
-    /// Waiting would be a deadlock.
+    /// Waiting would deadlock.
+    /// Retry: if idempotent. Release the locks that the call holds first. A message to an actor may
+    /// still apply.
     DeadLk = 15, "FAASM_EDEADLK";
-    /// The value was deleted and recreated.
+    /// A value was deleted, an actor's generation or reply is gone, or a package lacks a part.
+    /// Retry: no. Get the current value or generation, or upload the whole package. A duplicate
+    /// message whose reply is gone may already have applied.
     Stale = 16, "FAASM_ESTALE";
-    /// Try again.
+    /// A concurrent change interfered, or the result is not ready yet.
+    /// Retry: yes. After `file_write_if`, repeat the whole transaction with the new version.
     Again = 17, "FAASM_EAGAIN";
     /// Too large.
+    /// Retry: no.
     TooBig = 18, "FAASM_ETOOBIG";
     /// There is no quorum, or the service is unreachable.
+    /// Retry: if idempotent. The HTTP API reports the cases in which a change is known to have had
+    /// no effect.
     Unavailable = 19, "FAASM_EUNAVAILABLE";
-    /// I/O error.
+    /// A disk failed or is full, or stored data is damaged.
+    /// Retry: if idempotent. It usually recurs until an operator has fixed the cause.
     Io = 20, "FAASM_EIO";
-    /// Not supported.
+    /// Not supported, or not until an upgrade is finalized.
+    /// Retry: no.
     NoSys = 21, "FAASM_ENOSYS";
 }
 

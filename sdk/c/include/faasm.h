@@ -31,7 +31,7 @@ extern "C" {
 #define FAASM_EEXIST (-3)
 // No memory.
 #define FAASM_ENOMEM (-4)
-// No node has room.
+// No node has capacity.
 #define FAASM_EFULL (-5)
 // The time or the deadline is over.
 #define FAASM_ETIMEDOUT (-6)
@@ -106,13 +106,13 @@ int faasm_is_taking_snapshot(void);
 // it ends, also after the call was awaited. A call that nobody awaits runs on, until the deadline
 // of its tree.
 // Errors: FAASM_ENOENT no function of that name; FAASM_EINVAL it cannot be a name; FAASM_EFULL no
-// node has room; FAASM_ELIMIT more calls above this one (64) or calls made by it (100,000) than
+// node has capacity; FAASM_ELIMIT more calls above this one (64) or calls made by it (100,000) than
 // allowed; FAASM_EQUOTA the user has as many calls on this node as it may; FAASM_EUNAVAILABLE this node
 // has lost the others.
 int chain_call(const char *name, const void *args, size_t len);
 
 // Calls function `name` of the same user as an MPI job of so many ranks, each an instance of it, on
-// whichever nodes have room for all of them at once; until they do, the job waits in line. Rank 0
+// whichever nodes have capacity for all of them at once; until they do, the job waits in line. Rank 0
 // has `len` bytes at `args` as its input, which it can also read as stdin; the others have none. The
 // job's output is what rank 0 writes, its log what all ranks print, and its result 0 when all ranks
 // ended with 0, else the first other one. When a rank fails, the job does.
@@ -330,6 +330,7 @@ int unlock_state_global_write(const char *key);
 // Errors: FAASM_EINVAL it is not a file; FAASM_EUNAVAILABLE too few nodes are up.
 int64_t file_version(int fd);
 
+// One of the ranges that file_write_if writes.
 struct faasm_part {
     int64_t off;        // where it goes in the file
     size_t len;         // so many bytes, at most 256 MiB in all

@@ -67,6 +67,7 @@ static __inline__ int actor_call(const char *function, const char *key, const vo
     return __faasm_send(__faasm_actor_call, __faasm_target(function, key), data, len, NULL);
 }
 
+// Like actor_call, with options. `options` may be NULL.
 static __inline__ int actor_call_with(const char *function, const char *key, const void *data, size_t len,
                                       const faasm_message_options *options)
 {
@@ -107,6 +108,7 @@ static __inline__ int64_t actor_generation(const char *function, const char *key
 //
 // Outside an actor, these functions fail with FAASM_EPERM.
 
+// A message that the actor has received.
 typedef struct faasm_message {
     // `len` bytes, aligned as by malloc, and followed by a NUL that `len` does not count.
     const char *data;

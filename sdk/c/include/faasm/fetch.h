@@ -63,6 +63,7 @@ struct faasm_fetch_request {
     unsigned max_redirects;
 };
 
+// One header of a response.
 struct faasm_fetch_field {
     // In lower case.
     const char *name;
@@ -143,6 +144,7 @@ int faasm_fetch_await_any(const int *handles, size_t count, int64_t ms);
 #define FAASM_FETCH_READABLE 1u
 #define FAASM_FETCH_WRITABLE 2u
 
+// A request, and the event that faasm_fetch_poll waits for on it.
 struct faasm_fetch_event {
     int32_t handle;
     uint32_t event;

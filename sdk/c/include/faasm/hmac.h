@@ -10,6 +10,7 @@
 extern "C" {
 #endif
 
+// The size of a MAC in bytes.
 #define FAASM_HMAC_SHA256_SIZE 32
 
 // Computes the MAC of `data`.
