@@ -10,6 +10,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
+from caches import cache_directory
+
 ROOT = Path(__file__).resolve().parents[2]
 # Listing the tests of a binary takes milliseconds.
 LIST_SECONDS = 120
@@ -35,7 +37,7 @@ class Test:
 
 def build(show: Callable[[str], None]) -> dict[str, Path]:
     """Returns the test binaries by name. The unit tests of a crate are in `lib::CRATE`."""
-    command = ["cargo", "test", "--workspace", "--locked", "--lib", "--bins", "--tests", "--no-run"]
+    command = ["cargo", "test", "--workspace", "--locked", "--lib", "--bins", "--test", "*", "--no-run"]
     command += ["--quiet", "--message-format=json-render-diagnostics"]
     binaries: dict[str, Path] = {}
     with subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE) as cargo:
@@ -67,8 +69,7 @@ def build_sdk_library() -> None:
 
 def update_python_runtime() -> None:
     """Rebuilds the outdated parts of the Python runtime, if it is installed, so that the tests see every edit."""
-    caches = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
-    runtime = Path(os.environ.get("FAASM_CACHE") or caches / "faasm") / "python"
+    runtime = cache_directory() / "python"
     if (runtime / "python.wasm").exists():
         options = ["--with", "numpy"] if (runtime / "numpy/python.wasm").exists() else []
         output_of([str(ROOT / "sdk/toolchains/python/build"), *options], PYTHON_SECONDS)

@@ -102,9 +102,16 @@ class Report:
                 self.console.print(f"  | {line.rstrip()[:MAX_COLUMNS]}")
         self.console.print(f"  The full output is in {outcome.log}\n")
 
+    def _duration_lines(self) -> list[str]:
+        return [f"{seconds:9.3f} {test}" for seconds, test in sorted(self.durations, reverse=True)]
+
     def write_durations(self, file: Path) -> None:
-        lines = (f"{seconds:9.3f} {test}\n" for seconds, test in sorted(self.durations, reverse=True))
-        file.write_text("".join(lines), encoding="utf-8")
+        file.write_text("".join(f"{line}\n" for line in self._duration_lines()), encoding="utf-8")
+
+    def print_slowest(self, count: int) -> None:
+        """Lists the slowest tests, unless those are all that have run."""
+        if len(self.durations) > count:
+            self.console.print("\n".join(["The slowest tests, in seconds:", *self._duration_lines()[:count]]))
 
     def print_summary(self) -> None:
         for reason in sorted({reason for outcome in self.skipped for reason in outcome.skips}):

@@ -11,6 +11,7 @@ import sys
 import zlib
 from pathlib import Path
 
+from caches import prepare_caches
 from catalog import (
     ROOT,
     Test,
@@ -28,6 +29,9 @@ from scheduling import run_all
 QUICK_SECONDS = 300
 LONG_SECONDS = 900
 THOROUGH_SECONDS = 3600
+# How many of the slowest tests are listed.
+SLOWEST = 10
+SLOWEST_IN_CI = 30
 # The settings of the first two tiers. The environment overrides them.
 SHORT = {"FAASM_SIM_SEEDS": "40", "FAASM_SIM_REPLAYS": "3"}
 # The settings of --all, which also chooses new values for the seeds.
@@ -139,6 +143,7 @@ def run(options: argparse.Namespace, plans: list[Plan], console: Console) -> int
             report.write_durations(options.times)
     if not report.failed and not report.passed:
         console.print("The run fails, because no test has passed")
+    report.print_slowest(SLOWEST_IN_CI if options.ci or options.all else SLOWEST)
     report.print_summary()
     return 1 if report.failed or not report.passed else 0
 
@@ -150,6 +155,10 @@ def main() -> int:
         signal.signal(number, signal.default_int_handler)
     logs = ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "test-logs" / str(os.getpid())
     try:
+        code_cache = prepare_caches()
+        # The most thorough tier compiles every module itself.
+        if not options.all:
+            os.environ.setdefault("FAASM_TEST_CODE_CACHE", str(code_cache))
         plans = plan(options, list_tests(build(console.progress)), Path(__file__).parent, logs)
         if options.list:
             signal.signal(signal.SIGPIPE, signal.SIG_DFL)
@@ -162,7 +171,7 @@ def main() -> int:
             update_python_runtime()
         # The build's dirty pages would delay every fsync that the tests wait for.
         os.sync()
-        if options.ci:
+        if not options.all:
             prefer_temporary_files_in_memory()
         logs.mkdir(parents=True, exist_ok=True)
         return run(options, plans, console)

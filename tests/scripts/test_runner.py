@@ -14,6 +14,7 @@ from unittest import mock
 HERE = Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parents[1] / "scripts/test.d"))
 
+import caches
 import catalog
 import run
 from report import Console
@@ -52,6 +53,20 @@ class RunnerTest(unittest.TestCase):
 
     def test_a_successful_run_prints_only_the_count(self):
         self.assertEqual(self.run_tests("noisy", code=0), "1 passed, 0 failed, 0 skipped\n")
+
+    def test_the_slowest_tests_are_listed(self):
+        with mock.patch("run.SLOWEST", 1):
+            output = self.run_tests("noisy", "hangs", "--timeout=3", code=1)
+        self.assertRegex(output, r"The slowest tests, in seconds:\n +\d+\.\d+ samples::hangs\nFailed:")
+
+    def test_the_least_recently_used_files_are_evicted_from_a_cache(self):
+        cache = self.directory / "cache"
+        cache.mkdir()
+        for used, name in enumerate(("old", "recent", "new")):
+            (cache / name).write_bytes(b"1234")
+            os.utime(cache / name, (used, used))
+        caches.evict(cache, 9)
+        self.assertEqual(sorted(os.listdir(cache)), ["new", "recent"])
 
     def test_a_failure_is_not_retried_and_its_output_is_shown_as_text(self):
         self.assertIn("the cause ?[2J", self.assert_fails("fails_once", "failed"))
