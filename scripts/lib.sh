@@ -25,9 +25,12 @@ has() {
 }
 
 # rustup puts cargo where a shell that was open before does not look, or only after the system's older one.
-if [[ $(command -v cargo) =~ ^((/usr)?/bin/cargo)?$ ]] && [ -x "${HOME:-}/.cargo/bin/cargo" ]; then
-    PATH=$HOME/.cargo/bin:$PATH
-fi
+find_cargo() {
+    if [[ $(command -v cargo) =~ ^((/usr)?/bin/cargo)?$ ]] && [ -x "${HOME:-}/.cargo/bin/cargo" ]; then
+        PATH=$HOME/.cargo/bin:$PATH
+    fi
+}
+find_cargo
 
 # Runs something as root: directly, or with sudo.
 as_root() {
@@ -46,7 +49,8 @@ usage() {
 }
 
 build() {
-    say "Building (the first build compiles about 450 packages)"
-    # A small test with it: tests turn on features of dependencies, which they would else build again.
-    (cd "$repo" && cargo build --workspace --locked --bin faasm --test tidy)
+    say "Building faasm"
+    # There are no examples. Asking for them selects the features that the tests turn on in the dependencies, which the
+    # tests would otherwise build again.
+    (cd "$repo" && cargo build --workspace --locked --bin faasm --examples)
 }

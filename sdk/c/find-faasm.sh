@@ -15,7 +15,7 @@ find_faasm() {
         done
         if [ -n "$faasm" ]; then return; fi
         echo "${0##*/}: building faasm, which contains the compiler driver" >&2
-        (cd "$root" && cargo build --locked --bin faasm --test tidy >&2 </dev/null)
+        (cd "$root" && cargo build --workspace --locked --bin faasm --examples >&2 </dev/null)
         faasm=${CARGO_TARGET_DIR:-$root/target}/debug/faasm
     elif [ -z "$faasm" ] && [ -x "$root/faasm" ]; then
         # The binary that unpacked the SDK has left a link to itself.

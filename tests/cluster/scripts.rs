@@ -1,5 +1,5 @@
-//! Runs the tests of the scripts that install toolchains, that start benchmarks, and that decide
-//! whether a test run or a release has passed.
+//! Runs the tests of the scripts that install tools, that start benchmarks, that generate pages,
+//! and that decide whether a test run or a release has passed.
 
 use crate::python::unittest;
 
@@ -28,4 +28,14 @@ fn prebuilt_runtimes() {
 #[test]
 fn benchmark_help() {
     unittest(DIRECTORY, "test_bench");
+}
+
+#[test]
+fn setup_and_demo() {
+    unittest(DIRECTORY, "test_setup");
+}
+
+#[test]
+fn reference_pages() {
+    unittest(DIRECTORY, "test_reference");
 }

@@ -1,0 +1,68 @@
+#!/usr/bin/env bash
+# Determines what scripts/setup has to do for its purpose, and announces it. Sourced by scripts/setup, never run.
+# shellcheck disable=SC2154 # uses the variables of scripts/setup and of what it sources
+set -euo pipefail
+
+# The CPU time of each step on a 2.0 GHz Xeon, in minutes. docs/internals/testing.md has the measurements.
+readonly binary_minutes=28 test_binaries_minutes=12 libraries_minutes=7
+# The crates depend on each other, so further cores hardly shorten the build.
+readonly most_useful_cores=6
+
+builds_rust() {
+    [[ $purpose != demo && $purpose != examples ]] || [ -z "${FAASM:-}" ]
+}
+
+has_c_toolchain() {
+    FAASM='' "$installer" --check --lang c >/dev/null
+}
+
+has_debian_toolchain() {
+    FAASM='' "$installer" --check --lang c --toolchain debian >/dev/null
+}
+
+# Whether the C and C++ libraries have to be built from their sources.
+builds_libraries() {
+    if [ "$purpose" = check ] || [ -n "${WASI_SDK_PATH:-}" ] || "$c_recipe" --check; then return 1; fi
+    if [ "$toolchain" = debian ] || [ "${FAASM_TOOLCHAIN:-}" = debian ] || [ -x /opt/wasi-sdk/bin/clang ]; then return 1; fi
+    [ "$purpose" != demo ] || ! { has_c_toolchain || can_install_packages; }
+}
+
+needed_programs() {
+    echo python3
+    if builds_rust; then printf '%s\n' cc cargo; fi
+    if [[ $purpose == test || $purpose == all ]]; then printf '%s\n' g++ make xz; fi
+    if [[ $purpose != demo && $purpose != examples ]] || builds_libraries || { builds_rust && ! has cargo; }; then
+        echo curl
+    fi
+    # Without apt, clang comes from conda-forge, whose packages need zstd.
+    if builds_libraries && ! has_tool llvm && [ ! -x /usr/lib/apt/apt-helper ]; then echo zstd; fi
+}
+
+# Prints nothing if everything is installed and has been built before.
+print_plan() {
+    local steps=() missing cpu_minutes=0 cores
+    mapfile -t missing < <(missing_programs "${programs[@]}")
+    if [ ${#missing[@]} -gt 0 ]; then steps+=("install $(packages_of "${missing[@]}") with apt-get"); fi
+    if builds_rust && ! has cargo; then steps+=("install Rust in ~/.cargo, with rustup"); fi
+    if [ "$purpose" = test ] && ! has chromedriver && can_install_packages; then
+        steps+=("install Chromium and a few small packages for the tests, with apt-get")
+    fi
+    if builds_libraries; then
+        steps+=("install clang 22, and build the C and C++ libraries for WebAssembly in $faasm_cache")
+        cpu_minutes=$libraries_minutes
+    elif ! has_c_toolchain; then
+        steps+=("install clang and Debian's C libraries for WebAssembly, with apt-get")
+    fi
+    if builds_rust && [ ! -e "$faasm" ]; then
+        steps+=("download about 400 Rust crates, and build faasm")
+        cpu_minutes=$((cpu_minutes + binary_minutes))
+    fi
+    if [ "$purpose" = test ] && ! compgen -G "${faasm%/*}/deps/cluster-*" >/dev/null; then
+        steps+=("build the tests")
+        cpu_minutes=$((cpu_minutes + test_binaries_minutes))
+    fi
+    if [ ${#steps[@]} = 0 ]; then return; fi
+    cores=$(($(nproc) < most_useful_cores ? $(nproc) : most_useful_cores))
+    echo "The set-up takes about $((cpu_minutes / cores + 1)) min, and writes its output to ${log#"$PWD"/}. It will:"
+    printf '  - %s\n' "${steps[@]}"
+}
