@@ -1,6 +1,4 @@
 //! Actors as their users see them. `tests/guests/actors/probe.c` defines the messages.
-//!
-//! Starting a cluster costs more than any check here, so each test runs several on one cluster.
 
 mod delivery;
 mod hibernation;
@@ -17,13 +15,16 @@ use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 /// The modes, which are also the names of the probe's functions.
 const MODES: [&str; 2] = ["volatile", "durable"];
 
-/// Starts a cluster that has the probe in both modes, and as the ordinary function `plain`.
-fn cluster_with_probes(nodes: usize, settings: &str) -> Processes {
+/// The probe in both modes, and as the ordinary function that [`run_plain`] and [`signal`] need.
+const ALL_PROBES: [&str; 3] = ["volatile", "durable", "plain"];
+
+/// Starts a cluster that has these functions of [`ALL_PROBES`].
+fn cluster_with_probes(nodes: usize, settings: &str, functions: &[&str]) -> Processes {
     let cluster = Processes::with_options(nodes, settings);
-    for mode in MODES {
-        upload_probe(&cluster, mode, &format!("actor={mode}"));
+    for function in functions {
+        let query = if *function == "plain" { String::new() } else { format!("actor={function}") };
+        upload_probe(&cluster, function, &query);
     }
-    upload_probe(&cluster, "plain", "");
     cluster
 }
 

@@ -1,15 +1,16 @@
 //! Actors that leave their node: when they are idle, or the node drains, stops or is lost.
 
 use faasm_testkit::actors::ActorClient;
-use faasm_testkit::processes::Processes;
 use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 use rustix::process::Signal;
 
-use super::{MODES, cluster_with_probes, upload_probe, wait_for_signal};
+use super::{ALL_PROBES, MODES, cluster_with_probes, upload_probe, wait_for_signal};
+
+const SHORT_IDLE_TIME: &str = "actors.idle = '200ms'";
 
 #[test]
 fn an_idle_actor_hibernates_and_wakes_with_its_variables() {
-    let cluster = &cluster_with_probes(1, "actors.idle = '200ms'");
+    let cluster = &cluster_with_probes(1, SHORT_IDLE_TIME, &MODES);
     upload_probe(cluster, "snapshot", "actor=durable&snapshot");
     let holder = cluster.actor("volatile", "holder");
     holder.ask("open file");
@@ -29,11 +30,12 @@ fn an_idle_actor_hibernates_and_wakes_with_its_variables() {
     }
     assert_eq!(holder.ask("write four"), "4", "an open file keeps an actor active");
     assert_eq!([owner.ask("wakes"), owner.ask("take")], ["0", "3"], "and so does an object");
-    waking_renews_only_the_variables_that_changed(cluster);
     owner.wait_for_status("hibernated");
 }
 
-fn waking_renews_only_the_variables_that_changed(cluster: &Processes) {
+#[test]
+fn waking_renews_only_the_variables_that_changed() {
+    let cluster = &cluster_with_probes(1, SHORT_IDLE_TIME, &["durable"]);
     let configure =
         |options: &[&str]| cluster.run_ok(&[&["config", "alice/durable"], options].concat());
     configure(&["--secret=TOKEN=old", "--env=OWN=given"]);
@@ -77,7 +79,7 @@ impl Counters<'_> {
 
 #[test]
 fn moves_keep_all_variables_and_a_lost_node_only_durable_ones() {
-    let cluster = &cluster_with_probes(3, "");
+    let cluster = &cluster_with_probes(3, "", &ALL_PROBES);
     let [volatile, durable] = MODES.map(|mode| cluster.actor(mode, "moving"));
     let mut counters = Counters { actors: vec![volatile, durable], total: 0 };
     volatile.ask("fill 1; open file");
@@ -114,7 +116,7 @@ fn moves_keep_all_variables_and_a_lost_node_only_durable_ones() {
 
 #[test]
 fn a_restart_of_the_whole_cluster_keeps_volatile_actors() {
-    let cluster = &cluster_with_probes(3, "");
+    let cluster = &cluster_with_probes(3, "", &["volatile"]);
     let actors = [(1, "a"), (2, "b"), (3, "c")]
         .map(|(node, key)| cluster.actor("volatile", key).through(node));
     assert_eq!(actors.map(|actor| actor.ask("add 1")), ["1"; 3]);

@@ -11,21 +11,18 @@ use super::{cluster_with_probes, error, run_plain, upload_probe};
 
 const MAX_ACTIVE: usize = 8;
 
-#[test]
-fn operators_and_users_manage_actors() {
-    let cluster = &cluster_with_probes(1, &format!("actors.active_per_user = {MAX_ACTIVE}"));
-    keys_are_listed_and_deleted_as_text(cluster);
-    messages_have_records_spans_and_metrics(cluster);
-    actors_beyond_the_limit_hibernate(cluster);
-    a_function_outlives_its_actors(cluster);
-    tokens_reach_only_what_they_name(cluster);
+/// Starts a node with the volatile probe, on which only [`MAX_ACTIVE`] actors can be active.
+fn cluster_with_limit() -> Processes {
+    cluster_with_probes(1, &format!("actors.active_per_user = {MAX_ACTIVE}"), &["volatile"])
 }
 
 fn list(cluster: &Processes, function: &str) -> ActorsView {
     serde_json::from_str(&cluster.run_ok(&["actors", "ls", function, "--json"])).unwrap()
 }
 
-fn keys_are_listed_and_deleted_as_text(cluster: &Processes) {
+#[test]
+fn keys_are_listed_and_deleted_as_text() {
+    let cluster = &cluster_with_probes(1, "", &["durable"]);
     let keys = ["\u{1b}[2J\n", "../a b&c=%41", "<b>ä</b>"];
     for key in keys {
         assert_eq!(
@@ -41,7 +38,9 @@ fn keys_are_listed_and_deleted_as_text(cluster: &Processes) {
     assert_eq!(listed.collect::<Vec<_>>(), [keys[0], keys[2]]);
 }
 
-fn messages_have_records_spans_and_metrics(cluster: &Processes) {
+#[test]
+fn messages_have_records_spans_and_metrics() {
+    let cluster = &cluster_with_probes(1, "", &["durable", "plain"]);
     let submitted = cluster.actor("durable", "a").send_with("add 1", "async", &[]);
     assert_eq!(cluster.record(1, &submitted.json::<SubmittedView>().call, "20s").result, Some(0));
 
@@ -51,10 +50,12 @@ fn messages_have_records_spans_and_metrics(cluster: &Processes) {
     let spans = cluster.request(1, &line, b"").json::<SpansView>().spans;
     let spans: Vec<_> = spans.iter().map(|span| (span.function.as_str(), span.result)).collect();
     assert_eq!(spans, [("alice/plain", Some(0)), ("alice/durable", Some(0))]);
-    assert!(cluster.metric(1, "faasm_actor_messages_total", "") >= Some(5.0));
+    assert!(cluster.metric(1, "faasm_actor_messages_total", "") >= Some(2.0));
 }
 
-fn actors_beyond_the_limit_hibernate(cluster: &Processes) {
+#[test]
+fn actors_beyond_the_limit_hibernate() {
+    let cluster = &cluster_with_limit();
     for total in ["1", "2"] {
         for key in 0..2 * MAX_ACTIVE {
             assert_eq!(cluster.actor("volatile", &key.to_string()).ask("add 1"), total);
@@ -65,7 +66,13 @@ fn actors_beyond_the_limit_hibernate(cluster: &Processes) {
     assert!(actors.iter().filter(|actor| actor.status == "active").count() <= MAX_ACTIVE);
 }
 
-fn a_function_outlives_its_actors(cluster: &Processes) {
+#[test]
+fn a_function_outlives_its_actors() {
+    let cluster = &cluster_with_limit();
+    // Some of these actors stay active, and the others hibernate.
+    for key in 0..2 * MAX_ACTIVE {
+        cluster.actor("volatile", &key.to_string()).ask("add 1");
+    }
     let delete = || cluster.request(1, "DELETE /v1/functions/alice/volatile", b"").status;
     assert_eq!(delete(), 409);
     assert!(cluster.try_run(1, &["config", "alice/volatile", "--actor=durable"]).is_err());
@@ -73,7 +80,10 @@ fn a_function_outlives_its_actors(cluster: &Processes) {
     assert_eq!(delete(), 200);
 }
 
-fn tokens_reach_only_what_they_name(cluster: &Processes) {
+#[test]
+fn tokens_reach_only_what_they_name() {
+    let cluster = &cluster_with_probes(1, "", &["durable", "plain"]);
+    cluster.actor("durable", "a").ask("add 1");
     let (alice, bob) = (cluster.add_user("alice", &[]), cluster.add_user("bob", &[]));
     let scoped = |scope: &str| {
         let token = cluster.run_ok(&["user", "token", "alice", scope]).trim().to_owned();

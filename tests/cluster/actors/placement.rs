@@ -7,16 +7,12 @@ use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 
 use super::{cluster_with_probes, signal, upload_probe, wait_for_signal};
 
-#[test]
-fn actors_share_the_nodes_and_outlive_their_senders() {
-    let cluster = &cluster_with_probes(3, "function.workers = 1\nactors.idle = \"1h\"");
-    idle_actors_spread_over_all_nodes(cluster);
-    an_idle_actor_yields_to_another(cluster, "limited", "instances=1");
-    an_idle_actor_yields_to_another(cluster, "reserving", "cpus=1");
-    an_asynchronous_message_applies_once_without_its_coordinator(cluster);
-}
+/// Each node has one core for calls, and idle actors stay active.
+const SETTINGS: &str = "function.workers = 1\nactors.idle = '1h'";
 
-fn idle_actors_spread_over_all_nodes(cluster: &Processes) {
+#[test]
+fn idle_actors_spread_over_all_nodes() {
+    let cluster = &cluster_with_probes(3, SETTINGS, &["volatile"]);
     let (mut count, mut nodes) = (0, BTreeSet::new());
     wait_for("every node has an actor", WAIT_TIMEOUT, || {
         count += 1;
@@ -28,15 +24,23 @@ fn idle_actors_spread_over_all_nodes(cluster: &Processes) {
     });
 }
 
-fn an_idle_actor_yields_to_another(cluster: &Processes, function: &str, limit: &str) {
-    upload_probe(cluster, function, &format!("actor=volatile&pin=n3&{limit}"));
-    let [first, second] = ["first", "second"].map(|key| cluster.actor(function, key));
-    assert_eq!([first.ask("add 1"), second.ask("add 2")], ["1", "2"]);
-    assert_eq!([first.node(), second.node()], [None, Some(3)]);
+#[test]
+fn an_idle_actor_yields_to_another() {
+    let cluster = &Processes::with_options(3, SETTINGS);
+    for (function, limit) in [("limited", "instances=1"), ("reserving", "cpus=1")] {
+        upload_probe(cluster, function, &format!("actor=volatile&pin=n3&{limit}"));
+        let [first, second] = ["first", "second"].map(|key| cluster.actor(function, key));
+        assert_eq!([first.ask("add 1"), second.ask("add 2")], ["1", "2"]);
+        assert_eq!([first.node(), second.node()], [None, Some(3)]);
+    }
 }
 
-fn an_asynchronous_message_applies_once_without_its_coordinator(cluster: &Processes) {
+#[test]
+fn an_asynchronous_message_applies_once_without_its_coordinator() {
+    let cluster = &cluster_with_probes(3, SETTINGS, &["plain"]);
     upload_probe(cluster, "pinned", "actor=durable&pin=n1");
+    // The cluster must be in sync before it loses a node.
+    cluster.run_ok(&["upgrade", "wait"]);
     let actor = cluster.actor("pinned", "a");
     let submitted = actor.through(2).send_with("signal began; wait killed; add 1", "async", &[]);
     let call = submitted.json::<serde_json::Value>()["call"].as_str().expect("an id").to_owned();

@@ -8,26 +8,13 @@ use faasm_testkit::guests::guest_bytes;
 use faasm_testkit::processes::Processes;
 
 use super::{
-    MODES, cluster_with_probes, error, run_plain, signal, upload, upload_probe, wait_for_signal,
+    ALL_PROBES, MODES, cluster_with_probes, error, run_plain, signal, upload, upload_probe,
+    wait_for_signal,
 };
 
 #[test]
-fn a_failure_affects_only_what_the_mode_allows() {
-    let cluster = &cluster_with_probes(1, "");
-    a_trap_undoes_only_its_own_message(cluster);
-    a_trap_discards_the_reply_the_posts_and_the_alarm(cluster);
-    a_volatile_actor_restarts_in_a_new_generation(cluster);
-    the_run_time_limit_applies_to_each_message(cluster);
-    a_lock_must_not_outlive_a_durable_turn(cluster);
-    an_image_never_claims_a_lock_that_was_released(cluster);
-    the_cpu_time_continues_and_a_stale_stream_is_reported(cluster);
-    a_cancellation_notifies_the_handler(cluster);
-    for mode in MODES {
-        a_message_that_expires_in_the_mailbox_never_runs(cluster, mode);
-    }
-}
-
-fn a_trap_undoes_only_its_own_message(cluster: &Processes) {
+fn a_trap_undoes_only_its_own_message() {
+    let cluster = &cluster_with_probes(1, "", &["durable"]);
     let actor = cluster.actor("durable", "trap");
     for (sender, failure) in (1..).zip(["trap", "exit", "return -1"]) {
         let messages = &["add 1".into(), format!("add 100; fill 1; {failure}"), "add -1".into()];
@@ -43,7 +30,9 @@ fn a_trap_undoes_only_its_own_message(cluster: &Processes) {
     assert_eq!(new.ask("add 0"), "0");
 }
 
-fn a_trap_discards_the_reply_the_posts_and_the_alarm(cluster: &Processes) {
+#[test]
+fn a_trap_discards_the_reply_the_posts_and_the_alarm() {
+    let cluster = &cluster_with_probes(1, "", &["durable"]);
     let actor = cluster.actor("durable", "effects");
     let effects = "reply early; post posted remember a; alarm 0 add 1; call called add 1; trap";
     assert_eq!(actor.send(effects).code(), "FAASM_EFAILED");
@@ -53,7 +42,9 @@ fn a_trap_discards_the_reply_the_posts_and_the_alarm(cluster: &Processes) {
     assert_eq!(cluster.actor("durable", "called").ask("add 0"), "1", "a call is not undone");
 }
 
-fn a_volatile_actor_restarts_in_a_new_generation(cluster: &Processes) {
+#[test]
+fn a_volatile_actor_restarts_in_a_new_generation() {
+    let cluster = &cluster_with_probes(1, "", &["volatile", "plain"]);
     let actor = cluster.actor("volatile", "trap");
     let call_first = || run_plain(cluster, 1, "call-first-generation volatile/trap add 1");
     actor.ask("add 1");
@@ -64,7 +55,9 @@ fn a_volatile_actor_restarts_in_a_new_generation(cluster: &Processes) {
     assert_eq!(call_first(), error(Errno::Stale));
 }
 
-fn the_run_time_limit_applies_to_each_message(cluster: &Processes) {
+#[test]
+fn the_run_time_limit_applies_to_each_message() {
+    let cluster = &Processes::up(1);
     upload_probe(cluster, "limited", "actor=durable&run_time=2s");
     let [stuck, idle] = ["stuck", "idle"].map(|key| cluster.actor("limited", key));
     idle.ask("add 1");
@@ -73,7 +66,9 @@ fn the_run_time_limit_applies_to_each_message(cluster: &Processes) {
     assert_eq!([stuck.ask("add 0"), idle.ask("wakes")], ["1", "0"]);
 }
 
-fn an_image_never_claims_a_lock_that_was_released(cluster: &Processes) {
+#[test]
+fn an_image_never_claims_a_lock_that_was_released() {
+    let cluster = &Processes::up(1);
     upload_probe(cluster, "holder", "actor=volatile");
     let actor = cluster.actor("holder", "a");
     actor.ask("add 1; fill 1; lock held");
@@ -89,7 +84,9 @@ fn invoke(cluster: &Processes, function: &str, key: &str, message: &str) -> [Str
     [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).trim().to_owned())
 }
 
-fn the_cpu_time_continues_and_a_stale_stream_is_reported(cluster: &Processes) {
+#[test]
+fn the_cpu_time_continues_and_a_stale_stream_is_reported() {
+    let cluster = &cluster_with_probes(1, "", &["durable"]);
     let run = |message| invoke(cluster, "durable", "libc", message);
     run("cpu 100; fopen journal; fputs a");
     run("trap");
@@ -101,7 +98,9 @@ fn the_cpu_time_continues_and_a_stale_stream_is_reported(cluster: &Processes) {
     assert_eq!(cluster.admin().request(1, "GET /v1/files/alice/journal", b"").text(), "ac");
 }
 
-fn stdout_is_the_reply_or_else_in_the_log(cluster: &Processes) {
+#[test]
+fn stdout_is_the_reply_or_else_in_the_log() {
+    let cluster = &Processes::up(1);
     upload(cluster, "printer", "actor=volatile", &guest_bytes("actors/background"));
     cluster.run_ok(&["config", "alice/printer", "--output=stdout"]);
     assert_eq!(invoke(cluster, "printer", "a", "print"), ["print", ""]);
@@ -109,86 +108,101 @@ fn stdout_is_the_reply_or_else_in_the_log(cluster: &Processes) {
     cluster.run_ok(&["actors", "rm", "alice/printer", "a"]);
 }
 
-fn a_lock_must_not_outlive_a_durable_turn(cluster: &Processes) {
+#[test]
+fn a_lock_must_not_outlive_a_durable_turn() {
+    let cluster = &cluster_with_probes(1, "", &["durable", "plain"]);
     let actor = cluster.actor("durable", "locking");
     assert_eq!(actor.send("add 1; lock shared").code(), "FAASM_EINVAL");
     assert_eq!([actor.ask("add 0"), run_plain(cluster, 1, "lock shared")], ["0", "0"]);
 }
 
-fn a_cancellation_notifies_the_handler(cluster: &Processes) {
+#[test]
+fn a_cancellation_notifies_the_handler() {
+    let cluster = &cluster_with_probes(1, "", &["durable", "plain"]);
     let cancel = "cancel durable/cancelled signal started, until-cancelled, add 1";
     assert_eq!(run_plain(cluster, 1, cancel), error(Errno::Cancelled));
     assert_eq!(cluster.actor("durable", "cancelled").ask("add 0"), "1");
 }
 
-fn a_message_that_expires_in_the_mailbox_never_runs(cluster: &Processes, mode: &str) {
-    let actor = cluster.actor(mode, "busy");
-    run_plain(cluster, 1, &format!("post {mode}/busy wait {mode}, remember a"));
-    assert_eq!(actor.send_with("remember b", "timeout=100ms", &[]).code(), "FAASM_ETIMEDOUT");
-    run_plain(cluster, 1, &format!("post {mode}/busy remember c"));
-    signal(cluster, mode);
-    assert_eq!(actor.ask("recall"), "ac");
+#[test]
+fn a_message_that_expires_in_the_mailbox_never_runs() {
+    let cluster = &cluster_with_probes(1, "", &ALL_PROBES);
+    for mode in MODES {
+        // The function's first activation is slower, and could let a call overtake the post.
+        cluster.actor(mode, "first").ask("add 0");
+        let actor = cluster.actor(mode, "busy");
+        run_plain(cluster, 1, &format!("post {mode}/busy wait {mode}, remember a"));
+        assert_eq!(actor.send_with("remember b", "timeout=100ms", &[]).code(), "FAASM_ETIMEDOUT");
+        run_plain(cluster, 1, &format!("post {mode}/busy remember c"));
+        signal(cluster, mode);
+        assert_eq!(actor.ask("recall"), "ac");
+    }
 }
 
 #[test]
-fn handlers_use_the_whole_api() {
-    let cluster = &cluster_with_probes(1, "");
+fn each_message_has_its_own_input_and_log() {
+    let cluster = &cluster_with_probes(1, "", &MODES);
     for mode in MODES {
-        each_message_has_its_own_input_and_log(cluster, mode);
-        an_alarm_replaces_the_previous_one(cluster, mode);
-        a_deleted_actor_starts_again_empty(cluster, mode);
-        large_messages_do_not_grow_the_memory(cluster, mode);
-    }
-    only_a_volatile_actor_replies_out_of_order(cluster);
-    invalid_recipients_are_rejected(cluster);
-    stdout_is_the_reply_or_else_in_the_log(cluster);
-}
-
-fn each_message_has_its_own_input_and_log(cluster: &Processes, mode: &str) {
-    let function = format!("alice/{mode}");
-    for word in ["first", "second"] {
-        let message = format!("print {word}; stdin");
-        let output = cluster.faasm(&["invoke", &function, "--actor", "log", "--input", &message]);
-        assert_eq!(String::from_utf8_lossy(&output.stdout), message, "{output:?}");
-        assert_eq!(String::from_utf8_lossy(&output.stderr).trim(), word);
+        let function = format!("alice/{mode}");
+        for word in ["first", "second"] {
+            let message = format!("print {word}; stdin");
+            let output =
+                cluster.faasm(&["invoke", &function, "--actor", "log", "--input", &message]);
+            assert_eq!(String::from_utf8_lossy(&output.stdout), message, "{output:?}");
+            assert_eq!(String::from_utf8_lossy(&output.stderr).trim(), word);
+        }
     }
 }
 
-fn an_alarm_replaces_the_previous_one(cluster: &Processes, mode: &str) {
-    let [set, cleared] = ["set", "cleared"].map(|key| cluster.actor(mode, key));
-    cleared.ask("alarm 1 remember a; alarm -1");
-    set.ask("alarm 3600000 remember a");
-    set.ask("alarm 50 remember b, alarm 0 remember c");
-    set.ask_until("recall", "bc");
-    assert_eq!([set.ask("alarms"), cleared.ask("alarms")], ["2", "0"]);
+#[test]
+fn an_alarm_replaces_the_previous_one() {
+    let cluster = &cluster_with_probes(1, "", &MODES);
+    for mode in MODES {
+        let [set, cleared] = ["set", "cleared"].map(|key| cluster.actor(mode, key));
+        cleared.ask("alarm 1 remember a; alarm -1");
+        set.ask("alarm 3600000 remember a");
+        set.ask("alarm 50 remember b, alarm 0 remember c");
+        set.ask_until("recall", "bc");
+        assert_eq!([set.ask("alarms"), cleared.ask("alarms")], ["2", "0"]);
+    }
 }
 
-fn a_deleted_actor_starts_again_empty(cluster: &Processes, mode: &str) {
-    let actor = cluster.actor(mode, "deleted");
-    let run = |command| run_plain(cluster, 1, &format!("{command} {mode}/deleted add 1"));
-    thread::scope(|scope| {
-        let stuck = scope.spawn(|| actor.send(&format!("add 1; signal {mode}; sleep 600000")));
-        wait_for_signal(cluster, mode);
-        assert_eq!([run("delete"), run("delete")], ["1", "0"]);
-        assert_eq!(stuck.join().unwrap().code(), "FAASM_ENOENT");
-    });
-    assert_eq!(run("call-existing"), error(Errno::NoEnt));
-    assert_eq!(run("generation"), error(Errno::NoEnt));
+#[test]
+fn a_deleted_actor_starts_again_empty() {
+    let cluster = &cluster_with_probes(1, "", &ALL_PROBES);
+    for mode in MODES {
+        let actor = cluster.actor(mode, "deleted");
+        let run = |command| run_plain(cluster, 1, &format!("{command} {mode}/deleted add 1"));
+        thread::scope(|scope| {
+            let stuck = scope.spawn(|| actor.send(&format!("add 1; signal {mode}; sleep 600000")));
+            wait_for_signal(cluster, mode);
+            assert_eq!([run("delete"), run("delete")], ["1", "0"]);
+            assert_eq!(stuck.join().unwrap().code(), "FAASM_ENOENT");
+        });
+        assert_eq!(run("call-existing"), error(Errno::NoEnt));
+        assert_eq!(run("generation"), error(Errno::NoEnt));
 
-    assert_eq!(actor.ask("post heir add 9; quit; add 1"), "1");
-    assert_eq!(run("call-existing"), error(Errno::NoEnt));
-    cluster.actor(mode, "heir").ask_until("add 0", "9");
-    assert_eq!(run("call"), "1");
+        assert_eq!(actor.ask("post heir add 9; quit; add 1"), "1");
+        assert_eq!(run("call-existing"), error(Errno::NoEnt));
+        cluster.actor(mode, "heir").ask_until("add 0", "9");
+        assert_eq!(run("call"), "1");
+    }
 }
 
-fn large_messages_do_not_grow_the_memory(cluster: &Processes, mode: &str) {
-    let message = format!("pages {}", "x".repeat(1 << 18));
-    let actor = cluster.actor(mode, "large");
-    let pages = actor.ask(&message);
-    assert!((0..8).all(|_| actor.ask(&message) == pages));
+#[test]
+fn large_messages_do_not_grow_the_memory() {
+    let cluster = &cluster_with_probes(1, "", &MODES);
+    for mode in MODES {
+        let message = format!("pages {}", "x".repeat(1 << 18));
+        let actor = cluster.actor(mode, "large");
+        let pages = actor.ask(&message);
+        assert!((0..8).all(|_| actor.ask(&message) == pages));
+    }
 }
 
-fn only_a_volatile_actor_replies_out_of_order(cluster: &Processes) {
+#[test]
+fn only_a_volatile_actor_replies_out_of_order() {
+    let cluster = &cluster_with_probes(1, "", &ALL_PROBES);
     run_plain(cluster, 1, "post volatile/async signal receiving, overtake, wait overtaken");
     wait_for_signal(cluster, "receiving");
     assert_eq!(cluster.actor("volatile", "async").ask("echoed"), "echoed");
@@ -196,7 +210,9 @@ fn only_a_volatile_actor_replies_out_of_order(cluster: &Processes) {
     assert_eq!(cluster.actor("durable", "async").ask("overtake"), error(Errno::Perm));
 }
 
-fn invalid_recipients_are_rejected(cluster: &Processes) {
+#[test]
+fn invalid_recipients_are_rejected() {
+    let cluster = &cluster_with_probes(1, "", &["durable", "plain"]);
     let (longest, too_long) = ("k".repeat(256), "k".repeat(257));
     assert_eq!(cluster.actor("durable", &longest).ask("key"), longest);
     for (function, key) in [("durable", &*too_long), ("durable", ""), ("plain", "a")] {

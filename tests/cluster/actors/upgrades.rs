@@ -17,7 +17,7 @@ fn new_probe() -> Vec<u8> {
 
 #[test]
 fn an_upgrade_passes_the_saved_state_and_a_failed_one_changes_nothing() {
-    let cluster = &cluster_with_probes(1, "");
+    let cluster = &cluster_with_probes(1, "", &MODES);
     let keys = ["good", "save%20fails", "save%20traps", "load%20fails", "load%20traps"];
     for mode in MODES {
         let actors @ [good, failing @ ..] = keys.map(|key| cluster.actor(mode, key));
