@@ -12,19 +12,22 @@ use std::io::Write;
 use std::process::{Command, Output, Stdio};
 use std::sync::LazyLock;
 
+use faasm_testkit::commands::{binary, succeeds};
 use faasm_testkit::guests::guest;
 use faasm_testkit::processes::Processes;
 use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 use serde_json::Value;
 
-/// The cluster that the tests in this file share. Each test uploads as a different user.
-static CLUSTER: LazyLock<Processes> = LazyLock::new(|| {
-    let cluster = Processes::up(1);
-    for name in ["echo", "sleep", "args", "exit_code", "trap", "prints_slowly"] {
-        cluster.must_upload(1, name, "");
+/// A cluster of one node, which starts on first use.
+/// It is not shared, because each test runs in its own process.
+static CLUSTER: LazyLock<Processes> = LazyLock::new(|| Processes::up(1));
+
+/// Uploads these guests to [`CLUSTER`] as alice's functions.
+fn upload_guests(names: &[&str]) {
+    for name in names {
+        CLUSTER.must_upload(1, name, "");
     }
-    cluster
-});
+}
 
 fn out(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
@@ -34,7 +37,7 @@ fn err(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
-/// Runs a script in the repository, with `faasm` connected to the shared cluster.
+/// Runs a script in the repository, with `faasm` connected to [`CLUSTER`].
 fn shell(script: &str) -> Output {
     let directory =
         std::path::Path::new(env!("CARGO_BIN_EXE_faasm")).parent().expect("a directory");
@@ -49,6 +52,11 @@ fn ok(args: &[&str]) -> String {
     let output = CLUSTER.faasm(args);
     assert!(output.status.success(), "faasm {args:?}: {}", err(&output));
     out(&output)
+}
+
+/// Like [`ok`], for a command that needs no cluster.
+fn ok_without_cluster(args: &[&str]) -> String {
+    succeeds(Command::new(binary()).args(args))
 }
 
 /// Runs `faasm --json`, which must succeed, and parses its output.
@@ -68,6 +76,8 @@ fn fails(args: &[&str], code: i32, word: &str) -> String {
 
 #[test]
 fn a_function_is_uploaded_listed_called_and_removed() {
+    // The listing of bob's functions must omit this one.
+    upload_guests(&["echo"]);
     let wasm = guest("args");
     let wasm = wasm.to_str().expect("a path");
     let message = ok(&["upload", "bob/args", wasm, "--memory", "64MiB", "--policy", "spread"]);
@@ -92,6 +102,7 @@ fn a_function_is_uploaded_listed_called_and_removed() {
 
 #[test]
 fn invoke_takes_its_input_from_text_files_and_stdin() {
+    upload_guests(&["echo"]);
     assert_eq!(ok(&["invoke", "alice/echo", "--input", "a text"]), "a text");
     assert_eq!(ok(&["invoke", "alice/echo"]), "");
     let bytes: Vec<u8> = (0..200_000).map(|i| (i % 251) as u8).collect();
@@ -117,6 +128,7 @@ fn invoke_takes_its_input_from_text_files_and_stdin() {
 
 #[test]
 fn invoke_exits_with_the_result_of_the_function() {
+    upload_guests(&["exit_code", "echo"]);
     for code in [0, 1, 42, 255] {
         let output = CLUSTER.faasm(&["invoke", "alice/exit_code", "--", &code.to_string()]);
         assert_eq!(output.status.code(), Some(code), "{}", err(&output));
@@ -131,6 +143,7 @@ fn invoke_exits_with_the_result_of_the_function() {
 
 #[test]
 fn invoke_shows_on_stderr_what_the_function_printed() {
+    upload_guests(&["args", "trap"]);
     let message = |options: &[&str]| {
         let output = CLUSTER.faasm(&[&["invoke", "alice/args"], options, &["--", "x"]].concat());
         assert!(out(&output).ends_with("x\n"), "{}", out(&output));
@@ -144,6 +157,7 @@ fn invoke_shows_on_stderr_what_the_function_printed() {
 
 #[test]
 fn calls_without_a_result_have_distinct_exit_codes() {
+    upload_guests(&["trap", "sleep"]);
     let message = fails(&["invoke", "alice/trap"], 123, "FAASM_EFAILED");
     let logs = message.split('`').find(|text| text.starts_with("faasm logs ")).expect("a remedy");
     let call = logs.rsplit(' ').next().expect("a call");
@@ -157,6 +171,7 @@ fn calls_without_a_result_have_distinct_exit_codes() {
 
 #[test]
 fn an_asynchronous_call_is_followed_from_its_id() {
+    upload_guests(&["args"]);
     let call = ok(&["invoke", "alice/args", "--async", "--", "x"]);
     let call = call.trim();
     let status = ok(&["status", call, "--wait", "20s"]);
@@ -177,6 +192,7 @@ fn an_asynchronous_call_is_followed_from_its_id() {
 
 #[test]
 fn a_running_call_is_listed_and_cancelled() {
+    upload_guests(&["sleep"]);
     let submitted = json(&["invoke", "alice/sleep", "--async", "--input", "60000"]);
     let call = submitted["call"].as_str().expect("an id");
     wait_for("the call is listed as running", WAIT_TIMEOUT, || {
@@ -218,6 +234,7 @@ fn the_cluster_and_its_nodes_are_shown() {
 
 #[test]
 fn errors_say_what_to_do() {
+    upload_guests(&["echo"]);
     let none = tempfile::tempdir().expect("a temporary directory");
     let dir = none.path().to_str().expect("a path");
     fails(&["--data-dir", dir, "ps"], 121, "faasm cluster up --data-dir");
@@ -238,7 +255,7 @@ fn errors_say_what_to_do() {
 
 #[test]
 fn help_has_an_example_of_every_command_and_the_exit_codes() {
-    let help = ok(&["--help"]);
+    let help = ok_without_cluster(&["--help"]);
     for code in ["120", "121", "122", "123", "124", "125"] {
         assert!(help.contains(&format!("\n  {code}  ")), "no exit code {code} in\n{help}");
     }
@@ -251,7 +268,7 @@ fn help_has_an_example_of_every_command_and_the_exit_codes() {
         .collect();
     assert!(commands.len() >= 36, "{commands:?}");
     for command in commands {
-        let help = ok(&["help", command]);
+        let help = ok_without_cluster(&["help", command]);
         assert!(help.contains("Example"), "{command}:\n{help}");
         assert!(help.contains(&format!("  faasm {command}")), "{command}:\n{help}");
     }
@@ -274,8 +291,8 @@ fn a_node_listens_where_it_can_be_reached() {
 
 #[test]
 fn two_clusters_coexist_and_down_keeps_the_data() {
+    upload_guests(&["echo"]);
     let other = Processes::up(1);
-    other.must_upload(1, "echo", "");
     assert_ne!((other.base(1), other.dir()), (CLUSTER.base(1), CLUSTER.dir()));
     fails(&["invoke", "carol/mine"], 122, "FAASM_ENOENT");
     let wasm = guest("echo");

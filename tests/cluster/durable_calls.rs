@@ -8,13 +8,9 @@ use faasm_testkit::guests::guest_bytes;
 use faasm_testkit::processes::Processes;
 use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 
-pub static CLUSTER: LazyLock<Processes> = LazyLock::new(|| {
-    let cluster = Processes::up(3);
-    for name in ["echo", "exit_code", "sleep", "big_output"] {
-        cluster.must_upload(1, name, "");
-    }
-    cluster
-});
+/// A cluster of three nodes, which starts on first use.
+/// It is not shared, because each test runs in its own process.
+static CLUSTER: LazyLock<Processes> = LazyLock::new(|| Processes::up(3));
 
 /// Uploads the function whose first attempts fail, with these settings.
 fn upload_flaky(name: &str, retries: u32, settings: &str) {
@@ -56,6 +52,7 @@ fn a_failed_call_is_retried_according_to_its_functions_settings() {
 
 #[test]
 fn completed_calls_are_listed_newest_first_on_every_node_and_failed_ones_can_be_rerun() {
+    CLUSTER.must_upload(1, "exit_code", "");
     let mut made: Vec<String> = (0..7)
         .map(|code| CLUSTER.submit(code % 3 + 1, "exit_code", &format!("arg={}", code % 2), b""))
         .collect();
@@ -84,6 +81,8 @@ fn completed_calls_are_listed_newest_first_on_every_node_and_failed_ones_can_be_
 
 #[test]
 fn inputs_and_outputs_of_any_size_are_kept_with_the_record() {
+    CLUSTER.must_upload(1, "big_output", "");
+    CLUSTER.must_upload(1, "echo", "");
     let call = CLUSTER.submit(1, "big_output", "arg=5000000", b"");
     assert_eq!(CLUSTER.record(2, &call, "20s").output_bytes, 5_000_000);
     let expected: Vec<u8> = (0..5_000_000_u32).map(|i| (i * 31 + 7) as u8).collect();
@@ -99,6 +98,7 @@ fn inputs_and_outputs_of_any_size_are_kept_with_the_record() {
 
 #[test]
 fn a_delayed_call_starts_when_it_is_due_and_can_be_cancelled_before() {
+    CLUSTER.must_upload(1, "echo", "");
     let call = CLUSTER.submit(1, "echo", "in=1500ms", b"later");
     let waits = CLUSTER.record(2, &call, "0s");
     assert_eq!((waits.phase.as_str(), waits.result), ("queued", None));
@@ -114,6 +114,7 @@ fn a_delayed_call_starts_when_it_is_due_and_can_be_cancelled_before() {
 
 #[test]
 fn a_schedule_fires_once_per_due_time_until_it_is_removed() {
+    CLUSTER.must_upload(1, "echo", "");
     // With six fields, the first is the second of the minute.
     let line = "PUT /v1/schedules/alice/often?function=echo&cron=*/2%20*%20*%20*%20*%20*";
     let added: ScheduleView = CLUSTER.request(1, line, b"tick").json();

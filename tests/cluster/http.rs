@@ -13,16 +13,18 @@ use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 /// The node's limit on request bodies, in bytes.
 const BODY: usize = 4 << 20;
 
-/// The node that the tests in this file share. Each uses its own user or function names.
-static NODE: LazyLock<Processes> = LazyLock::new(|| {
-    let node = Processes::with_options(1, &format!("[gateway]\nbody_bytes = {BODY}\n"));
-    for name in ["echo", "sleep", "args", "exit_code", "trap"] {
-        node.must_upload(1, name, "");
-    }
-    node
-});
+/// A node that starts on first use. It is not shared, because each test runs in its own process.
+static NODE: LazyLock<Processes> =
+    LazyLock::new(|| Processes::with_options(1, &format!("[gateway]\nbody_bytes = {BODY}\n")));
 
-/// Invokes alice's function at the shared node.
+/// Uploads these guests to [`NODE`] as alice's functions.
+fn upload_guests(names: &[&str]) {
+    for name in names {
+        NODE.must_upload(1, name, "");
+    }
+}
+
+/// Invokes alice's function on [`NODE`].
 fn invoke(name: &str, query: &str, input: &[u8]) -> faasm_testkit::client::Response {
     NODE.invoke(1, name, query, input)
 }
@@ -33,6 +35,8 @@ fn get(path: &str) -> faasm_testkit::client::Response {
 
 #[test]
 fn functions_are_uploaded_listed_shown_and_removed() {
+    // Only the listing of all users' functions includes this one.
+    upload_guests(&["echo"]);
     let wasm = guest_bytes("echo");
     let line = "PUT /v1/functions/bob/first?memory=64MiB&run_time=10s&policy=spread&retries=2";
     let put = NODE.request(1, line, &wasm);
@@ -51,7 +55,7 @@ fn functions_are_uploaded_listed_shown_and_removed() {
     let listed: FunctionsView = get("/v1/functions?user=bob").json();
     assert_eq!(listed.functions, std::slice::from_ref(&newer));
     let all: FunctionsView = get("/v1/functions").json();
-    assert!(all.functions.len() > 5 && all.functions.contains(&newer));
+    assert!(all.functions.len() > 1 && all.functions.contains(&newer));
     assert_eq!(get("/v1/functions/bob/first").json::<FunctionView>(), newer);
 
     assert_eq!(NODE.request(1, "DELETE /v1/functions/bob/first", b"").status, 200);
@@ -68,6 +72,7 @@ fn functions_are_uploaded_listed_shown_and_removed() {
 
 #[test]
 fn a_response_has_the_output_in_its_body_and_metadata_in_its_headers() {
+    upload_guests(&["echo", "exit_code", "args", "trap", "sleep"]);
     let response = invoke("echo", "", b"\0\xffbytes");
     assert_eq!((response.status, &response.body[..]), (200, &b"\0\xffbytes"[..]));
     assert_eq!(response.header("content-type"), "application/octet-stream");
@@ -100,6 +105,7 @@ fn a_response_has_the_output_in_its_body_and_metadata_in_its_headers() {
 
 #[test]
 fn a_running_asynchronous_call_can_be_looked_up_awaited_and_listed() {
+    upload_guests(&["sleep"]);
     let call = NODE.submit(1, "sleep", "arg=500", b"");
     NODE.running(1, &call);
     let calls: CallsView = get("/v1/calls").json();
@@ -118,6 +124,7 @@ fn a_running_asynchronous_call_can_be_looked_up_awaited_and_listed() {
 
 #[test]
 fn delete_cancels_a_call() {
+    upload_guests(&["sleep"]);
     let call = NODE.submit(1, "sleep", "arg=60000", b"");
     NODE.running(1, &call);
     for _again in 0..2 {
@@ -132,6 +139,7 @@ fn delete_cancels_a_call() {
 
 #[test]
 fn a_repeated_idempotency_key_returns_the_original_result() {
+    upload_guests(&["echo", "sleep"]);
     let request = |key: &str, name: &str, query: &str, input: &[u8]| {
         let line = format!("POST /v1/functions/alice/{name}/invoke?{query}");
         NODE.try_request_with(1, &line, input, &[("idempotency-key", key)]).expect("answered")
@@ -153,6 +161,7 @@ fn a_repeated_idempotency_key_returns_the_original_result() {
 
 #[test]
 fn oversized_and_invalid_requests_have_distinct_statuses() {
+    upload_guests(&["echo"]);
     let big = vec![b'x'; BODY + 1];
     let fits = invoke("echo", "", &big[..BODY]);
     assert_eq!((fits.status, fits.body.len()), (200, BODY));
@@ -192,7 +201,6 @@ fn the_node_reports_its_own_status_and_the_clusters() {
 
 #[test]
 fn metrics_count_what_happens() {
-    // A separate node, so that the calls of other tests are not counted.
     let node = Processes::up(1);
     for name in ["echo", "trap"] {
         node.must_upload(1, name, "");
@@ -300,6 +308,7 @@ impl Client {
 
 #[test]
 fn sixty_four_concurrent_clients_keep_their_connections() {
+    upload_guests(&["echo"]);
     std::thread::scope(|scope| {
         for client in 0..64 {
             scope.spawn(move || {

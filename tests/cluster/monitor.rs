@@ -19,20 +19,23 @@ use faasm_testkit::processes::Processes;
 use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 use serde_json::Value;
 
-/// Three nodes without users, which the tests share.
-static CLUSTER: LazyLock<Processes> = LazyLock::new(|| {
-    let cluster = Processes::up(3);
-    cluster.must_upload(1, "fan", "pin=n1");
-    cluster.must_upload(1, "sleep", "pin=n2");
-    cluster
-});
+/// A cluster of three nodes without users, which starts on first use.
+/// It is not shared, because each test runs in its own process.
+static CLUSTER: LazyLock<Processes> = LazyLock::new(|| Processes::up(3));
+
+/// Uploads `fan`, which runs on n1, and its child `sleep`, which runs on n2.
+fn upload_fan() {
+    CLUSTER.must_upload(1, "fan", "pin=n1");
+    CLUSTER.must_upload(1, "sleep", "pin=n2");
+}
 
 fn tree(call: &str, query: &str) -> SpansView {
     CLUSTER.request(3, &format!("GET /v1/calls/{call}/tree?{query}"), b"").json()
 }
 
-/// Runs a call on n1 that chains three on n2; returns its id.
+/// Uploads and runs a function on n1 that chains three calls on n2. Returns the id of its call.
 fn fan_of_three() -> String {
+    upload_fan();
     let response = CLUSTER.invoke(1, "fan", "arg=sleep&arg=3&arg=20", b"");
     assert_eq!(response.status, 200, "{}", response.text());
     response.header("faasm-call-id").to_owned()
@@ -56,6 +59,7 @@ fn a_tree_says_where_and_when_each_call_ran() {
 
 #[test]
 fn a_tree_shows_running_calls_and_then_their_outcomes() {
+    upload_fan();
     let root = CLUSTER.submit(1, "fan", "arg=sleep&arg=2&arg=600000", b"");
     CLUSTER.running(1, &root);
     let all_are = |phase: &str| {

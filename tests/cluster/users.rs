@@ -26,12 +26,10 @@ struct Fixture {
     calls: [String; 2],
 }
 
+/// Starts on first use. It is not shared, because each test runs in its own process.
 static FIXTURE: LazyLock<Fixture> = LazyLock::new(|| {
     let cluster = Processes::up(2);
     let (alice, bob) = (cluster.add_user("alice", &[]), cluster.add_user("bob", &[]));
-    for name in ["echo", "sleep", "intruder"] {
-        alice.must_upload(name);
-    }
     bob.must_upload("sleep");
     assert_eq!(bob.upload(1, "echo", "secret").status, 200);
     let ended = bob.request_with(
@@ -178,6 +176,8 @@ fn lookup_latency_does_not_reveal_another_users_call() {
 #[test]
 fn listings_show_only_the_users_own_resources() {
     let (alice, bob, admin) = (alice(), bob(), FIXTURE.cluster.admin());
+    alice.must_upload("echo");
+    alice.must_upload("sleep");
     let mine = alice.submit(1, "sleep", "arg=600000");
     for node in [1, 2] {
         let functions = |who: &User<'_>, query: &str| {
@@ -285,6 +285,7 @@ fn crafted_paths_and_headers_do_not_reach_another_user() {
 #[test]
 fn names_and_keys_are_scoped_to_their_user() {
     let alice = alice();
+    alice.must_upload("echo");
     assert_eq!(alice.upload(1, "args", "secret").status, 200);
     let response = alice.invoke(2, "secret", "arg=hers", b"");
     assert!(response.text().contains("hers"), "her own function of that name: {}", response.text());
@@ -298,6 +299,7 @@ fn names_and_keys_are_scoped_to_their_user() {
 
 #[test]
 fn a_function_reaches_only_its_users_functions_and_calls() {
+    alice().must_upload("intruder");
     let names = [
         "bob/secret",
         "/bob/secret",
@@ -330,6 +332,7 @@ fn encoded(text: &str) -> String {
 
 #[test]
 fn a_token_cannot_exceed_its_users_rights_on_the_command_line() {
+    alice().must_upload("echo");
     let faasm = |args: &[&str]| {
         let output = FIXTURE.cluster.command(args).env("FAASM_TOKEN", &FIXTURE.alice).output();
         let output = output.expect("faasm should start");

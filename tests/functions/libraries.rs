@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::OnceLock;
 
 use bytes::Bytes;
 use faasm::wire::jobs::bundle;
@@ -56,19 +55,15 @@ fn run(made: &Build, program: &str, files: &[(&str, Vec<u8>)], args: &[&str]) ->
 }
 
 /// The libraries in C and the program that loads them.
-fn in_c() -> &'static Build {
-    static BUILD: OnceLock<Build> = OnceLock::new();
-    BUILD.get_or_init(|| {
-        Build::new()
-            .with("plugin.c", &["-shared"], "libplugin.so")
-            .with("needs.c", &["-shared", "-L.", "-lplugin"], "libneeds.so")
-            .with("lacks.c", &["-shared"], "liblacks.so")
-            .with("program.c", &["-ldl"], "program.wasm")
-    })
+fn in_c() -> Build {
+    Build::new()
+        .with("plugin.c", &["-shared"], "libplugin.so")
+        .with("needs.c", &["-shared", "-L.", "-lplugin"], "libneeds.so")
+        .with("lacks.c", &["-shared"], "liblacks.so")
+        .with("program.c", &["-ldl"], "program.wasm")
 }
 
-fn files() -> Vec<(&'static str, Vec<u8>)> {
-    let made = in_c();
+fn files(made: &Build) -> Vec<(&'static str, Vec<u8>)> {
     let plugin = made.read("libplugin.so");
     // One library declares 4 GiB of memory, and another has data outside its memory.
     let large = wat::parse_str(
@@ -96,7 +91,8 @@ fn files() -> Vec<(&'static str, Vec<u8>)> {
 /// error messages.
 #[test]
 fn a_program_loads_libraries_as_on_a_workstation() {
-    let (result, log) = run(in_c(), "program.wasm", &files(), &[]);
+    let made = in_c();
+    let (result, log) = run(&made, "program.wasm", &files(&made), &[]);
     assert_eq!(result, "Ok(0)", "{log}");
     assert!(log.contains("the plug-in runs with 4\n"), "{log}");
     assert!(log.ends_with("all is as it should be\n"), "{log}");
@@ -104,7 +100,8 @@ fn a_program_loads_libraries_as_on_a_workstation() {
 
 #[test]
 fn a_missing_lazily_bound_function_fails_the_call_and_is_named() {
-    let (result, log) = run(in_c(), "program.wasm", &files(), &["late"]);
+    let made = in_c();
+    let (result, log) = run(&made, "program.wasm", &files(&made), &["late"]);
     assert!(result.contains("nobody_has_this"), "{result}\n{log}");
 }
 

@@ -20,7 +20,7 @@ struct NetworkWorld {
     entry: FunctionEntry,
 }
 
-/// Shared by all tests, so that the module is compiled once.
+/// Starts on first use. It is not shared, because each test runs in its own process.
 static WORLD: LazyLock<NetworkWorld> = LazyLock::new(NetworkWorld::new);
 
 impl NetworkWorld {

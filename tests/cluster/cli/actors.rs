@@ -2,7 +2,7 @@
 
 use faasm_testkit::guests::guest;
 
-use super::{CLUSTER, err, fails, json, ok, out, shell};
+use super::{CLUSTER, err, fails, json, ok, out, shell, upload_guests};
 
 fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
@@ -10,6 +10,7 @@ fn words(line: &str) -> Vec<&str> {
 
 #[test]
 fn an_upload_checks_the_exports_of_an_actor() {
+    upload_guests(&["echo"]);
     fails(&words("config alice/echo --actor durable"), 122, "`_faasm_turn`");
     fails(&words("config alice/echo --actor durable --http"), 122, "cannot be combined");
     fails(&words("config alice/echo --actor eu"), 120, "volatile or durable");

@@ -4,7 +4,7 @@ use faasm_testkit::guests::guest;
 use faasm_testkit::processes::Processes;
 use serde_json::Value;
 
-use super::{CLUSTER, err, json, ok};
+use super::{CLUSTER, err, json, ok, upload_guests};
 
 fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
@@ -40,6 +40,7 @@ fn reservations_are_settings_of_a_version() {
 
 #[test]
 fn an_invocation_has_reservations_and_hints() {
+    upload_guests(&["echo"]);
     let invoke = |flags: &str| format!("invoke alice/echo --input hi {flags}");
     assert_eq!(
         ok(&words(&invoke("--cpus 0.5 --reserve-memory 1MiB --near absent --batch b"))),

@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
-use super::{CLUSTER, err, ok, out, shell};
+use super::{CLUSTER, err, ok, out, shell, upload_guests};
 
 /// Returns the output of a command line on a terminal.
 fn on_terminal(line: &str) -> String {
@@ -13,6 +13,7 @@ fn on_terminal(line: &str) -> String {
 
 #[test]
 fn piped_stdin_is_the_input() {
+    upload_guests(&["echo"]);
     for (script, expected) in [
         ("printf quick | faasm invoke alice/echo", "quick"),
         ("(sleep 2.5; printf slow) | timeout 60 faasm invoke alice/echo", "slow"),
@@ -28,6 +29,7 @@ fn piped_stdin_is_the_input() {
 
 #[test]
 fn the_stdin_of_a_script_neither_blocks_a_call_nor_is_consumed() {
+    upload_guests(&["echo", "sleep"]);
     let mut command = CLUSTER.command(&["invoke", "alice/echo", "--timeout", "20s"]);
     let mut child = command.stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let _open = child.stdin.take();
@@ -41,6 +43,7 @@ fn the_stdin_of_a_script_neither_blocks_a_call_nor_is_consumed() {
 
 #[test]
 fn logs_are_shown_with_the_call_id_and_a_hint_for_the_rest() {
+    upload_guests(&["prints_slowly"]);
     let output = CLUSTER.faasm(&["invoke", "alice/prints_slowly", "--", "0"]);
     let message = err(&output);
     assert_eq!((output.status.code(), out(&output).as_str()), (Some(7), ""), "{message}");
@@ -51,6 +54,7 @@ fn logs_are_shown_with_the_call_id_and_a_hint_for_the_rest() {
 
 #[test]
 fn logs_can_be_read_and_followed_while_the_call_runs() {
+    upload_guests(&["prints_slowly"]);
     let mut invoke = CLUSTER.command(&["invoke", "alice/prints_slowly", "--", "60"]);
     let mut invoke = invoke.stdin(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
     let mut message = BufReader::new(invoke.stderr.take().unwrap()).lines().map(Result::unwrap);
@@ -66,6 +70,7 @@ fn logs_can_be_read_and_followed_while_the_call_runs() {
 
 #[test]
 fn a_terminal_gets_progress_and_colours() {
+    upload_guests(&["sleep"]);
     let shown = on_terminal("faasm invoke alice/sleep -- 2500");
     assert!(shown.contains("running on n1") && shown.ends_with("2500\r\n"), "{shown:?}");
     assert!(on_terminal("faasm cluster status").contains("\x1b[32mup"));
@@ -77,6 +82,7 @@ fn a_terminal_gets_progress_and_colours() {
 #[test]
 fn a_guests_escape_sequences_reach_pipes_but_not_terminals() {
     const TEXT: &str = "a\x1b]0;title\x07b\x1b[2Jc\u{9b}d\x1b[31m\te";
+    upload_guests(&["args"]);
     let call = ok(&["invoke", "alice/args", "--async", "--", TEXT]);
     let call = call.trim();
     CLUSTER.record(1, call, "20s");

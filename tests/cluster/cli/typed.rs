@@ -8,7 +8,7 @@ use faasm::config::NodeOptions;
 use faasm_testkit::guests::guest;
 use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 
-use super::{CLUSTER, err, fails, json, ok, out, shell};
+use super::{CLUSTER, err, fails, json, ok, ok_without_cluster, out, shell, upload_guests};
 
 /// A file as PowerShell writes it: UTF-16 with a byte order mark, and CRLF.
 fn from_windows(text: &str) -> tempfile::NamedTempFile {
@@ -47,8 +47,8 @@ fn sizes_and_times_mean_the_same_in_flags_queries_and_files() {
 #[test]
 fn the_documented_settings_are_those_of_the_code() {
     let page = include_str!("../../../docs/reference/settings.md");
-    assert!(page.ends_with(&ok(&["settings", "--markdown"])), "run scripts/fix");
-    let printed = ok(&["settings"]);
+    assert!(page.ends_with(&ok_without_cluster(&["settings", "--markdown"])), "run scripts/fix");
+    let printed = ok_without_cluster(&["settings"]);
     assert!(printed.contains("# net.silence = \"3s\"") && printed.contains("# blobs.s3.keys_file"));
     let lines = printed.lines().filter_map(|line| line.strip_prefix("# "));
     let set: Vec<_> = lines.filter(|line| !line.ends_with('=') && !line.contains(".s3.")).collect();
@@ -82,6 +82,7 @@ fn a_hosts_file_saved_on_windows_is_accepted() {
 
 #[test]
 fn oversized_files_are_rejected_by_their_size() {
+    upload_guests(&["echo"]);
     let file = tempfile::NamedTempFile::new().expect("a file");
     file.as_file().set_len(20 << 30).expect("a sparse file");
     for (line, limit) in [
@@ -108,6 +109,7 @@ fn a_missing_program_is_reported_as_a_missing_file() {
 
 #[test]
 fn cancelling_a_completed_call_reports_its_outcome() {
+    upload_guests(&["exit_code"]);
     let call = ok(&["invoke", "alice/exit_code", "--async", "--", "7"]);
     ok(&["status", &call, "--wait", "20s"]);
     assert!(ok(&["cancel", &call]).ends_with(" has already completed with result 7\n"));
@@ -115,6 +117,7 @@ fn cancelling_a_completed_call_reports_its_outcome() {
 
 #[test]
 fn hints_can_be_pasted() {
+    upload_guests(&["trap", "echo"]);
     let dir = tempfile::tempdir().expect("a temporary directory");
     let link = dir.path().join("it's my $cluster");
     std::os::unix::fs::symlink(CLUSTER.dir(), &link).unwrap();
@@ -159,6 +162,7 @@ fn the_data_directory_of_a_single_node_is_identified_as_such() {
 
 #[test]
 fn clusters_are_used_by_name() {
+    upload_guests(&["echo"]);
     let home = tempfile::tempdir().expect("a temporary directory");
     let file = home.path().join(".config/faasm/config.toml");
     fs::create_dir_all(file.parent().unwrap()).unwrap();

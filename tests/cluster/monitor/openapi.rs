@@ -2,14 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use faasm_testkit::processes::Processes;
 use serde_json::Value;
 
 use super::{CLUSTER, fan_of_three};
 
 const MANUAL: &str = include_str!("../../../docs/reference/http-api.md");
 
-fn document() -> Value {
-    CLUSTER.request(1, "GET /v1/openapi.json", b"").json()
+fn document(cluster: &Processes) -> Value {
+    cluster.request(1, "GET /v1/openapi.json", b"").json()
 }
 
 /// All operations by their request, as in `GET /v1/calls`.
@@ -35,7 +36,7 @@ fn parameters<'a>(operation: &'a Value, place: &str) -> BTreeSet<&'a str> {
 
 #[test]
 fn every_route_is_described_and_every_reference_resolves() {
-    let document = document();
+    let document = document(&Processes::up(1));
     let mut ids = BTreeSet::new();
     for (request, operation) in operations(&document) {
         let id = operation["operationId"].as_str();
@@ -53,7 +54,7 @@ fn every_route_is_described_and_every_reference_resolves() {
 /// A handler names its parameters when it rejects an unknown one.
 #[test]
 fn the_described_parameters_match_the_handlers() {
-    let document = document();
+    let document = document(&CLUSTER);
     let call = fan_of_three();
     for (request, operation) in operations(&document) {
         let id = if request.contains("/nodes/") { "n99" } else { &call };
@@ -77,7 +78,8 @@ fn the_described_parameters_match_the_handlers() {
 
 #[test]
 fn the_headers_of_responses_are_described() {
-    let document = document();
+    CLUSTER.must_upload(1, "sleep", "pin=n2");
+    let document = document(&CLUSTER);
     let everywhere = ["content-type", "content-length", "date", "x-content-type-options"];
     for (method, path) in [
         ("post", "/v1/functions/{user}/{name}/invoke"),
@@ -102,7 +104,7 @@ fn the_headers_of_responses_are_described() {
 
 #[test]
 fn the_manual_has_all_parameters_and_headers() {
-    let document = document();
+    let document = document(&Processes::up(1));
     let mut missing = BTreeSet::new();
     for (request, operation) in operations(&document) {
         let names_it =
