@@ -77,19 +77,23 @@ fn stop(cluster: &Processes, node: usize, signal: Signal) {
     });
 }
 
+/// Starts three nodes with limits that a few objects reach.
+fn cluster_with_limits() -> Processes {
+    Processes::with_options(3, "[objects]\nmemory_bytes = '4MiB'\nuser_bytes = '8MiB'")
+}
+
 #[test]
-fn objects_pass_by_reference_until_their_owner_ends() {
-    let options = "[objects]\nmemory_bytes = '4MiB'\nuser_bytes = '8MiB'";
-    let cluster = Processes::with_options(3, options);
-    let (alice, bob) = (user(&cluster, "alice"), user(&cluster, "bob"));
+fn functions_pass_objects_by_reference() {
+    let cluster = cluster_with_limits();
+    let alice = user(&cluster, "alice");
     assert_eq!(run(&alice, 1, "check", b"").text(), "ok");
     assert_eq!(run(&alice, 1, "overrun", b"").code(), "FAASM_EFAILED");
-    check_readers_cache_what_they_read(&alice);
-    check_privacy(&alice, &bob);
-    check_invalid_requests(&alice);
-    check_a_tree_owns_its_objects_until_its_last_call(&alice);
-    check_spilling_and_the_quota(&alice, &bob);
+}
 
+#[test]
+fn removing_a_user_deletes_its_objects() {
+    let cluster = cluster_with_limits();
+    let alice = cluster.add_user("alice", &[]);
     let object = upload(&alice, 1, LEN);
     wait_for_replicas(&cluster, &[1, 2, 3], 2);
     cluster.run_ok(&["user", "rm", "alice"]);
@@ -97,9 +101,13 @@ fn objects_pass_by_reference_until_their_owner_ends() {
     wait_for_replicas(&cluster, &[1, 2, 3], 0);
 }
 
-fn check_readers_cache_what_they_read(alice: &User) {
+#[test]
+fn readers_cache_what_they_read_until_it_is_released() {
+    let cluster = &cluster_with_limits();
+    let alice = &user(cluster, "alice");
     let object = reference(&run(alice, 1, &format!("put {LEN}"), SESSION_BYTES));
-    let fetched = || total(alice.cluster, &[1, 2, 3], FETCHED_BYTES);
+    wait_for_replicas(cluster, &[1, 2, 3], 2);
+    let fetched = || total(cluster, &[1, 2, 3], FETCHED_BYTES);
     let before = fetched();
     for node in 1..=3 {
         assert_eq!(download(alice, node, object, "offset=7&length=3").body, [7, 8, 9]);
@@ -119,12 +127,16 @@ fn check_readers_cache_what_they_read(alice: &User) {
     }
 }
 
-fn check_privacy(alice: &User, bob: &User) {
+#[test]
+fn objects_are_private_to_their_user_and_respect_token_scopes() {
+    let cluster = &cluster_with_limits();
+    let alice = &user(cluster, "alice");
+    let bob = &user(cluster, "bob");
     let object = upload(alice, 2, 100);
     let path = format!("/v1/objects/alice/{object}");
     let scoped = |scope: &[&str]| {
-        let token = alice.cluster.run_ok(&[&["user", "token", "alice"], scope].concat());
-        User { cluster: alice.cluster, name: alice.name.clone(), token: token.trim().to_owned() }
+        let token = cluster.run_ok(&[&["user", "token", "alice"], scope].concat());
+        User { cluster, name: alice.name.clone(), token: token.trim().to_owned() }
     };
     let (reader, invoker) = (scoped(&["--read-only"]), scoped(&["--invoke", "alice/objects"]));
     for (client, read_status) in [(bob, 403), (&invoker, 403), (&reader, 200)] {
@@ -151,7 +163,10 @@ fn check_privacy(alice: &User, bob: &User) {
     assert_eq!(get(alice, 2, object), Err(Errno::NoEnt));
 }
 
-fn check_invalid_requests(alice: &User) {
+#[test]
+fn invalid_requests_are_rejected() {
+    let cluster = &cluster_with_limits();
+    let alice = &cluster.add_user("alice", &[]);
     let empty = upload(alice, 1, 0);
     assert_eq!(download(alice, 3, empty, "").status, 200);
     for query in ["offset=1", "length=-1", "other=1"] {
@@ -166,7 +181,10 @@ fn check_invalid_requests(alice: &User) {
     }
 }
 
-fn check_a_tree_owns_its_objects_until_its_last_call(alice: &User) {
+#[test]
+fn a_tree_owns_its_objects_until_its_last_call() {
+    let cluster = &cluster_with_limits();
+    let alice = &user(cluster, "alice");
     let wait_until_freed = |object| {
         wait_for("the object of a completed tree is freed", WAIT_TIMEOUT, || {
             (download(alice, 1, object, "").status == 404).then_some(())
@@ -179,8 +197,11 @@ fn check_a_tree_owns_its_objects_until_its_last_call(alice: &User) {
     wait_until_freed(of_running_tree);
 }
 
-fn check_spilling_and_the_quota(alice: &User, bob: &User) {
-    let cluster = alice.cluster;
+#[test]
+fn objects_spill_to_disk_up_to_their_users_quota() {
+    let cluster = &cluster_with_limits();
+    let alice = &user(cluster, "alice");
+    let bob = &user(cluster, "bob");
     // The first exceeds the memory, and the second the high watermark.
     let objects = [4 * MIB + 1, 3 * MIB + 1].map(|len| upload(alice, 1, len));
     wait_for("both objects are on disk", WAIT_TIMEOUT, || {

@@ -19,9 +19,8 @@ fn assert_statuses(user: &User<'_>, expected: u16, requests: &[&str]) {
     }
 }
 
-#[test]
-fn scoped_tokens_do_only_what_they_name() {
-    let cluster = Processes::up(1);
+/// Adds alice with the endpoints `hook` and `other`.
+fn user_with_endpoints(cluster: &Processes) -> User<'_> {
     let alice = cluster.add_user("alice", &[]);
     let module = wat::parse_str(EMPTY).unwrap();
     for name in ["hook", "other"] {
@@ -29,30 +28,48 @@ fn scoped_tokens_do_only_what_they_name() {
         let settings = [("faasm-settings", r#"{"environment":{"MODE":"private"}}"#)];
         assert_eq!(alice.request_with(1, &request, &module, &settings).status, 200);
     }
-    let hook = token(&cluster, "alice", &["--invoke", "hook"]);
-    let admins_hook = token(&cluster, "admin", &["--invoke", "alice/hook"]);
-    let reader = token(&cluster, "admin", &["--read-only"]);
+    alice
+}
+
+/// Restarts the node, so that it enforces the scopes that it has stored.
+fn crash_and_restart(cluster: &Processes) {
     cluster.kill(1);
     cluster.restart();
+}
+
+#[test]
+fn scopes_are_listed_and_scoped_tokens_do_not_replace_the_last_admin_token() {
+    let cluster = Processes::up(1);
+    user_with_endpoints(&cluster);
+    token(&cluster, "admin", &["--invoke", "alice/hook"]);
+    token(&cluster, "admin", &["--read-only"]);
+    crash_and_restart(&cluster);
 
     let listing = cluster.run_ok(&["user", "ls"]);
     assert!(listing.contains("invoke:alice/hook") && listing.contains("read-only"), "{listing}");
     let foreign = cluster.faasm(&["user", "token", "alice", "--invoke", "bob/hook"]);
     assert!(String::from_utf8_lossy(&foreign.stderr).contains("only its own functions"));
 
-    let other = alice.submit(1, "other", "");
-    for invoker in [&hook, &admins_hook] {
-        check_invoker(invoker, &other);
-    }
-    cluster.run_ok(&["invoke", "alice/hook", "--token", &hook.token, "--", "argument"]);
-    check_reader(&reader, &other);
-    check_endpoints(&alice, &hook, &reader);
-
     // The admin's scoped tokens could not manage the cluster, and neither could an expired one.
     token(&cluster, "admin", &["--expires", "1ms"]);
     let me: Value = cluster.admin().request(1, "GET /v1/whoami", b"").json();
     let revoke = format!("DELETE /v1/users/admin/tokens/{}", me["token"].as_str().unwrap());
     assert_statuses(&cluster.admin(), 409, &[&revoke]);
+}
+
+#[test]
+fn an_invoke_token_reaches_only_its_function_and_that_functions_calls() {
+    let cluster = Processes::up(1);
+    let alice = user_with_endpoints(&cluster);
+    let hook = token(&cluster, "alice", &["--invoke", "hook"]);
+    let admins_hook = token(&cluster, "admin", &["--invoke", "alice/hook"]);
+    crash_and_restart(&cluster);
+
+    let other = alice.submit(1, "other", "");
+    for invoker in [&hook, &admins_hook] {
+        check_invoker(invoker, &other);
+    }
+    cluster.run_ok(&["invoke", "alice/hook", "--token", &hook.token, "--", "argument"]);
 }
 
 fn check_invoker(invoker: &User<'_>, other_call: &str) {
@@ -87,10 +104,16 @@ fn check_invoker(invoker: &User<'_>, other_call: &str) {
     assert!(calls.contains("alice/hook") && !calls.contains("alice/other"), "{calls}");
 }
 
-fn check_reader(reader: &User<'_>, call: &str) {
-    let call = format!("GET /v1/calls/{call}");
+#[test]
+fn a_read_only_token_changes_nothing() {
+    let cluster = Processes::up(1);
+    let alice = user_with_endpoints(&cluster);
+    let reader = token(&cluster, "admin", &["--read-only"]);
+    crash_and_restart(&cluster);
+
+    let call = format!("GET /v1/calls/{}", alice.submit(1, "other", ""));
     let allowed = ["GET /v1/functions", "GET /v1/state/alice", "GET /metrics", &call];
-    assert_statuses(reader, 200, &allowed);
+    assert_statuses(&reader, 200, &allowed);
     let denied = [
         "POST /v1/functions/alice/hook/invoke",
         "PUT /v1/state/alice/key",
@@ -99,17 +122,24 @@ fn check_reader(reader: &User<'_>, call: &str) {
         "POST /v1/nodes/tokens",
         "GET /v1/backup",
     ];
-    assert_statuses(reader, 403, &denied);
+    assert_statuses(&reader, 403, &denied);
 }
 
-fn check_endpoints(owner: &User<'_>, hook: &User<'_>, reader: &User<'_>) {
+#[test]
+fn a_private_endpoint_accepts_only_a_token_that_may_invoke_it() {
+    let cluster = Processes::up(1);
+    let alice = user_with_endpoints(&cluster);
+    let hook = token(&cluster, "alice", &["--invoke", "hook"]);
+    let reader = token(&cluster, "admin", &["--read-only"]);
+    crash_and_restart(&cluster);
+
     let is_denied = |user: &User<'_>, name: &str| {
         let function: Value =
-            owner.request(1, &format!("GET /v1/functions/alice/{name}"), b"").json();
+            alice.request(1, &format!("GET /v1/functions/alice/{name}"), b"").json();
         let request = faasm_testkit::client::agent().get(function["url"].as_str().unwrap());
         let response = request.header("authorization", format!("Bearer {}", user.token)).call();
         response.unwrap().status() == 403
     };
-    assert!(!is_denied(hook, "hook"));
-    assert!(is_denied(hook, "other") && is_denied(reader, "hook"));
+    assert!(!is_denied(&hook, "hook"));
+    assert!(is_denied(&hook, "other") && is_denied(&reader, "hook"));
 }

@@ -25,15 +25,20 @@ fn json(cluster: &Processes, node: usize, args: &[&str]) -> Value {
     serde_json::from_str(&message).unwrap_or_else(|why| panic!("faasm {args:?}: {why}: {message}"))
 }
 
-#[test]
-fn values_are_written_and_read_through_any_node() {
-    let cluster = Processes::up(3);
-    let shards = wait_for("each shard is on three nodes", WAIT_TIMEOUT, || {
-        let shards = json(&cluster, 1, &["shards"])["shards"].as_array()?.clone();
+/// Waits until each shard is on three nodes, and returns the shards.
+fn replicated_shards(cluster: &Processes) -> Vec<Value> {
+    wait_for("each shard is on three nodes", WAIT_TIMEOUT, || {
+        let shards = json(cluster, 1, &["shards"])["shards"].as_array()?.clone();
         let all =
             shards.iter().all(|shard| shard["in_sync"].as_array().is_some_and(|s| s.len() == 3));
         (shards.len() == 128 && all).then_some(shards)
-    });
+    })
+}
+
+#[test]
+fn values_are_written_and_read_through_any_node() {
+    let cluster = Processes::up(3);
+    let shards = replicated_shards(&cluster);
     let owners: std::collections::BTreeSet<_> =
         shards.iter().map(|shard| shard["owner"].to_string()).collect();
     assert_eq!(owners.len(), 3, "each node owns some: {owners:?}");
@@ -62,14 +67,16 @@ fn values_are_written_and_read_through_any_node() {
     assert_eq!(keys, ["/ä ?#%.", "a", "b/c"]);
     assert_eq!(json(&cluster, 3, &["state", "ls", "alice/b"])["values"][0]["size"], 9_000_001);
 
-    conditions(&cluster);
     rejected(&cluster, 1, &["state", "get", "alice/none"], "FAASM_ENOENT");
     assert_eq!(ok(&cluster, 3, &["state", "rm", "alice/a"]), "Deleted alice/a\n");
     rejected(&cluster, 1, &["state", "info", "alice/a"], "FAASM_ENOENT");
 }
 
 /// Optimistic concurrency: of the clients that read the same version, only one can write.
-fn conditions(cluster: &Processes) {
+#[test]
+fn conditional_requests_compare_versions_through_any_node() {
+    let cluster = &Processes::up(3);
+    replicated_shards(cluster);
     put(cluster, 1, &["state", "put", "alice/n", "--if-none-match", "*"], b"one").expect("made");
     put(cluster, 1, &["state", "put", "alice/pipe", "/dev/stdin"], b"of a pipe").expect("made");
     assert_eq!(ok(cluster, 1, &["state", "get", "alice/pipe"]), "of a pipe");

@@ -73,16 +73,18 @@ impl Client {
 }
 
 #[test]
-fn descriptors_stdin_and_files_survive_a_suspension_and_the_loss_of_the_launcher() {
-    let cluster = Processes::up(3);
-    a_new_client_resumes_a_job(&cluster, &[], &[], "step b\n");
-    a_new_client_resumes_a_job(&cluster, &["--file", "input"], &["input"], "step b\ninput z\n");
-    a_closed_stdout_detaches(&cluster);
-    a_closed_stdout_does_not_end_a_lazy_upload(&cluster);
-    mpirun_follows_a_rollback(&cluster);
+fn a_new_client_resumes_a_job_with_a_private_tmp() {
+    assert_new_client_resumes(&[], &[], "step b\n");
 }
 
-fn a_closed_stdout_detaches(cluster: &Processes) {
+#[test]
+fn a_new_client_resumes_a_job_with_input_files() {
+    assert_new_client_resumes(&["--file", "input"], &["input"], "step b\ninput z\n");
+}
+
+#[test]
+fn a_closed_stdout_detaches() {
+    let cluster = Processes::up(2);
     let program = guest("mpi/checkpoint_files");
     let mut command =
         cluster.command(&["mpirun", "--checkpoint", "-n", "1", program.to_str().unwrap()]);
@@ -102,8 +104,15 @@ fn a_closed_stdout_detaches(cluster: &Processes) {
     cluster.run_ok(&["cancel", call]);
 }
 
-fn a_closed_stdout_does_not_end_a_lazy_upload(cluster: &Processes) {
-    let (program, dir) = (guest("mpi/checkpoint_files"), tempfile::tempdir().unwrap());
+#[test]
+fn a_closed_stdout_does_not_end_a_lazy_upload() {
+    let cluster = Processes::up(1);
+    let program = guest("mpi/checkpoint_files");
+    // A first job compiles the program, so that the second one runs during the pauses below.
+    let first_job = ["mpirun", "--checkpoint", "-n", "1", program.to_str().unwrap()];
+    Client::start(&cluster, 1, &first_job).finish();
+
+    let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("input"), vec![b'z'; LAZY_BYTES]).unwrap();
     let mut command = cluster.command(&["mpirun", "--checkpoint", "-n", "1", "--save", "."]);
     command.args(["--file", "input"]).arg(program).arg("input").current_dir(&dir);
@@ -140,7 +149,8 @@ fn a_drain_that_times_out_says_why_a_job_has_not_moved() {
 }
 
 /// A job without input files has a private `/tmp`; one with them needs them after its client is gone.
-fn a_new_client_resumes_a_job(cluster: &Processes, options: &[&str], args: &[&str], rest: &str) {
+fn assert_new_client_resumes(options: &[&str], args: &[&str], rest: &str) {
+    let cluster = &Processes::up(3);
     let (mut first, call) = Client::mpirun(cluster, options, args);
     first.run_step('a');
     assert!(cluster.run_ok(&["suspend", &call]).contains("at checkpoint 1"));
@@ -162,7 +172,11 @@ fn a_new_client_resumes_a_job(cluster: &Processes, options: &[&str], args: &[&st
     }
 }
 
-fn mpirun_follows_a_rollback(cluster: &Processes) {
+#[test]
+fn mpirun_follows_a_rollback_after_the_loss_of_the_launcher() {
+    let cluster = &Processes::up(3);
+    // The cluster must be in sync before it loses a node.
+    cluster.run_ok(&["upgrade", "wait"]);
     let (mut client, call) = Client::mpirun(cluster, &["--in-place"], &[]);
     client.run_step('a');
     cluster.run_ok(&["suspend", &call]);

@@ -4,17 +4,15 @@ use faasm::api::calls::{CALL_HEADER, CallsView, HttpView};
 
 use super::{Site, pattern};
 
-#[test]
-fn requests_and_responses_follow_cgi() {
+fn site_with_endpoint() -> Site {
     let site = Site::start(1, "");
     site.upload("alice/cgi", &["--public", "--env", "HTTP_OWN=setting"]);
-    the_request_becomes_variables(&site);
-    the_output_becomes_the_response(&site);
-    failures_are_visible_but_not_explained(&site);
-    bodies_arrive_whole(&site);
+    site
 }
 
-fn the_request_becomes_variables(site: &Site) {
+#[test]
+fn the_request_becomes_variables() {
+    let site = site_with_endpoint();
     let headers = [
         "X-Twice: 1",
         "X-Twice: 2",
@@ -52,7 +50,9 @@ fn the_request_becomes_variables(site: &Site) {
     assert_eq!(site.curl("/alice/cgi", &["-H", &large]).status, 431);
 }
 
-fn the_output_becomes_the_response(site: &Site) {
+#[test]
+fn the_output_becomes_the_response() {
+    let site = site_with_endpoint();
     let respond = |output: &str| site.post("/alice/cgi/raw", &[], output.as_bytes());
     let created = respond("Status: 201 Made\nSet-Cookie: a=1\nSet-Cookie: b=2\nUpgrade: x\n\nhi");
     assert_eq!((created.status, created.text().as_str()), (201, "hi"));
@@ -73,9 +73,11 @@ fn the_output_becomes_the_response(site: &Site) {
     assert!(listed.calls.iter().any(|it| it.call == call && it.http.as_ref() == Some(&http)));
 }
 
-fn failures_are_visible_but_not_explained(site: &Site) {
+#[test]
+fn failures_are_visible_but_not_explained() {
     /// curl's exit code for a body that ends early.
     const PARTIAL: i32 = 18;
+    let site = site_with_endpoint();
     let trapped = site.curl("/alice/cgi/trap", &[]);
     assert_eq!(trapped.status, 500);
     assert!(!trapped.text().contains("unreachable"), "{}", trapped.text());
@@ -88,7 +90,9 @@ fn failures_are_visible_but_not_explained(site: &Site) {
     assert_eq!(site.post("/alice/cgi/raw?1", &[], b"Status: 400\n\nwrong").exit, 0);
 }
 
-fn bodies_arrive_whole(site: &Site) {
+#[test]
+fn bodies_arrive_whole() {
+    let site = site_with_endpoint();
     let chunked = site.post("/alice/cgi/count", &["-H", "Transfer-Encoding: chunked"], b"12345");
     assert_eq!(chunked.text(), "5 of 5");
     let expect = ["-H", "Expect: 100-continue", "--expect100-timeout", "100"];

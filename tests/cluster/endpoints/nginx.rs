@@ -108,22 +108,23 @@ impl ProxiedSite {
     }
 }
 
-#[test]
-fn the_shipped_configuration_serves_three_nodes() {
+/// Starts nginx and its nodes with the public endpoint `alice/cgi`, or reports a skip.
+fn proxied_endpoint() -> Option<ProxiedSite> {
     let candidates = [cache_directory().join("nginx/nginx"), PathBuf::from("nginx")];
     let Some(program) = candidates.iter().find(|it| Command::new(it).arg("-v").output().is_ok())
     else {
-        return skip("nginx is not installed; run ./scripts/setup --tests");
+        skip("nginx is not installed; run ./scripts/setup --tests");
+        return None;
     };
     let proxied = ProxiedSite::start(program);
     proxied.site.upload("alice/cgi", &["--public"]);
-    proxied.site.upload("alice/private", &[]);
-    clients_cannot_claim_another_origin(&proxied);
-    responses_pass_unchanged(&proxied);
-    maintenance_loses_no_request(&proxied);
+    Some(proxied)
 }
 
-fn clients_cannot_claim_another_origin(proxied: &ProxiedSite) {
+#[test]
+fn clients_cannot_claim_another_origin() {
+    let Some(proxied) = proxied_endpoint() else { return };
+    proxied.site.upload("alice/private", &[]);
     for header in ["Host: localhost", "Host: 127.0.0.1", "Connection: x-forwarded-for"] {
         assert_eq!(proxied.post("/alice/private", &["--http1.1", "-H", header], b"").status, 401);
     }
@@ -141,7 +142,9 @@ fn clients_cannot_claim_another_origin(proxied: &ProxiedSite) {
     assert_eq!(format!("{scheme}://{host}"), proxied.site.url);
 }
 
-fn responses_pass_unchanged(proxied: &ProxiedSite) {
+#[test]
+fn responses_pass_unchanged() {
+    let Some(proxied) = proxied_endpoint() else { return };
     proxied.while_streaming(&proxied.site.url, || ());
     assert_ne!(proxied.post("/alice/cgi/late-trap", &["--http1.1"], b"").exit, 0);
     let response = format!("Status: 503\nX-Large: {}\n\nbusy", "x".repeat(30_000));
@@ -154,8 +157,12 @@ fn responses_pass_unchanged(proxied: &ProxiedSite) {
 }
 
 /// The open streams keep a node in its grace period.
-fn maintenance_loses_no_request(proxied: &ProxiedSite) {
+#[test]
+fn maintenance_loses_no_request() {
+    let Some(proxied) = proxied_endpoint() else { return };
     let cluster = &proxied.site.cluster;
+    // The cluster must be in sync before a node leaves.
+    cluster.run_ok(&["upgrade", "wait"]);
     cluster.run_ok(&["nodes", "drain", "n3"]);
     proxied.assert_delivers();
     let removal = proxied.while_streaming(&proxied.nodes[2], || {

@@ -6,20 +6,27 @@ use faasm::api::calls::CALL_HEADER;
 
 use super::{Site, header, pattern, read_until};
 
+/// Two endpoints with their nodes. Requests go to n1.
+const ENDPOINTS: [(&str, &str); 2] = [("alice/local", "n1"), ("alice/remote", "n2")];
+
+fn site_with_endpoints() -> Site {
+    let site = Site::start(2, "");
+    for (function, node) in ENDPOINTS {
+        site.upload(function, &["--public", "--pin", node]);
+    }
+    site
+}
+
 #[test]
 fn bodies_stream_on_the_same_node_and_between_nodes() {
-    let site = Site::start(2, "");
-    for (function, node) in [("alice/local", "n1"), ("alice/remote", "n2")] {
-        site.upload(function, &["--public", "--pin", node]);
+    let site = site_with_endpoints();
+    for (function, node) in ENDPOINTS {
         let hello = site.curl(&format!("/{function}/hello"), &[]);
         let record = site.cluster.record(2, hello.header(CALL_HEADER).unwrap(), "20s");
         assert_eq!(record.node.as_deref(), Some(node));
         assert_eq!(record.http.and_then(|http| http.status), Some(200));
         let body = pattern(600_000);
         assert!(site.post(&format!("/{function}/echo"), &[], &body).body == body);
-        events_arrive_early_and_a_disconnect_cancels(&site, function);
-        work_continues_after_the_response(&site, function);
-        an_unread_body_does_not_lose_the_response(&site, function);
     }
 }
 
@@ -28,28 +35,40 @@ pub fn assert_cancelled(site: &Site, head: &str) {
     assert_eq!(record.error.map(|error| error.code).as_deref(), Some("FAASM_ECANCELLED"));
 }
 
-fn events_arrive_early_and_a_disconnect_cancels(site: &Site, function: &str) {
-    for action in ["sleep", "spin"] {
-        let mut client = site.send_head(&format!("GET /{function}/{action}"), "");
-        let head = read_until(&mut client, "data: one\n\n");
-        drop(client);
-        assert_cancelled(site, &head);
+#[test]
+fn events_arrive_early_and_a_disconnect_cancels() {
+    let site = site_with_endpoints();
+    for (function, _) in ENDPOINTS {
+        for action in ["sleep", "spin"] {
+            let mut client = site.send_head(&format!("GET /{function}/{action}"), "");
+            let head = read_until(&mut client, "data: one\n\n");
+            drop(client);
+            assert_cancelled(&site, &head);
+        }
     }
 }
 
-fn work_continues_after_the_response(site: &Site, function: &str) {
-    let response = site.curl(&format!("/{function}/afterwards"), &[]);
-    let call = response.header(CALL_HEADER).unwrap();
-    assert_eq!(site.cluster.record(1, call, "20s").result, Some(0));
-    assert_eq!(site.cluster.run_ok(&["logs", call]), "finished\n");
+#[test]
+fn work_continues_after_the_response() {
+    let site = site_with_endpoints();
+    for (function, _) in ENDPOINTS {
+        let response = site.curl(&format!("/{function}/afterwards"), &[]);
+        let call = response.header(CALL_HEADER).unwrap();
+        assert_eq!(site.cluster.record(1, call, "20s").result, Some(0));
+        assert_eq!(site.cluster.run_ok(&["logs", call]), "finished\n");
+    }
 }
 
-fn an_unread_body_does_not_lose_the_response(site: &Site, function: &str) {
-    let len = 16 << 20;
-    let line = format!("POST /{function}/hello");
-    let mut client = site.send_head(&line, &format!("content-length: {len}\r\n"));
-    client.write_all(&vec![0; len]).unwrap();
-    read_until(&mut client, "hello\n");
+#[test]
+fn an_unread_body_does_not_lose_the_response() {
+    let site = site_with_endpoints();
+    for (function, _) in ENDPOINTS {
+        let len = 16 << 20;
+        let line = format!("POST /{function}/hello");
+        let mut client = site.send_head(&line, &format!("content-length: {len}\r\n"));
+        client.write_all(&vec![0; len]).unwrap();
+        read_until(&mut client, "hello\n");
+    }
 }
 
 #[test]

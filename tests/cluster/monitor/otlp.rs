@@ -25,27 +25,42 @@ fn fields(message: &[u8], path: &[u32]) -> Vec<Vec<u8>> {
     values.flat_map(|values| &values.length_delimited).flat_map(|one| fields(one, rest)).collect()
 }
 
+/// A collector that responds to its first request as if it were busy.
+struct Collector {
+    address: String,
+    spans: Arc<Mutex<Vec<Vec<u8>>>>,
+    _runtime: tokio::runtime::Runtime,
+}
+
+impl Collector {
+    fn start() -> Self {
+        let spans = Arc::new(Mutex::new(Vec::new()));
+        let received = spans.clone();
+        let busy = Arc::new(AtomicBool::new(true));
+        let collect = move |request: Bytes| async move {
+            if busy.swap(false, Ordering::Relaxed) {
+                return StatusCode::SERVICE_UNAVAILABLE;
+            }
+            received.lock().extend(fields(&request, &[1, 2, 2]));
+            StatusCode::OK
+        };
+        let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+        let listener =
+            runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).expect("a port");
+        let address = listener.local_addr().expect("the local address").to_string();
+        let router = Router::new().route("/v1/traces", post(collect));
+        runtime.spawn(axum::serve(listener, router).into_future());
+        Self { address, spans, _runtime: runtime }
+    }
+}
+
 #[test]
 fn a_tree_joins_its_clients_trace_although_the_collector_is_busy_at_first() {
-    let spans = Arc::new(Mutex::new(Vec::new()));
-    let received = spans.clone();
-    let busy = Arc::new(AtomicBool::new(true));
-    let collect = move |request: Bytes| async move {
-        if busy.swap(false, Ordering::Relaxed) {
-            return StatusCode::SERVICE_UNAVAILABLE;
-        }
-        received.lock().extend(fields(&request, &[1, 2, 2]));
-        StatusCode::OK
-    };
-    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    let listener = runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).expect("a port");
-    let address = listener.local_addr().expect("the local address").to_string();
-    let collector = Router::new().route("/v1/traces", post(collect));
-    runtime.spawn(axum::serve(listener, collector).into_future());
-
+    let collector = Collector::start();
+    let spans = &collector.spans;
     let cluster = Processes::up(2);
     cluster.run_ok(&["cluster", "down"]);
-    cluster.run_ok(&["cluster", "up", "--otlp", &address]);
+    cluster.run_ok(&["cluster", "up", "--otlp", &collector.address]);
     cluster.must_upload(1, "fan", "pin=n2");
     cluster.must_upload(1, "trap", "pin=n1");
     let line = "POST /v1/functions/alice/fan/invoke?arg=trap&arg=2&arg=x";
@@ -64,21 +79,22 @@ fn a_tree_joins_its_clients_trace_although_the_collector_is_busy_at_first() {
         assert_eq!(fields(child, &[15, 2]).len(), 1, "its status says why it failed");
     }
 
-    an_actor_has_spans_and_metrics(&cluster, &spans);
-
     cluster.invoke(1, "fan", "arg=trap&arg=20&arg=x", b"");
     cluster.run_ok(&["cluster", "down"]);
     assert_eq!(spans.lock().len(), 3 + 21, "nodes that stop send their last spans");
 }
 
-/// Leaves `spans` as it was.
-fn an_actor_has_spans_and_metrics(cluster: &Processes, spans: &Mutex<Vec<Vec<u8>>>) {
-    let (before, module) = (spans.lock().len(), guest_bytes("actors/probe"));
+#[test]
+fn an_actor_has_spans_and_metrics() {
+    let collector = Collector::start();
+    let spans = &collector.spans;
+    let cluster =
+        Processes::with_options(1, &format!("[monitor]\notlp = \"{}\"", collector.address));
+    let module = guest_bytes("actors/probe");
     cluster.request(1, "PUT /v1/functions/alice/probe?actor=volatile&pin=n1", &module);
     cluster.actor("probe", "eu").ask("alarm 500 trap");
-    wait_until("both spans have arrived", || spans.lock().len() == before + 2);
-    let texts = spans.lock().split_off(before).into_iter().flat_map(|it| fields(&it, &[9, 2, 1]));
-    let texts: Vec<_> = texts.collect();
+    wait_until("both spans have arrived", || spans.lock().len() == 2);
+    let texts: Vec<_> = spans.lock().iter().flat_map(|it| fields(it, &[9, 2, 1])).collect();
     let count = |text: &str| texts.iter().filter(|it| *it == text.as_bytes()).count();
     assert_eq!(["eu", "message", "activation"].map(count), [2, 1, 1]);
     let metric = |name, label| cluster.metric(1, name, label);

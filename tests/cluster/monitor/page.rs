@@ -12,18 +12,19 @@ use super::{CLUSTER, fan_of_three};
 /// Text that would become an element or change a path if it were not escaped.
 pub const MARKUP: &str = "<b id=\"made\">ü&amp; #?%</b>";
 
-#[test]
-fn the_page_supports_the_basic_workflows() {
-    let Some(browser) = Browser::start() else { return };
+/// Starts a browser on the overview that n3 of [`CLUSTER`] serves, or reports a skip.
+fn open_overview() -> Option<Browser> {
+    let browser = Browser::start()?;
     browser.open(CLUSTER.base(3));
     browser.expect(1, ".tile", "3 of 3");
+    Some(browser)
+}
+
+#[test]
+fn the_overview_shows_the_nodes_in_both_themes_and_text_cannot_become_markup() {
+    let Some(browser) = open_overview() else { return };
     browser.expect(3, ".nodes .gauge", "Disk");
     fits_a_phone(&browser);
-    upload_and_invoke(&browser);
-    explore_a_tree(&browser);
-    watch_a_job(&browser);
-    find_who_holds_a_lock(&browser);
-    see_the_checkpoints_of_a_job(&browser);
     let background = "getComputedStyle(document.body).backgroundColor.match(/\\d+/)[0] < 50";
     assert_eq!(browser.evaluate(background), false);
     browser.prefer_dark();
@@ -45,27 +46,35 @@ pub fn upload(browser: &Browser, source: &str) {
     browser.click("form .primary");
 }
 
-fn upload_and_invoke(browser: &Browser) {
-    upload(browser, "args");
+#[test]
+fn a_function_is_uploaded_and_invoked() {
+    let Some(browser) = Browser::start() else { return };
+    let cluster = Processes::up(1);
+    browser.open(cluster.base(1));
+    browser.expect(1, ".tile", "1 of 1");
+    upload(&browser, "args");
     browser.expect(1, "h1", "admin/args");
-    fits_a_phone(browser);
+    fits_a_phone(&browser);
     browser.type_into("[name=args]", &format!("first '{MARKUP}{ENTER}"));
     browser.expect(1, "[role=alert]", "not closed");
     browser.press(&format!("'{ENTER}"));
     browser.expect(1, ".bytes", &format!("first\n{MARKUP}\n"));
     browser.expect(1, ".log", &format!("last: {MARKUP}"));
     browser.expect(0, "#made", "");
+    assert_eq!(browser.errors(), Vec::<Value>::new());
 }
 
-fn explore_a_tree(browser: &Browser) {
+#[test]
+fn a_call_tree_is_found_and_explored_with_the_keyboard() {
+    let Some(browser) = open_overview() else { return };
     let root = fan_of_three();
     browser.press("2");
     browser.expect(1, "tbody tr", &root);
-    fits_a_phone(browser);
+    fits_a_phone(&browser);
     browser.press(&format!("/{root}{ENTER}"));
     browser.expect(3, ".span", "alice/sleepn2");
     browser.expect(1, ".flame [title*='3 calls']", "alice/sleep on n2");
-    fits_a_phone(browser);
+    fits_a_phone(&browser);
     for _ in 0..10 {
         if browser.evaluate("document.activeElement.matches('.span a')") == false {
             browser.press(TAB);
@@ -73,10 +82,13 @@ fn explore_a_tree(browser: &Browser) {
     }
     browser.press(&format!("{DOWN}{ENTER}"));
     browser.expect(1, "h1", "alice/sleep");
+    assert_eq!(browser.errors(), Vec::<Value>::new());
 }
 
-fn watch_a_job(browser: &Browser) {
-    upload(browser, "mpi/watched");
+#[test]
+fn a_running_job_shows_its_log_ranks_and_messages() {
+    let Some(browser) = open_overview() else { return };
+    upload(&browser, "mpi/watched");
     browser.type_into("[name=mpi]", &format!("4{ENTER}"));
     browser.expect(1, ".log", "waiting");
     browser.press("3");
@@ -84,14 +96,17 @@ fn watch_a_job(browser: &Browser) {
     browser.click("tbody a");
     browser.expect(3, ".span", "MPI_Barrier");
     browser.expect(1, ".matrix [title^='rank 2 to rank 3']", "300 B");
-    fits_a_phone(browser);
+    fits_a_phone(&browser);
     CLUSTER.request(1, "PUT /v1/state/admin/go", b"now");
     browser.expect(1, ".log", "waiting\nwent");
     browser.expect(1, ".title .badge", "ok");
     browser.expect(1, ".matrix [title^='rank 2 to rank 3']", "300 B");
+    assert_eq!(browser.errors(), Vec::<Value>::new());
 }
 
-fn see_the_checkpoints_of_a_job(browser: &Browser) {
+#[test]
+fn a_job_shows_its_suspension_and_checkpoints() {
+    let Some(browser) = open_overview() else { return };
     let module = std::fs::read(guest("mpi/checkpoint_files")).unwrap();
     CLUSTER.request(1, "PUT /v1/functions/alice/saved", &module);
     let job = CLUSTER.submit(1, "saved", "mpi=2&stdin&checkpoint", b"a");
@@ -102,11 +117,14 @@ fn see_the_checkpoints_of_a_job(browser: &Browser) {
     CLUSTER.run_ok(&["resume", &job, "--detach"]);
     browser.expect(1, ".events tbody tr", "From checkpoint 1");
     browser.expect(3, ".timeline .mark", "");
-    fits_a_phone(browser);
+    fits_a_phone(&browser);
     CLUSTER.run_ok(&["cancel", &job]);
+    assert_eq!(browser.errors(), Vec::<Value>::new());
 }
 
-fn find_who_holds_a_lock(browser: &Browser) {
+#[test]
+fn a_lock_shows_its_holder_and_a_shard_its_values() {
+    let Some(browser) = open_overview() else { return };
     let key = encode(MARKUP);
     CLUSTER.must_upload(1, "holder", "");
     CLUSTER.request(1, &format!("PUT /v1/state/alice/{key}"), MARKUP.as_bytes());
@@ -126,11 +144,15 @@ fn find_who_holds_a_lock(browser: &Browser) {
     browser.confirm();
     browser.expect(1, ".title .badge", "cancelled");
     assert_eq!(CLUSTER.record(1, &waiter, "20s").result, Some(0));
+
+    // The view lists the values of the first user who has any.
+    CLUSTER.request(1, "PUT /v1/state/admin/listed", b"abc");
     browser.press("5");
     browser.expect(128, ".shards button", "");
     browser.click(".shards .used");
     browser.expect(1, ".foot", "1 listed value, 3 B");
-    fits_a_phone(browser);
+    fits_a_phone(&browser);
+    assert_eq!(browser.errors(), Vec::<Value>::new());
 }
 
 #[test]

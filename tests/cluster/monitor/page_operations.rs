@@ -9,27 +9,22 @@ use super::browser::{Browser, ENTER};
 use super::page::{MARKUP, fits_a_phone, upload};
 use super::records::{arguments, upload_outcomes};
 
-#[test]
-fn the_page_manages_versions_schedules_and_files() {
-    let Some(browser) = Browser::start() else { return };
+/// Starts a node and a browser on its overview, or reports a skip.
+fn open_overview() -> Option<(Browser, Processes)> {
+    let browser = Browser::start()?;
     let cluster = Processes::up(1);
     browser.open(cluster.base(1));
     browser.expect(1, ".parts div", "Compiled code");
-    roll_back_an_upload(&browser, &cluster);
-    repeat_calls(&browser, &cluster);
-    find_a_failed_child(&browser, &cluster);
-    see_a_failing_function(&browser, &cluster);
-    control_a_schedule(&browser, &cluster);
-    manage_files(&browser, &cluster);
-    manage_an_actor(&browser, &cluster);
-    assert_eq!(browser.errors(), Vec::<Value>::new());
+    Some((browser, cluster))
 }
 
 fn open(browser: &Browser, cluster: &Processes, view: &str) {
     browser.open(&format!("{}/#/{view}", cluster.base(1)));
 }
 
-fn roll_back_an_upload(browser: &Browser, cluster: &Processes) {
+#[test]
+fn an_upload_keeps_the_settings_and_can_be_rolled_back() {
+    let Some((browser, cluster)) = &open_overview() else { return };
     let current = || cluster.request(1, "GET /v1/functions/admin/args", b"").json::<FunctionView>();
     let echo = guest("echo");
     let settings = ["--retries", "2", "--env", "MODE=fast"];
@@ -47,18 +42,23 @@ fn roll_back_an_upload(browser: &Browser, cluster: &Processes) {
     fits_a_phone(browser);
     let downloaded = browser.download("[name=download]", "args-v3.wasm");
     assert!(downloaded == std::fs::read(echo).unwrap(), "the download should be the module");
+    assert_eq!(browser.errors(), Vec::<Value>::new());
 }
 
-/// The function is `echo` by now, so the output shows which input a call had.
-fn repeat_calls(browser: &Browser, cluster: &Processes) {
+/// The function is `echo`, so the output shows which input a call had.
+#[test]
+fn a_repeated_call_has_the_same_input_and_arguments() {
+    let Some((browser, cluster)) = &open_overview() else { return };
+    cluster.run_ok(&["upload", "echo", guest("echo").to_str().unwrap()]);
+    cluster.run_ok(&["config", "echo", "--retries", "2", "--env", "MODE=fast"]);
     let get =
         |call: &str, what: &str| cluster.request(1, &format!("GET /v1/calls/{call}/{what}"), b"");
     for input in [MARKUP.as_bytes(), b"\xef\xbb\xbfa\r\nb", b"\xff\0"] {
-        let invoke = "POST /v1/functions/admin/args/invoke?arg=&arg=a%20%22b%27&arg=c%0Ad";
+        let invoke = "POST /v1/functions/admin/echo/invoke?arg=&arg=a%20%22b%27&arg=c%0Ad";
         let first = cluster.request(1, invoke, input).header("faasm-call-id").to_owned();
         open(browser, cluster, &format!("calls/{first}"));
         browser.expect(1, ".facts div", &format!("ID{first}"));
-        browser.expect(1, ".facts div", "Version3");
+        browser.expect(1, ".facts div", "Version2");
         browser.click("[name=again]");
         browser.click("form .primary");
         browser.expect(1, ".title .badge", "ok");
@@ -69,9 +69,12 @@ fn repeat_calls(browser: &Browser, cluster: &Processes) {
         assert_eq!(get(second, "output").body, input);
         assert_eq!(get(second, "request").text(), get(&first, "request").text());
     }
+    assert_eq!(browser.errors(), Vec::<Value>::new());
 }
 
-fn see_a_failing_function(browser: &Browser, cluster: &Processes) {
+#[test]
+fn a_failing_function_shows_its_errors() {
+    let Some((browser, cluster)) = &open_overview() else { return };
     let traps = wat::parse_str(r#"(module (func (export "_start") unreachable))"#).unwrap();
     assert_eq!(cluster.request(1, "PUT /v1/functions/alice/traps", &traps).status, 200);
     cluster.invoke(1, "traps", "", b"");
@@ -81,9 +84,12 @@ fn see_a_failing_function(browser: &Browser, cluster: &Processes) {
     open(browser, cluster, "functions/alice/traps");
     browser.expect(1, ".facts div", "Errors1 (100%)");
     browser.expect(1, "h2", "Recent failures");
+    assert_eq!(browser.errors(), Vec::<Value>::new());
 }
 
-fn find_a_failed_child(browser: &Browser, cluster: &Processes) {
+#[test]
+fn a_call_links_to_its_failed_children() {
+    let Some((browser, cluster)) = &open_overview() else { return };
     upload_outcomes(cluster, "f", "n1");
     let root = cluster.submit(1, "f", &arguments("f 8 0 1 7 1 trap"), b"");
     open(browser, cluster, &format!("calls/{root}"));
@@ -91,9 +97,13 @@ fn find_a_failed_child(browser: &Browser, cluster: &Processes) {
     fits_a_phone(browser);
     browser.click("tbody a");
     browser.expect(1, ".title .badge", "returned 7");
+    assert_eq!(browser.errors(), Vec::<Value>::new());
 }
 
-fn control_a_schedule(browser: &Browser, cluster: &Processes) {
+#[test]
+fn a_schedule_is_paused_run_resumed_and_deleted() {
+    let Some((browser, cluster)) = &open_overview() else { return };
+    upload_outcomes(cluster, "f", "n1");
     cluster.run_ok(&["schedule", "add", "yearly", "@yearly", "alice/f", "--input", "4"]);
     browser.press("7");
     browser.click("[name=pause]");
@@ -115,9 +125,12 @@ fn control_a_schedule(browser: &Browser, cluster: &Processes) {
     browser.click("[name=delete]");
     browser.confirm();
     browser.expect(1, ".empty", "No schedules");
+    assert_eq!(browser.errors(), Vec::<Value>::new());
 }
 
-fn manage_an_actor(browser: &Browser, cluster: &Processes) {
+#[test]
+fn an_actor_is_invoked_upgraded_and_deleted() {
+    let Some((browser, cluster)) = &open_overview() else { return };
     let module = guest("actors/probe");
     cluster.run_ok(&["upload", "probe", module.to_str().unwrap(), "--actor", "durable"]);
     open(browser, cluster, "functions/admin/probe");
@@ -134,9 +147,12 @@ fn manage_an_actor(browser: &Browser, cluster: &Processes) {
     browser.click("[name=delete]");
     browser.confirm();
     browser.expect(1, ".empty", "No actors");
+    assert_eq!(browser.errors(), Vec::<Value>::new());
 }
 
-fn manage_files(browser: &Browser, cluster: &Processes) {
+#[test]
+fn files_are_uploaded_downloaded_and_deleted() {
+    let Some((browser, cluster)) = &open_overview() else { return };
     let directory = "<b id=\"made\">ü #?%2F";
     let local = tempfile::tempdir().unwrap();
     let file = local.path().join("a&b.txt");
@@ -161,4 +177,5 @@ fn manage_files(browser: &Browser, cluster: &Processes) {
         cluster.request(1, "GET /v1/files/admin", b"").json::<Value>()["files"],
         Value::Array(vec![])
     );
+    assert_eq!(browser.errors(), Vec::<Value>::new());
 }
