@@ -5,10 +5,14 @@
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
+use faasm_harness::skip;
+
 use crate::toolchain::has_full_toolchain;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 const TIMEOUT: &str = "120s";
+/// The time zone database that glibc reads.
+const ZONE_DATABASE: &str = "/usr/share/zoneinfo";
 
 fn options(source: &Path, prefix: &str) -> Vec<String> {
     let text = std::fs::read_to_string(source).unwrap();
@@ -66,6 +70,17 @@ fn compare_function(source: &Path, lto: &str, expected: &[String]) -> Option<Str
     Some(format!("{} with {lto}:\nLinux: {linux}\nfaasm: {faasm}\n{log}", source.display()))
 }
 
+/// Returns whether this machine has the data that a program needs, and reports a skip if not.
+fn can_run_natively(source: &Path) -> bool {
+    // Other packages than tzdata can create the directory, so this looks for a zone.
+    let has_zones = Path::new(ZONE_DATABASE).join("Asia/Tokyo").exists();
+    if source.ends_with("files/zones.c") && !has_zones {
+        skip(format!("zones.c needs the time zones in {ZONE_DATABASE}; install tzdata"));
+        return false;
+    }
+    true
+}
+
 fn compare_all(area: &str) {
     if !has_full_toolchain() {
         return;
@@ -74,6 +89,7 @@ fn compare_all(area: &str) {
     let mut sources: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
     sources.retain(|path| path.extension().is_some_and(|it| it == "c" || it == "cpp"));
     assert!(!sources.is_empty(), "there are no programs for {area}");
+    sources.retain(|source| can_run_natively(source));
     let differences: Vec<_> = sources.iter().filter_map(|source| compare(source)).collect();
     assert!(differences.is_empty(), "{}", differences.join("\n"));
 }
