@@ -6,20 +6,22 @@ use std::ops::Range;
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 
-const MAGIC: &[u8] = b"!<arch>\n";
-/// A thin archive holds only the paths of its members.
-const THIN_MAGIC: &[u8] = b"!<thin>\n";
-const HEADER_SIZE: usize = 60;
+use object::archive::{MAGIC, THIN_MAGIC};
+use object::read::archive::ArchiveFile;
 
 #[derive(Debug, thiserror::Error)]
 #[error("the archive is truncated or damaged")]
 pub struct DamagedArchive;
 
-#[derive(Debug, Default)]
+impl From<object::read::Error> for DamagedArchive {
+    fn from(_: object::read::Error) -> Self {
+        Self
+    }
+}
+
+#[derive(Debug)]
 pub struct ArchiveContents {
     pub members: Vec<ArchiveMember>,
-    /// The location of the GNU symbol index.
-    index: Range<usize>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -31,47 +33,28 @@ pub struct ArchiveMember {
 }
 
 pub fn is_archive(bytes: &[u8]) -> bool {
-    bytes.starts_with(MAGIC) || is_thin(bytes)
+    bytes.starts_with(&MAGIC) || is_thin(bytes)
 }
 
+/// A thin archive holds only the paths of its members.
 pub fn is_thin(bytes: &[u8]) -> bool {
-    bytes.starts_with(THIN_MAGIC)
+    bytes.starts_with(&THIN_MAGIC)
 }
 
 pub fn parse(bytes: &[u8]) -> Result<ArchiveContents, DamagedArchive> {
-    let number = |text: &[u8]| {
-        let text = std::str::from_utf8(text).map_err(|_| DamagedArchive)?;
-        text.trim().parse::<usize>().map_err(|_| DamagedArchive)
-    };
-    let (mut contents, mut long_names) = (ArchiveContents::default(), &[][..]);
-    let mut offset = MAGIC.len();
-    while offset < bytes.len() {
-        let header = bytes.get(offset..offset + HEADER_SIZE).ok_or(DamagedArchive)?;
-        let mut name = header[..16].trim_ascii_end();
-        let is_table = matches!(name, b"/" | b"//" | b"/SYM64/");
-        let size = if is_thin(bytes) && !is_table { 0 } else { number(&header[48..58])? };
-        let mut range = offset + HEADER_SIZE..offset + HEADER_SIZE + size;
-        let data = bytes.get(range.clone()).ok_or(DamagedArchive)?;
-        offset = range.end.next_multiple_of(2);
-        if is_table {
-            match name {
-                b"/" => contents.index = range,
-                b"//" => long_names = data,
-                _ => {}
-            }
-            continue;
-        }
-        if let Some(length) = name.strip_prefix(b"#1/") {
-            name = data.get(..number(length)?).ok_or(DamagedArchive)?;
-            range.start += name.len();
-        } else if let Some(start) = name.strip_prefix(b"/") {
-            name = long_names.get(number(start)?..).ok_or(DamagedArchive)?;
-        }
-        let name = name.split(|byte| matches!(byte, b'\n' | 0)).next().unwrap_or(name);
-        let name = OsStr::from_bytes(name.strip_suffix(b"/").unwrap_or(name)).into();
-        contents.members.push(ArchiveMember { name, range });
+    let archive = ArchiveFile::parse(bytes)?;
+    // An archive that is truncated within its index would otherwise appear to be empty.
+    archive.symbols()?;
+    let mut members = Vec::new();
+    for member in archive.members() {
+        let member = member?;
+        // Unlike `file_range`, `data` checks the bounds, and is empty in a thin archive.
+        let size = member.data(bytes)?.len();
+        let start = member.file_range().0 as usize;
+        let name = OsStr::from_bytes(member.name()).into();
+        members.push(ArchiveMember { name, range: start..start + size });
     }
-    Ok(contents)
+    Ok(ArchiveContents { members })
 }
 
 /// Writes an archive in the BSD format. It has no symbol index, which LLVM 19 and later ignore.
@@ -87,20 +70,15 @@ pub fn write<'a>(members: impl Iterator<Item = (&'a str, &'a [u8])>) -> Vec<u8> 
     bytes
 }
 
-/// The names in an archive's symbol index, grouped by member. The index has a count, the offset of
-/// a member for each name, and then the names.
+/// The names in an archive's symbol index, grouped by member.
 pub fn indexed_symbols(bytes: &[u8]) -> Result<Vec<Vec<&str>>, DamagedArchive> {
-    let Some((count, rest)) = bytes[parse(bytes)?.index].split_first_chunk() else {
-        return Ok(Vec::new());
-    };
-    let count = u32::from_be_bytes(*count) as usize;
-    let (offsets, names) = rest.split_at_checked(4 * count).ok_or(DamagedArchive)?;
-    let mut members: BTreeMap<&[u8], Vec<&str>> = BTreeMap::new();
-    for (offset, name) in offsets.chunks(4).zip(names.split(|byte| *byte == 0)) {
-        members
-            .entry(offset)
-            .or_default()
-            .push(std::str::from_utf8(name).map_err(|_| DamagedArchive)?);
+    // The index of a truncated archive names members that are missing.
+    parse(bytes)?;
+    let mut members: BTreeMap<u64, Vec<&str>> = BTreeMap::new();
+    for symbol in ArchiveFile::parse(bytes)?.symbols()?.into_iter().flatten() {
+        let symbol = symbol?;
+        let name = std::str::from_utf8(symbol.name()).map_err(|_| DamagedArchive)?;
+        members.entry(symbol.offset().0).or_default().push(name);
     }
     Ok(members.into_values().collect())
 }
@@ -131,5 +109,18 @@ mod tests {
         assert_eq!(members, [("a.o", "odd"), ("a rather long name.o", "second"), ("c.o", "third")]);
         assert_eq!(indexed_symbols(text.as_bytes()).unwrap(), [["main"]]);
         assert!(parse(&text.as_bytes()[..text.len() - 4]).is_err());
+    }
+
+    #[test]
+    fn an_archive_that_ends_within_its_index_is_damaged() {
+        let text = format!("!<arch>\n{}", member("/", "\0\0\0\x01\0\0\0\0main\0"));
+        assert!(parse(&text.as_bytes()[..text.len() - 4]).is_err());
+    }
+
+    #[test]
+    fn a_member_of_a_thin_archive_has_a_path_and_no_bytes() {
+        let text = format!("!<thin>\n{}{:<48}{:<10}`\n", member("//", "lib/a.o/\n"), "/0", 500);
+        let members = parse(text.as_bytes()).unwrap().members;
+        assert_eq!(members, [ArchiveMember { name: "lib/a.o".into(), range: 0..0 }]);
     }
 }
