@@ -37,7 +37,7 @@ extern "C" {
 // There were too many redirects, or one had an invalid Location.
 #define FAASM_EREDIRECT (-106)
 
-// The body follows through faasm_fetch_write.
+// Stream the request body with faasm_fetch_write.
 #define FAASM_FETCH_STREAM 1u
 // Ask for gzip, and decompress the response.
 #define FAASM_FETCH_DECOMPRESS 2u
@@ -94,7 +94,7 @@ struct faasm_fetch_response *faasm_fetch(const char *method, const char *url,
                                          const char *const *headers, const void *body,
                                          size_t body_len);
 
-// The same, with all options.
+// Like faasm_fetch, with all options.
 struct faasm_fetch_response *faasm_fetch_send(const struct faasm_fetch_request *request);
 
 // Returns the first value of a header, or NULL. The name is case-insensitive.
@@ -150,7 +150,7 @@ struct faasm_fetch_event {
     uint32_t event;
 };
 
-// Waits for the first of 1 to 256 events, and returns its index. `ms` is as above.
+// Waits for the first of 1 to 256 events, and returns its index. `ms` is as for faasm_fetch_await_any.
 int faasm_fetch_poll(const struct faasm_fetch_event *events, size_t count, int64_t ms);
 
 // Releases a handle, and aborts its request unless it is complete. Returns 0 or FAASM_EINVAL.

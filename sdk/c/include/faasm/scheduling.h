@@ -82,11 +82,11 @@ static __inline__ struct __faasm_host_options __faasm_encode_options(const faasm
     return to;
 }
 
-// Like chain_call. The call waits until a node has the cores and the memory that it reserves.
+// Like chain_call, but the child waits until a node has the cores and the memory that it reserves.
 // `options` may be NULL. After a failure, call_error(-1) returns the reason.
-// Further errors: FAASM_ELIMIT no node has that many cores; FAASM_ENOMEM no node has that much memory;
-// FAASM_EINVAL an invalid option, or a reservation above the function's memory limit; FAASM_ENOSYS a
-// reservation before an upgrade from 0.3 is finalized.
+// Further errors: FAASM_ELIMIT if no node has that many cores; FAASM_ENOMEM if no node has that much
+// memory; FAASM_EINVAL if an option is invalid, or the reservation exceeds the function's memory limit;
+// FAASM_ENOSYS for a reservation before an upgrade from 0.3 is finalized.
 static __inline__ int chain_call_with(const char *name, const void *args, size_t len, const faasm_call_options *options)
 {
     const struct __faasm_host_options encoded = __faasm_encode_options(options);

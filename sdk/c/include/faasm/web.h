@@ -44,7 +44,7 @@ const struct faasm_parameter *faasm_request_parameters(void);
 
 // Decodes an application/x-www-form-urlencoded body. Returns its fields in order, followed by an
 // entry whose name is NULL, in one allocation that the caller frees.
-// NULL: FAASM_ENOMEM.
+// Errors: NULL with FAASM_ENOMEM.
 struct faasm_parameter *faasm_parse_form(const void *form, size_t len);
 
 // The value of the first parameter with this name, or NULL if there is none.
@@ -52,7 +52,7 @@ const char *faasm_find_parameter(const struct faasm_parameter *parameters, const
 
 // Reads the rest of the body into memory that the caller frees. A NUL follows it, which `*len` does
 // not count. `len` may be NULL. To process a large body in pieces, read stdin instead.
-// NULL: FAASM_ENOMEM; FAASM_EIO the body could not be read completely.
+// Errors: NULL with FAASM_ENOMEM; FAASM_EIO if the body could not be read completely.
 uint8_t *faasm_request_body(size_t *len);
 
 // --- The response -----------------------------------------------------------------------------
@@ -77,7 +77,7 @@ int faasm_response_flush(void);
 
 // Sends a server-sent event immediately. `data` may have several lines. `name` and `id` are single
 // lines, or NULL. If the response has not begun, it begins as an uncached text/event-stream.
-// With --on-disconnect finish, it returns FAASM_EIO once the client has left.
+// With --on-disconnect finish, it returns FAASM_EIO once the client has disconnected.
 int faasm_response_event(const char *name, const char *id, const char *data);
 
 #ifdef __cplusplus
