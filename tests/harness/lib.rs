@@ -1,6 +1,7 @@
 //! What tests report to `scripts/test`, and how they read their settings. The unit tests in `src/`
 //! use this crate too.
 
+mod network;
 mod sim;
 
 use std::fmt::Display;
@@ -8,6 +9,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+pub use network::{NetworkDelays, SimNetwork};
 pub use sim::{Violation, assert_seeds_pass, catch_violation, first_failure};
 
 /// Set in the child process of [`isolated`], to its directory.

@@ -23,8 +23,8 @@ pub async fn inject_faults(world: &Arc<CallSimWorld>) -> Result<(), Violation> {
     let from = now();
     if world.setup.faults {
         let mut state = world.state();
-        state.network.loss = [0, 20, 150][state.rng.random_range(0..3)];
-        state.network.duplicated = 50;
+        state.network.paths.loss = [0, 20, 150][state.rng.random_range(0..3)];
+        state.network.paths.duplicated = 50;
     }
     let mut next_fault = from + Duration::from_millis(world.state().rng.random_range(500..4_000));
     while now() < from + FAULT_PHASE {
@@ -63,11 +63,11 @@ fn inject_fault(world: &Arc<CallSimWorld>) {
     };
     world.note((choice, a.0, b.0));
     match choice {
-        0 => partition(world, a, |other| vec![(a, other), (other, a)]),
-        1 => partition(world, a, |other| vec![(a, other)]),
-        2 => partition(world, a, |other| vec![(other, a)]),
-        3 if a != b => world.state().network.partitioned.extend([(a, b), (b, a)]),
-        4 | 5 => world.state().network.partitioned.clear(),
+        0 => isolate(world, a, true, true),
+        1 => isolate(world, a, false, true),
+        2 => isolate(world, a, true, false),
+        3 if a != b => world.state().network.paths.cut.extend([(a, b), (b, a)]),
+        4 | 5 => world.state().network.paths.cut.clear(),
         6 => pause_node(world, a, length),
         7 => {
             world.kill(a);
@@ -77,7 +77,7 @@ fn inject_fault(world: &Arc<CallSimWorld>) {
         12 => restart_gracefully(world, a, length / 4),
         13 if a == b => lose_power(world),
         10 | 11 => world.state().network.reset(a, b),
-        _ => drop(world.state().network.partitioned.insert((a, b))),
+        _ => drop(world.state().network.paths.cut.insert((a, b))),
     }
     world.state().checks.last_fault = Some(now() + length);
     mark_unreachable_coordinators(world);
@@ -88,7 +88,7 @@ fn mark_unreachable_coordinators(world: &CallSimWorld) {
     let mut state = world.state();
     let ids: Vec<NodeId> = state.processes.keys().copied().collect();
     for id in ids {
-        let reaches = state.network.partitioned.iter().all(|(a, b)| *a != id && *b != id);
+        let reaches = state.network.paths.cut.iter().all(|(a, b)| *a != id && *b != id);
         let stopped = state.processes.get(&id).is_some_and(|process| process.is_paused());
         if !reaches || stopped {
             for acknowledged in
@@ -108,11 +108,10 @@ fn mark_lost_coordinator(world: &CallSimWorld, node: NodeId) {
     }
 }
 
-fn partition(world: &CallSimWorld, of: NodeId, paths: impl Fn(NodeId) -> Vec<(NodeId, NodeId)>) {
+fn isolate(world: &CallSimWorld, node: NodeId, inward: bool, outward: bool) {
     let mut state = world.state();
-    let others: Vec<NodeId> =
-        state.processes.keys().copied().filter(|other| *other != of).collect();
-    state.network.partitioned.extend(others.into_iter().flat_map(paths));
+    let ids: Vec<NodeId> = state.processes.keys().copied().collect();
+    state.network.paths.isolate(node, &ids, inward, outward);
 }
 
 fn pause_node(world: &Arc<CallSimWorld>, node: NodeId, length: Duration) {
@@ -156,11 +155,7 @@ fn start_all(world: &Arc<CallSimWorld>) {
 
 /// Heals all faults, and checks that every call completes and leaks nothing.
 pub async fn heal(world: &Arc<CallSimWorld>) -> Result<(), Violation> {
-    {
-        let mut state = world.state();
-        state.network.partitioned.clear();
-        (state.network.loss, state.network.duplicated) = (0, 0);
-    }
+    world.state().network.paths.heal();
     start_all(world);
     let from = now();
     let settle = if world.setup.impatient_clients {

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_harness::{NetworkDelays, SimNetwork};
 use faasm_net::{Peer, ServiceId};
 use faasm_types::id::{Incarnation, NodeId};
 use faasm_wire::calls::{CallBulk, CallMessage, CallReply, CallRequest};
@@ -15,6 +16,13 @@ use rand::rngs::StdRng;
 use super::process::SimNodeProcess;
 
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
+const DELAYS: NetworkDelays = NetworkDelays {
+    normal: 100..3_000,
+    late: 100..400_000,
+    duplicate: Some(100..300_000),
+    loopback: None,
+    is_ordered: false,
+};
 
 #[derive(Debug, Clone)]
 #[expect(clippy::large_enum_variant, reason = "messages are matched in place")]
@@ -41,14 +49,9 @@ pub struct ConnectionEnd {
     last_heard: Instant,
 }
 
-#[derive(Default)]
 pub struct CallNetwork {
-    /// Packets that are lost and retransmitted, per thousand.
-    pub loss: u32,
-    /// Datagrams that are duplicated, per thousand.
-    pub duplicated: u32,
-    /// Directed links that are partitioned.
-    pub partitioned: BTreeSet<(NodeId, NodeId)>,
+    /// The faults and delays of the paths that carry the connections.
+    pub paths: SimNetwork<NodeId>,
     ends: BTreeMap<(NodeId, NodeId), ConnectionEnd>,
     links: u64,
     in_flight: BTreeMap<(Instant, u64), CallPacket>,
@@ -62,6 +65,19 @@ pub struct CallNetwork {
 }
 
 impl CallNetwork {
+    pub fn new() -> Self {
+        Self {
+            paths: SimNetwork::new(DELAYS),
+            ends: BTreeMap::new(),
+            links: 0,
+            in_flight: BTreeMap::new(),
+            numbered: 0,
+            streams: BTreeMap::new(),
+            stalled: BTreeMap::new(),
+            held: BTreeMap::new(),
+        }
+    }
+
     /// What a node sees of a connection.
     pub fn end(&self, at: NodeId, of: NodeId) -> Option<Peer> {
         self.ends.get(&(at, of)).map(|end| end.peer)
@@ -83,27 +99,17 @@ impl CallNetwork {
     }
 
     fn schedule(&mut self, packet: CallPacket, now: Instant, rng: &mut StdRng) {
-        let micros = |rng: &mut StdRng, max| Duration::from_micros(rng.random_range(100..max));
-        let lost = rng.random_range(0..1000) < self.loss;
-        let mut at = now + micros(rng, 3_000);
-        match &packet.what {
-            CallPacketBody::Datagram(..) if lost => return,
-            CallPacketBody::Datagram(..) => {
-                if rng.random_range(0..1000) < self.duplicated {
-                    let late = now + micros(rng, 300_000);
-                    self.insert(late, packet.clone());
-                }
+        if matches!(packet.what, CallPacketBody::Datagram(..)) {
+            for delay in self.paths.datagram_delays(rng) {
+                self.insert(now + Duration::from_micros(delay), packet.clone());
             }
-            ordered => {
-                if lost {
-                    at += micros(rng, 400_000);
-                }
-                if !matches!(ordered, CallPacketBody::Fetch(..) | CallPacketBody::Fetched(..)) {
-                    let last = self.streams.entry((packet.from.node, packet.to)).or_insert(at);
-                    at = at.max(*last);
-                    *last = at;
-                }
-            }
+            return;
+        }
+        let mut at = now + Duration::from_micros(self.paths.reliable_delay(rng));
+        if !matches!(packet.what, CallPacketBody::Fetch(..) | CallPacketBody::Fetched(..)) {
+            let last = self.streams.entry((packet.from.node, packet.to)).or_insert(at);
+            at = at.max(*last);
+            *last = at;
         }
         self.insert(at, packet);
     }
@@ -129,7 +135,7 @@ impl CallNetwork {
             let (from, to) = (packet.from.node, packet.to);
             let datagram = matches!(packet.what, CallPacketBody::Datagram(..));
             let waits = self.stalled.get(&(from, to)).is_some_and(|queue| !queue.is_empty());
-            if self.partitioned.contains(&(from, to)) || waits {
+            if self.paths.cut.contains(&(from, to)) || waits {
                 if !datagram {
                     self.stalled.entry((from, to)).or_default().push_back(packet);
                 }
@@ -158,7 +164,7 @@ impl CallNetwork {
         rng: &mut StdRng,
     ) {
         let open: Vec<_> =
-            self.stalled.keys().filter(|path| !self.partitioned.contains(path)).copied().collect();
+            self.stalled.keys().filter(|path| !self.paths.cut.contains(path)).copied().collect();
         let mut freed: Vec<CallPacket> = Vec::new();
         for path in open {
             freed.extend(self.stalled.remove(&path).unwrap_or_default());
@@ -192,9 +198,8 @@ impl CallNetwork {
                     other.is_some_and(|other| other.peer.link == end.peer.link)
                 };
                 let Some(end) = self.ends.get(&(at.node, of.node)).copied() else { continue };
-                let silent = !same(&end)
-                    || !of.is_running()
-                    || self.partitioned.contains(&(of.node, at.node));
+                let silent =
+                    !same(&end) || !of.is_running() || self.paths.cut.contains(&(of.node, at.node));
                 if !silent {
                     let heard = ConnectionEnd { last_heard: now, ..end };
                     self.ends.insert((at.node, of.node), heard);
@@ -208,8 +213,7 @@ impl CallNetwork {
             for b in running.iter().filter(|b| b.node > a.node) {
                 let ends =
                     [(a.node, b.node), (b.node, a.node)].map(|key| self.ends.contains_key(&key));
-                let open = !self.partitioned.contains(&(a.node, b.node))
-                    && !self.partitioned.contains(&(b.node, a.node));
+                let open = self.paths.is_connected(a.node, b.node);
                 if ends != [true; 2] && open && rng.random_bool(0.5) {
                     self.connect(a, b, now);
                     changed.extend([a.node, b.node]);

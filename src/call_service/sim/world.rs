@@ -117,7 +117,7 @@ impl CallSimWorld {
         let versions = upgrade::schedule(nodes, setup.finalize_after);
         let state = CallSimState {
             rng,
-            network: CallNetwork::default(),
+            network: CallNetwork::new(),
             processes: BTreeMap::new(),
             nodes: BTreeMap::new(),
             sessions: SimSessions::new(nodes as usize),
@@ -407,7 +407,7 @@ impl CallSimWorld {
                 &mut *state;
             let changed = network.tick(now, processes, rng);
             network.release(now, processes, rng);
-            sessions.tick(now, processes, &network.partitioned, rng);
+            sessions.tick(now, processes, &network.paths.cut, rng);
             locks.end(|party| sessions.opened(party.session.node) != party.session.opened);
             // A request on a closed connection gets no response.
             let lasts = |of: NodeId, link: u64| {

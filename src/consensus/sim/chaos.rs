@@ -4,7 +4,6 @@ use faasm_harness::{Violation, violation};
 use faasm_types::id::NodeId;
 use rand::Rng;
 
-use super::network::RaftNetwork;
 use super::world::ConsensusSimWorld;
 use super::{lockers, operator};
 use crate::testnet;
@@ -48,7 +47,7 @@ fn inject_fault(world: &mut ConsensusSimWorld) -> Result<(), Violation> {
             // Partition the leader and one other node from the rest, so that it is briefly a stale
             // leader.
             let leader = world.leader().unwrap_or(id);
-            world.network.split(&[leader, id], &ids);
+            world.network.partition(&[leader, id], &ids);
         }
         0 => world.network.isolate(id, &ids, true, true),
         1 => world.network.isolate(id, &ids, true, false),
@@ -145,7 +144,7 @@ fn remove_wiped_nodes(world: &mut ConsensusSimWorld) -> Result<(), Violation> {
 
 /// Heals all faults, and checks that the cluster recovers and that all nodes converge.
 pub fn heal(world: &mut ConsensusSimWorld) -> Result<(), Violation> {
-    world.network = RaftNetwork::default();
+    world.network.heal();
     for id in world.ids() {
         stall(world, id, 0);
         world.nodes[&id].disk.take_dying();

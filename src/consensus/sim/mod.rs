@@ -16,7 +16,6 @@ mod disk;
 mod invariants;
 mod lifecycle;
 mod lockers;
-mod network;
 mod operator;
 mod setup;
 mod world;

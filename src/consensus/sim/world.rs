@@ -6,17 +6,17 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
-use faasm_harness::{Violation, violation};
+use faasm_harness::{NetworkDelays, SimNetwork, Violation, violation};
 use faasm_types::id::{Incarnation, NodeId};
 use faasm_wire::consensus::members::{ClusterMember, MemberCommand};
 use faasm_wire::consensus::{ConsensusCommand, ConsensusMessage};
+use raft::eraftpb::Message as RaftMessage;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::disk::SimRaftDisk;
 use super::invariants::ConsensusInvariants;
 use super::lockers::SimLockers;
-use super::network::{RaftNetwork, RaftPacket};
 use super::setup::ConsensusSimSetup;
 use crate::core::{ConsensusCore, CoreEffect, CoreSettings};
 use crate::locks::request::LockRequest;
@@ -28,6 +28,14 @@ use crate::testnet;
 
 /// The length of a tick, in microseconds.
 const TICK: u64 = 100_000;
+/// Any packet can overtake another.
+const DELAYS: NetworkDelays = NetworkDelays {
+    normal: 100..3_000,
+    late: 100..400_000,
+    duplicate: None,
+    loopback: None,
+    is_ordered: false,
+};
 /// The default length of a session.
 const SESSION: Duration = Duration::from_secs(3);
 /// How long a voter is down before it is replaced.
@@ -69,6 +77,12 @@ impl SimRaftNode {
     }
 }
 
+#[derive(Debug, Clone)]
+pub enum RaftPacket {
+    Raft(RaftMessage),
+    Other(ConsensusMessage),
+}
+
 enum ConsensusSimEvent {
     Tick(NodeId, u64),
     Arrive(NodeId, NodeId, RaftPacket),
@@ -78,7 +92,7 @@ enum ConsensusSimEvent {
 
 pub struct ConsensusSimWorld {
     pub rng: StdRng,
-    pub network: RaftNetwork,
+    pub network: SimNetwork<NodeId>,
     pub nodes: BTreeMap<NodeId, SimRaftNode>,
     pub invariants: ConsensusInvariants,
     pub lockers: SimLockers,
@@ -105,7 +119,7 @@ impl ConsensusSimWorld {
         let ids: Vec<NodeId> = (1..=4).map(NodeId).collect();
         let mut world = Self {
             rng,
-            network: RaftNetwork::default(),
+            network: SimNetwork::new(DELAYS),
             nodes: BTreeMap::new(),
             invariants: ConsensusInvariants::default(),
             lockers: SimLockers::default(),
@@ -508,8 +522,8 @@ impl ConsensusSimWorld {
             RaftPacket::Other(_) => 0,
         };
         (self.now, from.0, to.0, size).hash(&mut self.digest);
-        for delay in self.network.delays(from, to, &mut self.rng) {
-            self.schedule(self.now + delay, ConsensusSimEvent::Arrive(from, to, packet.clone()));
+        for at in self.network.arrivals(from, to, self.now, &mut self.rng) {
+            self.schedule(at, ConsensusSimEvent::Arrive(from, to, packet.clone()));
         }
     }
 }

@@ -62,15 +62,9 @@ pub fn inject_fault(world: &mut StateSimWorld) {
             world.network.partition(&side, &ids);
         }
         1 | 2 => {
-            let (inward, outward) = (world.rng.random(), world.rng.random());
-            for other in ids.iter().copied().filter(|other| *other != node) {
-                if inward {
-                    world.network.cut.insert((other, node));
-                }
-                if outward {
-                    world.network.cut.insert((node, other));
-                }
-            }
+            let inward = world.rng.random();
+            let outward = world.rng.random();
+            world.network.isolate(node, &ids, inward, outward);
         }
         3..=5 => world.network.cut.clear(),
         6..=8 => world.kill(node),
@@ -179,8 +173,7 @@ pub fn lose_two_of_five(world: &mut StateSimWorld) -> Result<(), Violation> {
 
 /// Removes all faults, and checks that every shard serves and converges in time.
 pub fn heal(world: &mut StateSimWorld) -> Result<(), Violation> {
-    world.network.cut.clear();
-    (world.network.loss, world.network.duplicated, world.network.delayed) = (0, 0, 0);
+    world.network.heal();
     (world.raft_fails, world.batches_events) = (0, false);
     for id in world.ids() {
         if let Some(node) = world.nodes.get_mut(&id) {

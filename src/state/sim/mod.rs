@@ -18,7 +18,6 @@ mod clients;
 mod disk;
 mod driver;
 mod invariants;
-mod network;
 mod table;
 mod world;
 

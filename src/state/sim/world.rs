@@ -5,7 +5,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use faasm_harness::Violation;
+use faasm_harness::{NetworkDelays, SimNetwork, Violation};
 use faasm_types::id::NodeId;
 use faasm_wire::state::replicas::ReplicaMessage;
 use faasm_wire::state::shards::{ShardChange, ShardId};
@@ -15,9 +15,17 @@ use rand::{Rng, SeedableRng};
 use super::clients::{SimClient, SimReply, SimRequest};
 use super::disk::SimStore;
 use super::invariants::StateInvariants;
-use super::network::StateNetwork;
 use super::table::SimShardTable;
 use crate::replica::{ReplicaEvent, ShardReplica};
+
+/// Messages arrive in order, except that some are delayed as if an older connection delivered them.
+const DELAYS: NetworkDelays = NetworkDelays {
+    normal: 100..2_000,
+    late: 3_000..2_000_000,
+    duplicate: Some(100..800_000),
+    loopback: Some(10),
+    is_ordered: true,
+};
 
 /// A deliberate bug that the simulation must detect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -92,7 +100,7 @@ pub enum StateSimEvent {
 pub struct StateSimWorld {
     pub rng: StdRng,
     pub bug: Option<InjectedStateBug>,
-    pub network: StateNetwork,
+    pub network: SimNetwork<NodeId>,
     pub table: SimShardTable,
     pub nodes: BTreeMap<NodeId, SimStateNode>,
     pub clients: Vec<SimClient>,
@@ -122,7 +130,7 @@ impl StateSimWorld {
         table.restores_quorums = seed.is_multiple_of(4);
         let mut world = Self {
             bug,
-            network: StateNetwork::default(),
+            network: SimNetwork::new(DELAYS),
             checks: StateInvariants::default(),
             table,
             nodes: BTreeMap::new(),
@@ -189,10 +197,11 @@ impl StateSimWorld {
         self.began + Duration::from_micros(self.micros(id))
     }
 
-    /// Whether a node reaches Raft now.
+    /// Whether a node reaches Raft now, which requires two-way links with a majority.
     pub fn reaches_raft(&self, id: NodeId) -> bool {
         let running = self.running();
-        running.contains(&id) && self.network.in_majority(id, &running, self.nodes.len())
+        let reachable = running.iter().filter(|other| self.network.is_connected(id, **other));
+        running.contains(&id) && reachable.count() > self.nodes.len() / 2
     }
 
     pub fn schedule(&mut self, at: u64, what: StateSimEvent) {
