@@ -1,4 +1,4 @@
-// An array over a state value.
+// An array backed by a state value.
 #ifndef FAASM_FAASM_ARRAY_H
 #define FAASM_FAASM_ARRAY_H
 
@@ -33,21 +33,21 @@ class AsyncArray
         return data()[idx];
     }
 
-    // Fetches the value unless it is here.
+    // Fetches the value unless there is a local replica.
     void pullLazy() { data(); }
 
-    // Fetches the value. What was written on this node and not pushed stays, also by other functions.
+    // Fetches the value. Unpushed writes on this node are preserved, including those of other functions.
     void pull()
     {
         if (pull_state_unflagged(key.c_str()) != 0) {
-            // There is none yet; any other error ends the call.
+            // The value does not exist yet; any other error aborts the call.
             faasmPullState(key.c_str(), bytes);
         }
         elements = nullptr;
         data();
     }
 
-    // What was flagged before it was written may have been sent by others since: it is flagged again.
+    // Flags the elements again, because another call may have pushed them before they were written.
     void push()
     {
         for (size_t at = 0; at < touched.size(); ++at) {

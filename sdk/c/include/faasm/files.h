@@ -1,4 +1,4 @@
-// Whole files.
+// Helpers that measure and read whole files.
 #ifndef FAASM_FAASM_FILES_H
 #define FAASM_FAASM_FILES_H
 
@@ -9,14 +9,14 @@
 
 namespace faasm {
 
-// In bytes, or -1 when there is no such file.
+// Returns the size in bytes, or -1 if the file does not exist.
 inline long getFileLength(const char* path)
 {
     struct stat about{};
     return stat(path, &about) == 0 ? static_cast<long>(about.st_size) : -1;
 }
 
-// The file and a NUL, to be deleted with delete[]; nullptr when it cannot be read.
+// Returns the NUL-terminated contents, to be freed with delete[], or nullptr if the file is unreadable.
 inline char* readFileToString(const char* path)
 {
     const long length = getFileLength(path);

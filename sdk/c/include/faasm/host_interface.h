@@ -1,4 +1,4 @@
-// The imports of Faasm's host interface, in wasm module `env`, as existing functions know them.
+// The imports of Faasm's host interface, in wasm module `env`, as existing functions expect them.
 // They wrap what <faasm.h> offers. __faasm_chain_py is only declared, so that programs compile;
 // calling it fails the call with an error that names it.
 #ifndef FAASM_FAASM_HOST_INTERFACE_H
@@ -19,7 +19,7 @@ extern "C" {
 
 typedef void (*FaasmMigrateEntryPoint)(int);
 
-// Input, output and calls. Reading into no room gives the size.
+// Input, output and calls. Reading into a zero-length buffer returns the size.
 long FAASM_ENV(__faasm_read_input)(unsigned char* buffer, long bufferLen);
 void FAASM_ENV(__faasm_write_output)(const char* output, long outputLen);
 unsigned int FAASM_ENV(__faasm_chain_name)(const char* name, const unsigned char* inputData,

@@ -11,7 +11,7 @@
 
 namespace faasm {
 
-// The input as a string, or `defaultValue` when there is none. Never freed.
+// Returns the input as a string that is never freed, or `defaultValue` if the input is empty.
 inline const char* getStringInput(const char* defaultValue)
 {
     const long size = faasmGetInputSize();
@@ -24,20 +24,20 @@ inline const char* getStringInput(const char* defaultValue)
     return input;
 }
 
-// Makes the string, without its NUL, the output.
+// Sets the output to the string, without its NUL.
 inline void setStringOutput(const char* val)
 {
     faasmSetOutput(val, static_cast<long>(std::strlen(val)));
 }
 
-// The input read as a decimal number; 0 when there is none.
+// Parses the input as a decimal number. Returns 0 if there is none.
 inline int getIntInput()
 {
     return static_cast<int>(std::strtol(getStringInput("0"), nullptr, 10));
 }
 
-// Numbers with spaces between them; nullptr unless there are as many as expected. To be deleted
-// with delete[].
+// Parses space-separated numbers into an array, to be freed with delete[]. Returns nullptr unless
+// there are exactly `expected` numbers.
 inline int* parseStringToIntArray(const char* inStr, int expected)
 {
     if (expected < 0) {

@@ -1,4 +1,4 @@
-// Random numbers, other ones in every instance.
+// Random numbers, seeded differently in each instance.
 #ifndef FAASM_FAASM_RANDOM_H
 #define FAASM_FAASM_RANDOM_H
 
@@ -18,7 +18,7 @@ namespace faasm {
 inline std::mt19937& randomEngine()
 {
     static std::mt19937 engine{ std::random_device{}() };
-    // A seed from a snapshot is replaced at the first use in a call. The hook serves those who kept the reference.
+    // A seed from a snapshot is replaced at the first use in a call. The hook is for callers that kept the reference.
     static bool isSeedShared = faasm_is_taking_snapshot() && (faasm_on_restore([] { randomEngine(); }), true);
     if (isSeedShared && !faasm_is_taking_snapshot()) {
         isSeedShared = false;
@@ -27,7 +27,7 @@ inline std::mt19937& randomEngine()
     return engine;
 }
 
-// From iStart to iEnd, both included.
+// From iStart to iEnd, inclusive.
 inline int randomInteger(int iStart, int iEnd)
 {
     return std::uniform_int_distribution<int>(iStart, iEnd)(randomEngine());

@@ -18,14 +18,14 @@
 #define FAASM_OP_MAX 4
 #define FAASM_OP_MIN 5
 
-// Merge what each thread has in `var`; INNER does so within the present batch of threads.
+// Reduces the threads' values of `var`. The INNER form does so within the current batch of threads.
 #define FAASM_REDUCE(var, type, op) __faasm_sm_reduce(&(var), type, op, 0);
 #define FAASM_REDUCE_INNER(var, type, op) __faasm_sm_reduce(&(var), type, op, 1);
 
 #define FAASM_START_CRITICAL_LOCAL() __faasm_sm_critical_local();
 #define FAASM_END_CRITICAL_LOCAL() __faasm_sm_critical_local_end();
 
-// Does `op` while no other thread of this instance is in such a part.
+// Runs `op` in a critical section that all threads of this instance share.
 #define FAASM_CRITICAL_LOCAL(op)                                                                   \
     {                                                                                              \
         __faasm_sm_critical_local();                                                               \

@@ -1,11 +1,11 @@
-// Time since 1970, and how long a part of a program ran.
+// Unix time, and macros that profile a section of a program.
 #ifndef FAASM_FAASM_TIME_H
 #define FAASM_FAASM_TIME_H
 
 #include <stdio.h>
 #include <time.h>
 
-// FAASM_PROF_START(part) ... FAASM_PROF_END(part) prints the milliseconds of CPU time between.
+// FAASM_PROF_START(part) ... FAASM_PROF_END(part) prints the milliseconds of CPU time between them.
 #define FAASM_PROF_START(var) const clock_t faasmProf_##var = clock();
 #define FAASM_PROF_END(var)                                                                        \
     printf("PROF %s %.3f ms\n", #var,                                                              \
