@@ -17,25 +17,8 @@ use super::solver::{FUNCTION, Gateway, RESTART_TIMEOUT, SolverJob};
 struct StorageNode<'a> {
     runtime: &'a Runtime,
     state: &'a State,
+    records: &'a Records,
     gateway: Gateway,
-}
-
-#[test]
-fn images_are_incremental_encrypted_verified_within_the_quota_and_freed() {
-    let runtime = Runtime::new().unwrap();
-    let builder = Cluster::builder().options(|options| options.state.user_bytes = 32 << 20);
-    let cluster = runtime.block_on(builder.start());
-    let gateway = Gateway::new(&format!("http://{}", cluster.node(0).http()));
-    let node = StorageNode { runtime: &runtime, state: &cluster.node(0).handles().state, gateway };
-    node.a_suspended_job_keeps_its_secrets_and_outlives_its_function();
-    node.a_full_quota_skips_checkpoints_but_the_job_succeeds();
-    node.a_corrupt_image_fails_the_job_before_it_runs();
-    node.a_suspended_job_is_not_restored_from_a_backup_and_can_be_cancelled(
-        &cluster.node(0).handles().records,
-    );
-    node.wait_until_freed();
-    node.a_large_log_displaces_the_images_and_a_late_follower_misses_nothing();
-    node.wait_until_freed();
 }
 
 impl StorageNode<'_> {
@@ -68,21 +51,51 @@ impl StorageNode<'_> {
             .any(|(.., bytes)| String::from_utf8_lossy(bytes).contains("step %u:"))
     }
 
-    fn a_suspended_job_keeps_its_secrets_and_outlives_its_function(&self) {
+    /// Uploads the solver and runs a short job. A node compiles the module again for its first job
+    /// with checkpoints, which could make that job's first checkpoint time out.
+    fn warm_up(&self) {
+        self.gateway.upload(&[]);
+        let job = self.gateway.start(1, "mpi=1&checkpoint");
+        job.stop();
+        let record = job.wait_for_end();
+        assert_eq!(record.result, Some(0), "{record:?}");
+    }
+}
+
+/// Runs a scenario on a new node, and checks that its jobs leave no images or files.
+fn on_new_node(scenario: impl FnOnce(&StorageNode<'_>)) {
+    let runtime = Runtime::new().unwrap();
+    let builder = Cluster::builder().options(|options| options.state.user_bytes = 32 << 20);
+    let cluster = runtime.block_on(builder.start());
+    let gateway = Gateway::new(&format!("http://{}", cluster.node(0).http()));
+    let handles = cluster.node(0).handles();
+    let node = StorageNode {
+        runtime: &runtime,
+        state: &handles.state,
+        records: &handles.records,
+        gateway,
+    };
+    scenario(&node);
+    node.wait_until_freed();
+}
+
+#[test]
+fn a_suspended_job_keeps_its_secrets_and_outlives_its_function() {
+    on_new_node(|node| {
         const SECRET: &str = "/v1/secrets/alice/key";
-        self.gateway.expect(&format!("PUT {SECRET}"), b"hidden");
-        self.gateway.upload(&[("Faasm-Settings", r#"{"secret_refs":{"KEY":"key"}}"#)]);
-        let job = self.gateway.start(2, "checkpoint_every=50ms");
+        node.gateway.expect(&format!("PUT {SECRET}"), b"hidden");
+        node.gateway.upload(&[("Faasm-Settings", r#"{"secret_refs":{"KEY":"key"}}"#)]);
+        let job = node.gateway.start(2, "checkpoint_every=50ms");
         job.wait_for("an incremental checkpoint", |history| {
             history.last.is_some_and(|it| it.bytes > 8 << 20 && it.written_bytes < it.bytes / 10)
         });
         let history = job.post("suspend").checkpoints.expect("the job has a history");
-        let stored: u64 = self.parts(&job).iter().map(|(_, len, _)| len).sum();
+        let stored: u64 = node.parts(&job).iter().map(|(_, len, _)| len).sum();
         assert_eq!(history.last.map(|it| it.bytes), Some(stored), "only the last one is kept");
-        assert!(history.suspended && !self.has_plaintext(&job));
-        self.gateway.expect(&format!("DELETE {FUNCTION}"), b"");
-        self.gateway.expect(&format!("DELETE {SECRET}"), b"");
-        self.gateway.expect("POST /v1/gc", b"");
+        assert!(history.suspended && !node.has_plaintext(&job));
+        node.gateway.expect(&format!("DELETE {FUNCTION}"), b"");
+        node.gateway.expect(&format!("DELETE {SECRET}"), b"");
+        node.gateway.expect("POST /v1/gc", b"");
         job.post("resume");
         wait_for("the job waits for its secret", RESTART_TIMEOUT, || {
             let record = job.record();
@@ -91,41 +104,50 @@ impl StorageNode<'_> {
                 .job
                 .filter(|it| it.note.contains("waiting to start") && it.note.contains("secret"))
         });
-        self.gateway.expect(&format!("PUT {SECRET}"), b"hidden");
+        node.gateway.expect(&format!("PUT {SECRET}"), b"hidden");
         job.wait_for("another checkpoint", |it| it.restarts == 1 && it.last != history.last);
-        self.gateway.upload(&[]);
+        node.gateway.upload(&[]);
         job.finish();
-    }
+    });
+}
 
-    fn a_full_quota_skips_checkpoints_but_the_job_succeeds(&self) {
-        let job = self.gateway.start(8, "checkpoint_every=50ms");
+#[test]
+fn a_full_quota_skips_checkpoints_but_the_job_succeeds() {
+    on_new_node(|node| {
+        node.warm_up();
+        let job = node.gateway.start(8, "checkpoint_every=50ms");
         let history = job.wait_for("a skipped checkpoint", |it| it.skipped > 0);
-        let rejected = self.gateway.send(&format!("POST /v1/calls/{}/suspend", job.call), b"");
+        let rejected = node.gateway.send(&format!("POST /v1/calls/{}/suspend", job.call), b"");
         assert_eq!(rejected.status, 400);
         for reason in [&history.events.last().expect("a skip is an event").reason, &rejected.text()]
         {
             assert!(reason.contains("quota") && reason.contains("which rank "), "{reason}");
         }
         job.finish();
-    }
+    });
+}
 
-    fn a_suspended_job_is_not_restored_from_a_backup_and_can_be_cancelled(
-        &self,
-        records: &Records,
-    ) {
-        let job = self.gateway.start(1, "mpi=1&checkpoint");
+#[test]
+fn a_suspended_job_is_not_restored_from_a_backup_and_can_be_cancelled() {
+    on_new_node(|node| {
+        node.warm_up();
+        let job = node.gateway.start(1, "mpi=1&checkpoint");
         job.wait_for("the rank starts", |it| it.attempt.is_some());
         job.post("suspend");
-        let exported = self.runtime.block_on(records.export_call(job.call.parse().unwrap()));
+        let exported = node.runtime.block_on(node.records.export_call(job.call.parse().unwrap()));
         assert_eq!(exported.unwrap().unwrap().imported_as(), ImportedAs::WithoutCheckpoints);
-        self.gateway.expect(&format!("DELETE /v1/calls/{}", job.call), b"");
+        node.gateway.expect(&format!("DELETE /v1/calls/{}", job.call), b"");
         let history = job.wait_for_end().checkpoints.expect("a cancelled job keeps its history");
         assert!(history.last.is_some() && !history.suspended, "{history:?}");
-    }
+    });
+}
 
-    /// The log keeps 16 of the 17 MiB, which do not fit in the quota together with the image.
-    fn a_large_log_displaces_the_images_and_a_late_follower_misses_nothing(&self) {
-        let job = self.gateway.start(18, "mpi=1&arg=17&checkpoint_every=200ms");
+/// The log keeps 16 of the 17 MiB, which do not fit in the quota together with the image.
+#[test]
+fn a_large_log_displaces_the_images_and_a_late_follower_misses_nothing() {
+    on_new_node(|node| {
+        node.warm_up();
+        let job = node.gateway.start(18, "mpi=1&arg=17&checkpoint_every=200ms");
         job.wait_for("a checkpoint", |it| it.last.is_some_and(|last| last.bytes > 18 << 20));
         job.stop();
         std::thread::sleep(Duration::from_secs(1));
@@ -133,15 +155,19 @@ impl StorageNode<'_> {
         assert!(tail.len() > 2 << 20 && tail.ends_with(" 17407\n"), "{} bytes", tail.len());
         let record = job.wait_for_end();
         assert_eq!(record.result, Some(0), "{record:?}");
-    }
+    });
+}
 
-    fn a_corrupt_image_fails_the_job_before_it_runs(&self) {
-        let job = self.gateway.start(1, "checkpoint_every=50ms");
+#[test]
+fn a_corrupt_image_fails_the_job_before_it_runs() {
+    on_new_node(|node| {
+        node.warm_up();
+        let job = node.gateway.start(1, "checkpoint_every=50ms");
         job.wait_for("a checkpoint", |history| history.last.is_some_and(|it| it.log_offset > 0));
         let last = job.post("suspend").checkpoints.and_then(|it| it.last).expect("it is saved");
-        assert!(self.has_plaintext(&job), "the check for plaintext should be able to fail");
-        let (part, _, bytes) = self.parts(&job).into_iter().max_by_key(|it| it.1).unwrap();
-        self.runtime.block_on(async {
+        assert!(node.has_plaintext(&job), "the check for plaintext should be able to fail");
+        let (part, _, bytes) = node.parts(&job).into_iter().max_by_key(|it| it.1).unwrap();
+        node.runtime.block_on(async {
             let mut writer = ValueWriter::new(part, 100);
             writer.write_fragment(vec![!bytes[100]].into(), ()).await.unwrap();
             let commit = ValueCommit { replace: false, condition: WriteCondition::Exists };
@@ -150,7 +176,7 @@ impl StorageNode<'_> {
         job.post("resume");
         let error = format!("{:?}", job.wait_for_end().error);
         assert!(error.contains("checkpoint is corrupt"), "{error}");
-        let log = self.gateway.expect(&format!("GET /v1/calls/{}/logs", job.call), b"").text();
+        let log = node.gateway.expect(&format!("GET /v1/calls/{}/logs", job.call), b"").text();
         assert!(log[last.log_offset as usize..].matches("step").count() <= 1, "{log}");
-    }
+    });
 }
