@@ -22,6 +22,7 @@ use faasm_harness::{seed, setting, skip};
 use faasm_testkit::guests::guest_bytes;
 use faasm_testkit::netns::{self, Hosts, Request};
 
+use crate::call_load::version_module;
 use client::{Client, Run};
 use history::{CallKind, Fault, History, Status};
 
@@ -38,19 +39,9 @@ const BUSY_FACTOR: u32 = 3;
 /// How long the load continues after recovery. No fault can explain an error in this period.
 const FAULT_FREE_TIME: Duration = Duration::from_secs(12);
 
-/// The module of a version.
-fn module_of(version: u32) -> Vec<u8> {
-    let mut wasm = guest_bytes("version");
-    let mark = b"version=";
-    let at = wasm.windows(mark.len()).position(|bytes| bytes == mark).expect("the version");
-    let digits = at + mark.len();
-    wasm[digits..digits + 8].copy_from_slice(format!("{version:08}").as_bytes());
-    wasm
-}
-
 /// Every node is ready, and an upload and a call through each succeed.
 fn works(hosts: &Hosts) -> Result<(), String> {
-    let wasm = module_of(1);
+    let wasm = version_module(1);
     for host in 1..=hosts.count {
         let upload = Request { body: &wasm, ..Request::default() };
         for (line, request) in [
@@ -101,17 +92,17 @@ fn upload_guests(hosts: &Hosts) {
 fn perform(run: &Run, mut faults: Vec<Fault>, log: &Mutex<String>) -> Vec<Fault> {
     for step in plan::steps(&faults) {
         std::thread::sleep(step.at.saturating_sub(run.now()));
-        let words: Vec<&str> = step.command.iter().map(String::as_str).collect();
-        let started = run.now();
-        run.hosts.must(&words);
-        let (fault, begins) = (&mut faults[step.of.0], step.of.1);
-        if begins {
-            fault.from = started;
+        let fault = &mut faults[step.fault];
+        let command;
+        if step.starts {
+            fault.from = run.now();
+            command = fault.kind.inject(run.hosts, &fault.hosts);
         } else {
+            command = fault.kind.heal(run.hosts, &fault.hosts);
             fault.until = run.now();
         }
         let mut log = log.lock().expect("no thread should have panicked");
-        writeln!(log, "{:9.3} {}", run.now().as_secs_f64(), words.join(" ")).expect("memory");
+        writeln!(log, "{:9.3} {command}", run.now().as_secs_f64()).expect("memory");
     }
     faults.sort_by_key(|fault| fault.from);
     faults

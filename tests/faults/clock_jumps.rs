@@ -2,8 +2,7 @@
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::PathBuf;
 
 use faasm::api::calls::{CallView, ScheduleView, SchedulesView, SubmittedView};
 use faasm::clock::now_ms;
@@ -11,6 +10,8 @@ use faasm_testkit::client::Response;
 use faasm_testkit::guests::{guest, guest_bytes};
 use faasm_testkit::processes::Processes;
 use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
+
+use crate::preload::build_library;
 
 const DAY_S: i64 = 86_400;
 const YEAR_S: i64 = 365 * DAY_S;
@@ -30,11 +31,7 @@ impl ClockCluster {
     fn up(offsets_s: &[i64]) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let library = dir.path().join("system_clock.so");
-        let source =
-            Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/faults/clock_jumps/system_clock.c");
-        let mut cc = Command::new("cc");
-        cc.args(["-O1", "-Wall", "-Werror", "-shared", "-fPIC", "-o"]).arg(&library).arg(source);
-        faasm_testkit::commands::succeeds(cc.arg("-ldl"));
+        build_library("clock_jumps/system_clock.c", &library);
         let path = dir.path().join("offsets");
         let offsets = File::create(&path).unwrap();
         write_offsets(&offsets, offsets_s);

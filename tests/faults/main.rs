@@ -10,6 +10,11 @@ mod mutate;
 #[allow(dead_code)]
 mod raft;
 
+mod call_load;
+mod injection;
+mod preload;
+mod state_writes;
+
 mod accidents;
 mod actors;
 mod chaos;

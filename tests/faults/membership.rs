@@ -1,23 +1,22 @@
 //! Membership changes. A cluster grows from one node to seven and shrinks to three under load
 //! without losing anything. Unauthorized nodes can neither join nor rejoin.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
-use faasm::api::calls::{CallView, FunctionView, SubmittedView};
+use faasm::api::calls::FunctionView;
 use faasm_testkit::client::Response;
 use faasm_testkit::elastic::ElasticCluster;
 use faasm_testkit::guests::guest_bytes;
 use faasm_testkit::wait::{StopOnDrop, WAIT_TIMEOUT, wait_for};
 
+use crate::call_load::{Call, Calls, version_module, wait_for_more};
+
 const MAX_NODES: usize = 7;
 const MIN_NODES: usize = 3;
-/// The size of an output that is too large to be sent with the outcome.
-const LARGE: usize = 300_000;
 /// The calls that must succeed before the next membership change.
 const CALLS_PER_STEP: u64 = 12;
 
@@ -25,19 +24,21 @@ const CALLS_PER_STEP: u64 = 12;
 struct Load<'a> {
     cluster: &'a ElasticCluster,
     stop: AtomicBool,
-    right: AtomicU64,
+    calls: Calls,
     passed_on: AtomicU64,
     /// The newest upload that was acknowledged.
     version: AtomicU64,
-    /// The acknowledged durable calls, with their expected outputs.
-    accepted: Mutex<BTreeMap<String, Vec<u8>>>,
 }
 
 impl<'a> Load<'a> {
     fn new(cluster: &'a ElasticCluster) -> Self {
-        let (stop, right, passed_on) = Default::default();
-        let (version, accepted) = Default::default();
-        Self { cluster, stop, right, passed_on, version, accepted }
+        Self {
+            cluster,
+            stop: AtomicBool::new(false),
+            calls: Calls::default(),
+            passed_on: AtomicU64::new(0),
+            version: AtomicU64::new(0),
+        }
     }
 
     fn client(&self, client: usize) {
@@ -45,11 +46,14 @@ impl<'a> Load<'a> {
             if self.stop.load(Ordering::SeqCst) {
                 return;
             }
-            match turn % 3 {
-                0 => self.synchronous("echo", format!("client {client}, call {turn}").as_bytes()),
-                1 => self.synchronous("sleep", format!("{}", 20 + turn % 80).as_bytes()),
-                _ => self.asynchronous(client, turn),
-            }
+            let call = Call::new(client, turn);
+            let first_node = if call.durable_size.is_some() {
+                turn
+            } else {
+                self.calls.right.load(Ordering::SeqCst) as usize
+            };
+            let response = self.request(first_node, &call.line, call.input.as_bytes());
+            self.calls.record(&call, response.status, &response.body);
         }
     }
 
@@ -59,39 +63,17 @@ impl<'a> Load<'a> {
             if self.stop.load(Ordering::SeqCst) {
                 return;
             }
-            let response =
-                self.request(0, "PUT /v1/functions/alice/version?memory=8MiB", &module(version));
+            let line = "PUT /v1/functions/alice/version?memory=8MiB";
+            let response = self.request(0, line, &version_module(version));
             assert_eq!(response.status, 200, "{}", response.text());
             self.version.store(version, Ordering::SeqCst);
             for turn in 0..6 {
                 let line = "POST /v1/functions/alice/version/invoke?policy=locality&timeout=20s";
                 let response = self.request(turn, line, b"");
                 assert_eq!(response.text(), format!("{version:08}"), "an old version runs");
-                self.right.fetch_add(1, Ordering::SeqCst);
+                self.calls.right.fetch_add(1, Ordering::SeqCst);
             }
         }
-    }
-
-    fn synchronous(&self, function: &str, input: &[u8]) {
-        let line = format!("POST /v1/functions/alice/{function}/invoke?policy=spread&timeout=20s");
-        let response = self.request(self.right.load(Ordering::SeqCst) as usize, &line, input);
-        assert_eq!(
-            (response.status, &response.body[..]),
-            (200, input),
-            "{line}: {}",
-            response.text()
-        );
-        self.right.fetch_add(1, Ordering::SeqCst);
-    }
-
-    fn asynchronous(&self, client: usize, turn: usize) {
-        let size = client + if turn.is_multiple_of(2) { LARGE } else { 100 };
-        let invoke = "POST /v1/functions/alice/big_output/invoke";
-        let response = self.request(turn, &format!("{invoke}?async&policy=spread&arg={size}"), b"");
-        assert_eq!(response.status, 202, "{}", response.text());
-        let output = (0..size).map(|i| (i * 31 + 7) as u8).collect();
-        let call = response.json::<SubmittedView>().call;
-        self.accepted.lock().expect("the list").insert(call, output);
     }
 
     /// Tries the nodes in turn until one accepts the request. A rejected request has no effect.
@@ -119,11 +101,7 @@ impl<'a> Load<'a> {
     }
 
     fn wait_for_more(&self) {
-        let before = self.right.load(Ordering::SeqCst);
-        wait_for(&format!("{CALLS_PER_STEP} more calls have succeeded"), WAIT_TIMEOUT, || {
-            assert!(!self.stop.load(Ordering::SeqCst), "a client failed");
-            (self.right.load(Ordering::SeqCst) >= before + CALLS_PER_STEP).then_some(())
-        });
+        wait_for_more(&self.calls.right, CALLS_PER_STEP, &self.stop);
     }
 }
 
@@ -157,8 +135,8 @@ fn growing_to_seven_and_shrinking_to_three_under_load_loses_no_call_no_upload_an
     });
     println!(
         "{} calls right, {} accepted to run later, {} requests passed on, {} versions",
-        load.right.load(Ordering::SeqCst),
-        load.accepted.lock().expect("the list").len(),
+        load.calls.right.load(Ordering::SeqCst),
+        load.calls.durable_count(),
         load.passed_on.load(Ordering::SeqCst),
         load.version.load(Ordering::SeqCst)
     );
@@ -220,7 +198,7 @@ fn check_version(load: &Load<'_>, node: &str) {
     let version = load.version.load(Ordering::SeqCst);
     assert!(version > 1, "too few uploads to prove anything");
     let listed = load.cluster.request(node, "GET /v1/functions/alice/version", b"");
-    let hash = blake3::hash(&module(version)).to_hex().to_string();
+    let hash = blake3::hash(&version_module(version)).to_hex().to_string();
     assert_eq!(listed.json::<FunctionView>().hash, hash, "{node} lists another version");
     for pinned in load.cluster.up() {
         let line = format!("POST /v1/functions/alice/version/invoke?node={}", pinned.0);
@@ -231,15 +209,10 @@ fn check_version(load: &Load<'_>, node: &str) {
 
 /// Checks through this node that every durable call succeeded and has its output.
 fn check_calls(load: &Load<'_>, node: &str) {
-    let accepted = load.accepted.lock().expect("the list");
-    assert!(accepted.len() > 20, "too few calls to prove anything: {}", accepted.len());
-    for (call, output) in accepted.iter() {
-        let record = load.cluster.request(node, &format!("GET /v1/calls/{call}?wait=20s"), b"");
-        let record: CallView = record.json();
-        assert_eq!(record.result, Some(0), "{record:?}");
-        let response = load.cluster.request(node, &format!("GET /v1/calls/{call}/output"), b"");
-        assert!(response.body == *output, "{call} has a different output through {node}");
-    }
+    let count = load.calls.durable_count();
+    assert!(count > 20, "too few calls to prove anything: {count}");
+    println!("checking the durable calls through {node}");
+    load.calls.check_durable(|_, line| load.cluster.request(node, line, b""));
 }
 
 /// Uploads a guest. Replication to a lost node may fail for a while.
@@ -251,16 +224,6 @@ fn upload(cluster: &ElasticCluster, name: &str, options: &str) {
         assert!([200, 503].contains(&response.status), "{}", response.text());
         (response.status == 200).then_some(())
     });
-}
-
-/// The guest that outputs this version.
-fn module(version: u64) -> Vec<u8> {
-    let mut wasm = guest_bytes("version");
-    let mark = b"version=";
-    let at = wasm.windows(mark.len()).position(|bytes| bytes == mark).expect("the mark");
-    let digits = at + mark.len();
-    wasm[digits..digits + 8].copy_from_slice(format!("{version:08}").as_bytes());
-    wasm
 }
 
 /// Sends the head of a request, and waits until the node asks for the body. The returned function

@@ -11,6 +11,8 @@ use faasm_testkit::processes::Processes;
 use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 use rustix::process::Signal;
 
+use crate::call_load::wait_for_more;
+
 /// Within this time uploads and calls work again after a node was killed.
 const RECOVERY_TIME: Duration = Duration::from_secs(8);
 /// Only one cluster runs at a time, so that others do not distort the measured times.
@@ -102,14 +104,6 @@ impl<'a> Load<'a> {
         };
         counter.fetch_add(1, Ordering::SeqCst);
     }
-
-    fn wait_for_more(&self, more: u64) {
-        let before = self.right.load(Ordering::SeqCst);
-        let what = format!("the load has {more} right answers more than {before}");
-        wait_for(&what, WAIT_TIMEOUT, || {
-            (self.right.load(Ordering::SeqCst) >= before + more).then_some(())
-        });
-    }
 }
 
 /// Returns whether an upload and a call succeed through each of these nodes.
@@ -151,7 +145,7 @@ fn kill_under_load(cluster: &Processes, load: &Load, victim: usize, leads: bool)
         let there: Vec<String> = patient.iter().filter(is_there).cloned().collect();
         (!there.is_empty()).then_some(there)
     });
-    load.wait_for_more(20);
+    wait_for_more(&load.right, 20, &load.stop);
     load.victim.store(victim, Ordering::SeqCst);
     load.leaderless.store(leads, Ordering::SeqCst);
     cluster.kill(victim);
@@ -171,7 +165,7 @@ fn kill_under_load(cluster: &Processes, load: &Load, victim: usize, leads: bool)
         "the caller was notified only after {:?}",
         killed.elapsed()
     );
-    load.wait_for_more(50);
+    wait_for_more(&load.right, 50, &load.stop);
     for call in &patient {
         let record = cluster.record(other, call, "20s");
         assert_eq!(record.result, Some(0), "{record:?}");
@@ -181,7 +175,7 @@ fn kill_under_load(cluster: &Processes, load: &Load, victim: usize, leads: bool)
     cluster.restart();
     assert_rejoined(cluster, victim);
     load.victim.store(0, Ordering::SeqCst);
-    load.wait_for_more(20);
+    wait_for_more(&load.right, 20, &load.stop);
     println!("n{victim}, leader: {leads}: all worked again after {again:?}");
 }
 

@@ -3,29 +3,25 @@
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use faasm::api::calls::SubmittedView;
 use faasm_testkit::processes::Processes;
 use faasm_testkit::users::RawConnection;
 use faasm_testkit::wait::{StopOnDrop, WAIT_TIMEOUT, wait_for};
 use rustix::process::Signal;
 
+use crate::call_load::{Call, Calls, wait_for_more};
+
 const NODES: usize = 3;
-/// The size of an output that is too large to be sent with the outcome.
-const LARGE: usize = 300_000;
 
 /// Clients that use any node, and fail over when it rejects calls.
 struct Load<'a> {
     cluster: &'a Processes,
     stop: AtomicBool,
-    right: AtomicU64,
+    calls: Calls,
     passed_on: AtomicU64,
     closed: AtomicU64,
-    /// The acknowledged durable calls, with their expected outputs.
-    accepted: Mutex<BTreeMap<String, Vec<u8>>>,
 }
 
 /// A client that opens a connection for each request, or keeps one for each node.
@@ -41,31 +37,10 @@ impl Client<'_> {
             if self.load.stop.load(Ordering::SeqCst) {
                 return;
             }
-            let number = self.number;
-            match turn % 3 {
-                0 => self.synchronous("echo", format!("client {number}, call {turn}").as_bytes()),
-                1 => self.synchronous("sleep", format!("{}", 20 + turn % 80).as_bytes()),
-                _ => self.asynchronous(turn),
-            }
+            let call = Call::new(self.number, turn);
+            let (status, body) = self.request(&call.line, call.input.as_bytes());
+            self.load.calls.record(&call, status, &body);
         }
-    }
-
-    fn synchronous(&mut self, function: &str, input: &[u8]) {
-        let line = format!("POST /v1/functions/alice/{function}/invoke?policy=spread&timeout=20s");
-        let (status, body) = self.request(&line, input);
-        assert_eq!((status, &body[..]), (200, input), "{}", String::from_utf8_lossy(&body));
-        self.load.right.fetch_add(1, Ordering::SeqCst);
-    }
-
-    fn asynchronous(&mut self, turn: usize) {
-        let size = if turn.is_multiple_of(2) { LARGE } else { 100 } + self.number;
-        let line =
-            format!("POST /v1/functions/alice/big_output/invoke?async&policy=spread&arg={size}");
-        let (status, body) = self.request(&line, b"");
-        assert_eq!(status, 202, "{}", String::from_utf8_lossy(&body));
-        let call = serde_json::from_slice::<SubmittedView>(&body).expect("an id").call;
-        let output = (0..size).map(|i| (i * 31 + 7) as u8).collect();
-        self.load.accepted.lock().expect("the list").insert(call, output);
     }
 
     /// Tries the nodes in turn until one accepts the request. A rejected request has no effect.
@@ -128,15 +103,6 @@ impl Client<'_> {
     }
 }
 
-impl Load<'_> {
-    fn wait_for_more(&self, more: u64) {
-        let before = self.right.load(Ordering::SeqCst);
-        wait_for(&format!("{more} more calls have succeeded"), WAIT_TIMEOUT, || {
-            (self.right.load(Ordering::SeqCst) >= before + more).then_some(())
-        });
-    }
-}
-
 #[test]
 fn a_rolling_restart_of_all_nodes_loses_no_call_no_record_and_no_output() {
     let cluster = Processes::up(NODES);
@@ -146,10 +112,9 @@ fn a_rolling_restart_of_all_nodes_loses_no_call_no_record_and_no_output() {
     let load = Load {
         cluster: &cluster,
         stop: AtomicBool::new(false),
-        right: AtomicU64::new(0),
+        calls: Calls::default(),
         passed_on: AtomicU64::new(0),
         closed: AtomicU64::new(0),
-        accepted: Mutex::default(),
     };
     let load = &load;
     std::thread::scope(|scope| {
@@ -158,34 +123,26 @@ fn a_rolling_restart_of_all_nodes_loses_no_call_no_record_and_no_output() {
             scope.spawn(move || Client { load, number, kept }.run());
         }
         let stopping = StopOnDrop(&load.stop);
-        load.wait_for_more(20);
+        wait_for_more(&load.calls.right, 20, &load.stop);
         for node in 1..=NODES {
             let pid = cluster.pid(node);
             cluster.signal(node, Signal::TERM);
             wait_for(&format!("n{node} has exited"), Duration::from_secs(20), || {
                 rustix::process::test_kill_process(pid).is_err().then_some(())
             });
-            load.wait_for_more(20);
+            wait_for_more(&load.calls.right, 20, &load.stop);
             cluster.restart();
-            load.wait_for_more(20);
+            wait_for_more(&load.calls.right, 20, &load.stop);
         }
         drop(stopping);
     });
-    let accepted = load.accepted.lock().expect("the list");
     println!(
         "{} calls right, {} accepted to run later, {} requests passed on to another node, {} kept \
          connections closed by nodes",
-        load.right.load(Ordering::SeqCst),
-        accepted.len(),
+        load.calls.right.load(Ordering::SeqCst),
+        load.calls.durable_count(),
         load.passed_on.load(Ordering::SeqCst),
         load.closed.load(Ordering::SeqCst)
     );
-    for (at, (call, output)) in accepted.iter().enumerate() {
-        let node = at % NODES + 1;
-        let record = cluster.record(node, call, "20s");
-        assert_eq!(record.result, Some(0), "{record:?}");
-        let response = cluster.request(node, &format!("GET /v1/calls/{call}/output"), b"");
-        assert_eq!(response.status, 200, "{call}: {}", response.text());
-        assert!(response.body == *output, "{call} has a different output");
-    }
+    load.calls.check_durable(|index, line| cluster.request(index % NODES + 1, line, b""));
 }

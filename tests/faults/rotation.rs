@@ -10,6 +10,8 @@ use faasm_testkit::processes::Processes;
 use faasm_testkit::wait::{StopOnDrop, WAIT_TIMEOUT, wait_for};
 use rustix::process::Signal;
 
+use crate::call_load::wait_for_more;
+
 const NODES: usize = 3;
 
 /// Makes remote calls in sequence, and checks each response.
@@ -30,16 +32,8 @@ fn call(cluster: &Processes, client: usize, stop: &AtomicBool, right: &AtomicU64
     }
 }
 
-fn faasm(cluster: &Processes, args: &[&str]) -> String {
-    let output = cluster.faasm(args);
-    let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    let error = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{args:?}: {text}{error}");
-    text
-}
-
 fn certs(cluster: &Processes) -> CertsView {
-    serde_json::from_str(&faasm(cluster, &["cert", "ls", "--json"])).expect("the certificates")
+    serde_json::from_str(&cluster.run_ok(&["cert", "ls", "--json"])).expect("the certificates")
 }
 
 fn keys(view: &CertsView) -> Vec<Vec<String>> {
@@ -61,25 +55,21 @@ fn certificates_and_the_ca_rotate_under_load_and_a_stopped_node_catches_up() {
             scope.spawn(move || call(cluster, client, stop, right));
         }
         let stopping = StopOnDrop(stop);
-        let more = || {
-            let before = right.load(Ordering::SeqCst);
-            wait_for("20 more calls have succeeded", WAIT_TIMEOUT, || {
-                (right.load(Ordering::SeqCst) >= before + 20).then_some(())
-            });
-        };
+        let more = || wait_for_more(right, 20, stop);
         more();
-        let (before, ca) = (keys(&certs(cluster)), faasm(cluster, &["cert", "ca"]));
-        faasm(cluster, &["cert", "rotate"]);
+        let before = keys(&certs(cluster));
+        let ca = cluster.run_ok(&["cert", "ca"]);
+        cluster.run_ok(&["cert", "rotate"]);
         let after = certs(cluster);
         assert_eq!((after.generation, after.replacing), (2, false));
         assert!(keys(&after).iter().zip(&before).all(|(new, old)| new.len() == 1 && new != old));
-        assert_eq!(faasm(cluster, &["cert", "ca"]), ca);
+        assert_eq!(cluster.run_ok(&["cert", "ca"]), ca);
         more();
 
         cluster.signal(3, Signal::TERM);
         let gone = || certs(cluster).nodes.iter().any(|node| !node.live).then_some(());
         wait_for("n3 is down", Duration::from_secs(20), gone);
-        let text = faasm(cluster, &["cert", "rotate", "--authority"]);
+        let text = cluster.run_ok(&["cert", "rotate", "--authority"]);
         assert!(text.contains("n3 will switch"), "{text}");
         assert!(certs(cluster).replacing);
         more();
@@ -90,7 +80,7 @@ fn certificates_and_the_ca_rotate_under_load_and_a_stopped_node_catches_up() {
             (follows && !view.replacing && keys(&view).iter().all(|keys| keys.len() == 1))
                 .then_some(())
         });
-        assert_ne!(faasm(cluster, &["cert", "ca"]), ca);
+        assert_ne!(cluster.run_ok(&["cert", "ca"]), ca);
         // Every founding node stores the new CA, including n3, which was down.
         for directory in ["n1/certs", "n2/certs", "n3/certs", "ca"] {
             let authority = CertificateAuthority::load(&cluster.dir().join(directory));
@@ -105,7 +95,7 @@ fn certificates_and_the_ca_rotate_under_load_and_a_stopped_node_catches_up() {
 #[test]
 fn tls_clients_follow_a_ca_rotation_or_get_a_hint_and_old_join_tokens_are_invalid() {
     let cluster = Processes::with_options(1, "[gateway]\ntls = true\n");
-    let join_token = faasm(&cluster, &["nodes", "token", "--uses", "2"]);
+    let join_token = cluster.run_ok(&["nodes", "token", "--uses", "2"]);
     let read = |name: &str| std::fs::read_to_string(cluster.dir().join(name)).expect("a file");
     let (old, token) = (cluster.dir().with_extension("old.pem"), read("admin.token"));
     let before = read("ca/ca.pem");
@@ -120,7 +110,7 @@ fn tls_clients_follow_a_ca_rotation_or_get_a_hint_and_old_join_tokens_are_invali
         (keys(&certs(&cluster))[0].len() == 1).then_some(())
     });
 
-    let text = faasm(&cluster, &["cert", "rotate", "--authority"]);
+    let text = cluster.run_ok(&["cert", "rotate", "--authority"]);
     assert!(
         text.contains("join tokens are no longer valid") && text.contains("faasm cert ca"),
         "{text}"
@@ -130,16 +120,16 @@ fn tls_clients_follow_a_ca_rotation_or_get_a_hint_and_old_join_tokens_are_invali
     wait_for("the old CA is no longer trusted", WAIT_TIMEOUT, || {
         (!certs(&cluster).replacing).then_some(())
     });
-    faasm(&cluster, &["cert", "rotate"]);
+    cluster.run_ok(&["cert", "rotate"]);
     assert_ne!(read("ca/ca.pem"), before);
-    assert_eq!(faasm(&cluster, &["cert", "ca"]).trim(), read("ca/ca.pem").trim());
+    assert_eq!(cluster.run_ok(&["cert", "ca"]).trim(), read("ca/ca.pem").trim());
     CertificateAuthority::load(&cluster.dir().join("ca")).expect("the key");
     let (done, error) = elsewhere(&["nodes"]);
     let advice = error.contains("was replaced") && error.contains("certs/ca.pem");
     assert!(!done && advice && error.contains(old.to_str().expect("UTF-8")), "{error}");
 
     // Over TLS, the new node detects this itself. Otherwise the member reports it.
-    assert!(!faasm(&cluster, &["nodes", "token", "--list"]).contains("in "));
+    assert!(!cluster.run_ok(&["nodes", "token", "--list"]).contains("in "));
     let home = cluster.dir().with_extension("joiner");
     let joins = ["node", "--join", cluster.base(1), "--token", join_token.trim()];
     let ports = ["--http", "127.0.0.1:0", "--quic", "127.0.0.1:0", "--data-dir"];

@@ -4,16 +4,17 @@
 mod kills;
 mod replay;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use faasm_testkit::processes::Processes;
 use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 use rustix::process::Signal;
 
-/// The size of an element.
-const ELEMENT: usize = 16;
+use crate::state_writes::{Appends, Increments, check_list, completed};
+
+/// Increments per call.
+const COUNTS: u64 = 4;
 /// The writers on the paused node, the length of the pause, and the time limit for their responses.
 const WRITERS: usize = 16;
 const LONGER_THAN_A_SESSION: Duration = Duration::from_secs(6);
@@ -51,46 +52,32 @@ fn must(cluster: &Processes, args: &[&str]) -> String {
     })
 }
 
-/// The number of operations that the guest reports as complete.
-fn number(message: &str) -> u64 {
-    message.split(' ').nth(1).and_then(|number| number.parse().ok()).unwrap_or(0)
-}
-
 /// Increments or appends on a node until it is told to stop.
 struct Load<'a> {
     cluster: &'a Processes,
     stop: AtomicBool,
-    /// The numbers of acknowledged and indeterminate increments.
-    counted: AtomicU64,
-    indeterminate: AtomicU64,
+    increments: Increments,
 }
 
 impl Load<'_> {
     fn count(&self, node: usize) {
         while ready(self.cluster, node, &self.stop) {
-            match run(self.cluster, node, node, &["count", "total", "4"]) {
-                Some(message) => {
-                    let done = number(&message);
-                    self.counted.fetch_add(done, Ordering::SeqCst);
-                    // The failed operation may have taken effect.
-                    self.indeterminate.fetch_add(u64::from(done < 4), Ordering::SeqCst);
-                }
-                None => drop(self.indeterminate.fetch_add(4, Ordering::SeqCst)),
-            }
+            let reply = run(self.cluster, node, node, &["count", "total", &COUNTS.to_string()]);
+            self.increments.record(COUNTS, reply.as_deref());
         }
     }
 
-    /// Appends elements, and returns the acknowledged ones in order.
-    fn append(&self, node: usize) -> Vec<String> {
+    /// Appends elements, and returns the sequence numbers of the acknowledged ones.
+    fn append(&self, node: usize) -> Vec<u64> {
         let mut acknowledged = Vec::new();
         for turn in 0.. {
             if self.stop.load(Ordering::SeqCst) {
                 break;
             }
-            let element = format!("n{node}-{turn:08}");
+            let element = format!("c{node}-{turn:08}");
             let message = run(self.cluster, node, node, &["append", "list", &element]);
             if message.is_some_and(|message| message.ends_with("error 0")) {
-                acknowledged.push(element);
+                acknowledged.push(turn);
             }
         }
         acknowledged
@@ -113,9 +100,9 @@ fn kill_in_turn(cluster: &Processes) {
 #[test]
 fn acknowledged_writes_survive_kills_exactly_once() {
     let cluster = cluster();
-    let (counted, indeterminate) = (AtomicU64::new(0), AtomicU64::new(0));
-    let load = Load { cluster: &cluster, stop: AtomicBool::new(false), counted, indeterminate };
-    let appended: BTreeMap<usize, Vec<String>> = std::thread::scope(|scope| {
+    let load =
+        Load { cluster: &cluster, stop: AtomicBool::new(false), increments: Increments::default() };
+    let appended: Appends = std::thread::scope(|scope| {
         let load = &load;
         let counters: Vec<_> = (1..=3).map(|node| scope.spawn(move || load.count(node))).collect();
         let appenders: Vec<_> =
@@ -131,32 +118,24 @@ fn acknowledged_writes_survive_kills_exactly_once() {
             .map(|(node, one)| (node, one.join().expect("the appending client should not panic")))
             .collect()
     });
-    let (counted, indeterminate) = (load.counted.into_inner(), load.indeterminate.into_inner());
     let total = must(&cluster, &["count", "total", "1"]);
-    assert_eq!(number(&total), 1, "{total}");
+    assert_eq!(completed(&total), 1, "{total}");
     let value = cluster.request(1, "GET /v1/state/alice/total", b"").body;
     let value = u64::from_le_bytes(value.try_into().expect("8 bytes")) - 1;
-    assert!(
-        (counted..=counted + indeterminate).contains(&value),
-        "the counter is {value}: {counted} were acknowledged, {indeterminate} are indeterminate"
-    );
-    let list = must(&cluster, &["elements", "list"]).into_bytes();
-    let list: Vec<String> = list
-        .chunks(ELEMENT)
-        .map(|one| String::from_utf8_lossy(one).trim_end_matches('\0').to_owned())
-        .collect();
-    let once: BTreeSet<&String> = list.iter().collect();
-    assert_eq!(once.len(), list.len(), "an element was duplicated");
+    let counted = load.increments.check(value);
+    let list = must(&cluster, &["elements", "list"]);
+    let list = check_list("list", list.as_bytes(), &appended);
     for (node, acknowledged) in &appended {
-        let kept: Vec<&String> =
-            list.iter().filter(|one| one.starts_with(&format!("n{node}-"))).collect();
-        assert!(kept.is_sorted(), "elements of n{node} are out of order");
-        let lost: Vec<&String> = acknowledged.iter().filter(|one| !once.contains(one)).collect();
-        assert!(lost.is_empty(), "acknowledged and lost: {lost:?}");
+        // Each append is a call of its own, and the indeterminate ones must be in order too.
+        let kept = list.iter().filter(|element| element.writer == *node);
+        assert!(
+            kept.is_sorted_by_key(|element| element.turn),
+            "elements of n{node} are out of order"
+        );
         assert!(acknowledged.len() > 10, "n{node} appended {} elements", acknowledged.len());
     }
     assert!(counted > 20, "{counted} counted");
-    println!("{counted} counted, {indeterminate} indeterminate, {} elements", list.len());
+    println!("{} elements", list.len());
 }
 
 #[test]

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::history::{Call, CallKind, Fault, History, Kind, Observation, Outcome, Status};
+use super::history::{Call, CallKind, Fault, History, Observation, Outcome, Status};
+use crate::injection::HostFault;
 
 /// How long after its deadline a call's outcome may be observed without a fault. This allows for
 /// polling and a busy machine.
@@ -153,7 +154,8 @@ pub fn unexplained(history: &History, call: &Call) -> Option<String> {
 
 /// Whether a node was killed or paused in this time.
 fn silenced(history: &History, node: usize, from: Duration, to: Duration) -> bool {
-    let own = |f: &Fault| matches!(f.kind, Kind::Kill | Kind::Pause) && f.hosts.contains(&node);
+    let own =
+        |f: &Fault| matches!(f.kind, HostFault::Kill | HostFault::Pause) && f.hosts.contains(&node);
     faults_near(history, from, to).any(own)
 }
 

@@ -11,6 +11,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::history::{Call, CallKind, Observation, Outcome, Read, Status, Upload};
+use crate::call_load::version_module;
 
 /// The timeout of calls.
 const LIMIT: Duration = Duration::from_secs(5);
@@ -168,7 +169,7 @@ impl Run<'_> {
 
     /// Uploads the next version of a function. Returns whether the upload was acknowledged.
     pub fn upload(&self, function: &str, version: u32, through: usize) -> bool {
-        let wasm = super::module_of(version);
+        let wasm = version_module(version.into());
         let line = format!("PUT /v1/functions/chaos/{function}");
         self.change(function, version, || self.hosts.request(through, &line, slow_request(&wasm)))
     }

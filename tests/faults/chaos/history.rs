@@ -3,25 +3,12 @@
 
 use std::time::Duration;
 
-/// One kind of fault.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
-    /// SIGKILL, and a restart later.
-    Kill,
-    /// SIGSTOP, and SIGCONT later.
-    Pause,
-    /// Drops packets from the first host to the second.
-    OneWay,
-    /// Drops all packets between two hosts.
-    TwoWay,
-    /// Disconnects a host from all others.
-    Isolate,
-}
+use crate::injection::HostFault;
 
 /// A fault and its duration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fault {
-    pub kind: Kind,
+    pub kind: HostFault,
     /// The affected hosts.
     pub hosts: Vec<usize>,
     pub from: Duration,

@@ -6,7 +6,8 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
-use super::history::{Fault, Kind};
+use super::history::Fault;
+use crate::injection::HostFault::{self, Isolate, Kill, OneWay, Pause, TwoWay};
 
 /// The largest share of hosts with simultaneous faults, two in five, which is occasionally exceeded
 /// by one.
@@ -19,28 +20,22 @@ const RARE: u32 = 8;
 pub struct Shape {
     name: &'static str,
     /// A repeated kind is chosen more often.
-    kinds: &'static [Kind],
+    kinds: &'static [HostFault],
     /// The interval between the starts of two faults, in milliseconds.
     gap: (u64, u64),
     /// How long a fault lasts, in milliseconds.
     lasts: (u64, u64),
 }
 
-const MIXED: &[Kind] =
-    &[Kind::Kill, Kind::Kill, Kind::Pause, Kind::OneWay, Kind::TwoWay, Kind::Isolate];
+const MIXED: &[HostFault] = &[Kill, Kill, Pause, OneWay, TwoWay, Isolate];
 /// The first is the default. Its faults are both shorter and longer than the failure detector's
 /// timeout (3 s).
 const SHAPES: [Shape; 5] = [
     Shape { name: "mixed", kinds: MIXED, gap: (300, 2_500), lasts: (200, 7_000) },
-    Shape {
-        name: "flaps",
-        kinds: &[Kind::OneWay, Kind::TwoWay, Kind::Isolate],
-        gap: (50, 600),
-        lasts: (100, 1_500),
-    },
+    Shape { name: "flaps", kinds: &[OneWay, TwoWay, Isolate], gap: (50, 600), lasts: (100, 1_500) },
     Shape { name: "long", kinds: MIXED, gap: (3_000, 9_000), lasts: (8_000, 30_000) },
-    Shape { name: "pauses", kinds: &[Kind::Pause], gap: (300, 2_000), lasts: (1_000, 12_000) },
-    Shape { name: "kills", kinds: &[Kind::Kill], gap: (500, 3_000), lasts: (100, 6_000) },
+    Shape { name: "pauses", kinds: &[Pause], gap: (300, 2_000), lasts: (1_000, 12_000) },
+    Shape { name: "kills", kinds: &[Kill], gap: (500, 3_000), lasts: (100, 6_000) },
 ];
 
 /// Finds a shape by name. An error lists the valid names.
@@ -49,14 +44,13 @@ pub fn shape(name: &str) -> Result<Shape, String> {
     found.ok_or_else(|| SHAPES.map(|shape| shape.name).join(", "))
 }
 
-/// A command and its time.
+/// The start or the end of a fault.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Step {
     pub at: Duration,
-    /// The arguments for `scripts/netns`.
-    pub command: Vec<String>,
-    /// The index of the fault, and whether this step starts it.
-    pub of: (usize, bool),
+    /// The index of the fault.
+    pub fault: usize,
+    pub starts: bool,
 }
 
 /// Generates the faults of a run. All of them end before the run does.
@@ -73,7 +67,7 @@ pub fn faults(seed: u64, shape: Shape, hosts: usize, time: Duration) -> Vec<Faul
         let most = hosts * SHARE / 5 + usize::from(hosts < 5) + more;
         let free: Vec<usize> = (1..=hosts).filter(|host| !busy.contains(host)).collect();
         let kind = *shape.kinds.choose(&mut random).expect("the list should not be empty");
-        let wanted = if matches!(kind, Kind::OneWay | Kind::TwoWay) { 2 } else { 1 };
+        let wanted = kind.host_count();
         // A cut link counts as a fault of one of its two hosts.
         let chosen: Vec<usize> = free.choose_multiple(&mut random, wanted).copied().collect();
         if chosen.len() == wanted && busy.len() < most && until < time {
@@ -89,25 +83,12 @@ fn busy(faults: &[Fault], now: Duration) -> Vec<usize> {
     active.flat_map(|fault| fault.hosts.clone()).collect()
 }
 
-/// The commands that inject and heal the faults, in order.
+/// The steps that inject and heal the faults, in order.
 pub fn steps(faults: &[Fault]) -> Vec<Step> {
     let mut steps = Vec::new();
-    for (at, fault) in faults.iter().enumerate() {
-        let hosts: Vec<String> = fault.hosts.iter().map(usize::to_string).collect();
-        let words = |first: &str, last: &[&str]| {
-            let mut words = vec![first.to_owned()];
-            words.extend(hosts.clone());
-            words.extend(last.iter().map(|word| (*word).to_owned()));
-            words
-        };
-        let (make, undo) = match fault.kind {
-            Kind::Kill => (words("kill", &[]), words("start", &[])),
-            Kind::Pause => (words("pause", &[]), words("resume", &[])),
-            Kind::OneWay => (words("cut", &["--one-way"]), words("heal", &[])),
-            Kind::TwoWay | Kind::Isolate => (words("cut", &[]), words("heal", &[])),
-        };
-        steps.push(Step { at: fault.from, command: make, of: (at, true) });
-        steps.push(Step { at: fault.until, command: undo, of: (at, false) });
+    for (index, fault) in faults.iter().enumerate() {
+        steps.push(Step { at: fault.from, fault: index, starts: true });
+        steps.push(Step { at: fault.until, fault: index, starts: false });
     }
     steps.sort_by_key(|step| step.at);
     steps
@@ -124,7 +105,7 @@ fn a_seed_gives_one_plan_that_is_bounded_and_has_every_kind() {
         assert!(plan.len() > 10, "{} faults of {}", plan.len(), shape.name);
         assert!(plan.iter().all(|fault| shape.kinds.contains(&fault.kind)));
     }
-    for kind in [Kind::Kill, Kind::Pause, Kind::OneWay, Kind::TwoWay, Kind::Isolate] {
+    for kind in [Kill, Pause, OneWay, TwoWay, Isolate] {
         assert!(plan.iter().any(|fault| fault.kind == kind), "no {kind:?}");
     }
     assert!(plan.iter().all(|fault| fault.from < fault.until && fault.until < time));

@@ -5,9 +5,8 @@ use std::time::Duration;
 use super::checker::{
     conflicting_outcomes, late, lost, lost_uploads, ran_twice, unexplained, violations, wrong,
 };
-use super::history::{
-    Call, CallKind, Fault, History, Kind, Observation, Outcome, Read, Status, Upload,
-};
+use super::history::{Call, CallKind, Fault, History, Observation, Outcome, Read, Status, Upload};
+use crate::injection::HostFault;
 
 const fn at(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
@@ -41,7 +40,7 @@ fn call(call_kind: CallKind, observations: Vec<Observation>) -> Call {
     }
 }
 
-fn fault(kind: Kind, host: usize, from: u64) -> Fault {
+fn fault(kind: HostFault, host: usize, from: u64) -> Fault {
     Fault { kind, hosts: vec![host], from: at(from), until: at(from + 1) }
 }
 
@@ -51,7 +50,7 @@ fn history(faults: Vec<Fault>) -> History {
 
 #[test]
 fn a_good_history_has_no_violations() {
-    let mut good = history(vec![fault(Kind::Kill, 2, 21)]);
+    let mut good = history(vec![fault(HostFault::Kill, 2, 21)]);
     good.calls = vec![
         call(CallKind::Keyed, vec![seen(20, Status::Pending), ended(21, Ok(0)), ended(30, Ok(0))]),
         call(CallKind::Sync, vec![ended(24, Err("FAASM_EHOSTLOST"))]),
@@ -84,7 +83,7 @@ fn conflicting_outcomes_are_found() {
             "{observations:?}"
         );
     }
-    let faults = history(vec![fault(Kind::Kill, 2, 20), fault(Kind::Kill, 1, 20)]);
+    let faults = history(vec![fault(HostFault::Kill, 2, 20), fault(HostFault::Kill, 1, 20)]);
     for observations in [
         vec![ended(21, Err("FAASM_EHOSTLOST")), ended(22, Ok(0))],
         vec![ended(21, Ok(0)), ended(22, Err("FAASM_EHOSTLOST"))],
@@ -99,7 +98,7 @@ fn conflicting_outcomes_are_found() {
 
 #[test]
 fn a_lost_call_is_found_whatever_nodes_were_killed() {
-    let kills = history(vec![fault(Kind::Kill, 1, 22), fault(Kind::Kill, 2, 23)]);
+    let kills = history(vec![fault(HostFault::Kill, 1, 22), fault(HostFault::Kill, 2, 23)]);
     for observations in [
         vec![seen(21, Status::Pending), seen(58, Status::Pending)],
         vec![seen(21, Status::Pending), seen(58, Status::Unknown)],
@@ -142,11 +141,11 @@ fn a_late_outcome_is_found() {
     assert!(late(&busy, &call(CallKind::Sync, far.clone())).is_none());
     assert!(late(&busy, &call(CallKind::Keyed, lives(35))).is_some());
     // A nearby fault extends the bound, but does not remove it.
-    let near = history(vec![fault(Kind::Kill, 2, 22)]);
+    let near = history(vec![fault(HostFault::Kill, 2, 22)]);
     assert!(late(&near, &call(CallKind::Sync, far)).is_none());
     assert!(late(&near, &call(CallKind::Keyed, lives(40))).is_some());
     // Two faults at once may be two of three voters: nothing can be decided until one is over.
-    let mut both = vec![fault(Kind::Isolate, 1, 25), fault(Kind::Isolate, 2, 25)];
+    let mut both = vec![fault(HostFault::Isolate, 1, 25), fault(HostFault::Isolate, 2, 25)];
     both.iter_mut().for_each(|fault| fault.until = at(32));
     let (in_time, too_late) = (lives(40), lives(42));
     assert!(late(&history(both.clone()), &call(CallKind::Keyed, in_time)).is_none());
@@ -159,9 +158,9 @@ fn a_late_outcome_is_found() {
 
 #[test]
 fn an_unexplained_error_is_found() {
-    let quiet = history(vec![fault(Kind::Kill, 2, 2)]);
-    let near = history(vec![fault(Kind::Kill, 2, 19)]);
-    let cut = history(vec![fault(Kind::Isolate, 2, 19)]);
+    let quiet = history(vec![fault(HostFault::Kill, 2, 2)]);
+    let near = history(vec![fault(HostFault::Kill, 2, 19)]);
+    let cut = history(vec![fault(HostFault::Isolate, 2, 19)]);
     let found =
         |history: &History, call_kind, poll| unexplained(history, &call(call_kind, vec![poll]));
     for poll in [

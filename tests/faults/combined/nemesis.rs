@@ -14,6 +14,7 @@ use rand::prelude::*;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::disk::Disk;
+use crate::injection::HostFault;
 
 /// Lines of each node's log that are shown when the test fails.
 const LOG_TAIL_LINES: &str = "200";
@@ -130,16 +131,16 @@ impl<'a> Nemesis<'a> {
     fn perform(&self, kind: Kind, node: usize, duration: Duration) {
         println!("{:8.1?} {kind:?} of n{node} for {duration:.1?}", self.started.elapsed());
         self.supervise(node);
-        let (name, next) = (&node.to_string(), &(node % self.hosts.count + 1).to_string());
-        let cut = |ends: &[&str], options: &[&str]| {
-            self.hosts.must(&[&["cut"], ends, options].concat());
+        let cut = |fault: HostFault| {
+            let ends = [node, node % self.hosts.count + 1];
+            fault.inject(self.hosts, &ends);
             sleep(duration);
-            self.hosts.must(&[&["heal"], ends].concat());
+            fault.heal(self.hosts, &ends);
         };
         match kind {
-            Kind::Isolate => cut(&[name], &[]),
-            Kind::OneWay => cut(&[name, next], &["--one-way"]),
-            Kind::TwoWay => cut(&[name, next], &[]),
+            Kind::Isolate => cut(HostFault::Isolate),
+            Kind::OneWay => cut(HostFault::OneWay),
+            Kind::TwoWay => cut(HostFault::TwoWay),
             Kind::Pause => {
                 self.signal(node, Signal::STOP);
                 sleep(duration);

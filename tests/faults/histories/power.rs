@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use std::fs::OpenOptions;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
-use std::process::Command;
+
+use crate::preload::build_library;
 
 /// Records the writes of nodes through a preloaded library.
 pub struct Power {
@@ -28,11 +29,7 @@ impl Power {
     pub fn new() -> Self {
         let notes = tempfile::tempdir().expect("a temporary directory");
         let library = notes.path().join("power.so");
-        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/faults/histories/power.c");
-        let mut cc = Command::new("cc");
-        cc.args(["-O1", "-Wall", "-Werror", "-shared", "-fPIC", "-o"]).arg(&library).arg(source);
-        let output = cc.arg("-ldl").output().expect("cc should start");
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        build_library("histories/power.c", &library);
         Self { notes, library }
     }
 

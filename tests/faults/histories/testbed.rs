@@ -12,6 +12,7 @@ use rustix::process::{Pid, Signal};
 
 use super::plan::{Fault, Kind, NODES};
 use super::power::Power;
+use crate::injection::HostFault;
 
 /// A cluster of [`NODES`] nodes.
 pub trait Testbed: Gateways {
@@ -101,29 +102,26 @@ impl Testbed for Loopback {
 
 impl Testbed for Hosts {
     fn begin(&self, fault: &Fault) -> String {
-        let (node, other) = (fault.node.to_string(), fault.other.to_string());
-        match fault.kind {
-            Kind::Kill => self.must(&["kill", &node]),
-            Kind::Pause | Kind::Usurp => self.must(&["pause", &node]),
-            Kind::Isolate => self.must(&["cut", &node]),
-            Kind::OneWay => self.must(&["cut", &node, &other, "--one-way"]),
-            Kind::TwoWay => self.must(&["cut", &node, &other]),
-            Kind::KillAll | Kind::PowerCut => panic!("this is for processes on loopback"),
-        }
+        host_fault(fault.kind).inject(self, &[fault.node, fault.other])
     }
 
     fn end(&self, fault: &Fault) {
-        let (node, other) = (fault.node.to_string(), fault.other.to_string());
-        match fault.kind {
-            Kind::Kill => self.must(&["start", &node]),
-            Kind::Pause | Kind::Usurp => self.must(&["resume", &node]),
-            Kind::OneWay | Kind::TwoWay => self.must(&["heal", &node, &other]),
-            _ => self.must(&["heal", &node]),
-        };
+        host_fault(fault.kind).heal(self, &[fault.node, fault.other]);
     }
 
     fn kinds(&self) -> Vec<Kind> {
         vec![Kind::Isolate, Kind::OneWay, Kind::Usurp, Kind::TwoWay, Kind::Isolate, Kind::Kill]
+    }
+}
+
+fn host_fault(kind: Kind) -> HostFault {
+    match kind {
+        Kind::Kill => HostFault::Kill,
+        Kind::Pause | Kind::Usurp => HostFault::Pause,
+        Kind::Isolate => HostFault::Isolate,
+        Kind::OneWay => HostFault::OneWay,
+        Kind::TwoWay => HostFault::TwoWay,
+        Kind::KillAll | Kind::PowerCut => panic!("this is for processes on loopback"),
     }
 }
 

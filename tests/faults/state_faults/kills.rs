@@ -2,7 +2,6 @@
 //! `FAASM_KILLS` sets the number of rounds, `FAASM_SEED` their seed, and `FAASM_CALLERS` the
 //! callers per node.
 
-use std::collections::{BTreeMap, HashMap};
 use std::process::Stdio;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
@@ -15,7 +14,8 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use rustix::process::Signal;
 
-use super::{ELEMENT, cluster, number, ready, run};
+use super::{cluster, ready, run};
+use crate::state_writes::{Appends, check_list, completed};
 
 const NODES: usize = 3;
 /// Keys that are appended to; each caller has one.
@@ -23,20 +23,10 @@ const KEYS: usize = 3;
 /// Appends per call.
 const BURST: u64 = 100;
 
-/// An element, identified by its caller and a sequence number.
-type Element = (usize, u64);
-
-fn parse(bytes: &[u8]) -> Option<Element> {
-    let text = std::str::from_utf8(bytes).ok()?.trim_end_matches('\0');
-    let (caller, turn) = text.split_once('-')?;
-    Some((caller.strip_prefix('c')?.parse().ok()?, turn.parse().ok()?))
-}
-
 /// What is known of one key.
 #[derive(Default)]
 struct List {
-    /// The acknowledged elements of each caller, in order.
-    acknowledged: BTreeMap<usize, Vec<u64>>,
+    acknowledged: Appends,
     /// The result of the last read.
     read: Vec<u8>,
 }
@@ -59,7 +49,7 @@ impl Loop {
             let (name, from) = (format!("c{caller}"), turn.to_string());
             let burst = BURST.to_string();
             let args = ["burst", &key, &name, &from, &burst];
-            let done = run(&self.cluster, node, node, &args).map_or(0, |message| number(&message));
+            let done = run(&self.cluster, node, node, &args).map_or(0, |reply| completed(&reply));
             let mut list = self.lists[caller % KEYS].lock();
             list.acknowledged.entry(caller).or_default().extend(turn..turn + done);
             // An unacknowledged append is indeterminate, so its name is not reused.
@@ -114,23 +104,7 @@ impl Loop {
             let none = response.status == 404 && acknowledged.is_empty();
             if none { Some(Vec::new()) } else { (response.status == 200).then_some(response.body) }
         });
-        let elements: Vec<Element> = read
-            .chunks(ELEMENT)
-            .enumerate()
-            .map(|(at, bytes)| parse(bytes).unwrap_or_else(|| panic!("{at}: {bytes:?}")))
-            .collect();
-        let mut places: HashMap<Element, usize> = HashMap::with_capacity(elements.len());
-        for (place, element) in elements.iter().enumerate() {
-            let before = places.insert(*element, place);
-            assert_eq!(before, None, "round {round}: {element:?} is duplicated at {place}");
-        }
-        for (caller, turns) in &acknowledged {
-            let found = turns.iter().map(|turn| (turn, places.get(&(*caller, *turn))));
-            let lost: Vec<_> = found.clone().filter(|(_, place)| place.is_none()).collect();
-            assert!(lost.is_empty(), "round {round}, {}: c{caller} lost {lost:?}", key(list));
-            let sorted = found.is_sorted_by_key(|(_, place)| place);
-            assert!(sorted, "round {round}: the elements of c{caller} are out of order");
-        }
+        let elements = check_list(&format!("round {round}, {}", key(list)), &read, &acknowledged);
         let mut known = self.lists[list].lock();
         assert!(read.starts_with(&known.read), "round {round}: {} changed", key(list));
         known.read = read;

@@ -1,8 +1,7 @@
 //! Clients that use any running node, and record their acknowledged writes.
 
-use std::collections::{BTreeMap, HashMap};
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use faasm::wire::state::shards::StateKey;
@@ -10,12 +9,12 @@ use faasm_testkit::client::Response;
 use faasm_testkit::elastic::ElasticCluster;
 use faasm_testkit::wait::{StopOnDrop, WAIT_TIMEOUT, wait_for};
 
+use crate::state_writes::{Appends, Increments, check_list, completed};
+
 /// The number of clients that write and read values, and the values of each, all on different
 /// shards.
 pub const PROBES: usize = 3;
 const VALUES: usize = 10;
-/// The size of an element.
-const ELEMENT: usize = 16;
 /// Appends per call.
 const BURST: u64 = 10;
 /// Increments per call.
@@ -30,10 +29,8 @@ type Longest = (Duration, String, usize);
 pub struct Load<'a> {
     pub cluster: &'a ElasticCluster,
     pub stop: AtomicBool,
-    /// Acknowledged elements of each client, in order.
-    appended: Mutex<BTreeMap<usize, Vec<u64>>>,
-    counted: AtomicU64,
-    indeterminate: AtomicU64,
+    appended: Mutex<Appends>,
+    increments: Increments,
     longest: Mutex<Longest>,
     /// Passes of the probes over their values.
     passes: [AtomicUsize; PROBES],
@@ -43,9 +40,15 @@ pub struct Load<'a> {
 
 impl<'a> Load<'a> {
     pub fn new(cluster: &'a ElasticCluster) -> Self {
-        let (stop, appended, counted, indeterminate) = Default::default();
-        let (longest, passes, leaving) = Default::default();
-        Self { cluster, stop, appended, counted, indeterminate, longest, passes, leaving }
+        Self {
+            cluster,
+            stop: AtomicBool::new(false),
+            appended: Mutex::default(),
+            increments: Increments::default(),
+            longest: Mutex::default(),
+            passes: Default::default(),
+            leaving: Mutex::default(),
+        }
     }
 
     /// A failing client stops all others.
@@ -91,7 +94,7 @@ impl<'a> Load<'a> {
             let (name, from) = (format!("c{client}"), (turn * BURST).to_string());
             let args = ["burst", "list", &name, &from, &BURST.to_string()];
             let message = self.run(client + turn as usize, &args);
-            let done = message.map_or(0, |message| number(&message));
+            let done = message.map_or(0, |message| completed(&message));
             let mut appended = self.appended.lock().expect("no thread should have panicked");
             let first = turn * BURST;
             appended.entry(client).or_default().extend(first..first + done);
@@ -100,14 +103,8 @@ impl<'a> Load<'a> {
 
     pub fn count(&self, client: usize) {
         for turn in (client..).take_while(|_| self.is_running()) {
-            let done = self.run(turn, &["count", "total", &COUNTS.to_string()]);
-            let (done, indeterminate) = match done.map(|message| number(&message)) {
-                // The failed operation may have taken effect.
-                Some(done) => (done, u64::from(done < COUNTS)),
-                None => (0, COUNTS),
-            };
-            self.counted.fetch_add(done, Ordering::SeqCst);
-            self.indeterminate.fetch_add(indeterminate, Ordering::SeqCst);
+            let reply = self.run(turn, &["count", "total", &COUNTS.to_string()]);
+            self.increments.record(COUNTS, reply.as_deref());
         }
     }
 
@@ -164,42 +161,13 @@ impl<'a> Load<'a> {
             response.body
         };
         let total = u64::from_le_bytes(get("total").try_into().expect("8 bytes"));
-        let load = |number: &AtomicU64| number.load(Ordering::SeqCst);
-        let (counted, indeterminate) = (load(&self.counted), load(&self.indeterminate));
-        assert!(
-            (counted..=counted + indeterminate).contains(&total),
-            "the counter is {total}: {counted} were acknowledged, {indeterminate} are indeterminate"
-        );
-        let list = get("list");
-        let mut places = HashMap::new();
-        for (place, element) in list.chunks(ELEMENT).enumerate() {
-            let before = places.insert(element.to_vec(), place);
-            assert_eq!(before, None, "{element:?} is duplicated at {place}");
-        }
+        let counted = self.increments.check(total);
         let appended = self.appended.lock().expect("no thread should have panicked");
-        for (client, turns) in appended.iter() {
-            let place = |turn: &u64| {
-                let mut element = format!("c{client}-{turn:08}").into_bytes();
-                element.resize(ELEMENT, 0);
-                places.get(&element)
-            };
-            let found: Vec<Option<&usize>> = turns.iter().map(place).collect();
-            let lost = found.iter().filter(|place| place.is_none()).count();
-            assert_eq!(lost, 0, "of c{client}'s {} elements", turns.len());
-            assert!(found.is_sorted(), "the elements of c{client} are out of order");
-        }
+        let list = check_list("list", &get("list"), &appended);
         let elements: usize = appended.values().map(Vec::len).sum();
-        println!(
-            "{counted} counted, {indeterminate} indeterminate; {elements} elements acknowledged, {} there",
-            places.len()
-        );
+        println!("{elements} elements acknowledged, {} there", list.len());
         assert!(counted > 10 && elements > 100, "too few operations to prove anything");
     }
-}
-
-/// The number of operations that the guest reports as complete.
-fn number(message: &str) -> u64 {
-    message.split(' ').nth(1).and_then(|number| number.parse().ok()).unwrap_or(0)
 }
 
 /// Each key is on a different shard, so the keys cover all nodes.
