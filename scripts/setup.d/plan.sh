@@ -12,30 +12,35 @@ builds_rust() {
     [[ $purpose != demo && $purpose != examples ]] || [ -z "${FAASM:-}" ]
 }
 
-has_c_toolchain() {
-    FAASM='' "$installer" --check --lang c >/dev/null
-}
-
 has_debian_toolchain() {
     FAASM='' "$installer" --check --lang c --toolchain debian >/dev/null
 }
 
-# Whether the C and C++ libraries have to be built from their sources.
-builds_libraries() {
-    if [ "$purpose" = check ] || [ -n "${WASI_SDK_PATH:-}" ] || "$c_recipe" --check; then return 1; fi
-    if [ "$toolchain" = debian ] || [ "${FAASM_TOOLCHAIN:-}" = debian ] || [ -x /opt/wasi-sdk/bin/clang ]; then return 1; fi
-    [ "$purpose" != demo ] || ! { has_c_toolchain || can_install_packages; }
+# Prints what has to be done about the C toolchain: `none`, install `debian`, or `build` the libraries from their sources.
+choose_c_step() {
+    if [ "$purpose" = check ] || [ -n "${WASI_SDK_PATH:-}" ] || [ -x /opt/wasi-sdk/bin/clang ] || "$c_recipe" --check; then
+        echo none
+    elif [ "$purpose" != demo ] && [ "$toolchain" != debian ] && [ "${FAASM_TOOLCHAIN:-}" != debian ]; then
+        echo build
+    elif installed wasi-libc && has_debian_toolchain; then
+        echo none
+    elif can_install_packages; then
+        # Any toolchain can compile the demo's word count, and this one needs no build.
+        echo debian
+    else
+        echo build
+    fi
 }
 
 needed_programs() {
     echo python3
     if builds_rust; then printf '%s\n' cc cargo; fi
     if [[ $purpose == test || $purpose == all ]]; then printf '%s\n' g++ make xz; fi
-    if [[ $purpose != demo && $purpose != examples ]] || builds_libraries || { builds_rust && ! has cargo; }; then
+    if [[ $purpose != demo && $purpose != examples ]] || [ "$c_step" = build ] || { builds_rust && ! has cargo; }; then
         echo curl
     fi
     # Without apt, clang comes from conda-forge, whose packages need zstd.
-    if builds_libraries && ! has_tool llvm && [ ! -x /usr/lib/apt/apt-helper ]; then echo zstd; fi
+    if [ "$c_step" = build ] && ! has_tool llvm && [ ! -x /usr/lib/apt/apt-helper ]; then echo zstd; fi
 }
 
 # Prints nothing if everything is installed and has been built before.
@@ -47,10 +52,10 @@ print_plan() {
     if [ "$purpose" = test ] && ! has chromedriver && can_install_packages; then
         steps+=("install Chromium and a few small packages for the tests, with apt-get")
     fi
-    if builds_libraries; then
+    if [ "$c_step" = build ]; then
         steps+=("install clang 22, and build the C and C++ libraries for WebAssembly in $faasm_cache")
         cpu_minutes=$libraries_minutes
-    elif ! has_c_toolchain; then
+    elif [ "$c_step" = debian ]; then
         steps+=("install clang and Debian's C libraries for WebAssembly, with apt-get")
     fi
     if builds_rust && [ ! -e "$faasm" ]; then
