@@ -8,7 +8,7 @@ use faasm_testkit::guests::{guest, guest_bytes};
 use faasm_testkit::ranks::Ranks;
 use wasmparser::{Parser, Payload, TypeRef};
 
-use crate::toolchain::has_full_toolchain;
+use crate::toolchain::{has_debian_toolchain, has_full_toolchain};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
@@ -256,7 +256,9 @@ fn mpicc_behaves_like_other_wrappers() {
 }
 
 /// The available toolchains: the newer one if it is installed, and Debian's.
-const TOOLCHAINS: [&str; 2] = ["", "debian"];
+fn toolchains() -> Vec<&'static str> {
+    if has_debian_toolchain() { vec!["", "debian"] } else { vec![""] }
+}
 
 /// Makefiles use gcc's options for optimisation, warnings and processors, also with `-Werror`. An
 /// option that would change a program's meaning is rejected by name.
@@ -278,7 +280,7 @@ fn gcc_only_options_are_ignored_unless_they_change_semantics() {
         "-march=native -mtune=skylake -mavx2 -mno-avx512f -mfma -m64 -fdump-tree-vect -pthread",
         "-flto=4 -fuse-ld=gold -Wl,-rpath -Wl,/lib -Wl,-O1 -Xlinker --as-needed @flags -gstabs",
     ];
-    for toolchain in TOOLCHAINS {
+    for toolchain in toolchains() {
         for compiler in ["faasm-cc", "faasm-mpicc"] {
             for options in passed {
                 let output = run(compiler, toolchain, &format!("-Wall -Werror {options}"));
@@ -317,7 +319,7 @@ fn common_symbols_of_several_files_are_merged() {
         "main.c",
         "int column[3], two(void), one(void);\nint main(void) { return two() + one(); }\n",
     );
-    for toolchain in TOOLCHAINS {
+    for toolchain in toolchains() {
         let run = |arguments: &[&str]| {
             let mut command = faasm_cc();
             command.current_dir(directory.path()).env("FAASM_TOOLCHAIN", toolchain).args(arguments);
@@ -372,7 +374,7 @@ fn headers_declare_what_glibc_declares() {
          tcflag_t raw(tcflag_t it) { return (it & ~(CSIZE | PARODD | ECHOCTL)) | CS8 | B57600; }\n",
     )
     .unwrap();
-    for toolchain in TOOLCHAINS {
+    for toolchain in toolchains() {
         let mut command = faasm_cc();
         command.current_dir(directory.path()).env("FAASM_TOOLCHAIN", toolchain);
         command.args([
@@ -449,6 +451,9 @@ fn overflowing_longs_cause_a_warning() {
 /// Both toolchains provide the same features, because many machines have only Debian's.
 #[test]
 fn posix_functions_also_link_with_debians_toolchain() {
+    if !has_debian_toolchain() {
+        return;
+    }
     let directory = tempfile::tempdir().unwrap();
     let output = Command::new(Path::new(ROOT).join("sdk/c/faasm-mpicc"))
         .env("FAASM_TOOLCHAIN", "debian")

@@ -196,6 +196,9 @@ fn a_program_that_starts_threads_and_loads_libraries_has_threads_only_if_it_asks
 
 #[test]
 fn a_toolchain_without_threads_warns_and_builds_for_one() {
+    if !crate::toolchain::has_debian_toolchain() {
+        return;
+    }
     let project = Project::new();
     let built = project.try_cc("-pthread -fopenmp main.c part.c", &[("FAASM_TOOLCHAIN", "debian")]);
     let message = String::from_utf8_lossy(&built.stderr);
