@@ -4,8 +4,11 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::SystemTime;
 
 use faasm_harness::{cache_directory, repository};
+
+use crate::commands::profile_directory;
 
 /// The SDK, the recipe of the toolchain, and the compiler driver with its dependencies.
 const COMPILER_SOURCES: [&str; 5] =
@@ -21,14 +24,30 @@ pub(crate) fn entry(compiler: &Command, source: &Path) -> PathBuf {
     for path in COMPILER_SOURCES {
         hash_tree(&mut key, &repository().join(path));
     }
+    if !is_driver_current() {
+        // What another driver produces must never be taken for the output of these sources.
+        key.update(format!("{:?}", SystemTime::now()).as_bytes());
+    }
     hash_with_includes(&mut key, source, &mut Vec::new());
     cache_directory().join("test-guests").join(key.finalize().to_hex().as_str())
 }
 
-/// Describes the toolchain that the driver selects.
+/// Whether the SDK's wrappers use the binary of this build, which no edit of the driver has
+/// outdated.
+fn is_driver_current() -> bool {
+    let built = profile_directory().join("faasm");
+    std::env::var_os("FAASM").is_some_and(|selected| built == selected)
+        && modified(&built) >= newest_in(&repository().join("src/cc"))
+}
+
+/// Describes the toolchain that the driver selects, with its version.
 fn toolchain() -> String {
+    ["--print-toolchain", "--version"].map(ask_driver).concat()
+}
+
+fn ask_driver(option: &str) -> String {
     let mut driver = Command::new(repository().join("sdk/c/faasm-cc"));
-    let output = driver.arg("--print-toolchain").output().expect("faasm-cc could not be started");
+    let output = driver.arg(option).output().expect("faasm-cc could not be started");
     assert!(
         output.status.success(),
         "the tests need a C toolchain; run `./scripts/test`, which installs it\n{}",
@@ -67,4 +86,18 @@ fn hash_with_includes(key: &mut blake3::Hasher, source: &Path, visited: &mut Vec
             hash_with_includes(key, &included, visited);
         }
     }
+}
+
+/// The modification time of a file, or the epoch if it is missing.
+pub(crate) fn modified(path: &Path) -> SystemTime {
+    path.metadata().and_then(|m| m.modified()).unwrap_or(SystemTime::UNIX_EPOCH)
+}
+
+pub(crate) fn newest_in(directory: &Path) -> SystemTime {
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    entries
+        .map(|entry| entry.path())
+        .map(|path| if path.is_dir() { newest_in(&path) } else { modified(&path) })
+        .max()
+        .unwrap_or(SystemTime::UNIX_EPOCH)
 }

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::SystemTime;
 
-use crate::guest_cache;
+use crate::guest_cache::{self, modified, newest_in};
 
 /// Returns the path of the module for `tests/guests/NAME.c` or `.cpp`, or for the example of that
 /// name. The name may include a directory.
@@ -90,18 +90,4 @@ fn compiler(root: &Path, source: &Path) -> Command {
         .args(["-Wall", "-Wextra", "-Wno-unused-parameter", "-Werror"])
         .arg(source.strip_prefix(root).expect("the source should be in the checkout"));
     command
-}
-
-/// The modification time of a file, or the epoch if it is missing.
-fn modified(path: &Path) -> SystemTime {
-    path.metadata().and_then(|m| m.modified()).unwrap_or(SystemTime::UNIX_EPOCH)
-}
-
-fn newest_in(directory: &Path) -> SystemTime {
-    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
-    entries
-        .map(|entry| entry.path())
-        .map(|path| if path.is_dir() { newest_in(&path) } else { modified(&path) })
-        .max()
-        .unwrap_or(SystemTime::UNIX_EPOCH)
 }
