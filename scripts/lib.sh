@@ -6,9 +6,11 @@ repo=$(cd -P "$(dirname "$(readlink -f "${BASH_SOURCE[0]}")")/.." && pwd)
 readonly repo
 # shellcheck disable=SC2034 # used by the scripts
 readonly faasm_cache="${FAASM_CACHE:-${XDG_CACHE_HOME:-${HOME:-/tmp}/.cache}/faasm}"
+target_directory=$(cd "$repo" && realpath -ms "${CARGO_TARGET_DIR:-target}")
+readonly target_directory
 # One profile for the tests and the demo, so that dependencies are built once.
 # shellcheck disable=SC2034 # used by the scripts
-readonly faasm="${CARGO_TARGET_DIR:-$repo/target}/debug/faasm"
+readonly faasm="$target_directory/debug/faasm"
 
 # A line that says what happens now.
 say() {
@@ -41,6 +43,11 @@ as_root() {
     else
         fail "this command requires root, and sudo is not installed: $*"
     fi
+}
+
+# Prints a directory of text files for the demos. Only Debian and its derivatives have the first.
+sample_texts() {
+    if [ -d /usr/share/common-licenses ]; then echo /usr/share/common-licenses; else echo "$repo/examples"; fi
 }
 
 # The comment on top of the running script is its help.

@@ -3,7 +3,7 @@
 # shellcheck disable=SC2154 # uses the variables of lib.sh
 set -euo pipefail
 
-readonly crate_archives=$faasm_cache/ci-crates target=${CARGO_TARGET_DIR:-$repo/target}
+readonly crate_archives=$faasm_cache/ci-crates
 # A run that fills a cache may take as long as one with empty caches.
 readonly run_budget_minutes=75
 
@@ -32,8 +32,8 @@ restore_crates() {
     local wanted archive
     wanted=$(crate_archive)
     archive=$(compgen -G "${wanted%-*}-*.tar" | head -n 1) || return 0
-    mkdir -p "$target"
-    tar -xf "$archive" -C "$target"
+    mkdir -p "$target_directory"
+    tar -xf "$archive" -C "$target_directory"
 }
 
 save_crates() {
@@ -42,23 +42,27 @@ save_crates() {
     if [ -e "$archive" ]; then return; fi
     mkdir -p "$crate_archives"
     # The POSIX format keeps the exact modification times, which cargo compares.
-    (cd "$target" && tar -c --format=posix --exclude={,lib}'faasm[-_]*' debug/{.fingerprint,build} debug/deps/lib*) >"$archive.$$"
+    (cd "$target_directory" && tar -c --format=posix --exclude={,lib}'faasm[-_]*' debug/{.fingerprint,build} debug/deps/lib*) >"$archive.$$"
     rm -f "$crate_archives"/*.tar
     mv "$archive.$$" "$archive"
 }
 
 # fill_cache NAME MINUTES COMMAND... builds a toolchain that this run lacked, if the run has that many minutes to spare.
-# It prints a line for the report. The tests have passed, so a failure, as of a download, does not fail the run.
+# It prints a line for the report, and fails if the build does.
 fill_cache() {
     local spare=$((run_budget_minutes * 60 - SECONDS)) status=0
     if [ $spare -lt $(($2 * 60)) ]; then
         echo "$1 was NOT TESTED, and this run has no time to build its toolchain; \`./scripts/setup --all\` does that."
         return
     fi
-    timeout --kill-after 10 $spare "${@:3}" >&2 || status=$?
+    timeout --kill-after 10 $spare "${@:3}" >&2 &
+    # timeout has its own process group, which Ctrl-C does not reach.
+    trap 'kill $!; exit 130' INT TERM
+    wait $! || status=$?
+    trap - INT TERM
     case $status in
     0) echo "$1 was NOT TESTED. Its toolchain is now cached, so the next run tests it." ;;
     124 | 137) echo "$1 was NOT TESTED. The build of its toolchain ran out of time, and the next run resumes it." ;;
-    *) echo "$1 was NOT TESTED, and the build of its toolchain FAILED with status $status; its error is above." ;;
+    *) fail "$1 was NOT TESTED, and the build of its toolchain FAILED with status $status; its error is above" ;;
     esac
 }

@@ -39,6 +39,8 @@ needed_programs() {
     if [[ $purpose != demo && $purpose != examples ]] || [ "$c_step" = build ] || { builds_rust && ! has cargo; }; then
         echo curl
     fi
+    # conda-forge provides these on x86-64.
+    if [ "$c_step" = build ] && [ "$(uname -m)" != x86_64 ]; then printf '%s\n' xz patch llvm; fi
     # Without apt, clang comes from conda-forge, whose packages need zstd.
     if [ "$c_step" = build ] && ! has_tool llvm && [ ! -x /usr/lib/apt/apt-helper ]; then echo zstd; fi
 }
@@ -70,4 +72,12 @@ print_plan() {
     cores=$(($(nproc) < most_useful_cores ? $(nproc) : most_useful_cores))
     echo "The set-up takes about $((cpu_minutes / cores + 1)) min, and writes its output to ${log#"$PWD"/}. It will:"
     printf '  - %s\n' "${steps[@]}"
+}
+
+# Lets sudo ask now if packages will be installed, because the progress line would overwrite its prompt.
+ask_for_password() {
+    if [ "$c_step" != none ] || ! has_certificates ||
+        { [ "$purpose" = test ] && ! { has ip && installed tzdata && installed wasi-libc; }; }; then
+        can_install_packages || true
+    fi
 }

@@ -21,6 +21,11 @@ missing_programs() {
     done
 }
 
+# A minimal Debian system lacks them, and then cannot download anything.
+has_certificates() {
+    [ -s "${SSL_CERT_FILE:-/etc/ssl/certs/ca-certificates.crt}" ]
+}
+
 packages_of() {
     local program
     for program in "$@"; do tool_packages "$program"; done | xargs
@@ -30,6 +35,7 @@ describe_program() {
     case $1 in
     cc) echo "a C compiler with the headers of the C library" ;;
     python3) echo "Python 3.10 or later, with its ssl module" ;;
+    llvm) echo "clang 22 with its linker and archiver" ;;
     *) echo "$1" ;;
     esac
 }
@@ -60,6 +66,7 @@ install_prerequisites() {
         # The system's package may be too old.
         FAASM_SYSTEM_PACKAGES=no check_prerequisites "$@"
     fi
+    if ! has_certificates && can_install_packages; then install_packages ca-certificates; fi
     if [[ " $* " == *" cargo "* ]]; then
         install_rust
         fetch_crates

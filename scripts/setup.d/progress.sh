@@ -5,7 +5,7 @@ set -euo pipefail
 # A log file cannot redraw a line, so it gets a new one at this interval.
 readonly log_interval_seconds=60
 # How much of the output is printed after a failure.
-readonly failure_lines=100
+readonly failure_lines=400
 
 # Prints a number of seconds as M:SS.
 minutes_and_seconds() {

@@ -76,7 +76,7 @@ class ProgressTest(ScriptTest):
     def test_only_headings_and_the_progress_of_cargo_are_shown(self):
         step = r"""step() { say Title; echo noise; printf '  Building [=> ] 7/9: quinn  \r'; sleep 3; }"""
         script = (REPO / "scripts/setup.d/progress.sh").read_text().replace("interval_seconds=60", "interval_seconds=1")
-        script = f'source "$0/scripts/lib.sh"\n{script}\n{step}; with_progress {self.root}/log step'
+        script = f'source "$0/scripts/lib.sh"\n{script}\n{step}; with_progress "{self.root}/log" step'
         output = self.run_script("bash", "-c", script, REPO, code=0).stdout
         self.assertIn("==> Title", output)
         self.assertIn("] Building: step 7 of 9: quinn\n", output)
@@ -97,14 +97,14 @@ class ProgressTest(ScriptTest):
 
 class CacheTest(ScriptTest):
     def test_a_cache_is_filled_only_with_time_to_spare(self):
-        fill = f"fill_cache Fortran 10 touch {self.root}/built"
+        fill = f"fill_cache Fortran 10 touch '{self.root}/built'"
         self.assertIn("NOT TESTED, and this run has no time", self.run_functions(f"SECONDS=4000; {fill}").stdout)
         self.assertFalse((self.root / "built").exists())
         self.assertIn("the next run tests it", self.run_functions(f"SECONDS=3000; {fill}").stdout)
         self.assertTrue((self.root / "built").exists())
 
     def test_a_fill_that_fails_or_runs_out_of_time_is_reported(self):
-        self.assertIn("FAILED with status 1", self.run_functions("fill_cache numpy 1 false").stdout)
+        self.assertIn("FAILED with status 1", self.run_functions("fill_cache numpy 1 false", code=1).stderr)
         self.assertIn("ran out of time", self.run_functions("SECONDS=4497; fill_cache numpy 0 sleep 60").stdout)
 
     def test_third_party_crates_are_restored_after_a_change_of_their_versions(self):
