@@ -82,7 +82,8 @@ codes! {
     /// message whose reply is gone may already have applied.
     Stale = 16, "FAASM_ESTALE";
     /// A concurrent change interfered, or the result is not ready yet.
-    /// Retry: yes. After `file_write_if`, repeat the whole transaction with the new version.
+    /// Retry: yes. After `file_write_if`, repeat the whole transaction with the new version. An
+    /// ordered message to an actor may have applied, so resend it with the same sender and number.
     Again = 17, "FAASM_EAGAIN";
     /// Too large.
     /// Retry: no.

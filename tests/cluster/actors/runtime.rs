@@ -15,6 +15,7 @@ fn a_durable_turn_that_ignores_its_cancellation_is_aborted_and_undone() {
     let cluster = &cluster_with_probes(1, SETTINGS, &["durable", "plain"]);
     let stuck = cluster.actor("durable", "stuck");
     run_plain(cluster, 1, "cancel durable/stuck add 1, signal started, sleep 3600000");
+    assert_eq!(cluster.actor("durable", "other").ask("add 1"), "1");
     assert_eq!(stuck.ask("add 0"), "0", "the cancelled turn should be aborted and undone");
 }
 
