@@ -4,7 +4,7 @@
 set -euo pipefail
 
 # The CPU time of each step on a 2.0 GHz Xeon, in minutes. docs/internals/testing.md has the measurements.
-readonly binary_minutes=28 test_binaries_minutes=12 libraries_minutes=7
+readonly binary_minutes=44 test_binaries_minutes=17 libraries_minutes=7
 # The crates depend on each other, so further cores hardly shorten the build.
 readonly most_useful_cores=6
 
