@@ -8,7 +8,7 @@ readonly repo
 readonly faasm_cache="${FAASM_CACHE:-${XDG_CACHE_HOME:-${HOME:-/tmp}/.cache}/faasm}"
 target_directory=$(cd "$repo" && realpath -ms "${CARGO_TARGET_DIR:-target}")
 readonly target_directory
-# One profile for the tests and the demo, so that dependencies are built once.
+# The binary of the tests and of most demos.
 # shellcheck disable=SC2034 # used by the scripts
 readonly faasm="$target_directory/debug/faasm"
 
@@ -55,9 +55,10 @@ usage() {
     sed -n '2,/^[^#]/{s/^# \{0,1\}//p}' "$0"
 }
 
+# shellcheck disable=SC2120 # its options for cargo are optional
 build() {
     say "Building faasm"
     # There are no examples. Asking for them selects the features that the tests turn on in the dependencies, which the
     # tests would otherwise build again.
-    (cd "$repo" && cargo build --workspace --locked --bin faasm --examples)
+    (cd "$repo" && cargo build --workspace --locked --bin faasm --examples "$@")
 }

@@ -23,6 +23,7 @@ STEPS = [
     Step("faults-3", f"FAASM_COMBINED_NODES=3 {COMBINED}", 4 * HOUR),
     Step("faults-5", f"FAASM_COMBINED_NODES=5 {COMBINED}", 4 * HOUR),
     Step("demo", "scripts/demo --build", HOUR),
+    Step("first-demo", 'CARGO_TARGET_DIR="$RELEASE_STEP_DIR/target" scripts/demo --build', HOUR),
     Step("demo-sgd", "scripts/demo --build sgd", HOUR),
     Step("demo-mpi", "scripts/demo --build mpi", HOUR),
     Step("demo-files", "scripts/demo --build files", HOUR),

@@ -4,12 +4,17 @@
 set -euo pipefail
 
 # The CPU time of each step on a 2.0 GHz Xeon, in minutes. docs/internals/testing.md has the measurements.
-readonly binary_minutes=44 test_binaries_minutes=17 libraries_minutes=7
+readonly unoptimized_binary_minutes=24 binary_minutes=44 test_binaries_minutes=17 libraries_minutes=7
 # The crates depend on each other, so further cores hardly shorten the build.
 readonly most_useful_cores=6
 
 builds_rust() {
     [[ $purpose != demo && $purpose != examples ]] || [ -z "${FAASM:-}" ]
+}
+
+# An optimized binary that exists is kept up to date instead.
+builds_unoptimized() {
+    [ "$purpose" = demo ] && [ ! -e "$faasm" ]
 }
 
 has_debian_toolchain() {
@@ -60,8 +65,11 @@ print_plan() {
     elif [ "$c_step" = debian ]; then
         steps+=("install clang and Debian's C libraries for WebAssembly, with apt-get")
     fi
-    if builds_rust && [ ! -e "$faasm" ]; then
-        steps+=("download about 400 Rust crates, and build faasm")
+    if builds_rust && builds_unoptimized && [ ! -e "$target_directory/demo/faasm" ]; then
+        steps+=("download about 400 Rust crates, and build faasm without optimization")
+        cpu_minutes=$((cpu_minutes + unoptimized_binary_minutes))
+    elif builds_rust && ! builds_unoptimized && [ ! -e "$faasm" ]; then
+        steps+=("build faasm and about 400 Rust crates, with optimization")
         cpu_minutes=$((cpu_minutes + binary_minutes))
     fi
     if [ "$purpose" = test ] && ! compgen -G "${faasm%/*}/deps/cluster-*" >/dev/null; then

@@ -72,6 +72,20 @@ class SetupTest(ScriptTest):
         self.assertIn("no space", done.stderr)
 
 
+class FirstBuildTest(ScriptTest):
+    def test_only_the_first_demo_builds_without_optimization_and_nothing_else_gets_that_binary(self):
+        self.use_system_without("cargo")
+        binary = self.root / "target/debug/faasm"
+        build = f'mkdir -p "{binary.parent}"; echo "$*" >"{binary}"'
+        self.add_program("cargo", f"case $1 in --version) echo cargo 9.0.0 ;; build) {build} ;; esac")
+        self.run_script(REPO / "scripts/setup", "--for", "demo", code=0)
+        self.assertIn("opt-level=0", (self.root / "target/demo/faasm").read_text())
+        self.assertFalse(binary.exists())
+        binary.touch()
+        self.run_script(REPO / "scripts/setup", "--for", "demo", code=0)
+        self.assertRegex(binary.read_text(), r"--bin faasm --examples\n$")
+
+
 class ProgressTest(ScriptTest):
     def test_only_headings_and_the_progress_of_cargo_are_shown(self):
         step = r"""step() { say Title; echo noise; printf '  Building [=> ] 7/9: quinn  \r'; sleep 3; }"""
