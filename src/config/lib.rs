@@ -463,6 +463,12 @@ pub struct GatewayOptions {
     /// Host names, besides `localhost` and loopback addresses, under which requests without a token
     /// are accepted while the cluster has no users, as in `["faasm.test"]`.
     pub allowed_hosts: Vec<String>,
+    /// Whether requests on loopback need a token even while the cluster has no users. Otherwise
+    /// every account of the machine is an admin until then.
+    // The default is not written to files, which the previous release must be able to read.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[schemars(extend("default" = false))]
+    pub require_token: bool,
 }
 
 impl GatewayOptions {
@@ -502,6 +508,7 @@ impl Default for GatewayOptions {
             tls_key: None,
             tls_names: Vec::new(),
             allowed_hosts: Vec::new(),
+            require_token: false,
         }
     }
 }

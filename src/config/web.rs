@@ -38,6 +38,10 @@ pub struct WebOptions {
     #[serde(skip_serializing_if = "TrustedProxies::is_default")]
     #[schemars(with = "Vec<String>", extend("default" = TrustedProxies::default()))]
     pub trusted_proxies: TrustedProxies,
+    /// Whether open mode applies to the account that runs the node, and to no other, whatever
+    /// `gateway.require_token` says. Not a setting: it is set for a temporary node.
+    #[serde(skip)]
+    pub admits_own_account: bool,
 }
 
 impl Default for WebOptions {
@@ -49,6 +53,7 @@ impl Default for WebOptions {
             tls_cert: None,
             tls_key: None,
             trusted_proxies: TrustedProxies::default(),
+            admits_own_account: false,
         }
     }
 }
