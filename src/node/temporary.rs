@@ -14,7 +14,7 @@ use crate::setup::{ListenAddresses, NodeDirectory, create_cluster};
 /// Short, because the node's data is discarded anyway.
 const STOP_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// A node on free loopback ports, which stops when this is dropped.
+/// A node on free loopback ports, which requires its token, and stops when this is dropped.
 pub struct TemporaryNode {
     running: Option<(Runtime, Node)>,
     /// The address of the HTTP API.
@@ -30,6 +30,9 @@ impl TemporaryNode {
             ListenAddresses { http: free.clone(), quic: free, ..Default::default() }.resolve()?;
         let (cluster, node) = create_cluster(&NodeDirectory::new(dir), "faasm", &listen, token)?;
         options.blobs.is_temporary = true;
+        // Every account of the machine can connect to a loopback port.
+        options.gateway.require_token = true;
+        options.web.admits_own_account = true;
         let config = NodeConfig { cluster, node, data_dir: dir.to_owned(), options };
         let runtime = control_runtime()?;
         let node = runtime.block_on(Node::start(config)).map_err(RunError::StartTemporary)?;
