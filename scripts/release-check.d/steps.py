@@ -18,6 +18,7 @@ COMBINED = f"FAASM_COMBINED_FAULTS=1000 scripts/test --strict --timeout {3 * HOU
 STEPS = [
     Step("setup", "scripts/setup --all", 3 * HOUR, is_preparation=True),
     Step("check", "scripts/check", 90 * MINUTE),
+    Step("patch-releases", f"{HERE}/patch-releases", 15 * MINUTE),
     Step("tests", 'scripts/test --all --strict --resume "$RELEASE_STEP_DIR/results"', 8 * HOUR),
     Step("mpi-restores", f"{HERE}/mpi-restores", 2 * HOUR),
     Step("faults-3", f"FAASM_COMBINED_NODES=3 {COMBINED}", 4 * HOUR),
