@@ -96,6 +96,15 @@ stage_node() {
     node_arguments "$1" >"$2/arguments"
 }
 
+# count_ready NODES: prints how many of the nodes n1 to nNODES have a session, given `faasm nodes --json` on stdin.
+# Nodes that have joined later do not count.
+count_ready() {
+    awk -F '"' -v nodes="$1" '
+        $2 == "node" { id = substr($4, 2) + 0 }
+        $2 == "session" && $4 != "" && id <= nodes + 0 { ready++ }
+        END { print ready + 0 }'
+}
+
 # say_how FROM ADDRESS [COMMAND…]: how the cluster is used, from there, through any node or the one
 # that has this address. The command is what has to go before.
 say_how() {

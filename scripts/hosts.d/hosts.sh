@@ -176,7 +176,7 @@ wait_until_ready() {
     while [ "$ready" != "$wanted" ]; do
         ask_cluster nodes --json >"$shown" 2>"$shown.errors" || true
         before=$ready
-        ready=$(grep -c '"session": "' "$shown" || true)
+        ready=$(count_ready "$wanted" <"$shown")
         [ "$ready" = "$before" ] || echo "$ready of $wanted nodes are ready" >&2
         if [ $SECONDS -gt $until ]; then
             cat "$shown.errors" >&2
