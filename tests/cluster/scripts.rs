@@ -16,6 +16,16 @@ fn release_check() {
 }
 
 #[test]
+fn patch_releases() {
+    unittest(DIRECTORY, "test_patch_releases");
+}
+
+#[test]
+fn deployment() {
+    unittest(DIRECTORY, "test_deployment");
+}
+
+#[test]
 fn toolchain_setup() {
     unittest(DIRECTORY, "test_toolchains");
 }
