@@ -10,7 +10,8 @@ use axum::routing::{MethodFilter, MethodRouter, any, on};
 use faasm_types::errno::Errno;
 use http::Uri;
 
-use crate::admission::access::{RouteAccess, UserDirectory, guard};
+use crate::admission::access::{RouteAccess, UserDirectory};
+use crate::admission::guard::guard;
 use crate::calls::{invoke, schedules};
 use crate::cluster::{
     backup, certs, gc, join, links, monitor, nodes, removal, restore_notice, upgrade,

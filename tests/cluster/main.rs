@@ -49,6 +49,7 @@ mod peers;
 mod process_limits;
 mod python;
 mod recovery;
+mod revocation;
 mod rolling_upgrade;
 mod scheduling;
 mod scripts;

@@ -1,22 +1,20 @@
 //! Authentication and authorization. All access decisions are made here.
 //!
-//! Every route declares a [`RouteAccess`] (see `routes.rs`), which [`guard`] enforces before the
+//! Every route declares a [`RouteAccess`] (see `routes.rs`), which `guard.rs` enforces before the
 //! handler runs. The path extractors (`extract.rs`) check who owns a function or call, so a handler
-//! never receives an id that its caller may not access. [`scope`] narrows all this for
+//! never receives an id that its caller may not access. `scope.rs` narrows all this for
 //! tokens that are limited to reading or invoking.
 //!
 //! *Open mode*: on loopback, while the first admin is the only user, a request without a token acts
-//! as the admin if its `Host` names this machine. An invalid, expired or revoked token is rejected
-//! in every mode.
+//! as the admin if its `Host` names this machine, unless `gateway.require_token` is set. An invalid,
+//! expired or revoked token is rejected in every mode.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::{FromRequestParts, MatchedPath, Request, State};
-use axum::middleware::Next;
-use axum::response::{IntoResponse, Response};
+use axum::extract::FromRequestParts;
 use faasm_consensus::membership::users::{FIRST_ADMIN, UserTable};
 use faasm_types::errno::Errno;
 use faasm_types::id::{FunctionKey, Name};
@@ -31,7 +29,7 @@ use http::uri::Authority;
 use http::{HeaderMap, StatusCode};
 use tokio::sync::watch;
 
-use super::scope::{self, RoutedRequest, out_of_scope};
+use super::scope::out_of_scope;
 use crate::error::ApiError;
 
 /// Maximum interval between checks of a token's expiry, because the wall clock may be adjusted.
@@ -141,7 +139,7 @@ impl<S: Send + Sync> FromRequestParts<S> for RequestPrincipal {
     }
 }
 
-/// Rejects callers that are not admins. Repeats the check of [`guard`] as defence in depth.
+/// Rejects callers that are not admins. Repeats the check of `guard.rs` as defence in depth.
 #[derive(Debug, Clone)]
 pub struct AdminCaller;
 
@@ -169,21 +167,23 @@ pub struct RequestCaller(pub Result<RequestPrincipal, ApiError>);
 /// Authenticates requests against the current user table.
 pub struct UserDirectory {
     users: watch::Receiver<Arc<UserTable>>,
-    loopback: bool,
+    has_open_mode: bool,
     allowed_hosts: Vec<String>,
     up_to_date: Box<dyn Fn() -> bool + Send + Sync>,
 }
 
 impl std::fmt::Debug for UserDirectory {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("UserDirectory").field("loopback", &self.loopback).finish_non_exhaustive()
+        f.debug_struct("UserDirectory")
+            .field("has_open_mode", &self.has_open_mode)
+            .finish_non_exhaustive()
     }
 }
 
 impl UserDirectory {
-    /// `loopback` is whether the gateway listens on a loopback address, which open mode requires.
-    pub fn new(users: watch::Receiver<Arc<UserTable>>, loopback: bool) -> Self {
-        Self { users, loopback, allowed_hosts: Vec::new(), up_to_date: Box::new(|| true) }
+    /// Only a listener on a loopback address may have an open mode.
+    pub fn new(users: watch::Receiver<Arc<UserTable>>, has_open_mode: bool) -> Self {
+        Self { users, has_open_mode, allowed_hosts: Vec::new(), up_to_date: Box::new(|| true) }
     }
 
     /// Sets additional host names that open mode accepts.
@@ -210,7 +210,7 @@ impl UserDirectory {
 
     /// Whether requests need no token while the first admin is the only user.
     pub fn has_open_mode(&self) -> bool {
-        self.loopback
+        self.has_open_mode
     }
 
     /// Authenticates a request by its headers.
@@ -225,7 +225,7 @@ impl UserDirectory {
                     }
                 }
             }),
-            None if !self.loopback || users.requires_tokens() => {
+            None if !self.has_open_mode || users.requires_tokens() => {
                 Err(unauthorized("the request has no token"))
             }
             // Any web page can make a browser send requests to this machine (CSRF).
@@ -253,9 +253,29 @@ impl UserDirectory {
         })
     }
 
-    /// Completes when the caller's token becomes invalid or its role changes. Never completes in
-    /// open mode.
+    /// Completes when the caller's token becomes invalid or its role changes. For a caller without
+    /// a token, completes when open mode ends.
     pub async fn wait_for_revocation(&self, principal: &RequestPrincipal) {
+        if principal.bearer_token_hash.is_some() {
+            return self.wait_while_token(principal, |role| role == principal.role).await;
+        }
+        if self.users.clone().wait_for(|users| users.requires_tokens()).await.is_err() {
+            // The node is shutting down, which also stops the gateway.
+            std::future::pending::<()>().await;
+        }
+    }
+
+    /// Completes when the caller's token becomes invalid. Never completes in open mode.
+    pub async fn wait_for_invalid_token(&self, principal: &RequestPrincipal) {
+        self.wait_while_token(principal, |_| true).await;
+    }
+
+    /// Waits for as long as the caller's token is valid and `accepts` the role of its user.
+    async fn wait_while_token(
+        &self,
+        principal: &RequestPrincipal,
+        accepts: impl Fn(UserRole) -> bool,
+    ) {
         let Some(hash) = principal.bearer_token_hash else { return std::future::pending().await };
         let mut users = self.users.clone();
         loop {
@@ -263,7 +283,7 @@ impl UserDirectory {
             let expires_in = {
                 let users = users.borrow_and_update();
                 let current = principal_for_token(&users, hash, now);
-                if current.is_none_or(|p| p.name != principal.name || p.role != principal.role) {
+                if current.is_none_or(|p| p.name != principal.name || !accepts(p.role)) {
                     return;
                 }
                 time_until_expiry(&users, principal, now)
@@ -278,49 +298,7 @@ impl UserDirectory {
     }
 }
 
-/// Middleware that enforces a route's access level and the token's scope, and aborts the request if
-/// the token is revoked meanwhile. Requests to admin routes are not aborted: they are brief, and may
-/// themselves be revoking the token.
-pub async fn guard(
-    State((directory, access)): State<(Arc<UserDirectory>, RouteAccess)>,
-    request: Request,
-    next: Next,
-) -> Response {
-    if access == RouteAccess::Open {
-        return next.run(request).await;
-    }
-    let principal = match request.extensions().get::<RequestCaller>() {
-        Some(RequestCaller(Ok(principal))) => principal.clone(),
-        Some(RequestCaller(Err(error))) => return error.clone().into_response(),
-        None => return unauthorized("the request has no token").into_response(),
-    };
-    if let Some(scope) = &principal.scope {
-        let route = request.extensions().get::<MatchedPath>().map_or("", MatchedPath::as_str);
-        let is_for_admins = access == RouteAccess::Admin;
-        let (method, query) = (request.method(), request.uri().query());
-        if let Err(error) =
-            scope::check_request(scope, RoutedRequest { method, route, is_for_admins, query })
-        {
-            return error.into_response();
-        }
-    }
-    if access == RouteAccess::Admin {
-        return match require_admin(&principal) {
-            Ok(()) => next.run(request).await,
-            Err(error) => error.into_response(),
-        };
-    }
-    tokio::select! {
-        // Polled first, so that a request makes no progress after the revocation.
-        biased;
-        () = directory.wait_for_revocation(&principal) => {
-            unauthorized("the token was revoked or expired during the request").into_response()
-        }
-        response = next.run(request) => response,
-    }
-}
-
-fn require_admin(principal: &RequestPrincipal) -> Result<(), ApiError> {
+pub(super) fn require_admin(principal: &RequestPrincipal) -> Result<(), ApiError> {
     if principal.is_admin() {
         return Ok(());
     }
@@ -389,6 +367,14 @@ pub fn unauthorized(reason: &str) -> ApiError {
          admin can create a token with `faasm user token NAME`"
     );
     ApiError::new(Errno::Perm, detail).with_status(StatusCode::UNAUTHORIZED)
+}
+
+/// The error for a request whose caller has lost access while it was in flight.
+pub fn revoked(principal: &RequestPrincipal) -> ApiError {
+    unauthorized(match principal.bearer_token_hash {
+        Some(_) => "the token was revoked or expired during the request",
+        None => "the cluster got its first user during the request, which has no token",
+    })
 }
 
 #[cfg(test)]

@@ -1,3 +1,4 @@
+use axum::response::IntoResponse;
 use faasm_wire::users::{UserCommand, UserToken};
 use http::HeaderValue;
 
