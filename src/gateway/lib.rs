@@ -75,6 +75,11 @@ pub enum ServeError {
          cluster file, or listen on 127.0.0.1 or [::1]"
     )]
     NoAdmin(SocketAddr),
+    #[error(
+        "gateway.require_token is set, but this new cluster has no admin; add the \
+         `admin_token_hash` printed by `faasm cert init` to the cluster file"
+    )]
+    NoAdminForRequiredToken,
     #[error(transparent)]
     Certificate(#[from] UnusableIdentity),
     #[error(transparent)]
@@ -171,7 +176,8 @@ pub async fn serve(setup: GatewaySetup) -> Result<GatewayServer, ServeError> {
     let upkeep = control.spawn(run_metrics_upkeep(recorder.clone()));
     let (users, calls) = (handles.consensus.watch_users(), handles.call_service());
     let local_tier = handles.state.local().clone();
-    let directory = user_directory(&handles, &options, address.ip().is_loopback());
+    let has_open_mode = address.ip().is_loopback() && !options.require_token;
+    let directory = user_directory(&handles, &options, has_open_mode);
     let web_listener = web_socket.as_ref().map(|(_, listener)| *listener);
     let state =
         GatewayState::new(handles, options.clone(), recorder, directory.clone(), web_listener);
@@ -197,9 +203,10 @@ pub async fn serve(setup: GatewaySetup) -> Result<GatewayServer, ServeError> {
         }
         let tls = gateway.tls.as_ref().filter(|_| listener.is_tls).map(ClientTls::with_http2);
         let tls = tls.map(|tls| tls.with_operator_certificate(web_certificate));
-        // Open mode must not let in anyone whom the API would not.
+        // Open mode must not let in anyone whom the API would not, except who can read the token.
         let loopback = address.ip().is_loopback() && listener.address.ip().is_loopback();
-        let directory = user_directory(&state.handles, &options, loopback);
+        let has_open_mode = loopback && (has_open_mode || web.admits_own_account);
+        let directory = user_directory(&state.handles, &options, has_open_mode);
         let (head, write) = (web.client_timeout, web.client_timeout);
         let limits = (connections, ConnectionTimeouts { head, write, ..Default::default() });
         let service = EndpointService::new(state.clone(), listener, web, directory);
@@ -225,10 +232,10 @@ async fn bind_web(
 fn user_directory(
     handles: &NodeHandles,
     options: &GatewayOptions,
-    loopback: bool,
+    has_open_mode: bool,
 ) -> Arc<UserDirectory> {
     let consensus = handles.consensus.clone();
-    let directory = UserDirectory::new(consensus.watch_users(), loopback)
+    let directory = UserDirectory::new(consensus.watch_users(), has_open_mode)
         .with_allowed_hosts(options.allowed_hosts.clone())
         .with_freshness_check(move || consensus.session_is_live());
     Arc::new(directory)
@@ -236,10 +243,19 @@ fn user_directory(
 
 /// Checks that clients could authenticate on `address`. `has_admin` is whether the cluster has an
 /// admin token, or will get one at bootstrap.
-pub fn check_address(address: SocketAddr, has_admin: bool) -> Result<(), ServeError> {
-    match has_admin || address.ip().is_loopback() {
-        true => Ok(()),
-        false => Err(ServeError::NoAdmin(address)),
+pub fn check_address(
+    address: SocketAddr,
+    options: &GatewayOptions,
+    has_admin: bool,
+) -> Result<(), ServeError> {
+    if has_admin {
+        Ok(())
+    } else if !address.ip().is_loopback() {
+        Err(ServeError::NoAdmin(address))
+    } else if options.require_token {
+        Err(ServeError::NoAdminForRequiredToken)
+    } else {
+        Ok(())
     }
 }
 
@@ -285,8 +301,12 @@ mod tests {
         assert!(tls_for_address(outside, &plain, &identity).unwrap().is_some());
         assert!(tls_for_address(inside, &plain, &identity).unwrap().is_none());
         assert!(tls_for_address(inside, &tls, &identity).unwrap().is_some());
-        assert!(check_address(inside, false).is_ok() && check_address(outside, true).is_ok());
-        let text = check_address(outside, false).unwrap_err().to_string();
+        assert!(check_address(inside, &plain, false).is_ok());
+        assert!(check_address(outside, &plain, true).is_ok());
+        let strict = GatewayOptions { require_token: true, ..Default::default() };
+        let error = check_address(inside, &strict, false).unwrap_err();
+        assert!(matches!(error, ServeError::NoAdminForRequiredToken), "{error}");
+        let text = check_address(outside, &plain, false).unwrap_err().to_string();
         assert!(text.contains("0.0.0.0:0") && text.contains("admin_token_hash"), "{text}");
         let none = NodeIdentity { cert_pem: String::new(), ..identity };
         let text = tls_for_address(outside, &plain, &none).err().unwrap().to_string();

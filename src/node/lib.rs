@@ -150,6 +150,7 @@ impl Node {
         let is_bootstrap = config.cluster.founders().contains(&me) && !findings.has_raft_log;
         faasm_gateway::check_address(
             http,
+            &config.options.gateway,
             config.cluster.admin_token_hash.is_some() || !is_bootstrap,
         )?;
         std::fs::create_dir_all(dir)

@@ -175,11 +175,11 @@ mod tests {
     use faasm_types::id::Name;
 
     use super::*;
-    use crate::admission::user_limits::{ConnectionUser, UserLimits};
+    use crate::admission::user_limits::UserLimits;
 
     fn client(host: u8) -> Arc<ClientConnection> {
         let peer = ([10, 0, 0, host], 1).into();
-        Arc::new(ClientConnection { peer, user: ConnectionUser::default() })
+        Arc::new(ClientConnection::new(peer))
     }
 
     fn admit(

@@ -264,7 +264,7 @@ impl<S: HttpService> ConnectionAcceptor<S> {
                 return tokio::time::sleep(ACCEPT_BACKOFF).await;
             }
         };
-        let client = Arc::new(ClientConnection { peer, user: ConnectionUser::default() });
+        let client = Arc::new(ClientConnection::new(peer));
         match self.admit(&client).await {
             Ok(permit) => {
                 let serve = |stream| self.connection_task(stream, client, permit);

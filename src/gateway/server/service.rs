@@ -6,6 +6,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::response::Response;
 use http::Request;
+use tokio::sync::OnceCell;
 
 use crate::admission::user_limits::ConnectionUser;
 use crate::metrics::HttpMetrics;
@@ -15,6 +16,14 @@ use crate::metrics::HttpMetrics;
 pub struct ClientConnection {
     pub peer: SocketAddr,
     pub user: ConnectionUser,
+    /// The user id of a client on this machine, once it has been looked up.
+    pub account: OnceCell<u32>,
+}
+
+impl ClientConnection {
+    pub fn new(peer: SocketAddr) -> Self {
+        Self { peer, user: ConnectionUser::default(), account: OnceCell::new() }
+    }
 }
 
 pub trait HttpService: Send + Sync + 'static {

@@ -5,11 +5,13 @@
 //! with CGI [`variables`] and its [`body`] as stdin. [`response`] turns the call's output into the
 //! HTTP response. [`faasm_calls::endpoint`] carries both bodies to the node that runs the call.
 //! [`call`] handles a client that disconnects. [`proxy`] and [`health`] serve reverse proxies.
+//! [`own_account`] recognizes the user of a temporary node.
 
 mod admission;
 mod body;
 mod call;
 mod health;
+mod own_account;
 mod proxy;
 mod response;
 mod target;
@@ -30,10 +32,11 @@ use http::{HeaderMap, Method, Request, StatusCode};
 use self::admission::{EndpointAdmission, EndpointPermits};
 use self::body::BodyReader;
 use self::call::{FinishOnDrop, ServedCall};
+use self::own_account::OwnAccountCheck;
 use self::proxy::RequestOrigin;
 use self::target::RequestTarget;
 use self::variables::CgiRequest;
-use crate::admission::access::{RequestPrincipal, UserDirectory, unauthorized};
+use crate::admission::access::{RequestPrincipal, UserDirectory, revoked, unauthorized};
 use crate::admission::middleware::check_head_size;
 use crate::calls::request::parse_trace_context;
 use crate::error::ApiError;
@@ -47,6 +50,8 @@ pub struct EndpointService {
     listener: WebListener,
     options: WebOptions,
     directory: Arc<UserDirectory>,
+    /// Restricts open mode, on a temporary node.
+    own_account: Option<OwnAccountCheck>,
     admission: EndpointAdmission,
     metrics: HttpMetrics,
 }
@@ -83,7 +88,10 @@ impl EndpointService {
         directory: Arc<UserDirectory>,
     ) -> Arc<Self> {
         let (admission, metrics) = (EndpointAdmission::new(&gateway.options), HttpMetrics::new());
-        Arc::new(Self { gateway, listener, options, directory, admission, metrics })
+        let runtime = gateway.handles.net.runtime().clone();
+        let own_account =
+            options.admits_own_account.then(|| OwnAccountCheck::new(listener.address, runtime));
+        Arc::new(Self { gateway, listener, options, directory, own_account, admission, metrics })
     }
 
     /// Passes a request to its endpoint, and counts the response.
@@ -122,10 +130,20 @@ impl EndpointService {
     }
 
     /// Open mode trusts the users of this machine, but not those of a proxy that runs on it.
-    fn authenticate(&self, headers: &HeaderMap) -> Result<RequestPrincipal, ApiError> {
+    async fn authenticate(
+        &self,
+        connection: &ClientConnection,
+        headers: &HeaderMap,
+    ) -> Result<RequestPrincipal, ApiError> {
         let caller = self.directory.authenticate(headers)?;
-        if caller.bearer_token_hash.is_none() && proxy::is_forwarded(headers) {
+        if caller.bearer_token_hash.is_some() {
+            return Ok(caller);
+        }
+        if proxy::is_forwarded(headers) {
             return Err(unauthorized("a request through a proxy needs a token"));
+        }
+        if let Some(own_account) = &self.own_account {
+            own_account.check(connection).await?;
         }
         Ok(caller)
     }
@@ -140,7 +158,7 @@ impl EndpointService {
         let caller = match settings.public {
             true => None,
             false if admission::is_preflight(head) => return Ok(admission::allow_preflight(head)),
-            false => Some(self.authenticate(&head.headers)?),
+            false => Some(self.authenticate(connection, &head.headers).await?),
         };
         caller.as_ref().map_or(Ok(()), |caller| caller.authorize_endpoint(&target.key))?;
         let users = self.gateway.handles.consensus.users();
@@ -165,9 +183,7 @@ impl EndpointService {
             (Ok(permits), None) => self.call((&request, body), permits, None, on_disconnect).await,
             (Ok(permits), Some(caller)) => tokio::select! {
                 biased;
-                () = self.directory.wait_for_revocation(caller) => {
-                    Err(unauthorized("the token was revoked or expired during the request"))
-                }
+                () = self.directory.wait_for_revocation(caller) => Err(revoked(caller)),
                 served = self.call((&request, body), permits, Some(caller), on_disconnect) => served,
             },
         };

@@ -1,16 +1,18 @@
 //! Web endpoints on the command line: upload options, domains, listeners, `run` and `dev`.
 
 use std::fs::{self, File};
+use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command};
 
 use faasm::api::calls::{FunctionView, FunctionsView};
+use faasm_harness::skip;
 use faasm_testkit::client::agent;
-use faasm_testkit::commands::binary;
+use faasm_testkit::commands::{binary, succeeds};
 use faasm_testkit::guests::{guest, guest_bytes};
 use faasm_testkit::processes::Processes;
 use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, geteuid, kill_process};
 
 /// Runs `faasm upload FUNCTION` with the test's module and returns the result, or else stderr.
 fn upload(cluster: &Processes, function: &str, options: &str) -> Result<FunctionView, String> {
@@ -209,6 +211,30 @@ fn run_and_dev_serve_an_endpoint_and_show_its_requests() {
                 get(&url, None).filter(|body| body == "second")
             });
         }
+        serving.stop();
+    }
+}
+
+#[test]
+fn a_temporary_node_serves_other_accounts_only_its_public_endpoints() {
+    /// An id without a name.
+    const OTHER_USER: u32 = 54_321;
+    if !geteuid().is_root() {
+        return skip("only root can send a request as another user");
+    }
+    for (public, status) in [(false, "401"), (true, "201")] {
+        let project = tempfile::tempdir().unwrap();
+        let manifest = format!(
+            "name = 'hook'\nbuild = {{ command = 'true', module = '{}' }}\n\
+             upload = {{ http = true, public = {public}, env = {{ NAME = 'hook' }} }}",
+            guest("endpoint/named").display()
+        );
+        fs::write(project.path().join("faasm.toml"), manifest).unwrap();
+        let serving = Serving::start(project.path(), "run");
+        let url = serving.shows("Serving admin/hook at ");
+        let mut curl = Command::new("curl");
+        curl.args(["-qs", "--noproxy", "*", "-o", "/dev/null", "-w", "%{http_code}", &url]);
+        assert_eq!(succeeds(curl.uid(OTHER_USER).current_dir("/")), status);
         serving.stop();
     }
 }

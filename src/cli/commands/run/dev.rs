@@ -15,6 +15,7 @@ use super::{RUN_ACTOR, RunArgs, serve, upload};
 use crate::client::ClusterClient;
 use crate::exit::CliResult;
 use crate::local::interrupt::InterruptSignal;
+use crate::local::layout::ClusterDirectory;
 use crate::project::manifest::{BuildRecipe, Project};
 use crate::project::sources::SourceWatch;
 use crate::project::{build, tools};
@@ -107,6 +108,12 @@ impl DevSession<'_> {
         if let Some(url) = self.target.client.invoke_url(&function) {
             let query = if is_actor { format!("?actor={RUN_ACTOR}") } else { String::new() };
             out::note(format_args!("faasm: or send a POST request to {url}{query}"));
+            if let Some(node) = &self.target.embedded {
+                let file = hint::quote(ClusterDirectory::new(node.data_dir()).admin_token());
+                out::note(format_args!(
+                    "faasm: with the header `Authorization: Bearer TOKEN`; the token is in {file}"
+                ));
+            }
         }
         Ok(())
     }
