@@ -5,11 +5,13 @@
 //! | [`create`] | creating a cluster: addresses, CA, cluster file |
 //! | [`web`] | the addresses of the web listeners |
 //! | [`port_conflict`] | finding the process that occupies a node's address |
+//! | [`open_mode`] | the warning that the cluster needs no token |
 //! | [`up`], [`down`], [`status`] | the commands |
 
 pub mod create;
 mod down;
 mod next_steps;
+mod open_mode;
 mod port_conflict;
 mod status;
 mod up;

@@ -9,15 +9,21 @@ use crate::GlobalArgs;
 use crate::connection::named;
 use crate::project::manifest::{MANIFEST, Project};
 
-/// The text that follows the table of the nodes, which are in `data_dir`.
-pub fn text(globals: &GlobalArgs, data_dir: &Path, nodes: &[LocalNodeStatus]) -> String {
+/// The command line `faasm WORDS` for the cluster in `data_dir`.
+pub fn command(globals: &GlobalArgs, data_dir: &Path, words: &str) -> String {
     // `faasm use` or FAASM_CLUSTER may have selected another cluster than the one that just started.
     let is_selected = named::resolve(globals)
         .is_ok_and(|selected| selected.cluster.is_none() && selected.data_dir == globals.data_dir);
-    let command = |words: &str| match is_selected {
-        true => hint::command(words),
-        false => format!("faasm {words} --data-dir {}", hint::quote(data_dir)),
-    };
+    if is_selected {
+        hint::command(words)
+    } else {
+        format!("faasm {words} --data-dir {}", hint::quote(data_dir))
+    }
+}
+
+/// The text that follows the table of the nodes, which are in `data_dir`.
+pub fn text(globals: &GlobalArgs, data_dir: &Path, nodes: &[LocalNodeStatus]) -> String {
+    let command = |words: &str| command(globals, data_dir, words);
     let (project, exists) = project();
     let function = if project == "." { "hello" } else { &project };
     let lines: Vec<String> = path_export_line()

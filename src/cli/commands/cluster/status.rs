@@ -34,7 +34,7 @@ pub struct LocalNodeStatus {
     /// Whether its readiness probe succeeds.
     pub ready: bool,
     /// Whether it accepts calls, which it does before it is ready.
-    accepting: bool,
+    pub accepting: bool,
     /// Whether the cluster has an incomplete restore.
     restoring: bool,
     /// Why it is not ready, if it is running.
@@ -45,7 +45,7 @@ pub struct LocalNodeStatus {
     pub leader: bool,
     http: String,
     /// The base URL of its HTTP API.
-    url: String,
+    pub url: String,
     quic: String,
     /// The base URL of its web listener, if it is running and has one.
     pub web: Option<String>,

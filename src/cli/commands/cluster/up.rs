@@ -17,7 +17,7 @@ use faasm_types::id::NodeId;
 
 use super::create::{self, NewClusterSpec};
 use super::down::{self, remove_pid_file};
-use super::{port_conflict, status, web};
+use super::{open_mode, port_conflict, status, web};
 use crate::exit::{CliError, CliResult, file_error};
 use crate::local::interrupt::InterruptSignal;
 use crate::local::layout::ClusterDirectory;
@@ -103,13 +103,16 @@ pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory, args: &UpArgs) -> Cl
         if !globals.json {
             out::line("The cluster is already running.\n")?;
         }
-        return status::print(globals, layout, &config, &before);
+        status::print(globals, layout, &config, &before)?;
+        open_mode::warn(globals, layout, &before);
+        return Ok(());
     }
     let interrupt = InterruptSignal::watch()?;
     let mut started = Vec::new();
     let nodes = wait_ready(layout, &config, args.log, &mut started, &interrupt);
     let nodes = nodes.inspect_err(|_| stop_started(layout, started))?;
     status::print(globals, layout, &config, &nodes)?;
+    open_mode::warn(globals, layout, &nodes);
     if globals.json { Ok(()) } else { out::line(super::next_steps::text(globals, root, &nodes)) }
 }
 
