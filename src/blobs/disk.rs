@@ -9,6 +9,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use faasm_types::id::BlobHash;
+use faasm_util::rlimits::file_size_hint;
 use futures_util::TryStreamExt;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
@@ -245,11 +246,14 @@ fn hash_of(path: &Path) -> Option<BlobHash> {
 }
 
 fn io_error(error: object_store::Error) -> BlobError {
-    let text = error.to_string();
+    let mut text = error.to_string();
     let mut cause: Option<&(dyn Error + 'static)> = Some(&error);
     while let Some(error) = cause {
-        if error.downcast_ref::<io::Error>().is_some_and(is_full) {
-            return BlobError::Full(text);
+        if let Some(error) = error.downcast_ref::<io::Error>() {
+            if is_full(error) {
+                return BlobError::Full(text);
+            }
+            text += &file_size_hint(error);
         }
         cause = error.source();
     }

@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use faasm_util::budget::{ByteBudget, ByteShare};
+use faasm_util::rlimits::describe_write_error;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
@@ -34,7 +35,7 @@ pub enum SpillError {
     Limit,
     #[error("the disk is nearly full")]
     DiskFull,
-    #[error("{0}")]
+    #[error("{}", describe_write_error(.0))]
     Io(#[from] io::Error),
 }
 

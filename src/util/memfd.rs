@@ -8,6 +8,8 @@ use rustix::fs::{
 };
 use rustix::io::{Errno, pread, pwrite};
 
+use crate::rlimits::FileSizeLimit;
+
 /// The size of a WebAssembly page. Regions consist of whole pages.
 pub const PAGE: u64 = 64 << 10;
 
@@ -28,6 +30,12 @@ impl Memfd {
         ftruncate(&file, len)?;
         fcntl_add_seals(&file, SealFlags::SHRINK | SealFlags::GROW | SealFlags::SEAL)?;
         Ok(Self { file, len })
+    }
+
+    /// Creates a file of `bytes` bytes, or the largest one that the limit on file size allows.
+    pub fn up_to(bytes: u64) -> io::Result<Self> {
+        let allowed = FileSizeLimit::current().map_or(bytes, |limit| limit.bytes / PAGE * PAGE);
+        Self::new(bytes.min(allowed))
     }
 
     /// Its length in bytes, a multiple of [`PAGE`].

@@ -82,7 +82,7 @@ async fn a_full_disk_gives_a_clear_error_and_leaves_nothing_half_written() {
     for durability in [WriteDurability::Synced, WriteDurability::Relaxed] {
         let error = disk.write(&BlobHash::of(&large), large.clone(), durability).await;
         let Err(BlobError::Io(reason)) = error else { panic!("it was written") };
-        assert!(reason.contains("File too large"), "{reason}");
+        assert!(reason.contains("File too large") && reason.contains("ulimit -f"), "{reason}");
     }
     assert_eq!(disk.read(&BlobHash::of(&large)).await, Ok(BlobReadResult::Missing));
     disk.write(&BlobHash::of(b"small"), "small".into(), WriteDurability::Synced).await.unwrap();

@@ -8,6 +8,7 @@ use std::io::ErrorKind;
 
 use bytes::Bytes;
 use faasm_types::id::NodeId;
+use faasm_util::rlimits::describe_write_error;
 use protobuf::Message as _;
 use raft::eraftpb::{ConfState, Entry, HardState, Snapshot};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
@@ -88,7 +89,8 @@ impl DiskError {
 
     /// Classifies an I/O error of the operation `what`.
     pub fn from_io(what: impl Into<String>, error: &std::io::Error) -> Self {
-        let (what, reason) = (what.into(), error.to_string());
+        let what = what.into();
+        let reason = describe_write_error(error);
         match error.kind() {
             ErrorKind::StorageFull | ErrorKind::QuotaExceeded => Self::Full { what, reason },
             _ => Self::Io { what, reason },

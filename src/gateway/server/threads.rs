@@ -32,7 +32,7 @@ struct HttpThread {
 
 impl HttpThreads {
     pub fn start(control: Handle) -> io::Result<Self> {
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let cores = faasm_util::cores::available();
         let threads = (0..(cores / 2).clamp(1, MAX_THREADS)).map(|_| HttpThread::start());
         let threads: Vec<HttpThread> = threads.collect::<io::Result<_>>()?;
         for thread in &threads {

@@ -6,9 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use faasm_net::ReplyBody;
 use faasm_types::errno::Errno;
-use faasm_util::memfd::{Memfd, PAGE};
+use faasm_util::memfd::Memfd;
 use faasm_wire::state::{CHUNK, MAX_FRAGMENT, MAX_VALUE, PulledBytes, ValueVersion, WriteOp};
-use rustix::process::{Resource, getrlimit};
 
 use super::cached_value::CachedValue;
 use super::call_resources::CallStateResources;
@@ -215,7 +214,7 @@ impl CallStateResources {
     ) -> Result<Arc<CachedValue>, Errno> {
         let shared = &self.shared;
         let permit = shared.acquire_file_permit(&slot.key.user).await?;
-        let file = Memfd::new(max_file_len()).map_err(|error| {
+        let file = Memfd::up_to(MAX_VALUE).map_err(|error| {
             tracing::warn!(%error, "failed to allocate memory for a cached value");
             Errno::NoMem
         })?;
@@ -235,12 +234,6 @@ impl CallStateResources {
         let written = self.shared.global.write(to.clone(), write, Bytes::new()).await;
         written.map(|(_, written)| written.version).map_err(|error| error.errno())
     }
-}
-
-/// The length of a cached value's file, which cannot grow later. The process's limit on the size of
-/// a file also applies to those in memory.
-fn max_file_len() -> u64 {
-    getrlimit(Resource::Fsize).current.map_or(MAX_VALUE, |limit| MAX_VALUE.min(limit / PAGE * PAGE))
 }
 
 /// The range that a first pull fills: all that was requested, or only the first reply if a function

@@ -7,6 +7,7 @@
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 
+use faasm_util::rlimits::describe_write_error;
 use faasm_wire::MalformedMessage;
 use faasm_wire::state::shards::ShardId;
 use rustix::io::Errno;
@@ -44,8 +45,12 @@ impl StoreError {
 
     /// Classifies an error that concerns no single replica.
     pub(super) fn from_io(context: &str, error: &io::Error) -> Self {
-        if is_full(error) { Self::Full } else { Self::Io(format!("{context}: {error}")) }
+        if is_full(error) { Self::Full } else { Self::Io(with_context(context, error)) }
     }
+}
+
+fn with_context(context: &str, error: &io::Error) -> String {
+    format!("{context}: {}", describe_write_error(error))
 }
 
 fn is_full(error: &io::Error) -> bool {
@@ -59,7 +64,7 @@ pub(super) fn is_medium_error(error: &io::Error) -> bool {
 
 /// Classifies the error of anything but a read, and prefixes its message with `context`.
 pub(super) fn io_fault(context: &str, error: &io::Error) -> ApplyFault {
-    if is_full(error) { ApplyFault::Full } else { ApplyFault::Io(format!("{context}: {error}")) }
+    if is_full(error) { ApplyFault::Full } else { ApplyFault::Io(with_context(context, error)) }
 }
 
 /// Classifies the error of a read, and prefixes its message with `context`.

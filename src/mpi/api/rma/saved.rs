@@ -7,6 +7,7 @@ use faasm_instance::InstanceState;
 use faasm_instance::memory::regions::FileWindow;
 use faasm_types::errno::{CallError, Errno};
 use faasm_util::memfd::Memfd;
+use faasm_util::rlimits::describe_write_error;
 
 use super::state::OneSidedApiState;
 use super::storage::WindowStorage;
@@ -66,7 +67,8 @@ impl SharedMapping {
         let descriptor = self.is_owner.then(|| state.reserve_memory_file()).transpose();
         let descriptor = descriptor.map_err(|error| failed(&error.detail))?;
         let file = if self.is_owner {
-            let file = Arc::new(Memfd::new(self.len).map_err(|error| failed(&error))?);
+            let file = Memfd::new(self.len).map_err(|error| failed(&describe_write_error(&error)));
+            let file = Arc::new(file?);
             endpoint.windows().publish_file(self.window, &file);
             file
         } else {

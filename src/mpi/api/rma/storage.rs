@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use faasm_instance::memory::regions::{FileWindow, RegionKind};
 use faasm_util::memfd::{Memfd, PAGE};
+use faasm_util::rlimits::describe_write_error;
 
 use crate::api::context::CallContext;
 use crate::constants as c;
@@ -126,7 +127,8 @@ impl SharedLayout {
 
     pub fn create_file(&self) -> Result<Arc<Memfd>> {
         Memfd::new(self.bytes.into()).map(Arc::new).map_err(|error| {
-            MpiError::new(c::MPI_ERR_NO_MEM, format!("failed to create shared memory: {error}"))
+            let cause = describe_write_error(&error);
+            MpiError::new(c::MPI_ERR_NO_MEM, format!("failed to create shared memory: {cause}"))
         })
     }
 }
