@@ -14,6 +14,7 @@ use faasm_consensus::shards::table::ShardTable;
 use faasm_net::Net;
 use faasm_types::id::{Incarnation, NodeId};
 use faasm_util::budget::ByteBudget;
+use faasm_util::rlimits::FileSizeLimit;
 use faasm_wire::calls::records::{CallRow, ListRows};
 use faasm_wire::state::replicas::ReplicaMessage;
 use faasm_wire::state::shards::{SHARDS, ShardChange, ShardId};
@@ -342,6 +343,7 @@ pub struct ShardDriver {
     pub(super) shared: Arc<ShardDriverShared>,
     /// The quota of each user, in bytes.
     pub(super) user_bytes: u64,
+    pub(super) file_size_limit: Option<FileSizeLimit>,
     pub(super) replicas: BTreeMap<ShardId, HostedReplica>,
     pub(super) table: Arc<ShardTable>,
     /// The log writes of the next group commit.
@@ -386,6 +388,7 @@ impl ShardDriver {
             runtime: setup.runtime,
             shared: setup.shared,
             user_bytes: setup.user_bytes,
+            file_size_limit: FileSizeLimit::current(),
             replicas: BTreeMap::new(),
             table: Arc::new(ShardTable::default()),
             writes: Vec::new(),

@@ -166,6 +166,7 @@ impl ShardDriver {
             quota_left: &|_| remaining,
             staging_left: staging,
             has_space: &|bytes| self.store.has_space(bytes),
+            file_size_limit: self.file_size_limit,
         };
         self.store.decide(shard, &op.request, &op.body, &next)
     }

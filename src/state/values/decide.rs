@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use faasm_util::plural::counted;
+use faasm_util::rlimits::FileSizeLimit;
 use faasm_wire::calls::records::{MAX_ROW_FRAGMENT, RowRequest, RowResponse};
 use faasm_wire::consensus::SessionId;
 use faasm_wire::consensus::locks::LockMode;
@@ -11,6 +12,7 @@ use faasm_wire::state::{
     OwnerResponse, PushOp, ValueOp, ValueVersion, WriteCondition, WriteId, WriteOp, WriteOutcome,
 };
 
+use super::apply::BOUND_BYTES;
 use super::change::{ShardChangeRecord, WriteEffect, batch_len};
 use super::read::ReadPlan;
 use super::row_rules::{self, RowDecision};
@@ -48,11 +50,23 @@ pub struct DecisionContext<'a> {
     pub staging_left: u64,
     /// Returns whether the disk has capacity for this many bytes.
     pub has_space: &'a dyn Fn(u64) -> bool,
+    pub file_size_limit: Option<FileSizeLimit>,
 }
 
 impl DecisionContext<'_> {
     fn generation(&self) -> u64 {
         (self.epoch << 40) | self.seq
+    }
+
+    /// Checks that a file can be written up to `end`. A record that is logged but cannot be applied
+    /// would block its shard for all users.
+    fn check_file_size(&self, end: u64) -> Result<(), OpRejection> {
+        match self.file_size_limit {
+            Some(limit) if end.next_multiple_of(CHUNK) > limit.bytes => Err(OpRejection::TooBig(
+                format!("this write needs a file of {end} bytes on a node where {limit}"),
+            )),
+            _ => Ok(()),
+        }
     }
 }
 
@@ -281,6 +295,12 @@ impl ShardValues {
                 let at = value.map_or(0, |value| value.len);
                 let elements = value.map(|value| value.elements).unwrap_or_default();
                 check_len(at + bytes)?;
+                let added = match write {
+                    WriteOp::AppendBatch { lengths } => lengths.len() as u64,
+                    _ => 1,
+                };
+                context
+                    .check_file_size((at + bytes).max((elements.count + added) * BOUND_BYTES))?;
                 if *write != WriteOp::AppendUnmetered || !candidate.key.is_file_key() {
                     candidate.check_quota(bytes, 0)?;
                 }
@@ -328,6 +348,7 @@ impl ShardValues {
             let reason = format!("a push can stage at most {MAX_STAGED} bytes");
             return Err(OpRejection::TooBig(reason));
         }
+        candidate.context.check_file_size(end.max(at + bytes))?;
         self.check_staged_key((id.session, push), key)?;
         Ok((current_version(projected), WriteEffect::Stage { push, at, extents: extents.to_vec() }))
     }
@@ -362,6 +383,7 @@ impl ShardValues {
             return Err(OpRejection::Invalid("the write extends past the end of the value".into()));
         }
         check_len(len)?;
+        context.check_file_size(end)?;
         // Overwriting existing chunks uses no more quota, so it is always allowed.
         let grows = fresh || end > old_len || self.fills_gaps(key, push, size);
         if grows && !key.is_compaction_output() {

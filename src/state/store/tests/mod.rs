@@ -4,6 +4,7 @@ mod checkpoint_size;
 mod durability;
 mod evidence;
 mod faults;
+mod file_size;
 mod large_pushes;
 mod local_read;
 mod model;

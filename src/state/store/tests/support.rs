@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use faasm_types::id::{Incarnation, NodeId};
+use faasm_util::rlimits::FileSizeLimit;
 use faasm_wire::consensus::SessionId;
 use faasm_wire::consensus::locks::LockProof;
 use faasm_wire::state::shards::StateKey;
@@ -69,6 +70,7 @@ pub struct StoreFixture {
     pub acknowledged_below: u64,
     pub now: u64,
     pub quota_left: u64,
+    pub file_size_limit: Option<FileSizeLimit>,
     pub epoch: u64,
     pub proof: Option<LockProof>,
 }
@@ -93,6 +95,7 @@ impl StoreFixture {
             acknowledged_below,
             now,
             quota_left,
+            file_size_limit: None,
             epoch: 1 << 24,
             proof: None,
         }
@@ -107,11 +110,30 @@ impl StoreFixture {
 
     /// Closes the store, opens it again, and replays the log.
     pub fn restart(self) -> Self {
-        let Self { store, dir, number, acknowledged_below, now, quota_left, epoch, proof } = self;
+        let Self {
+            store,
+            dir,
+            number,
+            acknowledged_below,
+            now,
+            quota_left,
+            epoch,
+            proof,
+            file_size_limit,
+        } = self;
         drop(store);
         let store = ShardStore::open(Self::options(&dir), now).unwrap();
-        let mut node =
-            Self { store, dir, number, acknowledged_below, now, quota_left, epoch, proof };
+        let mut node = Self {
+            store,
+            dir,
+            number,
+            acknowledged_below,
+            now,
+            quota_left,
+            file_size_limit,
+            epoch,
+            proof,
+        };
         node.replay();
         node
     }
@@ -147,6 +169,7 @@ impl StoreFixture {
             quota_left: &|_| quota_left,
             staging_left: quota_left,
             has_space: &|bytes| self.store.has_space(bytes),
+            file_size_limit: self.file_size_limit,
         };
         self.store.decide(SHARD, &request, body, &context).unwrap()
     }
