@@ -13,6 +13,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use faasm_types::errno::{CallError, Errno};
 use faasm_util::quota::MappingPermit;
+use faasm_util::rlimits::FileSizeLimit;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use wasmtime::{Result, Store};
@@ -128,6 +129,7 @@ impl MemoryTracker {
         ranges: &[Range<usize>],
         mut delta: Option<&mut StateEncoder>,
     ) -> Result<()> {
+        self.check_capacity(exclusive_memory(store)?.len())?;
         self.forget_discarded(store.data_mut(), delta.as_deref_mut()).await;
         let candidates = self.candidates(store, ranges).await?;
         if self.policy.on_turn(candidates.len()) {
@@ -152,6 +154,18 @@ impl MemoryTracker {
         }
         self.can_scan = true;
         Ok(())
+    }
+
+    /// Fails if the mirror cannot hold a memory of `size` bytes.
+    fn check_capacity(&self, size: usize) -> Result<()> {
+        let Some(mirror) = self.mirror.as_ref().filter(|mirror| mirror.capacity() < size) else {
+            return Ok(());
+        };
+        let limit = FileSizeLimit { bytes: mirror.capacity() as u64 };
+        let detail = format!(
+            "a durable actor's memory of {size} bytes must fit in a file, but on its node {limit}"
+        );
+        Err(abort_call(CallError::new(Errno::Limit, detail)))
     }
 
     async fn forget_discarded(
@@ -267,6 +281,7 @@ impl MemoryTracker {
         bodies: Vec<Bytes>,
     ) -> Result<()> {
         let size = exclusive_memory(store)?.len();
+        self.check_capacity(size)?;
         if !std::mem::replace(&mut self.can_scan, true) {
             clear_memory(exclusive_memory(store)?)?;
         }

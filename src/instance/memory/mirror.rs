@@ -12,9 +12,6 @@ use rustix::mm::{MapFlags, ProtFlags, mmap, munmap};
 use super::image::{IMAGE_PAGE, ImagePage};
 use super::mapping::map_private;
 
-/// The file cannot grow, so it is as large as any memory. Its holes cost nothing.
-const SIZE: usize = FunctionLimits::MAX_MEMORY as usize;
-
 /// Holds each page at its own address in an in-memory file.
 pub struct MemoryMirror {
     file: Arc<Memfd>,
@@ -27,11 +24,18 @@ pub struct MemoryMirror {
 
 impl MemoryMirror {
     pub fn new() -> io::Result<Self> {
-        let file = Arc::new(Memfd::new(SIZE as u64)?);
+        // The file cannot grow, so it is as large as any memory. Its holes cost nothing.
+        let file = Arc::new(Memfd::up_to(FunctionLimits::MAX_MEMORY)?);
+        let size = file.len() as usize;
         let (address, protection) = (std::ptr::null_mut(), ProtFlags::READ | ProtFlags::WRITE);
         // SAFETY: the kernel chooses the address, so nothing is replaced.
-        let view = unsafe { mmap(address, SIZE, protection, MapFlags::SHARED, file.as_fd(), 0)? };
+        let view = unsafe { mmap(address, size, protection, MapFlags::SHARED, file.as_fd(), 0)? };
         Ok(Self { file, view: view.expose_provenance(), is_stored: Vec::new(), count: 0 })
+    }
+
+    /// The size of the largest memory that it can hold, which a limit on file size lowers.
+    pub fn capacity(&self) -> usize {
+        self.file.len() as usize
     }
 
     /// For the instance's regions, which clear parts of it only while the guest runs.
@@ -79,7 +83,7 @@ impl MemoryMirror {
 
     /// Replaces a range of an instance's memory, which must not come from a pool.
     pub fn map_over(&self, memory: &mut [u8], range: Range<usize>) -> io::Result<()> {
-        if range.end > SIZE || !range.len().is_multiple_of(rustix::param::page_size()) {
+        if range.end > self.capacity() || !range.len().is_multiple_of(rustix::param::page_size()) {
             return Err(io::ErrorKind::InvalidInput.into());
         }
         let (offset, part) = (range.start as u64, &mut memory[range]);
@@ -93,7 +97,7 @@ impl Drop for MemoryMirror {
     fn drop(&mut self) {
         // SAFETY: `new` mapped this range, and references into it borrow from `self`.
         if let Err(error) =
-            unsafe { munmap(std::ptr::with_exposed_provenance_mut(self.view), SIZE) }
+            unsafe { munmap(std::ptr::with_exposed_provenance_mut(self.view), self.capacity()) }
         {
             tracing::warn!(%error, "failed to unmap the copy of an actor's memory");
         }
