@@ -39,6 +39,7 @@ const UNSAFE: &[&str] = &[
     "src/instance/memory/image.rs",
     "src/instance/memory/mirror.rs",
     "src/instance/memory/native_stack.rs",
+    "src/instance/memory/stack_cache.rs",
     "src/instance/memory/touched.rs",
     "src/instance/memory/reset.rs",
     "src/instance/memory/copying.rs",

@@ -11,6 +11,7 @@ mod mutate;
 mod raft;
 
 mod actors;
+mod address_space;
 mod addresses;
 mod audit;
 mod backup;
