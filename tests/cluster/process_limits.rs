@@ -18,7 +18,7 @@ fn run_limited(limit: &str, dir: &Path, args: &[&str]) -> Output {
     command.output().expect("prlimit should be installed")
 }
 
-fn start_limited(limit: &str) -> Processes {
+pub fn start_limited(limit: &str) -> Processes {
     let dir = tempfile::tempdir().unwrap();
     let output = run_limited(limit, dir.path(), &["cluster", "up", "--nodes", "1"]);
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
@@ -32,7 +32,7 @@ fn count_open(cluster: &Processes, prefix: &str) -> usize {
     targets.filter(|target| target.to_string_lossy().starts_with(prefix)).count()
 }
 
-fn share(cluster: &Processes, name: &str) -> usize {
+pub fn share(cluster: &Processes, name: &str) -> usize {
     let label = format!("budget=\"{name}\"");
     cluster.metric(1, "faasm_open_files_budget", &label).expect("the share has a gauge") as usize
 }
