@@ -11,6 +11,7 @@
 //! | `client` | The HTTP client |
 //! | `connection` | The choice of the cluster and the credentials |
 //! | `local`, `input` | This machine's nodes; a call's input and option values |
+//! | `process_limits` | Errors for the limits of `ulimit` |
 //! | `out` | Text, tables and JSON |
 //! | `exit` | Errors and exit codes |
 
@@ -24,6 +25,7 @@ mod help;
 mod input;
 mod local;
 mod out;
+mod process_limits;
 mod project;
 
 use std::ffi::OsString;
@@ -73,6 +75,10 @@ pub struct GlobalArgs {
 
 /// Parses and runs the command line. `faasm --help` lists the exit codes.
 pub fn main() -> ExitCode {
+    process_limits::run_guarded(run)
+}
+
+fn run() -> ExitCode {
     let line: Vec<_> = std::env::args_os().collect();
     if let Some(code) = sdk::compile_directly(&line) {
         return ExitCode::from(code);

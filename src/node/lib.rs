@@ -53,6 +53,7 @@ mod components;
 mod data_dir;
 mod disk_usage;
 mod draining;
+pub mod limit_signals;
 mod memory;
 mod modules;
 mod peers;
@@ -66,6 +67,7 @@ mod shard_health;
 pub mod shard_report;
 pub mod stores;
 mod temporary;
+pub mod thread_limit;
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -6,17 +6,23 @@ use std::time::Duration;
 use faasm_config::NodeOptions;
 use faasm_memory::{DescriptorBudget, MIN_OPEN_FILES, TooFewOpenFiles};
 use faasm_monitor::metrics as names;
-use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
+use faasm_util::rlimits::FileSizeLimit;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::runtime::{Builder, Handle};
-use tokio::signal::unix::{SignalKind, signal};
+
+use crate::limit_signals::FileSizeSignal;
 
 const GAUGE_INTERVAL: Duration = Duration::from_secs(5);
 const OPEN_FILES_DIR: &str = "/proc/self/fd";
+/// A file of the state log is closed at 16 MiB, and its last commit may add several more.
+const MIN_FILE_SIZE: u64 = 32 << 20;
 
 #[derive(Debug, thiserror::Error)]
 pub enum ProcessLimitError {
     #[error(transparent)]
     OpenFiles(#[from] TooFewOpenFiles),
+    #[error("a node needs files of {MIN_FILE_SIZE} bytes for its logs, but {0}")]
+    FileSize(FileSizeLimit),
     #[error("failed to install a handler for SIGXFSZ: {0}")]
     Signal(#[from] io::Error),
 }
@@ -27,12 +33,13 @@ pub fn prepare_limits() -> Result<(), ProcessLimitError> {
     if limit < MIN_OPEN_FILES {
         return Err(TooFewOpenFiles { limit }.into());
     }
-    // With a handler, a write beyond the limit on file size fails instead of killing the process.
-    // The handler outlives its runtime.
     let runtime = Builder::new_current_thread().enable_io().build()?;
     let _context = runtime.enter();
-    drop(signal(SignalKind::from_raw(Signal::XFSZ.as_raw()))?);
-    Ok(())
+    drop(FileSizeSignal::install()?);
+    match FileSizeLimit::current() {
+        Some(limit) if limit.bytes < MIN_FILE_SIZE => Err(ProcessLimitError::FileSize(limit)),
+        _ => Ok(()),
+    }
 }
 
 /// Raises the soft limit to the hard limit, and returns the limit that then applies.
@@ -65,10 +72,13 @@ pub(crate) fn descriptor_budget(
             setting.effective,
         );
     }
-    if let Some(bytes) = getrlimit(Resource::Fsize).current {
+    if let Some(limit) = FileSizeLimit::current() {
+        tracing::warn!("large values, files, modules and durable actors will fail because {limit}");
+    }
+    if let Some(seconds) = getrlimit(Resource::Cpu).current {
         tracing::warn!(
-            "the size of a file is limited to {bytes} bytes, so larger values, objects and modules \
-             fail, and durable actors need a limit of 4 GiB; remove it with `ulimit -f unlimited`"
+            "this node will stop after {seconds} s of CPU time; remove that limit (`ulimit -t`, or \
+             `LimitCPU` in systemd)"
         );
     }
     for (name, share) in budget.shares() {

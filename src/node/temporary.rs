@@ -10,6 +10,7 @@ use tokio::runtime::Runtime;
 use crate::Node;
 use crate::process::{RunError, control_runtime, prepare_limits};
 use crate::setup::{ListenAddresses, NodeDirectory, create_cluster};
+use crate::thread_limit::check_threads;
 
 /// Short, because the node's data is discarded anyway.
 const STOP_TIMEOUT: Duration = Duration::from_millis(200);
@@ -33,11 +34,22 @@ impl TemporaryNode {
         // Every account of the machine can connect to a loopback port.
         options.gateway.require_token = true;
         options.web.admits_own_account = true;
+        if options.function.workers > 0 {
+            restrict_threads(&mut options);
+        }
         let config = NodeConfig { cluster, node, data_dir: dir.to_owned(), options };
+        check_threads(&config.options).map_err(|error| RunError::StartTemporary(error.into()))?;
         let runtime = control_runtime()?;
         let node = runtime.block_on(Node::start(config)).map_err(RunError::StartTemporary)?;
         Ok(Self { http: node.http(), running: Some((runtime, node)) })
     }
+}
+
+/// Sizes the node's other thread pools as on a machine with one core for each worker.
+fn restrict_threads(options: &mut NodeOptions) {
+    let cores = options.function.workers;
+    faasm_util::cores::restrict(cores);
+    options.net.executors = options.net.executor_count().min((cores / 2).max(1));
 }
 
 impl Drop for TemporaryNode {

@@ -8,8 +8,8 @@ use super::scenario::{SMALL, Scenario};
 
 test_on_one_and_three_nodes!(limit_below_the_logs, limit_below_a_value);
 
-/// A write beyond the limit raises SIGXFSZ, which by default kills the process. The nodes are then
-/// started again under the limit.
+/// A write beyond the limit raises SIGXFSZ, which by default kills the process. The nodes then
+/// cannot be started again under the limit.
 fn limit_below_the_logs(count: usize) {
     let mut scenario = Scenario::new(count);
     scenario.nodes.set_limit(Resource::Fsize, Some(64 << 10));
@@ -18,14 +18,17 @@ fn limit_below_the_logs(count: usize) {
     // The unit is 512 bytes.
     scenario.nodes.launch.prelude = "ulimit -S -f 128";
     scenario.try_start();
-    scenario.run_workload();
+    assert_eq!(scenario.nodes.running(), 0);
+    for node in scenario.nodes.iter() {
+        assert!(node.output().contains("ulimit -f"), "{}", node.output());
+    }
     scenario.nodes.launch = Launch::default();
     scenario.nodes.set_limit(Resource::Fsize, None);
     scenario.assert_recovers();
 }
 
-/// A write fits into the log, but not into the file of its value. The signal is ignored, so the
-/// nodes see `EFBIG`.
+/// A write fits into the log, but not into the file of its value. The nodes accept it, because
+/// the limit is set after their start. The signal is ignored, so they see `EFBIG`.
 fn limit_below_a_value(count: usize) {
     // The files of a log grow to 16 MiB.
     const LIMIT: u64 = 20 << 20;

@@ -13,6 +13,7 @@ use faasm_terminal::progress::Progress;
 use crate::GlobalArgs;
 use crate::client::ClusterClient;
 use crate::exit::{CliError, CliResult};
+use crate::process_limits::exit_when_cpu_time_is_used_up;
 
 /// Generous, because the node only has to elect itself.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -34,6 +35,7 @@ pub struct EmbeddedNode {
 impl EmbeddedNode {
     /// Starts the node and waits until it accepts calls. It serves endpoints at `web`, if given.
     pub fn start(web: Option<SocketAddr>) -> CliResult<Self> {
+        exit_when_cpu_time_is_used_up()?;
         let _progress = Progress::step("starting a node");
         let directory = ScratchDirectory::new()?;
         let mut options =
