@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+import io
 import json
 import os
 import signal
@@ -26,6 +28,14 @@ def setUpModule() -> None:
     unittest.addModuleCleanup(cluster.stop)
     for user in ("alice", "bob"):
         tokens[user] = json.loads(cluster.run("user", "add", user, "--json").stdout)["token"]
+
+
+def node_process() -> subprocess.Popen[bytes]:
+    """The process of the running temporary node."""
+    from faasm._driver import _driver
+
+    assert _driver.node is not None
+    return _driver.node._process
 
 
 class InitTest(unittest.TestCase):
@@ -125,6 +135,23 @@ class TemporaryNode(InitTest):
         (self.home / "faasm").write_text("#!/bin/sh\necho the disk is full >&2\nexit 1\n")
         (self.home / "faasm").chmod(0o755)
         self.assertRaisesRegex(errors.UnavailableError, "the disk is full", faasm.init)
+
+    def test_num_cpus_limits_the_workers_but_pins_nothing(self) -> None:
+        faasm.init(num_cpus=1)
+        self.assertEqual(faasm.cluster_resources()["CPU"], 1)
+        self.assertEqual(os.sched_getaffinity(node_process().pid), os.sched_getaffinity(0))
+
+    def test_shutdown_reports_why_the_node_ended_early(self) -> None:
+        binary = self.home / "faasm"
+        binary.write_text(f'#!/bin/sh\nulimit -c 0 && ulimit -t 1000 && exec "{BINARY}" "$@"\n')
+        binary.chmod(0o755)
+        os.environ["FAASM"] = str(binary)
+        faasm.init()
+        node_process().send_signal(signal.SIGXCPU)
+        node_process().wait(PATIENCE)
+        with contextlib.redirect_stderr(io.StringIO()) as messages:
+            faasm.shutdown()
+        self.assertIn("ulimit -t", messages.getvalue())
 
     def test_it_survives_ctrl_c_and_exits_when_the_driver_is_killed(self) -> None:
         source = """

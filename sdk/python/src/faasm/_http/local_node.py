@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
 import os
 import selectors
 import subprocess
+import sys
 import tempfile
-from collections.abc import Iterator
 from pathlib import Path
 
 from ..errors import UnavailableError
@@ -18,6 +17,7 @@ from .config import Target
 # Generous: the node only has to elect itself.
 START_TIMEOUT = 60
 STOP_TIMEOUT = 5
+MAX_QUOTED_OUTPUT = 4096
 
 
 class LocalNode:
@@ -29,25 +29,28 @@ class LocalNode:
 
     def __init__(self, cores: int | None) -> None:
         binary = find_binary("no cluster is configured or running, and starting a local node")
-        with tempfile.TemporaryFile() as log:
-            with _affinity(cores):
-                self._process = subprocess.Popen(
-                    [binary, "node", "--temporary"],
-                    stdin=subprocess.PIPE,
-                    stdout=subprocess.PIPE,
-                    stderr=log,
-                    env={**os.environ, "FAASM_TEMPORARY_WORKERS": str(cores)} if cores else None,
-                    start_new_session=True,
-                )
-            try:
-                self.target = self._read_target()
-            except BaseException as error:
-                self.stop()
-                if not isinstance(error, (ValueError, KeyError, TypeError)):
-                    raise
-                log.seek(0)
-                reason = log.read(4096).decode(errors="replace").strip() or "it did not become ready"
-                raise UnavailableError(f"failed to start a local node with {binary}: {reason}") from None
+        self._log = tempfile.TemporaryFile()
+        try:
+            # The node is not pinned to cores, so that the nodes of several drivers use the whole machine.
+            self._process = subprocess.Popen(
+                [binary, "node", "--temporary"],
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=self._log,
+                env={**os.environ, "FAASM_TEMPORARY_WORKERS": str(cores)} if cores else None,
+                start_new_session=True,
+            )
+        except BaseException:
+            self._log.close()
+            raise
+        try:
+            self.target = self._read_target()
+        except BaseException as error:
+            output = self._terminate()
+            if not isinstance(error, (ValueError, KeyError, TypeError)):
+                raise
+            reason = output or "it did not become ready"
+            raise UnavailableError(f"failed to start a local node with {binary}: {reason}") from None
 
     def _read_target(self) -> Target:
         assert self._process.stdout is not None
@@ -58,12 +61,19 @@ class LocalNode:
 
     def close_pipes(self) -> None:
         """Closes this process's ends of the pipes. A forked child does so, not to keep the node alive."""
-        for pipe in (self._process.stdin, self._process.stdout):
+        for pipe in (self._process.stdin, self._process.stdout, self._log):
             assert pipe is not None
             pipe.close()
 
     def stop(self) -> None:
-        """Stops the node and waits for its exit."""
+        """Stops the node and waits for its exit. If it has failed earlier, this prints why."""
+        status = self._process.poll()
+        output = self._terminate()
+        if status:
+            print(output or f"faasm: the temporary node ended early with status {status}", file=sys.stderr)
+
+    def _terminate(self) -> str:
+        """Ends the node, and returns the start of what it has written to stderr."""
         # A process that was forked by native code may still hold the pipe.
         self._process.terminate()
         try:
@@ -74,18 +84,6 @@ class LocalNode:
             self._process.kill()
             self._process.wait(STOP_TIMEOUT)
         finally:
+            output = os.pread(self._log.fileno(), MAX_QUOTED_OUTPUT, 0)
             self.close_pipes()
-
-
-@contextlib.contextmanager
-def _affinity(cores: int | None) -> Iterator[None]:
-    """Restricts this thread, and so the processes that it starts, to some of its cores."""
-    if not cores:
-        yield
-        return
-    allowed = os.sched_getaffinity(0)
-    os.sched_setaffinity(0, sorted(allowed)[:cores])
-    try:
-        yield
-    finally:
-        os.sched_setaffinity(0, allowed)
+        return output.decode(errors="replace").strip()
