@@ -1,5 +1,7 @@
 //! A node works within the limits of its process on open files and on the size of a file.
 
+mod shared_machine;
+
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Command, Output};
