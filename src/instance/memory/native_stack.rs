@@ -3,7 +3,8 @@
 //! A stack reserves much more address space than a typical call touches, and wasmtime returns it
 //! to the pool with its pages resident. [`NativeStacks`] asks the kernel which pages are resident,
 //! at most once per tick, so a short call makes no system call. What a guest can touch
-//! between two ticks goes unnoticed until the next measurement of that stack.
+//! between two ticks goes unnoticed until the next measurement of that stack. If the kernel
+//! does not reveal its page tables, a stack is charged for its greatest depth at any tick.
 //!
 //! It runs in wasmtime's call hook. No other host code runs on a fiber after its guest has
 //! unwound, and a cancelled fiber's stack belongs to the pool as soon as the fiber has returned.
@@ -18,6 +19,7 @@ use rustix::mm::{Advice, madvise};
 use wasmtime::CallHook;
 
 use super::mapping::discard;
+use super::touched::touched_bytes;
 
 /// Bytes of fiber stack reserved for host calls, in addition to the guest's stack. A debug build
 /// needs most of it to print a panic. Untouched pages cost only address space.
@@ -28,8 +30,8 @@ pub const FIBER_STACK: usize = GUEST_STACK + STACK_MARGIN;
 const UNCHARGED_BYTES: usize = 512 << 10;
 /// The unit in which the rest is measured and charged.
 const CHUNK: usize = 256 << 10;
-/// The range of the page sizes of supported hosts.
-const MIN_PAGE_SIZE: usize = 4 << 10;
+const MAX_CHUNKS: usize = (GUEST_STACK - UNCHARGED_BYTES) / CHUNK;
+/// The largest page size of a supported host.
 const MAX_PAGE_SIZE: usize = 64 << 10;
 
 /// Incremented before the guests' clock, so that the hook sees it when a guest is preempted.
@@ -47,7 +49,7 @@ pub enum NativeStackError {
          memory and, with threads, by --memory; check for infinite recursion, or raise the limit"
     )]
     Budget,
-    #[error("failed to measure or free the native stack: {0}")]
+    #[error("failed to free the native stack: {0}")]
     Kernel(#[from] io::Error),
 }
 
@@ -85,7 +87,9 @@ impl NativeStacks {
                 if let Some(stack) = &mut self.current
                     && stack.take_tick()
                 {
-                    stack.measure()?;
+                    if stack.measure().is_err() {
+                        stack.extend_to(stack_address());
+                    }
                     stack.charge(budget())?;
                 }
             }
@@ -130,12 +134,22 @@ impl FiberStack {
 
     /// Cranelift probes every page of a large frame, so the touched chunks are contiguous.
     fn measure(&mut self) -> io::Result<()> {
-        while UNCHARGED_BYTES + self.chunks * CHUNK < GUEST_STACK
-            && has_resident_page(self.bottom(self.chunks + 1))?
-        {
+        while self.chunks < MAX_CHUNKS {
+            let start = self.bottom(self.chunks + 1).addr();
+            if touched_bytes(start..start + CHUNK)? == 0 {
+                break;
+            }
             self.chunks += 1;
         }
         Ok(())
+    }
+
+    /// Counts the chunks down to an address as touched, unless it is on another fiber's stack.
+    fn extend_to(&mut self, address: usize) {
+        if let Some(depth) = self.top.checked_sub(address).filter(|depth| *depth < FIBER_STACK) {
+            let chunks = depth.saturating_sub(UNCHARGED_BYTES).div_ceil(CHUNK);
+            self.chunks = self.chunks.max(chunks.min(MAX_CHUNKS));
+        }
     }
 
     fn charge(&mut self, budget: &Arc<ByteBudget>) -> Result<(), NativeStackError> {
@@ -148,8 +162,8 @@ impl FiberStack {
     /// Returns the chunks to the kernel, after the guest has returned or unwound.
     fn free(mut self) -> io::Result<()> {
         // Later measurements would stop at the freed chunks, so none may remain below them.
-        if self.chunks > 0 || self.take_tick() {
-            self.measure()?;
+        if (self.chunks > 0 || self.take_tick()) && self.measure().is_err() {
+            self.chunks = MAX_CHUNKS;
         }
         // A panic in a callback skips its hook, and leaves the record of another fiber's stack.
         let is_this_fiber = stack_address().abs_diff(self.top) < STACK_MARGIN / 2;
@@ -169,16 +183,6 @@ impl FiberStack {
 fn stack_address() -> usize {
     let local = 0u8;
     std::ptr::from_ref(std::hint::black_box(&local)).addr()
-}
-
-fn has_resident_page(chunk: *mut u8) -> io::Result<bool> {
-    let mut pages = [0u8; CHUNK / MIN_PAGE_SIZE];
-    // SAFETY: the kernel reads only page tables, and writes one byte per page of the chunk, for
-    // which `pages` is large enough.
-    if unsafe { libc::mincore(chunk.cast(), CHUNK, pages.as_mut_ptr()) } != 0 {
-        return Err(io::Error::last_os_error());
-    }
-    Ok(pages.iter().any(|page| page & 1 != 0))
 }
 
 /// Whether the kernel backs all large mappings with transparent huge pages.

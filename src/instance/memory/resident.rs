@@ -9,7 +9,7 @@ use std::cell::Cell;
 use std::ops::Range;
 use std::sync::Arc;
 
-use faasm_types::errno::{CallError, Errno};
+use faasm_types::errno::CallError;
 use faasm_util::budget::ByteBudget;
 
 use super::budget::{MemoryDenial, UNCHARGED_WITH_STACK_BOUNDS};
@@ -24,7 +24,7 @@ const MIN_UNMEASURED: u64 = 2;
 
 thread_local! {
     /// This thread's page faults when it last suspended a measured instance.
-    static PAGE_FAULTS: Cell<u64> = const { Cell::new(0) };
+    static PAGE_FAULTS: Cell<Option<u64>> = const { Cell::new(None) };
 }
 
 /// The resident bytes that a new instance may hold without a charge, or `None` if it is not
@@ -59,12 +59,11 @@ impl ResidentCharge {
         let faults = thread_page_faults();
         // A measurement takes longer than a switch between two ranks, and the instance cannot have
         // touched a new page without a fault. Occasional ones find what other threads wrote.
-        if PAGE_FAULTS.replace(faults) == faults && !self.suspensions.is_power_of_two() {
+        let has_no_new_faults = PAGE_FAULTS.replace(faults) == faults && faults.is_some();
+        if has_no_new_faults && !self.suspensions.is_power_of_two() {
             return Ok(());
         }
-        let resident = resident_bytes(self.range.clone()).map_err(|error| {
-            CallError::new(Errno::Failed, format!("failed to measure the call's memory: {error}"))
-        })?;
+        let resident = resident_bytes(self.range.clone());
         let more = (HOST_BYTES + resident as u64).saturating_sub(self.exempt + self.charged);
         if !self.budget.try_acquire(more) {
             return Err(MemoryDenial::Node(self.budget.capacity()).error());

@@ -1,16 +1,22 @@
 //! Finds the pages that this process has touched, with the `PAGEMAP_SCAN` ioctl of Linux 6.7.
+//!
+//! Older kernels need `mincore`, or a read of `/proc/self/pagemap`. A system call filter may deny
+//! the former, and a process that is not dumpable cannot open the latter, so neither is required.
 
 use std::fs::File;
 use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::sync::LazyLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustix::ioctl::{Opcode, Updater, ioctl, opcode};
 
 /// The descriptor always refers to the process that opened it, so a node must not fork and continue
 /// in the child.
 static PAGEMAP: LazyLock<io::Result<File>> = LazyLock::new(|| File::open("/proc/self/pagemap"));
+/// A filter stays for the life of the process, and the kernel may log every call that it denies.
+static IS_MINCORE_DENIED: AtomicBool = AtomicBool::new(false);
 
 const PAGEMAP_SCAN: Opcode = opcode::read_write::<PagemapScanArgs>(b'f', 16);
 /// An unmodified page of a file.
@@ -97,9 +103,41 @@ pub fn scan_touched(
 }
 
 /// The bytes of the pages in `range` that this process has written to. Before Linux 6.7, it also
-/// counts those that were only read, and the cached pages of mapped files.
-pub fn resident_bytes(range: Range<usize>) -> io::Result<usize> {
-    scan_written_bytes(range.clone()).or_else(|_| mincore_bytes(range))
+/// counts those that were only read, and the cached pages of mapped files. If the kernel does not
+/// reveal its page tables, all pages count.
+pub fn resident_bytes(range: Range<usize>) -> usize {
+    scan_written_bytes(range.clone())
+        .or_else(|_| touched_bytes(range.clone()))
+        .unwrap_or(range.len())
+}
+
+/// The bytes of the pages in `range` that have been read or written to. Fails if the kernel does
+/// not reveal its page tables.
+pub fn touched_bytes(range: Range<usize>) -> io::Result<usize> {
+    if !IS_MINCORE_DENIED.load(Ordering::Relaxed) {
+        match mincore_bytes(range.clone()) {
+            Ok(bytes) => return Ok(bytes),
+            Err(error) => note_mincore_failure(&error),
+        }
+    }
+    Ok(read_private_pages(range)?.iter().map(Range::len).sum())
+}
+
+fn note_mincore_failure(error: &io::Error) {
+    let is_denied =
+        matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::Unsupported);
+    if !is_denied || IS_MINCORE_DENIED.swap(true, Ordering::Relaxed) {
+        return;
+    }
+    match &*PAGEMAP {
+        Ok(_) => tracing::info!(%error, "mincore is denied; using /proc/self/pagemap instead"),
+        Err(pagemap_error) => tracing::warn!(
+            %error,
+            %pagemap_error,
+            "mincore is denied and /proc/self/pagemap is unreadable, so the memory of calls is \
+             estimated and fewer run at once; allow mincore in the system call filter"
+        ),
+    }
 }
 
 fn scan_written_bytes(range: Range<usize>) -> io::Result<usize> {
@@ -157,17 +195,17 @@ fn mincore_bytes(range: Range<usize>) -> io::Result<usize> {
     Ok(pages.iter().filter(|page| **page & 1 != 0).count() * page_size)
 }
 
-/// The number of page faults that the calling thread has caused.
-pub fn thread_page_faults() -> u64 {
+/// The number of page faults that the calling thread has caused, if the kernel reports it.
+pub fn thread_page_faults() -> Option<u64> {
     page_faults(libc::RUSAGE_THREAD)
 }
 
-/// The same for all threads, including their system calls. Some sandboxes do not count faults.
+/// The same for all threads, including their system calls.
 pub fn process_page_faults() -> Option<u64> {
-    Some(page_faults(libc::RUSAGE_SELF)).filter(|faults| *faults > 0)
+    page_faults(libc::RUSAGE_SELF)
 }
 
-fn page_faults(who: libc::c_int) -> u64 {
+fn page_faults(who: libc::c_int) -> Option<u64> {
     // SAFETY: the struct consists of integers, and the kernel writes to nothing else. Test:
     // `written_pages_are_counted_with_and_without_the_scan`.
     let (result, usage) = unsafe {
@@ -175,8 +213,9 @@ fn page_faults(who: libc::c_int) -> u64 {
         let result = libc::getrusage(who, &raw mut usage);
         (result, usage)
     };
-    debug_assert_eq!(result, 0, "getrusage fails only for invalid arguments");
-    (usage.ru_minflt + usage.ru_majflt) as u64
+    let faults = (usage.ru_minflt + usage.ru_majflt) as u64;
+    // Some sandboxes deny the call, and others do not count faults.
+    (result == 0 && faults > 0).then_some(faults)
 }
 
 #[cfg(test)]
@@ -202,7 +241,7 @@ mod tests {
         std::hint::black_box(&memory);
         assert!(thread_page_faults() > faults);
         let range = fresh.addr()..fresh.addr() + 200 * page;
-        assert_eq!(resident_bytes(range.clone()).unwrap(), 100 * page);
+        assert_eq!(resident_bytes(range.clone()), 100 * page);
         let written: Vec<_> = range.clone().step_by(2 * page).map(|at| at..at + page).collect();
         assert_eq!(private_pages(range.clone()), written);
         assert_eq!(read_private_pages(range.clone()).unwrap(), written);
