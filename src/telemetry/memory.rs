@@ -12,25 +12,33 @@ struct CgroupFiles {
     usage: &'static str,
     /// The key in `memory.stat` of the page cache that the kernel reclaims first.
     inactive_cache: &'static str,
+    /// The key in `memory.stat` of the lowest limit of the cgroup and its ancestors.
+    inherited_limit: Option<&'static str>,
 }
 
 const V1: CgroupFiles = CgroupFiles {
     limits: &["memory.limit_in_bytes"],
     usage: "memory.usage_in_bytes",
     inactive_cache: "total_inactive_file",
+    inherited_limit: Some("hierarchical_memory_limit"),
 };
 /// Above `memory.high`, the kernel throttles a node so much that it would lose its session.
 const V2: CgroupFiles = CgroupFiles {
     limits: &["memory.max", "memory.high"],
     usage: "memory.current",
     inactive_cache: "inactive_file",
+    inherited_limit: None,
 };
 
 static OWN_CGROUPS: LazyLock<Vec<Cgroup>> = LazyLock::new(|| {
-    // A system without control groups has no limits either.
-    let read = |path| std::fs::read_to_string(path).unwrap_or_default();
-    cgroups(&read("/proc/self/cgroup"), &read("/proc/self/mountinfo"))
+    cgroups(&read_table("/proc/self/cgroup"), &read_table("/proc/self/mountinfo"))
 });
+
+/// A system without control groups has no limits either. The name of an unrelated mount may not be
+/// valid UTF-8.
+fn read_table(path: impl AsRef<Path>) -> String {
+    String::from_utf8_lossy(&std::fs::read(path).unwrap_or_default()).into_owned()
+}
 
 /// The memory of the machine or of a cgroup, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,7 +60,8 @@ impl MemoryUsage {
     }
 
     fn within(self, cgroups: &[Cgroup]) -> Self {
-        let limited = cgroups.iter().filter_map(|cgroup| Some((cgroup.limit()?, cgroup)));
+        // Of two cgroups with the same limit, the ancestor reaches it first.
+        let limited = cgroups.iter().rev().filter_map(|cgroup| Some((cgroup.limit()?, cgroup)));
         match limited.min_by_key(|(limit, _)| *limit) {
             // Some sandboxes report a limit, but no usage.
             Some((total, cgroup)) if total < self.total => {
@@ -85,7 +94,14 @@ impl Cgroup {
 
     /// A cgroup without the memory controller has no limit.
     fn limit(&self) -> Option<u64> {
-        self.files.limits.iter().filter_map(|file| self.number(file)).min()
+        let own = self.files.limits.iter().filter_map(|file| self.number(file));
+        own.chain(self.inherited_limit()).min()
+    }
+
+    /// Only cgroup v1 reveals the limits of ancestors that are not mounted, as in a container.
+    fn inherited_limit(&self) -> Option<u64> {
+        let key = self.files.inherited_limit?;
+        field(&self.read("memory.stat")?, key)
     }
 
     fn working_set(&self) -> Option<u64> {
@@ -131,7 +147,7 @@ impl CgroupMount {
             _ => return None,
         };
         let mut mount = mount.split(' ').skip(3);
-        Some(Self { root: mount.next()?.into(), point: mount.next()?.into(), files })
+        Some(Self { root: unescape(mount.next()?), point: unescape(mount.next()?), files })
     }
 
     fn with_ancestors(&self, group: &Path) -> Vec<Cgroup> {
@@ -141,6 +157,12 @@ impl CgroupMount {
         let levels = group.ancestors().take_while(|level| level.starts_with(&self.point));
         levels.map(|level| Cgroup { directory: level.to_owned(), files: self.files }).collect()
     }
+}
+
+/// Decodes a path in `mountinfo`. systemd puts backslashes in the names of many cgroups.
+fn unescape(path: &str) -> PathBuf {
+    let escapes = [(r"\040", " "), (r"\011", "\t"), (r"\012", "\n"), (r"\134", "\\")];
+    escapes.iter().fold(path.to_owned(), |path, (code, text)| path.replace(code, text)).into()
 }
 
 #[cfg(test)]
@@ -212,6 +234,26 @@ mod tests {
         let [large, small] = [9000, 1000].map(|total| MemoryUsage { total, used: 5 });
         assert_eq!(large.within(&own), MemoryUsage { total: 2000, used: 1200 });
         assert_eq!(small.within(&own), small);
+    }
+
+    #[test]
+    fn a_container_with_the_first_version_finds_the_limit_of_its_pod() {
+        let dir = groups("memory.limit_in_bytes", &[("", "9223372036854771712")]);
+        std::fs::write(dir.path().join("memory.stat"), "hierarchical_memory_limit 4000\n").unwrap();
+        let point = dir.path().display();
+        let mounts = format!("34 32 0:31 /pod/node {point} ro - cgroup cgroup rw,memory\n");
+        assert_eq!(cgroup_limit("4:memory:/pod/node\n", &mounts), Some(4000));
+    }
+
+    #[test]
+    fn unusual_names_of_mounts_do_not_hide_a_limit() {
+        let dir = groups("memory.max", &[("all groups/node", "3000")]);
+        let point = dir.path().display();
+        let mount = format!(r"30 23 0:26 /a\134x2db {point}/all\040groups rw - cgroup2 cgroup2 rw");
+        let file = dir.path().join("mountinfo");
+        let other = b"29 23 8:1 / /media/\xe9 rw - vfat /dev/sda1 rw\n";
+        std::fs::write(&file, [other.as_slice(), mount.as_bytes()].concat()).unwrap();
+        assert_eq!(cgroup_limit(r"0::/a\x2db/node", &read_table(file)), Some(3000));
     }
 
     #[test]
