@@ -1,15 +1,20 @@
 //! Process identity that is safe against pid reuse: a pid file also records the start time and the
-//! boot id, and signals are sent through a pidfd.
+//! boot id, and signals are sent through a pidfd. Where the kernel lacks pidfds or a filter denies
+//! them, the identity is checked just before each signal, and an exit is detected by polling.
 
 use std::os::fd::OwnedFd;
 use std::path::Path;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use faasm_node::setup::write_atomically;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
+use rustix::io::Errno;
+use rustix::process::{Pid, PidfdFlags, Signal, kill_process, pidfd_open, pidfd_send_signal};
 
 use crate::exit::CliResult;
+
+/// How often a process without a pidfd is checked for its exit.
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The identity of a process, which may have exited since.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,7 +30,8 @@ pub struct ProcessIdentity {
 pub struct RunningProcess {
     /// For display only.
     pub pid: i32,
-    fd: OwnedFd,
+    identity: ProcessIdentity,
+    fd: Option<OwnedFd>,
 }
 
 impl ProcessIdentity {
@@ -53,22 +59,37 @@ impl ProcessIdentity {
     /// `deadline`. A killed process keeps its ports until its last thread has exited and its memory
     /// is unmapped, which is later than it appears to stop running.
     pub fn wait_released(&self, deadline: Instant) -> bool {
-        let fd = Pid::from_raw(self.pid).and_then(|pid| pidfd_open(pid, PidfdFlags::empty()).ok());
+        let process = self.open();
         // Checked after opening the pidfd, as in `running`.
-        let same = stat(self.pid).is_some_and(|stat| stat.start == self.start)
-            && boot().as_ref() == Some(&self.boot);
-        match fd {
-            Some(fd) if same => RunningProcess { pid: self.pid, fd }.wait_until(deadline),
-            _ => true,
-        }
+        self.stat().is_none() || process.wait_until(deadline)
     }
 
     /// Opens a handle to the process if it is still running.
     pub fn running(&self) -> Option<RunningProcess> {
-        let fd = pidfd_open(Pid::from_raw(self.pid)?, PidfdFlags::empty()).ok()?;
+        let process = self.open();
         // Checked after opening the pidfd, which refers to the same process from then on.
-        let same = start_time(self.pid) == Some(self.start) && boot().as_ref() == Some(&self.boot);
-        same.then_some(RunningProcess { pid: self.pid, fd })
+        self.is_running().then_some(process)
+    }
+
+    /// The caller must check afterwards that the pid still belongs to this process.
+    fn open(&self) -> RunningProcess {
+        let fd = Pid::from_raw(self.pid).and_then(|pid| pidfd_open(pid, PidfdFlags::empty()).ok());
+        RunningProcess { pid: self.pid, identity: self.clone(), fd }
+    }
+
+    /// `None` if the process has been reaped.
+    fn stat(&self) -> Option<ProcessStat> {
+        stat(self.pid).filter(|it| it.start == self.start && boot().as_ref() == Some(&self.boot))
+    }
+
+    fn is_running(&self) -> bool {
+        self.stat().is_some_and(|stat| !stat.exited)
+    }
+
+    /// Whether all threads have exited. The main thread is listed until the process is reaped.
+    fn is_released(&self) -> bool {
+        let threads = || std::fs::read_dir(format!("/proc/{}/task", self.pid)).map(Iterator::count);
+        self.stat().is_none_or(|stat| stat.exited && threads().is_ok_and(|count| count <= 1))
     }
 }
 
@@ -97,19 +118,27 @@ impl RunningProcess {
     }
 
     fn send(&self, signal: Signal) {
-        // This fails only if the process has already exited.
-        let _sent = pidfd_send_signal(&self.fd, signal).is_ok();
+        let is_sent = self.fd.as_ref().is_some_and(|fd| pidfd_send_signal(fd, signal).is_ok());
+        if !is_sent
+            && self.identity.is_running()
+            && let Some(pid) = Pid::from_raw(self.pid)
+        {
+            // A process that remains is reported by the wait that follows.
+            let _sent = kill_process(pid, signal).is_ok();
+        }
     }
 
     /// Waits for the process to exit, and returns whether it did so before `deadline`.
     pub fn wait_until(&self, deadline: Instant) -> bool {
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
-            let left = Timespec::try_from(left).expect("a wait should be far shorter than 2^63 s");
-            let mut fds = [PollFd::new(&self.fd, PollFlags::IN)];
-            match poll(&mut fds, Some(&left)) {
-                Ok(0) => return false,
-                Err(rustix::io::Errno::INTR) => {}
+            let pause = if self.fd.is_some() { left } else { left.min(EXIT_POLL_INTERVAL) };
+            let pause = Timespec::try_from(pause).expect("a wait should be shorter than 2^63 s");
+            let mut fd = self.fd.as_ref().map(|fd| PollFd::new(fd, PollFlags::IN));
+            match poll(fd.as_mut_slice(), Some(&pause)) {
+                Ok(0) if self.fd.is_none() && self.identity.is_released() => return true,
+                Ok(0) if Instant::now() >= deadline => return false,
+                Ok(0) | Err(Errno::INTR) => {}
                 Ok(_) | Err(_) => return true,
             }
         }
@@ -184,12 +213,25 @@ mod tests {
         assert!(!running.wait_until(Instant::now()) && !process.wait_released(Instant::now()));
         assert!(recycled.wait_released(Instant::now()), "another process is not waited for");
         running.terminate();
-        assert!(running.wait_until(Instant::now() + std::time::Duration::from_secs(10)));
+        assert!(running.wait_until(Instant::now() + Duration::from_secs(10)));
         assert!(process.running().is_none(), "a zombie does not run");
         assert!(process.wait_released(Instant::now()), "nor does it hold anything");
         child.wait().unwrap();
         assert!(process.running().is_none());
         running.kill();
+    }
+
+    #[test]
+    fn a_process_is_stopped_without_a_pidfd_unless_its_pid_was_recycled() {
+        let mut child = Command::new("sleep").arg("60").spawn().unwrap();
+        let identity = ProcessIdentity::from_pid(child.id()).unwrap();
+        let recycled = ProcessIdentity { start: identity.start + 1, ..identity.clone() };
+        let running = RunningProcess { fd: None, ..identity.open() };
+        RunningProcess { fd: None, ..recycled.open() }.kill();
+        assert!(!running.wait_until(Instant::now() + 3 * EXIT_POLL_INTERVAL));
+        running.terminate();
+        assert!(running.wait_until(Instant::now() + Duration::from_secs(10)));
+        assert!(child.try_wait().unwrap().is_some());
     }
 
     #[test]
