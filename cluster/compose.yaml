@@ -11,6 +11,11 @@ x-node: &node
   restart: unless-stopped
   # A node needs up to 22 s to complete its calls and hand over its shards.
   stop_grace_period: 45s
+  # A node runs functions on one thread per whole core, and derives its budgets from the memory limit.
+  cpus: ${FAASM_NODE_CPUS:-2}
+  mem_limit: ${FAASM_NODE_MEMORY:-2g}
+  # Includes the memory, so there is no swap.
+  memswap_limit: ${FAASM_NODE_MEMORY:-2g}
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]

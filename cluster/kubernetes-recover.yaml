@@ -18,6 +18,10 @@ spec:
     - name: faasm
       image: faasm:0.4.0
       args: [recover, --data-dir=/data/node, --dry-run]
+      # Those of a node, whose logs it reads.
+      resources:
+        requests: {cpu: "2", memory: 4Gi}
+        limits: {cpu: "2", memory: 4Gi}
       securityContext:
         allowPrivilegeEscalation: false
         readOnlyRootFilesystem: true

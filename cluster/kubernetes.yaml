@@ -132,10 +132,11 @@ spec:
             httpGet: {path: /readyz, port: https, scheme: HTTPS}
             periodSeconds: 2
             timeoutSeconds: 2
-          # The node sizes its caches and instance pool by the memory limit.
+          # The node runs functions on one thread per whole core of the CPU limit, and derives its budgets from the
+          # memory limit. It cannot see the requests, so keep them equal to the limits.
           resources:
-            requests: {cpu: "1", memory: 4Gi}
-            limits: {memory: 4Gi}
+            requests: {cpu: "2", memory: 4Gi}
+            limits: {cpu: "2", memory: 4Gi}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

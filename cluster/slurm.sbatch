@@ -1,10 +1,13 @@
 #!/usr/bin/env bash
 # Runs a faasm node on every node of a Slurm allocation, without root; see docs/operations/containers.md.
 #
-# usage: sbatch --nodes=N cluster/slurm.sbatch [COMMAND...]
+# usage: sbatch --nodes=N [--mem=SIZE] cluster/slurm.sbatch [COMMAND...]
 #
 # With a command, it runs that against the cluster, and then stops the cluster. Without one, the cluster runs until the
 # job is cancelled or reaches its time limit. The cluster's data is deleted in both cases.
+#
+# Each node uses the cores and memory that the job has on its machine. --mem=0 requests all memory. It is not set below,
+# because sbatch would then reject --mem-per-cpu.
 #
 #   FAASM          the binary, on a shared file system (default: faasm in PATH)
 #   FAASM_PORT     the TCP and UDP port of each node (default: derived from the job id)
@@ -47,11 +50,16 @@ unset FAASM_CLUSTER FAASM_TOKEN FAASM_CA FAASM_DATA_DIR
 # Runs on each node. Its arguments are the binary, the run directory, the port and all addresses.
 run_node() {
     local faasm=$1 run=$2 port=$3 addresses=("${@:4}") data node status IFS=,
+    # Slurm enforces the allocation only if the site has configured cgroups. Its sizes are in MiB.
+    local memory=${SLURM_MEM_PER_NODE:-$((${SLURM_MEM_PER_CPU:-0} * ${SLURM_CPUS_ON_NODE:-0}))}
+    # 0 means all memory. Less than a node's minimum is the placeholder of a site that does not track memory.
+    if [ "$memory" -lt 256 ]; then memory=; fi
     data=$(mktemp -d "${FAASM_SCRATCH:-${TMPDIR:-/tmp}}/faasm-XXXXXX") || return
     # Slurm signals the node too. This shell must outlive it in order to delete the data.
     trap : TERM
     "$faasm" node --data-dir "$data" --token "$run/admin.token" --initial-nodes "${addresses[*]:0:3}" \
         --advertise "${addresses[SLURM_NODEID]}" --http "0.0.0.0:$port" --quic "0.0.0.0:$port" \
+        ${SLURM_CPUS_ON_NODE:+"--allocated-cores=$SLURM_CPUS_ON_NODE"} ${memory:+"--allocated-memory=${memory}MiB"} \
         ${FAASM_OPTIONS:+"--options=$FAASM_OPTIONS"} &
     node=$!
     if [ "$SLURM_NODEID" = 0 ]; then

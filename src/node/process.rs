@@ -90,7 +90,12 @@ async fn run_until_stopped(config: NodeConfig, owns_cluster_file: bool) -> Resul
             return Ok(());
         }
     };
-    tracing::info!(http = %node.http(), "node started");
+    tracing::info!(
+        http = %node.http(),
+        cores = node.handles().functions.workers(),
+        memory_limit_mib = node.handles().memory.limit >> 20,
+        "node started"
+    );
     let mut result = Ok(());
     tokio::select! {
         name = stop.recv() => tracing::info!("received {name}; stopping"),

@@ -141,6 +141,9 @@ def compose(engine: Engine) -> None:
 
     services = yaml.safe_load(interpolate((ROOT / "cluster/compose.yaml").read_text()))["services"]
     assert {service["image"] for service in services.values()} == {engine.image}
+    for service in services.values():
+        assert isinstance(service["cpus"], int), "a node does not use a fraction of a core"
+        assert service["mem_limit"] == service["memswap_limit"]
 
     def is_healthy(name: str) -> bool:
         return engine.exec(name, services[name]["healthcheck"]["test"][1:]).returncode == 0
@@ -154,6 +157,10 @@ def kubernetes(engine: Engine) -> None:
     pod = stateful_set["spec"]["template"]["spec"]
     (container,) = pod["containers"]
     assert container["image"] == engine.image
+    limits = container["resources"]["limits"]
+    assert container["resources"]["requests"] == limits, "a node sees only its limits"
+    assert limits.keys() == {"cpu", "memory"}
+    assert limits["cpu"].isdigit(), "a node does not use a fraction of a core"
     assert engine.config["User"] == "{runAsUser}:{runAsGroup}".format(**pod["securityContext"])
     mounts = {mount["name"]: mount["mountPath"] for mount in container["volumeMounts"]}
     assert [mounts["data"]] == list(engine.config["Volumes"])

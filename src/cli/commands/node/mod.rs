@@ -1,5 +1,6 @@
 //! `faasm node`: runs one node until it receives a stop signal.
 
+mod allocation;
 pub mod embedded;
 mod temporary;
 
@@ -18,6 +19,7 @@ use faasm_telemetry::LogFormat;
 use faasm_terminal::hint;
 use faasm_types::id::NodeId;
 
+use self::allocation::AllocationArgs;
 use crate::client::ClusterClient;
 use crate::connection::{address, token};
 use crate::exit::{CliError, CliResult};
@@ -91,6 +93,8 @@ pub struct NodeArgs {
     /// File with node settings that override the defaults shown by `faasm settings`.
     #[arg(long, value_name = "FILE")]
     options: Option<PathBuf>,
+    #[command(flatten)]
+    allocation: AllocationArgs,
     /// Export traces to this OTLP/HTTP collector, such as localhost:4318.
     #[arg(long, value_name = "URL")]
     otlp: Option<OtlpEndpoint>,
@@ -182,6 +186,8 @@ fn config(globals: &GlobalArgs, args: &NodeArgs) -> CliResult<NodeConfig> {
         None => NodeOptions::default(),
         Some(file) => NodeOptions::load(file).map_err(CliError::usage)?,
     };
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    args.allocation.apply(&mut options, cores)?;
     options.monitor.otlp = args.otlp.clone().or(options.monitor.otlp);
     options.web.address = args.web.or(options.web.address);
     options.artifact_cache.clone_from(&args.artifact_cache);
