@@ -22,6 +22,7 @@ mod cli;
 mod containers;
 mod data_directory;
 mod deletion_evidence;
+mod deployment;
 mod durable_calls;
 mod endpoints;
 mod faasm_functions;
