@@ -9,8 +9,10 @@ use faasm_types::id::NodeId;
 use rustix::process::{Resource, getrlimit};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
+use crate::limit_signals::{CpuTimeSignal, FileSizeSignal};
 pub use crate::process_limits::{ProcessLimitError, prepare_limits};
 use crate::setup::{NodeDirectory, SetupError, track_peers, wait_until_free};
+use crate::thread_limit::{check_threads, report_thread_limit};
 use crate::{Node, NodeExitReason};
 
 /// Blocking threads take turns, so an idle node's periodic tasks keep about two of them alive for
@@ -52,6 +54,7 @@ pub fn run(config: NodeConfig, owns_cluster_file: bool) -> Result<(), RunError> 
     if let LocalAddresses { http: Some(http), quic: Some(quic), .. } = config.options.addresses {
         wait_until_free(http, quic);
     }
+    check_threads(&config.options).map_err(|error| RunError::Start(config.node, error.into()))?;
     let runtime = control_runtime()?;
     allocator::suspend_huge_pages_when_idle(runtime.handle());
     allocator::release_periodically(runtime.handle(), runtime.handle());
@@ -74,12 +77,14 @@ pub(crate) fn control_runtime() -> Result<tokio::runtime::Runtime, RunError> {
 /// machines a second thread mostly adds handoffs between threads (measured in
 /// docs/internals/consensus.md).
 fn control_workers() -> usize {
-    std::thread::available_parallelism().map_or(1, |cores| (cores.get() / 2).max(1))
+    (faasm_util::cores::available() / 2).max(1)
 }
 
 async fn run_until_stopped(config: NodeConfig, owns_cluster_file: bool) -> Result<(), RunError> {
     // Install the handlers first, so that a signal during startup is not lost.
     let mut stop = StopSignals::install().map_err(RunError::Signals)?;
+    let mut cpu_time = CpuTimeSignal::install().map_err(RunError::Signals)?;
+    let file_size = FileSizeSignal::install().map_err(RunError::Signals)?;
     let id = config.node;
     let removed = NodeDirectory::new(&config.data_dir).removed_marker();
     let (dir, cluster) = (config.data_dir.clone(), config.cluster.clone());
@@ -97,8 +102,17 @@ async fn run_until_stopped(config: NodeConfig, owns_cluster_file: bool) -> Resul
         "node started"
     );
     let mut result = Ok(());
+    let mut grace = STOP_GRACE;
     tokio::select! {
         name = stop.recv() => tracing::info!("received {name}; stopping"),
+        error = cpu_time.recv() => {
+            tracing::error!(%error, "fatal error; stopping");
+            result = Err(RunError::Failed { node: id, reason: error.to_string() });
+            // Running calls would use the CPU time that is left for the shutdown.
+            grace = Duration::ZERO;
+        }
+        never = file_size.report() => match never {},
+        never = report_thread_limit() => match never {},
         () = track_peers(&dir, cluster, node.handles()), if owns_cluster_file => {}
         ending = node.wait_for_exit() => match ending {
             NodeExitReason::Removed => {
@@ -116,7 +130,7 @@ async fn run_until_stopped(config: NodeConfig, owns_cluster_file: bool) -> Resul
             }
         },
     }
-    let stopping = tokio::time::timeout(STOP_GRACE + STOP_MARGIN, node.stop(STOP_GRACE));
+    let stopping = tokio::time::timeout(STOP_GRACE + STOP_MARGIN, node.stop(grace));
     tokio::select! {
         stopped = stopping => match stopped {
             Ok(()) => tracing::info!("stopped"),
