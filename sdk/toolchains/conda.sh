@@ -64,16 +64,23 @@ unpack_conda_package() {
         "${decompress[@]}" "$2/$member" | tar -x --no-same-owner --ignore-zeros -C "$2" && rm "$2/$member"
 }
 
+# unpack_conda_packages DIRECTORY PACKAGE... downloads packages, and extracts them on top of each other.
+unpack_conda_packages() {
+    local package file
+    for package in "${@:2}"; do
+        file=$(fetch_source "conda-$package") || exit
+        unpack_conda_package "$file" "$1" || fail "failed to unpack $file"
+    done
+}
+
 # install_conda_tool TOOL DIRECTORY unpacks a tool's packages, and links its commands into DIRECTORY/commands.
 install_conda_tool() (
-    local package file command
+    local packages command
     say "Installing $1 from conda-forge"
     mkdir -p "$conda_root" && partial=$(mktemp -d "$2.XXXXXX") && mkdir "$partial/commands" || exit
     trap 'rm -rf "$partial"' EXIT
-    for package in $(conda_packages "$1"); do
-        file=$(fetch_source "conda-$package") || exit
-        unpack_conda_package "$file" "$partial" || fail "failed to unpack $file"
-    done
+    mapfile -t packages < <(conda_packages "$1" | tr ' ' '\n')
+    unpack_conda_packages "$partial" "${packages[@]}"
     # With this file, gcc's programs would load libraries from the directory in which the package was built.
     rm -f "$partial"/lib/gcc/*/*/specs
     for command in $(conda_commands "$1"); do

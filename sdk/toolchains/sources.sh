@@ -6,6 +6,9 @@
 set -euo pipefail
 
 source_manifest=$repo/sdk/toolchains/sources.ini
+# A script adds its own manifest here if no other needs its sources. A change to the main one reinstalls the
+# dependencies of every Python project.
+extra_manifests=()
 source_downloads=$(realpath -m "$faasm_cache/downloads")
 # The largest download has 200 MB.
 source_download_seconds=1800
@@ -15,7 +18,8 @@ source_field() {
     awk -v section="[$1]" -v key="$2" '
         /^\[/ { inside = $0 == section; found += inside }
         inside && $1 == key && $2 == "=" { sub(/^[^=]*= */, ""); print }
-        END { exit !found }' "$source_manifest" || fail "$source_manifest has no source named $1"
+        END { exit !found }' "$source_manifest" "${extra_manifests[@]}" ||
+        fail "$source_manifest has no source named $1"
 }
 
 has_sha256() {

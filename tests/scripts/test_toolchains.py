@@ -33,7 +33,7 @@ def conda_package(name: str, programs: dict[str, str]) -> bytes:
     with tarfile.open(fileobj=files, mode="w") as archive:
         for program, body in programs.items():
             script = f"#!/bin/sh\n{body}\n".encode()
-            member = tarfile.TarInfo(f"bin/{program}")
+            member = tarfile.TarInfo(os.path.normpath(f"bin/{program}"))
             member.size, member.mode = len(script), 0o755
             archive.addfile(member, io.BytesIO(script))
     # A zstd frame with a single uncompressed block.
@@ -49,6 +49,7 @@ def conda_package(name: str, programs: dict[str, str]) -> bytes:
 class Recipes(unittest.TestCase):
     def test_every_source_is_pinned(self) -> None:
         manifest = read_manifest()
+        self.assertEqual(len(manifest.read([TOOLCHAINS / "fortran/sources.ini", REPO / "scripts/package.d/sources.ini"])), 2)
         for name in manifest.sections():
             with self.subTest(name):
                 self.assertTrue(manifest[name]["version"])
@@ -144,6 +145,30 @@ class Installers(unittest.TestCase):
         # Only a build of the libraries would have needed this tool.
         self.assertIn("Installing patch from conda-forge", self.shell("require_tools patch"))
         self.assertEqual(self.shell("require_tools patch; patch"), "patched\n")
+
+    def test_flang_comes_from_conda_forge_or_the_error_names_its_package(self) -> None:
+        unpack = "source sdk/toolchains/fortran/compiler.sh; unpack_flang scratch host; host/bin/flang"
+        (self.root / "bin/uname").unlink()
+        self.add_command("uname", "echo Linux aarch64")
+        self.assertIn("apt-get install flang-22", self.shell(unpack, status=1))
+
+        self.add_command("uname", "echo Linux x86_64")
+        # The test's manifest replaces that of the recipe.
+        (self.root / "sdk/toolchains/fortran/sources.ini").write_text("")
+        self.manifest["conda-flang"] = {"upstream": "conda:noarch/conda-flang.conda"}
+        programs = {"conda-flang": {"flang-22": "echo compiled"}, "conda-libllvm22": {"../lib/libLLVM.so.22.1": ""}}
+        for name in self.manifest.sections():
+            self.publish(name, conda_package(name, programs.get(name, {})))
+        self.assertEqual(self.shell(unpack).splitlines()[-1], "compiled")
+        self.assertTrue((self.root / "host/lib/libLLVM.so.22.1").exists())
+
+        # Debian's package is of no use to a user who cannot install its libraries.
+        self.add_command("apt-get", "exit 100")
+        self.add_command("apt-cache", "echo 'Candidate: 1'; echo 'Depends: libmlir-22'")
+        self.assertIn("Installing flang from conda-forge", self.shell(unpack))
+        self.add_command("dpkg-query", "echo installed")
+        self.add_command("timeout", "exit 1")
+        self.assertIn("failed to download flang-22", self.shell(unpack, status=1))
 
     def test_a_failed_installation_names_the_cause_and_leaves_nothing(self) -> None:
         self.publish("conda-make", conda_package("conda-make", {"make": "exit 1"}))

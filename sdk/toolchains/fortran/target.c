@@ -18,10 +18,14 @@
 #define POINTER_WIDTH "_ZN4llvm6Triple22getArchPointerBitWidthENS0_8ArchTypeE"
 #define LOWERING_OPTIONS "_ZN4mlir18LowerToLLVMOptionsC1EPNS_11MLIRContextE"
 #define POINTER_SPEC "_ZNK4llvm10DataLayout14getPointerSpecEj"
+// The start of the names of fir::LLVMTypeConverter's constructors, into which MakeLowerOptions is inlined.
+#define TYPE_CONVERTER "_ZN3fir17LLVMTypeConverterC"
 
 // Dl_info.
 struct symbol_info {
-    const void *file, *base, *name, *address;
+    const void *file, *base;
+    const char *name;
+    const void *address;
 };
 
 void *dlsym(void *library, const char *name);
@@ -106,11 +110,11 @@ void lowering_options(void *options, void *context)
 {
     __typeof__(lowering_options) *original = dlsym(RTLD_NEXT, LOWERING_OPTIONS);
     original(options, context);
-    // MLIR's own calls come here too.
-    struct symbol_info caller, mlir;
-    if (!dladdr(__builtin_return_address(0), &caller) || !dladdr(original, &mlir))
+    // MLIR's own calls come here too. In conda-forge's build, several of flang's libraries contain a copy of MLIR.
+    struct symbol_info caller;
+    if (!dladdr(__builtin_return_address(0), &caller))
         errx(1, "cannot describe WebAssembly to flang: dladdr failed");
-    is_choosing_index_type = caller.base != mlir.base;
+    is_choosing_index_type = caller.name != NULL && strstr(caller.name, TYPE_CONVERTER) == caller.name;
 }
 
 // The first members of llvm::DataLayout::PointerSpec.

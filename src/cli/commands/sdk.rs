@@ -58,8 +58,8 @@ pub struct CompilerArgs {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Packages are installed with apt-get, using sudo unless you are root. Where that is not possible, the
-tools for C, C++ and Python are downloaded from conda-forge into the cache. The exit code is 1 if
-anything is still missing afterwards.
+tools for C, C++, Fortran and Python are downloaded from conda-forge into the cache. The exit code
+is 1 if anything is still missing afterwards.
 
 The libraries for each language are built once from source, which takes several minutes. The wheel
 and the Debian package faasm-runtimes have those for C, C++ and Python prebuilt.
