@@ -5,8 +5,6 @@ set -euo pipefail
 
 # The default limit of package indexes.
 readonly max_wheel_bytes=100000000
-# The only program for the host among the runtimes.
-native_python=$(realpath -m "$faasm_cache/python/native/bin/python3.13")
 
 # Installs what the builds of the Python packages need, so that none fails hours later.
 install_package_tools() {
@@ -21,7 +19,7 @@ install_package_tools() {
 
 # Builds what the cache lacks, and writes the directories `runtimes` and `licenses` into DIRECTORY.
 pack_runtimes() ( # DIRECTORY
-    local recipes=$repo/sdk/toolchains names
+    local recipes=$repo/sdk/toolchains names sysroot
     FAASM_CACHE=$(realpath -m "$faasm_cache")
     export FAASM=$binary FAASM_CACHE
     unset WASI_SDK_PATH FAASM_TOOLCHAIN FAASM_PYTHON_RUNTIME
@@ -29,23 +27,24 @@ pack_runtimes() ( # DIRECTORY
     "$recipes/c/build"
     "$recipes/lapack/build" --all
     "$recipes/python/build" --with numpy
+    # The interpreter for the host in the cache was linked against this machine's glibc.
+    sysroot=$(prepare_sysroot "$(uname -m)")
+    PATH=$sysroot/commands:$PATH "$recipes/python/build" --native "$sysroot/python"
     mkdir "$work/wheels"
     if [ "$python_packages" != none ]; then
         IFS=, read -ra names <<<"$python_packages"
         "$repo/sdk/python/tools/build" --wheels "$work/wheels" "${names[@]}"
     fi
-    python3 "$parts/runtimes.py" --python "$FAASM_CACHE/python" --wheels "$work/wheels" --cache "$target/runtimes" \
-        --out "$1" "$("$recipes/c/build" --directory)" "$("$recipes/lapack/build" --directory)"
+    python3 "$parts/runtimes.py" --python "$FAASM_CACHE/python" --native "$sysroot/python" --wheels "$work/wheels" \
+        --cache "$target/runtimes" --out "$1" \
+        "$("$recipes/c/build" --directory)" "$("$recipes/lapack/build" --directory)"
 )
-
-# Prints the oldest version of glibc with which all the programs run.
-required_glibc() { # PROGRAM...
-    objdump --private-headers "$@" | grep -oP '\bGLIBC_\K2\.\d+' | sort -V | tail -n 1
-}
 
 # Builds the client's own project, with the binary and the runtimes added. Prints the path of the wheel.
 build_wheel() { # BINARY OUTPUT_DIRECTORY
-    local project=$work/wheel python=$faasm_cache/wheel-tools/bin/python3 licenses glibc name size
+    local project=$work/wheel python=$faasm_cache/wheel-tools/bin/python3 licenses name size
+    # The runtimes can take hours.
+    check_glibc "$1" || fail "this binary cannot be put into a wheel; omit --binary to build one for glibc $oldest_glibc"
     install_wheel_tools
     pack_runtimes "$project"
     python3 -X utf8 "$parts/crate_licenses.py" >"$project/licenses/rust-crates.txt"
@@ -62,11 +61,11 @@ faasm = "faasm"
 [tool.hatch.build.targets.wheel.shared-data]
 runtimes = "lib/faasm/runtimes"
 TOML
-    glibc=$(required_glibc "$1" "$native_python")
     python=$(realpath --no-symlinks "$python")
     (cd "$project" && "$python" -m hatchling build --target wheel >/dev/null)
-    name=$("$python" -m wheel tags --platform-tag "manylinux_${glibc/./_}_$(uname -m)" "$project"/dist/*.whl)
+    name=$("$python" -m wheel tags --platform-tag "manylinux_${oldest_glibc/./_}_$(uname -m)" "$project"/dist/*.whl)
     [[ $name == "faasm-$version-"* ]] || fail "$name cannot contain a binary of version $version"
+    check_glibc "$project/dist/$name"
     size=$(stat -c %s "$project/dist/$name")
     [ "$size" -lt $max_wheel_bytes ] ||
         fail "the wheel has $size bytes, which exceeds $max_wheel_bytes; use a release binary, or fewer --packages"
@@ -76,7 +75,7 @@ TOML
 
 # Prints the path of the package.
 build_runtimes_package() { # OUTPUT_DIRECTORY
-    local tree=$work/faasm-runtimes architecture glibc
+    local tree=$work/faasm-runtimes architecture
     local documents=$tree/usr/share/doc/faasm-runtimes
     architecture=$(dpkg --print-architecture)
     mkdir -p "$tree/DEBIAN" "$documents" "$1"
@@ -84,14 +83,14 @@ build_runtimes_package() { # OUTPUT_DIRECTORY
     mv "$tree/usr/lib/faasm/licenses" "$documents"
     echo "The licence of each component is in /usr/share/doc/faasm-runtimes/licenses." >"$documents/copyright"
     (cd "$tree" && find usr -type f -print0 | sort -z | xargs -0 md5sum >DEBIAN/md5sums)
-    glibc=$(required_glibc "$native_python")
+    check_glibc "$tree"
     cat >"$tree/DEBIAN/control" <<CONTROL
 Package: faasm-runtimes
 Version: $version
 Architecture: $architecture
 Maintainer: $maintainer
 Installed-Size: $(du -sk "$tree" | cut -f 1)
-Depends: faasm (= $version), libc6 (>= $glibc)
+Depends: faasm (= $version), libc6 (>= $oldest_glibc)
 Recommends: curl, python3
 Section: devel
 Priority: optional

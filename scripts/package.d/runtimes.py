@@ -14,7 +14,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path, PurePosixPath
 
 # The interpreters and the libraries that they were linked from are adjacent, because they have much in common.
-PYTHON_PARTS = ("native", "pip-[0-9]*", "stdlib.tar", "numpy", "python*.wasm", "prefix")
+PYTHON_PARTS = ("pip-[0-9]*", "stdlib.tar", "numpy", "python*.wasm", "prefix")
 # 64 MiB reach from one of them to the next. Unpacking needs as much memory.
 DICTIONARY_BITS = 26
 LICENSE_PATH = re.compile(r"^share/|(^|/)(licen[sc]e|copying|copyright|notice)", re.IGNORECASE)
@@ -110,6 +110,7 @@ def pack(kind: str, version: str | None, files: Files, out: Path, cache: Path) -
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--python", type=Path, required=True, help="the Python runtime")
+    parser.add_argument("--native", type=Path, required=True, help="has the directory native, with the host's Python")
     parser.add_argument("--wheels", type=Path, required=True, help="a directory of cross-built wheels")
     parser.add_argument("--cache", type=Path, required=True, help="keeps the latest archives, to save compressing them")
     parser.add_argument("--out", type=Path, required=True, help="receives the directories runtimes and licenses")
@@ -117,7 +118,7 @@ def main() -> None:
     options = parser.parse_args()
     for directory in options.libraries:
         pack(directory.parent.name, directory.name, read_files(directory), options.out, options.cache)
-    files = read_files(options.python, PYTHON_PARTS)
+    files = read_files(options.native, ["native"]) | read_files(options.python, PYTHON_PARTS)
     files |= {f"wheels/{wheel.name}": without_compression(wheel) for wheel in sorted(options.wheels.glob("*.whl"))}
     pack("python-prebuilt", None, files, options.out, options.cache)
 

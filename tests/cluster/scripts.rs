@@ -36,6 +36,11 @@ fn prebuilt_runtimes() {
 }
 
 #[test]
+fn glibc_of_the_packages() {
+    unittest(DIRECTORY, "test_glibc");
+}
+
+#[test]
 fn benchmark_help() {
     unittest(DIRECTORY, "test_bench");
 }

@@ -145,9 +145,13 @@ pack_stdlib() {
     pack_layer layer "$root/stdlib.tar" /opt/python
 }
 
-cpython_steps() {
+native_step() {
     rebuild_without native "$native"
     step native "Compiling a native Python for the build" build_native source:cpython source:zlib
+}
+
+cpython_steps() {
+    native_step
     rebuild_without pip "$pip_directory"
     step pip "Unpacking pip" unpack_pip source:pip
     rebuild_without configure "$tree/Makefile"
