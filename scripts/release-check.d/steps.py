@@ -33,6 +33,8 @@ STEPS = [
     Step("demo-python", "scripts/demo --build python --with numpy", 2 * HOUR),
     Step("release-build", f"{HERE}/release-build", 2 * HOUR, is_preparation=True),
     Step("cargo-install", f"{HERE}/cargo-install", 20 * MINUTE, BUILD),
+    Step("oldest-glibc", f"{HERE}/oldest-glibc", 30 * MINUTE, BUILD),
+    Step("aarch64", f"{HERE}/aarch64", 3 * HOUR, BUILD),
     Step("wheel-build", f"{HERE}/wheel-build", 8 * HOUR, BUILD, is_preparation=True),
     Step("wheel", f"{HERE}/wheel", 2 * HOUR, WHEEL),
     Step("debian-package", f"{HERE}/debian-package", HOUR, WHEEL),
