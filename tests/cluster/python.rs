@@ -48,6 +48,7 @@ mod long {
         extensions,
         functions,
         generated_client,
+        indexes,
         mpi4py,
         numpy,
         runtime,

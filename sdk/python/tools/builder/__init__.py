@@ -11,6 +11,7 @@
 | `selection` | The files that are uploaded |
 | `requirements` | Finding the project's requirements |
 | `dependencies` | The layer with the installed packages, and its caching |
+| `indexes` | Which index a package comes from |
 | `installation` | Installing requirements, and choosing those to cross-build |
 | `cross` | Building and linking extension modules |
 | `run_pip`, `installer` | Running pip for another platform |

@@ -20,6 +20,7 @@ from . import dependencies, layers, requirements, settings
 from .cache import BuildCache
 from .cross import trees
 from .dependencies import Dependencies
+from .indexes.policy import IndexPolicy
 from .messages import BuildError, warn
 from .program import Program, SourceFiles
 from .runtime import CROSS_FILES, NUMPY_PACKAGES, NUMPY_SETUP, SDK, Runtime
@@ -148,8 +149,9 @@ def _export_wheels(directory: Path, names: list[str]) -> None:
 
     try:
         _, runtime = _open_runtime()
+        policy = IndexPolicy(requirements.Requirements("the recipes", ""), Path.cwd(), set())
         with tempfile.TemporaryDirectory() as scratch:
-            WheelCache(runtime).export(names, directory, Pip(runtime, Path.cwd(), Path(scratch)))
+            WheelCache(runtime).export(names, directory, Pip(runtime, Path.cwd(), Path(scratch), policy))
     except BuildError as error:
         sys.exit(f"faasm: error: {error}")
 

@@ -10,17 +10,13 @@ from typing import Any, NamedTuple
 from . import layers
 from .cache import BuildCache
 from .cross import trees
+from .indexes.policy import IndexPolicy
 from .messages import note
 from .native import Extension
 from .requirements import Requirements
 from .runtime import CROSS_FILES, NUMPY_PACKAGES, RECIPES, TOOLCHAINS, Runtime
 from .settings import BuildSettings, environment_switch
 
-# With other values, the same requirements may give other files.
-KEY_VARIABLES = (
-    *("PIP_INDEX_URL", "PIP_EXTRA_INDEX_URL", "PIP_FIND_LINKS", "PIP_CONSTRAINT"),
-    *("UV_DEFAULT_INDEX", "UV_INDEX_URL", "UV_EXTRA_INDEX_URL", "FAASM_PYTHON_KEEP_TESTS"),
-)
 # The files that determine the dependencies of a project that requires itself.
 PROJECT_FILES = ("pyproject.toml", "setup.py", "setup.cfg")
 
@@ -40,14 +36,16 @@ def resolve(
     requirements: Requirements, settings: BuildSettings, runtime: Runtime, cache: BuildCache, inputs: set[Path]
 ) -> Dependencies:
     """Installs the requirements unless they are cached, and adds the files that they refer to to `inputs`."""
-    options = [runtime.package_versions(), settings.ignore_native, *map(os.environ.get, KEY_VARIABLES)]
+    policy = IndexPolicy(requirements, settings.root, inputs)
+    keeps_tests = os.environ.get("FAASM_PYTHON_KEEP_TESTS")
+    options = [runtime.package_versions(), settings.ignore_native, keeps_tests, policy.key()]
     recipes = [TOOLCHAINS / "sources.ini", CROSS_FILES, *sorted(RECIPES.glob("*/*"))]
     options += [trees.fingerprint(path) for path in recipes if path.name != "tests.toml"]
     key = cache.key("packages", requirements.text, json.dumps(options))
     cached = None if environment_switch("FAASM_PYTHON_REFRESH") else cache.get(key)
     entry = marshal.loads(cached) if cached else None
-    if not entry or any(trees.fingerprint(settings.root / path) != seen for path, seen in entry["inputs"].items()):
-        entry = _install(requirements, settings, runtime)
+    if not entry or not _is_current(entry, settings.root):
+        entry = _install(requirements, settings, runtime, policy)
         cache.put(key, marshal.dumps(entry))
     for path in entry["inputs"]:
         inputs.update(trees.files_in(settings.root / path))
@@ -55,15 +53,24 @@ def resolve(
     return Dependencies(entry["layer"], entry["modules"], entry["needs_numpy"], extensions)
 
 
-def _install(requirements: Requirements, settings: BuildSettings, runtime: Runtime) -> dict[str, Any]:
+def _is_current(entry: dict[str, Any], root: Path) -> bool:
+    if entry["root"] not in (None, str(root.resolve())):
+        return False
+    return all(trees.fingerprint(root / path) == seen for path, seen in entry["inputs"].items())
+
+
+def _install(
+    requirements: Requirements, settings: BuildSettings, runtime: Runtime, policy: IndexPolicy
+) -> dict[str, Any]:
     # Imported here, because most builds find their packages in the cache.
     from .installation import Installer
 
     root = settings.root
     note(f"installing the requirements in {requirements.origin}")
     with tempfile.TemporaryDirectory() as scratch:
-        installer = Installer(requirements, settings, runtime, Path(scratch))
+        installer = Installer(requirements, settings, runtime, Path(scratch), policy)
         files, extensions, report = installer.run()
+    policy.check_local_packages(report["packages"])
     paths = [Path(path) for path in report["files"] if Path(path) != installer.file]
     for name, path in ((name, Path(it["path"])) for name, it in report["packages"].items() if it["path"]):
         is_in_app_layer = path.resolve() == root.resolve() and all(it.package != name for it in extensions)
@@ -72,6 +79,8 @@ def _install(requirements: Requirements, settings: BuildSettings, runtime: Runti
     return {
         # Relative, because another project with the same text refers to its own files.
         "inputs": {os.path.relpath(path, root): installer.fingerprint(path) for path in paths},
+        # In another project, the same relative `--find-links` has other packages.
+        "root": str(root.resolve()) if report["has_relative_links"] else None,
         "modules": frozenset(name.split("/")[0].split(".")[0] for name in files),
         "needs_numpy": any(it["name"] in NUMPY_PACKAGES for it in report["provided"]),
         "extensions": [tuple(it) for it in extensions],

@@ -13,6 +13,8 @@ from typing import Any, NamedTuple
 from . import layers, native
 from .cross import bundles, recipes, trees, wheel_file
 from .cross.wheels import SourcePackage, WheelCache
+from .indexes import driver
+from .indexes.policy import IndexPolicy
 from .messages import BuildError, format_size, warn
 from .native import Extension
 from .requirements import Requirements, decode, normalize
@@ -46,10 +48,13 @@ class Installation(NamedTuple):
 class Installer:
     """Installs one project's requirements."""
 
-    def __init__(self, requirements: Requirements, settings: BuildSettings, runtime: Runtime, scratch: Path) -> None:
+    def __init__(
+        self, requirements: Requirements, settings: BuildSettings, runtime: Runtime, scratch: Path, policy: IndexPolicy
+    ) -> None:
         self._origin, self._settings, self._versions = requirements.origin, settings, runtime.package_versions()
         self._ignored = set(map(normalize, settings.ignore_native))
-        self._pip, self._wheels = Pip(runtime, settings.root, scratch), WheelCache(runtime)
+        self._pip, self._wheels = Pip(runtime, settings.root, scratch, policy), WheelCache(runtime)
+        self._driver_packages = driver.described_in(requirements.text)
         # pip resolves `-r other.txt` relative to the file that contains it.
         self.file = settings.root / self._origin
         if self._origin != "requirements.txt":
@@ -61,6 +66,7 @@ class Installer:
         self._plan: dict[str, Any] = {
             "platform": wheel_file.PLATFORM,
             "available": [str(path) for path in self._wheels.available()],
+            "source_hashes": {it.name: recipes.source_field(it.name, "sha256") for it in known},
             "preferred": {
                 name: version for it in known for name, version in {it.name: it.version, **it.prefers}.items()
             },
@@ -143,10 +149,14 @@ class Installer:
             listed = sorted(row[0] for row in csv.reader(record.splitlines()) if row)
             # Scripts and data files, which are outside the directory of packages, cannot be used.
             usable = [it for it in listed if not it.startswith("..") and (target / it).is_file()]
+            tags = (metadata / "WHEEL").read_text(encoding="utf-8")
+            expected = self._driver_packages.get(name)
+            may_be_patched = recipe.name and wheel_file.PLATFORM in tags
+            if expected and not may_be_patched:
+                expected.check(package, [target / it for it in usable if it.endswith(".py")], "-none-any" in tags)
             if not environment_switch("FAASM_PYTHON_KEEP_TESTS"):
                 usable = [it for it in usable if not recipe.omits(it)]
             files = {it: (target / it).read_bytes() for it in usable}
-            tags = (metadata / "WHEEL").read_text(encoding="utf-8")
             extensions = []
             if _wants_extensions(name, package) and name not in self._ignored and "-none-any" not in tags:
                 if wheel_file.PLATFORM in tags:

@@ -11,6 +11,7 @@ PLAN is a file with a JSON object. `download`, which fetches build tools for thi
 - `output`: the directory for report.json, and for a source tree that has to be cross-built.
 - `platform`: the tag of cross-built wheels.
 - `available`: the paths of such wheels, which pip may choose.
+- `source_hashes`: for each package with a recipe, the SHA-256 of the source of such a wheel.
 - `preferred`: for some packages, the version to try first.
 - `ignored`: the packages whose native code is not wanted.
 - `from_source`: for some packages, the version whose source must be cross-built.
@@ -20,6 +21,7 @@ PLAN is a file with a JSON object. `download`, which fetches build tools for thi
 import importlib
 import json
 import os
+import re
 import shutil
 import sys
 from collections.abc import Iterator
@@ -82,7 +84,16 @@ def link_to(path: str) -> Any:
     return pip_module("_internal.models.link").Link(Path(path).as_uri())
 
 
-def choose_candidates(plan: dict[str, Any]) -> None:
+def is_same_package(built: Any, found: list[Any], source_hash: str | None, is_from_pip: bool) -> bool:
+    """Whether a wheel of a recipe may stand in for the candidates, rather than only share their name."""
+    sources = [it.link for it in found if it.version == built.version and not it.link.is_wheel]
+    if hashes := {link.hash for link in sources if link.hash_name == "sha256"}:
+        return source_hash in hashes
+    # A directory of wheels, or no index at all, is how pip works offline.
+    return is_from_pip and (all(it.link.is_file for it in found) or any(it.version == built.version for it in found))
+
+
+def choose_candidates(plan: dict[str, Any], chooser: Any) -> None:
     """Offers the available wheels, hides those that must not be used, and prefers versions that need no build."""
     finder = pip_module("_internal.index.package_finder")
     preparer = pip_module("_internal.operations.prepare").RequirementPreparer
@@ -94,14 +105,20 @@ def choose_candidates(plan: dict[str, Any]) -> None:
     def find_candidates(this: Any, name: str) -> list[Any]:
         if version := plan["from_source"].get(name):
             return [it for it in find(this, name) if str(it.version) == version and not it.link.is_wheel]
-        return [*this.evaluate_links(this.make_link_evaluator(name), available), *find(this, name)]
+        found = find(this, name)
+        first = min(map(chooser.position, found), default=0)
+        evidence = [it for it in found if chooser.position(it) == first]
+        source_hash = plan["source_hashes"].get(name)
+        built = this.evaluate_links(this.make_link_evaluator(name), available)
+        return [*(it for it in built if is_same_package(it, evidence, source_hash, chooser.is_from_pip(name))), *found]
 
     def preference(this: Any, candidate: Any) -> Any:
         is_built = candidate.link.filename.endswith(f"-{plan['platform']}.whl")
         has_allowed_hash, *rest = sort_key(this, candidate)
         # In hash-checking mode, only the runtime's own wheels are exempt.
         is_trusted = has_allowed_hash or not this._hashes or candidate.link in available
-        return bool(is_trusted), is_built, str(candidate.version) == plan["preferred"].get(candidate.name), rest
+        is_preferred = str(candidate.version) == plan["preferred"].get(candidate.name)
+        return bool(is_trusted), -chooser.position(candidate), is_built, is_preferred, rest
 
     finder.PackageFinder.find_all_candidates, finder.CandidateEvaluator._sort_key = find_candidates, preference
     preparer._get_linked_req_hashes = lambda this, it: None if it.link in available else hashes(this, it)
@@ -214,6 +231,7 @@ class ResolutionRecorder:
         def resolve_and_report(this: Any, roots: list[Any], check_supported_wheels: bool) -> Any:
             finder = this.factory._finder
             self._report["index_variables"] = _index_variables(finder)
+            self._report["has_relative_links"] = any(map(_is_relative, [*finder.find_links, *finder.index_urls]))
             result = resolve(this, [root for root in roots if self._keep_root(root)], check_supported_wheels)
             self._record(this._result, finder)
             return result
@@ -260,9 +278,16 @@ def _describe_candidate(candidate: Any, finder: Any) -> dict[str, Any]:
     return {
         "path": link.file_path if link.is_file else None,
         "version": str(candidate.version),
+        "offered_versions": sorted({str(it.version) for it in others}),
+        "is_direct": candidate.get_install_requirement().is_direct,
         "has_source": not link.is_wheel
         or any(it.version == candidate.version and not it.link.is_wheel for it in others),
     }
+
+
+def _is_relative(location: str) -> bool:
+    """pip has already joined a relative path in a file of requirements to that file's directory."""
+    return not re.match(r"\w+://|/", location) or Path(location).is_relative_to(Path.cwd())
 
 
 def _index_variables(finder: Any) -> dict[str, str]:
@@ -274,19 +299,26 @@ def _index_variables(finder: Any) -> dict[str, str]:
 
 def main() -> int:
     """Runs pip and returns its exit code."""
+    # This script is in no package, so it finds the module through its own directory, which is first in sys.path.
+    sys.dont_write_bytecode = True
+    choosers = importlib.import_module("indexes.chooser")
+    sys.dont_write_bytecode = False
     sys.path[0], plan_file, *arguments = sys.argv[1:]
     plan = json.loads(Path(plan_file).read_bytes())
     version = plan["versions"]["python"]
     arguments += ["--python-version", version]
     target_version(version)
+    chooser = choosers.Chooser(is_for_build=arguments[0] == "download")
+    chooser.install()
     if arguments[0] == "download":
         return int(pip_module("_internal.cli.main").main(arguments))
     report: dict[str, Any] = {}
     target_platform(version, plan["platform"])
-    choose_candidates(plan)
+    choose_candidates(plan, chooser)
     SourceInterceptor(plan, report).install()
     ResolutionRecorder(plan["versions"], report).install()
     code = int(pip_module("_internal.cli.main").main(arguments))
+    report.setdefault("index_variables", {}).update(chooser.variables())
     Path(plan["output"], "report.json").write_text(json.dumps(report), encoding="utf-8")
     return 0 if "source" in report else code
 

@@ -1,7 +1,9 @@
 """Finds a project's requirements: in faasm.toml, inline script metadata, requirements.txt or pyproject.toml."""
 
 import codecs
+import json
 import re
+from pathlib import Path
 from typing import Any, NamedTuple
 
 from .messages import BuildError, warn
@@ -18,6 +20,8 @@ BYTE_ORDER_MARKS = (
 )
 EXTENSION_DECLARATION = re.compile(rb"""(?m)^[^#\n]*(ext[-_]modules|build-backend *= *["'](mesonpy|maturin))""")
 REQUIREMENT_NAME = re.compile(r"\s*([A-Za-z0-9][A-Za-z0-9._-]*)")
+# How the client names the driver among the requirements of its tasks, as a JSON string.
+DRIVER_COMMENT = re.compile(r'# driver: ("(?:[^"\\]|\\["\\bfnrt]|\\u[0-9a-f]{4})*")')
 
 
 class Requirements(NamedTuple):
@@ -25,6 +29,8 @@ class Requirements(NamedTuple):
 
     origin: str
     text: str
+    # For tasks, the script or directory of the driver, whose index settings apply.
+    driver: Path | None = None
 
 
 def normalize(name: str) -> str:
@@ -35,9 +41,9 @@ def normalize(name: str) -> str:
 def find(settings: BuildSettings, program: Program) -> Requirements | None:
     """Returns the first source of requirements that has any."""
     if settings.requirements is not None:
-        return _from_list("faasm.toml", list(settings.requirements))
-    if program.script and (metadata := _inline_metadata(program.script, program.sources.read(program.script))):
-        return _from_list(program.script, _dependencies(program.script, metadata, metadata))
+        return _from_manifest(settings.requirements)
+    if program.script and (metadata := inline_metadata(program.script, program.sources.read(program.script))):
+        return _from_list(program.script, _dependencies(program.script, metadata))
     # The files next to a single script may be meant for other scripts.
     if settings.is_single_script and not _needs_packages(program):
         return None
@@ -79,7 +85,14 @@ def _from_list(origin: str, lines: list[str]) -> Requirements | None:
     return Requirements(origin, "\n".join(lines) + "\n") if lines else None
 
 
-def _parse_toml(name: str, text: str) -> dict[str, Any]:
+def _from_manifest(lines: tuple[str, ...]) -> Requirements | None:
+    found = _from_list("faasm.toml", [line for line in lines if not DRIVER_COMMENT.fullmatch(line)])
+    driver = next(filter(None, map(DRIVER_COMMENT.fullmatch, lines)), None)
+    return found._replace(driver=Path(json.loads(driver[1], strict=False))) if found and driver else found
+
+
+def parse_toml(name: str, text: str) -> dict[str, Any]:
+    """Parses the content of the file `name`."""
     # Imported here, because most builds need no TOML.
     import tomllib
 
@@ -92,7 +105,7 @@ def _parse_toml(name: str, text: str) -> dict[str, Any]:
         raise BuildError(f"{name}: invalid TOML: {error}") from None
 
 
-def _inline_metadata(name: str, source: bytes) -> dict[str, Any] | None:
+def inline_metadata(name: str, source: bytes) -> dict[str, Any] | None:
     """Parses the `# /// script` block of PEP 723."""
     lines = [line.rstrip() for line in source.decode("utf-8-sig", errors="replace").splitlines()]
     if "# /// script" not in lines:
@@ -105,39 +118,33 @@ def _inline_metadata(name: str, source: bytes) -> dict[str, Any] | None:
         warn(f"{name}:{start}: ignoring the `# /// script` block, which no `# ///` line closes")
         return None
     # The empty lines make the line numbers in errors those of the script.
-    return _parse_toml(name, "\n" * start + "\n".join(line[1:] for line in lines[start : closing[-1]]))
+    return parse_toml(name, "\n" * start + "\n".join(line[1:] for line in lines[start : closing[-1]]))
 
 
-def _table(document: dict[str, Any], *keys: str) -> dict[str, Any]:
+def table(document: dict[str, Any], *keys: str) -> dict[str, Any]:
+    """A nested table, which is empty if it is missing."""
     for key in keys:
         value = document.get(key)
         document = value if isinstance(value, dict) else {}
     return document
 
 
-def _dependencies(name: str, table: dict[str, Any], document: dict[str, Any]) -> list[str]:
-    """The `dependencies` of a table, unless the document says that one of them comes from another source."""
-    lines = table.get("dependencies", [])
+def _dependencies(name: str, values: dict[str, Any]) -> list[str]:
+    lines = values.get("dependencies", [])
     if not isinstance(lines, list) or not all(isinstance(line, str) for line in lines):
         raise BuildError(f"{name}: `dependencies` must be a list of strings")
-    # The index may have an unrelated package of the same name.
-    elsewhere = {normalize(key) for key in _table(document, "tool", "uv", "sources")} - {"faasm"}
-    for line in lines:
-        if (match := REQUIREMENT_NAME.match(line)) and normalize(match[1]) in elsewhere:
-            hint = "run `uv export -o requirements.txt`"
-            raise BuildError(f"{name}: {match[1]} is in [tool.uv.sources], which pip cannot read; {hint}")
     return lines
 
 
 def _from_pyproject(text: str) -> Requirements | None:
     name = "pyproject.toml"
-    document = _parse_toml(name, text)
-    project = _table(document, "project")
-    has_poetry_dependencies = _table(document, "tool", "poetry", "dependencies").keys() - {"python"}
+    document = parse_toml(name, text)
+    project = table(document, "project")
+    has_poetry_dependencies = table(document, "tool", "poetry", "dependencies").keys() - {"python"}
     dynamic = project.get("dynamic", [])
     if not isinstance(dynamic, list):
         raise BuildError(f"{name}: `dynamic` must be a list of strings")
     # Only the build backend knows these dependencies, so the project itself is installed.
     if "dependencies" not in project and ("dependencies" in dynamic or has_poetry_dependencies):
         return Requirements(name, ".\n")
-    return _from_list(name, _dependencies(name, project, document))
+    return _from_list(name, _dependencies(name, project))

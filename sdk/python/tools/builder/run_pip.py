@@ -11,10 +11,12 @@ from pathlib import Path
 from typing import Any
 
 from .cross.trees import empty_directory
+from .indexes.chooser import POLICY_VARIABLE
+from .indexes.policy import IndexPolicy
 from .messages import BuildError
 from .runtime import Runtime
 
-# installer.py depends on the internals of this version, which sdk/toolchains/sources.ini pins.
+# installer.py and indexes/chooser.py depend on the internals of this version, which sdk/toolchains/sources.ini pins.
 PIP_VERSION = "26.3.1"
 # The function's own version comes first, because source distributions are built with this interpreter.
 HOST_PYTHONS = ("python3.13", "python3", "/usr/bin/python3", "python3.14", "python3.12", "python3.11", "python3.10")
@@ -24,13 +26,7 @@ INSTALL_TIMEOUT_SECONDS = 1800
 PROBE_TIMEOUT_SECONDS = 60
 # The end of pip's output names the cause of a failure.
 MAX_ERROR_LINES = 25
-MAX_ERROR_LINE_LENGTH = 300
-# uv's variables, with those of pip that they stand in for.
-INDEX_ALIASES = {
-    "UV_DEFAULT_INDEX": "PIP_INDEX_URL",
-    "UV_INDEX_URL": "PIP_INDEX_URL",
-    "UV_EXTRA_INDEX_URL": "PIP_EXTRA_INDEX_URL",
-}
+MAX_ERROR_LINE_LENGTH = 500
 
 
 def describe_origin(chain: list[str], origin: str) -> str:
@@ -41,7 +37,7 @@ def describe_origin(chain: list[str], origin: str) -> str:
 class Pip:
     """The pinned pip, under one of the system's interpreters. The runtime's own has no TLS."""
 
-    def __init__(self, runtime: Runtime, root: Path, scratch: Path) -> None:
+    def __init__(self, runtime: Runtime, root: Path, scratch: Path, policy: IndexPolicy) -> None:
         # Relative paths in requirements start at `root`.
         self.root, self._scratch = root, scratch
         self._versions = {"python": ".".join(map(str, sys.version_info[:3])), **runtime.package_versions()}
@@ -51,6 +47,13 @@ class Pip:
         self.directory = runtime.directory / f"pip-{PIP_VERSION}"
         if not self.directory.is_dir():
             raise BuildError(f"pip {PIP_VERSION} is not installed; run `faasm setup --lang python`")
+        self.index_key = policy.key()
+        self.environment.pop(POLICY_VARIABLE, None)
+        if values := policy.for_chooser():
+            self.environment[POLICY_VARIABLE] = self._write_json(values | {"pip": str(self.directory)})
+        if url := policy.default_from_variable:
+            # This variable takes precedence over pip's files, as pip's own does.
+            self.environment.setdefault("PIP_INDEX_URL", url)
 
     def install(self, file: Path, origin: str, plan: dict[str, Any]) -> tuple[Path, dict[str, Any]]:
         """Installs a file of requirements. Returns the directory with the packages, and the installer's report."""
@@ -75,9 +78,13 @@ class Pip:
 
     def _command(self, plan: dict[str, Any], *arguments: str | Path) -> list[str | Path]:
         script = Path(__file__).with_name("installer.py")
+        return [self._python, script, self.directory, self._write_json(plan | {"versions": self._versions}), *arguments]
+
+    def _write_json(self, value: dict[str, Any]) -> str:
+        """Returns the path of a new file, which only this user can read."""
         with tempfile.NamedTemporaryFile("w", encoding="utf-8", dir=self._scratch, delete=False) as file:
-            json.dump(plan | {"versions": self._versions}, file)
-        return [self._python, script, self.directory, file.name, *arguments]
+            json.dump(value, file)
+        return file.name
 
     def _run(self, command: list[str | Path], directory: Path, timeout: int) -> tuple[bool, str]:
         # A file rather than a pipe, which a process that a build leaves behind would hold open.
@@ -102,9 +109,6 @@ class Pip:
 
 def _environment() -> dict[str, str]:
     environment = {name: value for name, value in os.environ.items() if not name.startswith("PYTHON")}
-    for alias, name in INDEX_ALIASES.items():
-        if environment.get(alias):
-            environment.setdefault(name, environment[alias])
     return environment | {
         # Without a compiler, a source distribution omits an optional extension, or else fails early.
         **dict.fromkeys(["CC", "CXX", "FC", "RUSTC", "CARGO"], "false"),

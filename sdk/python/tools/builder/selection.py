@@ -26,7 +26,7 @@ def _any_name(*patterns: str) -> re.Pattern[str]:
 
 
 OMITTED_FILES = _any_name(
-    *(".*", "*~", "*.pyc", "*.wasm", "*_wasm32.whl", "*.log", "nohup.out", "faasm.toml"),
+    *(".*", "*~", "*.pyc", "*.wasm", "*_wasm32.whl", "*.log", "nohup.out", "faasm.toml", "uv.toml", "pdm.toml"),
     *("*.env", "*.token", "*.key", "id_rsa*", "id_ecdsa*", "id_ed25519*"),
 )
 OMITTED_DIRECTORIES = _any_name(".*", "__pycache__", "node_modules", "*.egg-info")

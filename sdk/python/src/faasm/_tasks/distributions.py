@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import codecs
+import csv
 import functools
+import hashlib
 import re
 import sys
 from collections.abc import Iterable, Iterator
@@ -14,6 +16,10 @@ from .errors import DeploymentError
 
 _SITE_DIRECTORIES = ("site-packages", "dist-packages")
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]*")
+# These install a package's files unchanged. Conda and Linux distributions patch them.
+_PLAIN_INSTALLERS = ("pip", "uv", "poetry", "pdm")
+# This many modules tell a variant of a package from an unrelated package.
+_SAMPLED_MODULES = 8
 
 
 class Distribution(NamedTuple):
@@ -22,6 +28,8 @@ class Distribution(NamedTuple):
     name: str
     version: str
     is_pure: bool
+    # Identifies the contents, if they are known to be those on the index.
+    fingerprint: str = ""
 
     def requirement(self) -> str:
         """Pins this version. For native code, the comment lets the builder choose the version that it supports."""
@@ -57,12 +65,27 @@ def find_distribution(file: Path) -> Distribution | None:
         metadata = _text(record / "METADATA") or _text(record / "PKG-INFO")
         name, version = (re.search(rf"^{field}: *(\S+)", metadata, re.MULTILINE) for field in ("Name", "Version"))
         if name and version:
-            return Distribution(name_of(name[1]), version[1], not re.search(r"\.(so|pyd),", listing))
+            is_plain = _text(record / "INSTALLER").lower().startswith(_PLAIN_INSTALLERS)
+            is_pure = not re.search(r"\.(so|pyd),", listing)
+            return Distribution(name_of(name[1]), version[1], is_pure, _fingerprint(listing) if is_plain else "")
     return None
 
 
-def read_requirements(path: Path, depth: int = 0) -> Iterator[str]:
-    """Yields the requirements in a requirements.txt, without pip's options."""
+@functools.lru_cache(maxsize=16)
+def _fingerprint(listing: str) -> str:
+    """Summarizes the modules in a RECORD, as the builder's `indexes/driver.py` expects."""
+    rows = [row for row in csv.reader(listing.splitlines()) if len(row) == 3]
+    rows = [row for row in rows if row[0].endswith(".py") and not row[0].startswith("..")]
+    if not all(digest.startswith("sha256=") and size.isdecimal() for _, digest, size in rows):
+        return ""
+    modules = sorted(((int(size), digest.removeprefix("sha256=")) for _, digest, size in rows), reverse=True)
+    samples = [digest for size, digest in modules[:_SAMPLED_MODULES] if size]
+    total = hashlib.sha256(" ".join(sorted(digest for _, digest in modules)).encode()).hexdigest()
+    return f"{total} {','.join(samples)}" if samples else ""
+
+
+def read_lines(path: Path, depth: int = 0) -> Iterator[tuple[Path, str]]:
+    """Yields the lines of a requirements.txt and of the files that it includes, each with its file."""
     try:
         data = path.read_bytes()
         text = data.decode("utf-16" if data[:2] in (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE) else "utf-8-sig")
@@ -72,9 +95,14 @@ def read_requirements(path: Path, depth: int = 0) -> Iterator[str]:
         line = re.sub(r"(^|\s)#.*", "", line).strip()
         included = re.match(r"(?:-r|--requirement)[ =]*(.+)", line)
         if included and depth < 8:
-            yield from read_requirements(path.parent / included[1], depth + 1)
-        elif line and not line.startswith("-"):
-            yield line.partition(" --")[0].strip()
+            yield from read_lines(path.parent / included[1], depth + 1)
+        elif line:
+            yield path, line
+
+
+def read_requirements(path: Path) -> list[str]:
+    """Returns the requirements in a requirements.txt, without pip's options."""
+    return [line.partition(" --")[0].strip() for _, line in read_lines(path) if not line.startswith("-")]
 
 
 def _read_pyproject(path: Path) -> list[str]:
@@ -88,16 +116,23 @@ def _read_pyproject(path: Path) -> list[str]:
         raise DeploymentError(f"cannot read the dependencies in {path}: {error}") from None
 
 
-def project_requirements(directory: Path) -> list[str]:
-    """Returns the requirements of the nearest project that contains the directory."""
+def project_file(directory: Path) -> Path | None:
+    """Returns the file with the requirements of the nearest project that contains the directory."""
     for parent in [directory, *directory.parents]:
-        if (parent / "requirements.txt").is_file():
-            return list(read_requirements(parent / "requirements.txt"))
-        if (parent / "pyproject.toml").is_file():
-            return _read_pyproject(parent / "pyproject.toml")
+        for name in ("requirements.txt", "pyproject.toml"):
+            if (parent / name).is_file():
+                return parent / name
         if (parent / ".git").exists() or parent == Path.home():
             break
-    return []
+    return None
+
+
+def project_requirements(directory: Path) -> list[str]:
+    """Returns the requirements in `project_file`."""
+    path = project_file(directory)
+    if path is None:
+        return []
+    return read_requirements(path) if path.suffix == ".txt" else _read_pyproject(path)
 
 
 def choose_requirements(

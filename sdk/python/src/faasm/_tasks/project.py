@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 from .._driver_files.protocol import HOST, NODE_ROOT, PROJECT
 from .._http.binary import find_binary
 from .._imports import source_of
+from . import indexes
 from .distributions import choose_requirements, read_requirements
 from .errors import DeploymentError
 from .modules import Modules, directory_files
@@ -52,10 +53,15 @@ files = install({server.port}, {server.token!a}, {directory!a}, {origins!a}, {pr
 """
 
 
+def _script() -> Path | None:
+    script = getattr(sys.modules["__main__"], "__file__", None)
+    return Path(script).resolve() if script and os.path.isfile(script) else None
+
+
 def script_directory() -> Path:
     """Returns the directory of the script, or the working directory if there is no script."""
-    script = getattr(sys.modules["__main__"], "__file__", None)
-    return Path(script).resolve().parent if script and os.path.isfile(script) else Path.cwd()
+    script = _script()
+    return script.parent if script else Path.cwd()
 
 
 @functools.cache
@@ -96,13 +102,15 @@ def _included_files(variant: Variant) -> dict[str, Path]:
     return files
 
 
+def _requirements_file(name: str) -> Path:
+    return Path(name) if os.path.exists(name) else script_directory() / name
+
+
 def _explicit_requirements(requirements: Iterable[str]) -> list[str]:
     found: list[str] = []
     for requirement in requirements:
         if requirement.endswith(".txt"):
-            found += read_requirements(
-                Path(requirement) if os.path.exists(requirement) else script_directory() / requirement
-            )
+            found += read_requirements(_requirements_file(requirement))
         else:
             found.append(requirement)
     return found
@@ -134,10 +142,11 @@ class Project:
         # A variant's name covers its options, so the files that they refer to have to be covered here.
         inputs = [self._inputs(variant) for variant in {Variant(), *variants}]
         files = {(name, path) for files, _ in inputs for name, path in files.items()}
+        lines = sorted({line for _, requirements in inputs for line in requirements})
         contents = [
             _package_digest(),
             sorted((name, hashlib.sha256(_contents(path)).hexdigest()) for name, path in files),
-            sorted({requirement for _, requirements in inputs for requirement in requirements}),
+            indexes.identify(lines, _script() or Path.cwd()),
             sorted(modules.preloaded),
             [threads, modules.uses_numpy, [item.digest.hex() for item in definitions], defaults],
         ]
@@ -164,10 +173,16 @@ class Project:
         installed = [
             item for item, is_certain in modules.distributions.items() if is_certain or (with_optional and item.is_pure)
         ]
-        explicit = _explicit_requirements(self._defaults.requirements + variant.requirements)
+        given = self._defaults.requirements + variant.requirements
+        explicit = _explicit_requirements(given)
         missing = modules.missing if with_optional else ()
         own = sorted(item for item, is_certain in modules.extensions.items() if is_certain or with_optional)
-        return files, choose_requirements(installed, missing, explicit, script_directory()) + own
+        requirements = choose_requirements(installed, missing, explicit, script_directory()) + own
+        if not requirements:
+            return files, []
+        listings = [_requirements_file(name) for name in given if name.endswith(".txt")]
+        options = indexes.pip_options(script_directory(), listings)
+        return files, options + requirements + indexes.describe_installed(installed, explicit)
 
     def has_optional_requirements(self, variant: Variant) -> bool:
         """Tells whether some requirements serve only imports that may never run."""
@@ -194,6 +209,10 @@ class Project:
         definitions = [] if variant.actor else self._definitions + self.extra_definitions
         (directory / _DEFINITIONS).write_bytes(pickle.dumps(definitions, 5))
         build: dict[str, Any] = {"entry": _ENTRY, "include": ["**"], "requirements": requirements}
+        if requirements:
+            requirements.append(indexes.describe_driver(_script() or Path.cwd()))
+            # An index's URL may contain a password.
+            build["exclude"] = ["/faasm.toml"]
         upload: dict[str, Any] = {
             "memory": variant.memory,
             "run-time": f"{math.ceil(1000 * (variant.timeout or MAX_SECONDS))}ms",

@@ -63,6 +63,7 @@ class BuildEnvironment:
         common = recipes.read_toml(CROSS_FILES / "tool-edits.toml")
         edits = [*common["all"], *(common["local"] if is_local else []), *self._recipe.tool_edits]
         wanted, stamp = {*requires, digest(repr(edits), sys.executable)}, self._tools / "installed.txt"
+        wanted.add(pip.index_key)
         if stamp.is_file() and wanted.issubset(stamp.read_text("utf-8").splitlines()):
             return
         venv.create(self._tools, clear=True, symlinks=True)

@@ -1,0 +1,87 @@
+"""Collects the settings that decide where packages come from. `chooser.py` applies them, and caches depend on them."""
+
+import json
+import os
+import re
+from pathlib import Path
+from typing import Any
+
+from ..cache import digest
+from ..inputs import read_file
+from ..messages import BuildError
+from ..requirements import Requirements
+from . import project, sources, uv_settings
+
+# With other values, the same requirements may give other files.
+PIP_VARIABLES = ("PIP_INDEX_URL", "PIP_EXTRA_INDEX_URL", "PIP_FIND_LINKS", "PIP_NO_INDEX", "PIP_CONSTRAINT")
+CREDENTIAL_VARIABLE = re.compile(r"UV_INDEX_\w+_(USERNAME|PASSWORD)")
+# Tokens expire within hours, and a new one gives the same packages.
+URL_PASSWORD = re.compile(r"(://[^/:@\s]*):[^/\s]*@")
+
+
+class IndexPolicy:
+    """The settings for some requirements. The files that they come from are added to `inputs`."""
+
+    def __init__(self, requirements: Requirements, root: Path, inputs: set[Path]) -> None:
+        is_script = requirements.origin.endswith(".py") and (root / requirements.origin).is_file()
+        location = requirements.driver or (root / requirements.origin if is_script else root)
+        found = project.find(location, inputs)
+        settings = uv_settings.read(found, requirements.origin == "requirements.txt", inputs)
+        self._lock = found.lock
+        if self._lock:
+            inputs.add(self._lock)
+        pinned = {} if settings.no_sources else sources.uv_sources(found, settings.indexes)
+        direct = sources.declared_names(found) | sources.names_in(requirements.text.splitlines()) if pinned else set()
+        self._values: dict[str, Any] = {
+            "indexes": [index._asdict() for index in settings.indexes],
+            "find_links": [index._asdict() for index in settings.find_links],
+            "no_index": settings.no_index,
+            "strategy": settings.strategy,
+            "sources": pinned,
+            "indirect": sorted(pinned.keys() - direct),
+            "unindexed": sources.unindexed_packages(found),
+            "foreign": [index._asdict() for index in sources.foreign_indexes(found, inputs)],
+        }
+        default = next((index for index in settings.indexes if index.is_default), None)
+        # The URL of uv's default index, if an environment variable sets it.
+        self.default_from_variable = default.url if default and default.scope == "environment" else None
+        self._documents = {document.path.resolve() for document in found.documents}
+
+    def key(self) -> str:
+        """A hash of the settings, including those of pip."""
+        # An index may hide its packages from anonymous users.
+        credentials = sorted(name for name in os.environ if CREDENTIAL_VARIABLE.fullmatch(name))
+        values = json.dumps([self._values, credentials, *map(os.environ.get, PIP_VARIABLES)])
+        texts = [values, *(read_file(path).decode(errors="replace") for path in _pip_files())]
+        lock: list[str | bytes] = [str(self._lock), read_file(self._lock)] if self._lock else []
+        return digest(*(URL_PASSWORD.sub(r"\1@", text) for text in texts), *lock)
+
+    def for_chooser(self) -> dict[str, Any]:
+        """The input of `chooser.py`, which is empty if only pip has settings. This parses the lock file."""
+        values = self._values | {"locked": sources.locked_packages(self._lock) if self._lock else {}}
+        return values if any(values.values()) else {}
+
+    def check_local_packages(self, packages: dict[str, Any]) -> None:
+        """Fails if a package in a directory has sources of its own, which pip has ignored. See `installer.py`."""
+        from_indexes = {name for name, package in packages.items() if not package["is_direct"]}
+        for name, package in packages.items():
+            path = Path(package["path"], "pyproject.toml") if package["path"] else None
+            if not path or not path.is_file() or path.resolve() in self._documents or self._lock:
+                continue
+            found = project.find(path.parent, set())
+            own = sources.uv_sources(found, []).keys() | sources.unindexed_packages(found).keys()
+            if ignored := sorted(own & from_indexes - self._values["sources"].keys()):
+                raise BuildError(
+                    f"{path} has sources for {', '.join(ignored)}, but only those of the project apply; "
+                    f"run `uv lock` in the project, or require those dependencies of {name} by their paths or URLs"
+                )
+
+
+def _pip_files() -> list[Path]:
+    """The files from which pip may read its configuration."""
+    home = Path(os.path.expanduser("~"))
+    directories = [*(os.environ.get("XDG_CONFIG_DIRS") or "/etc/xdg").split(":"), os.environ.get("XDG_CONFIG_HOME")]
+    paths = [Path(directory or home / ".config", "pip/pip.conf") for directory in directories]
+    paths += [Path("/etc/pip.conf"), home / ".pip/pip.conf", Path(os.environ.get("PIP_CONFIG_FILE", os.devnull))]
+    paths += [Path(prefix, "pip.conf") for prefix in map(os.environ.get, ("VIRTUAL_ENV", "CONDA_PREFIX")) if prefix]
+    return [path for path in paths if os.path.isfile(path) and os.access(path, os.R_OK)]
