@@ -14,7 +14,7 @@ import zipfile
 from pathlib import Path
 from unittest import mock
 
-from index_server import Index, source_distribution, wheel
+from index_server import BACKEND, BUILD_SYSTEM, Index, source_distribution, wheel
 from packages import Package, ProjectTest
 from support import CACHE, COMMAND_TIMEOUT, RUNTIME, needs_runtime
 from test_dependencies import tested_version
@@ -141,6 +141,15 @@ class Settings(IndexTest):
         self.project(["a", "top", "source"], self.index("default = true", url=self.public.url), self.index())
         self.assert_installs({"a": "private 1", "b": "private 1", "top": "public 9", "source": "private 1"})
         self.assertEqual({"/simple/a/", "/simple/b/", "/simple/tool/"} & set(self.public.requests), set())
+
+    def test_the_tools_of_a_cross_build_come_from_the_first_index_that_has_them(self) -> None:
+        self.private.publish("tool", "1")
+        self.public.publish("tool", "9")
+        self.write({"../lib/pyproject.toml": BUILD_SYSTEM, "../lib/backend.py": BACKEND, "../lib/native.c": ""})
+        self.write({"requirements.txt": "../lib", "uv.toml": self.index(table="index")})
+        package = self.build()
+        self.assertIn("for WebAssembly", package.messages)
+        self.assertEqual(origins(package), {"source": "private 1"})
 
     def test_an_explicit_index_serves_only_the_sources_of_the_workspace(self) -> None:
         sources = "[tool.uv.sources]\nA = { index = 'own' }"
