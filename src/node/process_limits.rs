@@ -73,7 +73,13 @@ pub(crate) fn descriptor_budget(
         );
     }
     if let Some(limit) = FileSizeLimit::current() {
-        tracing::warn!("large values, files, modules and durable actors will fail because {limit}");
+        tracing::warn!("large values, modules and durable actors will fail because {limit}");
+    }
+    if let Some(bytes) = getrlimit(Resource::Data).current {
+        tracing::warn!(
+            "writable memory is limited to {bytes} bytes, including untouched pages, so this node \
+             runs fewer calls at once; remove that limit (`ulimit -d`, or `LimitDATA` in systemd)"
+        );
     }
     if let Some(seconds) = getrlimit(Resource::Cpu).current {
         tracing::warn!(

@@ -11,7 +11,6 @@ use faasm_files::change::Inode;
 use faasm_files::tree::{EntryKind, FileTree};
 use faasm_files::{EntryCondition, FileError, FileKind, FileMetadata, TreeMount};
 use faasm_types::errno::Errno;
-use faasm_util::rlimits::FileSizeLimit;
 use faasm_wire::state::ValueVersion;
 use http::StatusCode;
 
@@ -96,13 +95,7 @@ pub fn api_error(error: FileError, path: &FilePath) -> ApiError {
         FileError::NoSpace => {
             with_hint(Errno::Full, " for more files").with_status(StatusCode::INSUFFICIENT_STORAGE)
         }
-        FileError::Quota => {
-            // A shard's primary rejects both in the same way.
-            let other_cause =
-                |limit| format!(", or the file is too large for a node where {limit}");
-            let hint = FileSizeLimit::current().map_or_else(String::new, other_cause);
-            with_hint(Errno::Quota, &hint).with_status(StatusCode::FORBIDDEN)
-        }
+        FileError::Quota => with_hint(Errno::Quota, "").with_status(StatusCode::FORBIDDEN),
         FileError::TooLarge => with_hint(Errno::TooBig, ""),
         FileError::Locked | FileError::LockLost => with_hint(Errno::Locked, ""),
         FileError::NameTooLong => with_hint(

@@ -114,10 +114,12 @@ fn a_node_does_not_start_with_too_few_threads() {
     if rustix::process::getuid().is_root() {
         // The limit applies to neither the real user root nor these capabilities.
         command.args(["--ruid=65533", "--bounding-set=-sys_admin,-sys_resource"]);
+        // This keeps root's permissions in `access`, with which the node checks its directory.
+        command.arg("--securebits=+no_setuid_fixup");
     }
     command.args(["prlimit", "--nproc=8"]).arg(binary());
     command.args(["node", "--bootstrap", "--http", "127.0.0.1:0", "--quic", "127.0.0.1:0"]);
-    let output = command.env("FAASM_DATA_DIR", dir.path()).output().unwrap();
+    let output = command.arg("--data-dir").arg(dir.path()).output().unwrap();
     assert_fails_naming(&output, "ulimit -u");
 }
 
