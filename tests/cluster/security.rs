@@ -22,7 +22,7 @@ fn a_temporary_node_requires_its_token_and_keeps_it_private() {
         HttpRequest::new(line, b"", headers).send(&agent(), field("url")).unwrap().status
     };
     let bearer = format!("Bearer {}", field("token"));
-    for line in ["GET /v1/functions", "GET /v1/users", "GET /metrics", "PUT /v1/state/admin/key"] {
+    for line in ["GET /v1/functions", "GET /v1/users", "GET /metrics", "PUT /v1/users/eve"] {
         assert_eq!(status(line, &[]), 401, "{line}");
         assert_eq!(status(line, &[("authorization", &bearer)]), 200, "{line}");
     }

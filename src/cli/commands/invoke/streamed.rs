@@ -5,6 +5,7 @@ use std::io::{self, IsTerminal};
 use crate::client::follow::{self, PrintOutcome};
 use crate::client::{CallStream, ClusterClient};
 use crate::exit::{CliError, CliResult, ExitCodes};
+use crate::function::request::has_code;
 use crate::out;
 use crate::out::table::{micros, or_dash};
 
@@ -26,7 +27,9 @@ pub fn call(client: &ClusterClient, CallStream { call, body }: CallStream) -> Cl
     }
     let record = follow::final_record(client, &call);
     let has_result = record.as_ref().is_ok_and(|record| record.result.is_some());
-    if end == PrintOutcome::Interrupted && !has_result {
+    // A node also interrupts the stream of a token that is revoked.
+    let is_denied = record.as_ref().is_err_and(|error| has_code(error, "FAASM_EPERM"));
+    if end == PrintOutcome::Interrupted && !has_result && !is_denied {
         let message =
             format!("the node stopped responding during the call; see `faasm status {call}`");
         return Err(CliError::new(ExitCodes::Unreachable, message));
