@@ -12,8 +12,10 @@
 //! | `messages`, `signal` | the open messages, and waiting for more |
 //! | `metadata` | capturing and restoring everything except the contents of the memory |
 //! | `tracker`, `remap` | finding and restoring the changes to the memory |
+//! | `commit_charge` | the memory of the records that wait for a commit |
 //! | `format` | the encoding of the records |
 
+mod commit_charge;
 mod format;
 mod interface;
 mod messages;
