@@ -1,6 +1,9 @@
 //! The inputs and outputs of [`ActorNode`](crate::ActorNode). An activation is identified by the
 //! id of its root call, and events about one that has ended are ignored.
 
+use std::io;
+use std::sync::Arc;
+
 use bytes::Bytes;
 use faasm_types::errno::CallError;
 use faasm_types::id::{CallId, Name, NodeId};
@@ -8,7 +11,27 @@ use faasm_wire::actors::{
     ActorHeader, ActorId, ActorMessage, ActorMode, ActorReservation, MessageId,
 };
 
+use crate::journal_records::JournalCheckpoint;
 use crate::message::{ActorReply, OutgoingMessage, TurnChanges};
+use crate::retained::{ReplyFile, SpilledOutput};
+
+/// The actors that hold a scarce resource. The default is all actors.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct EvictionScope {
+    pub user: Option<Name>,
+    pub is_durable_only: bool,
+}
+
+impl EvictionScope {
+    pub fn of_user(user: &Name) -> Self {
+        Self { user: Some(user.clone()), is_durable_only: false }
+    }
+
+    /// The durable actors of one user or of all.
+    pub fn durable(user: Option<&Name>) -> Self {
+        Self { user: user.cloned(), is_durable_only: true }
+    }
+}
 
 #[derive(Debug)]
 pub enum ActorEvent {
@@ -31,10 +54,10 @@ pub enum ActorEvent {
         owner: NodeId,
         creation: u128,
     },
-    /// Hibernates the `count` least recently used idle actors, of one user or of all. If there are
-    /// none, it takes some that only wait for their outboxes.
+    /// Hibernates the `count` least recently used idle actors of a scope. If there are none, it
+    /// takes some that only wait for their outboxes.
     Evict {
-        user: Option<Name>,
+        scope: EvictionScope,
         count: usize,
     },
     /// The response to [`ActorEffect::Locate`]. See [`is_transient`](crate::is_transient).
@@ -50,6 +73,10 @@ pub enum ActivationEvent {
     Written(Result<WriteReceipt, WriteFailure>),
     /// The response to [`ActivationEffect::Start`], with the stored journal records in order.
     Started(Result<Vec<Bytes>, CallError>),
+    /// The response to [`ActivationEffect::Spill`].
+    Spilled(Result<Arc<dyn ReplyFile>, CallError>),
+    /// The response to [`ActivationEffect::ReadReply`].
+    ReplyRead(io::Result<Bytes>),
     /// A handler has replied. A durable actor's reply counts only if its turn then ends.
     Replied(MessageId, ActorReply),
     /// Sets or clears the alarm, in milliseconds since 1970; for a durable actor, with its turn.
@@ -106,7 +133,8 @@ pub enum ActorEffect {
     Activation(CallId, ActivationEffect),
 }
 
-/// An activation has at most one `Read`, `Write` or `Start` in flight.
+/// An activation has at most one `Read`, `Write` or `Start` in flight, and independently of
+/// that at most one `Spill` and one `ReadReply`.
 #[derive(Debug, PartialEq)]
 pub enum ActivationEffect {
     /// Reads the actor's header. This is the first effect of every activation, and may recur.
@@ -115,6 +143,10 @@ pub enum ActivationEffect {
     Write(ActorWrite),
     /// Reads the records, and restores an instance from the image records among them, if any.
     Start(ActorHeader),
+    /// Writes the outputs of retained replies to one file on the node's disk, in this order.
+    Spill(Vec<Bytes>),
+    /// Reads one of those outputs for a duplicate.
+    ReadReply(SpilledOutput),
     /// Runs one turn, which takes its mail with [`ActorNode::receive`](crate::ActorNode::receive)
     /// and may find none.
     RunTurn,
@@ -159,16 +191,16 @@ pub enum StoredChange {
     },
     /// Replaces all records with these and an image of the instance. No turn runs meanwhile.
     Checkpoint {
-        journal: Vec<Bytes>,
+        journal: JournalCheckpoint,
     },
     /// Like `Checkpoint`, with the image of an instance of the current version that has loaded
     /// what this instance saves. The activation ends if the write succeeds.
     Upgrade {
-        journal: Vec<Bytes>,
+        journal: JournalCheckpoint,
     },
     /// Replaces all records with these, so that the next instance starts empty.
     Reset {
-        journal: Vec<Bytes>,
+        journal: JournalCheckpoint,
     },
     Delete,
 }

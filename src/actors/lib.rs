@@ -10,14 +10,18 @@
 //! | `node`, `step` | dispatching events, and collecting effects |
 //! | `routing/` | the sender's side: locating actors, ordering and resending |
 //! | `activation/` | the owner's side: claims, the mailbox, turns, commits and hibernation |
+//! | `journal_records`, `retained` | the encoding of journals, and their replies on disk |
+//! | `usage` | each user's share of the memory |
 //! | `deadlock` | finding cycles of waiting calls |
 //! | [`runtime`] | the handle, and the shell that performs the effects |
 
 mod activation;
 mod deadlock;
 mod event;
+mod journal_records;
 mod message;
 mod node;
+mod retained;
 mod routing;
 pub mod runtime;
 #[cfg(test)]
@@ -25,14 +29,18 @@ mod sim;
 mod step;
 #[cfg(test)]
 mod tests;
+mod usage;
 mod view;
 
 pub use self::event::{
-    ActivationEffect, ActivationEvent, ActorEffect, ActorEvent, ActorWrite, StopReason,
-    StoredChange, WriteFailure, WriteReceipt,
+    ActivationEffect, ActivationEvent, ActorEffect, ActorEvent, ActorWrite, EvictionScope,
+    StopReason, StoredChange, WriteFailure, WriteReceipt,
 };
+pub use self::journal_records::JournalCheckpoint;
 pub use self::message::{
-    ActorPost, ActorReply, Mail, MessageWaiter, OutgoingMessage, TurnChanges, is_transient,
+    ActorPost, ActorReply, Mail, MessageWaiter, OutboxCapacity, OutgoingMessage, TurnChanges,
+    is_transient,
 };
 pub use self::node::ActorNode;
+pub use self::retained::{ReplyFile, SpilledOutput};
 pub use self::view::{ActorLimits, ClusterContext, PROBE_DELAY, TICK};

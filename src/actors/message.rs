@@ -81,6 +81,19 @@ impl From<CallError> for ActorReply {
     }
 }
 
+/// The approximate memory of an undelivered [`ActorPost`] without its input, including its route.
+pub(crate) const POST_OVERHEAD: usize = 512;
+
+/// What the current turn of a durable actor may post.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub struct OutboxCapacity {
+    pub messages: usize,
+    /// The total size of the inputs.
+    pub bytes: usize,
+    /// The same for the node's memory, of which each message takes some beyond its input.
+    pub memory: usize,
+}
+
 /// A one-way message of a durable actor.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ActorPost {

@@ -8,14 +8,19 @@ use faasm_wire::actors::{ActorId, ActorMessage, MailRejection, MailboxRequest, M
 
 use crate::activation::{Activation, Purpose};
 use crate::deadlock;
-use crate::event::{ActorEffect, ActorEvent};
-use crate::message::Mail;
+use crate::event::{ActorEffect, ActorEvent, EvictionScope};
+use crate::message::{Mail, OutboxCapacity};
 use crate::routing::{Abandonment, RouteState, Router};
 use crate::step::{LocalEvent, Step};
+use crate::usage::UsageByUser;
 use crate::view::{ActorLimits, ClusterContext};
 
 /// An actor that has waited this long for its outbox can be evicted. A delivery takes milliseconds.
 const STALLED_OUTBOX_MS: u64 = 250;
+/// The fraction of the actors that hibernate at once when a resource runs out.
+pub(crate) const EVICTION_DIVISOR: usize = 8;
+/// The interval between evictions of the actors of a user who lacks memory.
+const EVICTION_INTERVAL_MS: u64 = 100;
 
 /// The messages that a node is sending to actors, and the actors that it runs.
 pub struct ActorNode {
@@ -24,13 +29,22 @@ pub struct ActorNode {
     router: Router,
     activations: BTreeMap<CallId, Box<Activation>>,
     by_actor: BTreeMap<ActorId, CallId>,
+    usage: UsageByUser,
+    next_eviction_ms: u64,
 }
 
 impl ActorNode {
     /// `sender` is a random number that identifies this incarnation of the node to actors.
     pub fn new(me: NodeId, sender: u128, limits: ActorLimits) -> Self {
-        let router = Router::new(sender);
-        Self { me, limits, router, activations: BTreeMap::new(), by_actor: BTreeMap::new() }
+        Self {
+            me,
+            limits,
+            router: Router::new(sender),
+            activations: BTreeMap::new(),
+            by_actor: BTreeMap::new(),
+            usage: UsageByUser::default(),
+            next_eviction_ms: 0,
+        }
     }
 
     pub fn handle(&mut self, event: ActorEvent, view: &dyn ClusterContext) -> Vec<ActorEffect> {
@@ -46,7 +60,7 @@ impl ActorNode {
                 let message = ActorMessage::Delete { actor: (&actor).into(), creation };
                 step.send(owner, message, Bytes::new());
             }
-            ActorEvent::Evict { user, count } => self.evict(user.as_ref(), count, step),
+            ActorEvent::Evict { scope, count } => self.evict(&scope, count, step),
             ActorEvent::Located(actor, node) => self.router.on_located(&actor, node, step),
             ActorEvent::Activation(id, event) => {
                 self.update(id, step, |it, step| it.handle(event, step));
@@ -77,9 +91,23 @@ impl ActorNode {
         self.activations.get(&activation).is_some_and(|it| it.is_committed())
     }
 
-    /// The number of messages and of bytes that the current turn may post.
-    pub fn outbox_capacity(&self, activation: CallId) -> (usize, usize) {
-        self.activations.get(&activation).map_or((0, 0), |it| it.outbox_capacity())
+    pub fn outbox_capacity(&self, activation: CallId) -> OutboxCapacity {
+        self.activations.get(&activation).map(|it| it.outbox_capacity()).unwrap_or_default()
+    }
+
+    /// The approximate memory that all activations hold outside their instances, in bytes.
+    pub fn held_bytes(&self) -> u64 {
+        self.usage.total()
+    }
+
+    /// The users who have exhausted their share of that memory, with no write in flight to free any.
+    pub fn users_without_memory(&self, view: &dyn ClusterContext) -> Vec<Name> {
+        let is_blocked = |user: &&Name| {
+            !self
+                .activations_in(&EvictionScope::of_user(user))
+                .any(|(_, it)| it.is_freeing_memory())
+        };
+        self.usage.exhausted_users(view.memory_capacity()).filter(is_blocked).cloned().collect()
     }
 
     pub(crate) fn route_state(&self, actor: &ActorId) -> Option<RouteState> {
@@ -171,7 +199,7 @@ impl ActorNode {
         change: impl FnOnce(&mut Activation, &mut Step) -> T,
     ) -> Option<T> {
         let activation = self.activations.get_mut(&id)?;
-        let result = activation.update(step, change);
+        let result = update_and_account(activation, &mut self.usage, step, change);
         if activation.is_stopped() {
             self.by_actor.remove(activation.actor());
             self.activations.remove(&id);
@@ -182,23 +210,36 @@ impl ActorNode {
     fn tick(&mut self, step: &mut Step) {
         self.router.tick(step);
         self.activations.retain(|_, activation| {
-            activation.update(step, Activation::tick);
+            update_and_account(activation, &mut self.usage, step, Activation::tick);
             if activation.is_stopped() {
                 self.by_actor.remove(activation.actor());
             }
             !activation.is_stopped()
         });
+        debug_assert_eq!(
+            self.usage.total(),
+            self.activations.values().map(|it| it.held_bytes()).sum::<u64>(),
+            "the usage differs from what the activations hold"
+        );
+        if self.next_eviction_ms <= step.now_ms {
+            self.next_eviction_ms = step.now_ms + EVICTION_INTERVAL_MS;
+            for user in self.users_without_memory(step.view) {
+                let scope = EvictionScope::of_user(&user);
+                let active = self.activations_in(&scope).count();
+                self.evict(&scope, active.div_ceil(EVICTION_DIVISOR), step);
+            }
+        }
     }
 
-    fn evict(&mut self, user: Option<&Name>, count: usize, step: &mut Step) {
+    fn evict(&mut self, scope: &EvictionScope, count: usize, step: &mut Step) {
         let view = step.view;
-        let idle = self.sorted_by_time(user, |it| it.idle_since_ms(step)).into_iter();
+        let idle = self.sorted_by_time(scope, |it| it.idle_since_ms(step)).into_iter();
         let mut victims: Vec<_> =
             idle.filter(|(_, id)| view.can_hibernate(*id)).take(count).collect();
         if victims.is_empty() {
             // The recipients of outboxes may need the capacity that their senders hold. As in
             // wound-wait, the youngest senders yield, so that the oldest always finish.
-            let mut senders = self.sorted_by_time(user, Activation::sending_since_ms);
+            let mut senders = self.sorted_by_time(scope, Activation::sending_since_ms);
             senders.retain(|(_, id)| view.can_hibernate(*id));
             victims = senders.split_off(senders.len() - count.min(senders.len() / 2));
             victims.retain(|(since_ms, id)| {
@@ -211,17 +252,38 @@ impl ActorNode {
         }
     }
 
-    /// The activations of one user or of all that have a time, earliest first.
+    fn activations_in(&self, scope: &EvictionScope) -> impl Iterator<Item = (CallId, &Activation)> {
+        let all = self.activations.iter().map(|(id, it)| (*id, it.as_ref()));
+        all.filter(move |(_, it)| {
+            scope.user.as_ref().is_none_or(|user| it.actor().function.user == *user)
+                && (it.is_durable() || !scope.is_durable_only)
+        })
+    }
+
+    /// The activations of a scope that have a time, earliest first.
     fn sorted_by_time(
         &self,
-        user: Option<&Name>,
+        scope: &EvictionScope,
         time_ms: impl Fn(&Activation) -> Option<u64>,
     ) -> Vec<(u64, CallId)> {
-        let mut found: Vec<_> = (self.activations.iter())
-            .filter(|(_, it)| user.is_none_or(|user| it.actor().function.user == *user))
-            .filter_map(|(id, it)| Some((time_ms(it)?, *id)))
-            .collect();
+        let mut found: Vec<_> =
+            self.activations_in(scope).filter_map(|(id, it)| Some((time_ms(it)?, id))).collect();
         found.sort_unstable();
         found
     }
+}
+
+/// Like [`Activation::update`], within the allowance of the actor's user.
+fn update_and_account<T>(
+    activation: &mut Activation,
+    usage: &mut UsageByUser,
+    step: &mut Step,
+    change: impl FnOnce(&mut Activation, &mut Step) -> T,
+) -> Option<T> {
+    let capacity = step.view.memory_capacity();
+    activation.set_allowance(usage.allowance(&activation.actor().function.user, capacity));
+    let before = activation.held_bytes();
+    let result = activation.update(step, change);
+    usage.replace(&activation.actor().function.user, before, activation.held_bytes());
+    result
 }

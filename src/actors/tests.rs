@@ -11,12 +11,13 @@ use faasm_wire::actors::{
 };
 use faasm_wire::consensus::SessionId;
 
-use crate::ActivationEffect::{Cancel, Committed, Notify, RunTurn, Write};
+use crate::ActivationEffect::{Cancel, Committed, Notify, ReadReply, RunTurn, Spill, Write};
 use crate::ActorEffect::{Activation, Complete};
+use crate::sim::spill::{records_of, reply_read, spilled};
 use crate::{
     ActivationEvent, ActorEffect, ActorEvent, ActorLimits, ActorNode, ActorReply, ActorWrite,
-    ClusterContext, Mail, MessageWaiter, OutgoingMessage, StoredChange, TurnChanges, WriteFailure,
-    WriteReceipt,
+    ClusterContext, EvictionScope, Mail, MessageWaiter, OutgoingMessage, StoredChange, TurnChanges,
+    WriteFailure, WriteReceipt,
 };
 
 const ME: NodeId = NodeId(1);
@@ -26,6 +27,7 @@ const MAILBOX: usize = 4;
 struct FixedView {
     now_ms: u64,
     is_draining: bool,
+    memory_capacity: u64,
 }
 
 impl ClusterContext for FixedView {
@@ -55,6 +57,10 @@ impl ClusterContext for FixedView {
 
     fn is_draining(&self) -> bool {
         self.is_draining
+    }
+
+    fn memory_capacity(&self) -> u64 {
+        self.memory_capacity
     }
 
     fn can_hibernate(&self, _: CallId) -> bool {
@@ -101,7 +107,7 @@ impl Fixture {
 
     fn with_mailbox(mode: ActorMode, mailbox: usize) -> Self {
         let limits = ActorLimits { idle: Duration::from_secs(60), mailbox };
-        let view = FixedView { now_ms: 1, is_draining: false };
+        let view = FixedView { now_ms: 1, is_draining: false, memory_capacity: u64::MAX };
         let mut it = Self { node: ActorNode::new(ME, 1, limits), view, mode };
         it.submit(1);
         it.handle(ActorEvent::Located(actor(), Ok(ME)));
@@ -138,6 +144,38 @@ impl Fixture {
             reservation: Default::default(),
             input: Bytes::new(),
         }))
+    }
+
+    /// Sends the only message of a client, like a request with an idempotency key.
+    fn submit_keyed(&mut self, call: u128, key: u128) -> Vec<ActorEffect> {
+        let sequence = Some(ClientSequence { sender: key, number: 1, ack: 0 });
+        self.handle(ActorEvent::Submit(OutgoingMessage {
+            function: actor().function,
+            target: ActorTarget { sequence, ..ActorTarget::new(actor().key) },
+            context: MessageContext { call: CallId(call), trace: 0 },
+            waiter: MessageWaiter::Client,
+            reservation: Default::default(),
+            input: Bytes::new(),
+        }))
+    }
+
+    /// A volatile actor that retains the replies for the keys 2 and 3, and then lacks memory.
+    fn with_exhausted_memory() -> Self {
+        let mut it = Self::started(ActorMode::Volatile);
+        it.turn();
+        it.handle(ActorEvent::Tick);
+        for key in [2, 3] {
+            it.submit_keyed(key, key);
+            it.turn();
+        }
+        it.view.memory_capacity = it.node.held_bytes();
+        let spill = Spill(vec![success().output; 2]);
+        assert_eq!(it.handle(ActorEvent::Tick), [Activation(ID, spill)]);
+        it
+    }
+
+    fn complete_spill(&mut self) -> Vec<ActorEffect> {
+        self.report(spilled(&[success().output, success().output]))
     }
 
     fn receive(&mut self) -> Option<MessageId> {
@@ -264,7 +302,7 @@ fn a_volatile_actor_that_cannot_hibernate_keeps_running() {
     let mut it = Fixture::started(ActorMode::Volatile);
     it.report(ActivationEvent::SetAlarm(Some(9_000)));
     it.turn();
-    let effects = it.handle(ActorEvent::Evict { user: None, count: 1 });
+    let effects = it.handle(ActorEvent::Evict { scope: Default::default(), count: 1 });
     assert_eq!(as_write(&effects[0]).schedule_wake_ms, Some(9_000));
     assert_eq!(it.submit(2), []);
     let rejected = WriteFailure::Rejected(CallError::new(Errno::Quota, "exhausted"));
@@ -321,4 +359,83 @@ fn a_failed_start_on_a_stopping_node_fails_no_message() {
     it.view.is_draining = true;
     let effects = it.report(ActivationEvent::Started(Err(CallError::new(Errno::Failed, "gone"))));
     assert!(matches!(effects[..], [Activation(ID, Write(_))]), "{effects:?}");
+}
+
+#[test]
+fn duplicates_get_their_spilled_replies_one_at_a_time() {
+    let mut it = Fixture::with_exhausted_memory();
+    let held = it.node.held_bytes();
+    it.complete_spill();
+    assert_eq!(held - it.node.held_bytes(), 2 * success().output.len() as u64);
+    let Some(Activation(ID, ReadReply(output))) = it.submit_keyed(4, 3).pop() else {
+        panic!("the duplicate should read its reply");
+    };
+    assert_eq!(it.submit_keyed(5, 2), []);
+    assert_eq!(it.report(reply_read(output)), [completed(4)]);
+    it.view.now_ms += 20;
+    assert!(matches!(it.handle(ActorEvent::Tick)[..], [Activation(ID, ReadReply(_))]));
+}
+
+#[test]
+fn an_unreadable_reply_fails_its_duplicate_without_running_it() {
+    let mut it = Fixture::with_exhausted_memory();
+    it.complete_spill();
+    it.submit_keyed(4, 3);
+    let effects = it.report(ActivationEvent::ReplyRead(Err(std::io::ErrorKind::NotFound.into())));
+    let [Complete { reply, .. }] = &effects[..] else { panic!("{effects:?}") };
+    assert_eq!(reply.result.as_ref().unwrap_err().code, Errno::Stale);
+}
+
+#[test]
+fn without_memory_a_turn_waits_for_the_spill_and_a_client_for_memory() {
+    let mut it = Fixture::with_exhausted_memory();
+    assert_eq!([it.submit_keyed(4, 4), it.submit(5)], [[], []]);
+    assert_eq!(it.complete_spill(), [Activation(ID, RunTurn)]);
+    assert_eq!(it.turn().last(), Some(&completed(5)));
+    assert_eq!(it.node.queued_count(), 0);
+    it.view.memory_capacity = u64::MAX;
+    it.view.now_ms += 20;
+    assert_eq!(it.handle(ActorEvent::Tick), [Activation(ID, RunTurn)]);
+    assert_eq!(it.turn(), [completed(4)]);
+}
+
+#[test]
+fn an_actor_that_still_lacks_memory_hibernates_with_its_spilled_replies() {
+    let mut it = Fixture::with_exhausted_memory();
+    it.complete_spill();
+    it.view.now_ms += 100;
+    let Some(Activation(ID, Write(write))) = it.handle(ActorEvent::Tick).pop() else {
+        panic!("the actor should hibernate");
+    };
+    let StoredChange::Checkpoint { journal } = write.change else { panic!("{write:?}") };
+    it.written();
+    assert_eq!(it.node.held_bytes(), 0);
+
+    let mut woken = Fixture::claimed(ActorMode::Volatile);
+    woken.report(ActivationEvent::Started(Ok(records_of(journal))));
+    assert_eq!(woken.submit_keyed(4, 3), [completed(4)]);
+}
+
+#[test]
+fn a_shortage_of_descriptors_spares_volatile_actors() {
+    for mode in [ActorMode::Volatile, ActorMode::Durable] {
+        let mut it = Fixture::started(mode);
+        it.turn();
+        if mode == ActorMode::Durable {
+            it.written();
+        }
+        let effects =
+            it.handle(ActorEvent::Evict { scope: EvictionScope::durable(None), count: 1 });
+        assert_eq!(effects.is_empty(), mode == ActorMode::Volatile);
+    }
+}
+
+#[test]
+fn an_outbox_stays_small_while_its_user_lacks_memory() {
+    let mut it = Fixture::started(ActorMode::Durable);
+    let ample = it.node.outbox_capacity(ID);
+    assert!(ample.memory > ample.bytes);
+    it.view.memory_capacity = 0;
+    it.handle(ActorEvent::Tick);
+    assert_eq!(it.node.outbox_capacity(ID).memory, 64 << 10);
 }

@@ -27,6 +27,8 @@ pub trait ClusterContext {
     fn session_is_over(&self, session: SessionId) -> bool;
     /// Whether all actors must leave this node.
     fn is_draining(&self) -> bool;
+    /// The bytes that all activations may hold outside their instances now.
+    fn memory_capacity(&self) -> u64;
     /// Whether an instance between turns holds nothing that hibernation would lose.
     fn can_hibernate(&self, activation: CallId) -> bool;
     /// Whether an instance has threads that run between its turns.

@@ -72,6 +72,7 @@ fn allowances(limit: u64, options: &NodeOptions) -> MemoryUses<Allowance> {
         files: Allowance::pooled(minimum, limit / 8, None),
         calls: Allowance::pooled(minimum, percent(50).min(4 * GIB), calls.held_bytes),
         unfetched_outputs: Allowance::pooled(0, percent(25).min(GIB), None),
+        actors: Allowance::pooled(minimum / 2, percent(25), None),
         bodies: Allowance::pooled(minimum, percent(50).min(GIB), gateway.bodies_bytes),
         shard_queue: Allowance::pooled(minimum / 2, percent(12).min(256 * MIB), None),
         snapshots: Allowance::pooled(images, images.max(percent(50)), None),

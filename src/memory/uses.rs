@@ -17,6 +17,8 @@ pub struct MemoryUses<T> {
     pub calls: T,
     /// Outputs that the coordinator of their call has yet to fetch.
     pub unfetched_outputs: T,
+    /// What active actors hold outside their instances: senders, replies and one-way messages.
+    pub actors: T,
     /// HTTP bodies.
     pub bodies: T,
     /// Writes that are queued for the shard driver.
@@ -50,6 +52,7 @@ impl<T> MemoryUses<T> {
             files: convert("files", &self.files),
             calls: convert("calls", &self.calls),
             unfetched_outputs: convert("unfetched_outputs", &self.unfetched_outputs),
+            actors: convert("actors", &self.actors),
             bodies: convert("bodies", &self.bodies),
             shard_queue: convert("shard_queue", &self.shard_queue),
             snapshots: convert("snapshots", &self.snapshots),
@@ -64,7 +67,7 @@ impl<T> MemoryUses<T> {
     }
 
     /// The uses that reserve their bytes from their budget, with their names.
-    pub fn pooled(&self) -> [(&'static str, &T); 10] {
+    pub fn pooled(&self) -> [(&'static str, &T); 11] {
         let Self {
             instances,
             idle_instances,
@@ -73,6 +76,7 @@ impl<T> MemoryUses<T> {
             files,
             calls,
             unfetched_outputs,
+            actors,
             bodies,
             shard_queue,
             snapshots,
@@ -92,6 +96,7 @@ impl<T> MemoryUses<T> {
             ("files", files),
             ("calls", calls),
             ("unfetched_outputs", unfetched_outputs),
+            ("actors", actors),
             ("bodies", bodies),
             ("shard_queue", shard_queue),
             ("snapshots", snapshots),

@@ -197,10 +197,11 @@ async fn start_actors(
     net: &Net,
     store: ActorStore,
     service: &CallService,
+    functions: Functions,
 ) -> anyhow::Result<Actors> {
     let CallService { calls, invoker, .. } = service.clone();
     let (options, net) = (config.options.actors.clone(), net.clone());
-    Ok(Actors::start(ActorSetup { options, net, store, calls, invoker }).await?)
+    Ok(Actors::start(ActorSetup { options, net, store, calls, invoker, functions }).await?)
 }
 
 pub(super) async fn start(
@@ -260,9 +261,8 @@ pub(super) async fn start(
     let store = Arc::new(ShardCallStore(state.clone()));
     let service = CallService::new(ports, Some(Arc::new(worlds.clone())), store, Some(checkpoints));
     objects.set_active_trees(active_trees(&service.calls));
-    let actors =
-        start_actors(config, &net, ActorStore::new(state.clone(), consensus.clone()), &service)
-            .await?;
+    let actor_store = ActorStore::new(state.clone(), consensus.clone());
+    let actors = start_actors(config, &net, actor_store, &service, functions.clone()).await?;
     let CallService { calls, jobs, records, invoker } = service;
     let monitor = Monitor::start(MonitorSetup {
         me,

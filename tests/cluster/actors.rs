@@ -1,5 +1,6 @@
 //! Actors as their users see them. `tests/guests/actors/probe.c` defines the messages.
 
+mod budgets;
 mod delivery;
 mod hibernation;
 mod operations;

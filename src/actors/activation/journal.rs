@@ -7,13 +7,12 @@ use faasm_wire::MalformedMessage;
 use faasm_wire::actors::{InvalidActor, JournalEntry, MessageId};
 
 use super::senders::SenderTable;
-use crate::message::ActorPost;
+use crate::journal_records::JournalCheckpoint;
+use crate::message::{ActorPost, POST_OVERHEAD};
 
 /// The limits of an outbox, all of which is in memory and in every checkpoint.
 const MAX_POSTS: usize = 1 << 14;
 const MAX_POST_BYTES: usize = 64 << 20;
-/// A record is closed at this size, so that the store can stream a checkpoint.
-const RECORD_BYTES: usize = 512 << 10;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum DamagedJournal {
@@ -36,10 +35,11 @@ pub(super) struct Journal {
 }
 
 impl Journal {
-    pub fn replay(records: &[Bytes]) -> Result<Self, DamagedJournal> {
+    /// Frees each record as soon as it is decoded.
+    pub fn replay(records: Vec<Bytes>) -> Result<Self, DamagedJournal> {
         let mut journal = Self::default();
         for record in records {
-            let entries: Vec<JournalEntry> = faasm_wire::decode("actor journal", record)?;
+            let entries: Vec<JournalEntry> = faasm_wire::decode("actor journal", &record)?;
             entries.into_iter().try_for_each(|entry| journal.apply(entry))?;
         }
         Ok(journal)
@@ -67,13 +67,14 @@ impl Journal {
     }
 
     /// The records that rebuild the journal.
-    pub fn checkpoint(&self) -> Vec<Bytes> {
+    pub fn checkpoint(&self) -> JournalCheckpoint {
         // `Posted` preserves the last number of an empty outbox, so it precedes the messages.
         let entries =
             [JournalEntry::Alarm(self.alarm), JournalEntry::Posted(self.last_post)].into_iter();
         let posts = self.outbox.iter().map(|(number, post)| post_entry(*number, post));
         let deleting = self.is_deleting.then_some(JournalEntry::Deleting);
-        encode(entries.chain(posts).chain(deleting).chain(self.senders.entries()))
+        let entries = entries.chain(posts).chain(deleting).chain(self.senders.entries());
+        JournalCheckpoint::new(entries, self.senders.replies())
     }
 
     /// When the actor must next be active, in milliseconds since 1970.
@@ -86,6 +87,11 @@ impl Journal {
 
     pub fn outbox(&self) -> &BTreeMap<u64, ActorPost> {
         &self.outbox
+    }
+
+    /// The approximate memory of the outbox, in bytes.
+    pub fn outbox_memory(&self) -> usize {
+        self.outbox_bytes + self.outbox.len() * POST_OVERHEAD
     }
 
     pub fn outbox_capacity(&self) -> (usize, usize) {
@@ -115,29 +121,4 @@ impl Journal {
 fn post_entry(number: u64, post: &ActorPost) -> JournalEntry {
     let (to, input) = ((&post.to).into(), post.input.to_vec());
     JournalEntry::Post { number, to, trace: post.trace, input }
-}
-
-/// The approximate size of an entry, in bytes.
-pub(super) fn entry_size(entry: &JournalEntry) -> usize {
-    let payload = match entry {
-        JournalEntry::Reply { output: bytes, .. } | JournalEntry::Post { input: bytes, .. } => {
-            bytes.len()
-        }
-        _ => 0,
-    };
-    size_of::<JournalEntry>() + payload
-}
-
-pub(super) fn encode(entries: impl IntoIterator<Item = JournalEntry>) -> Vec<Bytes> {
-    let mut entries = entries.into_iter().peekable();
-    let mut records = Vec::new();
-    while entries.peek().is_some() {
-        let (mut record, mut size) = (Vec::new(), 0);
-        while let Some(entry) = entries.next_if(|_| size < RECORD_BYTES) {
-            size += entry_size(&entry);
-            record.push(entry);
-        }
-        records.push(Bytes::from_owner(faasm_wire::encode(&record)));
-    }
-    records
 }

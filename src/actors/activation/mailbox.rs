@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
-use faasm_types::errno::Errno;
 use faasm_types::id::{CallId, NodeId};
 use faasm_wire::actors::{
     ActorMessage, MailRejection, MailboxResponse, MessageEnvelope, MessageId, MessageKind, SenderId,
@@ -41,6 +40,9 @@ pub(super) struct Mailbox {
     queue: VecDeque<MessageId>,
     queued_bytes: usize,
     running: BTreeSet<MessageId>,
+    /// Whether the user's actors have exhausted their share of the node's memory.
+    pub lacks_memory: bool,
+    has_admitted: bool,
 }
 
 impl Mailbox {
@@ -51,6 +53,8 @@ impl Mailbox {
             queue: VecDeque::new(),
             queued_bytes: 0,
             running: BTreeSet::new(),
+            lacks_memory: false,
+            has_admitted: false,
         }
     }
 
@@ -70,13 +74,14 @@ impl Mailbox {
         }
     }
 
+    /// Returns whether the message was handled earlier, in which case the caller must answer it.
     pub fn deliver(
         &mut self,
         from: NodeId,
         (envelope, input): (MessageEnvelope, Bytes),
         senders: &SenderTable,
         step: &mut Step,
-    ) {
+    ) -> bool {
         let id @ MessageId { sender, number } = envelope.id;
         if let Some(original) = self.admitted.get_mut(&id) {
             original.reply_to = from;
@@ -90,31 +95,38 @@ impl Mailbox {
                     step.effects.push(ActorEffect::Activation(self.activation, cancel));
                 }
             }
-            return;
+            return false;
         }
         let all = MessageId { sender, number: 0 }..=MessageId { sender, number: u64::MAX };
         let newest = self.admitted.range(all).next_back().map(|(id, _)| id.number);
         let highest = newest.unwrap_or(0).max(senders.handled(sender)).max(envelope.ack);
         if number <= highest {
-            return self.send_reply(from, id, reply_to_duplicate(id, senders), step);
+            return true;
         }
         // An eighth is reserved for senders without a message here, so that they do not starve.
         let share = |limit: usize| if newest.is_some() { limit - limit / 8 } else { limit };
+        // Only a client leaves a reply behind. The first message is exempt, because the actor may
+        // have hibernated for the same reason, and would otherwise never make progress.
+        let needs_memory = matches!(sender, SenderId::Client(_)) && self.has_admitted;
         let rejection = if envelope.after > highest {
             MailRejection::Gap
         } else if self.admitted.len() - self.running.len() >= share(step.limits.mailbox)
             || self.running.len() >= MAX_RUNNING
             || self.queued_bytes >= share(MAX_QUEUED_BYTES)
             || !senders.has_capacity_for(sender)
+            || (needs_memory && self.lacks_memory)
         {
             MailRejection::Full
         } else {
             self.queued_bytes += input.len();
             let message = AdmittedMessage { envelope, input: Some(input), reply_to: from };
             self.admitted.insert(id, message);
-            return self.queue.push_back(id);
+            self.queue.push_back(id);
+            self.has_admitted = true;
+            return false;
         };
         step.respond(from, self.activation, MailboxResponse::Rejected(id, rejection));
+        false
     }
 
     pub fn report_status(&self, to: NodeId, sender: SenderId, numbers: &[u64], step: &mut Step) {
@@ -153,7 +165,7 @@ impl Mailbox {
         self.send_reply(message.reply_to, id, reply, step);
     }
 
-    fn send_reply(&self, to: NodeId, id: MessageId, reply: ActorReply, step: &mut Step) {
+    pub fn send_reply(&self, to: NodeId, id: MessageId, reply: ActorReply, step: &mut Step) {
         let (head, body) = reply.into_wire();
         let response = MailboxResponse::Reply(id, head);
         step.send(to, ActorMessage::FromActivation(self.activation, response), body);
@@ -170,14 +182,4 @@ impl Mailbox {
             }
         }
     }
-}
-
-fn reply_to_duplicate(id: MessageId, senders: &SenderTable) -> ActorReply {
-    senders.reply(id).unwrap_or_else(|| match id.sender {
-        SenderId::Outbox(_) => ActorReply::new(Ok(0), Bytes::new()),
-        SenderId::Node(_) | SenderId::Client(_) => ActorReply::error(
-            Errno::Stale,
-            "the actor has already handled or skipped this message, and no longer has its reply",
-        ),
-    })
 }

@@ -8,11 +8,15 @@
 //! | `mailbox`, `senders` | which messages are admitted |
 //! | `turns` | what the instance handles next |
 //! | `writes`, `journal` | what is stored, and when replies leave |
+//! | `duplicates` | what a repeated message gets |
+//! | `memory` | when replies are spilled, and what waits for memory |
 //! | `deletion` | what remains of an actor that deletes itself |
 
 mod deletion;
+mod duplicates;
 mod journal;
 mod mailbox;
+mod memory;
 mod ownership;
 mod senders;
 mod turns;
@@ -28,14 +32,17 @@ use faasm_wire::actors::{
     OpenOutcome, SenderId,
 };
 
+use self::duplicates::PendingDuplicate;
 use self::journal::Journal;
 pub(crate) use self::mailbox::MailProgress;
 use self::mailbox::Mailbox;
+use self::senders::SpillSelection;
 use self::turns::Turn;
 use self::writes::{Batch, PendingWrite, WAKE_DELAY_MS};
 use crate::event::{ActivationEffect, ActivationEvent, ActorEffect, StopReason};
 use crate::message::ActorReply;
 use crate::step::{LocalEvent, Step};
+use crate::usage::MemoryAllowance;
 
 #[derive(Clone, Copy)]
 pub(crate) enum Purpose {
@@ -101,11 +108,17 @@ pub(crate) struct Activation {
     is_unused_successor: bool,
     needs_compaction: bool,
 
+    /// As of the start of the current event.
+    allowance: MemoryAllowance,
+    spill: Option<SpillSelection>,
+    duplicate: Option<PendingDuplicate>,
+
     used_ms: u64,
     /// The earliest times for another attempt, after a failure.
     next_read_ms: u64,
     next_compaction_ms: u64,
     next_hibernation_ms: u64,
+    next_spill_ms: u64,
 }
 
 impl Activation {
@@ -132,10 +145,14 @@ impl Activation {
             is_dirty: false,
             is_unused_successor: false,
             needs_compaction: false,
+            allowance: MemoryAllowance::default(),
+            spill: None,
+            duplicate: None,
             used_ms: 0,
             next_read_ms: 0,
             next_compaction_ms: 0,
             next_hibernation_ms: 0,
+            next_spill_ms: 0,
         }
     }
 
@@ -155,11 +172,7 @@ impl Activation {
         self.mailbox.progress(id, &self.journal.senders)
     }
 
-    pub fn outbox_capacity(&self) -> (usize, usize) {
-        self.journal.outbox_capacity()
-    }
-
-    fn is_durable(&self) -> bool {
+    pub fn is_durable(&self) -> bool {
         self.mode == ActorMode::Durable
     }
 
@@ -182,6 +195,7 @@ impl Activation {
                 self.write_next(step);
                 // A commit ends the pause that a large batch causes.
                 self.handle_without_instance(step);
+                self.spill_if_needed(step);
                 self.offer_mail(step);
             }
             Phase::Releasing(reason) => self.release(reason, step),
@@ -194,6 +208,8 @@ impl Activation {
             ActivationEvent::Read(stored) => self.on_read(stored, step),
             ActivationEvent::Written(result) => self.on_written(result, step),
             ActivationEvent::Started(records) => self.on_started(records, step),
+            ActivationEvent::Spilled(file) => self.on_spilled(file, step),
+            ActivationEvent::ReplyRead(output) => self.on_reply_read(output, step),
             ActivationEvent::Replied(id, reply) => self.on_replied(id, reply, step),
             ActivationEvent::SetAlarm(alarm) => self.new_alarm = Some(alarm),
             ActivationEvent::AwaitsCommit => self.next_commit_ms = 0,
@@ -214,7 +230,9 @@ impl Activation {
         match request {
             MailboxRequest::Deliver(envelope) => {
                 senders.acknowledge(envelope.id.sender, envelope.ack);
-                self.mailbox.deliver(from, (envelope, body), senders, step);
+                if self.mailbox.deliver(from, (envelope, body), senders, step) {
+                    self.answer_duplicate(from, envelope.id, step);
+                }
             }
             MailboxRequest::Poll { sender, ack, numbers } => {
                 senders.acknowledge(sender, ack);
@@ -249,7 +267,8 @@ impl Activation {
     }
 
     pub fn may_hibernate(&self, step: &Step) -> bool {
-        let is_quiet = self.turn.is_none() && self.operation.is_none() && self.mailbox.is_empty();
+        let has_mail = !self.mailbox.is_empty() || self.duplicate.is_some();
+        let is_quiet = self.turn.is_none() && self.operation.is_none() && !has_mail;
         let is_serving = self.phase == Phase::Serving && self.is_owner;
         is_quiet && is_serving && self.next_hibernation_ms <= step.now_ms
     }

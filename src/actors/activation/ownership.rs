@@ -16,6 +16,7 @@ use super::journal::Journal;
 use super::writes::PendingWrite;
 use super::{Activation, PendingOperation, Phase, Purpose, deletion};
 use crate::event::{ActivationEffect, StopReason, StoredChange};
+use crate::journal_records::JournalCheckpoint;
 use crate::message::is_transient;
 use crate::step::Step;
 
@@ -153,7 +154,8 @@ impl Activation {
             self.header.generation = header.generation.saturating_add(1);
             // The lost activation may have answered this wake-up.
             self.header.wake_ms = None;
-            self.write(PendingWrite::Reset, StoredChange::Reset { journal: Vec::new() }, step);
+            let change = StoredChange::Reset { journal: JournalCheckpoint::default() };
+            self.write(PendingWrite::Reset, change, step);
         } else {
             self.write(PendingWrite::Claim, StoredChange::Claim, step);
         }
@@ -196,7 +198,7 @@ impl Activation {
             let detail = format!("the stored actor {} is damaged: {error}", self.actor);
             CallError::new(Errno::Io, detail)
         };
-        match records.and_then(|records| Journal::replay(&records).map_err(damaged)) {
+        match records.and_then(|records| Journal::replay(records).map_err(damaged)) {
             Ok(journal) => {
                 (self.journal, self.phase, self.used_ms) = (journal, Phase::Serving, step.now_ms);
                 self.send_posts(self.journal.outbox().keys().copied(), step);

@@ -2,13 +2,14 @@
 //! each sender's highest number, and the replies that it has not acknowledged.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use faasm_types::errno::CallError;
 use faasm_util::clock::ExpiryTime;
 use faasm_wire::actors::{JournalEntry, MessageId, SenderId};
 
-use crate::message::ActorReply;
+use crate::retained::{ReplyFile, RetainedOutput, RetainedReply, SpilledOutput};
 
 const DAY_MS: u64 = 24 * 3600 * 1000;
 /// Every idempotency key is a client, so the oldest are forgotten beyond this number.
@@ -24,6 +25,10 @@ const MIN_INTERNAL_RETENTION_MS: u64 = 3600 * 1000;
 const MAX_REPLY_BYTES: usize = 64 << 20;
 /// The approximate memory of a reply without its output.
 const REPLY_OVERHEAD: usize = 256;
+/// The approximate memory of a sender, in both of its trees.
+const SENDER_OVERHEAD: usize = 192;
+/// Outputs share a file up to this size. It is read whole for a checkpoint.
+const SPILL_FILE_BYTES: usize = 4 << 20;
 
 #[derive(Default, Clone, Copy)]
 struct SenderRecord {
@@ -33,27 +38,36 @@ struct SenderRecord {
     seen_ms: u64,
 }
 
-struct RetainedReply {
+struct NumberedReply {
     serial: u64,
-    result: Result<u8, CallError>,
-    output: Bytes,
+    reply: RetainedReply,
 }
 
-impl RetainedReply {
+impl NumberedReply {
     fn size(&self) -> usize {
-        let detail = self.result.as_ref().err().map_or(0, |error| error.detail.len());
-        REPLY_OVERHEAD + self.output.len() + detail
+        let detail = self.reply.result.as_ref().err().map_or(0, |error| error.detail.len());
+        REPLY_OVERHEAD + self.reply.output.size() + detail
     }
 }
+
+/// The serial and the length of each output that is being written to a file, in order.
+pub(super) struct SpillSelection(Vec<(u64, usize)>);
 
 #[derive(Default)]
 pub(super) struct SenderTable {
     senders: BTreeMap<SenderId, SenderRecord>,
     clients_by_age: BTreeSet<(u64, SenderId)>,
     internal_by_age: BTreeSet<(u64, SenderId)>,
-    replies: BTreeMap<MessageId, RetainedReply>,
+    replies: BTreeMap<MessageId, NumberedReply>,
     replies_by_age: BTreeMap<u64, MessageId>,
+    next_serial: u64,
+    /// Includes what has been spilled.
     reply_bytes: usize,
+    /// The size of the outputs in memory, and of those on disk.
+    unspilled_bytes: usize,
+    spilled_bytes: usize,
+    /// No reply with a lower serial has an output in memory.
+    spilled_until: u64,
 }
 
 impl SenderTable {
@@ -68,8 +82,54 @@ impl SenderTable {
             || self.senders.contains_key(&sender)
     }
 
-    pub fn reply(&self, id: MessageId) -> Option<ActorReply> {
-        self.replies.get(&id).map(|it| ActorReply::new(it.result.clone(), it.output.clone()))
+    pub fn reply(&self, id: MessageId) -> Option<RetainedReply> {
+        self.replies.get(&id).map(|it| it.reply.clone())
+    }
+
+    /// The approximate memory of the table, in bytes.
+    pub fn memory(&self) -> usize {
+        self.senders.len() * SENDER_OVERHEAD + self.reply_bytes - self.spilled_bytes
+    }
+
+    pub fn unspilled_bytes(&self) -> usize {
+        self.unspilled_bytes
+    }
+
+    /// Selects the oldest outputs in memory, as many as fit into one file.
+    pub fn select_for_spill(&self) -> (SpillSelection, Vec<Bytes>) {
+        let mut selection = Vec::new();
+        let mut outputs = Vec::new();
+        let mut size = 0;
+        for (serial, id) in self.replies_by_age.range(self.spilled_until..) {
+            let RetainedOutput::InMemory(output) = &self.replies[id].reply.output else {
+                unreachable!("replies are spilled in order");
+            };
+            if size > 0 && size + output.len() > SPILL_FILE_BYTES {
+                break;
+            }
+            if !output.is_empty() {
+                size += output.len();
+                selection.push((*serial, output.len()));
+                outputs.push(output.clone());
+            }
+        }
+        (SpillSelection(selection), outputs)
+    }
+
+    /// Frees the selected outputs, as far as they are still retained.
+    pub fn on_spilled(&mut self, selection: SpillSelection, file: &Arc<dyn ReplyFile>) {
+        let mut offset = 0;
+        for (serial, len) in selection.0 {
+            let range = offset..offset + len as u64;
+            offset = range.end;
+            self.spilled_until = serial + 1;
+            let Some(id) = self.replies_by_age.get(&serial) else { continue };
+            let retained = self.replies.get_mut(id).expect("both maps have the same replies");
+            retained.reply.output =
+                RetainedOutput::Spilled(SpilledOutput { file: file.clone(), range });
+            self.unspilled_bytes -= len;
+            self.spilled_bytes += len;
+        }
     }
 
     /// Records that a message was handled, and returns the entry that repeats this.
@@ -90,8 +150,11 @@ impl SenderTable {
 
     pub fn retain(&mut self, id: MessageId, result: Result<u8, CallError>, output: Bytes) {
         self.drop_reply(id);
-        let serial = self.replies_by_age.keys().next_back().map_or(0, |newest| newest + 1);
-        let reply = RetainedReply { serial, result, output };
+        let serial = self.next_serial;
+        self.next_serial += 1;
+        self.unspilled_bytes += output.len();
+        let output = RetainedOutput::InMemory(output);
+        let reply = NumberedReply { serial, reply: RetainedReply { result, output } };
         self.reply_bytes += reply.size();
         while self.reply_bytes > MAX_REPLY_BYTES
             && let Some(&oldest) = self.replies_by_age.values().next()
@@ -120,6 +183,10 @@ impl SenderTable {
         if let Some(reply) = self.replies.remove(&id) {
             self.replies_by_age.remove(&reply.serial);
             self.reply_bytes -= reply.size();
+            match &reply.reply.output {
+                RetainedOutput::InMemory(output) => self.unspilled_bytes -= output.len(),
+                spilled @ RetainedOutput::Spilled(_) => self.spilled_bytes -= spilled.size(),
+            }
         }
     }
 
@@ -141,16 +208,17 @@ impl SenderTable {
         }
     }
 
-    /// The entries that rebuild the table.
+    /// The entries that rebuild the table, apart from its replies.
     pub fn entries(&self) -> impl Iterator<Item = JournalEntry> {
-        let senders = self.senders.iter().map(|(&sender, &record)| {
+        self.senders.iter().map(|(&sender, &record)| {
             let SenderRecord { handled, ack, seen_ms } = record;
             JournalEntry::Sender { sender, handled, ack, seen_ms }
-        });
-        senders.chain(self.replies_by_age.values().map(|&id| {
-            let reply = &self.replies[&id];
-            JournalEntry::Reply { id, result: reply.result.clone(), output: reply.output.to_vec() }
-        }))
+        })
+    }
+
+    /// Oldest first.
+    pub fn replies(&self) -> impl Iterator<Item = (MessageId, RetainedReply)> {
+        self.replies_by_age.values().map(|id| (*id, self.replies[id].reply.clone()))
     }
 }
 
@@ -170,10 +238,10 @@ mod tests {
         let mut table = SenderTable::default();
         for number in 1..=100 {
             handle(&mut table, MessageId { sender: NODE, number }, number - 1, "reply".into());
-            assert_eq!(table.entries().count(), 2);
+            assert_eq!((table.entries().count(), table.replies().count()), (1, 1));
         }
         table.acknowledge(NODE, 100);
-        assert_eq!((table.entries().count(), table.reply_bytes), (1, 0));
+        assert_eq!((table.replies().count(), table.memory()), (0, SENDER_OVERHEAD));
     }
 
     #[test]

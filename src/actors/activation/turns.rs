@@ -74,6 +74,7 @@ impl Activation {
         (self.mailbox.queued_count() > 0 || self.is_alarm_due(step))
             && self.may_handle_mail()
             && !self.must_yield(step)
+            && !self.waits_for_memory()
     }
 
     /// Updates the alarm, and answers the next messages as long as they need no handler.

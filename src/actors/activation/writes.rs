@@ -8,10 +8,11 @@ use bytes::Bytes;
 use faasm_types::errno::CallError;
 use faasm_wire::actors::{ActorMode, JournalEntry, MessageId, SenderId};
 
-use super::{Activation, PendingOperation, Phase, journal};
+use super::{Activation, PendingOperation, Phase};
 use crate::event::{
     ActivationEffect, ActorWrite, StopReason, StoredChange, WriteFailure, WriteReceipt,
 };
+use crate::journal_records;
 use crate::message::ActorReply;
 use crate::step::{LocalEvent, Step};
 
@@ -36,6 +37,8 @@ pub(super) struct Batch {
     image: Vec<Bytes>,
     entries: Vec<JournalEntry>,
     size: usize,
+    /// The part of `size` for `entries`. The instance accounts for the image.
+    pub entry_bytes: usize,
     has_turns: bool,
     pub replies: Vec<(MessageId, ActorReply)>,
     pub posts: Vec<u64>,
@@ -50,12 +53,14 @@ impl Batch {
     }
 
     pub fn add_entry(&mut self, entry: JournalEntry) {
-        self.size += journal::entry_size(&entry);
+        let size = journal_records::entry_size(&entry);
+        self.size += size;
+        self.entry_bytes += size;
         self.entries.push(entry);
     }
 
     fn take_records(&mut self) -> StoredChange {
-        let journal = journal::encode(std::mem::take(&mut self.entries));
+        let journal = journal_records::encode(std::mem::take(&mut self.entries));
         StoredChange::Append { image: std::mem::take(&mut self.image), journal }
     }
 }
@@ -150,12 +155,9 @@ impl Activation {
     /// The message stays queued, so that it runs again if the write is lost.
     fn upgrade(&mut self, step: &mut Step) {
         let next = self.mailbox.peek().expect("an upgrade is next");
-        let (id, ack, seen_ms) = (next.id, next.ack, step.view.wall_ms());
+        let id = next.id;
         let mut journal = self.journal.checkpoint();
-        journal.extend(journal::encode([
-            JournalEntry::Sender { sender: id.sender, handled: id.number, ack, seen_ms },
-            JournalEntry::Reply { id, result: Ok(0), output: Vec::new() },
-        ]));
+        journal.add_success(id, next.ack, step.view.wall_ms());
         self.write(PendingWrite::Upgrade(id), StoredChange::Upgrade { journal }, step);
     }
 

@@ -18,6 +18,7 @@ use faasm_wire::calls::CallTimes;
 use futures_util::future::BoxFuture;
 
 use super::instance::ActorInstance;
+use crate::message::POST_OVERHEAD;
 use crate::{ActivationEvent, ActorPost, ActorReply, TurnChanges};
 
 impl ActivationHost for ActorInstance {
@@ -149,7 +150,7 @@ impl ActivationCall for ActorInstance {
     }
 
     fn post(&self, to: ActorId, input: Bytes) -> Result<(), CallError> {
-        let (max_posts, max_bytes) = self.shell.tables.lock().node.outbox_capacity(self.id);
+        let capacity = self.shell.tables.lock().node.outbox_capacity(self.id);
         let mut state = self.state.lock();
         let trace = state.context.message.map_or(self.id.0, |message| message.trace);
         let Some(turn) = &mut state.turn else {
@@ -157,11 +158,19 @@ impl ActivationCall for ActorInstance {
                 "a durable actor can send one-way messages only while it handles a message";
             return Err(CallError::new(Errno::Perm, detail));
         };
-        if turn.posts.len() >= max_posts || turn.posted_bytes + input.len() > max_bytes {
+        let messages = turn.posts.len() + 1;
+        let bytes = turn.posted_bytes + input.len();
+        if messages > capacity.messages || bytes > capacity.bytes {
             let detail = "the actor's outbox is full; send the message in a later turn";
             return Err(CallError::new(Errno::Full, detail));
         }
-        turn.posted_bytes += input.len();
+        if bytes + messages * POST_OVERHEAD > capacity.memory {
+            self.shell.memory.note_shortage();
+            let detail = "the user's actors have exhausted their share of this node's `actors` \
+                          memory budget; send the message in a later turn";
+            return Err(CallError::new(Errno::Full, detail));
+        }
+        turn.posted_bytes = bytes;
         turn.posts.push(ActorPost { to, trace, input });
         Ok(())
     }

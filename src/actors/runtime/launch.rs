@@ -1,7 +1,6 @@
-//! Admits an activation's instance, starts it as a call, and reports its end.
+//! Starts an activation's instance as a call, and reports its end.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use faasm_calls::accounts::{CallPermit, LocalFunction};
@@ -10,65 +9,16 @@ use faasm_calls::role::CallRole;
 use faasm_instance::TerminationReason;
 use faasm_instance::activation::ActivationStart;
 use faasm_types::errno::{CallError, Errno};
-use faasm_types::id::{Attempt, Name};
-use faasm_util::clock;
+use faasm_types::id::Attempt;
 use faasm_wire::actors::{ActorHeader, ActorMode};
 
+use super::admission::ADMISSION_TIMEOUT;
 use super::instance::ActorInstance;
-use super::shell::ActorShell;
-use crate::{ActivationEvent, ActorEvent, ActorReply, TICK};
+use super::shortages::ActorShortage;
+use crate::{ActivationEvent, ActorReply, EvictionScope};
 
-/// How long an activation waits for a permit, and then for the scheduler. After that, its senders
-/// place the actor again.
-const ADMISSION_TIMEOUT: Duration = Duration::from_secs(2);
-/// Actors hold at most this fraction of a node's instances, and leave the rest to other calls.
-const INSTANCE_SHARE_DIVISOR: usize = 2;
-/// The fraction of the actors that hibernate at once when a resource runs out.
-const EVICTION_DIVISOR: usize = 8;
 /// The end of the log that accompanies the error of a failed start.
 const LOG_TAIL_BYTES: usize = 512;
-
-fn no_capacity_error() -> CallError {
-    CallError::new(Errno::Again, "the node has no capacity for another active actor")
-}
-
-impl ActorShell {
-    /// Hibernates the least recently used fraction of `active` actors, as far as they are idle.
-    pub fn evict(self: &Arc<Self>, user: Option<&Name>, active: usize) {
-        // Many activations reach a limit together, and one round in each tick makes way for all of them.
-        if active > 0 && self.evictions.lock().insert(user.cloned()) {
-            self.handle(ActorEvent::Evict {
-                user: user.cloned(),
-                count: active.div_ceil(EVICTION_DIVISOR),
-            });
-        }
-    }
-
-    /// Waits until the node, the user and the function are below their limits for instances.
-    pub async fn activation_permit(
-        self: &Arc<Self>,
-        function: &LocalFunction,
-    ) -> Result<CallPermit, CallError> {
-        let accounts = &self.calls.accounts;
-        let user = accounts.user(&function.key.user);
-        let user_limit = user.quota().min(self.options.active_per_user as u64);
-        let node_limit = self.calls.node.instances.capacity().div_ceil(INSTANCE_SHARE_DIVISOR);
-        let deadline = clock::now() + ADMISSION_TIMEOUT;
-        while clock::now() < deadline && self.calls.node.scheduler.accepts_remote_calls() {
-            if accounts.activation_count() >= node_limit as u64 {
-                self.evict(None, node_limit);
-            } else if let Some(permit) = accounts.try_activation_permit(&user, user_limit)
-                && function.usage.live() < function.entry.limits.instances as usize
-            {
-                return Ok(permit);
-            } else {
-                self.evict(Some(&user.name), user.activation_count() as usize);
-            }
-            tokio::time::sleep(TICK).await;
-        }
-        Err(no_capacity_error())
-    }
-}
 
 impl ActorInstance {
     /// Starts the instance from `records`, and waits until its hooks have succeeded. The function's
@@ -104,9 +54,10 @@ impl ActorInstance {
         }
         if let Some(live) = calls.live(self.id).filter(|live| live.is_queued()) {
             // Idle actors may hold the reservations that it needs.
-            self.shell
-                .evict(Some(&self.actor.function.user), live.spec.user.activation_count() as usize);
-            calls.dequeue(&live, no_capacity_error());
+            let user = &live.spec.user;
+            self.shell.evict(EvictionScope::of_user(&user.name), user.activation_count() as usize);
+            self.shell.shortages.note(&user.name, ActorShortage::Reservation);
+            calls.dequeue(&live, ActorShortage::Reservation.into());
         }
         ready.await.map(drop)
     }

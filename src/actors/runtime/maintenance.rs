@@ -11,7 +11,9 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 use super::metrics as names;
 use super::shell::ActorShell;
-use crate::{ActorEvent, PROBE_DELAY, TICK};
+use super::shortages::ActorShortage;
+use super::view::ShellView;
+use crate::{ActorEvent, EvictionScope, PROBE_DELAY, TICK};
 
 /// A tick visits every route under the lock. With very many, the pause after it grows to this
 /// multiple of its duration, so that messages still flow.
@@ -52,11 +54,13 @@ impl Actor for ActorTicker {
         self.0.handle(ActorEvent::Tick);
         if ticks.is_multiple_of(EVICTION_TICKS) {
             self.0.free_awaited_memory();
+            self.0.report_memory_shortages();
         }
         if ticks.is_multiple_of(HOUSEKEEPING_TICKS) {
             self.0.probe_long_waits();
             self.0.forget_deleted_functions();
             self.0.update_gauges();
+            self.0.shortages.forget_old();
             self.0.warnings.store(0, Ordering::Relaxed);
         }
         let mut pause = (clock::now() - started_at) * PAUSE_FACTOR;
@@ -112,12 +116,20 @@ impl ActorShell {
         metrics::gauge!(names::QUEUED_MESSAGES).set(queued as f64);
     }
 
+    fn report_memory_shortages(&self) {
+        let users = self.tables.lock().node.users_without_memory(&ShellView::new(self));
+        for user in users {
+            self.memory.note_shortage();
+            self.shortages.report(&user, ActorShortage::Memory);
+        }
+    }
+
     /// Frees the memory of idle actors for the calls that wait for some.
     fn free_awaited_memory(self: &Arc<Self>) {
         let active = self.tables.lock().node.active_count();
         let waiting = || self.calls.node.scheduler.demand().waiting.into_iter();
         if active > 0 && waiting().any(|it| it.reason == WaitReason::Memory && it.calls > 0) {
-            self.evict(None, active);
+            self.evict(EvictionScope::default(), active);
         }
     }
 }

@@ -10,6 +10,8 @@
 //! | `transport`, `frames` | messages between nodes |
 //! | `directory` | locating, deleting and waking any actor |
 //! | `supervision`, `operations` | an activation's reads, writes and upgrades |
+//! | `admission`, `shortages` | waiting for the capacity to start, and naming the cause |
+//! | `memory` | the `actors` budget, and spilled replies |
 //! | `launch`, `instance`, `host` | starting an instance, and feeding it |
 //! | `unawaited` | the logs of alarms and one-way messages |
 //! | `maintenance`, [`metrics`] | periodic work |
@@ -21,15 +23,18 @@
 //! | `ActivationSupervisor` | no further actor starts on the node | stopped with its children |
 //! | one `ActivationActor` below it for each activation | the activation ends, and the next message starts another | hibernates its actor |
 
+mod admission;
 mod directory;
 mod frames;
 mod host;
 mod instance;
 mod launch;
 mod maintenance;
+mod memory;
 pub mod metrics;
 mod operations;
 mod shell;
+mod shortages;
 mod shutdown;
 mod supervision;
 mod transport;
@@ -51,7 +56,7 @@ use self::maintenance::ActorTicker;
 pub use self::shell::ActorSetup;
 use self::shell::ActorShell;
 use self::transport::ActorService;
-use crate::{ActorEvent, TICK};
+use crate::{ActorEvent, EvictionScope, TICK};
 
 /// The handle to the actors of the cluster. Cheap to clone.
 #[derive(Clone)]
@@ -103,7 +108,12 @@ impl Actors {
 
     /// Hibernates some idle actors, because the node lacks memory.
     pub fn shrink(&self) {
-        self.shell.evict(None, self.active_count());
+        self.shell.evict(EvictionScope::default(), self.active_count());
+    }
+
+    /// Hibernates some idle durable actors, because the node lacks descriptors for memory files.
+    pub fn release_descriptors(&self) {
+        self.shell.evict(EvictionScope::durable(None), self.active_count());
     }
 
     /// Makes every actor hibernate when its turn ends, and starts no others.

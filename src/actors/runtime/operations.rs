@@ -18,7 +18,10 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 use super::instance::ActorInstance;
 use super::shell::ActorShell;
-use crate::{ActivationEvent, ActorWrite, StoredChange, WriteFailure, WriteReceipt, is_transient};
+use crate::{
+    ActivationEvent, ActorWrite, JournalCheckpoint, StoredChange, WriteFailure, WriteReceipt,
+    is_transient,
+};
 
 /// An image is in memory while it is read or upgraded, so a node moves only so many at once.
 pub(super) const MAX_IMAGE_TRANSFERS: usize = 8;
@@ -82,20 +85,37 @@ impl ActivationState {
 
     /// Starts the instance, and returns the records of the journal.
     async fn start(&self) -> Result<Vec<Bytes>, CallError> {
-        let (shell, stored, started_at) = (&self.shell, self.stored(), clock::now());
-        let is_large = stored.stored_bytes() > LARGE_IMAGE_BYTES;
-        let _transfer = if is_large { self.begin_transfer().await } else { None };
-        let (mut reader, mut image, mut journal) =
-            (shell.store.read(stored), Vec::new(), Vec::new());
+        let shell = &self.shell;
+        let stored = self.stored();
+        let started_at = clock::now();
+        let user = &stored.id().function.user;
+        let current = shell.calls.accounts.function(&stored.id().function)?;
+        let function = LocalFunction { entry: effective_entry(self.code()), ..current };
+        if stored.mode() == ActorMode::Durable {
+            shell.wait_for_descriptor(user).await?;
+        }
+        let permit = shell.activation_permit(&function).await?;
+        let mut reservation = None;
+        let mut _transfer = None;
+        if stored.stored_bytes() > LARGE_IMAGE_BYTES {
+            reservation = Some(shell.reserve_journal(user, stored.stored_bytes()).await?);
+            _transfer = self.begin_transfer().await;
+        }
+        let mut reader = shell.store.read(stored);
+        let mut image = Vec::new();
+        let mut journal = Vec::new();
         while let Some(record) = reader.next().await? {
             match record.kind {
                 RecordKind::Image => image.push(record.bytes),
                 RecordKind::Journal => journal.push(record.bytes),
             }
         }
-        let current = shell.calls.accounts.function(&stored.id().function)?;
-        let function = LocalFunction { entry: effective_entry(self.code()), ..current };
-        let permit = shell.activation_permit(&function).await?;
+        // The instance may need the part of the reservation that the journal has not used.
+        let journal_bytes = journal.iter().map(|record| record.len() as u64).sum();
+        let _reservation = reservation.and_then(|estimate| {
+            drop(estimate);
+            shell.memory.reserve_journal(journal_bytes)
+        });
         self.instance.launch(function, stored.header(), image, permit).await?;
         shell.metrics.activations.increment(1);
         shell.metrics.start_seconds.record(clock::now() - started_at);
@@ -128,14 +148,11 @@ impl ActivationState {
                 let _transfer = self.begin_transfer().await;
                 let mut writer = store.rewrite(self.stored(), header).await?;
                 let rest = self.stream_checkpoint(&mut writer).await?;
-                commit(writer, self.records(rest, journal)).await?
+                self.commit(writer, rest, journal).await?
             }
             StoredChange::Reset { journal } => {
-                commit(
-                    store.rewrite(self.stored(), header).await?,
-                    self.records(Vec::new(), journal),
-                )
-                .await?
+                let writer = store.rewrite(self.stored(), header).await?;
+                self.commit(writer, Vec::new(), journal).await?
             }
             StoredChange::Upgrade { journal } => self.upgrade(header, journal).await?,
             StoredChange::Delete => {
@@ -155,9 +172,7 @@ impl ActivationState {
         let (sink, mut full) = mpsc::channel::<Bytes>(1);
         let pushing = async move {
             while let Some(bytes) = full.recv().await {
-                self.shell.metrics.written_bytes.increment(bytes.len() as u64);
-                writer.push(&ActorRecord { kind: RecordKind::Image, bytes }).await?;
-                tokio::task::yield_now().await;
+                self.push(writer, ActorRecord { kind: RecordKind::Image, bytes }).await?;
             }
             Ok::<_, ActorStoreError>(())
         };
@@ -172,14 +187,14 @@ impl ActivationState {
     async fn upgrade(
         &mut self,
         header: ActorHeader,
-        journal: Vec<Bytes>,
+        journal: JournalCheckpoint,
     ) -> Result<StoredActor, WriteFailure> {
         let (prepared, entry) = self.shell.store.prepare_upgrade(self.stored()).await?;
         self.stored = Some(prepared);
         let _transfer = self.begin_transfer().await;
         let image = self.try_version(entry, header).await.map_err(WriteFailure::Rejected)?;
         let writer = self.shell.store.rewrite_upgraded(self.stored(), header).await?;
-        Ok(commit(writer, self.records(image, journal)).await?)
+        self.commit(writer, image, journal).await
     }
 
     async fn try_version(
@@ -196,6 +211,13 @@ impl ActivationState {
         let command = if needs_hooks { ActorCommand::Save } else { CHECKPOINT };
         let mut image = self.instance.capture(command).await?;
 
+        // A client would resend after a transient error, and get the same reply again.
+        let permanent = |error: CallError| {
+            if is_transient(&error) { CallError { code: Errno::Failed, ..error } } else { error }
+        };
+        if entry.settings.actor == Some(ActorMode::Durable) {
+            shell.wait_for_descriptor(&actor.function.user).await.map_err(permanent)?;
+        }
         // The trial must not wait for the limits and reservations that the old instance holds.
         let function = LocalFunction { key: actor.function.clone(), entry, usage: Arc::default() };
         let reservation = ActorReservation { cpus: Some(0), memory: Some(0) };
@@ -218,10 +240,7 @@ impl ActivationState {
             image = own.unwrap_or(image);
         }
         trial.stop();
-        // A client would resend after a transient error, and get the same reply again.
-        loaded.map(|()| image).map_err(|error| {
-            if is_transient(&error) { CallError { code: Errno::Failed, ..error } } else { error }
-        })
+        loaded.map(|()| image).map_err(permanent)
     }
 
     async fn begin_transfer(&self) -> Option<OwnedSemaphorePermit> {
@@ -236,18 +255,38 @@ impl ActivationState {
         let image = image.into_iter().map(of_kind(RecordKind::Image));
         image.chain(journal.into_iter().map(of_kind(RecordKind::Journal))).collect()
     }
-}
 
-async fn commit(
-    mut writer: CheckpointWriter,
-    records: Vec<ActorRecord>,
-) -> Result<StoredActor, ActorStoreError> {
-    for record in records {
+    /// Completes a checkpoint with its last image records and its journal.
+    async fn commit(
+        &self,
+        mut writer: CheckpointWriter,
+        image: Vec<Bytes>,
+        mut journal: JournalCheckpoint,
+    ) -> Result<StoredActor, WriteFailure> {
+        for bytes in image {
+            self.push(&mut writer, ActorRecord { kind: RecordKind::Image, bytes }).await?;
+        }
+        let unreadable = |error| {
+            let detail = format!("failed to read the actor's spilled replies: {error}");
+            WriteFailure::Rejected(CallError::new(Errno::Io, detail))
+        };
+        while let Some(bytes) = journal.next_record().await.map_err(unreadable)? {
+            self.push(&mut writer, ActorRecord { kind: RecordKind::Journal, bytes }).await?;
+        }
+        Ok(writer.commit().await?)
+    }
+
+    async fn push(
+        &self,
+        writer: &mut CheckpointWriter,
+        record: ActorRecord,
+    ) -> Result<(), ActorStoreError> {
+        self.shell.metrics.written_bytes.increment(record.bytes.len() as u64);
         writer.push(&record).await?;
         // Encrypting a large image must not delay the other tasks of the control runtime.
         tokio::task::yield_now().await;
+        Ok(())
     }
-    writer.commit().await
 }
 
 /// Whether an image of one version fits the other, as after a change of limits.

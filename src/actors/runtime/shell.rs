@@ -7,16 +7,18 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
+use bytes::Bytes;
 use faasm_actor_store::ActorStore;
 use faasm_calls::Calls;
 use faasm_calls::live::LiveCall;
 use faasm_calls::role::ActorPort;
+use faasm_calls::spec::CallSpec;
 use faasm_config::ActorOptions;
-use faasm_instance::{TaskOutcome, TerminationReason};
+use faasm_instance::{Functions, TaskOutcome, TerminationReason};
 use faasm_net::Net;
 use faasm_records::Invoker;
 use faasm_types::errno::CallError;
-use faasm_types::id::{CallId, FunctionKey, Name, NodeId};
+use faasm_types::id::{CallId, FunctionKey, NodeId};
 use faasm_wire::actors::{ActorId, ActorReservation, MessageContext};
 use futures_util::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
@@ -25,14 +27,17 @@ use tokio::sync::Semaphore;
 
 use super::directory::FunctionPlacements;
 use super::instance::ActorInstance;
+use super::memory::ActorMemory;
 use super::metrics::ActorMetrics;
 use super::operations::{MAX_IMAGE_TRANSFERS, StoreOperation};
+use super::shortages::{ActorShortage, RecentShortages};
 use super::supervision::ActivationHandle;
 use super::transport::SendQueues;
 use super::view::ShellView;
+use crate::routing::RouteState;
 use crate::{
     ActivationEffect, ActorEffect, ActorEvent, ActorLimits, ActorNode, ActorReply, ClusterContext,
-    MessageWaiter, OutgoingMessage, StopReason,
+    EvictionScope, MessageWaiter, OutgoingMessage, SpilledOutput, StopReason,
 };
 
 /// Guests can cause warnings, and must not flood the node's log.
@@ -44,6 +49,7 @@ pub struct ActorSetup {
     pub store: ActorStore,
     pub calls: Arc<Calls>,
     pub invoker: Arc<Invoker>,
+    pub functions: Functions,
 }
 
 pub(super) struct ActorShell {
@@ -52,13 +58,16 @@ pub(super) struct ActorShell {
     pub store: ActorStore,
     pub calls: Arc<Calls>,
     pub invoker: Arc<Invoker>,
+    pub functions: Functions,
     pub supervisor: ActorCell,
     /// Locked before the call tree, which is locked before the state of an instance.
     pub tables: Mutex<ActorTables>,
     pub send_queues: SendQueues,
     pub placements: Mutex<HashMap<FunctionKey, Arc<FunctionPlacements>>>,
-    /// Whose actors have been evicted in this tick; `None` stands for all users.
-    pub evictions: Mutex<BTreeSet<Option<Name>>>,
+    /// The scopes in which actors have been evicted in this tick.
+    pub evictions: Mutex<BTreeSet<EvictionScope>>,
+    pub shortages: RecentShortages,
+    pub memory: ActorMemory,
     pub image_transfers: Arc<Semaphore>,
     pub is_stopping: AtomicBool,
     /// The number of warnings since the last housekeeping.
@@ -80,6 +89,8 @@ enum DeferredEffect {
     Finish(Arc<LiveCall>, ActorReply, Option<(NodeId, u64)>),
     Warn(ActorId, &'static str, CallError),
     Request(ActivationHandle, Box<StoreOperation>),
+    Spill(Arc<ActorInstance>, Vec<Bytes>),
+    ReadReply(Arc<ActorInstance>, SpilledOutput),
     Wake(Arc<ActorInstance>),
     OpenGate(Arc<ActorInstance>),
     Stop(ActivationHandle, StopReason),
@@ -87,7 +98,8 @@ enum DeferredEffect {
 
 impl ActorShell {
     pub fn new(setup: ActorSetup, supervisor: ActorCell) -> Self {
-        let ActorSetup { options, net, store, calls, invoker } = setup;
+        let ActorSetup { options, net, store, calls, invoker, functions } = setup;
+        let memory = ActorMemory::new(calls.node.memory.budgets.actors.clone());
         let limits = ActorLimits { idle: options.idle, mailbox: options.mailbox };
         let node = ActorNode::new(calls.node.me, calls.node.random_u128(), limits);
         let tables = ActorTables { node, activations: BTreeMap::new(), messages: BTreeMap::new() };
@@ -97,11 +109,14 @@ impl ActorShell {
             store,
             calls,
             invoker,
+            functions,
             supervisor,
             tables: Mutex::new(tables),
             send_queues: SendQueues::default(),
             placements: Mutex::default(),
             evictions: Mutex::default(),
+            shortages: RecentShortages::default(),
+            memory,
             image_transfers: Arc::new(Semaphore::new(MAX_IMAGE_TRANSFERS)),
             is_stopping: AtomicBool::new(false),
             warnings: AtomicU32::new(0),
@@ -137,6 +152,7 @@ impl ActorShell {
         step: impl FnOnce(&mut ActorNode, &dyn ClusterContext) -> (T, Vec<ActorEffect>),
     ) -> T {
         let (result, effects) = step(&mut tables.node, &ShellView::new(self));
+        self.memory.reserve(tables.node.held_bytes());
         let deferred: Vec<_> =
             effects.into_iter().filter_map(|effect| self.record(&mut tables, effect)).collect();
         drop(tables);
@@ -188,6 +204,8 @@ impl ActorShell {
             ActivationEffect::Read(_) => request(StoreOperation::Read),
             ActivationEffect::Write(write) => request(StoreOperation::Write(write)),
             ActivationEffect::Start(_) => request(StoreOperation::Start),
+            ActivationEffect::Spill(outputs) => DeferredEffect::Spill(instance, outputs),
+            ActivationEffect::ReadReply(output) => DeferredEffect::ReadReply(instance, output),
             ActivationEffect::RunTurn => {
                 instance.state.lock().is_turn_due = true;
                 DeferredEffect::Wake(instance)
@@ -222,10 +240,37 @@ impl ActorShell {
             }
             DeferredEffect::Warn(actor, operation, error) => self.warn(&actor, operation, &error),
             DeferredEffect::Request(activation, operation) => activation.request(*operation),
+            DeferredEffect::Spill(instance, outputs) => instance.spawn_spill(outputs),
+            DeferredEffect::ReadReply(instance, output) => instance.spawn_reply_read(output),
             DeferredEffect::Wake(instance) => instance.wake(),
             DeferredEffect::OpenGate(instance) => instance.committed.notify_waiters(),
             DeferredEffect::Stop(activation, reason) => activation.stop(reason),
         }
+    }
+
+    /// Adds to the timeout of a message what it has probably waited for.
+    fn explain_timeout(&self, node: &ActorNode, spec: &CallSpec, error: CallError) -> CallError {
+        let Some(shortage) = self.shortages.recent(&spec.key.user) else { return error };
+        let target = spec.role.target().expect("the call is a message");
+        let actor = ActorId { function: spec.key.clone(), key: target.key.clone() };
+        let has_started = node.route_state(&actor) == Some(RouteState::Active);
+        if has_started && shortage != ActorShortage::Memory {
+            return error;
+        }
+        let detail = format!(
+            "{}; messages to actors on node {} are waiting: {shortage}",
+            error.detail, self.calls.node.me
+        );
+        CallError::new(error.code, detail)
+    }
+}
+
+/// An input that stays charged to its call's user, even if it outlasts the call in a mailbox.
+struct ChargedInput(Arc<CallSpec>);
+
+impl AsRef<[u8]> for ChargedInput {
+    fn as_ref(&self) -> &[u8] {
+        &self.0.input
     }
 }
 
@@ -243,13 +288,20 @@ fn waiter_of(live: &LiveCall) -> MessageWaiter {
 impl ActorPort for ActorShell {
     fn submit(self: Arc<Self>, live: Arc<LiveCall>) {
         let spec = &live.spec;
+        let target = spec.role.target().expect("the call is a message").clone();
+        // Any other message loses its input when its call ends.
+        let input = if target.sequence.is_some() && !spec.input.is_empty() {
+            Bytes::from_owner(ChargedInput(spec.clone()))
+        } else {
+            spec.input.clone()
+        };
         let event = ActorEvent::Submit(OutgoingMessage {
             function: spec.key.clone(),
-            target: spec.role.target().expect("the call is a message").clone(),
+            target,
             context: MessageContext { call: spec.call, trace: spec.tree.trace },
             waiter: waiter_of(&live),
             reservation: spec.actor_reservation(),
-            input: spec.input.clone(),
+            input,
         });
         let mut tables = self.tables.lock();
         tables.messages.insert(spec.call, live);
@@ -264,7 +316,10 @@ impl ActorPort for ActorShell {
             true => ActorEvent::Detach(call),
             false => ActorEvent::Abandon(call),
         };
-        let error = live.spec.role.termination_error(reason);
+        let mut error = live.spec.role.termination_error(reason);
+        if matches!(reason, TerminationReason::TimedOut) {
+            error = self.explain_timeout(&tables.node, &live.spec, error);
+        }
         self.update_locked(tables, |node, view| ((), node.handle(event, view)));
         self.perform(DeferredEffect::Finish(live, error.into(), None));
     }

@@ -68,6 +68,10 @@ impl ClusterContext for ShellView<'_> {
             || self.shell.calls.node.scheduler.is_draining()
     }
 
+    fn memory_capacity(&self) -> u64 {
+        self.shell.memory.capacity()
+    }
+
     fn can_hibernate(&self, activation: CallId) -> bool {
         self.shell.calls.live(activation).is_some_and(|live| {
             let (user, owner) = (&live.spec.key.user, ObjectOwner::Tree(activation));

@@ -62,7 +62,7 @@ fn fail_node(world: &mut World, node: NodeId) {
 
 fn disturb_actors(world: &mut World, node: NodeId) {
     match world.between(0..12) {
-        0..4 => world.handle(node, ActorEvent::Evict { user: None, count: 2 }),
+        0..4 => world.handle(node, ActorEvent::Evict { scope: Default::default(), count: 2 }),
         4..7 => world.delete(node, world.pick(&["dx", "vx"])),
         7..9 => world.workload.save_hook_traps ^= true,
         9 => world.workload.quota_exhausted_until = world.now + world.between(0..500),

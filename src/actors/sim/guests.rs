@@ -8,6 +8,7 @@ use faasm_wire::actors::{ActorHeader, ActorId, ActorMode, MessageId};
 use faasm_wire::consensus::SessionId;
 
 use super::clients::{Action, Source, actor, mode_of};
+use super::spill::reply_read;
 use super::world::{PlantedBug, World};
 use crate::{
     ActivationEffect, ActivationEvent, ActorEvent, ActorPost, ActorReply, Mail, TurnChanges,
@@ -93,6 +94,8 @@ impl World {
             }
             ActivationEffect::Write(write) => self.write(id, write),
             ActivationEffect::Start(header) => self.start(id, header),
+            ActivationEffect::Spill(outputs) => self.spill(id, &outputs),
+            ActivationEffect::ReadReply(output) => self.respond(id, reply_read(output)),
             ActivationEffect::RunTurn => {
                 let was_in_turn = std::mem::replace(&mut self.shell(id).is_in_turn, true);
                 assert!(!was_in_turn, "two turns overlap");

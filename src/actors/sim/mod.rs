@@ -5,6 +5,7 @@
 //! - lost, delayed and reordered messages, lost responses, partitions, and the loss of the quorum;
 //! - paused, crashed and draining nodes, power failures, and skewed clocks;
 //! - writes that are rejected, or that time out and may take effect much later;
+//! - a lack of memory, and spills that fail;
 //! - traps, failed starts and upgrades, evictions, cancellations and deletions.
 //!
 //! The [`invariants`] are checked throughout, and again after all faults are healed.
@@ -17,6 +18,7 @@ mod clients;
 mod guests;
 mod invariants;
 mod scenarios;
+pub(crate) mod spill;
 mod store;
 mod world;
 
@@ -28,12 +30,18 @@ use self::world::{PlantedBug, World};
 const SEEDS: u64 = 200;
 /// A planted bug must be detected within this many seeds.
 const PLANTED_BUG_SEEDS: u64 = 200;
+/// The bytes for a few senders and replies, so that actors spill, hold back clients and hibernate.
+const SCARCE_MEMORY: u64 = 6 << 10;
 
 /// Runs one seed: faults, and then healing. Returns the number of events.
 fn run(seed: u64, bug: Option<PlantedBug>) -> Result<u64, Violation> {
     catch_violation(|| {
         let mut world = World::new(seed, bug);
+        if seed % 4 == 3 {
+            world.memory_capacity = SCARCE_MEMORY;
+        }
         chaos::inject_faults(&mut world);
+        world.memory_capacity = u64::MAX;
         world.settle();
         Ok(world.scheduled)
     })

@@ -198,7 +198,7 @@ fn without_idle_actors_eviction_takes_the_youngest_that_waits_for_its_outbox() {
         assert_eq!(world.call(key, Action::Post("d1")), Ok(0));
     }
     world.run_for(1_000);
-    world.handle(NODES[0], ActorEvent::Evict { user: None, count: 2 });
+    world.handle(NODES[0], ActorEvent::Evict { scope: Default::default(), count: 2 });
     world.run_for(1_000);
     assert_eq!(["d2", "d3"].map(|key| world.owner(key)), [Some(NODES[0]), None]);
     world.settle();
@@ -209,7 +209,7 @@ fn eviction_takes_the_least_recently_used_actor() {
     let mut world = cluster();
     NODES[1..].iter().for_each(|node| world.node(*node).draining_until = u64::MAX);
     assert_eq!(["v1", "v2", "v1"].map(|key| world.call(key, Action::Add)), [Ok(0), Ok(0), Ok(1)]);
-    world.handle(NODES[0], ActorEvent::Evict { user: None, count: 1 });
+    world.handle(NODES[0], ActorEvent::Evict { scope: Default::default(), count: 1 });
     world.run_for(100);
     assert_eq!(["v1", "v2"].map(|key| world.owner(key)), [Some(NODES[0]), None]);
 }

@@ -8,6 +8,7 @@ use faasm_wire::actors::{ActorHeader, ActorId, ActorMode};
 
 use super::clients::{Action, Source, mode_of};
 use super::guests::{decode_memory, encode_memory};
+use super::spill::records_of;
 use super::world::{PlantedBug, World};
 use crate::{ActivationEvent, ActorWrite, StoredChange, WriteFailure, WriteReceipt};
 
@@ -135,7 +136,7 @@ impl World {
             StoredChange::Checkpoint { journal }
             | StoredChange::Upgrade { journal }
             | StoredChange::Reset { journal } => {
-                (stored.memory, stored.journal) = (decode_memory(&image), journal);
+                (stored.memory, stored.journal) = (decode_memory(&image), records_of(journal));
             }
             StoredChange::Delete => return Some(WriteReceipt { mode, needs_compaction: false }),
         }

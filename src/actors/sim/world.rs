@@ -72,6 +72,8 @@ pub struct World {
     /// The messages that volatile actors have run.
     pub volatile_runs: BTreeSet<u64>,
     limits: ActorLimits,
+    /// That of each node, in bytes.
+    pub memory_capacity: u64,
 }
 
 impl World {
@@ -95,6 +97,7 @@ impl World {
             volatile_memory: BTreeMap::new(),
             volatile_runs: BTreeSet::new(),
             limits,
+            memory_capacity: u64::MAX,
         };
         NODES.into_iter().for_each(|node| world.restart(node, 0));
         world.run_for(1);
@@ -287,6 +290,10 @@ impl ClusterContext for SimView<'_> {
 
     fn is_draining(&self) -> bool {
         self.world.nodes[&self.node].draining_until > self.world.now
+    }
+
+    fn memory_capacity(&self) -> u64 {
+        self.world.memory_capacity
     }
 
     fn can_hibernate(&self, _: CallId) -> bool {

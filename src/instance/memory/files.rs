@@ -8,6 +8,20 @@ use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::Name;
 use faasm_util::quota::{MappingPermit, MappingQuota};
 
+use crate::Functions;
+
+impl Functions {
+    /// Whether the user could get the descriptor for a durable actor now.
+    pub fn has_memory_file_for(&self, user: &Name) -> bool {
+        self.inner.runner.memory_files.quota.try_acquire(user.as_str()).is_some()
+    }
+
+    /// Whether the user would get no further one even if all other users released theirs.
+    pub fn has_most_memory_files(&self, user: &Name) -> bool {
+        self.inner.runner.memory_files.quota.is_at_user_limit(user.as_str())
+    }
+}
+
 pub struct MemoryFileQuota {
     quota: Arc<MappingQuota>,
     is_starved: AtomicBool,
