@@ -6,5 +6,6 @@
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> std::process::ExitCode {
+    faasm::telemetry::allocator::limit_reservations();
     faasm::cli::main()
 }

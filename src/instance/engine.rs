@@ -8,16 +8,19 @@ use wasmtime::{
     Config, Enabled, Engine, InstanceAllocationStrategy, OptLevel, PoolingAllocationConfig,
 };
 
-use super::memory::native_stack::{FIBER_STACK, GUEST_STACK};
+use super::address_space::AddressLayout;
+use super::memory::stack_cache::StackCache;
 
 /// The host page size that the warm pool requires, in bytes.
 pub const WARM_PAGE_SIZE: usize = 4096;
 /// The most pages that a free slot of the warm pool keeps resident: about what a small function
 /// touches.
 pub const MAX_RESIDENT_PAGES: usize = 32;
-/// The size of the warm pool, whose resident pages total at most 128 MiB. Further instances use the
-/// cold pool.
-pub const WARM_SLOTS: usize = 1_024;
+/// The slots of each pool for one worker, within [`POOL_SLOTS`]. The pools serve short calls, of
+/// which few run at once, and each of their stacks costs a system call when the node starts.
+const SLOTS_PER_WORKER: usize = 64;
+/// At the upper bound, the resident pages of the warm pool total at most 64 MiB.
+const POOL_SLOTS: (usize, usize) = (128, 512);
 /// Bytes of its table that a free slot of the cold pool keeps resident.
 const RESIDENT_TABLE_BYTES: usize = 16 << 10;
 /// The maximum size of a table in a pool. A large C++ program has about 20,000 elements.
@@ -27,15 +30,11 @@ const _: () = assert!(MAX_WARM_TABLE_ELEMENTS * size_of::<usize>() == WARM_PAGE_
 /// The limit on an instance's metadata, in bytes. A large library has tens of thousands of
 /// functions and globals.
 const MAX_INSTANCE_SIZE: usize = 4 << 20;
-/// Stacks in addition to one per instance. A host call that calls back into its guest (for
-/// `malloc`) needs a second stack for a few microseconds.
-const SPARE_STACKS: u32 = 256;
-/// The maximum number of libraries loaded by all instances on a node.
-pub const MAX_NODE_LIBRARIES: u32 = 8_192;
-/// Extra instances for libraries, which leave their budget shortly before they are dropped.
-const SPARE_LIBRARIES: u32 = 1_024;
-/// The maximum number of live instances that can throw exceptions, each of which needs a GC heap.
-const MAX_THROWING: u32 = 512;
+/// The depth of nested callbacks for which every slot has stacks. A host call that calls back into
+/// its guest, for `malloc` for example, needs another stack, which the store then keeps.
+pub const POOLED_CALLBACK_DEPTH: u32 = 2;
+/// The stacks of a pool for deeper callbacks, which its users share.
+pub const SPARE_STACKS: usize = 32;
 /// Mappings an instance can need: two for its stack and the guard page, four for its memory (below
 /// the image, the image, above it, the rest of the slot).
 const MAPS_PER_INSTANCE: usize = 6;
@@ -44,6 +43,22 @@ const MAPS_PER_INSTANCE: usize = 6;
 const SPARE_MAPS: usize = 4_000;
 /// The Linux default, which is assumed if `vm.max_map_count` cannot be read.
 const DEFAULT_MAX_MAP_COUNT: usize = 65_530;
+
+/// The number of slots in each pool.
+pub fn pool_slots(instances: usize, workers: usize) -> usize {
+    (workers * SLOTS_PER_WORKER).clamp(POOL_SLOTS.0, POOL_SLOTS.1).min(instances)
+}
+
+/// The stacks of a pool in addition to one per slot.
+fn callback_stacks(slots: usize) -> usize {
+    slots * POOLED_CALLBACK_DEPTH as usize + SPARE_STACKS
+}
+
+/// The mappings that both pools take in addition to those of their instances: the stacks for
+/// callbacks, and their guard pages.
+pub fn pool_mappings(slots: usize) -> usize {
+    2 * 2 * callback_stacks(slots)
+}
 
 /// Limits the configured number of instances to what `vm.max_map_count` allows, but not below one.
 pub fn capacity(configured: usize, max_map_count: usize) -> usize {
@@ -82,22 +97,23 @@ pub fn supports_warm_pool() -> bool {
         && rustix::param::page_size() == WARM_PAGE_SIZE
 }
 
-/// Builds an engine whose pool holds this many instances.
-pub fn build(kind: PoolKind, instances: usize) -> wasmtime::Result<Engine> {
-    let count = u32::try_from(instances).unwrap_or(u32::MAX);
-    let throwing = match kind {
+/// Builds an engine with a pool. The address space must be ample.
+pub fn build(kind: PoolKind, slots: usize) -> wasmtime::Result<Engine> {
+    let count = u32::try_from(slots)?;
+    let heaps = match kind {
         // The host cannot clean a GC heap.
         PoolKind::Warm => 0,
-        PoolKind::Cold => count.min(MAX_THROWING),
+        PoolKind::Cold => count,
     };
     let mut pool = PoolingAllocationConfig::new();
-    pool.total_core_instances(count.saturating_add(MAX_NODE_LIBRARIES + SPARE_LIBRARIES))
+    // This is only a counter, and libraries have their own limit.
+    pool.total_core_instances(u32::MAX)
         // Each GC heap occupies a memory slot.
-        .total_memories(count.saturating_add(throwing))
-        .total_gc_heaps(throwing)
+        .total_memories(count + heaps)
+        .total_gc_heaps(heaps)
         .max_core_instance_size(MAX_INSTANCE_SIZE)
         .total_tables(count)
-        .total_stacks(count.saturating_add(SPARE_STACKS))
+        .total_stacks(u32::try_from(slots + callback_stacks(slots))?)
         .max_memory_size(usize::try_from(FunctionLimits::MAX_MEMORY).unwrap_or(usize::MAX))
         .table_elements(MAX_POOLED_TABLE_ELEMENTS);
     // Tables are cleared by overwriting them.
@@ -116,21 +132,38 @@ pub fn build(kind: PoolKind, instances: usize) -> wasmtime::Result<Engine> {
 
 /// Builds the engine for modules with threads and for snapshots. It has no pool, because a shared
 /// memory cannot be pooled, threads must not use up the slots of instances, and a snapshot replaces
-/// the mappings of its memory. It also runs the modules that do not fit a slot.
-pub fn build_without_pool() -> wasmtime::Result<Engine> {
+/// the mappings of its memory. It also runs the instances that do not fit a slot or find none free,
+/// and keeps up to `free_stacks` stacks for reuse.
+pub fn build_without_pool(free_stacks: usize) -> wasmtime::Result<Engine> {
+    Engine::new(config().shared_memory(true).with_host_stack(StackCache::new(free_stacks)))
+}
+
+/// Builds an engine that only compiles.
+pub fn build_compiler() -> wasmtime::Result<Engine> {
     Engine::new(config().shared_memory(true))
 }
 
 /// The configuration that all engines share, so that they accept the same artifacts.
 fn config() -> Config {
+    let layout = AddressLayout::current();
     let mut config = Config::new();
+    if layout.limit.is_some() {
+        let (heap, heap_guard) = layout.heap();
+        config
+            .memory_guard_size(layout.memory_guard())
+            .memory_reservation_for_growth(0)
+            .gc_heap_reservation(heap)
+            .gc_heap_guard_size(heap_guard)
+            .gc_heap_reservation_for_growth(0)
+            .gc_heap_may_move(false);
+    }
     config
-        .max_wasm_stack(GUEST_STACK)
-        .async_stack_size(FIBER_STACK)
+        .max_wasm_stack(layout.stack as usize)
+        .async_stack_size(layout.fiber_stack())
         // Safepoints mark their slow paths with hints.
         .wasm_branch_hinting(true)
         .memory_init_cow(true)
-        .memory_reservation(FunctionLimits::MAX_MEMORY)
+        .memory_reservation(layout.memory)
         .memory_may_move(false)
         .cranelift_opt_level(OptLevel::Speed)
         // Atomic instructions are sound on an unshared memory, and guests need them for regions
@@ -171,6 +204,12 @@ mod tests {
     }
 
     #[test]
+    fn the_pools_grow_with_the_workers_and_not_with_the_instances() {
+        assert_eq!([1, 4, 96].map(|workers| pool_slots(12_000, workers)), [128, 256, 512]);
+        assert_eq!(pool_slots(5, 4), 5);
+    }
+
+    #[test]
     fn windows_leave_mappings_to_instances_and_to_the_rest() {
         assert_eq!(max_windows(12_000, 262_144), 43_690);
         assert_eq!(max_windows(64, 65_530), 10_921);
@@ -183,7 +222,8 @@ mod tests {
         let of = |kind, instances| fingerprint(&build(kind, instances).unwrap());
         assert_eq!(of(PoolKind::Cold, 1), of(PoolKind::Cold, 2));
         assert_eq!(of(PoolKind::Cold, 1), of(PoolKind::Warm, 1));
-        assert_eq!(of(PoolKind::Cold, 1), fingerprint(&build_without_pool().unwrap()));
+        assert_eq!(of(PoolKind::Cold, 1), fingerprint(&build_without_pool(1).unwrap()));
+        assert_eq!(of(PoolKind::Cold, 1), fingerprint(&build_compiler().unwrap()));
     }
 
     /// Data is certain to be gone only if its page was returned to the kernel or overwritten.
@@ -227,7 +267,7 @@ mod tests {
         let _engine = build(PoolKind::Cold, 1).unwrap();
         // Concurrent tests unmap their pools, which makes an attempt fail.
         let found = (0..20).find_map(|_| native_stack::disable_huge_pages().ok());
-        assert!(found >= Some(SPARE_STACKS as usize), "{found:?}");
+        assert!(found >= Some(SPARE_STACKS), "{found:?}");
     }
 
     /// A GC heap would occupy a slot that `memory::reset` cannot reach.

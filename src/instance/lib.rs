@@ -22,13 +22,15 @@
 //! | `time_slicing`, `turn_queue`, `contention`, `ticker` | preemption and fairness between CPU-bound guests |
 //! | `activity` | what a call waits for, and whether it may be spinning |
 //! | `count` | the limit on live instances |
+//! | `pool` | which instances get a slot of a pool |
+//! | `address_space` | running within a limit on the address space |
 //! | `run_next` | what a worker runs when its guest blocks or completes |
 //! | `state`, `resources` | the host's data for an instance and for its call |
 //! | `threads` | guest threads |
 //! | `termination`, `outputs` | the call's result, and the data that it leaves behind |
 //! | `files`, `layers` | the guest's file system, and the read-only trees in it |
 //! | `guest_clock`, `process_ids` | the guest's clocks and its process id |
-//! | `libraries` | dynamic linking |
+//! | `libraries`, `library_turns` | dynamic linking, and each user's share of the compiler for it |
 //! | `memory` | limits on guest memory, waits for it, mappings in it, and access to it from other threads |
 //! | `network` | network rules and sockets |
 //! | `host` | the imports that functions call |
@@ -36,6 +38,7 @@
 pub mod activation;
 mod activity;
 mod actor;
+mod address_space;
 mod artifact;
 mod bridges;
 mod cache;
@@ -52,6 +55,7 @@ pub mod host;
 mod image;
 pub mod layers;
 mod libraries;
+mod library_turns;
 mod loader;
 mod log;
 pub mod memory;
@@ -60,6 +64,7 @@ mod module;
 pub mod module_file;
 pub mod network;
 mod outputs;
+mod pool;
 mod process_ids;
 pub mod ranks;
 mod resources;
@@ -105,6 +110,11 @@ pub use task::{
 };
 pub use termination::GuestStop;
 pub use threads::GuestThread;
+
+/// The bytes of a limited address space that guests leave to the rest of the node.
+pub fn node_address_space() -> Option<u64> {
+    address_space::AddressLayout::current().share()
+}
 
 /// Why a module could not be loaded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -223,6 +233,11 @@ impl Functions {
     /// Whether a durable actor or a shared window has lacked a descriptor since the last call.
     pub fn take_memory_files_starved(&self) -> bool {
         self.inner.runner.memory_files.take_starved()
+    }
+
+    /// Whether a call is waiting for address space.
+    pub fn lacks_address_space(&self) -> bool {
+        self.inner.runner.address_space.as_ref().is_some_and(|budget| budget.has_waiters())
     }
 
     /// The rules that limit the destinations of a user's functions, or `None` if they are

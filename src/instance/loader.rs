@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use faasm_rewrite::{ModuleProperties, make_resumable, rewrite};
 use faasm_types::errno::{CallError, Errno};
-use faasm_types::id::BlobHash;
+use faasm_types::id::{BlobHash, Name};
 use faasm_wire::function::module::{InvalidModule, MAX_MODULE};
 use faasm_wire::gc::FreedSpace;
 use parking_lot::Mutex;
@@ -22,9 +22,11 @@ use wasmtime::{Engine, Extern, Linker, Module, StoreContextMut};
 use super::artifact::{ArtifactDirectory, ArtifactFile};
 use super::cache::{LoadingCache, SharedLoad};
 use super::deserialize::{TrustedArtifact, copy_module};
+use super::library_turns::LibraryLoadTurns;
 use super::memory::files::no_descriptor_error;
 use super::metrics::FunctionMetrics;
-use super::module::{ReadyModule, WarmModule, shared_memory};
+use super::module::{ReadyModule, shared_memory};
+use super::pool::PoolSlots;
 use super::state::InstanceState;
 use super::test_cache::TestCacheEntry;
 use super::{ModuleError, ModuleSource, engine, storage_limits};
@@ -51,19 +53,24 @@ struct OwnArtifact {
 type LoadedModule = Result<Arc<ReadyModule>, ModuleError>;
 type CompilerPoolFactory = Box<dyn Fn() -> Result<ThreadPool, ThreadPoolBuildError> + Send + Sync>;
 
-pub struct WarmPool {
-    /// Accepts the same artifacts as the cold pool's engine.
-    pub engine: Engine,
+/// An engine with a pool. All engines accept the same artifacts.
+pub struct InstancePool {
     pub linker: Linker<InstanceState>,
-    /// One permit per free slot.
-    pub free: Arc<Semaphore>,
+    pub slots: Arc<PoolSlots>,
+}
+
+impl InstancePool {
+    fn link(&self, module: &Module) -> Result<ReadyModule, ModuleError> {
+        let mut ready = ReadyModule::new(&self.linker, module)?;
+        ready.slots = Some(self.slots.for_module());
+        Ok(ready)
+    }
 }
 
 pub struct ModuleLoader {
-    engine: Engine,
-    warm: Option<WarmPool>,
+    cold: Option<InstancePool>,
+    warm: Option<InstancePool>,
     fingerprint: u64,
-    linker: Linker<InstanceState>,
     without_pool: Linker<InstanceState>,
     threaded: Option<Linker<InstanceState>>,
     cache: Arc<LoadingCache<ReadyModule, ModuleError>>,
@@ -76,19 +83,20 @@ pub struct ModuleLoader {
     compilers: CompilerPoolFactory,
     /// Limits the total size, in bytes, of the modules that are being compiled.
     compiling: Semaphore,
+    library_turns: LibraryLoadTurns,
     control: Handle,
     metrics: Arc<FunctionMetrics>,
 }
 
 pub struct ModuleLoaderSetup {
-    pub engine: Engine,
-    pub linker: Linker<InstanceState>,
-    /// The linker for instances that start from a snapshot.
+    pub cold: Option<InstancePool>,
+    /// It is used only together with the cold pool.
+    pub warm: Option<InstancePool>,
+    /// The linker for instances outside the pools.
     pub without_pool: Linker<InstanceState>,
     /// The linker for modules with threads, which have their own engine; `None` if threads are
     /// disabled.
     pub threaded: Option<Linker<InstanceState>>,
-    pub warm: Option<WarmPool>,
     /// The artifact directory.
     pub dir: PathBuf,
     /// The size of the in-memory module cache, in bytes.
@@ -106,13 +114,12 @@ pub struct ModuleLoaderSetup {
 impl ModuleLoader {
     /// Opens the artifact directory. Modules are loaded on demand.
     pub fn open(setup: ModuleLoaderSetup) -> io::Result<Arc<Self>> {
-        let fingerprint = engine::fingerprint(&setup.engine);
+        let fingerprint = engine::fingerprint(setup.without_pool.engine());
         Ok(Arc::new(Self {
             artifacts: ArtifactDirectory::open(setup.dir, fingerprint)?,
             fingerprint,
-            engine: setup.engine,
+            cold: setup.cold,
             warm: setup.warm,
-            linker: setup.linker,
             without_pool: setup.without_pool,
             threaded: setup.threaded,
             cache: LoadingCache::new(setup.cache, setup.control.clone(), task_error),
@@ -121,6 +128,7 @@ impl ModuleLoader {
             source: setup.source,
             compilers: setup.compilers,
             compiling: Semaphore::new(2 * MAX_MODULE),
+            library_turns: LibraryLoadTurns::default(),
             control: setup.control,
             metrics: setup.metrics,
         }))
@@ -165,8 +173,8 @@ impl ModuleLoader {
         module: &str,
         name: &str,
     ) -> Option<Extern> {
-        let linker = if self.has_pool(store.engine()) { &self.linker } else { &self.without_pool };
-        linker.get(store, module, name).ok()
+        let pool = self.cold.as_ref().filter(|_| self.has_pool(store.engine()));
+        pool.map_or(&self.without_pool, |pool| &pool.linker).get(store, module, name).ok()
     }
 
     /// Whether an instance of this engine has a pool slot.
@@ -182,14 +190,24 @@ impl ModuleLoader {
         if let Some(copy) = module.without_pool.get() {
             return Ok(copy.clone());
         }
-        let (this, module) = (self.clone(), module.clone());
+        let this = self.clone();
+        let module = module.clone();
+        // Concurrent calls share one copy, which a cancellation does not interrupt.
+        let task = self.control.spawn(async move {
+            let copy = || this.clone().copy_without_pool(module.module.clone());
+            module.without_pool.get_or_try_init(copy).await.cloned()
+        });
+        task.await.map_err(task_error)?
+    }
+
+    async fn copy_without_pool(self: Arc<Self>, module: Module) -> LoadedModule {
+        let control = self.control.clone();
         let copy = move || {
-            let code = copy_module(&module.module, this.without_pool.engine())
+            let code = copy_module(&module, self.without_pool.engine())
                 .map_err(|error| ModuleError::Unavailable(format!("{error:#}")))?;
-            let copy = Arc::new(ReadyModule::new(&this.without_pool, &code)?);
-            Ok(module.without_pool.get_or_init(|| copy).clone())
+            ReadyModule::new(&self.without_pool, &code).map(Arc::new)
         };
-        self.control.spawn_blocking(copy).await.map_err(task_error)?
+        control.spawn_blocking(copy).await.map_err(task_error)?
     }
 
     /// Runs [`Self::without_pool`] in the background. A failure is left to the call that needs it.
@@ -253,6 +271,18 @@ impl ModuleLoader {
             this.metrics.set_cache_bytes(this.cache.put(wasm, ready.clone(), ready.size));
             Ok(ready)
         })
+    }
+
+    /// Like [`Self::load`], for a library that one of the user's functions has opened.
+    pub async fn load_library(
+        self: &Arc<Self>,
+        user: &Name,
+        wasm: BlobHash,
+        bytes: Bytes,
+    ) -> LoadedModule {
+        let this = self.clone();
+        let load = async move { this.load(wasm, Some(bytes)).await };
+        self.library_turns.run(user, &self.control, load).await.map_err(task_error)?
     }
 
     /// Records the artifact of a module in memory if the cluster has none, as after the deletion of
@@ -366,7 +396,8 @@ impl ModuleLoader {
     /// Links the module for each pool in which it may run.
     fn link(&self, artifact: &TrustedArtifact) -> LoadedModule {
         let invalid = |error: wasmtime::Error| ModuleError::Invalid(format!("{error:#}"));
-        let module = artifact.load(&self.engine).or_else(|error| {
+        let preferred = self.cold.as_ref().map_or(&self.without_pool, |pool| &pool.linker);
+        let module = artifact.load(preferred.engine()).or_else(|error| {
             let module = artifact.load(self.without_pool.engine())?;
             if storage_limits::fits_pool(&module.resources_required()) {
                 Err(error)
@@ -383,15 +414,15 @@ impl ModuleLoader {
             let module = artifact.load(threaded.engine()).map_err(invalid)?;
             return ReadyModule::new(threaded, &module).map(Arc::new);
         }
-        if !self.has_pool(module.engine()) {
+        let Some(cold) = self.cold.as_ref().filter(|_| self.has_pool(module.engine())) else {
             return ReadyModule::new(&self.without_pool, module).map(Arc::new);
-        }
-        let mut ready = ReadyModule::new(&self.linker, module)?;
+        };
+        let mut ready = cold.link(module)?;
         if let Some(pool) = self.warm.as_ref().filter(|_| artifact.allows_warm_pool()) {
-            let module = artifact.load(&pool.engine).map_err(invalid)?;
-            let module = Arc::new(ReadyModule::new(&pool.linker, &module)?.with_cleaning());
-            ready.size += module.size;
-            ready.warm = Some(WarmModule { module, free: pool.free.clone() });
+            let module = artifact.load(pool.linker.engine()).map_err(invalid)?;
+            let warm = pool.link(&module)?.with_cleaning();
+            ready.size += warm.size;
+            ready.warm = Some(Arc::new(warm));
         }
         Ok(Arc::new(ready))
     }
@@ -413,7 +444,7 @@ impl ModuleLoader {
         // An engine never frees its compiler's buffers, which take the size of the largest function
         // for each thread. This one is dropped with the module.
         let compile = || {
-            let module = Module::from_binary(&engine::build_without_pool()?, &bytes)?;
+            let module = Module::from_binary(&engine::build_compiler()?, &bytes)?;
             TrustedArtifact::from_module(&module, allows_warm_pool)
         };
         let compiled = match TestCacheEntry::of(&bytes, self.fingerprint, allows_warm_pool) {

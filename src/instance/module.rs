@@ -5,11 +5,12 @@ use std::sync::{Arc, OnceLock};
 use faasm_rewrite::exports;
 use faasm_types::errno::CallError;
 use faasm_util::memfd::PAGE;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OnceCell, OwnedSemaphorePermit};
 use wasmtime::{ExternType, InstancePre, Linker, MemoryType, Module, ModuleExport};
 
 use super::ModuleError;
 use super::memory::reset::InitialPages;
+use super::pool::{ModuleSlots, PoolSlot};
 use super::snapshots::FunctionSnapshotExports;
 use super::state::InstanceState;
 use super::termination::unknown_import;
@@ -42,13 +43,6 @@ pub struct ModuleExports {
     pub snapshot: Option<Box<FunctionSnapshotExports>>,
 }
 
-/// A module linked for the warm pool.
-pub struct WarmModule {
-    pub module: Arc<ReadyModule>,
-    /// One permit per free slot of the warm pool.
-    pub free: Arc<Semaphore>,
-}
-
 /// How a module's imports are resolved.
 pub enum ModuleImports {
     /// All instances share the same imports.
@@ -70,10 +64,12 @@ pub struct ReadyModule {
     pub extra_memories: u32,
     /// The initial memory contents, in the warm pool, where instances must clean their memory.
     pub initial_pages: Option<InitialPages>,
+    /// Set if its engine has a pool.
+    pub slots: Option<ModuleSlots>,
     /// The same module in the warm pool, if it is eligible.
-    pub warm: Option<WarmModule>,
-    /// The same module in the engine without a pool, once a snapshot has needed it.
-    pub without_pool: OnceLock<Arc<ReadyModule>>,
+    pub warm: Option<Arc<ReadyModule>>,
+    /// The same module in the engine without a pool, once an instance has needed it.
+    pub without_pool: OnceCell<Arc<ReadyModule>>,
     /// Bytes of its code and data in memory.
     pub size: usize,
     /// Set once the initial memory is in in-memory files, which stay open as long as the module.
@@ -108,6 +104,7 @@ impl ReadyModule {
             initial_bytes: pages.saturating_mul(PAGE),
             extra_memories,
             initial_pages,
+            slots: None,
             warm,
             without_pool,
             size,
@@ -117,7 +114,7 @@ impl ReadyModule {
 
     /// Whether dropping the last reference to this module would close a descriptor.
     pub fn has_unused_image(self: &Arc<Self>) -> bool {
-        let warm = self.warm.as_ref().map(|warm| &warm.module);
+        let warm = self.warm.as_ref();
         let mut variants = [Some(self), warm, self.without_pool.get()].into_iter().flatten();
         Arc::strong_count(self) == 1
             && variants.any(|it| it.image_permit.get().is_some() && Arc::strong_count(it) == 1)
@@ -134,15 +131,13 @@ impl ReadyModule {
         self
     }
 
-    /// Selects the module for a new instance: the warm pool's, with a permit, if that pool has a
-    /// free slot.
-    pub fn select_pool(self: Arc<Self>) -> (Arc<Self>, Option<OwnedSemaphorePermit>) {
-        if let Some(warm) = &self.warm
-            && let Ok(permit) = warm.free.clone().try_acquire_owned()
-        {
-            return (warm.module.clone(), Some(permit));
-        }
-        (self, None)
+    /// Takes a slot of the warm pool, or else of the cold one, and returns the module for that pool.
+    pub fn take_slot(self: &Arc<Self>) -> Option<(Arc<Self>, PoolSlot)> {
+        let mut variants = self.warm.iter().chain([self]);
+        variants.find_map(|module| {
+            let slot = module.slots.as_ref()?.try_acquire()?;
+            Some((module.clone(), slot))
+        })
     }
 }
 

@@ -9,15 +9,18 @@ use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::BlobHash;
 use faasm_util::budget::ByteBudget;
 use faasm_util::clock::now_us;
+use faasm_util::quota::MappingQuota;
+use faasm_wire::actors::ActorMode;
 use faasm_wire::calls::{CallEntry, CallTimes};
 use faasm_wire::function::FunctionEntry;
 use faasm_wire::jobs::checkpoints::RankStart;
 use tokio::runtime::Handle;
 
-use super::ModuleError;
+use super::address_space::{AddressBudget, AddressLayout, AddressPermit, AddressRequest};
 use super::count::InstanceCount;
 use super::delivery::RunningTask;
 use super::files::{self, FileNamespace, FileSource, InstanceFiles, PathMode, PrivateRankFiles};
+use super::host::waits;
 use super::layers::LayerCache;
 use super::loader::ModuleLoader;
 use super::memory::arbiter::MemoryArbiter;
@@ -26,6 +29,7 @@ use super::metrics::FunctionMetrics;
 use super::module::{ModuleImports, ReadyModule};
 use super::network::NodeNetwork;
 use super::outputs::InstanceOutputs;
+use super::pool::PoolSlot;
 use super::ranks::AttachedRank;
 use super::run_next::RunNextExecutor;
 use super::snapshots::{FunctionSnapshot, FunctionSnapshotCache, IdleInstances};
@@ -34,6 +38,7 @@ use super::task::{CallControl, CallHost, CallTask, TaskOutcome};
 use super::threads::ThreadedInstance;
 use super::time_slicing::{LongCallGate, TickClock};
 use super::wasm_instance::WasmInstance;
+use super::{ModuleError, WaitKind};
 
 /// An instance with more memory than this is dropped on the control runtime's blocking threads,
 /// because returning a gibibyte to the kernel takes about 50 ms. Of these bytes, 8 MiB are
@@ -58,8 +63,10 @@ pub struct InstanceRunner {
     pub arbiter: Arc<MemoryArbiter>,
     /// The node's allowance for uncounted memory, in bytes.
     pub overhead: u64,
-    /// The node's budget for the number of loaded libraries.
-    pub libraries: Arc<ByteBudget>,
+    /// Set if the address space is limited.
+    pub address_space: Option<Arc<AddressBudget>>,
+    /// Limits the number of loaded libraries.
+    pub libraries: Arc<MappingQuota>,
     pub memory_files: Arc<MemoryFileQuota>,
     pub count: Arc<InstanceCount>,
     pub metrics: Arc<FunctionMetrics>,
@@ -71,6 +78,8 @@ pub struct InstanceRunner {
 struct CallInstances {
     instance: Option<WasmInstance>,
     threads: Option<ThreadedInstance>,
+    /// Set if the address space is limited. It is released after the instances are dropped.
+    address_space: Option<AddressPermit>,
 }
 
 impl InstanceRunner {
@@ -104,9 +113,11 @@ impl InstanceRunner {
         let mut outputs = match (instances.instance.take(), instances.threads.take()) {
             (Some(mut wasm_instance), _) => {
                 let outputs = wasm_instance.take_outputs();
-                match result.is_ok() && wasm_instance.detach() {
-                    true => instances.instance = Some(wasm_instance),
-                    false => self.tear_down(wasm_instance).await,
+                // An idle instance would keep address space from other calls.
+                if result.is_ok() && self.address_space.is_none() && wasm_instance.detach() {
+                    instances.instance = Some(wasm_instance);
+                } else {
+                    self.tear_down(wasm_instance).await;
                 }
                 outputs
             }
@@ -118,6 +129,7 @@ impl InstanceRunner {
             }
             (None, None) => InstanceOutputs::default(),
         };
+        instances.address_space = None;
         if let Err(error) = outputs.persist(&task.host, &self.control).await {
             result = result.and(Err(error));
         }
@@ -191,6 +203,10 @@ impl InstanceRunner {
         if module.exports.has_stack_bounds {
             state.memory_account.exempt_main_stack();
         }
+        if let Some(budget) = &self.address_space {
+            let permit = Box::pin(wait_for_address_space(budget, &module, &mut state)).await;
+            instances.address_space = Some(permit.map_err(start_error)?);
+        }
         let initial = snapshot.as_ref().map_or(module.initial_bytes, |it| it.private_bytes());
         state.wait_for_initial_memory(initial).await?;
         let timed = is_timed.then(Instant::now);
@@ -199,7 +215,8 @@ impl InstanceRunner {
             let started = ThreadedInstance::start(self, shared, state, snapshot)?;
             return Box::pin(instances.threads.insert(started).run()).await;
         }
-        let (module, warm) = module.select_pool();
+        let (module, slot) = self.select_pool(module, state.is_rank).await.map_err(start_error)?;
+        state.spare_stacks = slot.as_ref().map(|slot| slot.spare_stacks.clone());
         self.modules.open_image(&module).map_err(start_error)?;
         let idle = snapshot.as_ref().and_then(|it| self.idle.take(it, &task.call.key.user));
         let (wasm_instance, instance) = if let Some(idle) = idle {
@@ -207,7 +224,7 @@ impl InstanceRunner {
             let instance = wasm_instance.attach(state)?;
             (wasm_instance, instance)
         } else {
-            let wasm_instance = WasmInstance::new(module.clone(), warm, state);
+            let wasm_instance = WasmInstance::new(module.clone(), slot, state);
             let wasm_instance = instances.instance.insert(wasm_instance);
             let instance = match snapshot {
                 Some(snapshot) => Box::pin(wasm_instance.restore(snapshot)).await?,
@@ -219,6 +236,19 @@ impl InstanceRunner {
             self.metrics.record_instantiation(start.elapsed());
         }
         wasm_instance.run(&module, instance, task.call.start).await
+    }
+
+    /// Takes a pool slot if one is free, and returns the module for the instance's engine. A rank
+    /// takes none, because it would hold it for long, and MPI nests callbacks deeply.
+    async fn select_pool(
+        &self,
+        module: Arc<ReadyModule>,
+        is_rank: bool,
+    ) -> Result<(Arc<ReadyModule>, Option<PoolSlot>), CallError> {
+        if !is_rank && let Some((module, slot)) = module.take_slot() {
+            return Ok((module, Some(slot)));
+        }
+        Ok((self.modules.without_pool(&module).await.map_err(load_error)?, None))
     }
 
     fn function_state(&self, task: &mut CallTask, path_mode: PathMode) -> InstanceState {
@@ -315,6 +345,23 @@ impl InstanceRunner {
         })
         .await
     }
+}
+
+async fn wait_for_address_space(
+    budget: &Arc<AddressBudget>,
+    module: &ReadyModule,
+    state: &mut InstanceState,
+) -> Result<AddressPermit, CallError> {
+    // The node maps a copy of a durable actor's memory.
+    let has_mirror = state.host.activation().is_some()
+        && state.call.entry.settings.actor == Some(ActorMode::Durable);
+    let memories = 1 + module.extra_memories + u32::from(has_mirror);
+    let request = AddressRequest {
+        user: state.call.key.user.clone(),
+        bytes: AddressLayout::current().instance_bytes(memories),
+        depth: (!state.is_rank).then(|| state.host.memory_needs().depth),
+    };
+    waits::block_state(state, |_| WaitKind::Memory, budget.acquire(request)).await
 }
 
 /// A job restarts after `FAASM_EAGAIN` without using a retry. Otherwise a node that cannot read or

@@ -5,23 +5,25 @@ use std::sync::Arc;
 
 use faasm_config::FunctionOptions;
 use faasm_memory::NodeMemory;
-use faasm_util::budget::ByteBudget;
 use faasm_util::busy_poll::BusyPoll;
+use faasm_util::quota::MappingQuota;
 use tokio::runtime::{Builder, Handle, Runtime};
-use tokio::sync::Semaphore;
 use wasmtime::{Engine, Linker};
 
 use super::actor::InstanceActors;
+use super::address_space::{AddressBudget, AddressLayout};
 use super::count::InstanceCount;
 use super::engine::{self, PoolKind};
 use super::layers::LayerCache;
-use super::loader::{ModuleLoader, ModuleLoaderSetup, WarmPool};
+use super::libraries::MAX_NODE_LIBRARIES;
+use super::loader::{InstancePool, ModuleLoader, ModuleLoaderSetup};
 use super::memory::arbiter::MemoryArbiter;
 use super::memory::files::MemoryFileQuota;
 use super::memory::native_stack;
 use super::metrics::FunctionMetrics;
 use super::network::NodeNetwork;
 use super::network::rules::InvalidNetworkRule;
+use super::pool::PoolSlots;
 use super::runner::InstanceRunner;
 use super::snapshots::{FunctionSnapshotCache, IdleInstances};
 use super::state::InstanceState;
@@ -40,6 +42,9 @@ const COMPILER_NICE: i32 = 10;
 const GLOBAL_QUEUE_INTERVAL: u32 = 2;
 /// Stack of a compiler thread, in bytes: Cranelift recurses deeply on generated code.
 const COMPILER_STACK: usize = 8 << 20;
+/// The free stacks that are kept for each worker, outside the pools. Each has at most 512 KiB of
+/// resident pages.
+const FREE_STACKS_PER_WORKER: usize = 8;
 
 pub struct FunctionSetup {
     pub options: FunctionOptions,
@@ -56,11 +61,8 @@ pub struct FunctionSetup {
 /// Why the component could not start.
 #[derive(Debug, thiserror::Error)]
 pub enum FunctionStartError {
-    #[error(
-        "failed to create a pool of {instances} instances: {error:#}; lower function.instances, \
-         or allow more address space (ulimit -v)"
-    )]
-    Engine { instances: usize, error: wasmtime::Error },
+    #[error("failed to create the WebAssembly engine: {0:#}")]
+    Engine(wasmtime::Error),
     #[error("failed to start a thread: {0}")]
     Thread(#[source] std::io::Error),
     #[error("failed to open the compiled module directory {dir}: {error}")]
@@ -109,53 +111,32 @@ impl Functions {
         let budgets = &memory.budgets;
         BusyPoll::configure(options.busy_poll_percent);
         let workers = worker_count(&options);
-        let instances = instance_count(&options);
-        let failed = |error| FunctionStartError::Engine { instances, error };
-        let engine = engine::build(PoolKind::Cold, instances).map_err(failed)?;
-        let linker = |engine: &Engine| {
-            let mut linker = host::linker(engine)?;
-            imports(&mut linker)?;
-            extend(&mut linker)?;
-            Ok(linker)
+        let layout = AddressLayout::current();
+        let slots = engine::pool_slots(options.instances, workers);
+        let maps = engine::max_map_count().saturating_sub(engine::pool_mappings(slots));
+        let extend = |linker: &mut Linker<InstanceState>| {
+            imports(linker)?;
+            extend(linker)
         };
-        let warm = match options.warm_pool.then(|| warm_engine(instances)).flatten() {
-            Some(engine) => Some(WarmPool {
-                linker: linker(&engine).map_err(failed)?,
-                engine,
-                free: Arc::new(Semaphore::new(instances.min(engine::WARM_SLOTS))),
-            }),
-            None => None,
-        };
-        if native_stack::huge_pages_are_default()
-            && let Err(error) = native_stack::disable_huge_pages()
-        {
-            tracing::warn!(%error, "failed to disable huge pages for stacks");
-        }
-        let without_pool =
-            engine::build_without_pool().and_then(|it| linker(&it)).map_err(failed)?;
-        // No other engine can create a shared memory.
-        let threaded = options.threads.then(|| {
-            let mut threaded = without_pool.clone();
-            threads::imports::add_hooks(&mut threaded)?;
-            threads::stacks::add(&mut threaded)?;
-            Ok(threaded)
-        });
-        let threaded = threaded.transpose().map_err(failed)?;
+        let EngineLinkers { cold, warm, without_pool, threaded } =
+            EngineLinkers::new(&options, slots, extend).map_err(FunctionStartError::Engine)?;
+        let fingerprint = engine::fingerprint(without_pool.engine());
+        // Compiler threads take address space that no call accounts for.
+        let compilers = layout.instances().map_or(workers, |count| count.clamp(1, workers));
         let metrics = Arc::new(FunctionMetrics::register());
         let network =
             NodeNetwork::new(&options, &memory.descriptors).map_err(FunctionStartError::Network)?;
-        let count = InstanceCount::new(instances, engine::max_map_count());
+        let count = InstanceCount::new(instance_count(&options, maps), maps);
         let directory_error = |error| FunctionStartError::Directory { dir: dir.clone(), error };
         let modules = ModuleLoader::open(ModuleLoaderSetup {
-            engine: engine.clone(),
-            linker: linker(&engine).map_err(failed)?,
+            cold,
+            warm,
             without_pool,
             threaded,
-            warm,
             dir: dir.clone(),
             cache: budgets.modules.limit() as usize,
             max_images: memory.descriptors.modules,
-            compilers: Box::new(move || compiler_pool(workers)),
+            compilers: Box::new(move || compiler_pool(compilers)),
             source: source.clone(),
             control: control.clone(),
             metrics: metrics.clone(),
@@ -198,7 +179,8 @@ impl Functions {
             gate: LongCallGate::new(workers),
             budget: budgets.instances.clone(),
             overhead: budgets.overhead.limit(),
-            libraries: ByteBudget::new(engine::MAX_NODE_LIBRARIES.into()),
+            address_space: AddressBudget::new(layout),
+            libraries: MappingQuota::new(MAX_NODE_LIBRARIES),
             memory_files: MemoryFileQuota::new(memory.descriptors.memory_files),
             count,
             metrics,
@@ -209,7 +191,7 @@ impl Functions {
             actors,
             workers,
             source,
-            fingerprint: engine::fingerprint(&engine),
+            fingerprint,
             _ticker: ticker,
             guests: Some(guests),
         };
@@ -217,15 +199,88 @@ impl Functions {
     }
 }
 
-/// Builds the warm pool's engine, if this machine supports it.
-fn warm_engine(instances: usize) -> Option<Engine> {
+/// The linker of each engine.
+struct EngineLinkers {
+    cold: Option<InstancePool>,
+    warm: Option<InstancePool>,
+    without_pool: Linker<InstanceState>,
+    threaded: Option<Linker<InstanceState>>,
+}
+
+impl EngineLinkers {
+    fn new(
+        options: &FunctionOptions,
+        slots: usize,
+        extend: impl Fn(&mut Linker<InstanceState>) -> wasmtime::Result<()>,
+    ) -> wasmtime::Result<Self> {
+        let linker = |engine: &Engine| -> wasmtime::Result<_> {
+            let mut linker = host::linker(engine)?;
+            extend(&mut linker)?;
+            Ok(linker)
+        };
+        let pool = |engine: Engine| -> wasmtime::Result<_> {
+            Ok(InstancePool { linker: linker(&engine)?, slots: PoolSlots::new(slots) })
+        };
+        let layout = AddressLayout::current();
+        let [cold, warm] = pool_engines(layout, slots, options.warm_pool);
+        // No call accounts for the address space of a free stack.
+        let free_stacks = match layout.limit {
+            Some(_) => 1,
+            None => worker_count(options) * FREE_STACKS_PER_WORKER,
+        };
+        let without_pool = linker(&engine::build_without_pool(free_stacks)?)?;
+        // No other engine can create a shared memory.
+        let mut threaded = options.threads.then(|| without_pool.clone());
+        if let Some(threaded) = &mut threaded {
+            threads::imports::add_hooks(threaded)?;
+            threads::stacks::add(threaded)?;
+        }
+        Ok(Self {
+            cold: cold.map(pool).transpose()?,
+            warm: warm.map(pool).transpose()?,
+            without_pool,
+            threaded,
+        })
+    }
+}
+
+/// Builds the engines of the cold and the warm pool, as far as this machine supports them.
+fn pool_engines(layout: &AddressLayout, slots: usize, wants_warm: bool) -> [Option<Engine>; 2] {
+    if let Some((limit, instances)) = layout.limit.zip(layout.instances()) {
+        tracing::warn!(
+            "the address space is limited to {} MiB, so the node has no instance pools, and runs \
+             at most {instances} instances at once, each with up to {} MiB of memory and {} MiB of \
+             native stack; remove the limit with `ulimit -v unlimited`",
+            limit >> 20,
+            layout.memory >> 20,
+            layout.stack >> 20,
+        );
+        return [None, None];
+    }
+    let cold = match engine::build(PoolKind::Cold, slots) {
+        Ok(engine) => engine,
+        Err(error) => {
+            tracing::warn!(%error, "failed to create the pools; instances will start more slowly");
+            return [None, None];
+        }
+    };
+    let warm = wants_warm.then(|| warm_engine(slots)).flatten();
+    if native_stack::huge_pages_are_default()
+        && let Err(error) = native_stack::disable_huge_pages()
+    {
+        tracing::warn!(%error, "failed to disable huge pages for stacks");
+    }
+    [Some(cold), warm]
+}
+
+fn warm_engine(slots: usize) -> Option<Engine> {
     if !engine::supports_warm_pool() {
         tracing::warn!(
             "the warm pool requires PAGEMAP_SCAN (Linux 6.7); instances will start more slowly"
         );
         return None;
     }
-    let built = engine::build(PoolKind::Warm, instances.min(engine::WARM_SLOTS));
+    let built = engine::build(PoolKind::Warm, slots);
     if let Err(error) = &built {
         tracing::warn!(%error, "failed to create the warm pool; instances will start more slowly");
     }
@@ -239,8 +294,9 @@ fn worker_count(options: &FunctionOptions) -> usize {
     }
 }
 
-fn instance_count(options: &FunctionOptions) -> usize {
-    let instances = engine::capacity(options.instances, engine::max_map_count());
+/// `maps` is the number of mappings that the pools leave.
+fn instance_count(options: &FunctionOptions, maps: usize) -> usize {
+    let instances = engine::capacity(options.instances, maps);
     if instances < options.instances {
         tracing::warn!(
             wanted = options.instances,

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use faasm_types::errno::{CallError, Errno};
 use faasm_util::budget::ByteBudget;
 use faasm_util::coop::yield_now;
-use faasm_util::quota::MappingPermit;
+use faasm_util::quota::{MappingPermit, MappingQuota};
 use faasm_wire::function::{FunctionLimits, FunctionSettings};
 use tokio::runtime::Handle;
 use wasmtime::{Caller, Memory};
@@ -53,8 +53,13 @@ pub struct InstanceState {
     pub libraries: LoadedLibraries,
     /// The current nesting depth of callbacks into the guest.
     pub callback_depth: u32,
-    /// With threads, the permits for the stacks that callbacks have needed.
+    /// The permits for the stacks that callbacks have needed, except those of a pool slot.
     pub(super) callback_stacks: Vec<MappingPermit>,
+    /// The source of those permits, if the instance is in a pool.
+    pub(super) spare_stacks: Option<Arc<MappingQuota>>,
+    /// The permit for the mappings of an exception heap outside the pools, without threads.
+    pub(super) heap_mapping: Option<MappingPermit>,
+    mappings: Arc<MappingQuota>,
     /// Initialized on first use.
     pub clock: OnceLock<UserClock>,
     /// The guest runtime. `Handle::current` returns the control runtime instead, for its timers.
@@ -126,7 +131,7 @@ impl InstanceState {
             memory_account: MemoryAccount::new(limits.memory, runner.budget.clone()),
             regions: InstanceRegions::default(),
             program_break: None,
-            views: ValueViews::new(task.state.take(), call.call, user.clone(), mappings),
+            views: ValueViews::new(task.state.take(), call.call, user.clone(), mappings.clone()),
             is_heap_initialized: false,
             memory_handle: None,
             mpi,
@@ -151,6 +156,9 @@ impl InstanceState {
             libraries: LoadedLibraries::new(runner.modules.clone(), runner.libraries.clone()),
             callback_depth: 0,
             callback_stacks: Vec::new(),
+            spare_stacks: None,
+            heap_mapping: None,
+            mappings,
             clock: OnceLock::new(),
             workers: runner.workers.clone(),
             control_runtime: runner.control.clone(),
@@ -178,6 +186,11 @@ impl InstanceState {
         self.memory_files.acquire(&self.call.key.user)
     }
 
+    /// Reserves the mappings for a stack or heap from the user's quota.
+    pub(super) fn reserve_mapping(&self) -> Option<MappingPermit> {
+        self.mappings.try_acquire(self.call.key.user.as_str())
+    }
+
     /// Creates the state for another thread of the same call.
     pub(super) fn sibling(&self) -> Self {
         Self {
@@ -189,6 +202,9 @@ impl InstanceState {
             libraries: self.libraries.sibling(),
             callback_depth: 0,
             callback_stacks: Vec::new(),
+            spare_stacks: None,
+            heap_mapping: None,
+            mappings: self.mappings.clone(),
             clock: OnceLock::new(),
             workers: self.workers.clone(),
             control_runtime: self.control_runtime.clone(),
@@ -233,6 +249,9 @@ impl InstanceState {
             local_ranks: _,
             // The node's scheduling and accounting.
             callback_stacks: _,
+            spare_stacks: _,
+            heap_mapping: _,
+            mappings: _,
             workers: _,
             control_runtime: _,
             resident_budget: _,
@@ -261,6 +280,8 @@ impl InstanceState {
         self.call =
             Arc::new(CallDescription { call: *call, key, entry, start: *start, args, input });
         (self.host, self.resources, self.turns) = (host, None, None);
+        self.callback_stacks.clear();
+        self.heap_mapping = None;
     }
 
     /// Whether [`Self::detach_call`] has been called. Without threads, nothing else removes the

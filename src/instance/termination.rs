@@ -5,9 +5,9 @@ use std::io;
 use faasm_rewrite::exports::GENERATED_PREFIX;
 use faasm_rewrite::preemption;
 use faasm_types::errno::{CallError, Errno};
-use faasm_wire::function::FunctionLimits;
 use wasmtime::{Trap, UnknownImportError, WasmBacktrace};
 
+use super::address_space::AddressLayout;
 use super::memory::budget::MemoryDenial;
 use super::memory::native_stack::NativeStackError;
 
@@ -62,7 +62,9 @@ pub fn result_from_error(
     if let Some(full) = error.downcast_ref::<wasmtime::PoolConcurrencyLimitError>() {
         return Err(CallError::new(Errno::Full, format!("this node is at capacity: {full}")));
     }
-    if let Some(limit) = error.downcast_ref::<io::Error>().and_then(process_limit_error) {
+    let errno = error.downcast_ref::<rustix::io::Errno>().map(|errno| io::Error::from(*errno));
+    let os_error = error.downcast_ref::<io::Error>().or(errno.as_ref());
+    if let Some(limit) = os_error.and_then(process_limit_error) {
         return Err(limit);
     }
     if let Some(Trap::StackOverflow) = error.downcast_ref::<Trap>() {
@@ -83,12 +85,13 @@ pub fn result_from_error(
     Err(CallError::new(Errno::Failed, describe(error)))
 }
 
-/// The error for an in-memory file that exceeds a limit of the node's process. The call is not at
+/// The error for a file or mapping that exceeds a limit of the node's process. The call is not at
 /// fault, and may succeed later or on another node.
 pub fn process_limit_error(error: &io::Error) -> Option<CallError> {
     let limit = match error.raw_os_error()? {
         libc::EMFILE | libc::ENFILE => "open files (ulimit -n)",
         libc::EFBIG => "file size (ulimit -f)",
+        libc::ENOMEM => "address space (ulimit -v) or mappings (vm.max_map_count)",
         _ => return None,
     };
     let detail = format!(
@@ -134,7 +137,7 @@ fn native_stack_overflow(error: &wasmtime::Error) -> CallError {
         "stack overflow{}: the native stack of {} bytes is exhausted; check for infinite \
          recursion, or reduce the depth of the recursion",
         format_backtrace(error),
-        FunctionLimits::MAX_STACK,
+        AddressLayout::current().stack,
     );
     CallError::new(Errno::Limit, text)
 }

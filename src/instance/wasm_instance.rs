@@ -8,7 +8,6 @@ use faasm_rewrite::exports;
 use faasm_types::errno::{CallError, Errno};
 use faasm_util::quota::MappingPermit;
 use faasm_wire::calls::CallEntry;
-use tokio::sync::OwnedSemaphorePermit;
 use wasmtime::{
     CallHook, Extern, Func, Instance, ModuleExport, Ref, Result, Store, Trap, WasmParams,
     WasmResults,
@@ -22,6 +21,7 @@ use super::memory::reset;
 use super::memory::resident::ResidentCharge;
 use super::module::{ModuleImports, ReadyModule};
 use super::outputs::InstanceOutputs;
+use super::pool::PoolSlot;
 use super::snapshots::RestoredState;
 use super::state::InstanceState;
 use super::termination::{
@@ -37,8 +37,8 @@ pub struct WasmInstance {
     pub(super) store: Store<InstanceState>,
     /// Set if the instance started from a snapshot.
     pub(super) restored: Option<Box<RestoredState>>,
-    /// The permit for a slot of the warm pool. It is released after the store is dropped.
-    _warm: Option<OwnedSemaphorePermit>,
+    /// Set if the instance is in a pool. It is released after the store is dropped.
+    _slot: Option<PoolSlot>,
     /// The permits for the mappings of the memories after the first.
     mappings: Vec<MappingPermit>,
     /// A thread does not own the memory or the call's resources.
@@ -47,19 +47,15 @@ pub struct WasmInstance {
 
 impl WasmInstance {
     /// Creates the store, without instantiating the module.
-    pub fn new(
-        module: Arc<ReadyModule>,
-        warm: Option<OwnedSemaphorePermit>,
-        state: InstanceState,
-    ) -> Self {
+    pub fn new(module: Arc<ReadyModule>, slot: Option<PoolSlot>, state: InstanceState) -> Self {
         let store = new_store(&module, state);
-        Self { module, store, restored: None, _warm: warm, mappings: Vec::new(), is_thread: false }
+        Self { module, store, restored: None, _slot: slot, mappings: Vec::new(), is_thread: false }
     }
 
     /// Creates the store for one thread. Its lane decides what runs after each time slice.
     pub fn for_thread(module: Arc<ReadyModule>, state: InstanceState) -> Self {
         let store = new_store(&module, state);
-        Self { module, store, restored: None, _warm: None, mappings: Vec::new(), is_thread: true }
+        Self { module, store, restored: None, _slot: None, mappings: Vec::new(), is_thread: true }
     }
 
     pub fn assign_thread(&mut self, thread: GuestThread) {

@@ -18,7 +18,9 @@ const CHECKS_PER_UPDATE: u32 = 10;
 
 pub(super) fn budgets(options: &NodeOptions) -> anyhow::Result<Arc<NodeMemory>> {
     let usage = MemoryUsage::read().context("failed to determine the machine's memory size")?;
-    let memory = NodeMemory::with_descriptors(usage.total, descriptor_budget(options)?, options);
+    // An allocation beyond the address space would abort the node.
+    let available = usage.total.min(faasm_instance::node_address_space().unwrap_or(u64::MAX));
+    let memory = NodeMemory::with_descriptors(available, descriptor_budget(options)?, options);
     if memory.committed() > memory.limit {
         tracing::warn!(
             limit_mib = memory.limit >> 20,
@@ -45,7 +47,8 @@ async fn reclaim(handles: &NodeHandles) {
         if check == 0 {
             update_gauges(&handles.memory);
         }
-        if handles.functions.take_memory_files_starved() {
+        if handles.functions.take_memory_files_starved() || handles.functions.lacks_address_space()
+        {
             handles.actors.shrink();
         }
         if ![instances, calls, bodies, snapshots].map(|it| it.take_starved()).contains(&true) {

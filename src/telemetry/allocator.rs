@@ -1,5 +1,7 @@
-//! Makes the allocator, mimalloc, return free memory to the kernel.
+//! Makes the allocator, mimalloc, return free memory to the kernel, and reserve little address
+//! space if that is limited.
 
+use std::ffi::{c_int, c_long};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -7,6 +9,7 @@ use std::time::{Duration, Instant};
 // Links the library that defines `mi_collect`.
 use mimalloc as _;
 use parking_lot::{Condvar, Mutex};
+use rustix::process::{Resource, getrlimit};
 use tokio::runtime::Handle;
 
 /// How often threads return their free memory. A busy thread soon takes it back, at the cost of
@@ -14,11 +17,44 @@ use tokio::runtime::Handle;
 const RELEASE_INTERVAL: Duration = Duration::from_secs(30);
 /// How long a worker waits for the other workers of its runtime to take their turn.
 const BARRIER_TIMEOUT: Duration = Duration::from_millis(2);
+/// `mi_option_arena_reserve` in `mimalloc.h`: the KiB of address space that are reserved at a time.
+const ARENA_RESERVE_OPTION: c_int = 23;
+/// Its value in a limited address space, instead of 1 GiB.
+const LIMITED_ARENA_KIB: c_long = 64 << 10;
 
 // SAFETY: this is the signature in `mimalloc.h`. Any thread may call the function at any time, and it
 // only touches memory that is free.
 unsafe extern "C" {
     safe fn mi_collect(force: bool);
+}
+
+// SAFETY: this is the signature in `mimalloc.h`. The function ignores an unknown option. Test:
+// `the_arena_option_has_its_documented_default`.
+unsafe extern "C" {
+    safe fn mi_option_set(option: c_int, value: c_long);
+}
+
+/// Keeps the allocators from reserving much of a limited address space (`ulimit -v`). Must be called
+/// before the process starts a thread.
+pub fn limit_reservations() {
+    if getrlimit(Resource::As).current.is_none() {
+        return;
+    }
+    mi_option_set(ARENA_RESERVE_OPTION, LIMITED_ARENA_KIB);
+    #[cfg(target_env = "gnu")]
+    share_one_libc_arena();
+}
+
+/// Every thread makes a few allocations in glibc, which would reserve 64 MiB for each thread.
+#[cfg(target_env = "gnu")]
+fn share_one_libc_arena() {
+    const M_ARENA_MAX: c_int = -8;
+    // SAFETY: this is the signature in `malloc.h`, and the function takes the allocator's lock.
+    unsafe extern "C" {
+        safe fn mallopt(parameter: c_int, value: c_int) -> c_int;
+    }
+    let is_set = mallopt(M_ARENA_MAX, 1) == 1;
+    debug_assert!(is_set, "glibc accepts any positive number of arenas");
 }
 
 /// Whether a guest has run during the current period.
@@ -144,6 +180,15 @@ mod tests {
             u64::from_ne_bytes(entry) >> 63 == 1
         };
         blocks.iter().filter(is_resident).count()
+    }
+
+    #[test]
+    fn the_arena_option_has_its_documented_default() {
+        // SAFETY: this is the signature in `mimalloc.h`.
+        unsafe extern "C" {
+            safe fn mi_option_get(option: c_int) -> c_long;
+        }
+        assert_eq!(mi_option_get(ARENA_RESERVE_OPTION), 1 << 20);
     }
 
     #[test]

@@ -33,7 +33,7 @@ fn a_temporary_node_runs_a_function_in_512_gib() {
     let module = dir.path().join("empty.wasm");
     let text = r#"(module (memory (export "memory") 1) (func (export "_start")))"#;
     std::fs::write(&module, wat::parse_str(text).unwrap()).unwrap();
-    succeeds(limited(512, dir.path()).arg("run").arg(&module).current_dir(&dir));
+    succeeds(limited(512, dir.path()).args(["run", "--temporary"]).arg(&module).current_dir(&dir));
 }
 
 #[test]

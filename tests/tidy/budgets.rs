@@ -15,7 +15,6 @@ pub const EXEMPT: &[(&str, &str)] = &[
     ("src/gateway/input/body.rs", "counts a user's part of another budget"),
     ("src/gateway/web/admission.rs", "counts requests"),
     ("src/instance/files/source.rs", "creates an empty budget"),
-    ("src/instance/setup.rs", "counts libraries"),
     ("src/mpi/engine/window_table.rs", "limits what a rank has in flight"),
     ("src/mpi/types/mod.rs", "counts the arguments of datatypes"),
     ("src/objects/storage.rs", "counts a user's part of other budgets"),

@@ -9,6 +9,7 @@ use faasm_util::memfd::PAGE;
 use wasmtime::{AsContextMut, Func, Result, Store, TypedFunc, Val};
 
 use super::guest;
+use crate::engine::POOLED_CALLBACK_DEPTH;
 use crate::memory::handle::MemoryHandle;
 use crate::memory::regions::{FileWindow, InstanceRegions, RegionKind};
 use crate::termination::abort_call;
@@ -162,17 +163,32 @@ pub fn enter_callback(caller: &mut Guest<'_>) -> Result<()> {
         )));
     }
     *depth += 1;
-    let state = caller.data_mut();
-    if let Some(thread) = &state.thread
-        && state.callback_stacks.len() < state.callback_depth as usize
-    {
-        let permit = thread.group.reserve_mapping(state).ok_or_else(|| {
-            let reason = "failed to allocate a stack for a callback: the user has reached the limit \
-                       on memory mappings on this node; use fewer threads";
-            abort_call(CallError::new(Errno::Limit, reason))
-        })?;
-        state.callback_stacks.push(permit);
+    reserve_callback_stack(caller.data_mut()).map_err(abort_call)
+}
+
+/// Takes a permit for the stack of a callback, unless the instance has enough stacks.
+fn reserve_callback_stack(state: &mut InstanceState) -> Result<(), CallError> {
+    let included = if state.spare_stacks.is_some() { POOLED_CALLBACK_DEPTH } else { 0 };
+    if state.callback_depth.saturating_sub(included) as usize <= state.callback_stacks.len() {
+        return Ok(());
     }
+    let (permit, limit) = match &state.spare_stacks {
+        Some(spare) => (
+            spare.try_acquire(state.call.key.user.as_str()),
+            "stacks for deeply nested callbacks on this node; run fewer such calls at once",
+        ),
+        None => (
+            state.reserve_mapping(),
+            "memory mappings on this node; use fewer threads and calls at once, or raise \
+             vm.max_map_count",
+        ),
+    };
+    state.callback_stacks.push(permit.ok_or_else(|| {
+        let detail = format!(
+            "failed to allocate a stack for a callback: the user has reached the limit on {limit}"
+        );
+        CallError::new(Errno::Limit, detail)
+    })?);
     Ok(())
 }
 

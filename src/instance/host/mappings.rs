@@ -10,6 +10,7 @@ use wasmtime::Linker;
 
 use super::heap::map;
 use super::imports;
+use crate::address_space::AddressLayout;
 use crate::memory::regions::{GUEST_PAGE, InstanceRegions, RegionKind};
 use crate::{Guest, InstanceState};
 
@@ -112,7 +113,8 @@ async fn move_break(caller: &mut Guest<'_>, to: u64) -> wasmtime::Result<Result<
     let current = match caller.data().program_break {
         Some(current) => current,
         None => {
-            let size = caller.data().limits.memory.clamp(1, MAX_BREAK_SIZE);
+            let max_size = MAX_BREAK_SIZE.min(AddressLayout::current().memory / 2);
+            let size = caller.data().limits.memory.clamp(1, max_size);
             let start = match map(caller, size, RegionKind::Break).await? {
                 Ok(start) => u64::from(start),
                 Err(error) => return Ok(Err(error)),

@@ -38,8 +38,10 @@ pub enum LibraryError {
     TableGrowth(u32),
     #[error("the library is larger than the limit of {0} bytes")]
     TooLarge(usize),
-    #[error("too many libraries; the limit is {call} per call and {node} per node")]
-    TooManyLibraries { call: usize, node: u32 },
+    #[error(
+        "too many libraries; the limit is {call} per call, and at most {user} for a user on a node"
+    )]
+    TooManyLibraries { call: usize, user: usize },
     #[error("the function's libraries use more than {0} symbols")]
     TooManySymbols(usize),
     #[error("undefined symbol: {0}")]

@@ -27,24 +27,25 @@ use bytes::Bytes;
 use faasm_rewrite::exports::FUNCTION_TABLE;
 use faasm_rewrite::libraries::{LibraryRequirements, data_segments};
 use faasm_types::id::BlobHash;
-use faasm_util::budget::ByteBudget;
+use faasm_util::quota::{MappingPermit, MappingQuota};
 use futures_util::FutureExt;
 use wasmtime::{AsContextMut, Instance, Ref, Result, Table, Tag};
 
 use self::references::{ResolveOutcome, SymbolReference};
-use super::Guest;
 use super::activity::WaitKind;
-use super::engine::MAX_NODE_LIBRARIES;
 use super::host::guest;
 use super::host::waits::{block_for, suspend};
 use super::loader::ModuleLoader;
 use super::module::{ReadyModule, shared_memory};
+use super::{Guest, InstanceState};
 pub use binding::{BindOptions, bind};
 pub use error::LibraryError;
 pub use symbols::{SymbolScope, calling_library, find, symbol_at};
 
 /// The maximum number of libraries per instance. Each also counts towards [`MAX_NODE_LIBRARIES`].
 const MAX_LIBRARIES: usize = 256;
+/// The maximum number of libraries loaded by all instances on a node. One user can load half.
+pub const MAX_NODE_LIBRARIES: usize = 16_384;
 /// In bytes.
 pub const MAX_LIBRARY_SIZE: usize = 64 << 20;
 /// Libraries larger than this many bytes are hashed off the guest workers.
@@ -57,7 +58,7 @@ pub type LibraryResult<T> = Result<Result<T, LibraryError>>;
 pub struct LoadedLibraries {
     modules: Arc<ModuleLoader>,
     /// Counts the libraries of all instances on the node.
-    permits: Arc<ByteBudget>,
+    permits: Arc<MappingQuota>,
     /// The main program, once it is instantiated.
     pub program: Option<Instance>,
     loaded: Vec<LoadedLibrary>,
@@ -93,6 +94,7 @@ struct LoadedLibrary {
     is_global: bool,
     /// Empty unless the guest resolves its symbols.
     references: Vec<SymbolReference>,
+    _permit: MappingPermit,
 }
 
 /// The program or one of its libraries.
@@ -117,7 +119,7 @@ impl LoadedLibraries {
         self.modules.clone()
     }
 
-    pub fn new(modules: Arc<ModuleLoader>, permits: Arc<ByteBudget>) -> Self {
+    pub fn new(modules: Arc<ModuleLoader>, permits: Arc<MappingQuota>) -> Self {
         Self {
             modules,
             permits,
@@ -214,9 +216,9 @@ impl LoadedLibraries {
         }
     }
 
-    /// Takes a permit for one more library. Returns `false` at the instance's or the node's limit.
-    fn try_reserve(&self) -> bool {
-        self.loaded.len() < MAX_LIBRARIES && self.permits.try_acquire(1)
+    /// Takes a permit for one more library. Returns `None` at the instance's or the user's limit.
+    fn try_reserve(&self, user: &str) -> Option<MappingPermit> {
+        (self.loaded.len() < MAX_LIBRARIES).then(|| self.permits.try_acquire(user)).flatten()
     }
 
     /// Returns the lookup order: the program, the global libraries, and then the local scope of
@@ -241,12 +243,6 @@ impl LoadedLibraries {
             next += 1;
         }
         order.iter().filter_map(|index| self.loaded.get(*index)?.bound).collect()
-    }
-}
-
-impl Drop for LoadedLibraries {
-    fn drop(&mut self) {
-        self.permits.release(self.loaded.len() as u64);
     }
 }
 
@@ -277,10 +273,14 @@ pub async fn load(caller: &mut Guest<'_>, bytes: Vec<u8>) -> LibraryResult<usize
     let modules = caller.data().libraries.modules.clone();
     let module = match modules.cached(&hash) {
         Some(ready) => ready,
-        None => match block_for(caller, WaitKind::Data, modules.load(hash, Some(bytes))).await {
-            Ok(ready) => ready,
-            Err(error) => return Ok(Err(error.into())),
-        },
+        None => {
+            let user = caller.data().call.key.user.clone();
+            let load = Box::pin(modules.load_library(&user, hash, bytes));
+            match block_for(caller, WaitKind::Data, load).await {
+                Ok(ready) => ready,
+                Err(error) => return Ok(Err(error.into())),
+            }
+        }
     };
     if shared_memory(&module.module).is_some() {
         return Ok(Err(LibraryError::ThreadedLibrary));
@@ -296,18 +296,18 @@ pub async fn load(caller: &mut Guest<'_>, bytes: Vec<u8>) -> LibraryResult<usize
     if resources.num_memories > 0 || resources.num_tables > 0 {
         return Ok(Err(LibraryError::OwnMemoryOrTable));
     }
-    let libraries = &mut caller.data_mut().libraries;
+    let InstanceState { libraries, call, .. } = caller.data_mut();
     // Reuse the entry of an earlier load that failed before instantiation.
     let is_unbound = |it: &LoadedLibrary| it.hash == hash && !it.bind_attempted;
     if let Some(existing) = libraries.loaded.iter().position(is_unbound) {
         return Ok(Ok(existing));
     }
-    if !libraries.try_reserve() {
+    let Some(permit) = libraries.try_reserve(call.key.user.as_str()) else {
         return Ok(Err(LibraryError::TooManyLibraries {
             call: MAX_LIBRARIES,
-            node: MAX_NODE_LIBRARIES,
+            user: MAX_NODE_LIBRARIES / 2,
         }));
-    }
+    };
     libraries.loaded.push(LoadedLibrary {
         hash,
         module,
@@ -318,6 +318,7 @@ pub async fn load(caller: &mut Guest<'_>, bytes: Vec<u8>) -> LibraryResult<usize
         dependencies: Vec::new(),
         is_global: false,
         references: Vec::new(),
+        _permit: permit,
     });
     Ok(Ok(libraries.loaded.len() - 1))
 }

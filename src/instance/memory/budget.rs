@@ -7,6 +7,7 @@ use faasm_util::budget::{ByteBudget, ByteShare};
 use faasm_wire::function::FunctionLimits;
 
 use super::arbiter::MemoryTicket;
+use crate::address_space::AddressLayout;
 use crate::engine::MAX_POOLED_TABLE_ELEMENTS;
 use crate::storage_limits::MAX_TABLE_ELEMENTS;
 
@@ -31,6 +32,8 @@ pub enum MemoryDenial {
     Node(u64),
     /// The call would not fit even if it were alone on the node. Both sizes are in bytes.
     TooLarge { needed: u64, capacity: u64 },
+    /// The size of a memory in a limited address space, in bytes.
+    AddressSpace(u64),
 }
 
 impl MemoryDenial {
@@ -53,6 +56,13 @@ impl MemoryDenial {
                 format!(
                     "the call needs {needed} bytes of memory, but the node's guest memory budget \
                      is at most {capacity} bytes; use less memory, or a node with more"
+                ),
+            ),
+            Self::AddressSpace(size) => CallError::new(
+                Errno::NoMem,
+                format!(
+                    "the node's limited address space allows a call at most {size} bytes of \
+                     memory; raise the node's limit with `ulimit -v`, or use less memory"
                 ),
             ),
         }
@@ -121,7 +131,7 @@ impl MemoryAccount {
     /// limit promises to the heap, or come from the second half of the node's budget.
     pub fn exempt_thread_stack(&mut self, bytes: u64) -> bool {
         let stacks = self.thread_stacks + bytes;
-        let has_capacity = self.limit.saturating_add(stacks) <= FunctionLimits::MAX_MEMORY
+        let has_capacity = self.limit.saturating_add(stacks) <= AddressLayout::current().memory
             && self.budget.used() + bytes <= self.budget.capacity() / 2;
         let is_exempt = stacks <= self.limit.saturating_mul(2)
             && (has_capacity || stacks <= ASSURED_THREAD_STACKS);
@@ -250,12 +260,17 @@ impl MemoryAccount {
     /// The private bytes that the growth of a memory adds, or `None` if it exceeds a maximum.
     /// wasmtime rejects such growth only after calling the limiter, so it must not be charged.
     pub fn private_growth(
-        &self,
+        &mut self,
         current: usize,
         desired: usize,
         maximum: Option<usize>,
     ) -> Option<u64> {
         if maximum.is_some_and(|max| desired > max) || desired as u64 > FunctionLimits::MAX_MEMORY {
+            return None;
+        }
+        let reserved = AddressLayout::current().memory;
+        if desired as u64 > reserved {
+            self.last_denial = Some(MemoryDenial::AddressSpace(reserved));
             return None;
         }
         Some(if self.is_growing_for_region { 0 } else { desired.saturating_sub(current) as u64 })

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use faasm_types::errno::CallError;
+use faasm_types::errno::{CallError, Errno};
 use futures_util::future::BoxFuture;
 use wasmtime::ResourceLimiterAsync;
 
@@ -14,6 +14,7 @@ use super::arbiter::MemoryTicket;
 use super::budget::{MemoryAccount, MemoryDenial};
 use super::queue::{MemoryRequest, PeerGroup};
 use crate::host::waits;
+use crate::termination::abort_call;
 use crate::{InstanceState, WaitKind};
 
 impl InstanceState {
@@ -96,6 +97,22 @@ impl InstanceState {
         !self.is_rank && self.host.endpoint().is_none()
     }
 
+    /// Takes a permit for the mappings of the exception heap, which is empty until the first throw.
+    /// Pool slots and threads have theirs from the start.
+    fn reserve_heap_mapping(&mut self) -> Result<(), CallError> {
+        let is_included = self.spare_stacks.is_some() || self.thread.is_some();
+        let is_instantiated = self.libraries.program.is_some();
+        if is_included || !is_instantiated || self.heap_mapping.is_some() {
+            return Ok(());
+        }
+        let detail = "failed to allocate a heap for exceptions: the user has reached the limit on \
+                      memory mappings on this node; run fewer calls at once, or raise \
+                      vm.max_map_count";
+        let permit = self.reserve_mapping().ok_or_else(|| CallError::new(Errno::Limit, detail))?;
+        self.heap_mapping = Some(permit);
+        Ok(())
+    }
+
     fn memory_ticket(&mut self) -> Arc<MemoryTicket> {
         if let Some(ticket) = &self.memory_account.ticket {
             return ticket.clone();
@@ -122,6 +139,9 @@ impl ResourceLimiterAsync for InstanceState {
         'state: 'future,
     {
         Box::pin(async move {
+            if current == 0 && desired > 0 {
+                self.reserve_heap_mapping().map_err(abort_call)?;
+            }
             self.acquire_resources().await;
             let grows = match self.memory_account.private_growth(current, desired, maximum) {
                 Some(bytes) => {

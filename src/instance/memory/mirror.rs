@@ -6,11 +6,11 @@ use std::os::fd::AsFd;
 use std::sync::Arc;
 
 use faasm_util::memfd::Memfd;
-use faasm_wire::function::FunctionLimits;
 use rustix::mm::{MapFlags, ProtFlags, mmap, munmap};
 
 use super::image::{IMAGE_PAGE, ImagePage};
 use super::mapping::map_private;
+use crate::address_space::AddressLayout;
 
 /// Holds each page at its own address in an in-memory file.
 pub struct MemoryMirror {
@@ -25,7 +25,7 @@ pub struct MemoryMirror {
 impl MemoryMirror {
     pub fn new() -> io::Result<Self> {
         // The file cannot grow, so it is as large as any memory. Its holes cost nothing.
-        let file = Arc::new(Memfd::up_to(FunctionLimits::MAX_MEMORY)?);
+        let file = Arc::new(Memfd::up_to(AddressLayout::current().memory)?);
         let size = file.len() as usize;
         let (address, protection) = (std::ptr::null_mut(), ProtFlags::READ | ProtFlags::WRITE);
         // SAFETY: the kernel chooses the address, so nothing is replaced.

@@ -13,6 +13,7 @@
 //! | `mirror` | The previous contents of a durable actor's memory |
 //! | `files` | The descriptors of mirrors and shared windows |
 //! | `native_stack` | Accounting for the pages of fiber stacks |
+//! | `stack_cache` | The fiber stacks of instances outside the pools |
 
 pub(super) mod arbiter;
 pub(super) mod budget;
@@ -30,5 +31,6 @@ mod queue;
 pub mod regions;
 pub(super) mod reset;
 pub(super) mod resident;
+pub(super) mod stack_cache;
 pub(super) mod sync;
 pub(super) mod touched;

@@ -14,23 +14,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use faasm_util::budget::{ByteBudget, ByteShare};
-use faasm_wire::function::FunctionLimits;
 use rustix::mm::{Advice, madvise};
 use wasmtime::CallHook;
 
 use super::mapping::discard;
 use super::touched::touched_bytes;
+use crate::address_space::{AddressLayout, STACK_MARGIN};
 
-/// Bytes of fiber stack reserved for host calls, in addition to the guest's stack. A debug build
-/// needs most of it to print a panic. Untouched pages cost only address space.
-const STACK_MARGIN: usize = 256 << 10;
-pub const GUEST_STACK: usize = FunctionLimits::MAX_STACK as usize;
-pub const FIBER_STACK: usize = GUEST_STACK + STACK_MARGIN;
 /// The top of each stack, which is not charged, and stays resident for the next call.
 const UNCHARGED_BYTES: usize = 512 << 10;
 /// The unit in which the rest is measured and charged.
 const CHUNK: usize = 256 << 10;
-const MAX_CHUNKS: usize = (GUEST_STACK - UNCHARGED_BYTES) / CHUNK;
 /// The largest page size of a supported host.
 const MAX_PAGE_SIZE: usize = 64 << 10;
 
@@ -134,7 +128,7 @@ impl FiberStack {
 
     /// Cranelift probes every page of a large frame, so the touched chunks are contiguous.
     fn measure(&mut self) -> io::Result<()> {
-        while self.chunks < MAX_CHUNKS {
+        while self.chunks < max_chunks() {
             let start = self.bottom(self.chunks + 1).addr();
             if touched_bytes(start..start + CHUNK)? == 0 {
                 break;
@@ -146,9 +140,10 @@ impl FiberStack {
 
     /// Counts the chunks down to an address as touched, unless it is on another fiber's stack.
     fn extend_to(&mut self, address: usize) {
-        if let Some(depth) = self.top.checked_sub(address).filter(|depth| *depth < FIBER_STACK) {
+        let size = AddressLayout::current().fiber_stack();
+        if let Some(depth) = self.top.checked_sub(address).filter(|depth| *depth < size) {
             let chunks = depth.saturating_sub(UNCHARGED_BYTES).div_ceil(CHUNK);
-            self.chunks = self.chunks.max(chunks.min(MAX_CHUNKS));
+            self.chunks = self.chunks.max(chunks.min(max_chunks()));
         }
     }
 
@@ -163,7 +158,7 @@ impl FiberStack {
     fn free(mut self) -> io::Result<()> {
         // Later measurements would stop at the freed chunks, so none may remain below them.
         if (self.chunks > 0 || self.take_tick()) && self.measure().is_err() {
-            self.chunks = MAX_CHUNKS;
+            self.chunks = max_chunks();
         }
         // A panic in a callback skips its hook, and leaves the record of another fiber's stack.
         let is_this_fiber = stack_address().abs_diff(self.top) < STACK_MARGIN / 2;
@@ -171,12 +166,17 @@ impl FiberStack {
             return Ok(());
         }
         // SAFETY: this code runs near `top`, so the chunks are below every live frame of this
-        // fiber. They end at most `GUEST_STACK` below `top`. Guests are only entered through
+        // fiber. They end at most the layout's `stack` below `top`. Guests are only entered through
         // wasmtime's async functions, each of which starts a fiber, so `top` is within
-        // `STACK_MARGIN` of the start of a private mapping of `FIBER_STACK` bytes. Test:
+        // `STACK_MARGIN` of the start of a private mapping of the layout's `fiber_stack`. Test:
         // `a_deep_stack_is_charged_until_its_call_is_aborted`.
         unsafe { discard(self.bottom(self.chunks), self.chunks * CHUNK) }
     }
+}
+
+/// The number of chunks in the guest's part of a stack.
+fn max_chunks() -> usize {
+    (AddressLayout::current().stack as usize - UNCHARGED_BYTES) / CHUNK
 }
 
 /// An address in the caller's frame, or just below it.
@@ -195,17 +195,18 @@ pub fn huge_pages_are_default() -> bool {
 /// take 2 MiB. wasmtime does not reveal their addresses, so they are recognized by their size.
 /// Returns their number.
 pub fn disable_huge_pages() -> io::Result<usize> {
+    let size = AddressLayout::current().fiber_stack();
     let maps = std::fs::read_to_string("/proc/self/maps")?;
     let stacks = maps.lines().filter_map(|line| {
         let (start, end) = line.split_once(" rw-p ")?.0.split_once('-')?;
         let [start, end] = [start, end].map(|address| usize::from_str_radix(address, 16).ok());
-        start.filter(|start| end == Some(start + FIBER_STACK))
+        start.filter(|start| end == Some(start + size))
     });
     let mut count = 0;
     for start in stacks {
         let start = std::ptr::without_provenance_mut(start);
         // SAFETY: this advice changes neither the contents nor the protection of any mapping.
-        unsafe { madvise(start, FIBER_STACK, Advice::LinuxNoHugepage)? };
+        unsafe { madvise(start, size, Advice::LinuxNoHugepage)? };
         count += 1;
     }
     Ok(count)

@@ -111,7 +111,7 @@ fn nothing_of_a_guest_reaches_the_next_one() {
         assert_eq!(checker.lock().mismatches, [""; 0], "program {which} in round {round}");
     }
     let ready = world.functions.inner.runner.modules.cached(&entries[0].wasm).unwrap();
-    let module = &ready.warm.as_ref().unwrap().module;
+    let module = ready.warm.as_ref().unwrap();
     let pool = module.module.engine().pooling_allocator_metrics().unwrap();
     assert!(pool.unused_memory_bytes_resident() > 0, "the slot did not stay warm");
 }

@@ -18,6 +18,7 @@ mod limits;
 mod loading;
 mod memory_waits;
 mod pinning;
+mod pools;
 mod resident;
 mod scheduling;
 mod settings;

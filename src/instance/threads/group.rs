@@ -8,7 +8,7 @@ use std::time::Duration;
 use faasm_types::errno::{CallError, Errno};
 use faasm_util::budget::{ByteBudget, ByteShare};
 use faasm_util::memfd::PAGE;
-use faasm_util::quota::{MappingPermit, MappingQuota};
+use faasm_util::quota::MappingPermit;
 use faasm_wire::function::{FunctionLimits, FunctionSettings};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -18,6 +18,7 @@ use super::futex::{FutexTable, FutexValue};
 use super::lock::ResourceLock;
 use super::scheduler::{ThreadClock, ThreadScheduler, ThreadedCallResult};
 use super::state_locks::ThreadStateLocks;
+use crate::address_space::{AddressBudget, AddressLayout, AddressPermit, AddressRequest};
 use crate::checkpoint::{SavedThread, SavedThreadGroup, ThreadIdentity, ThreadOrigin};
 use crate::module::ReadyModule;
 use crate::outputs::InstanceOutputs;
@@ -47,7 +48,7 @@ pub struct ThreadGroup {
     scheduler: Arc<ThreadScheduler>,
     module: Arc<ReadyModule>,
     instances: Mutex<ThreadInstances>,
-    mappings: Arc<MappingQuota>,
+    address_space: Option<Arc<AddressBudget>>,
     budget: Arc<ByteBudget>,
 }
 
@@ -56,9 +57,15 @@ pub struct ThreadGroup {
 #[derive(Default)]
 struct ThreadInstances {
     idle: Vec<WasmInstance>,
-    /// For each instance, the mapping permits for its stack and exception heap, and its memory
-    /// charge.
-    granted: Vec<([MappingPermit; 2], ByteShare)>,
+    granted: Vec<ThreadPermits>,
+}
+
+/// What the instance of a spawned thread holds.
+struct ThreadPermits {
+    /// For its stack and its exception heap.
+    _mappings: [MappingPermit; 2],
+    _memory: ByteShare,
+    _address_space: Option<AddressPermit>,
 }
 
 /// The identity of a thread, as kept in its store.
@@ -146,7 +153,7 @@ impl ThreadGroup {
             stack_budget: _,
             module: _,
             instances: _,
-            mappings: _,
+            address_space: _,
             budget: _,
         } = self;
         SavedThreadGroup { count: count.load(Ordering::Relaxed), last_id: scheduler.last_id() }
@@ -204,11 +211,6 @@ impl ThreadGroup {
         Some(())
     }
 
-    /// Reserves the mappings for a stack or heap from the user's quota.
-    pub fn reserve_mapping(&self, state: &InstanceState) -> Option<MappingPermit> {
-        self.mappings.try_acquire(state.call.key.user.as_str())
-    }
-
     fn acquire_instance(&self, parent: &InstanceState) -> Option<WasmInstance> {
         let mut instances = self.instances.lock();
         if let Some(idle) = instances.idle.pop() {
@@ -217,8 +219,19 @@ impl ThreadGroup {
         if instances.granted.len() + 1 >= FunctionSettings::MAX_THREADS as usize {
             return None;
         }
-        let reserve = || self.reserve_mapping(parent);
-        instances.granted.push(([reserve()?, reserve()?], self.budget.share(THREAD_BYTES)?));
+        let address_space = match &self.address_space {
+            Some(budget) => Some(budget.try_acquire(AddressRequest {
+                user: parent.call.key.user.clone(),
+                bytes: AddressLayout::current().thread_bytes(),
+                depth: None,
+            })?),
+            None => None,
+        };
+        instances.granted.push(ThreadPermits {
+            _mappings: [parent.reserve_mapping()?, parent.reserve_mapping()?],
+            _memory: self.budget.share(THREAD_BYTES)?,
+            _address_space: address_space,
+        });
         drop(instances);
         Some(WasmInstance::for_thread(self.module.clone(), parent.sibling()))
     }
@@ -261,7 +274,10 @@ impl ThreadedInstance {
             return Err(account.last_denial().map_or_else(too_large, |denial| denial.error()));
         }
         let memory = SharedMemory::new(module.module.engine(), memory_type).map_err(|error| {
-            let detail = format!("failed to map the shared memory on this node: {error}");
+            let detail = format!(
+                "failed to map the shared memory on this node: {error}; check its limits on \
+                 address space (ulimit -v) and mappings (vm.max_map_count)"
+            );
             CallError::new(Errno::Full, detail)
         })?;
         let count = state.thread_count();
@@ -280,7 +296,7 @@ impl ThreadedInstance {
             scheduler: ThreadScheduler::new(runner, call, state.call.key.user.clone(), count),
             module: module.clone(),
             instances: Mutex::default(),
-            mappings: runner.count.windows().clone(),
+            address_space: runner.address_space.clone(),
             budget: runner.budget.clone(),
         });
         let (start, clock) = (state.call.start, Arc::<ThreadClock>::default());
