@@ -38,6 +38,7 @@ STEPS = [
     Step("wheel-build", f"{HERE}/wheel-build", 8 * HOUR, BUILD, is_preparation=True),
     Step("wheel", f"{HERE}/wheel", 2 * HOUR, WHEEL),
     Step("debian-package", f"{HERE}/debian-package", HOUR, WHEEL),
+    Step("systemd", f"{HERE}/systemd", 2 * HOUR, BUILD),
     Step("container-image", f"{HERE}/container-image", 30 * MINUTE, BUILD),
     Step("python-package", f"{HERE}/python-package", HOUR, BUILD),
     Step("unprivileged", f"{HERE}/unprivileged", 2 * HOUR, BUILD),
