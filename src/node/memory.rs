@@ -41,17 +41,20 @@ pub(super) async fn maintain(handles: NodeHandles) {
 /// Updates the gauges, and returns unused caches to the pool after it was too small for a request.
 /// Objects are spilled, idle actors hibernate, and the file cache shrinks by itself. Never returns.
 async fn reclaim(handles: &NodeHandles) {
-    let MemoryUses { instances, calls, bodies, snapshots, .. } = &handles.memory.budgets;
+    let MemoryUses { instances, calls, actors, bodies, snapshots, .. } = &handles.memory.budgets;
     for check in (0..CHECKS_PER_UPDATE).cycle() {
         tokio::time::sleep(CHECK_INTERVAL).await;
         if check == 0 {
             update_gauges(&handles.memory);
         }
-        if handles.functions.take_memory_files_starved() || handles.functions.lacks_address_space()
-        {
+        if handles.functions.take_memory_files_starved() {
+            handles.actors.release_descriptors();
+        }
+        if handles.functions.lacks_address_space() {
             handles.actors.shrink();
         }
-        if ![instances, calls, bodies, snapshots].map(|it| it.take_starved()).contains(&true) {
+        let starved = [instances, calls, actors, bodies, snapshots].map(|it| it.take_starved());
+        if !starved.contains(&true) {
             continue;
         }
         handles.objects.shrink();
