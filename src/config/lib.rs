@@ -305,9 +305,9 @@ pub struct CallOptions {
     /// Defaults to 8% of `memory.limit`, up to 2 GiB.
     #[serde(with = "OptionalSizeSetting", skip_serializing_if = "Option::is_none")]
     pub record_bytes: Option<u64>,
-    /// The maximum disk space for objects and outputs of chained calls that do not fit in memory,
-    /// and for checkpoints in progress. One user may use half of it for objects, and half for the
-    /// rest.
+    /// The maximum disk space for objects, outputs of chained calls and replies of actors that do
+    /// not fit in memory, and for checkpoints in progress. One user may use half of it for objects,
+    /// and half for the rest.
     #[serde(with = "SizeSetting")]
     pub spill_bytes: usize,
 }
