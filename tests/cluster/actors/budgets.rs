@@ -53,11 +53,9 @@ fn retained_replies_spill_and_still_answer_every_duplicate() {
     assert!(spilled_bytes(cluster) >= 12 << 20);
     send_all();
 
-    cluster.run_ok(&["nodes", "drain", "n1"]);
-    wait_for("hibernation deletes the spill files", WAIT_TIMEOUT, || {
-        (spilled_bytes(cluster) == 0).then_some(())
-    });
-    cluster.run_ok(&["nodes", "undrain", "n1"]);
+    // The volatile actor's checkpoint must include its spilled replies.
+    cluster.run_ok(&["cluster", "down"]);
+    cluster.restart();
     send_all();
 }
 
