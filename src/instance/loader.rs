@@ -11,6 +11,7 @@ use bytes::Bytes;
 use faasm_rewrite::{ModuleProperties, make_resumable, rewrite};
 use faasm_types::errno::{CallError, Errno};
 use faasm_types::id::{BlobHash, Name};
+use faasm_util::rlimits::THREAD_LIMIT_REMEDY;
 use faasm_wire::function::module::{InvalidModule, MAX_MODULE};
 use faasm_wire::gc::FreedSpace;
 use parking_lot::Mutex;
@@ -158,7 +159,7 @@ impl ModuleLoader {
         module.module.initialize_copy_on_write_image().map_err(|error| {
             let detail = format!(
                 "this node failed to create the module's initial memory: {error:#}; check its \
-                 limits on open files and on file size"
+                 limits on open files (ulimit -n) and on file size (ulimit -f)"
             );
             CallError::new(Errno::Full, detail)
         })?;
@@ -335,7 +336,9 @@ impl ModuleLoader {
         let weight = u32::try_from(weight).unwrap_or(u32::MAX);
         let _permit = self.compiling.acquire_many(weight).await;
         let threads = (self.compilers)().map_err(|error| {
-            ModuleError::Unavailable(format!("failed to start the compiler threads: {error}"))
+            ModuleError::Unavailable(format!(
+                "failed to start the compiler threads: {error}; {THREAD_LIMIT_REMEDY}"
+            ))
         })?;
         let (send, receive) = oneshot::channel();
         threads.spawn(move || {

@@ -250,7 +250,7 @@ fn pool_engines(layout: &AddressLayout, slots: usize, wants_warm: bool) -> [Opti
         tracing::warn!(
             "the address space is limited to {} MiB, so the node has no instance pools, and runs \
              at most {instances} instances at once, each with up to {} MiB of memory and {} MiB of \
-             native stack; remove the limit with `ulimit -v unlimited`",
+             native stack; remove the limit with `ulimit -v unlimited -d unlimited`",
             limit >> 20,
             layout.memory >> 20,
             layout.stack >> 20,

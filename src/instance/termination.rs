@@ -91,7 +91,7 @@ pub fn process_limit_error(error: &io::Error) -> Option<CallError> {
     let limit = match error.raw_os_error()? {
         libc::EMFILE | libc::ENFILE => "open files (ulimit -n)",
         libc::EFBIG => "file size (ulimit -f)",
-        libc::ENOMEM => "address space (ulimit -v) or mappings (vm.max_map_count)",
+        libc::ENOMEM => "address space (ulimit -v, -d) or mappings (vm.max_map_count)",
         _ => return None,
     };
     let detail = format!(

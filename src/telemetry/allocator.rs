@@ -37,7 +37,7 @@ unsafe extern "C" {
 /// Keeps the allocators from reserving much of a limited address space (`ulimit -v`). Must be called
 /// before the process starts a thread.
 pub fn limit_reservations() {
-    if getrlimit(Resource::As).current.is_none() {
+    if getrlimit(Resource::As).current.is_none() && getrlimit(Resource::Data).current.is_none() {
         return;
     }
     mi_option_set(ARENA_RESERVE_OPTION, LIMITED_ARENA_KIB);

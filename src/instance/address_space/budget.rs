@@ -86,7 +86,7 @@ impl AddressBudget {
     fn error(&self, cause: &str) -> CallError {
         let detail = format!(
             "failed to start the call: the node's address space of {} MiB {cause}; raise the \
-             node's limit with `ulimit -v`, or run fewer calls, ranks and actors at once",
+             node's limit with `ulimit -v` or `-d`, or run fewer calls, ranks and actors at once",
             self.size >> 20
         );
         CallError::new(Errno::NoMem, detail)

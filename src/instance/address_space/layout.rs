@@ -107,7 +107,9 @@ fn address_space_size() -> u64 {
     // ARM systems.
     let top = rustix::param::linux_execfn().as_ptr().addr() as u64;
     let hardware = top.checked_next_power_of_two().unwrap_or(u64::MAX).max(MIN_HARDWARE_BYTES);
-    getrlimit(Resource::As).current.map_or(hardware, |limit| limit.min(hardware))
+    // The limit on data counts the writable part of the address space, touched or not.
+    let limits = [Resource::As, Resource::Data].map(|resource| getrlimit(resource).current);
+    limits.into_iter().flatten().fold(hardware, u64::min)
 }
 
 #[cfg(test)]

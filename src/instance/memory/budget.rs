@@ -62,7 +62,7 @@ impl MemoryDenial {
                 Errno::NoMem,
                 format!(
                     "the node's limited address space allows a call at most {size} bytes of \
-                     memory; raise the node's limit with `ulimit -v`, or use less memory"
+                     memory; raise the node's limit with `ulimit -v` or `-d`, or use less memory"
                 ),
             ),
         }

@@ -276,7 +276,7 @@ impl ThreadedInstance {
         let memory = SharedMemory::new(module.module.engine(), memory_type).map_err(|error| {
             let detail = format!(
                 "failed to map the shared memory on this node: {error}; check its limits on \
-                 address space (ulimit -v) and mappings (vm.max_map_count)"
+                 address space (ulimit -v, -d) and mappings (vm.max_map_count)"
             );
             CallError::new(Errno::Full, detail)
         })?;

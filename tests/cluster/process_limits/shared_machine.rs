@@ -145,6 +145,16 @@ fn a_temporary_node_says_that_its_cpu_time_is_used_up() {
 }
 
 #[test]
+fn calls_wait_for_each_other_under_a_limit_on_writable_memory() {
+    let cluster = start_limited(&format!("--data={}", 2_u64 << 30));
+    let log = std::fs::read_to_string(cluster.dir().join("n1/node.log")).unwrap();
+    assert!(log.contains("limited to 2048 MiB"), "{log}");
+    cluster.must_upload(1, "fan", "");
+    cluster.must_upload(1, "sleep", "");
+    assert_eq!(cluster.invoke(1, "fan", "arg=sleep&arg=20&arg=20", b"").text(), "20");
+}
+
+#[test]
 fn a_node_works_with_a_small_stack() {
     let cluster = start_limited("--stack=65536");
     cluster.must_upload(1, "echo", "");
