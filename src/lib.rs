@@ -30,5 +30,5 @@ pub use faasm_state as state;
 pub use faasm_tar as tar;
 pub use faasm_telemetry as telemetry;
 pub use faasm_types::{errno, id};
-pub use faasm_util::{budget, clock, rendezvous};
+pub use faasm_util::{budget, clock, rendezvous, tls};
 pub use faasm_wire as wire;

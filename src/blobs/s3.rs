@@ -22,7 +22,7 @@ pub fn env_credentials(
 /// Selects the bucket, the region and the endpoint. The caller adds its HTTP options and retries.
 pub fn builder(options: &S3Options, credentials: AwsCredentialProvider) -> AmazonS3Builder {
     // The client uses the default provider of the process, which may be installed already.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = faasm_util::tls::crypto_provider().install_default();
     let builder = AmazonS3Builder::new()
         .with_bucket_name(&options.bucket)
         .with_region(&options.region)

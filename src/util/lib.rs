@@ -14,3 +14,4 @@ pub mod quota;
 pub mod ranges;
 pub mod rendezvous;
 pub mod rlimits;
+pub mod tls;

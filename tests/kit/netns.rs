@@ -40,7 +40,7 @@ impl ClientAccess {
         let read = |name: &str| {
             std::fs::read_to_string(dir.join(name)).expect("the cluster's file should exist")
         };
-        let provider = rustls::crypto::ring::default_provider();
+        let provider = faasm::tls::crypto_provider();
         let pem = read("ca/ca.pem");
         let roots = parse_pem(pem.as_bytes()).map(|item| match item {
             Ok(ureq::tls::PemItem::Certificate(certificate)) => certificate,

@@ -5,7 +5,6 @@ use std::sync::{Arc, OnceLock};
 use faasm_api::ALPN_CLUSTER_CERTIFICATE;
 use faasm_net::ca_cluster_id;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::ring;
 use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use ureq::tls::{PemItem, parse_pem};
@@ -61,9 +60,10 @@ impl NodeVerifier {
     }
 
     fn build(&self) -> ClientConfig {
-        let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
-            .with_safe_default_protocol_versions()
-            .expect("ring supports the default protocol versions");
+        let builder =
+            ClientConfig::builder_with_provider(Arc::new(faasm_util::tls::crypto_provider()))
+                .with_safe_default_protocol_versions()
+                .expect("ring supports the default protocol versions");
         let builder = match &self.roots {
             TrustedRoots::Given(roots) => builder.with_root_certificates(roots.clone()),
             TrustedRoots::System => {
@@ -130,6 +130,6 @@ impl ServerCertVerifier for AnyCertificate {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        ring::default_provider().signature_verification_algorithms.supported_schemes()
+        faasm_util::tls::crypto_provider().signature_verification_algorithms.supported_schemes()
     }
 }

@@ -65,7 +65,7 @@ impl LoadedCertificate {
                 }));
             }
         }
-        let provider = rustls::crypto::ring::default_provider();
+        let provider = faasm_util::tls::crypto_provider();
         let key = provider.key_provider.load_private_key(read_key(&files.key)?).map_err(|_| {
             let reason = "invalid or unsupported key; use RSA with 2048 to 4096 bits, ECDSA with \
                  P-256 or P-384, or Ed25519";

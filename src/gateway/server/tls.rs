@@ -95,7 +95,7 @@ impl ClientTls {
     pub fn new(identity: &NodeIdentity) -> Result<Self, UnusableIdentity> {
         let cluster = Arc::new(ArcSwap::from_pointee(load_certified_key(identity)?));
         let certificate = Arc::new(CertificateResolver { cluster, operator: None });
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(faasm_util::tls::crypto_provider());
         let mut config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(unusable)?
@@ -163,7 +163,7 @@ fn load_certified_key(identity: &NodeIdentity) -> Result<CertifiedKey, UnusableI
     let chain = CertificateDer::pem_slice_iter(identity.cert_pem.as_bytes());
     let chain: Vec<CertificateDer<'static>> = chain.collect::<Result<_, _>>().map_err(unusable)?;
     let key = PrivateKeyDer::from_pem_slice(identity.key_pem.as_bytes()).map_err(unusable)?;
-    CertifiedKey::from_der(chain, key, &rustls::crypto::ring::default_provider()).map_err(unusable)
+    CertifiedKey::from_der(chain, key, &faasm_util::tls::crypto_provider()).map_err(unusable)
 }
 
 fn unusable(error: impl fmt::Display) -> UnusableIdentity {

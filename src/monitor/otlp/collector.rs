@@ -60,7 +60,7 @@ impl OtlpCollector {
     pub fn new(endpoint: &OtlpEndpoint) -> anyhow::Result<Self> {
         // The client uses the process's crypto provider. This fails only if one is already
         // installed.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        let _ = faasm_util::tls::crypto_provider().install_default();
         let mut headers = parse_headers(&std::env::var(HEADERS).unwrap_or_default())
             .with_context(|| format!("invalid {HEADERS}: expected NAME=VALUE,NAME=VALUE"))?;
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/x-protobuf"));

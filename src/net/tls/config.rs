@@ -85,7 +85,7 @@ fn server(
 }
 
 fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
+    Arc::new(faasm_util::tls::crypto_provider())
 }
 
 fn roots(identity: &NodeIdentity) -> Result<RootCertStore, IdentityError> {

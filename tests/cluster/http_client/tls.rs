@@ -20,7 +20,7 @@ fn ca_params(common_name: &str, alternative_names: &[&str]) -> CertificateParams
 
 fn serve(certificate: &rcgen::Certificate, key: &KeyPair) -> TestServer {
     let key = PrivateKeyDer::Pkcs8(key.serialize_der().into());
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(faasm::tls::crypto_provider());
     let builder = ServerConfig::builder_with_provider(provider);
     let builder = builder.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
     let config = builder.with_single_cert(vec![certificate.der().clone()], key).unwrap();

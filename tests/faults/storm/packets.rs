@@ -94,7 +94,7 @@ async fn first_packets() -> Vec<Vec<u8>> {
     while packets.len() < SAMPLES {
         let endpoint = quinn::Endpoint::client(SocketAddr::from(([127, 0, 0, 1], 0)));
         let endpoint = endpoint.expect("a socket");
-        let provider = std::sync::Arc::new(rustls::crypto::ring::default_provider());
+        let provider = std::sync::Arc::new(faasm::tls::crypto_provider());
         let tls = rustls::ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&rustls::version::TLS13])
             .expect("TLS 1.3")

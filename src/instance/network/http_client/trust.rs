@@ -33,7 +33,7 @@ pub fn client_config(system: Arc<RootCertStore>, pem: &str) -> Arc<ClientConfig>
     let given: Vec<_> = CertificateDer::pem_slice_iter(pem.as_bytes()).flatten().collect();
     let mut given_roots = RootCertStore::empty();
     given_roots.add_parsable_certificates(given.iter().cloned());
-    let provider = Arc::new(crypto::ring::default_provider());
+    let provider = Arc::new(faasm_util::tls::crypto_provider());
     let algorithms = provider.signature_verification_algorithms;
     let verifier = FunctionVerifier { system, given, given_roots, algorithms };
     let mut config = ClientConfig::builder_with_provider(provider)
