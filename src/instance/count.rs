@@ -11,9 +11,11 @@ use parking_lot::Mutex;
 use super::engine;
 use super::metrics::INSTANCES;
 
-/// Mappings are reserved for this many instances at a time. The pool may have used a few more slots
-/// than there are live instances.
+/// Mappings are reserved for this many instances at a time.
 const RESERVATION_STEP: usize = 128;
+/// The reservation that remains after a peak, beyond that of the live instances. The slots of both
+/// pools keep their mappings, and one more step prevents frequent changes.
+const RETAINED_RESERVATION: usize = 2 * engine::MAX_POOL_SLOTS + RESERVATION_STEP;
 
 /// Counts live instances against the capacity.
 pub struct InstanceCount {
@@ -22,9 +24,10 @@ pub struct InstanceCount {
     /// publish a stale count.
     gauge: Gauge,
     capacity: usize,
-    /// The peak number of live instances, rounded up to [`RESERVATION_STEP`]. The mappings of their
-    /// pool slots are never released.
+    /// The number of instances for which mappings are reserved: a multiple of [`RESERVATION_STEP`].
     reserved: AtomicUsize,
+    /// Held while `reserved` and the limit of `windows` change.
+    resizing: Mutex<()>,
     /// The kernel's limit on mappings, which instances share with the windows of values.
     max_map_count: usize,
     windows: Arc<MappingQuota>,
@@ -39,6 +42,7 @@ impl InstanceCount {
             gauge: metrics::gauge!(INSTANCES),
             capacity,
             reserved: AtomicUsize::new(RESERVATION_STEP),
+            resizing: Mutex::new(()),
             max_map_count: maps,
             windows: MappingQuota::new(engine::max_windows(RESERVATION_STEP, maps)),
             parked: AtomicBool::new(false),
@@ -62,12 +66,26 @@ impl InstanceCount {
     /// Shrinks the window quota to leave mappings for `live` instances. Returns `false` if windows
     /// already use too many.
     fn reserve_mappings(&self, live: usize) -> bool {
+        let _resizing = self.resizing.lock();
         let live = live.next_multiple_of(RESERVATION_STEP);
         let fits = self.windows.shrink(engine::max_windows(live, self.max_map_count));
         if fits {
             self.reserved.fetch_max(live, Ordering::Relaxed);
         }
         fits
+    }
+
+    /// Returns to the window quota the mappings that a peak of instances no longer needs.
+    fn release_mappings(&self) {
+        let needed = || (self.live() + RETAINED_RESERVATION).next_multiple_of(RESERVATION_STEP);
+        if needed() >= self.reserved.load(Ordering::Relaxed) {
+            return;
+        }
+        let _resizing = self.resizing.lock();
+        let needed = needed();
+        if self.reserved.fetch_min(needed, Ordering::Relaxed) > needed {
+            self.windows.grow(engine::max_windows(needed, self.max_map_count));
+        }
     }
 
     /// Counts a new instance. Returns `false` if the node is at capacity.
@@ -108,6 +126,7 @@ impl InstanceCount {
         let previous = self.live.fetch_sub(1, Ordering::SeqCst);
         debug_assert!(previous > 0, "released an instance that was not counted");
         self.gauge.decrement(1.0);
+        self.release_mappings();
     }
 }
 
@@ -123,6 +142,20 @@ mod tests {
         assert_eq!(count.live(), 1);
         count.release();
         assert!(count.try_acquire());
+    }
+
+    #[test]
+    fn a_peak_of_instances_does_not_lower_the_window_quota_for_good() {
+        let count = InstanceCount::new(10_000, 65_530);
+        let windows = || {
+            let taken = std::iter::from_fn(|| count.windows().try_acquire("alice"));
+            taken.collect::<Vec<_>>().len()
+        };
+        let before = windows();
+        assert!((0..10_000).all(|_| count.try_acquire()));
+        assert!(windows() < before / 5);
+        (0..10_000).for_each(|_| count.release());
+        assert_eq!(windows(), before);
     }
 
     #[test]

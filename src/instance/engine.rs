@@ -16,11 +16,13 @@ pub const WARM_PAGE_SIZE: usize = 4096;
 /// The most pages that a free slot of the warm pool keeps resident: about what a small function
 /// touches.
 pub const MAX_RESIDENT_PAGES: usize = 32;
-/// The slots of each pool for one worker, within [`POOL_SLOTS`]. The pools serve short calls, of
-/// which few run at once, and each of their stacks costs a system call when the node starts.
+/// The slots of each pool for one worker. The pools serve short calls, of which few run at once, and
+/// each of their stacks costs a system call when the node starts.
 const SLOTS_PER_WORKER: usize = 64;
-/// At the upper bound, the resident pages of the warm pool total at most 64 MiB.
-const POOL_SLOTS: (usize, usize) = (128, 512);
+/// Even one worker has many calls that wait for their children.
+const MIN_POOL_SLOTS: usize = 128;
+/// At this size, the resident pages of the warm pool total at most 64 MiB.
+pub const MAX_POOL_SLOTS: usize = 512;
 /// Bytes of its table that a free slot of the cold pool keeps resident.
 const RESIDENT_TABLE_BYTES: usize = 16 << 10;
 /// The maximum size of a table in a pool. A large C++ program has about 20,000 elements.
@@ -46,7 +48,7 @@ const DEFAULT_MAX_MAP_COUNT: usize = 65_530;
 
 /// The number of slots in each pool.
 pub fn pool_slots(instances: usize, workers: usize) -> usize {
-    (workers * SLOTS_PER_WORKER).clamp(POOL_SLOTS.0, POOL_SLOTS.1).min(instances)
+    (workers * SLOTS_PER_WORKER).clamp(MIN_POOL_SLOTS, MAX_POOL_SLOTS).min(instances)
 }
 
 /// The stacks of a pool in addition to one per slot.

@@ -39,6 +39,12 @@ impl MappingQuota {
         usage.total <= limit
     }
 
+    /// Raises the total limit, unless it is already as high.
+    pub fn grow(&self, limit: usize) {
+        let mut usage = self.usage.lock();
+        usage.limit = usage.limit.max(limit);
+    }
+
     /// Whether the user holds as many permits as any single user can get.
     pub fn is_at_user_limit(&self, user: &str) -> bool {
         let usage = self.usage.lock();
