@@ -289,7 +289,7 @@ fn warm_engine(slots: usize) -> Option<Engine> {
 
 fn worker_count(options: &FunctionOptions) -> usize {
     match options.workers {
-        0 => std::thread::available_parallelism().map_or(1, usize::from),
+        0 => faasm_util::cores::available(),
         workers => workers,
     }
 }

@@ -56,7 +56,7 @@ impl UsageSampler {
     ) -> anyhow::Result<Self> {
         let usage = NodeUsage {
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            cores: std::thread::available_parallelism().map_or(1, |cores| cores.get() as u32),
+            cores: faasm_util::cores::available() as u32,
             ..NodeUsage::default()
         };
         // A client may ask for the cores before the first sample is complete.

@@ -45,7 +45,7 @@ impl AddressLayout {
     /// The layout of this process. It never changes, because compiled code depends on it.
     pub fn current() -> &'static Self {
         static CURRENT: LazyLock<AddressLayout> = LazyLock::new(|| {
-            let cores = std::thread::available_parallelism().map_or(1, usize::from);
+            let cores = faasm_util::cores::available();
             AddressLayout::new(address_space_size(), cores as u64)
         });
         &CURRENT

@@ -21,6 +21,13 @@ pub struct AllocationArgs {
 }
 
 impl AllocationArgs {
+    /// Sizes the thread pools of this process for the allocated cores.
+    pub fn restrict_threads(&self) {
+        if let Some(cores) = self.allocated_cores {
+            faasm_util::cores::restrict(cores.get());
+        }
+    }
+
     /// `available` is the number of cores that the kernel lets this process use.
     pub fn apply(&self, options: &mut NodeOptions, available: usize) -> CliResult<()> {
         if let Some(cores) = self.allocated_cores

@@ -186,8 +186,8 @@ fn config(globals: &GlobalArgs, args: &NodeArgs) -> CliResult<NodeConfig> {
         None => NodeOptions::default(),
         Some(file) => NodeOptions::load(file).map_err(CliError::usage)?,
     };
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    args.allocation.apply(&mut options, cores)?;
+    args.allocation.restrict_threads();
+    args.allocation.apply(&mut options, faasm_util::cores::available())?;
     options.monitor.otlp = args.otlp.clone().or(options.monitor.otlp);
     options.web.address = args.web.or(options.web.address);
     options.artifact_cache.clone_from(&args.artifact_cache);
