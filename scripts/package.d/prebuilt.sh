@@ -40,11 +40,21 @@ pack_runtimes() ( # DIRECTORY
         "$("$recipes/c/build" --directory)" "$("$recipes/lapack/build" --directory)"
 )
 
+# Prints the oldest version of glibc on which a wheel with this binary runs.
+wheel_glibc() { # BINARY
+    {
+        echo "$oldest_glibc"
+        objdump --private-headers "$1" | sed -n 's/.*\bGLIBC_\(2\.[0-9]*\).*/\1/p'
+    } | sort -V | tail -n 1
+}
+
 # Builds the client's own project, with the binary and the runtimes added. Prints the path of the wheel.
 build_wheel() { # BINARY OUTPUT_DIRECTORY
-    local project=$work/wheel python=$faasm_cache/wheel-tools/bin/python3 licenses name size
-    # The runtimes can take hours.
-    check_glibc "$1" || fail "this binary cannot be put into a wheel; omit --binary to build one for glibc $oldest_glibc"
+    local project=$work/wheel python=$faasm_cache/wheel-tools/bin/python3 licenses glibc name size
+    glibc=$(wheel_glibc "$1") || exit
+    if [ "$glibc" != "$oldest_glibc" ]; then
+        echo "warning: this binary needs glibc $glibc, and so will the wheel; omit --binary to build one for $oldest_glibc" >&2
+    fi
     install_wheel_tools
     pack_runtimes "$project"
     python3 -X utf8 "$parts/crate_licenses.py" >"$project/licenses/rust-crates.txt"
@@ -63,9 +73,9 @@ runtimes = "lib/faasm/runtimes"
 TOML
     python=$(realpath --no-symlinks "$python")
     (cd "$project" && "$python" -m hatchling build --target wheel >/dev/null)
-    name=$("$python" -m wheel tags --platform-tag "manylinux_${oldest_glibc/./_}_$(uname -m)" "$project"/dist/*.whl)
+    name=$("$python" -m wheel tags --platform-tag "manylinux_${glibc/./_}_$(uname -m)" "$project"/dist/*.whl)
     [[ $name == "faasm-$version-"* ]] || fail "$name cannot contain a binary of version $version"
-    check_glibc "$project/dist/$name"
+    python3 -B "$parts/check_glibc.py" "$glibc" "$project/dist/$name" || exit
     size=$(stat -c %s "$project/dist/$name")
     [ "$size" -lt $max_wheel_bytes ] ||
         fail "the wheel has $size bytes, which exceeds $max_wheel_bytes; use a release binary, or fewer --packages"
