@@ -68,6 +68,8 @@ class Index(ThreadingHTTPServer):
         self.url = f"{self.address}/simple"
         self.flat_url = f"{self.address}/flat"
         self.files: dict[str, bytes] = {}
+        # The Requires-Python of some files, escaped for HTML.
+        self.requires_python: dict[str, str] = {}
         self.requests: list[str] = []
         # If set, the status of every response.
         self.status: int | None = None
@@ -113,7 +115,9 @@ class _Handler(BaseHTTPRequestHandler):
         if kind == "files" and name in index.files:
             return 200, index.files[name]
         links = [
-            f'<a href="/files/{file}#sha256={hashlib.sha256(data).hexdigest()}">{file}</a>'
+            f'<a href="/files/{file}#sha256={hashlib.sha256(data).hexdigest()}" '
+            + (f'data-requires-python="{index.requires_python[file]}"' if file in index.requires_python else "")
+            + f">{file}</a>"
             for file, data in index.files.items()
             if kind == "flat" or file.startswith(f"{name}-")
         ]

@@ -216,6 +216,11 @@ class Settings(IndexTest):
         self.assert_both_fail("index strategy", UV_INDEX_STRATEGY="best")
         self.assert_both_fail("UV_CONFIG_FILE", UV_CONFIG_FILE="missing.toml")
 
+    def test_a_malformed_pyproject_above_the_project_is_skipped_with_a_warning(self) -> None:
+        self.write({"../pyproject.toml": "[project", "requirements.txt": "a", USER_SETTINGS: self.index(table="index")})
+        package = self.assert_installs({"a": "private 1"})
+        self.assertEqual(package.messages.count("pyproject.toml: invalid TOML"), 1)
+
 
 @needs_runtime
 class Failures(IndexTest):
@@ -272,11 +277,24 @@ class Failures(IndexTest):
         self.write({"../lib/pyproject.toml": system + "[tool.uv.sources]\na = { path = '../a' }"})
         self.assert_build_fails("lib/pyproject.toml has sources for a,")
 
-    def test_the_sources_of_poetry_and_pdm_are_an_error_until_uv_or_pip_has_them(self) -> None:
+    def test_the_sources_of_poetry_and_pdm_are_an_error_until_they_take_priority(self) -> None:
         for tool in ("poetry", "pdm"):
             self.project(["a"], self.index('name = "own"', table=f"tool.{tool}.source"))
             self.assert_build_fails(f"[[tool.{tool}.source]]", self.private.url)
         self.assertEqual(origins(self.build(UV_INDEX=self.private.url)), {"a": "private 1"})
+        self.without_uv_settings()
+        self.assert_build_fails("add that index to [[tool.uv.index]]", PIP_EXTRA_INDEX_URL=self.private.url)
+        self.assertEqual(origins(self.build(PIP_INDEX_URL=self.private.url)), {"a": "private 1"})
+
+    def test_a_restricted_source_of_poetry_or_pdm_is_an_error_only_for_its_packages(self) -> None:
+        poetry = self.index('name = "own"', 'priority = "explicit"', table="tool.poetry.source")
+        poetry += '[tool.poetry.dependencies]\nA = { source = "own" }'
+        pdm = self.index('include_packages = ["a*"]', 'exclude_packages = ["*"]', table="tool.pdm.source")
+        for settings in (poetry, pdm):
+            self.project(["b"], settings)
+            self.assertEqual(origins(self.build()), {"b": "public 9"})
+            self.project(["a"], settings)
+            self.assert_build_fails("cannot install a", self.private.url)
 
 
 @needs_runtime
@@ -310,6 +328,22 @@ class Locks(IndexTest):
         self.public.files[name] = data
         self.assertEqual(origins(self.build()), {"a": "private 1"})
 
+    def test_a_package_locked_to_pypi_may_use_unlisted_files_but_listed_ones_are_verified(self) -> None:
+        self.without_uv_settings()
+        name, data = wheel("a", "1", "directory")
+        self.write({f"../wheels/{name}": data})
+        offline = {"PIP_NO_INDEX": "1", "PIP_FIND_LINKS": str(self.parent / "wheels")}
+
+        def lock(file: str) -> None:
+            package = 'name = "a"\nversion = "1"\nsource = { registry = "https://pypi.org/simple" }'
+            wheels = f'wheels = [{{ url = "{self.public.address}/{file}", hash = "sha256:{"0" * 64}" }}]'
+            self.write({"uv.lock": f"version = 1\n[[package]]\n{package}\n{wheels}"})
+
+        lock("a-1-cp314-cp314-manylinux2014_x86_64.whl")
+        self.assertEqual(origins(self.build(**offline)), {"a": "directory 1"})
+        lock(name)
+        self.assert_build_fails("DO NOT MATCH THE HASHES", **offline)
+
 
 @needs_runtime
 class PipSettings(IndexTest):
@@ -336,18 +370,34 @@ class PipSettings(IndexTest):
             self.write({"main.py": "", "requirements.txt": "--no-index\n-f wheels\ne", f"wheels/{name}": data})
             self.assertEqual(origins(self.build()), {"e": f"{origin} 1"})
 
-    def test_a_prebuilt_wheel_does_not_replace_a_private_package(self) -> None:
+
+@needs_runtime
+class PrebuiltWheels(IndexTest):
+    def setUp(self) -> None:
+        super().setUp()
         runtime = self.parent / "runtime"
-        name, data = wheel("regex", tested_version("regex"), "prebuilt", tag="cp313-cp313-faasm_1_wasm32")
+        self.version = tested_version("regex")
+        name, data = wheel("regex", self.version, "prebuilt", tag="cp313-cp313-faasm_1_wasm32")
         self.write({f"../runtime/wheels/{name}": data, "requirements.txt": "regex"})
         for path in RUNTIME.iterdir():
             if path.name != "wheels":
                 (runtime / path.name).symlink_to(path.absolute())
+        os.environ["FAASM_PYTHON_RUNTIME"] = str(runtime)
+
+    def test_a_prebuilt_wheel_does_not_replace_a_private_package(self) -> None:
         self.private.publish("regex", "1")
-        for variable in ("UV_INDEX", "PIP_INDEX_URL"):
-            package = self.build(FAASM_PYTHON_RUNTIME=str(runtime), **{variable: self.private.url})
-            self.assertEqual(origins(package), {"regex": "private 1"})
+        for variable in ("UV_INDEX", "UV_DEFAULT_INDEX", "PIP_INDEX_URL"):
+            self.assertEqual(origins(self.build(**{variable: self.private.url})), {"regex": "private 1"})
             self.without_uv_settings()
+
+    def test_a_prebuilt_wheel_replaces_its_version_only_on_the_default_index_or_in_the_links(self) -> None:
+        self.private.publish("regex", self.version)
+        prebuilt = {"regex": f"prebuilt {self.version}"}
+        self.assertEqual(origins(self.build(UV_INDEX=self.private.url)), {"regex": f"private {self.version}"})
+        self.assertEqual(origins(self.build(UV_DEFAULT_INDEX=self.private.url)), prebuilt)
+        name, data = wheel("regex", self.version, "directory", tag="cp313-cp313-manylinux2014_x86_64")
+        self.write({f"../wheels/{name}": data, "uv.toml": 'no-index = true\nfind-links = ["../wheels"]'})
+        self.assertEqual(origins(self.build()), prebuilt)
 
 
 @needs_runtime
@@ -394,6 +444,19 @@ class Tasks(IndexTest):
         self.write({"requirements.txt": "a"})
         self.deploy()
         self.assert_build_fails("has a 9, but not the driver's version 1", path=self.task)
+
+    def test_the_drivers_version_may_require_another_python(self) -> None:
+        self.public.requires_python["a-1-py3-none-any.whl"] = "&lt;3.13"
+        self.write({"requirements.txt": "a"})
+        self.deploy()
+        self.assertEqual(origins(self.build(self.task)), {"a": "public 9"})
+
+    def test_a_difference_in_half_of_the_modules_is_only_a_warning(self) -> None:
+        self.public.files.update([wheel("a", "1", "private")])
+        with (self.site / "a-1.dist-info/RECORD").open("a") as record:
+            record.write("a_version.py,sha256=generated,20\n")
+        self.deploy()
+        self.assertIn("some modules of a 1 on the package index differ", self.build(self.task).messages)
 
 
 if __name__ == "__main__":

@@ -18,6 +18,8 @@ PLAN is a file with a JSON object. `download`, which fetches build tools for thi
 - `built`: the paths of cross-built wheels, by the URLs of their sources.
 """
 
+import contextlib
+import copy
 import importlib
 import json
 import os
@@ -84,13 +86,15 @@ def link_to(path: str) -> Any:
     return pip_module("_internal.models.link").Link(Path(path).as_uri())
 
 
-def is_same_package(built: Any, found: list[Any], source_hash: str | None, is_from_pip: bool) -> bool:
+def is_same_package(built: Any, found: list[Any], source_hash: str | None, chooser: Any) -> bool:
     """Whether a wheel of a recipe may stand in for the candidates, rather than only share their name."""
     sources = [it.link for it in found if it.version == built.version and not it.link.is_wheel]
     if hashes := {link.hash for link in sources if link.hash_name == "sha256"}:
         return source_hash in hashes
+    if any(it.version == built.version for it in found):
+        return bool(chooser.is_from_default(built.name))
     # A directory of wheels, or no index at all, is how pip works offline.
-    return is_from_pip and (all(it.link.is_file for it in found) or any(it.version == built.version for it in found))
+    return chooser.is_from_pip(built.name) and all(it.link.is_file for it in found)
 
 
 def choose_candidates(plan: dict[str, Any], chooser: Any) -> None:
@@ -110,7 +114,7 @@ def choose_candidates(plan: dict[str, Any], chooser: Any) -> None:
         evidence = [it for it in found if chooser.position(it) == first]
         source_hash = plan["source_hashes"].get(name)
         built = this.evaluate_links(this.make_link_evaluator(name), available)
-        return [*(it for it in built if is_same_package(it, evidence, source_hash, chooser.is_from_pip(name))), *found]
+        return [*(it for it in built if is_same_package(it, evidence, source_hash, chooser)), *found]
 
     def preference(this: Any, candidate: Any) -> Any:
         is_built = candidate.link.filename.endswith(f"-{plan['platform']}.whl")
@@ -205,6 +209,8 @@ class ResolutionRecorder:
         self._files: list[str] = []
         # The requirements for provided packages, by the candidate that has them; None stands for the project.
         self._hidden: dict[Any, list[Any]] = {None: []}
+        # By package, the versions that an index has, but whose Requires-Python excludes the runtime.
+        self._incompatible: dict[str, set[str]] = {}
 
     def install(self) -> None:
         """Replaces pip's functions."""
@@ -239,6 +245,25 @@ class ResolutionRecorder:
         files._decode_req_file = decode_file
         provider.get_dependencies = visible_dependencies
         resolver.resolve = resolve_and_report
+        self._record_incompatible_versions()
+
+    def _record_incompatible_versions(self) -> None:
+        finder = pip_module("_internal.index.package_finder")
+        versions = pip_module("_vendor.packaging.version")
+        evaluate = finder.LinkEvaluator.evaluate_link
+
+        def evaluate_and_record(this: Any, link: Any) -> Any:
+            result, detail = evaluate(this, link)
+            if result == finder.LinkType.requires_python_mismatch:
+                lenient = copy.copy(this)
+                lenient._ignore_requires_python = True
+                _, version = evaluate(lenient, link)
+                # pip skips a file with an invalid version too.
+                with contextlib.suppress(versions.InvalidVersion):
+                    self._incompatible.setdefault(this._canonical_name, set()).add(str(versions.Version(version)))
+            return result, detail
+
+        finder.LinkEvaluator.evaluate_link = evaluate_and_record
 
     def _keep_root(self, root: Any) -> bool:
         # An editable install would refer to a directory on this machine.
@@ -263,7 +288,8 @@ class ResolutionRecorder:
             candidate = result.mapping[key]
             provided += [(requirement, chains[key]) for requirement in self._hidden.get(candidate, [])]
             if candidate.source_link and candidate.project_name not in packages:
-                packages[candidate.project_name] = {"chain": chains[key][:-1], **_describe_candidate(candidate, finder)}
+                details = _describe_candidate(candidate, finder, self._incompatible.get(candidate.project_name, set()))
+                packages[candidate.project_name] = {"chain": chains[key][:-1], **details}
         described = [self._describe(requirement, chain) for requirement, chain in provided]
         self._report.update(files=self._files, packages=packages, provided=described)
 
@@ -273,12 +299,12 @@ class ResolutionRecorder:
         return {"name": name, "specifier": str(requirement.specifier), "chain": chain, "conflicts": conflicts}
 
 
-def _describe_candidate(candidate: Any, finder: Any) -> dict[str, Any]:
+def _describe_candidate(candidate: Any, finder: Any, incompatible_versions: set[str]) -> dict[str, Any]:
     link, others = candidate.source_link, finder._all_candidates.get(candidate.project_name, [])
     return {
         "path": link.file_path if link.is_file else None,
         "version": str(candidate.version),
-        "offered_versions": sorted({str(it.version) for it in others}),
+        "offered_versions": sorted({str(it.version) for it in others} | incompatible_versions),
         "is_direct": candidate.get_install_requirement().is_direct,
         "has_source": not link.is_wheel
         or any(it.version == candidate.version and not it.link.is_wheel for it in others),
@@ -308,12 +334,15 @@ def main() -> int:
     version = plan["versions"]["python"]
     arguments += ["--python-version", version]
     target_version(version)
-    chooser = choosers.Chooser(is_for_build=arguments[0] == "download")
+    is_for_build = arguments[0] == "download"
+    if not is_for_build:
+        # This comes first, because the modules that the chooser imports keep a reference to `get_supported`.
+        target_platform(version, plan["platform"])
+    chooser = choosers.Chooser(is_for_build)
     chooser.install()
-    if arguments[0] == "download":
+    if is_for_build:
         return int(pip_module("_internal.cli.main").main(arguments))
     report: dict[str, Any] = {}
-    target_platform(version, plan["platform"])
     choose_candidates(plan, chooser)
     SourceInterceptor(plan, report).install()
     ResolutionRecorder(plan["versions"], report).install()

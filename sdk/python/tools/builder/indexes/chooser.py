@@ -4,6 +4,7 @@ The variable FAASM_INDEX_POLICY names a JSON file, with the result of `IndexPoli
 `pip`. As a script, this stands in for the pip that pip starts to install build dependencies.
 """
 
+import fnmatch
 import importlib
 import json
 import logging
@@ -88,6 +89,8 @@ class Search:
         self._no_index = policy["no_index"] or finder.search_scope.no_index
         # Whether only pip's own settings have supplied the candidates.
         self.is_from_pip = True
+        # Whether only default indexes and `find-links` have supplied them. Those usually have copies of PyPI's files.
+        self.is_from_default = True
         # The links that are used only if an earlier index has no suitable version, with the position of their index.
         self.positions: dict[Any, int] = {}
         self.locked_versions: set[Any] = set()
@@ -110,14 +113,29 @@ class Search:
         return self._locked(entries) if entries else self._search()
 
     def _check_foreign_indexes(self) -> None:
-        urls = [*self._finder.index_urls, *self._finder.find_links, *(it["url"] for it in self._configured())]
-        for index in self._policy["foreign"]:
+        """Fails if Poetry or PDM may take the package from an index that has no priority over PyPI here."""
+        foreign = self._policy["foreign"]
+        including = [index for index in foreign if self._matches(index["included"])]
+        indexes = self._policy["indexes"]
+        if including and self._name not in self._policy["sources"]:
+            indexes = [index for index in indexes if not index["is_explicit"]]
+        # An extra index of pip does not count, because a higher version on the main index would win.
+        urls = [*self._main_index_of_pip(), *(index["url"] for index in indexes)]
+        for index in including or [index for index in foreign if not self._matches(index["excluded"])]:
             if _address(index["url"]) not in {PYPI, *map(_address, urls)}:
                 raise _error(
                     self._name,
                     f"{_describe(index)} may have it, but the sources of Poetry and PDM are not supported; "
-                    "add that index to [[tool.uv.index]] or to pip's settings",
+                    "add that index to [[tool.uv.index]]",
                 )
+
+    def _matches(self, patterns: list[str]) -> bool:
+        return any(fnmatch.fnmatchcase(self._name, pattern) for pattern in patterns)
+
+    def _main_index_of_pip(self) -> list[str]:
+        """Its URL, unless there is none or the project's default index replaces it."""
+        is_replaced = self._default and self._default["scope"] == "project" and "index" not in self._file_options
+        return [] if is_replaced else list(self._finder.index_urls[:1])
 
     def _configured(self) -> list[Index]:
         return [*self._policy["indexes"], *self._policy["find_links"]]
@@ -166,7 +184,7 @@ class Search:
         return self._apply_lock(candidates, entries)
 
     def _apply_lock(self, candidates: Candidates, entries: list[dict[str, Any]]) -> Candidates:
-        """Of a locked version, keeps only the locked files, and makes pip verify their hashes."""
+        """Makes pip verify the hashes of locked files. Except for PyPI, drops the other files of a locked version."""
         for entry in entries:
             version = _pip("_vendor.packaging.version").Version(entry["version"])
             self.locked_versions.add(version)
@@ -175,6 +193,9 @@ class Search:
                 continue
             files = entry["files"]
             kept = [_with_hash(it, files[it.link.filename]) for it in offered if it.link.filename in files]
+            if _address(entry["index"]["url"]) == PYPI:
+                # A lock lacks the wheels that `pip wheel` has built, and those that its `requires-python` excludes.
+                kept += [it for it in offered if it.link.filename not in files]
             if not kept:
                 origin = entry["index"]["origin"]
                 raise _error(self._name, f"{origin} has no usable file of version {version}; run `uv lock --upgrade`")
@@ -183,6 +204,8 @@ class Search:
 
     def _only(self, index: Index) -> Candidates:
         self.is_from_pip = False
+        defaults = [*self._main_index_of_pip(), *(it["url"] for it in self._policy["find_links"])]
+        self.is_from_default = index["is_default"] or _address(index["url"]) in map(_address, defaults)
         if self._no_index and not index["is_flat"]:
             raise _error(self._name, f"it must come from {_describe(index)}, but `no-index` is set; remove that")
         found = self._list(index)
@@ -204,6 +227,7 @@ class Search:
                     break
         links = [self._list(index) or [] for index in self._policy["find_links"]]
         self.is_from_pip = not groups and not any(links)
+        self.is_from_default = not groups
         if not groups or not self._is_first_index:
             groups.append(self._from_default())
         if self._policy["strategy"] == "unsafe-first-match":
@@ -229,8 +253,7 @@ class Search:
         settled = {PYPI, *map(_address, own)}
         extra = [url for url in urls[1:] if _address(url) not in settled]
         # The project's default replaces the machine's. Otherwise nothing says whether uv or pip is meant.
-        is_contested = not is_from_project or "index" in self._file_options
-        rivals = [url for url in urls[:1] if is_contested and _address(url) not in settled]
+        rivals = [url for url in self._main_index_of_pip() if _address(url) not in settled]
         if found is None:
             self._check_agreement([], rivals)
             found = self._from_pip(extra, links)
@@ -346,6 +369,10 @@ class Chooser:
     def is_from_pip(self, name: str) -> bool:
         """Whether the candidates of a package that was searched for come only from pip's own settings."""
         return name not in self._searches or self._searches[name].is_from_pip
+
+    def is_from_default(self, name: str) -> bool:
+        """Whether they come only from the default indexes and the `find-links` of uv and pip."""
+        return name not in self._searches or self._searches[name].is_from_default
 
     def position(self, candidate: Any) -> int:
         """A candidate is used only if all those with a lower position are unsuitable."""

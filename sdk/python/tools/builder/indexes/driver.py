@@ -50,7 +50,7 @@ class DriverPackage(NamedTuple):
         if hashlib.sha256(" ".join(hashes).encode()).hexdigest() == self.digest:
             return
         subject = f"{self.name} {self.version} on the package index"
-        if 2 * sum(sample in hashes for sample in self.samples) <= len(self.samples):
+        if 2 * sum(sample not in hashes for sample in self.samples) > len(self.samples):
             raise BuildError(
                 f"{subject} is not the package that the driver has installed, which may come from a private index; "
                 f"{REMEDY}"

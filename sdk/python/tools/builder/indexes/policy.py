@@ -40,7 +40,7 @@ class IndexPolicy:
             "sources": pinned,
             "indirect": sorted(pinned.keys() - direct),
             "unindexed": sources.unindexed_packages(found),
-            "foreign": [index._asdict() for index in sources.foreign_indexes(found, inputs)],
+            "foreign": sources.foreign_indexes(found, inputs),
         }
         default = next((index for index in settings.indexes if index.is_default), None)
         # The URL of uv's default index, if an environment variable sets it.

@@ -1,11 +1,12 @@
 """Finds the files that describe a project to uv, Poetry and PDM."""
 
+import functools
 import os
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from ..inputs import read_file
-from ..messages import BuildError
+from ..messages import BuildError, warn
 from ..requirements import decode, inline_metadata, parse_toml, table
 
 
@@ -50,6 +51,25 @@ def read_document(path: Path, inputs: set[Path]) -> Document | None:
     return Document(path, parse_toml(str(path), decode(str(path), read_file(path))))
 
 
+def discover_pyproject(directory: Path, inputs: set[Path]) -> Document | None:
+    """Reads a directory's pyproject.toml, if it has one. As in uv, one that is malformed has no settings."""
+    path = directory / "pyproject.toml"
+    if not os.path.isfile(path):
+        return None
+    inputs.add(path)
+    data = read_file(path)
+    try:
+        return Document(path, parse_toml(str(path), decode(str(path), data)))
+    except BuildError as error:
+        _warn_once(f"{error}; any index settings in that file are ignored")
+        return Document(path, {})
+
+
+@functools.cache
+def _warn_once(text: str) -> None:
+    warn(text)
+
+
 class Project(NamedTuple):
     """What surrounds a directory or a script."""
 
@@ -65,7 +85,7 @@ def find(location: Path, inputs: set[Path]) -> Project:
     """Returns the project of a directory or a script."""
     location = Path(os.path.abspath(location))
     directory = location.parent if location.is_file() else location
-    candidates = (read_document(it / "pyproject.toml", inputs) for it in (directory, *directory.parents))
+    candidates = (discover_pyproject(it, inputs) for it in (directory, *directory.parents))
     found = filter(None, candidates)
     documents = []
     if nearest := next(found, None):

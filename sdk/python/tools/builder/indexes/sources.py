@@ -14,6 +14,7 @@ from .uv_settings import Index, absolute_url, defined_indexes
 
 # A later major version of uv.lock may mean something else.
 LOCK_VERSION = 1
+PYPI = "https://pypi.org/simple"
 EXPORT = "run `uv export -o requirements.txt`, or require it by its path or URL"
 DIRECT_REQUIREMENT = re.compile(r"[^;]*@")
 
@@ -75,29 +76,55 @@ def unindexed_packages(project: Project) -> dict[str, str]:
             lines = document.table("tool", "uv").items(key, object)
             direct = names_in([line for line in lines if DIRECT_REQUIREMENT.match(str(line))])
             found |= dict.fromkeys(direct, f"`{key}` in {document.path} takes it from a URL; {EXPORT}")
-        for name, options in _poetry_dependencies(document):
+        for name, options in _poetry_dependencies(document.table("tool", "poetry")):
             if {"path", "git", "url"} & options.keys():
                 found[name] = f"Poetry takes it from a path, URL or repository in {document.path}; require it by that"
     return found
 
 
-def _poetry_dependencies(document: Document) -> Iterator[tuple[str, dict[str, Any]]]:
-    for name, value in document.table("tool", "poetry", "dependencies").values.items():
+def _poetry_dependencies(group: Document) -> Iterator[tuple[str, dict[str, Any]]]:
+    for name, value in group.table("dependencies").values.items():
         for options in value if isinstance(value, list) else [value]:
             if isinstance(options, dict):
                 yield normalize(name), options
 
 
-def foreign_indexes(project: Project, inputs: set[Path]) -> list[Index]:
-    """The indexes of Poetry and PDM, whose rules the builder does not implement."""
-    entries: list[tuple[str, Document]] = []
+def foreign_indexes(project: Project, inputs: set[Path]) -> list[dict[str, Any]]:
+    """The indexes of Poetry and PDM, whose rules the builder does not implement.
+
+    Each has a `url`, an `origin`, and patterns for the packages that are `included` and `excluded`. As in PDM, a package
+    comes from the indexes that include it or, if there are none, from those that do not exclude it.
+    """
+    found = []
     for document in project.documents:
-        for tool in ("poetry", "pdm"):
-            entries += [(f"[[tool.{tool}.source]]", it) for it in document.table("tool", tool).tables("source")]
+        poetry = document.table("tool", "poetry")
+        found += [_poetry_index(entry, poetry) for entry in poetry.tables("source")]
+        found += [_pdm_index(entry, "[[tool.pdm.source]]") for entry in document.table("tool", "pdm").tables("source")]
         if local := read_document(document.path.with_name("pdm.toml"), inputs):
             tables = [local.table("pypi"), *(local.table("pypi", name) for name in local.table("pypi").values)]
-            entries += [("[pypi]", it) for it in tables]
-    return [Index(url, f"{key} in {it.path}", "project") for key, it in entries if (url := it.get("url", str))]
+            found += [_pdm_index(entry, "[pypi]") for entry in tables]
+    return [index for index in found if index["url"]]
+
+
+def _poetry_index(entry: Document, poetry: Document) -> dict[str, Any]:
+    source = entry.get("name", str, "").lower()
+    groups = [poetry, *(poetry.table("group", name) for name in poetry.table("group").values)]
+    dependencies = [dependency for group in groups for dependency in _poetry_dependencies(group)]
+    return {
+        "url": entry.get("url", str, PYPI if source == "pypi" else None),
+        "origin": f"[[tool.poetry.source]] in {entry.path}",
+        "included": [name for name, it in dependencies if "source" in it and str(it["source"]).lower() == source],
+        "excluded": ["*"] if entry.get("priority", str) == "explicit" else [],
+    }
+
+
+def _pdm_index(entry: Document, key: str) -> dict[str, Any]:
+    return {
+        "url": entry.get("url", str),
+        "origin": f"{key} in {entry.path}",
+        "included": entry.items("include_packages", str),
+        "excluded": entry.items("exclude_packages", str),
+    }
 
 
 def locked_packages(path: Path) -> dict[str, list[dict[str, Any]]]:

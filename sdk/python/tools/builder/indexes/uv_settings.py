@@ -8,7 +8,7 @@ from typing import Literal, NamedTuple
 
 from ..messages import BuildError
 from ..settings import environment_switch
-from .project import Document, Project, read_document
+from .project import Document, Project, discover_pyproject, read_document
 
 STRATEGIES = ("first-index", "unsafe-first-match", "unsafe-best-match")
 # The former names, which uv still accepts.
@@ -121,7 +121,7 @@ def _nearest_configuration(start: Path, inputs: set[Path]) -> Document | None:
     for directory in (start, *start.parents):
         if document := read_document(directory / "uv.toml", inputs):
             return document
-        document = read_document(directory / "pyproject.toml", inputs)
+        document = discover_pyproject(directory, inputs)
         if document and "uv" in document.table("tool").values:
             return document.table("tool", "uv")
     return None
