@@ -29,7 +29,7 @@ class LocalNode:
 
     def __init__(self, cores: int | None) -> None:
         binary = find_binary("no cluster is configured or running, and starting a local node")
-        self._log = tempfile.TemporaryFile()
+        self._log = tempfile.TemporaryFile()  # noqa: SIM115 - it stays open until the node has exited
         try:
             # The node is not pinned to cores, so that the nodes of several drivers use the whole machine.
             self._process = subprocess.Popen(
