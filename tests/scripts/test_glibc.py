@@ -1,6 +1,5 @@
 """Tests the check that keeps programs for a newer glibc out of the packages."""
 
-import os
 import runpy
 import subprocess
 import sys
@@ -53,20 +52,8 @@ class SymbolVersions(unittest.TestCase):
         expected = "a.whl/1.tar.lz/native/python needs GLIBC_2.35, but must run on glibc 2.28"
         self.assertEqual(self.problems(self.root / "a.whl"), [expected])
 
-    def test_the_wheel_rejects_a_newer_binary_before_it_builds_anything(self) -> None:
-        newer = self.program("newer", "GLIBC_2.99")
-        # That program cannot run here, so the stand-in for strip substitutes it for one that can.
-        for name, body in [("faasm", "echo faasm 1.0"), ("strip", f'cp "{newer}" "$3"')]:
-            (self.root / name).write_text(f"#!/bin/sh\n{body}\n")
-            (self.root / name).chmod(0o755)
-        done = subprocess.run(
-            [REPO / "scripts/package", "--only", "wheel", "--binary", self.root / "faasm"],
-            env=os.environ | {"PATH": f"{self.root}:{os.environ['PATH']}", "FAASM_CACHE": f"{self.root}/cache"},
-            capture_output=True,
-            text=True,
-            timeout=60,
-            check=False,
-        )
-        self.assertEqual(done.returncode, 1, done.stderr)
-        self.assertRegex(done.stderr, "(?s)needs GLIBC_2.99.*omit --binary")
-        self.assertFalse((self.root / "cache").exists())
+    def test_a_wheel_is_tagged_for_its_binary_or_else_for_the_runtimes(self) -> None:
+        script = 'source scripts/lib.sh; source scripts/package.d/sysroot.sh; source scripts/package.d/prebuilt.sh; wheel_glibc "$1"'
+        for needed, tag in [("GLIBC_2.17", "2.28"), ("GLIBC_2.34", "2.34")]:
+            command = ["bash", "-c", script, "bash", self.program("faasm", "GLIBC_2.9", needed)]
+            self.assertEqual(subprocess.check_output(command, cwd=REPO, text=True, timeout=60), f"{tag}\n")
