@@ -47,7 +47,7 @@ fn explicit_settings_can_be_reached_even_beyond_the_limit() {
 
 #[test]
 fn a_larger_cache_is_taken_from_the_pool() {
-    assert_eq!(configured(4 * GIB, "calls.record_bytes = '1GiB'").committed(), 4 * GIB);
+    assert_eq!(configured(4 * GIB, "calls.record_bytes = '768MiB'").committed(), 4 * GIB);
 }
 
 #[test]
