@@ -25,7 +25,7 @@ const UNIT: usize = IMAGE_PAGE / u64::BITS as usize;
 const WORD: usize = UNIT / u8::BITS as usize;
 const PATCH_HEADER: usize = size_of::<u32>() + size_of::<u64>();
 /// The store streams records of up to this many bytes.
-pub const MAX_RECORD: usize = 1 << 20;
+const MAX_RECORD: usize = 1 << 20;
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StateFormatError {
@@ -148,11 +148,6 @@ impl StateEncoder {
         self.reserve(PATCH_HEADER);
         self.current.put_u32_le(index as u32);
         self.current.put_u64_le(0);
-    }
-
-    /// The number of complete records that it holds.
-    pub fn full_count(&self) -> usize {
-        self.records.len()
     }
 
     /// Takes the records that are complete.

@@ -18,7 +18,6 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use wasmtime::{Result, Store};
 
-use super::commit_charge::CommitCharge;
 use super::format::{PagePatch, StateEncoder};
 use super::remap::{FEW_PAGES, RemapPolicy};
 use crate::host::waits::block_state;
@@ -52,8 +51,6 @@ pub struct MemoryTracker {
     /// The mirror's share of the node's memory, in bytes, and of its mappings.
     charged: u64,
     mappings: Vec<MappingPermit>,
-    /// Set while the records of a durable turn are encoded.
-    pub commit_charge: Option<CommitCharge>,
     control: Handle,
 }
 
@@ -85,7 +82,6 @@ impl MemoryTracker {
             last_scan,
             charged,
             mappings,
-            commit_charge: None,
             control,
         })
     }
@@ -111,9 +107,6 @@ impl MemoryTracker {
                 None => memory_page(store, index)?,
             };
             encoder.add_page(index, base_page(self.snapshot.as_deref(), index), page);
-            if let Some(charge) = &mut self.commit_charge {
-                charge.cover(store.data_mut(), encoder).await?;
-            }
             if let Some(sink) = sink {
                 for record in encoder.take_full() {
                     let sent =
@@ -155,9 +148,6 @@ impl MemoryTracker {
                 match stored {
                     Some(stored) => *stored = *page,
                     None => mirror.insert(index, page)?,
-                }
-                if let (Some(charge), Some(delta)) = (&mut self.commit_charge, &delta) {
-                    charge.cover(store.data_mut(), delta).await?;
                 }
             }
             store.data_mut().end_slice_if_over().await;

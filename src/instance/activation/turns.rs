@@ -12,7 +12,7 @@ use faasm_types::errno::{CallError, Errno};
 use tokio::sync::mpsc;
 use wasmtime::{Func, Instance, Result, TypedFunc, WasmParams, WasmResults};
 
-use super::commit_charge::CommitCharge;
+use super::commit_charge::charge_until_committed;
 use super::format::{DecodedState, StateEncoder};
 use super::interface::{ActorCommand, SharedActivationHost, TurnMessage};
 use super::messages::ActivationState;
@@ -199,10 +199,8 @@ impl TurnLoop<'_> {
             let detail = format!("a durable actor must unlock {key:?} before its handler returns");
             return Err(abort_call(CallError::new(Errno::Inval, detail)));
         }
-        self.tracker.commit_charge = Some(CommitCharge::default());
         let records = self.capture(!self.can_append_delta, None).await?.map_err(abort_call)?;
-        let charge = self.tracker.commit_charge.take().expect("a capture keeps the charge");
-        let records = charge.attach_to(self.state(), records);
+        let records = charge_until_committed(self.state().memory_account.budget(), records);
         (self.can_append_delta, self.is_recorded) = (!self.has_fallen_back, true);
         let state = self.state();
         state.flush_files().await.map_err(abort_call)?;

@@ -74,16 +74,14 @@ fn without_spill_files_an_actor_hibernates_instead_of_forgetting_a_reply() {
 }
 
 #[test]
-fn a_turn_whose_changes_do_not_fit_is_undone() {
+fn a_turn_whose_changes_do_not_fit_is_still_committed() {
     // Instances get 25 MiB, which holds 9 MiB and their mirror, but not also their delta.
     let settings = "memory.limit = '256MiB'\nfunction.memory_percent = 10";
     let cluster = &cluster_with_probes(1, settings, &["durable"]);
     let actor = cluster.actor("durable", "large");
     actor.ask("add 1");
-    let reply = actor.send("add 1; fill 9");
-    assert_eq!(reply.code(), "FAASM_ENOMEM");
-    assert!(reply.text().contains("change less memory in one turn"), "{}", reply.text());
-    assert_eq!(actor.ask("fill 4; add 1"), "2");
+    assert_eq!(actor.ask("fill 9; add 1"), "2");
+    assert_eq!(actor.ask("add 1"), "3");
 }
 
 #[test]
