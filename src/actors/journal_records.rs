@@ -65,7 +65,7 @@ impl JournalCheckpoint {
         self.replies.push_back((id, RetainedReply { result: Ok(0), output }));
     }
 
-    /// Fails if a spilled reply cannot be read. It must not be called again after that.
+    /// Fails if a spilled reply cannot be read. The next call then tries that reply again.
     pub async fn next_record(&mut self) -> io::Result<Option<Bytes>> {
         if let Some(record) = self.records.pop_front() {
             return Ok(Some(record));
@@ -73,13 +73,39 @@ impl JournalCheckpoint {
         let mut entries = Vec::new();
         let mut size = 0;
         while size < RECORD_BYTES
-            && let Some((id, RetainedReply { result, output })) = self.replies.pop_front()
+            && let Some((id, reply)) = self.replies.pop_front()
         {
-            let entry = JournalEntry::Reply { id, result, output: self.load(output).await? };
+            let output = match self.load(reply.output.clone()).await {
+                Ok(output) => output,
+                Err(error) => {
+                    self.replies.push_front((id, reply));
+                    if entries.is_empty() {
+                        return Err(error);
+                    }
+                    break;
+                }
+            };
+            let entry = JournalEntry::Reply { id, result: reply.result, output };
             size += entry_size(&entry);
             entries.push(entry);
         }
         Ok((!entries.is_empty()).then(|| Bytes::from_owner(faasm_wire::encode(&entries))))
+    }
+
+    /// Omits the replies in the file that [`Self::next_record`] has failed to read, and returns
+    /// their number. The entries of their senders still keep the messages from running again.
+    pub fn skip_unreadable(&mut self) -> usize {
+        let file_of = |reply: &RetainedReply| match &reply.output {
+            RetainedOutput::InMemory(_) => None,
+            RetainedOutput::Spilled(spilled) => Some(Arc::clone(&spilled.file)),
+        };
+        let Some(unreadable) = self.replies.front().and_then(|(_, reply)| file_of(reply)) else {
+            return 0;
+        };
+        let before = self.replies.len();
+        self.replies
+            .retain(|(_, reply)| file_of(reply).is_none_or(|it| !Arc::ptr_eq(&it, &unreadable)));
+        before - self.replies.len()
     }
 
     async fn load(&mut self, output: RetainedOutput) -> io::Result<Vec<u8>> {
@@ -95,5 +121,60 @@ impl JournalCheckpoint {
         let output = bytes[range.start as usize..range.end as usize].to_vec();
         self.cached = Some((whole, bytes));
         Ok(output)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::ops::Range;
+
+    use faasm_wire::actors::SenderId;
+    use futures_util::FutureExt;
+    use futures_util::future::BoxFuture;
+
+    use super::*;
+    use crate::retained::ReplyFile;
+
+    #[derive(Debug)]
+    struct MissingFile;
+
+    impl ReplyFile for MissingFile {
+        fn size(&self) -> u64 {
+            1
+        }
+
+        fn read(self: Arc<Self>, _: Range<u64>) -> BoxFuture<'static, io::Result<Bytes>> {
+            std::future::ready(Err(io::ErrorKind::NotFound.into())).boxed()
+        }
+    }
+
+    /// The numbers of the messages whose replies are in the next record.
+    fn next_numbers(journal: &mut JournalCheckpoint) -> io::Result<Vec<u64>> {
+        let record = journal.next_record().now_or_never().unwrap()?.unwrap();
+        let entries: Vec<JournalEntry> = faasm_wire::decode("actor journal", &record).unwrap();
+        let number = |entry| match entry {
+            JournalEntry::Reply { id, .. } => Some(id.number),
+            _ => None,
+        };
+        Ok(entries.into_iter().filter_map(number).collect())
+    }
+
+    #[test]
+    fn an_unreadable_file_is_retried_and_costs_only_its_own_replies() {
+        let intact = RetainedOutput::InMemory("reply".into());
+        let lost =
+            RetainedOutput::Spilled(SpilledOutput { file: Arc::new(MissingFile), range: 0..1 });
+        let outputs = [intact.clone(), lost.clone(), intact, lost];
+        let replies = (1..).zip(outputs).map(|(number, output)| {
+            let id = MessageId { sender: SenderId::Client(1), number };
+            (id, RetainedReply { result: Ok(0), output })
+        });
+        let mut journal = JournalCheckpoint::new(std::iter::empty(), replies);
+        assert_eq!(next_numbers(&mut journal).unwrap(), [1]);
+        for _ in 0..2 {
+            assert_eq!(next_numbers(&mut journal).unwrap_err().kind(), io::ErrorKind::NotFound);
+        }
+        assert_eq!(journal.skip_unreadable(), 2);
+        assert_eq!(next_numbers(&mut journal).unwrap(), [3]);
     }
 }

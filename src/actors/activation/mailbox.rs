@@ -105,16 +105,17 @@ impl Mailbox {
         }
         // An eighth is reserved for senders without a message here, so that they do not starve.
         let share = |limit: usize| if newest.is_some() { limit - limit / 8 } else { limit };
-        // Only a client leaves a reply behind. The first message is exempt, because the actor may
-        // have hibernated for the same reason, and would otherwise never make progress.
-        let needs_memory = matches!(sender, SenderId::Client(_)) && self.has_admitted;
+        // The first message is exempt, because the actor may have hibernated for a lack of memory,
+        // and would otherwise never make progress.
+        let must_wait_for_memory =
+            self.lacks_memory && self.has_admitted && senders.grows_with(sender, envelope.ack);
         let rejection = if envelope.after > highest {
             MailRejection::Gap
         } else if self.admitted.len() - self.running.len() >= share(step.limits.mailbox)
             || self.running.len() >= MAX_RUNNING
             || self.queued_bytes >= share(MAX_QUEUED_BYTES)
             || !senders.has_capacity_for(sender)
-            || (needs_memory && self.lacks_memory)
+            || must_wait_for_memory
         {
             MailRejection::Full
         } else {

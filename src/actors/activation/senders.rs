@@ -82,6 +82,18 @@ impl SenderTable {
             || self.senders.contains_key(&sender)
     }
 
+    /// Whether a message with this acknowledgement leaves the table larger. Only a client's does,
+    /// unless it takes the place of its own earlier messages, or of the oldest client.
+    pub fn grows_with(&self, sender: SenderId, ack: u64) -> bool {
+        if !matches!(sender, SenderId::Client(_)) {
+            return false;
+        }
+        match self.senders.get(&sender) {
+            Some(record) => ack.max(record.ack) < record.handled,
+            None => self.clients_by_age.len() < MAX_CLIENTS,
+        }
+    }
+
     pub fn reply(&self, id: MessageId) -> Option<RetainedReply> {
         self.replies.get(&id).map(|it| it.reply.clone())
     }
@@ -242,6 +254,19 @@ mod tests {
         }
         table.acknowledge(NODE, 100);
         assert_eq!((table.replies().count(), table.memory()), (0, SENDER_OVERHEAD));
+    }
+
+    #[test]
+    fn only_a_client_that_replaces_nothing_enlarges_the_table() {
+        let mut table = SenderTable::default();
+        let [known, new] = [0, u128::MAX].map(SenderId::Client);
+        handle(&mut table, MessageId { sender: known, number: 2 }, 0, "reply".into());
+        assert!(table.grows_with(known, 1) && table.grows_with(new, 0));
+        assert!(!table.grows_with(known, 2) && !table.grows_with(NODE, 0));
+        for n in 1..MAX_CLIENTS as u128 {
+            table.record(MessageId { sender: SenderId::Client(n), number: 1 }, 0, 0);
+        }
+        assert!(table.grows_with(known, 1) && !table.grows_with(new, 0));
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Waits until an actor may start, and hibernates the idle actors that hold what it needs.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use faasm_calls::accounts::{CallPermit, LocalFunction};
 use faasm_types::errno::{CallError, Errno};
@@ -83,14 +83,25 @@ impl ActorShell {
         self.wait_for_capacity(user, attempt).await
     }
 
-    /// Waits for the memory in which to read the journal of a stored actor of this size.
-    pub async fn reserve_journal(
-        &self,
-        user: &Name,
-        stored_bytes: u64,
-    ) -> Result<ByteShare, CallError> {
-        let attempt = || self.memory.reserve_journal(stored_bytes).ok_or(ActorShortage::Memory);
-        self.wait_for_capacity(user, attempt).await
+    /// Waits for the memory of a journal record that a waking actor has read. At the deadline, the
+    /// actor proceeds without it, because busy actors of other users may hold it indefinitely.
+    pub async fn reserve_record(
+        self: &Arc<Self>,
+        bytes: u64,
+        deadline: Instant,
+    ) -> Option<ByteShare> {
+        loop {
+            let share = self.memory.reserve_record(bytes);
+            if share.is_some() || deadline <= clock::now() {
+                return share;
+            }
+            // Otherwise the memory is held by other waking actors, which soon release it.
+            if self.memory.available() < bytes {
+                let active = self.calls.accounts.activation_count() as usize;
+                self.evict(EvictionScope::default(), active);
+            }
+            tokio::time::sleep(TICK).await;
+        }
     }
 
     async fn wait_for_capacity<T>(

@@ -19,8 +19,6 @@ use crate::{ActivationEvent, ReplyFile, SpilledOutput};
 const RESERVATION_STEP: u64 = 64 << 10;
 /// Each spill holds a second copy of its outputs.
 const MAX_CONCURRENT_SPILLS: usize = 4;
-/// A stored journal has up to 64 MiB of replies in its checkpoint, and about as much in its log.
-const MAX_JOURNAL_BYTES: u64 = 128 << 20;
 /// Waking actors may take this fraction of the budget, and leave the rest to the active ones.
 const WAKING_DIVISOR: u64 = 2;
 
@@ -69,9 +67,19 @@ impl ActorMemory {
         self.budget.note_rejection();
     }
 
-    /// Reserves memory for the journal of a waking actor, which has at most `stored_bytes`.
-    pub fn reserve_journal(&self, stored_bytes: u64) -> Option<ByteShare> {
-        self.waking.share(stored_bytes.min(MAX_JOURNAL_BYTES).min(self.waking.limit()))
+    /// Reserves memory for a journal record of a waking actor.
+    pub fn reserve_record(&self, bytes: u64) -> Option<ByteShare> {
+        self.waking.share(bytes)
+    }
+
+    /// The most bytes that waking actors can reserve together.
+    pub fn waking_limit(&self) -> u64 {
+        self.waking.limit()
+    }
+
+    /// The bytes that neither active nor waking actors hold.
+    pub fn available(&self) -> u64 {
+        self.budget.available()
     }
 }
 

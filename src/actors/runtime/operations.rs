@@ -16,6 +16,7 @@ use faasm_wire::actors::{ActorHeader, ActorMode, ActorReservation};
 use faasm_wire::function::{FunctionEntry, FunctionSettings};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
+use super::admission::ADMISSION_TIMEOUT;
 use super::instance::ActorInstance;
 use super::shell::ActorShell;
 use crate::{
@@ -29,6 +30,9 @@ pub(super) const MAX_IMAGE_TRANSFERS: usize = 8;
 const IMAGE_TRANSFER_WAIT: Duration = Duration::from_secs(5);
 /// Smaller actors wake without waiting for other transfers.
 const LARGE_IMAGE_BYTES: u64 = 1 << 20;
+/// How often one checkpoint repeats a failed read of spilled replies, and the pause before that.
+const SPILL_READ_RETRIES: u32 = 5;
+const SPILL_READ_PAUSE: Duration = Duration::from_millis(200);
 
 const CHECKPOINT: ActorCommand = ActorCommand::Checkpoint { is_forced: true };
 
@@ -95,28 +99,30 @@ impl ActivationState {
             shell.wait_for_descriptor(user).await?;
         }
         let permit = shell.activation_permit(&function).await?;
-        let mut reservation = None;
-        let mut _transfer = None;
-        if stored.stored_bytes() > LARGE_IMAGE_BYTES {
-            reservation = Some(shell.reserve_journal(user, stored.stored_bytes()).await?);
-            _transfer = self.begin_transfer().await;
-        }
+        let is_large = stored.stored_bytes() > LARGE_IMAGE_BYTES;
+        let _transfer = if is_large { self.begin_transfer().await } else { None };
         let mut reader = shell.store.read(stored);
         let mut image = Vec::new();
         let mut journal = Vec::new();
+        let mut journal_bytes = 0;
+        let mut reservations = Vec::new();
+        let deadline = clock::now() + ADMISSION_TIMEOUT;
         while let Some(record) = reader.next().await? {
             match record.kind {
                 RecordKind::Image => image.push(record.bytes),
-                RecordKind::Journal => journal.push(record.bytes),
+                RecordKind::Journal => {
+                    let bytes = record.bytes.len() as u64;
+                    journal.push(record.bytes);
+                    journal_bytes += bytes;
+                    // No wait could make room for what exceeds the limit.
+                    if is_large && journal_bytes <= shell.memory.waking_limit() {
+                        reservations.extend(shell.reserve_record(bytes, deadline).await);
+                    }
+                }
             }
         }
-        // The instance may need the part of the reservation that the journal has not used.
-        let journal_bytes = journal.iter().map(|record| record.len() as u64).sum();
-        let _reservation = reservation.and_then(|estimate| {
-            drop(estimate);
-            shell.memory.reserve_journal(journal_bytes)
-        });
         self.instance.launch(function, stored.header(), image, permit).await?;
+        drop(reservations);
         shell.metrics.activations.increment(1);
         shell.metrics.start_seconds.record(clock::now() - started_at);
         Ok(journal)
@@ -266,14 +272,31 @@ impl ActivationState {
         for bytes in image {
             self.push(&mut writer, ActorRecord { kind: RecordKind::Image, bytes }).await?;
         }
-        let unreadable = |error| {
-            let detail = format!("failed to read the actor's spilled replies: {error}");
-            WriteFailure::Rejected(CallError::new(Errno::Io, detail))
-        };
-        while let Some(bytes) = journal.next_record().await.map_err(unreadable)? {
-            self.push(&mut writer, ActorRecord { kind: RecordKind::Journal, bytes }).await?;
+        let mut retries = 0;
+        loop {
+            match journal.next_record().await {
+                Ok(Some(bytes)) => {
+                    let record = ActorRecord { kind: RecordKind::Journal, bytes };
+                    self.push(&mut writer, record).await?;
+                }
+                Ok(None) => return Ok(writer.commit().await?),
+                Err(_) if retries < SPILL_READ_RETRIES => {
+                    retries += 1;
+                    tokio::time::sleep(SPILL_READ_PAUSE).await;
+                }
+                // A failed checkpoint could cost the actor all of its state.
+                Err(error) => {
+                    let replies = journal.skip_unreadable();
+                    tracing::warn!(
+                        actor = %self.instance.actor,
+                        replies,
+                        %error,
+                        "failed to read spilled replies, so a checkpoint omits them and their \
+                         duplicates will fail with FAASM_ESTALE; check the node's disk"
+                    );
+                }
+            }
         }
-        Ok(writer.commit().await?)
     }
 
     async fn push(
