@@ -38,7 +38,7 @@ const CHECKPOINT: ActorCommand = ActorCommand::Checkpoint { is_forced: true };
 
 pub(super) enum StoreOperation {
     Read,
-    Write(ActorWrite),
+    Write(Box<ActorWrite>),
     Start,
 }
 
@@ -69,7 +69,7 @@ impl ActivationState {
     pub async fn perform(&mut self, operation: StoreOperation) -> ActivationEvent {
         match operation {
             StoreOperation::Read => ActivationEvent::Read(self.read().await),
-            StoreOperation::Write(write) => ActivationEvent::Written(self.write(write).await),
+            StoreOperation::Write(write) => ActivationEvent::Written(self.write(*write).await),
             StoreOperation::Start => ActivationEvent::Started(self.start().await),
         }
     }

@@ -202,7 +202,7 @@ impl ActorShell {
         let request = |operation| DeferredEffect::Request(activation.clone(), Box::new(operation));
         Some(match effect {
             ActivationEffect::Read(_) => request(StoreOperation::Read),
-            ActivationEffect::Write(write) => request(StoreOperation::Write(write)),
+            ActivationEffect::Write(write) => request(StoreOperation::Write(Box::new(write))),
             ActivationEffect::Start(_) => request(StoreOperation::Start),
             ActivationEffect::Spill(outputs) => DeferredEffect::Spill(instance, outputs),
             ActivationEffect::ReadReply(output) => DeferredEffect::ReadReply(instance, output),
