@@ -177,3 +177,13 @@ fn a_temporary_node_has_only_the_requested_workers() {
         assert_eq!(names.iter().filter(|name| name.trim() == pool).count(), 1, "{names:?}");
     }
 }
+
+#[test]
+fn cluster_up_names_the_limits_that_its_nodes_inherit() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut command = limited(&file_size_option(), dir.path());
+    let output = command.args(["cluster", "up", "--nodes", "1"]).output().unwrap();
+    let _cluster = Processes::of(dir);
+    let message = String::from_utf8_lossy(&output.stderr);
+    assert!(message.contains("the nodes inherit a limit on file size (ulimit -f);"), "{message}");
+}

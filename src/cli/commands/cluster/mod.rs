@@ -6,10 +6,12 @@
 //! | [`web`] | the addresses of the web listeners |
 //! | [`port_conflict`] | finding the process that occupies a node's address |
 //! | [`open_mode`] | the warning that the cluster needs no token |
+//! | [`inherited_limits`] | the warning that the nodes inherit a `ulimit` |
 //! | [`up`], [`down`], [`status`] | the commands |
 
 pub mod create;
 mod down;
+mod inherited_limits;
 mod next_steps;
 mod open_mode;
 mod port_conflict;

@@ -17,7 +17,7 @@ use faasm_types::id::NodeId;
 
 use super::create::{self, NewClusterSpec};
 use super::down::{self, remove_pid_file};
-use super::{open_mode, port_conflict, status, web};
+use super::{inherited_limits, open_mode, port_conflict, status, web};
 use crate::exit::{CliError, CliResult, file_error};
 use crate::local::interrupt::InterruptSignal;
 use crate::local::layout::ClusterDirectory;
@@ -112,6 +112,7 @@ pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory, args: &UpArgs) -> Cl
     let nodes = wait_ready(layout, &config, args.log, &mut started, &interrupt);
     let nodes = nodes.inspect_err(|_| stop_started(layout, started))?;
     status::print(globals, layout, &config, &nodes)?;
+    inherited_limits::warn();
     open_mode::warn(globals, layout, &nodes);
     if globals.json { Ok(()) } else { out::line(super::next_steps::text(globals, root, &nodes)) }
 }
