@@ -226,6 +226,16 @@ fn an_unreachable_cluster_error_includes_a_hint() {
 }
 
 #[test]
+fn a_failed_message_keeps_its_code_and_gets_no_hint_to_start_nodes() {
+    let body = r#"{"error":{"code":"FAASM_ENOMEM","detail":"no address space","call":"1"}}"#;
+    let (node, _) = mock_node(response(503, body));
+    let message = post().repetition(super::request::Repetition::KeyedMessage);
+    let error = client(vec![node]).execute(message).unwrap_err();
+    assert_eq!((error.exit, error.code()), (ExitCodes::CallFailed, Some("FAASM_ENOMEM")));
+    assert!(!error.message.contains("start it"), "{error}");
+}
+
+#[test]
 fn urls_are_checked() {
     assert_eq!(check_url("http://127.0.0.1:1/"), Ok("http://127.0.0.1:1".to_owned()));
     assert_eq!(check_url("https://n1.example"), Ok("https://n1.example".to_owned()));

@@ -209,6 +209,8 @@ impl ClusterClient {
         }
         Err(match (rejection, last) {
             (Some(error), _) => error,
+            // The hint is about reaching a node, and this error comes from one.
+            (None, Some(error)) if error.response.is_some() => error,
             (None, Some(error)) => CliError::new(error.exit, format!("{error}; {}", self.hint)),
             (None, None) => CliError::new(ExitCodes::Unreachable, "the cluster has no nodes"),
         })
