@@ -2,6 +2,7 @@
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
+use std::process::Stdio;
 use std::time::Instant;
 
 use faasm_testkit::actors::Batch;
@@ -12,6 +13,8 @@ use faasm_testkit::wait::{WAIT_TIMEOUT, wait_for};
 
 const HOLD: &str = "PUT /v1/object-sessions/alice/30313233343536373839616263646566/hold";
 const LAST_CHUNK: &[u8] = b"\r\n0\r\n\r\n";
+/// The exit code of a request that the cluster rejects.
+const REJECTED: i32 = 122;
 
 /// A request whose response is read only as far as a test needs.
 struct OpenRequest {
@@ -114,6 +117,24 @@ fn a_revoked_token_loses_its_responses_on_every_node() {
     });
     assert_eq!(alice.request(1, &format!("DELETE /v1/calls/{call}"), b"").status, 200);
     assert!(kept.rest().ends_with(LAST_CHUNK), "the user's other token should be unaffected");
+}
+
+#[test]
+fn a_followed_log_ends_with_an_error_that_names_the_token() {
+    let cluster = Processes::up(1);
+    let alice = cluster.add_user("alice", &[]);
+    alice.must_upload("prints_slowly");
+    let call = alice.submit(1, "prints_slowly", "arg=600");
+    let leaked = new_token(&cluster, "alice", &[]);
+    let mut command = cluster.command(&["logs", "--follow", &call, "--token", &leaked.token]);
+    let mut follower = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    follower.stdout.as_mut().unwrap().read_exact(&mut [0]).expect("the log should begin");
+
+    cluster.run_ok(&["user", "token", "alice", "--revoke", &token_id(&leaked)]);
+    let output = follower.wait_with_output().unwrap();
+    let message = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(REJECTED), "{message}");
+    assert!(message.contains("FAASM_EPERM: the token is invalid, expired or revoked"), "{message}");
 }
 
 #[test]

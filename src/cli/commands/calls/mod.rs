@@ -21,7 +21,7 @@ use crate::client::follow::{self, MAX_POLL_WAIT, PrintOutcome};
 use crate::client::{CallQuery, ClusterClient, TIMEOUT_MARGIN};
 use crate::commands::mpirun::job_output;
 use crate::exit::{CliError, CliResult, ExitCodes, file_error};
-use crate::function::request::FunctionName;
+use crate::function::request::{FunctionName, has_code};
 use crate::local::replace::write_through_links;
 use crate::out::table::{TextTable, append_section, micros, or_dash, size};
 use crate::{GlobalArgs, out};
@@ -227,6 +227,12 @@ pub fn logs(globals: &GlobalArgs, args: &LogsArgs) -> CliResult<()> {
             out::try_write(chunk)
         })?;
         if end == PrintOutcome::Interrupted {
+            // A node also interrupts the stream of a token that is revoked.
+            if let Err(error) = client.call(&call)
+                && has_code(&error, "FAASM_EPERM")
+            {
+                return Err(error);
+            }
             let message = format!(
                 "the log stream was interrupted before the call completed; see `faasm \
                      status {call}`"
