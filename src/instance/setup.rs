@@ -126,7 +126,7 @@ impl Functions {
         let metrics = Arc::new(FunctionMetrics::register());
         let network =
             NodeNetwork::new(&options, &memory.descriptors).map_err(FunctionStartError::Network)?;
-        let count = InstanceCount::new(instance_count(&options, maps), maps);
+        let count = InstanceCount::new(instance_count(&options, &layout, maps), maps);
         let directory_error = |error| FunctionStartError::Directory { dir: dir.clone(), error };
         let modules = ModuleLoader::open(ModuleLoaderSetup {
             cold,
@@ -295,9 +295,10 @@ fn worker_count(options: &FunctionOptions) -> usize {
 }
 
 /// `maps` is the number of mappings that the pools leave.
-fn instance_count(options: &FunctionOptions, maps: usize) -> usize {
+fn instance_count(options: &FunctionOptions, layout: &AddressLayout, maps: usize) -> usize {
     let instances = engine::capacity(options.instances, maps);
-    if instances < options.instances {
+    let address_space_allows_more = layout.instances().is_none_or(|fitting| fitting > instances);
+    if instances < options.instances && address_space_allows_more {
         tracing::warn!(
             wanted = options.instances,
             instances,

@@ -41,6 +41,7 @@ fn a_node_in_4_gib_runs_more_calls_and_actors_than_fit_and_threads_and_jobs() {
     let cluster = start_small_node();
     let log = std::fs::read_to_string(cluster.dir().join("n1/node.log")).unwrap();
     assert!(log.contains("limited to 4096 MiB, so the node has no instance pools"), "{log}");
+    assert!(!log.contains("vm.max_map_count allows fewer"), "it should name one limit: {log}");
 
     cluster.must_upload(1, "fan", "");
     cluster.must_upload(1, "sleep", "");
