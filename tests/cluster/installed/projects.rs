@@ -38,6 +38,15 @@ fn larger_templates_run_too() {
 }
 
 #[test]
+fn run_suggests_a_temporary_node_if_the_selected_cluster_does_not_exist() {
+    let home = Home::new();
+    home.ok("new hello");
+    let output = home.faasm("run hello --data-dir missing").output().unwrap();
+    let message = String::from_utf8_lossy(&output.stderr);
+    assert!(message.contains("no cluster found") && message.contains("--temporary"), "{message}");
+}
+
+#[test]
 fn a_manifest_says_how_to_build_and_upload() {
     let home = Home::new();
     home.write(

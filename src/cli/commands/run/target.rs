@@ -7,7 +7,7 @@ use crate::GlobalArgs;
 use crate::client::ClusterClient;
 use crate::commands::node::embedded::EmbeddedNode;
 use crate::connection::named;
-use crate::exit::CliResult;
+use crate::exit::{CliResult, ExitCodes};
 
 pub struct TargetCluster {
     /// The global flags that direct a command to this cluster.
@@ -29,7 +29,13 @@ impl TargetCluster {
             let client = ClusterClient::find(globals);
             let is_healthy = |client: &ClusterClient| client.check_health().is_ok();
             if named::is_named(globals)? || client.as_ref().is_ok_and(is_healthy) {
-                return Ok(Self { globals: globals.clone(), client: client?, embedded: None });
+                let client = client.map_err(|error| match error.exit {
+                    ExitCodes::Unreachable => {
+                        error.with_note("with --temporary, the command needs no cluster")
+                    }
+                    _ => error,
+                })?;
+                return Ok(Self { globals: globals.clone(), client, embedded: None });
             }
         }
         let node = EmbeddedNode::start(web)?;
