@@ -14,6 +14,7 @@ import unittest
 from pathlib import Path
 from unittest import mock
 
+from file_server_checks import FileServerTest  # noqa: F401 - unittest runs it.
 from support import BINARY, PATIENCE, Cluster, eventually
 
 import faasm

@@ -26,6 +26,8 @@ _NODE_PATHS = tuple(
 _RECEIVE_BYTES = 1 << 16
 # A function cannot list its descriptors.
 _CHECKED_DESCRIPTORS = 256
+# The server closes a connection that is slow to send the token, especially if many others are waiting.
+_MAX_CONNECTION_ATTEMPTS = 10
 
 
 def _is_written_file(descriptor: int) -> bool:
@@ -118,10 +120,24 @@ class FileClient:
 
     def _exchange(self, data: bytes) -> bytearray:
         try:
-            connection, is_new = self._idle.pop(), False
+            connection = self._idle.pop()
         except IndexError:
-            connection, is_new = _socket.socket(), True
-        reply = bytearray()
+            return self._exchange_on_new_connection(data)
+        return self._exchange_on(connection, data, bytearray(), is_new=False)
+
+    def _exchange_on_new_connection(self, data: bytes) -> bytearray:
+        for _ in range(_MAX_CONNECTION_ATTEMPTS - 1):
+            reply = bytearray()
+            try:
+                return self._exchange_on(_socket.socket(), data, reply, is_new=True)
+            except ConnectionError:
+                # Until the server has sent `AUTHENTICATED`, it has not read the request, so a retry is safe.
+                if reply:
+                    raise
+        return self._exchange_on(_socket.socket(), data, bytearray(), is_new=True)
+
+    def _exchange_on(self, connection: _socket.socket, data: bytes, reply: bytearray, is_new: bool) -> bytearray:
+        """Receives into `reply`, so that the caller sees what has arrived before a failure."""
         try:
             if is_new:
                 connection.settimeout(None)  # A copy may take long. The task's own deadline applies.

@@ -7,6 +7,8 @@ import json
 from typing import Any
 
 HOST = "127.0.0.1"
+# The server sends this after it has verified the token, and before it reads a request. JSON ignores it.
+AUTHENTICATED = b" "
 # A path with this prefix always means the node's file.
 NODE_ROOT = "/."
 PROJECT = "/opt/app"

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import errno
-import hmac
 import itertools
 import json
 import os
@@ -16,14 +15,11 @@ from typing import Any
 from ..errors import FaasmError
 from . import operations
 from .cache import FileCache
-from .protocol import HOST, IMPORTS, Request, Response, encode
+from .listener import Listener
+from .protocol import IMPORTS, Request, Response, encode
 
-# A client that has not sent the token by then is disconnected.
-_AUTHENTICATION_SECONDS = 60
 # Several times the size of the paths in a request.
 _MAX_REQUEST_BYTES = 1 << 20
-# The pause after a failure to accept a connection, such as for lack of descriptors.
-_ACCEPT_RETRY_SECONDS = 0.05
 _MAX_LISTED = 10
 
 
@@ -31,35 +27,21 @@ class FileServer:
     """Has a thread for each task that uses files, and performs one request at a time."""
 
     def __init__(self, backend: Any) -> None:
-        self._listener = socket.create_server((HOST, 0), backlog=socket.SOMAXCONN)
-        self.port: int = self._listener.getsockname()[1]
         self.token = os.urandom(16).hex()
         self._cache = FileCache()
         self._cancelled: list[int] = []
         self._first_imports: dict[str, str] = {}
         self._lock = threading.RLock()
         self._closed = threading.Event()
+        self._listener = Listener(self.token, self._serve)
+        self.port = self._listener.port
         backend.on_close(self._close)
-        threading.Thread(target=self._accept, name="faasm-files", daemon=True).start()
-
-    def _accept(self) -> None:
-        while not self._closed.is_set():
-            try:
-                connection, _ = self._listener.accept()
-            except OSError:
-                self._closed.wait(_ACCEPT_RETRY_SECONDS)
-            else:
-                threading.Thread(target=self._serve, args=(connection,), name="faasm-files", daemon=True).start()
 
     def _serve(self, connection: socket.socket) -> None:
         # The connection fails if its task is aborted, which the task's future reports.
         with contextlib.suppress(OSError), connection, connection.makefile("rb") as reader:
-            expected = f"{self.token}\n".encode()
-            connection.settimeout(_AUTHENTICATION_SECONDS)
-            if hmac.compare_digest(reader.readline(len(expected)), expected):
-                connection.settimeout(None)
-                while line := reader.readline(_MAX_REQUEST_BYTES):
-                    connection.sendall(encode(self._respond(line)))
+            while line := reader.readline(_MAX_REQUEST_BYTES):
+                connection.sendall(encode(self._respond(line)))
 
     def _is_repeated(self, request: Request) -> bool:
         """Tells whether a request is from the import of a module that the driver or a task has imported before."""
@@ -114,8 +96,7 @@ class FileServer:
 
     def _close(self) -> None:
         self._closed.set()
-        with self._listener, contextlib.suppress(OSError):
-            self._listener.shutdown(socket.SHUT_RDWR)
+        self._listener.close()
         with self._lock:
             for task in list(self._cache.written):
                 self._release_or_warn(task)
