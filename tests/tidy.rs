@@ -64,7 +64,7 @@ const SLEEPERS: &[&str] = &[
     "src/cli/commands/upgrade.rs",
     "src/cli/commands/backup/restore.rs",
     "src/instance/ticker.rs",
-    "src/state/driver.rs",
+    "src/state/driver/mod.rs",
     // Simulates the preemption of a sender in tests.
     "src/net/link/reordering.rs",
     "src/cli/commands/mpirun/attach.rs",

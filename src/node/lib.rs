@@ -80,7 +80,7 @@ use faasm_handles::NodeHandles;
 use faasm_mpi::engine::Worlds;
 use faasm_net::{Net, NetSetup, NodeIdentity};
 use faasm_redundancy::Store;
-use faasm_state::tree_sweep::TreeSweep;
+use faasm_state::trees::sweep::TreeSweep;
 use faasm_timekeeper::Timekeeper;
 use faasm_types::errno::Errno;
 use faasm_util::actor::Supervised;

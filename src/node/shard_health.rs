@@ -10,7 +10,7 @@ use faasm_handles::NodeHandles;
 use faasm_redundancy::{ShardFindings, ShardInspector};
 use faasm_state::State;
 use faasm_state::health::ReplicaCondition;
-use faasm_state::tree_repair::repair_trees;
+use faasm_state::trees::repair::repair_trees;
 use faasm_types::id::NodeId;
 use faasm_util::backoff::Backoff;
 

@@ -17,7 +17,7 @@ use faasm_wire::state::{
 use parking_lot::Mutex;
 
 use super::global::{Destination, GlobalTier, StateError, StateFuture};
-use super::tree_log::{NodeSessions, StoredTreeLog};
+use super::trees::log::{NodeSessions, StoredTreeLog};
 
 pub struct MemoryPrimary {
     values: Mutex<BTreeMap<StateKey, (ValueVersion, Vec<u8>)>>,

@@ -11,10 +11,10 @@ use faasm_wire::{MalformedMessage, decode};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
+use super::driver::outbound::split_batch;
+use super::driver::pending_ops::{OpReplyTarget, PendingOp};
 use super::driver::{ShardDriverHandle, ShardInput};
 use super::local::LocalTier;
-use super::outbound::split_batch;
-use super::pending_ops::{OpReplyTarget, PendingOp};
 
 /// Further requests from peers are rejected.
 const MAX_CONCURRENT_REQUESTS: usize = 8_192;

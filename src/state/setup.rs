@@ -20,17 +20,17 @@ use tokio::task::{AbortHandle, JoinHandle};
 use tokio::time::timeout_at;
 
 use super::access::StateProvider;
-use super::actor::ShardOwnerActor;
 use super::client::StateClient;
+use super::client::grants::LockGrants;
+use super::driver::actor::ShardOwnerActor;
+use super::driver::quota::QuotaUsers;
 use super::driver::{INBOX_CAPACITY, ShardDriverHandle, ShardDriverSetup, ShardDriverShared};
 use super::global::GlobalTier;
-use super::grants::LockGrants;
 use super::local::{LocalTier, LocalTierSetup};
 use super::peer_query::query_node;
-use super::quota::QuotaUsers;
 use super::serve::{PrimaryService, ReplicaService};
 use super::store::{ShardStore, StoreError, StoreOptions};
-use super::tree_log::NodeSessions;
+use super::trees::log::NodeSessions;
 
 /// What the rest of the data directory says about the store.
 #[derive(Debug, Clone, Copy, Default)]

@@ -7,7 +7,7 @@ use faasm::files::change::{PutCondition, ROOT};
 use faasm::files::{FileTrees, FileUpload, PutDestination};
 use faasm::id::{CallId, Name};
 use faasm::state::stream::GlobalValue;
-use faasm::state::tree_sweep::TreeSweep;
+use faasm::state::trees::sweep::TreeSweep;
 use faasm::wire::state::shards::{FILE_KEY_PREFIX, JOB_HEADER_PREFIX, StateKey};
 use faasm::wire::state::{WriteCondition, WriteOp};
 use faasm_testkit::cluster::Cluster;

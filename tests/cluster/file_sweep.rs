@@ -6,7 +6,7 @@ use bytes::Bytes;
 use faasm::files::change::{PutCondition, ROOT};
 use faasm::files::{FileTrees, FileUpload, PutDestination, TreeMount};
 use faasm::id::{CallId, Name};
-use faasm::state::tree_sweep::TreeSweep;
+use faasm::state::trees::sweep::TreeSweep;
 use faasm_testkit::cluster::Cluster;
 
 fn place(name: &str) -> PutDestination {

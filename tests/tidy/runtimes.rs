@@ -13,7 +13,7 @@ const TEST_SUPPORT: &[&str] = &[
     "src/consensus/testnet.rs",
     "src/mpi/coll/stress.rs",
     "src/state/fake.rs",
-    "src/state/tree_sim",
+    "src/state/trees/sim",
 ];
 
 /// The names in a piece of code, each with its path, as in `tokio::task::spawn`.

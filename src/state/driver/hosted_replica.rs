@@ -8,8 +8,8 @@ use faasm_wire::state::shards::{ShardChange, ShardId};
 use parking_lot::Mutex;
 
 use super::pending_ops::PendingOps;
-use super::replica::{PreviousPrimary, ProposalOutcome, ShardReplica};
 use super::retry_backoff::ReplicaBackoff;
+use crate::replica::{PreviousPrimary, ProposalOutcome, ShardReplica};
 
 /// A replica's state machine and the operations that wait for it.
 pub struct HostedReplica {

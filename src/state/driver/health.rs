@@ -11,11 +11,11 @@ use faasm_wire::state::{
 };
 use futures_util::future::join_all;
 
-use super::State;
-use super::driver::ShardDriver;
+use super::ShardDriver;
 use super::hosted_replica::HostedReplica;
-use super::peer_query::{PROBE_USER, has_shard, query_node, served_shards};
-use super::replica::ReplicaTrust;
+use crate::State;
+use crate::peer_query::{PROBE_USER, has_shard, query_node, served_shards};
+use crate::replica::ReplicaTrust;
 
 /// Why a replica cannot be relied on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

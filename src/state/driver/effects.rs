@@ -10,12 +10,12 @@ use faasm_wire::state::replicas::ReplicaEpoch;
 use faasm_wire::state::shards::{ShardChange, ShardCommand, ShardId};
 use faasm_wire::state::{OpRejection, OwnerResponse, ValueOp};
 
-use super::driver::{ShardDriver, ShardInput};
-use super::peer_query::{has_shard, served_shards};
 use super::pending_ops::{AfterCommit, PendingOp};
-use super::replica::{ProposalOutcome, ReplicaEffect, ReplicaEvent, ReplicaRecord, WriteResult};
-use super::store::{self, LogWrite, StoreError, UnreplayedData};
 use super::watchers::READ_BARRIER_TIMEOUT;
+use super::{ShardDriver, ShardInput};
+use crate::peer_query::{has_shard, served_shards};
+use crate::replica::{ProposalOutcome, ReplicaEffect, ReplicaEvent, ReplicaRecord, WriteResult};
+use crate::store::{self, LogWrite, StoreError, UnreplayedData};
 
 /// After this timeout, the outcome of a proposal is indeterminate.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);

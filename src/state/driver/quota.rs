@@ -16,9 +16,9 @@ use faasm_wire::state::{
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 
-use super::driver::{ShardDriver, ShardDriverHandle, ShardInput};
-use super::peer_query::query_node;
-use super::values::KEY_COST;
+use super::{ShardDriver, ShardDriverHandle, ShardInput};
+use crate::peer_query::query_node;
+use crate::values::KEY_COST;
 
 /// How often local usage is counted exactly. In between, writes are added to the last count.
 const RECOUNT_INTERVAL: Duration = Duration::from_millis(200);

@@ -15,7 +15,7 @@ use faasm_wire::state::replicas::{
 use faasm_wire::state::shards::ShardId;
 use parking_lot::Mutex;
 
-use super::values::ShardChangeRecord;
+use crate::values::ShardChangeRecord;
 
 /// A smaller payload is always sent, because it fits into a few packets with other records.
 const MIN_OMITTED_BYTES: usize = 16 << 10;

@@ -7,8 +7,8 @@ use faasm_wire::state::shards::{FILE_KEY_PREFIX, StateKey};
 use faasm_wire::state::{OpRejection, WriteCondition};
 use futures_util::{StreamExt, stream};
 
-use super::global::{GlobalTier, StateError};
-use super::stream::GlobalValue;
+use crate::global::{GlobalTier, StateError};
+use crate::stream::GlobalValue;
 
 /// The name of the tree that holds a user's own files.
 pub(super) const HOME: &str = "home";

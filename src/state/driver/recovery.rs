@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 use faasm_wire::state::replicas::{LogPoint, ReplicaEpoch};
 use faasm_wire::state::shards::ShardId;
 
-use super::driver::ShardDriver;
+use super::ShardDriver;
 use super::hosted_replica::HostedReplica;
-use super::replica::{OpenedLog, ReplicaEvent, ShardReplica};
-use super::store::{self, DeletionProof, StoreError};
+use crate::replica::{OpenedLog, ReplicaEvent, ShardReplica};
+use crate::store::{self, DeletionProof, StoreError};
 
 /// A primary hands over if two reads fail this far apart. A single failure is only retried.
 const PERSISTENT_READ_ERRORS: std::ops::Range<Duration> =

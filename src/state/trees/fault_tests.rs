@@ -20,7 +20,7 @@ use super::*;
 use crate::fake::{MemoryPrimary, tree_log};
 use crate::global::Destination;
 
-#[path = "tree_pin_tests.rs"]
+#[path = "pin_tests.rs"]
 mod pins;
 
 const MINUTE: Duration = Duration::from_secs(60);

@@ -6,9 +6,9 @@ use std::time::Instant;
 
 use faasm_wire::state::shards::ShardId;
 
-use super::driver::{ShardDriver, ShardInput};
-use super::replica::ReplicaEvent;
-use super::store::{DeletionProof, OldReplica, RecordPoint, StoreError};
+use super::{ShardDriver, ShardInput};
+use crate::replica::ReplicaEvent;
+use crate::store::{DeletionProof, OldReplica, RecordPoint, StoreError};
 
 /// The replicas that failed, or an error that applies to all of them.
 pub type RebuildResult = Result<Vec<(ShardId, StoreError)>, StoreError>;

@@ -9,12 +9,12 @@ use faasm_wire::consensus::locks::LockMode;
 use faasm_wire::state::shards::ShardId;
 use faasm_wire::state::{OpRejection, OwnerResponse, ValueOp};
 
-use super::attempts::is_write;
-use super::driver::{CHECKPOINT_INTERVAL, CheckpointOutcome, ShardDriver, ShardInput};
 use super::metrics::StateGaugeValues;
 use super::pending_ops::{AfterCommit, PendingOp};
-use super::store::StoreError;
-use super::values::{DecisionContext, OpDecision, ReadPlan};
+use super::{CHECKPOINT_INTERVAL, CheckpointOutcome, ShardDriver, ShardInput};
+use crate::attempts::is_write;
+use crate::store::StoreError;
+use crate::values::{DecisionContext, OpDecision, ReadPlan};
 
 /// How long to wait for this node to apply the Raft entry that granted a lock.
 const LOCK_GRANT_TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,6 +1,36 @@
 //! The thread that drives this node's shard replicas: it passes events to them and performs their
 //! effects. All shards share one thread, so that their log writes share an fsync (group commit) and
 //! the events of each shard are totally ordered.
+//!
+//! | Modules | Purpose |
+//! |---|---|
+//! | `actor`, `watchers`, `metrics` | Supervision, changes in the cluster, and gauges |
+//! | `effects`, `apply`, `rebuild`, `hosted_replica` | The work that the replicas request |
+//! | `primary_ops`, `pending_ops`, `row_ops` | Operations at the primary |
+//! | `read_leases`, `quota`, `listing` | Read leases, user quotas and listings at the primary |
+//! | `recovery`, `retry_backoff`, `health` | The response to failures, and their report |
+//! | `outbound`, `own_writes` | Replication messages |
+
+pub(crate) mod actor;
+mod apply;
+mod effects;
+pub mod health;
+mod hosted_replica;
+mod listing;
+mod metrics;
+pub(crate) mod outbound;
+mod own_writes;
+pub(crate) mod pending_ops;
+mod primary_ops;
+pub(crate) mod quota;
+mod read_leases;
+mod rebuild;
+mod recovery;
+mod retry_backoff;
+pub(crate) mod row_ops;
+#[cfg(test)]
+mod tests;
+mod watchers;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -22,19 +52,19 @@ use faasm_wire::state::{ListValues, OpRejection, OwnerRequest, OwnerResponse};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::apply::PendingApplies;
-use super::health::ReplicaHealth;
-use super::hosted_replica::{HostedReplica, PrimaryHistory};
-use super::listing::ValuePage;
-use super::metrics::StateGauges;
-use super::outbound::Outbound;
-use super::own_writes::{OmittedWrites, OwnWrites};
-use super::pending_ops::{OpReplyTarget, PendingOp};
-use super::quota::{QuotaUsers, UserUsage};
-use super::read_leases::ReadLeases;
-use super::rebuild::{RebuildResult, ReplicaRebuild};
-use super::store::{LogWrite, ShardStore, StoreError, StoreOptions};
+use self::apply::PendingApplies;
+use self::health::ReplicaHealth;
+use self::hosted_replica::{HostedReplica, PrimaryHistory};
+use self::listing::ValuePage;
+use self::metrics::StateGauges;
+use self::outbound::Outbound;
+use self::own_writes::{OmittedWrites, OwnWrites};
+use self::pending_ops::{OpReplyTarget, PendingOp};
+use self::quota::{QuotaUsers, UserUsage};
+use self::read_leases::ReadLeases;
+use self::rebuild::{RebuildResult, ReplicaRebuild};
 use crate::replica::{ProposalOutcome, ReplicaEvent, ReplicaRecord, TICK};
+use crate::store::{LogWrite, ShardStore, StoreError, StoreOptions};
 
 /// Inputs beyond this capacity are rejected.
 pub const INBOX_CAPACITY: usize = 16_384;
@@ -69,7 +99,7 @@ pub enum ShardInput {
     /// Requests up to this many rows of calls that have no coordinator.
     OrphanedRows(usize, oneshot::Sender<Vec<CallRow>>),
     /// Lists rows on the shards that this node serves.
-    ListRows(Box<ListRows>, oneshot::Sender<super::row_ops::RowPage>),
+    ListRows(Box<ListRows>, oneshot::Sender<self::row_ops::RowPage>),
     /// Deletes the rows of a user's requests before a time, in microseconds.
     DeleteRows(String, u64),
     /// Messages from the replicas on another node, and their total payload size.
@@ -545,7 +575,7 @@ impl ShardDriver {
 
     /// Adds records to the next group commit.
     pub(super) fn queue_append(&mut self, shard: ShardId, op: u64, records: Vec<ReplicaRecord>) {
-        let records = records.into_iter().map(|record| super::store::ShardRecord {
+        let records = records.into_iter().map(|record| crate::store::ShardRecord {
             epoch: record.epoch.0,
             seq: record.seq,
             body: record.body,

@@ -19,8 +19,8 @@ use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::fake::{MemoryPrimary, tree_log};
-use super::global::{Destination, GlobalTier, StateError};
+use crate::fake::{MemoryPrimary, tree_log};
+use crate::global::{Destination, GlobalTier, StateError};
 
 /// Seeds tried by default.
 const SEEDS: u64 = 30;

@@ -16,11 +16,11 @@ use faasm_wire::state::WriteCondition;
 use faasm_wire::state::shards::{FILE_KEY_PREFIX, StateKey};
 use futures_util::future::BoxFuture;
 
-use super::global::GlobalTier;
-use super::stream::GlobalValue;
-use super::tree_log::{StoredTreeLog, to_file_error};
-use super::tree_pins::StoredTreePins;
-use super::tree_values::{TreeValue, TreeValues, delete_all};
+use super::log::{StoredTreeLog, to_file_error};
+use super::pins::StoredTreePins;
+use super::values::{TreeValue, TreeValues, delete_all};
+use crate::global::GlobalTier;
+use crate::stream::GlobalValue;
 
 /// Lists the user's keys with a prefix. Those that it misses are deleted with the job.
 pub type KeyLister = Box<dyn Fn(String) -> BoxFuture<'static, Vec<StateKey>> + Send + Sync>;
@@ -132,5 +132,5 @@ impl RollbackStorage for StoredRollback {
 }
 
 #[cfg(test)]
-#[path = "tree_rollback_tests.rs"]
+#[path = "rollback_tests.rs"]
 mod tests;

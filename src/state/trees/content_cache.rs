@@ -14,10 +14,10 @@ use faasm_wire::state::shards::{FILE_KEY_PREFIX, StateKey};
 use faasm_wire::state::{ByteExtent, ListValues, OpRejection, WriteCondition};
 use tokio::sync::Mutex;
 
-use super::global::StateError;
-use super::setup::State;
-use super::stream::GlobalValue;
-use super::tree_log::{StoredTreeLog, to_file_error};
+use super::log::{StoredTreeLog, to_file_error};
+use crate::global::StateError;
+use crate::setup::State;
+use crate::stream::GlobalValue;
 
 /// An entry is kept until the end of the next period, which is 12 to 24 hours.
 const PERIOD_MS: u64 = 12 * 3_600_000;

@@ -10,7 +10,7 @@ use faasm_wire::state::{
 };
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
-use super::replica::WriteTicket;
+use crate::replica::WriteTicket;
 
 /// The maximum number of waiting operations per shard. Further ones are rejected.
 const MAX_WAITING_OPS: usize = 16_384;

@@ -19,9 +19,9 @@ use faasm_wire::state::{ByteExtent, MAX_FRAGMENT, OpRejection, WriteCondition, W
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use super::global::StateError;
-use super::stream::{GlobalValue, ValueCommit, ValueWriter};
-use super::tree_values::{TreeValue, TreeValues};
+use super::values::{TreeValue, TreeValues};
+use crate::global::StateError;
+use crate::stream::{GlobalValue, ValueCommit, ValueWriter};
 
 const PINS: &str = "pins";
 pub const DEFERRED: &str = "deferred";

@@ -18,10 +18,10 @@ use faasm_wire::state::{ListValues, WriteCondition};
 use futures_util::future::BoxFuture;
 
 use super::content_cache;
-use super::stream::GlobalValue;
-use super::tree_pins::TreePinTable;
-use super::tree_values::{HOME, TreeValue, TreeValues};
-use super::trees::{PAGE_SIZE, StateTrees};
+use super::pins::TreePinTable;
+use super::values::{HOME, TreeValue, TreeValues};
+use super::{PAGE_SIZE, StateTrees};
+use crate::stream::GlobalValue;
 
 const LIST_TIMEOUT: Duration = Duration::from_secs(15);
 

@@ -20,9 +20,9 @@ use faasm_util::actor::{CaughtPanic, catch_panic, panic_text};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::task::AbortHandle;
 
-use super::driver::{ShardDriver, ShardDriverGeneration, ShardDriverSetup};
-use super::store::{ShardStore, StoreError};
 use super::watchers::{READ_BARRIER_TIMEOUT, watch_cluster};
+use super::{ShardDriver, ShardDriverGeneration, ShardDriverSetup};
+use crate::store::{ShardStore, StoreError};
 
 /// A driver that has panicked more often than this would most likely panic again.
 pub const MAX_RESTARTS: ShardDriverGeneration = 3;

@@ -1,5 +1,15 @@
 //! The client of the global tier. It routes each operation to the primary of the key's shard,
 //! retries until the deadline, and numbers writes so that retries are idempotent.
+//!
+//! | Module | Purpose |
+//! |---|---|
+//! | `write_ids` | The numbers of writes |
+//! | `grants` | Global locks |
+//! | `rows` | Storage of durable calls |
+
+pub(crate) mod grants;
+mod rows;
+mod write_ids;
 
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -16,10 +26,10 @@ use faasm_wire::state::{
 use tokio::runtime::Handle;
 use tokio::time::{sleep_until, timeout_at};
 
-use super::attempts::{PrimarySession, UnsettledAttempts};
-use super::driver::ShardDriverHandle;
-use super::global::{Destination, GlobalTier, StateError, StateFuture};
-use super::write_ids::{WriteNumber, WriteNumbers};
+use self::write_ids::{WriteNumber, WriteNumbers};
+use crate::attempts::{PrimarySession, UnsettledAttempts};
+use crate::driver::ShardDriverHandle;
+use crate::global::{Destination, GlobalTier, StateError, StateFuture};
 
 /// The delay before a retry, unless the shard table changes first.
 const RETRY_DELAY: Duration = Duration::from_millis(20);

@@ -8,8 +8,8 @@ use faasm_wire::state::shards::{ShardId, ShardSet, StateKey};
 use faasm_wire::state::{ListValues, ListedValue, MAX_LISTED};
 use tokio::sync::oneshot;
 
-use super::driver::ShardDriver;
-use super::store::{ShardStore, StoreError};
+use super::ShardDriver;
+use crate::store::{ShardStore, StoreError};
 
 /// How many values are read from a shard at once, beyond its even share of the page.
 const EXTRA_PER_SHARD: usize = 8;

@@ -17,10 +17,10 @@ use faasm_wire::state::{
 };
 use parking_lot::Mutex;
 
-use super::global::{GlobalTier, StateError};
-use super::stream::{GlobalValue, ValueCommit, ValueWriter};
-use super::tree_pins::StoredTreePins;
-use super::tree_values::{HOME, TreeValue, TreeValues};
+use super::pins::StoredTreePins;
+use super::values::{HOME, TreeValue, TreeValues};
+use crate::global::{GlobalTier, StateError};
+use crate::stream::{GlobalValue, ValueCommit, ValueWriter};
 
 /// How long a compacted log is kept, so that other nodes can read its end and keep their caches.
 const LOG_RETENTION: Duration = Duration::from_secs(10);
@@ -79,7 +79,7 @@ impl StoredTreeLog {
         log
     }
 
-    pub(super) fn over(values: TreeValues, sessions: Arc<dyn NodeSessions>) -> Self {
+    pub(crate) fn over(values: TreeValues, sessions: Arc<dyn NodeSessions>) -> Self {
         let pins = Arc::new(StoredTreePins::new(values.clone()));
         Self { values, sessions, pins, genuine: Mutex::default() }
     }
@@ -358,9 +358,9 @@ impl TreeLog for StoredTreeLog {
 }
 
 #[cfg(test)]
-#[path = "tree_fault_tests.rs"]
+#[path = "fault_tests.rs"]
 mod fault_tests;
 
 #[cfg(test)]
-#[path = "tree_log_tests.rs"]
+#[path = "log_tests.rs"]
 mod tests;

@@ -12,8 +12,8 @@ use faasm_wire::state::replicas::{
 use faasm_wire::state::shards::{ShardEntry, ShardId};
 use parking_lot::Mutex;
 
-use crate::driver::{ShardDriver, ShardDriverSetup, ShardDriverShared};
-use crate::hosted_replica::HostedReplica;
+use super::hosted_replica::HostedReplica;
+use super::{ShardDriver, ShardDriverSetup, ShardDriverShared};
 use crate::replica::{OpenedLog, ReplicaEffect, ReplicaEvent, ShardReplica};
 use crate::store::{ShardStore, StoreError, StoreOptions};
 use crate::test_nodes::TestNodes;

@@ -1,4 +1,23 @@
-//! The file trees that are mounted on this node.
+//! Stores file trees in the state, and tracks those that are mounted on this node.
+//!
+//! | Modules | Purpose |
+//! |---|---|
+//! | `log`, `values` | The log and the pieces of a tree, and the names of their values |
+//! | `content_cache` | Uploaded files, by their hash |
+//! | `pins`, `sweep` | Garbage collection |
+//! | `repair`, `rollback` | Recovery from lost shards, and rollback to a job's checkpoint |
+
+mod content_cache;
+#[cfg(test)]
+mod lazy_upload_tests;
+pub(crate) mod log;
+mod pins;
+pub mod repair;
+mod rollback;
+#[cfg(test)]
+mod sim;
+pub mod sweep;
+mod values;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,13 +33,13 @@ use faasm_wire::state::shards::{FILE_KEY_PREFIX, StateKey};
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, Handle, Runtime};
 
-use super::content_cache::StoredContentCache;
-use super::global::GlobalTier;
-use super::setup::State;
-use super::stream::GlobalValue;
-use super::tree_log::StoredTreeLog;
-use super::tree_rollback::{KeyLister, StoredRollback, attempt_tree_name};
-use super::tree_values::{HOME, delete_all};
+use self::content_cache::StoredContentCache;
+use self::log::StoredTreeLog;
+use self::rollback::{KeyLister, StoredRollback, attempt_tree_name};
+use self::values::{HOME, delete_all};
+use crate::global::GlobalTier;
+use crate::setup::State;
+use crate::stream::GlobalValue;
 
 /// How long an unused tree stays mounted, so that its user's next call need not load it again.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);

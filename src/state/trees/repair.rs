@@ -13,13 +13,13 @@ use bytes::Bytes;
 use faasm_wire::state::shards::{FILE_KEY_PREFIX, SHARDS, StateKey};
 use faasm_wire::state::{ByteExtent, ListValues, OpRejection, WriteCondition};
 
-use super::State;
-use super::global::{GlobalTier, StateError};
-use super::stream::GlobalValue;
-use super::tree_log::StoredTreeLog;
-use super::tree_pins::DEFERRED;
-use super::tree_values::HOME;
-use super::trees::PAGE_SIZE;
+use super::PAGE_SIZE;
+use super::log::StoredTreeLog;
+use super::pins::DEFERRED;
+use super::values::HOME;
+use crate::State;
+use crate::global::{GlobalTier, StateError};
+use crate::stream::GlobalValue;
 
 const LIST_TIMEOUT: Duration = Duration::from_secs(15);
 

@@ -8,8 +8,8 @@ use faasm_consensus::Consensus;
 use faasm_net::Net;
 use faasm_types::id::NodeId;
 
-use super::driver::{ShardDriverHandle, ShardDriverSetup, ShardInput};
 use super::quota::exchange_usage;
+use super::{ShardDriverHandle, ShardDriverSetup, ShardInput};
 
 /// The timeout of one Raft read barrier, after which it is retried.
 pub const READ_BARRIER_TIMEOUT: Duration = Duration::from_secs(5);

@@ -6,9 +6,9 @@ use std::time::Instant;
 
 use faasm_wire::state::shards::ShardId;
 
-use super::driver::ShardDriver;
-use super::replica::{ReplicaEffect, WriteResult};
-use super::store::AppliedBatch;
+use super::ShardDriver;
+use crate::replica::{ReplicaEffect, WriteResult};
+use crate::store::AppliedBatch;
 
 /// The committed records that a replica has yet to apply, and the effects that wait for them.
 #[derive(Default)]

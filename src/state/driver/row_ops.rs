@@ -7,9 +7,9 @@ use faasm_wire::state::shards::{ShardId, ShardSet};
 use faasm_wire::state::{OpRejection, OwnerResponse};
 use tokio::sync::oneshot;
 
-use super::driver::{ShardDriver, ShardDriverHandle, ShardInput};
 use super::pending_ops::{AfterCommit, PendingOp};
-use super::values::{CallRows, RowFragment};
+use super::{ShardDriver, ShardDriverHandle, ShardInput};
+use crate::values::{CallRows, RowFragment};
 
 /// The maximum number of rows in each shard, per user and in total. Across the cluster, that is
 /// 262,144 and about a million. A row takes about 600 bytes of memory. The oldest completed calls

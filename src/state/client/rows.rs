@@ -1,4 +1,5 @@
-//! The client side of rows, in which the shards store durable calls. `row_ops` is the server side.
+//! The client side of rows, in which the shards store durable calls. The server side is in
+//! `driver::row_ops`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,11 +13,11 @@ use faasm_wire::state::{OwnerResponse, StateNodeRequest, StateNodeResponse, Valu
 use futures_util::future::join_all;
 use tokio::time::timeout_at;
 
-use super::driver::ShardInput;
-use super::global::{Destination, StateError};
-use super::peer_query::query_node;
-use super::row_ops::RowPage;
-use super::setup::State;
+use crate::driver::ShardInput;
+use crate::driver::row_ops::RowPage;
+use crate::global::{Destination, StateError};
+use crate::peer_query::query_node;
+use crate::setup::State;
 
 const LIST_RETRY_DELAY: Duration = Duration::from_millis(100);
 

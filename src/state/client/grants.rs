@@ -10,7 +10,7 @@ use faasm_wire::consensus::locks::{LockMode, LockProof};
 use faasm_wire::state::shards::StateKey;
 use futures_util::future::{BoxFuture, ready};
 
-use super::global::{GlobalLocks, LockError};
+use crate::global::{GlobalLocks, LockError};
 
 pub struct LockGrants(pub Consensus);
 
