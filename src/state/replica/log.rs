@@ -78,7 +78,7 @@ impl ReplicaLogIndex {
 
     /// Appends a record. Consecutive appends share one effect.
     pub fn append(&mut self, record: ReplicaRecord, effects: &mut Vec<ReplicaEffect>) {
-        debug_assert_eq!(record.seq, self.last + 1, "an append would leave a gap in the log");
+        assert_eq!(record.seq, self.last + 1, "an append would leave a gap in the log");
         self.last = record.seq;
         if self.epoch_starts.last().is_none_or(|(epoch, _)| *epoch != record.epoch) {
             self.epoch_starts.push((record.epoch, record.seq));
@@ -97,7 +97,7 @@ impl ReplicaLogIndex {
 
     /// Removes all records after `after`.
     pub fn truncate(&mut self, after: u64, effects: &mut Vec<ReplicaEffect>) {
-        debug_assert!(after >= self.base.seq, "truncated a compacted record");
+        assert!(after >= self.base.seq, "truncated a compacted record");
         if after >= self.last {
             return;
         }
@@ -116,7 +116,7 @@ impl ReplicaLogIndex {
     pub fn mark_synced(&mut self, op: u64) {
         while let Some((_, last)) = self.unsynced.pop_front_if(|(number, _)| *number <= op) {
             self.durable = self.durable.max(last);
-            debug_assert!(self.durable <= self.last, "a truncated record counts as durable");
+            assert!(self.durable <= self.last, "a truncated record counts as durable");
         }
     }
 

@@ -343,8 +343,8 @@ impl ShardReplica {
             ReplicaRoleState::Follower(follower) => follower.flush(&mut self.core),
             ReplicaRoleState::Primary(primary) => primary.flush(&mut self.core, now),
         }
-        debug_assert!(self.core.applied <= self.core.commit, "applied an uncommitted record");
-        debug_assert!(
+        assert!(self.core.applied <= self.core.commit, "applied an uncommitted record");
+        assert!(
             self.core.failure.is_none() || self.serving_epoch().is_none(),
             "a failed replica is serving"
         );

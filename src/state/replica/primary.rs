@@ -56,7 +56,7 @@ impl ReplicaPrimary {
     /// Starts a takeover by surveying the members.
     pub fn new(core: &mut ReplicaCore, now: Instant) -> Self {
         let table = core.table.as_ref().expect("only a table makes a replica the primary");
-        debug_assert_eq!(table.owner, core.me, "the table names another primary");
+        assert_eq!(table.owner, core.me, "the table names another primary");
         let epoch = ReplicaEpoch::new(table.epoch, core.incarnation, core.attempt);
         core.max_epoch = core.max_epoch.max(epoch);
         let mut primary = Self {
@@ -142,7 +142,7 @@ impl ReplicaPrimary {
         ticket: Option<WriteTicket>,
         body: Bytes,
     ) -> u64 {
-        debug_assert!(
+        assert!(
             matches!(self.stage, PrimaryStage::Committing { .. } | PrimaryStage::Serving),
             "appended a record before adopting the most up-to-date log"
         );
@@ -282,7 +282,7 @@ impl ReplicaPrimary {
                 core.effects.push(ReplicaEffect::CompleteWrite { ticket, outcome });
             }
         }
-        debug_assert!(
+        assert!(
             !self.uncommitted.is_empty() || self.uncommitted_bytes == 0,
             "uncommitted bytes have leaked"
         );

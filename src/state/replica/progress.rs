@@ -121,7 +121,7 @@ impl FollowerProgress {
         while let Some((_, bytes)) = self.inflight.pop_front_if(|(last, _)| *last <= through) {
             self.inflight_bytes -= bytes;
         }
-        debug_assert!(
+        assert!(
             !self.inflight.is_empty() || self.inflight_bytes == 0,
             "in-flight bytes have leaked"
         );

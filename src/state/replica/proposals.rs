@@ -171,7 +171,7 @@ impl ReplicaPrimary {
         if let Some(node) = table.targets.iter().find(ready).copied() {
             // From now on commits wait for this replica, so it has every committed record when Raft
             // admits it.
-            debug_assert!(self.admitting.is_empty(), "an admission outlived its proposal");
+            assert!(self.admitting.is_empty(), "an admission outlived its proposal");
             self.admitting.insert(node);
             self.propose(core, now, ShardStep::Admit { node });
         }

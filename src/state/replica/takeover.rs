@@ -218,7 +218,7 @@ impl ReplicaPrimary {
     }
 
     pub fn append_first_record(&mut self, core: &mut ReplicaCore, now: Instant) {
-        debug_assert!(!core.is_incomplete(), "an incomplete replica completed a takeover");
+        assert!(!core.is_incomplete(), "an incomplete replica completed a takeover");
         let first = core.log.last().seq + 1;
         self.stage = PrimaryStage::Committing { first };
         // Track the followers first, so that the record is sent to them immediately.

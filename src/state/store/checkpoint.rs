@@ -179,7 +179,7 @@ impl ShardStore {
             let through = log_state.compactable.min(durable);
             let compacts = through > metadata.base.1;
             if compacts {
-                debug_assert!(through <= log_state.last, "a checkpoint is ahead of its log");
+                assert!(through <= log_state.last, "a checkpoint is ahead of its log");
                 metadata.base = (log_state.epoch_at(through), through);
                 let last = log_state.last;
                 let next = metadata.epoch_starts.iter().skip(1).map(|(_, first)| *first);

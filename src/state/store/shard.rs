@@ -60,7 +60,7 @@ pub struct ShardLogState {
 impl ShardLogState {
     pub fn push(&mut self, records: &[ShardRecord]) {
         for record in records {
-            debug_assert_eq!(record.seq, self.last + 1, "an append left a gap in the log");
+            assert_eq!(record.seq, self.last + 1, "an append left a gap in the log");
             self.last = record.seq;
             self.tail_bytes += record.body.len();
             self.tail.push_back(record.clone());

@@ -199,7 +199,7 @@ impl ShardStore {
             let replica = self.lock_usable(shard)?;
             (batch.applied_through, batch.partial) =
                 (replica.values.applied_through(), replica.values.partial_seq());
-            debug_assert_eq!(
+            assert_eq!(
                 replica.partial_record.as_ref().map(|record| record.seq),
                 batch.partial,
                 "the store and the values disagree on the partially applied record"
