@@ -8,24 +8,25 @@ source "$repo/scripts/hosts.d/hosts-file.sh"
 # A new cluster is ready within seconds; this is for slow networks and busy machines.
 readonly ready_seconds=60
 
-file='' data_dir='' binary='' ours='' web=''
+file='' data_dir='' binary='' ours='' web='' options_file=''
 
 parse_options() {
     while [ $# -gt 0 ]; do
         case $1 in --*=*) set -- "${1%%=*}" "${1#*=}" "${@:2}" ;; esac
         case $1 in
-        --hosts | --data-dir | --binary | --web)
+        --hosts | --data-dir | --binary | --web | --options)
             [ -n "${2:-}" ] || fail "$1 needs a value; see --help"
             case $1 in
             --hosts) file=$2 ;;
             --data-dir) data_dir=$2 ;;
             --binary) binary=$2 ;;
             --web) web=$2 ;;
+            --options) options_file=$2 ;;
             esac
             shift
             ;;
         --no-web) web=none ;;
-        *) fail "unknown option $1; --hosts accepts only --data-dir, --binary, --web and --no-web; see --help" ;;
+        *) fail "unknown option $1; see --help for the options that --hosts accepts" ;;
         esac
         shift
     done
@@ -38,6 +39,7 @@ parse_options() {
         ;;
     esac
     [ -f "$file" ] || fail "$file does not exist; for the format, see cluster/hosts.example"
+    [ -z "$options_file" ] || [ -f "$options_file" ] || fail "settings file $options_file does not exist"
     local name=${file##*/}
     : "${data_dir:=${XDG_DATA_HOME:-$HOME/.local/share}/faasm-hosts/${name%.*}}"
 }
@@ -93,6 +95,9 @@ hosts_up() {
     none) rm -f "$data_dir/web-port" ;;
     *) echo "$web" >"$data_dir/web-port" ;;
     esac
+    if [ -n "$options_file" ] && ! cmp -s "$options_file" "$data_dir/options.toml"; then
+        install -m 0644 "$options_file" "$data_dir/options.toml"
+    fi
     say "Sending files to $(nodes | wc -l) hosts"
     find_places
     # All first get their files, so that a host that cannot be reached stops this before a node does.
@@ -135,14 +140,18 @@ binary_with_progress() {
 
 # Sends what a host lacks or has otherwise.
 install_files() {
-    local node=$1 stage place=${places[$1]}
+    local node=$1 stage arguments place=${places[$1]}
     stage=$(mktemp -d)
     stage_node "$node" "$stage"
-    if [ -f "$data_dir/web-port" ]; then
-        echo "$(node_arguments "$node") --web $(web_of "${addresses[node]}")" >"$stage/arguments"
+    arguments=$(node_arguments "$node")
+    if [ -f "$data_dir/web-port" ]; then arguments+=" --web $(web_of "${addresses[node]}")"; fi
+    if [ -f "$data_dir/options.toml" ]; then
+        cp "$data_dir/options.toml" "$stage/cluster/"
+        arguments+=" --options OPTIONS"
     fi
+    echo "$arguments" >"$stage/arguments"
     tar -C "$stage" -c . | on_host "$node" \
-        "umask 077; mkdir -p $place && rm -rf $place/certs && tar -x --no-same-owner -C $place" ||
+        "umask 077; mkdir -p $place && rm -rf $place/certs $place/cluster/options.toml && tar -x --no-same-owner -C $place" ||
         fail "n$node: failed to send files to ${destinations[node]}"
     rm -rf "$stage"
     if [ "$(on_host "$node" "test ! -f $place/faasm || sha256sum <$place/faasm" </dev/null)" = "$ours" ]; then
