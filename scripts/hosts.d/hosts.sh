@@ -6,7 +6,7 @@ source "$repo/scripts/hosts.d/describe.sh"
 source "$repo/scripts/hosts.d/hosts-file.sh"
 
 # A new cluster is ready within seconds; this is for slow networks and busy machines.
-readonly ready_seconds=60
+ready_seconds=60
 
 file='' data_dir='' binary='' ours='' web='' options_file=''
 
@@ -14,7 +14,7 @@ parse_options() {
     while [ $# -gt 0 ]; do
         case $1 in --*=*) set -- "${1%%=*}" "${1#*=}" "${@:2}" ;; esac
         case $1 in
-        --hosts | --data-dir | --binary | --web | --options)
+        --hosts | --data-dir | --binary | --web | --options | --wait)
             [ -n "${2:-}" ] || fail "$1 needs a value; see --help"
             case $1 in
             --hosts) file=$2 ;;
@@ -22,6 +22,7 @@ parse_options() {
             --binary) binary=$2 ;;
             --web) web=$2 ;;
             --options) options_file=$2 ;;
+            --wait) ready_seconds=$2 ;;
             esac
             shift
             ;;
@@ -38,6 +39,7 @@ parse_options() {
         fi
         ;;
     esac
+    [[ $ready_seconds =~ ^[1-9][0-9]{0,5}$ ]] || fail "--wait needs a number of seconds from 1 to 999999"
     [ -f "$file" ] || fail "$file does not exist; for the format, see cluster/hosts.example"
     [ -z "$options_file" ] || [ -f "$options_file" ] || fail "settings file $options_file does not exist"
     local name=${file##*/}
@@ -187,10 +189,10 @@ wait_until_ready() {
         before=$ready
         ready=$(count_ready "$wanted" <"$shown")
         [ "$ready" = "$before" ] || echo "$ready of $wanted nodes are ready" >&2
-        if [ $SECONDS -gt $until ]; then
+        if [ "$ready" != "$wanted" ] && [ $SECONDS -gt $until ]; then
             cat "$shown.errors" >&2
             fail "only $ready of $wanted nodes are ready after $ready_seconds s; see the" \
-                "logs on the hosts (node.log, or journalctl -u faasm)"
+                "logs on the hosts (node.log, or journalctl -u faasm), or allow more time with --wait"
         fi
         sleep 0.2
     done
