@@ -102,8 +102,10 @@ wait_for_boot() { # GUEST PREVIOUS_BOOT_ID
 reboot_guests() {
     local guest ids=()
     for guest in "${guests[@]}"; do ids[guest]=$(boot_id "$guest"); done
-    # The delay lets ssh exit before its connection is closed.
-    for guest in "${guests[@]}"; do on_guest "$guest" 'systemd-run --quiet --on-active=3 systemctl reboot'; done
+    # The delay lets ssh exit before its connection is closed. By default, a timer may fire a minute late.
+    for guest in "${guests[@]}"; do
+        on_guest "$guest" 'systemd-run --quiet --on-active=5 --timer-property=AccuracySec=100ms systemctl reboot'
+    done
     rm -f "$work"/*@"$subnet".*
     for guest in "${guests[@]}"; do wait_for_boot "$guest" "${ids[guest]}"; done
 }
