@@ -105,9 +105,16 @@ class MaintainerScripts(SystemdHost):
         return "".join(self.run_script(SCRIPTS / "package.d" / script, *arguments) for script, *arguments in calls)
 
     def test_the_packaged_service_is_restarted_stopped_and_disabled(self) -> None:
+        self.write("etc/faasm/node.env", "FAASM_JOIN_TOKEN=secret\n")
         self.upgrade_and_purge()
         self.assertEqual(self.requests(), ["try-restart faasm.service", "stop faasm.service"])
         self.assertFalse((self.root / LINK).exists())
+        self.assertFalse((self.root / "etc/faasm").exists())
+
+    def test_a_first_installation_keeps_existing_arguments(self) -> None:
+        self.write("etc/faasm/node.env", "FAASM_ARGUMENTS=--id 2\n")
+        self.run_script(SCRIPTS / "package.d/postinst", "configure")
+        self.assertEqual((self.root / "etc/faasm/node.env").read_text(), "FAASM_ARGUMENTS=--id 2\n")
 
     def test_a_provisioned_service_keeps_running_and_keeps_its_arguments(self) -> None:
         self.write(UNIT, (SCRIPTS.parent / "cluster/node.service").read_text())
