@@ -80,6 +80,14 @@ class HostsUp(SystemdHost):
         self.start_and_stop()
         self.assertEqual(self.requests(), ["provision faasm", "stop faasm.service"])
 
+    def test_a_service_gets_its_settings(self) -> None:
+        self.write("node/files/scripts/provision", LOG_REQUEST)
+        self.write("node/files/arguments", "--config CLUSTER --options OPTIONS")
+        self.write("node/files/cluster/options.toml", "")
+        self.run_script(self.root / "node/files/scripts/hosts.d/remote", "-", "start")
+        arguments = "--config /etc/faasm/cluster.toml --options /etc/faasm/options.toml"
+        self.assertIn(f"--options {self.root}/node/files/cluster/options.toml -- {arguments}", self.requests()[0])
+
     def test_a_node_that_has_run_as_a_plain_process_remains_one(self) -> None:
         self.write("node/data/certs/node-key.pem", "")
         self.assertIn("stopped the node", self.start_and_stop())
