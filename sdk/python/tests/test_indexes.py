@@ -125,6 +125,12 @@ class IndexTest(ProjectTest):
             self.assertEqual(self.uv_origins(**environment), expected)
         return package
 
+    def assert_only_uv_installs(self, expected: dict[str, str], *words: str, **environment: str) -> None:
+        """Checks that the builder fails where it cannot follow uv."""
+        self.assert_build_fails(*words, **environment)
+        if UV.exists():
+            self.assertEqual(self.uv_origins(**environment), expected)
+
     def assert_both_fail(self, *words: str, **environment: str) -> None:
         self.assert_build_fails(*words, **environment)
         if UV.exists():
@@ -215,6 +221,10 @@ class Settings(IndexTest):
         self.project(["a"])
         self.assert_both_fail("index strategy", UV_INDEX_STRATEGY="best")
         self.assert_both_fail("UV_CONFIG_FILE", UV_CONFIG_FILE="missing.toml")
+
+    def test_settings_in_a_newer_version_of_toml_are_not_skipped(self) -> None:
+        self.write({"requirements.txt": "a", "pyproject.toml": self.index() + "[tool.other]\nx = {\n  y = 1,\n}"})
+        self.assert_only_uv_installs({"a": "private 1"}, "pyproject.toml: invalid TOML", "TOML 1.0")
 
     def test_a_malformed_pyproject_above_the_project_is_skipped_with_a_warning(self) -> None:
         self.write({"../pyproject.toml": "[project", "requirements.txt": "a", USER_SETTINGS: self.index(table="index")})

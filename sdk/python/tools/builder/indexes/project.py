@@ -2,12 +2,16 @@
 
 import functools
 import os
+import re
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from ..inputs import read_file
 from ..messages import BuildError, warn
 from ..requirements import decode, inline_metadata, parse_toml, table
+
+# Finds the tables of these tools in a file that cannot be parsed.
+TOOL_SETTINGS = re.compile(rb"""\btool["'\s]*[.\]=].*\b(uv|poetry|pdm)\b""", re.DOTALL)
 
 
 class Document(NamedTuple):
@@ -52,7 +56,7 @@ def read_document(path: Path, inputs: set[Path]) -> Document | None:
 
 
 def discover_pyproject(directory: Path, inputs: set[Path]) -> Document | None:
-    """Reads a directory's pyproject.toml, if it has one. As in uv, one that is malformed has no settings."""
+    """Reads a directory's pyproject.toml, if it has one. As in uv, one that is malformed is skipped."""
     path = directory / "pyproject.toml"
     if not os.path.isfile(path):
         return None
@@ -61,7 +65,10 @@ def discover_pyproject(directory: Path, inputs: set[Path]) -> Document | None:
     try:
         return Document(path, parse_toml(str(path), decode(str(path), data)))
     except BuildError as error:
-        _warn_once(f"{error}; any index settings in that file are ignored")
+        # uv also accepts TOML 1.1, so it may well follow the settings in a file that is invalid here.
+        if TOOL_SETTINGS.search(data):
+            raise BuildError(f"{error}; the file may have index settings, so make it valid TOML 1.0") from None
+        _warn_once(f"{error}; skipping that file")
         return Document(path, {})
 
 
