@@ -75,6 +75,8 @@ class Index(ThreadingHTTPServer):
         self.status: int | None = None
         # If set, the `USER:PASSWORD` that requests need.
         self.credentials: str | None = None
+        # The status of a request without them.
+        self.denied_status = 401
         threading.Thread(target=self.serve_forever, args=(0.01,), daemon=True).start()
 
     def publish(self, name: str, version: str, requires: str = "", tag: str = "py3-none-any") -> None:
@@ -110,7 +112,7 @@ class _Handler(BaseHTTPRequestHandler):
             return index.status, b""
         given = base64.b64decode(self.headers.get("Authorization", "").removeprefix("Basic ")).decode()
         if index.credentials not in (None, given):
-            return 401, b""
+            return index.denied_status, b""
         kind, _, name = self.path.strip("/").partition("/")
         if kind == "files" and name in index.files:
             return 200, index.files[name]

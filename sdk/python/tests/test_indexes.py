@@ -21,6 +21,7 @@ from test_dependencies import tested_version
 
 UV = CACHE / "uv/bin/uv"
 PASSWORD = "s3cret/p@ss"
+STORED_CREDENTIALS = "../data/uv/credentials/credentials.toml"
 USER_SETTINGS = "../user/uv/uv.toml"
 # Writes the project of a task that imports `a`, as a driver does, and prints the name of its function.
 DRIVER = """
@@ -56,6 +57,7 @@ class IndexTest(ProjectTest):
         environment |= {
             "XDG_CONFIG_HOME": str(self.parent / "user"),
             "XDG_CONFIG_DIRS": str(self.parent / "system"),
+            "XDG_DATA_HOME": str(self.parent / "data"),
             "NETRC": str(self.parent / "netrc"),
             "PIP_CONFIG_FILE": os.devnull,
             "PIP_INDEX_URL": self.public.url,
@@ -268,6 +270,16 @@ class Failures(IndexTest):
         self.private.credentials = "me:s3cret"
         self.assertNotIn(b"s3cret", self.assert_installs({"a": "private 1"}).data)
 
+    def test_the_credentials_of_uv_auth_reveal_a_hidden_package(self) -> None:
+        self.private.credentials = f"me:{PASSWORD}"
+        self.private.denied_status = 404
+        self.project(["a"], self.index())
+        self.assertEqual(origins(self.build()), {"a": "public 9"})
+        login = f'service = "{self.private.address}/"\nusername = "me"\nscheme = "basic"\npassword = "{PASSWORD}"'
+        self.write({STORED_CREDENTIALS: f"[[credential]]\n{login}"})
+        package = self.assert_installs({"a": "private 1"})
+        self.assertNotIn(b"s3cret", package.data + package.messages.encode())
+
     def test_a_source_that_cannot_be_followed_is_an_error_also_for_an_indirect_dependency(self) -> None:
         self.public.publish("top", "9", requires="a")
         for requirement, source, cause in (
@@ -434,6 +446,11 @@ class Tasks(IndexTest):
         self.project([], self.index())
         self.assertNotEqual(self.deploy("b"), before)
         self.assertEqual(origins(self.build(self.task)), {"a": "private 1", "b": "private 1"})
+
+    def test_a_login_changes_the_function(self) -> None:
+        before = self.deploy()
+        self.write({STORED_CREDENTIALS: f'[[credential]]\nservice = "{self.private.address}/"'})
+        self.assertNotEqual(self.deploy(), before)
 
     def test_the_indexes_in_the_drivers_requirements_apply_without_being_stored(self) -> None:
         self.private.credentials = "me:s3cret"

@@ -18,6 +18,7 @@ _INDEX_VARIABLE = re.compile(r"(UV|PIP)_(\w*INDEX\w*|FIND_LINKS|CONFIG_FILE|NO_\
 _TOOL = re.compile(r"\btool\.(uv|poetry|pdm)\b|\[tool\]")
 _SCRIPT_METADATA = re.compile(r"^# /// script\s*$(\n#.*)*", re.MULTILINE)
 _URL_CREDENTIALS = re.compile(r"(?<=://)[^/\s]*@")
+_STORED_SERVICE = re.compile(r"^service *=.*", re.MULTILINE)
 
 
 def pip_options(directory: Path, listings: list[Path]) -> list[str]:
@@ -64,7 +65,14 @@ def identify(requirements: list[str], driver: Path) -> list[str]:
             text = metadata[0] if metadata else ""
         if _TOOL.search(text) or not (path == driver or path.name == "pyproject.toml"):
             parts += [str(path), text]
+    # An index may hide its packages until the user has run `uv auth login`.
+    parts += _STORED_SERVICE.findall(_read(store)) if os.access(store := _credentials_file(), os.R_OK) else []
     return [_URL_CREDENTIALS.sub("@", part) for part in parts]
+
+
+def _credentials_file() -> Path:
+    data = os.environ.get("XDG_DATA_HOME") or os.path.expanduser("~/.local/share")
+    return Path(os.environ.get("UV_CREDENTIALS_DIR") or Path(data, "uv/credentials"), "credentials.toml")
 
 
 def _settings_files(driver: Path) -> list[Path]:

@@ -57,10 +57,24 @@ def _credentials_remedy(index: Index) -> str:
     return f"provide credentials in {' and '.join(_credential_variables(index)) or 'its URL'}, or in ~/.netrc"
 
 
-def _authenticate(session: Any, index: Index, name: str) -> None:
+def _stored_credentials(url: str, stored: list[dict[str, str]]) -> list[str]:
+    """The user name and password of the most specific service that covers a URL. As in uv, ~/.netrc comes first."""
+    parts = urllib.parse.urlsplit(url)
+    if parts.password or _pip("_vendor.requests.utils").get_netrc_auth(url):
+        return []
+    user = urllib.parse.unquote(parts.username or "")
+    matches = [it for it in stored if f"{_address(url)}/".startswith(f"{_address(it['service'])}/")]
+    matches = [it for it in matches if user in ("", it["username"])]
+    best = max(matches, key=lambda it: len(it["service"]), default=None)
+    return [best["username"], best["password"]] if best else []
+
+
+def _authenticate(session: Any, index: Index, name: str, stored: list[dict[str, str]]) -> None:
     """Gives the index's credentials to the session, so that they appear in no link and no message."""
     url = index["url"]
     values = [os.environ.get(variable, "") for variable in _credential_variables(index)]
+    if not any(values) and index.get("authenticate") != "never":
+        values = _stored_credentials(url, stored)
     if any(values):
         userinfo = ":".join(urllib.parse.quote(value, safe="") for value in values)
         url = _address(url).replace("://", f"://{userinfo}@", 1)
@@ -300,7 +314,7 @@ class Search:
     def _links(self, index: Index) -> list[Any] | None:
         url = _address(index["url"])
         if not url.startswith("file:"):
-            _authenticate(self._finder._link_collector.session, index, self._name)
+            _authenticate(self._finder._link_collector.session, index, self._name, self._policy["credentials"])
             suffix = "/" if index["url"].endswith("/") else ""
             return self._fetch(index, url + suffix if index.get("is_flat") else f"{url}/{self._name}/")
         path = Path(_pip("_internal.utils.urls").url_to_path(url))

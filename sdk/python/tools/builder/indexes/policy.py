@@ -10,7 +10,7 @@ from ..cache import digest
 from ..inputs import read_file
 from ..messages import BuildError
 from ..requirements import Requirements
-from . import project, sources, uv_settings
+from . import credentials, project, sources, uv_settings
 
 # With other values, the same requirements may give other files.
 PIP_VARIABLES = ("PIP_INDEX_URL", "PIP_EXTRA_INDEX_URL", "PIP_FIND_LINKS", "PIP_NO_INDEX", "PIP_CONSTRAINT")
@@ -42,6 +42,7 @@ class IndexPolicy:
             "unindexed": sources.unindexed_packages(found),
             "foreign": sources.foreign_indexes(found, inputs),
         }
+        self._credentials = credentials.stored(inputs) if self._lock or any(self._values.values()) else []
         default = next((index for index in settings.indexes if index.is_default), None)
         # The URL of uv's default index, if an environment variable sets it.
         self.default_from_variable = default.url if default and default.scope == "environment" else None
@@ -50,8 +51,9 @@ class IndexPolicy:
     def key(self) -> str:
         """A hash of the settings, including those of pip."""
         # An index may hide its packages from anonymous users.
-        credentials = sorted(name for name in os.environ if CREDENTIAL_VARIABLE.fullmatch(name))
-        values = json.dumps([self._values, credentials, *map(os.environ.get, PIP_VARIABLES)])
+        logins = sorted(name for name in os.environ if CREDENTIAL_VARIABLE.fullmatch(name))
+        logins += [f"{it['username']} {it['service']}" for it in self._credentials]
+        values = json.dumps([self._values, logins, *map(os.environ.get, PIP_VARIABLES)])
         texts = [values, *(read_file(path).decode(errors="replace") for path in _pip_files())]
         lock: list[str | bytes] = [str(self._lock), read_file(self._lock)] if self._lock else []
         return digest(*(URL_PASSWORD.sub(r"\1@", text) for text in texts), *lock)
@@ -59,7 +61,7 @@ class IndexPolicy:
     def for_chooser(self) -> dict[str, Any]:
         """The input of `chooser.py`, which is empty if only pip has settings. This parses the lock file."""
         values = self._values | {"locked": sources.locked_packages(self._lock) if self._lock else {}}
-        return values if any(values.values()) else {}
+        return values | {"credentials": self._credentials} if any(values.values()) else {}
 
     def check_local_packages(self, packages: dict[str, Any]) -> None:
         """Fails if a package in a directory has sources of its own, which pip has ignored. See `installer.py`."""
