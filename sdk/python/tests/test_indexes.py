@@ -291,6 +291,20 @@ class Failures(IndexTest):
             self.project([requirement], f"[tool.uv.sources]\na = {{ {source} }}", own)
             self.assert_build_fails("cannot install a", cause)
 
+    def test_the_source_of_an_extra_or_of_another_member_requires_a_lock_file(self) -> None:
+        own = self.index('name = "own"', "explicit = true")
+        extra = "[project.optional-dependencies]\nx = ['a']\n[tool.uv.sources]\na = { index = 'own', extra = 'x' }"
+        self.project(["a"], extra, own)
+        self.assert_only_uv_installs({"a": "private 1"}, "cannot install a", "run `uv lock`")
+        member = "[project]\nname = 'lib'\nversion = '1'\ndependencies = ['a']\n[tool.uv.sources]\nA.index = 'own'\n"
+        self.write({"../pyproject.toml": "[tool.uv.workspace]\nmembers = ['my*', 'lib']"})
+        self.write({"../lib/pyproject.toml": member + own})
+        self.project(["a"])
+        self.assert_build_fails("lib/pyproject.toml has a source for it", "run `uv lock`")
+        if UV.exists():
+            self.assertEqual(self.uv("lock").returncode, 0)
+            self.assert_installs({"a": "private 1"})
+
     def test_the_sources_of_a_local_package_are_not_ignored(self) -> None:
         name, data = wheel("lib", "1", "directory", requires="a")
         backend = f"import shutil\ndef build_wheel(to, *_, **__):\n    shutil.copy({name!r}, to)\n    return {name!r}"

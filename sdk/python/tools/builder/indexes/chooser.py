@@ -119,6 +119,8 @@ class Search:
         if self._name in self._policy["indirect"] and not entries:
             origin = self._policy["sources"][self._name][0]["origin"]
             raise _error(self._name, f"uv ignores {origin} for an indirect dependency; add it to `dependencies`")
+        if self._name in self._policy["shared"] and not entries and not is_build_dependency:
+            raise _error(self._name, self._policy["shared"][self._name])
         if index := self._pinned_index():
             same = [it for it in entries if "index" in it and _address(it["index"]["url"]) == _address(index["url"])]
             return self._apply_lock(self._only(index), same)
@@ -180,7 +182,9 @@ class Search:
             candidates = self._from_pip(self._finder.index_urls, self._finder.find_links)
             return self._apply_lock(self._search() if self._no_index else candidates, entries)
         if len(addresses) == 1:
-            index = next((it for it in self._configured() if _address(it["url"]) in addresses), None)
+            # A source of another member of the workspace may have put that member's index in the lock file.
+            known = [*self._configured(), *self._policy["member_indexes"]]
+            index = next((it for it in known if _address(it["url"]) in addresses), None)
             if index or not self._configured():
                 return self._apply_lock(self._only(index or locked), entries)
         candidates = self._search()

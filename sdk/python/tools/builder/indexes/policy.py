@@ -31,13 +31,19 @@ class IndexPolicy:
         if self._lock:
             inputs.add(self._lock)
         pinned = {} if settings.no_sources else sources.uv_sources(found, settings.indexes)
+        members = project.other_members(found, inputs)
+        shared = {} if settings.no_sources else sources.shared_sources([*members, *found.documents])
+        tables = [member.table("tool", "uv") for member in members]
+        member_indexes = [index for table in tables for index in uv_settings.defined_indexes(table, "project")]
         direct = sources.declared_names(found) | sources.names_in(requirements.text.splitlines()) if pinned else set()
         self._values: dict[str, Any] = {
             "indexes": [index._asdict() for index in settings.indexes],
+            "member_indexes": [index._asdict() for index in member_indexes],
             "find_links": [index._asdict() for index in settings.find_links],
             "no_index": settings.no_index,
             "strategy": settings.strategy,
             "sources": pinned,
+            "shared": {name: cause for name, cause in shared.items() if name not in pinned},
             "indirect": sorted(pinned.keys() - direct),
             "unindexed": sources.unindexed_packages(found),
             "foreign": sources.foreign_indexes(found, inputs),

@@ -110,6 +110,20 @@ def find(location: Path, inputs: set[Path]) -> Project:
     return Project(directory, documents, lock if lock.is_file() else None)
 
 
+def other_members(project: Project, inputs: set[Path]) -> list[Document]:
+    """The pyproject.toml of each other member of the project's workspace."""
+    if project.is_script or not project.documents:
+        return []
+    root = project.documents[-1]
+    patterns = root.table("tool", "uv", "workspace").items("members", str)
+    # `glob` rejects the patterns that are absolute or have no component.
+    patterns = [it for it in patterns if Path(it).parts and not os.path.isabs(it)]
+    directories = {directory for pattern in patterns for directory in root.path.parent.glob(pattern)}
+    directories -= {document.path.parent for document in project.documents}
+    found = (discover_pyproject(it, inputs) for it in sorted(directories) if _has_member(root, it))
+    return [document for document in found if document]
+
+
 def _has_member(root: Document, directory: Path) -> bool:
     workspace = root.table("tool", "uv", "workspace")
     relative = directory.relative_to(root.path.parent)

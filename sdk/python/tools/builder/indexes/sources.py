@@ -50,10 +50,22 @@ def uv_sources(project: Project, configured: list[Index]) -> dict[str, list[dict
         sources = settings.table("sources")
         for name, value in sources.values.items():
             entries = [sources.table(name)] if isinstance(value, dict) else sources.tables(name)
-            # No extra or group is installed.
+            # `shared_sources` covers those of an extra or a group.
             entries = [entry for entry in entries if not {"extra", "group"} & entry.values.keys()]
             found[normalize(name)] = [_alternative(entry, indexes) for entry in entries]
     return {name: alternatives for name, alternatives in found.items() if alternatives}
+
+
+def shared_sources(documents: list[Document]) -> dict[str, str]:
+    """The packages with a source in an extra, a group or another member, with the error if they are not locked.
+
+    uv resolves all of those together, so such a source may apply to the project's own dependencies too.
+    """
+    found: dict[str, str] = {}
+    for document in documents:
+        cause = f"[tool.uv.sources] in {document.path} has a source for it, which uv may apply here too; run `uv lock`"
+        found |= dict.fromkeys(map(normalize, document.table("tool", "uv", "sources").values), cause)
+    return found
 
 
 def _alternative(entry: Document, indexes: list[Index]) -> dict[str, Any]:
