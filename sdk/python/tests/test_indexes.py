@@ -211,6 +211,22 @@ class Settings(IndexTest):
         self.assert_both_fail("e: it is on none of uv's indexes", self.private.url)
         self.assertEqual(self.public.requests, [])
 
+    def test_a_variable_names_the_project_of_a_file_of_requirements(self) -> None:
+        self.write({"requirements.txt": "a", "../other/pyproject.toml": self.index()})
+        self.assert_installs({"a": "private 1"}, UV_PROJECT=str(self.parent / "other"))
+
+    def test_the_source_of_one_package_can_be_disabled(self) -> None:
+        sources = "[tool.uv.sources]\na.index = 'own'\nb.index = 'own'"
+        self.project(["a", "b"], sources, self.index('name = "own"', "explicit = true"))
+        self.assert_installs({"a": "public 9", "b": "private 1"}, UV_NO_SOURCES_PACKAGE="A")
+
+    def test_constraints_and_overrides_that_name_a_source_are_an_error(self) -> None:
+        self.write({"requirements.txt": "a", "constraints.txt": f"--extra-index-url {self.private.url}"})
+        self.assert_only_uv_installs({"a": "private 1"}, "from UV_CONSTRAINT", UV_CONSTRAINT="constraints.txt")
+        self.write({"overrides.txt": f"a @ {self.private.address}/files/a-1-py3-none-any.whl"})
+        self.assert_only_uv_installs({"a": "private 1"}, "from UV_OVERRIDE", UV_OVERRIDE="overrides.txt")
+        self.assert_installs({"a": "private 1"}, UV_CONSTRAINT="constraints.txt", UV_INDEX=self.private.url)
+
     def test_a_script_has_its_own_sources(self) -> None:
         metadata = 'dependencies = ["a"]\n[tool.uv.sources]\na = { index = "own" }\n'
         metadata += self.index('name = "own"', "explicit = true")

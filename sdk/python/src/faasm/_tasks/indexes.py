@@ -13,7 +13,9 @@ from .errors import DeploymentError
 
 _INDEX_OPTION = re.compile(r"-[if]|--(index-url|pypi-url|extra-index-url|no-index|find-links|trusted-host)")
 _FIND_LINKS = re.compile(r"(?:-f|--find-links)[ =]*(.+)")
-_INDEX_VARIABLE = re.compile(r"(UV|PIP)_(\w*INDEX\w*|FIND_LINKS|CONFIG_FILE|NO_\w*CONFIG|NO_SOURCES|CONSTRAINT)")
+_INDEX_VARIABLE = re.compile(
+    r"(UV|PIP)_(\w*INDEX\w*|FIND_LINKS|CONFIG_FILE|NO_\w*CONFIG|NO_SOURCES\w*|CONSTRAINT|OVERRIDE|PROJECT)"
+)
 # Only a pyproject.toml or a script that mentions one of these tools can have settings for it.
 _TOOL = re.compile(r"\btool\.(uv|poetry|pdm)\b|\[tool\]")
 _SCRIPT_METADATA = re.compile(r"^# /// script\s*$(\n#.*)*", re.MULTILINE)
@@ -78,7 +80,8 @@ def _credentials_file() -> Path:
 def _settings_files(driver: Path) -> list[Path]:
     home = Path(os.path.expanduser("~"))
     paths = [driver, Path(f"{driver}.lock"), Path("/etc/pip.conf"), home / ".pip/pip.conf"]
-    for directory in (driver, *driver.parents):
+    project = Path(os.path.abspath(os.environ.get("UV_PROJECT") or driver))
+    for directory in dict.fromkeys([driver, *driver.parents, project, *project.parents]):
         paths += [directory / name for name in ("pyproject.toml", "uv.toml", "uv.lock", "pdm.toml")]
     system = (os.environ.get("XDG_CONFIG_DIRS") or "/etc/xdg").split(":")
     for base in (os.environ.get("XDG_CONFIG_HOME") or home / ".config", *system, "/etc"):

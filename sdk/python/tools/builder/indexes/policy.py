@@ -10,7 +10,7 @@ from ..cache import digest
 from ..inputs import read_file
 from ..messages import BuildError
 from ..requirements import Requirements
-from . import credentials, project, sources, uv_settings
+from . import constraints, credentials, project, sources, uv_settings
 
 # With other values, the same requirements may give other files.
 PIP_VARIABLES = ("PIP_INDEX_URL", "PIP_EXTRA_INDEX_URL", "PIP_FIND_LINKS", "PIP_NO_INDEX", "PIP_CONSTRAINT")
@@ -26,7 +26,13 @@ class IndexPolicy:
         is_script = requirements.origin.endswith(".py") and (root / requirements.origin).is_file()
         location = requirements.driver or (root / requirements.origin if is_script else root)
         found = project.find(location, inputs)
-        settings = uv_settings.read(found, requirements.origin == "requirements.txt", inputs)
+        is_requirements_file = requirements.origin == "requirements.txt"
+        # Other requirements come from a project or a script that the user has named, which overrides this variable.
+        if (named := os.environ.get("UV_PROJECT")) and (is_requirements_file or requirements.driver):
+            found = found if found.is_script else project.find(Path(named), inputs)
+        settings = uv_settings.read(found, is_requirements_file, inputs)
+        if is_requirements_file or not found.documents:
+            constraints.check(settings, inputs)
         self._lock = found.lock
         if self._lock:
             inputs.add(self._lock)
@@ -35,6 +41,9 @@ class IndexPolicy:
         shared = {} if settings.no_sources else sources.shared_sources([*members, *found.documents])
         tables = [member.table("tool", "uv") for member in members]
         member_indexes = [index for table in tables for index in uv_settings.defined_indexes(table, "project")]
+        for name in settings.without_sources:
+            pinned.pop(name, None)
+            shared.pop(name, None)
         direct = sources.declared_names(found) | sources.names_in(requirements.text.splitlines()) if pinned else set()
         self._values: dict[str, Any] = {
             "indexes": [index._asdict() for index in settings.indexes],

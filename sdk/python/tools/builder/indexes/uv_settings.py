@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Literal, NamedTuple
 
 from ..messages import BuildError
+from ..requirements import normalize
 from ..settings import environment_switch
 from .project import Document, Project, discover_pyproject, read_document
 
@@ -44,6 +45,8 @@ class UvSettings(NamedTuple):
     no_index: bool
     strategy: str | None
     no_sources: bool
+    # The packages whose sources are ignored.
+    without_sources: frozenset[str]
 
 
 def absolute_url(location: str, base: Path, origin: str) -> str:
@@ -155,6 +158,9 @@ def read(project: Project, is_requirements_file: bool, inputs: set[Path]) -> UvS
     # The two commands differ in whether the older variables take precedence over `[[index]]`.
     middle = legacy_variables + defined if is_pip else defined + legacy_variables
 
+    without_sources = os.environ.get("UV_NO_SOURCES_PACKAGE", "").split()
+    without_sources = without_sources or [name for it, _ in tables for name in it.items("no-sources-package", str)]
+
     def first(key: str, kind: type) -> object:
         return next((settings.get(key, kind) for settings, _ in tables if key in settings.values), None)
 
@@ -164,6 +170,7 @@ def read(project: Project, is_requirements_file: bool, inputs: set[Path]) -> UvS
         no_index=bool(first("no-index", bool)),
         strategy=_strategy(os.environ.get("UV_INDEX_STRATEGY") or first("index-strategy", str)),
         no_sources=bool(environment_switch("UV_NO_SOURCES") or first("no-sources", bool)),
+        without_sources=frozenset(map(normalize, without_sources)),
     )
 
 
