@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
 import io
 import json
@@ -14,12 +15,15 @@ import zipfile
 from pathlib import Path
 from unittest import mock
 
+import warm_pip
 from index_server import BACKEND, BUILD_SYSTEM, Index, source_distribution, wheel
 from packages import Package, ProjectTest
 from support import CACHE, COMMAND_TIMEOUT, RUNTIME, needs_runtime
 from test_dependencies import tested_version
 
 UV = CACHE / "uv/bin/uv"
+# With this, pip starts in a new process. It omits the shims of a version manager, which are slow.
+PLAIN_PATH = f"{Path(sys.executable).parent}{os.pathsep}{os.defpath}"
 PASSWORD = "s3cret/p@ss"
 STORED_CREDENTIALS = "../data/uv/credentials/credentials.toml"
 USER_SETTINGS = "../user/uv/uv.toml"
@@ -46,6 +50,12 @@ def origins(package: Package) -> dict[str, str]:
 class IndexTest(ProjectTest):
     """`public` stands in for PyPI, and has a later version of every package."""
 
+    @classmethod
+    def setUpClass(cls) -> None:
+        stack = contextlib.ExitStack()
+        cls.addClassCleanup(stack.close)
+        cls.warm_commands = stack.enter_context(warm_pip.start())
+
     def setUp(self) -> None:
         super().setUp()
         self.private = self.start_index("private")
@@ -62,8 +72,9 @@ class IndexTest(ProjectTest):
             "PIP_CONFIG_FILE": os.devnull,
             "PIP_INDEX_URL": self.public.url,
             "PIP_RETRIES": "0",
-            # Each build looks for an interpreter, which takes long with the shims of a version manager.
-            "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.defpath}",
+            # This spares pip loading the system's certificates, which no index here needs.
+            "PIP_USE_DEPRECATED": "legacy-certs",
+            "PATH": f"{self.warm_commands}{os.pathsep}{PLAIN_PATH}",
             # A request for the real PyPI ends here.
             **dict.fromkeys(["HTTPS_PROXY", "https_proxy"], self.public.address),
             **dict.fromkeys(["NO_PROXY", "no_proxy"], "127.0.0.1"),
@@ -155,7 +166,7 @@ class Settings(IndexTest):
         self.public.publish("tool", "9")
         self.write({"../lib/pyproject.toml": BUILD_SYSTEM, "../lib/backend.py": BACKEND, "../lib/native.c": ""})
         self.write({"requirements.txt": "../lib", "uv.toml": self.index(table="index")})
-        package = self.build()
+        package = self.build(PATH=PLAIN_PATH)
         self.assertIn("for WebAssembly", package.messages)
         self.assertEqual(origins(package), {"source": "private 1"})
 
@@ -446,7 +457,8 @@ class PrebuiltWheels(IndexTest):
         self.private.publish("regex", self.version)
         prebuilt = {"regex": f"prebuilt {self.version}"}
         self.assertEqual(origins(self.build(UV_INDEX=self.private.url)), {"regex": f"private {self.version}"})
-        self.assertEqual(origins(self.build(UV_DEFAULT_INDEX=self.private.url)), prebuilt)
+        # The wheel's tag is accepted only if the installer imports pip in the right order, which `warm_pip` would hide.
+        self.assertEqual(origins(self.build(UV_DEFAULT_INDEX=self.private.url, PATH=PLAIN_PATH)), prebuilt)
         name, data = wheel("regex", self.version, "directory", tag="cp313-cp313-manylinux2014_x86_64")
         self.write({f"../wheels/{name}": data, "uv.toml": 'no-index = true\nfind-links = ["../wheels"]'})
         self.assertEqual(origins(self.build()), prebuilt)
