@@ -9,7 +9,7 @@ use faasm_wire::state::replicas::LogPoint;
 pub const MAX_INFLIGHT_BYTES: usize = 4 << 20;
 /// The flow control window per follower, in messages.
 pub const MAX_INFLIGHT_MESSAGES: usize = 64;
-/// Messages that are unanswered for this long are considered lost.
+/// After this long without a response, the primary asks whether its messages have arrived.
 pub const RETRANSMIT_TIMEOUT: Duration = Duration::from_millis(300);
 /// How often an up-to-date follower receives an empty append.
 pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
@@ -95,7 +95,10 @@ impl FollowerProgress {
 
     /// Records a sent message that ends with record `last`.
     pub fn record_send(&mut self, last: u64, bytes: usize, now: Instant) {
-        self.inflight.push_back((last, bytes));
+        let is_repeated = bytes == 0 && self.inflight.back().is_some_and(|(seq, _)| *seq == last);
+        if !is_repeated {
+            self.inflight.push_back((last, bytes));
+        }
         self.inflight_bytes += bytes;
         self.next = last + 1;
         self.last_sent = Some(now);
@@ -142,7 +145,7 @@ impl FollowerProgress {
         if self.matched == 0 { last + 1 } else { self.matched.min(last) + 1 }
     }
 
-    /// Whether unanswered messages should be retransmitted.
+    /// Whether unanswered messages may have been lost.
     pub fn is_overdue(&self, now: Instant) -> bool {
         let is_waiting = !self.inflight.is_empty() || matches!(self.mode, CatchUpMode::Diff(_));
         is_waiting

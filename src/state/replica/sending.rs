@@ -258,8 +258,11 @@ impl ReplicaPrimary {
         self.send_append(core, now, to, (heads, body));
     }
 
-    /// Retransmits lost messages, and sends heartbeats and new commit points to up-to-date
-    /// followers.
+    /// Detects lost messages, and sends heartbeats and new commit points to up-to-date followers.
+    ///
+    /// Unanswered records may still be queued on a slow link, where repeating them would only
+    /// lengthen the queue. An empty append follows them instead. The follower acknowledges it if it
+    /// has them, and otherwise reports where its log ends.
     pub fn retransmit(&mut self, core: &mut ReplicaCore, now: Instant) {
         self.track_followers(core, now);
         let last = core.log.last().seq;
@@ -270,6 +273,10 @@ impl ReplicaPrimary {
             if follower.is_overdue(now) {
                 match follower.mode {
                     CatchUpMode::Diff(_) => follower.last_sent = None,
+                    _ if core.log.point(follower.next - 1).is_some() => {
+                        follower.mode = CatchUpMode::Probing;
+                        heartbeats.push(*node);
+                    }
                     _ => follower.probe(follower.resume_at(last)),
                 }
             } else if follower.mode == CatchUpMode::Streaming

@@ -2,6 +2,7 @@
 
 mod doubt;
 mod membership;
+mod retransmission;
 
 use std::time::{Duration, Instant};
 
