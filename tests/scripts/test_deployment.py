@@ -119,6 +119,11 @@ class MaintainerScripts(SystemdHost):
         self.assertFalse((self.root / LINK).exists())
         self.assertFalse((self.root / "etc/faasm").exists())
 
+    def test_a_first_installation_creates_private_arguments(self) -> None:
+        self.write("bin/install", LOG_REQUEST)
+        self.run_script(SCRIPTS / "package.d/postinst", "configure")
+        self.assertIn("-D -m 0600 /usr/share/faasm/node.env /etc/faasm/node.env", self.requests())
+
     def test_a_first_installation_keeps_existing_arguments(self) -> None:
         self.write("etc/faasm/node.env", "FAASM_ARGUMENTS=--id 2\n")
         self.run_script(SCRIPTS / "package.d/postinst", "configure")
