@@ -95,9 +95,9 @@ install_conda_tool() (
 
 # Prints the directory of a tool, whose name changes with its packages.
 conda_directory() {
-    local package key
-    key=$(for package in $(conda_packages "$1"); do source_field "conda-$package" sha256; done | sha256sum)
-    echo "$conda_root/$1-${key::16}"
+    local package checksums
+    checksums=$(for package in $(conda_packages "$1"); do source_field "conda-$package" sha256; done | sha256sum)
+    echo "$conda_root/$1-${checksums::16}"
 }
 
 # Puts a tool's commands in PATH, and installs it first unless it is cached.

@@ -56,6 +56,16 @@ class Recipes(unittest.TestCase):
                 self.assertRegex(manifest[name]["sha256"], "^[0-9a-f]{64}$")
                 self.assertRegex(manifest[name]["upstream"], "^(https|debian|pypi|conda):")
 
+    def test_no_constant_has_the_name_of_a_shared_functions_variable(self) -> None:
+        # bash rejects such a declaration only when the function runs, which may be only on a system without apt.
+        def declared(keyword: str, script: Path) -> set[str]:
+            lines = re.findall(rf"^\s*{keyword} (.*)", script.read_text(), re.MULTILINE)
+            return set(re.findall(r"(?:^| )([a-z_]+)(?==| |$)", re.sub(r"\(.*?\)", "", " ".join(lines))))
+
+        variables = set().union(*(declared("local", script) for script in TOOLCHAINS.glob("*.sh")))
+        for recipe in [TOOLCHAINS / "setup", *TOOLCHAINS.glob("*/build")]:
+            self.assertEqual(declared("readonly", recipe) & variables, set(), recipe)
+
     def test_every_patch_starts_with_a_description(self) -> None:
         for patch in TOOLCHAINS.rglob("*.patch"):
             self.assertIsNone(re.match(r"\s|---|diff ", patch.read_text()), patch)
