@@ -160,7 +160,8 @@ fn an_admins_token_can_revoke_itself_which_ends_its_restore() {
     let mut stream = TcpStream::connect(address).unwrap();
     stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     let line = "PUT /v1/restore".to_owned();
-    let headers = "host: localhost\r\nexpect: 100-continue\r\ncontent-length: 1000";
+    let headers =
+        "host: localhost\r\nconnection: close\r\nexpect: 100-continue\r\ncontent-length: 1000";
     write!(stream, "{line} HTTP/1.1\r\n{headers}\r\nauthorization: Bearer {}\r\n\r\n", admin.token)
         .unwrap();
     // The handler is now waiting for the body.
@@ -168,5 +169,6 @@ fn an_admins_token_can_revoke_itself_which_ends_its_restore() {
 
     let line = format!("DELETE /v1/users/admin/tokens/{}", token_id(&admin));
     assert_eq!(admin.request(1, &line, b"").status, 200);
-    restore.with_status(401);
+    let error = String::from_utf8(restore.with_status(401).rest()).unwrap();
+    assert!(error.contains("the request may have taken effect"), "{error}");
 }

@@ -371,10 +371,11 @@ pub fn unauthorized(reason: &str) -> ApiError {
 
 /// The error for a request whose caller has lost access while it was in flight.
 pub fn revoked(principal: &RequestPrincipal) -> ApiError {
-    unauthorized(match principal.bearer_token_hash {
+    let cause = match principal.bearer_token_hash {
         Some(_) => "the token was revoked or expired during the request",
         None => "the cluster got its first user during the request, which has no token",
-    })
+    };
+    unauthorized(&format!("{cause}; the request may have taken effect"))
 }
 
 #[cfg(test)]
