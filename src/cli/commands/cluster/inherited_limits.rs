@@ -21,7 +21,7 @@ pub fn warn() {
         .collect();
     if !limits.is_empty() {
         out::note(format_args!(
-            "faasm: warning: the nodes inherit a limit on {}; their logs state its effect",
+            "faasm: warning: the nodes inherit a limit on {}; node.log in their directories has the details",
             limits.join(" and on ")
         ));
     }

@@ -36,7 +36,8 @@ const RUN_ACTOR: &str = "faasm-run";
 #[command(after_help = "\
 The function runs on the selected cluster, or else on the local cluster if it is up, and remains
 deployed there. Otherwise it runs on a temporary node inside this process, which leaves nothing behind.
-It keeps the settings of the deployed function, except those that were removed from faasm.toml.
+A data directory that you name with --data-dir or FAASM_DATA_DIR counts as a selected cluster.
+A run keeps the settings of the deployed function, except those that were removed from faasm.toml.
 Its output is written to stdout and whatever it prints to stderr; its result is the exit code.
 A web endpoint (--http) is not called: the command prints its URL and shows requests until Ctrl-C.
 With --actor, the input goes to the actor with the key faasm-run, which each run creates anew.
