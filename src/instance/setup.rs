@@ -126,7 +126,7 @@ impl Functions {
         let metrics = Arc::new(FunctionMetrics::register());
         let network =
             NodeNetwork::new(&options, &memory.descriptors).map_err(FunctionStartError::Network)?;
-        let count = InstanceCount::new(instance_count(&options, &layout, maps), maps);
+        let count = InstanceCount::new(instance_count(&options, layout, maps), maps);
         let directory_error = |error| FunctionStartError::Directory { dir: dir.clone(), error };
         let modules = ModuleLoader::open(ModuleLoaderSetup {
             cold,
