@@ -77,7 +77,7 @@ impl StateError {
             OpRejection::LockLost => Errno::LockLost,
             OpRejection::ReadLock => Errno::Perm,
             OpRejection::NotOwner | OpRejection::Unavailable(_) => Errno::Unavailable,
-            OpRejection::NoSpace => Errno::Io,
+            OpRejection::NoSpace | OpRejection::Damaged(_) => Errno::Io,
             OpRejection::TooBig(_) => Errno::Quota,
             OpRejection::Invalid(_) => Errno::Inval,
         }

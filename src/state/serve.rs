@@ -91,6 +91,7 @@ impl Inbound for PrimaryService {
                     }
                 });
             }
+            StateNodeRequest::Repair(_) => reply.fail("this node does not repair replicas"),
             StateNodeRequest::Cached(key) => {
                 reply.send(&StateNodeResponse::Cached(self.local.residency(&key)), Bytes::new());
             }

@@ -10,11 +10,13 @@ use rkyv::{Archive, Deserialize, Serialize};
 /// The oldest protocol version that this build supports.
 pub const PROTOCOL_MIN: u16 = 12;
 /// The newest protocol version that this build supports.
-pub const PROTOCOL_MAX: u16 = 13;
+pub const PROTOCOL_MAX: u16 = 14;
 /// The first version that supports rolling upgrades. It also reads the data of all earlier builds.
 pub const BASELINE: u16 = 12;
 /// The version that release 0.4 introduces.
 pub const PROTOCOL_0_4: u16 = 13;
+/// The version that release 0.5 introduces.
+pub const PROTOCOL_0_5: u16 = 14;
 
 /// Makes a debug build claim another range, such as `12-13`, so that tests can rehearse an upgrade.
 const RANGE_VARIABLE: &str = "FAASM_TEST_PROTOCOL";

@@ -4,6 +4,7 @@
 //! transfers are split into fragments. A pull reads all fragments at the version of the first, and
 //! a push stages its fragments and then commits them atomically.
 
+pub mod repair;
 pub mod replicas;
 pub mod shards;
 
@@ -16,6 +17,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use crate::calls::records::{CallRow, ListRows, RowRequest, RowResponse};
 use crate::consensus::SessionId;
 use crate::consensus::locks::LockProof;
+use crate::state::repair::{RepairRequest, RepairResponse};
 use crate::state::shards::{ShardSet, StateKey};
 
 /// The size of a chunk, which is the unit of change detection, in bytes.
@@ -285,6 +287,9 @@ pub enum OpRejection {
     TooBig(String),
     /// The request is invalid; a correct node never sends it.
     Invalid(String),
+    /// No replica has an intact copy of a part of the value or durable call that this text names.
+    /// A value can still be listed, replaced and deleted. Requires protocol version 14.
+    Damaged(String),
 }
 
 /// Lists the values on the shards of which a node is the primary.
@@ -319,6 +324,8 @@ pub enum StateNodeRequest {
     Usage(Vec<(String, u64)>),
     /// Lists the durable calls on the node's shards.
     Rows(ListRows),
+    /// Requires protocol version 14.
+    Repair(Box<RepairRequest>),
 }
 
 /// The response to a [`StateNodeRequest`].
@@ -327,13 +334,17 @@ pub enum StateNodeResponse {
     /// The response of the primary of a key.
     Owner(OwnerResponse),
     /// The values in order, and the shards that the listing covers.
-    Listed { values: Vec<ListedValue>, shards: ShardSet },
+    Listed {
+        values: Vec<ListedValue>,
+        shards: ShardSet,
+    },
     /// If the value is cached: its resident bytes, and whether it is mapped.
     Cached(Option<(u64, bool)>),
     /// The bytes used by each of the requested users.
     Usage(Vec<u64>),
     /// The rows, and the shards that the listing covers.
     Rows(Vec<CallRow>, ShardSet),
+    Repair(Box<RepairResponse>),
 }
 
 /// The hash of a chunk, which is padded with zeros to [`CHUNK`] bytes at the end of a value.

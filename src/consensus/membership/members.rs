@@ -105,7 +105,7 @@ impl MemberTable {
 
     /// Applies a command. Unless the response is [`CommandResponse::Done`] or
     /// [`CommandResponse::Joined`], nothing changes except that expired join tokens may be dropped.
-    pub(crate) fn apply(&mut self, command: MemberCommand) -> CommandResponse {
+    pub fn apply(&mut self, command: MemberCommand) -> CommandResponse {
         match command {
             MemberCommand::Bootstrap { members, ca, .. } => self.bootstrap(members, ca),
             MemberCommand::PutJoinToken(token) => self.put_join_token(token),
