@@ -15,6 +15,7 @@ use std::fs::File;
 use std::io::ErrorKind;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
+use std::sync::Arc;
 
 const FORMAT: u64 = 1;
 /// The number of `u64` words in the file: the format version, four fields and a checksum.
@@ -41,7 +42,7 @@ impl DurabilityMarker {
     }
 }
 
-pub struct DurabilityMarkerFile(Option<File>);
+pub struct DurabilityMarkerFile(Option<Arc<dyn FileExt + Send + Sync>>);
 
 impl DurabilityMarkerFile {
     /// Opens or creates the file and reads its marker, which is `None` if the file is new or
@@ -49,7 +50,14 @@ impl DurabilityMarkerFile {
     pub fn open(path: &Path) -> std::io::Result<(Self, Option<DurabilityMarker>)> {
         let file =
             File::options().read(true).write(true).create(true).truncate(false).open(path)?;
-        let marker = read_from(&file)?;
+        Self::new(Arc::new(file))
+    }
+
+    /// Like [`Self::open`], for a file that is already open.
+    pub fn new(
+        file: Arc<dyn FileExt + Send + Sync>,
+    ) -> std::io::Result<(Self, Option<DurabilityMarker>)> {
+        let marker = read_from(&*file)?;
         Ok((Self(Some(file)), marker))
     }
 
@@ -72,7 +80,7 @@ pub fn read_marker(path: &Path) -> std::io::Result<Option<DurabilityMarker>> {
     }
 }
 
-fn read_from(file: &File) -> std::io::Result<Option<DurabilityMarker>> {
+fn read_from(file: &dyn FileExt) -> std::io::Result<Option<DurabilityMarker>> {
     let mut bytes = [0; WORDS * 8];
     match file.read_exact_at(&mut bytes, 0) {
         Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(None),

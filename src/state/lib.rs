@@ -23,6 +23,7 @@
 //! | `local` | Cached values, change detection, pushes, pulls and local locks |
 //! | `global`, `client` | The interface and the client of the global tier |
 //! | `serve`, `peer_query` | Requests from other nodes, and queries to them |
+//! | `ports` | The interfaces to consensus, the network and the runtime |
 //! | `attempts` | What a failed request can claim about its effect |
 //! | `stream`, `overview` | Large values and listings, for the gateway |
 //! | `export` | Sparse reads of one version, for backups |
@@ -39,6 +40,7 @@ pub mod global;
 pub mod local;
 pub mod overview;
 mod peer_query;
+mod ports;
 mod replica;
 mod serve;
 mod setup;

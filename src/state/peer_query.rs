@@ -3,28 +3,31 @@
 use std::time::Instant;
 
 use bytes::Bytes;
-use faasm_net::{Net, ServiceId};
 use faasm_types::id::NodeId;
-use faasm_wire::decode;
 use faasm_wire::state::shards::{ShardId, ShardSet};
 use faasm_wire::state::{ListValues, StateNodeRequest, StateNodeResponse};
+
+use crate::ports::StateNetwork;
 
 /// Not a valid user name, so it has no values.
 pub(super) const PROBE_USER: &str = "?";
 
 /// Sends a request without a body to another node. Returns `None` unless a valid reply arrives.
 pub(super) async fn query_node(
-    net: &Net,
+    net: &dyn StateNetwork,
     node: NodeId,
     request: &StateNodeRequest,
     deadline: Instant,
 ) -> Option<StateNodeResponse> {
-    let reply = net.request(node, ServiceId::State, request, Bytes::new(), deadline).await;
-    decode("state reply", &reply.ok()?.head).ok()
+    Some(net.request(node, request, Bytes::new(), deadline).await.ok()?.0)
 }
 
 /// The shards that another node serves as their primary. Returns `None` if it does not say.
-pub(super) async fn served_shards(net: &Net, node: NodeId, deadline: Instant) -> Option<ShardSet> {
+pub(super) async fn served_shards(
+    net: &dyn StateNetwork,
+    node: NodeId,
+    deadline: Instant,
+) -> Option<ShardSet> {
     let list = ListValues { user: PROBE_USER.into(), prefix: String::new(), after: None, limit: 1 };
     match query_node(net, node, &StateNodeRequest::List(list), deadline).await? {
         StateNodeResponse::Listed { shards, .. } => Some(shards),

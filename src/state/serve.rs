@@ -1,40 +1,34 @@
 //! The network services of the state: requests from peers, and replication messages.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use faasm_net::{Inbound, Peer, Replier};
+use faasm_types::id::NodeId;
+use faasm_util::clock;
 use faasm_wire::state::replicas::ReplicaBatch;
 use faasm_wire::state::{MAX_FRAGMENT, MAX_USERS, StateNodeRequest, StateNodeResponse};
 use faasm_wire::{MalformedMessage, decode};
-use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
 use super::driver::outbound::split_batch;
 use super::driver::pending_ops::{OpReplyTarget, PendingOp};
 use super::driver::{ShardDriverHandle, ShardInput};
 use super::local::LocalTier;
+use super::ports::{NodePorts, PeerReply};
 
 /// Further requests from peers are rejected.
 const MAX_CONCURRENT_REQUESTS: usize = 8_192;
 const MAX_REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Serves other nodes' requests about this node's shards and cached values.
-pub struct PrimaryService {
-    driver: ShardDriverHandle,
-    local: LocalTier,
-    permits: Arc<Semaphore>,
-    runtime: Handle,
+/// Decodes other nodes' requests, and answers those about cached values.
+pub struct StateService {
+    pub shards: ShardService,
+    pub local: LocalTier,
 }
 
-impl PrimaryService {
-    pub fn new(driver: ShardDriverHandle, local: LocalTier, runtime: Handle) -> Self {
-        Self { driver, local, permits: Arc::new(Semaphore::new(MAX_CONCURRENT_REQUESTS)), runtime }
-    }
-}
-
-impl Inbound for PrimaryService {
+impl Inbound for StateService {
     fn request(
         &self,
         from: Peer,
@@ -48,19 +42,47 @@ impl Inbound for PrimaryService {
                 format!("a body of {} bytes exceeds the limit of {MAX_FRAGMENT}", body.len());
             return Err(MalformedMessage { what: "state request", reason });
         }
+        match request {
+            StateNodeRequest::Cached(key) => {
+                reply.send(&StateNodeResponse::Cached(self.local.residency(&key)), Bytes::new());
+            }
+            request => self.shards.serve(from.node, request, body, Box::new(reply)),
+        }
+        Ok(())
+    }
+}
+
+/// Serves other nodes' requests about this node's shards.
+pub struct ShardService {
+    driver: ShardDriverHandle,
+    ports: NodePorts,
+    permits: Arc<Semaphore>,
+}
+
+impl ShardService {
+    pub fn new(driver: ShardDriverHandle, ports: NodePorts) -> Self {
+        Self { driver, ports, permits: Arc::new(Semaphore::new(MAX_CONCURRENT_REQUESTS)) }
+    }
+
+    pub fn serve(
+        &self,
+        from: NodeId,
+        request: StateNodeRequest,
+        body: Bytes,
+        reply: Box<dyn PeerReply>,
+    ) {
         let Ok(permit) = self.permits.clone().try_acquire_owned() else {
-            reply.fail("the primary is overloaded");
-            return Ok(());
+            return reply.fail("the primary is overloaded");
         };
         match request {
             StateNodeRequest::Owner(op_request) => {
                 let reply_to = OpReplyTarget::Peer { reply, _permit: permit };
-                let deadline = Instant::now() + MAX_REQUEST_TIMEOUT;
+                let deadline = clock::now() + MAX_REQUEST_TIMEOUT;
                 self.driver.submit(PendingOp::new(op_request, body, deadline, reply_to));
             }
             StateNodeRequest::List(list) => {
                 let driver = self.driver.clone();
-                self.runtime.spawn(async move {
+                self.ports.spawn(async move {
                     let _permit = permit;
                     match driver.list(list).await {
                         Some((values, shards)) => {
@@ -72,7 +94,7 @@ impl Inbound for PrimaryService {
             }
             StateNodeRequest::Rows(list) => {
                 let driver = self.driver.clone();
-                self.runtime.spawn(async move {
+                self.ports.spawn(async move {
                     let _permit = permit;
                     let (rows, shards) = driver.list_rows(list).await;
                     reply.send(&StateNodeResponse::Rows(rows, shards), Bytes::new());
@@ -82,8 +104,8 @@ impl Inbound for PrimaryService {
                 let driver = self.driver.clone();
                 used.truncate(MAX_USERS);
                 let users = used.iter().map(|(user, _)| user.clone()).collect();
-                driver.send(ShardInput::RemoteUsage(from.node, used));
-                self.runtime.spawn(async move {
+                driver.send(ShardInput::RemoteUsage(from, used));
+                self.ports.spawn(async move {
                     let _permit = permit;
                     match driver.usage(users).await {
                         Some(used) => reply.send(&StateNodeResponse::Usage(used), Bytes::new()),
@@ -92,22 +114,29 @@ impl Inbound for PrimaryService {
                 });
             }
             StateNodeRequest::Repair(_) => reply.fail("this node does not repair replicas"),
-            StateNodeRequest::Cached(key) => {
-                reply.send(&StateNodeResponse::Cached(self.local.residency(&key)), Bytes::new());
-            }
+            StateNodeRequest::Cached(_) => reply.fail("the shards do not know about cached values"),
         }
-        Ok(())
     }
 }
 
 /// Receives messages from the replicas on other nodes.
 pub struct ReplicaService(pub ShardDriverHandle);
 
+impl ReplicaService {
+    pub fn deliver(
+        &self,
+        from: NodeId,
+        batch: ReplicaBatch,
+        body: &Bytes,
+    ) -> Result<(), MalformedMessage> {
+        // The replicas retransmit messages that a full inbox drops.
+        self.0.send(ShardInput::Messages(from, split_batch(batch, body)?, body.len()));
+        Ok(())
+    }
+}
+
 impl Inbound for ReplicaService {
     fn message(&self, from: Peer, head: &[u8], body: Bytes) -> Result<(), MalformedMessage> {
-        let batch: ReplicaBatch = decode("replication batch", head)?;
-        // The replicas retransmit messages that a full inbox drops.
-        self.0.send(ShardInput::Messages(from.node, split_batch(batch, &body)?, body.len()));
-        Ok(())
+        self.deliver(from.node, decode("replication batch", head)?, &body)
     }
 }

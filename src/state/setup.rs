@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::mpsc::sync_channel;
 use std::time::{Duration, Instant};
 
 use faasm_config::StateOptions;
@@ -23,12 +22,12 @@ use super::access::StateProvider;
 use super::client::StateClient;
 use super::client::grants::LockGrants;
 use super::driver::actor::ShardOwnerActor;
-use super::driver::quota::QuotaUsers;
-use super::driver::{INBOX_CAPACITY, ShardDriverHandle, ShardDriverSetup, ShardDriverShared};
+use super::driver::{ShardDriverHandle, ShardDriverSetup};
 use super::global::GlobalTier;
 use super::local::{LocalTier, LocalTierSetup};
 use super::peer_query::query_node;
-use super::serve::{PrimaryService, ReplicaService};
+use super::ports::NodePorts;
+use super::serve::{ReplicaService, ShardService, StateService};
 use super::store::{ShardStore, StoreError, StoreOptions};
 use super::trees::log::NodeSessions;
 
@@ -119,27 +118,17 @@ impl State {
         let open_options = store_options.clone();
         let opened = runtime.spawn_blocking(move || ShardStore::open(open_options, 0)).await;
         let store = opened.map_err(std::io::Error::other)??;
-        let (inbox, inputs) = sync_channel(INBOX_CAPACITY);
-        let shared = ShardDriverShared::new(inbox, memory.budgets.shard_queue.clone());
-        let driver_handle = ShardDriverHandle::new(shared.clone());
-        let driver_setup = ShardDriverSetup {
-            me,
-            incarnation,
-            store: store_options,
-            net: net.clone(),
-            consensus: consensus.clone(),
-            runtime: runtime.clone(),
-            shared,
-            user_bytes: options.user_bytes,
-            writers: QuotaUsers::default(),
-            inbox: Arc::new(Mutex::new(inputs)),
-            generation: 0,
-        };
-        let (_, owner) = ShardOwnerActor::spawn(None, ShardOwnerActor, (driver_setup, store))
+        let ports = NodePorts::new(me, &net, &consensus);
+        let queue = memory.budgets.shard_queue.clone();
+        let driver_setup =
+            ShardDriverSetup::new(ports.clone(), incarnation, store_options, &options, queue);
+        let driver_handle = driver_setup.handle();
+        let arguments = (driver_setup, store, runtime.clone());
+        let (_, owner) = ShardOwnerActor::spawn(None, ShardOwnerActor, arguments)
             .await
             .map_err(std::io::Error::other)?;
         let client =
-            Arc::new(StateClient::new(me, net.clone(), consensus.clone(), driver_handle.clone()));
+            Arc::new(StateClient::new(ports.clone(), runtime.clone(), driver_handle.clone()));
         let max_values = memory.descriptors.cached_values;
         let (memory, user_bytes) = (memory.budgets.values.clone(), options.user_bytes);
         let user_memory = match options.user_memory_bytes {
@@ -156,8 +145,8 @@ impl State {
             timeout: Duration::from_millis(options.patience_ms),
             runtime: runtime.clone(),
         });
-        let service = PrimaryService::new(driver_handle.clone(), local.clone(), runtime.clone());
-        net.register(ServiceId::State, Arc::new(service));
+        let shards = ShardService::new(driver_handle.clone(), ports);
+        net.register(ServiceId::State, Arc::new(StateService { shards, local: local.clone() }));
         net.register(ServiceId::Shards, Arc::new(ReplicaService(driver_handle.clone())));
         let eviction = runtime.spawn(local.clone().evict_idle_values()).abort_handle();
         let owner = Mutex::new(Some(owner));

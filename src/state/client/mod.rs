@@ -15,9 +15,9 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use faasm_consensus::Consensus;
-use faasm_net::{Net, ReplyBody, RequestError, ServiceId};
+use faasm_net::{ReplyBody, RequestError};
 use faasm_types::id::NodeId;
+use faasm_util::clock;
 use faasm_wire::state::shards::{ShardId, StateKey};
 use faasm_wire::state::{
     OpRejection, OwnerRequest, OwnerResponse, PullOp, StateNodeRequest, StateNodeResponse, ValueOp,
@@ -30,6 +30,7 @@ use self::write_ids::{WriteNumber, WriteNumbers};
 use crate::attempts::{PrimarySession, UnsettledAttempts};
 use crate::driver::ShardDriverHandle;
 use crate::global::{Destination, GlobalTier, StateError, StateFuture};
+use crate::ports::NodePorts;
 
 /// The delay before a retry, unless the shard table changes first.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
@@ -40,9 +41,8 @@ const MAX_REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Sends operations to the primaries of shards. Each node has one client.
 pub struct StateClient {
-    me: NodeId,
-    net: Net,
-    consensus: Consensus,
+    ports: NodePorts,
+    runtime: Handle,
     driver: ShardDriverHandle,
     numbers: WriteNumbers,
 }
@@ -53,8 +53,6 @@ enum PrimaryRequestError {
     Request(#[from] RequestError),
     #[error("node {0} sent an unexpected reply")]
     Unexpected(NodeId),
-    #[error("node {0}: {1}")]
-    Malformed(NodeId, faasm_wire::MalformedMessage),
 }
 
 enum ShardAttemptOutcome {
@@ -71,12 +69,12 @@ enum ShardAttemptOutcome {
 }
 
 impl StateClient {
-    pub fn new(me: NodeId, net: Net, consensus: Consensus, driver: ShardDriverHandle) -> Self {
-        Self { me, net, consensus, driver, numbers: WriteNumbers::default() }
+    pub fn new(ports: NodePorts, runtime: Handle, driver: ShardDriverHandle) -> Self {
+        Self { ports, runtime, driver, numbers: WriteNumbers::default() }
     }
 
     /// Retries a request until a complete reply arrives or the deadline passes.
-    pub(super) async fn request(
+    pub(crate) async fn request(
         &self,
         to: &Destination,
         op: ValueOp,
@@ -84,7 +82,7 @@ impl StateClient {
     ) -> Result<(OwnerResponse, Bytes), StateError> {
         loop {
             let (reply, bytes) = self.request_head(to, &op, &body).await?;
-            let until = to.deadline.min(Instant::now() + ATTEMPT_TIMEOUT);
+            let until = to.deadline.min(clock::now() + ATTEMPT_TIMEOUT);
             // Only reads have a reply body, and they are safe to retry.
             if let Ok(Some(bytes)) = timeout_at(until.into(), bytes.read_to_end()).await {
                 return Ok((reply, bytes));
@@ -102,7 +100,7 @@ impl StateClient {
         let mut last_error = String::from("no primary was found");
         let mut unsettled = UnsettledAttempts::new(op);
         loop {
-            let now = Instant::now();
+            let now = clock::now();
             if now >= to.deadline {
                 return Err(unsettled.expired(last_error));
             }
@@ -131,9 +129,9 @@ impl StateClient {
                     return Err(StateError::Indeterminate(reason));
                 }
             }
-            let retry_at = (Instant::now() + RETRY_DELAY).min(to.deadline);
+            let retry_at = (clock::now() + RETRY_DELAY).min(to.deadline);
             // Retry early if the table changes, because it may name another primary.
-            let mut table = self.consensus.watch_shards();
+            let mut table = self.ports.consensus.watch_shards();
             table.mark_unchanged();
             let _ = timeout_at(retry_at.into(), table.changed()).await;
         }
@@ -146,17 +144,19 @@ impl StateClient {
         body: Bytes,
         deadline: Instant,
     ) -> ShardAttemptOutcome {
-        let Some(entry) = self.consensus.shard(shard) else {
+        let Some(entry) = self.ports.consensus.shard(shard) else {
             return ShardAttemptOutcome::Retry("the shard table is not initialised yet".into());
         };
-        let primary =
-            PrimarySession { node: entry.owner, opened: self.consensus.session_of(entry.owner) };
-        let until = deadline.min(Instant::now() + ATTEMPT_TIMEOUT);
+        let primary = PrimarySession {
+            node: entry.owner,
+            opened: self.ports.consensus.session_of(entry.owner),
+        };
+        let until = deadline.min(clock::now() + ATTEMPT_TIMEOUT);
         // A primary performs no new writes for an expired session, so its reply is final.
-        let session = self.consensus.own_session();
+        let session = self.ports.consensus.own_session();
         let session_expired =
             matches!(&request.op, ValueOp::Write { id, .. } if session != Some(id.session));
-        let (reply, bytes) = if entry.owner == self.me {
+        let (reply, bytes) = if entry.owner == self.ports.me {
             match timeout_at(until.into(), self.driver.request(request, body, until)).await {
                 Ok((reply, bytes)) => (reply, bytes.into()),
                 Err(_) => {
@@ -203,11 +203,9 @@ impl StateClient {
         until: Instant,
     ) -> Result<(OwnerResponse, ReplyBody), PrimaryRequestError> {
         let request = StateNodeRequest::Owner(request);
-        let reply = self.net.request_head(primary, ServiceId::State, &request, body, until).await?;
-        match faasm_wire::decode("state reply", &reply.head) {
-            Ok(StateNodeResponse::Owner(response)) => Ok((response, reply.body)),
-            Ok(_) => Err(PrimaryRequestError::Unexpected(primary)),
-            Err(error) => Err(PrimaryRequestError::Malformed(primary, error)),
+        match self.ports.network.request(primary, &request, body, until).await? {
+            (StateNodeResponse::Owner(response), body) => Ok((response, body)),
+            _ => Err(PrimaryRequestError::Unexpected(primary)),
         }
     }
 
@@ -219,16 +217,16 @@ impl StateClient {
         deadline: Instant,
     ) -> Result<WriteNumber<'_>, StateError> {
         loop {
-            let session = self.consensus.own_session();
-            let session = session.filter(|_| self.consensus.session_is_live());
+            let session = self.ports.consensus.own_session();
+            let session = session.filter(|_| self.ports.consensus.session_is_live());
             if let Some(number) = session.and_then(|session| self.numbers.next(shard, session)) {
                 return Ok(number);
             }
-            if let Some(reason) = self.consensus.failure() {
+            if let Some(reason) = self.ports.consensus.failure() {
                 let reason = format!("this node has failed and must be restarted: {reason}");
                 return Err(StateError::Unavailable(reason));
             }
-            let retry_at = Instant::now() + RETRY_DELAY;
+            let retry_at = clock::now() + RETRY_DELAY;
             if retry_at >= deadline {
                 return Err(StateError::Unavailable(match session {
                     Some(_) => {
@@ -248,7 +246,7 @@ impl StateClient {
 
 impl GlobalTier for StateClient {
     fn runtime(&self) -> Handle {
-        self.net.runtime().clone()
+        self.runtime.clone()
     }
 
     fn read(&self, to: Destination, op: ValueOp) -> StateFuture<'_, (OwnerResponse, Bytes)> {

@@ -14,10 +14,12 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use faasm_util::actor::{CaughtPanic, catch_panic, panic_text};
+use faasm_util::clock;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
+use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 
 use super::watchers::{READ_BARRIER_TIMEOUT, watch_cluster};
@@ -50,6 +52,7 @@ pub struct ShardOwnerActor;
 
 pub struct ShardOwnerState {
     setup: ShardDriverSetup,
+    runtime: Handle,
     watchers: AbortHandle,
 }
 
@@ -62,22 +65,22 @@ impl Drop for ShardOwnerState {
 impl Actor for ShardOwnerActor {
     type Msg = ShardOwnerEvent;
     type State = ShardOwnerState;
-    type Arguments = (ShardDriverSetup, ShardStore);
+    type Arguments = (ShardDriverSetup, ShardStore, Handle);
 
     async fn pre_start(
         &self,
         myself: ActorRef<ShardOwnerEvent>,
-        (setup, store): Self::Arguments,
+        (setup, store, runtime): Self::Arguments,
     ) -> Result<ShardOwnerState, ActorProcessingErr> {
-        start(&myself, setup.clone(), Some(store))?;
+        start(&myself, setup.clone(), runtime.clone(), Some(store))?;
         let watchers = catch_panic(watch_cluster(&setup));
-        let watchers = setup.runtime.spawn(async move {
+        let watchers = runtime.spawn(async move {
             if let Err(panic) = watchers.await {
                 // Sending fails only if the actor has already stopped.
                 let _ = myself.send_message(ShardOwnerEvent::WatcherPanicked(panic));
             }
         });
-        Ok(ShardOwnerState { setup, watchers: watchers.abort_handle() })
+        Ok(ShardOwnerState { setup, runtime, watchers: watchers.abort_handle() })
     }
 
     async fn handle(
@@ -115,7 +118,7 @@ impl Actor for ShardOwnerActor {
                 fail(&format!("the shard driver's watchers panicked: {panic}"));
             }
             ShardOwnerEvent::Restart => {
-                if let Err(error) = start(&myself, setup.clone(), None) {
+                if let Err(error) = start(&myself, setup.clone(), state.runtime.clone(), None) {
                     fail(&format!("failed to restart the shard driver thread: {error}"));
                 }
             }
@@ -127,11 +130,12 @@ impl Actor for ShardOwnerActor {
 fn start(
     owner: &ActorRef<ShardOwnerEvent>,
     setup: ShardDriverSetup,
+    runtime: Handle,
     store: Option<ShardStore>,
 ) -> std::io::Result<()> {
     let owner = owner.clone();
     std::thread::Builder::new().name("shards".into()).spawn(move || {
-        let exit = run(setup, store.map(Arc::new));
+        let exit = run(setup, &runtime, store.map(Arc::new));
         // Sending fails only if the actor has already stopped.
         let _ = owner.send_message(ShardOwnerEvent::Exited(exit));
     })?;
@@ -139,8 +143,12 @@ fn start(
 }
 
 /// Runs one driver until it exits, and closes its store.
-fn run(setup: ShardDriverSetup, mut store: Option<Arc<ShardStore>>) -> ShardDriverExit {
-    let (shared, runtime) = (setup.shared.clone(), setup.runtime.clone());
+fn run(
+    setup: ShardDriverSetup,
+    runtime: &Handle,
+    mut store: Option<Arc<ShardStore>>,
+) -> ShardDriverExit {
+    let shared = setup.shared.clone();
     let result = catch_unwind(AssertUnwindSafe(|| {
         let is_restart = store.is_none();
         let store = match &store {
@@ -152,7 +160,7 @@ fn run(setup: ShardDriverSetup, mut store: Option<Arc<ShardStore>>) -> ShardDriv
         }
         let mut driver = ShardDriver::new(setup, store);
         if is_restart {
-            driver.on_table_changed(Instant::now());
+            driver.on_table_changed(clock::now());
         }
         driver.run();
         Ok(())
@@ -172,7 +180,7 @@ fn run(setup: ShardDriverSetup, mut store: Option<Arc<ShardStore>>) -> ShardDriv
 /// Closes the store of a driver that panicked, once the reads and checkpoints that it started have
 /// finished. The next driver cannot open the store before that. Fails if the log has failed.
 async fn close_store(mut store: Arc<ShardStore>) -> Result<(), StoreError> {
-    let deadline = Instant::now() + STORE_RELEASE_TIMEOUT;
+    let deadline = clock::now() + STORE_RELEASE_TIMEOUT;
     loop {
         store = match Arc::try_unwrap(store) {
             Ok(store) if store.has_failed() => {
@@ -180,7 +188,7 @@ async fn close_store(mut store: Arc<ShardStore>) -> Result<(), StoreError> {
                 return Err(StoreError::Log(reason.into()));
             }
             Ok(_) => return Ok(()),
-            Err(_) if Instant::now() >= deadline => {
+            Err(_) if clock::now() >= deadline => {
                 return Err(StoreError::Log("timed out waiting for its files to be closed".into()));
             }
             Err(store) => store,
@@ -192,9 +200,9 @@ async fn close_store(mut store: Arc<ShardStore>) -> Result<(), StoreError> {
 impl ShardDriverSetup {
     /// Waits until this node has applied every shard change that the previous driver may have
     /// proposed, or until the node stops.
-    async fn catch_up_with_raft(&self) {
-        let barrier = || self.consensus.read_barrier(Instant::now() + READ_BARRIER_TIMEOUT);
-        while !self.shared.stopped() && barrier().await.is_err() {
+    pub async fn catch_up_with_raft(&self) {
+        let barrier = || self.ports.consensus.read_barrier(clock::now() + READ_BARRIER_TIMEOUT);
+        while !self.shared.stopped() && !barrier().await {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }

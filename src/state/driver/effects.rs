@@ -2,19 +2,18 @@
 
 use std::time::{Duration, Instant};
 
-use faasm_net::ServiceId;
 use faasm_util::backoff::Backoff;
-use faasm_wire::consensus::CommandResponse;
+use faasm_util::clock;
 use faasm_wire::protocol::PROTOCOL_0_4;
 use faasm_wire::state::replicas::ReplicaEpoch;
-use faasm_wire::state::shards::{ShardChange, ShardCommand, ShardId};
+use faasm_wire::state::shards::{ShardChange, ShardId};
 use faasm_wire::state::{OpRejection, OwnerResponse, ValueOp};
 
 use super::pending_ops::{AfterCommit, PendingOp};
 use super::watchers::READ_BARRIER_TIMEOUT;
 use super::{ShardDriver, ShardInput};
 use crate::peer_query::{has_shard, served_shards};
-use crate::replica::{ProposalOutcome, ReplicaEffect, ReplicaEvent, ReplicaRecord, WriteResult};
+use crate::replica::{ReplicaEffect, ReplicaEvent, ReplicaRecord, WriteResult};
 use crate::store::{self, LogWrite, StoreError, UnreplayedData};
 
 /// After this timeout, the outcome of a proposal is indeterminate.
@@ -121,7 +120,7 @@ impl ShardDriver {
         match epoch {
             Some(epoch) => {
                 tracing::debug!(%shard, epoch, "started serving the shard");
-                self.leases.start_grace_period(shard, Instant::now());
+                self.leases.start_grace_period(shard, clock::now());
             }
             None => {
                 tracing::debug!(%shard, "stopped serving the shard");
@@ -232,7 +231,7 @@ impl ShardDriver {
                 let reason = "the shard's primary changed before the write was durable";
                 op.reject(OpRejection::Unavailable(reason.into()));
             }
-            (AfterCommit::Reply(op), Some(written)) if self.consensus.session_is_live() => {
+            (AfterCommit::Reply(op), Some(written)) if self.ports.consensus.session_is_live() => {
                 self.reply(op, OwnerResponse::Written(written), now);
             }
             // Decide again. For a write, this finds the reply that is kept for retries.
@@ -244,11 +243,8 @@ impl ShardDriver {
     }
 
     fn send_messages(&mut self) {
-        let net = &self.net;
-        self.outbound.send(|to, batch, body| {
-            // The replicas retransmit lost messages.
-            let _ = net.send(to, ServiceId::Shards, batch, body);
-        });
+        let network = &self.ports.network;
+        self.outbound.send(|to, batch, body| network.send(to, batch, body));
     }
 
     /// Makes the round's log writes durable, and starts pending removals and rebuilds.
@@ -265,7 +261,7 @@ impl ShardDriver {
         let synced = std::mem::take(&mut self.synced);
         let mut error = match self.store.write(&writes) {
             Ok(()) => {
-                self.batch_until = Instant::now() + batching_delay(&writes);
+                self.batch_until = clock::now() + batching_delay(&writes);
                 for (shard, op) in synced {
                     self.notify(shard, ReplicaEvent::Synced { op }, now);
                 }
@@ -287,7 +283,7 @@ impl ShardDriver {
 
     /// A primary replays its log only once it has a quorum, for which it may need the importer.
     fn unreplayed_data(&self, lacks_quorum: bool) -> UnreplayedData {
-        if lacks_quorum && self.consensus.cluster_version().allows(PROTOCOL_0_4) {
+        if lacks_quorum && self.ports.consensus.cluster_version().allows(PROTOCOL_0_4) {
             UnreplayedData::Send
         } else {
             UnreplayedData::Withhold
@@ -295,16 +291,11 @@ impl ShardDriver {
     }
 
     fn propose(&self, change: ShardChange) {
-        let (consensus, shared) = (self.consensus.clone(), self.shared.clone());
+        let (consensus, shared) = (self.ports.consensus.clone(), self.shared.clone());
         shared.history.record_proposal(&change);
-        self.runtime.spawn(async move {
-            let command = ShardCommand { changes: vec![change.clone()] };
-            let result = consensus.change_shards(command, Instant::now() + PROPOSAL_TIMEOUT).await;
-            let outcome = match result.map(|applied| applied.response) {
-                Ok(CommandResponse::Done) => ProposalOutcome::Done,
-                Ok(_) => ProposalOutcome::Rejected,
-                Err(_) => ProposalOutcome::Unknown,
-            };
+        self.ports.spawn(async move {
+            let deadline = clock::now() + PROPOSAL_TIMEOUT;
+            let outcome = consensus.change_shard(change.clone(), deadline).await;
             shared.history.record_outcome(&change, outcome);
             shared.enqueue(ShardInput::Proposed(change, outcome)).await;
         });
@@ -313,9 +304,9 @@ impl ShardDriver {
     /// Waits until the shard is served, and then retries a read barrier until it succeeds. A node
     /// without a majority receives no further revisions, so these tasks cannot accumulate.
     fn confirm_table(&self, shard: ShardId, revision: u64) {
-        let (consensus, shared) = (self.consensus.clone(), self.shared.clone());
-        let net = self.net.clone();
-        self.runtime.spawn(async move {
+        let (consensus, shared) = (self.ports.consensus.clone(), self.shared.clone());
+        let network = self.ports.network.clone();
+        self.ports.spawn(async move {
             // The table also lists suspect and lost replicas as in sync, so this one may be the last
             // that is complete. Only a primary that serves proves otherwise.
             let mut backoff = Backoff::new(SERVING_POLL_DELAY.0, SERVING_POLL_DELAY.1);
@@ -323,15 +314,15 @@ impl ShardDriver {
                 let entry = consensus.shards().get(shard).cloned();
                 // A later revision has a confirmation of its own.
                 let Some(entry) = entry.filter(|entry| entry.revision == revision) else { return };
-                let deadline = Instant::now() + SERVING_QUERY_TIMEOUT;
-                let served = served_shards(&net, entry.owner, deadline).await;
+                let deadline = clock::now() + SERVING_QUERY_TIMEOUT;
+                let served = served_shards(&*network, entry.owner, deadline).await;
                 if served.is_some_and(|served| has_shard(served, shard)) {
                     break;
                 }
                 tokio::time::sleep(backoff.next_delay()).await;
             }
             while !shared.stopped() {
-                if consensus.read_barrier(Instant::now() + READ_BARRIER_TIMEOUT).await.is_ok() {
+                if consensus.read_barrier(clock::now() + READ_BARRIER_TIMEOUT).await {
                     return shared.enqueue(ShardInput::TableConfirmed(shard, revision)).await;
                 }
                 tokio::time::sleep(BARRIER_RETRY_DELAY).await;
@@ -340,8 +331,8 @@ impl ShardDriver {
     }
 
     /// Passes changes in the shard table to the replicas, and opens newly assigned ones.
-    pub(super) fn on_table_changed(&mut self, now: Instant) {
-        let table = self.consensus.shards();
+    pub(crate) fn on_table_changed(&mut self, now: Instant) {
+        let table = self.ports.consensus.shards();
         let changed = table.changed_since(&self.table);
         self.table = table;
         for shard in changed {

@@ -36,8 +36,8 @@ impl ShardDriver {
         let epoch = |shard: &ShardId| Some((*shard, self.serving_epoch(*shard)?));
         let served: Vec<(ShardId, u64)> = self.replicas.keys().filter_map(epoch).collect();
         let (store, shared) = (self.store.clone(), self.shared.clone());
-        let consensus = self.consensus.clone();
-        self.runtime.spawn_blocking(move || {
+        let consensus = self.ports.consensus.clone();
+        self.ports.spawn_blocking(move || {
             let shards: Vec<ShardId> = served.iter().map(|(shard, _)| *shard).collect();
             let listed = list(&store, &shards);
             // The primaries may have changed during the listing.

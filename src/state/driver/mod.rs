@@ -4,6 +4,7 @@
 //!
 //! | Modules | Purpose |
 //! |---|---|
+//! | `handle` | The inbox, and the state that is shared with other threads |
 //! | `actor`, `watchers`, `metrics` | Supervision, changes in the cluster, and gauges |
 //! | `effects`, `apply`, `rebuild`, `hosted_replica` | The work that the replicas request |
 //! | `primary_ops`, `pending_ops`, `row_ops` | Operations at the primary |
@@ -14,6 +15,7 @@
 pub(crate) mod actor;
 mod apply;
 mod effects;
+mod handle;
 pub mod health;
 mod hosted_replica;
 mod listing;
@@ -30,326 +32,55 @@ mod retry_backoff;
 pub(crate) mod row_ops;
 #[cfg(test)]
 mod tests;
-mod watchers;
+pub(crate) mod watchers;
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError};
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
-use faasm_consensus::Consensus;
+use faasm_config::StateOptions;
 use faasm_consensus::shards::table::ShardTable;
-use faasm_net::Net;
 use faasm_types::id::{Incarnation, NodeId};
 use faasm_util::budget::ByteBudget;
+use faasm_util::clock;
 use faasm_util::rlimits::FileSizeLimit;
-use faasm_wire::calls::records::{CallRow, ListRows};
-use faasm_wire::state::replicas::ReplicaMessage;
-use faasm_wire::state::shards::{SHARDS, ShardChange, ShardId};
-use faasm_wire::state::{ListValues, OpRejection, OwnerRequest, OwnerResponse};
+use faasm_wire::state::shards::ShardId;
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
 
 use self::apply::PendingApplies;
-use self::health::ReplicaHealth;
-use self::hosted_replica::{HostedReplica, PrimaryHistory};
-use self::listing::ValuePage;
+pub use self::handle::{
+    CheckpointOutcome, ShardDriverGeneration, ShardDriverHandle, ShardDriverShared, ShardInput,
+};
+use self::hosted_replica::HostedReplica;
 use self::metrics::StateGauges;
 use self::outbound::Outbound;
-use self::own_writes::{OmittedWrites, OwnWrites};
-use self::pending_ops::{OpReplyTarget, PendingOp};
+use self::own_writes::OmittedWrites;
 use self::quota::{QuotaUsers, UserUsage};
 use self::read_leases::ReadLeases;
-use self::rebuild::{RebuildResult, ReplicaRebuild};
-use crate::replica::{ProposalOutcome, ReplicaEvent, ReplicaRecord, TICK};
-use crate::store::{LogWrite, ShardStore, StoreError, StoreOptions};
+use self::rebuild::ReplicaRebuild;
+use crate::ports::NodePorts;
+use crate::replica::{ReplicaEvent, ReplicaRecord, TICK};
+use crate::store::{LogWrite, ShardStore, StoreOptions};
 
 /// Inputs beyond this capacity are rejected.
-pub const INBOX_CAPACITY: usize = 16_384;
+const INBOX_CAPACITY: usize = 16_384;
 /// The maximum number of inputs that are handled before their effects are performed.
 const MAX_BATCH_INPUTS: usize = 1_024;
 /// A batch also ends once its payloads reach this size, because they are synced together.
 const MAX_BATCH_BYTES: usize = 4 << 20;
-const ENQUEUE_RETRY_DELAY: Duration = Duration::from_millis(50);
 /// How often to run maintenance, such as expiring staged bytes and starting checkpoints.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The time between checkpoints, unless the store needs one sooner.
 pub const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The index through which each log was compacted, and the errors of the replicas that failed.
-pub type CheckpointOutcome = Result<(Vec<(ShardId, u64)>, Vec<StoreError>), StoreError>;
-
-/// Numbers the drivers of this process, so that a driver can ignore the results of work that an
-/// earlier one started.
-pub type ShardDriverGeneration = u32;
-
-/// An event or request for the driver.
-pub enum ShardInput {
-    /// An operation on a key for which this node may be the primary.
-    Op(Box<PendingOp>),
-    /// Lists values on the shards that this node serves.
-    List(ListValues, oneshot::Sender<ValuePage>),
-    /// Requests these users' usage on the shards that this node serves.
-    Usage(Vec<String>, oneshot::Sender<Vec<u64>>),
-    /// Reports users' usage on the shards of another node.
-    RemoteUsage(NodeId, Vec<(String, u64)>),
-    /// Requests up to this many rows of calls that have no coordinator.
-    OrphanedRows(usize, oneshot::Sender<Vec<CallRow>>),
-    /// Lists rows on the shards that this node serves.
-    ListRows(Box<ListRows>, oneshot::Sender<self::row_ops::RowPage>),
-    /// Deletes the rows of a user's requests before a time, in microseconds.
-    DeleteRows(String, u64),
-    /// Messages from the replicas on another node, and their total payload size.
-    Messages(NodeId, Vec<(ReplicaMessage, Bytes)>, usize),
-    TableChanged,
-    /// The read barrier that a replica requested at this revision of its shard has completed.
-    TableConfirmed(ShardId, u64),
-    /// A connection to this node was established.
-    Connected(NodeId),
-    /// A proposal by this node has an outcome.
-    Proposed(ShardChange, ProposalOutcome),
-    /// A checkpoint has completed or failed.
-    Checkpoint(ShardDriverGeneration, CheckpointOutcome),
-    /// Rebuilt replicas were synced to disk.
-    RebuildFinished(ShardDriverGeneration, RebuildResult),
-    ReadFailed(ShardId, StoreError),
-    Stop,
-    #[cfg(test)]
-    Panic,
-}
-
-impl ShardInput {
-    fn bytes(&self) -> usize {
-        match self {
-            Self::Op(op) => op.body.len(),
-            Self::Messages(_, _, bytes) => *bytes,
-            _ => 0,
-        }
-    }
-}
-
-/// The state that the driver shares with its handles. It survives restarts of the driver.
-pub struct ShardDriverShared {
-    inbox: SyncSender<ShardInput>,
-    /// The total payload of the queued inputs.
-    queued_bytes: Arc<ByteBudget>,
-    /// The epoch in which this node serves each shard; 0 where it does not.
-    serving: Vec<AtomicU64>,
-    stopped: AtomicBool,
-    /// Why the write-ahead log or the driver has failed, if it has.
-    failure: OnceLock<String>,
-    pub(super) history: PrimaryHistory,
-    pub(super) health: Mutex<ReplicaHealth>,
-    /// The store of the running driver.
-    store: Mutex<Weak<ShardStore>>,
-    own_writes: OwnWrites,
-    /// Makes the watchers panic.
-    #[cfg(test)]
-    watcher_panic: tokio::sync::Notify,
-}
-
-impl ShardDriverShared {
-    pub fn new(inbox: SyncSender<ShardInput>, queued_bytes: Arc<ByteBudget>) -> Arc<Self> {
-        let serving = (0..SHARDS).map(|_| AtomicU64::new(0)).collect();
-        let stopped = AtomicBool::new(false);
-        let (failure, history) = (OnceLock::new(), PrimaryHistory::default());
-        Arc::new(Self {
-            inbox,
-            queued_bytes,
-            serving,
-            stopped,
-            failure,
-            history,
-            health: Mutex::default(),
-            store: Mutex::default(),
-            own_writes: OwnWrites::default(),
-            #[cfg(test)]
-            watcher_panic: tokio::sync::Notify::new(),
-        })
-    }
-
-    /// Queues an input, or returns it if the inbox is full.
-    pub fn try_enqueue(&self, input: ShardInput) -> Result<(), ShardInput> {
-        let bytes = input.bytes() as u64;
-        if !self.queued_bytes.try_acquire(bytes) {
-            return Err(input);
-        }
-        self.inbox.try_send(input).map_err(|error| {
-            self.queued_bytes.release(bytes);
-            match error {
-                TrySendError::Full(input) | TrySendError::Disconnected(input) => input,
-            }
-        })
-    }
-
-    /// Queues an input that must not be lost, waiting while the inbox is full.
-    pub async fn enqueue(&self, mut input: ShardInput) {
-        while let Err(rejected) = self.try_enqueue(input) {
-            if self.stopped() {
-                return;
-            }
-            input = rejected;
-            tokio::time::sleep(ENQUEUE_RETRY_DELAY).await;
-        }
-    }
-
-    /// Queues an operation again after it has waited, or rejects it if the inbox is full.
-    pub fn requeue(&self, op: PendingOp) {
-        if let Err(ShardInput::Op(op)) = self.try_enqueue(ShardInput::Op(Box::new(op))) {
-            op.reject(OpRejection::Unavailable("the primary is overloaded".into()));
-        }
-    }
-
-    /// The epoch in which this node serves a shard; 0 if it does not.
-    pub fn serving(&self, shard: ShardId) -> u64 {
-        self.serving.get(usize::from(shard.0)).map_or(0, |epoch| epoch.load(Ordering::Acquire))
-    }
-
-    /// Records a failure that only a restart of the node can fix.
-    pub fn fail(&self, reason: &str) {
-        // Only the first reason is kept.
-        let _ = self.failure.set(reason.to_owned());
-    }
-
-    pub fn failure(&self) -> Option<String> {
-        self.failure.get().cloned()
-    }
-
-    /// Records that the driver has failed and will not be restarted.
-    pub fn fail_permanently(&self, reason: &str) {
-        self.fail(reason);
-        self.stopped.store(true, Ordering::Release);
-    }
-
-    /// Whether the node is stopping or the driver has failed permanently.
-    pub fn stopped(&self) -> bool {
-        self.stopped.load(Ordering::Acquire)
-    }
-
-    /// Marks all shards as not served, and withdraws the store from readers.
-    pub fn stop_serving(&self) {
-        self.serving.iter().for_each(|epoch| epoch.store(0, Ordering::Release));
-        *self.store.lock() = Weak::new();
-    }
-
-    /// The rejection for an operation that could not be queued.
-    fn rejection(&self) -> OpRejection {
-        OpRejection::Unavailable(match self.failure() {
-            Some(reason) => format!("the state on this node is unavailable: {reason}"),
-            None => "the primary is overloaded".into(),
-        })
-    }
-
-    /// Publishes the epoch in which this node serves a shard, or 0 if it does not.
-    pub fn set_serving(&self, shard: ShardId, epoch: u64) {
-        if let Some(serving) = self.serving.get(usize::from(shard.0)) {
-            serving.store(epoch, Ordering::Release);
-        }
-    }
-}
-
-/// The handle to this node's shard driver. Cheap to clone.
-#[derive(Clone)]
-pub struct ShardDriverHandle {
-    shared: Arc<ShardDriverShared>,
-}
-
-impl ShardDriverHandle {
-    pub fn new(shared: Arc<ShardDriverShared>) -> Self {
-        Self { shared }
-    }
-
-    /// Performs an operation with this node as the primary, and waits for the reply.
-    pub async fn request(
-        &self,
-        request: OwnerRequest,
-        body: Bytes,
-        deadline: Instant,
-    ) -> (OwnerResponse, Bytes) {
-        let (reply, response) = oneshot::channel();
-        self.submit(PendingOp::new(request, body, deadline, OpReplyTarget::Local(reply)));
-        let reason = "the primary dropped the operation without replying";
-        let rejected = || OwnerResponse::Rejected(OpRejection::Unavailable(reason.into()));
-        response.await.unwrap_or_else(|_| (rejected(), Bytes::new()))
-    }
-
-    /// Queues an operation, or rejects it if the inbox is full.
-    pub fn submit(&self, op: PendingOp) {
-        if let Err(ShardInput::Op(op)) = self.shared.try_enqueue(ShardInput::Op(Box::new(op))) {
-            op.reject(self.shared.rejection());
-        }
-    }
-
-    /// Sends a request to the driver, and waits for the reply. Returns `None` if it is overloaded.
-    pub async fn query<T>(
-        &self,
-        to_input: impl FnOnce(oneshot::Sender<T>) -> ShardInput,
-    ) -> Option<T> {
-        let (reply, response) = oneshot::channel();
-        self.shared.try_enqueue(to_input(reply)).ok()?;
-        response.await.ok()
-    }
-
-    /// Lists values on the shards that this node serves.
-    pub async fn list(&self, list: ListValues) -> Option<ValuePage> {
-        self.query(|reply| ShardInput::List(list, reply)).await
-    }
-
-    /// The store of this node's replicas, including followers. Hold it for one read only, because a
-    /// restart of the driver waits for it.
-    pub fn store(&self) -> Option<Arc<ShardStore>> {
-        self.shared.store.lock().upgrade()
-    }
-
-    /// The payloads of this node's large writes in flight.
-    pub fn own_writes(&self) -> &OwnWrites {
-        &self.shared.own_writes
-    }
-
-    /// Queues an input, or drops it if the inbox is full.
-    pub fn send(&self, input: ShardInput) {
-        let _ = self.shared.try_enqueue(input);
-    }
-
-    /// Queues an input. Returns `false` if the inbox is full.
-    pub fn try_send(&self, input: ShardInput) -> bool {
-        self.shared.try_enqueue(input).is_ok()
-    }
-
-    /// Why the write-ahead log or the driver has failed, if it has.
-    pub fn failure(&self) -> Option<String> {
-        self.shared.failure()
-    }
-
-    pub fn health(&self) -> ReplicaHealth {
-        self.shared.health.lock().clone()
-    }
-
-    pub fn stop(&self) {
-        self.shared.stopped.store(true, Ordering::Release);
-        self.send(ShardInput::Stop);
-    }
-
-    #[cfg(test)]
-    pub fn watcher_panic(&self) -> &tokio::sync::Notify {
-        &self.shared.watcher_panic
-    }
-}
-
 /// Everything needed to create a driver. The supervisor keeps it for restarts.
 #[derive(Clone)]
 pub struct ShardDriverSetup {
-    pub me: NodeId,
+    pub ports: NodePorts,
     pub incarnation: Incarnation,
     pub store: StoreOptions,
-    pub net: Net,
-    /// Provides the shard table, sessions and locks.
-    pub consensus: Consensus,
-    /// Runs background tasks and blocking work.
-    pub runtime: tokio::runtime::Handle,
     pub shared: Arc<ShardDriverShared>,
     /// The quota of each user, in bytes.
     pub user_bytes: u64,
@@ -361,15 +92,40 @@ pub struct ShardDriverSetup {
     pub generation: ShardDriverGeneration,
 }
 
+impl ShardDriverSetup {
+    /// `queued_bytes` limits the payload of the inputs that wait for the driver.
+    pub fn new(
+        ports: NodePorts,
+        incarnation: Incarnation,
+        store: StoreOptions,
+        options: &StateOptions,
+        queued_bytes: Arc<ByteBudget>,
+    ) -> Self {
+        let (sender, inbox) = sync_channel(INBOX_CAPACITY);
+        Self {
+            ports,
+            incarnation,
+            store,
+            shared: ShardDriverShared::new(sender, queued_bytes),
+            user_bytes: options.user_bytes,
+            writers: QuotaUsers::default(),
+            inbox: Arc::new(Mutex::new(inbox)),
+            generation: 0,
+        }
+    }
+
+    pub fn handle(&self) -> ShardDriverHandle {
+        ShardDriverHandle::new(self.shared.clone())
+    }
+}
+
 /// Drives this node's shard replicas.
 pub struct ShardDriver {
     pub(super) generation: ShardDriverGeneration,
     pub(super) me: NodeId,
     pub(super) incarnation: Incarnation,
     pub(super) store: Arc<ShardStore>,
-    pub(super) net: Net,
-    pub(super) consensus: Consensus,
-    pub(super) runtime: tokio::runtime::Handle,
+    pub(super) ports: NodePorts,
     pub(super) shared: Arc<ShardDriverShared>,
     /// The quota of each user, in bytes.
     pub(super) user_bytes: u64,
@@ -393,6 +149,9 @@ pub struct ShardDriver {
     pub(super) has_new_doubts: bool,
     /// The next batch is delayed until this time, so that more inputs accumulate.
     pub(super) batch_until: Instant,
+    next_tick: Instant,
+    /// Whether the last turn may have left effects.
+    has_more_effects: bool,
     /// Why the write-ahead log has failed, which takes all replicas out of service.
     pub(super) failed: Option<String>,
     pub(super) started_at: Instant,
@@ -407,15 +166,14 @@ pub struct ShardDriver {
 
 impl ShardDriver {
     pub fn new(setup: ShardDriverSetup, store: Arc<ShardStore>) -> Self {
-        let now = Instant::now();
+        let now = clock::now();
+        *setup.shared.store.lock() = Arc::downgrade(&store);
         Self {
             generation: setup.generation,
-            me: setup.me,
+            me: setup.ports.me,
             incarnation: setup.incarnation,
             store,
-            net: setup.net,
-            consensus: setup.consensus,
-            runtime: setup.runtime,
+            ports: setup.ports,
             shared: setup.shared,
             user_bytes: setup.user_bytes,
             file_size_limit: FileSizeLimit::current(),
@@ -431,6 +189,8 @@ impl ShardDriver {
             omitted: OmittedWrites::default(),
             has_new_doubts: false,
             batch_until: now,
+            next_tick: now + TICK,
+            has_more_effects: false,
             failed: None,
             started_at: now,
             last_maintenance: now,
@@ -445,44 +205,57 @@ impl ShardDriver {
 
     /// Runs until the driver is stopped.
     pub fn run(mut self) {
-        *self.shared.store.lock() = Arc::downgrade(&self.store);
-        let mut tick = Instant::now() + TICK;
-        let mut has_more = false;
         while !self.shared.stopped() {
-            let timeout = match has_more || !self.applying.is_empty() {
-                true => Duration::ZERO,
-                false => tick.saturating_duration_since(Instant::now()),
-            };
-            let input = self.inbox.lock().recv_timeout(timeout);
+            let input = self.inbox.lock().recv_timeout(clock::remaining(self.next_turn()));
             match input {
                 Ok(input) => {
-                    std::thread::sleep(self.batch_until.saturating_duration_since(Instant::now()));
-                    self.handle_batch(input);
+                    std::thread::sleep(clock::remaining(self.batch_until));
+                    self.turn(Some(input));
                 }
-                Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Timeout) => self.turn(None),
                 Err(RecvTimeoutError::Disconnected) => return,
             }
-            let now = Instant::now();
-            if now >= tick {
-                tick = now + TICK;
-                self.tick(now);
-            }
-            self.continue_applying(now);
-            has_more = self.run_effects(now);
-            has_more |= self.apply_on_followers(now);
         }
+        self.shut_down();
+    }
+
+    /// When the next turn is due if no input arrives.
+    pub fn next_turn(&self) -> Instant {
+        if self.has_more_effects || !self.applying.is_empty() {
+            self.started_at
+        } else {
+            self.next_tick
+        }
+    }
+
+    /// Handles `first` and the inputs behind it, and performs their effects.
+    pub fn turn(&mut self, first: Option<ShardInput>) {
+        if let Some(input) = first {
+            self.handle_batch(input);
+        }
+        let now = clock::now();
+        if now >= self.next_tick {
+            self.next_tick = now + TICK;
+            self.tick(now);
+        }
+        self.continue_applying(now);
+        self.has_more_effects = self.run_effects(now);
+        self.has_more_effects |= self.apply_on_followers(now);
+    }
+
+    pub fn shut_down(self) {
         self.shared.stop_serving();
         // A final checkpoint leaves little to replay at the next start.
         if self.failed.is_none()
             && !self.store.is_temporary()
-            && let Err(error) = self.store.checkpoint(self.elapsed_ms(Instant::now()))
+            && let Err(error) = self.store.checkpoint(self.elapsed_ms(clock::now()))
         {
             tracing::warn!(%error, "failed to write a final checkpoint; the log is intact");
         }
     }
 
     fn handle_batch(&mut self, first: ShardInput) {
-        let now = Instant::now();
+        let now = clock::now();
         let mut bytes = 0;
         let mut next = Some(first);
         for count in 1.. {

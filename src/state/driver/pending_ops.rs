@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use faasm_net::Replier;
+use faasm_util::clock;
 use faasm_wire::state::{
     OpRejection, OwnerRequest, OwnerResponse, StateNodeResponse, ValueOp, WriteOutcome,
 };
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
+use crate::ports::PeerReply;
 use crate::replica::WriteTicket;
 
 /// The maximum number of waiting operations per shard. Further ones are rejected.
@@ -19,7 +20,7 @@ pub enum OpReplyTarget {
     /// A caller on this node.
     Local(oneshot::Sender<(OwnerResponse, Bytes)>),
     /// Another node. The permit limits the number of peer requests in flight.
-    Peer { reply: Replier, _permit: OwnedSemaphorePermit },
+    Peer { reply: Box<dyn PeerReply>, _permit: OwnedSemaphorePermit },
 }
 
 pub struct PendingOp {
@@ -40,7 +41,7 @@ impl PendingOp {
         deadline: Instant,
         reply_to: OpReplyTarget,
     ) -> Self {
-        let requested = Instant::now() + Duration::from_millis(u64::from(request.wait_ms));
+        let requested = clock::now() + Duration::from_millis(u64::from(request.wait_ms));
         let deadline = deadline.min(requested);
         Self { request, body, deadline, unlock_deadline: None, is_committed: false, reply_to }
     }

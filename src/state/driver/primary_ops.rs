@@ -1,9 +1,12 @@
 //! Handles operations at the primary of a shard: admission and fencing, decisions, and retries of
 //! operations that must wait. Also runs the driver's periodic maintenance.
 
+use std::ops::ControlFlow;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use faasm_util::clock;
 use faasm_wire::consensus::SessionId;
 use faasm_wire::consensus::locks::LockMode;
 use faasm_wire::state::shards::ShardId;
@@ -13,7 +16,8 @@ use super::metrics::StateGaugeValues;
 use super::pending_ops::{AfterCommit, PendingOp};
 use super::{CHECKPOINT_INTERVAL, CheckpointOutcome, ShardDriver, ShardInput};
 use crate::attempts::is_write;
-use crate::store::StoreError;
+use crate::ports::NodePorts;
+use crate::store::{ShardStore, StoreError};
 use crate::values::{DecisionContext, OpDecision, ReadPlan};
 
 /// How long to wait for this node to apply the Raft entry that granted a lock.
@@ -59,7 +63,7 @@ impl ShardDriver {
         let replica = &self.replicas.get(&shard)?.replica;
         let epoch = replica.serving_epoch()?;
         let is_current = self.store.is_current(shard, replica.next_seq());
-        (is_current && self.consensus.is_primary(shard, epoch)).then_some(epoch)
+        (is_current && self.ports.consensus.is_primary(shard, epoch)).then_some(epoch)
     }
 
     /// Checks the operation's session and fencing token. Returns `false` if this node has not yet
@@ -82,11 +86,11 @@ impl ShardDriver {
             if proof.epoch > epoch {
                 return Err(OpRejection::NotOwner);
             }
-            if proof.token > self.consensus.applied_index() {
+            if proof.token > self.ports.consensus.applied_index() {
                 return Ok(false);
             }
         }
-        let holder_token = self.consensus.write_lock_token(&op.request.key);
+        let holder_token = self.ports.consensus.write_lock_token(&op.request.key);
         let token = op.request.proof.map(|proof| proof.token);
         // Reject this even if the lock is now free: a delayed write from a terminated call must not
         // overwrite what others have written without a lock.
@@ -109,16 +113,18 @@ impl ShardDriver {
 
     /// Whether a session has expired, as far as this node knows.
     pub(super) fn is_session_expired(&self, session: SessionId) -> bool {
-        self.consensus.has_session_ended(session.node, session.opened)
+        self.ports.consensus.has_session_ended(session.node, session.opened)
     }
 
     /// Retries the operation once this node has applied the entry that granted its lock.
     fn retry_after_grant(&self, op: PendingOp) {
         let Some(proof) = op.request.proof else { return op.reject(OpRejection::NotOwner) };
-        let (consensus, shared) = (self.consensus.clone(), self.shared.clone());
-        self.runtime.spawn(async move {
-            let until = op.deadline.min(Instant::now() + LOCK_GRANT_TIMEOUT);
-            if !consensus.wait_applied(proof.token, until).await {
+        let (consensus, shared) = (self.ports.consensus.clone(), self.shared.clone());
+        self.ports.spawn(async move {
+            let until = op.deadline.min(clock::now() + LOCK_GRANT_TIMEOUT);
+            let mut applied = consensus.watch_applied();
+            let granted = applied.wait_for(|index| *index >= proof.token);
+            if !matches!(tokio::time::timeout_at(until.into(), granted).await, Ok(Ok(_))) {
                 let reason = "the primary has not yet applied the lock grant";
                 return op.reject(OpRejection::Unavailable(reason.into()));
             }
@@ -129,8 +135,8 @@ impl ShardDriver {
     /// Retries the operation once its key is unlocked, or after [`LOCK_RELEASE_TIMEOUT`].
     fn retry_after_unlock(&self, mut op: PendingOp, now: Instant) {
         let until = *op.unlock_deadline.get_or_insert(now + LOCK_RELEASE_TIMEOUT);
-        let (consensus, shared) = (self.consensus.clone(), self.shared.clone());
-        self.runtime.spawn(async move {
+        let (consensus, shared) = (self.ports.consensus.clone(), self.shared.clone());
+        self.ports.spawn(async move {
             let mut applied = consensus.watch_applied();
             let released = async {
                 while consensus.write_lock_token(&op.request.key).is_some()
@@ -232,7 +238,7 @@ impl ShardDriver {
 
     fn retry_at(&self, at: Instant, op: PendingOp) {
         let shared = self.shared.clone();
-        self.runtime.spawn(async move {
+        self.ports.spawn(async move {
             tokio::time::sleep_until(at.into()).await;
             shared.requeue(op);
         });
@@ -247,9 +253,9 @@ impl ShardDriver {
     /// Reads on a blocking thread, and then checks that this node is still the primary.
     fn read(&self, shard: ShardId, op: PendingOp, plan: ReadPlan) {
         let (store, shared) = (self.store.clone(), self.shared.clone());
-        let consensus = self.consensus.clone();
+        let consensus = self.ports.consensus.clone();
         let epoch = shared.serving(shard);
-        self.runtime.spawn_blocking(move || {
+        self.ports.spawn_blocking(move || {
             let read = store.read(shard, &plan);
             let is_serving = shared.serving(shard) == epoch && consensus.is_primary(shard, epoch);
             match read {
@@ -312,10 +318,11 @@ impl ShardDriver {
         (self.last_checkpoint, self.checkpointing) = (now, true);
         let (store, shared, ms) = (self.store.clone(), self.shared.clone(), self.elapsed_ms(now));
         let generation = self.generation;
-        let result = self.runtime.spawn_blocking(move || store.checkpoint(ms));
-        self.runtime.spawn(async move {
+        let ports = self.ports.clone();
+        self.ports.spawn(async move {
+            let result = run_checkpoint(&ports, store, ms).await;
             let result =
-                result.await.unwrap_or_else(|error| Err(StoreError::Log(error.to_string())));
+                result.unwrap_or_else(|| Err(StoreError::Log("a checkpoint panicked".into())));
             shared.enqueue(ShardInput::Checkpoint(generation, result)).await;
         });
     }
@@ -343,5 +350,23 @@ impl ShardDriver {
             }
             Err(error) => self.fail_replica(ShardId(0), &error, now),
         }
+    }
+}
+
+/// Performs each step of a checkpoint as a separate job. Returns `None` if one of them panics.
+async fn run_checkpoint(
+    ports: &NodePorts,
+    store: Arc<ShardStore>,
+    now: u64,
+) -> Option<CheckpointOutcome> {
+    let first = store.clone();
+    let mut run = ports.run_blocking(move || first.begin_checkpoint(now)).await?;
+    loop {
+        let store = store.clone();
+        run = match ports.run_blocking(move || store.continue_checkpoint(run)).await? {
+            Ok(ControlFlow::Continue(run)) => run,
+            Ok(ControlFlow::Break(summary)) => return Some(Ok(summary)),
+            Err(error) => return Some(Err(error)),
+        };
     }
 }

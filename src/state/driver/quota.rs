@@ -3,13 +3,12 @@
 //! who writes to many primaries within one second can therefore exceed the quota by the size of
 //! those writes.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use faasm_consensus::Consensus;
-use faasm_net::Net;
 use faasm_types::id::NodeId;
+use faasm_util::clock;
 use faasm_wire::state::{
     MAX_USERS, OwnerRequest, StateNodeRequest, StateNodeResponse, ValueOp, WriteOp,
 };
@@ -18,6 +17,7 @@ use parking_lot::Mutex;
 
 use super::{ShardDriver, ShardDriverHandle, ShardInput};
 use crate::peer_query::query_node;
+use crate::ports::NodePorts;
 use crate::values::KEY_COST;
 
 /// How often local usage is counted exactly. In between, writes are added to the last count.
@@ -27,7 +27,7 @@ const EXCHANGE_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_REMOTE_USERS: usize = 100_000;
 
 /// Users who have recently written to this node's shards, and whose usage must be exchanged.
-pub type QuotaUsers = Arc<Mutex<HashSet<String>>>;
+pub type QuotaUsers = Arc<Mutex<BTreeSet<String>>>;
 
 /// The storage used by each user.
 #[derive(Default)]
@@ -122,28 +122,26 @@ impl ShardDriver {
 }
 
 /// Periodically exchanges the usage of recent writers with the other primaries. Never returns.
-pub async fn exchange_usage(
-    me: NodeId,
-    net: Net,
-    consensus: Consensus,
-    driver: ShardDriverHandle,
-    writers: QuotaUsers,
-) {
+pub async fn exchange_usage(ports: NodePorts, driver: ShardDriverHandle, writers: QuotaUsers) {
     loop {
         tokio::time::sleep(EXCHANGE_INTERVAL).await;
-        let users: Vec<String> = writers.lock().drain().take(MAX_USERS).collect();
-        let shards = consensus.shards();
-        let nodes: HashSet<NodeId> =
-            shards.iter().map(|(_, shard)| shard.owner).filter(|owner| *owner != me).collect();
+        let users: Vec<String> =
+            std::mem::take(&mut *writers.lock()).into_iter().take(MAX_USERS).collect();
+        let shards = ports.consensus.shards();
+        let nodes: BTreeSet<NodeId> = shards
+            .iter()
+            .map(|(_, shard)| shard.owner)
+            .filter(|owner| *owner != ports.me)
+            .collect();
         if users.is_empty() || nodes.is_empty() {
             continue;
         }
         let Some(local) = driver.usage(users.clone()).await else { continue };
         let request = StateNodeRequest::Usage(users.iter().cloned().zip(local).collect());
         let requests = nodes.into_iter().map(|node| {
-            let (net, request, users, driver) = (&net, &request, users.clone(), &driver);
+            let (net, request, users, driver) = (&*ports.network, &request, users.clone(), &driver);
             async move {
-                let deadline = Instant::now() + EXCHANGE_INTERVAL;
+                let deadline = clock::now() + EXCHANGE_INTERVAL;
                 let reply = query_node(net, node, request, deadline).await;
                 if let Some(StateNodeResponse::Usage(used)) = reply {
                     let used = users.into_iter().zip(used).collect();

@@ -119,10 +119,11 @@ impl ShardDriver {
         tracing::info!(shards = shards.len(), "copied shard replicas from their owners");
         let (store, shared, generation) =
             (self.store.clone(), self.shared.clone(), self.generation);
-        let result = self.runtime.spawn_blocking(move || store.import_finish(&shards));
-        self.runtime.spawn(async move {
+        let ports = self.ports.clone();
+        self.ports.spawn(async move {
+            let result = ports.run_blocking(move || store.import_finish(&shards)).await;
             let result =
-                result.await.unwrap_or_else(|error| Err(StoreError::Log(error.to_string())));
+                result.unwrap_or_else(|| Err(StoreError::Log("an import panicked".into())));
             shared.enqueue(ShardInput::RebuildFinished(generation, result)).await;
         });
     }

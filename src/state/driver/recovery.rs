@@ -206,7 +206,7 @@ impl ShardDriver {
         };
         let Some(release) = self.store.plan_release(is_replaced) else { return };
         let store = self.store.clone();
-        self.runtime.spawn_blocking(move || {
+        self.ports.spawn_blocking(move || {
             if let Err(error) = store.release_quarantine(&release) {
                 tracing::warn!(%error, "failed to delete replaced replicas; it will be retried");
             }

@@ -45,7 +45,7 @@ impl ShardDriver {
     /// Deletes the rows that have expired or exceed the limits.
     pub(super) fn expire_rows(&mut self, now: Instant) {
         let limits = (MAX_ROWS_PER_USER, MAX_ROWS_PER_SHARD);
-        let time = self.net.clock().expiry_time();
+        let time = self.ports.network.expiry_time();
         self.change_rows(|rows| rows.expired(time, limits), now);
     }
 
@@ -68,8 +68,8 @@ impl ShardDriver {
 
     /// Finds the rows of calls that have no coordinator, on the shards that this node serves.
     pub(super) fn orphaned_rows(&self, max: usize, reply: oneshot::Sender<Vec<CallRow>>) {
-        let has_ended = |node, opened| self.consensus.has_session_ended(node, opened);
-        let now_ms = self.net.clock().confirmed_ms();
+        let has_ended = |node, opened| self.ports.consensus.has_session_ended(node, opened);
+        let now_ms = self.ports.network.expiry_time().now_ms;
         let mut found = Vec::new();
         for shard in self.replicas.keys().filter(|shard| self.serving_epoch(**shard).is_some()) {
             let remaining = max.saturating_sub(found.len());

@@ -10,10 +10,10 @@ use faasm_wire::state::replicas::{
     LogPoint, ReplicaEpoch, ReplicaMessage, ReplicaMessageKind, ReplicaRecordHeader,
 };
 use faasm_wire::state::shards::{ShardEntry, ShardId};
-use parking_lot::Mutex;
 
 use super::hosted_replica::HostedReplica;
-use super::{ShardDriver, ShardDriverSetup, ShardDriverShared};
+use super::{ShardDriver, ShardDriverSetup};
+use crate::ports::NodePorts;
 use crate::replica::{OpenedLog, ReplicaEffect, ReplicaEvent, ShardReplica};
 use crate::store::{ShardStore, StoreError, StoreOptions};
 use crate::test_nodes::TestNodes;
@@ -33,20 +33,10 @@ impl Follower {
         let dir = tempfile::tempdir().unwrap();
         let options = StoreOptions { reserve: 0, ..StoreOptions::new(dir.path().to_owned()) };
         let store = Arc::new(ShardStore::open(options.clone(), 0).unwrap());
-        let (sender, inbox) = std::sync::mpsc::sync_channel(16);
-        let setup = ShardDriverSetup {
-            me: FOLLOWER,
-            incarnation: Incarnation(1),
-            store: options,
-            net: nodes.all[0].net.clone(),
-            consensus: nodes.all[0].consensus.clone(),
-            runtime: tokio::runtime::Handle::current(),
-            shared: ShardDriverShared::new(sender, ByteBudget::new(1 << 20)),
-            user_bytes: u64::MAX,
-            writers: Default::default(),
-            inbox: Arc::new(Mutex::new(inbox)),
-            generation: 0,
-        };
+        let ports = NodePorts::new(FOLLOWER, &nodes.all[0].net, &nodes.all[0].consensus);
+        let queue = ByteBudget::new(1 << 20);
+        let setup =
+            ShardDriverSetup::new(ports, Incarnation(1), options, &Default::default(), queue);
         let mut driver = ShardDriver::new(setup, store);
         let replica = ShardReplica::new(FOLLOWER, Incarnation(1), SHARD, &OpenedLog::default());
         driver.replicas.insert(SHARD, HostedReplica::new(replica));

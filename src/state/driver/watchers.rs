@@ -2,27 +2,26 @@
 //! and the usage of quotas on other primaries.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use faasm_consensus::Consensus;
-use faasm_net::Net;
-use faasm_types::id::NodeId;
+use faasm_util::clock;
+use futures_util::StreamExt;
 
 use super::quota::exchange_usage;
 use super::{ShardDriverHandle, ShardDriverSetup, ShardInput};
+use crate::ports::NodePorts;
 
 /// The timeout of one Raft read barrier, after which it is retried.
 pub const READ_BARRIER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs all watchers. They do not hold the driver's inbox, which must close when the driver fails.
 pub fn watch_cluster(setup: &ShardDriverSetup) -> impl Future<Output = ()> + Send + use<> {
-    let ShardDriverSetup { me, net, consensus, shared, writers, .. } = setup;
-    let driver = || ShardDriverHandle::new(shared.clone());
-    let table = watch_shard_table(consensus.clone(), driver());
-    let peers = watch_peers(net.clone(), driver());
-    let usage = exchange_usage(*me, net.clone(), consensus.clone(), driver(), writers.clone());
+    let ports = || setup.ports.clone();
+    let table = watch_shard_table(ports(), setup.handle());
+    let peers = watch_peers(ports(), setup.handle());
+    let usage = exchange_usage(ports(), setup.handle(), setup.writers.clone());
     #[cfg(test)]
-    let usage = futures_util::future::join(usage, panic_on_request(driver()));
+    let usage = futures_util::future::join(usage, panic_on_request(setup.handle()));
     async move {
         tokio::join!(table, peers, usage);
     }
@@ -35,10 +34,11 @@ async fn panic_on_request(driver_handle: ShardDriverHandle) {
 }
 
 /// Notifies the driver of every change in the shard table.
-async fn watch_shard_table(consensus: Consensus, driver_handle: ShardDriverHandle) {
+async fn watch_shard_table(ports: NodePorts, driver_handle: ShardDriverHandle) {
+    let consensus = ports.consensus;
     let mut table = consensus.watch_shards();
     // A stale table might list fewer replicas than this node admitted before it restarted.
-    while consensus.read_barrier(Instant::now() + READ_BARRIER_TIMEOUT).await.is_err() {
+    while !consensus.read_barrier(clock::now() + READ_BARRIER_TIMEOUT).await {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     loop {
@@ -53,23 +53,15 @@ async fn watch_shard_table(consensus: Consensus, driver_handle: ShardDriverHandl
 }
 
 /// Notifies the driver of new connections.
-async fn watch_peers(net: Net, driver_handle: ShardDriverHandle) {
-    let mut peers = net.peers();
-    let mut known: BTreeMap<NodeId, u64> = BTreeMap::new();
-    loop {
-        let links: BTreeMap<NodeId, u64> = {
-            let peers = peers.borrow_and_update();
-            let up = peers.iter().filter_map(|(node, status)| Some((*node, status.up?.link)));
-            up.collect()
-        };
+async fn watch_peers(ports: NodePorts, driver_handle: ShardDriverHandle) {
+    let mut connections = ports.network.connections();
+    let mut known = BTreeMap::new();
+    while let Some(links) = connections.next().await {
         for (node, link) in &links {
             if known.get(node) != Some(link) {
                 driver_handle.send(ShardInput::Connected(*node));
             }
         }
         known = links;
-        if peers.changed().await.is_err() {
-            return;
-        }
     }
 }

@@ -5,6 +5,7 @@
 //! leaves a usable checkpoint.
 
 use std::io;
+use std::ops::ControlFlow;
 use std::sync::atomic::Ordering;
 
 use faasm_wire::state::shards::ShardId;
@@ -45,6 +46,27 @@ fn count_entries(values: &ShardValues) -> usize {
 /// The shards whose logs were compacted, each with the last record removed.
 pub type CompactedShards = Vec<(ShardId, u64)>;
 
+/// What a checkpoint has compacted, and the errors of the replicas for which it has failed.
+pub type CheckpointSummary = (CompactedShards, Vec<StoreError>);
+
+/// Either the result of a checkpoint, or the run with which to continue.
+pub type CheckpointStep = ControlFlow<CheckpointSummary, CheckpointRun>;
+
+/// A checkpoint in progress. If another one begins before it is complete, it is abandoned.
+pub struct CheckpointRun {
+    number: u64,
+    phase: CheckpointPhase,
+    written: Vec<WrittenCheckpoint>,
+    failed: Vec<StoreError>,
+}
+
+/// What a checkpoint does next.
+enum CheckpointPhase {
+    Sync,
+    Commit,
+    RemoveObsolete(CompactedShards),
+}
+
 /// A shard's checkpoint that is written but not yet durable.
 pub(super) struct WrittenCheckpoint {
     shard: ShardId,
@@ -70,43 +92,73 @@ impl ShardStore {
         Ok(())
     }
 
-    /// Makes all values durable and compacts the logs. Returns the compacted shards, and the errors
-    /// of replicas that failed. Deleted values release their space after the second checkpoint.
-    pub fn checkpoint(&self, now: u64) -> Result<(CompactedShards, Vec<StoreError>), StoreError> {
-        let _guard = self.checkpoints.lock();
+    /// Makes all values durable and compacts the logs. Deleted values release their space after the
+    /// second checkpoint.
+    pub fn checkpoint(&self, now: u64) -> Result<CheckpointSummary, StoreError> {
+        let mut run = self.begin_checkpoint(now);
+        loop {
+            run = match self.continue_checkpoint(run)? {
+                ControlFlow::Continue(run) => run,
+                ControlFlow::Break(summary) => return Ok(summary),
+            };
+        }
+    }
+
+    /// Performs the first step of [`Self::checkpoint`], which writes the metadata.
+    pub fn begin_checkpoint(&self, now: u64) -> CheckpointRun {
+        let mut number = self.checkpoints.lock();
+        *number += 1;
         let mut written = Vec::new();
         let mut failed = Vec::new();
         for shard in (0..).map(ShardId).take(self.shards.len()) {
             match self.write_checkpoint(shard, now) {
-                Ok(Some(checkpoint)) => written.push(checkpoint),
-                Ok(None) => {}
+                Ok(checkpoint) => written.extend(checkpoint),
                 Err(error) => failed.push(error),
             }
         }
-        self.sync_values()?;
-        let compacted = match self.commit_checkpoints(&written) {
-            Ok(compacted) => compacted,
-            Err(error) => {
-                self.abandon_checkpoints(written)?;
-                return Err(error);
-            }
-        };
-        for checkpoint in &written {
-            self.remove_obsolete_files(checkpoint)?;
-        }
-        self.log.purge();
-        self.log_size_after_checkpoint.store(self.log.size(), Ordering::Relaxed);
-        // Space was freed, so measure it again.
-        self.free_space.lock().measured_at = None;
-        Ok((compacted, failed))
+        CheckpointRun { number: *number, phase: CheckpointPhase::Sync, written, failed }
     }
 
-    /// Handles checkpoints that the log failed to commit: the next ones must be full checkpoints.
+    /// Performs the next step of a checkpoint.
+    pub fn continue_checkpoint(
+        &self,
+        mut run: CheckpointRun,
+    ) -> Result<CheckpointStep, StoreError> {
+        let latest = self.checkpoints.lock();
+        if *latest != run.number {
+            return Ok(ControlFlow::Break((Vec::new(), run.failed)));
+        }
+        run.phase = match run.phase {
+            CheckpointPhase::Sync => {
+                self.sync_values()?;
+                CheckpointPhase::Commit
+            }
+            CheckpointPhase::Commit => match self.commit_checkpoints(&run.written) {
+                Ok(compacted) => CheckpointPhase::RemoveObsolete(compacted),
+                Err(error) => {
+                    self.abandon_checkpoints(run.written)?;
+                    return Err(error);
+                }
+            },
+            CheckpointPhase::RemoveObsolete(compacted) => {
+                for checkpoint in &run.written {
+                    self.remove_obsolete_files(checkpoint)?;
+                }
+                self.log.purge();
+                self.log_size_after_checkpoint.store(self.log.size(), Ordering::Relaxed);
+                // Space was freed, so measure it again.
+                self.free_space.lock().measured_at = None;
+                return Ok(ControlFlow::Break((compacted, run.failed)));
+            }
+        };
+        Ok(ControlFlow::Continue(run))
+    }
+
+    /// Leaves the obsolete files of checkpoints that the log failed to commit to the next ones.
     fn abandon_checkpoints(&self, written: Vec<WrittenCheckpoint>) -> Result<(), StoreError> {
         for checkpoint in written {
             let mut replica = self.shard(checkpoint.shard)?.lock();
             if self.log_state(checkpoint.shard)?.lock().generation == checkpoint.generation {
-                replica.needs_full_checkpoint = true;
                 replica.files.obsolete.extend(checkpoint.obsolete_files);
             }
         }
@@ -116,7 +168,7 @@ impl ShardStore {
     /// Makes all file writes durable. The caller must hold `checkpoints`: an error is reported only
     /// once, so a concurrent call could succeed after a failed write.
     pub(super) fn sync_values(&self) -> Result<(), StoreError> {
-        let synced = rustix::fs::syncfs(&self.values_dir);
+        let synced = self.values_dir.sync_file_system();
         // After a failed sync, it is unknown what is durable.
         synced.map_err(|error| self.log.fail(&format!("failed to sync the value files: {error}")))
     }
@@ -146,13 +198,12 @@ impl ShardStore {
         let result = stored.files.flush().and_then(|()| {
             let written = write_file(stored, committed.map(|(number, len, _)| (number, len)));
             written.map_err(|error| {
-                io_fault(
-                    &format!("failed to write a checkpoint in {}", stored.files.dir().display()),
-                    &error,
-                )
+                io_fault(&format!("failed to write a checkpoint in {}", stored.files.dir()), &error)
             })
         });
         let (number, len) = result.map_err(|fault| stored.record_fault(shard, &fault))?;
+        // The changes are no longer marked, so an append is correct only after the commit.
+        stored.needs_full_checkpoint = true;
         let position = (number, len, stored.values.applied);
         let obsolete_files = std::mem::take(&mut stored.files.obsolete);
         Ok(Some(WrittenCheckpoint { shard, generation, position, obsolete_files }))
@@ -218,16 +269,17 @@ impl ShardStore {
         checkpoint: &WrittenCheckpoint,
     ) -> Result<(), StoreError> {
         let obsolete_files = {
-            let replica = self.shard(checkpoint.shard)?.lock();
+            let mut replica = self.shard(checkpoint.shard)?.lock();
             if self.log_state(checkpoint.shard)?.lock().generation != checkpoint.generation {
                 return Ok(());
             }
+            replica.needs_full_checkpoint = false;
             remove_checkpoints_except(&replica, Some(checkpoint.position.0));
             replica.files.close(&checkpoint.obsolete_files)
         };
         // Removing a large file is slow, so the shard is not locked. The next start removes any
         // leftovers.
-        obsolete_files.iter().for_each(|path| drop(std::fs::remove_file(path)));
+        obsolete_files.iter().for_each(|path| drop(path.remove_file()));
         Ok(())
     }
 }
@@ -237,8 +289,8 @@ fn write_file(stored: &mut StoredShard, committed: Option<(u64, u64)>) -> io::Re
     let next = committed.map_or(1, |(number, _)| number + 1);
     // Appending to a file that was removed or truncated would leave a gap of zeros.
     let is_whole = |(number, len): &(u64, u64)| {
-        let file = std::fs::metadata(checkpoint_file::path(stored.files.dir(), *number));
-        file.is_ok_and(|file| file.len() >= *len)
+        let file = checkpoint_file::path(stored.files.dir(), *number).status();
+        file.is_ok_and(|file| file.len >= *len)
     };
     let Some((number, len)) = committed.filter(|it| !stored.needs_full_checkpoint && is_whole(it))
     else {
@@ -259,6 +311,5 @@ fn write_file(stored: &mut StoredShard, committed: Option<(u64, u64)>) -> io::Re
 fn write_full(stored: &mut StoredShard, number: u64) -> io::Result<(u64, u64)> {
     let len = checkpoint_file::write(stored.files.dir(), (number, 0), &mut stored.values, true)?;
     stored.full_checkpoint = FullCheckpointSize::new(len, &stored.values);
-    stored.needs_full_checkpoint = false;
     Ok((number, len))
 }

@@ -1,9 +1,7 @@
 //! The file format of checkpoints: a shard's metadata as a sequence of checksummed items.
 //! Incremental checkpoints append to the file, and the log records how much of it is valid.
 
-use std::fs::{File, OpenOptions};
-use std::io::{BufReader, BufWriter, Read, Seek, SeekFrom, Write};
-use std::path::{Path, PathBuf};
+use std::io::{BufReader, BufWriter, Read, Write};
 
 use faasm_types::id::CallId;
 use faasm_wire::calls::records::CallRow;
@@ -14,6 +12,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::checkpoint::FullCheckpointSize;
+use super::disk::{DiskPath, FileCursor, OpenMode};
 use super::error::{CheckpointDamage, ShardLoadError};
 use crate::values::{
     AppendedElements, KeyEntry, RowFragment, ShardValues, StageId, StagedBytes, StoredChunk,
@@ -175,7 +174,7 @@ impl WriterSessionMetadata {
     }
 }
 
-pub fn path(dir: &Path, number: u64) -> PathBuf {
+pub fn path(dir: &DiskPath, number: u64) -> DiskPath {
     dir.join(format!("meta-{number}"))
 }
 
@@ -184,7 +183,7 @@ pub fn parse_number(name: &str) -> Option<u64> {
     name.strip_prefix("meta-")?.parse().ok()
 }
 
-struct CheckpointWriter(BufWriter<File>, u64);
+struct CheckpointWriter(BufWriter<FileCursor>, u64);
 
 impl CheckpointWriter {
     fn write_item(&mut self, item: &CheckpointItem) -> std::io::Result<()> {
@@ -218,16 +217,15 @@ impl CheckpointWriter {
 /// Writes a checkpoint at `at`, a file number and offset: either everything, or the changes since
 /// the last one. Returns the file's new length. Does not sync.
 pub fn write(
-    dir: &Path,
+    dir: &DiskPath,
     at: (u64, u64),
     values: &mut ShardValues,
     is_full: bool,
 ) -> std::io::Result<u64> {
     let (number, len) = at;
-    let mut file =
-        OpenOptions::new().write(true).create(true).truncate(false).open(path(dir, number))?;
+    let file = path(dir, number).open(OpenMode::Create)?;
     file.set_len(len)?;
-    file.seek(SeekFrom::Start(len))?;
+    let file = FileCursor { file, offset: len };
     let mut out = CheckpointWriter(BufWriter::with_capacity(1 << 18, file), len);
     if is_full {
         for key in values.keys.keys() {
@@ -268,18 +266,18 @@ pub fn write(
 
 /// Loads a checkpoint from `at`, a file number and valid length.
 pub(super) fn read(
-    dir: &Path,
+    dir: &DiskPath,
     at: (u64, u64),
     now: u64,
 ) -> Result<(ShardValues, FullCheckpointSize), ShardLoadError> {
     let (number, len) = at;
     let path = path(dir, number);
-    let corrupt = |damage: CheckpointDamage| ShardLoadError::reading(path.clone(), damage);
-    let file = File::open(&path).map_err(|error| corrupt(error.into()))?;
-    if file.metadata().map_err(|error| corrupt(error.into()))?.len() < len {
+    let corrupt = |damage: CheckpointDamage| ShardLoadError::reading(&path, damage);
+    let file = path.open(OpenMode::Read).map_err(|error| corrupt(error.into()))?;
+    if file.size().map_err(|error| corrupt(error.into()))? < len {
         return Err(corrupt(CheckpointDamage::Truncated));
     }
-    let mut reader = BufReader::with_capacity(1 << 18, file.take(len));
+    let mut reader = BufReader::with_capacity(1 << 18, FileCursor { file, offset: 0 }.take(len));
     let mut values = ShardValues::default();
     let mut last: Option<StateKey> = None;
     let (mut done, mut full) = (false, None);
@@ -300,12 +298,13 @@ pub(super) fn read(
 
 /// The last applied record of any checkpoint file in `dir`, even one that was never committed. The
 /// log must have contained that record.
-pub(super) fn newest_applied(dir: &Path) -> Result<u64, ShardLoadError> {
+pub(super) fn newest_applied(dir: &DiskPath) -> Result<u64, ShardLoadError> {
     let mut newest = 0;
-    for number in numbers(dir).map_err(|error| ShardLoadError::reading(dir.to_owned(), error))? {
+    for number in numbers(dir).map_err(|error| ShardLoadError::reading(dir, error))? {
         let path = path(dir, number);
-        let file = File::open(&path).map_err(|error| ShardLoadError::reading(path, error))?;
-        let mut reader = BufReader::with_capacity(1 << 18, file);
+        let file =
+            path.open(OpenMode::Read).map_err(|error| ShardLoadError::reading(&path, error))?;
+        let mut reader = BufReader::with_capacity(1 << 18, FileCursor { file, offset: 0 });
         while let Ok(Some(found)) = read_item(&mut reader) {
             if let CheckpointItem::Done(applied, ..) = found {
                 newest = newest.max(applied);
@@ -316,11 +315,8 @@ pub(super) fn newest_applied(dir: &Path) -> Result<u64, ShardLoadError> {
 }
 
 /// The numbers of the checkpoint files in `dir`, in ascending order.
-pub fn numbers(dir: &Path) -> std::io::Result<Vec<u64>> {
-    let mut numbers = Vec::new();
-    for entry in std::fs::read_dir(dir)? {
-        numbers.extend(entry?.file_name().to_str().and_then(parse_number));
-    }
+pub fn numbers(dir: &DiskPath) -> std::io::Result<Vec<u64>> {
+    let mut numbers: Vec<u64> = dir.list()?.iter().filter_map(|name| parse_number(name)).collect();
     numbers.sort_unstable();
     Ok(numbers)
 }

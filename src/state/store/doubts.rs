@@ -6,17 +6,14 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::fs::{self, File};
 use std::io;
-use std::path::{Path, PathBuf};
 
-use faasm_consensus::membership::identity::replace_atomically;
 use faasm_wire::state::shards::{SHARDS, ShardId};
 use parking_lot::Mutex;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::StoreError;
-use super::files::is_not_found;
+use super::disk::{DiskPath, is_not_found};
 use crate::replica::{ReplicaDoubt, ReplicaTrust};
 
 const FILE: &str = "suspects";
@@ -30,15 +27,15 @@ struct DoubtState {
 }
 
 pub struct StoredDoubts {
-    dir: PathBuf,
+    path: DiskPath,
     state: Mutex<DoubtState>,
 }
 
 impl StoredDoubts {
     /// Reads the file in a store's directory, and changes nothing.
-    pub fn read(dir: &Path) -> Result<Self, StoreError> {
-        let stored = Self { dir: dir.to_owned(), state: Mutex::default() };
-        match fs::read(dir.join(FILE)).map(|bytes| decode(&bytes)) {
+    pub fn read(dir: &DiskPath) -> Result<Self, StoreError> {
+        let stored = Self { path: dir.join(FILE), state: Mutex::default() };
+        match stored.path.read().map(|bytes| decode(&bytes)) {
             Ok(Some(doubts)) => stored.state.lock().doubts = doubts,
             Ok(None) => stored.suspect_all(),
             Err(error) if is_not_found(&error) => {}
@@ -83,14 +80,10 @@ impl StoredDoubts {
         if !state.is_dirty {
             return Ok(());
         }
-        let path = self.dir.join(FILE);
         let saved = if state.doubts.is_empty() {
-            let removed = fs::remove_file(&path);
-            removed
-                .or_else(|error| if is_not_found(&error) { Ok(()) } else { Err(error) })
-                .and_then(|()| File::open(&self.dir)?.sync_all())
+            self.path.remove_durably()
         } else {
-            replace_atomically(&self.dir, &path, encode(&state.doubts).as_bytes())
+            self.path.replace_atomically(encode(&state.doubts).as_bytes())
         };
         saved.map_err(|error| self.failed("write", &error))?;
         state.is_dirty = false;
@@ -98,7 +91,7 @@ impl StoredDoubts {
     }
 
     fn failed(&self, operation: &str, error: &io::Error) -> StoreError {
-        let context = format!("failed to {operation} {}", self.dir.join(FILE).display());
+        let context = format!("failed to {operation} {}", self.path);
         StoreError::from_io(&context, error)
     }
 }
@@ -139,6 +132,8 @@ fn decode(bytes: &[u8]) -> Option<Doubts> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use faasm_types::id::NodeId;
 
     use super::*;
@@ -146,9 +141,10 @@ mod tests {
     #[test]
     fn doubts_survive_a_restart_and_any_flipped_bit_makes_all_replicas_suspect() {
         let dir = tempfile::tempdir().unwrap();
-        let read = |shard| StoredDoubts::read(dir.path()).unwrap().get(ShardId(shard));
+        let read =
+            |shard| StoredDoubts::read(&DiskPath::os(dir.path())).unwrap().get(ShardId(shard));
         let doubt = ReplicaDoubt { trust: ReplicaTrust::Accepted, witnesses: vec![NodeId(12)] };
-        let stored = StoredDoubts::read(dir.path()).unwrap();
+        let stored = StoredDoubts::read(&DiskPath::os(dir.path())).unwrap();
         stored.set(ShardId(7), doubt.clone());
         stored.save().unwrap();
         assert_eq!(read(7), doubt);

@@ -12,6 +12,7 @@ use faasm_wire::MalformedMessage;
 use faasm_wire::state::shards::ShardId;
 use rustix::io::Errno;
 
+use super::disk::DiskPath;
 use crate::values::ApplyFault;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -125,7 +126,8 @@ impl From<io::Error> for CheckpointDamage {
 
 impl ShardLoadError {
     /// Classifies an error in opening or reading a file that the replica needs.
-    pub fn reading(path: PathBuf, damage: impl Into<CheckpointDamage>) -> Self {
+    pub fn reading(path: &DiskPath, damage: impl Into<CheckpointDamage>) -> Self {
+        let path = path.as_path().to_owned();
         match damage.into() {
             CheckpointDamage::Io(error) if error.kind() == ErrorKind::NotFound => {
                 Self::Missing(path)
@@ -197,7 +199,7 @@ mod tests {
             [Errno::MFILE, Errno::NFILE, Errno::ACCESS, Errno::ROFS, Errno::FBIG, Errno::NOMEM];
         for errno in harmless {
             assert!(!is_damage(read_fault("read", &errno.into())), "{errno}");
-            let load = ShardLoadError::reading(PathBuf::new(), io::Error::from(errno));
+            let load = ShardLoadError::reading(&DiskPath::os(""), io::Error::from(errno));
             assert_eq!(ReplicaFault::from(load).damage(), None, "{errno}");
         }
         assert!(is_damage(read_fault("read", &Errno::IO.into())));

@@ -1,15 +1,13 @@
 //! The files of a shard's values, and the store of overwritten chunks that readers still need.
 
-use std::fs::{File, OpenOptions};
-use std::io::ErrorKind;
-use std::os::unix::fs::{FileExt, MetadataExt};
-use std::path::{Path, PathBuf};
+use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
 use faasm_wire::state::CHUNK;
 use faasm_wire::state::shards::ShardId;
 use parking_lot::Mutex;
 
+use super::disk::{DiskFile, DiskPath, OpenFile, OpenMode, is_not_found, read_available};
 use super::error::{io_fault, read_fault};
 use super::open_files::OpenValueFiles;
 use super::write_back::WriteBackBuffer;
@@ -21,17 +19,16 @@ const MAX_RETAINED_CHUNKS: u64 = (1 << 30) / CHUNK;
 /// Overwritten chunks of all shards, in the slots of an unlinked file.
 #[derive(Debug)]
 pub struct ReplacedChunks {
-    file: File,
+    file: DiskFile,
     /// The free slots, and the number of slots in the file.
     slots: Mutex<(Vec<u64>, u64)>,
 }
 
 impl ReplacedChunks {
-    pub fn new(dir: &Path) -> std::io::Result<Self> {
+    pub fn new(dir: &DiskPath) -> io::Result<Self> {
         let path = dir.join("replaced");
-        let file =
-            OpenOptions::new().read(true).write(true).create(true).truncate(true).open(&path)?;
-        std::fs::remove_file(&path)?;
+        let file = path.write(&[])?;
+        path.remove_file()?;
         Ok(Self { file, slots: Mutex::new((Vec::new(), 0)) })
     }
 
@@ -78,7 +75,7 @@ impl ReplacedChunks {
 #[derive(Debug)]
 pub struct ShardFiles {
     shard: ShardId,
-    dir: PathBuf,
+    dir: DiskPath,
     retained: Arc<ReplacedChunks>,
     open: Arc<OpenValueFiles>,
     write_back: Mutex<WriteBackBuffer>,
@@ -89,28 +86,26 @@ pub struct ShardFiles {
 impl ShardFiles {
     pub fn new(
         shard: ShardId,
-        dir: PathBuf,
+        dir: DiskPath,
         retained: Arc<ReplacedChunks>,
         open: Arc<OpenValueFiles>,
     ) -> Self {
         Self { shard, dir, retained, open, write_back: Mutex::default(), obsolete: Vec::new() }
     }
 
-    pub fn dir(&self) -> &Path {
+    pub fn dir(&self) -> &DiskPath {
         &self.dir
     }
 
-    fn path(&self, file: FileId) -> PathBuf {
+    fn path(&self, file: FileId) -> DiskPath {
         self.dir.join(file_name(file))
     }
 
     /// Opens a file for reading and writing. Returns `None` if it does not exist and `create` is
     /// not set.
-    fn open_file(&self, file: FileId, create: bool) -> Result<Option<Arc<File>>, ApplyFault> {
-        let open = || {
-            let mut options = OpenOptions::new();
-            options.read(true).write(true).create(create).truncate(false).open(self.path(file))
-        };
+    fn open_file(&self, file: FileId, create: bool) -> Result<Option<DiskFile>, ApplyFault> {
+        let open =
+            || self.path(file).open(if create { OpenMode::Create } else { OpenMode::ReadWrite });
         match self.open.get_or_open(self.shard, file, open) {
             Ok(file) => Ok(Some(file)),
             // A directory that was renamed or unmounted says nothing about its files.
@@ -120,19 +115,18 @@ impl ShardFiles {
     }
 
     /// Like [`Self::open_file`], but also succeeds for a file that cannot be written.
-    fn open_for_reading(&self, file: FileId) -> Result<Option<Arc<File>>, ApplyFault> {
-        self.open_file(file, false).or_else(|fault| {
-            File::open(self.path(file)).map(|file| Some(Arc::new(file))).map_err(|_| fault)
-        })
+    fn open_for_reading(&self, file: FileId) -> Result<Option<DiskFile>, ApplyFault> {
+        self.open_file(file, false)
+            .or_else(|fault| self.path(file).open(OpenMode::Read).map(Some).map_err(|_| fault))
     }
 
     fn failed_to(&self, operation: &str, file: FileId) -> String {
-        format!("failed to {operation} {}", self.path(file).display())
+        format!("failed to {operation} {}", self.path(file))
     }
 
     /// Flushes a file and returns it, so that it can be read without the shard's lock. Returns
     /// `None` if it does not exist or cannot be flushed.
-    pub fn reader(&self, file: FileId) -> Result<Option<Arc<File>>, ApplyFault> {
+    pub fn reader(&self, file: FileId) -> Result<Option<DiskFile>, ApplyFault> {
         match self.flush_one(file) {
             Ok(()) => self.open_for_reading(file),
             // The file alone is stale, so it must be read through the write-back buffer.
@@ -162,7 +156,7 @@ impl ShardFiles {
     }
 
     /// Closes obsolete files, discards their buffered writes, and returns their paths.
-    pub fn close(&self, files: &[FileId]) -> Vec<PathBuf> {
+    pub fn close(&self, files: &[FileId]) -> Vec<DiskPath> {
         let mut write_back = self.write_back.lock();
         let close = |file: &FileId| {
             write_back.discard(*file);
@@ -174,7 +168,7 @@ impl ShardFiles {
 
     pub fn remove(&self, files: &[FileId]) {
         // The next start removes any leftovers.
-        self.close(files).iter().for_each(|path| drop(std::fs::remove_file(path)));
+        self.close(files).iter().for_each(|path| drop(path.remove_file()));
     }
 
     /// Closes all files, and discards buffered writes and scheduled removals.
@@ -186,44 +180,13 @@ impl ShardFiles {
 }
 
 /// The files in a shard's directory, without its checkpoints.
-pub fn list_files(dir: &Path) -> std::io::Result<Vec<FileId>> {
-    let mut files = Vec::new();
-    for entry in std::fs::read_dir(dir)? {
-        files.extend(entry?.file_name().to_str().and_then(parse_file_name));
-    }
-    Ok(files)
-}
-
-/// Whether a directory exists and has an entry.
-pub fn has_entries(dir: &Path) -> std::io::Result<bool> {
-    match std::fs::read_dir(dir) {
-        Ok(mut entries) => Ok(entries.next().transpose()?.is_some()),
-        Err(error) if is_not_found(&error) => Ok(false),
-        Err(error) => Err(error),
-    }
-}
-
-/// Creates a directory unless it exists. It does not create a missing parent, which may only have
-/// been moved.
-pub fn ensure_dir(dir: &Path) -> std::io::Result<()> {
-    match std::fs::create_dir(dir) {
-        Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
-        created => created,
-    }
+pub fn list_files(dir: &DiskPath) -> io::Result<Vec<FileId>> {
+    Ok(dir.list()?.iter().filter_map(|name| parse_file_name(name)).collect())
 }
 
 /// Fills `into` from a file. A missing file, or a range past its end, reads as zeros.
-pub fn read_at(file: Option<&File>, off: u64, into: &mut [u8]) -> std::io::Result<()> {
-    let mut done = 0;
-    while let Some(file) = file {
-        let Some(rest) = into.get_mut(done..).filter(|rest| !rest.is_empty()) else { break };
-        match file.read_at(rest, off + done as u64) {
-            Ok(0) => break,
-            Ok(read) => done += read,
-            Err(error) if error.kind() == ErrorKind::Interrupted => {}
-            Err(error) => return Err(error),
-        }
-    }
+pub fn read_at(file: Option<&dyn OpenFile>, off: u64, into: &mut [u8]) -> io::Result<()> {
+    let done = file.map_or(Ok(0), |file| read_available(file, off, into))?;
     into[done..].fill(0);
     Ok(())
 }
@@ -262,7 +225,7 @@ impl ShardFileSystem for ShardFiles {
         self.flush_one(file)?;
         let Some(open) = self.open_file(file, false)? else { return Ok(()) };
         let failed = |error| io_fault(&self.failed_to("truncate", file), &error);
-        if open.metadata().map_err(failed)?.len() <= len {
+        if open.size().map_err(failed)? <= len {
             return Ok(());
         }
         open.set_len(len).map_err(failed)
@@ -272,7 +235,7 @@ impl ShardFileSystem for ShardFiles {
         self.flush_one(file)?;
         // A file with this name may be left over from before a restart.
         self.remove(&[name]);
-        match std::fs::hard_link(self.path(file), self.path(name)) {
+        match self.path(file).hard_link(&self.path(name)) {
             Ok(()) => Ok(true),
             Err(error) if error.kind() == ErrorKind::StorageFull => Err(ApplyFault::Full),
             // The file system may not support hard links.
@@ -301,13 +264,9 @@ impl ShardFileSystem for ShardFiles {
     }
 }
 
-pub fn is_same_inode(one: &Path, other: &Path) -> bool {
-    let inode = |path| std::fs::metadata(path).map(|found| found.ino()).ok();
-    inode(one).is_some() && inode(one) == inode(other)
-}
-
-pub fn is_not_found(error: &std::io::Error) -> bool {
-    error.kind() == ErrorKind::NotFound
+pub fn is_same_inode(one: &DiskPath, other: &DiskPath) -> bool {
+    let inode = |path: &DiskPath| path.status().map(|found| found.inode).ok();
+    inode(one).is_some_and(|found| inode(other) == Some(found))
 }
 
 pub fn file_name(file: FileId) -> String {

@@ -1,8 +1,6 @@
 //! The importing side of a diff, which rebuilds a replica.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::fs::File;
-use std::path::PathBuf;
 
 use bytes::Bytes;
 use faasm_wire::state::shards::{ShardId, StateKey};
@@ -14,6 +12,7 @@ use super::diff::{
     DiffPageRange, DiffPart, DiffRequest, DiffRow, MAX_PAGES, bound_pages, frame, page_offset,
     unframe,
 };
+use super::disk::{DiskFile, DiskPath, OpenMode};
 use super::error::io_fault;
 use super::files::{file_name, list_files, read_at};
 use super::load::remove_unused_files;
@@ -31,7 +30,7 @@ pub struct StoreImport {
     base: RecordPoint,
     /// The quarantined directories of the shard. Their intact chunks are copied instead of fetched,
     /// so replicas that are damaged in different values can still rebuild each other.
-    quarantined: Vec<PathBuf>,
+    quarantined: Vec<DiskPath>,
     /// The values that are complete so far.
     values: ShardValues,
     /// The last key listed.
@@ -140,7 +139,7 @@ impl ShardStore {
 
 /// Writes the checkpoint of a complete import.
 fn write_import(replica: &mut StoredShard) -> Result<(), ApplyFault> {
-    let dir = replica.files.dir().to_owned();
+    let dir = replica.files.dir().clone();
     let StoredShard { import, files, .. } = replica;
     let Some(import) = import.as_mut().filter(|import| import.complete) else { return Ok(()) };
     files.flush()?;
@@ -337,8 +336,8 @@ impl StoreImport {
             }
         };
         // A file that cannot be opened only means that its chunks are fetched.
-        let open = |dir: &PathBuf| File::open(dir.join(file_name(file))).ok();
-        let quarantined: Vec<File> = self.quarantined.iter().filter_map(open).collect();
+        let open = |dir: &DiskPath| dir.join(file_name(file)).open(OpenMode::Read).ok();
+        let quarantined: Vec<DiskFile> = self.quarantined.iter().filter_map(open).collect();
         for (at, _, hash) in chunks {
             if !reuse_chunk(files, (file, imported_offset(*at)?), *hash, &quarantined)? {
                 request_pages(None, *at, 1);
@@ -416,7 +415,7 @@ fn reuse_chunk(
     files: &dyn ShardFileSystem,
     (file, off): (FileId, u64),
     hash: u128,
-    quarantined: &[File],
+    quarantined: &[DiskFile],
 ) -> Result<bool, ApplyFault> {
     let mut page = [0; CHUNK as usize];
     match files.read(file, off, &mut page) {
@@ -426,7 +425,7 @@ fn reuse_chunk(
         Err(fault) => return Err(fault),
     }
     for old in quarantined {
-        if read_at(Some(old), off, &mut page).is_ok() && chunk_hash(&page) == hash {
+        if read_at(Some(&**old), off, &mut page).is_ok() && chunk_hash(&page) == hash {
             return files.write(file, off, &page).map(|()| true);
         }
     }

@@ -1,12 +1,11 @@
 //! Loads a replica from its checkpoint, at startup and after a failure.
 
-use std::path::Path;
-
 use faasm_wire::state::shards::ShardId;
 
 use super::checkpoint::FullCheckpointSize;
+use super::disk::DiskPath;
 use super::error::{ReplicaFault, ShardLoadError};
-use super::files::{ensure_dir, has_entries, list_files};
+use super::files::list_files;
 use super::log::ShardLog;
 use super::shard::{OpenedShard, ShardLogState, StoredShard};
 use super::{ShardStore, StoreError, checkpoint_file, failed_record};
@@ -56,7 +55,8 @@ impl ShardStore {
     /// Whether a file or directory that the replica lacked has been put back.
     pub fn has_returned(&self, shard: ShardId) -> bool {
         self.shard(shard).is_ok_and(|replica| {
-            matches!(&replica.lock().fault, Some(ReplicaFault::Missing(path)) if path.exists())
+            matches!(&replica.lock().fault, Some(ReplicaFault::Missing(path))
+                if self.options.dir.with_path(path).exists().unwrap_or(false))
         })
     }
 
@@ -93,9 +93,9 @@ pub(super) fn load_replica(
             return ShardLogState::default();
         }
     };
-    let dir = replica.files.dir().to_owned();
+    let dir = replica.files.dir().clone();
     let loaded = read_values(&log_state, &dir, now).and_then(|loaded| {
-        ensure_dir(&dir).map_err(|error| ShardLoadError::Access(dir.clone(), error))?;
+        dir.ensure_dir().map_err(|error| ShardLoadError::Access(dir.as_path().into(), error))?;
         Ok(loaded)
     });
     let loaded = loaded.map_err(ReplicaFault::from).and_then(|loaded| {
@@ -164,11 +164,11 @@ pub(super) fn read_log_state(
 /// Reads the checkpoint that the log names, and checks it against the log. Changes nothing.
 pub(super) fn read_values(
     log_state: &ShardLogState,
-    dir: &Path,
+    dir: &DiskPath,
     now: u64,
 ) -> Result<(ShardValues, FullCheckpointSize), ShardLoadError> {
     let metadata = &log_state.metadata;
-    let has_files = has_entries(dir).map_err(|error| ShardLoadError::reading(dir.into(), error))?;
+    let has_files = dir.has_entries().map_err(|error| ShardLoadError::reading(dir, error))?;
     if log_state.is_new && has_files {
         return Err(ShardLoadError::NoLog);
     }
@@ -194,7 +194,7 @@ pub(super) fn read_values(
     values.replay_through = values.replay_through.max(log_state.last);
     if has_files {
         values.failed_record =
-            failed_record::read(dir).map_err(|error| ShardLoadError::reading(dir.into(), error))?;
+            failed_record::read(dir).map_err(|error| ShardLoadError::reading(dir, error))?;
     }
     Ok(loaded)
 }
@@ -203,7 +203,7 @@ pub(super) fn read_values(
 /// unapplied records created.
 pub(super) fn unused_files(
     values: &ShardValues,
-    dir: &Path,
+    dir: &DiskPath,
     all: bool,
 ) -> std::io::Result<Vec<FileId>> {
     let (contents, bounds, stages) = values.files_in_use();
@@ -232,7 +232,7 @@ pub(super) fn remove_checkpoints_except(replica: &StoredShard, number: Option<u6
     let dir = replica.files.dir();
     for found in checkpoint_file::numbers(dir).unwrap_or_default() {
         if Some(found) != number {
-            let _ = std::fs::remove_file(checkpoint_file::path(dir, found));
+            let _ = checkpoint_file::path(dir, found).remove_file();
         }
     }
 }

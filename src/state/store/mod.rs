@@ -31,6 +31,7 @@
 mod checkpoint;
 mod checkpoint_file;
 mod diff;
+pub mod disk;
 mod doubts;
 mod error;
 mod failed_record;
@@ -39,8 +40,6 @@ mod import;
 mod load;
 mod local_read;
 mod log;
-mod log_copy;
-mod log_files;
 pub mod offline;
 mod open;
 mod open_files;
@@ -62,10 +61,11 @@ use std::sync::atomic::AtomicU64;
 use faasm_wire::state::shards::ShardId;
 use parking_lot::{Mutex, MutexGuard};
 
-pub use checkpoint::CompactedShards;
+pub use checkpoint::{CheckpointRun, CheckpointStep, CheckpointSummary, CompactedShards};
 pub use diff::UnreplayedData;
+use disk::{DiskFile, DiskPath};
 pub use error::StoreError;
-pub use log::{RecordPoint, ShardRecord};
+pub use log::{LogFileSizes, RecordPoint, ShardRecord};
 pub use quarantine::QuarantineRelease;
 pub use removal::{DeletionProof, OldReplica};
 pub use shard::OpenedShard;
@@ -80,11 +80,12 @@ const VALUES_DIR: &str = "values";
 
 #[derive(Debug, Clone)]
 pub struct StoreOptions {
-    pub dir: PathBuf,
+    pub dir: DiskPath,
     /// The bytes of disk space to keep free.
     pub reserve: u64,
     /// The log size that triggers a checkpoint.
     pub log_bytes: u64,
+    pub log_files: LogFileSizes,
     /// Whether the cluster has other nodes, from which a corrupt log can be recovered. Without them
     /// a corrupt log is an error.
     pub has_peers: bool,
@@ -102,9 +103,10 @@ pub struct StoreOptions {
 impl StoreOptions {
     pub fn new(dir: PathBuf) -> Self {
         Self {
-            dir,
+            dir: DiskPath::os(dir),
             reserve: 256 << 20,
             log_bytes: 128 << 20,
+            log_files: LogFileSizes::default(),
             has_peers: true,
             has_existed: false,
             is_outdated: false,
@@ -123,14 +125,15 @@ pub struct ShardStore {
     open_files: Arc<open_files::OpenValueFiles>,
     /// Opened before the first write and kept open for `syncfs`, which is only certain to report
     /// write-back errors that happened after its descriptor was opened.
-    values_dir: std::fs::File,
+    values_dir: DiskFile,
     log_states: Vec<Mutex<ShardLogState>>,
     shards: Vec<Mutex<StoredShard>>,
     /// Held while the log is written.
     writer: Mutex<()>,
-    /// Serialises checkpoints and the completion of imports. It is held during slow disk I/O, so
-    /// latency-sensitive paths must not take it.
-    checkpoints: Mutex<()>,
+    /// The number of the latest checkpoint. The lock serialises the steps of checkpoints and the
+    /// completion of imports. It is held during slow disk I/O, so latency-sensitive paths must not
+    /// take it.
+    checkpoints: Mutex<u64>,
     log_size_after_checkpoint: AtomicU64,
     free_space: Mutex<space::FreeSpace>,
 }

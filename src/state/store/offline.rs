@@ -1,7 +1,6 @@
 //! Inspects the store of a stopped node without changing it, and accepts the loss that it finds.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -9,13 +8,14 @@ use std::sync::Arc;
 use faasm_wire::state::shards::ShardId;
 use parking_lot::Mutex;
 
+use super::disk::DiskPath;
 use super::doubts::StoredDoubts;
 use super::error::io_fault;
-use super::files::{ensure_dir, file_name, has_entries};
+use super::files::file_name;
 use super::load::unused_files;
+use super::log::copy::LogCopy;
 use super::log::{ShardLog, ShardLogMetadata};
-use super::log_copy::LogCopy;
-use super::quarantine::{Quarantine, QuarantineEntry, move_durably};
+use super::quarantine::{Quarantine, QuarantineEntry};
 use super::salvage::ReplicaRemains;
 pub use super::salvage::SalvageReport;
 use super::scratch_files::ScratchFiles;
@@ -34,7 +34,7 @@ pub struct InspectedReplica {
 }
 
 pub struct OfflineStore {
-    dir: PathBuf,
+    dir: DiskPath,
     log: LogCopy,
     /// The log that a start has moved to the quarantine because it was damaged.
     replaced_log: Option<LogCopy>,
@@ -46,17 +46,18 @@ pub struct OfflineStore {
 
 /// A quarantined replica that is used because the current one is an unfinished import.
 struct QuarantinedSource {
-    dir: PathBuf,
+    dir: DiskPath,
     log: Arc<LogCopy>,
 }
 
 impl OfflineStore {
     /// The directory may be missing. Blocks on disk I/O, like all methods.
     pub fn open(dir: &Path) -> Result<Self, StoreError> {
+        let dir = &DiskPath::os(dir);
         let quarantine = Quarantine::open(dir)?;
         let replaced_log = quarantine.newest_whole_log()?;
         Ok(Self {
-            dir: dir.to_owned(),
+            dir: dir.clone(),
             log: LogCopy::open(dir)?,
             replaced_log: replaced_log.map(|entry| LogCopy::open(&entry.dir)).transpose()?,
             quarantined_logs: Mutex::default(),
@@ -72,7 +73,7 @@ impl OfflineStore {
         let dir = quarantined.as_ref().map_or(&current, |it| &it.dir);
         let log = self.log_of(shard, quarantined.as_ref());
         let remains = ReplicaRemains { shard, log: log.log.as_ref(), dir };
-        let mut files = ScratchFiles::new(dir, self.dir.parent().unwrap_or(&self.dir))
+        let mut files = ScratchFiles::new(dir, self.dir.parent().as_path())
             .map_err(|fault| StoreError::from_fault(shard, &fault))?;
         let (values, mut salvage) = remains.salvage(&mut files)?;
         let doubts = [
@@ -94,7 +95,8 @@ impl OfflineStore {
             sources.push(self.quarantined_source(*shard)?);
         }
         // A store with peers sets a damaged log aside, and does not serve the other shards.
-        let options = StoreOptions { has_existed: true, ..StoreOptions::new(self.dir.clone()) };
+        let options =
+            StoreOptions { has_existed: true, ..StoreOptions::new(self.dir.as_path().into()) };
         let store = ShardStore::open(options, 0)?;
         if shards.is_empty() {
             return Ok(());
@@ -107,8 +109,8 @@ impl OfflineStore {
             let dir = self.replica_dir(*shard);
             let restored = match quarantined {
                 Some(source) => keep_directory(&dir, &kept.leftover_dir(*shard))
-                    .and_then(|()| move_durably(&source.dir, &dir)),
-                None => ensure_dir(&dir),
+                    .and_then(|()| source.dir.move_durably(&dir)),
+                None => dir.ensure_dir(),
             };
             restored.map_err(|error| store.quarantine.failed(&error))?;
             let log = self.log_of(*shard, quarantined.as_ref()).log.as_ref();
@@ -141,7 +143,7 @@ impl OfflineStore {
         }
     }
 
-    fn replica_dir(&self, shard: ShardId) -> PathBuf {
+    fn replica_dir(&self, shard: ShardId) -> DiskPath {
         self.dir.join(VALUES_DIR).join(shard.0.to_string())
     }
 
@@ -150,7 +152,8 @@ impl OfflineStore {
         let Some(newest) = entries.first() else { return Ok(None) };
         let metadata = self.log.log.as_ref().and_then(|log| log.metadata(shard).ok()?);
         let dir = self.replica_dir(shard);
-        let has_checkpoint = has_entries(&dir)
+        let has_checkpoint = dir
+            .has_entries()
             .and_then(|has_files| Ok(has_files && !checkpoint_file::numbers(&dir)?.is_empty()))
             .map_err(|error| self.quarantine.failed(&error))?;
         // A replica with a checkpoint in the log but not on disk was interrupted on its way there.
@@ -159,10 +162,10 @@ impl OfflineStore {
             return Ok(None);
         }
         let mut logs = self.quarantined_logs.lock();
-        if !logs.contains_key(&newest.dir) {
-            logs.insert(newest.dir.clone(), Arc::new(LogCopy::open(&newest.dir)?));
+        if !logs.contains_key(newest.dir.as_path()) {
+            logs.insert(newest.dir.as_path().into(), Arc::new(LogCopy::open(&newest.dir)?));
         }
-        let log = logs[&newest.dir].clone();
+        let log = logs[newest.dir.as_path()].clone();
         Ok(Some(QuarantinedSource { dir: newest.replica_dir(shard), log }))
     }
 }
@@ -175,9 +178,9 @@ fn write_salvaged(
     log: Option<&ShardLog>,
     kept: &QuarantineEntry,
 ) -> Result<ShardLogMetadata, StoreError> {
-    let dir = replica.files.dir().to_owned();
+    let dir = replica.files.dir().clone();
     let failed = |error: io::Error| {
-        let context = format!("failed to salvage {}", dir.display());
+        let context = format!("failed to salvage {dir}");
         StoreError::from_fault(shard, &io_fault(&context, &error))
     };
     let (mut values, _) = ReplicaRemains { shard, log, dir: &dir }.salvage(&mut replica.files)?;
@@ -201,19 +204,20 @@ fn write_salvaged(
 
 /// Moves a replica without a checkpoint out of the way. It is usually an unfinished import, but may
 /// be newer than the quarantined one.
-fn keep_directory(replica: &Path, leftovers: &Path) -> io::Result<()> {
-    if !has_entries(replica)? {
+fn keep_directory(replica: &DiskPath, leftovers: &DiskPath) -> io::Result<()> {
+    if !replica.has_entries()? {
         return Ok(());
     }
-    fs::create_dir_all(leftovers)?;
-    move_durably(replica, &leftovers.join("without-checkpoint"))
+    leftovers.create_dirs()?;
+    replica.move_durably(&leftovers.join("without-checkpoint"))
 }
 
-fn keep_files(files: impl Iterator<Item = PathBuf>, dir: &Path) -> io::Result<()> {
+fn keep_files(files: impl Iterator<Item = DiskPath>, dir: &DiskPath) -> io::Result<()> {
     for file in files {
-        fs::create_dir_all(dir)?;
-        let copy = dir.join(file.file_name().unwrap_or_default());
-        fs::hard_link(&file, &copy).or_else(|_| fs::copy(&file, &copy).map(drop))?;
+        std::fs::create_dir_all(dir.as_path())?;
+        let copy = dir.join(file.name());
+        file.hard_link(&copy)
+            .or_else(|_| std::fs::copy(file.as_path(), copy.as_path()).map(drop))?;
     }
     Ok(())
 }

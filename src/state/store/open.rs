@@ -7,21 +7,20 @@
 //! | Unreadable | It is quarantined, and all replicas are blank | Error |
 //! | Missing | All replicas are blank | Error |
 
-use std::fs::File;
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use faasm_wire::state::shards::{SHARDS, ShardId};
 use parking_lot::Mutex;
 
+use super::disk::{DiskPath, OpenMode};
 use super::doubts::StoredDoubts;
-use super::files::{ReplacedChunks, ShardFiles, has_entries};
+use super::files::{ReplacedChunks, ShardFiles};
 use super::load::load_replica;
+use super::log::copy::LogCopy;
+use super::log::engine_files::{TailHandler, corruption_of};
 use super::log::{CONFIRMED_FILE, LogOptions, ShardLog};
-use super::log_copy::LogCopy;
-use super::log_files::{TailHandler, corruption_of};
 use super::open_files::OpenValueFiles;
 use super::quarantine::Quarantine;
 use super::shard::StoredShard;
@@ -32,15 +31,15 @@ impl ShardStore {
     pub fn open(options: StoreOptions, now: u64) -> Result<Self, StoreError> {
         let dir = &options.dir;
         let failed = |operation: &str, error: io::Error| {
-            StoreError::Log(format!("failed to {operation} in {}: {error}", dir.display()))
+            StoreError::Log(format!("failed to {operation} in {dir}: {error}"))
         };
         let has_existed = options.has_existed
             || has_traces(dir).map_err(|error| failed("list the files", error))?;
         let values = dir.join(VALUES_DIR);
-        std::fs::create_dir_all(&values)
-            .map_err(|error| failed("create the values directory", error))?;
-        let values_dir =
-            File::open(&values).map_err(|error| failed("open the values directory", error))?;
+        values.create_dirs().map_err(|error| failed("create the values directory", error))?;
+        let values_dir = values
+            .open(OpenMode::Read)
+            .map_err(|error| failed("open the values directory", error))?;
         let doubts = Arc::new(StoredDoubts::read(dir)?);
         if options.is_outdated {
             doubts.suspect_unless_accepted();
@@ -48,9 +47,9 @@ impl ShardStore {
         }
         let quarantine = Arc::new(Quarantine::open(dir)?);
         let log = if options.has_peers {
-            open_replicated_log(dir, has_existed, &doubts, &quarantine)?
+            open_replicated_log(&options, has_existed, &doubts, &quarantine)?
         } else {
-            open_only_log(dir, has_existed, &quarantine)?
+            open_only_log(&options, has_existed, &quarantine)?
         };
         let retained =
             ReplacedChunks::new(dir).map_err(|error| failed("create a temporary file", error))?;
@@ -74,7 +73,7 @@ impl ShardStore {
             log_states,
             shards,
             writer: Mutex::new(()),
-            checkpoints: Mutex::new(()),
+            checkpoints: Mutex::new(0),
             log_size_after_checkpoint: AtomicU64::new(0),
             free_space: Mutex::default(),
         })
@@ -82,44 +81,49 @@ impl ShardStore {
 }
 
 /// Whether the directory shows that a store has written to it, whatever has become of its log.
-fn has_traces(dir: &Path) -> io::Result<bool> {
-    if std::fs::metadata(dir.join(CONFIRMED_FILE)).is_ok_and(|file| file.len() > 0) {
+fn has_traces(dir: &DiskPath) -> io::Result<bool> {
+    if dir.join(CONFIRMED_FILE).status().is_ok_and(|file| file.len > 0) {
         return Ok(true);
     }
     for shard in 0..SHARDS {
-        if has_entries(&dir.join(VALUES_DIR).join(shard.to_string()))? {
+        if dir.join(VALUES_DIR).join(shard.to_string()).has_entries()? {
             return Ok(true);
         }
     }
     Ok(false)
 }
 
-fn failed_to_open(log: &Path, error: &raft_engine::Error) -> StoreError {
-    StoreError::Log(format!("failed to open {}: {error}", log.display()))
+fn failed_to_open(log: &DiskPath, error: &raft_engine::Error) -> StoreError {
+    StoreError::Log(format!("failed to open {log}: {error}"))
 }
 
 /// Opens the log of a node whose peers can replace what it has lost.
 fn open_replicated_log(
-    dir: &Path,
+    store: &StoreOptions,
     has_existed: bool,
     doubts: &Arc<StoredDoubts>,
     quarantine: &Arc<Quarantine>,
 ) -> Result<ShardLog, StoreError> {
+    let dir = &store.dir;
     let path = dir.join(LOG_DIR);
     let on_tail: TailHandler = {
         let doubts = doubts.clone();
         let quarantine = quarantine.clone();
         Arc::new(move |file, offset| {
             // Rewritten records are old, so the number of the last commit does not cover them.
-            if file.extension().is_some_and(|queue| queue == "rewrite") {
+            if file.name().ends_with(".rewrite") {
                 doubts.suspect_all();
                 doubts.save().map_err(io::Error::other)?;
             }
             quarantine.save_tail(file, offset)
         })
     };
-    let mut options =
-        LogOptions { on_tail: Some(on_tail), replaces_lost: has_existed, skips_damage: false };
+    let mut options = LogOptions {
+        on_tail: Some(on_tail),
+        replaces_lost: has_existed,
+        sizes: store.log_files,
+        ..LogOptions::default()
+    };
     let log = match ShardLog::open(&path, &options) {
         Ok(log) => log,
         Err(error) => {
@@ -127,7 +131,7 @@ fn open_replicated_log(
             let moved_to = quarantine.take_log(&path)?;
             tracing::error!(
                 reason,
-                moved_to = %moved_to.display(),
+                moved_to = %moved_to,
                 "the state log is corrupt; rebuilding all replicas from other nodes"
             );
             options.replaces_lost = true;
@@ -139,7 +143,7 @@ fn open_replicated_log(
         doubts.suspect_all();
         doubts.save()?;
         tracing::error!(
-            dir = %path.display(),
+            dir = %path,
             "the state log is corrupt: acknowledged writes are missing, and will be recovered from \
              the other replicas"
         );
@@ -149,28 +153,29 @@ fn open_replicated_log(
 
 /// Opens the log of an only member. If it is damaged, fails without changing it.
 fn open_only_log(
-    dir: &Path,
+    store: &StoreOptions,
     has_existed: bool,
     quarantine: &Arc<Quarantine>,
 ) -> Result<ShardLog, StoreError> {
+    let dir = &store.dir;
     let path = dir.join(LOG_DIR);
     let corrupt = |damage: &str| {
         StoreError::Log(format!(
             "{} {damage}, and no other node has a replica. Run `faasm recover --data-dir {}` to \
              see what is lost and to continue with the rest, or run `faasm restore` on a new \
              cluster",
-            path.display(),
-            dir.parent().unwrap_or(dir).display()
+            path,
+            dir.parent()
         ))
     };
     let lacks_writes = || corrupt("is corrupt: acknowledged writes are missing");
-    let has_log = has_entries(&path).map_err(|error| failed_to_open(&path, &error.into()))?;
+    let has_log = path.has_entries().map_err(|error| failed_to_open(&path, &error.into()))?;
     if has_existed && !has_log {
         return Err(corrupt("is missing"));
     }
     let has_lost_writes = Arc::new(Mutex::new(false));
     let on_tail: TailHandler = {
-        let dir = dir.to_owned();
+        let dir = dir.clone();
         let has_lost_writes = has_lost_writes.clone();
         let quarantine = quarantine.clone();
         Arc::new(move |file, offset| {
@@ -183,7 +188,8 @@ fn open_only_log(
             quarantine.save_tail(file, offset)
         })
     };
-    let options = LogOptions { on_tail: Some(on_tail), ..LogOptions::default() };
+    let options =
+        LogOptions { on_tail: Some(on_tail), sizes: store.log_files, ..LogOptions::default() };
     match ShardLog::open(&path, &options) {
         Ok(log) if log.was_truncated() => Err(lacks_writes()),
         Ok(log) => Ok(log),

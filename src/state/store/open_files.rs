@@ -1,19 +1,18 @@
 //! The open value files of all shards, within the store's share of the node's descriptors.
 
 use std::collections::HashMap;
-use std::fs::File;
 use std::io;
-use std::sync::Arc;
 
 use faasm_wire::state::shards::ShardId;
 use parking_lot::Mutex;
 use rustix::io::Errno;
 
+use super::disk::DiskFile;
 use crate::values::FileId;
 
 #[derive(Debug)]
-struct OpenFile {
-    file: Arc<File>,
+struct CachedFile {
+    file: DiskFile,
     /// Whether it was used since the last [`OpenValueFiles::close_idle`].
     is_used: bool,
 }
@@ -23,7 +22,7 @@ struct OpenFile {
 #[derive(Debug)]
 pub struct OpenValueFiles {
     capacity: usize,
-    files: Mutex<HashMap<(ShardId, FileId), OpenFile>>,
+    files: Mutex<HashMap<(ShardId, FileId), CachedFile>>,
 }
 
 impl OpenValueFiles {
@@ -35,8 +34,8 @@ impl OpenValueFiles {
         &self,
         shard: ShardId,
         file: FileId,
-        open: impl Fn() -> io::Result<File>,
-    ) -> io::Result<Arc<File>> {
+        open: impl Fn() -> io::Result<DiskFile>,
+    ) -> io::Result<DiskFile> {
         if let Some(cached) = self.files.lock().get_mut(&(shard, file)) {
             cached.is_used = true;
             return Ok(cached.file.clone());
@@ -48,11 +47,11 @@ impl OpenValueFiles {
             }
             opened => opened,
         };
-        let opened = Arc::new(opened?);
+        let opened = opened?;
         loop {
             let mut files = self.files.lock();
             if files.len() < self.capacity {
-                files.insert((shard, file), OpenFile { file: opened.clone(), is_used: false });
+                files.insert((shard, file), CachedFile { file: opened.clone(), is_used: false });
                 return Ok(opened);
             }
             drop(files);
@@ -75,7 +74,7 @@ impl OpenValueFiles {
     }
 
     /// Closes the files after releasing the lock, because closing a deleted file can be slow.
-    fn close_where(&self, mut select: impl FnMut(ShardId, &mut OpenFile) -> bool) {
+    fn close_where(&self, mut select: impl FnMut(ShardId, &mut CachedFile) -> bool) {
         let closed: Vec<_> =
             self.files.lock().extract_if(|(shard, _), open| select(*shard, open)).collect();
         drop(closed);
@@ -88,13 +87,16 @@ fn is_out_of_descriptors(error: &io::Error) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use super::*;
 
     #[test]
     fn all_shards_share_the_capacity_and_a_busy_file_stays_open() {
         let cache = OpenValueFiles::new(8);
         let get = |shard, file| {
-            cache.get_or_open(ShardId(shard), FileId::Value(file), tempfile::tempfile).unwrap()
+            let open = || Ok(Arc::new(tempfile::tempfile()?) as DiskFile);
+            cache.get_or_open(ShardId(shard), FileId::Value(file), open).unwrap()
         };
         let busy = get(0, 0);
         for shard in 1..100 {

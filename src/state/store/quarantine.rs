@@ -5,16 +5,14 @@
 //! so only the operator deletes it.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
-use std::io::{self, Read, Seek, SeekFrom, Write};
-use std::path::{Path, PathBuf};
+use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use faasm_wire::state::shards::{SHARDS, ShardId};
 use parking_lot::Mutex;
 
-use super::files::{ensure_dir, is_not_found};
-use super::log::{CONFIRMED_FILE, LogOptions, LogStep, ShardLog};
+use super::disk::{DiskPath, if_found};
+use super::log::{CONFIRMED_FILE, LogStep, ShardLog};
 use super::{LOG_DIR, ShardStore, StoreError, VALUES_DIR};
 
 const DIR: &str = "quarantine";
@@ -26,16 +24,16 @@ const COPY_BATCH_BYTES: usize = 16 << 20;
 pub(super) struct QuarantineEntry {
     number: u64,
     is_kept: bool,
-    pub dir: PathBuf,
+    pub dir: DiskPath,
 }
 
 impl QuarantineEntry {
-    pub fn replica_dir(&self, shard: ShardId) -> PathBuf {
+    pub fn replica_dir(&self, shard: ShardId) -> DiskPath {
         self.dir.join(VALUES_DIR).join(shard.0.to_string())
     }
 
     /// The directory for files that a salvaged replica no longer uses.
-    pub fn leftover_dir(&self, shard: ShardId) -> PathBuf {
+    pub fn leftover_dir(&self, shard: ShardId) -> DiskPath {
         self.dir.join("leftovers").join(shard.0.to_string())
     }
 }
@@ -50,7 +48,7 @@ pub struct QuarantineRelease {
 }
 
 pub(super) struct Quarantine {
-    dir: PathBuf,
+    dir: DiskPath,
     /// In ascending order.
     entries: Mutex<Vec<QuarantineEntry>>,
     /// The highest number so far. Numbers are not reused, because a release may still be pending.
@@ -60,24 +58,23 @@ pub(super) struct Quarantine {
 
 impl Quarantine {
     /// Lists the quarantine of the store in `store`, and changes nothing.
-    pub fn open(store: &Path) -> Result<Self, StoreError> {
+    pub fn open(store: &DiskPath) -> Result<Self, StoreError> {
         let dir = store.join(DIR);
-        let entries = list(&dir).map_err(|error| {
-            StoreError::from_io(&format!("failed to list {}", dir.display()), &error)
-        })?;
+        let entries = list(&dir)
+            .map_err(|error| StoreError::from_io(&format!("failed to list {dir}"), &error))?;
         let last_number = AtomicU64::new(entries.last().map_or(0, |last| last.number));
         Ok(Self { dir, entries: Mutex::new(entries), last_number, releasing: Mutex::new(()) })
     }
 
     pub fn failed(&self, error: &io::Error) -> StoreError {
-        StoreError::from_io(&format!("failed to use {}", self.dir.display()), error)
+        StoreError::from_io(&format!("failed to use {}", self.dir), error)
     }
 
     /// The entries that have a replica of the shard, newest first.
     pub fn entries_of(&self, shard: ShardId) -> Result<Vec<QuarantineEntry>, StoreError> {
         let mut found = Vec::new();
         for entry in self.entries.lock().iter().rev() {
-            if entry.replica_dir(shard).try_exists().map_err(|error| self.failed(&error))? {
+            if entry.replica_dir(shard).exists().map_err(|error| self.failed(&error))? {
                 found.push(entry.clone());
             }
         }
@@ -88,7 +85,7 @@ impl Quarantine {
     /// so have a durability marker.
     pub fn newest_whole_log(&self) -> Result<Option<QuarantineEntry>, StoreError> {
         for entry in self.entries.lock().iter().rev() {
-            let has = |name| entry.dir.join(name).try_exists().map_err(|error| self.failed(&error));
+            let has = |name| entry.dir.join(name).exists().map_err(|error| self.failed(&error));
             if has(LOG_DIR)? && !has(CONFIRMED_FILE)? {
                 return Ok(Some(entry.clone()));
             }
@@ -100,7 +97,7 @@ impl Quarantine {
     pub fn keep_all(&self) -> io::Result<()> {
         for entry in self.entries.lock().iter_mut().filter(|entry| !entry.is_kept) {
             let dir = self.dir.join(format!("{}{KEPT_SUFFIX}", entry.number));
-            move_durably(&entry.dir, &dir)?;
+            entry.dir.move_durably(&dir)?;
             *entry = QuarantineEntry { number: entry.number, is_kept: true, dir };
         }
         Ok(())
@@ -112,8 +109,8 @@ impl Quarantine {
         let number = self.last_number.load(Ordering::Relaxed) + 1;
         let dir = self.dir.join(format!("{number}{}", if is_kept { KEPT_SUFFIX } else { "" }));
         for dir in [&self.dir, &dir, &dir.join(VALUES_DIR)] {
-            ensure_dir(dir)?;
-            sync_parent(dir)?;
+            dir.ensure_dir()?;
+            dir.sync_parent()?;
         }
         let entry = QuarantineEntry { number, is_kept, dir };
         entries.push(entry.clone());
@@ -122,26 +119,21 @@ impl Quarantine {
     }
 
     /// Saves the part of a log file from `offset` on, without its preallocated zeros.
-    pub fn save_tail(&self, file: &Path, offset: u64) -> io::Result<()> {
-        let mut source = File::open(file)?;
-        source.seek(SeekFrom::Start(offset))?;
-        let mut tail = Vec::new();
-        source.read_to_end(&mut tail)?;
-        tail.truncate(tail.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1));
-        let name = file.file_name().unwrap_or_default().to_string_lossy();
-        let path = self.add_entry(false)?.dir.join(format!("{name}.from-{offset}"));
-        let mut saved = File::create(&path)?;
-        saved.write_all(&tail)?;
-        saved.sync_all()?;
-        tracing::warn!(file = %path.display(), "saved the unreadable end of the state log");
-        sync_parent(&path)
+    pub fn save_tail(&self, file: &DiskPath, offset: u64) -> io::Result<()> {
+        let bytes = file.read()?;
+        let tail = bytes.get(offset as usize..).unwrap_or_default();
+        let tail = &tail[..tail.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)];
+        let path = self.add_entry(false)?.dir.join(format!("{}.from-{offset}", file.name()));
+        path.write(tail)?.sync_all()?;
+        tracing::warn!(file = %path, "saved the unreadable end of the state log");
+        path.sync_parent()
     }
 
     /// Moves a whole log into a new entry, and returns its new path.
-    pub fn take_log(&self, log: &Path) -> Result<PathBuf, StoreError> {
+    pub fn take_log(&self, log: &DiskPath) -> Result<DiskPath, StoreError> {
         let moved = self.add_entry(false).and_then(|entry| {
             let destination = entry.dir.join(LOG_DIR);
-            move_durably(log, &destination).map(|()| destination)
+            log.move_durably(&destination).map(|()| destination)
         });
         moved.map_err(|error| self.failed(&error))
     }
@@ -155,7 +147,7 @@ impl Quarantine {
         is_kept: bool,
     ) -> Result<QuarantineEntry, StoreError> {
         let entry = self.add_entry(is_kept).map_err(|error| self.failed(&error))?;
-        let copied = ShardLog::open(&entry.dir.join(LOG_DIR), &LogOptions::default())
+        let copied = ShardLog::open(&entry.dir.join(LOG_DIR), &log.options_for_copy())
             .map_err(|error| self.failed(&io::Error::other(error)))
             .and_then(|copy| shards.iter().try_for_each(|shard| copy_records(log, &copy, *shard)));
         if let Err(error) = copied {
@@ -171,7 +163,7 @@ impl Quarantine {
     }
 
     fn remove_entry(&self, entry: &QuarantineEntry) -> io::Result<()> {
-        remove_tree(&entry.dir)?;
+        entry.dir.remove_tree()?;
         self.entries.lock().retain(|other| other.number != entry.number);
         Ok(())
     }
@@ -181,14 +173,14 @@ impl ShardStore {
     /// The number of entries in the quarantine. Forgets those that the operator has deleted.
     pub fn quarantine_size(&self) -> usize {
         let mut entries = self.quarantine.entries.lock();
-        entries.retain(|entry| entry.dir.try_exists().unwrap_or(true));
+        entries.retain(|entry| entry.dir.exists().unwrap_or(true));
         entries.len()
     }
 
     pub(super) fn quarantined_directories(
         &self,
         shard: ShardId,
-    ) -> Result<Vec<PathBuf>, StoreError> {
+    ) -> Result<Vec<DiskPath>, StoreError> {
         Ok(self.quarantine.entries_of(shard)?.iter().map(|it| it.replica_dir(shard)).collect())
     }
 
@@ -211,7 +203,7 @@ impl ShardStore {
             let removed = if release.replaced.len() == usize::from(SHARDS) {
                 self.quarantine.remove_entry(entry)
             } else {
-                release.replaced.iter().try_for_each(|it| remove_tree(&entry.replica_dir(*it)))
+                release.replaced.iter().try_for_each(|it| entry.replica_dir(*it).remove_tree())
             };
             removed.map_err(|error| self.quarantine.failed(&error))?;
         }
@@ -219,18 +211,12 @@ impl ShardStore {
     }
 }
 
-fn list(dir: &Path) -> io::Result<Vec<QuarantineEntry>> {
-    let listing = match fs::read_dir(dir) {
-        Err(error) if is_not_found(&error) => return Ok(Vec::new()),
-        listing => listing?,
-    };
+fn list(dir: &DiskPath) -> io::Result<Vec<QuarantineEntry>> {
     let mut entries = Vec::new();
-    for found in listing {
-        let found = found?;
-        let name = found.file_name().to_string_lossy().into_owned();
+    for name in if_found(dir.list())?.unwrap_or_default() {
         let kept = name.strip_suffix(KEPT_SUFFIX);
         if let Ok(number) = kept.unwrap_or(&name).parse() {
-            entries.push(QuarantineEntry { number, is_kept: kept.is_some(), dir: found.path() });
+            entries.push(QuarantineEntry { number, is_kept: kept.is_some(), dir: dir.join(&name) });
         }
     }
     entries.sort_by_key(|entry| entry.number);
@@ -262,22 +248,5 @@ fn copy_records(from: &ShardLog, to: &ShardLog, shard: ShardId) -> Result<(), St
         if records.is_empty() || next > last {
             return Ok(());
         }
-    }
-}
-
-pub(super) fn move_durably(from: &Path, to: &Path) -> io::Result<()> {
-    fs::rename(from, to)?;
-    sync_parent(to)?;
-    sync_parent(from)
-}
-
-fn sync_parent(path: &Path) -> io::Result<()> {
-    File::open(path.parent().unwrap_or(path))?.sync_all()
-}
-
-pub(super) fn remove_tree(dir: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(dir) {
-        Err(error) if is_not_found(&error) => Ok(()),
-        removed => removed,
     }
 }

@@ -5,10 +5,8 @@ use faasm_types::id::NodeId;
 use faasm_wire::state::shards::{ShardEntry, ShardId};
 
 use super::error::ReplicaFault;
-use super::files::{ensure_dir, has_entries};
 use super::load::remove_checkpoints_except;
 use super::log::{LogStep, ShardLogMetadata};
-use super::quarantine::{move_durably, remove_tree};
 use super::shard::{ShardLogState, StoredShard};
 use super::{ReplicaDoubt, ShardStore, StoreError, checkpoint_file, failed_record};
 use crate::replica::ShardReplica;
@@ -65,7 +63,7 @@ impl ShardStore {
         for (shard, replica) in &replicas {
             // A commit would keep a lost log from being put back, so none is made needlessly.
             let is_empty = self.log_state(*shard)?.lock().metadata.blank
-                && has_entries(replica.files.dir()).is_ok_and(|has_files| !has_files);
+                && replica.files.dir().has_entries().is_ok_and(|has_files| !has_files);
             let stays_blank = proofs.iter().any(|it| it.shard == *shard && it.stays_blank);
             resets.extend(
                 (!is_empty).then(|| (*shard, stays_blank.then_some(ShardLogMetadata::BLANK))),
@@ -77,8 +75,8 @@ impl ShardStore {
             replica.reset();
             self.doubts.set(*shard, ReplicaDoubt::default());
             let dir = replica.files.dir();
-            if let Err(error) = remove_tree(dir).and_then(|()| ensure_dir(dir)) {
-                let reason = format!("failed to empty {}: {error}", dir.display());
+            if let Err(error) = dir.remove_tree().and_then(|()| dir.ensure_dir()) {
+                let reason = format!("failed to empty {dir}: {error}");
                 replica.fault = Some(ReplicaFault::Inaccessible(reason.clone()));
                 result = Err(StoreError::Io(reason));
             }
@@ -150,7 +148,7 @@ impl ShardStore {
                 return Err(StoreError::Io(format!(
                     "{shard} has been quarantined {MAX_QUARANTINED_REPLICAS} times; check the \
                      disk, and move {} elsewhere",
-                    oldest.dir.display()
+                    oldest.dir
                 )));
             }
         }
@@ -162,11 +160,14 @@ impl ShardStore {
             // Until the log is reset, the replica must not be loaded without its files.
             replica.reset();
             replica.fault = Some(ReplicaFault::Damaged("it is in the quarantine".into()));
-            move_durably(replica.files.dir(), &entry.replica_dir(*shard))
+            replica
+                .files
+                .dir()
+                .move_durably(&entry.replica_dir(*shard))
                 .map_err(|error| self.quarantine.failed(&error))?;
             create_dir(replica)?;
         }
-        let dir = entry.dir.display();
+        let dir = &entry.dir;
         tracing::warn!(?shards, %dir, "moved replicas to the quarantine before their rebuild");
         Ok(())
     }
@@ -202,7 +203,6 @@ impl ShardStore {
 
 fn create_dir(replica: &StoredShard) -> Result<(), StoreError> {
     let dir = replica.files.dir();
-    ensure_dir(dir).map_err(|error| {
-        StoreError::from_io(&format!("failed to create {}", dir.display()), &error)
-    })
+    dir.ensure_dir()
+        .map_err(|error| StoreError::from_io(&format!("failed to create {dir}"), &error))
 }

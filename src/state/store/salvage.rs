@@ -2,7 +2,6 @@
 //! that follow it without a gap, and the values that then match their checksums.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 
 use bytes::Bytes;
 use faasm_types::id::CallId;
@@ -10,8 +9,9 @@ use faasm_wire::state::shards::{ShardId, StateKey};
 use faasm_wire::state::{CHUNK, chunk_hash};
 
 use super::diff::read_row_fragment;
+use super::disk::DiskPath;
 use super::error::{ReplicaFault, ShardLoadError};
-use super::files::{has_entries, list_files};
+use super::files::list_files;
 use super::load::{read_log_state, read_values};
 use super::log::{ShardLog, ShardRecord};
 use super::{StoreError, checkpoint_file, failed_record};
@@ -52,7 +52,7 @@ impl SalvageReport {
 pub(super) struct ReplicaRemains<'a> {
     pub shard: ShardId,
     pub log: Option<&'a ShardLog>,
-    pub dir: &'a Path,
+    pub dir: &'a DiskPath,
 }
 
 impl ReplicaRemains<'_> {
@@ -85,14 +85,19 @@ impl ReplicaRemains<'_> {
     }
 
     /// Lists the directory, which may be missing.
-    fn listed<T>(&self, list: fn(&Path) -> std::io::Result<Vec<T>>) -> Result<Vec<T>, StoreError> {
-        let found = has_entries(self.dir)
+    fn listed<T>(
+        &self,
+        list: fn(&DiskPath) -> std::io::Result<Vec<T>>,
+    ) -> Result<Vec<T>, StoreError> {
+        let found = self
+            .dir
+            .has_entries()
             .and_then(|has_files| if has_files { list(self.dir) } else { Ok(Vec::new()) });
         found.map_err(|error| self.inaccessible(self.dir, &error))
     }
 
-    fn inaccessible(&self, path: &Path, error: &std::io::Error) -> StoreError {
-        let reason = format!("failed to read {}: {error}", path.display());
+    fn inaccessible(&self, path: &DiskPath, error: &std::io::Error) -> StoreError {
+        let reason = format!("failed to read {path}: {error}");
         StoreError::from_fault(self.shard, &ApplyFault::Io(reason))
     }
 
@@ -118,7 +123,7 @@ impl ReplicaRemains<'_> {
         let mut found = checkpoint_file::SalvagedCheckpoint::default();
         for number in self.listed(checkpoint_file::numbers)?.into_iter().rev() {
             let path = checkpoint_file::path(self.dir, number);
-            let bytes = std::fs::read(&path).map_err(|error| self.inaccessible(&path, &error))?;
+            let bytes = path.read().map_err(|error| self.inaccessible(&path, &error))?;
             found = checkpoint_file::salvage(&bytes);
             if found.is_complete {
                 break;

@@ -4,13 +4,14 @@
 use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
 use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use faasm_wire::state::CHUNK;
 use parking_lot::Mutex;
 
+use super::disk::{DiskPath, OpenMode, if_found};
 use super::error::{io_fault, read_fault};
-use super::files::{file_name, is_not_found, is_same_inode, read_at};
+use super::files::{file_name, is_same_inode, read_at};
 use crate::values::{ApplyFault, FileId, ShardFileSystem};
 
 const PAGE: usize = CHUNK as usize;
@@ -25,17 +26,17 @@ struct ScratchChanges {
 }
 
 pub(super) struct ScratchFiles {
-    dir: PathBuf,
+    dir: DiskPath,
     pages: File,
     changes: Mutex<ScratchChanges>,
 }
 
 impl ScratchFiles {
     /// The file has no name. It is in `fallback` if there is no temporary directory.
-    pub fn new(dir: &Path, fallback: &Path) -> Result<Self, ApplyFault> {
+    pub fn new(dir: &DiskPath, fallback: &Path) -> Result<Self, ApplyFault> {
         let pages = tempfile::tempfile().or_else(|_| tempfile::tempfile_in(fallback));
         let pages = pages.map_err(scratch_fault)?;
-        Ok(Self { dir: dir.to_owned(), pages, changes: Mutex::default() })
+        Ok(Self { dir: dir.clone(), pages, changes: Mutex::default() })
     }
 
     fn read_page(&self, file: FileId, page: u64) -> Result<[u8; PAGE], ApplyFault> {
@@ -49,14 +50,11 @@ impl ScratchFiles {
                 .map_err(scratch_fault);
         }
         let path = self.dir.join(file_name(file));
-        let failed = |error| read_fault(&format!("failed to read {}", path.display()), &error);
-        let real = match File::open(&path) {
-            Err(error) if is_not_found(&error) => None,
-            opened => Some(opened.map_err(failed)?),
-        };
+        let failed = |error| read_fault(&format!("failed to read {path}"), &error);
+        let real = if_found(path.open(OpenMode::Read)).map_err(failed)?;
         let len = changes.lengths.get(&file).copied().unwrap_or(u64::MAX);
         let used = len.saturating_sub(page * CHUNK).min(CHUNK) as usize;
-        read_at(real.as_ref(), page * CHUNK, &mut bytes[..used]).map_err(failed)?;
+        read_at(real.as_deref(), page * CHUNK, &mut bytes[..used]).map_err(failed)?;
         Ok(bytes)
     }
 

@@ -3,6 +3,8 @@
 
 use std::time::{Duration, Instant};
 
+use faasm_util::clock;
+
 use super::ShardStore;
 
 /// How long a measurement of free disk space is reused. Measuring for every write would take longer
@@ -55,15 +57,14 @@ impl ShardStore {
 
     fn free_space(&self) -> FreeSpace {
         let mut free = self.free_space.lock();
-        let now = Instant::now();
+        let now = clock::now();
         if free.measured_at.is_none_or(|at| now.saturating_duration_since(at) >= FREE_SPACE_TTL) {
             *free = FreeSpace { measured_at: Some(now), ..FreeSpace::default() };
-            if let Ok(stat) = rustix::fs::fstatvfs(&self.values_dir) {
-                free.bytes = stat.f_bavail * stat.f_frsize;
-                // A file system that allocates inodes on demand reports a total of 0.
-                free.spare_inodes = match stat.f_files {
+            if let Ok(space) = self.values_dir.space() {
+                free.bytes = space.free_bytes;
+                free.spare_inodes = match space.total_inodes {
                     0 => u64::MAX,
-                    total => stat.f_favail.saturating_sub(RESERVED_INODES.min(total / 4)),
+                    total => space.free_inodes.saturating_sub(RESERVED_INODES.min(total / 4)),
                 };
             }
         }
@@ -73,7 +74,7 @@ impl ShardStore {
     /// Replaces the measurement of free disk space for the rest of a test.
     #[cfg(test)]
     pub fn assume_free_bytes(&self, bytes: u64) {
-        let measured_at = Some(Instant::now() + Duration::from_secs(3600));
+        let measured_at = Some(clock::now() + Duration::from_secs(3600));
         *self.free_space.lock() = FreeSpace { measured_at, bytes, spare_inodes: u64::MAX };
     }
 

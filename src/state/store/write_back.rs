@@ -2,7 +2,7 @@
 //! mostly sequential, so many need only one system call. The log keeps buffered data durable until
 //! a checkpoint, which flushes the buffer first.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 
 use faasm_wire::state::CHUNK;
 
@@ -69,7 +69,7 @@ impl BufferedRun {
 
 #[derive(Debug, Default)]
 pub struct WriteBackBuffer {
-    runs: HashMap<FileId, BufferedRun>,
+    runs: BTreeMap<FileId, BufferedRun>,
 }
 
 impl WriteBackBuffer {

@@ -74,7 +74,7 @@ fn a_failed_rewrite_is_replaced_by_an_append_and_retried() {
     write_all(&mut node);
     let before = checkpoint(&node);
     delete_all_but_one(&mut node);
-    let next = checkpoint_file::path(&shard_directory(&node), 2);
+    let next = shard_directory(&node).join("meta-2");
     std::os::unix::fs::symlink("missing/file", next).unwrap();
     assert!(checkpoint(&node) > before);
     node = node.restart();

@@ -30,7 +30,8 @@ fn stored_chunks_are_read_with_their_hashes_unless_they_changed_or_are_damaged()
     assert_eq!(read(&node, first), None);
     assert_eq!(read(&node, second), Some(node.bytes(&name)));
 
-    let values = node.store.lock_usable(SHARD)?.files.dir().join(format!("v{:016x}", first.seq));
+    let values =
+        node.store.lock_usable(SHARD)?.files.dir().as_path().join(format!("v{:016x}", first.seq));
     std::fs::File::options().write(true).open(values).unwrap().write_all_at(b"?", 0).unwrap();
     assert_eq!(read(&node, second), None);
     Ok(())

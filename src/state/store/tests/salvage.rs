@@ -178,10 +178,13 @@ fn a_log_that_a_start_has_quarantined_is_used_and_then_kept() {
     let mut node = checkpointed(dir.path());
     node.append("list", b"two").unwrap();
     drop(node);
-    let log = Quarantine::open(dir.path()).unwrap().take_log(&dir.path().join("log")).unwrap();
+    let log = Quarantine::open(&disk::DiskPath::os(dir.path()))
+        .unwrap()
+        .take_log(&disk::DiskPath::os(dir.path().join("log")))
+        .unwrap();
     drop(ShardStore::open(StoreFixture::options(dir.path()), 0).unwrap());
 
     let (_, mut node) = salvage(dir.path());
     assert_eq!(node.bytes("list"), b"onetwo");
-    assert!(!log.exists() && dir.path().join("quarantine/1-kept/log").exists());
+    assert!(!log.exists().unwrap() && dir.path().join("quarantine/1-kept/log").exists());
 }

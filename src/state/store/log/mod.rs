@@ -7,6 +7,9 @@
 //! log](faasm_consensus::durability_marker). A log that ends before that commit has lost acknowledged
 //! writes.
 
+pub mod copy;
+pub mod engine_files;
+
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,16 +23,13 @@ use raft::eraftpb::Entry;
 use raft_engine::{Command, Config, LogBatch, MessageExt, ReadableSize, RecoveryMode};
 use rkyv::{Archive, Deserialize, Serialize};
 
+use self::engine_files::{LogEngine, TailHandler};
 use super::StoreError;
+use super::disk::{DiskPath, OpenMode};
 use super::error::is_medium_error;
-use super::log_files::{self, LogEngine, TailHandler};
 
-/// The size at which the engine starts a new file.
-const FILE_SIZE: ReadableSize = ReadableSize::mb(16);
-/// Above this total size, the engine rewrites the live entries of old files and removes those
-/// files.
-const PURGE_SIZE: ReadableSize = ReadableSize::mb(64);
-const RECOVERY_THREADS: usize = 2;
+/// With more threads, the order of the reads would not be deterministic.
+const RECOVERY_THREADS: usize = 1;
 /// The most records returned by one read.
 const MAX_READ_RECORDS: u64 = 4_096;
 
@@ -78,8 +78,24 @@ impl ShardLogMetadata {
         Self { base: (0, 0), epoch_starts: Vec::new(), end: None, checkpoint: None, blank: true };
 }
 
+#[derive(Debug, Clone, Copy)]
+pub struct LogFileSizes {
+    /// The size at which the engine starts a new file.
+    pub file: u64,
+    /// Above this total size, the engine rewrites the live entries of old files and removes those
+    /// files.
+    pub purge: u64,
+}
+
+impl Default for LogFileSizes {
+    fn default() -> Self {
+        Self { file: 16 << 20, purge: 64 << 20 }
+    }
+}
+
 #[derive(Clone, Default)]
 pub struct LogOptions {
+    pub sizes: LogFileSizes,
     pub on_tail: Option<TailHandler>,
     /// Whether an empty log replaces one that was lost. All its replicas then start blank.
     pub replaces_lost: bool,
@@ -110,6 +126,7 @@ pub enum LogStep<'a> {
 
 pub struct ShardLog {
     engine: LogEngine,
+    sizes: LogFileSizes,
     failed: AtomicBool,
     /// Compactions to repeat in the next commit; see [`ShardLog::repeat_compaction`].
     repeated_compactions: Mutex<Vec<(ShardId, u64)>>,
@@ -122,11 +139,11 @@ pub struct ShardLog {
 
 impl ShardLog {
     /// Opens or creates the log.
-    pub fn open(dir: &Path, options: &LogOptions) -> Result<Self, raft_engine::Error> {
+    pub fn open(dir: &DiskPath, options: &LogOptions) -> Result<Self, raft_engine::Error> {
         let config = Config {
-            dir: dir.to_string_lossy().into_owned(),
-            target_file_size: FILE_SIZE,
-            purge_threshold: PURGE_SIZE,
+            dir: dir.as_path().to_string_lossy().into_owned(),
+            target_file_size: ReadableSize(options.sizes.file),
+            purge_threshold: ReadableSize(options.sizes.purge),
             recovery_threads: RECOVERY_THREADS,
             recovery_mode: if options.skips_damage {
                 RecoveryMode::TolerateAnyCorruption
@@ -137,9 +154,11 @@ impl ShardLog {
             batch_compression_threshold: ReadableSize(0),
             ..Config::default()
         };
-        let open = || log_files::open(config, options.on_tail.clone());
-        let engine = catch_unwind(AssertUnwindSafe(open)).map_err(|_| cause_of_panic(dir))??;
-        let (file, confirmed) = DurabilityMarkerFile::open(&dir.with_file_name(CONFIRMED_FILE))?;
+        let open = || engine_files::open(dir, config, options.on_tail.clone());
+        let engine =
+            catch_unwind(AssertUnwindSafe(open)).map_err(|_| cause_of_panic(dir.as_path()))??;
+        let marker = dir.parent().join(CONFIRMED_FILE).open(OpenMode::Create)?;
+        let (file, confirmed) = DurabilityMarkerFile::new(marker)?;
         let confirmed = confirmed.map_or(0, |confirmed| confirmed.writes);
         match engine.get(NODE_REGION, KEY_FORMAT) {
             Some(format) if format == [FORMAT] => {}
@@ -172,12 +191,18 @@ impl ShardLog {
         };
         Ok(Self {
             engine,
+            sizes: options.sizes,
             failed: AtomicBool::new(false),
             repeated_compactions: Mutex::default(),
             batch: Mutex::default(),
             confirmed: Mutex::new((commits.max(confirmed), file)),
             truncated: commits < confirmed,
         })
+    }
+
+    /// The options for a log that receives copies of these records.
+    pub fn options_for_copy(&self) -> LogOptions {
+        LogOptions { sizes: self.sizes, ..LogOptions::default() }
     }
 
     /// Whether durable commits were missing when the log was opened. Every start detects this again

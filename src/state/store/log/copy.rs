@@ -1,16 +1,15 @@
 //! Reads a log without changing it. The engine truncates and creates files when it opens a log, so
 //! it is given a temporary copy.
 
-use std::fs;
 use std::io;
 use std::path::Path;
 
 use tempfile::TempDir;
 
-use super::files::{has_entries, is_not_found};
-use super::log::{CONFIRMED_FILE, LogOptions, ShardLog};
-use super::log_files::corruption_of;
-use super::{LOG_DIR, StoreError};
+use super::engine_files::corruption_of;
+use super::{CONFIRMED_FILE, LogOptions, ShardLog};
+use crate::store::disk::{DiskPath, if_found};
+use crate::store::{LOG_DIR, StoreError};
 
 pub struct LogCopy {
     /// `None` if no part of the log can be read.
@@ -23,23 +22,20 @@ pub struct LogCopy {
 
 impl LogCopy {
     /// Opens the log of the store in `dir`.
-    pub fn open(dir: &Path) -> Result<Self, StoreError> {
+    pub fn open(dir: &DiskPath) -> Result<Self, StoreError> {
         let path = dir.join(LOG_DIR);
         let failed = |error: &dyn std::fmt::Display| {
-            StoreError::Io(format!(
-                "failed to read a temporary copy of {}: {error}",
-                path.display()
-            ))
+            StoreError::Io(format!("failed to read a temporary copy of {path}: {error}"))
         };
         let mut damage = None;
-        if has_entries(&path).map_err(|error| failed(&error))? {
+        if path.has_entries().map_err(|error| failed(&error))? {
             for skips_damage in [false, true] {
                 // A container may have no temporary directory, or a small one.
                 let copy = copy_log(dir, &std::env::temp_dir())
-                    .or_else(|_| copy_log(dir, dir))
+                    .or_else(|_| copy_log(dir, dir.as_path()))
                     .map_err(|error| failed(&error))?;
                 let options = LogOptions { skips_damage, ..LogOptions::default() };
-                match ShardLog::open(&copy.path().join(LOG_DIR), &options) {
+                match ShardLog::open(&DiskPath::os(copy.path().join(LOG_DIR)), &options) {
                     Ok(log) => {
                         let truncated = || "the log lacks acknowledged writes".to_owned();
                         let damage = damage.or(log.was_truncated().then(truncated));
@@ -57,22 +53,18 @@ impl LogCopy {
     }
 }
 
-fn copy_log(dir: &Path, into: &Path) -> io::Result<TempDir> {
+fn copy_log(dir: &DiskPath, into: &Path) -> io::Result<TempDir> {
     let copy = tempfile::Builder::new().prefix("faasm-log-").tempdir_in(into)?;
     let log = copy.path().join(LOG_DIR);
-    fs::create_dir(&log)?;
-    // The copies get their own permissions, in case the originals are read-only.
-    let copy_file = |from: &Path, to: &Path| {
-        io::copy(&mut fs::File::open(from)?, &mut fs::File::create(to)?).map(drop)
-    };
-    for entry in fs::read_dir(dir.join(LOG_DIR))? {
-        let entry = entry?;
-        if entry.path().is_file() {
-            copy_file(&entry.path(), &log.join(entry.file_name()))?;
+    std::fs::create_dir(&log)?;
+    for name in dir.join(LOG_DIR).list()? {
+        let file = dir.join(LOG_DIR).join(&name);
+        if !file.is_dir() {
+            std::fs::write(log.join(name), file.read()?)?;
         }
     }
-    match copy_file(&dir.join(CONFIRMED_FILE), &copy.path().join(CONFIRMED_FILE)) {
-        Err(error) if !is_not_found(&error) => Err(error),
-        _ => Ok(copy),
+    if let Some(marker) = if_found(dir.join(CONFIRMED_FILE).read())? {
+        std::fs::write(copy.path().join(CONFIRMED_FILE), marker)?;
     }
+    Ok(copy)
 }

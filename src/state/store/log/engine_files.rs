@@ -7,15 +7,14 @@
 //!   log is rarely read, and a virtual machine may have to fault in each page that it has not used
 //!   recently from its host.
 
-use std::fs::File;
-use std::io::{self, BufReader, Read, Seek, SeekFrom, Write};
-use std::num::NonZeroU64;
-use std::path::{Path, PathBuf};
+use std::io::{self, Seek, SeekFrom, Write};
+use std::path::Path;
 use std::sync::Arc;
 
-use raft_engine::env::{DefaultFileSystem, FileSystem, Handle, Permission, WriteExt};
+use raft_engine::env::{FileSystem, Handle, Permission, WriteExt};
 use raft_engine::{Config, Engine, Error};
-use rustix::fs::{Advice, fadvise};
+
+use crate::store::disk::{DiskFile, DiskPath, FileCursor, OpenMode, is_zeros};
 
 /// The file system's block size.
 const BLOCK: u64 = 4 << 10;
@@ -24,28 +23,29 @@ const MAX_SMALL_WRITE: usize = 32 << 10;
 /// One zero-fill.
 static ZEROS: [u8; 256 << 10] = [0; 256 << 10];
 
-type DefaultLogHandle = <DefaultFileSystem as FileSystem>::Handle;
-type DefaultLogWriter = <DefaultFileSystem as FileSystem>::Writer;
-
 pub type LogEngine = Engine<LogFiles>;
 
 /// Receives a file and an offset before recovery cuts off a tail that is not all zeros. If it
 /// fails, the file stays unchanged and the log is not opened.
-pub type TailHandler = Arc<dyn Fn(&Path, u64) -> io::Result<()> + Send + Sync>;
+pub type TailHandler = Arc<dyn Fn(&DiskPath, u64) -> io::Result<()> + Send + Sync>;
 
 /// Opens or creates a log, with file recycling disabled.
-pub fn open(config: Config, on_tail: Option<TailHandler>) -> raft_engine::Result<LogEngine> {
+pub fn open(
+    dir: &DiskPath,
+    config: Config,
+    on_tail: Option<TailHandler>,
+) -> raft_engine::Result<LogEngine> {
     let config = Config { enable_log_recycle: false, ..config };
-    let files = Arc::new(LogFiles { on_tail });
+    let files = Arc::new(LogFiles { dir: dir.clone(), on_tail });
     let open = || Engine::open_with_file_system(config.clone(), files.clone());
-    let dir = Path::new(&config.dir);
+    dir.ensure_dir()?;
+    dir.sync_parent()?;
     // This comes first, because recovery also empties a last file whose header is corrupt.
-    let abandoned = if dir.exists() { abandoned_files(dir)? } else { Vec::new() };
+    let abandoned = abandoned_files(dir)?;
     match open() {
         Err(error) if corruption_of(&error).is_some() && !abandoned.is_empty() => {
             tracing::warn!(files = ?abandoned, "removing empty files, and opening the log again");
-            abandoned.iter().try_for_each(std::fs::remove_file)?;
-            File::open(dir)?.sync_all()?;
+            abandoned.iter().try_for_each(|name| dir.join(name).remove_durably())?;
             open()
         }
         opened => opened,
@@ -67,16 +67,14 @@ pub fn corruption_of(error: &Error) -> Option<String> {
 ///
 /// On a full disk, the engine can create the next file but fail to write its header. It then
 /// continues in the previous file, although its recovery accepts a torn end only in the last one.
-fn abandoned_files(dir: &Path) -> io::Result<Vec<PathBuf>> {
-    let paths = std::fs::read_dir(dir)?.map(|entry| Ok(entry?.path()));
-    let mut paths = paths.collect::<io::Result<Vec<_>>>()?;
+fn abandoned_files(dir: &DiskPath) -> io::Result<Vec<String>> {
     // The names are sequence numbers of a fixed width.
-    paths.sort();
+    let names = dir.list()?;
     let mut abandoned = Vec::new();
-    for queue in ["raftlog", "rewrite"] {
-        let files = paths.iter().filter(|path| path.extension().is_some_and(|it| it == queue));
-        if let [.., _, last] = files.collect::<Vec<_>>()[..]
-            && has_only_zeros(last, 0)?
+    for queue in [".raftlog", ".rewrite"] {
+        let files: Vec<_> = names.iter().filter(|name| name.ends_with(queue)).collect();
+        if let [.., _, last] = files[..]
+            && has_only_zeros(&dir.join(last), 0)?
         {
             abandoned.push(last.clone());
         }
@@ -84,28 +82,31 @@ fn abandoned_files(dir: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(abandoned)
 }
 
-fn has_only_zeros(path: &Path, from: u64) -> io::Result<bool> {
-    let mut file = File::open(path)?;
-    file.seek(SeekFrom::Start(from))?;
-    let mut bytes = BufReader::new(file).bytes();
-    Ok(bytes.find(|byte| !matches!(byte, Ok(0))).transpose()?.is_none())
+fn has_only_zeros(path: &DiskPath, from: u64) -> io::Result<bool> {
+    let mut file = FileCursor { file: path.open(OpenMode::Read)?, offset: from };
+    let mut block = vec![0; ZEROS.len()];
+    loop {
+        match io::Read::read(&mut file, &mut block)? {
+            0 => return Ok(true),
+            read if !is_zeros(&block[..read]) => return Ok(false),
+            _ => {}
+        }
+    }
 }
 
-#[derive(Default)]
 pub struct LogFiles {
+    dir: DiskPath,
     on_tail: Option<TailHandler>,
 }
 
 pub struct LogFile {
-    inner: Arc<DefaultLogHandle>,
-    path: PathBuf,
+    file: DiskFile,
+    path: DiskPath,
     on_tail: Option<TailHandler>,
 }
 
 pub struct LogWriter {
-    inner: DefaultLogWriter,
-    /// A second descriptor for `fadvise`, because the engine does not expose its own.
-    file: Option<File>,
+    inner: FileCursor,
     /// The end of the allocated blocks.
     allocated: u64,
     /// The end of the zero-filled blocks.
@@ -120,82 +121,91 @@ impl Handle for LogFile {
         {
             on_tail(&self.path, offset as u64)?;
         }
-        self.inner.truncate(offset)
+        self.file.set_len(offset as u64)
     }
 
     fn file_size(&self) -> io::Result<usize> {
-        self.inner.file_size()
+        usize::try_from(self.file.size()?).map_err(io::Error::other)
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.inner.sync()
+        self.file.sync_data()
     }
 }
 
 impl FileSystem for LogFiles {
     type Handle = LogFile;
-    type Reader = <DefaultFileSystem as FileSystem>::Reader;
+    type Reader = FileCursor;
     type Writer = LogWriter;
 
+    /// The engine does not sync the directory after it has created its first file.
     fn create<P: AsRef<Path>>(&self, path: P) -> io::Result<LogFile> {
-        let inner = Arc::new(DefaultFileSystem.create(&path)?);
-        Ok(LogFile { inner, path: path.as_ref().to_owned(), on_tail: None })
+        let path = self.dir.with_path(path.as_ref());
+        let file = path.open(OpenMode::Create)?;
+        path.sync_parent()?;
+        Ok(LogFile { file, path, on_tail: None })
     }
 
     fn open<P: AsRef<Path>>(&self, path: P, permission: Permission) -> io::Result<LogFile> {
-        let inner = Arc::new(DefaultFileSystem.open(&path, permission)?);
-        let on_tail = self.on_tail.clone().filter(|_| permission == Permission::ReadWrite);
-        Ok(LogFile { inner, path: path.as_ref().to_owned(), on_tail })
+        let path = self.dir.with_path(path.as_ref());
+        Ok(match permission {
+            Permission::ReadOnly => {
+                LogFile { file: path.open(OpenMode::Read)?, path, on_tail: None }
+            }
+            Permission::ReadWrite => {
+                let file = path.open(OpenMode::ReadWrite)?;
+                LogFile { file, path, on_tail: self.on_tail.clone() }
+            }
+        })
     }
 
     fn delete<P: AsRef<Path>>(&self, path: P) -> io::Result<()> {
-        DefaultFileSystem.delete(path)
+        self.dir.with_path(path.as_ref()).remove_file()
     }
 
     fn rename<P: AsRef<Path>>(&self, from: P, to: P) -> io::Result<()> {
-        DefaultFileSystem.rename(from, to)
+        self.dir.with_path(from.as_ref()).rename(&self.dir.with_path(to.as_ref()))
     }
 
-    fn new_reader(&self, handle: Arc<LogFile>) -> io::Result<Self::Reader> {
-        DefaultFileSystem.new_reader(handle.inner.clone())
+    fn new_reader(&self, handle: Arc<LogFile>) -> io::Result<FileCursor> {
+        Ok(FileCursor { file: handle.file.clone(), offset: 0 })
     }
 
     fn new_writer(&self, handle: Arc<LogFile>) -> io::Result<LogWriter> {
-        let inner = DefaultFileSystem.new_writer(handle.inner.clone())?;
-        Ok(LogWriter { inner, file: File::open(&handle.path).ok(), allocated: 0, filled: 0 })
+        Ok(LogWriter { inner: self.new_reader(handle)?, allocated: 0, filled: 0 })
     }
 }
 
 impl LogWriter {
-    /// Drops the clean cached pages before `end`.
-    fn uncache(&self, end: u64) {
-        if let (Some(file), len @ Some(_)) = (&self.file, NonZeroU64::new(end / BLOCK * BLOCK)) {
-            let _ = fadvise(file, 0, len, Advice::DontNeed);
+    /// Drops the clean cached pages before the current position.
+    fn uncache(&self) {
+        if self.inner.offset >= BLOCK {
+            self.inner.file.evict(0, self.inner.offset / BLOCK * BLOCK);
         }
     }
 
-    /// Zero-fills the blocks after `end`, and seeks back to it.
-    fn zero_fill_after(&mut self, end: u64) -> io::Result<()> {
+    /// Zero-fills the blocks after the current position.
+    fn zero_fill(&mut self) {
+        let end = self.inner.offset;
         self.filled = ((end + ZEROS.len() as u64) / BLOCK * BLOCK).min(self.allocated);
         // This is only an optimisation, so errors are ignored.
-        let _ = self.inner.write_all(&ZEROS[..self.filled.saturating_sub(end) as usize]);
-        self.inner.seek(SeekFrom::Start(end)).map(drop)
+        let _ =
+            self.inner.file.write_all_at(&ZEROS[..self.filled.saturating_sub(end) as usize], end);
     }
 }
 
 impl Write for LogWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let at = self.inner.stream_position()?;
-        let end = at + bytes.len() as u64;
-        let needs_pages = end > self.filled;
+        let at = self.inner.offset;
+        let needs_pages = at + bytes.len() as u64 > self.filled;
         if needs_pages {
-            self.uncache(at);
+            self.uncache();
         }
         self.inner.write_all(bytes)?;
         // Do not fill after the file header, or a log of large writes would waste a fill on most
         // files.
         if at > 0 && bytes.len() <= MAX_SMALL_WRITE && needs_pages {
-            self.zero_fill_after(end)?;
+            self.zero_fill();
         }
         Ok(bytes.len())
     }
@@ -207,9 +217,7 @@ impl Write for LogWriter {
 
 impl Drop for LogWriter {
     fn drop(&mut self) {
-        if let Ok(end) = self.inner.stream_position() {
-            self.uncache(end);
-        }
+        self.uncache();
     }
 }
 
@@ -222,11 +230,13 @@ impl Seek for LogWriter {
 impl WriteExt for LogWriter {
     fn truncate(&mut self, offset: usize) -> io::Result<()> {
         (self.allocated, self.filled) = (0, 0);
-        self.inner.truncate(offset)
+        self.inner.file.set_len(offset as u64)?;
+        self.inner.offset = offset as u64;
+        Ok(())
     }
 
     fn allocate(&mut self, offset: usize, size: usize) -> io::Result<()> {
-        self.inner.allocate(offset, size)?;
+        self.inner.file.allocate(offset as u64, size as u64)?;
         self.allocated = (offset + size) as u64;
         Ok(())
     }
@@ -240,6 +250,14 @@ mod tests {
 
     use super::*;
 
+    fn open(config: Config, on_tail: Option<TailHandler>) -> raft_engine::Result<LogEngine> {
+        super::open(&DiskPath::os(&config.dir), config, on_tail)
+    }
+
+    fn files() -> LogFiles {
+        LogFiles { dir: DiskPath::os(""), on_tail: None }
+    }
+
     fn bytes(random: &mut StdRng) -> Vec<u8> {
         let around = [40, 4_000, MAX_SMALL_WRITE, ZEROS.len()][random.random_range(0..4)];
         let mut bytes = vec![0; random.random_range(around / 2..around * 3 / 2)];
@@ -251,9 +269,7 @@ mod tests {
     fn zero_filling_preserves_data_and_stays_within_the_allocation() {
         let dir = tempfile::tempdir().unwrap();
         let (path, mut random) = (dir.path().join("log"), StdRng::seed_from_u64(1));
-        let mut writer = LogFiles::default()
-            .new_writer(Arc::new(LogFiles::default().create(&path).unwrap()))
-            .unwrap();
+        let mut writer = files().new_writer(Arc::new(files().create(&path).unwrap())).unwrap();
         let (mut expected, mut allocated, mut fills) = (Vec::new(), 0, 0);
         for _ in 0..60 {
             let bytes = bytes(&mut random);
@@ -287,15 +303,15 @@ mod tests {
     fn a_large_write_evicts_synced_pages() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("log");
-        let file = Arc::new(LogFiles::default().create(&path).unwrap());
-        let mut writer = LogFiles::default().new_writer(file.clone()).unwrap();
+        let file = Arc::new(files().create(&path).unwrap());
+        let mut writer = files().new_writer(file.clone()).unwrap();
         for _ in 0..16 {
             writer.write_all(&ZEROS).unwrap();
             file.sync().unwrap();
         }
         let left = uncached(&path);
         // Compare with dropping everything, which has no effect on an in-memory file system.
-        fadvise(File::open(&path).unwrap(), 0, None, Advice::DontNeed).unwrap();
+        file.file.evict(0, 0);
         assert!(left >= uncached(&path).map(|all| all / 2), "only {left:?} bytes were evicted");
     }
 
