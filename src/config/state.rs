@@ -1,9 +1,11 @@
 //! Settings of the state store.
 
+use std::time::Duration;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::quantity::{MillisSetting, SizeSetting};
+use super::quantity::{MillisSetting, SizeSetting, TimeSetting};
 
 /// Settings of the state store.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema, PartialEq)]
@@ -30,6 +32,20 @@ pub struct StateOptions {
     /// compacted. A lower value shortens restarts, but writes more to disk.
     #[serde(with = "SizeSetting")]
     pub log_bytes: u64,
+    /// The time between two background verifications of each replica; 0 turns them off.
+    #[serde(with = "TimeSetting")]
+    pub scrub_period: Duration,
+    /// The bytes that the background verification reads in a second.
+    #[serde(with = "SizeSetting")]
+    pub scrub_rate: u64,
+    /// The maximum memory for the keys and chunk lists of the replicas on the node; 0 means a quarter
+    /// of `memory.limit`. At the limit, writes that add keys or chunks fail with `FAASM_EQUOTA`.
+    #[serde(with = "SizeSetting")]
+    pub metadata_bytes: u64,
+    /// The bytes that the node sends in a second to rebuild replicas on other nodes. It does not
+    /// apply to a shard that lacks its write quorum.
+    #[serde(with = "SizeSetting")]
+    pub rebuild_rate: u64,
     /// The number of threads that scan cached values for changes.
     pub threads: usize,
     /// How long a function's state operation waits for the shard's primary to become available. It
@@ -46,6 +62,10 @@ impl Default for StateOptions {
             user_bytes: 1 << 40,
             reserve_bytes: 256 << 20,
             log_bytes: 128 << 20,
+            scrub_period: Duration::from_secs(7 * 24 * 3_600),
+            scrub_rate: 8 << 20,
+            metadata_bytes: 0,
+            rebuild_rate: 64 << 20,
             threads: 2,
             patience_ms: 20_000,
         }

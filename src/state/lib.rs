@@ -20,6 +20,7 @@
 //! | `setup` | Startup and shutdown |
 //! | `replica`, `values`, `store` | The replication protocol, the contents of a shard, and their storage |
 //! | `driver` | The thread that drives the replicas, and the operations at the primary |
+//! | `repair` | Repairs of damaged chunks and records, scrubbing, and the comparison of replicas |
 //! | `local` | Cached values, change detection, pushes, pulls and local locks |
 //! | `global`, `client` | The interface and the client of the global tier |
 //! | `serve`, `peer_query` | Requests from other nodes, and queries to them |
@@ -41,6 +42,7 @@ pub mod local;
 pub mod overview;
 mod peer_query;
 mod ports;
+pub mod repair;
 mod replica;
 mod serve;
 mod setup;

@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use faasm_types::id::NodeId;
+use faasm_wire::state::repair::{RepairRequest, RepairResponse};
 use faasm_wire::state::shards::{ShardId, ShardSet};
 use faasm_wire::state::{ListValues, StateNodeRequest, StateNodeResponse};
 
@@ -20,6 +21,19 @@ pub(super) async fn query_node(
     deadline: Instant,
 ) -> Option<StateNodeResponse> {
     Some(net.request(node, request, Bytes::new(), deadline).await.ok()?.0)
+}
+
+/// Like [`query_node`], but also returns the body of the reply.
+pub(super) async fn request_repair(
+    net: &dyn StateNetwork,
+    node: NodeId,
+    request: RepairRequest,
+    deadline: Instant,
+) -> Option<(RepairResponse, Bytes)> {
+    let request = StateNodeRequest::Repair(Box::new(request));
+    let reply = net.request(node, &request, Bytes::new(), deadline).await.ok()?;
+    let (StateNodeResponse::Repair(response), body) = reply else { return None };
+    Some((*response, tokio::time::timeout_at(deadline.into(), body.read_to_end()).await.ok()??))
 }
 
 /// The shards that another node serves as their primary. Returns `None` if it does not say.

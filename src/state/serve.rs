@@ -17,6 +17,7 @@ use super::driver::pending_ops::{OpReplyTarget, PendingOp};
 use super::driver::{ShardDriverHandle, ShardInput};
 use super::local::LocalTier;
 use super::ports::{NodePorts, PeerReply};
+use super::repair::service::RepairService;
 
 /// Further requests from peers are rejected.
 const MAX_CONCURRENT_REQUESTS: usize = 8_192;
@@ -113,7 +114,16 @@ impl ShardService {
                     }
                 });
             }
-            StateNodeRequest::Repair(_) => reply.fail("this node does not repair replicas"),
+            StateNodeRequest::Repair(request) => {
+                let service =
+                    RepairService { ports: self.ports.clone(), driver: self.driver.clone() };
+                self.ports.spawn(async move {
+                    let _permit = permit;
+                    let (response, body) = service.serve(*request).await;
+                    reply.send(&StateNodeResponse::Repair(Box::new(response)), body);
+                });
+            }
+            StateNodeRequest::SpareMetadata => reply.fail("this node does not limit its metadata"),
             StateNodeRequest::Cached(_) => reply.fail("the shards do not know about cached values"),
         }
     }

@@ -1,6 +1,6 @@
 //! Starts and stops the state of a node.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,7 +10,8 @@ use faasm_consensus::Consensus;
 use faasm_memory::NodeMemory;
 use faasm_net::{Net, ServiceId};
 use faasm_types::id::{Incarnation, NodeId};
-use faasm_wire::state::shards::{ShardSet, StateKey};
+use faasm_wire::state::repair::StoredItem;
+use faasm_wire::state::shards::{ShardId, ShardSet, StateKey};
 use faasm_wire::state::{ListValues, ListedValue, StateNodeRequest, StateNodeResponse};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
@@ -27,6 +28,8 @@ use super::global::GlobalTier;
 use super::local::{LocalTier, LocalTierSetup};
 use super::peer_query::query_node;
 use super::ports::NodePorts;
+use super::repair::ShardVerification;
+use super::repair::service::RepairService;
 use super::serve::{ReplicaService, ShardService, StateService};
 use super::store::{ShardStore, StoreError, StoreOptions};
 use super::trees::log::NodeSessions;
@@ -84,6 +87,7 @@ struct StateInner {
     driver_handle: ShardDriverHandle,
     client: Arc<StateClient>,
     local: LocalTier,
+    repair: RepairService,
     user_bytes: u64,
     eviction: AbortHandle,
     /// Taken by the first caller of [`State::stop`].
@@ -106,6 +110,7 @@ impl State {
         } = setup;
         let runtime = net.runtime().clone();
         let store_options = StoreOptions {
+            version: consensus.cluster_version().clone(),
             reserve: options.reserve_bytes,
             log_bytes: options.log_bytes,
             has_peers: !history.is_only_member && !net.peers().borrow().is_empty(),
@@ -145,6 +150,7 @@ impl State {
             timeout: Duration::from_millis(options.patience_ms),
             runtime: runtime.clone(),
         });
+        let repair = RepairService { ports: ports.clone(), driver: driver_handle.clone() };
         let shards = ShardService::new(driver_handle.clone(), ports);
         net.register(ServiceId::State, Arc::new(StateService { shards, local: local.clone() }));
         net.register(ServiceId::Shards, Arc::new(ReplicaService(driver_handle.clone())));
@@ -157,6 +163,7 @@ impl State {
             driver_handle,
             client,
             local,
+            repair,
             user_bytes,
             eviction,
             owner,
@@ -266,6 +273,21 @@ impl State {
             }
         });
         join_all(requests).await.into_iter().flatten().collect()
+    }
+
+    /// Verifies and repairs all replicas of a shard now, and compares them. Calls `on_progress` with
+    /// the bytes of each slice that a replica has verified.
+    pub async fn verify_shard(
+        &self,
+        shard: ShardId,
+        on_progress: &(dyn Fn(u64) + Sync),
+    ) -> ShardVerification {
+        self.inner.repair.verify_shard(shard, on_progress).await
+    }
+
+    /// Some of the values and durable calls that nodes have failed to repair, each with those nodes.
+    pub async fn damaged_items(&self, deadline: Instant) -> BTreeMap<StoredItem, Vec<NodeId>> {
+        self.inner.repair.damaged_items(deadline).await
     }
 
     /// Why this node's replicas are out of service, if they are. Only a restart of the node fixes

@@ -326,6 +326,8 @@ pub enum StateNodeRequest {
     Rows(ListRows),
     /// Requires protocol version 14.
     Repair(Box<RepairRequest>),
+    /// Queries how much more metadata fits into the node's memory. Requires protocol version 14.
+    SpareMetadata,
 }
 
 /// The response to a [`StateNodeRequest`].
@@ -345,6 +347,8 @@ pub enum StateNodeResponse {
     /// The rows, and the shards that the listing covers.
     Rows(Vec<CallRow>, ShardSet),
     Repair(Box<RepairResponse>),
+    /// In bytes.
+    SpareMetadata(u64),
 }
 
 /// The hash of a chunk, which is padded with zeros to [`CHUNK`] bytes at the end of a value.

@@ -171,6 +171,10 @@ impl ShardDriver {
                         let records = records.into_iter().map(to_replica_record).collect();
                         self.notify(shard, ReplicaEvent::Read { to, round, from, records }, now);
                     }
+                    // The replica repeats the read. By then, a checkpoint has removed the records.
+                    Err(StoreError::InvalidRequest(reason)) => {
+                        tracing::warn!(%shard, %to, reason, "cannot send damaged records to a replica");
+                    }
                     Err(error) => self.fail_replica(shard, &error, now),
                 }
             }
@@ -221,6 +225,8 @@ impl ShardDriver {
         let unblocked = hosted.ops.take_blocked();
         match (logged, written) {
             (AfterCommit::Nothing, _) => {}
+            // Sending fails only if the requester has gone.
+            (AfterCommit::Report(reply), _) => drop(seq.map(|seq| reply.send(seq))),
             // Only a fencing token was logged, so the operation itself has had no effect.
             (AfterCommit::Retry(op), _)
                 if seq.is_none() && !matches!(op.request.op, ValueOp::Row(_)) =>
@@ -343,6 +349,8 @@ impl ShardDriver {
             if !self.replicas.contains_key(&shard) && (is_assigned || has_data()) {
                 self.open_replica(shard, now);
             }
+            // A node that has returned may have a copy.
+            self.store.retry_repairs(shard);
             self.notify(shard, ReplicaEvent::Table(Some((*entry).clone())), now);
         }
     }

@@ -13,7 +13,7 @@ use faasm_wire::state::replicas::ReplicaMessage;
 use faasm_wire::state::shards::{SHARDS, ShardChange, ShardId};
 use faasm_wire::state::{ListValues, OpRejection, OwnerRequest, OwnerResponse};
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
+use tokio::sync::{Semaphore, oneshot};
 
 use super::health::ReplicaHealth;
 use super::hosted_replica::PrimaryHistory;
@@ -26,6 +26,8 @@ use crate::replica::ProposalOutcome;
 use crate::store::{CheckpointSummary, ShardStore, StoreError};
 
 const ENQUEUE_RETRY_DELAY: Duration = Duration::from_millis(50);
+/// The most repairs that run for reads at once. Each holds a few MiB.
+const MAX_READ_REPAIRS: usize = 16;
 
 pub type CheckpointOutcome = Result<CheckpointSummary, StoreError>;
 
@@ -63,6 +65,12 @@ pub enum ShardInput {
     /// Rebuilt replicas were synced to disk.
     RebuildFinished(ShardDriverGeneration, RebuildResult),
     ReadFailed(ShardId, StoreError),
+    /// The store needs a checkpoint to repair a replica.
+    CheckpointRequested,
+    /// Asks the primary for a record at which the replicas compute their digests.
+    StartDigest(ShardId, oneshot::Sender<u64>),
+    /// This replica's digest at a record differs from that of a majority.
+    Outvoted(ShardId, u64, oneshot::Sender<()>),
     Stop,
     #[cfg(test)]
     Panic,
@@ -93,6 +101,7 @@ pub struct ShardDriverShared {
     /// The store of the running driver.
     pub(super) store: Mutex<Weak<ShardStore>>,
     pub(super) own_writes: OwnWrites,
+    pub(super) read_repairs: Semaphore,
     /// Wakes a simulated driver, which cannot block on the inbox.
     #[cfg(test)]
     pub input_queued: tokio::sync::Notify,
@@ -116,6 +125,7 @@ impl ShardDriverShared {
             health: Mutex::default(),
             store: Mutex::default(),
             own_writes: OwnWrites::default(),
+            read_repairs: Semaphore::new(MAX_READ_REPAIRS),
             #[cfg(test)]
             input_queued: tokio::sync::Notify::new(),
             #[cfg(test)]

@@ -9,11 +9,12 @@
 //! | `effects`, `apply`, `rebuild`, `hosted_replica` | The work that the replicas request |
 //! | `primary_ops`, `pending_ops`, `row_ops` | Operations at the primary |
 //! | `read_leases`, `quota`, `listing` | Read leases, user quotas and listings at the primary |
-//! | `recovery`, `retry_backoff`, `health` | The response to failures, and their report |
+//! | `recovery`, `damage`, `retry_backoff`, `health` | The response to failures and damage, and their report |
 //! | `outbound`, `own_writes` | Replication messages |
 
 pub(crate) mod actor;
 mod apply;
+mod damage;
 mod effects;
 mod handle;
 pub mod health;
@@ -60,6 +61,7 @@ use self::quota::{QuotaUsers, UserUsage};
 use self::read_leases::ReadLeases;
 use self::rebuild::ReplicaRebuild;
 use crate::ports::NodePorts;
+use crate::repair::background::ScrubOptions;
 use crate::replica::{ReplicaEvent, ReplicaRecord, TICK};
 use crate::store::{LogWrite, ShardStore, StoreOptions};
 
@@ -84,6 +86,7 @@ pub struct ShardDriverSetup {
     pub shared: Arc<ShardDriverShared>,
     /// The quota of each user, in bytes.
     pub user_bytes: u64,
+    pub scrub: ScrubOptions,
     /// Users who have recently written to this node's shards.
     pub writers: QuotaUsers,
     /// Closes when the last clone of this setup is dropped.
@@ -108,6 +111,7 @@ impl ShardDriverSetup {
             store,
             shared: ShardDriverShared::new(sender, queued_bytes),
             user_bytes: options.user_bytes,
+            scrub: options.into(),
             writers: QuotaUsers::default(),
             inbox: Arc::new(Mutex::new(inbox)),
             generation: 0,
@@ -306,6 +310,13 @@ impl ShardDriver {
             }
             ShardInput::Checkpoint(..) | ShardInput::RebuildFinished(..) => {}
             ShardInput::ReadFailed(shard, error) => self.on_read_error(shard, &error, now),
+            ShardInput::CheckpointRequested => self.checkpoint_if_due(now),
+            ShardInput::StartDigest(shard, reply) => self.start_digest(shard, reply, now),
+            ShardInput::Outvoted(shard, seq, reply) => {
+                self.on_outvoted(shard, seq, now);
+                // Sending fails only if the requester has gone.
+                let _ = reply.send(());
+            }
             ShardInput::Stop => {}
             #[cfg(test)]
             ShardInput::Panic => panic!("injected panic"),

@@ -82,6 +82,8 @@ pub enum AfterCommit {
     Reply(PendingOp),
     /// Decide the operation again.
     Retry(PendingOp),
+    /// Send its sequence number.
+    Report(oneshot::Sender<u64>),
     /// The primary logged the record for its own maintenance.
     Nothing,
 }
@@ -111,7 +113,7 @@ impl PendingOps {
     pub fn cancel_ticket(&mut self, ticket: WriteTicket) -> Option<PendingOp> {
         match self.logged.remove(&ticket)? {
             AfterCommit::Reply(op) | AfterCommit::Retry(op) => Some(op),
-            AfterCommit::Nothing => None,
+            AfterCommit::Report(_) | AfterCommit::Nothing => None,
         }
     }
 
@@ -183,7 +185,7 @@ impl PendingOps {
                 op.is_committed |= seq.is_some();
             }
             // The record was only a fencing token, or maintenance.
-            AfterCommit::Retry(_) | AfterCommit::Nothing => {}
+            AfterCommit::Retry(_) | AfterCommit::Report(_) | AfterCommit::Nothing => {}
         }
         Some((logged, written))
     }
@@ -251,7 +253,9 @@ mod tests {
             AfterCommit::Reply(op) | AfterCommit::Retry(op) => {
                 op.reply(OwnerResponse::Rejected(rejection), Bytes::new());
             }
-            AfterCommit::Nothing => panic!("the record should have an operation"),
+            AfterCommit::Report(_) | AfterCommit::Nothing => {
+                panic!("the record should have an operation")
+            }
         }
         response.try_recv().unwrap().0
     }

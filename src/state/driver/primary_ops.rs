@@ -12,6 +12,7 @@ use faasm_wire::consensus::locks::LockMode;
 use faasm_wire::state::shards::ShardId;
 use faasm_wire::state::{OpRejection, OwnerResponse, ValueOp};
 
+use super::damage::repair_and_retry;
 use super::metrics::StateGaugeValues;
 use super::pending_ops::{AfterCommit, PendingOp};
 use super::{CHECKPOINT_INTERVAL, CheckpointOutcome, ShardDriver, ShardInput};
@@ -252,15 +253,19 @@ impl ShardDriver {
 
     /// Reads on a blocking thread, and then checks that this node is still the primary.
     fn read(&self, shard: ShardId, op: PendingOp, plan: ReadPlan) {
-        let (store, shared) = (self.store.clone(), self.shared.clone());
-        let consensus = self.ports.consensus.clone();
+        let replica = self.replica_repair(shard);
+        let shared = self.shared.clone();
         let epoch = shared.serving(shard);
         self.ports.spawn_blocking(move || {
-            let read = store.read(shard, &plan);
+            let read = replica.store.read(shard, &plan);
+            let consensus = &replica.ports.consensus;
             let is_serving = shared.serving(shard) == epoch && consensus.is_primary(shard, epoch);
             match read {
                 Ok((reply, bytes)) if is_serving => op.reply(reply, bytes),
                 Ok(_) => op.reject(OpRejection::NotOwner),
+                Err(StoreError::Corrupt { item, page }) => {
+                    repair_and_retry(replica, shared, op, (item, page));
+                }
                 Err(error) => {
                     op.reject(match &error {
                         StoreError::Io(reason) => OpRejection::Unavailable(reason.clone()),
@@ -288,6 +293,12 @@ impl ShardDriver {
         }
         self.retry_replicas(now);
         self.save_doubts();
+        match self.store.release_held_chunks() {
+            Err(error @ StoreError::Log(_)) => self.fail_replica(ShardId(0), &error, now),
+            // The chunks stay in memory, and their records in the log.
+            Err(error) => tracing::warn!(%error, "failed to log hashes; it will be retried"),
+            Ok(()) => {}
+        }
         self.release_quarantine();
         self.store.release_idle_resources();
         self.update_gauges();
@@ -308,7 +319,7 @@ impl ShardDriver {
         });
     }
 
-    fn checkpoint_if_due(&mut self, now: Instant) {
+    pub(super) fn checkpoint_if_due(&mut self, now: Instant) {
         let due = now.saturating_duration_since(self.last_checkpoint) >= CHECKPOINT_INTERVAL;
         // A checkpoint frees the space of deleted values.
         let is_needed = due || self.store.needs_checkpoint() || !self.store.has_space(0);

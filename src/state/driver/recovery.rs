@@ -134,7 +134,7 @@ impl ShardDriver {
             self.resume(shard, now);
         }
         for shard in returned {
-            tracing::info!(%shard, "the replica's missing files are back; loading it again");
+            tracing::info!(%shard, "the replica's missing files or records are back; loading it again");
             self.cancel_log_changes(shard);
             self.notify(shard, ReplicaEvent::Failed("its files are being loaded".into()), now);
             self.reopen(shard, now);
@@ -201,6 +201,7 @@ impl ShardDriver {
                 let hosted = self.replicas.get(&shard);
                 entry.targets.len() > 1
                     && entry.targets.iter().all(|node| entry.in_sync.contains(node))
+                    && !self.store.has_damage(shard)
                     && hosted.is_none_or(|hosted| hosted.replica.is_known_complete())
             })
         };

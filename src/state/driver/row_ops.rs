@@ -7,8 +7,10 @@ use faasm_wire::state::shards::{ShardId, ShardSet};
 use faasm_wire::state::{OpRejection, OwnerResponse};
 use tokio::sync::oneshot;
 
+use super::damage::repair_and_retry;
 use super::pending_ops::{AfterCommit, PendingOp};
 use super::{ShardDriver, ShardDriverHandle, ShardInput};
+use crate::store::StoreError;
 use crate::values::{CallRows, RowFragment};
 
 /// The maximum number of rows in each shard, per user and in total. Across the cluster, that is
@@ -35,6 +37,9 @@ impl ShardDriver {
         }
         match self.store.read_rows(shard, locations, skip) {
             Ok(bytes) => op.reply(OwnerResponse::Row(Box::new(response)), bytes),
+            Err(StoreError::Corrupt { item, page }) => {
+                repair_and_retry(self.replica_repair(shard), self.shared.clone(), op, (item, page));
+            }
             Err(error) => {
                 op.reject(OpRejection::NotOwner);
                 self.on_read_error(shard, &error, now);

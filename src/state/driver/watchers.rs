@@ -1,5 +1,5 @@
 //! Tells the shard driver what changes in the cluster: the shard table, the connections to peers,
-//! and the usage of quotas on other primaries.
+//! and the usage of quotas on other primaries. The background repairs run beside them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,6 +10,7 @@ use futures_util::StreamExt;
 use super::quota::exchange_usage;
 use super::{ShardDriverHandle, ShardDriverSetup, ShardInput};
 use crate::ports::NodePorts;
+use crate::repair::service::RepairService;
 
 /// The timeout of one Raft read barrier, after which it is retried.
 pub const READ_BARRIER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -20,10 +21,11 @@ pub fn watch_cluster(setup: &ShardDriverSetup) -> impl Future<Output = ()> + Sen
     let table = watch_shard_table(ports(), setup.handle());
     let peers = watch_peers(ports(), setup.handle());
     let usage = exchange_usage(ports(), setup.handle(), setup.writers.clone());
+    let repair = RepairService { ports: ports(), driver: setup.handle() }.run(setup.scrub);
     #[cfg(test)]
     let usage = futures_util::future::join(usage, panic_on_request(setup.handle()));
     async move {
-        tokio::join!(table, peers, usage);
+        futures_util::future::join4(table, peers, usage, repair).await;
     }
 }
 

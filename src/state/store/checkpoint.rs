@@ -72,6 +72,9 @@ pub(super) struct WrittenCheckpoint {
     shard: ShardId,
     generation: u64,
     position: (u64, u64, u64),
+    /// The entries of logged hashes below this one are no longer needed.
+    needed_hashes: u64,
+    is_guarded: bool,
     obsolete_files: Vec<FileId>,
 }
 
@@ -81,8 +84,13 @@ impl ShardStore {
         // Also require growth, because a checkpoint cannot remove records that followers still
         // need.
         let (size, threshold) = (self.log.size(), self.options.log_bytes);
-        size >= threshold
-            && size >= self.log_size_after_checkpoint.load(Ordering::Relaxed) + threshold / 4
+        let after_last = self.log_size_after_checkpoint.load(Ordering::Relaxed);
+        self.is_checkpoint_requested.load(Ordering::Relaxed)
+            || (size >= threshold && size >= after_last + threshold / 4)
+    }
+
+    pub fn request_checkpoint(&self) {
+        self.is_checkpoint_requested.store(true, Ordering::Relaxed);
     }
 
     /// Allows a later checkpoint to remove the log up to `through`, which no other replica needs.
@@ -108,6 +116,7 @@ impl ShardStore {
     pub fn begin_checkpoint(&self, now: u64) -> CheckpointRun {
         let mut number = self.checkpoints.lock();
         *number += 1;
+        self.is_checkpoint_requested.store(false, Ordering::Relaxed);
         let mut written = Vec::new();
         let mut failed = Vec::new();
         for shard in (0..).map(ShardId).take(self.shards.len()) {
@@ -191,22 +200,41 @@ impl ShardStore {
         stored.files.retained().free(&mut stored.values.snapshots.freed_slots);
         let files = stored.values.snapshots.obsolete_files.drain(..);
         stored.files.obsolete.extend(files.map(FileId::Value));
-        let is_unchanged = committed.map_or(0, |(_, _, applied)| applied) == stored.values.applied;
+        stored.values.repairs |= self.repairs();
+        let values = &mut stored.values;
+        values.logged_hashes.retain(|hash| hash.seq > values.applied);
+        stored.needs_full_checkpoint |=
+            committed.is_some() && values.is_guarded() && !values.has_guarded_checkpoint;
+        let is_unchanged = committed.map_or(0, |(_, _, applied)| applied) == values.applied
+            && values.dirty.is_empty()
+            && !stored.needs_full_checkpoint;
         if is_unchanged && stored.files.obsolete.is_empty() {
             return Ok(None);
         }
+        if stored.files.held_chunks() > 0 {
+            self.commit_hashes()?;
+        }
+        let is_past_hashes = values.applied >= values.last_hashed;
+        let needed_hashes = if is_past_hashes { self.log.last_hash_entry(shard) } else { 0 };
         let result = stored.files.flush().and_then(|()| {
             let written = write_file(stored, committed.map(|(number, len, _)| (number, len)));
             written.map_err(|error| {
                 io_fault(&format!("failed to write a checkpoint in {}", stored.files.dir()), &error)
             })
         });
-        let (number, len) = result.map_err(|fault| stored.record_fault(shard, &fault))?;
         // The changes are no longer marked, so an append is correct only after the commit.
-        stored.needs_full_checkpoint = true;
+        stored.needs_full_checkpoint |= result.is_ok();
+        let (number, len) = result.map_err(|fault| stored.record_fault(shard, &fault))?;
         let position = (number, len, stored.values.applied);
         let obsolete_files = std::mem::take(&mut stored.files.obsolete);
-        Ok(Some(WrittenCheckpoint { shard, generation, position, obsolete_files }))
+        Ok(Some(WrittenCheckpoint {
+            shard,
+            generation,
+            position,
+            needed_hashes,
+            is_guarded: stored.values.is_guarded(),
+            obsolete_files,
+        }))
     }
 
     /// Commits references to the synced checkpoints in the log, and compacts each log as far as its
@@ -217,6 +245,7 @@ impl ShardStore {
     ) -> Result<CompactedShards, StoreError> {
         let _writer = self.writer.lock();
         let mut updates = Vec::new();
+        let mut steps = Vec::new();
         for shard in (0..).map(ShardId).take(self.shards.len()) {
             let log_state = self.log_state(shard)?.lock();
             let mut metadata = log_state.metadata.clone();
@@ -225,26 +254,19 @@ impl ShardStore {
             };
             if let Some(checkpoint) = written.iter().find(is_current) {
                 metadata.checkpoint = Some(checkpoint.position);
+                if checkpoint.needed_hashes > 0 {
+                    steps.push(LogStep::CompactHashes(shard, checkpoint.needed_hashes));
+                }
             }
-            let durable = metadata.checkpoint.map_or(0, |(_, _, applied)| applied);
-            let through = log_state.compactable.min(durable);
+            let through = log_state.compactable.min(metadata.checkpointed());
             let compacts = through > metadata.base.1;
             if compacts {
-                assert!(through <= log_state.last, "a checkpoint is ahead of its log");
-                metadata.base = (log_state.epoch_at(through), through);
-                let last = log_state.last;
-                let next = metadata.epoch_starts.iter().skip(1).map(|(_, first)| *first);
-                let removed = next.take_while(|first| *first <= through + 1).count();
-                metadata.epoch_starts.drain(..removed);
-                if last == through {
-                    metadata.epoch_starts.clear();
-                }
+                metadata.compact(through, log_state.last);
             }
             if metadata != log_state.metadata {
                 updates.push((shard, metadata, compacts));
             }
         }
-        let mut steps = Vec::new();
         for (shard, metadata, compacts) in &updates {
             steps.push(LogStep::Metadata(*shard, metadata));
             if *compacts {
@@ -252,6 +274,7 @@ impl ShardStore {
             }
         }
         if !steps.is_empty() {
+            steps.push(LogStep::Summary);
             self.log.commit(&steps)?;
         }
         let mut compacted = Vec::new();
@@ -274,6 +297,7 @@ impl ShardStore {
                 return Ok(());
             }
             replica.needs_full_checkpoint = false;
+            replica.values.has_guarded_checkpoint = checkpoint.is_guarded;
             remove_checkpoints_except(&replica, Some(checkpoint.position.0));
             replica.files.close(&checkpoint.obsolete_files)
         };
@@ -288,9 +312,8 @@ impl ShardStore {
 fn write_file(stored: &mut StoredShard, committed: Option<(u64, u64)>) -> io::Result<(u64, u64)> {
     let next = committed.map_or(1, |(number, _)| number + 1);
     // Appending to a file that was removed or truncated would leave a gap of zeros.
-    let is_whole = |(number, len): &(u64, u64)| {
-        let file = checkpoint_file::path(stored.files.dir(), *number).status();
-        file.is_ok_and(|file| file.len >= *len)
+    let is_whole = |at: &(u64, u64)| {
+        checkpoint_file::has_length(stored.files.dir(), *at, stored.values.is_guarded())
     };
     let Some((number, len)) = committed.filter(|it| !stored.needs_full_checkpoint && is_whole(it))
     else {

@@ -1,23 +1,21 @@
 //! The file format of checkpoints: a shard's metadata as a sequence of checksummed items.
 //! Incremental checkpoints append to the file, and the log records how much of it is valid.
+//!
+//! From protocol version 14 on, each file has a second copy. A damaged checkpoint would cost a whole
+//! replica, and without it nobody could even say which values are affected.
 
-use std::io::{BufReader, BufWriter, Read, Write};
+use std::io::{self, BufReader, BufWriter, Read, Seek, SeekFrom, Write};
 
-use faasm_types::id::CallId;
-use faasm_wire::calls::records::CallRow;
-use faasm_wire::consensus::SessionId;
 use faasm_wire::state::shards::StateKey;
-use faasm_wire::state::{ByteExtent, ValueVersion, WriteOutcome};
-use rkyv::{Archive, Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::checkpoint::FullCheckpointSize;
-use super::disk::{DiskPath, FileCursor, OpenMode};
-use super::error::{CheckpointDamage, ShardLoadError};
-use crate::values::{
-    AppendedElements, KeyEntry, RowFragment, ShardValues, StageId, StagedBytes, StoredChunk,
-    StoredChunks, StoredRow, StoredValue, WriterSession,
+use super::checkpoint_items::{
+    CheckpointItem, ChunkMetadata, KeyMetadata, StageMetadata, StoredRowItem, WriterSessionMetadata,
 };
+use super::disk::{DiskFile, DiskPath, FileCursor, OpenMode, if_found};
+use super::error::{CheckpointDamage, ShardLoadError, is_medium_error};
+use crate::values::{KeyEntry, ShardValues, StoredChunk};
 
 /// The most chunks in one item.
 const MAX_ITEM_CHUNKS: usize = 4_096;
@@ -25,165 +23,41 @@ const MAX_ITEM_CHUNKS: usize = 4_096;
 const MAX_ITEM_BYTES: usize = 64 << 20;
 /// Each item starts with its length and its hash.
 const ITEM_HEADER_BYTES: usize = 12;
+const BUFFER_BYTES: usize = 1 << 18;
+/// The names of the two copies of a file, without its number.
+const PREFIXES: [&str; 2] = ["meta-", "copy-"];
 
-/// A chunk's index, last record and hash.
-pub type ChunkMetadata = (u64, u64, u128);
-
-/// The serialised metadata of a value, without its chunks.
-#[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
-pub struct ValueMetadata {
-    pub version: ValueVersion,
-    pub len: u64,
-    pub file: u64,
-    /// The fields of [`AppendedElements`]: file, count, bytes and end.
-    pub elements: (u64, u64, u64, u64),
-    pub truncations: Vec<(u64, u64)>,
+/// The paths of both copies.
+pub fn paths(dir: &DiskPath, number: u64) -> [DiskPath; 2] {
+    PREFIXES.map(|prefix| dir.join(format!("{prefix}{number}")))
 }
 
-/// A serialised [`KeyEntry`], without its chunks.
-#[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
-pub struct KeyMetadata {
-    pub key: StateKey,
-    pub seq: u64,
-    pub token: u64,
-    pub value: Option<ValueMetadata>,
-}
-
-/// The serialised metadata of a push's staged data.
-#[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
-pub struct StageMetadata {
-    pub id: StageId,
-    pub key: StateKey,
-    pub file: u64,
-    pub fragments: Vec<(Vec<ByteExtent>, u128)>,
-}
-
-/// A serialised [`WriterSession`].
-#[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
-pub struct WriterSessionMetadata {
-    pub session: SessionId,
-    pub acknowledged_below: u64,
-    pub outcomes: Vec<(u64, WriteOutcome)>,
-}
-
-/// One item of a checkpoint. Later items supersede earlier ones.
-#[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
-pub enum CheckpointItem {
-    /// A key with its first chunks.
-    Key(KeyMetadata, Vec<ChunkMetadata>),
-    /// More chunks of the preceding key.
-    MoreChunks(Vec<ChunkMetadata>),
-    /// A key that has neither a value nor a fencing token any more.
-    KeyRemoved(StateKey),
-    Session(WriterSessionMetadata),
-    SessionRemoved(SessionId),
-    /// Replaces all staged data.
-    Staged(Vec<StageMetadata>),
-    /// Ends a checkpoint, with the last applied record, its epoch, and
-    /// [`ShardValues::replay_through`].
-    Done(u64, u64, u64),
-    Row(Box<StoredRowItem>),
-    RowRemoved(CallId),
-}
-
-/// A serialised [`StoredRow`].
-#[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
-pub struct StoredRowItem {
-    pub row: CallRow,
-    pub seq: u64,
-    /// The file, offset, length and hash of each fragment.
-    pub spec: Vec<(u64, u64, u64, u64)>,
-    pub outcome: Vec<(u64, u64, u64, u64)>,
-}
-
-impl StoredRowItem {
-    pub fn new(stored: &StoredRow) -> Self {
-        let fragments =
-            |all: &[RowFragment]| all.iter().map(|p| (p.file, p.off, p.len, p.hash)).collect();
-        let (spec, outcome) = (fragments(&stored.spec), fragments(&stored.outcome));
-        Self { row: stored.row.clone(), seq: stored.seq, spec, outcome }
-    }
-
-    pub fn into_row(self) -> StoredRow {
-        let fragments = |all: Vec<(u64, u64, u64, u64)>| {
-            let fragment = |(file, off, len, hash)| RowFragment { file, off, len, hash };
-            all.into_iter().map(fragment).collect()
-        };
-        let (spec, outcome) = (fragments(self.spec), fragments(self.outcome));
-        StoredRow { row: self.row, seq: self.seq, spec, outcome }
-    }
-}
-
-impl KeyMetadata {
-    pub fn new(key: &StateKey, entry: &KeyEntry) -> Self {
-        let value = entry.value.as_ref().map(|value| ValueMetadata {
-            version: value.version,
-            len: value.len,
-            file: value.file,
-            elements: {
-                let elements = &value.elements;
-                (elements.file, elements.count, elements.bytes, elements.end)
-            },
-            truncations: value.chunks.truncations().to_vec(),
-        });
-        Self { key: key.clone(), seq: entry.seq, token: entry.token, value }
-    }
-
-    /// Converts to an entry without chunks.
-    pub fn into_entry(self) -> (StateKey, KeyEntry) {
-        let value = self.value.map(|row| {
-            let (file, count, bytes, end) = row.elements;
-            StoredValue {
-                version: row.version,
-                len: row.len,
-                file: row.file,
-                elements: AppendedElements { file, count, bytes, end },
-                chunks: StoredChunks::with_truncations(row.truncations),
-            }
-        });
-        (self.key, KeyEntry { seq: self.seq, token: self.token, value })
-    }
-}
-
-impl StageMetadata {
-    pub fn new(id: StageId, staged: &StagedBytes) -> Self {
-        let fragments =
-            staged.fragments().iter().map(|fragment| (fragment.extents.clone(), fragment.hash));
-        Self { id, key: staged.key.clone(), file: staged.file, fragments: fragments.collect() }
-    }
-
-    pub fn into_staged(self, now: u64) -> (StageId, StagedBytes) {
-        let mut staged = StagedBytes::new(self.key, self.file, now);
-        for (extents, hash) in self.fragments {
-            staged.register(extents, hash);
-        }
-        (self.id, staged)
-    }
-}
-
-impl WriterSessionMetadata {
-    pub fn new(id: SessionId, session: &WriterSession) -> Self {
-        let outcomes = session.outcomes.iter().map(|(number, outcome)| (*number, outcome.clone()));
-        let acknowledged_below = session.acknowledged_below;
-        Self { session: id, acknowledged_below, outcomes: outcomes.collect() }
-    }
-
-    pub fn into_session(self) -> (SessionId, WriterSession) {
-        let outcomes = self.outcomes.into_iter().collect();
-        (self.session, WriterSession { acknowledged_below: self.acknowledged_below, outcomes })
-    }
-}
-
-pub fn path(dir: &DiskPath, number: u64) -> DiskPath {
-    dir.join(format!("meta-{number}"))
-}
-
-/// Parses the number from a file name that [`path`] produced.
+/// Parses the number from a file name that [`paths`] produced.
 pub fn parse_number(name: &str) -> Option<u64> {
-    name.strip_prefix("meta-")?.parse().ok()
+    PREFIXES.iter().find_map(|prefix| name.strip_prefix(prefix))?.parse().ok()
 }
 
-struct CheckpointWriter(BufWriter<FileCursor>, u64);
+/// Whether the file with this number, and its copy if it should have one, are not too short.
+pub fn has_length(dir: &DiskPath, (number, len): (u64, u64), has_copy: bool) -> bool {
+    let copies = paths(dir, number).into_iter().take(1 + usize::from(has_copy));
+    copies.into_iter().all(|path| path.status().is_ok_and(|file| file.len >= len))
+}
+
+/// Writes the same bytes to several files.
+struct AllCopies(Vec<FileCursor>);
+
+impl Write for AllCopies {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.iter_mut().try_for_each(|copy| copy.write_all(bytes))?;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+struct CheckpointWriter(BufWriter<AllCopies>, u64);
 
 impl CheckpointWriter {
     fn write_item(&mut self, item: &CheckpointItem) -> std::io::Result<()> {
@@ -223,10 +97,18 @@ pub fn write(
     is_full: bool,
 ) -> std::io::Result<u64> {
     let (number, len) = at;
-    let file = path(dir, number).open(OpenMode::Create)?;
-    file.set_len(len)?;
-    let file = FileCursor { file, offset: len };
-    let mut out = CheckpointWriter(BufWriter::with_capacity(1 << 18, file), len);
+    let is_guarded = values.is_guarded();
+    let paths = paths(dir, number);
+    let mut copies = Vec::new();
+    for path in &paths[..1 + usize::from(is_guarded)] {
+        let file = path.open(OpenMode::Create)?;
+        file.set_len(len)?;
+        copies.push(FileCursor { file, offset: len });
+    }
+    if !is_guarded {
+        if_found(paths[1].remove_file())?;
+    }
+    let mut out = CheckpointWriter(BufWriter::with_capacity(BUFFER_BYTES, AllCopies(copies)), len);
     if is_full {
         for key in values.keys.keys() {
             out.write_key(values, key)?;
@@ -256,6 +138,9 @@ pub fn write(
     }
     let staged = values.staged.iter().map(|(id, staged)| StageMetadata::new(*id, staged));
     out.write_item(&CheckpointItem::Staged(staged.collect()))?;
+    if is_guarded {
+        out.write_item(&CheckpointItem::Guarded)?;
+    }
     out.write_item(&CheckpointItem::Done(values.applied, values.epoch, values.replay_through))?;
     out.0.flush()?;
     values.dirty.clear();
@@ -264,51 +149,137 @@ pub fn write(
     Ok(out.1)
 }
 
+/// Reads the items in a range of one copy of a file.
+struct ItemReader {
+    path: DiskPath,
+    file: BufReader<FileCursor>,
+    /// Where `file` is, unless its last read has failed.
+    position: Option<u64>,
+    end: u64,
+}
+
+impl ItemReader {
+    fn open(path: DiskPath, end: u64) -> Result<Self, ShardLoadError> {
+        let file: DiskFile =
+            path.open(OpenMode::Read).map_err(|error| ShardLoadError::reading(&path, error))?;
+        let file = BufReader::with_capacity(BUFFER_BYTES, FileCursor { file, offset: 0 });
+        Ok(Self { path, file, position: Some(0), end })
+    }
+
+    /// Reads the item at an offset before the end, and returns it with the offset of the next.
+    fn read_at(&mut self, offset: u64) -> Result<(CheckpointItem, u64), ShardLoadError> {
+        let failed = |damage| ShardLoadError::reading(&self.path, damage);
+        if self.position.take() != Some(offset) {
+            self.file.seek(SeekFrom::Start(offset)).map_err(|error| failed(error.into()))?;
+        }
+        let mut rest = (&mut self.file).take(self.end - offset);
+        let (item, next) = match read_item(&mut rest) {
+            // The buffer may have covered a bad block that this item does not touch.
+            Err(CheckpointDamage::Io(error)) if is_medium_error(&error) => {
+                let file = FileCursor { file: self.file.get_ref().file.clone(), offset };
+                let mut rest = file.take(self.end - offset);
+                (read_item(&mut rest), self.end - rest.limit())
+            }
+            item => {
+                let next = self.end - rest.limit();
+                self.position = Some(next);
+                (item, next)
+            }
+        };
+        Ok((item.and_then(|item| item.ok_or(CheckpointDamage::Truncated)).map_err(failed)?, next))
+    }
+}
+
+/// A checkpoint as it was loaded.
+#[derive(Default)]
+pub(super) struct LoadedCheckpoint {
+    pub values: ShardValues,
+    pub full: FullCheckpointSize,
+    /// Whether a part had to be read from the second copy.
+    pub is_damaged: bool,
+}
+
 /// Loads a checkpoint from `at`, a file number and valid length.
 pub(super) fn read(
     dir: &DiskPath,
-    at: (u64, u64),
+    (number, len): (u64, u64),
     now: u64,
-) -> Result<(ShardValues, FullCheckpointSize), ShardLoadError> {
-    let (number, len) = at;
-    let path = path(dir, number);
-    let corrupt = |damage: CheckpointDamage| ShardLoadError::reading(&path, damage);
-    let file = path.open(OpenMode::Read).map_err(|error| corrupt(error.into()))?;
-    if file.size().map_err(|error| corrupt(error.into()))? < len {
-        return Err(corrupt(CheckpointDamage::Truncated));
-    }
-    let mut reader = BufReader::with_capacity(1 << 18, FileCursor { file, offset: 0 }.take(len));
-    let mut values = ShardValues::default();
+) -> Result<LoadedCheckpoint, ShardLoadError> {
+    let [first, second] = paths(dir, number);
+    let mut loaded = LoadedCheckpoint::default();
+    let mut reader = match ItemReader::open(first.clone(), len) {
+        Err(error @ ShardLoadError::Missing(_)) => {
+            loaded.is_damaged = true;
+            ItemReader::open(second.clone(), len).map_err(|other| other.or_if_missing(error))?
+        }
+        opened => opened?,
+    };
+    let mut second_reader = None;
     let mut last: Option<StateKey> = None;
-    let (mut done, mut full) = (false, None);
-    while let Some(item) = read_item(&mut reader).map_err(corrupt)? {
-        done = matches!(item, CheckpointItem::Done(..));
-        load_item(&mut values, &mut last, item, now);
-        if done && full.is_none() {
-            let unread = reader.get_ref().limit() + reader.buffer().len() as u64;
-            full = Some(FullCheckpointSize::new(len - unread, &values));
+    let (mut offset, mut is_done, mut full) = (0, false, None);
+    while offset < len {
+        let (item, next) = match reader.read_at(offset) {
+            Err(error @ ShardLoadError::Corrupt(..)) => {
+                loaded.is_damaged = true;
+                let opened =
+                    second_reader.take().map_or_else(|| ItemReader::open(second.clone(), len), Ok);
+                let opened = opened.map_err(|other| other.or_if_missing(error))?;
+                second_reader.insert(opened).read_at(offset)?
+            }
+            read => read?,
+        };
+        offset = next;
+        is_done = matches!(item, CheckpointItem::Done(..));
+        load_item(&mut loaded.values, &mut last, item, now);
+        if is_done && full.is_none() {
+            full = Some(FullCheckpointSize::new(offset, &loaded.values));
         }
     }
-    let full = full.filter(|_| done).ok_or_else(|| corrupt(CheckpointDamage::NoEndMarker))?;
-    values.dirty.clear();
-    values.sessions.dirty.clear();
-    values.rows.finish_loading();
-    Ok((values, full))
+    let no_end = || ShardLoadError::reading(&first, CheckpointDamage::NoEndMarker);
+    loaded.full = full.filter(|_| is_done).ok_or_else(no_end)?;
+    loaded.values.dirty.clear();
+    loaded.values.sessions.dirty.clear();
+    loaded.values.rows.finish_loading();
+    Ok(loaded)
 }
 
-/// The last applied record of any checkpoint file in `dir`, even one that was never committed. The
-/// log must have contained that record.
-pub(super) fn newest_applied(dir: &DiskPath) -> Result<u64, ShardLoadError> {
+/// Checks every copy of a checkpoint on the disk, rather than in the page cache.
+pub(super) fn verify(dir: &DiskPath, (number, len): (u64, u64)) -> Result<(), ShardLoadError> {
+    for path in paths(dir, number) {
+        let mut reader = ItemReader::open(path, len)?;
+        reader.file.get_ref().file.evict(0, 0);
+        let (mut offset, mut has_copy) = (0, false);
+        while offset < len {
+            let (item, next) = reader.read_at(offset)?;
+            has_copy |= item == CheckpointItem::Guarded;
+            offset = next;
+        }
+        if !has_copy {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// The last applied record of any checkpoint in `dir` that follows `committed`, a file number and
+/// length. The log must have contained that record.
+pub(super) fn newest_applied(
+    dir: &DiskPath,
+    committed: Option<(u64, u64)>,
+) -> Result<u64, ShardLoadError> {
     let mut newest = 0;
     for number in numbers(dir).map_err(|error| ShardLoadError::reading(dir, error))? {
-        let path = path(dir, number);
-        let file =
-            path.open(OpenMode::Read).map_err(|error| ShardLoadError::reading(&path, error))?;
-        let mut reader = BufReader::with_capacity(1 << 18, FileCursor { file, offset: 0 });
-        while let Ok(Some(found)) = read_item(&mut reader) {
-            if let CheckpointItem::Done(applied, ..) = found {
+        let [path, _] = paths(dir, number);
+        let mut reader = match ItemReader::open(path, u64::MAX) {
+            Err(ShardLoadError::Missing(_)) => continue,
+            opened => opened?,
+        };
+        let mut offset = committed.filter(|(of, _)| *of == number).map_or(0, |(_, len)| len);
+        while let Ok((item, next)) = reader.read_at(offset) {
+            if let CheckpointItem::Done(applied, ..) = item {
                 newest = newest.max(applied);
             }
+            offset = next;
         }
     }
     Ok(newest)
@@ -318,6 +289,7 @@ pub(super) fn newest_applied(dir: &DiskPath) -> Result<u64, ShardLoadError> {
 pub fn numbers(dir: &DiskPath) -> std::io::Result<Vec<u64>> {
     let mut numbers: Vec<u64> = dir.list()?.iter().filter_map(|name| parse_number(name)).collect();
     numbers.sort_unstable();
+    numbers.dedup();
     Ok(numbers)
 }
 
@@ -329,6 +301,13 @@ pub(super) struct SalvagedCheckpoint {
     pub gaps: usize,
     /// Whether the file has an end marker.
     pub is_complete: bool,
+}
+
+impl SalvagedCheckpoint {
+    /// Is higher for the better one of two copies.
+    pub fn rank(&self) -> impl Ord {
+        (std::cmp::Reverse(self.gaps), self.values.applied)
+    }
 }
 
 /// Loads every intact item of a checkpoint file, and skips the others.
@@ -429,6 +408,7 @@ fn load_item(
         // The caller removes unused files after loading.
         CheckpointItem::Row(item) => values.rows.put(item.into_row()),
         CheckpointItem::RowRemoved(call) => values.rows.remove(call),
+        CheckpointItem::Guarded => values.has_guarded_checkpoint = true,
     }
 }
 

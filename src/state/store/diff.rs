@@ -1,5 +1,4 @@
-//! Diffs, which rebuild a replica that the log cannot catch up. This file has the messages and the
-//! exporting side.
+//! Diffs, which rebuild a replica that the log cannot catch up. This file has the exporting side.
 //!
 //! The importer requests staged data, then values, then write outcomes, then the rows of durable
 //! calls. It fetches only chunks whose hashes differ from what it has. The exporter keeps accepting
@@ -8,25 +7,29 @@
 //!
 //! A restarted primary can export before it has replayed its log, when its files may be ahead of
 //! their checksums; see [`UnreplayedData`].
+//!
+//! Damaged data is withheld until the exporter has tried to repair it, because a replica that is
+//! being replaced may have the last intact copy. After that it is sent as it is, with its checksum.
 
 use std::ops::Bound::{Excluded, Unbounded};
 
 use bytes::{Bytes, BytesMut};
 use faasm_types::id::CallId;
-use faasm_wire::calls::records::CallRow;
 use faasm_wire::consensus::SessionId;
+use faasm_wire::state::repair::StoredItem;
 use faasm_wire::state::shards::{ShardId, StateKey};
 use faasm_wire::state::{CHUNK, ValueVersion, chunk_hash};
 use faasm_wire::{MalformedMessage, WireEncode};
-use rkyv::{Archive, Deserialize, Serialize};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
-use super::checkpoint_file::{ChunkMetadata, KeyMetadata, StageMetadata, WriterSessionMetadata};
+use super::checkpoint_items::{ChunkMetadata, KeyMetadata, StageMetadata, WriterSessionMetadata};
+use super::diff_messages::{DiffPageRange, DiffPart, DiffRequest, DiffRow, UnverifiedRows};
 use super::shard::{EXPORT_TIMEOUT_MS, StoredShard};
 use super::{ShardStore, StoreError};
 use crate::values::{
-    ApplyFault, BOUND_BYTES, ChunkSource, FileId, RowFragment, SNAPSHOT_PIN_MS, ShardFileSystem,
-    StageId, StagedBytes, StoredValue, checksum_mismatch,
+    ApplyFault, BOUND_BYTES, BoundsFile, ChunkSource, DamageState, FileId, RowFragment,
+    SNAPSHOT_PIN_MS, ShardFileSystem, StageId, StagedBytes, StoredValue, checksum_mismatch,
+    read_unless_damaged,
 };
 
 /// Nothing more is added to a part of this size.
@@ -46,69 +49,6 @@ pub enum UnreplayedData {
     /// Sends the data as it is, because the log cannot be committed without the importer. The
     /// importer keeps the listed checksums, and then replays the log as if it had crashed itself.
     Send,
-}
-
-#[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
-pub enum DiffRequest {
-    /// Staged data, starting at this push and fragment.
-    Staged(Option<(StageId, u64)>),
-    /// The keys after this one.
-    Keys(Option<StateKey>),
-    /// One key. With `at`, continues its chunk list from that index if the version is still
-    /// available.
-    Key {
-        key: StateKey,
-        at: Option<(ValueVersion, u64)>,
-    },
-    Pages(Vec<DiffPageRange>),
-    /// The write outcomes of the sessions after this one.
-    Sessions(Option<SessionId>),
-    /// Rows, starting at this call and fragment. The last number is the record that had last
-    /// changed that row.
-    Rows(Option<(CallId, u64, u64)>),
-}
-
-/// A range of a value or of its element bounds, in pages of [`CHUNK`] bytes.
-#[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
-pub struct DiffPageRange {
-    pub key: StateKey,
-    pub version: ValueVersion,
-    /// The bounds file to read instead of the value.
-    pub bounds: Option<u64>,
-    /// The first page and the number of pages.
-    pub pages: (u64, u64),
-}
-
-/// The response to a [`DiffRequest`]. Its payload follows it in the frame.
-#[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
-pub enum DiffPart {
-    /// Staged pushes, each with the index of its first fragment in this part.
-    Staged { rows: Vec<(StageMetadata, u64)>, next: Option<(StageId, u64)> },
-    /// Keys in order. `more` is where the last key's chunk list continues, and `next` is whether
-    /// more keys follow.
-    Keys { keys: Vec<(KeyMetadata, Vec<ChunkMetadata>)>, more: Option<u64>, next: bool },
-    /// One key with its chunks from `first` on, or no entry if it was deleted.
-    Key { row: Option<(KeyMetadata, Vec<ChunkMetadata>)>, first: u64, more: Option<u64> },
-    /// The ranges in the payload, and the keys whose requested version is no longer available.
-    Pages { ranges: Vec<DiffPageRange>, unavailable: Vec<StateKey> },
-    /// Write outcomes, and the last record that the exported data may reflect.
-    Sessions { rows: Vec<WriterSessionMetadata>, next: Option<SessionId>, applied: u64 },
-    /// Rows, and the position at which to continue.
-    Rows { rows: Vec<DiffRow>, next: Option<(CallId, u64, u64)>, applied: u64 },
-    /// Like `Pages`, but the pages may be ahead of their checksums.
-    UnreplayedPages { ranges: Vec<DiffPageRange>, unavailable: Vec<StateKey> },
-}
-
-/// A row with some of its fragments.
-#[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
-pub struct DiffRow {
-    pub row: CallRow,
-    pub seq: u64,
-    /// The index of the first of these fragments.
-    pub first: u64,
-    /// For each fragment, whether it belongs to the spec rather than the outcome, and its
-    /// length.
-    pub fragments: Vec<(bool, u64)>,
 }
 
 /// Encodes a length-prefixed header, followed by the payload.
@@ -175,8 +115,11 @@ impl ShardStore {
             }
             DiffRequest::Rows(from) => {
                 let mut replica = self.lock_usable(shard)?;
-                let part = export_rows(&replica, from, &mut bytes);
-                part.map_err(|fault| replica.record_fault(shard, &fault))?
+                let mut damaged = Vec::new();
+                let part = export_rows(&replica, from, &mut bytes, &mut damaged);
+                let part = part.map_err(|fault| replica.record_fault(shard, &fault))?;
+                require_repair_attempt(&mut replica, damaged, unreplayed)?;
+                part
             }
         };
         Ok(frame(&part, &bytes))
@@ -221,10 +164,11 @@ impl ShardStore {
                     let data = staged.read(fragment, &replica.files);
                     let data = data.map_err(|fault| StoreError::from_fault(shard, &fault))?;
                     // The importer computes the checksums of the chunks from these bytes.
-                    let hash = xxh3_128(&data);
+                    let mut hash = xxh3_128(&data);
                     if hash != fragment.hash {
                         match unreplayed {
                             Some(UnreplayedData::Withhold) => return Err(withheld()),
+                            _ if replica.values.is_guarded() => hash = fragment.hash,
                             Some(UnreplayedData::Send) if has_become_value(&replica, staged) => {}
                             _ => {
                                 let fault = checksum_mismatch(&staged.key, "the staged data");
@@ -250,6 +194,7 @@ impl ShardStore {
     ) -> Result<DiffPart, StoreError> {
         let (mut ranges, mut unavailable) = (Vec::new(), Vec::new());
         let mut pages = 0_u64;
+        let mut damaged = Vec::new();
         for range in requested {
             pages = pages.saturating_add(range.pages.1);
             if pages > MAX_PAGES {
@@ -259,63 +204,107 @@ impl ShardStore {
             let end = range.pages.0.checked_add(range.pages.1).and_then(page_offset);
             end.ok_or_else(|| StoreError::InvalidRequest("a page range overflows".into()))?;
             let before = bytes.len();
-            if self.export_range(shard, &range, unreplayed, bytes)? {
-                ranges.push(range);
-            } else {
-                bytes.truncate(before);
-                unavailable.push(range.key);
+            match self.export_range(shard, &range, unreplayed, bytes)? {
+                ExportedRange::Verified => ranges.push(range),
+                ExportedRange::Unverified => {
+                    damaged.push(StoredItem::Value(range.key.clone()));
+                    ranges.push(range);
+                }
+                ExportedRange::Unavailable => {
+                    bytes.truncate(before);
+                    unavailable.push(range.key);
+                }
             }
         }
-        Ok(match unreplayed {
-            Some(UnreplayedData::Send) => DiffPart::UnreplayedPages { ranges, unavailable },
-            Some(UnreplayedData::Withhold) | None => DiffPart::Pages { ranges, unavailable },
+        if damaged.is_empty() {
+            return Ok(DiffPart::Pages { ranges, unavailable });
+        }
+        let mut replica = self.lock_usable(shard)?;
+        require_repair_attempt(&mut replica, damaged, unreplayed)?;
+        Ok(if unreplayed.is_none() || replica.values.is_guarded() {
+            DiffPart::UnverifiedPages { ranges, unavailable }
+        } else {
+            DiffPart::UnreplayedPages { ranges, unavailable }
         })
     }
 
-    /// Appends the requested pages to `bytes`. Returns false if they are no longer available.
+    /// Appends the requested pages to `bytes`.
     fn export_range(
         &self,
         shard: ShardId,
         range: &DiffPageRange,
         unreplayed: Option<UnreplayedData>,
         bytes: &mut BytesMut,
-    ) -> Result<bool, StoreError> {
+    ) -> Result<ExportedRange, StoreError> {
+        let failed = |fault| StoreError::from_fault(shard, &fault);
         let mut page = [0; CHUNK as usize];
+        let mut is_intact = true;
         for at in range.pages.0..range.pages.0.saturating_add(range.pages.1) {
             if let Some(file) = range.bounds {
-                let replica = self.lock_usable(shard)?;
-                if replica.values.value(&range.key).is_none_or(|value| value.elements.file != file)
-                {
-                    return Ok(false);
+                let mut replica = self.lock_usable(shard)?;
+                let elements = replica.values.value(&range.key).map(|value| value.elements);
+                let Some(elements) = elements.filter(|elements| elements.file == file) else {
+                    return Ok(ExportedRange::Unavailable);
+                };
+                read_unless_damaged(&replica.files, FileId::Bounds(file), at * CHUNK, &mut page)
+                    .map_err(failed)?;
+                is_intact &=
+                    BoundsFile::new(&range.key, file).is_page_intact(at, elements.count, &page);
+                if !is_intact && !replica.values.repairs {
+                    let fault = checksum_mismatch(&range.key, "the element bounds");
+                    return Err(replica.record_fault(shard, &fault));
                 }
-                let read = replica.files.read(FileId::Bounds(file), at * CHUNK, &mut page);
-                read.map_err(|fault| StoreError::from_fault(shard, &fault))?;
             } else {
                 let source = self.lock_usable(shard)?.values.locate(&range.key, range.version, at);
                 let Some(source @ (ChunkSource::File(..) | ChunkSource::Retained(..))) = source
                 else {
-                    return Ok(false);
+                    return Ok(ExportedRange::Unavailable);
                 };
-                if let (Some(unreplayed), ChunkSource::File(file, hash)) = (unreplayed, source) {
-                    let mut replica = self.lock_usable(shard)?;
-                    let read = replica.files.read(FileId::Value(file), at * CHUNK, &mut page);
-                    read.map_err(|fault| replica.record_fault(shard, &fault))?;
-                    if unreplayed == UnreplayedData::Withhold && chunk_hash(&page) != hash {
-                        return Err(withheld());
+                if let (Some(_), ChunkSource::File(file, hash)) = (unreplayed, source) {
+                    let replica = self.lock_usable(shard)?;
+                    read_unless_damaged(&replica.files, FileId::Value(file), at * CHUNK, &mut page)
+                        .map_err(failed)?;
+                    is_intact &= chunk_hash(&page) == hash;
+                } else {
+                    match self.read_chunk(shard, &range.key, range.version, (at, source), &mut page)
+                    {
+                        Ok(true) => {}
+                        Ok(false) => return Ok(ExportedRange::Unavailable),
+                        Err(StoreError::Corrupt { .. }) => is_intact = false,
+                        Err(error) => return Err(error),
                     }
-                } else if !self.read_chunk(
-                    shard,
-                    &range.key,
-                    range.version,
-                    (at, source),
-                    &mut page,
-                )? {
-                    return Ok(false);
                 }
             }
             bytes.extend_from_slice(&page);
         }
-        Ok(true)
+        Ok(if is_intact { ExportedRange::Verified } else { ExportedRange::Unverified })
+    }
+}
+
+enum ExportedRange {
+    Verified,
+    /// Some pages differ from their checksums.
+    Unverified,
+    /// The version is no longer available.
+    Unavailable,
+}
+
+/// Fails unless data of these items may be sent although it differs from its checksums.
+fn require_repair_attempt(
+    replica: &mut StoredShard,
+    damaged: Vec<StoredItem>,
+    unreplayed: Option<UnreplayedData>,
+) -> Result<(), StoreError> {
+    match unreplayed {
+        Some(UnreplayedData::Withhold) if !damaged.is_empty() => Err(withheld()),
+        Some(_) => Ok(()),
+        None => {
+            let states = damaged.into_iter().map(|item| replica.values.damage.record(item));
+            match states.filter(|state| *state == DamageState::Found).count() {
+                0 => Ok(()),
+                _ => Err(StoreError::InvalidRequest("damaged data is being repaired".into())),
+            }
+        }
     }
 }
 
@@ -448,44 +437,57 @@ fn export_sessions(replica: &StoredShard, after: Option<SessionId>, applied: u64
     DiffPart::Sessions { rows, next: None, applied }
 }
 
-/// Exports rows from the position `from`. Skips that row if it was removed, and restarts it if it
-/// has changed.
+/// Exports rows from the position `from`, and adds those that are damaged to `damaged`. Skips the
+/// row at that position if it was removed, and restarts it if it has changed.
 fn export_rows(
     replica: &StoredShard,
     from: Option<(CallId, u64, u64)>,
     bytes: &mut BytesMut,
+    damaged: &mut Vec<StoredItem>,
 ) -> Result<DiffPart, ApplyFault> {
-    let applied = replica.values.applied;
     let resumed = from.and_then(|(call, ..)| replica.values.rows.get(call));
     let following = replica.values.rows.iter_after(from.map(|(call, ..)| call));
-    let (mut rows, mut size) = (Vec::new(), 0);
-    for stored in resumed.into_iter().chain(following) {
+    let (mut rows, mut hashes) = (Vec::new(), Vec::new());
+    let mut size = 0;
+    let mut next = None;
+    'rows: for stored in resumed.into_iter().chain(following) {
         let (call, seq) = (stored.row.call, stored.seq);
         let resume_at = from.filter(|(of, _, as_of)| (*of, *as_of) == (call, seq));
         let first = resume_at.map_or(0, |(_, fragment, _)| fragment);
         let mut part = DiffRow { row: stored.row.clone(), seq, first, fragments: Vec::new() };
         size += 256 + part.row.user.len() + part.row.name.len();
-        let spec = stored.spec.iter().map(|fragment| (true, fragment));
-        let all = spec.chain(stored.outcome.iter().map(|fragment| (false, fragment)));
-        for (number, (is_spec, fragment)) in (0..).zip(all).skip(first as usize) {
-            if size > 0
-                && size + fragment.len as usize > MAX_PART_BYTES
+        for (number, fragment) in (0..).zip(stored.fragments()).skip(first as usize) {
+            if size + fragment.len as usize > MAX_PART_BYTES
                 && !(rows.is_empty() && part.fragments.is_empty())
             {
                 rows.push(part);
-                return Ok(DiffPart::Rows { rows, next: Some((call, number, seq)), applied });
+                next = Some((call, number, seq));
+                break 'rows;
             }
-            bytes.extend_from_slice(&read_row_fragment(&replica.files, fragment)?);
-            part.fragments.push((is_spec, fragment.len));
-            size += fragment.len as usize + 16;
+            match read_row_fragment(&replica.files, fragment) {
+                Err(ApplyFault::Damaged(_)) if replica.values.repairs => {
+                    damaged.push(StoredItem::Call(call));
+                    bytes.resize(bytes.len() + fragment.len as usize, 0);
+                }
+                read => bytes.extend_from_slice(&read?),
+            }
+            hashes.push(fragment.hash);
+            part.fragments.push((number < stored.spec.len() as u64, fragment.len));
+            size += fragment.len as usize + 24;
         }
         rows.push(part);
         if size >= MAX_PART_BYTES {
             // This row is complete, so the next part starts after it.
-            return Ok(DiffPart::Rows { rows, next: Some((call, u64::MAX, seq)), applied });
+            next = Some((call, u64::MAX, seq));
+            break;
         }
     }
-    Ok(DiffPart::Rows { rows, next: None, applied })
+    let applied = replica.values.applied;
+    Ok(if damaged.is_empty() {
+        DiffPart::Rows { rows, next, applied }
+    } else {
+        DiffPart::UnverifiedRows(Box::new(UnverifiedRows { rows, next, applied, hashes }))
+    })
 }
 
 /// Reads and verifies one fragment of a row.

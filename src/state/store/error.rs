@@ -9,6 +9,7 @@ use std::path::PathBuf;
 
 use faasm_util::rlimits::describe_write_error;
 use faasm_wire::MalformedMessage;
+use faasm_wire::state::repair::StoredItem;
 use faasm_wire::state::shards::ShardId;
 use rustix::io::Errno;
 
@@ -30,6 +31,9 @@ pub enum StoreError {
     /// The replica is damaged, and must be rebuilt from another.
     #[error("the replica of {shard} cannot be used: {reason}")]
     Replica { shard: ShardId, reason: String },
+    /// This page of an item is damaged. The rest of the replica can be used.
+    #[error("{item} is damaged")]
+    Corrupt { item: StoredItem, page: u64 },
     /// The request is invalid in the current state, and had no effect.
     #[error("{0}")]
     InvalidRequest(String),
@@ -125,6 +129,11 @@ impl From<io::Error> for CheckpointDamage {
 }
 
 impl ShardLoadError {
+    /// Prefers the error of a file's first copy if the second is missing, as it is in older formats.
+    pub fn or_if_missing(self, first: Self) -> Self {
+        if matches!(self, Self::Missing(_)) { first } else { self }
+    }
+
     /// Classifies an error in opening or reading a file that the replica needs.
     pub fn reading(path: &DiskPath, damage: impl Into<CheckpointDamage>) -> Self {
         let path = path.as_path().to_owned();
@@ -145,6 +154,11 @@ pub(super) enum ReplicaFault {
     Damaged(String),
     /// Like `Damaged`, but it recovers if this file or directory is put back before that.
     Missing(PathBuf),
+    /// Like `Damaged`, but it recovers if other replicas supply this record and any later ones that
+    /// its log has lost.
+    LostRecord(u64),
+    /// They have supplied some, so it must be loaded again.
+    RecordsRestored,
     /// It is intact, but could not be loaded.
     Inaccessible(String),
 }
@@ -155,6 +169,8 @@ impl ReplicaFault {
         match self {
             Self::Damaged(reason) => Some(reason.clone()),
             Self::Missing(path) => Some(format!("{} is missing", path.display())),
+            Self::LostRecord(seq) => Some(format!("its log has lost record {seq}")),
+            Self::RecordsRestored => Some("its log is being repaired".to_owned()),
             Self::Inaccessible(_) => None,
         }
     }
@@ -164,7 +180,7 @@ impl ReplicaFault {
             Self::Inaccessible(reason) => {
                 StoreError::from_fault(shard, &ApplyFault::Io(reason.clone()))
             }
-            Self::Damaged(_) | Self::Missing(_) => {
+            Self::Damaged(_) | Self::Missing(_) | Self::LostRecord(_) | Self::RecordsRestored => {
                 StoreError::Replica { shard, reason: self.damage().unwrap_or_default() }
             }
         }

@@ -1,17 +1,20 @@
 //! The files of a shard's values, and the store of overwritten chunks that readers still need.
 
-use std::io::{self, ErrorKind};
+use std::io;
 use std::sync::Arc;
 
 use faasm_wire::state::CHUNK;
 use faasm_wire::state::shards::ShardId;
 use parking_lot::Mutex;
+use rustix::io::Errno;
 
 use super::disk::{DiskFile, DiskPath, OpenFile, OpenMode, is_not_found, read_available};
 use super::error::{io_fault, read_fault};
+use super::held_chunks::HeldChunks;
+use super::log::hashes::PendingHashes;
 use super::open_files::OpenValueFiles;
 use super::write_back::WriteBackBuffer;
-use crate::values::{ApplyFault, FileId, ShardFileSystem};
+use crate::values::{ApplyFault, FileId, LoggedHash, ShardFileSystem};
 
 /// The most chunks retained for readers: 1 GiB.
 const MAX_RETAINED_CHUNKS: u64 = (1 << 30) / CHUNK;
@@ -78,6 +81,8 @@ pub struct ShardFiles {
     dir: DiskPath,
     retained: Arc<ReplacedChunks>,
     open: Arc<OpenValueFiles>,
+    hashes: Arc<PendingHashes>,
+    held: Mutex<HeldChunks>,
     write_back: Mutex<WriteBackBuffer>,
     /// Files to remove after the next checkpoint.
     pub obsolete: Vec<FileId>,
@@ -89,8 +94,18 @@ impl ShardFiles {
         dir: DiskPath,
         retained: Arc<ReplacedChunks>,
         open: Arc<OpenValueFiles>,
+        hashes: Arc<PendingHashes>,
     ) -> Self {
-        Self { shard, dir, retained, open, write_back: Mutex::default(), obsolete: Vec::new() }
+        Self {
+            shard,
+            dir,
+            retained,
+            open,
+            hashes,
+            held: Mutex::default(),
+            write_back: Mutex::default(),
+            obsolete: Vec::new(),
+        }
     }
 
     pub fn dir(&self) -> &DiskPath {
@@ -134,8 +149,50 @@ impl ShardFiles {
         }
     }
 
-    /// Flushes the write-back buffer. Data that cannot be written stays in the buffer.
+    /// The number of chunks that wait for their hashes to be logged, or to be released since.
+    pub fn held_chunks(&self) -> usize {
+        self.held.lock().count()
+    }
+
+    /// Writes the held chunks whose hashes are durable.
+    pub fn release_held(&self) -> Result<(), ApplyFault> {
+        let write = |file, off, bytes: &[u8]| self.write_buffered(file, off, bytes);
+        self.held.lock().release(self.hashes.durable(), write)
+    }
+
+    fn write_buffered(&self, file: FileId, off: u64, bytes: &[u8]) -> Result<(), ApplyFault> {
+        let mut write_back = self.write_back.lock();
+        if !write_back.contains(file) {
+            // Take the inode now, while admission control knows that there is one. If that fails,
+            // the flush tries again and reports the error.
+            let _retried = self.open_file(file, true);
+        }
+        let put = |file, off, bytes: &[u8]| self.write_through(file, off, bytes);
+        write_back.write(file, (off, bytes), &put)
+    }
+
+    /// Makes the next reads of a file use the disk, and whichever file has its name now.
+    pub fn uncache(&self, file: FileId) -> Result<(), ApplyFault> {
+        self.uncache_range(file, 0, 0)
+    }
+
+    /// Like [`Self::uncache`], but leaves the rest of the file in the page cache.
+    pub fn uncache_range(&self, file: FileId, off: u64, len: u64) -> Result<(), ApplyFault> {
+        self.flush_one(file)?;
+        self.open.close(self.shard, file);
+        if let Some(open) = self.open_for_reading(file)? {
+            // The kernel evicts only whole pages.
+            let start = off / CHUNK * CHUNK;
+            open.evict(start, (off + len).next_multiple_of(CHUNK) - start);
+        }
+        Ok(())
+    }
+
+    /// Writes everything to the files. The caller must have committed the pending hashes. Data that
+    /// cannot be written stays in memory.
     pub fn flush(&self) -> Result<(), ApplyFault> {
+        self.release_held()?;
+        assert_eq!(self.held_chunks(), 0, "flushed before the pending hashes were committed");
         let mut write_back = self.write_back.lock();
         let put = |file, off, bytes: &[u8]| self.write_through(file, off, bytes);
         write_back.files().into_iter().try_for_each(|file| write_back.flush(file, &put))
@@ -157,8 +214,10 @@ impl ShardFiles {
 
     /// Closes obsolete files, discards their buffered writes, and returns their paths.
     pub fn close(&self, files: &[FileId]) -> Vec<DiskPath> {
+        let mut held = self.held.lock();
         let mut write_back = self.write_back.lock();
         let close = |file: &FileId| {
+            held.discard(*file, 0);
             write_back.discard(*file);
             self.open.close(self.shard, *file);
             self.path(*file)
@@ -174,6 +233,7 @@ impl ShardFiles {
     /// Closes all files, and discards buffered writes and scheduled removals.
     pub fn discard_pending(&mut self) {
         self.open.close_shard(self.shard);
+        *self.held.lock() = HeldChunks::default();
         self.write_back.lock().clear();
         self.obsolete.clear();
     }
@@ -191,8 +251,9 @@ pub fn read_at(file: Option<&dyn OpenFile>, off: u64, into: &mut [u8]) -> io::Re
     Ok(())
 }
 
-impl ShardFileSystem for ShardFiles {
-    fn read(&self, file: FileId, off: u64, into: &mut [u8]) -> Result<(), ApplyFault> {
+impl ShardFiles {
+    /// Reads a file as if no chunks were held.
+    fn read_buffered(&self, file: FileId, off: u64, into: &mut [u8]) -> Result<(), ApplyFault> {
         let mut write_back = self.write_back.lock();
         let covered = write_back.covers(file, off, into.len());
         if !covered {
@@ -209,19 +270,36 @@ impl ShardFileSystem for ShardFiles {
         let _optional = write_back.cache_read(file, (off, into), &put);
         Ok(())
     }
+}
+
+impl ShardFileSystem for ShardFiles {
+    fn read(&self, file: FileId, off: u64, into: &mut [u8]) -> Result<(), ApplyFault> {
+        let held = self.held.lock();
+        if !held.covers(file, off, into.len()) {
+            self.read_buffered(file, off, into)?;
+        }
+        held.overlay(file, off, into);
+        Ok(())
+    }
 
     fn write(&self, file: FileId, off: u64, bytes: &[u8]) -> Result<(), ApplyFault> {
-        let mut write_back = self.write_back.lock();
-        if !write_back.contains(file) {
-            // Take the inode now, while admission control knows that there is one. If that fails,
-            // the flush tries again and reports the error.
-            let _retried = self.open_file(file, true);
+        let mut held = self.held.lock();
+        if held.count() == 0 {
+            return self.write_buffered(file, off, bytes);
         }
-        let put = |file, off, bytes: &[u8]| self.write_through(file, off, bytes);
-        write_back.write(file, (off, bytes), &put)
+        let mut others = held.absorb(file, off, bytes).into_iter();
+        others.try_for_each(|range| {
+            self.write_buffered(file, off + range.start as u64, &bytes[range])
+        })
+    }
+
+    fn write_hashed(&self, file: FileId, hash: LoggedHash, chunk: &[u8]) -> Result<(), ApplyFault> {
+        self.held.lock().hold(file, hash.chunk, chunk, self.hashes.add(self.shard, hash));
+        Ok(())
     }
 
     fn truncate(&self, file: FileId, len: u64) -> Result<(), ApplyFault> {
+        self.held.lock().discard(file, len);
         self.flush_one(file)?;
         let Some(open) = self.open_file(file, false)? else { return Ok(()) };
         let failed = |error| io_fault(&self.failed_to("truncate", file), &error);
@@ -237,12 +315,12 @@ impl ShardFileSystem for ShardFiles {
         self.remove(&[name]);
         match self.path(file).hard_link(&self.path(name)) {
             Ok(()) => Ok(true),
-            Err(error) if error.kind() == ErrorKind::StorageFull => Err(ApplyFault::Full),
-            // The file system may not support hard links.
-            Err(error) => {
+            // A staging file that is missing is damage, which the copy finds.
+            Err(error) if is_not_found(&error) || lacks_hard_links(&error) => {
                 tracing::debug!(%error, "failed to link a staging file; copying its data instead");
                 Ok(false)
             }
+            Err(error) => Err(io_fault(&self.failed_to("link", file), &error)),
         }
     }
 
@@ -264,6 +342,20 @@ impl ShardFileSystem for ShardFiles {
     }
 }
 
+fn lacks_hard_links(error: &io::Error) -> bool {
+    matches!(
+        Errno::from_io_error(error),
+        Some(
+            Errno::PERM
+                | Errno::ACCESS
+                | Errno::OPNOTSUPP
+                | Errno::NOSYS
+                | Errno::XDEV
+                | Errno::MLINK
+        )
+    )
+}
+
 pub fn is_same_inode(one: &DiskPath, other: &DiskPath) -> bool {
     let inode = |path: &DiskPath| path.status().map(|found| found.inode).ok();
     inode(one).is_some_and(|found| inode(other) == Some(found))
@@ -275,6 +367,7 @@ pub fn file_name(file: FileId) -> String {
         FileId::Bounds(seq) => format!("b{seq:016x}"),
         FileId::Stage(seq) => format!("s{seq:016x}"),
         FileId::Packed(seq) => format!("p{seq:016x}"),
+        FileId::StagedHashes(seq) => format!("h{seq:016x}"),
         FileId::Rows(seq) => format!("r{seq:016x}"),
     }
 }
@@ -287,6 +380,7 @@ fn parse_file_name(name: &str) -> Option<FileId> {
         'b' => Some(FileId::Bounds(seq)),
         's' => Some(FileId::Stage(seq)),
         'p' => Some(FileId::Packed(seq)),
+        'h' => Some(FileId::StagedHashes(seq)),
         'r' => Some(FileId::Rows(seq)),
         _ => None,
     }

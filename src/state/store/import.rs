@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
+use faasm_wire::state::repair::StoredItem;
 use faasm_wire::state::shards::{ShardId, StateKey};
 use faasm_wire::state::{CHUNK, chunk_hash};
 
 use super::checkpoint::FullCheckpointSize;
-use super::checkpoint_file::{self, ChunkMetadata, KeyMetadata, StageMetadata};
-use super::diff::{
-    DiffPageRange, DiffPart, DiffRequest, DiffRow, MAX_PAGES, bound_pages, frame, page_offset,
-    unframe,
-};
+use super::checkpoint_file;
+use super::checkpoint_items::{ChunkMetadata, KeyMetadata, StageMetadata};
+use super::diff::{MAX_PAGES, bound_pages, frame, page_offset, unframe};
+use super::diff_messages::{DiffPageRange, DiffPart, DiffRequest, DiffRow, UnverifiedRows};
 use super::disk::{DiskFile, DiskPath, OpenMode};
 use super::error::io_fault;
 use super::files::{file_name, list_files, read_at};
@@ -21,8 +21,8 @@ use super::removal::OldReplica;
 use super::shard::StoredShard;
 use super::{ShardStore, StoreError};
 use crate::values::{
-    ApplyFault, BOUND_BYTES, ElementBound, FIRST_IMPORTED_FILE, FileId, KeyEntry, ShardFileSystem,
-    ShardValues, StageId, StagedBytes, StoredRow,
+    ApplyFault, BOUND_BYTES, BOUNDS_PER_PAGE, BoundsFile, FIRST_IMPORTED_FILE, FileId, KeyEntry,
+    ShardFileSystem, ShardValues, StageId, StagedBytes, StoredRow,
 };
 
 #[derive(Debug, Default)]
@@ -47,6 +47,8 @@ pub struct StoreImport {
     keys_to_relist: VecDeque<StateKey>,
     /// The number of row fragments written.
     row_fragments: u64,
+    /// Whether the exporter has sent chunks that records without logged hashes had overwritten.
+    has_unhashed_chunks: bool,
     /// Whether all data has been received.
     complete: bool,
     /// The length of the import's checkpoint, once it is written.
@@ -64,7 +66,7 @@ impl ShardStore {
         // A staging file may be a hard link to a value's file, so it must not be reused.
         let mut staged = list_files(replica.files.dir())
             .map_err(|error| StoreError::from_io("failed to list a shard's files", &error))?;
-        staged.retain(|id| matches!(id, FileId::Stage(_) | FileId::Packed(_) | FileId::Rows(_)));
+        staged.retain(|id| !matches!(id, FileId::Value(_) | FileId::Bounds(_)));
         replica.files.remove(&staged);
         replica.reset();
         replica.import =
@@ -89,6 +91,7 @@ impl ShardStore {
         let not_started =
             || StoreError::InvalidRequest(format!("no import of {shard} is in progress"));
         let import = import.as_mut().ok_or_else(not_started)?;
+        import.values.repairs |= self.repairs();
         let next = import.import_part(part, &bytes, files);
         let next = next.map_err(|fault| StoreError::from_fault(shard, &fault))?;
         import.complete = next.is_none();
@@ -131,6 +134,7 @@ impl ShardStore {
             replica.values = import.values;
             replica.full_checkpoint = FullCheckpointSize::new(len, &replica.values);
             replica.values.rows.finish_loading();
+            replica.values.has_guarded_checkpoint = replica.values.is_guarded();
             remove_unused_files(replica, Some(1), true);
         }
         Ok(failed)
@@ -144,6 +148,9 @@ fn write_import(replica: &mut StoredShard) -> Result<(), ApplyFault> {
     let Some(import) = import.as_mut().filter(|import| import.complete) else { return Ok(()) };
     files.flush()?;
     (import.values.epoch, import.values.applied) = import.base;
+    if import.has_unhashed_chunks {
+        import.values.unhashed_through = import.values.replay_through;
+    }
     let written = checkpoint_file::write(&dir, (1, 0), &mut import.values, true);
     let written = written.map_err(|error| io_fault("failed to write a checkpoint", &error))?;
     import.checkpoint_len = Some(written);
@@ -158,7 +165,10 @@ impl StoreImport {
         bytes: &Bytes,
         files: &mut dyn ShardFileSystem,
     ) -> Result<Option<DiffRequest>, ApplyFault> {
-        let is_verifiable = !matches!(part, DiffPart::UnreplayedPages { .. });
+        let may_differ = !matches!(part, DiffPart::Pages { .. });
+        self.has_unhashed_chunks |= matches!(part, DiffPart::UnreplayedPages { .. });
+        self.values.repairs |=
+            matches!(part, DiffPart::UnverifiedPages { .. } | DiffPart::UnverifiedRows(_));
         match part {
             DiffPart::Staged { rows, next } => {
                 self.import_staged(rows, bytes, files)?;
@@ -181,8 +191,9 @@ impl StoreImport {
                 self.import_key(row, &chunks, first, more, files)?;
             }
             DiffPart::Pages { ranges, unavailable }
-            | DiffPart::UnreplayedPages { ranges, unavailable } => {
-                self.import_pages(&ranges, is_verifiable, bytes, files)?;
+            | DiffPart::UnreplayedPages { ranges, unavailable }
+            | DiffPart::UnverifiedPages { ranges, unavailable } => {
+                self.import_pages(&ranges, may_differ, bytes, files)?;
                 self.relist(unavailable);
             }
             DiffPart::Sessions { rows, next, applied } => {
@@ -198,7 +209,13 @@ impl StoreImport {
             }
             DiffPart::Rows { rows, next, applied } => {
                 self.values.replay_through = self.values.replay_through.max(applied);
-                self.import_rows(rows, bytes, files)?;
+                self.import_rows(rows, &[], bytes, files)?;
+                return Ok(next.map(|next| DiffRequest::Rows(Some(next))));
+            }
+            DiffPart::UnverifiedRows(part) => {
+                let UnverifiedRows { rows, next, applied, hashes } = *part;
+                self.values.replay_through = self.values.replay_through.max(applied);
+                self.import_rows(rows, &hashes, bytes, files)?;
                 return Ok(next.map(|next| DiffRequest::Rows(Some(next))));
             }
         }
@@ -206,10 +223,11 @@ impl StoreImport {
     }
 
     /// Imports rows. A row that spans parts continues from the previous part, or restarts if it has
-    /// changed.
+    /// changed. `hashes` is empty if all fragments are intact.
     fn import_rows(
         &mut self,
         rows: Vec<DiffRow>,
+        mut hashes: &[u64],
         bytes: &Bytes,
         files: &dyn ShardFileSystem,
     ) -> Result<(), ApplyFault> {
@@ -224,7 +242,12 @@ impl StoreImport {
                 let data = take_payload(&mut rest, len)?;
                 self.row_fragments += 1;
                 let file = FIRST_IMPORTED_FILE | self.row_fragments;
-                let fragment = self.values.rows.append_fragment(file, data, files)?;
+                let mut fragment = self.values.rows.append_fragment(file, data, files)?;
+                if let Some(hash) = hashes.split_off_first().filter(|hash| **hash != fragment.hash)
+                {
+                    fragment.hash = *hash;
+                    self.values.damage.record(StoredItem::Call(stored.row.call));
+                }
                 if is_spec { &mut stored.spec } else { &mut stored.outcome }.push(fragment);
                 // Register the fragment now, because a segment without live fragments is removed
                 // when the next one starts.
@@ -285,7 +308,7 @@ impl StoreImport {
                 // Ignore fragments of a push that was applied in the meantime. Its value is
                 // imported later.
                 if number == existing.fragments().len() as u64 {
-                    existing.import(fragment, data, files)?;
+                    existing.import(fragment, data, self.values.repairs, files)?;
                 }
             }
         }
@@ -358,7 +381,7 @@ impl StoreImport {
     fn import_pages(
         &mut self,
         ranges: &[DiffPageRange],
-        is_verifiable: bool,
+        may_differ: bool,
         bytes: &Bytes,
         files: &mut dyn ShardFileSystem,
     ) -> Result<(), ApplyFault> {
@@ -370,22 +393,26 @@ impl StoreImport {
                 continue;
             };
             let off = imported_offset(range.pages.0)?;
-            match range.bounds {
+            let is_intact = match range.bounds {
                 Some(file) => {
                     let end = value.elements.count.saturating_mul(BOUND_BYTES);
-                    let data = verify_bounds(data, end, off)?;
+                    let data = &data[..end.saturating_sub(off).min(data.len() as u64) as usize];
                     files.write(FileId::Bounds(file), off, data)?;
+                    let first = range.pages.0 * BOUNDS_PER_PAGE;
+                    BoundsFile::new(&range.key, file).decode(first, data).all(|it| it.is_some())
                 }
                 None => {
-                    for (at, page) in (range.pages.0..).zip(data.chunks(CHUNK as usize)) {
-                        let hash = value.chunks.get(at).map(|chunk| chunk.hash);
-                        if is_verifiable && hash != Some(chunk_hash(page)) {
-                            let reason = "checksum mismatch in an imported chunk";
-                            return Err(ApplyFault::Damaged(reason.into()));
-                        }
-                    }
                     files.write(FileId::Value(value.file), off, data)?;
+                    (range.pages.0..).zip(data.chunks(CHUNK as usize)).all(|(at, page)| {
+                        value.chunks.get(at).is_some_and(|chunk| chunk.hash == chunk_hash(page))
+                    })
                 }
+            };
+            if !is_intact && !may_differ {
+                return Err(ApplyFault::Damaged("checksum mismatch in an imported page".into()));
+            }
+            if !is_intact {
+                self.values.damage.record(StoredItem::Value(range.key.clone()));
             }
             *pages = pages.saturating_sub(range.pages.1);
             let listed = self.listing.as_ref().is_some_and(|(key, _)| *key == range.key);
@@ -430,16 +457,6 @@ fn reuse_chunk(
         }
     }
     Ok(false)
-}
-
-/// Trims a page range of a bounds file to the file's length `end`, and verifies it.
-fn verify_bounds(bytes: &[u8], end: u64, off: u64) -> Result<&[u8], ApplyFault> {
-    let len = usize::try_from(end.saturating_sub(off)).unwrap_or(usize::MAX);
-    let bytes = &bytes[..len.min(bytes.len())];
-    if bytes.chunks(BOUND_BYTES as usize).any(|one| ElementBound::decode(one).is_none()) {
-        return Err(ApplyFault::Damaged("checksum mismatch in imported element bounds".into()));
-    }
-    Ok(bytes)
 }
 
 /// Removes and returns the first `len` bytes of a payload.

@@ -2,7 +2,7 @@
 
 use faasm_wire::state::shards::ShardId;
 
-use super::checkpoint::FullCheckpointSize;
+use super::checkpoint_file::LoadedCheckpoint;
 use super::disk::DiskPath;
 use super::error::{ReplicaFault, ShardLoadError};
 use super::files::list_files;
@@ -37,8 +37,12 @@ impl ShardStore {
     pub fn reload(&self, shard: ShardId, now: u64) -> Result<OpenedShard, StoreError> {
         let mut replica = self.shard(shard)?.lock();
         let needs_loading = match &replica.fault {
-            Some(ReplicaFault::Inaccessible(_) | ReplicaFault::Missing(_)) => true,
-            Some(ReplicaFault::Damaged(_)) => false,
+            Some(
+                ReplicaFault::Inaccessible(_)
+                | ReplicaFault::Missing(_)
+                | ReplicaFault::RecordsRestored,
+            ) => true,
+            Some(ReplicaFault::Damaged(_) | ReplicaFault::LostRecord(_)) => false,
             None => !replica.files.dir().is_dir(),
         };
         if needs_loading {
@@ -52,11 +56,13 @@ impl ShardStore {
         self.shard_status(shard)
     }
 
-    /// Whether a file or directory that the replica lacked has been put back.
+    /// Whether a file, directory or record that the replica lacked has been put back.
     pub fn has_returned(&self, shard: ShardId) -> bool {
-        self.shard(shard).is_ok_and(|replica| {
-            matches!(&replica.lock().fault, Some(ReplicaFault::Missing(path))
-                if self.options.dir.with_path(path).exists().unwrap_or(false))
+        self.shard(shard).is_ok_and(|replica| match &replica.lock().fault {
+            Some(ReplicaFault::Missing(path)) => {
+                self.options.dir.with_path(path).exists().unwrap_or(false)
+            }
+            fault => *fault == Some(ReplicaFault::RecordsRestored),
         })
     }
 
@@ -98,16 +104,23 @@ pub(super) fn load_replica(
         dir.ensure_dir().map_err(|error| ShardLoadError::Access(dir.as_path().into(), error))?;
         Ok(loaded)
     });
-    let loaded = loaded.map_err(ReplicaFault::from).and_then(|loaded| {
+    let loaded = loaded.map_err(ReplicaFault::from).and_then(|mut loaded| {
         if !log_state.metadata.blank {
-            verify_records(log, shard, loaded.0.applied + 1, log_state.last)?;
+            verify_records(log, shard, loaded.values.applied + 1, log_state.last)?;
+            prepare_replay(&mut loaded.values, log, shard)
+                .map_err(|error| ReplicaFault::Inaccessible(error.to_string()))?;
         }
         Ok(loaded)
     });
     match loaded {
-        Ok((values, full_checkpoint)) => {
+        Ok(LoadedCheckpoint { values, full, is_damaged }) => {
+            if is_damaged {
+                tracing::warn!(%shard, "a checkpoint is damaged; loaded its second copy");
+            }
             replica.values = values;
-            replica.full_checkpoint = full_checkpoint;
+            replica.values.find_unknown_chunks();
+            replica.full_checkpoint = full;
+            replica.needs_full_checkpoint = is_damaged;
             if !log_state.is_new && !log_state.metadata.blank {
                 let number = log_state.metadata.checkpoint.map(|(number, ..)| number);
                 remove_unused_files(replica, number, false);
@@ -116,6 +129,23 @@ pub(super) fn load_replica(
         Err(fault) => replica.fault = Some(fault),
     }
     log_state
+}
+
+/// Tells values that were just loaded how far their replay can be verified.
+pub(super) fn prepare_replay(
+    values: &mut ShardValues,
+    log: &ShardLog,
+    shard: ShardId,
+) -> Result<(), StoreError> {
+    values.repairs = values.has_guarded_checkpoint || log.has_summary();
+    // Without a checkpoint, the replay writes every chunk from the start.
+    if !values.has_guarded_checkpoint && values.applied > 0 {
+        values.unhashed_through = values.replay_through;
+    }
+    values.logged_hashes = log.logged_hashes(shard, values.applied)?;
+    let last = log.span(shard).map_or(0, |(_, last)| last);
+    values.last_hashed = values.logged_hashes.last().map_or(0, |hash| hash.seq.min(last));
+    Ok(())
 }
 
 /// Reads the records that await their replay. The log checks a payload only when it is read, and a
@@ -129,7 +159,15 @@ fn verify_records(
     while next <= last {
         match log.read(shard, next, last + 1, VERIFIED_BYTES) {
             Ok(records) => next += records.len() as u64,
-            Err(StoreError::Replica { reason, .. }) => return Err(ReplicaFault::Damaged(reason)),
+            Err(StoreError::Replica { reason, .. }) => {
+                let is_lost =
+                    log.lost_records(shard, next..next + 1, 1).is_ok_and(|it| !it.is_empty());
+                return Err(if is_lost {
+                    ReplicaFault::LostRecord(next)
+                } else {
+                    ReplicaFault::Damaged(reason)
+                });
+            }
             Err(error) => return Err(ReplicaFault::Inaccessible(error.to_string())),
         }
     }
@@ -156,7 +194,7 @@ pub(super) fn read_log_state(
         if first <= base {
             log.repeat_compaction(shard, base + 1);
         }
-        log_state.last = log_state.metadata.end.unwrap_or(last).min(last).max(base);
+        log_state.last = log_state.metadata.last(last);
     }
     Ok(log_state)
 }
@@ -166,28 +204,29 @@ pub(super) fn read_values(
     log_state: &ShardLogState,
     dir: &DiskPath,
     now: u64,
-) -> Result<(ShardValues, FullCheckpointSize), ShardLoadError> {
+) -> Result<LoadedCheckpoint, ShardLoadError> {
     let metadata = &log_state.metadata;
     let has_files = dir.has_entries().map_err(|error| ShardLoadError::reading(dir, error))?;
     if log_state.is_new && has_files {
         return Err(ShardLoadError::NoLog);
     }
-    let mut loaded = <(ShardValues, FullCheckpointSize)>::default();
+    let mut loaded = LoadedCheckpoint::default();
     if log_state.is_new || metadata.blank {
         return Ok(loaded);
     }
     if let Some((number, len, applied)) = metadata.checkpoint {
         loaded = checkpoint_file::read(dir, (number, len), now)?;
-        if loaded.0.applied != applied {
+        if loaded.values.applied != applied {
             return Err(ShardLoadError::CheckpointMismatch);
         }
     }
-    let values = &mut loaded.0;
+    let values = &mut loaded.values;
     if values.applied < metadata.base.1 || values.applied > log_state.last {
         let log = (metadata.base.1, log_state.last);
         return Err(ShardLoadError::CheckpointOutsideLog(values.applied, log));
     }
-    let newest = if has_files { checkpoint_file::newest_applied(dir)? } else { 0 };
+    let committed = metadata.checkpoint.map(|(number, len, _)| (number, len));
+    let newest = if has_files { checkpoint_file::newest_applied(dir, committed)? } else { 0 };
     if newest > log_state.last {
         return Err(ShardLoadError::LogTruncated(log_state.last, newest));
     }
@@ -213,7 +252,9 @@ pub(super) fn unused_files(
     let needed = |file: &FileId| match file {
         FileId::Value(seq) => *seq > applied || contents.contains(seq),
         FileId::Bounds(seq) => *seq > applied || bounds.contains(seq),
-        FileId::Stage(seq) | FileId::Packed(seq) => *seq > applied || stages.contains(seq),
+        FileId::Stage(seq) | FileId::Packed(seq) | FileId::StagedHashes(seq) => {
+            *seq > applied || stages.contains(seq)
+        }
         FileId::Rows(seq) => (*seq > applied && *seq < FIRST_IMPORTED_FILE) || rows.contains(seq),
     };
     Ok(list_files(dir)?.into_iter().filter(|file| !needed(file)).collect())
@@ -232,7 +273,7 @@ pub(super) fn remove_checkpoints_except(replica: &StoredShard, number: Option<u6
     let dir = replica.files.dir();
     for found in checkpoint_file::numbers(dir).unwrap_or_default() {
         if Some(found) != number {
-            let _ = checkpoint_file::path(dir, found).remove_file();
+            checkpoint_file::paths(dir, found).iter().for_each(|path| drop(path.remove_file()));
         }
     }
 }

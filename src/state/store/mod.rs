@@ -12,6 +12,8 @@
 //!
 //! # Failures
 //! No failure changes or deletes a replica. Only `removal` does that, and it requires a proof.
+//! - [`StoreError::Corrupt`]: one value or durable call is damaged, and `repair` restores it from
+//!   other replicas. Before protocol version 14, the whole replica counts as damaged instead.
 //! - [`StoreError::Replica`], [`OpenedShard::damage`] or [`OpenedShard::blank`]: the replica must
 //!   be rebuilt from another.
 //! - [`StoreError::Log`]: all replicas on the node go out of service, and the node stops. The next
@@ -30,12 +32,15 @@
 
 mod checkpoint;
 mod checkpoint_file;
+mod checkpoint_items;
 mod diff;
+mod diff_messages;
 pub mod disk;
 mod doubts;
 mod error;
 mod failed_record;
 mod files;
+mod held_chunks;
 mod import;
 mod load;
 mod local_read;
@@ -46,6 +51,7 @@ mod open_files;
 mod quarantine;
 mod read;
 mod removal;
+mod repair;
 mod salvage;
 mod scratch_files;
 mod shard;
@@ -56,8 +62,9 @@ mod write_back;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
+use faasm_wire::protocol::ClusterVersion;
 use faasm_wire::state::shards::ShardId;
 use parking_lot::{Mutex, MutexGuard};
 
@@ -68,6 +75,7 @@ pub use error::StoreError;
 pub use log::{LogFileSizes, RecordPoint, ShardRecord};
 pub use quarantine::QuarantineRelease;
 pub use removal::{DeletionProof, OldReplica};
+pub use repair::{DamagedParts, VerifyFindings, VerifyScope};
 pub use shard::OpenedShard;
 use shard::{ShardLogState, StoredShard};
 pub use write::{AppliedBatch, LogWrite};
@@ -81,6 +89,7 @@ const VALUES_DIR: &str = "values";
 #[derive(Debug, Clone)]
 pub struct StoreOptions {
     pub dir: DiskPath,
+    pub version: ClusterVersion,
     /// The bytes of disk space to keep free.
     pub reserve: u64,
     /// The log size that triggers a checkpoint.
@@ -104,6 +113,7 @@ impl StoreOptions {
     pub fn new(dir: PathBuf) -> Self {
         Self {
             dir: DiskPath::os(dir),
+            version: ClusterVersion::default(),
             reserve: 256 << 20,
             log_bytes: 128 << 20,
             log_files: LogFileSizes::default(),
@@ -134,6 +144,8 @@ pub struct ShardStore {
     /// completion of imports. It is held during slow disk I/O, so latency-sensitive paths must not
     /// take it.
     checkpoints: Mutex<u64>,
+    /// Whether a checkpoint is needed to repair or upgrade something.
+    is_checkpoint_requested: AtomicBool,
     log_size_after_checkpoint: AtomicU64,
     free_space: Mutex<space::FreeSpace>,
 }
@@ -159,11 +171,12 @@ impl ShardStore {
 
     /// Locks a replica, or fails if it is out of service.
     fn lock_usable(&self, shard: ShardId) -> Result<MutexGuard<'_, StoredShard>, StoreError> {
-        let replica = self.shard(shard)?.lock();
-        match &replica.fault {
-            Some(fault) => Err(fault.to_error(shard)),
-            None => Ok(replica),
+        let mut replica = self.shard(shard)?.lock();
+        if let Some(fault) = &replica.fault {
+            return Err(fault.to_error(shard));
         }
+        replica.values.repairs |= self.repairs();
+        Ok(replica)
     }
 
     fn log_state(&self, shard: ShardId) -> Result<&Mutex<ShardLogState>, StoreError> {

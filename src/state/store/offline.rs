@@ -114,7 +114,7 @@ impl OfflineStore {
             };
             restored.map_err(|error| store.quarantine.failed(&error))?;
             let log = self.log_of(*shard, quarantined.as_ref()).log.as_ref();
-            logs.push((*shard, Some(write_salvaged(*shard, &mut replica, log, &kept)?)));
+            logs.push((*shard, Some(write_salvaged(&store, *shard, &mut replica, log, &kept)?)));
             let accepted = ReplicaDoubt { trust: ReplicaTrust::Accepted, witnesses: Vec::new() };
             store.doubts.set(*shard, accepted);
         }
@@ -173,6 +173,7 @@ impl OfflineStore {
 /// Salvages a replica in place, and writes the result as a new checkpoint. Returns the log metadata
 /// that commits it. The next start then removes the files that it does not use.
 fn write_salvaged(
+    store: &ShardStore,
     shard: ShardId,
     replica: &mut StoredShard,
     log: Option<&ShardLog>,
@@ -184,11 +185,17 @@ fn write_salvaged(
         StoreError::from_fault(shard, &io_fault(&context, &error))
     };
     let (mut values, _) = ReplicaRemains { shard, log, dir: &dir }.salvage(&mut replica.files)?;
+    store.commit_hashes()?;
     replica.files.flush().map_err(|fault| StoreError::from_fault(shard, &fault))?;
     let numbers = checkpoint_file::numbers(&dir).map_err(failed)?;
     let unused = unused_files(&values, &dir, true).map_err(failed)?;
-    let obsolete = (unused.into_iter().map(|file| dir.join(file_name(file))))
-        .chain(numbers.iter().map(|number| checkpoint_file::path(&dir, *number)));
+    let obsolete = (unused.into_iter().map(|file| dir.join(file_name(file)))).chain(
+        dir.list()
+            .map_err(failed)?
+            .into_iter()
+            .filter(|name| checkpoint_file::parse_number(name).is_some())
+            .map(|name| dir.join(name)),
+    );
     keep_files(obsolete, &kept.leftover_dir(shard)).map_err(failed)?;
     let changed = values.keys.values().map(|entry| entry.seq);
     let changed = changed.chain(values.rows.iter_after(None).map(|row| row.seq));

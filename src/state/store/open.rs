@@ -1,5 +1,8 @@
 //! Opens the store at startup, and decides what to do about a damaged log.
 //!
+//! A damaged log with a summary is replaced by what is readable of it, and only the replicas that
+//! have lost records need others. Without a summary, it is unknown what has been lost:
+//!
 //! | Log | With peers | Without peers |
 //! |---|---|---|
 //! | Ends in a torn write | The tail is quarantined | The same |
@@ -9,7 +12,7 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use faasm_wire::state::shards::{SHARDS, ShardId};
 use parking_lot::Mutex;
@@ -20,11 +23,18 @@ use super::files::{ReplacedChunks, ShardFiles};
 use super::load::load_replica;
 use super::log::copy::LogCopy;
 use super::log::engine_files::{TailHandler, corruption_of};
+use super::log::inspection::{LogCondition, inspect};
+use super::log::salvage::SalvagedLog;
 use super::log::{CONFIRMED_FILE, LogOptions, ShardLog};
 use super::open_files::OpenValueFiles;
 use super::quarantine::Quarantine;
 use super::shard::StoredShard;
 use super::{LOG_DIR, ShardStore, StoreError, StoreOptions, VALUES_DIR};
+
+/// A salvaged log is written to the first of these, and has the second name until it replaces the
+/// damaged one.
+const UNFINISHED_LOG_DIR: &str = "log.tmp";
+const SALVAGED_LOG_DIR: &str = "log.new";
 
 impl ShardStore {
     /// Opens or creates the store.
@@ -46,7 +56,9 @@ impl ShardStore {
             doubts.save()?;
         }
         let quarantine = Arc::new(Quarantine::open(dir)?);
-        let log = if options.has_peers {
+        let log = if repair_log(&options, &quarantine)? {
+            open_verified_log(&options, &quarantine)?
+        } else if options.has_peers {
             open_replicated_log(&options, has_existed, &doubts, &quarantine)?
         } else {
             open_only_log(&options, has_existed, &quarantine)?
@@ -57,13 +69,21 @@ impl ShardStore {
         let open_files = Arc::new(OpenValueFiles::new(options.open_files));
         let opened = (0..SHARDS).map(ShardId).map(|shard| {
             let dir = values.join(shard.0.to_string());
-            let files = ShardFiles::new(shard, dir, retained.clone(), open_files.clone());
+            let files = ShardFiles::new(
+                shard,
+                dir,
+                retained.clone(),
+                open_files.clone(),
+                log.pending_hashes().clone(),
+            );
             let mut replica = StoredShard::new(files);
             let log_state = load_replica(&log, shard, &mut replica, now);
             (Mutex::new(log_state), Mutex::new(replica))
         });
         let (log_states, shards): (Vec<_>, Vec<_>) = opened.unzip();
+        let is_damaged = |replica: &Mutex<StoredShard>| replica.lock().needs_full_checkpoint;
         Ok(Self {
+            is_checkpoint_requested: AtomicBool::new(shards.iter().any(is_damaged)),
             options,
             log,
             doubts,
@@ -97,6 +117,60 @@ fn failed_to_open(log: &DiskPath, error: &raft_engine::Error) -> StoreError {
     StoreError::Log(format!("failed to open {log}: {error}"))
 }
 
+fn log_options(store: &StoreOptions, on_tail: Option<TailHandler>) -> LogOptions {
+    let version = store.version.clone();
+    LogOptions { sizes: store.log_files, version, on_tail, ..LogOptions::default() }
+}
+
+/// Replaces the log if it is damaged and has a summary. Returns whether it is then known to have
+/// every durable commit.
+fn repair_log(store: &StoreOptions, quarantine: &Quarantine) -> Result<bool, StoreError> {
+    let path = store.dir.join(LOG_DIR);
+    let failed = |error: io::Error| failed_to_open(&path, &error.into());
+    let unfinished = store.dir.join(UNFINISHED_LOG_DIR);
+    let replacement = store.dir.join(SALVAGED_LOG_DIR);
+    unfinished.remove_tree().map_err(failed)?;
+    if !replacement.exists().map_err(failed)? {
+        let damaged = match inspect(&store.dir).map_err(failed)? {
+            LogCondition::Intact => return Ok(true),
+            LogCondition::Unknown => return Ok(false),
+            LogCondition::Damaged(damaged) => damaged,
+        };
+        let has_files = !damaged.files.is_empty();
+        let salvaged = SalvagedLog::read(&path, damaged).map_err(failed)?;
+        let lost_records = salvaged.lost_records();
+        // The log may only have been moved, and nothing else has these records.
+        if lost_records > 0 && !has_files && !store.has_peers {
+            return Ok(false);
+        }
+        tracing::error!(dir = %path, lost_records, "the state log is damaged; salvaging it");
+        let written = salvaged.write(&unfinished, &log_options(store, None));
+        written.map_err(|error| failed_to_open(&unfinished, &error))?;
+        unfinished.move_durably(&replacement).map_err(failed)?;
+    }
+    if path.exists().map_err(failed)? {
+        quarantine.take_log(&path)?;
+    }
+    replacement.move_durably(&path).map_err(failed)?;
+    Ok(true)
+}
+
+/// Opens a log in which at most the last write is torn.
+fn open_verified_log(
+    store: &StoreOptions,
+    quarantine: &Arc<Quarantine>,
+) -> Result<ShardLog, StoreError> {
+    let path = store.dir.join(LOG_DIR);
+    let quarantine = quarantine.clone();
+    let on_tail: TailHandler = Arc::new(move |file, offset| quarantine.save_tail(file, offset));
+    let log = ShardLog::open(&path, &log_options(store, Some(on_tail)));
+    let log = log.map_err(|error| failed_to_open(&path, &error))?;
+    if log.was_truncated() {
+        return Err(StoreError::Log(format!("{path} has changed while it was opened")));
+    }
+    Ok(log)
+}
+
 /// Opens the log of a node whose peers can replace what it has lost.
 fn open_replicated_log(
     store: &StoreOptions,
@@ -118,12 +192,8 @@ fn open_replicated_log(
             quarantine.save_tail(file, offset)
         })
     };
-    let mut options = LogOptions {
-        on_tail: Some(on_tail),
-        replaces_lost: has_existed,
-        sizes: store.log_files,
-        ..LogOptions::default()
-    };
+    let mut options =
+        LogOptions { replaces_lost: has_existed, ..log_options(store, Some(on_tail)) };
     let log = match ShardLog::open(&path, &options) {
         Ok(log) => log,
         Err(error) => {
@@ -188,9 +258,7 @@ fn open_only_log(
             quarantine.save_tail(file, offset)
         })
     };
-    let options =
-        LogOptions { on_tail: Some(on_tail), sizes: store.log_files, ..LogOptions::default() };
-    match ShardLog::open(&path, &options) {
+    match ShardLog::open(&path, &log_options(store, Some(on_tail))) {
         Ok(log) if log.was_truncated() => Err(lacks_writes()),
         Ok(log) => Ok(log),
         Err(_) if *has_lost_writes.lock() => Err(lacks_writes()),

@@ -4,6 +4,7 @@ use bytes::{Bytes, BytesMut};
 use faasm_types::id::NodeId;
 use faasm_wire::calls::records::{CallRow, ListRows, MAX_ROW_FRAGMENT, RowChange};
 use faasm_wire::consensus::SessionId;
+use faasm_wire::state::repair::StoredItem;
 use faasm_wire::state::shards::{ShardId, StateKey};
 use faasm_wire::state::{
     ByteExtent, CHUNK, ListValues, ListedValue, MAX_EXTENTS, MAX_FRAGMENT, OpRejection,
@@ -13,11 +14,12 @@ use faasm_wire::state::{
 use super::diff::read_row_fragment;
 use super::files::read_at;
 use super::log::ShardRecord;
+use super::repair::FIRST_BOUNDS_PAGE;
 use super::{ShardStore, StoreError};
 use crate::values::{
-    AppendedElements, ApplyFault, BOUND_BYTES, CallRows, ChunkSource, DecisionContext,
-    ElementBound, FileId, OpDecision, ReadPlan, ReadTarget, RowFragment, ShardChangeRecord,
-    ShardFileSystem, WriteStatus, checksum_mismatch,
+    AppendedElements, ApplyFault, BOUND_BYTES, BOUNDS_PER_PAGE, BoundsFile, CallRows, ChunkSource,
+    DecisionContext, ElementBound, FileId, OpDecision, ReadPlan, ReadTarget, RowFragment,
+    ShardChangeRecord, WriteStatus, checksum_mismatch, read_unless_damaged,
 };
 
 /// The most element bounds read at once.
@@ -102,6 +104,12 @@ impl ShardStore {
         let mut bytes = BytesMut::new();
         for fragment in fragments {
             let read = read_row_fragment(&replica.files, fragment);
+            if replica.values.repairs && matches!(read, Err(ApplyFault::Damaged(_))) {
+                let (call, page) =
+                    replica.values.rows.locate(fragment).expect("the row should exist");
+                replica.values.damage.record(StoredItem::Call(call));
+                return Err(StoreError::Corrupt { item: StoredItem::Call(call), page });
+            }
             bytes.extend_from_slice(&read.map_err(|fault| replica.record_fault(shard, &fault))?);
         }
         let skip = usize::try_from(skip).unwrap_or(usize::MAX).min(bytes.len());
@@ -159,14 +167,39 @@ impl ShardStore {
                 Ok((OwnerResponse::Rejected(OpRejection::Retry), Bytes::new()))
             }
             // The replica was rolled back during the read, so its files are ahead of its hashes.
-            Err(StoreReadError::Fault(_)) if self.ahead_through(shard)?.is_some() => {
+            Err(StoreReadError::Fault(_) | StoreReadError::Corrupt { .. })
+                if self.ahead_through(shard)?.is_some() =>
+            {
                 Ok((OwnerResponse::Rejected(OpRejection::Retry), Bytes::new()))
             }
-            Err(StoreReadError::Store(error)) => Err(error),
-            Err(StoreReadError::Fault(fault)) => {
-                Err(self.shard(shard)?.lock().record_fault(shard, &fault))
-            }
+            Err(error) => Err(self.record_read_error(shard, &plan.key, error)?),
         }
+    }
+
+    /// Records the damage that a read has found, and returns the error to report.
+    fn record_read_error(
+        &self,
+        shard: ShardId,
+        key: &StateKey,
+        error: StoreReadError,
+    ) -> Result<StoreError, StoreError> {
+        let mut replica = self.shard(shard)?.lock();
+        Ok(match error {
+            StoreReadError::Corrupt { page } if replica.values.repairs => {
+                let item = StoredItem::Value(key.clone());
+                replica.values.damage.record(item.clone());
+                StoreError::Corrupt { item, page }
+            }
+            StoreReadError::Corrupt { page: FIRST_BOUNDS_PAGE.. } => {
+                replica.record_fault(shard, &checksum_mismatch(key, "the element bounds"))
+            }
+            StoreReadError::Corrupt { page } => {
+                replica.record_fault(shard, &checksum_mismatch(key, &format!("chunk {page}")))
+            }
+            StoreReadError::Fault(fault) => replica.record_fault(shard, &fault),
+            StoreReadError::Store(error) => error,
+            StoreReadError::Expired => StoreError::InvalidRequest(error.to_string()),
+        })
     }
 
     fn read_chunks(
@@ -241,7 +274,7 @@ impl ShardStore {
                 return Ok(());
             }
             ChunkSource::File(file, hash) => {
-                replica.files.read(FileId::Value(file), chunk * CHUNK, into)?;
+                read_unless_damaged(&replica.files, FileId::Value(file), chunk * CHUNK, into)?;
                 hash
             }
             ChunkSource::Retained(slot, hash) => {
@@ -250,9 +283,14 @@ impl ShardStore {
             }
         };
         if intact(into, hash) {
-            Ok(())
+            return Ok(());
+        }
+        // Only the current version is repaired.
+        let current = replica.values.value(key).map(|value| ChunkSource::File(value.file, hash));
+        if current == Some(source) || !replica.values.repairs {
+            Err(StoreReadError::Corrupt { page: chunk })
         } else {
-            Err(checksum_mismatch(key, &format!("chunk {chunk}")).into())
+            Err(StoreReadError::Expired)
         }
     }
 
@@ -268,10 +306,7 @@ impl ShardStore {
         match self.read_verified_chunk(shard, key, version, chunk, into) {
             Ok(()) => Ok(true),
             Err(StoreReadError::Expired) => Ok(false),
-            Err(StoreReadError::Store(error)) => Err(error),
-            Err(StoreReadError::Fault(fault)) => {
-                Err(self.shard(shard)?.lock().record_fault(shard, &fault))
-            }
+            Err(error) => Err(self.record_read_error(shard, key, error)?),
         }
     }
 
@@ -363,16 +398,27 @@ impl ShardStore {
         count: u64,
     ) -> Result<Vec<ElementBound>, StoreReadError> {
         let mut raw = vec![0; (count * BOUND_BYTES) as usize];
-        self.lock_usable(shard)?.files.read(FileId::Bounds(file), at * BOUND_BYTES, &mut raw)?;
-        let bounds: Option<Vec<_>> =
-            raw.chunks_exact(BOUND_BYTES as usize).map(ElementBound::decode).collect();
-        if let Some(bounds) = bounds {
+        let replica = self.lock_usable(shard)?;
+        let mut rest = raw.as_mut_slice();
+        let mut off = at * BOUND_BYTES;
+        // Each page is read by itself, so that one which the disk cannot read is identified.
+        while let Some(page) = rest.split_off_mut(..rest.len().min((CHUNK - off % CHUNK) as usize))
+            && !page.is_empty()
+        {
+            read_unless_damaged(&replica.files, FileId::Bounds(file), off, page)?;
+            off += page.len() as u64;
+        }
+        drop(replica);
+        let bounds: Vec<_> =
+            BoundsFile::new(&plan.key, file).decode(at, &raw).map_while(|it| it).collect();
+        if bounds.len() as u64 == count {
             return Ok(bounds);
         }
         // Either the file is corrupt, or the elements were cleared concurrently.
         let replica = self.lock_usable(shard)?;
         if replica.values.value(&plan.key).is_some_and(|value| value.elements.file == file) {
-            return Err(checksum_mismatch(&plan.key, "the element bounds").into());
+            let page = FIRST_BOUNDS_PAGE + (at + bounds.len() as u64) / BOUNDS_PER_PAGE;
+            return Err(StoreReadError::Corrupt { page });
         }
         Err(StoreReadError::Expired)
     }
@@ -440,6 +486,8 @@ enum StoreReadError {
     /// The version is no longer available, so the reader must restart.
     #[error("the version has expired")]
     Expired,
+    #[error("page {page} of the value is damaged")]
+    Corrupt { page: u64 },
     #[error(transparent)]
     Fault(#[from] ApplyFault),
     #[error(transparent)]

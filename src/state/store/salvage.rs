@@ -9,14 +9,14 @@ use faasm_wire::state::shards::{ShardId, StateKey};
 use faasm_wire::state::{CHUNK, chunk_hash};
 
 use super::diff::read_row_fragment;
-use super::disk::DiskPath;
+use super::disk::{DiskPath, if_found};
 use super::error::{ReplicaFault, ShardLoadError};
 use super::files::list_files;
-use super::load::{read_log_state, read_values};
+use super::load::{prepare_replay, read_log_state, read_values};
 use super::log::{ShardLog, ShardRecord};
 use super::{StoreError, checkpoint_file, failed_record};
 use crate::values::{
-    ApplyFault, ApplyProgress, BOUND_BYTES, ElementBound, FileId, KeyEntry, ShardChangeRecord,
+    ApplyFault, ApplyProgress, BOUND_BYTES, BoundsFile, FileId, KeyEntry, ShardChangeRecord,
     ShardFileSystem, ShardValues, StoredValue, WriteEffect, clear_tail,
 };
 
@@ -65,10 +65,14 @@ impl ReplicaRemains<'_> {
         let (mut values, last) = self.load(&mut report)?;
         // The files may reflect any number of later records.
         values.replay_through = u64::MAX;
+        if let Some(log) = self.log {
+            prepare_replay(&mut values, log, self.shard)?;
+        }
         values.failed_record =
             failed_record::read(self.dir).map_err(|error| self.inaccessible(self.dir, &error))?;
         self.replay(&mut values, last, files, &mut report)?;
         values.replay_through = 0;
+        values.unhashed_through = 0;
         // The sessions that staged data have ended.
         values.staged.clear();
         verify(&mut values, files, &mut report)
@@ -107,7 +111,7 @@ impl ReplicaRemains<'_> {
         let mut last = log.span(self.shard).map_or(0, |(_, last)| last);
         let loaded: Result<_, ShardLoadError> = read_log_state(log, self.shard).and_then(|state| {
             last = state.last;
-            Ok((read_values(&state, self.dir, 0)?.0, state.metadata.blank))
+            Ok((read_values(&state, self.dir, 0)?.values, state.metadata.blank))
         });
         let problem = match loaded.map_err(ReplicaFault::from) {
             Ok((values, false)) => return Ok((values, last)),
@@ -122,9 +126,16 @@ impl ReplicaRemains<'_> {
     fn newest_checkpoint(&self, report: &mut SalvageReport) -> Result<ShardValues, StoreError> {
         let mut found = checkpoint_file::SalvagedCheckpoint::default();
         for number in self.listed(checkpoint_file::numbers)?.into_iter().rev() {
-            let path = checkpoint_file::path(self.dir, number);
-            let bytes = path.read().map_err(|error| self.inaccessible(&path, &error))?;
-            found = checkpoint_file::salvage(&bytes);
+            for path in checkpoint_file::paths(self.dir, number) {
+                let bytes =
+                    if_found(path.read()).map_err(|error| self.inaccessible(&path, &error))?;
+                let Some(copy) = bytes.map(|bytes| checkpoint_file::salvage(&bytes)) else {
+                    continue;
+                };
+                if !found.is_complete || (copy.is_complete && copy.rank() > found.rank()) {
+                    found = copy;
+                }
+            }
             if found.is_complete {
                 break;
             }
@@ -232,14 +243,14 @@ fn verify(
     };
     for (key, entry) in &values.keys {
         if let Some(value) = &entry.value
-            && !unless_damaged(is_intact(value, files))?
+            && !unless_damaged(is_intact(key, value, files))?
         {
             report.lost_values.insert(key.clone());
         }
     }
     report.lost_values.iter().for_each(|key| remove_value(values, key));
     for stored in values.rows.iter_after(None) {
-        for fragment in stored.spec.iter().chain(&stored.outcome) {
+        for fragment in stored.fragments() {
             if !unless_damaged(read_row_fragment(files, fragment).map(|_| true))? {
                 report.lost_calls.insert(stored.row.call);
             }
@@ -250,7 +261,11 @@ fn verify(
 }
 
 /// Verifies a value, after removing what lost records have appended to its last chunk.
-fn is_intact(value: &StoredValue, files: &dyn ShardFileSystem) -> Result<bool, ApplyFault> {
+fn is_intact(
+    key: &StateKey,
+    value: &StoredValue,
+    files: &dyn ShardFileSystem,
+) -> Result<bool, ApplyFault> {
     let file = FileId::Value(value.file);
     let mut contents = [0; CHUNK as usize];
     for (at, chunk) in value.chunks.iter_from(0) {
@@ -267,7 +282,7 @@ fn is_intact(value: &StoredValue, files: &dyn ShardFileSystem) -> Result<bool, A
         let mut bounds =
             vec![0; ((elements.count - first).min(READ_BOUNDS) * BOUND_BYTES) as usize];
         files.read(FileId::Bounds(elements.file), first * BOUND_BYTES, &mut bounds)?;
-        if bounds.chunks(BOUND_BYTES as usize).any(|bound| ElementBound::decode(bound).is_none()) {
+        if BoundsFile::new(key, elements.file).decode(first, &bounds).any(|bound| bound.is_none()) {
             return Ok(false);
         }
     }

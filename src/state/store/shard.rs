@@ -86,11 +86,6 @@ impl ShardLogState {
         let records: Vec<_> = self.tail.iter().skip(skip).take(count).cloned().collect();
         (!records.is_empty()).then_some(records)
     }
-
-    pub fn epoch_at(&self, seq: u64) -> u64 {
-        let start = self.metadata.epoch_starts.iter().rfind(|(_, first)| *first <= seq);
-        start.map_or(self.metadata.base.0, |(epoch, _)| *epoch)
-    }
 }
 
 #[derive(Debug)]
@@ -100,7 +95,7 @@ pub struct StoredShard {
     /// The failure that makes the replica unusable, if any.
     pub(super) fault: Option<ReplicaFault>,
     pub full_checkpoint: FullCheckpointSize,
-    /// Set if the log may not have committed the last checkpoint.
+    /// Set if the log may not have committed the last checkpoint, or if its file is damaged.
     pub needs_full_checkpoint: bool,
     /// The partially applied record.
     pub partial_record: Option<ShardRecord>,

@@ -30,6 +30,8 @@ pub struct AppliedBatch {
 const APPLY_BATCH_BYTES: usize = 1 << 20;
 /// The fixed cost of applying a record, in equivalent bytes.
 const RECORD_COST: usize = 512;
+/// The most chunks that wait for the next commit: 8 MiB. Beyond this, they get a commit of their own.
+const MAX_HELD_CHUNKS: usize = 2_048;
 
 impl LogWrite {
     pub fn shard(&self) -> ShardId {
@@ -57,6 +59,7 @@ impl ShardStore {
         }
         // The data is written twice: to the log, and to the value files.
         self.deduct_space(2 * bytes as u64, records().count() as u64);
+        let has_hashes = self.log.pending_hashes().count() > 0;
         let mut at = 0;
         // A second write to a shard depends on the metadata of the first, so it starts a new
         // commit.
@@ -69,6 +72,9 @@ impl ShardStore {
             }
             self.commit_group(&writes[at..end])?;
             at = end;
+        }
+        if has_hashes {
+            self.release_committed_chunks();
         }
         Ok(())
     }
@@ -123,7 +129,40 @@ impl ShardStore {
             }
             log_state.last
         };
-        self.read_records(shard, from, last + 1, bytes)
+        match self.log.read(shard, from, last + 1, bytes) {
+            // The values have what these records have written.
+            Err(StoreError::Replica { reason, .. })
+                if self.repairs() && from <= self.lock_usable(shard)?.values.applied =>
+            {
+                self.discard_records(shard, last)?;
+                Err(StoreError::InvalidRequest(reason))
+            }
+            Err(StoreError::Replica { .. }) => self.read_records(shard, from, last + 1, 0),
+            read => read,
+        }
+    }
+
+    /// Commits the pending hashes, unless another commit has done that.
+    pub(super) fn commit_hashes(&self) -> Result<(), StoreError> {
+        if self.log.pending_hashes().count() == 0 {
+            return Ok(());
+        }
+        let _writer = self.writer.lock();
+        self.log.commit(&[])
+    }
+
+    /// Writes the chunks that have been waiting for a commit. Call this every few seconds.
+    pub fn release_held_chunks(&self) -> Result<(), StoreError> {
+        self.commit_hashes()?;
+        self.release_committed_chunks();
+        Ok(())
+    }
+
+    fn release_committed_chunks(&self) {
+        for replica in self.shards.iter().filter_map(|replica| replica.try_lock()) {
+            // The chunks stay held, and the next record or checkpoint reports the error.
+            let _retried = replica.files.release_held();
+        }
     }
 
     fn read_records(
@@ -240,6 +279,10 @@ impl ShardStore {
     ) -> Result<RecordProgress, StoreError> {
         let mut replica = self.lock_usable(shard)?;
         let stored = &mut *replica;
+        if self.log.pending_hashes().count().max(stored.files.held_chunks()) >= MAX_HELD_CHUNKS {
+            self.release_held_chunks()?;
+            stored.files.release_held().map_err(|fault| StoreError::from_fault(shard, &fault))?;
+        }
         let applied =
             stored.values.apply(record.epoch, record.seq, &record.body, now, &mut stored.files);
         let progress = match applied {
@@ -295,7 +338,7 @@ fn updated_metadata(
     match write {
         LogWrite::Append(shard, records) => {
             metadata.end = None;
-            let (mut last, mut epoch) = (log_state.last, log_state.epoch_at(log_state.last));
+            let (mut last, mut epoch) = (log_state.last, metadata.epoch_at(log_state.last));
             for record in records {
                 if record.seq != last + 1 || record.epoch < epoch {
                     let found = (record.epoch, record.seq);

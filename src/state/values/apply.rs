@@ -1,64 +1,20 @@
 //! Applies committed records to the values of a shard.
 
 use bytes::Bytes;
+use faasm_wire::state::repair::StoredItem;
 use faasm_wire::state::shards::StateKey;
 use faasm_wire::state::{ByteExtent, MAX_EXTENTS, ValueVersion, WriteId, WriteOutcome, chunk_hash};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
+use super::bounds::BoundsFile;
 use super::change::{ShardChangeRecord, WriteEffect, batch_len};
 use super::chunks::StoredChunks;
 use super::decide::write_outcome;
+use super::file_system::{ApplyFault, FileId, ShardFileSystem};
 use super::snapshots::SNAPSHOT_PIN_MS;
 use super::staged::{StageId, StagedBytes};
 use super::table::{AppendedElements, KeyEntry, PartialPush, ShardValues, StoredValue};
 use super::unapplied::{ValueSummary, value_after_write};
-
-/// Identifies a file of a shard by its kind and by the record that created it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum FileId {
-    Value(u64),
-    /// The [`ElementBound`]s of a value.
-    Bounds(u64),
-    /// Staged fragments, at their offsets in the value.
-    Stage(u64),
-    /// Staged fragments, stored consecutively.
-    Packed(u64),
-    /// The payloads of durable calls.
-    Rows(u64),
-}
-
-/// A failure to apply a record or to read stored data.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum ApplyFault {
-    /// An error that says nothing about the data, such as a lack of descriptors or permissions.
-    #[error("{0}")]
-    Io(String),
-    #[error("the disk is full")]
-    Full,
-    /// The data is corrupt or inconsistent.
-    #[error("{0}")]
-    Damaged(String),
-}
-
-pub trait ShardFileSystem {
-    /// Fills `into`. A missing file, or a range past its end, reads as zeros.
-    fn read(&self, file: FileId, off: u64, into: &mut [u8]) -> Result<(), ApplyFault>;
-    /// Creates the file if it does not exist.
-    fn write(&self, file: FileId, off: u64, bytes: &[u8]) -> Result<(), ApplyFault>;
-    /// Does nothing if the file does not exist or is already shorter.
-    fn truncate(&self, file: FileId, len: u64) -> Result<(), ApplyFault>;
-    /// Adds a second name for a file. Returns false if hard links are unavailable.
-    fn hard_link(&mut self, file: FileId, name: FileId) -> Result<bool, ApplyFault>;
-    /// Whether the file certainly does not exist, so that a write would create it.
-    fn is_missing(&self, file: FileId) -> bool;
-    /// Whether both names refer to the same inode.
-    fn is_same_file(&self, one: FileId, other: FileId) -> bool;
-    /// Removes the file once the next checkpoint is durable.
-    fn schedule_removal(&mut self, file: FileId);
-    /// Saves an overwritten chunk for readers, and returns its slot. Returns `None` if there is no
-    /// capacity.
-    fn retain_chunk(&self, bytes: &[u8]) -> Option<u64>;
-}
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AppliedRecord {
@@ -117,6 +73,10 @@ pub(super) struct ValueRecord<'a> {
     /// Whether the files may already reflect this record or later ones, so that mismatches are
     /// expected.
     pub is_replay: bool,
+    /// Whether the record logs hashes, and marks what it finds damaged instead of failing.
+    pub repairs: bool,
+    /// The value's length after the write.
+    pub len: u64,
     pub key: &'a StateKey,
     /// The value's version after the write.
     version: ValueVersion,
@@ -126,6 +86,21 @@ pub(super) struct ValueRecord<'a> {
     /// The staged data that the record refers to.
     staged: Option<StageId>,
     now: u64,
+}
+
+impl ValueRecord<'_> {
+    fn encode_bound(
+        &self,
+        file: u64,
+        index: u64,
+        bound: &ElementBound,
+    ) -> [u8; BOUND_BYTES as usize] {
+        if self.repairs {
+            BoundsFile::new(self.key, file).encode(index, bound)
+        } else {
+            bound.encode()
+        }
+    }
 }
 
 impl ShardValues {
@@ -206,8 +181,22 @@ impl ShardValues {
                 };
                 let (id, version) = (*id, *version);
                 let is_replay = seq <= self.replay_through && self.failed_record != Some(seq);
-                let record =
-                    ValueRecord { seq, id, is_replay, key, version, effect, bytes, staged, now };
+                let repairs = self.repairs && seq > self.unhashed_through;
+                let len = self.write_outcome_of(key, version, effect).len;
+                let record = ValueRecord {
+                    seq,
+                    id,
+                    is_replay,
+                    repairs,
+                    len,
+                    key,
+                    version,
+                    effect,
+                    bytes,
+                    staged,
+                    now,
+                };
+                self.damage.reconsider(|| StoredItem::Value(key.clone()));
                 let mut partial_chunks = Vec::new();
                 match effect {
                     WriteEffect::Stage { at, extents, .. } => {
@@ -233,6 +222,7 @@ impl ShardValues {
                 sessions.iter().for_each(|session| self.sessions.remove(*session));
             }
             ShardChangeRecord::Rows(change) => self.rows.apply(seq, change, bytes, files)?,
+            ShardChangeRecord::Digest => self.record_digest(seq),
         }
         Ok(None)
     }
@@ -277,13 +267,14 @@ impl ShardValues {
         let new = || StagedBytes::new(record.key.clone(), record.seq, record.now);
         let staged = self.staged.entry(id).or_insert_with(new);
         staged.last_write_ms = record.now;
-        staged.write((at, extents), (xxh3_128(bytes), bytes), files)
+        staged.write((at, extents), (xxh3_128(bytes), bytes), record.repairs, files)
     }
 
     fn unstage(&mut self, id: StageId, files: &mut dyn ShardFileSystem) {
         if let Some(staged) = self.staged.remove(&id) {
             files.schedule_removal(FileId::Stage(staged.file));
             files.schedule_removal(FileId::Packed(staged.file));
+            files.schedule_removal(FileId::StagedHashes(staged.file));
         }
     }
 
@@ -435,7 +426,7 @@ impl ShardValues {
     ) -> Result<Option<Vec<(u64, u128)>>, ApplyFault> {
         let bytes = record.bytes;
         let mut partial_chunks = Vec::new();
-        if len > 0 && !record.is_replay {
+        if len > 0 && !record.is_replay && !record.repairs {
             require_files(record, value, files)?;
         }
         if len < value.len && partial.as_ref().is_none_or(|partial| partial.fragments == 0) {
@@ -457,18 +448,22 @@ impl ShardValues {
                 self.write_extents(record, value, (&extents, bytes), files)?;
                 let file = if *index == 0 { record.seq } else { value.elements.file };
                 let bound = ElementBound { off: *at, end: preceding_bytes + len, seq: record.seq };
-                files.write(FileId::Bounds(file), index * BOUND_BYTES, &bound.encode())?;
+                files.write(
+                    FileId::Bounds(file),
+                    index * BOUND_BYTES,
+                    &record.encode_bound(file, *index, &bound),
+                )?;
             }
             WriteEffect::AppendBatch { at, index, preceding_bytes, lengths, .. } => {
                 let extents = [ByteExtent { off: *at, len: batch_len(lengths) }];
                 self.write_extents(record, value, (&extents, bytes), files)?;
                 let file = if *index == 0 { record.seq } else { value.elements.file };
                 let (mut bounds, mut done) = (Vec::new(), 0);
-                for len in lengths {
+                for (index, len) in (*index..).zip(lengths) {
                     let off = at + done;
                     done += u64::from(*len);
                     let bound = ElementBound { off, end: preceding_bytes + done, seq: record.seq };
-                    bounds.extend(bound.encode());
+                    bounds.extend(record.encode_bound(file, index, &bound));
                 }
                 files.write(FileId::Bounds(file), index * BOUND_BYTES, &bounds)?;
             }
@@ -497,6 +492,7 @@ impl PartialPush {
                 effect: WriteEffect::Stage { push, .. } | WriteEffect::Unstage { push },
                 ..
             } => self.id == (id.session, *push),
+            ShardChangeRecord::Digest => true,
             ShardChangeRecord::Unstage { pushes } => pushes.contains(&self.id),
             ShardChangeRecord::ForgetSessions { .. } | ShardChangeRecord::Rows(_) => false,
             ShardChangeRecord::Write { key, .. } | ShardChangeRecord::Fence { key, .. } => {

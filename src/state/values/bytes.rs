@@ -1,14 +1,15 @@
 //! Writes a record's payload to a value's file, and maintains the chunk hashes.
 
+use faasm_wire::state::repair::StoredItem;
 use faasm_wire::state::{ByteExtent, CHUNK, chunk_hash};
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::apply::{
-    ApplyFault, FileId, ShardFileSystem, ValueRecord, checksum_mismatch, inconsistent,
-};
+use super::apply::{ValueRecord, checksum_mismatch, inconsistent};
 use super::chunks::StoredChunk;
+use super::damage::{UNKNOWN_HASH, read_unless_damaged};
+use super::file_system::{ApplyFault, FileId, LoggedHash, ShardFileSystem};
 use super::snapshots::ReplacedChunk;
-use super::staged::StagedBytes;
+use super::staged::{StagedBytes, StagedFragment};
 use super::table::{PartialPush, ShardValues, StoredValue};
 
 /// The most chunks that a truncation retains for readers. Beyond this, readers must restart.
@@ -19,7 +20,7 @@ const CHUNK_LEN: usize = CHUNK as usize;
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum OldContents {
     Verified,
-    /// It matches up to the end of the value. Records that await their replay wrote the rest.
+    /// It is known up to the end of the value, but the file may have other bytes after that.
     Extended,
     /// It is damaged, or a record that awaits its replay has overwritten it.
     Unverified,
@@ -28,12 +29,42 @@ enum OldContents {
 /// Zeroes the part of a chunk that lies beyond a value of `len` bytes, if the chunk then matches
 /// `hash`. Returns whether it does.
 pub fn clear_tail(contents: &mut [u8; CHUNK_LEN], chunk: u64, len: u64, hash: u128) -> bool {
-    let used = len.saturating_sub(chunk * CHUNK).min(CHUNK) as usize;
+    let used = used_bytes(chunk, len);
     let matches = chunk_hash(&contents[..used]) == hash;
     if matches {
         contents[used..].fill(0);
     }
     matches
+}
+
+/// The number of a chunk's bytes that belong to a value of `len` bytes.
+fn used_bytes(chunk: u64, len: u64) -> usize {
+    len.saturating_sub(chunk * CHUNK).min(CHUNK) as usize
+}
+
+/// Reads a chunk that a record is about to change, and compares it with its hash.
+fn read_old_chunk(
+    record: &ValueRecord<'_>,
+    value: &StoredValue,
+    (chunk, old): (u64, StoredChunk),
+    contents: &mut [u8; CHUNK_LEN],
+    files: &dyn ShardFileSystem,
+) -> Result<OldContents, ApplyFault> {
+    let is_read = read_unless_damaged(files, FileId::Value(value.file), chunk * CHUNK, contents)?;
+    if is_read && chunk_hash(contents) == old.hash {
+        return Ok(OldContents::Verified);
+    }
+    if !record.repairs && (!record.is_replay || !is_read) {
+        return Err(checksum_mismatch(record.key, "a chunk"));
+    }
+    // An earlier fragment of the same record may have extended the value.
+    let len = if old.seq < record.seq { value.len } else { record.len };
+    Ok(if clear_tail(contents, chunk, len, old.hash) {
+        OldContents::Extended
+    } else {
+        contents[used_bytes(chunk, len)..].fill(0);
+        OldContents::Unverified
+    })
 }
 
 impl ShardValues {
@@ -72,19 +103,53 @@ impl ShardValues {
         }
         let Some(fragment) = staged.fragments().get(partial.fragments) else { return Ok(true) };
         let bytes = staged.read(fragment, files)?;
-        if xxh3_128(&bytes) != fragment.hash {
+        let is_intact = xxh3_128(&bytes) == fragment.hash;
+        if !is_intact && record.repairs {
+            self.write_unverified_fragment(record, value, (staged, fragment, &bytes), files)?;
+        } else {
             // If the staging file became the value's file before a crash, later records may have
             // modified it. They are replayed too.
-            let is_linked =
-                record.is_replay && files.is_same_file(FileId::Stage(staged.file), file);
-            if !is_linked {
+            let is_linked = || files.is_same_file(FileId::Stage(staged.file), file);
+            if !(is_intact || (record.is_replay && is_linked())) {
                 return Err(checksum_mismatch(record.key, "the staged data"));
             }
+            let written = self.write_extents(record, value, (&fragment.extents, &bytes), files)?;
+            partial.partial_chunks.extend(written);
         }
-        let written = self.write_extents(record, value, (&fragment.extents, &bytes), files)?;
-        partial.partial_chunks.extend(written);
         partial.fragments += 1;
         Ok(partial.fragments >= staged.fragments().len())
+    }
+
+    /// Applies a staged fragment that is damaged, or that later records have modified because it had
+    /// become the value's file before a crash. Its chunks get the hashes with which they were staged.
+    fn write_unverified_fragment(
+        &mut self,
+        record: &ValueRecord<'_>,
+        value: &mut StoredValue,
+        (staged, fragment, mut bytes): (&StagedBytes, &StagedFragment, &[u8]),
+        files: &mut dyn ShardFileSystem,
+    ) -> Result<(), ApplyFault> {
+        self.damage.record(StoredItem::Value(record.key.clone()));
+        let is_new_file = value.file == record.seq;
+        if !is_new_file {
+            self.snapshots.invalidate(record.key);
+        }
+        let has_hashes = is_new_file && staged.is_all_in_place();
+        for extent in fragment.extents.iter().filter(|extent| extent.len > 0) {
+            let data = bytes.split_off(..extent.len as usize).unwrap_or_default();
+            for chunk in extent.off / CHUNK..(extent.off + extent.len).div_ceil(CHUNK) {
+                let hash =
+                    if has_hashes { staged.stored_hash(chunk, files)? } else { UNKNOWN_HASH };
+                value.chunks.set(chunk, StoredChunk { seq: record.seq, hash });
+                self.damage.drop_patch((value.file, chunk));
+            }
+            if has_hashes {
+                let mut padded = data.to_vec();
+                padded.resize(data.len().next_multiple_of(CHUNK_LEN), 0);
+                files.write(FileId::Value(value.file), extent.off, &padded)?;
+            }
+        }
+        Ok(())
     }
 
     /// Writes `bytes` to the extents in order. Returns the partially written chunks with their
@@ -149,39 +214,43 @@ impl ShardValues {
         }
         let mut contents = [0; CHUNK_LEN];
         // Verify the old contents, so that corruption does not get a valid hash.
-        let mut found = OldContents::Verified;
-        if let Some(old) = old {
-            files.read(FileId::Value(value.file), chunk * CHUNK, &mut contents)?;
-            if chunk_hash(&contents) != old.hash {
-                if !record.is_replay {
-                    return Err(checksum_mismatch(record.key, "a chunk"));
-                }
-                let is_verified = clear_tail(&mut contents, chunk, value.len, old.hash);
-                found = if is_verified { OldContents::Extended } else { OldContents::Unverified };
-            }
-        }
+        let mut found = match old {
+            Some(old) => read_old_chunk(record, value, (chunk, old), &mut contents, files)?,
+            None => OldContents::Extended,
+        };
         if has_readers {
             self.retain_old_chunk(record, value, chunk, &contents, files);
         }
-        let (mut start, mut end) = (CHUNK_LEN, 0);
+        let used = used_bytes(chunk, if is_first { value.len } else { record.len });
+        let (mut start, mut end, mut is_replaced) = (CHUNK_LEN, 0, old.is_none());
         for (off, fragment) in fragments {
             let within = (off % CHUNK) as usize;
             contents[within..within + fragment.len()].copy_from_slice(fragment);
             (start, end) = (start.min(within), end.max(within + fragment.len()));
-        }
-        if !is_whole {
-            // The file may hold stale bytes, from before a rebuild or from a later record.
-            let is_stale = old.is_none() || found == OldContents::Extended;
-            let written = if is_stale { 0..CHUNK_LEN } else { start..end };
-            let at = chunk * CHUNK + written.start as u64;
-            files.write(FileId::Value(value.file), at, &contents[written])?;
+            is_replaced |= within == 0 && fragment.len() >= used;
         }
         let mut hash = chunk_hash(&contents);
-        let is_overwrite = chunk * CHUNK + (start as u64) < value.len;
-        if found == OldContents::Unverified && !is_overwrite && !is_whole {
-            // Only an overwrite explains the mismatch. Unless the replay reaches one, the chunk
-            // keeps a hash that does not match, so that its next reader finds the damage.
-            hash = !hash;
+        let logged = LoggedHash { seq: record.seq, chunk, hash };
+        let is_logged = self.logged_hashes.contains(&logged);
+        let is_overwrite = !is_first || start < used;
+        // Without logged hashes, only an overwrite can explain a mismatch.
+        let is_trusted = is_replaced || is_logged || (is_overwrite && !record.repairs);
+        if found == OldContents::Unverified && is_trusted {
+            found = OldContents::Extended;
+        }
+        if let Some(old) = old.filter(|_| found == OldContents::Unverified) {
+            hash = UNKNOWN_HASH;
+            self.damage.record(StoredItem::Value(record.key.clone()));
+            self.damage.patch((value.file, chunk), old, record.seq, fragments);
+        }
+        let file = FileId::Value(value.file);
+        if record.repairs && is_overwrite && !(is_replaced || is_logged || hash == UNKNOWN_HASH) {
+            self.last_hashed = self.last_hashed.max(record.seq);
+            files.write_hashed(file, logged, &contents)?;
+        } else if !is_whole {
+            // The file may hold stale bytes, from before a rebuild or from a later record.
+            let written = if found == OldContents::Verified { start..end } else { 0..CHUNK_LEN };
+            files.write(file, chunk * CHUNK + written.start as u64, &contents[written])?;
         }
         value.chunks.set(chunk, StoredChunk { seq: record.seq, hash });
         Ok((!is_whole).then_some((chunk, hash)))
@@ -198,8 +267,8 @@ impl ShardValues {
         let current = value.chunks.get(chunk);
         let slot = match current {
             None => None,
-            // The file is ahead of this record, so the version that an importer has pinned is gone.
-            Some(old) if record.is_replay && chunk_hash(bytes) != old.hash => {
+            // The chunk is damaged or ahead of this record, so the pinned version is gone.
+            Some(old) if chunk_hash(bytes) != old.hash => {
                 return self.snapshots.invalidate(record.key);
             }
             Some(_) => match files.retain_chunk(bytes) {
@@ -229,7 +298,7 @@ impl ShardValues {
             }
             for (chunk, _) in removed {
                 let mut bytes = [0; CHUNK_LEN];
-                files.read(file, chunk * CHUNK, &mut bytes)?;
+                read_unless_damaged(files, file, chunk * CHUNK, &mut bytes)?;
                 self.retain_old_chunk(record, value, chunk, &bytes, files);
             }
         }
@@ -240,6 +309,7 @@ impl ShardValues {
             self.update_chunk(record, value, &[(len, fragment)], files)?;
         }
         value.chunks.truncate(first, record.seq);
-        files.truncate(file, len)
+        // The rest of the last chunk was zeroed above, and may not reach the file yet.
+        files.truncate(file, first * CHUNK)
     }
 }

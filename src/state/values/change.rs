@@ -29,6 +29,8 @@ pub enum ShardChangeRecord {
     ForgetSessions { sessions: Vec<SessionId> },
     /// Changes the rows of durable calls.
     Rows(Box<RowChange>),
+    /// Makes each replica compute its digest. Requires protocol version 14.
+    Digest,
 }
 
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
@@ -117,7 +119,9 @@ impl ShardChangeRecord {
     pub fn key(&self) -> Option<&StateKey> {
         match self {
             Self::Fence { key, .. } | Self::Write { key, .. } => Some(key),
-            Self::Unstage { .. } | Self::ForgetSessions { .. } | Self::Rows(_) => None,
+            Self::Unstage { .. } | Self::ForgetSessions { .. } | Self::Rows(_) | Self::Digest => {
+                None
+            }
         }
     }
 }

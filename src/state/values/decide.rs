@@ -6,6 +6,7 @@ use faasm_util::rlimits::FileSizeLimit;
 use faasm_wire::calls::records::{MAX_ROW_FRAGMENT, RowRequest, RowResponse};
 use faasm_wire::consensus::SessionId;
 use faasm_wire::consensus::locks::LockMode;
+use faasm_wire::state::repair::StoredItem;
 use faasm_wire::state::shards::StateKey;
 use faasm_wire::state::{
     ByteExtent, CHUNK, MAX_EXTENTS, MAX_FRAGMENT, MAX_STAGED, MAX_VALUE, OpRejection, OwnerRequest,
@@ -14,6 +15,7 @@ use faasm_wire::state::{
 
 use super::apply::BOUND_BYTES;
 use super::change::{ShardChangeRecord, WriteEffect, batch_len};
+use super::damage::lost_item;
 use super::read::ReadPlan;
 use super::row_rules::{self, RowDecision};
 use super::rows::RowFragment;
@@ -291,6 +293,7 @@ impl ShardValues {
             }
             WriteOp::Push(push) => self.resolve_push(candidate, push),
             WriteOp::Append | WriteOp::AppendUnmetered | WriteOp::AppendBatch { .. } => {
+                self.check_not_lost(candidate)?;
                 let value = projected.value;
                 let at = value.map_or(0, |value| value.len);
                 let elements = value.map(|value| value.elements).unwrap_or_default();
@@ -384,6 +387,9 @@ impl ShardValues {
         }
         check_len(len)?;
         context.check_file_size(end)?;
+        if !fresh && size < len {
+            self.check_not_lost(candidate)?;
+        }
         // Overwriting existing chunks uses no more quota, so it is always allowed.
         let grows = fresh || end > old_len || self.fills_gaps(key, push, size);
         if grows && !key.is_compaction_output() {
@@ -396,6 +402,14 @@ impl ShardValues {
         let (staged, extents) = (push.staged, push.extents.clone());
         let effect = WriteEffect::Push { staged, extents, len, fresh, clears_elements };
         Ok((ValueVersion { generation, seq: context.seq }, effect))
+    }
+
+    /// Rejects a change to a part of a value that is known to be unreadable.
+    fn check_not_lost(&self, candidate: &CandidateWrite<'_>) -> Result<(), OpRejection> {
+        if candidate.projected.value.is_some() && self.damage.is_lost(candidate.key) {
+            return Err(lost_item(&StoredItem::Value(candidate.key.clone())));
+        }
+        Ok(())
     }
 
     /// Whether a push may write chunks that are not yet allocated.

@@ -13,8 +13,9 @@
 //! # Applying
 //! [`ShardValues::apply`] applies a committed record and returns the outcome of its write. Records
 //! contain resolved offsets, lengths and versions, so they can be replayed: after a crash, the
-//! files may be ahead of the metadata. A record up to [`ShardValues::replay_through`] therefore
-//! tolerates a chunk that differs from its hash, but only an overwrite gives it a valid hash again.
+//! files may be ahead of the metadata. A chunk that differs from its hash gets a valid one again only
+//! if it is overwritten entirely, or if the replay arrives at a [`LoggedHash`]. Otherwise it is
+//! damaged, and `damage` describes its repair.
 //!
 //! A version's `seq` is the record that produced it. Its generation is `epoch << 40 | seq` of the
 //! record that created the value.
@@ -33,10 +34,14 @@
 //! leaves plain bytes.
 
 mod apply;
+mod bounds;
 mod bytes;
 mod change;
 mod chunks;
+mod damage;
 mod decide;
+mod digest;
+mod file_system;
 mod read;
 pub mod row_rules;
 mod rows;
@@ -47,13 +52,15 @@ mod table;
 mod unapplied;
 
 pub use self::bytes::clear_tail;
-pub use apply::{
-    AppliedRecord, ApplyFault, ApplyProgress, BOUND_BYTES, ElementBound, FileId, ShardFileSystem,
-    checksum_mismatch,
-};
+pub use apply::{AppliedRecord, ApplyProgress, BOUND_BYTES, ElementBound, checksum_mismatch};
+pub use bounds::{BOUNDS_PER_PAGE, BoundsFile};
 pub use change::{ShardChangeRecord, WriteEffect};
 pub use chunks::{BLOCK_CHUNKS, StoredChunk, StoredChunks};
+pub use damage::{
+    ChunkCopy, DamageState, Restoration, UNKNOWN_HASH, lost_item, read_unless_damaged,
+};
 pub use decide::{DecisionContext, OpDecision, STAGING_TIMEOUT_MS};
+pub use file_system::{ApplyFault, FileId, LoggedHash, ShardFileSystem};
 pub use read::{ChunkSource, ReadPlan, ReadTarget};
 pub use rows::{CallRows, FIRST_IMPORTED_FILE, RowFragment, StoredRow};
 pub use sessions::{WriteStatus, WriterSession, WriterSessions};

@@ -11,7 +11,7 @@ use faasm_wire::calls::records::{
 };
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::apply::{ApplyFault, FileId, ShardFileSystem};
+use super::file_system::{ApplyFault, FileId, ShardFileSystem};
 
 /// A new segment file is started when the current one reaches this size.
 const SEGMENT_BYTES: u64 = if cfg!(test) { 256 << 10 } else { 8 << 20 };
@@ -42,6 +42,13 @@ pub struct StoredRow {
     pub spec: Vec<RowFragment>,
     /// The fragments of the call's outcome.
     pub outcome: Vec<RowFragment>,
+}
+
+impl StoredRow {
+    /// The fragments of the spec, and then those of the outcome.
+    pub fn fragments(&self) -> impl Iterator<Item = &RowFragment> {
+        self.spec.iter().chain(&self.outcome)
+    }
 }
 
 /// A segment file.
@@ -287,6 +294,13 @@ impl CallRows {
                 self.obsolete_files.push(fragment.file);
             }
         }
+    }
+
+    /// Searches for the row that has a fragment, and returns the fragment's index in it.
+    pub fn locate(&self, fragment: &RowFragment) -> Option<(CallId, u64)> {
+        self.all.iter().find_map(|(call, stored)| {
+            Some((*call, stored.fragments().position(|own| own == fragment)? as u64))
+        })
     }
 
     /// The segment files that are in use.

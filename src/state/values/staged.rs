@@ -6,13 +6,17 @@
 use faasm_wire::consensus::SessionId;
 use faasm_wire::state::shards::StateKey;
 use faasm_wire::state::{ByteExtent, CHUNK, MAX_FRAGMENT, chunk_hash};
+use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
-use super::apply::{ApplyFault, FileId, ShardFileSystem};
 use super::chunks::{StoredChunk, StoredChunks};
+use super::damage::{UNKNOWN_HASH, read_unless_damaged};
+use super::file_system::{ApplyFault, FileId, ShardFileSystem};
 
 /// The most extents in a fragment that is stored in place, because each needs a write call.
 const MAX_IN_PLACE_EXTENTS: usize = 8;
 const CHUNK_LEN: usize = CHUNK as usize;
+/// The size of a chunk's hash with its checksum, in the file of staged hashes.
+const HASH_ENTRY_BYTES: usize = 24;
 
 /// The writer's session and the number of the push.
 pub type StageId = (SessionId, u64);
@@ -120,39 +124,94 @@ impl StagedBytes {
     }
 
     /// Registers and writes the fragment that follows `at` staged bytes. A known fragment is
-    /// written again, because it may not have reached the disk.
+    /// written again, because it may not have reached the disk. With `stores_hashes`, the hashes of
+    /// its chunks go to a file too, because a checkpoint has only that of the whole fragment.
     pub(super) fn write(
         &mut self,
         (at, extents): (u64, &[ByteExtent]),
         (hash, bytes): (u128, &[u8]),
+        stores_hashes: bool,
         files: &mut dyn ShardFileSystem,
     ) -> Result<(), ApplyFault> {
         if at == self.bytes {
             self.add(extents.to_vec(), hash, Some(bytes));
         }
-        let last = self.fragments.last().map_or(0, StagedFragment::bytes);
-        let mut before = self.bytes - last;
-        if let Some(fragment) = self.fragments.last().filter(|_| before == at) {
-            return self.write_fragment(fragment, bytes, files);
-        }
-        before = 0;
-        for fragment in &self.fragments {
-            if before == at {
-                return self.write_fragment(fragment, bytes, files);
-            }
-            before += fragment.bytes();
+        let mut before = self.bytes;
+        let mut newest_first = self.fragments.iter().rev();
+        let found = newest_first.find(|fragment| {
+            before -= fragment.bytes();
+            before == at
+        });
+        let Some(fragment) = found else { return Ok(()) };
+        self.write_fragment(fragment, bytes, files)?;
+        if stores_hashes && fragment.packed.is_none() {
+            self.store_hashes(fragment, bytes, files)?;
         }
         Ok(())
     }
 
-    /// Stores a fragment received from another replica.
+    /// Stores a fragment received from another replica, on which it may have been damaged.
     pub fn import(
         &mut self,
         fragment: &StagedFragment,
         bytes: &[u8],
+        stores_hashes: bool,
         files: &mut dyn ShardFileSystem,
     ) -> Result<(), ApplyFault> {
-        self.write((self.bytes, &fragment.extents), (fragment.hash, bytes), files)
+        let is_intact = xxh3_128(bytes) == fragment.hash;
+        let position = (self.bytes, fragment.extents.as_slice());
+        self.write(position, (fragment.hash, bytes), stores_hashes && is_intact, files)?;
+        self.linkable &= is_intact;
+        Ok(())
+    }
+
+    fn store_hashes(
+        &self,
+        fragment: &StagedFragment,
+        mut bytes: &[u8],
+        files: &dyn ShardFileSystem,
+    ) -> Result<(), ApplyFault> {
+        for extent in &fragment.extents {
+            let data = bytes.split_off(..extent.len as usize).unwrap_or_default();
+            let first = extent.off / CHUNK;
+            let mut entries = Vec::new();
+            for (chunk, contents) in (first..).zip(data.chunks(CHUNK_LEN)) {
+                // The hashes of fragments from before a restart are not in memory.
+                let known = self.chunks.get(chunk).filter(|_| self.linkable);
+                let hash = known.map_or_else(|| chunk_hash(contents), |known| known.hash);
+                entries.extend(self.hash_entry(chunk, hash));
+            }
+            files.write(
+                FileId::StagedHashes(self.file),
+                first * HASH_ENTRY_BYTES as u64,
+                &entries,
+            )?;
+        }
+        Ok(())
+    }
+
+    fn hash_entry(&self, chunk: u64, hash: u128) -> Vec<u8> {
+        let hash = hash.to_le_bytes();
+        let covered = [&hash[..], &chunk.to_le_bytes(), &self.file.to_le_bytes()].concat();
+        [&hash[..], &xxh3_64(&covered).to_le_bytes()].concat()
+    }
+
+    /// The hash with which a chunk was staged in place, or [`UNKNOWN_HASH`].
+    pub(super) fn stored_hash(
+        &self,
+        chunk: u64,
+        files: &dyn ShardFileSystem,
+    ) -> Result<u128, ApplyFault> {
+        let mut entry = [0; HASH_ENTRY_BYTES];
+        let at = chunk * HASH_ENTRY_BYTES as u64;
+        read_unless_damaged(files, FileId::StagedHashes(self.file), at, &mut entry)?;
+        let hash = u128::from_le_bytes(*entry.first_chunk().expect("an entry has a hash"));
+        Ok(if self.hash_entry(chunk, hash) == entry { hash } else { UNKNOWN_HASH })
+    }
+
+    /// Whether each chunk is written by one fragment at most, from its start.
+    pub(super) fn is_all_in_place(&self) -> bool {
+        self.fragments.iter().all(|fragment| fragment.packed.is_none())
     }
 
     fn write_fragment(
@@ -180,7 +239,7 @@ impl StagedBytes {
         Ok(())
     }
 
-    /// Reads a fragment, without verifying its hash.
+    /// Reads a fragment, without verifying its hash. What the disk cannot read is zeros.
     pub fn read(
         &self,
         fragment: &StagedFragment,
@@ -189,7 +248,7 @@ impl StagedBytes {
         let len = usize::try_from(fragment.bytes()).unwrap_or(usize::MAX).min(MAX_FRAGMENT);
         let mut bytes = vec![0; len];
         if let Some(at) = fragment.packed {
-            files.read(FileId::Packed(self.file), at, &mut bytes)?;
+            read_unless_damaged(files, FileId::Packed(self.file), at, &mut bytes)?;
             return Ok(bytes);
         }
         let mut rest = bytes.as_mut_slice();
@@ -197,7 +256,13 @@ impl StagedBytes {
             let len = usize::try_from(extent.len).unwrap_or(usize::MAX).min(rest.len());
             let (data, remainder) = rest.split_at_mut(len);
             rest = remainder;
-            files.read(FileId::Stage(self.file), extent.off, data)?;
+            if !read_unless_damaged(files, FileId::Stage(self.file), extent.off, data)? {
+                for (off, chunk) in
+                    (extent.off..).step_by(CHUNK_LEN).zip(data.chunks_mut(CHUNK_LEN))
+                {
+                    read_unless_damaged(files, FileId::Stage(self.file), off, chunk)?;
+                }
+            }
         }
         Ok(bytes)
     }

@@ -1,11 +1,13 @@
 //! The in-memory metadata of one shard's values.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
 use faasm_wire::state::shards::{FILE_KEY_PREFIX, StateKey};
 use faasm_wire::state::{CHUNK, ListValues, ListedValue, ValueStat, ValueVersion};
 
 use super::chunks::StoredChunks;
+use super::damage::ShardDamage;
+use super::file_system::LoggedHash;
 use super::rows::CallRows;
 use super::sessions::WriterSessions;
 use super::snapshots::ValueSnapshots;
@@ -77,6 +79,20 @@ pub struct ShardValues {
     pub replay_through: u64,
     /// A record that has found damage instead of being applied, so the files are not ahead of it.
     pub failed_record: Option<u64>,
+    /// Whether damage to a value leaves the replica in service, which protocol version 14 allows.
+    pub repairs: bool,
+    /// Records up to this one may have reached the files without logging hashes, so their replay
+    /// must trust the bytes that they do not overwrite.
+    pub unhashed_through: u64,
+    /// Whether the last checkpoint says that all later records log their hashes.
+    pub has_guarded_checkpoint: bool,
+    /// The hashes that the log has for the records that await their replay.
+    pub logged_hashes: BTreeSet<LoggedHash>,
+    /// The last record that has logged a hash.
+    pub last_hashed: u64,
+    pub damage: ShardDamage,
+    /// The latest digests with their records, newest first.
+    pub(super) digests: VecDeque<(u64, u128)>,
     pub keys: BTreeMap<StateKey, KeyEntry>,
     pub staged: BTreeMap<StageId, StagedBytes>,
     pub sessions: WriterSessions,
@@ -98,6 +114,11 @@ impl ShardValues {
         let (unapplied, unapplied_staged) = self.charged(user);
         let used = self.usage.get(user).copied().unwrap_or(0) + self.rows.usage(user);
         (used + unapplied, staged + unapplied_staged)
+    }
+
+    /// Whether all records after the last applied one log their hashes.
+    pub fn is_guarded(&self) -> bool {
+        self.repairs && self.applied >= self.unhashed_through
     }
 
     /// The bytes that a key counts towards the quota.

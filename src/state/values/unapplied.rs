@@ -139,7 +139,7 @@ impl ShardValues {
             ShardChangeRecord::Unstage { pushes } => {
                 pushes.iter().for_each(|id| self.track_unstage(*id, seq));
             }
-            ShardChangeRecord::ForgetSessions { .. } => {}
+            ShardChangeRecord::ForgetSessions { .. } | ShardChangeRecord::Digest => {}
             ShardChangeRecord::Rows(change) => self.rows.track_logged(seq, change),
         }
     }
@@ -193,7 +193,9 @@ impl ShardValues {
             }
             ShardChangeRecord::Unstage { pushes } => pushes.iter().copied().for_each(untrack),
             ShardChangeRecord::Rows(change) => self.rows.untrack_applied(seq, change),
-            ShardChangeRecord::Fence { .. } | ShardChangeRecord::ForgetSessions { .. } => {}
+            ShardChangeRecord::Fence { .. }
+            | ShardChangeRecord::ForgetSessions { .. }
+            | ShardChangeRecord::Digest => {}
         }
     }
 

@@ -14,8 +14,9 @@ pub const MAX_LISTED_DAMAGE: usize = 256;
 /// A request to any node that has a replica of the shard.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum RepairRequest {
-    /// The response is [`RepairResponse::Copies`].
-    Fetch { shard: ShardId, parts: StoredParts },
+    /// Asks for parts that no record after `written` has changed. The response is
+    /// [`RepairResponse::Copies`].
+    Fetch { shard: ShardId, parts: StoredParts, written: u64 },
     /// Verifies the next slice of the replica, and repairs it. The response is
     /// [`RepairResponse::Verified`].
     Verify { shard: ShardId, from: VerifyPosition },

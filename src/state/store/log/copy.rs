@@ -7,7 +7,9 @@ use std::path::Path;
 use tempfile::TempDir;
 
 use super::engine_files::corruption_of;
-use super::{CONFIRMED_FILE, LogOptions, ShardLog};
+use super::inspection::{LogCondition, inspect};
+use super::salvage::SalvagedLog;
+use super::{CONFIRMED_FILE, LogOptions, SUMMARY_FILE, ShardLog};
 use crate::store::disk::{DiskPath, if_found};
 use crate::store::{LOG_DIR, StoreError};
 
@@ -27,6 +29,17 @@ impl LogCopy {
         let failed = |error: &dyn std::fmt::Display| {
             StoreError::Io(format!("failed to read a temporary copy of {path}: {error}"))
         };
+        if let LogCondition::Damaged(damaged) = inspect(dir).map_err(|error| failed(&error))? {
+            // A start would do the same. The replicas that lack records report that themselves.
+            let salvaged = SalvagedLog::read(&path, damaged).map_err(|error| failed(&error))?;
+            let copy = temporary_directory(&std::env::temp_dir())
+                .or_else(|_| temporary_directory(dir.as_path()))
+                .map_err(|error| failed(&error))?;
+            let (log, options) = (DiskPath::os(copy.path().join(LOG_DIR)), LogOptions::default());
+            let log = salvaged.write(&log, &options).and_then(|()| ShardLog::open(&log, &options));
+            let log = log.map_err(|error| failed(&error))?;
+            return Ok(Self { log: Some(log), damage: None, _dir: Some(copy) });
+        }
         let mut damage = None;
         if path.has_entries().map_err(|error| failed(&error))? {
             for skips_damage in [false, true] {
@@ -53,8 +66,12 @@ impl LogCopy {
     }
 }
 
+fn temporary_directory(parent: &Path) -> io::Result<TempDir> {
+    tempfile::Builder::new().prefix("faasm-log-").tempdir_in(parent)
+}
+
 fn copy_log(dir: &DiskPath, into: &Path) -> io::Result<TempDir> {
-    let copy = tempfile::Builder::new().prefix("faasm-log-").tempdir_in(into)?;
+    let copy = temporary_directory(into)?;
     let log = copy.path().join(LOG_DIR);
     std::fs::create_dir(&log)?;
     for name in dir.join(LOG_DIR).list()? {
@@ -63,8 +80,10 @@ fn copy_log(dir: &DiskPath, into: &Path) -> io::Result<TempDir> {
             std::fs::write(log.join(name), file.read()?)?;
         }
     }
-    if let Some(marker) = if_found(dir.join(CONFIRMED_FILE).read())? {
-        std::fs::write(copy.path().join(CONFIRMED_FILE), marker)?;
+    for name in [CONFIRMED_FILE, SUMMARY_FILE] {
+        if let Some(bytes) = if_found(dir.join(name).read())? {
+            std::fs::write(copy.path().join(name), bytes)?;
+        }
     }
     Ok(copy)
 }

@@ -6,77 +6,66 @@
 //! number, as in the Raft log, and the number of the last durable commit is recorded [outside the
 //! log](faasm_consensus::durability_marker). A log that ends before that commit has lost acknowledged
 //! writes.
+//!
+//! From protocol version 14 on, a `summary` also says what the log should contain. A start then
+//! compares the two (`inspection`, `batches`), and replaces a damaged log by what is readable of it
+//! (`salvage`).
 
+mod batches;
 pub mod copy;
 pub mod engine_files;
+pub mod hashes;
+pub mod inspection;
+mod layout;
+pub mod salvage;
+mod steps;
+mod summary;
 
+use std::collections::BTreeSet;
+use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use bytes::Bytes;
 use faasm_consensus::durability_marker::{DurabilityMarker, DurabilityMarkerFile};
+use faasm_types::id::CallId;
 use faasm_wire::MalformedMessage;
+use faasm_wire::protocol::{ClusterVersion, PROTOCOL_0_5};
 use faasm_wire::state::shards::{SHARDS, ShardId};
 use parking_lot::Mutex;
 use raft::eraftpb::Entry;
-use raft_engine::{Command, Config, LogBatch, MessageExt, ReadableSize, RecoveryMode};
-use rkyv::{Archive, Deserialize, Serialize};
+use raft_engine::{Config, LogBatch, ReadableSize, RecoveryMode};
 
 use self::engine_files::{LogEngine, TailHandler};
+use self::hashes::PendingHashes;
+use self::layout::{
+    EngineEntries, KEY_COMMITS, KEY_LOG_ID, KEY_METADATA, NODE_REGION, hash_region, region,
+    to_entry, to_record,
+};
+pub use self::layout::{RecordPoint, ShardLogMetadata, ShardRecord};
+pub use self::steps::LogStep;
+use self::steps::{add_step, add_summary, advance, summarize};
+pub use self::summary::SUMMARY_FILE;
+use self::summary::{LogSummary, SummaryFile};
 use super::StoreError;
 use super::disk::{DiskPath, OpenMode};
 use super::error::is_medium_error;
+use crate::values::LoggedHash;
 
 /// With more threads, the order of the reads would not be deterministic.
 const RECOVERY_THREADS: usize = 1;
 /// The most records returned by one read.
 const MAX_READ_RECORDS: u64 = 4_096;
+/// The bytes that one read of a long range returns.
+const READ_BYTES: usize = 1 << 20;
 
-const KEY_METADATA: &[u8] = b"shard";
 const KEY_FORMAT: &[u8] = b"format";
-/// The number of the last commit. Logs of earlier releases do not have it.
-const KEY_COMMITS: &[u8] = b"commits";
 /// The file beside the log directory that holds the number of the last durable commit.
 pub const CONFIRMED_FILE: &str = "confirmed";
-/// The engine region for keys that belong to no shard.
-const NODE_REGION: u64 = 1_000;
 /// The format version of the engine's keys and values.
 const FORMAT: u8 = 1;
 const ENGINE_PANICKED: &str = "the storage engine panicked; see stderr for details";
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ShardRecord {
-    /// The epoch of the primary that created the record.
-    pub epoch: u64,
-    pub seq: u64,
-    /// Empty for a no-op.
-    pub body: Bytes,
-}
-
-/// A record's epoch and sequence number.
-pub type RecordPoint = (u64, u64);
-
-/// The metadata that the engine stores with a shard's records.
-#[derive(Archive, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
-pub struct ShardLogMetadata {
-    /// The last compacted record. The log starts after it.
-    pub base: RecordPoint,
-    /// The first record of each epoch in the log.
-    pub epoch_starts: Vec<RecordPoint>,
-    /// The last valid record, if the engine still holds later ones that were truncated.
-    pub end: Option<u64>,
-    /// The checkpoint's file number, valid length and last applied record.
-    pub checkpoint: Option<(u64, u64, u64)>,
-    /// Whether the values are incomplete.
-    pub blank: bool,
-}
-
-impl ShardLogMetadata {
-    /// The metadata of a replica that must be rebuilt.
-    pub const BLANK: Self =
-        Self { base: (0, 0), epoch_starts: Vec::new(), end: None, checkpoint: None, blank: true };
-}
 
 #[derive(Debug, Clone, Copy)]
 pub struct LogFileSizes {
@@ -96,6 +85,7 @@ impl Default for LogFileSizes {
 #[derive(Clone, Default)]
 pub struct LogOptions {
     pub sizes: LogFileSizes,
+    pub version: ClusterVersion,
     pub on_tail: Option<TailHandler>,
     /// Whether an empty log replaces one that was lost. All its replicas then start blank.
     pub replaces_lost: bool,
@@ -103,25 +93,14 @@ pub struct LogOptions {
     pub skips_damage: bool,
 }
 
-struct EngineEntries;
-
-impl MessageExt for EngineEntries {
-    type Entry = Entry;
-
-    fn index(entry: &Entry) -> u64 {
-        entry.index
-    }
-}
-
-/// One change in a [`ShardLog::commit`].
-pub enum LogStep<'a> {
-    /// Appends records, replacing any existing ones from the first sequence number on.
-    Entries(ShardId, &'a [ShardRecord]),
-    Metadata(ShardId, &'a ShardLogMetadata),
-    /// Removes the records below this sequence number.
-    Compact(ShardId, u64),
-    /// Removes a shard's records and metadata.
-    Clean(ShardId),
+/// What the commits update, in their order.
+struct CommitState {
+    /// The buffer of the last commit, for reuse.
+    batch: LogBatch,
+    /// Includes the last durable commit.
+    summary: LogSummary,
+    marker: DurabilityMarkerFile,
+    summary_file: SummaryFile,
 }
 
 pub struct ShardLog {
@@ -130,36 +109,28 @@ pub struct ShardLog {
     failed: AtomicBool,
     /// Compactions to repeat in the next commit; see [`ShardLog::repeat_compaction`].
     repeated_compactions: Mutex<Vec<(ShardId, u64)>>,
-    /// The buffer of the last commit, for reuse.
-    batch: Mutex<LogBatch>,
-    /// The number of the last durable commit, and the file that records it.
-    confirmed: Mutex<(u64, DurabilityMarkerFile)>,
+    commits: Mutex<CommitState>,
+    hashes: Arc<PendingHashes>,
+    version: ClusterVersion,
+    /// Whether an earlier process has already written summaries.
+    had_summary: bool,
     truncated: bool,
 }
 
 impl ShardLog {
     /// Opens or creates the log.
     pub fn open(dir: &DiskPath, options: &LogOptions) -> Result<Self, raft_engine::Error> {
-        let config = Config {
-            dir: dir.as_path().to_string_lossy().into_owned(),
-            target_file_size: ReadableSize(options.sizes.file),
-            purge_threshold: ReadableSize(options.sizes.purge),
-            recovery_threads: RECOVERY_THREADS,
-            recovery_mode: if options.skips_damage {
-                RecoveryMode::TolerateAnyCorruption
-            } else {
-                RecoveryMode::TolerateTailCorruption
-            },
-            // Records are mostly bytes of values, which compress badly.
-            batch_compression_threshold: ReadableSize(0),
-            ..Config::default()
-        };
-        let open = || engine_files::open(dir, config, options.on_tail.clone());
-        let engine =
-            catch_unwind(AssertUnwindSafe(open)).map_err(|_| cause_of_panic(dir.as_path()))??;
+        let engine = open_engine(dir, options)?;
         let marker = dir.parent().join(CONFIRMED_FILE).open(OpenMode::Create)?;
-        let (file, confirmed) = DurabilityMarkerFile::new(marker)?;
+        let (marker, confirmed) = match DurabilityMarkerFile::new(marker.clone()) {
+            Err(error) if is_medium_error(&error) => {
+                marker.set_len(0)?;
+                DurabilityMarkerFile::new(marker)?
+            }
+            read => read?,
+        };
         let confirmed = confirmed.map_or(0, |confirmed| confirmed.writes);
+        let confirmed = confirmed.max(summary::read(&dir.parent())?.commit);
         match engine.get(NODE_REGION, KEY_FORMAT) {
             Some(format) if format == [FORMAT] => {}
             Some(other) => {
@@ -189,15 +160,34 @@ impl ShardLog {
                 return Err(raft_engine::Error::Corruption("invalid commit number".into()));
             }
         };
+        let log_id = engine.get(NODE_REGION, KEY_LOG_ID).and_then(|id| id.try_into().ok());
+        let summary = LogSummary {
+            log_id: log_id.map_or_else(|| CallId::random().0 as u64, u64::from_be_bytes),
+            commit: commits.max(confirmed),
+            shards: (0..SHARDS).map(|shard| summarize(&engine, ShardId(shard))).collect(),
+        };
+        let summary_file = SummaryFile::new(&dir.parent());
+        let state = CommitState { batch: LogBatch::default(), summary, marker, summary_file };
         Ok(Self {
             engine,
             sizes: options.sizes,
             failed: AtomicBool::new(false),
             repeated_compactions: Mutex::default(),
-            batch: Mutex::default(),
-            confirmed: Mutex::new((commits.max(confirmed), file)),
+            commits: Mutex::new(state),
+            hashes: Arc::default(),
+            version: options.version.clone(),
+            had_summary: log_id.is_some(),
             truncated: commits < confirmed,
         })
+    }
+
+    /// Whether the log has a summary, or gets one with its next commit.
+    pub fn has_summary(&self) -> bool {
+        self.had_summary || self.version.allows(PROTOCOL_0_5)
+    }
+
+    pub fn pending_hashes(&self) -> &Arc<PendingHashes> {
+        &self.hashes
     }
 
     /// The options for a log that receives copies of these records.
@@ -219,24 +209,30 @@ impl ShardLog {
         }
         let mut repeated = self.repeated_compactions.lock();
         let compactions = repeated.iter().map(|(shard, below)| LogStep::Compact(*shard, *below));
+        let state = &mut *self.commits.lock();
         // Reuse the last commit's buffer. It is put back only on success.
-        let mut batch = std::mem::take(&mut *self.batch.lock());
+        let mut batch = std::mem::take(&mut state.batch);
+        let invalid = |error: raft_engine::Error| StoreError::InvalidRequest(error.to_string());
         for step in compactions.collect::<Vec<_>>().iter().chain(steps) {
-            add_step(&mut batch, step)
-                .map_err(|error| StoreError::InvalidRequest(error.to_string()))?;
+            add_step(&mut batch, step).map_err(invalid)?;
         }
-        let (commits, file) = &mut *self.confirmed.lock();
-        let number = (*commits + 1).to_be_bytes().to_vec();
-        let numbered = batch.put(NODE_REGION, KEY_COMMITS.to_vec(), number);
-        numbered.map_err(|error| StoreError::InvalidRequest(error.to_string()))?;
+        let number = (state.summary.commit + 1).to_be_bytes().to_vec();
+        batch.put(NODE_REGION, KEY_COMMITS.to_vec(), number).map_err(invalid)?;
+        let hashes = self.add_hashes(&mut batch).map_err(invalid)?;
+        if self.has_summary() {
+            add_summary(&mut batch, &state.summary, steps).map_err(invalid)?;
+        }
         // The engine panics when an fsync fails. From then on it is unknown what is durable.
         let written = catch_unwind(AssertUnwindSafe(|| self.engine.write(&mut batch, true)));
         let reason = match written {
             Ok(Ok(_)) => {
-                *commits += 1;
-                file.write(&DurabilityMarker { writes: *commits, ..DurabilityMarker::default() });
+                if advance(&mut state.summary, steps) {
+                    state.summary_file.invalidate();
+                }
+                self.record_commit(state);
+                self.hashes.mark_durable(hashes);
                 repeated.clear();
-                *self.batch.lock() = batch;
+                state.batch = batch;
                 return Ok(());
             }
             // In these cases, the engine has rolled back the partial write. It returns the first
@@ -249,6 +245,57 @@ impl ShardLog {
             Err(_) => ENGINE_PANICKED.into(),
         };
         Err(self.fail(&reason))
+    }
+
+    /// Writes the files that say what is durable.
+    fn record_commit(&self, state: &mut CommitState) {
+        let writes = state.summary.commit;
+        state.marker.write(&DurabilityMarker { writes, ..DurabilityMarker::default() });
+        if self.has_summary() {
+            state.summary_file.update(&state.summary);
+        }
+    }
+
+    /// Writes the marker and the summary again, in case they are damaged.
+    pub fn rewrite_summary(&self) {
+        let state = &mut *self.commits.lock();
+        // Before its first commit, a log may yet be replaced by the one that it stands in for.
+        if self.engine.get(NODE_REGION, KEY_LOG_ID).is_some() && !self.has_failed() {
+            state.summary_file.invalidate();
+            self.record_commit(state);
+        }
+    }
+
+    /// Adds the pending hashes to a batch, and returns their number.
+    fn add_hashes(&self, batch: &mut LogBatch) -> raft_engine::Result<usize> {
+        let (count, entries) = self.hashes.to_entries();
+        for (shard, entry) in entries {
+            let index = self.last_hash_entry(shard) + 1;
+            batch.add_entries::<EngineEntries>(hash_region(shard), &[Entry { index, ..entry }])?;
+        }
+        Ok(count)
+    }
+
+    /// The index of a shard's last entry of hashes, which is never compacted. 0 if there is none.
+    pub fn last_hash_entry(&self, shard: ShardId) -> u64 {
+        self.engine.last_index(hash_region(shard)).unwrap_or(0)
+    }
+
+    /// The hashes that records after `applied` have logged. Those that are damaged are omitted.
+    pub fn logged_hashes(
+        &self,
+        shard: ShardId,
+        applied: u64,
+    ) -> Result<BTreeSet<LoggedHash>, StoreError> {
+        let region = hash_region(shard);
+        let mut hashes = BTreeSet::new();
+        for index in self.engine.first_index(region).unwrap_or(1)..=self.last_hash_entry(shard) {
+            match self.read_entries(shard, region, index..index + 1, 0) {
+                Err(StoreError::Replica { .. }) => {}
+                read => hashes.extend(hashes::decode(&read?[0]).filter(|it| it.seq > applied)),
+            }
+        }
+        Ok(hashes)
     }
 
     /// Schedules the removal of compacted records that have reappeared. The engine rewrites old
@@ -286,22 +333,39 @@ impl ShardLog {
         end: u64,
         bytes: usize,
     ) -> Result<Vec<ShardRecord>, StoreError> {
-        let mut entries = Vec::new();
-        let end = end.min(from.saturating_add(MAX_READ_RECORDS));
         if from >= end {
             return Ok(Vec::new());
         }
-        let (engine, region) = (&self.engine, region(shard));
+        let entries = self.read_entries(shard, region(shard), from..end, bytes)?;
+        let records: Vec<_> = entries.into_iter().map_while(to_record).collect();
+        if records.is_empty() {
+            return Err(StoreError::Replica { shard, reason: format!("record {from} is lost") });
+        }
+        Ok(records)
+    }
+
+    /// Reads up to `bytes` bytes from the start of a range, but at least one entry.
+    fn read_entries(
+        &self,
+        shard: ShardId,
+        region: u64,
+        Range { start: from, end }: Range<u64>,
+        bytes: usize,
+    ) -> Result<Vec<Entry>, StoreError> {
+        let mut entries = Vec::new();
+        let end = end.min(from.saturating_add(MAX_READ_RECORDS));
         let read = catch_unwind(AssertUnwindSafe(|| {
-            engine.fetch_entries_to::<EngineEntries>(region, from, end, Some(bytes), &mut entries)
+            self.engine.fetch_entries_to::<EngineEntries>(
+                region,
+                from,
+                end,
+                Some(bytes),
+                &mut entries,
+            )
         }));
         let reason = match read {
             Ok(Ok(_)) if entries.is_empty() => format!("record {from} is missing from the log"),
-            Ok(Ok(_)) => {
-                let record =
-                    |it: Entry| ShardRecord { epoch: it.term, seq: it.index, body: it.data };
-                return Ok(entries.into_iter().map(record).collect());
-            }
+            Ok(Ok(_)) => return Ok(entries),
             Ok(Err(raft_engine::Error::Io(error))) if !is_medium_error(&error) => {
                 return Err(StoreError::from_io("failed to read the state log", &error));
             }
@@ -311,9 +375,49 @@ impl ShardLog {
         Err(StoreError::Replica { shard, reason })
     }
 
+    /// The first `max` records of a range for which a salvage has left a placeholder.
+    pub fn lost_records(
+        &self,
+        shard: ShardId,
+        mut range: Range<u64>,
+        max: usize,
+    ) -> Result<Vec<RecordPoint>, StoreError> {
+        let mut lost = Vec::new();
+        while !range.is_empty() && lost.len() < max {
+            for entry in self.read_entries(shard, region(shard), range.clone(), READ_BYTES)? {
+                range.start += 1;
+                let point = (entry.term, entry.index);
+                lost.extend(to_record(entry).is_none().then_some(point));
+            }
+        }
+        lost.truncate(max);
+        Ok(lost)
+    }
+
+    /// Replaces placeholders in a range that extends to the end of the log.
+    pub fn restore_records(
+        &self,
+        shard: ShardId,
+        range: Range<u64>,
+        records: &[ShardRecord],
+    ) -> Result<(), StoreError> {
+        let mut entries = Vec::new();
+        while range.start + (entries.len() as u64) < range.end {
+            let rest = range.start + entries.len() as u64..range.end;
+            entries.extend(self.read_entries(shard, region(shard), rest, READ_BYTES)?);
+        }
+        for record in records.iter().filter(|record| range.contains(&record.seq)) {
+            let entry = &mut entries[(record.seq - range.start) as usize];
+            if entry.term == record.epoch {
+                *entry = to_entry(record);
+            }
+        }
+        self.commit(&[LogStep::Rewrite(shard, &entries)])
+    }
+
     /// Frees the write buffer, which is as large as the largest commit so far.
     pub fn free_buffer(&self) {
-        *self.batch.lock() = LogBatch::default();
+        self.commits.lock().batch = LogBatch::default();
     }
 
     pub fn size(&self) -> u64 {
@@ -331,6 +435,25 @@ impl ShardLog {
     }
 }
 
+fn open_engine(dir: &DiskPath, options: &LogOptions) -> raft_engine::Result<LogEngine> {
+    let config = Config {
+        dir: dir.as_path().to_string_lossy().into_owned(),
+        target_file_size: ReadableSize(options.sizes.file),
+        purge_threshold: ReadableSize(options.sizes.purge),
+        recovery_threads: RECOVERY_THREADS,
+        recovery_mode: if options.skips_damage {
+            RecoveryMode::TolerateAnyCorruption
+        } else {
+            RecoveryMode::TolerateTailCorruption
+        },
+        // Records are mostly bytes of values, which compress badly.
+        batch_compression_threshold: ReadableSize(0),
+        ..Config::default()
+    };
+    let open = || engine_files::open(dir, config, options.on_tail.clone());
+    catch_unwind(AssertUnwindSafe(open)).map_err(|_| cause_of_panic(dir.as_path()))?
+}
+
 /// The engine panics on some kinds of corruption, but also if it cannot start its threads or open
 /// its directory. Only a panic that has neither cause is evidence.
 fn cause_of_panic(dir: &Path) -> raft_engine::Error {
@@ -344,34 +467,4 @@ fn cause_of_panic(dir: &Path) -> raft_engine::Error {
         Ok(_) => raft_engine::Error::Corruption(ENGINE_PANICKED.into()),
         Err(error) => raft_engine::Error::Other(error.into()),
     }
-}
-
-fn add_step(batch: &mut LogBatch, step: &LogStep<'_>) -> Result<(), raft_engine::Error> {
-    match step {
-        LogStep::Entries(shard, records) => {
-            let entry = |record: &ShardRecord| Entry {
-                term: record.epoch,
-                index: record.seq,
-                data: record.body.clone(),
-                ..Entry::default()
-            };
-            let entries: Vec<Entry> = records.iter().map(entry).collect();
-            batch.add_entries::<EngineEntries>(region(*shard), &entries)
-        }
-        LogStep::Metadata(shard, metadata) => {
-            batch.put(region(*shard), KEY_METADATA.to_vec(), faasm_wire::encode(*metadata).to_vec())
-        }
-        LogStep::Compact(shard, index) => {
-            batch.add_command(region(*shard), Command::Compact { index: *index });
-            Ok(())
-        }
-        LogStep::Clean(shard) => {
-            batch.add_command(region(*shard), Command::Clean);
-            Ok(())
-        }
-    }
-}
-
-fn region(shard: ShardId) -> u64 {
-    u64::from(shard.0) + 1
 }

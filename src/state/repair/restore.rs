@@ -1,0 +1,247 @@
+//! Verifies a slice of one of this node's replicas, and restores what is damaged from the others.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use faasm_types::id::NodeId;
+use faasm_util::clock;
+use faasm_wire::state::repair::{
+    PartCopy, RepairRequest, RepairResponse, StoredItem, StoredParts, VerifyPosition,
+};
+use faasm_wire::state::shards::ShardId;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+
+use super::metrics::{REPAIRED_PARTS, VERIFIED_BYTES};
+use crate::peer_query::request_repair;
+use crate::ports::NodePorts;
+use crate::store::{DamagedParts, ShardRecord, ShardStore, StoreError, VerifyScope};
+use crate::values::{DamageState, Restoration};
+
+const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
+/// A copy from a replica that is ahead is tried this often, while this replica catches up.
+const CATCH_UP_ATTEMPTS: usize = 4;
+const CATCH_UP_DELAY: Duration = Duration::from_millis(100);
+/// The most records that one attempt restores.
+const MAX_RESTORED_RECORDS: usize = 4_096;
+const MAX_RESTORED_BYTES: usize = 64 << 20;
+
+/// The result of verifying and repairing a slice.
+#[derive(Debug, Default)]
+pub struct RepairedSlice {
+    /// `None` at the end of the scope.
+    pub next: Option<VerifyPosition>,
+    pub bytes: u64,
+    pub repaired: u64,
+    /// The pages that remain damaged.
+    pub damaged: BTreeMap<(StoredItem, u64), DamageState>,
+}
+
+impl RepairedSlice {
+    /// An item is lost if any of its pages is.
+    pub fn damaged_items(&self) -> BTreeMap<StoredItem, DamageState> {
+        let mut items = BTreeMap::new();
+        for ((item, _), state) in &self.damaged {
+            if *state == DamageState::Lost || !items.contains_key(item) {
+                items.insert(item.clone(), *state);
+            }
+        }
+        items
+    }
+}
+
+/// One of this node's replicas, for the duration of a repair.
+#[derive(Clone)]
+pub struct ReplicaRepair {
+    pub ports: NodePorts,
+    pub store: Arc<ShardStore>,
+    pub shard: ShardId,
+}
+
+/// A peer's answer for each part, with the bytes of those that it has found.
+type FetchedParts = Vec<(PartCopy, Bytes)>;
+
+impl ReplicaRepair {
+    /// Runs a method of the store on a blocking thread.
+    pub async fn with_store<T: Send + 'static>(
+        &self,
+        job: impl FnOnce(&ShardStore, ShardId) -> Result<T, StoreError> + Send + 'static,
+    ) -> Result<T, StoreError> {
+        let (store, shard) = (self.store.clone(), self.shard);
+        let result = self.ports.run_blocking(move || job(&store, shard)).await;
+        result.unwrap_or_else(|| Err(StoreError::Io(format!("the repair of {shard} has panicked"))))
+    }
+
+    pub async fn repair_slice(
+        &self,
+        from: VerifyPosition,
+        scope: VerifyScope,
+    ) -> Result<RepairedSlice, StoreError> {
+        let found = self.with_store(move |store, shard| store.verify(shard, &from, scope)).await?;
+        let mut slice = RepairedSlice {
+            next: found.next,
+            bytes: found.bytes,
+            repaired: found.repaired,
+            damaged: BTreeMap::new(),
+        };
+        for damaged in found.damaged {
+            self.restore(Arc::new(damaged), &mut slice).await?;
+        }
+        metrics::counter!(VERIFIED_BYTES).increment(slice.bytes);
+        metrics::counter!(REPAIRED_PARTS).increment(slice.repaired);
+        let items = slice.damaged_items();
+        if !items.is_empty() {
+            self.with_store(move |store, shard| {
+                for (item, state) in &items {
+                    store.record_failed_repair(shard, item, *state, clock::now());
+                }
+                Ok(())
+            })
+            .await?;
+        }
+        Ok(slice)
+    }
+
+    /// The other running nodes that should have a replica.
+    fn peers(&self) -> BTreeSet<NodeId> {
+        let NodePorts { me, consensus, .. } = &self.ports;
+        let entry = consensus.shard(self.shard);
+        let nodes = entry.iter().flat_map(|entry| entry.in_sync.iter().chain(&entry.targets));
+        nodes.copied().filter(|node| node != me && consensus.session_of(*node).is_some()).collect()
+    }
+
+    /// Asks all peers at once, and yields their answers as they arrive.
+    fn fetch(
+        &self,
+        parts: &StoredParts,
+        written: u64,
+    ) -> FuturesUnordered<impl Future<Output = Option<FetchedParts>>> {
+        let ask = |node| {
+            let request = RepairRequest::Fetch { shard: self.shard, parts: parts.clone(), written };
+            async move {
+                let deadline = clock::now() + FETCH_TIMEOUT;
+                let response =
+                    request_repair(&*self.ports.network, node, request, deadline).await?;
+                let (RepairResponse::Copies(copies), mut body) = response else { return None };
+                let with_bytes = |copy| match copy {
+                    PartCopy::Found { len, .. } => {
+                        (len as usize <= body.len()).then(|| (copy, body.split_to(len as usize)))
+                    }
+                    PartCopy::Lacking | PartCopy::Unknown => Some((copy, Bytes::new())),
+                };
+                copies.into_iter().map(with_bytes).collect()
+            }
+        };
+        self.peers().into_iter().map(ask).collect()
+    }
+
+    async fn restore(
+        &self,
+        damaged: Arc<DamagedParts>,
+        slice: &mut RepairedSlice,
+    ) -> Result<(), StoreError> {
+        // By position. A page is lost unless some peer may yet have it.
+        let mut open: BTreeMap<usize, DamageState> =
+            (0..damaged.pages.len()).map(|position| (position, DamageState::Lost)).collect();
+        let mut answers = self.fetch(&damaged.parts, damaged.written);
+        while !open.is_empty()
+            && let Some(answer) = answers.next().await
+        {
+            let answer = answer.unwrap_or_default();
+            let mut copies = Vec::new();
+            for (position, state) in &mut open {
+                match answer.get(*position) {
+                    Some((PartCopy::Found { seq, .. }, bytes)) => {
+                        copies.push((*position, *seq, bytes.clone()));
+                    }
+                    Some((PartCopy::Lacking, _)) => {}
+                    Some((PartCopy::Unknown, _)) | None => *state = DamageState::Unrepaired,
+                }
+            }
+            slice.repaired += self.store_copies(&damaged, copies, &mut open).await?;
+        }
+        let (shard, item) = (self.shard, &damaged.item);
+        if open.is_empty() {
+            tracing::warn!(%shard, %item, "repaired damaged data from another replica");
+        } else if open.values().any(|state| *state == DamageState::Lost) {
+            tracing::error!(%shard, %item, "no running node has an intact copy of damaged data");
+        }
+        let pages = open.into_iter().map(|(at, state)| ((item.clone(), damaged.pages[at]), state));
+        slice.damaged.extend(pages);
+        Ok(())
+    }
+
+    /// Stores one peer's copies, and removes their pages from `open`. Returns how many it has used.
+    async fn store_copies(
+        &self,
+        damaged: &Arc<DamagedParts>,
+        mut copies: Vec<(usize, u64, Bytes)>,
+        open: &mut BTreeMap<usize, DamageState>,
+    ) -> Result<u64, StoreError> {
+        let mut restored = 0;
+        for attempt in 0..CATCH_UP_ATTEMPTS {
+            if copies.is_empty() {
+                break;
+            }
+            if attempt > 0 {
+                tokio::time::sleep(CATCH_UP_DELAY).await;
+            }
+            let (parts, offered) = (damaged.clone(), copies.clone());
+            let results =
+                self.with_store(move |store, shard| store.restore(shard, &parts, &offered));
+            for (copy, result) in std::mem::take(&mut copies).into_iter().zip(results.await?) {
+                restored += u64::from(result == Restoration::Restored);
+                match result {
+                    Restoration::Restored | Restoration::Unneeded => drop(open.remove(&copy.0)),
+                    Restoration::TooOld => drop(open.insert(copy.0, DamageState::Unrepaired)),
+                    Restoration::TooNew => {
+                        open.insert(copy.0, DamageState::Unrepaired);
+                        copies.push(copy);
+                    }
+                    Restoration::Unusable => {}
+                }
+            }
+        }
+        Ok(restored)
+    }
+
+    /// Fetches the records that the replica's log has lost, up to the first that no peer has.
+    pub async fn restore_records(&self) -> Result<(), StoreError> {
+        let lost = |max| self.with_store(move |store, shard| store.lost_records(shard, max));
+        // Listing all of them reads the whole log, which is wasted if no peer has the first.
+        let Some((epoch, seq)) = lost(1).await?.pop() else { return Ok(()) };
+        if self.fetch_record(epoch, seq).await.is_none() {
+            return Ok(());
+        }
+        let mut records = Vec::new();
+        let mut bytes = 0;
+        for (epoch, seq) in lost(MAX_RESTORED_RECORDS).await? {
+            let Some(body) = self.fetch_record(epoch, seq).await else { break };
+            bytes += body.len();
+            records.push(ShardRecord { epoch, seq, body });
+            if bytes >= MAX_RESTORED_BYTES {
+                break;
+            }
+        }
+        let count = records.len();
+        if count > 0 {
+            self.with_store(move |store, shard| store.restore_records(shard, &records)).await?;
+            metrics::counter!(REPAIRED_PARTS).increment(count as u64);
+            tracing::warn!(shard = %self.shard, count, "restored lost records from other replicas");
+        }
+        Ok(())
+    }
+
+    async fn fetch_record(&self, epoch: u64, seq: u64) -> Option<Bytes> {
+        let record = StoredParts::Record { epoch, seq };
+        let mut answers = self.fetch(&record, 0);
+        while let Some(answer) = answers.next().await {
+            if let Some((PartCopy::Found { .. }, body)) = answer.unwrap_or_default().pop() {
+                return Some(body);
+            }
+        }
+        None
+    }
+}
