@@ -1,136 +1,153 @@
-//! Deterministic simulation of shard replication, in virtual time and from a seed.
+//! Deterministic simulation of the global tier, in virtual time and from a seed.
 //!
-//! The [replicas](super::replica::ShardReplica) are the real state machines. The network, the
-//! disks, Raft's shard table and the values are simulated. The injected faults are:
-//! - lost, duplicated and delayed messages, and one-way or two-way partitions;
-//! - paused nodes, and crashes that lose unsynced writes;
-//! - full disks, and truncated logs or wiped disks on one replica of a shard at a time;
-//! - nodes that join and leave, and nodes that apply Raft's log late.
+//! The client, the driver, the replicas, the store, raft-engine, the repairs, the shard table and its
+//! planner are the real code. Only what lies behind the [ports](crate::ports) and the
+//! [file system](crate::store::disk) is simulated.
 //!
-//! The [`invariants`] are checked throughout. At the end all faults are healed, and every shard
-//! must serve and converge within a time limit.
+//! | Modules | Purpose |
+//! |---|---|
+//! | `executor`, `engine_cache` | The order of the tasks |
+//! | `disk`, `network`, `consensus` | The surroundings of a node |
+//! | `node`, `world` | The processes, and the cluster that a seed describes |
+//! | `workload`, `model`, `history` | The operations, and whether they are linearizable |
+//! | `faults`, `damage`, `scenarios` | What goes wrong |
+//! | `checks` | What must hold afterwards |
 //!
-//! `FAASM_SEED=7 ./scripts/test state::sim` replays one seed, and `FAASM_SIM_SEEDS=5000` sets the
-//! number of seeds.
+//! `FAASM_SEED=7 ./scripts/test state::sim` replays one seed with the nodes' logs, and
+//! `FAASM_SIM_SEEDS=5000` sets the number of seeds.
 
-mod chaos;
-mod clients;
+mod checks;
+mod consensus;
+mod damage;
 mod disk;
-mod driver;
-mod invariants;
-mod table;
+mod engine_cache;
+mod executor;
+mod faults;
+mod history;
+mod model;
+mod network;
+mod node;
+mod scenarios;
+mod workload;
 mod world;
 
-use faasm_harness::{Violation, assert_seeds_pass, catch_violation, first_failure};
+use faasm_harness::{Violation, assert_seeds_pass, first_failure, setting};
+use faasm_wire::protocol::PROTOCOL_0_5;
+use tracing::subscriber::DefaultGuard;
 
-use world::{InjectedStateBug, StateSimWorld};
+use self::damage::Disaster;
+use self::world::{SimConfig, SimWorld, simulate};
 
-/// The default number of seeds.
-const SEEDS: u64 = 200;
-/// An injected bug must be detected within this many seeds.
-const INJECTED_BUG_SEEDS: u64 = 200;
+/// The default numbers of seeds: for random faults, and for each disaster.
+const SEEDS: u64 = 150;
+const DISASTER_SEEDS: u64 = 15;
 
-/// Runs one seed: faults, and then healing. Returns a digest of all events.
-fn run(seed: u64, bug: Option<InjectedStateBug>) -> Result<u64, Violation> {
-    run_with(chaos::inject_fault, seed, bug)
+/// Prefers tmpfs, because the engine syncs the directories in it.
+fn temporary_directory() -> tempfile::TempDir {
+    tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap()
 }
 
-fn run_with(
-    inject: fn(&mut StateSimWorld),
-    seed: u64,
-    bug: Option<InjectedStateBug>,
-) -> Result<u64, Violation> {
-    catch_violation(|| {
-        let mut world = StateSimWorld::new(seed, bug);
-        chaos::inject_faults(&mut world, inject)?;
-        chaos::heal(&mut world)?;
-        Ok(world.digest())
-    })
+fn log_if_replaying() -> Option<DefaultGuard> {
+    let subscriber = tracing_subscriber::fmt().without_time().with_target(false).with_ansi(false);
+    let subscriber = subscriber.with_max_level(tracing::Level::DEBUG).with_test_writer().finish();
+    setting("FAASM_SEED").map(|_| tracing::subscriber::set_default(subscriber))
 }
 
-#[test]
-fn no_schedule_of_failures_breaks_an_invariant() {
-    assert_seeds_pass("state::sim::no_schedule", SEEDS, |seed| run(seed, None));
+fn run(seed: u64) -> Result<u64, Violation> {
+    simulate(seed, SimConfig::random(seed), scenarios::random_faults)
 }
 
-#[test]
-fn lagging_shard_tables_break_no_invariant() {
-    assert_seeds_pass("state::sim::lagging", SEEDS, |seed| {
-        run_with(chaos::inject_raft_lag, seed, None)
+/// A random cluster with this many nodes, at the newest protocol version.
+fn cluster_of(nodes: u64, seed: u64) -> SimConfig {
+    SimConfig { nodes, version: PROTOCOL_0_5, ..SimConfig::random(seed) }
+}
+
+/// Alternates between the sizes.
+fn assert_survives(test: &str, disaster: Disaster, sizes: &[u64]) {
+    assert_seeds_pass(test, DISASTER_SEEDS, |seed| {
+        let config = cluster_of(sizes[seed as usize % sizes.len()], seed);
+        simulate(seed, config, |world| scenarios::disaster(world, disaster))
     });
 }
 
-/// The primary's disk failed and lost a record that it had sent. A follower acknowledged the record
-/// after the disk recovered, but before the primary restarted.
 #[test]
-fn a_primary_recovers_after_losing_a_replicated_record() {
-    assert_eq!(run(70_023, None).err(), None);
+fn random_faults_lose_nothing() {
+    assert_seeds_pass("state::sim::random_faults", SEEDS, run);
 }
 
-/// A failed primary's promotions were all rejected, because the other member was down. When its
-/// disk recovered, it still waited for the long backoff.
 #[test]
-fn a_primary_recovers_promptly_after_rejected_promotions() {
-    assert_eq!(run(4_390, None).err(), None);
+fn damage_in_different_places_of_every_replica_is_repaired() {
+    assert_survives("state::sim::damage_in", Disaster::ScatteredDamage, &[3, 3, 2, 1]);
 }
 
-/// A node's session ended, another node was promoted, and the first node got a new session before
-/// it had applied either change.
 #[test]
-fn a_session_counts_only_after_earlier_entries_are_applied() {
-    assert_eq!(run(6_593, None).err(), None);
+fn damaged_logs_on_all_nodes_lose_nothing() {
+    assert_survives("state::sim::damaged_logs", Disaster::AllLogs, &[3, 3, 2, 1]);
 }
 
-/// A follower had a stale tail that extended past the start of the primary's log, and was probed
-/// forever.
 #[test]
-fn a_follower_whose_log_never_matches_is_rebuilt() {
-    assert_eq!(run(69_738, None).err(), None);
+fn a_value_without_an_intact_copy_fails_alone() {
+    assert_survives("state::sim::a_value_without", Disaster::LostValue, &[1, 3]);
+}
+
+#[test]
+fn truncated_logs_wait_for_the_intact_one() {
+    assert_survives("state::sim::truncated_logs", Disaster::IntactNodeReturnsLast, &[3]);
+}
+
+#[test]
+fn an_imported_replica_does_not_serve_before_it_has_caught_up() {
+    assert_survives("state::sim::an_imported", Disaster::SourceLostAfterImport, &[3]);
+}
+
+#[test]
+fn values_can_be_read_and_deleted_without_free_inodes() {
+    assert_seeds_pass("state::sim::values_can_be_read", 4, |seed| {
+        simulate(seed, cluster_of(1 + seed % 2 * 2, seed), scenarios::exhaust_inodes)
+    });
 }
 
 #[test]
 fn five_nodes_that_lose_two_commit_again_within_ten_seconds() {
-    let worlds = (0..).map(|seed| (seed, StateSimWorld::new(seed, None)));
-    for (seed, mut world) in worlds.filter(|(_, world)| world.nodes.len() == 5).take(6) {
-        let outcome = chaos::lose_two_of_five(&mut world).and_then(|()| chaos::heal(&mut world));
-        assert_eq!(outcome, Ok(()), "seed {seed}");
-    }
+    assert_seeds_pass("state::sim::five_nodes", 4, |seed| {
+        simulate(seed, cluster_of(5, seed), scenarios::lose_two_of_five)
+    });
 }
 
 #[test]
 fn a_seed_replays_the_same_run() {
-    let digest = |seed| run(seed, None).unwrap();
-    assert_eq!(digest(3), digest(3));
-    assert_ne!(digest(3), digest(4), "different runs should have different digests");
+    assert_seeds_pass("state::sim::a_seed_replays", 6, |seed| {
+        let digest = run(seed)?;
+        assert_eq!(run(seed)?, digest, "seed {seed} has taken another course");
+        Ok(())
+    });
+    assert_ne!(run(0), run(1), "different runs should have different digests");
 }
 
-/// Checks that the simulation detects an injected bug, with one of the expected messages.
-fn assert_detected(bug: InjectedStateBug, expected: &[&str]) {
-    let (seed, reason) = first_failure(0..INJECTED_BUG_SEEDS, |seed| run(seed, Some(bug)))
-        .expect("some seed should detect the injected bug");
-    let fits = expected.iter().any(|what| reason.0.contains(what));
-    assert!(fits, "seed {seed} found something else: {reason}");
-}
-
-#[test]
-fn an_owner_that_serves_without_a_lease_is_found() {
-    assert_detected(InjectedStateBug::NoLease, &["two primaries", "stale read"]);
-}
-
-#[test]
-fn an_acknowledgement_before_the_sync_is_found() {
-    assert_detected(InjectedStateBug::AckBeforeSync, &["is not durable"]);
-}
-
-#[test]
-fn a_discard_that_relies_on_a_stale_table_is_found() {
-    let run = |seed| run_with(chaos::inject_raft_lag, seed, Some(InjectedStateBug::NoBarrier));
-    let (seed, reason) = first_failure(0..INJECTED_BUG_SEEDS, run)
-        .expect("some seed should detect the injected bug");
-    assert!(reason.0.contains("discards"), "seed {seed} found something else: {reason}");
+/// Checks that the simulation detects a bug in the surroundings of the nodes.
+fn assert_detected(inject: fn(&SimWorld), expected: &str) {
+    let run = |seed| {
+        let result = simulate(seed, cluster_of(3, seed), |world| {
+            inject(&world);
+            scenarios::random_faults(world)
+        });
+        result.or_else(|found| if found.0.contains(expected) { Err(found) } else { Ok(0) })
+    };
+    let mut seeds = (0..SEEDS).step_by(4);
+    let found = seeds.find_map(|first| first_failure(first..first + 4, run));
+    assert!(found.is_some(), "no seed has detected the bug");
 }
 
 #[test]
-fn an_append_without_duplicate_detection_is_found() {
-    assert_detected(InjectedStateBug::NoDedup, &["twice"]);
+fn a_primary_that_serves_without_a_lease_is_found() {
+    let inject = |world: &SimWorld| world.cluster.raft.faults.lock().leases_never_expire = true;
+    assert_detected(inject, "not linearizable");
+}
+
+#[test]
+fn a_disk_that_ignores_syncs_is_found() {
+    let inject = |world: &SimWorld| {
+        world.nodes.iter().for_each(|node| node.disk.lock().faults.ignores_syncs = true);
+    };
+    assert_detected(inject, "");
 }

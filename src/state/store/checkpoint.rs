@@ -86,6 +86,7 @@ impl ShardStore {
         let (size, threshold) = (self.log.size(), self.options.log_bytes);
         let after_last = self.log_size_after_checkpoint.load(Ordering::Relaxed);
         self.is_checkpoint_requested.load(Ordering::Relaxed)
+            || (self.has_old_checkpoints.load(Ordering::Relaxed) && self.repairs())
             || (size >= threshold && size >= after_last + threshold / 4)
     }
 
@@ -116,6 +117,7 @@ impl ShardStore {
     pub fn begin_checkpoint(&self, now: u64) -> CheckpointRun {
         let mut number = self.checkpoints.lock();
         *number += 1;
+        self.has_old_checkpoints.store(!self.repairs(), Ordering::Relaxed);
         self.is_checkpoint_requested.store(false, Ordering::Relaxed);
         let mut written = Vec::new();
         let mut failed = Vec::new();

@@ -56,6 +56,8 @@ mod salvage;
 mod scratch_files;
 mod shard;
 mod space;
+#[cfg(test)]
+mod test_access;
 mod write;
 mod write_back;
 
@@ -78,6 +80,8 @@ pub use removal::{DeletionProof, OldReplica};
 pub use repair::{DamagedParts, VerifyFindings, VerifyScope};
 pub use shard::OpenedShard;
 use shard::{ShardLogState, StoredShard};
+#[cfg(test)]
+pub use test_access::unreadable_records;
 pub use write::{AppliedBatch, LogWrite};
 
 pub use crate::replica::{ReplicaDoubt, ReplicaTrust};
@@ -146,6 +150,8 @@ pub struct ShardStore {
     checkpoints: Mutex<u64>,
     /// Whether a checkpoint is needed to repair or upgrade something.
     is_checkpoint_requested: AtomicBool,
+    /// Whether a checkpoint may be in the format from before protocol version 14.
+    has_old_checkpoints: AtomicBool,
     log_size_after_checkpoint: AtomicU64,
     free_space: Mutex<space::FreeSpace>,
 }

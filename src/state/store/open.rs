@@ -82,7 +82,12 @@ impl ShardStore {
         });
         let (log_states, shards): (Vec<_>, Vec<_>) = opened.unzip();
         let is_damaged = |replica: &Mutex<StoredShard>| replica.lock().needs_full_checkpoint;
+        let is_old = |replica: &Mutex<StoredShard>| {
+            let values = &replica.lock().values;
+            values.applied > 0 && !values.has_guarded_checkpoint
+        };
         Ok(Self {
+            has_old_checkpoints: AtomicBool::new(shards.iter().any(is_old)),
             is_checkpoint_requested: AtomicBool::new(shards.iter().any(is_damaged)),
             options,
             log,
@@ -138,7 +143,7 @@ fn repair_log(store: &StoreOptions, quarantine: &Quarantine) -> Result<bool, Sto
         };
         let has_files = !damaged.files.is_empty();
         let salvaged = SalvagedLog::read(&path, damaged).map_err(failed)?;
-        let lost_records = salvaged.lost_records();
+        let lost_records = salvaged.lost_records().count();
         // The log may only have been moved, and nothing else has these records.
         if lost_records > 0 && !has_files && !store.has_peers {
             return Ok(false);

@@ -82,11 +82,13 @@ impl SalvagedLog {
         }
     }
 
-    /// The number of records that are needed but unreadable.
-    pub fn lost_records(&self) -> u64 {
-        let shards = self.summary.shards.iter();
-        let needed = shards.filter_map(|it| Some(it.last - it.metadata.as_ref()?.base.1));
-        needed.sum::<u64>() - self.records.len() as u64
+    /// The records that are needed but unreadable.
+    pub fn lost_records(&self) -> impl Iterator<Item = (ShardId, u64)> {
+        let needed = self.summary.iter().flat_map(|(shard, expected)| {
+            let base = expected.metadata.as_ref().map_or(0, |metadata| metadata.base.1);
+            (base + 1..=expected.last).map(move |seq| (shard, seq))
+        });
+        needed.filter(|record| !self.records.contains_key(record))
     }
 
     /// Creates the log in `dir`, durably.
