@@ -3,24 +3,17 @@
 
 use std::collections::BTreeMap;
 
-/// The index is allocated in blocks of this many chunks.
-pub const BLOCK_CHUNKS: u64 = 256;
+use faasm_wire::state::{ByteExtent, CHUNK};
+
+pub use super::chunk_blocks::{BLOCK_CHUNKS, StoredChunk};
+use super::chunk_blocks::{ChunkBlocks, allocated_bytes};
+
 /// Older truncations are merged above this count, which can only overstate what changed.
 const MAX_TRUNCATIONS: usize = 32;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct StoredChunk {
-    /// The record that last wrote the chunk, or 0 for a gap in a block.
-    pub seq: u64,
-    /// The hash of the chunk, padded with zeros past the end of the value.
-    pub hash: u128,
-}
-
-const ABSENT: StoredChunk = StoredChunk { seq: 0, hash: 0 };
-
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StoredChunks {
-    blocks: BTreeMap<u64, Vec<StoredChunk>>,
+    blocks: ChunkBlocks,
     /// The number of written chunks.
     count: u64,
     /// Pairs of a chunk and a record that zeroed everything from that chunk on. Both increase along
@@ -31,12 +24,12 @@ pub struct StoredChunks {
 impl StoredChunks {
     /// An empty index for a value that record `created` created.
     pub fn new(created: u64) -> Self {
-        Self { blocks: BTreeMap::new(), count: 0, truncations: vec![(0, created)] }
+        Self { blocks: ChunkBlocks::default(), count: 0, truncations: vec![(0, created)] }
     }
 
     /// An empty index with truncations loaded from a checkpoint or a peer.
     pub fn with_truncations(truncations: Vec<(u64, u64)>) -> Self {
-        Self { blocks: BTreeMap::new(), count: 0, truncations }
+        Self { blocks: ChunkBlocks::default(), count: 0, truncations }
     }
 
     pub fn truncations(&self) -> &[(u64, u64)] {
@@ -49,7 +42,7 @@ impl StoredChunks {
 
     /// Returns `None` for a chunk that was never written or was truncated.
     pub fn get(&self, at: u64) -> Option<StoredChunk> {
-        let block = self.blocks.get(&(at / BLOCK_CHUNKS))?;
+        let block = self.blocks.get(at / BLOCK_CHUNKS);
         block.get((at % BLOCK_CHUNKS) as usize).copied().filter(|chunk| chunk.seq > 0)
     }
 
@@ -64,7 +57,7 @@ impl StoredChunks {
 
     /// The first written chunk from `start` on.
     pub fn next_written(&self, start: u64) -> Option<u64> {
-        self.blocks.range(start / BLOCK_CHUNKS..).find_map(|(index, block)| {
+        self.blocks.iter_from(start / BLOCK_CHUNKS).find_map(|(index, block)| {
             let first = index * BLOCK_CHUNKS;
             let end = first + block.len() as u64;
             (start.max(first)..end).find(|at| block[(at - first) as usize].seq > 0)
@@ -78,7 +71,9 @@ impl StoredChunks {
         let truncation = truncation.map_or(u64::MAX, |(from, _)| *from);
         let mut at = start;
         while at < end.min(truncation) {
-            let Some((index, block)) = self.blocks.range(at / BLOCK_CHUNKS..).next() else { break };
+            let Some((index, block)) = self.blocks.iter_from(at / BLOCK_CHUNKS).next() else {
+                break;
+            };
             let first = at.max(index * BLOCK_CHUNKS);
             let stop = (index * BLOCK_CHUNKS + block.len() as u64).min(end).min(truncation);
             let newer = |chunk: &u64| {
@@ -93,19 +88,33 @@ impl StoredChunks {
     }
 
     pub fn set(&mut self, at: u64, chunk: StoredChunk) {
-        let block = self.blocks.entry(at / BLOCK_CHUNKS).or_default();
-        let slot = (at % BLOCK_CHUNKS) as usize;
-        if block.len() <= slot {
-            block.reserve_exact(slot + 1 - block.len());
-            block.resize(slot + 1, ABSENT);
+        let slot = self.blocks.slot_mut(at);
+        self.count += u64::from(slot.seq == 0);
+        *slot = chunk;
+    }
+
+    /// The memory that the index takes outside this struct.
+    pub(super) fn heap_bytes(&self) -> u64 {
+        self.blocks.heap_bytes() + allocated_bytes(size_of_val(self.truncations.as_slice()))
+    }
+
+    /// What writing these valid extents adds to [`Self::heap_bytes`].
+    pub(super) fn growth<'a>(&self, extents: impl IntoIterator<Item = &'a ByteExtent>) -> u64 {
+        let mut slots = BTreeMap::new();
+        for extent in extents.into_iter().filter(|extent| extent.len > 0) {
+            let end = (extent.off + extent.len).div_ceil(CHUNK);
+            for index in extent.off / CHUNK / BLOCK_CHUNKS..end.div_ceil(BLOCK_CHUNKS) {
+                let needed = (end - index * BLOCK_CHUNKS).min(BLOCK_CHUNKS) as usize;
+                let most = slots.entry(index).or_insert(needed);
+                *most = needed.max(*most);
+            }
         }
-        self.count += u64::from(block[slot].seq == 0);
-        block[slot] = chunk;
+        self.blocks.growth(&slots)
     }
 
     /// Attributes all chunks, and the gaps between them, to record `seq`.
     pub fn attribute_to(&mut self, seq: u64) {
-        for chunk in self.blocks.values_mut().flatten().filter(|chunk| chunk.seq > 0) {
+        for chunk in self.blocks.slots_mut().filter(|chunk| chunk.seq > 0) {
             chunk.seq = seq;
         }
         self.truncations = vec![(0, seq)];
@@ -113,16 +122,8 @@ impl StoredChunks {
 
     /// Removes the chunks from `from` on, which read as zeros as of record `seq`.
     pub fn truncate(&mut self, from: u64, seq: u64) {
-        let mut removed = self.blocks.split_off(&(from / BLOCK_CHUNKS));
-        if let Some(mut block) = removed.remove(&(from / BLOCK_CHUNKS)) {
-            let keep = (from % BLOCK_CHUNKS) as usize;
-            self.count -= count_written(block.get(keep..).unwrap_or_default());
-            block.truncate(keep);
-            if !block.is_empty() {
-                self.blocks.insert(from / BLOCK_CHUNKS, block);
-            }
-        }
-        self.count -= removed.values().map(|block| count_written(block)).sum::<u64>();
+        self.count -= self.iter_from(from).count() as u64;
+        self.blocks.truncate(from);
         self.truncations.retain(|(at, _)| *at < from);
         self.truncations.push((from, seq));
         if self.truncations.len() > MAX_TRUNCATIONS {
@@ -135,17 +136,13 @@ impl StoredChunks {
     /// The written chunks from `from` on, in order.
     pub fn iter_from(&self, from: u64) -> impl Iterator<Item = (u64, StoredChunk)> + '_ {
         self.blocks
-            .range(from / BLOCK_CHUNKS..)
+            .iter_from(from / BLOCK_CHUNKS)
             .flat_map(|(index, block)| {
                 let first = index * BLOCK_CHUNKS;
                 block.iter().enumerate().map(move |(at, chunk)| (first + at as u64, *chunk))
             })
             .filter(move |(at, chunk)| *at >= from && chunk.seq > 0)
     }
-}
-
-fn count_written(block: &[StoredChunk]) -> u64 {
-    block.iter().filter(|chunk| chunk.seq > 0).count() as u64
 }
 
 #[cfg(test)]

@@ -37,11 +37,15 @@ mod apply;
 mod bounds;
 mod bytes;
 mod change;
+mod chunk_blocks;
 mod chunks;
 mod damage;
 mod decide;
 mod digest;
 mod file_system;
+mod footprint;
+#[cfg(test)]
+pub(crate) mod footprint_tests;
 mod read;
 pub mod row_rules;
 mod rows;
@@ -61,6 +65,7 @@ pub use damage::{
 };
 pub use decide::{DecisionContext, OpDecision, STAGING_TIMEOUT_MS};
 pub use file_system::{ApplyFault, FileId, LoggedHash, ShardFileSystem};
+pub use footprint::MetadataGrowth;
 pub use read::{ChunkSource, ReadPlan, ReadTarget};
 pub use rows::{CallRows, FIRST_IMPORTED_FILE, RowFragment, StoredRow};
 pub use sessions::{WriteStatus, WriterSession, WriterSessions};

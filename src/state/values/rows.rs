@@ -11,6 +11,7 @@ use faasm_wire::calls::records::{
 };
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::chunk_blocks::allocated_bytes;
 use super::file_system::{ApplyFault, FileId, ShardFileSystem};
 
 /// A new segment file is started when the current one reaches this size.
@@ -19,6 +20,8 @@ const SEGMENT_BYTES: u64 = if cfg!(test) { 256 << 10 } else { 8 << 20 };
 pub const FIRST_IMPORTED_FILE: u64 = 1 << 63;
 /// The bytes that each row counts towards its user's quota, in addition to its payloads.
 const ROW_COST: u64 = 256;
+/// A row's share of the nodes of the map and its indexes.
+const ROW_SLOT_BYTES: u64 = 640;
 /// The most rows that one record removes.
 const MAX_REMOVED_ROWS: usize = 4_096;
 
@@ -49,6 +52,10 @@ impl StoredRow {
     pub fn fragments(&self) -> impl Iterator<Item = &RowFragment> {
         self.spec.iter().chain(&self.outcome)
     }
+
+    fn metadata_bytes(&self) -> u64 {
+        row_bytes(&self.row, self.spec.len() + self.outcome.len())
+    }
 }
 
 /// A segment file.
@@ -70,6 +77,8 @@ pub struct CallRows {
     /// Completed calls, ordered by expiry time, with the times at which they completed.
     completed: BTreeMap<(u64, CallId), u64>,
     users: HashMap<String, UserRows>,
+    /// The memory of the rows and their indexes.
+    metadata_bytes: u64,
     /// Rows that changed since the last checkpoint.
     pub dirty: BTreeSet<CallId>,
     /// Segment files without live fragments.
@@ -93,6 +102,13 @@ fn cost(row: &CallRow) -> u64 {
     ROW_COST + row.spec_len + row.outcome_len
 }
 
+/// The memory of a row with this many fragments.
+pub(super) fn row_bytes(row: &CallRow, fragments: usize) -> u64 {
+    let fragments = fragments * size_of::<RowFragment>();
+    let lens = [row.user.len(), row.name.len(), row.schedule.len(), fragments];
+    ROW_SLOT_BYTES + lens.into_iter().map(allocated_bytes).sum::<u64>()
+}
+
 /// The coordinator and session that are responsible for an unfinished call.
 fn coordinator_of(row: &CallRow) -> (NodeId, u64) {
     if row.session == 0 { NO_COORDINATOR } else { (row.coordinator, row.session) }
@@ -106,6 +122,10 @@ fn expiry_ms(row: &CallRow) -> u64 {
 impl CallRows {
     pub fn count(&self) -> usize {
         self.all.len()
+    }
+
+    pub(super) fn metadata_bytes(&self) -> u64 {
+        self.metadata_bytes
     }
 
     pub fn get(&self, call: CallId) -> Option<&StoredRow> {
@@ -256,6 +276,7 @@ impl CallRows {
             user.schedules.insert((stored.row.requested_us, call));
         }
         user.bytes += cost(&stored.row);
+        self.metadata_bytes += stored.metadata_bytes();
         self.all.insert(call, stored);
     }
 
@@ -269,6 +290,7 @@ impl CallRows {
     pub fn remove(&mut self, call: CallId) {
         self.dirty.insert(call);
         let Some(previous) = self.all.remove(&call) else { return };
+        self.metadata_bytes -= previous.metadata_bytes();
         self.completed.remove(&(expiry_ms(&previous.row), call));
         let coordinator = coordinator_of(&previous.row);
         if let Some(unfinished) = self.unfinished.get_mut(&coordinator) {

@@ -8,6 +8,7 @@ use faasm_wire::state::shards::StateKey;
 use faasm_wire::state::{ByteExtent, CHUNK, MAX_FRAGMENT, chunk_hash};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
+use super::chunk_blocks::allocated_bytes;
 use super::chunks::{StoredChunk, StoredChunks};
 use super::damage::{UNKNOWN_HASH, read_unless_damaged};
 use super::file_system::{ApplyFault, FileId, ShardFileSystem};
@@ -29,6 +30,8 @@ pub struct StagedBytes {
     /// When the last fragment arrived, in milliseconds on this node's clock.
     pub last_write_ms: u64,
     fragments: Vec<StagedFragment>,
+    /// The memory of `fragments`.
+    fragment_bytes: u64,
     bytes: u64,
     end: u64,
     /// The chunks of the fragments that are stored in place.
@@ -57,7 +60,17 @@ impl StagedFragment {
 impl StagedBytes {
     pub fn new(key: StateKey, file: u64, last_write_ms: u64) -> Self {
         let (fragments, chunks) = (Vec::new(), StoredChunks::new(0));
-        Self { key, file, last_write_ms, fragments, bytes: 0, end: 0, chunks, linkable: true }
+        Self {
+            key,
+            file,
+            last_write_ms,
+            fragments,
+            fragment_bytes: 0,
+            bytes: 0,
+            end: 0,
+            chunks,
+            linkable: true,
+        }
     }
 
     /// In order of arrival.
@@ -67,6 +80,12 @@ impl StagedBytes {
 
     pub fn bytes(&self) -> u64 {
         self.bytes
+    }
+
+    /// The memory that the push takes. Its map is about half full.
+    pub(super) fn metadata_bytes(&self) -> u64 {
+        let entry = 2 * size_of::<(StageId, Self)>() + self.key.user.len() + self.key.key.len();
+        entry as u64 + self.fragment_bytes + self.chunks.heap_bytes()
     }
 
     /// The highest end offset in the value.
@@ -104,6 +123,8 @@ impl StagedBytes {
                 }
             }
         }
+        self.fragment_bytes +=
+            size_of::<StagedFragment>() as u64 + allocated_bytes(size_of_val(extents.as_slice()));
         self.fragments.push(StagedFragment { extents, hash, packed });
     }
 

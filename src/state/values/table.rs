@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use faasm_wire::state::shards::{FILE_KEY_PREFIX, StateKey};
 use faasm_wire::state::{CHUNK, ListValues, ListedValue, ValueStat, ValueVersion};
 
+use super::chunk_blocks::allocated_bytes;
 use super::chunks::StoredChunks;
 use super::damage::ShardDamage;
 use super::file_system::LoggedHash;
@@ -16,6 +17,8 @@ use super::unapplied::UnappliedRecords;
 
 /// The bytes that each key counts towards its user's quota, in addition to its chunks.
 pub const KEY_COST: u64 = 1 << 10;
+/// A key's share of the nodes of the map, which are about half full after a checkpoint is loaded.
+const KEY_SLOT_BYTES: u64 = 352;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct KeyEntry {
@@ -101,6 +104,8 @@ pub struct ShardValues {
     pub snapshots: ValueSnapshots,
     /// The bytes that each user's keys and chunks count towards the quota.
     usage: HashMap<String, u64>,
+    /// The memory of `keys`.
+    pub(super) key_bytes: u64,
     /// Keys that changed since the last checkpoint.
     pub dirty: BTreeSet<StateKey>,
     pub(super) partial: Option<PartialPush>,
@@ -129,13 +134,16 @@ impl ShardValues {
     /// Replaces a key's entry, or removes it if it has neither a value nor a fencing token.
     pub fn put(&mut self, key: &StateKey, entry: KeyEntry) {
         let cost = cost(&entry);
-        let previous = if entry.value.is_none() && entry.token == 0 {
+        let is_empty = entry.value.is_none() && entry.token == 0;
+        self.key_bytes += if is_empty { 0 } else { key_bytes(key) + chunk_list_bytes(&entry) };
+        let previous = if is_empty {
             self.keys.remove(key)
         } else if let Some(existing) = self.keys.get_mut(key) {
             Some(std::mem::replace(existing, entry))
         } else {
             self.keys.insert(key.clone(), entry)
         };
+        self.key_bytes -= previous.as_ref().map_or(0, |it| key_bytes(key) + chunk_list_bytes(it));
         self.update_usage(key, previous.as_ref().map_or(0, self::cost), cost);
         if !self.dirty.contains(key) {
             self.dirty.insert(key.clone());
@@ -145,6 +153,7 @@ impl ShardValues {
     /// Takes a key's entry for modification, leaving an empty one until it is put back.
     pub fn take(&mut self, key: &StateKey) -> KeyEntry {
         let entry = self.keys.get_mut(key).map(std::mem::take).unwrap_or_default();
+        self.key_bytes -= chunk_list_bytes(&entry);
         self.update_usage(key, cost(&entry), 0);
         entry
     }
@@ -204,6 +213,15 @@ impl ShardValues {
             self.staged.values().map(|staged| staged.file).collect(),
         )
     }
+}
+
+/// The memory of a key's entry, without the chunk list of its value.
+pub(super) fn key_bytes(key: &StateKey) -> u64 {
+    KEY_SLOT_BYTES + allocated_bytes(key.user.len()) + allocated_bytes(key.key.len())
+}
+
+fn chunk_list_bytes(entry: &KeyEntry) -> u64 {
+    entry.value.as_ref().map_or(0, |value| value.chunks.heap_bytes())
 }
 
 fn cost(entry: &KeyEntry) -> u64 {
