@@ -62,6 +62,7 @@ fn allowances(limit: u64, options: &NodeOptions) -> MemoryUses<Allowance> {
     let cache = |share| Allowance::fixed(percent(share).min(512 * MIB), function.module_cache);
     let instances = function.memory_percent.map(|share| percent(share.into()));
     let values = Some(state.memory_bytes).filter(|bytes| *bytes > 0);
+    let metadata = Some(state.metadata_bytes).filter(|bytes| *bytes > 0);
     let images = cache(7).limit;
     let records = Allowance::fixed(percent(8).min(2 * GIB), calls.record_bytes);
     MemoryUses {
@@ -75,6 +76,7 @@ fn allowances(limit: u64, options: &NodeOptions) -> MemoryUses<Allowance> {
         actors: Allowance::pooled(minimum / 2, percent(25), None),
         bodies: Allowance::pooled(minimum, percent(50).min(GIB), gateway.bodies_bytes),
         shard_queue: Allowance::pooled(minimum / 2, percent(12).min(256 * MIB), None),
+        state_metadata: Allowance::pooled(minimum / 2, percent(25), metadata),
         snapshots: Allowance::pooled(images, images.max(percent(50)), None),
         modules: cache(4),
         layers: cache(3),
@@ -83,6 +85,6 @@ fn allowances(limit: u64, options: &NodeOptions) -> MemoryUses<Allowance> {
         failures: Allowance::fixed((records.limit / 16).min(32 * MIB), None),
         spans: Allowance::fixed(percent(1).min(16 * MIB), monitor.span_bytes),
         blob_transfers: Allowance::fixed(percent(3).min(1536 * MIB), None),
-        overhead: Allowance::fixed(percent(12).min(2 * GIB), None),
+        overhead: Allowance::fixed(percent(11).min(2 * GIB - 64 * MIB), None),
     }
 }

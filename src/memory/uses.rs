@@ -23,6 +23,8 @@ pub struct MemoryUses<T> {
     pub bodies: T,
     /// Writes that are queued for the shard driver.
     pub shard_queue: T,
+    /// The keys, chunk lists and rows of the shard replicas.
+    pub state_metadata: T,
     /// Snapshot images. The guarantee is their cache, and the rest is for evicted images in use.
     pub snapshots: T,
     /// The cache of compiled modules.
@@ -37,7 +39,7 @@ pub struct MemoryUses<T> {
     pub spans: T,
     /// Blobs that are being sent or received.
     pub blob_transfers: T,
-    /// What is not counted: code, metadata, the compiler, network buffers and free allocator pages.
+    /// What is not counted: code, the compiler, network buffers and free allocator pages.
     pub overhead: T,
 }
 
@@ -55,6 +57,7 @@ impl<T> MemoryUses<T> {
             actors: convert("actors", &self.actors),
             bodies: convert("bodies", &self.bodies),
             shard_queue: convert("shard_queue", &self.shard_queue),
+            state_metadata: convert("state_metadata", &self.state_metadata),
             snapshots: convert("snapshots", &self.snapshots),
             modules: convert("modules", &self.modules),
             layers: convert("layers", &self.layers),
@@ -67,7 +70,7 @@ impl<T> MemoryUses<T> {
     }
 
     /// The uses that reserve their bytes from their budget, with their names.
-    pub fn pooled(&self) -> [(&'static str, &T); 11] {
+    pub fn pooled(&self) -> [(&'static str, &T); 12] {
         let Self {
             instances,
             idle_instances,
@@ -79,6 +82,7 @@ impl<T> MemoryUses<T> {
             actors,
             bodies,
             shard_queue,
+            state_metadata,
             snapshots,
             modules: _,
             layers: _,
@@ -99,6 +103,7 @@ impl<T> MemoryUses<T> {
             ("actors", actors),
             ("bodies", bodies),
             ("shard_queue", shard_queue),
+            ("state_metadata", state_metadata),
             ("snapshots", snapshots),
         ]
     }

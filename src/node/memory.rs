@@ -41,7 +41,8 @@ pub(super) async fn maintain(handles: NodeHandles) {
 /// Updates the gauges, and returns unused caches to the pool after it was too small for a request.
 /// Objects are spilled, idle actors hibernate, and the file cache shrinks by itself. Never returns.
 async fn reclaim(handles: &NodeHandles) {
-    let MemoryUses { instances, calls, actors, bodies, snapshots, .. } = &handles.memory.budgets;
+    let MemoryUses { instances, calls, actors, bodies, snapshots, state_metadata, .. } =
+        &handles.memory.budgets;
     for check in (0..CHECKS_PER_UPDATE).cycle() {
         tokio::time::sleep(CHECK_INTERVAL).await;
         if check == 0 {
@@ -53,7 +54,8 @@ async fn reclaim(handles: &NodeHandles) {
         if handles.functions.lacks_address_space() {
             handles.actors.shrink();
         }
-        let starved = [instances, calls, actors, bodies, snapshots].map(|it| it.take_starved());
+        let starved = [instances, calls, actors, bodies, snapshots, state_metadata]
+            .map(|it| it.take_starved());
         if !starved.contains(&true) {
             continue;
         }
